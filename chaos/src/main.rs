@@ -21,9 +21,9 @@ enum Command {
     Demo(demo::Options),
     /// Lists the drills
     Drills,
-    /// A mesh that stays up, to be changed and hurt by hand
+    /// Runs a long-lived mesh, in which you change links and inject faults by hand
     Lab(live::Options),
-    /// Runs a drill: a fault under calls, and whether they survive; exit code 0 if they do
+    /// Runs a drill, which injects a fault under live calls; exit code 0 if it meets its targets
     Run(drill::Options),
 }
 
@@ -36,10 +36,10 @@ fn main() -> ExitCode {
         .init();
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
-        Err(why) => return fail(&format!("no async runtime: {why}")),
+        Err(why) => return fail(&format!("cannot start the async runtime: {why}")),
     };
     let code = runtime.block_on(perform(&command));
-    // Its only blocking task may be somebody's unpressed Enter.
+    // A blocking task may still be waiting for Enter on standard input.
     runtime.shutdown_background();
     code
 }
@@ -51,10 +51,10 @@ async fn perform(command: &Command) -> ExitCode {
     tokio::select! {
         biased;
         name = interrupted() => {
-            complain(&format!("{name}: ending; nothing is left behind."));
+            print_error(&format!("{name}: stopping the mesh and cleaning up."));
             ExitCode::from(130)
         }
-        result = carry_out(command, &mut screen) => match result {
+        result = execute(command, &mut screen) => match result {
             Ok(true) => ExitCode::SUCCESS,
             Ok(false) => ExitCode::from(1),
             Err(why) => fail(&format!("{why:#}")),
@@ -62,7 +62,7 @@ async fn perform(command: &Command) -> ExitCode {
     }
 }
 
-async fn carry_out(command: &Command, screen: &mut Screen) -> anyhow::Result<bool> {
+async fn execute(command: &Command, screen: &mut Screen) -> anyhow::Result<bool> {
     match command {
         Command::Demo(options) => demo::run(options, screen).await,
         Command::Drills => {
@@ -95,11 +95,11 @@ async fn interrupted() -> &'static str {
 }
 
 fn fail(why: &str) -> ExitCode {
-    complain(&format!("chaos: {why}"));
+    print_error(&format!("chaos: {why}"));
     ExitCode::from(2)
 }
 
-fn complain(text: &str) {
+fn print_error(text: &str) {
     use std::io::Write;
     let _gone = writeln!(std::io::stderr(), "{text}");
 }

@@ -34,12 +34,12 @@ impl Screen {
         Self { terminal: false, out: Out::Stderr, drawn: 0 }
     }
 
-    /// The same place for somebody who prints at the same time: lines only.
+    /// A handle for concurrent output to the same place, which prints only whole lines.
     pub const fn beside(&self) -> Self {
         Self { terminal: false, out: self.out, drawn: 0 }
     }
 
-    /// Whether somebody watches, and may press a key.
+    /// Whether output goes to a terminal, where a user may press a key.
     pub fn is_terminal(&self) -> bool {
         self.terminal && std::io::stdin().is_terminal()
     }

@@ -40,7 +40,7 @@ exec nsenter --all --target $first env -i PATH=/usr/local/bin:/usr/sbin:/usr/bin
 /// One machine; it is gone when dropped.
 #[derive(Debug)]
 pub struct Container {
-    keeper: Child,
+    namespace_holder: Child,
     _dir: TempDir,
 }
 
@@ -51,7 +51,7 @@ impl Container {
         ensure!(debian.exists(), "there is no root file system yet. Type: tests/run debian");
         let dir = tempfile::tempdir()?;
         let log = shared.join(format!("{address}.log"));
-        let keeper = Command::new("sh")
+        let namespace_holder = Command::new("sh")
             .args(["-ec", BOOT, "boot"])
             .args([&debian, shared, Path::new(address)])
             .current_dir(dir.path())
@@ -59,9 +59,13 @@ impl Container {
             .stdout(Stdio::null())
             .stderr(File::create(&log)?)
             .spawn()?;
-        let mut container = Self { keeper, _dir: dir };
+        let mut container = Self { namespace_holder, _dir: dir };
         while !shared.join(format!("{address}.pid")).exists() {
-            ensure!(container.keeper.try_wait()?.is_none(), "{}", std::fs::read_to_string(log)?);
+            ensure!(
+                container.namespace_holder.try_wait()?.is_none(),
+                "{}",
+                std::fs::read_to_string(log)?
+            );
             std::thread::sleep(std::time::Duration::from_millis(100));
         }
         Ok(container)
@@ -71,6 +75,6 @@ impl Container {
 impl Drop for Container {
     fn drop(&mut self) {
         // Waiting closes its standard input first.
-        let _gone = self.keeper.wait();
+        let _gone = self.namespace_holder.wait();
     }
 }

@@ -46,7 +46,7 @@ const ENVIRONMENT: [&str; 3] = [
 /// One machine; gone when dropped.
 #[derive(Debug)]
 pub struct Host {
-    keeper: Child,
+    namespace_holder: Child,
     dir: TempDir,
 }
 
@@ -77,7 +77,7 @@ impl Host {
     /// Another machine on this switch.
     pub fn attach(&self, address: &str) -> Result<Self> {
         let host = Self::alone()?;
-        let pid = host.keeper.id();
+        let pid = host.namespace_holder.id();
         self.run(&format!(
             "ip link add to{pid} type veth peer name eth0 netns {pid}
              ip link set to{pid} master lan up"
@@ -88,7 +88,7 @@ impl Host {
 
     fn boot(namespaces: &[&str]) -> Result<Self> {
         let dir = tempfile::tempdir()?;
-        let keeper = Command::new("unshare")
+        let namespace_holder = Command::new("unshare")
             .args(namespaces)
             .args(["--propagation=private", "sh", "-ec", BOOT, "boot"])
             .args([crate::root(), bin_dir()?])
@@ -97,16 +97,17 @@ impl Host {
             .stdout(Stdio::piped())
             .spawn()
             .context("cannot start unshare: apt-get install util-linux")?;
-        let mut host = Self { keeper, dir };
+        let mut host = Self { namespace_holder, dir };
         let mut printed = String::new();
-        BufReader::new(host.keeper.stdout.take().context("no pipe")?).read_line(&mut printed)?;
+        BufReader::new(host.namespace_holder.stdout.take().context("no pipe")?)
+            .read_line(&mut printed)?;
         ensure!(printed == "up\n", "no namespaces and mounts for a host: this test needs root");
         Ok(host)
     }
 
     /// The arguments of `nsenter` that run whatever follows them on this machine, as root.
     pub fn entrance(&self) -> Vec<String> {
-        let pid = self.keeper.id().to_string();
+        let pid = self.namespace_holder.id().to_string();
         let enter = ["--target", &pid, "--mount", "--net", "env", "-i", "-C", "/run/operator"];
         enter.into_iter().chain(ENVIRONMENT).map(str::to_owned).collect()
     }
@@ -136,7 +137,7 @@ impl Host {
 
     /// Writes a file of this machine.
     pub fn write(&self, path: &str, text: &str) -> Result<()> {
-        let root = Path::new("/proc").join(self.keeper.id().to_string()).join("root");
+        let root = Path::new("/proc").join(self.namespace_holder.id().to_string()).join("root");
         std::fs::write(root.join(path.trim_start_matches('/')), text)
             .with_context(|| format!("cannot write {path}"))
     }
@@ -152,7 +153,7 @@ impl Host {
 
 impl Drop for Host {
     fn drop(&mut self) {
-        let _gone = self.keeper.kill();
-        let _gone = self.keeper.wait();
+        let _gone = self.namespace_holder.kill();
+        let _gone = self.namespace_holder.wait();
     }
 }

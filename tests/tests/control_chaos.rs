@@ -23,7 +23,7 @@ fn nothing_is_lost_or_given_twice() {
     assert!(attack(45, &[]), "see above");
 }
 
-/// A judge who never complains proves nothing.
+/// The checker must be seen to fail.
 #[test]
 fn stale_reads_are_seen() {
     assert!(!attack(10, &["--stale-reads"]), "a planted bug went unseen");

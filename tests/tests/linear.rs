@@ -13,7 +13,7 @@ const SCHEDULES: u64 = 150;
 /// Lines of a failing run that are shown; all of them with `SEED`.
 const LINES: usize = 60;
 
-fn given(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
@@ -32,7 +32,7 @@ fn explain(plan: &Plan, report: &Report) -> String {
 
 #[test]
 fn schedules_are_linearizable() {
-    if let Some(seed) = given("SEED") {
+    if let Some(seed) = env_number("SEED") {
         let plan = Plan::draw(seed);
         let report = run(&plan, true);
         println!("{plan:#?}");
@@ -40,8 +40,8 @@ fn schedules_are_linearizable() {
         assert!(report.complaints.is_empty(), "{}", explain(&plan, &report));
         return;
     }
-    let schedules = given("SCHEDULES").unwrap_or(SCHEDULES);
-    let first = given("FIRST_SEED").unwrap_or(1);
+    let schedules = env_number("SCHEDULES").unwrap_or(SCHEDULES);
+    let first = env_number("FIRST_SEED").unwrap_or(1);
     let began = Instant::now();
     let mut sum = [0u64; 7];
     for seed in first..first + schedules {

@@ -10,14 +10,14 @@ use tests::sim::{Mutation, Plan, World, check};
 /// Seeds that run every time: each found something once, or is there to find it again.
 const SEEDS: &[u64] = &[1, 166];
 
-fn asked(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()
 }
 
 /// The given seed, else as many as asked for from `FIRST_SEED` on, else the fixed ones.
 fn seeds() -> Vec<u64> {
-    let first = asked("FIRST_SEED").unwrap_or(1);
-    match (asked("SEED"), asked("SCHEDULES")) {
+    let first = env_number("FIRST_SEED").unwrap_or(1);
+    match (env_number("SEED"), env_number("SCHEDULES")) {
         (Some(seed), _) => vec![seed],
         (None, Some(schedules)) => (first..first + schedules).collect(),
         (None, None) => SEEDS.to_vec(),

@@ -21,7 +21,7 @@ use crate::screen::Screen;
 /// Options of `chaos demo`.
 #[derive(Args, Debug, Clone)]
 pub struct Options {
-    /// End after the verdict, also on a terminal
+    /// Exit after printing the result, even on a terminal
     #[arg(long)]
     pub once: bool,
     /// Calls to place
@@ -33,19 +33,19 @@ pub struct Options {
     /// One-way delay between any two POPs
     #[arg(long, value_name = "MS", default_value_t = 40)]
     pub delay_ms: u16,
-    /// At most this much more delay, packet by packet
+    /// Maximum extra delay of each packet
     #[arg(long, value_name = "MS", default_value_t = 4)]
     pub jitter_ms: u16,
     /// Share of datagrams that the WAN loses
     #[arg(long, value_name = "PERCENT", default_value_t = 0.2)]
     pub loss_percent: f64,
-    /// Same seed: the same calls, and the same rule of losses
+    /// Random seed for the calls and the packet loss
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
     /// Keep configurations, certificates, data and logs in this (new or empty) directory
     #[arg(long, value_name = "DIR")]
     pub keep_dir: Option<PathBuf>,
-    /// Where control-plane, pop-node and meshctl are [default: beside this program]
+    /// Directory of control-plane, pop-node and meshctl [default: beside this program]
     #[arg(long, value_name = "DIR")]
     pub bin_dir: Option<PathBuf>,
 }
@@ -53,9 +53,9 @@ pub struct Options {
 impl Options {
     /// Scales a built-in drill to these options.
     fn drill(&self, name: &str) -> Result<Drill> {
-        ensure!((1..=200).contains(&self.calls), "--calls: 1 to 200");
-        ensure!((6..=600).contains(&self.seconds), "--seconds: 6 to 600");
-        ensure!((0.0..=100.0).contains(&self.loss_percent), "--loss-percent: 0 to 100");
+        ensure!((1..=200).contains(&self.calls), "--calls must be 1 to 200");
+        ensure!((6..=600).contains(&self.seconds), "--seconds must be 6 to 600");
+        ensure!((0.0..=100.0).contains(&self.loss_percent), "--loss-percent must be 0 to 100");
         let talk = Duration::from_secs(self.seconds.into());
         let mut drill = drill::find(name)?;
         drill.mesh.rtt = Duration::from_millis(self.delay_ms.into()) * 2;

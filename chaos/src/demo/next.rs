@@ -36,7 +36,7 @@ pub(super) fn call_in(mesh: &Mesh) -> Vec<String> {
         ));
         lines.push(String::new());
         lines.push(format!("    baresip -e '/dial sip:{number}@{ip}'     for example"));
-        lines.push(format!("    curl http://{}/metrics        what this POP counts", site.admin));
+        lines.push(format!("    curl http://{}/metrics        this POP's metrics", site.admin));
     }
     lines.push(format!("    {} status", meshctl(mesh)));
     lines.push(format!(

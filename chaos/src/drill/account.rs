@@ -9,7 +9,7 @@ use proto::time::Instant;
 
 use super::agents::Agents;
 use super::external_peers::PeerResult;
-use super::figures::{self, Arrivals, AudioResult, Lost, Watch};
+use super::figures::{self, Arrivals, AudioResult, Lost, WatchPeriod};
 use super::file::{Drill, Flow};
 use super::records;
 use super::short_calls::{PlacedCall, since};
@@ -39,8 +39,8 @@ impl Observed<'_> {
         self.faults.first().copied().unwrap_or(self.end)
     }
 
-    pub(super) fn watch(&self) -> Watch {
-        Watch { fault: self.fault(), end: self.end, two_way: self.drill.verdict.two_way }
+    pub(super) fn watch(&self) -> WatchPeriod {
+        WatchPeriod { fault: self.fault(), end: self.end, two_way: self.drill.verdict.two_way }
     }
 
     pub(super) fn touches(&self, flow: &Flow) -> bool {
@@ -99,7 +99,8 @@ pub(super) fn run(
     run.calls.extend(observed.external_peers.iter().map(|peer| peer.account.clone()));
     let external_peers = observed.external_peers.iter().filter(|peer| peer.account.touched);
     let ears = ears.iter().map(|[a, b]| [a, b]);
-    let both: Vec<[&Arrivals; 2]> = ears.chain(external_peers.map(|peer| [&peer.ear; 2])).collect();
+    let both: Vec<[&Arrivals; 2]> =
+        ears.chain(external_peers.map(|peer| [&peer.caller_arrivals; 2])).collect();
     let codec = observed.drill.load.codec;
     let profile = Profile::delayed(observed.drill.mesh.rtt / 2);
     run.seconds =
@@ -136,7 +137,7 @@ fn heard(caller: &Report, callee: &Report) -> [Arrivals; 2] {
 }
 
 /// The arrivals that count for a side that has the other on hold: meanwhile only the other one can hear. A
-/// call that is never taken back has a deaf side.
+/// call that is never resumed has a side without audio.
 fn on_hold(ear: &Arrivals, other: &Arrivals, hold: Option<Hold>) -> Arrivals {
     let Some(Hold { from, until: Some(until) }) = hold else { return ear.clone() };
     let held = |at: &&Instant| (from..until).contains(*at);
@@ -165,7 +166,7 @@ fn bye_error(
     let ((Some(Bye::Sent(sent)), other) | (other, Some(Bye::Sent(sent)))) =
         (caller.bye, callee.bye)
     else {
-        return Some("nobody said BYE".into());
+        return Some("neither side sent a BYE".into());
     };
     match (sent, other) {
         (None, _) => Some("the BYE was not answered".into()),

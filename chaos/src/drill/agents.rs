@@ -103,7 +103,7 @@ impl Agents {
     }
 
     fn agent(&self, pop: &str) -> Result<&Agent> {
-        self.agents.get(self.position(pop)?).context("no agent")
+        self.agents.get(self.position(pop)?).context("the carrier has no user agent")
     }
 
     pub(super) fn numbers(&self, flow: &Flow, call: u32) -> Result<(String, String)> {
@@ -211,7 +211,7 @@ pub(crate) async fn provision(mesh: &Mesh, carriers: &Carriers) -> Result<()> {
         if carriers.speaks_tls(&site.id) {
             settings.profile.get_or_insert_default().tls.get_or_insert_default().roots =
                 mesh.sip_roots()?;
-            // Whoever plays this carrier in a lab needs it.
+            // A user who simulates this carrier in a lab needs it.
             certify(mesh, site)?;
         }
         let trunk = |trunk_id: &str, pop_ids: Vec<String>, sources| Trunk {

@@ -30,7 +30,7 @@ impl RawCarrier {
         profile::check(&trunk)?;
         ensure!(
             trunk.transport() != Transport::Tcp,
-            "transport: the lab's carriers speak udp or tls"
+            "transport: the lab's carriers support only udp or tls"
         );
         Ok(trunk)
     }
@@ -47,7 +47,7 @@ impl Carriers {
             let pop = &carrier.pop;
             ensure!(pops.contains(pop), "carrier: no POP {pop:?}; there are {pops:?}");
             let trunk = carrier.checked().with_context(|| format!("carrier of {pop}"))?;
-            ensure!(all.insert(pop.clone(), trunk).is_none(), "carrier: POP {pop} stands twice");
+            ensure!(all.insert(pop.clone(), trunk).is_none(), "carrier: POP {pop} is listed twice");
         }
         Ok(Self(all))
     }

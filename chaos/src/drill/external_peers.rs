@@ -27,7 +27,7 @@ use crate::speech::{Voice, likeness, samples};
 
 /// Numbers of these calls begin here.
 const EXTERNAL_CALLS_FROM: u32 = 2_000_000;
-/// Their addresses beside a POP, and ports of who calls them, begin here.
+/// The first of their addresses beside a POP, and of their callers' ports.
 const FIRST_HOST: u8 = 100;
 const FIRST_PORT: u16 = 5_100;
 /// First RTP port of a hundred of each baresip.
@@ -39,8 +39,8 @@ const BEGINS_LATE: Duration = Duration::from_millis(300);
 /// What of baresip's recording must be the caller's voice.
 const TAIL: Duration = Duration::from_secs(5);
 const ALIKE: f64 = 0.85;
-/// And what may be missing of all it could hear: a takeover takes less.
-const DEAF_MAX: Duration = Duration::from_secs(10);
+/// How much of the call's audio may be missing: a takeover takes less.
+const MISSING_AUDIO_MAX: Duration = Duration::from_secs(10);
 
 /// One of these calls.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ enum PeerProcess {
 #[derive(Debug)]
 pub(super) struct PeerResult {
     pub(super) account: CallResult,
-    pub(super) ear: Arrivals,
+    pub(super) caller_arrivals: Arrivals,
 }
 
 /// Fails in words if a program that the load needs is missing.
@@ -97,7 +97,7 @@ pub(super) async fn connect(
         let peer = ExternalPeer::connect(mesh, agents, drill, number, kind, flow).await;
         external_peers.push(peer.with_context(|| format!("{} cannot be called", kind.words()))?);
     }
-    eventually("sipp and baresip are heard", CALL_TIMEOUT, async || {
+    eventually("audio arrives from sipp and baresip", CALL_TIMEOUT, async || {
         Ok((external_peers.iter().all(|g| g.caller.live().iter().any(is_heard))).then_some(()))
     })
     .await?;
@@ -172,7 +172,7 @@ impl ExternalPeer {
     }
 
     async fn hang_up(self, observed: &Observed<'_>, deadline: Instant) -> Result<PeerResult> {
-        // Who is slow takes the others' time, but what has come is always read.
+        // A slow peer uses up the shared deadline, but what has already arrived is always read.
         let left = || (deadline - endpoint::now()).max(CALL_TIMEOUT / 20);
         let report = self.report(left()).await?;
         let (kind, far) = match self.far {
@@ -181,13 +181,14 @@ impl ExternalPeer {
                 (Kind::Baresip, hung_up(*phone, report.talked, left()).await)
             }
         };
-        let ear = ear(&report, kind);
+        let caller_arrivals = caller_arrivals(&report, kind);
         let early = report.ended < observed.end;
-        let mut audio_result = figures::audio_result([&ear, &ear], early, observed.watch());
+        let mut audio_result =
+            figures::audio_result([&caller_arrivals, &caller_arrivals], early, observed.watch());
         if far.as_ref().is_ok_and(|hears| !hears) {
             audio_result.lost = audio_result.lost.or(Some(Lost::Silent));
         }
-        let end = format!("the caller's end: {:?}, {:?}", report.end, report.bye);
+        let end = format!("the call ended at the caller with {:?}, {:?}", report.end, report.bye);
         let bye_error = match (&report.end, report.bye, far) {
             (End::Completed, Some(Bye::Sent(Some(_))), Ok(_)) => None,
             (End::Completed, Some(Bye::Sent(Some(_))), Err(why)) => Some(format!("{why:#}")),
@@ -205,17 +206,17 @@ impl ExternalPeer {
             stale: report.stale.len(),
             audio_result,
         };
-        Ok(PeerResult { account, ear })
+        Ok(PeerResult { account, caller_arrivals })
     }
 
     /// The caller's report; a call whose BYE nobody answers is given up.
     async fn report(&self, timeout: Duration) -> Result<Report> {
         let report = async || Ok(self.caller.reports()?.pop());
-        if let Ok(report) = eventually("the call is over", timeout, report).await {
+        if let Ok(report) = eventually("the call ends", timeout, report).await {
             return Ok(report);
         }
         self.caller.give_up();
-        eventually("the call is given up", CALL_TIMEOUT, report).await
+        eventually("the call is abandoned", CALL_TIMEOUT, report).await
     }
 }
 
@@ -259,7 +260,7 @@ fn sipp(host: IpAddr, dir: &Path) -> Result<Running> {
 }
 
 /// What the caller heard of the far end.
-fn ear(report: &Report, kind: Kind) -> Arrivals {
+fn caller_arrivals(report: &Report, kind: Kind) -> Arrivals {
     let Some(packet_log) = &report.packet_log else { return Arrivals::new() };
     if kind == Kind::Sipp {
         return packet_log.voice(packet_log.talk_start);
@@ -286,5 +287,5 @@ async fn hung_up(mut phone: Baresip, talked: Duration, timeout: Duration) -> Res
     let tail = sound.get(sound.len().saturating_sub(wanted)..).unwrap_or_default();
     let alike = likeness(tail, &samples(Voice::English, tape::RATE_HZ)?).correlation;
     let heard = Duration::from_secs(sound.len() as u64 / u64::from(tape::RATE_HZ));
-    Ok(alike > ALIKE && heard + DEAF_MAX >= talked)
+    Ok(alike > ALIKE && heard + MISSING_AUDIO_MAX >= talked)
 }

@@ -91,7 +91,7 @@ impl Verb {
         let names = Self::ALL.map(|(name, _)| name).join(", ");
         match found {
             Some((_, verb)) => Ok(*verb),
-            None => bail!("{text:?} is nothing a drill can do; it can: {names}"),
+            None => bail!("{text:?} is not a fault; use one of: {names}"),
         }
     }
 }
@@ -139,7 +139,7 @@ impl Target {
                 Self::Upstream(pop(name)?, number)
             }
             _ => bail!(
-                "{text:?} is nothing; write pop NAME, app NAME, region NAME, region of leader, \
+                "{text:?} is not a target; write pop NAME, app NAME, region NAME, region of leader, \
                  control plane, control leader, upstream NAME/0 or all nodes"
             ),
         })
@@ -184,13 +184,13 @@ impl Fault {
             Verb::Upgrade => matches!(self.target, T::All | T::ControlPlane | T::Pop(_)),
             Verb::Restart => matches!(self.target, T::All | T::Pop(_)),
         };
-        ensure!(fits, "{} does not go with {:?}", self.verb, self.target.to_string());
+        ensure!(fits, "{} cannot be applied to {:?}", self.verb, self.target.to_string());
         match (self.verb, self.lasts) {
             (Verb::Pause | Verb::Flap, None) => {
-                bail!("for: a {} needs an end, as for = \"30s\"", self.verb)
+                bail!("for: a {} needs a duration, such as for = \"30s\"", self.verb)
             }
             (Verb::Restart | Verb::Upgrade, Some(_)) => {
-                bail!("for: a restart takes the time that it takes")
+                bail!("for: a restart has no fixed duration; remove this key")
             }
             _ => {}
         }

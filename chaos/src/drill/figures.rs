@@ -9,8 +9,8 @@ use proto::time::Instant;
 pub const SILENCE: Duration = Duration::from_millis(200);
 /// Sound that stops again within this time was not back.
 const STABLE: Duration = Duration::from_secs(2);
-/// A silence that a caller forgives; longer ones are the fault's.
-const BLIP: Duration = Duration::from_secs(1);
+/// Longest gap that is tolerated; longer ones are attributed to the fault.
+const TOLERATED_GAP: Duration = Duration::from_secs(1);
 /// Time between packets of a voice.
 const PTIME: Duration = Duration::from_millis(20);
 /// Share of the packets spoken afterwards that each side must hear.
@@ -43,20 +43,20 @@ pub enum Lost {
     /// A side heard nothing any more when the drill hung up.
     Silent,
     /// It was heard again, but too few packets of it.
-    Thin,
+    Intermittent,
     /// Both sides heard again, but not for long enough before the drill ended.
     TooLate,
 }
 
 impl Lost {
     /// All, for tables.
-    pub const ALL: [Self; 4] = [Self::Ended, Self::Silent, Self::Thin, Self::TooLate];
+    pub const ALL: [Self; 4] = [Self::Ended, Self::Silent, Self::Intermittent, Self::TooLate];
 
     pub const fn words(self) -> &'static str {
         match self {
             Self::Ended => "ended by itself",
             Self::Silent => "a side never heard again",
-            Self::Thin => "heard in pieces only",
+            Self::Intermittent => "heard in pieces only",
             Self::TooLate => "heard again too late",
         }
     }
@@ -64,7 +64,7 @@ impl Lost {
 
 /// The time a call was watched.
 #[derive(Debug, Clone, Copy)]
-pub struct Watch {
+pub struct WatchPeriod {
     pub fault: Instant,
     /// When the drill began to hang up.
     pub end: Instant,
@@ -73,23 +73,27 @@ pub struct Watch {
 }
 
 /// Judges a call by what its two sides heard; `ended`: a side ended before the drill hung up.
-pub fn audio_result(ears: [&Arrivals; 2], ended: bool, watch: Watch) -> AudioResult {
-    let gap = ears.iter().map(|ear| longest_gap(ear, watch)).max().unwrap_or_default();
-    let mut silences: Vec<(Instant, Instant)> =
-        ears.iter().flat_map(|ear| gaps(ear, watch)).filter(|(a, b)| *b - *a > SILENCE).collect();
+pub fn audio_result(ears: [&Arrivals; 2], ended: bool, watch: WatchPeriod) -> AudioResult {
+    let gap =
+        ears.iter().map(|arrivals_in| longest_gap(arrivals_in, watch)).max().unwrap_or_default();
+    let mut silences: Vec<(Instant, Instant)> = ears
+        .iter()
+        .flat_map(|arrivals_in| gaps(arrivals_in, watch))
+        .filter(|(a, b)| *b - *a > SILENCE)
+        .collect();
     silences.sort_unstable();
     let episodes = merge(&silences);
     let silent = episodes.iter().map(|(from, to)| *to - *from).max().unwrap_or_default();
-    let long = episodes.iter().rev().find(|(from, to)| *to - *from > BLIP);
+    let long = episodes.iter().rev().find(|(from, to)| *to - *from > TOLERATED_GAP);
     let back = long.map_or(watch.fault, |(_, to)| *to);
     // Short silences before the time that counts show in the figures.
     let listened = back.max(Instant::from_nanos(
         watch.end.as_nanos().saturating_sub(watch.two_way.as_nanos().try_into().unwrap_or(0)),
     ));
-    let at_end = |ear: &&Arrivals| {
-        let before = ear.partition_point(|at| *at < watch.end);
-        let last = before.checked_sub(1).and_then(|i| ear.get(i));
-        last.is_none_or(|last| watch.end - *last > BLIP)
+    let at_end = |arrivals_in: &&Arrivals| {
+        let before = arrivals_in.partition_point(|at| *at < watch.end);
+        let last = before.checked_sub(1).and_then(|i| arrivals_in.get(i));
+        last.is_none_or(|last| watch.end - *last > TOLERATED_GAP)
     };
     let lost = if ended {
         Some(Lost::Ended)
@@ -97,18 +101,25 @@ pub fn audio_result(ears: [&Arrivals; 2], ended: bool, watch: Watch) -> AudioRes
         Some(Lost::Silent)
     } else if watch.end - back < watch.two_way {
         Some(Lost::TooLate)
-    } else if ears.iter().any(|ear| share(ear, listened, watch.end) < HEARD_AFTER_MIN) {
-        Some(Lost::Thin)
+    } else if ears
+        .iter()
+        .any(|arrivals_in| share(arrivals_in, listened, watch.end) < HEARD_AFTER_MIN)
+    {
+        Some(Lost::Intermittent)
     } else {
         None
     };
-    let whole =
-        ears.iter().map(|ear| whole_from(ear, watch) - watch.fault).max().unwrap_or_default();
+    let whole = ears
+        .iter()
+        .map(|arrivals_in| whole_from(arrivals_in, watch) - watch.fault)
+        .max()
+        .unwrap_or_default();
     AudioResult { gap, silent, whole, lost }
 }
 
-fn whole_from(ear: &Arrivals, watch: Watch) -> Instant {
-    let after = ear.get(ear.partition_point(|at| *at < watch.fault)..).unwrap_or_default();
+fn whole_from(arrivals_in: &Arrivals, watch: WatchPeriod) -> Instant {
+    let after =
+        arrivals_in.get(arrivals_in.partition_point(|at| *at < watch.fault)..).unwrap_or_default();
     let whole = after.windows(WHOLE_PACKETS).find_map(|packets| {
         let first = *packets.first()?;
         let last = *packets.last()?;
@@ -119,12 +130,13 @@ fn whole_from(ear: &Arrivals, watch: Watch) -> Instant {
 }
 
 /// Times between two packets that end after the fault, and the one that goes on at the end.
-fn gaps(ear: &Arrivals, watch: Watch) -> Vec<(Instant, Instant)> {
-    let first = ear.partition_point(|at| *at < watch.fault);
-    // Whoever heard nothing before is silent since the fault.
-    let mut last = first.checked_sub(1).and_then(|i| ear.get(i)).copied().unwrap_or(watch.fault);
+fn gaps(arrivals_in: &Arrivals, watch: WatchPeriod) -> Vec<(Instant, Instant)> {
+    let first = arrivals_in.partition_point(|at| *at < watch.fault);
+    // A side that received nothing before counts as silent since the fault.
+    let mut last =
+        first.checked_sub(1).and_then(|i| arrivals_in.get(i)).copied().unwrap_or(watch.fault);
     let mut found = Vec::new();
-    let after = ear.get(first..).unwrap_or_default().iter().copied();
+    let after = arrivals_in.get(first..).unwrap_or_default().iter().copied();
     for at in after.take_while(|at| *at < watch.end).chain([watch.end]) {
         found.push((last, at));
         last = at;
@@ -132,8 +144,8 @@ fn gaps(ear: &Arrivals, watch: Watch) -> Vec<(Instant, Instant)> {
     found
 }
 
-fn longest_gap(ear: &Arrivals, watch: Watch) -> Duration {
-    gaps(ear, watch).into_iter().map(|(from, to)| to - from).max().unwrap_or_default()
+fn longest_gap(arrivals_in: &Arrivals, watch: WatchPeriod) -> Duration {
+    gaps(arrivals_in, watch).into_iter().map(|(from, to)| to - from).max().unwrap_or_default()
 }
 
 /// Silences with less than [`STABLE`] between them are one.
@@ -149,8 +161,8 @@ fn merge(silences: &[(Instant, Instant)]) -> Vec<(Instant, Instant)> {
 }
 
 /// Share of the packets spoken in this time that were heard.
-fn share(ear: &Arrivals, from: Instant, to: Instant) -> f64 {
-    let heard = ear.iter().filter(|at| (from..to).contains(at)).count();
+fn share(arrivals_in: &Arrivals, from: Instant, to: Instant) -> f64 {
+    let heard = arrivals_in.iter().filter(|at| (from..to).contains(at)).count();
     let spoken = (to - from).as_secs_f64() / PTIME.as_secs_f64();
     if spoken < 1.0 { 0.0 } else { heard as f64 / spoken }
 }
@@ -171,7 +183,7 @@ pub struct Second {
 /// Second by second, `before` the fault to the end of the watch; `mos` of a share of lost packets.
 pub fn seconds(
     calls: &[[&Arrivals; 2]],
-    watch: Watch,
+    watch: WatchPeriod,
     before: u32,
     mos: impl Fn(f64) -> f64,
 ) -> Vec<Second> {
@@ -184,7 +196,7 @@ pub fn seconds(
     let mut heard = vec![0.0; whole];
     let mut rated = vec![0.0; whole];
     for ears in calls {
-        let counts = ears.map(|ear| count(ear, begin, whole, SECOND));
+        let counts = ears.map(|arrivals_in| count(arrivals_in, begin, whole, SECOND));
         for second in 0..whole {
             let of = |counts: &Vec<u32>| {
                 f64::from(counts.get(second).copied().unwrap_or(0)).min(50.0) / 50.0
@@ -207,9 +219,9 @@ pub fn seconds(
         .collect()
 }
 
-fn count(ear: &Arrivals, begin: Instant, whole: usize, step: Duration) -> Vec<u32> {
+fn count(arrivals_in: &Arrivals, begin: Instant, whole: usize, step: Duration) -> Vec<u32> {
     let mut counts = vec![0; whole];
-    for at in ear.iter().filter(|at| **at >= begin) {
+    for at in arrivals_in.iter().filter(|at| **at >= begin) {
         let second = (*at - begin).as_nanos() / step.as_nanos();
         if let Some(count) = usize::try_from(second).ok().and_then(|s| counts.get_mut(s)) {
             *count += 1;
@@ -254,19 +266,19 @@ mod tests {
     }
 
     /// Packets every 20 ms in these spans of ms.
-    fn ear(spans: &[(u64, u64)]) -> Arrivals {
+    fn arrivals_in(spans: &[(u64, u64)]) -> Arrivals {
         spans.iter().flat_map(|(from, to)| (*from..*to).step_by(20)).map(ms).collect()
     }
 
-    const WATCH: Watch =
-        Watch { fault: ms_at(10_000), end: ms_at(30_000), two_way: Duration::from_secs(10) };
+    const WATCH: WatchPeriod =
+        WatchPeriod { fault: ms_at(10_000), end: ms_at(30_000), two_way: Duration::from_secs(10) };
 
     const fn ms_at(n: u64) -> Instant {
         Instant::from_millis(n)
     }
 
     fn judge(a: &[(u64, u64)], b: &[(u64, u64)]) -> AudioResult {
-        audio_result([&ear(a), &ear(b)], false, WATCH)
+        audio_result([&arrivals_in(a), &arrivals_in(b)], false, WATCH)
     }
 
     #[test]
@@ -276,7 +288,8 @@ mod tests {
             sent().map(|at| ms(if at < 15_000 { at / 500 * 500 + 500 } else { at })).collect();
         let holes: Arrivals = sent().filter(|at| *at > 15_000 || at % 200 != 0).map(ms).collect();
         let clean: Arrivals = sent().map(ms).collect();
-        let whole = |ear| audio_result([&clean, ear], false, WATCH).whole.as_millis();
+        let whole =
+            |arrivals_in| audio_result([&clean, arrivals_in], false, WATCH).whole.as_millis();
         assert_eq!([whole(&clean), whole(&bursts), whole(&holes)], [0, 5_000, 4_620]);
     }
 
@@ -323,17 +336,17 @@ mod tests {
         assert_eq!(judge(&[], &[]).lost, Some(Lost::Silent));
         assert_eq!(judge(&[], &[]).gap, Duration::from_secs(20));
         assert_eq!(judge(&all, &[(0, 10_000), (21_000, 30_000)]).lost, Some(Lost::TooLate));
-        let ears = [&ear(&all), &ear(&all)];
+        let ears = [&arrivals_in(&all), &arrivals_in(&all)];
         assert_eq!(audio_result(ears, true, WATCH).lost, Some(Lost::Ended));
         // Each second packet only, but never 200 ms without one.
         let thin: Arrivals = (0..30_000).step_by(40).map(ms).collect();
-        assert_eq!(audio_result([&thin, &thin], false, WATCH).lost, Some(Lost::Thin));
+        assert_eq!(audio_result([&thin, &thin], false, WATCH).lost, Some(Lost::Intermittent));
     }
 
     #[test]
     fn seconds_count_calls_that_both_sides_hear() {
-        let all = ear(&[(0, 30_000)]);
-        let half = ear(&[(0, 10_000), (15_000, 30_000)]);
+        let all = arrivals_in(&[(0, 30_000)]);
+        let half = arrivals_in(&[(0, 10_000), (15_000, 30_000)]);
         let calls = [[&all, &all], [&all, &half]];
         let seconds = seconds(&calls, WATCH, 3, |loss| 4.0 - loss);
         assert_eq!(seconds.len(), 23);
@@ -342,7 +355,7 @@ mod tests {
         assert_eq!((silent.alive, silent.heard, silent.mos), (1, 0.75, 3.75));
         assert_eq!(seconds.last().unwrap().alive, 2);
         // A fault right after the clock began.
-        let early = Watch { fault: ms(2_500), end: ms(6_000), ..WATCH };
+        let early = WatchPeriod { fault: ms(2_500), end: ms(6_000), ..WATCH };
         let seconds = self::seconds(&[[&all, &all]], early, 5, |loss| loss);
         assert_eq!((seconds.len(), seconds[0].at, seconds[0].alive), (5, -2, 1));
     }

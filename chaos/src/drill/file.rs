@@ -39,7 +39,7 @@ pub struct Drill {
     pub shedding: bool,
     /// What is built.
     pub mesh: Regions,
-    /// Who talks.
+    /// The calls that a drill places.
     pub load: Load,
     /// What happens, in order of time.
     pub faults: Vec<Fault>,
@@ -197,7 +197,7 @@ pub struct NewCalls {
 pub struct Abort {
     /// From the first call to the last word.
     pub longer_than: Duration,
-    /// How long after the last fault calls may be silent before nobody waits any more.
+    /// How long after the last fault calls may be silent before the drill gives up.
     pub silent_for: Duration,
 }
 
@@ -358,15 +358,18 @@ impl Drill {
     fn check_menu(&self) -> Result<()> {
         let Load { codec, flows, shares, sipp, baresip, new, .. } = &self.load;
         let is_plain = *shares == Shares::default() && sipp + baresip == 0 && new.is_none();
-        ensure!(is_plain && flows.len() == 1, "[load]: no other flows or kinds of calls");
+        ensure!(is_plain && flows.len() == 1, "[load]: remove other flows and kinds of calls");
         ensure!(*codec == crate::endpoint::prompts::CODEC, "[load]: write codec = \"PCMA\"");
-        ensure!(!self.mesh.carriers.need_tls(), "[mesh]: no carrier with TLS");
-        ensure!(self.mesh.regions.iter().any(|r| !r.apps.is_empty()), "[mesh]: give a region apps");
+        ensure!(!self.mesh.carriers.need_tls(), "[mesh]: carriers with TLS are not supported");
+        ensure!(
+            self.mesh.regions.iter().any(|r| !r.apps.is_empty()),
+            "[mesh]: add apps to a region"
+        );
         for Fault { verb, target, lasts, .. } in &self.faults {
             let is_node = matches!(target, Target::App(_) | Target::Pop(_));
             ensure!(
                 *verb == Verb::Kill && is_node && lasts.is_none(),
-                "[[fault]]: only kill of a pop or an app, without for"
+                "[[fault]]: only kill of a pop or an app is supported, without for"
             );
         }
         Ok(())
@@ -393,14 +396,14 @@ impl RawDrill {
             let has_menu = load.flows.iter().any(|flow| flow.to == MENU);
             ensure!(
                 !has_external_peers && !has_menu,
-                "[load]: phones: only without sipp, baresip and menus"
+                "[load]: phones: cannot be combined with sipp, baresip or menus"
             );
         }
         ensure!(
             !has_external_peers || !mesh.carriers.need_tls(),
-            "[load]: sipp, baresip: only where no carrier has TLS"
+            "[load]: sipp, baresip: cannot be combined with a TLS carrier"
         );
-        ensure!(!self.fault.is_empty(), "[[fault]]: a drill without a fault shows nothing");
+        ensure!(!self.fault.is_empty(), "[[fault]]: a drill needs at least one fault");
         let mut faults = (1..)
             .zip(self.fault)
             .map(|(n, fault)| fault.checked(&mesh).with_context(|| format!("[[fault]] number {n}")))
@@ -409,7 +412,7 @@ impl RawDrill {
         let abort = self.abort.checked().context("[abort]")?;
         let verdict = self.verdict.checked().context("[verdict]")?;
         if verdict.new_calls.is_some() {
-            ensure!(load.new.is_some(), "verdict.new_calls: there are none; add [load.new]");
+            ensure!(load.new.is_some(), "verdict.new_calls: needs a [load.new] section");
         }
         // Lines of a file are no lines of a page.
         let about = self.about.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -437,28 +440,28 @@ impl RawMesh {
         for raw in self.region {
             ensure!(!raw.pops.is_empty(), "region {}: pops: name at least one", raw.name);
             for pop in &raw.pops {
-                ensure!(pops.insert(pop.clone()), "region {}: POP {pop} stands twice", raw.name);
+                ensure!(pops.insert(pop.clone()), "region {}: POP {pop} is listed twice", raw.name);
             }
             let control = raw.control.unwrap_or(1);
             regions.push(Region { name: raw.name, pops: raw.pops, control, apps: raw.apps });
         }
-        ensure!(pops.len() >= 2, "region: a mesh needs two POPs or more, here are {}", pops.len());
+        ensure!(pops.len() >= 2, "region: a mesh needs two POPs or more, but has {}", pops.len());
         ensure!(
             pops.len() <= POPS_MAX,
-            "region: the lab holds {POPS_MAX} POPs, here are {}",
+            "region: the lab supports at most {POPS_MAX} POPs, not {}",
             pops.len()
         );
         let mut names = pops.clone();
         for node in regions.iter().flat_map(|region| &region.apps) {
-            ensure!(names.insert(node.clone()), "region: apps: {node} stands twice");
+            ensure!(names.insert(node.clone()), "region: apps: {node} is listed twice");
         }
         let control: u8 = regions.iter().map(|r| r.control).sum();
         ensure!(
             control % 2 == 1,
-            "region: {control} control nodes; raft wants an odd number: 1, 3 or 5"
+            "region: {control} control nodes; raft needs an odd number: 1, 3 or 5"
         );
         let upstreams = self.upstreams.unwrap_or(1);
-        ensure!((1..=4).contains(&upstreams), "upstreams = {upstreams}: 1 to 4");
+        ensure!((1..=4).contains(&upstreams), "upstreams = {upstreams}: must be 1 to 4");
         Ok(Regions {
             regions,
             rtt: duration(&self.rtt).context("rtt")?,
@@ -472,16 +475,24 @@ impl RawMesh {
 
 impl RawLoad {
     fn checked(self, pops: &BTreeSet<&str>) -> Result<Load> {
-        ensure!((1..=CALLS_MAX).contains(&self.calls), "calls = {}: 1 to {CALLS_MAX}", self.calls);
-        ensure!((1..=200).contains(&self.per_second), "per_second = {}: 1 to 200", self.per_second);
+        ensure!(
+            (1..=CALLS_MAX).contains(&self.calls),
+            "calls = {}: use 1 to {CALLS_MAX}",
+            self.calls
+        );
+        ensure!(
+            (1..=200).contains(&self.per_second),
+            "per_second = {}: use 1 to 200",
+            self.per_second
+        );
         let name = self.codec.unwrap_or_else(|| "PCMU".into());
         let codec = Codec::from_name(&name)
-            .with_context(|| format!("codec = {name:?}: PCMU, PCMA, G722 or opus"))?;
-        ensure!(!self.flows.is_empty(), "flows: name one at least, as \"fra1 > sin1\"");
+            .with_context(|| format!("codec = {name:?}: must be PCMU, PCMA, G722 or opus"))?;
+        ensure!(!self.flows.is_empty(), "flows: name at least one, such as \"fra1 > sin1\"");
         let flow = |text: &String| -> Result<Flow> {
             let (from, to) = text
                 .split_once('>')
-                .with_context(|| format!("flows: {text:?} is none; write \"fra1 > sin1\""))?;
+                .with_context(|| format!("flows: {text:?} is not a flow; write \"fra1 > sin1\""))?;
             for pop in [from.trim()].into_iter().chain(Some(to.trim()).filter(|to| *to != MENU)) {
                 let all = pops.iter().copied().collect::<Vec<_>>().join(", ");
                 ensure!(pops.contains(pop), "flows: no POP {pop:?} in {text:?}; there are {all}");
@@ -497,16 +508,16 @@ impl RawLoad {
             transcoded: share(self.transcoded, "transcoded")?,
         };
         let sum = shares.sum();
-        ensure!(sum <= 100.0, "held, srtp, stubborn, transcoded: {sum} % together; 100 % at most");
+        ensure!(sum <= 100.0, "held, srtp, stubborn, transcoded: sum is {sum} %; 100 % at most");
         // What arrives is compared as a waveform, and others keep none.
         let comparable = shares.transcoded == 0.0 || matches!(codec, Codec::Pcmu | Codec::Pcma);
         ensure!(comparable, "transcoded: only with codec = \"PCMU\" or \"PCMA\"");
         for (name, count) in [("sipp", self.sipp), ("baresip", self.baresip)] {
-            ensure!(count <= EXTERNAL_PEERS_MAX, "{name} = {count}: 0 to {EXTERNAL_PEERS_MAX}");
+            ensure!(count <= EXTERNAL_PEERS_MAX, "{name} = {count}: use 0 to {EXTERNAL_PEERS_MAX}");
         }
         let new = self.new.map(|new| -> Result<NewCalls> {
             let fits = (0.1..=100.0).contains(&new.per_second);
-            ensure!(fits, "new.per_second = {}: 0.1 to 100", new.per_second);
+            ensure!(fits, "new.per_second = {}: must be 0.1 to 100", new.per_second);
             let talk = duration(&new.talk).context("new.talk")?;
             Ok(NewCalls { per_second: new.per_second, talk })
         });
@@ -545,7 +556,7 @@ impl RawAbort {
             silent_for: read(self.silent_for, "silent_for", Duration::from_secs(20))?,
         };
         if abort.longer_than > Duration::from_secs(3_600) {
-            bail!("longer_than: no drill lasts longer than an hour (60min)");
+            bail!("longer_than: must be an hour (60min) at most");
         }
         Ok(abort)
     }

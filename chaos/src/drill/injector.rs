@@ -77,14 +77,14 @@ impl FaultInjector {
             (Verb::Silence, _) => {
                 for node in nodes {
                     if let Node::Pop(pop) = node {
-                        self.shut(mesh, pop, None, undo);
+                        self.set_blocked(mesh, pop, None, undo);
                     }
                 }
                 signal(mesh, nodes, undo)
             }
             (Verb::Cut, _) => {
                 if let Target::Upstream(pop, number) = target {
-                    self.shut(mesh, pop, Some(*number), undo);
+                    self.set_blocked(mesh, pop, Some(*number), undo);
                 }
                 Ok(())
             }
@@ -107,7 +107,7 @@ impl FaultInjector {
     }
 
     /// Nothing reaches or leaves the overlay of a POP (or one upstream of it), or all does again.
-    fn shut(&mut self, mesh: &Mesh, pop: &str, only: Option<u8>, over: bool) {
+    fn set_blocked(&mut self, mesh: &Mesh, pop: &str, only: Option<u8>, over: bool) {
         let Some(wan) = mesh.wan() else { return };
         let both = self.directions(mesh, pop, only, None);
         let both = both.into_iter().flat_map(|(a, b)| [(a.clone(), b.clone()), (b, a)]);

@@ -89,25 +89,25 @@ const QUICK_FAULT: Duration = Duration::from_secs(30);
 /// Options of `chaos run`.
 #[derive(Args, Debug, Clone)]
 pub struct Options {
-    /// A drill of `chaos drills`, or a file
+    /// A drill that `chaos drills` lists, or a drill file
     #[arg(value_name = "NAME|FILE")]
     pub drill: String,
-    /// Calls, in place of what the drill says
+    /// Number of calls, overriding the drill's own
     #[arg(long, value_name = "N")]
     pub calls: Option<u32>,
-    /// For losses, ports and voices
+    /// Random seed for packet loss, ports and voices
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub seed: u64,
-    /// So many runs, each with a mesh of its own; figures are of all together
+    /// Number of runs, each with its own mesh; the report combines them
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub repeat: u32,
-    /// So many runs at once: while the calls of some are listened to, the next one begins
+    /// Number of overlapping runs: the next one starts while earlier calls are still monitored
     #[arg(long, value_name = "N", default_value_t = 1)]
     pub together: u8,
-    /// Listen for 10 s afterwards only, and shorten faults to 30 s
+    /// Monitor calls for only 10 s after recovery, and shorten faults to 30 s
     #[arg(long)]
     pub quick: bool,
-    /// Switch the defences against sick hosts off, to see the drill fail without them
+    /// Disable the protections against unhealthy hosts, to see the drill fail without them
     #[arg(long)]
     pub undefended: bool,
     /// Write the report (NAME.html, NAME.json) into this directory
@@ -119,10 +119,10 @@ pub struct Options {
     /// Keep configurations, certificates, data and logs of each run in this (new or empty) directory
     #[arg(long, value_name = "DIR")]
     pub keep_dir: Option<PathBuf>,
-    /// Where control-plane, pop-node and meshctl are [default: beside this program]
+    /// Directory of control-plane, pop-node and meshctl [default: beside this program]
     #[arg(long, value_name = "DIR")]
     pub bin_dir: Option<PathBuf>,
-    /// For a drill that upgrades: where the programs of the earlier release are
+    /// Directory of the earlier release's programs, for an upgrade drill
     #[arg(long, value_name = "DIR")]
     pub from: Option<PathBuf>,
 }
@@ -153,7 +153,10 @@ pub fn find(drill: &str) -> Result<Drill> {
     let path = Path::new(drill);
     let names: Vec<&str> = BUILT_IN.iter().map(|(name, _)| *name).collect();
     let text = std::fs::read_to_string(path).with_context(|| {
-        format!("{drill} is no file that can be read, and no drill; there are {}", names.join(", "))
+        format!(
+            "{drill} is neither a readable file nor a built-in drill; the drills are {}",
+            names.join(", ")
+        )
     })?;
     let name = path.file_stem().unwrap_or_default().to_string_lossy();
     Drill::parse(&name, &text)
@@ -170,11 +173,14 @@ pub fn list() -> Result<Vec<String>> {
 pub async fn run(options: &Options, screen: &mut Screen) -> Result<bool> {
     let mut drill = find(&options.drill)?;
     if let Some(calls) = options.calls {
-        ensure!((1..=1_500).contains(&calls), "--calls: 1 to 1500");
+        ensure!((1..=1_500).contains(&calls), "--calls must be 1 to 1500");
         drill.load.calls = calls;
     }
-    ensure!((1..=100).contains(&options.repeat), "--repeat: 1 to 100");
-    ensure!((1..=TOGETHER_MAX).contains(&options.together), "--together: 1 to {TOGETHER_MAX}");
+    ensure!((1..=100).contains(&options.repeat), "--repeat must be 1 to 100");
+    ensure!(
+        (1..=TOGETHER_MAX).contains(&options.together),
+        "--together must be 1 to {TOGETHER_MAX}"
+    );
     drill.sickness &= !options.undefended;
     drill.shedding &= !options.undefended;
     if options.quick {
@@ -234,8 +240,15 @@ pub struct Settings {
 pub async fn perform(drill: Drill, settings: &Settings, screen: &mut Screen) -> Result<Outcome> {
     let upgrades = drill.faults.iter().any(|step| step.verb == fault::Verb::Upgrade);
     match settings.from {
-        None => ensure!(!upgrades, "--from DIR: say where the earlier release's programs are"),
-        Some(_) => ensure!(upgrades, "--from: {} upgrades nothing; try upgrade", drill.name),
+        None => ensure!(
+            !upgrades,
+            "--from DIR is required: the directory of the earlier release's programs"
+        ),
+        Some(_) => ensure!(
+            upgrades,
+            "--from: {} is not an upgrade drill; try chaos run upgrade",
+            drill.name
+        ),
     }
     screen.line(&format!("{}: {}", drill.name, drill.title));
     let mut runs = if settings.together <= 1 || settings.repeat <= 1 {
@@ -305,13 +318,14 @@ async fn lane(
                 false => runner::run(drill, &context, turn, screen).await,
             }
         });
-        let run = run.await.with_context(|| format!("not over after {limit:?}"))??;
+        let run =
+            run.await.with_context(|| format!("the run did not finish within {limit:?}"))??;
         runs.push((number, run));
     }
     Ok(runs)
 }
 
-/// One node after the other, as an operator would; nobody watches.
+/// One node after the other, as an operator would, without recording a timeline.
 pub(crate) async fn restart(mesh: &mut lab::Mesh, nodes: &[lab::Node]) -> Result<()> {
     restart::all(mesh, nodes, &timeline::Timeline::default(), &mut Screen::none()).await
 }
@@ -382,7 +396,7 @@ mod tests {
             ("title =", "titel =", "titel"),
             ("two_way_for = \"60s\"", "two_way_for = \"60\"", "two_way_for"),
             ("\"pop fra1\"", "\"pop nowhere\"", "there are fra1"),
-            ("\"kill\"", "\"hurt\"", "it can: cut, drain, kill"),
+            ("\"kill\"", "\"hurt\"", "use one of: cut, drain, kill"),
             ("fra1 > sin1", "fra1 > sing1", "no POP \"sing1\""),
             ("calls = 200", "calls = 0", "1 to 1500"),
             ("codec = \"PCMU\"", "codec = \"MP3\"", "PCMU, PCMA"),

@@ -42,7 +42,7 @@ fn enter(index: &mut RecordIndex, pop: &str, text: &str) -> Result<()> {
     for line in whole.lines() {
         let record: Value = serde_json::from_str(line)?;
         let field = |name: &str| record.get(name).and_then(Value::as_str).unwrap_or_default();
-        // Attempts that nobody answered are recorded, too: callers try other ways in.
+        // Attempts that nobody answered are recorded, too: callers try other POPs.
         let billed = matches!(field("role"), "ingress" | "local");
         if !billed || record.get("answered").is_none_or(Value::is_null) {
             continue;

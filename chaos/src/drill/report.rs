@@ -17,7 +17,7 @@ const SHOWN: usize = 60;
 
 /// Writes page and JSON into a directory; where the page is.
 pub fn write(outcome: &Outcome, dir: &Path) -> Result<PathBuf> {
-    std::fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
+    std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     let save = |ending: &str, text: String| -> Result<PathBuf> {
         let path = dir.join(format!("{}.{ending}", outcome.drill.name));
         std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
@@ -141,7 +141,7 @@ background:var(--card);border-radius:4px;margin:18px 0}.verdict b{font-size:19px
 table{border-collapse:collapse;width:100%}td,th{padding:5px 10px 5px 0;text-align:left;
 border-bottom:1px solid var(--line);vertical-align:top}th{color:var(--soft);font-weight:500;font-size:13px}
 td.n,th.n{text-align:right;white-space:nowrap;font-variant-numeric:tabular-nums}
-tr.told td{color:var(--soft)}svg{width:100%;height:auto;display:block}
+tr.info td{color:var(--soft)}svg{width:100%;height:auto;display:block}
 svg text{font-size:11px;fill:var(--soft)}svg text.count{fill:var(--ink);font-weight:600}
 .bar{fill:var(--alive)}line.axis{stroke:var(--soft)}line.grid{stroke:var(--line)}
 line.mark{stroke:var(--bad);stroke-dasharray:4 3}svg text.mark{fill:var(--bad)}
@@ -172,13 +172,13 @@ fn page(outcome: &Outcome) -> String {
     html.push_str(
         "<h2>How this was measured</h2><p>Real processes on one machine; a WAN in user space \
          between the POPs' overlay addresses. Carriers are user agents that speak a recording and \
-         compare each packet they hear with what the other side said just then: silence, noise, \
+         compare each packet they hear with what the other side sent at that time: silence, noise, \
          repetitions and other calls do not count as heard. Transcoded calls, in which no packet \
-         arrives as it was said, are compared by waveform, and by loudness in pauses. Of calls to sipp \
-         and baresip the caller's ear counts for both sides: sipp says back what it hears, and what \
-         baresip heard last must be the caller. In a menu only the prompt that the caller chose \
-         counts, or any packet for one who is typing. Lost calls stay in all percentiles, with \
-         their silence until the end. The ways between POPs and control nodes have no delay in this \
+         arrives as it was sent, are compared by waveform, and by loudness in pauses. For calls to sipp \
+         and baresip the caller's audio counts for both sides: sipp echoes what it receives, and what \
+         baresip received last must be the caller's voice. In a menu only the prompt that the caller chose \
+         counts, or any packet while the caller sends DTMF. Lost calls stay in all percentiles, with \
+         their silence until the end. The links between POPs and control nodes have no delay in this \
          lab; a silent host is a stopped process that nothing reaches by the overlay.</p></main></html>\n",
     );
     html
@@ -226,7 +226,7 @@ fn figures(html: &mut String, outcome: &Outcome) {
     );
     for row in &outcome.rows {
         let (class, reached) = match (row.target, row.holds()) {
-            (None, _) => ("told", ""),
+            (None, _) => ("info", ""),
             (Some(_), true) => ("", "<span class='good'>yes</span>"),
             (Some(_), false) => ("", "<span class='bad'>no</span>"),
         };
@@ -266,7 +266,7 @@ fn charts(html: &mut String, outcome: &Outcome) {
         let _ok = write!(
             html,
             "<h2>Calls and MOS through the fault{title}</h2>{}",
-            svg::course(&run.seconds, calls, &marks)
+            svg::timeline_chart(&run.seconds, calls, &marks)
         );
     }
 }
@@ -301,7 +301,7 @@ fn lost(html: &mut String, outcome: &Outcome) {
     }
     if !calls.is_empty() {
         html.push_str(
-            "<details><summary>The calls</summary><table><tr><th>From</th><th>To</th><th>Way</th>\
+            "<details><summary>The calls</summary><table><tr><th>From</th><th>To</th><th>Flow</th>\
              <th class='n'>Silent</th><th class='n'>Re-INVITEs</th><th>What</th></tr>",
         );
         for call in calls.iter().take(SHOWN) {

@@ -34,7 +34,7 @@ pub(super) async fn all(
     Ok(())
 }
 
-/// Restarts these nodes with the programs in `bin_dir`; each must then tell another version.
+/// Restarts these nodes with the programs in `bin_dir`; each must then report a different version.
 pub(super) async fn upgrade(
     mesh: &mut Mesh,
     nodes: &[Node],
@@ -47,14 +47,14 @@ pub(super) async fn upgrade(
         let before = version(mesh, node).await?;
         let needs_drain = matches!(node, Node::Pop(_)) && before == HANGS_UP;
         if needs_drain {
-            mesh.meshctl(&["pop", "drain", &name]).await.context("the drill cannot go on")?;
+            mesh.meshctl(&["pop", "drain", &name]).await.context("the drill cannot continue")?;
             empty(mesh, node).await?;
         }
         let recipe = mesh.recipe_mut(node)?;
         recipe.program = bin_dir.join(recipe.program.file_name().unwrap_or_default());
         again(mesh, node, notes).await?;
         if needs_drain {
-            mesh.meshctl(&["pop", "uncordon", &name]).await.context("the drill cannot go on")?;
+            mesh.meshctl(&["pop", "uncordon", &name]).await.context("the drill cannot continue")?;
         }
         let after = version(mesh, node).await?;
         ensure!(after != before, "{node} runs {after} as before: give --from another release");
@@ -67,7 +67,7 @@ pub(super) async fn upgrade(
 
 /// As `systemctl restart` does it; returns when the node is back in the mesh.
 async fn again(mesh: &mut Mesh, node: &Node, notes: &Timeline) -> Result<()> {
-    keep_up(mesh, node, notes).await?;
+    wait_for_capacity(mesh, node, notes).await?;
     notes.add("drill", format!("{node} is stopped and started again"));
     if mesh.is_running(node) {
         mesh.signal(node, Signal::TERM)?;
@@ -84,7 +84,7 @@ async fn again(mesh: &mut Mesh, node: &Node, notes: &Timeline) -> Result<()> {
     mesh.restart(node)?;
     mesh.ready(BACK_TIMEOUT).await?;
     // It is healthy with the copy of its view, but guards no call before it has registered.
-    eventually(&format!("{pop} registers anew"), BACK_TIMEOUT, async || {
+    eventually(&format!("{pop} registers again"), BACK_TIMEOUT, async || {
         Ok((registration(mesh, pop).await?.epoch > before).then_some(()))
     })
     .await?;
@@ -92,11 +92,11 @@ async fn again(mesh: &mut Mesh, node: &Node, notes: &Timeline) -> Result<()> {
 }
 
 /// Waits while another POP cannot keep up: it would get more calls, and might be taken for lost.
-async fn keep_up(mesh: &Mesh, node: &Node, notes: &Timeline) -> Result<()> {
+async fn wait_for_capacity(mesh: &Mesh, node: &Node, notes: &Timeline) -> Result<()> {
     let deadline = Instant::now() + DRAIN_TIMEOUT;
     let mut is_reported = false;
     loop {
-        // Without a quorum nobody knows, and this restart may be what brings it back.
+        // Without a quorum this is unknown, and this restart may be what brings it back.
         let pops = mesh.client().pops().await.unwrap_or_default().pops;
         let mut pops = pops.into_iter().filter_map(|entry| entry.pop);
         let Some(pop) = pops.find(|pop| pop.lags() && Node::pop(&pop.pop_id) != *node) else {
@@ -129,7 +129,7 @@ async fn empty(mesh: &Mesh, node: &Node) -> Result<()> {
     let deadline = Instant::now() + DRAIN_TIMEOUT;
     loop {
         let text = admin::get(mesh.admin(node)?, "/status").await?;
-        let status: Value = serde_json::from_str(&text).context("/status is no JSON")?;
+        let status: Value = serde_json::from_str(&text).context("/status is not valid JSON")?;
         let calls = status.get("calls").and_then(Value::as_array).map_or(0, Vec::len);
         if calls == 0 {
             return Ok(());

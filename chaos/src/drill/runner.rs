@@ -35,11 +35,11 @@ const TICK: Duration = Duration::from_millis(50);
 pub(super) const AUDIO_MAX_AGE: Duration = Duration::from_millis(700);
 /// How long all calls may take to be up, beyond the time to place them.
 const UP_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long it may take until calls are on hold, or taken back.
+/// How long it may take until calls are on hold, or resumed.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(10);
 /// When what was refused is asked for again.
 const HOLD_AGAIN: Duration = Duration::from_secs(2);
-/// Held calls are taken back when all calls were heard for so long.
+/// Held calls are resumed once all calls have had audio for this long.
 const HELD_STILL: Duration = Duration::from_secs(2);
 /// All calls were heard for so long: what is left of a run is to listen.
 const SETTLED: Duration = Duration::from_secs(4);
@@ -114,7 +114,7 @@ pub(super) async fn run(
         None => Vec::new(),
         Some((stop, task)) => {
             stop.store(true, Ordering::Relaxed);
-            task.await.context("the callers broke")??
+            task.await.context("the task that places new calls failed")??
         }
     };
     runner.hang_up(&flows).await?;
@@ -210,7 +210,7 @@ impl<'a> Runner<'a> {
         let deadline = endpoint::now() + HOLD_TIMEOUT;
         self.hold(flows, true)?;
         while self.holding() < self.held(flows).count() {
-            ensure!(endpoint::now() < deadline, "{} calls are on hold only", self.holding());
+            ensure!(endpoint::now() < deadline, "only {} calls went on hold", self.holding());
             tokio::time::sleep(TICK).await;
         }
         Ok(())
@@ -341,7 +341,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Waits until every call that is still there was heard both ways for long enough, or until
-    /// nobody waits any more.
+    /// the wait has timed out.
     async fn watch(
         &mut self,
         screen: &mut Screen,
@@ -368,7 +368,7 @@ impl<'a> Runner<'a> {
             } else {
                 all_since = None;
             }
-            // Held calls are taken back where they are now; who is still there at the timeout, too.
+            // Held calls are resumed at their current POP, at the latest at the timeout.
             let still = all_since.is_some_and(|since| now - since >= HELD_STILL);
             let due = still || now - last >= self.drill.abort.silent_for;
             if held && (due || taken_back.is_some()) && self.holding() > 0 {
@@ -406,7 +406,7 @@ impl<'a> Runner<'a> {
         for task in done {
             let wait = tokio::time::timeout(Duration::from_secs(5), task).await;
             let output =
-                wait.context("the operator's command does not end")?.context("it broke")??;
+                wait.context("the meshctl command timed out")?.context("its task failed")??;
             let output = output.trim().lines().next_back().unwrap_or_default().to_owned();
             self.notes.add("meshctl", if output.is_empty() { "done".into() } else { output });
         }
@@ -516,7 +516,7 @@ pub(super) async fn held_twice(mesh: &Mesh) -> Vec<String> {
         if !mesh.is_running(&Node::pop(&site.id)) {
             continue;
         }
-        // A silent host answers nobody: what it holds, nobody hears.
+        // A silenced host does not respond, and the calls that it holds carry no audio.
         let Ok(text) = admin::get(site.admin, "/status").await else { continue };
         let Ok(status) = serde_json::from_str::<Value>(&text) else { continue };
         let calls = status.get("calls").and_then(Value::as_array).cloned().unwrap_or_default();

@@ -72,7 +72,7 @@ pub(super) async fn place(
         let live = agents.live();
         for index in &open {
             if let Some(placed) = all.get_mut(*index) {
-                placed.look(&agents, &live, now, new.talk)?;
+                placed.poll(&agents, &live, now, new.talk)?;
             }
         }
         open.retain(|i| all.get(*i).is_some_and(|p| p.answered.is_none() && !p.given_up));
@@ -94,7 +94,7 @@ fn is_up(sides: &[Option<Live>; 2]) -> bool {
 
 impl PlacedCall {
     /// Takes note of the answer, or tries the next POP.
-    fn look(
+    fn poll(
         &mut self,
         agents: &Agents,
         live: &BTreeMap<String, [Option<Live>; 2]>,
@@ -108,7 +108,7 @@ impl PlacedCall {
             self.answered = Some(now);
             return Ok(());
         }
-        // A call may be answered and over between two looks.
+        // A call may be answered and over between two polls.
         let over =
             agents.reports()?.iter().any(|report| report.from == from && report.number == number);
         let rings = live.get(&to).is_some_and(|sides| sides[1].is_some());

@@ -12,7 +12,7 @@ use super::file::Drill;
 use super::records::RecordIndex;
 use super::timeline::{day_ms, stamped};
 use super::units::{duration, percent};
-use super::verdict::{Bound, Flaw, Row, Run, none};
+use super::verdict::{Bound, Defect, Row, Run, none};
 use crate::endpoint::Report;
 use crate::lab::host_fault::HostFault;
 use crate::lab::{Mesh, Node, Topology};
@@ -54,7 +54,7 @@ pub(super) fn prepare(topology: &Topology, drill: &Drill) -> Result<Mesh> {
     Ok(mesh)
 }
 
-pub(super) fn flaws(reports: &[Report], index: &RecordIndex) -> Vec<Flaw> {
+pub(super) fn flaws(reports: &[Report], index: &RecordIndex) -> Vec<Defect> {
     let restless =
         reports.iter().filter(|side| side.moves.iter().filter(|m| m.answer == 200).count() > 1);
     let now = day_ms(SystemTime::now());
@@ -62,8 +62,8 @@ pub(super) fn flaws(reports: &[Report], index: &RecordIndex) -> Vec<Flaw> {
         |time: &&String| stamped(time).is_none_or(|at| (now + DAY_MS - at) % DAY_MS > DAY_MS / 2);
     let misdated = index.values().flat_map(|written| &written.ended).filter(is_ahead);
     restless
-        .map(|side| Flaw { row: MOVED_TWICE, words: side.to.clone() })
-        .chain(misdated.map(|time| Flaw { row: MISDATED, words: time.clone() }))
+        .map(|side| Defect { row: MOVED_TWICE, words: side.to.clone() })
+        .chain(misdated.map(|time| Defect { row: MISDATED, words: time.clone() }))
         .collect()
 }
 

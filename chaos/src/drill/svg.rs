@@ -58,7 +58,7 @@ fn time(ms: u64) -> String {
 }
 
 /// Calls alive and mean MOS, second by second; `marks`: ms after the first fault, and what.
-pub(super) fn course(seconds: &[Second], calls: usize, marks: &[(i64, String)]) -> String {
+pub(super) fn timeline_chart(seconds: &[Second], calls: usize, marks: &[(i64, String)]) -> String {
     const HEIGHT: f64 = 300.0;
     const TOP: f64 = 26.0;
     const FLOOR: f64 = 250.0;
@@ -162,13 +162,13 @@ mod tests {
     fn the_course_is_drawn_from_before_the_fault() {
         let second = |at, alive| Second { at, alive, heard: 1.0, mos: 4.5 };
         let seconds = [second(-2, 10), second(-1, 10), second(0, 5), second(1, 10)];
-        let svg = course(&seconds, 10, &[(0, "kill <pop>".into())]);
+        let svg = timeline_chart(&seconds, 10, &[(0, "kill <pop>".into())]);
         assert_eq!(svg.matches("<polyline").count(), 2);
         assert!(svg.contains("kill &lt;pop&gt;"));
         let alive = svg.split("class='alive' points='").nth(1).unwrap();
         let ys: Vec<&str> = alive.split('\'').next().unwrap().split(' ').collect();
         assert_eq!(ys.len(), 4);
         assert!(ys[1].ends_with(",26.0") && ys[2].ends_with(",138.0"), "{ys:?}");
-        assert!(course(&[], 0, &[]).ends_with("</svg>"));
+        assert!(timeline_chart(&[], 0, &[]).ends_with("</svg>"));
     }
 }

@@ -14,13 +14,13 @@ use crate::endpoint;
 use crate::lab::admin;
 use crate::lab::provision::Client;
 
-/// Pause between two looks at the list of POPs, and at one node's metrics.
+/// Interval at which the list of POPs and each node's metrics are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Events kept; later ones are dropped.
 const EVENTS_MAX: usize = 2_000;
 /// Lines of logs kept.
 const LINES_MAX: usize = 400;
-/// Metrics whose name holds one of these tell how calls move.
+/// Metrics whose name contains one of these describe failover.
 const FAILOVER_METRICS: [&str; 9] =
     ["adopt", "capsule", "claim", "cordon", "drain", "expired", "fenced", "guardian", "takeover"];
 
@@ -60,7 +60,7 @@ impl Drop for Monitor {
 }
 
 impl Monitor {
-    /// Looks at the control plane through this client, and at these nodes' metrics.
+    /// Polls the control plane through this client, and these nodes' metrics.
     pub(super) fn start(
         client: Client,
         nodes: Vec<(String, SocketAddr)>,
@@ -123,15 +123,15 @@ async fn metrics(node: String, address: SocketAddr, notes: Timeline) {
     }
 }
 
-/// Samples whose name tells how calls move.
+/// The samples of failover metrics.
 fn failover_metrics(text: &str) -> Vec<(String, f64)> {
     let sample = |line: &str| {
         let (name, value) = line.rsplit_once(' ')?;
         let bare = name.split('{').next()?;
         // Ages and sizes change all the time.
         let moves = !bare.contains("seconds") && !bare.contains("bytes");
-        let tells = FAILOVER_METRICS.iter().any(|word| bare.contains(word)) && moves;
-        tells.then(|| Some((name.to_owned(), value.parse().ok()?)))?
+        let is_relevant = FAILOVER_METRICS.iter().any(|word| bare.contains(word)) && moves;
+        is_relevant.then(|| Some((name.to_owned(), value.parse().ok()?)))?
     };
     text.lines().filter(|line| !line.starts_with('#')).filter_map(sample).collect()
 }
@@ -147,8 +147,8 @@ pub(super) fn logged(dir: &Path, since: SystemTime) -> Vec<String> {
         for line in text.lines() {
             let Some(at) = stamped(line).filter(|at| *at >= since) else { continue };
             let lower = line.to_ascii_lowercase();
-            let tells = line.contains("WARN") || line.contains("ERROR");
-            if tells || FAILOVER_METRICS.iter().any(|word| lower.contains(word)) {
+            let is_relevant = line.contains("WARN") || line.contains("ERROR");
+            if is_relevant || FAILOVER_METRICS.iter().any(|word| lower.contains(word)) {
                 let after = (at - since) as f64 / 1e3;
                 let words = line.split_once(' ').map_or(line, |(_, words)| words).trim();
                 found.push((at, format!("{after:8.2} s  {node}: {words}")));

@@ -13,18 +13,20 @@ pub(crate) fn duration(text: &str) -> Result<Duration> {
         "ms" => 0.001,
         "s" => 1.0,
         "min" => 60.0,
-        _ => anyhow::bail!("{text:?} is no duration: write 200ms, 5s or 10min"),
+        _ => anyhow::bail!("{text:?} is not a duration: write 200ms, 5s or 10min"),
     };
-    let number: f64 = number.parse().with_context(|| format!("{text:?} begins with no number"))?;
+    let number: f64 =
+        number.parse().with_context(|| format!("{text:?} does not begin with a number"))?;
     Duration::try_from_secs_f64(number * seconds).with_context(|| format!("{text:?} is too long"))
 }
 
 /// A share in percent.
 pub(crate) fn percent(text: &str) -> Result<f64> {
     let number = text.trim().strip_suffix('%').map(str::trim);
-    let number = number.with_context(|| format!("{text:?} is no share: write 99.5 %"))?;
-    let number: f64 = number.parse().with_context(|| format!("{text:?} begins with no number"))?;
-    ensure!((0.0..=100.0).contains(&number), "{text:?}: a share is 0 to 100 %");
+    let number = number.with_context(|| format!("{text:?} is not a percentage: write 99.5 %"))?;
+    let number: f64 =
+        number.parse().with_context(|| format!("{text:?} does not begin with a number"))?;
+    ensure!((0.0..=100.0).contains(&number), "{text:?}: must be 0 to 100 %");
     Ok(number)
 }
 

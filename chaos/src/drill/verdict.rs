@@ -59,7 +59,7 @@ pub struct Event {
 
 /// Something that went wrong for a caller in a menu, or at a sick host.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Flaw {
+pub struct Defect {
     /// The name of the row that counts it.
     pub row: &'static str,
     pub words: String,
@@ -77,8 +77,8 @@ pub struct Run {
     /// Calls that two POPs held at once at the end.
     pub twice: Vec<String>,
     /// What went wrong for callers in a menu, or at a sick host.
-    pub flaws: Vec<Flaw>,
-    /// Processes that ended although nobody ended them.
+    pub flaws: Vec<Defect>,
+    /// Processes that exited unexpectedly.
     pub crashed: Vec<String>,
     /// Second by second, the calls that the fault touches.
     pub seconds: Vec<Second>,
@@ -171,7 +171,7 @@ pub fn rows(runs: &[Run], targets: &Targets) -> Vec<Row> {
     limits(&mut rows, "both sides hear again", silent, &targets.audio_back);
     let gaps = touched.iter().map(|c| c.audio_result.gap).collect();
     limits(&mut rows, "longest gap", gaps, &targets.gap);
-    // A machine that stands still is heard by all: what it did to calls in the same runs.
+    // A stall of the test machine affects all calls, so the untouched ones are the baseline.
     if !others.is_empty() {
         let gaps = others.iter().map(|c| c.audio_result.gap).collect();
         limits(&mut rows, "longest gap of calls that it does not touch", gaps, &Limits::default());

@@ -37,9 +37,9 @@ const PORT_PAIRS: u64 = 10_000;
 const SIP: Token = Token(0);
 const WAKE: Token = Token(usize::MAX);
 
-/// What the handle wants.
+/// A command from the handle to its thread.
 #[derive(Debug)]
-pub(super) enum Order {
+pub(super) enum Command {
     Dial(u64, Box<Dial>),
     GiveUp,
     Press(u64, String),
@@ -60,7 +60,7 @@ pub(super) struct Shell {
     pub(super) by_server: BTreeMap<ServerTx, u64>,
     pub(super) by_dialog: BTreeMap<DialogId, u64>,
     pub(super) lines: Vec<Line>,
-    inbox: Receiver<Order>,
+    inbox: Receiver<Command>,
     shared: Arc<Mutex<SharedState>>,
     rng: Rng,
     keys: KeySource,
@@ -72,14 +72,14 @@ pub(super) struct Shell {
 impl Shell {
     pub(super) fn new(
         config: Config,
-        inbox: Receiver<Order>,
+        inbox: Receiver<Command>,
         shared: Arc<Mutex<SharedState>>,
     ) -> Result<(Self, Waker)> {
         tape::warm_up()?;
-        let poll = Poll::new().context("no epoll instance")?;
-        let waker = Waker::new(poll.registry(), WAKE).context("no waker")?;
+        let poll = Poll::new().context("cannot create an epoll instance")?;
+        let waker = Waker::new(poll.registry(), WAKE).context("cannot create a waker")?;
         let mut socket = UdpSocket::bind(config.address)
-            .with_context(|| format!("udp {} cannot be bound", config.address))?;
+            .with_context(|| format!("cannot bind udp {}", config.address))?;
         let listen = |files| Tls::listen(config.address, files, poll.registry());
         let tls = config.tls.as_ref().map(listen).transpose()?;
         if tls.is_none() || !config.accounts.is_empty() {
@@ -140,8 +140,8 @@ impl Shell {
                     ready.insert(token);
                 }
             }
-            while let Ok(order) = self.inbox.try_recv() {
-                self.order(order);
+            while let Ok(command) = self.inbox.try_recv() {
+                self.handle_command(command);
             }
             let now = Self::now();
             self.endpoint.handle_timeout(now);
@@ -221,31 +221,31 @@ impl Shell {
         }
     }
 
-    fn order(&mut self, order: Order) {
+    fn handle_command(&mut self, command: Command) {
         let now = Self::now();
-        match order {
-            Order::Dial(number, dial) => {
+        match command {
+            Command::Dial(number, dial) => {
                 if let Err(why) = self.dial(number, *dial, now) {
                     tracing::error!(error = %why, "a call could not be placed");
                     self.lock().open -= 1;
                 }
             }
-            Order::GiveUp => {
+            Command::GiveUp => {
                 let all: Vec<u64> = self.calls.keys().copied().collect();
                 let end = End::Failed("given up".into());
                 all.into_iter().for_each(|number| self.finish(number, end.clone(), now));
             }
-            Order::Press(number, digits) => {
+            Command::Press(number, digits) => {
                 let media = self.calls.get_mut(&number).and_then(|call| call.media.as_mut());
                 media.into_iter().for_each(|media| media.talker.dial(&digits));
             }
-            Order::Hold(number, holds) => self.hold(number, holds, now),
-            Order::HangUp(number) => self.hang_up(number, now),
-            Order::HangUpAll => {
+            Command::Hold(number, holds) => self.hold(number, holds, now),
+            Command::HangUp(number) => self.hang_up(number, now),
+            Command::HangUpAll => {
                 let all: Vec<u64> = self.calls.keys().copied().collect();
                 all.into_iter().for_each(|number| self.hang_up(number, now));
             }
-            Order::Stop => self.stop = true,
+            Command::Stop => self.stop = true,
         }
         self.drain(now);
     }
@@ -303,7 +303,7 @@ impl Shell {
         now: Instant,
     ) -> Option<Media> {
         let tape = tape::frames(voice, agreed.codec)
-            .inspect_err(|e| tracing::error!(error = %e, "no voice"))
+            .inspect_err(|e| tracing::error!(error = %e, "cannot encode the speech sample"))
             .ok()?;
         let mut talker = Talker::new(&agreed, tape, &mut self.rng, now);
         talker.dial(digits);
@@ -338,7 +338,7 @@ impl Shell {
         let sound = transcoded.then(|| Sound::new(voice, codec)).transpose();
         match tape::index(voice, codec).and_then(|index| Ok((index, sound?))) {
             Ok((index, sound)) => media.listener.start_packet_log(index, sound),
-            Err(why) => tracing::error!(error = %why, "no diary"),
+            Err(why) => tracing::error!(error = %why, "cannot start the packet log"),
         }
     }
 

@@ -9,7 +9,7 @@ use pop_sip::sip::{ClientTx, Dialog, HeaderName, Request, Response, ServerTx};
 use proto::time::Instant;
 
 use super::listener::{Listener, Statistics};
-use super::report::{Bye, End, Finished, Heard, Hold, Live, Move, Report, Side, Stale};
+use super::report::{Bye, End, Finished, Hold, Live, Move, ReceiveStatistics, Report, Side, Stale};
 use super::secure::Secure;
 use super::session::{LocalSession, NegotiatedSession};
 use super::talker::Talker;
@@ -58,7 +58,7 @@ impl Media {
     /// The next packet, if it is due and the far side wants it.
     pub(super) fn poll_packet(&mut self, now: Instant) -> Option<Vec<u8>> {
         loop {
-            // Who is not wanted speaks on unheard.
+            // The talker advances even while the far side does not want its packets.
             let packet = self.talker.poll_packet(now)?;
             let packet = match &mut self.secure {
                 Some(secure) => secure.protect(packet),
@@ -165,7 +165,7 @@ impl Call {
     pub(super) fn finish(&mut self, end: End, now: Instant) -> Finished {
         self.freeze(now);
         self.state = State::Over;
-        let mut heard = Heard::default();
+        let mut heard = ReceiveStatistics::default();
         let mut payloads = Vec::new();
         let mut talked = Duration::ZERO;
         let mut packet_log = None;
@@ -173,7 +173,7 @@ impl Call {
             packet_log = media.listener.take_packet_log(media.talker.talk_start());
             let (s, ended) = media.last.unwrap_or_default();
             talked = ended - media.since;
-            heard = Heard {
+            heard = ReceiveStatistics {
                 sent: media.talker.sent(),
                 received: s.received,
                 duplicates: s.duplicates,
@@ -182,7 +182,7 @@ impl Call {
                 longest_gap: s.longest_gap,
                 first_packet: s.first_packet,
                 digits: media.listener.digits().to_owned(),
-                ..Heard::default()
+                ..ReceiveStatistics::default()
             };
             payloads = media.listener.payloads().into_iter().map(Option::<&_>::cloned).collect();
         }

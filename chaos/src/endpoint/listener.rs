@@ -370,8 +370,8 @@ mod tests {
     #[test]
     fn counts_across_the_wrap_with_loss_reorder_and_duplicates() {
         let mut ear = Listener::new(0, None, 8_000, ms(0));
-        let order: [u16; 8] = [65_533, 65_534, 0, 65_535, 0, 2, 3, 2];
-        for (n, sequence) in order.into_iter().enumerate() {
+        let command: [u16; 8] = [65_533, 65_534, 0, 65_535, 0, 2, 3, 2];
+        for (n, sequence) in command.into_iter().enumerate() {
             ear.handle_packet(&packet(sequence, 0), ms(n as u64 * 20));
         }
         let s = ear.statistics(ms(140));

@@ -34,13 +34,13 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use agent::Order;
+use agent::Command;
 use anyhow::{Context, Result};
 use mio::Waker;
 use pop_media::codec::Codec;
 use pop_sip::sip::{Flow, Transport};
 use report::Finished;
-pub use report::{Bye, End, Heard, Hold, Live, MOVES_MAX, Move, Report, Side, Stale};
+pub use report::{Bye, End, Hold, Live, MOVES_MAX, Move, ReceiveStatistics, Report, Side, Stale};
 
 use crate::speech::Voice;
 
@@ -163,7 +163,7 @@ pub struct Dial {
 #[derive(Debug)]
 pub struct Agent {
     address: SocketAddr,
-    orders: Sender<Order>,
+    commands: Sender<Command>,
     waker: Waker,
     shared: Arc<Mutex<SharedState>>,
     next: AtomicU64,
@@ -184,16 +184,16 @@ impl Agent {
     pub fn start(config: Config) -> Result<Self> {
         let address = config.address;
         let shared = Arc::new(Mutex::new(SharedState::default()));
-        let (orders, inbox) = channel();
+        let (commands, inbox) = channel();
         let (mut shell, waker) = agent::Shell::new(config, inbox, Arc::clone(&shared))
             .with_context(|| format!("the endpoint at {address} cannot start"))?;
         let thread = std::thread::Builder::new()
             .name(format!("endpoint {address}"))
             .spawn(move || shell.run())
-            .context("no thread for an endpoint")?;
+            .context("cannot start an endpoint's thread")?;
         let next = AtomicU64::new(1);
         let thread = Some(thread);
-        Ok(Self { address, orders, waker, shared, next, thread })
+        Ok(Self { address, commands, waker, shared, next, thread })
     }
 
     /// Its SIP address.
@@ -206,34 +206,34 @@ impl Agent {
         // Even numbers are ours, odd ones are calls that came in.
         let number = self.next.fetch_add(1, Ordering::Relaxed) * 2;
         self.lock().open += 1;
-        self.order(Order::Dial(number, Box::new(dial)));
+        self.send(Command::Dial(number, Box::new(dial)));
         number
     }
 
     /// Says digits (`0-9*#A-D`) in a call, as telephone events.
     pub fn press(&self, number: u64, digits: &str) {
-        self.order(Order::Press(number, digits.to_owned()));
+        self.send(Command::Press(number, digits.to_owned()));
     }
 
     /// Puts the far side of a call on hold (RFC 3264 §8.4), or takes it back. Done when
     /// [`Live::holding`] says so; what is refused is not tried again.
     pub fn hold(&self, number: u64, holds: bool) {
-        self.order(Order::Hold(number, holds));
+        self.send(Command::Hold(number, holds));
     }
 
     /// Ends a call.
     pub fn hang_up(&self, number: u64) {
-        self.order(Order::HangUp(number));
+        self.send(Command::HangUp(number));
     }
 
     /// Ends all calls.
     pub fn hang_up_all(&self) {
-        self.order(Order::HangUpAll);
+        self.send(Command::HangUpAll);
     }
 
     /// Ends all calls without a BYE: their reports say that they were given up.
     pub fn give_up(&self) {
-        self.order(Order::GiveUp);
+        self.send(Command::GiveUp);
     }
 
     /// Calls that are up or being set up, as of at most 250 ms ago.
@@ -267,9 +267,9 @@ impl Agent {
         finished.into_iter().map(Finished::report).collect()
     }
 
-    fn order(&self, order: Order) {
-        // A thread that is gone has said why; its calls never report.
-        let _sent = self.orders.send(order);
+    fn send(&self, command: Command) {
+        // A thread that has exited has logged why; its calls never report.
+        let _sent = self.commands.send(command);
         let _woken = self.waker.wake();
     }
 
@@ -280,7 +280,7 @@ impl Agent {
 
 impl Drop for Agent {
     fn drop(&mut self) {
-        self.order(Order::Stop);
+        self.send(Command::Stop);
         if let Some(thread) = self.thread.take() {
             let _ended = thread.join();
         }

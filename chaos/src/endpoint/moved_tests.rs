@@ -1,11 +1,11 @@
-//! A call whose other end moves: somebody else goes on with the dialog, from another address.
+//! A call whose other end moves: another host continues the dialog, from another address.
 
 use std::net::UdpSocket;
 use std::time::{Duration, Instant};
 
 use super::*;
 
-/// One who speaks SIP by hand, with a socket for media.
+/// A scripted SIP peer with a media socket.
 struct ManualPeer {
     phone: &'static str,
     sip: UdpSocket,
@@ -48,7 +48,7 @@ impl ManualPeer {
     }
 
     /// The next message that begins so.
-    fn until(&self, begin: &str) -> String {
+    fn receive_message(&self, begin: &str) -> String {
         let mut buffer = [0; 4_096];
         loop {
             let (length, _) = self.sip.recv_from(&mut buffer).expect(begin);
@@ -62,7 +62,7 @@ impl ManualPeer {
     /// Sets a call up; the To tag of the phone.
     fn call(&self) -> String {
         self.send("INVITE", 1, "", "first");
-        let answer = self.until("SIP/2.0 200");
+        let answer = self.receive_message("SIP/2.0 200");
         let to = answer.lines().find(|line| line.starts_with("To:")).unwrap();
         let tag = format!(";tag={}", to.split("tag=").nth(1).unwrap());
         self.send("ACK", 1, &tag, "ack");
@@ -75,13 +75,13 @@ impl ManualPeer {
     }
 
     /// Whether nothing is heard for a while.
-    fn is_deaf(&self) -> bool {
+    fn is_silent(&self) -> bool {
         self.rtp.set_nonblocking(true).unwrap();
         let mut buffer = [0; 512];
-        let until = Instant::now() + Duration::from_millis(300);
+        let receive_message = Instant::now() + Duration::from_millis(300);
         // What was under way is not meant.
         while self.rtp.recv_from(&mut buffer).is_ok() {}
-        while Instant::now() < until {
+        while Instant::now() < receive_message {
             if self.rtp.recv_from(&mut buffer).is_ok() {
                 return false;
             }
@@ -101,16 +101,16 @@ fn a_call_that_moves_goes_on_where_it_says() {
     let tag = first.call();
     // An old CSeq moves nothing (RFC 3261 §12.2.2).
     second.send("INVITE", 1, &tag, "old");
-    second.until("SIP/2.0 500");
-    assert!(!first.is_deaf());
+    second.receive_message("SIP/2.0 500");
+    assert!(!first.is_silent());
     second.send("INVITE", 2, &tag, "move");
-    let answer = second.until("SIP/2.0 200");
+    let answer = second.receive_message("SIP/2.0 200");
     assert!(answer.contains("m=audio"), "{answer}");
     second.send("ACK", 2, &tag, "ack2");
     second.hears();
-    assert!(first.is_deaf());
+    assert!(first.is_silent());
     phone.hang_up_all();
-    let bye = second.until("BYE");
+    let bye = second.receive_message("BYE");
     let head: Vec<&str> = bye.lines().filter(|line| !line.starts_with("Content")).collect();
     let answer = head.join("\r\n").replacen(head[0], "SIP/2.0 200 OK", 1);
     second.sip.send_to(format!("{answer}\r\n\r\n").as_bytes(), PHONE).unwrap();
@@ -132,13 +132,13 @@ fn a_phone_may_refuse_to_move_and_a_refused_bye_is_no_good_end() {
         (ManualPeer::new("127.0.217.3", PHONE), ManualPeer::new("127.0.219.3", PHONE));
     let tag = first.call();
     second.send("INVITE", 2, &tag, "move");
-    second.until("SIP/2.0 491");
-    assert!(!first.is_deaf(), "media moved although the move was refused");
+    second.receive_message("SIP/2.0 491");
+    assert!(!first.is_silent(), "media moved although the move was refused");
     second.send("INVITE", 3, &tag, "again");
-    second.until("SIP/2.0 200");
+    second.receive_message("SIP/2.0 200");
     second.hears();
     phone.hang_up_all();
-    let bye = second.until("BYE");
+    let bye = second.receive_message("BYE");
     let head: Vec<&str> = bye.lines().filter(|line| !line.starts_with("Content")).collect();
     let answer = head.join("\r\n").replacen(head[0], "SIP/2.0 481 Gone", 1);
     second.sip.send_to(format!("{answer}\r\n\r\n").as_bytes(), PHONE).unwrap();

@@ -28,7 +28,10 @@ impl Prompts {
         let index = tape::index(Voice::Spanish, CODEC)?;
         let unique: Vec<u16> =
             (0..index.length()).filter(|at| index.alike(*at).len() == 1).collect();
-        ensure!((1..=unique.len()).contains(&count), "the tape is too short for {count} prompts");
+        ensure!(
+            (1..=unique.len()).contains(&count),
+            "the speech sample is too short for {count} prompts"
+        );
         let places: Vec<_> =
             unique.chunks_exact(unique.len() / count).map(<[u16]>::to_vec).collect();
         let sample_format = hound::SampleFormat::Int;

@@ -54,7 +54,7 @@ pub struct Report {
     /// Codec we sent, once agreed.
     pub codec: Option<Codec>,
     /// What we heard.
-    pub heard: Heard,
+    pub heard: ReceiveStatistics,
     /// When it was answered and when it was over, on the clock of all agents ([`super::now`]).
     pub answered: Option<Instant>,
     /// When it was over.
@@ -118,7 +118,7 @@ pub struct Move {
 
 /// What one side received, measured on RTP (RFC 3550) and on the sound itself.
 #[derive(Debug, Clone, Default)]
-pub struct Heard {
+pub struct ReceiveStatistics {
     /// RTP packets sent.
     pub sent: u64,
     /// RTP packets received, each sequence number once.

@@ -252,7 +252,7 @@ mod tests {
         let (held, text) = there.answer(offer.as_bytes(), &[Codec::Pcmu]).unwrap();
         assert!(!held.wanted && text.contains("a=recvonly"), "{text}");
         assert!(here.agreed(text.as_bytes()).unwrap().wanted);
-        // Whoever holds goes on holding when the other side offers anew.
+        // A call on hold stays on hold when the other side sends a new offer.
         let again = there.offer_again(&held);
         assert!(again.contains("o=lab 5000 2"), "{again}");
         let (_, text) = here.answer(again.as_bytes(), &[Codec::Pcmu]).unwrap();

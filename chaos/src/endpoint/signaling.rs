@@ -120,7 +120,7 @@ impl Shell {
             (Method::Options, None) => {
                 self.endpoint.respond(tx, Response::to_request(request, 200), now);
             }
-            // RFC 3261 §12.2.2: a dialog nobody knows; §8.2.1: a method nobody serves.
+            // RFC 3261 §12.2.2: an unknown dialog; §8.2.1: an unsupported method.
             (_, None) => {
                 let status = if request.is_in_dialog() { 481 } else { 405 };
                 self.endpoint.respond(tx, Response::to_request(request, status), now);

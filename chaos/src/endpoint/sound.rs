@@ -29,8 +29,8 @@ const ALIKE_ANYWHERE: f32 = 0.95;
 const QUIET: f32 = 60.0;
 /// Frames that a packet may be later than the one before without a loss.
 const LATE_FRAMES: u64 = 5;
-/// After so many failures in a row only each so manyth packet is looked for everywhere.
-const SPARING: u32 = 8;
+/// After this many misses in a row, only every Nth packet gets a full search.
+const FULL_SEARCH_EVERY: u32 = 8;
 
 /// Packets of one call, and the voice they are to hold.
 #[derive(Debug, Clone)]
@@ -44,7 +44,10 @@ pub struct Sound {
 impl Sound {
     /// A detector for this voice; `codec` is what arrives, PCMU or PCMA.
     pub(super) fn new(voice: Voice, codec: Codec) -> Result<Self> {
-        ensure!(matches!(codec, Codec::Pcmu | Codec::Pcma), "{codec:?} keeps no waveform");
+        ensure!(
+            matches!(codec, Codec::Pcmu | Codec::Pcma),
+            "{codec:?} does not preserve the waveform"
+        );
         let law = if codec == Codec::Pcma { alaw_decode } else { ulaw_decode };
         let samples = speech::samples(voice, RATE_HZ)?;
         let whole = samples.len() / FRAME * FRAME;
@@ -105,7 +108,8 @@ impl Search<'_> {
                 self.best(sound, from, to, ALIKE_NEAR)
             });
             found = near.or_else(|| {
-                let sparing = self.failures > SPARING && !self.failures.is_multiple_of(SPARING);
+                let sparing = self.failures > FULL_SEARCH_EVERY
+                    && !self.failures.is_multiple_of(FULL_SEARCH_EVERY);
                 if sparing { None } else { self.best(sound, oldest, newest, ALIKE_ANYWHERE) }
             });
             self.failures = if found.is_some() { 0 } else { self.failures + 1 };

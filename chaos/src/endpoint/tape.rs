@@ -89,7 +89,7 @@ fn encode(voice: Voice, codec: Codec) -> Result<Vec<Bytes>> {
     encode_as(voice, codec, codec.sample_rate(), EncoderConfig::default())
 }
 
-/// A voice in frames of 20 ms, encoded from `rate_hz` as told (only Opus has choices).
+/// A voice in frames of 20 ms, encoded from `rate_hz` with the given settings (only Opus has choices).
 pub fn encode_as(
     voice: Voice,
     codec: Codec,

@@ -24,12 +24,12 @@ fn dial(to: &Agent, codec: Codec) -> Dial {
     }
 }
 
-/// Looks again and again until it is so; fails rather than wait for ever.
+/// Polls until the condition holds, and panics on timeout.
 #[track_caller]
-fn until(mut is_so: impl FnMut() -> bool) {
+fn block_until(mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(45);
-    while !is_so() {
-        assert!(Instant::now() < deadline, "it did not come about");
+    while !holds() {
+        assert!(Instant::now() < deadline, "the condition did not hold in time");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
@@ -92,7 +92,7 @@ fn refusals_busy_codecs_and_silence_end_calls() {
     assert_eq!(reports(&caller, 1)[0].end, End::Refused(488));
 
     let number = caller.dial(ringing);
-    until(|| !callee.live().is_empty());
+    block_until(|| !callee.live().is_empty());
     caller.hang_up(number);
     let report = &reports(&caller, 1)[0];
     assert_eq!((&report.end, report.number), (&End::Refused(487), number));
@@ -105,7 +105,7 @@ fn the_called_side_may_hang_up_too() {
     let callee = agent("127.0.216.2", |_| {});
     let caller = agent("127.0.215.2", |_| {});
     caller.dial(Dial { talk: None, ..dial(&callee, Codec::Pcma) });
-    until(|| callee.live().iter().any(|l| l.received > 20));
+    block_until(|| callee.live().iter().any(|l| l.received > 20));
     callee.hang_up_all();
     assert_eq!(reports(&caller, 1)[0].end, End::Completed);
     assert_eq!(reports(&callee, 1)[0].end, End::Completed);
@@ -119,13 +119,13 @@ fn encrypted_calls_are_held_and_taken_back() {
     let packets = |agent: &Agent| agent.live().first().map_or(0, |live| live.received);
     let hears = |agent: &Agent| {
         let before = packets(agent);
-        until(|| packets(agent) >= before + 50);
+        block_until(|| packets(agent) >= before + 50);
     };
     // Beyond the end of its sequence numbers.
     (0..3).for_each(|_| hears(&callee));
     hears(&caller);
     caller.hold(number, true);
-    until(|| caller.live().iter().any(|live| live.holding));
+    block_until(|| caller.live().iter().any(|live| live.holding));
     let before = packets(&caller);
     hears(&callee);
     assert!(packets(&caller) < before + 15, "who holds hears");
@@ -137,5 +137,7 @@ fn encrypted_calls_are_held_and_taken_back() {
     assert_eq!((&here.end, &there.end), (&End::Completed, &End::Completed));
     assert!(there.heard.likeness.correlation > 0.85 && there.moves.len() == 2, "{there:?}");
     let hold = here.hold.unwrap();
-    assert!(hold.until.is_some_and(|until| until - hold.from > Duration::from_millis(500)));
+    assert!(
+        hold.until.is_some_and(|block_until| block_until - hold.from > Duration::from_millis(500))
+    );
 }

@@ -27,7 +27,7 @@ pub const ADMIN_PORT: u16 = 9090;
 const BLOCKS: u8 = 20;
 const POPS_MAX: usize = 9;
 const CONTROLS_MAX: usize = 50;
-/// Whoever holds this UDP port on the block's `.254` owns the block.
+/// The process that binds this UDP port on the block's `.254` owns the block.
 const CLAIM_PORT: u16 = 4432;
 
 /// A claimed block; free again when dropped.
@@ -43,17 +43,17 @@ impl Block {
         if controls > CONTROLS_MAX || pops > POPS_MAX {
             bail!("a lab holds at most {CONTROLS_MAX} control nodes and {POPS_MAX} POPs");
         }
-        let mut first_obstacle = None;
+        let mut first_in_use = None;
         for number in 0..BLOCKS {
             let claimed = UdpSocket::bind((third(10 * number, 254), CLAIM_PORT));
             let Ok(claim) = claimed else { continue };
             let block = Self { number, _claim: claim };
-            match block.obstacle(controls, pops) {
+            match block.address_in_use(controls, pops) {
                 None => return Ok(block),
-                Some(taken) => first_obstacle = first_obstacle.or(Some(taken)),
+                Some(taken) => first_in_use = first_in_use.or(Some(taken)),
             }
         }
-        match first_obstacle {
+        match first_in_use {
             Some(taken) => bail!(
                 "no free loopback addresses: {taken} is taken (and so on in all {BLOCKS} blocks \
                  tried). Stop what listens there (ss -lntup shows it) and start again"
@@ -87,7 +87,7 @@ impl Block {
         third(10 * self.number + 1 + narrow(index), 9)
     }
 
-    fn obstacle(&self, controls: usize, pops: usize) -> Option<String> {
+    fn address_in_use(&self, controls: usize, pops: usize) -> Option<String> {
         let mut tcp = Vec::new();
         let mut udp = Vec::new();
         for i in 0..controls {

@@ -17,7 +17,7 @@ pub async fn get(address: SocketAddr, path: &str) -> Result<String> {
     let answer = timeout(REQUEST_TIMEOUT, exchange(address, path))
         .await
         .with_context(|| format!("http://{address}{path} does not answer"))??;
-    let (head, body) = answer.split_once("\r\n\r\n").context("an answer without a head")?;
+    let (head, body) = answer.split_once("\r\n\r\n").context("an HTTP response without headers")?;
     let status = head.split_whitespace().nth(1).unwrap_or("nothing");
     if status != "200" {
         bail!("http://{address}{path} answered {status}: {}", body.trim());
@@ -44,7 +44,7 @@ fn unchunk(mut body: &str) -> Result<String> {
     loop {
         let (size, rest) = body.split_once("\r\n").context("a chunk without a size")?;
         let size = size.split(';').next().unwrap_or_default().trim();
-        let size = usize::from_str_radix(size, 16).context("a chunk size that is no number")?;
+        let size = usize::from_str_radix(size, 16).context("a chunk size that is not a number")?;
         if size == 0 {
             return Ok(whole);
         }

@@ -103,7 +103,7 @@ impl Mesh {
         self.apps
             .iter()
             .find(|app| app.id == id)
-            .with_context(|| format!("no node {id} runs programs"))
+            .with_context(|| format!("no application node {id}"))
     }
 
     /// kill -9. A child is started again by its POP.
@@ -119,7 +119,7 @@ impl Mesh {
         Ok(kill_process(pid, Signal::KILL)?)
     }
 
-    /// Waits until each of them has this revision of the view, and a link to everybody who runs.
+    /// Waits until each of them has this revision of the view, and a link to every running node.
     pub async fn apps_ready(&self, revision: u64, timeout: Duration) -> Result<()> {
         let deadline = Instant::now() + timeout;
         let all = self.sites.iter().map(|site| &site.id).chain(self.apps.iter().map(|app| &app.id));
@@ -141,7 +141,7 @@ impl Mesh {
                         let tail =
                             self.process(&app.host()).map(|p| p.log_tail(12)).unwrap_or_default();
                         bail!(
-                            "{} is not ready after {timeout:?}: {status:?}. It said:\n{tail}",
+                            "{} is not ready after {timeout:?}: {status:?}. Its log ends with:\n{tail}",
                             app.id
                         );
                     }

@@ -29,27 +29,27 @@ struct Admin {
 
 /// One voter, as every control node's file lists it.
 #[derive(Serialize, Debug, Clone)]
-pub(super) struct Member {
-    pub(super) id: u64,
-    pub(super) address: SocketAddr,
-    pub(super) region: String,
+pub struct Member {
+    pub id: u64,
+    pub address: SocketAddr,
+    pub region: String,
 }
 
-/// What a control node's file says.
+/// A control node's configuration.
 #[derive(Debug)]
-pub(super) struct Control<'a> {
-    pub(super) id: u64,
-    pub(super) region: &'a str,
-    pub(super) mesh: &'a str,
-    pub(super) data_dir: &'a Path,
-    pub(super) api: SocketAddr,
-    pub(super) admin: SocketAddr,
-    pub(super) members: &'a [Member],
-    pub(super) tls: &'a Files,
+pub struct Control<'a> {
+    pub id: u64,
+    pub region: &'a str,
+    pub mesh: &'a str,
+    pub data_dir: &'a Path,
+    pub api: SocketAddr,
+    pub admin: SocketAddr,
+    pub members: &'a [Member],
+    pub tls: &'a Files,
 }
 
 impl Control<'_> {
-    pub(super) fn write(&self, path: &Path) -> Result<()> {
+    pub fn write(&self, path: &Path) -> Result<()> {
         #[derive(Serialize)]
         struct Node<'a> {
             id: u64,
@@ -84,7 +84,7 @@ impl Control<'_> {
     }
 }
 
-/// What a POP's file says.
+/// A POP's configuration.
 #[derive(Debug)]
 pub(super) struct Pop<'a> {
     pub(super) id: &'a str,

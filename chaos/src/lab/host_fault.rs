@@ -75,7 +75,7 @@ impl HostFault {
                 .output()
                 .is_ok_and(|out| out.status.success())
         };
-        ensure!((0..100).any(is_there), "nft does not take the rules: run this drill as root");
+        ensure!((0..100).any(is_there), "nft rejected the rules: run this drill as root");
         Ok(host_fault)
     }
 
@@ -136,7 +136,7 @@ impl Drop for HostFault {
 }
 
 fn pid(mesh: &Mesh, node: &Node) -> Result<u32> {
-    Ok(mesh.process(node).with_context(|| format!("{node} does not run"))?.pid())
+    Ok(mesh.process(node).with_context(|| format!("{node} is not running"))?.pid())
 }
 
 fn clock_file(mesh: &Mesh, node: &Node) -> PathBuf {

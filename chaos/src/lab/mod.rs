@@ -7,7 +7,7 @@
 mod address;
 pub mod admin;
 mod apps;
-mod config;
+pub mod config;
 pub mod host_fault;
 pub mod pki;
 mod plan;
@@ -67,7 +67,7 @@ pub struct Topology {
     pub phones: bool,
     /// POPs and their heirs, which have their addresses when they are lost.
     pub heirs: Vec<(String, String)>,
-    /// A POP that its routers tell of its upstreams, by BMP.
+    /// A POP whose routers report its upstreams by BMP.
     pub bgp: Option<Routers>,
     /// POPs look for signs of sickness. On one busy machine they would find some.
     pub sickness: bool,
@@ -197,7 +197,7 @@ impl Site {
                 .sum::<usize>();
             Ok((found >= count).then_some(()))
         });
-        waited.await.with_context(|| format!("{found} are"))
+        waited.await.with_context(|| format!("only {found} are registered"))
     }
 
     /// Where it takes SIP over TLS, if the topology has that.
@@ -261,7 +261,7 @@ impl Mesh {
         let directory = directory(topology.keep_dir.as_deref())?;
         let dir = directory.path().to_owned();
         std::fs::create_dir_all(dir.join("log"))
-            .with_context(|| format!("cannot make {}", dir.join("log").display()))?;
+            .with_context(|| format!("cannot create {}", dir.join("log").display()))?;
         let plan = Plan::new(topology, &block, &dir);
         let authority = pki::Authority::new(&topology.mesh, &dir.join("pki"))?;
         let operator = Identity {
@@ -316,7 +316,9 @@ impl Mesh {
                 if Instant::now() >= deadline {
                     let tail = member.process.as_ref().map(|p| p.log_tail(12)).unwrap_or_default();
                     let name = &member.node;
-                    bail!("{name} is not ready after {timeout:?}: {why:#}. It said:\n{tail}");
+                    bail!(
+                        "{name} is not ready after {timeout:?}: {why:#}. Its log ends with:\n{tail}"
+                    );
                 }
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
@@ -335,7 +337,7 @@ impl Mesh {
             for site in &running {
                 let status: serde_json::Value =
                     serde_json::from_str(&admin::get(site.admin, "/status").await?)
-                        .with_context(|| format!("/status of {} is no JSON", site.id))?;
+                        .with_context(|| format!("/status of {} is not valid JSON", site.id))?;
                 let links = status.get("links").and_then(serde_json::Value::as_array);
                 let up = |peer: &str| {
                     links.into_iter().flatten().any(|link| {
@@ -384,7 +386,7 @@ impl Mesh {
         }
     }
 
-    /// Fails if a process ended that nobody stopped.
+    /// Fails if a process exited unexpectedly.
     pub fn check(&mut self) -> Result<()> {
         self.members.iter_mut().filter_map(|m| m.process.as_mut()).try_for_each(Process::check)
     }
@@ -432,14 +434,17 @@ impl Mesh {
         timeout: Duration,
     ) -> Result<std::process::ExitStatus> {
         let process = self.member(node)?.process.take();
-        let mut process = process.with_context(|| format!("{node} does not run"))?;
+        let mut process = process.with_context(|| format!("{node} is not running"))?;
         let deadline = Instant::now() + timeout;
         loop {
             if let Some(status) = process.ended() {
                 return Ok(status);
             }
             if Instant::now() >= deadline {
-                bail!("{node} still runs after {timeout:?}. It said:\n{}", process.log_tail(12));
+                bail!(
+                    "{node} still runs after {timeout:?}. Its log ends with:\n{}",
+                    process.log_tail(12)
+                );
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -532,7 +537,7 @@ impl Mesh {
         async move { run_meshctl(command, &args).await }
     }
 
-    /// The same as a command, for who wants its exit code.
+    /// The same as a command, for callers that need its exit code.
     pub fn meshctl_command(&self, args: &[impl AsRef<std::ffi::OsStr>]) -> tokio::process::Command {
         let mut command = tokio::process::Command::new(self.bin_dir.join("meshctl"));
         let endpoints: Vec<String> = self.api.iter().map(ToString::to_string).collect();
@@ -552,7 +557,8 @@ impl Mesh {
 
     /// The authority of all certificates for SIP, as `tls.roots` takes it.
     pub fn sip_roots(&self) -> Result<String> {
-        std::fs::read_to_string(self.sip_authority.files("").ca).context("no authority for SIP")
+        std::fs::read_to_string(self.sip_authority.files("").ca)
+            .context("no certificate authority for SIP")
     }
 
     /// A node's configuration file.
@@ -586,7 +592,7 @@ impl Drop for Mesh {
     }
 }
 
-/// Temporary directories of meshes that live.
+/// Temporary directories of running meshes.
 static DIRECTORIES: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
 
 fn forget_directory(path: &Path) {
@@ -619,13 +625,13 @@ fn directory(keep: Option<&Path>) -> Result<Directory> {
                 bail!("{} is not empty: name another directory to keep the run in", dir.display());
             }
             std::fs::create_dir_all(dir)
-                .with_context(|| format!("cannot make {}", dir.display()))?;
+                .with_context(|| format!("cannot create {}", dir.display()))?;
             let dir = dir.canonicalize().with_context(|| format!("no {}", dir.display()))?;
             Ok(Directory::Kept(dir))
         }
         None => {
             let dir = tempfile::Builder::new().prefix("voxmesh-").tempdir();
-            let dir = dir.context("no temporary directory")?;
+            let dir = dir.context("cannot create a temporary directory")?;
             let mut directories = DIRECTORIES.lock().unwrap_or_else(PoisonError::into_inner);
             directories.push(dir.path().to_owned());
             Ok(Directory::Temporary(dir))

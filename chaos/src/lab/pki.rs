@@ -4,11 +4,12 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use proto::identity::Identity;
+use proto::identity::{CONTROL_DNS_NAME, Identity};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, SanType,
 };
+use tonic::transport::{Certificate, ClientTlsConfig};
 
 /// A certificate authority with its directory.
 #[derive(Debug)]
@@ -17,7 +18,7 @@ pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
 }
 
-/// Where a node finds what it proves itself with.
+/// The paths of a node's TLS credentials.
 #[derive(Debug, Clone)]
 pub struct Files {
     /// The authority's certificate.
@@ -28,16 +29,29 @@ pub struct Files {
     pub key: PathBuf,
 }
 
+impl Files {
+    /// Mutual TLS with these credentials, for a client of the control plane.
+    pub fn client_tls(&self) -> Result<ClientTlsConfig> {
+        let read = |path: &Path| {
+            std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))
+        };
+        Ok(ClientTlsConfig::new()
+            .ca_certificate(Certificate::from_pem(read(&self.ca)?))
+            .identity(tonic::transport::Identity::from_pem(read(&self.cert)?, read(&self.key)?))
+            .domain_name(CONTROL_DNS_NAME))
+    }
+}
+
 impl Authority {
     /// Makes an authority and writes `ca.pem` into `dir`. Its key never touches the disk.
     pub fn new(mesh: &str, dir: &Path) -> Result<Self> {
-        std::fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
+        std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, format!("{mesh} lab authority"));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().context("no key for the authority")?;
-        let cert = params.self_signed(&key).context("no certificate for the authority")?;
+        let key = KeyPair::generate().context("cannot generate the CA key")?;
+        let cert = params.self_signed(&key).context("cannot create the CA certificate")?;
         write(&dir.join("ca.pem"), cert.pem().as_bytes(), 0o644)?;
         Ok(Self { dir: dir.to_owned(), issuer: Issuer::new(params, key) })
     }
@@ -51,9 +65,9 @@ impl Authority {
         ips: impl IntoIterator<Item = IpAddr>,
     ) -> Result<Files> {
         let mut params = CertificateParams::new(identity.dns_names())
-            .with_context(|| format!("no certificate for {stem}"))?;
+            .with_context(|| format!("cannot create a certificate for {stem}"))?;
         params.distinguished_name.push(DnType::CommonName, identity.principal());
-        let uri = identity.to_uri().try_into().context("the identity is no URI")?;
+        let uri = identity.to_uri().try_into().context("the identity is not a valid URI")?;
         params.subject_alt_names.push(SanType::URI(uri));
         params.subject_alt_names.extend(ips.into_iter().map(SanType::IpAddress));
         self.sign(params, stem)
@@ -62,8 +76,8 @@ impl Authority {
     /// The same for a SIP peer with these names and addresses.
     pub fn issue_for_hosts(&self, stem: &str, hosts: &[&str]) -> Result<Files> {
         let names: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
-        let mut params =
-            CertificateParams::new(names).with_context(|| format!("no certificate for {stem}"))?;
+        let mut params = CertificateParams::new(names)
+            .with_context(|| format!("cannot create a certificate for {stem}"))?;
         params.distinguished_name.push(DnType::CommonName, *hosts.first().unwrap_or(&stem));
         self.sign(params, stem)
     }
@@ -73,7 +87,8 @@ impl Authority {
             vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate().with_context(|| format!("no key for {stem}"))?;
+        let key =
+            KeyPair::generate().with_context(|| format!("cannot generate a key for {stem}"))?;
         let cert = params.signed_by(&key, &self.issuer).context("signing failed")?;
         let files = self.files(stem);
         write(&files.cert, cert.pem().as_bytes(), 0o644)?;

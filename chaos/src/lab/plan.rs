@@ -184,7 +184,8 @@ impl<'a> Plan<'a> {
 
     fn data_dir(&self, node: &Node) -> Result<PathBuf> {
         let dir = self.dir.join("data").join(node.to_string());
-        std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
+        std::fs::create_dir_all(&dir)
+            .with_context(|| format!("cannot create {}", dir.display()))?;
         Ok(dir)
     }
 

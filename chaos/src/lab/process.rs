@@ -14,8 +14,8 @@ use anyhow::{Context, Result, bail};
 pub use rustix::process::Signal;
 use rustix::process::{Pid, kill_process};
 
-/// Process ids of all children that live.
-static LIVING: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
+/// Process ids of all running children.
+static CHILD_PIDS: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
 
 /// How to start a child, again and again.
 #[derive(Debug, Clone)]
@@ -51,7 +51,7 @@ impl Process {
             .args(&recipe.args)
             .envs(recipe.env.iter().map(|(k, v)| (k, v)))
             .stdin(Stdio::null())
-            .stdout(log.try_clone().context("no second handle of the log")?)
+            .stdout(log.try_clone().context("cannot duplicate the log's file handle")?)
             .stderr(log)
             .spawn()
             .with_context(|| format!("cannot start {}", recipe.program.display()))?;
@@ -86,12 +86,16 @@ impl Process {
         self.ended
     }
 
-    /// Fails with the last words of a child that ended although it should run.
+    /// Fails with the log tail of a child that ended although it should run.
     pub fn check(&mut self) -> Result<()> {
         match self.ended() {
             None => Ok(()),
             Some(status) => {
-                bail!("{} ended ({status}). It said:\n{}", self.recipe.name, self.log_tail(12))
+                bail!(
+                    "{} ended ({status}). Its log ends with:\n{}",
+                    self.recipe.name,
+                    self.log_tail(12)
+                )
             }
         }
     }
@@ -185,14 +189,14 @@ pub fn kill_all() {
 }
 
 fn note(change: impl FnOnce(&mut BTreeSet<i32>) -> bool) {
-    change(&mut LIVING.lock().unwrap_or_else(PoisonError::into_inner));
+    change(&mut CHILD_PIDS.lock().unwrap_or_else(PoisonError::into_inner));
 }
 
 /// Fails in words when an executable is not where it should be.
 pub fn check_executable(path: &Path) -> Result<()> {
     File::open(path).map(|_| ()).with_context(|| {
         format!(
-            "{} is not there: build it first (cargo build --release -p control-plane -p meshctl -p pop-node)",
+            "{} does not exist: build it first (cargo build --release -p control-plane -p meshctl -p pop-node)",
             path.display()
         )
     })
@@ -200,7 +204,7 @@ pub fn check_executable(path: &Path) -> Result<()> {
 
 /// Starts a Debian program in `dir`, its output in `dir/name.log`.
 pub fn start_in(dir: &Path, name: &str, program: &str, args: Vec<String>) -> Result<Process> {
-    std::fs::create_dir_all(dir).with_context(|| format!("cannot make {}", dir.display()))?;
+    std::fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     // `env -C` becomes the program: its process id, its working directory.
     let mut all = vec!["-C".into(), dir.display().to_string(), program.to_owned()];
     all.extend(args);

@@ -21,7 +21,7 @@ use proto::control::{
     PutDomainRequest, PutRouteRequest, PutTrunkRequest, ReadConsistency, ReleaseNumberRequest,
     Route, RouteCandidate, StatusRequest, StatusResponse, Trunk, WriteOptions,
 };
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 
 use super::pki::Files;
@@ -37,7 +37,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 pub struct Client {
     nodes: Vec<Channel>,
     /// The node that answered last.
-    favourite: AtomicUsize,
+    preferred: AtomicUsize,
     timeout: Duration,
     requests: AtomicU64,
     prefix: String,
@@ -46,13 +46,7 @@ pub struct Client {
 impl Client {
     /// Connects lazily to these nodes, as the operator of `tls`.
     pub fn new(nodes: &[SocketAddr], tls: &Files) -> Result<Self> {
-        let read = |path: &std::path::Path| {
-            std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))
-        };
-        let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(read(&tls.ca)?))
-            .identity(Identity::from_pem(read(&tls.cert)?, read(&tls.key)?))
-            .domain_name(proto::identity::CONTROL_DNS_NAME);
+        let tls = tls.client_tls()?;
         let nodes = nodes
             .iter()
             .map(|address| {
@@ -66,7 +60,7 @@ impl Client {
         let nanos = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| d.as_nanos());
         Ok(Self {
             nodes,
-            favourite: AtomicUsize::new(0),
+            preferred: AtomicUsize::new(0),
             timeout: RETRY_TIMEOUT,
             requests: AtomicU64::new(0),
             prefix: format!("lab-{}-{nanos:x}", std::process::id()),
@@ -238,9 +232,9 @@ impl Client {
     {
         let deadline = Instant::now() + self.timeout;
         loop {
-            let favourite = self.favourite.load(Ordering::Relaxed);
-            let Some(node) = self.nodes.get(favourite % self.nodes.len().max(1)) else {
-                bail!("no control node to ask");
+            let preferred = self.preferred.load(Ordering::Relaxed);
+            let Some(node) = self.nodes.get(preferred % self.nodes.len().max(1)) else {
+                bail!("no control node is configured");
             };
             let status = match attempt(node.clone()).await {
                 Ok(answer) => return Ok(answer.into_inner()),
@@ -249,7 +243,7 @@ impl Client {
             if !is_passing(status.code()) || Instant::now() >= deadline {
                 return Err(status).with_context(|| format!("{what} was refused"));
             }
-            self.favourite.store((favourite + 1) % self.nodes.len(), Ordering::Relaxed);
+            self.preferred.store((preferred + 1) % self.nodes.len(), Ordering::Relaxed);
             tokio::time::sleep(PAUSE).await;
         }
     }

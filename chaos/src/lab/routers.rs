@@ -23,14 +23,14 @@ pub enum Kind {
     GoBgp,
 }
 
-/// What an upstream says of a prefix.
+/// An upstream's route to a prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Heard {
+pub enum RouteState {
     /// It does not answer.
-    Nothing,
+    Unreachable,
     NoRoute,
-    /// One that asks to be left (RFC 8326).
-    Leaving,
+    /// A route with the GRACEFUL_SHUTDOWN community (RFC 8326).
+    GracefulShutdown,
     Route,
 }
 
@@ -58,10 +58,10 @@ pub fn router() -> IpAddr {
 }
 
 impl Edge {
-    /// Starts them; the router tells `station`.
+    /// Starts them; the router reports to the BMP `station`.
     pub fn start(dir: &Path, kind: Kind, upstreams: u8, station: SocketAddr) -> Result<Self> {
         let mut edge = Self { dir: dir.join("bgp"), router: None, upstreams: Vec::new() };
-        std::fs::create_dir_all(&edge.dir).context("no directory for routers")?;
+        std::fs::create_dir_all(&edge.dir).context("cannot create the routers' directory")?;
         for n in 1..=upstreams {
             let neighbor = gobgp_neighbor(address(n), address(0), OWN, true);
             edge.upstreams.push(edge.gobgp(n, 65_001 + u32::from(n), &neighbor)?);
@@ -112,7 +112,7 @@ impl Edge {
     /// with `pop_node` and these arguments, and those for ExaBGP.
     pub fn announcing(dir: &Path, pop_node: &Path, args: &str) -> Result<Self> {
         let mut edge = Self { dir: dir.join("bgp"), router: None, upstreams: Vec::new() };
-        std::fs::create_dir_all(&edge.dir).context("no directory for routers")?;
+        std::fs::create_dir_all(&edge.dir).context("cannot create the routers' directory")?;
         let neighbor = gobgp_neighbor(address(1), address(0), OWN, true);
         edge.upstreams.push(edge.gobgp(1, OWN + 1, &neighbor)?);
         let run = format!("{} {args} --to exabgp --next-hop {NEXT_HOP}", pop_node.display());
@@ -133,7 +133,7 @@ impl Edge {
         );
         let file = self.dir.join("exabgp.conf");
         std::fs::write(&file, text).context("cannot write a router's configuration")?;
-        // It would become nobody, who cannot read our files.
+        // It would switch to the user `nobody`, which cannot read our files.
         let user = "exabgp_daemon_user=root";
         let more = ["exabgp_api_cli=false", "/usr/sbin/exabgp", &file.display().to_string()];
         start_in(&self.dir, "exabgp", user, more.map(str::to_owned).into())
@@ -182,7 +182,7 @@ impl Edge {
             log: self.dir.join("gobgp.log"),
         };
         let mut command = Process::start(recipe)?;
-        let ended = command.wait(Duration::from_secs(5)).context("gobgp does not end")?;
+        let ended = command.wait(Duration::from_secs(5)).context("gobgp timed out")?;
         ensure!(ended.success(), "gobgp {words:?}: {}", command.log_tail(3));
         Ok(())
     }
@@ -211,18 +211,18 @@ impl Edge {
 }
 
 /// What the GoBGP at this address has of a prefix.
-pub fn heard(upstream: IpAddr, prefix: &str) -> Result<Heard> {
+pub fn route_state(upstream: IpAddr, prefix: &str) -> Result<RouteState> {
     let output = std::process::Command::new("gobgp")
         .args(["-u", &upstream.to_string(), "-p", &API_PORT.to_string()])
         .args(["global", "rib", "-j"])
         .output()
-        .context("gobgp does not start")?;
+        .context("cannot start gobgp")?;
     let text = String::from_utf8_lossy(&output.stdout);
     Ok(match (output.status.success(), text.contains(prefix)) {
-        (false, _) => Heard::Nothing,
-        (true, false) => Heard::NoRoute,
-        (true, true) if text.contains(GRACEFUL_SHUTDOWN) => Heard::Leaving,
-        (true, true) => Heard::Route,
+        (false, _) => RouteState::Unreachable,
+        (true, false) => RouteState::NoRoute,
+        (true, true) if text.contains(GRACEFUL_SHUTDOWN) => RouteState::GracefulShutdown,
+        (true, true) => RouteState::Route,
     })
 }
 

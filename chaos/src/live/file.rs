@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, bail};
 use serde::Deserialize;
 
-use super::order::{Quality, end};
+use super::protocol::{Quality, end};
 use crate::drill::Drill;
 use crate::drill::file::{RawMesh, Regions};
 use crate::lab::routers::Kind;
@@ -15,7 +15,7 @@ pub struct Lab {
     pub mesh: Regions,
     /// Ways that are different, both directions.
     pub links: Vec<LinkOverride>,
-    /// A POP with routers that tell it of its upstreams.
+    /// A POP whose routers report its upstreams.
     pub bgp: Option<Bgp>,
 }
 
@@ -100,7 +100,7 @@ impl RawBgp {
         let router = match self.router.as_str() {
             "frr" => Kind::Frr,
             "gobgp" => Kind::GoBgp,
-            other => bail!("router = {other:?}: frr or gobgp"),
+            other => bail!("router = {other:?}: must be frr or gobgp"),
         };
         Ok(Bgp { pop, router })
     }
@@ -127,7 +127,7 @@ mod tests {
             ("\"fra1/1\"", "\"fra1/2\"", "[[link]] number 1: between: fra1/2"),
             ("\"fra1/1\"", "\"sin1\"", "the same POP"),
             ("router = \"frr\"", "router = \"cisco\"", "frr or gobgp"),
-            ("delay = \"90ms\"", "delay = \"90\"", "delay: \"90\" is no duration"),
+            ("delay = \"90ms\"", "delay = \"90\"", "delay: \"90\" is not a duration"),
             ("delay = \"90ms\"", "dilay = \"90ms\"", "dilay"),
             ("pop = \"fra1\"", "pop = \"mars\"", "there are fra1"),
         ] {

@@ -10,7 +10,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 
 use super::file::Lab;
-use super::order::{Answer, Order, Quality, end};
+use super::protocol::{Quality, Request, Response, end};
 use super::{Up, show};
 use crate::drill::fault::{Fault, Target, Verb};
 use crate::drill::{self, FaultInjector};
@@ -18,13 +18,13 @@ use crate::lab::routers::{self, Edge};
 use crate::lab::{self, BMP_PORT, Mesh, Routers};
 use crate::screen::Screen;
 
-/// Between looks at the processes.
-const LOOK: Duration = Duration::from_secs(1);
+/// Time between checks of the processes.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Nodes may take so long to end.
 const GRACE: Duration = Duration::from_secs(10);
-/// Who has connected says what it wants within this.
-const SPEAK: Duration = Duration::from_secs(5);
-const ORDER_BYTES_MAX: u64 = 64 << 10;
+/// Time for a client to send its request, and to read the response.
+const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_BYTES_MAX: u64 = 64 << 10;
 /// What covers the addresses of all POPs.
 const ALL: &str = "127.0.0.0/8";
 
@@ -38,24 +38,24 @@ struct Host {
     crashed: BTreeSet<String>,
 }
 
-/// `chaos lab up`: until it is told to end.
+/// `chaos lab up`: until `chaos lab down`.
 pub(super) async fn run(up: &Up, path: &Path, screen: &mut Screen) -> Result<()> {
     let lab = read(&up.what)?;
     let socket = Socket::bind(path).await?;
     let mut host = Host::start(lab, up).await?;
-    show::words(&host.mesh, &host.injector).iter().for_each(|line| screen.line(line));
+    show::text(&host.mesh, &host.injector).iter().for_each(|line| screen.line(line));
     host.hints(path).iter().for_each(|line| screen.line(line));
     loop {
         tokio::select! {
             connected = socket.listener.accept() => {
-                let (stream, _) = connected.context("the lab's socket broke")?;
-                // Whoever asks badly, or leaves, is no reason to end.
-                if host.attend(stream).await.unwrap_or(false) {
-                    screen.line("The lab is down; nothing is left.");
+                let (stream, _) = connected.context("cannot accept on the lab's socket")?;
+                // A bad request or a client that disconnects must not stop the lab.
+                if host.serve_client(stream).await.unwrap_or(false) {
+                    screen.line("The lab is down and cleaned up.");
                     return Ok(());
                 }
             }
-            () = tokio::time::sleep(LOOK) => host.look(screen),
+            () = tokio::time::sleep(CHECK_INTERVAL) => host.report_crashes(screen),
         }
     }
 }
@@ -67,7 +67,7 @@ fn read(what: &str) -> Result<Lab> {
             std::fs::read_to_string(what).with_context(|| format!("{what} cannot be read"))?;
         return Lab::parse(&text).with_context(|| format!("the lab {what} cannot be built"));
     }
-    let drill = drill::find(what).with_context(|| format!("{what} is no file of a lab either"))?;
+    let drill = drill::find(what).with_context(|| format!("{what} is not a lab file"))?;
     Ok(Lab::of(drill))
 }
 
@@ -107,15 +107,15 @@ impl Host {
         };
         mesh.check()?;
         let host = Self { lab, edge, mesh, injector, crashed: BTreeSet::new() };
-        for way in &host.lab.links {
-            let [(a, a_number), (b, b_number)] = &way.between;
+        for link in &host.lab.links {
+            let [(a, a_number), (b, b_number)] = &link.between;
             let ends = host.injector.directions(&host.mesh, a, *a_number, Some((b, *b_number)));
-            host.set(ends, &way.quality, false)?;
+            host.set(ends, &link.quality, false)?;
         }
         Ok(host)
     }
 
-    /// What can be done with it, for who sees it for the first time.
+    /// Usage hints, printed at start.
     fn hints(&self, path: &Path) -> Vec<String> {
         let dir = self.mesh.dir().display();
         let bin = self.mesh.bin_dir().display();
@@ -144,51 +144,53 @@ impl Host {
         lines
     }
 
-    /// True if this was the last thing to do.
-    async fn attend(&mut self, stream: UnixStream) -> Result<bool> {
+    /// Serves one request. Returns true if it shut the lab down.
+    async fn serve_client(&mut self, stream: UnixStream) -> Result<bool> {
         let (read, mut write) = stream.into_split();
         let mut line = String::new();
-        let mut reader = BufReader::new(read.take(ORDER_BYTES_MAX));
-        tokio::time::timeout(SPEAK, reader.read_line(&mut line)).await??;
-        let order = serde_json::from_str::<Order>(&line);
-        let last = matches!(order, Ok(Order::Down));
-        let answer = match order {
-            Ok(order) => self.carry_out(order).await,
-            Err(why) => Err(why).context("that is no order of this version"),
+        let mut reader = BufReader::new(read.take(REQUEST_BYTES_MAX));
+        tokio::time::timeout(CLIENT_TIMEOUT, reader.read_line(&mut line)).await??;
+        let request = serde_json::from_str::<Request>(&line);
+        let last = matches!(request, Ok(Request::Down));
+        let response = match request {
+            Ok(request) => self.execute(request).await,
+            Err(why) => Err(why).context("this version does not support the request"),
         };
-        let answer = answer
-            .unwrap_or_else(|why| Answer { error: Some(format!("{why:#}")), ..Answer::default() });
-        let text = format!("{}\n", serde_json::to_string(&answer)?);
-        // The lab ends whether or not somebody still listens.
-        let _gone = tokio::time::timeout(SPEAK, write.write_all(text.as_bytes())).await;
+        let response = response.unwrap_or_else(|why| Response {
+            error: Some(format!("{why:#}")),
+            ..Response::default()
+        });
+        let text = format!("{}\n", serde_json::to_string(&response)?);
+        // The lab ends even if the client has disconnected.
+        let _gone = tokio::time::timeout(CLIENT_TIMEOUT, write.write_all(text.as_bytes())).await;
         Ok(last)
     }
 
-    async fn carry_out(&mut self, order: Order) -> Result<Answer> {
-        match order {
-            Order::Show => Ok(Answer {
-                lines: show::words(&self.mesh, &self.injector),
+    async fn execute(&mut self, request: Request) -> Result<Response> {
+        match request {
+            Request::Show => Ok(Response {
+                lines: show::text(&self.mesh, &self.injector),
                 facts: show::facts(&self.mesh, &self.injector),
-                ..Answer::default()
+                ..Response::default()
             }),
-            Order::Link { from, to, one_way, quality } => {
+            Request::Link { from, to, one_way, quality } => {
                 ensure!(
                     quality != Quality::default(),
-                    "say what changes: --delay, --loss, --cut, …"
+                    "specify what to change: --delay, --loss, --cut, …"
                 );
                 let from = end(&from, &self.lab.mesh)?;
                 let to = (to != "all").then(|| end(&to, &self.lab.mesh)).transpose()?;
                 let to = to.as_ref().map(|(pop, number)| (pop.as_str(), *number));
                 let ends = self.injector.directions(&self.mesh, &from.0, from.1, to);
-                ensure!(!ends.is_empty(), "there is no way from {} to itself", from.0);
+                ensure!(!ends.is_empty(), "there is no link from {} to itself", from.0);
                 let lines = self.set(ends, &quality, one_way)?;
-                Ok(Answer { lines, ..Answer::default() })
+                Ok(Response { lines, ..Response::default() })
             }
-            Order::Do { verb, what, undo } => self.perform(&verb, &what, undo).await,
-            Order::Down => {
+            Request::Do { verb, what, undo } => self.perform(&verb, &what, undo).await,
+            Request::Down => {
                 self.edge = None;
                 self.mesh.stop_all(GRACE);
-                Ok(Answer { lines: vec!["The lab is down.".into()], ..Answer::default() })
+                Ok(Response { lines: vec!["The lab is down.".into()], ..Response::default() })
             }
         }
     }
@@ -199,7 +201,7 @@ impl Host {
         quality: &Quality,
         one_way: bool,
     ) -> Result<Vec<String>> {
-        let wan = self.mesh.wan().context("no WAN")?;
+        let wan = self.mesh.wan().context("this lab has no simulated WAN")?;
         let mut lines = Vec::new();
         for (a, b) in ends {
             let back = (!one_way).then(|| (b.clone(), a.clone()));
@@ -211,7 +213,7 @@ impl Host {
         Ok(lines)
     }
 
-    async fn perform(&mut self, verb: &str, what: &str, undo: bool) -> Result<Answer> {
+    async fn perform(&mut self, verb: &str, what: &str, undo: bool) -> Result<Response> {
         let verb = Verb::parse(verb)?;
         let target = Target::parse(what, &self.lab.mesh)?;
         // A pause that is undone by hand needs no end of its own.
@@ -228,18 +230,18 @@ impl Host {
                 }
             }
             (Verb::Upgrade, _) => bail!("only a drill can upgrade: chaos run upgrade --from DIR"),
-            (Verb::Restart, true) => bail!("a restart cannot be taken back"),
+            (Verb::Restart, true) => bail!("a restart cannot be undone"),
             (Verb::Restart, false) => drill::restart(&mut self.mesh, &nodes).await?,
             _ => self.injector.inject(&mut self.mesh, verb, &fault.target, &nodes, undo)?,
         }
         let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
         let names = if names.is_empty() { what.to_owned() } else { names.join(", ") };
-        let done = if undo { "taken back" } else { "done" };
-        Ok(Answer { lines: vec![format!("{verb} {names}: {done}")], ..Answer::default() })
+        let done = if undo { "undone" } else { "done" };
+        Ok(Response { lines: vec![format!("{verb} {names}: {done}")], ..Response::default() })
     }
 
-    /// Says once of each process that ended by itself.
-    fn look(&mut self, screen: &mut Screen) {
+    /// Reports each crashed process once.
+    fn report_crashes(&mut self, screen: &mut Screen) {
         if let Err(why) = self.mesh.check() {
             let head = format!("{why:#}").lines().next().unwrap_or_default().to_owned();
             if self.crashed.insert(head.clone()) {
@@ -249,7 +251,7 @@ impl Host {
     }
 }
 
-/// A router just started takes a moment to hear commands.
+/// A router just started takes a moment to accept commands.
 async fn announce(edge: &Edge, upstream: u8) -> Result<()> {
     let path = format!("64500 {}", 64_998 + u32::from(upstream));
     let mut tries = 0;
@@ -273,7 +275,7 @@ impl Socket {
     async fn bind(path: &Path) -> Result<Self> {
         if UnixStream::connect(path).await.is_ok() {
             bail!(
-                "a lab is up already at {}: chaos lab down ends it, --socket names another place",
+                "a lab is already running at {}: stop it with chaos lab down, or use another --socket",
                 path.display()
             );
         }

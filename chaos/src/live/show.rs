@@ -13,11 +13,11 @@ struct Direction {
     counters: Counters,
 }
 
-/// Nodes and ways, for people.
-pub(super) fn words(mesh: &Mesh, injector: &FaultInjector) -> Vec<String> {
+/// Nodes and links, for people.
+pub(super) fn text(mesh: &Mesh, injector: &FaultInjector) -> Vec<String> {
     let mut lines = vec![format!("{:<11} {:<8} addresses", "node", "state")];
     for node in mesh.nodes() {
-        let state = if mesh.is_running(node) { "runs" } else { "is down" };
+        let state = if mesh.is_running(node) { "up" } else { "down" };
         lines.push(format!("{:<11} {state:<8} {}", node.to_string(), addresses(mesh, node)));
     }
     let directions = directions(mesh, injector);
@@ -26,7 +26,7 @@ pub(super) fn words(mesh: &Mesh, injector: &FaultInjector) -> Vec<String> {
     }
     let head = ["delay", "jitter", "reorder", "loss", "burst", "rate", "packets", "lost"];
     lines.push(String::new());
-    lines.push(format!("{:<17}{}", "way", head.map(|word| format!("{word:>10}")).concat()));
+    lines.push(format!("{:<17}{}", "link", head.map(|word| format!("{word:>10}")).concat()));
     for Direction { from, to, profile, counters } in directions {
         let cells = [
             format!("{} ms", profile.delay.as_millis()),
@@ -81,11 +81,11 @@ pub(super) fn facts(mesh: &Mesh, injector: &FaultInjector) -> Value {
         }
         facts
     };
-    let way = |way: Direction| {
-        let profile = way.profile;
-        let counters = way.counters;
+    let link = |link: Direction| {
+        let profile = link.profile;
+        let counters = link.counters;
         json!({
-            "from": way.from, "to": way.to,
+            "from": link.from, "to": link.to,
             "delay_ms": profile.delay.as_secs_f64() * 1e3,
             "jitter_ms": profile.jitter.as_secs_f64() * 1e3,
             "reorder": profile.reorder, "loss": profile.loss, "burst": profile.burst, "bytes_per_second": profile.rate,
@@ -95,20 +95,20 @@ pub(super) fn facts(mesh: &Mesh, injector: &FaultInjector) -> Value {
     json!({
         "dir": mesh.dir().display().to_string(),
         "nodes": mesh.nodes().map(node).collect::<Vec<_>>(),
-        "ways": directions(mesh, injector).into_iter().map(way).collect::<Vec<_>>(),
+        "ways": directions(mesh, injector).into_iter().map(link).collect::<Vec<_>>(),
     })
 }
 
-/// All ways, each direction.
+/// Both directions of all links.
 fn directions(mesh: &Mesh, injector: &FaultInjector) -> Vec<Direction> {
     let Some(wan) = mesh.wan() else { return Vec::new() };
     let pops = mesh.sites().iter();
     let ends = pops.flat_map(|site| injector.directions(mesh, &site.id, None, None));
-    let way = |(from, to): (String, String)| Direction {
+    let link = |(from, to): (String, String)| Direction {
         profile: wan.profile(&from, &to),
         counters: wan.counters(&from, &to),
         from,
         to,
     };
-    ends.map(way).collect()
+    ends.map(link).collect()
 }

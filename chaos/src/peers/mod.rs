@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 
-/// Polls until `done` says something; an error names what was waited for.
+/// Polls every 20 ms until `done` returns a value. A timeout error names `what`.
 pub async fn eventually<T>(
     what: &str,
     timeout: Duration,
@@ -26,7 +26,7 @@ pub async fn eventually<T>(
     }
 }
 
-/// Fails in words if a program is nowhere on the path; `package` is Debian's.
+/// Fails if a program is not on the `PATH`; `package` is Debian's.
 pub fn check_installed(program: &str, package: &str) -> Result<()> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let found = std::env::split_paths(&path).any(|dir: PathBuf| dir.join(program).is_file());

@@ -174,15 +174,15 @@ impl Running {
         let errors = std::fs::read_to_string(self.dir.join(format!("{}.errors", self.name)));
         let errors = errors.unwrap_or_default();
         let head: Vec<&str> = errors.lines().take(30).collect();
-        format!("it said:\n{}\n{}", head.join("\n"), self.process.log_tail(5))
+        format!("its output:\n{}\n{}", head.join("\n"), self.process.log_tail(5))
     }
 
     fn read(&self) -> Result<Outcome> {
         let text = std::fs::read_to_string(&self.statistics)
             .with_context(|| format!("{} wrote no statistics; {}", self.name, self.words()))?;
         let mut lines = text.lines();
-        let names = lines.next().context("statistics without a head")?;
-        let last = lines.next_back().context("statistics without a line")?;
+        let names = lines.next().context("sipp's statistics have no header")?;
+        let last = lines.next_back().context("sipp's statistics have no data row")?;
         let columns: BTreeMap<String, String> =
             names.split(';').map(str::to_owned).zip(last.split(';').map(str::to_owned)).collect();
         Ok(Outcome {

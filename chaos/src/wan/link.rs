@@ -61,7 +61,7 @@ impl Profile {
 /// Why a packet did not arrive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DropReason {
-    /// The profile said so.
+    /// Random loss, as the profile sets it.
     Lost,
     /// More packets under way than [`Profile::queue_packets`].
     Overflow,
@@ -72,7 +72,7 @@ pub enum DropReason {
 pub struct Counters {
     /// Packets that came in.
     pub received: u64,
-    /// Their bytes, as far as their sizes are told.
+    /// Their bytes, for packets whose size was given.
     pub bytes: u64,
     /// Packets that came out.
     pub delivered: u64,

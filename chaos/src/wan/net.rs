@@ -26,7 +26,7 @@ use crate::rng::Rng;
 const SLOTS: u8 = 60;
 /// Sites of a network.
 const SITES_MAX: usize = 100;
-/// Whoever holds this UDP port on 127.1.SLOT.254 owns the addresses 10.(64 + SLOT).0.0/16.
+/// The process that binds this UDP port on 127.1.SLOT.254 owns the addresses 10.(64 + SLOT).0.0/16.
 const CLAIM_PORT: u16 = 4432;
 /// The third octet of far addresses.
 const FAR: u8 = 200;
@@ -71,8 +71,8 @@ impl Net {
             bail!("a network holds at most {SITES_MAX} sites");
         }
         let (slot, claim) = claim()?;
-        let poll = Poll::new().context("no epoll instance for the WAN")?;
-        let waker = Waker::new(poll.registry(), WAKE).context("no waker for the WAN")?;
+        let poll = Poll::new().context("cannot create the WAN's epoll instance")?;
+        let waker = Waker::new(poll.registry(), WAKE).context("cannot create the WAN's waker")?;
         let ways = (0..sites).flat_map(|from| (0..sites).map(move |to| (from, to)));
         let links = ways.filter(|(from, to)| from != to).map(|way| {
             let seed = Rng::split(seed, &format!("{way:?}")).next_u64();
@@ -92,12 +92,12 @@ impl Net {
         for (index, device) in devices.iter().enumerate() {
             poll.registry()
                 .register(&mut SourceFd(&device.as_raw_fd()), Token(index), Interest::READABLE)
-                .context("a TUN device cannot be watched")?;
+                .context("cannot poll a TUN device")?;
         }
         let origin = std::time::Instant::now();
         let mut shell = Shell { poll, devices, shared, origin, buffer: vec![0; PACKET_BYTES] };
         let thread = std::thread::Builder::new().name("net".into()).spawn(move || shell.run());
-        net.thread = Some(thread.context("no thread for the WAN")?);
+        net.thread = Some(thread.context("cannot start the WAN's thread")?);
         Ok(net)
     }
 

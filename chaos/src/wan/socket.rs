@@ -88,8 +88,8 @@ impl Shared {
 impl Wan {
     /// Binds all fronts and starts the thread. Every link begins with `profile`.
     pub fn start(fronts: &[Front], profile: Profile, seed: u64) -> Result<Self> {
-        let poll = Poll::new().context("no epoll instance for the WAN")?;
-        let waker = Waker::new(poll.registry(), WAKE).context("no waker for the WAN")?;
+        let poll = Poll::new().context("cannot create the WAN's epoll instance")?;
+        let waker = Waker::new(poll.registry(), WAKE).context("cannot create the WAN's waker")?;
         let state =
             State { links: BTreeMap::new(), default: profile, seed, stop: false, refused: 0 };
         let shared = Arc::new(Shared { state: Mutex::new(state) });
@@ -97,7 +97,7 @@ impl Wan {
         let thread = std::thread::Builder::new()
             .name("wan".into())
             .spawn(move || shell.run())
-            .context("no thread for the WAN")?;
+            .context("cannot start the WAN's thread")?;
         Ok(Self { shared, waker, thread: Some(thread) })
     }
 
@@ -209,7 +209,7 @@ impl Shell {
         self.poll
             .registry()
             .register(&mut socket, token, Interest::READABLE)
-            .context("a WAN socket cannot be watched")?;
+            .context("cannot poll a WAN socket")?;
         self.ports.insert(token, Port { socket, pop, role });
         Ok(token)
     }

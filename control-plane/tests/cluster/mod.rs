@@ -34,7 +34,7 @@ pub(crate) struct Node {
     join: SocketAddr,
     child: Option<Child>,
     program: Program,
-    /// Stopped by SIGSTOP: it runs, but nobody asks it.
+    /// Stopped by SIGSTOP: the process exists, but tests do not query it.
     paused: bool,
 }
 
@@ -85,7 +85,7 @@ impl Cluster {
         Self::start_with(|_| String::new()).await
     }
 
-    /// With more lines in each configuration; told the directory of all.
+    /// With extra lines in each configuration; `more` gets the cluster's directory.
     pub(crate) async fn start_with(more: impl FnOnce(&Path) -> String) -> Self {
         Self::build(&Program::current(), more).await
     }
@@ -239,7 +239,7 @@ impl Cluster {
         self.spawn(id);
     }
 
-    /// Starts a node that does not start: what it says.
+    /// Starts a node that must refuse to start, and returns its output.
     pub(crate) fn refused(&mut self, id: u64) -> String {
         let output = Command::new(env!("CARGO_BIN_EXE_control-plane"))
             .arg("--config")
@@ -293,7 +293,7 @@ impl Cluster {
         self.path().join(format!("data-{id}"))
     }
 
-    /// All that a node said on standard error.
+    /// A node's standard error.
     pub(crate) fn log(&self, id: u64) -> String {
         fs::read_to_string(self.path().join(format!("control-{id}.log"))).unwrap_or_default()
     }
@@ -357,7 +357,7 @@ impl Cluster {
         alive.into_iter().for_each(|id| self.kill(id));
     }
 
-    /// SIGTERM to all; each ends well.
+    /// SIGTERM to all; each must exit successfully.
     pub(crate) async fn stop(mut self) {
         for node in self.alive() {
             let pid = node.child.as_ref().unwrap().id().to_string();

@@ -30,7 +30,7 @@ pub(crate) fn heavy_import(batch: u32) -> ImportNumbersRequest {
     ImportNumbersRequest { options, pool: "heavy".into(), e164, tags, ..<_>::default() }
 }
 
-/// `meshctl control …`: its JSON, or what it said when it refused.
+/// `meshctl control …`: its JSON, or its error message.
 #[expect(clippy::unwrap_in_result, reason = "only refusals are an answer")]
 pub(crate) fn control(cluster: &Cluster, arguments: &[&str]) -> Result<Value, String> {
     let mut command = Command::new(crate::cluster::meshctl_program());

@@ -150,7 +150,7 @@ fn strip(bytes: &mut [u8]) {
 }
 
 fn a_validator_accepts(server: SocketAddr, anchor: &Path, other: &Path) {
-    for (asked, found) in [
+    for (query, found) in [
         ("sip.acme.example SOA", "; fully validated"),
         ("sip.acme.example NS", "; fully validated"),
         ("sip.acme.example NAPTR", "; fully validated"),
@@ -165,19 +165,19 @@ fn a_validator_accepts(server: SocketAddr, anchor: &Path, other: &Path) {
         ("a.b._tcp.sip.acme.example A", "ncache nxdomain"),
         ("zzz.sip.acme.example SRV", "ncache nxdomain"),
     ] {
-        let text = delv(server, anchor, asked);
-        assert!(text.contains(found) && text.contains(" fully validated"), "{asked}: {text}");
+        let text = delv(server, anchor, query);
+        assert!(text.contains(found) && text.contains(" fully validated"), "{query}: {text}");
     }
-    let asked = "fra1.sip.acme.example A";
+    let query = "fra1.sip.acme.example A";
     let refuses = |server, anchor| {
-        let text = delv(server, anchor, asked);
+        let text = delv(server, anchor, query);
         assert!(text.contains("resolution failed") && !text.contains("validated"), "{text}");
     };
     refuses(server, other);
     refuses(between(server, tamper), anchor);
     refuses(between(server, strip), anchor);
-    // Not because of who stands between.
-    assert!(delv(between(server, |_| {}), anchor, asked).contains("; fully validated"));
+    // The proxy in between is not the cause.
+    assert!(delv(between(server, |_| {}), anchor, query).contains("; fully validated"));
 }
 
 fn every_kind_of_question_is_answered(ask: impl Fn(&str) -> String, srv: &str) {
@@ -202,8 +202,8 @@ fn every_kind_of_question_is_answered(ask: impl Fn(&str) -> String, srv: &str) {
 
 fn meshctl_shows_the_nearest_first(cluster: &Cluster, server: SocketAddr) {
     let show = |whom: &str| {
-        let asked = format!("show --zone sip.acme.example --server {server} {whom}");
-        meshctl(cluster.path(), &asked)["services"][0]["targets"][0].clone()
+        let query = format!("show --zone sip.acme.example --server {server} {whom}");
+        meshctl(cluster.path(), &query)["services"][0]["targets"][0].clone()
     };
     let first = show("--region ap");
     assert_eq!(first["target"], "sin1.sip.acme.example", "{first}");

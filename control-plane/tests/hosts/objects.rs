@@ -156,7 +156,7 @@ async fn a_cluster_is_saved_in_a_bucket_and_comes_back() {
 
     sealed_ones_come_back_too(&mut cluster).await;
 
-    // Without the server nodes go on, and who asks for a backup hears why there is none.
+    // Without the server nodes go on, and a request for a backup fails with the reason.
     drop(server);
     import(&cluster, 9).await;
     refused(&cluster, "s3://saves/two", "check the bucket, its rights, AWS_ENDPOINT_URL");

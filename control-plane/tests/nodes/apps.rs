@@ -11,10 +11,10 @@ use crate::routing::{json, meshctl};
 fn play(cluster: &Cluster, who: &str, script: &str) {
     for line in script.lines().map(str::trim) {
         let (line, words) = line.split_once(" => ").unwrap_or((line, ""));
-        let (code, _, said) = meshctl(cluster, who, line);
+        let (code, _, stderr) = meshctl(cluster, who, line);
         assert!(
-            code == i32::from(!words.is_empty()) && said.contains(words),
-            "{line}: {code} {said}"
+            code == i32::from(!words.is_empty()) && stderr.contains(words),
+            "{line}: {code} {stderr}"
         );
     }
 }

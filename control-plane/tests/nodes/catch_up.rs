@@ -35,7 +35,7 @@ async fn term(cluster: &Cluster, id: u64) -> u64 {
 }
 
 /// What it took for an empty node to have everything, over a connection that is cut once.
-struct Taken {
+struct Transfer {
     /// Bytes of the tables.
     bytes: u64,
     /// Bytes of each connection that brought much.
@@ -45,7 +45,7 @@ struct Taken {
 }
 
 /// `None`: another leader was elected meanwhile. It has another file, so the member begins anew.
-async fn catch_up(cluster: &mut Cluster, id: u64) -> Option<Taken> {
+async fn catch_up(cluster: &mut Cluster, id: u64) -> Option<Transfer> {
     let leader = cluster.leader().await;
     let before = term(cluster, leader).await;
     let retries = |cluster: &Cluster| {
@@ -68,7 +68,7 @@ async fn catch_up(cluster: &mut Cluster, id: u64) -> Option<Taken> {
     let retries = retries(cluster) - retried;
     println!("tables of {bytes} bytes came over connections of {connections:?} bytes");
     let calm = term(cluster, leader).await == before;
-    calm.then_some(Taken { bytes, connections, retries })
+    calm.then_some(Transfer { bytes, connections, retries })
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -86,7 +86,7 @@ async fn a_node_far_behind_goes_on_where_the_connection_broke() {
             break;
         }
     }
-    let Taken { bytes, connections, retries } = taken.expect("an election each time");
+    let Transfer { bytes, connections, retries } = taken.expect("an election each time");
     let [first, second] = connections.as_slice() else {
         panic!("one cut, so two connections: {connections:?}")
     };

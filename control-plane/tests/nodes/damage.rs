@@ -56,7 +56,7 @@ fn tree(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 /// Flips a bit in the middle of what a log holds.
-fn rot(data_dir: &Path) {
+fn corrupt_log(data_dir: &Path) {
     let segments = fs::read_dir(data_dir.join("log")).unwrap().map(|entry| entry.unwrap().path());
     let segment = segments.filter(|path| path.extension().is_some_and(|e| e == "seg")).max();
     let path = segment.expect("a segment of the log");
@@ -75,7 +75,7 @@ async fn bit_rot_in_the_log_is_noticed_and_repaired_from_the_others() {
     let leader = cluster.leader().await;
     let victim = (1..=3).find(|id| *id != leader).unwrap();
     cluster.kill(victim);
-    rot(&cluster.data_dir(victim));
+    corrupt_log(&cluster.data_dir(victim));
     let (code, text) =
         control(&["verify", "--data-dir", cluster.data_dir(victim).to_str().unwrap()]);
     assert!(code == Some(1) && text.contains("is damaged"), "{code:?} {text}");
@@ -145,11 +145,11 @@ async fn a_data_directory_that_is_not_for_this_node_is_left_as_it_is() {
     let dir = cluster.data_dir(1);
     let config = fs::read_to_string(cluster.config(1)).unwrap();
     let before = tree(&dir);
-    let mut refused = |text: &str, says: &str| {
+    let mut refused = |text: &str, expected: &str| {
         fs::write(cluster.config(1), text).unwrap();
         let error = cluster.refused(1);
-        assert!(error.contains(says), "{error}");
-        assert_eq!(tree(&dir), before, "{says}");
+        assert!(error.contains(expected), "{error}");
+        assert_eq!(tree(&dir), before, "{expected}");
     };
     // Of another node.
     let other = config.replace(&format!("data_dir = {dir:?}"), "data_dir = \"DIR\"");

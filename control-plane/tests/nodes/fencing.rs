@@ -1,4 +1,4 @@
-//! Who is no member has no say, whatever certificate it has.
+//! A node that is not a member cannot affect the cluster, whatever certificate it has.
 
 use proto::control::StatusRequest;
 use proto::control::admin_client::AdminClient;

@@ -19,7 +19,7 @@ use tonic::{Code, Streaming};
 
 use crate::cluster::{Cluster, eventually, meshctl_program};
 
-/// Whether it succeeded, and what it said. `~` stands for a space inside an argument.
+/// Whether it succeeded, and its output. `~` stands for a space inside an argument.
 fn attempt(cluster: &Cluster, who: &str, line: &str) -> (bool, String) {
     let words = line.split(' ').map(|word| word.replace('~', " "));
     let output = Command::new(meshctl_program()).args(cluster.connection(who)).args(words).output();
@@ -28,14 +28,14 @@ fn attempt(cluster: &Cluster, who: &str, line: &str) -> (bool, String) {
 }
 
 fn done(cluster: &Cluster, who: &str, line: &str) -> String {
-    let (good, said) = attempt(cluster, who, line);
-    assert!(good, "{line}: {said}");
-    said
+    let (good, printed) = attempt(cluster, who, line);
+    assert!(good, "{line}: {printed}");
+    printed
 }
 
 fn refused(cluster: &Cluster, who: &str, line: &str, why: &str) {
-    let (good, said) = attempt(cluster, who, line);
-    assert!(!good && said.contains(why), "{line}: {said}");
+    let (good, printed) = attempt(cluster, who, line);
+    assert!(!good && printed.contains(why), "{line}: {printed}");
 }
 
 fn channel(cluster: &Cluster, node: u64, who: &str) -> Channel {

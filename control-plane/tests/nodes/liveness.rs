@@ -1,4 +1,4 @@
-//! POPs expire when nobody hears them, return with their heartbeats, and outlive leaders.
+//! POPs expire when no node receives their heartbeats, return with their heartbeats, and outlive leaders.
 
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
@@ -47,7 +47,7 @@ async fn register_as(cluster: &Cluster, pop_id: &str, request_id: &str) -> u64 {
 
 /// A POP as it beats.
 #[derive(Clone)]
-struct Beating {
+struct FakePop {
     pop_id: &'static str,
     epoch: u64,
     unseen: watch::Receiver<Vec<String>>,
@@ -57,11 +57,14 @@ struct Beating {
     document: Option<&'static str>,
 }
 
-impl Beating {
+impl FakePop {
     fn new(pop_id: &'static str, epoch: u64) -> (watch::Sender<Vec<String>>, Self) {
-        let (says, unseen) = watch::channel(Vec::new());
+        let (unseen_sender, unseen) = watch::channel(Vec::new());
         let (_, calls) = watch::channel(0);
-        (says, Self { pop_id, epoch, unseen, calls, view_revision: Arc::default(), document: None })
+        (
+            unseen_sender,
+            Self { pop_id, epoch, unseen, calls, view_revision: Arc::default(), document: None },
+        )
     }
 
     fn beat(&self) -> HeartbeatRequest {
@@ -75,10 +78,10 @@ impl Beating {
 }
 
 /// Beats to one node, again when the stream ends, until dropped.
-async fn beat(channel: Channel, mut pop: Beating) {
+async fn beat(channel: Channel, mut pop: FakePop) {
     loop {
         let (beats, stream) = mpsc::channel(1);
-        let asked = pop.clone();
+        let responder = pop.clone();
         let beating = async {
             while beats.send(pop.beat()).await.is_ok() {
                 // Who does not change its mind, or never will again, beats on.
@@ -95,12 +98,12 @@ async fn beat(channel: Channel, mut pop: Beating) {
             if let Ok(answers) = pops.heartbeat(ReceiverStream::new(stream)).await {
                 let mut answers = answers.into_inner();
                 while let Ok(Some(received)) = answers.message().await {
-                    let Some(document) = asked.document else { continue };
+                    let Some(document) = responder.document else { continue };
                     for question in received.questions {
                         let number = question.number;
                         let document = document.to_owned();
                         let answers = vec![PopAnswer { number, document, ..<_>::default() }];
-                        let _ = beats.send(HeartbeatRequest { answers, ..asked.beat() }).await;
+                        let _ = beats.send(HeartbeatRequest { answers, ..responder.beat() }).await;
                     }
                 }
             }
@@ -114,11 +117,11 @@ async fn beat(channel: Channel, mut pop: Beating) {
 }
 
 fn beats(cluster: &Cluster, epoch: u64) -> JoinSet<()> {
-    let (_, pop) = Beating::new("fra1", epoch);
+    let (_, pop) = FakePop::new("fra1", epoch);
     beats_of(cluster, &pop)
 }
 
-fn beats_of(cluster: &Cluster, pop: &Beating) -> JoinSet<()> {
+fn beats_of(cluster: &Cluster, pop: &FakePop) -> JoinSet<()> {
     let channels = cluster.alive().map(|node| cluster.channel(node, pop.pop_id));
     channels.map(|channel| beat(channel, pop.clone())).collect()
 }
@@ -165,7 +168,7 @@ async fn changed(watch: &mut Streaming<WatchResponse>, pop_id: &str) -> Pop {
     }
 }
 
-async fn all_hear(cluster: &Cluster, count: usize) {
+async fn wait_for_heartbeats(cluster: &Cluster, count: usize) {
     for node in cluster.alive() {
         eventually("every node hears the POPs", async || {
             let mut pops = PopsClient::new(cluster.channel(node, "anna"));
@@ -177,8 +180,8 @@ async fn all_hear(cluster: &Cluster, count: usize) {
     }
 }
 
-/// The next time a watcher is told that the POP changed: whether it expired.
-async fn told(watch: &mut Streaming<WatchResponse>) -> bool {
+/// Waits for the POP's next watch event, and returns whether it expired.
+async fn next_is_expiry(watch: &mut Streaming<WatchResponse>) -> bool {
     loop {
         let Some(Item::Event(event)) = watch.message().await.unwrap().unwrap().kind else {
             continue;
@@ -219,13 +222,13 @@ async fn a_pop_outlives_a_leader_expires_with_its_beats_and_returns() {
     let again = cluster.leader().await;
     assert_ne!(again, leader);
     drop(heard);
-    assert!(told(&mut watch).await, "the first that happens to it is its end");
+    assert!(next_is_expiry(&mut watch).await, "the first that happens to it is its end");
     let back = beats(&cluster, epoch);
-    assert!(!told(&mut watch).await, "and then its return");
+    assert!(!next_is_expiry(&mut watch).await, "and then its return");
 
     // A registration is a return too, and a new life.
     drop(back);
-    assert!(told(&mut watch).await);
+    assert!(next_is_expiry(&mut watch).await);
     let node = cluster.alive().next().unwrap();
     let list = PopsClient::new(cluster.channel(node, "anna"));
     let list = list.clone().list(ListPopsRequest::default()).await.unwrap().into_inner();
@@ -239,15 +242,16 @@ async fn a_pop_that_died_is_given_up_and_one_that_others_see_only_expires() {
     let mut others = Vec::new();
     for pop_id in ["iad1", "sin1"] {
         cluster.issue("ca", Kind::Pop, pop_id, "eu");
-        let (says, pop) = Beating::new(pop_id, register_as(&cluster, pop_id, pop_id).await);
-        others.push((says, beats_of(&cluster, &pop)));
+        let (unseen_sender, pop) =
+            FakePop::new(pop_id, register_as(&cluster, pop_id, pop_id).await);
+        others.push((unseen_sender, beats_of(&cluster, &pop)));
     }
     let epoch = register(&cluster).await;
-    let (_says, fra1) = Beating::new("fra1", epoch);
+    let (_says, fra1) = FakePop::new("fra1", epoch);
     let (wires, addresses) = wires(&cluster).await;
     let channels = addresses.iter().map(|address| cluster.channel_by(*address, "fra1"));
     let beating: JoinSet<()> = channels.map(|channel| beat(channel, fra1.clone())).collect();
-    all_hear(&cluster, 3).await;
+    wait_for_heartbeats(&cluster, 3).await;
     // What a node that has just begun says counts for nothing.
     tokio::time::sleep(TTL * 2).await;
 
@@ -255,7 +259,7 @@ async fn a_pop_that_died_is_given_up_and_one_that_others_see_only_expires() {
     let mut watch = watch_all(&cluster, node).await;
     let died = Instant::now();
     drop((wires, beating));
-    others.iter().for_each(|(says, _)| _ = says.send(vec!["fra1".into()]));
+    others.iter().for_each(|(unseen_sender, _)| _ = unseen_sender.send(vec!["fra1".into()]));
     // Where the others speak late it expires first.
     let mut pop = changed(&mut watch, "fra1").await;
     while !pop.fenced {
@@ -264,7 +268,7 @@ async fn a_pop_that_died_is_given_up_and_one_that_others_see_only_expires() {
     println!("connections closed, others miss it: given up after {:?}", died.elapsed());
     assert!(pop.fenced && pop.expired && pop.epoch == epoch, "{pop:?}");
 
-    // Its process, if it lives: it is told so by each node, and comes back as another.
+    // If its process still runs, each node rejects it, and it has to register again.
     for node in cluster.alive() {
         let mut pops = PopsClient::new(cluster.channel(node, "fra1"));
         let beats = tokio_stream::iter([fra1.beat()]);
@@ -280,15 +284,15 @@ async fn a_pop_that_died_is_given_up_and_one_that_others_see_only_expires() {
     assert!(again == epoch + 1 && pop.epoch == again && !pop.fenced && !pop.expired);
 
     // One that the control plane does not hear, but the others see.
-    others.iter().for_each(|(says, _)| _ = says.send(Vec::new()));
-    let (says, fra1) = Beating::new("fra1", again);
+    others.iter().for_each(|(unseen_sender, _)| _ = unseen_sender.send(Vec::new()));
+    let (unseen_sender, fra1) = FakePop::new("fra1", again);
     let beating = beats_of(&cluster, &fra1);
-    all_hear(&cluster, 3).await;
-    drop((beating, says));
+    wait_for_heartbeats(&cluster, 3).await;
+    drop((beating, unseen_sender));
     let pop = changed(&mut watch, "fra1").await;
     assert!(pop.expired && !pop.fenced, "{pop:?}");
     let silent = Instant::now();
-    others.iter().for_each(|(says, _)| _ = says.send(vec!["fra1".into()]));
+    others.iter().for_each(|(unseen_sender, _)| _ = unseen_sender.send(vec!["fra1".into()]));
     let pop = changed(&mut watch, "fra1").await;
     println!("expired, then missed by the others: given up after {:?}", silent.elapsed());
     assert!(pop.fenced, "{pop:?}");
@@ -320,12 +324,12 @@ async fn a_drain_waits_for_the_last_call_and_outlives_the_process() {
     let (_, text) = run("pop list");
     assert!(text.contains("  cordoned  "), "{text}");
 
-    let (_says, mut fra1) = Beating::new("fra1", epoch);
+    let (_says, mut fra1) = FakePop::new("fra1", epoch);
     let (calls, carried) = watch::channel(7);
     fra1.calls = carried;
     let view = fra1.view_revision.clone();
     let _beating = beats_of(&cluster, &fra1);
-    all_hear(&cluster, 1).await;
+    wait_for_heartbeats(&cluster, 1).await;
     let (code, text) = run("pop drain fra1 --wait-at-most 1s");
     assert!(code == Some(1) && text.contains("still carries 7 calls"), "{text}");
     calls.send_replace(0);
@@ -359,15 +363,15 @@ async fn a_drain_waits_for_the_last_call_and_outlives_the_process() {
 async fn a_pop_that_beats_and_answers_nothing_is_named_and_hides_no_other() {
     let cluster = Cluster::start().await;
     cluster.issue("ca", Kind::Pop, "sin1", "eu");
-    let (_, silent) = Beating::new("fra1", register(&cluster).await);
-    let (_, mut sin1) = Beating::new("sin1", register_as(&cluster, "sin1", "sin1").await);
+    let (_, silent) = FakePop::new("fra1", register(&cluster).await);
+    let (_, mut sin1) = FakePop::new("sin1", register_as(&cluster, "sin1", "sin1").await);
     sin1.document = Some(
         r#"{"peers": [], "takeovers": [{"trunk": "telco", "legs": 1}],
             "calls": [{"call_id": "c0ffee", "role": "egress", "phase": "answered", "peer": "fra1",
                        "age_seconds": 1, "guardians": []}]}"#,
     );
     let _beating = [beats_of(&cluster, &silent), beats_of(&cluster, &sin1)];
-    all_hear(&cluster, 2).await;
+    wait_for_heartbeats(&cluster, 2).await;
     let row = "no answer: it is silent";
     let missing = "The calls of fra1 are missing";
     let running = [

@@ -15,9 +15,12 @@ fn run(cluster: &Cluster, line: &str) -> Value {
     routing::json(cluster, "anna", line)
 }
 
-fn says(cluster: &Cluster, line: &str, code: i32, words: &str) {
-    let (exit, out, said) = routing::meshctl(cluster, "anna", line);
-    assert!(exit == code && (said.contains(words) || out.contains(words)), "{line}: {out}{said}");
+fn expect_output(cluster: &Cluster, line: &str, code: i32, words: &str) {
+    let (exit, out, stderr) = routing::meshctl(cluster, "anna", line);
+    assert!(
+        exit == code && (stderr.contains(words) || out.contains(words)),
+        "{line}: {out}{stderr}"
+    );
 }
 
 fn options(request_id: &str) -> Option<WriteOptions> {
@@ -34,10 +37,15 @@ async fn options_are_set_shown_and_never_lost_unnoticed() {
     single_settings_change(&cluster);
     writers_at_once_all_count(&cluster);
     older_programs_lose_nothing(&cluster).await;
-    says(&cluster, "trunks put b --pop fra1 --host pbx", 0, "removes numbers.format=digits");
+    expect_output(
+        &cluster,
+        "trunks put b --pop fra1 --host pbx",
+        0,
+        "removes numbers.format=digits",
+    );
     assert_eq!(run(&cluster, "trunks list")[1]["profile"], Value::Null);
     run(&cluster, "routes put r --to b --min-mos 3.6");
-    says(&cluster, "routes put r --to b,az", 0, "removes its least cost, floors");
+    expect_output(&cluster, "routes put r --to b,az", 0, "removes its least cost, floors");
     assert_eq!(run(&cluster, "routes put r --to b,az")["warnings"], json!([]));
     cluster.stop().await;
 }
@@ -51,17 +59,17 @@ fn single_settings_change(cluster: &Cluster) {
     let set = "trunks set b host=@host numbers.format=digits inbound_auth.algorithms=MD5 \
                codecs=PCMA codecs=opus --request-id once";
     run(cluster, set);
-    says(cluster, set, 0, "already");
+    expect_output(cluster, set, 0, "already");
     expected["host"] = json!("sbc");
     expected["codecs"] = json!(["PCMA", "opus"]);
     expected["profile"]["numbers"] = json!({ "format": "digits" });
     expected["inbound_auth"]["algorithms"] = json!(["MD5"]);
 
-    says(cluster, "trunks set b max_calls=1 --dry-run", 0, "dry run");
-    says(cluster, "trunks set b numbers.format=national", 1, "set default_region");
-    says(cluster, "trunks set b inbound_auth.username=v", 1, "give the new password");
-    says(cluster, "trunks get a", 1, "there is no trunk a");
-    says(cluster, "trunks get b", 0, "*    digits");
+    expect_output(cluster, "trunks set b max_calls=1 --dry-run", 0, "dry run");
+    expect_output(cluster, "trunks set b numbers.format=national", 1, "set default_region");
+    expect_output(cluster, "trunks set b inbound_auth.username=v", 1, "give the new password");
+    expect_output(cluster, "trunks get a", 1, "there is no trunk a");
+    expect_output(cluster, "trunks get b", 0, "*    digits");
     let shown = run(cluster, "trunks get b");
     assert_eq!(shown["profile"]["numbers"]["uri"], "sip");
     assert_eq!(shown["inbound_auth"]["password"], "");
@@ -113,8 +121,13 @@ async fn older_programs_lose_nothing(cluster: &Cluster) {
     };
     let ask = async |channel, request| PopsClient::new(channel).register(request).await;
     cluster.write(RegisterPopRequest { options: options("pop"), pop: Some(pop) }, ask).await;
-    says(cluster, "trunks set b pops+=sin1", 0, "POP sin1 runs 0.1.0, which ignores its options");
-    says(
+    expect_output(
+        cluster,
+        "trunks set b pops+=sin1",
+        0,
+        "POP sin1 runs 0.1.0, which ignores its options",
+    );
+    expect_output(
         cluster,
         "trunks set b transport=tls",
         1,

@@ -1,4 +1,4 @@
-//! A certificate that grows old is renewed by a node that runs, and nobody who is connected notices.
+//! A certificate that grows old is renewed by a node that runs, without disturbing its connections.
 
 use std::fs;
 use std::path::Path;
@@ -74,7 +74,7 @@ async fn a_certificate_is_renewed_while_a_stream_goes_on() {
     .await;
     assert_eq!(node.pid(), pid, "it was not started again");
 
-    // Who watched before still does, and new connections are made with the new one.
+    // Existing watches continue, and new connections are made with the new one.
     put_trunk(&cluster).await;
     let event = loop {
         let update = watch.message().await.unwrap().expect("the stream goes on");

@@ -17,8 +17,8 @@ pub(crate) fn meshctl(cluster: &Cluster, who: &str, line: &str) -> (i32, String,
 }
 
 pub(crate) fn json(cluster: &Cluster, who: &str, line: &str) -> Value {
-    let (code, out, said) = meshctl(cluster, who, &format!("--output json {line}"));
-    assert_eq!((code, said.as_str()), (0, ""), "{line}");
+    let (code, out, stderr) = meshctl(cluster, who, &format!("--output json {line}"));
+    assert_eq!((code, stderr.as_str()), (0, ""), "{line}");
     serde_json::from_str(&out).unwrap()
 }
 
@@ -41,8 +41,8 @@ async fn what_can_never_be_right_is_refused_with_its_fix() {
         ("trunks test a", "no POP of trunk a (fra1) is alive"),
         ("trunks test b", "there is no trunk b"),
     ] {
-        let (code, _, said) = meshctl(&cluster, "anna", line);
-        assert!(code == 1 && said.contains(words), "{line}: {code} {said}");
+        let (code, _, stderr) = meshctl(&cluster, "anna", line);
+        assert!(code == 1 && stderr.contains(words), "{line}: {code} {stderr}");
     }
     cluster.stop().await;
 }
@@ -63,9 +63,9 @@ async fn what_is_doubtful_is_stored_with_a_warning() {
         ("routes put r --to a --prefix +4930", "trunk a has no host"),
         ("routes put s --to b --prefix 4930", "route r has the same prefix: only r is used"),
     ] {
-        let (code, out, said) = meshctl(&cluster, "anna", line);
-        assert!(code == 0 && out.contains("stored"), "{line}: {said}");
-        assert!(said.contains(words) && said.contains("fix: "), "{line}: {said}");
+        let (code, out, stderr) = meshctl(&cluster, "anna", line);
+        assert!(code == 0 && out.contains("stored"), "{line}: {stderr}");
+        assert!(stderr.contains(words) && stderr.contains("fix: "), "{line}: {stderr}");
     }
     // Nothing is its own rival, nor is what was changed or deleted.
     json(&cluster, "anna", "routes delete r");
@@ -111,14 +111,14 @@ async fn a_trunk_read_without_its_passwords_and_written_back_keeps_them() {
     trunk["inbound_auth"]["password"] = "theirs".into();
     assert_eq!(json(&cluster, "anna", "trunks list")[0], trunk);
 
-    let (code, _, said) = meshctl(&cluster, "editor", &format!("{put} --outbound-auth other:"));
-    assert!(code == 1 && said.contains("outbound_auth.password"), "{said}");
+    let (code, _, stderr) = meshctl(&cluster, "editor", &format!("{put} --outbound-auth other:"));
+    assert!(code == 1 && stderr.contains("outbound_auth.password"), "{stderr}");
     json(&cluster, "editor", &format!("{put} --outbound-auth us:new"));
     assert_eq!(json(&cluster, "anna", "trunks list")[0]["outbound_auth"]["password"], "new");
 
-    // Who may only read a trunk places no call through it.
-    let (code, _, said) = meshctl(&cluster, "editor", "trunks test b");
-    assert!(code == 1 && said.contains("may not write trunks/b"), "{said}");
+    // Read access to a trunk does not allow calls through it.
+    let (code, _, stderr) = meshctl(&cluster, "editor", "trunks test b");
+    assert!(code == 1 && stderr.contains("may not write trunks/b"), "{stderr}");
     cluster.stop().await;
 }
 
@@ -133,20 +133,20 @@ async fn header_rules_are_tried_on_a_message() {
     );
     write("invite", "INVITE sip:1@a SIP/2.0\r\ns: hi\r\nX-A: 1,\r\n 2\r\nX-B: 3\r\n\r\nX-Body: 4");
     json(&cluster, "anna", "trunks put --file a.toml");
-    let (_, out, said) =
+    let (_, out, stderr) =
         meshctl(&cluster, "anna", "trunks headers invite --from a --to a --called +49112");
     assert_eq!(
         out.split_whitespace().collect::<Vec<_>>().join(" "),
         "DIRECTION EFFECT HEADER in dropped Subject: hi in passed X-A: 1, 2 in passed X-B: 3 \
          out dropped X-B: 3 out set X-To: +49112 out passed X-A: 1, 2",
-        "{said}"
+        "{stderr}"
     );
     for (line, words) in [
         ("trunks headers invite --to a --rule drop", "write in or out"),
         ("trunks headers a.toml --to a", "is no header"),
     ] {
-        let (code, _, said) = meshctl(&cluster, "anna", line);
-        assert!(code == 1 && said.contains(words), "{line}: {said}");
+        let (code, _, stderr) = meshctl(&cluster, "anna", line);
+        assert!(code == 1 && stderr.contains(words), "{line}: {stderr}");
     }
     cluster.stop().await;
 }

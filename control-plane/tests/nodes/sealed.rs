@@ -76,7 +76,7 @@ async fn backups_are_sealed_and_denials_end_in_a_signed_export() {
     .await;
     only_the_key_opens(&cluster).await;
 
-    // Nobody told node 1 to export.
+    // Node 1 is not configured to export.
     let export = cluster.data_dir(1).join(format!("audit/audit-{:020}.ndjson", 1));
     for words in [
         ["service/portal", "Routing/DeleteTrunk", "trunks/telco x1", "DENIED"],

@@ -101,7 +101,7 @@ async fn nobody_gets_in_without_a_role() {
     meshctl(&cluster, "roles unbind service/nobody german");
     eventually("the role is gone here", async || get("+493023125042").await.err()).await;
 
-    // Somebody stays able to give rights.
+    // At least one identity must keep the right to grant roles.
     let (code, text) = meshctl_as(&cluster, "anna", "roles unbind operator/* admin");
     assert!(code == Some(1) && text.contains("last binding to role admin"), "{text}");
     cluster.stop().await;
@@ -172,7 +172,7 @@ async fn a_join_token_lets_one_machine_in_once() {
     assert_eq!((&listed[0]["state"], &listed[0]["name"]), (&"open".into(), &"3".into()));
     assert!(!listed.to_string().contains(text));
 
-    // Another authority than the token's: nothing is said to it.
+    // Another authority than the token's: nothing is sent to it.
     let token: Token = text.parse().unwrap();
     let endpoints = token.endpoints().to_vec();
     let secret: [u8; 32] = token.secret().try_into().unwrap();

@@ -21,19 +21,20 @@ pub(super) async fn compare(
 ) -> Result<()> {
     let previous = std::env::var_os("VOXMESH_PREVIOUS");
     let dirs = std::iter::once(bin_dir()?).chain(previous.iter().flat_map(std::env::split_paths));
-    let mut rivals: Vec<_> = dirs.map(|dir| (dir, Vec::new())).collect();
+    let mut releases: Vec<_> = dirs.map(|dir| (dir, Vec::new())).collect();
     for turn in 0..TURNS {
-        let first = turn % rivals.len();
-        let (later, sooner) = rivals.split_at_mut(first);
+        let first = turn % releases.len();
+        let (later, sooner) = releases.split_at_mut(first);
         for (dir, costs) in sooner.iter_mut().chain(later) {
             costs.push(micros(dir).await?);
             costs.sort_by(f64::total_cmp);
         }
     }
-    let ours = rivals.first().map_or(f64::NAN, |(_, costs)| percentile(costs, 0.5));
-    for (place, (dir, costs)) in rivals.iter().enumerate() {
+    let ours = releases.first().map_or(f64::NAN, |(_, costs)| percentile(costs, 0.5));
+    for (place, (dir, costs)) in releases.iter().enumerate() {
         let peer = (place > 0).then(|| percentile(costs, 0.5));
-        let target = peer.map_or(Target::Told, |before| Target::AtMost(before * RATIO_MAX));
+        let target =
+            peer.map_or(Target::Informational, |before| Target::AtMost(before * RATIO_MAX));
         let name = format!("{name} ({}: {costs:.1?})", dir.display());
         table.add(Figure { name, peer, ours, target, unit: "µs" });
     }

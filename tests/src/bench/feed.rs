@@ -1,4 +1,4 @@
-//! A full BGP table, told by a router as fast as the POP reads: what it costs, and whether media notices.
+//! A full BGP table, sent by a router as fast as the POP reads: what it costs, and whether media notices.
 #![allow(clippy::print_stderr, reason = "progress of a command")]
 
 use std::io::Write;
@@ -147,10 +147,6 @@ async fn read(scene: &Scene, feed: &Feed) -> Result<()> {
     .await
 }
 
-fn tell(table: &mut Table, name: &str, ours: f64, target: Target, unit: &'static str) {
-    table.add(Figure { name: name.into(), peer: None, ours, target, unit });
-}
-
 pub(super) async fn full_table(table: &mut Table) -> Result<()> {
     let scene = scene().await?;
     let station = (scene.sip("fra1")?.ip(), BMP_PORT).into();
@@ -167,8 +163,8 @@ pub(super) async fn full_table(table: &mut Table) -> Result<()> {
     let wall = began.elapsed();
     let rate = f64::from(ROUTES) / cpu.as_secs_f64() / 1e3;
     let at_least = Target::AtLeast(200.0);
-    tell(table, "full table by BMP, messages per CPU second", rate, at_least, "k/s");
-    tell(table, "… as long as it took", wall.as_secs_f64(), Target::Told, "s");
+    table.record("full table by BMP, messages per CPU second", rate, at_least, "k/s");
+    table.record("… as long as it took", wall.as_secs_f64(), Target::Informational, "s");
     beside_media(&scene, feed, idle, table).await
 }
 
@@ -210,15 +206,15 @@ async fn beside_media(scene: &Scene, mut feed: Feed, idle: u64, table: &mut Tabl
     ensure!(messages > 2 * u64::from(ROUTES), "only {messages} messages beside the calls");
     #[allow(clippy::cast_precision_loss, reason = "megabytes")]
     let megabytes = |bytes: u64| bytes as f64 / 1e6;
-    tell(table, "resident memory of the POP meanwhile", megabytes(peak), 120.0.into(), "MB");
-    tell(table, "… before", megabytes(idle), Target::Told, "MB");
+    table.record("resident memory of the POP meanwhile", megabytes(peak), 120.0, "MB");
+    table.record("… before", megabytes(idle), Target::Informational, "MB");
     for (share, label) in [(0.5, "p50"), (0.99, "p99")] {
         let (quiet, busy) = (percentile(&quiet, share), percentile(&busy, share));
         table.add(Figure {
             name: format!("one-way latency, 20 calls, 200,000 messages/s, {label} (peer: none)"),
             peer: Some(quiet),
             ours: busy,
-            target: if share > 0.9 { (quiet * 1.1).into() } else { Target::Told },
+            target: if share > 0.9 { (quiet * 1.1).into() } else { Target::Informational },
             unit: "ms",
         });
     }

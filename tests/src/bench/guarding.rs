@@ -26,10 +26,6 @@ pub(super) async fn cost(table: &mut Table) -> Result<()> {
     set_up(scene, table).await
 }
 
-fn tell(table: &mut Table, name: &str, ours: f64, target: impl Into<Target>, unit: &'static str) {
-    table.add(Figure { name: name.into(), peer: None, ours, target: target.into(), unit });
-}
-
 /// Calls between two POPs, and the third one's memory and time.
 #[allow(clippy::cast_precision_loss, reason = "bytes and counts")]
 async fn held(scene: &Scene, table: &mut Table) -> Result<()> {
@@ -70,13 +66,13 @@ async fn held(scene: &Scene, table: &mut Table) -> Result<()> {
     ensure!(outcome.failed == 0, "{} of {CALLS} calls failed", outcome.failed);
     callee.finish(SOON).await?;
     scene.idle(SOON).await?;
-    tell(table, "resident memory of a guardian per call (both halves)", grown, 4.0, "KiB");
+    table.record("resident memory of a guardian per call (both halves)", grown, 4.0, "KiB");
     let each = bytes / f64::from(CALLS) / 1024.0;
-    tell(table, "… of that capsules as they are sent", each, Target::Told, "KiB");
-    tell(table, "CPU of a guardian of 1,000 calls that last, beyond idle", busy - idle, 2.0, "%");
-    tell(table, "… idle", idle, Target::Told, "%");
+    table.record("… of that capsules as they are sent", each, Target::Informational, "KiB");
+    table.record("CPU of a guardian of 1,000 calls that last, beyond idle", busy - idle, 2.0, "%");
+    table.record("… idle", idle, Target::Informational, "%");
     let ramp_note = format!("… per call while {RATE} a second are set up ({placed:.0?})");
-    tell(table, &ramp_note, ramp, Target::Told, "µs");
+    table.record(&ramp_note, ramp, Target::Informational, "µs");
     Ok(())
 }
 

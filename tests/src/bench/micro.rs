@@ -58,7 +58,7 @@ fn measure(table: &mut Table, name: &str, mut step: impl FnMut() -> Result<()>) 
         name,
         peer: least,
         ours: percentile(&took, 0.5),
-        target: Target::Told,
+        target: Target::Informational,
         unit: "µs",
     };
     table.add(figure);

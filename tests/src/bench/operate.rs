@@ -12,8 +12,8 @@ use pop_sip::sip::Flow;
 use proto::control::{HealthOptions, Transport, Trunk, TrunkProfile};
 use proto::id::{CallId, TrunkId};
 
-use super::Target::{AtLeast, AtMost, Told};
-use super::{Figure, Table, Target, percentile};
+use super::Target::{AtLeast, AtMost, Informational};
+use super::{Table, percentile};
 use crate::peers::eventually;
 use crate::peers::sipp::Sipp;
 use crate::scene::{FRA, Scene};
@@ -34,10 +34,6 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
     let measured = time_scrape(&mut table, 50_000 / part).await;
     table.end_group("scrape", measured)?;
     Ok(table)
-}
-
-fn tell(table: &mut Table, name: &str, ours: f64, target: Target, unit: &'static str) {
-    table.add(Figure { name: name.into(), peer: None, ours, target, unit });
 }
 
 async fn start() -> Result<Scene> {
@@ -90,10 +86,10 @@ async fn weigh_telemetry(table: &mut Table, calls: u32) -> Result<()> {
     let name = format!(
         "CPU at {calls} calls of {CALL_SECONDS} s, traced, a scrape each {SCRAPE_SECONDS} s"
     );
-    tell(table, &name, share, AtMost(3.0), "%");
-    tell(table, "… history of a call (generated steps)", plain * 1e6, Told, "µs");
-    tell(table, "… the same with whole messages traced", traced * 1e6, Told, "µs");
-    tell(table, "… one scrape of the POP with those calls", each * 1e3, Told, "ms");
+    table.record(&name, share, AtMost(3.0), "%");
+    table.record("… history of a call (generated steps)", plain * 1e6, Informational, "µs");
+    table.record("… the same with whole messages traced", traced * 1e6, Informational, "µs");
+    table.record("… one scrape of the POP with those calls", each * 1e3, Informational, "ms");
     Ok(())
 }
 
@@ -192,7 +188,7 @@ async fn time_scrape(table: &mut Table, series: u32) -> Result<()> {
     }
     times.sort_by(f64::total_cmp);
     let served = text.lines().filter(|line| line.starts_with("pop_")).count();
-    tell(table, "series of a POP with many trunks", served as f64, AtLeast(series.into()), "");
-    tell(table, "… time of a scrape, p90", percentile(&times, 0.9), AtMost(200.0), "ms");
+    table.record("series of a POP with many trunks", served as f64, AtLeast(series.into()), "");
+    table.record("… time of a scrape, p90", percentile(&times, 0.9), AtMost(200.0), "ms");
     Ok(())
 }

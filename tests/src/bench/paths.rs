@@ -170,9 +170,10 @@ async fn sound(table: &mut Table) -> Result<()> {
     #[allow(clippy::cast_precision_loss, reason = "a few recordings")]
     let mean = scores.iter().sum::<f64>() / scores.len() as f64;
     let count = scores.len();
-    for (label, ours, target) in
-        [("mean", mean, Target::AtLeast(4.2)), ("worst", percentile(&scores, 0.0), Target::Told)]
-    {
+    for (label, ours, target) in [
+        ("mean", mean, Target::AtLeast(4.2)),
+        ("worst", percentile(&scores, 0.0), Target::Informational),
+    ] {
         table.add(Figure {
             name: format!("PESQ, PCMU, 5 % lost on the upstream in use, {count} ears, {label}"),
             peer: None,

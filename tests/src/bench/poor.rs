@@ -138,7 +138,7 @@ impl Mesh {
         for from in 0..self.pops.len() {
             while let Some(command) = self.pops.get_mut(from).and_then(Paths::poll_command) {
                 match command {
-                    PathCommand::Probe { to, bytes, .. } => self.fly(from, &to, bytes)?,
+                    PathCommand::Probe { to, bytes, .. } => self.transmit(from, &to, bytes)?,
                     PathCommand::Route { peer, route } => {
                         let to = self.index(&peer).context("a peer")?;
                         self.routes.insert((from, to), route);
@@ -149,7 +149,7 @@ impl Mesh {
         Ok(())
     }
 
-    fn fly(&mut self, from: usize, next: &PopId, bytes: Bytes) -> Result<()> {
+    fn transmit(&mut self, from: usize, next: &PopId, bytes: Bytes) -> Result<()> {
         let next = self.index(next).context("a peer")?;
         let tag = Datagram::decode(&bytes)?.header.relayed.map(|ends| ends.to);
         let target = tag
@@ -170,7 +170,7 @@ impl Mesh {
         Ok(())
     }
 
-    fn land(&mut self, (to, from, via, bytes): &Flight) -> Result<()> {
+    fn deliver(&mut self, (to, from, via, bytes): &Flight) -> Result<()> {
         let datagram = Datagram::decode(bytes)?;
         let from = self.ids.get(*from).context("a POP")?;
         let via = via.and_then(|via| self.ids.get(via));
@@ -197,7 +197,7 @@ impl Mesh {
             self.now += STEP;
             while self.flying.first_key_value().is_some_and(|((at, _), _)| *at <= self.now) {
                 if let Some((_, landed)) = self.flying.pop_first() {
-                    self.land(&landed)?;
+                    self.deliver(&landed)?;
                 }
             }
             if self.media <= self.now {
@@ -213,20 +213,20 @@ impl Mesh {
     }
 
     /// What calls from `a` to `b` get by the route in use.
-    fn felt(&self, a: usize, b: usize) -> Option<LinkConditions> {
+    fn effective_conditions(&self, a: usize, b: usize) -> Option<LinkConditions> {
         let route = self.routes.get(&(a, b))?;
         let of = |hop: &pop_media::overlay::Hop| match &hop.via {
             Some(relay) => self.through(a, self.index(relay)?, b),
             None => self.way(a, b),
         };
-        let mut felt = of(&route.primary)?;
+        let mut effective_conditions = of(&route.primary)?;
         // A copy elsewhere is lost by itself; one on the same path, later, with single losses, too.
         if let Some(copy) = &route.copy {
-            felt.loss *= of(copy)?.loss;
+            effective_conditions.loss *= of(copy)?.loss;
         } else if route.again.is_some() {
-            felt.loss *= felt.loss;
+            effective_conditions.loss *= effective_conditions.loss;
         }
-        Some(felt)
+        Some(effective_conditions)
     }
 }
 
@@ -246,7 +246,7 @@ impl Tally {
     fn add(&mut self, mesh: &Mesh) {
         for (a, b) in (0..POPS).flat_map(|a| (0..POPS).map(move |b| (a, b))) {
             let Some(direct) = mesh.way(a, b).filter(|_| a != b) else { continue };
-            let felt = mesh.felt(a, b).unwrap_or(direct);
+            let effective_conditions = mesh.effective_conditions(a, b).unwrap_or(direct);
             let through = (0..POPS).filter_map(|relay| mesh.through(a, relay, b));
             let fixable = through.into_iter().any(|way| !way.is_poor());
             let route = mesh.routes.get(&(a, b));
@@ -254,8 +254,8 @@ impl Tally {
             self.all += 1;
             self.poor += u32::from(direct.is_poor());
             self.fixable += u32::from(direct.is_poor() && fixable);
-            self.fixed += u32::from(direct.is_poor() && fixable && !felt.is_poor());
-            self.spoilt += u32::from(!direct.is_poor() && felt.is_poor());
+            self.fixed += u32::from(direct.is_poor() && fixable && !effective_conditions.is_poor());
+            self.spoilt += u32::from(!direct.is_poor() && effective_conditions.is_poor());
             self.relayed += u32::from(hops.into_iter().any(|hop| hop.via.is_some()));
         }
     }
@@ -269,14 +269,18 @@ pub(super) fn poor(table: &mut Table) -> Result<()> {
         tally.add(&mesh);
     }
     let percent = |part: u32, of: u32| f64::from(part) * 100.0 / f64::from(of);
-    let mut tell = |name: &str, ours: f64, target: Target| {
+    let mut record = |name: &str, ours: f64, target: Target| {
         let name = format!("{MESHES} meshes of {POPS} POPs, one direct path in five poor: {name}");
         table.add(Figure { name, peer: None, ours, target, unit: "%" });
     };
-    tell("poor calls without overlay", percent(tally.poor, tally.all), Target::Told);
-    tell("… of these fixable", percent(tally.fixable, tally.poor), Target::Told);
-    tell("fixable poor calls fixed", percent(tally.fixed, tally.fixable), Target::AtLeast(50.0));
-    tell("good calls made poor", percent(tally.spoilt, tally.all - tally.poor), Target::Told);
-    tell("calls that another POP passes on", percent(tally.relayed, tally.all), 30.0.into());
+    record("poor calls without overlay", percent(tally.poor, tally.all), Target::Informational);
+    record("… of these fixable", percent(tally.fixable, tally.poor), Target::Informational);
+    record("fixable poor calls fixed", percent(tally.fixed, tally.fixable), Target::AtLeast(50.0));
+    record(
+        "good calls made poor",
+        percent(tally.spoilt, tally.all - tally.poor),
+        Target::Informational,
+    );
+    record("calls that another POP passes on", percent(tally.relayed, tally.all), 30.0.into());
     Ok(())
 }

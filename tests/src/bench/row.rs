@@ -19,7 +19,7 @@ const POPS: u32 = 200;
 const UPSTREAMS: u8 = 3;
 /// Until everything is measured, and while it is looked at.
 const SETTLE: Duration = Duration::from_secs(15);
-const LOOK: Duration = Duration::from_secs(20);
+const MEASURE_TIME: Duration = Duration::from_secs(20);
 const ROWS: u32 = 20;
 const STEP: Duration = Duration::from_millis(1);
 /// Of each probe: IPv4, UDP, a short header of QUIC with its tag, a DATAGRAM frame.
@@ -85,7 +85,7 @@ impl Mesh {
         far + Duration::from_micros(noise)
     }
 
-    fn fly(&mut self, other: PopId, to_us: bool, path: PathId, bytes: Bytes) {
+    fn transmit(&mut self, other: PopId, to_us: bool, path: PathId, bytes: Bytes) {
         self.count += 1;
         let at = self.now + self.delay(&other, path);
         self.flying.insert((at, self.count), (other, to_us, bytes));
@@ -100,23 +100,23 @@ impl Mesh {
             }
             // What another POP passes on is counted, and goes no further here.
             if !relayed {
-                self.fly(to, false, path, bytes);
+                self.transmit(to, false, path, bytes);
             }
         }
-        let mut said = Vec::new();
+        let mut outgoing = Vec::new();
         for (other, machine) in &mut self.others {
             while let Some(command) = machine.poll_command() {
                 if let PathCommand::Probe { path, bytes, .. } = command {
-                    said.push((other.clone(), path, bytes));
+                    outgoing.push((other.clone(), path, bytes));
                 }
             }
         }
-        for (other, path, bytes) in said {
-            self.fly(other, true, path, bytes);
+        for (other, path, bytes) in outgoing {
+            self.transmit(other, true, path, bytes);
         }
     }
 
-    fn land(&mut self, (other, to_us, bytes): &(PopId, bool, Bytes)) -> Result<()> {
+    fn deliver(&mut self, (other, to_us, bytes): &(PopId, bool, Bytes)) -> Result<()> {
         let datagram = Datagram::decode(bytes)?;
         if *to_us {
             let before = cpu()?;
@@ -151,7 +151,7 @@ impl Mesh {
             self.now = next.into_iter().flatten().min().unwrap_or(end).max(self.now + STEP);
             while self.flying.first_key_value().is_some_and(|((at, _), _)| *at <= self.now) {
                 if let Some((_, landed)) = self.flying.pop_first() {
-                    self.land(&landed)?;
+                    self.deliver(&landed)?;
                 }
             }
             if self.media <= self.now {
@@ -171,10 +171,10 @@ impl Mesh {
     fn rate(&mut self) -> Result<(f64, f64)> {
         self.sent = [0; 2];
         self.cpu = Duration::ZERO;
-        self.run(LOOK)?;
+        self.run(MEASURE_TIME)?;
         let [direct, relayed] = self.sent;
         let bytes = 2 * (direct + relayed) + 2 * relayed;
-        let seconds = LOOK.as_secs_f64();
+        let seconds = MEASURE_TIME.as_secs_f64();
         Ok((bytes as f64 * 8.0 / 1e6 / seconds, self.cpu.as_secs_f64() * 100.0 / seconds))
     }
 
@@ -203,20 +203,25 @@ pub(super) fn row(table: &mut Table) -> Result<()> {
     let reports = mesh.own.1.report(mesh.now);
     let routed = reports.iter().filter(|report| report.route.is_some()).count();
     ensure!(routed == mesh.others.len(), "{routed} of {} POPs have a route", mesh.others.len());
-    let mut tell = |name: &str, ours: f64, target: Target, unit| {
+    let mut record = |name: &str, ours: f64, target: Target, unit| {
         let name = format!("200 POPs, 3 upstreams each: {name}");
         table.add(Figure { name, peer: None, ours, target, unit });
     };
     let (idle, cpu) = mesh.rate()?;
-    tell("probes at a POP, both ways, no calls", idle, 12.0.into(), "Mbit/s");
-    tell("… CPU of its machine", cpu, Target::Told, "%");
+    record("probes at a POP, both ways, no calls", idle, 12.0.into(), "Mbit/s");
+    record("… CPU of its machine", cpu, Target::Informational, "%");
     mesh.calls = Some(0);
     mesh.run(SETTLE)?;
     let (busy, cpu) = mesh.rate()?;
-    tell("probes at a POP, both ways, calls with all", busy, 12.0.into(), "Mbit/s");
-    tell("… CPU of its machine", cpu, Target::Told, "%");
+    record("probes at a POP, both ways, calls with all", busy, 12.0.into(), "Mbit/s");
+    record("… CPU of its machine", cpu, Target::Informational, "%");
     let rows = mesh.rows()?;
-    tell("row of 199 paths chosen anew, p50", percentile(&rows, 0.5), Target::Told, "ms");
-    tell("… worst", percentile(&rows, 1.0), 50.0.into(), "ms");
+    record(
+        "row of 199 paths chosen anew, p50",
+        percentile(&rows, 0.5),
+        Target::Informational,
+        "ms",
+    );
+    record("… worst", percentile(&rows, 1.0), 50.0.into(), "ms");
     Ok(())
 }

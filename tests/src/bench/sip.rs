@@ -160,7 +160,7 @@ impl Carriers {
             sdp.len()
         );
         self.caller.send_to(invite.as_bytes(), self.pop).await?;
-        let (answer, far) = self.until("INVITE", there).await?;
+        let (answer, far) = self.final_response("INVITE", there).await?;
         let call = Call {
             number: call,
             called: called.to_owned(),
@@ -178,13 +178,17 @@ impl Carriers {
         let bye = self.request("BYE", 2, call.number, &call.called, &call.to)?;
         self.caller.send_to(format!("{bye}Content-Length: 0\r\n\r\n").as_bytes(), self.pop).await?;
         // The callee has no SDP to give any more.
-        self.until("BYE", self.callee.local_addr()?.into()).await?;
+        self.final_response("BYE", self.callee.local_addr()?.into()).await?;
         Ok(())
     }
 
     /// Plays the callee until the caller's request has its final answer; that, and where the POP
     /// wants the callee's media.
-    async fn until(&self, method: &str, there: Side) -> Result<(String, Option<SocketAddr>)> {
+    async fn final_response(
+        &self,
+        method: &str,
+        there: Side,
+    ) -> Result<(String, Option<SocketAddr>)> {
         let mut far = None;
         let mut at_caller = vec![0; 4096];
         let mut at_callee = vec![0; 4096];

@@ -83,7 +83,7 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
 
 /// The rows that are judged, and what belongs to them.
 pub(super) fn add(table: &mut Table, event: &str, outcome: &Outcome) {
-    for row in outcome.rows.iter().filter(|row| row.target.is_some() || tells(row)) {
+    for row in outcome.rows.iter().filter(|row| row.target.is_some() || is_informational(row)) {
         table.add(Figure {
             name: format!("{event}: {}", row.name),
             peer: None,
@@ -91,15 +91,15 @@ pub(super) fn add(table: &mut Table, event: &str, outcome: &Outcome) {
             target: match row.target {
                 Some(Bound::AtLeast(least)) => Target::AtLeast(least),
                 Some(Bound::AtMost(most)) => Target::AtMost(most),
-                None => Target::Told,
+                None => Target::Informational,
             },
             unit: row.unit,
         });
     }
 }
 
-/// Told without a target: the tail of the gaps is never left out.
-fn tells(row: &Row) -> bool {
+/// Reported without a target: the tail of the gaps is never left out.
+fn is_informational(row: &Row) -> bool {
     let tail = row.name.ends_with("p99") || row.name.ends_with("max");
     tail && !row.name.starts_with("set-up")
 }

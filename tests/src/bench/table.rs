@@ -13,8 +13,8 @@ pub enum Target {
     AtMost(f64),
     /// More is better.
     AtLeast(f64),
-    /// Told for comparison only.
-    Told,
+    /// No target: reported for comparison only.
+    Informational,
 }
 
 impl Target {
@@ -23,14 +23,14 @@ impl Target {
         match self {
             Self::AtMost(most) => ours <= most,
             Self::AtLeast(least) => ours >= least,
-            Self::Told => true,
+            Self::Informational => true,
         }
     }
 
     fn number(self) -> Option<f64> {
         match self {
             Self::AtMost(number) | Self::AtLeast(number) => Some(number),
-            Self::Told => None,
+            Self::Informational => None,
         }
     }
 
@@ -38,7 +38,7 @@ impl Target {
         match self {
             Self::AtMost(most) => format!("≤ {most:.2} {unit}"),
             Self::AtLeast(least) => format!("≥ {least:.2} {unit}"),
-            Self::Told => "–".into(),
+            Self::Informational => "–".into(),
         }
     }
 }
@@ -98,6 +98,17 @@ impl Table {
         self.figures.push(figure);
     }
 
+    /// Adds a figure that has no peer to compare with.
+    pub(super) fn record(
+        &mut self,
+        name: &str,
+        ours: f64,
+        target: impl Into<Target>,
+        unit: &'static str,
+    ) {
+        self.add(Figure { name: name.into(), peer: None, ours, target: target.into(), unit });
+    }
+
     /// Prints and saves the rows of a group that has ended, so that nothing later can lose them.
     /// A group that broke off counts as a missed target and hides no other.
     #[allow(clippy::print_stdout, clippy::print_stderr, reason = "a command's output")]
@@ -149,7 +160,7 @@ impl Table {
             let ours = value(figure.ours);
             let target = figure.target.text(unit);
             let met = match (figure.target, figure.met()) {
-                (Target::Told, _) => "",
+                (Target::Informational, _) => "",
                 (_, true) => "yes",
                 (_, false) => "NO",
             };
@@ -223,13 +234,13 @@ mod tests {
         table.add(figure.clone());
         assert!(table.met());
         assert!(table.text().contains("0.50"));
-        let told = Figure { target: Target::Told, ..figure.clone() };
-        table.add(told.clone());
+        let informational = Figure { target: Target::Informational, ..figure.clone() };
+        table.add(informational.clone());
         table.add(Figure { target: Target::AtLeast(1.0), ..figure.clone() });
         assert!(table.met());
         assert!(!Figure { target: Target::AtLeast(1.1), ..figure.clone() }.met());
         table.add(Figure { ours: f64::NAN, ..figure });
         assert!(!table.met());
-        assert!(Figure { ours: f64::NAN, ..told }.met(), "what is only told cannot fail");
+        assert!(Figure { ours: f64::NAN, ..informational }.met(), "what is only told cannot fail");
     }
 }

@@ -46,8 +46,8 @@ impl Stage {
         for upstream in [0, 1] {
             stage.announce(upstream)?;
         }
-        let told = |bgp: &Value| neighbors(bgp, has_told) == 2;
-        upstreams.until_bgp("both have routes", told).await?;
+        let has_routes = |bgp: &Value| neighbors(bgp, has_told) == 2;
+        upstreams.until_bgp("both have routes", has_routes).await?;
         stage.upstreams.call(CALLS).await?;
         Ok(stage)
     }
@@ -98,7 +98,7 @@ pub(super) async fn withdrawn(table: &mut Table, rounds: u64) -> Result<()> {
         name: "… until media left it, from gobgp's command, median".into(),
         peer: None,
         ours: percentile(&took, 0.5),
-        target: super::Target::Told,
+        target: super::Target::Informational,
         unit: "ms",
     });
     Ok(())

@@ -1,4 +1,4 @@
-//! What clients asked and what they were told, with the times of both.
+//! The requests of clients and their responses, with the times of both.
 
 use std::collections::BTreeMap;
 
@@ -59,7 +59,7 @@ pub enum Request {
     },
     /// A reservation lasts longer.
     Extend {
-        /// Whose it is said to be.
+        /// The tenant that the request names.
         tenant: String,
         id: String,
         /// From now on.
@@ -67,7 +67,7 @@ pub enum Request {
     },
     /// A reservation ends.
     Cancel {
-        /// Whose it is said to be.
+        /// The tenant that the request names.
         tenant: String,
         id: String,
     },
@@ -175,7 +175,7 @@ pub struct Reserved {
     pub extensions: u32,
 }
 
-/// What a client was told.
+/// A response to a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Answer {
     /// Done, and there is nothing to show.
@@ -213,7 +213,7 @@ pub struct Operation {
     pub log_time_ms: u64,
     /// Names a mutation.
     pub request_id: String,
-    /// What later tries under the same request id were told.
+    /// Responses to later attempts with the same request id.
     pub echoes: Vec<Answer>,
 }
 
@@ -225,7 +225,7 @@ pub struct History {
 }
 
 impl History {
-    /// Somebody asks; the index names the operation.
+    /// Records a request; the index identifies the operation.
     pub fn invoke(
         &mut self,
         client: usize,
@@ -262,10 +262,10 @@ impl History {
         true
     }
 
-    /// Log time that was surely reached before each operation: what an earlier answer told.
+    /// Log time that was surely reached before each operation: the latest that an earlier answer reported.
     pub fn floors(&self) -> Vec<u64> {
-        let told = |o: &&Operation| o.answer.is_some() && o.log_time_ms != u64::MAX;
-        let mut by_return: Vec<&Operation> = self.operations.iter().filter(told).collect();
+        let has_log_time = |o: &&Operation| o.answer.is_some() && o.log_time_ms != u64::MAX;
+        let mut by_return: Vec<&Operation> = self.operations.iter().filter(has_log_time).collect();
         by_return.sort_by_key(|operation| operation.returned);
         let mut by_return = by_return.into_iter().peekable();
         let mut floor = 0;
@@ -278,7 +278,7 @@ impl History {
         self.operations.iter().map(floor_of).collect()
     }
 
-    /// What each reservation was told to hold.
+    /// The numbers that each reservation's answer listed.
     pub fn reserved<'a>(&'a self) -> BTreeMap<&'a str, &'a Reserved> {
         let made = |(operation, answer): (&'a Operation, &'a Answer)| match (operation, answer) {
             (Operation { request: Request::Reserve { .. }, .. }, Answer::Reservation(made)) => {

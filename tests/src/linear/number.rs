@@ -50,7 +50,7 @@ impl Model for NumberModel {
         let mut found = Vec::new();
         for before in moments(state, op.floor_ms, op.log_time_ms) {
             let Some(answer) = &op.answer else {
-                // Nobody knows: whatever could have happened.
+                // The outcome is unknown, so every possible one is allowed.
                 let effect = self.effect(&before, &op.request, None);
                 found.extend(effect.filter(|after| *after != before));
                 continue;
@@ -62,7 +62,7 @@ impl Model for NumberModel {
     }
 }
 
-/// Of a release that nobody was told of.
+/// Of a release whose answer never arrived.
 const UNKNOWN: u64 = u64::MAX;
 
 /// Whether a read may show this.
@@ -116,9 +116,9 @@ impl NumberModel {
     }
 
     /// What an operation on the reservation that holds it makes of it.
-    fn held(&self, before: &State, request: &Request, told: &Reserved) -> Option<State> {
+    fn held(&self, before: &State, request: &Request, reported: &Reserved) -> Option<State> {
         let number = before.as_ref()?;
-        let holds = number.state() == NumberState::Reserved && number.reservation == told.id;
+        let holds = number.state() == NumberState::Reserved && number.reservation == reported.id;
         match request {
             Request::Reserve { tenant, .. } if number.state() == NumberState::Available => {
                 Some(Some(Held {
@@ -126,12 +126,12 @@ impl NumberModel {
                     state: NumberState::Reserved.into(),
                     tenant: tenant.clone(),
                     generation: number.generation + 1,
-                    until_ms: told.until_ms,
-                    reservation: told.id.clone(),
+                    until_ms: reported.until_ms,
+                    reservation: reported.id.clone(),
                 }))
             }
             Request::Extend { .. } if holds => {
-                Some(Some(Held { until_ms: told.until_ms, ..number.clone() }))
+                Some(Some(Held { until_ms: reported.until_ms, ..number.clone() }))
             }
             Request::Cancel { .. } if holds => Some(Some(Held {
                 e164: self.e164.clone(),

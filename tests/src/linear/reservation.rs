@@ -86,14 +86,15 @@ impl Model for ReservationModel {
             }
             (
                 Request::Extend { tenant, .. },
-                Some(Answer::Reservation(told)),
+                Some(Answer::Reservation(reported)),
                 State::Live(live),
             ) => {
-                let longer = told.until_ms >= live.until_ms;
-                let counted = told.extensions == live.extensions + 1;
-                let may = counted && told.extensions <= EXTENSIONS_MAX && *tenant == live.tenant;
-                let until_ms = told.until_ms;
-                let extensions = told.extensions;
+                let longer = reported.until_ms >= live.until_ms;
+                let counted = reported.extensions == live.extensions + 1;
+                let may =
+                    counted && reported.extensions <= EXTENSIONS_MAX && *tenant == live.tenant;
+                let until_ms = reported.until_ms;
+                let extensions = reported.extensions;
                 let after = State::Live(Live { until_ms, extensions, ..live.clone() });
                 (op.can_find(live) && longer && may).then_some(after)
             }

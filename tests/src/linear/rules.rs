@@ -58,7 +58,7 @@ fn whole(history: &History, found: &mut Vec<Violation>) {
             Answer::Reservation(reserved) => reserved.e164.iter().map(String::as_str).collect(),
             _ => continue,
         };
-        let told = got.len();
+        let reported = got.len();
         got.sort_unstable();
         got.dedup();
         let named = |e164: &[String]| {
@@ -75,7 +75,7 @@ fn whole(history: &History, found: &mut Vec<Violation>) {
                 held.is_none_or(|held| named(&held.e164))
             }
         };
-        if !right || told != got.len() {
+        if !right || reported != got.len() {
             found.push(Rule::Whole.broken(format!("{:?} came to {answer:?}", operation.request)));
         }
     }
@@ -165,7 +165,7 @@ fn revisions(history: &History, found: &mut Vec<Violation>) {
     }
 }
 
-/// A local read shows something that was written, by somebody who had asked already.
+/// A local read shows something that was written, by a request that had already begun.
 fn local_reads(history: &History, found: &mut Vec<Violation>) {
     let mut numbers: BTreeMap<&Held, u64> = BTreeMap::new();
     for (operation, held) in written(history) {
@@ -182,7 +182,7 @@ fn local_reads(history: &History, found: &mut Vec<Violation>) {
     }
     for (operation, answer) in history.answered().filter(|(o, _)| o.request.is_local()) {
         let known = match (answer, &operation.request) {
-            // Who reserves is told no generation.
+            // The answer to a reservation has no generation.
             (Answer::Number(Some(held)), _) if held.state() == NumberState::Reserved => {
                 let made = reserved.get(held.reservation.as_str());
                 made.is_some_and(|made| made.e164.contains(&held.e164)) || unknown

@@ -60,7 +60,7 @@ impl Routers {
         self.net.sites().iter().skip(1).map(|site| site.far)
     }
 
-    /// Starts them. The POP's own tells `station` by BMP what it hears; the others announce `prefix`.
+    /// Starts them. The POP's own router reports its routes to `station` by BMP; the others announce `prefix`.
     pub async fn start(&mut self, dir: &Path, station: SocketAddr, prefix: &str) -> Result<()> {
         let sites = self.net.sites().to_vec();
         let own = sites.first().context("no site")?;

@@ -1,4 +1,4 @@
-//! StayRTR on loopback: an RPKI cache that tells what a file says.
+//! StayRTR on loopback: an RPKI cache that serves the contents of a file.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -41,7 +41,7 @@ impl Cache {
         Ok(Self { file, _process: process })
     }
 
-    /// From now on these: it looks each second, and tells whoever is connected.
+    /// Replaces the ROAs. The cache rereads them each second and notifies its clients.
     pub fn allow(&self, allowed: &[(&str, u32)]) -> Result<()> {
         save(&self.file, allowed)
     }

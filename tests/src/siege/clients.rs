@@ -1,5 +1,5 @@
-//! Clients: each asks one thing at a time, again under the same request id until it is answered or
-//! nobody cares, and writes down what it was told.
+//! Clients: each has one request open at a time, retries it with the same request id until it is
+//! answered or abandoned, and records the answer.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,11 +24,11 @@ use super::nodes::ATTEMPT;
 use crate::linear::history::UNSEEN;
 use crate::linear::{Answer, Request};
 
-/// Numbers come into fashion, and go: new ones each so many seconds.
-const FASHION_SECONDS: u64 = 10;
-/// So many.
-const FASHION: u64 = 6;
-/// And two fashions are asked for at once.
+/// Clients contend for a moving set of numbers, which advances at this interval.
+const HOT_SECONDS: u64 = 10;
+/// How many numbers it advances by.
+const HOT_NUMBERS: u64 = 6;
+/// Size of the set: two steps.
 const WINDOW: usize = 12;
 const TRUNKS: usize = 6;
 const TENANTS: [&str; 2] = ["acme", "globex"];
@@ -36,8 +36,8 @@ const POOLS: [&str; 2] = ["berlin", "bonn"];
 /// Tries after which a client may lose interest.
 const TRIES: u32 = 4;
 
-/// Told, with revision and log time; or to be tried again.
-type Told = Option<(Answer, (u64, u64))>;
+/// An answer with revision and log time; `None` if the request must be retried.
+type AttemptResult = Option<(Answer, (u64, u64))>;
 
 fn number(at: u64) -> String {
     format!("+49309018{at:04}")
@@ -52,13 +52,13 @@ pub(super) async fn run(shared: Arc<Shared>, client: usize, seed: u64) {
         let value = u32::try_from(client).unwrap_or(0) + count * 100;
         let request = choose(&shared, &mut rng, value);
         let id = format!("siege-{client}-{count}");
-        ask(&shared, client, &mut rng, request, id).await;
+        perform(&shared, client, &mut rng, request, id).await;
         tokio::time::sleep(Duration::from_millis(rng.below(40))).await;
     }
 }
 
 /// One operation, to its end.
-async fn ask(shared: &Shared, client: usize, rng: &mut Rng, request: Request, id: String) {
+async fn perform(shared: &Shared, client: usize, rng: &mut Rng, request: Request, id: String) {
     let at = shared.history().invoke(client, shared.now(), request.clone(), id.clone());
     let vital = matches!(request, Request::AllocateAny { .. } | Request::Import { .. });
     let mut tries = 0;
@@ -84,7 +84,7 @@ async fn ask(shared: &Shared, client: usize, rng: &mut Rng, request: Request, id
 }
 
 fn choose(shared: &Shared, rng: &mut Rng, value: u32) -> Request {
-    let first = shared.began.elapsed().as_secs() / FASHION_SECONDS * FASHION;
+    let first = shared.began.elapsed().as_secs() / HOT_SECONDS * HOT_NUMBERS;
     let at = first + rng.below(WINDOW as u64);
     shared.numbers.fetch_max(first + WINDOW as u64, Ordering::Relaxed);
     let e164 = number(at);
@@ -109,7 +109,7 @@ fn choose(shared: &Shared, rng: &mut Rng, value: u32) -> Request {
 }
 
 /// One try at one node.
-async fn attempt(shared: &Shared, node: usize, request: &Request, id: &str) -> Told {
+async fn attempt(shared: &Shared, node: usize, request: &Request, id: &str) -> AttemptResult {
     let channel = &shared.nodes[node];
     let stale = shared.stale_reads;
     match tokio::time::timeout(ATTEMPT, call(channel.clone(), request, id, stale)).await {
@@ -148,8 +148,8 @@ async fn call(
     Ok(match request.clone() {
         Request::Import { pool, e164, .. } => {
             let request = ImportNumbersRequest { options, pool, e164, ..<_>::default() };
-            let told = numbers.import(request).await?.into_inner();
-            (Answer::Imported(told.imported), told.header)
+            let response = numbers.import(request).await?.into_inner();
+            (Answer::Imported(response.imported), response.header)
         }
         Request::Allocate { tenant, e164 } => {
             allocate(&mut numbers, options, tenant, Which::E164(e164)).await?
@@ -159,13 +159,13 @@ async fn call(
         }
         Request::Release { tenant, e164 } => {
             let request = ReleaseNumberRequest { options, e164, tenant, ..<_>::default() };
-            let told = numbers.release(request).await?.into_inner();
-            (Answer::Number(told.number.map(Into::into)), told.header)
+            let response = numbers.release(request).await?.into_inner();
+            (Answer::Number(response.number.map(Into::into)), response.header)
         }
         Request::Get { e164, .. } => {
             let request = GetNumberRequest { consistency, e164, ..<_>::default() };
-            let told = numbers.get(request).await?.into_inner();
-            (Answer::Number(told.number.map(Into::into)), told.header)
+            let response = numbers.get(request).await?.into_inner();
+            (Answer::Number(response.number.map(Into::into)), response.header)
         }
         Request::PutTrunk { id, value } => {
             let trunk = Some(trunk(id, value));
@@ -185,9 +185,9 @@ async fn call(
         }
         Request::GetTrunk { id, .. } => {
             let request = ListRequest { consistency, ..<_>::default() };
-            let told = routing.list_trunks(request).await?.into_inner();
-            let found = told.trunks.into_iter().find(|trunk| trunk.trunk_id == id);
-            (Answer::Trunk(found.map(|trunk| trunk.max_calls)), told.header)
+            let response = routing.list_trunks(request).await?.into_inner();
+            let found = response.trunks.into_iter().find(|trunk| trunk.trunk_id == id);
+            (Answer::Trunk(found.map(|trunk| trunk.max_calls)), response.header)
         }
     })
 }
@@ -205,8 +205,8 @@ async fn allocate(
     which: Which,
 ) -> Result<(Answer, Option<ResponseHeader>), Status> {
     let request = AllocateNumberRequest { options, tenant, which: Some(which), ..<_>::default() };
-    let told = numbers.allocate(request).await?.into_inner();
-    Ok((Answer::Number(told.number.map(Into::into)), told.header))
+    let response = numbers.allocate(request).await?.into_inner();
+    Ok((Answer::Number(response.number.map(Into::into)), response.header))
 }
 
 /// Everything that was ever asked for, at the end.
@@ -218,7 +218,7 @@ pub(super) async fn read_all(shared: &Arc<Shared>) -> Result<()> {
     let reads = async {
         let mut rng = Rng::new(1);
         for request in numbers.chain(trunks) {
-            ask(shared, 0, &mut rng, request, String::new()).await;
+            perform(shared, 0, &mut rng, request, String::new()).await;
         }
     };
     tokio::time::timeout(super::TIMEOUT, reads).await.context("the last reads take too long")

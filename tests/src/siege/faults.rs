@@ -8,7 +8,7 @@ use anyhow::Result;
 use chaos::lab::process::Signal;
 use chaos::rng::Rng;
 
-use super::field::{Field, NODES};
+use super::network::{NODES, Network};
 use super::nodes::Nodes;
 
 #[derive(Debug, Clone, Copy)]
@@ -31,9 +31,9 @@ enum Fault {
 
 /// How often what happened.
 #[derive(Debug, Default)]
-pub(super) struct Tally(BTreeMap<&'static str, u32>);
+pub(super) struct FaultCounts(BTreeMap<&'static str, u32>);
 
-impl fmt::Display for Tally {
+impl fmt::Display for FaultCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let total: u32 = self.0.values().sum();
         let each: Vec<String> = self.0.iter().map(|(what, n)| format!("{n} {what}")).collect();
@@ -54,27 +54,27 @@ impl Fault {
         }
     }
 
-    fn begin(self, field: &Field, nodes: &mut Nodes) -> Result<()> {
+    fn begin(self, network: &Network, nodes: &mut Nodes) -> Result<()> {
         match self {
             Self::Kill(node) => nodes.kill(node),
             Self::KillAll => (0..NODES).for_each(|node| nodes.kill(node)),
             Self::Stop(node) => nodes.signal(node, Signal::STOP)?,
-            Self::Unplug(node) => field.plug(node, false)?,
-            Self::OneWay(from, to) => field.hears(from, to, false)?,
-            Self::Mute(node) => others(node).try_for_each(|to| field.hears(node, to, false))?,
+            Self::Unplug(node) => network.plug(node, false)?,
+            Self::OneWay(from, to) => network.hears(from, to, false)?,
+            Self::Mute(node) => others(node).try_for_each(|to| network.hears(node, to, false))?,
             Self::DiskFull(node) => nodes.fill_disk(node)?,
         }
         Ok(())
     }
 
-    fn end(self, field: &Field, nodes: &mut Nodes) -> Result<()> {
+    fn end(self, network: &Network, nodes: &mut Nodes) -> Result<()> {
         match self {
             Self::Kill(node) => nodes.launch(node),
             Self::KillAll => (0..NODES).try_for_each(|node| nodes.launch(node)),
             Self::Stop(node) => nodes.signal(node, Signal::CONT),
-            Self::Unplug(node) => field.plug(node, true),
-            Self::OneWay(from, to) => field.hears(from, to, true),
-            Self::Mute(node) => others(node).try_for_each(|to| field.hears(node, to, true)),
+            Self::Unplug(node) => network.plug(node, true),
+            Self::OneWay(from, to) => network.hears(from, to, true),
+            Self::Mute(node) => others(node).try_for_each(|to| network.hears(node, to, true)),
             Self::DiskFull(node) => nodes.free_disk(node),
         }
     }
@@ -105,14 +105,14 @@ pub(super) fn index(rng: &mut Rng, bound: usize) -> usize {
 
 /// One fault after the other, a third of them with another one of another kind at the same time;
 /// in between, nodes have time to find each other, mostly.
-pub(super) async fn rage(
-    field: &Field,
+pub(super) async fn inject_faults(
+    network: &Network,
     nodes: &mut Nodes,
     mut rng: Rng,
     during: Duration,
-) -> Result<Tally> {
+) -> Result<FaultCounts> {
     let end = Instant::now() + during;
-    let mut tally = Tally::default();
+    let mut tally = FaultCounts::default();
     while Instant::now() < end {
         pause(1_500, &mut rng).await;
         let (first, lasts) = draw(&mut rng);
@@ -123,11 +123,11 @@ pub(super) async fn rage(
         }
         for fault in &faults {
             *tally.0.entry(fault.name()).or_default() += 1;
-            fault.begin(field, nodes)?;
+            fault.begin(network, nodes)?;
         }
         tokio::time::sleep(lasts).await;
         for fault in &faults {
-            fault.end(field, nodes)?;
+            fault.end(network, nodes)?;
         }
         nodes.check()?;
     }

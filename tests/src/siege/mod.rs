@@ -2,7 +2,7 @@
 //! unplugged, muted and out of disk, while clients and watchers record what they see.
 //! [`crate::linear`] judges it, by the rules the simulation is judged by.
 //!
-//! - [`field`]: namespaces, links between them, and small disks.
+//! - [`network`]: namespaces, links between them, and small disks.
 //! - [`nodes`]: the three processes.
 //! - [`clients`], [`watchers`]: who asks and listens.
 //! - [`faults`]: what happens to whom.
@@ -14,7 +14,7 @@
 
 mod clients;
 mod faults;
-mod field;
+mod network;
 mod nodes;
 mod watchers;
 
@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use chaos::rng::Rng;
-use field::Field;
+use network::Network;
 use nodes::Nodes;
 use tonic::transport::Channel;
 
@@ -96,10 +96,10 @@ pub fn enter(program: &std::path::Path, args: &[String]) -> Result<bool> {
         rustix::process::geteuid().is_root(),
         "only root may make network namespaces: run this as root (sudo)"
     );
-    let field = Field::build()?;
+    let network = Network::build()?;
     let mut inside = Command::new("ip");
-    inside.args(["netns", "exec", &field.hub()]).arg(program).args(args);
-    inside.env(field::VARIABLE, field.name());
+    inside.args(["netns", "exec", &network.hub()]).arg(program).args(args);
+    inside.env(network::VARIABLE, network.name());
     let status = inside.status().context("ip netns exec failed")?;
     match status.code() {
         Some(0) => Ok(true),
@@ -110,13 +110,13 @@ pub fn enter(program: &std::path::Path, args: &[String]) -> Result<bool> {
 
 /// Whether [`enter`] started this process.
 pub fn is_inside() -> bool {
-    Field::entered().is_some()
+    Network::entered().is_some()
 }
 
 /// Attacks, heals, judges. Inside of [`enter`].
 pub async fn run(options: &Options) -> Result<Verdict> {
-    let Some(field) = Field::entered() else { bail!("not in a namespace of this test") };
-    let mut nodes = Nodes::start(&field, &options.bin_dir)?;
+    let Some(network) = Network::entered() else { bail!("not in a namespace of this test") };
+    let mut nodes = Nodes::start(&network, &options.bin_dir)?;
     nodes.ready().await?;
     let shared = Arc::new(Shared {
         began: Instant::now(),
@@ -135,8 +135,8 @@ pub async fn run(options: &Options) -> Result<Verdict> {
         .collect();
     let rng = Rng::split(options.seed, "faults");
     let during = Duration::from_secs(options.seconds);
-    let faults = faults::rage(&field, &mut nodes, rng, during).await?;
-    nodes.heal(&field)?;
+    let faults = faults::inject_faults(&network, &mut nodes, rng, during).await?;
+    nodes.heal(&network)?;
     nodes.ready().await?;
     shared.healing.store(true, Ordering::Relaxed);
     for client in clients {
@@ -170,7 +170,7 @@ async fn listen_to_the_end(
     Ok(feeds)
 }
 
-fn summary(history: &History, feeds: &[Feed], faults: &faults::Tally) -> String {
+fn summary(history: &History, feeds: &[Feed], faults: &faults::FaultCounts) -> String {
     let operations = history.operations.len();
     let answered = history.answered().count();
     let echoes: usize = history.operations.iter().map(|o| o.echoes.len()).sum();

@@ -1,24 +1,23 @@
 //! The three processes.
 
-use std::fmt::Write as _;
 use std::io::Write as _;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use chaos::lab::pki::{Authority, Files};
 use chaos::lab::process::{Process, Recipe, Signal, check_executable};
+use chaos::lab::{ADMIN_PORT, API_PORT, config};
 use proto::control::StatusRequest;
 use proto::control::admin_client::AdminClient;
-use proto::identity::{CONTROL_DNS_NAME, Identity, Kind};
+use proto::identity::{Identity, Kind};
 use tempfile::TempDir;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
+use tonic::transport::{Channel, Endpoint};
 
-use super::field::{self, Field, NODES, address};
+use super::network::{self, NODES, Network, address};
 
 const MESH: &str = "siege";
-const API_PORT: u16 = 7000;
 /// Enough for a run, and quickly full.
 const DISK_MIB: u32 = 128;
 /// One call to a node.
@@ -35,7 +34,7 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
-    pub(super) fn start(field: &Field, bin_dir: &Path) -> Result<Self> {
+    pub(super) fn start(network: &Network, bin_dir: &Path) -> Result<Self> {
         let program = bin_dir.join("control-plane");
         check_executable(&program)?;
         let directory = tempfile::Builder::new().prefix("voxmesh-siege-").tempdir()?;
@@ -47,7 +46,7 @@ impl Nodes {
             let config = configure(&authority, dir, node)?;
             let program = program.display().to_string();
             // `ip netns exec` becomes the program: the process id stays.
-            let namespace = field.namespace(node);
+            let namespace = network.namespace(node);
             let args = ["netns", "exec", &namespace, &program, "--config", &config];
             recipes.push(Recipe {
                 name: format!("control node {}", node + 1),
@@ -115,12 +114,12 @@ impl Nodes {
         Ok(())
     }
 
-    /// Everything is well again.
-    pub(super) fn heal(&mut self, field: &Field) -> Result<()> {
+    /// Undoes all faults.
+    pub(super) fn heal(&mut self, network: &Network) -> Result<()> {
         for node in 0..NODES {
             self.free_disk(node)?;
             self.signal(node, Signal::CONT)?;
-            field.plug(node, true)?;
+            network.plug(node, true)?;
             self.launch(node)?;
         }
         Ok(())
@@ -128,14 +127,7 @@ impl Nodes {
 
     /// Connections to all of them.
     pub(super) fn channels(&self) -> Result<Vec<Channel>> {
-        let read = |path: &Path| {
-            std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))
-        };
-        let Files { ca, cert, key } = &self.operator;
-        let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(read(ca)?))
-            .identity(tonic::transport::Identity::from_pem(read(cert)?, read(key)?))
-            .domain_name(CONTROL_DNS_NAME);
+        let tls = self.operator.client_tls()?;
         let channel = |node| {
             let endpoint = Endpoint::from_shared(format!("https://{}:{API_PORT}", address(node)))?
                 .tls_config(tls.clone())?
@@ -164,7 +156,7 @@ impl Nodes {
                 if Instant::now() >= deadline {
                     let log = self.running[node].as_ref().map(|p| p.log_tail(12));
                     let log = log.unwrap_or_default();
-                    bail!("node {} knows no leader: {status:?}. It said:\n{log}", node + 1);
+                    bail!("node {} has no leader: {status:?}. Its log ends with:\n{log}", node + 1);
                 }
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
@@ -176,7 +168,7 @@ impl Nodes {
 impl Drop for Nodes {
     fn drop(&mut self) {
         self.running.clear();
-        (0..NODES).for_each(|node| field::unmount(&data_dir(self.directory.path(), node)));
+        (0..NODES).for_each(|node| network::unmount(&data_dir(self.directory.path(), node)));
     }
 }
 
@@ -192,28 +184,28 @@ fn data_dir(dir: &Path, node: usize) -> PathBuf {
 fn configure(authority: &Authority, dir: &Path, node: usize) -> Result<String> {
     let id = node + 1;
     let data = data_dir(dir, node);
-    field::small_disk(&data, DISK_MIB)?;
+    network::small_disk(&data, DISK_MIB)?;
     let ip: IpAddr = address(node).parse()?;
     let tls = authority.issue(
         &identity(Kind::Control, &id.to_string()),
         &format!("control-{id}"),
         Some(ip),
     )?;
-    let mut text = format!(
-        "[node]\nid = {id}\nregion = \"eu\"\nmesh = \"{MESH}\"\ndata_dir = {data:?}\n\
-         [api]\nlisten = \"{ip}:{API_PORT}\"\n\
-         [tls]\nca = {:?}\ncert = {:?}\nkey = {:?}\n[admin]\nlisten = \"127.0.0.1:9090\"\n",
-        tls.ca, tls.cert, tls.key,
-    );
-    for member in 0..NODES {
-        let id = member + 1;
-        let address = address(member);
-        writeln!(
-            text,
-            "[[members]]\nid = {id}\naddress = \"{address}:{API_PORT}\"\nregion = \"eu\""
-        )?;
-    }
+    let members = (0..NODES).map(|member| {
+        let address = SocketAddr::new(address(member).parse()?, API_PORT);
+        Ok(config::Member { id: member as u64 + 1, address, region: "eu".into() })
+    });
     let path = dir.join(format!("control-{id}.toml"));
-    std::fs::write(&path, text)?;
+    config::Control {
+        id: id as u64,
+        region: "eu",
+        mesh: MESH,
+        data_dir: &data,
+        api: SocketAddr::new(ip, API_PORT),
+        admin: (Ipv4Addr::LOCALHOST, ADMIN_PORT).into(),
+        members: &members.collect::<Result<Vec<_>>>()?,
+        tls: &tls,
+    }
+    .write(&path)?;
     Ok(path.display().to_string())
 }

@@ -24,7 +24,7 @@ struct Watcher {
     cluster_id: String,
     parts: Vec<Resource>,
     /// What it holds cannot be continued: a snapshot is needed.
-    anew: bool,
+    needs_snapshot: bool,
 }
 
 /// Why a connection ended.
@@ -47,7 +47,9 @@ pub(super) async fn run(shared: Arc<Shared>, watcher: usize, seed: u64) -> Feed 
         let end = tokio::time::timeout(lasts, this.follow(&shared, node)).await;
         match end {
             Ok(End::Done) => return this.feed,
-            Ok(End::Failed(status)) if status.code() == Code::OutOfRange => this.anew = true,
+            Ok(End::Failed(status)) if status.code() == Code::OutOfRange => {
+                this.needs_snapshot = true
+            }
             Ok(End::Failed(_) | End::Other) | Err(_) => {}
         }
         this.parts.clear();
@@ -57,7 +59,7 @@ pub(super) async fn run(shared: Arc<Shared>, watcher: usize, seed: u64) -> Feed 
 
 impl Watcher {
     async fn follow(&mut self, shared: &Shared, node: usize) -> End {
-        let from_revision = if self.anew { 0 } else { self.revision };
+        let from_revision = if self.needs_snapshot { 0 } else { self.revision };
         let request =
             WatchRequest { from_revision, cluster_id: self.cluster_id.clone(), ..<_>::default() };
         let mut client = WatchClient::new(shared.nodes[node].clone());
@@ -97,7 +99,7 @@ impl Watcher {
                 }
                 self.revision = part.revision;
                 self.cluster_id = message.cluster_id;
-                self.anew = false;
+                self.needs_snapshot = false;
                 self.feed.seen.push(WatchMessage::Snapshot { revision: part.revision, resources });
             }
             Some(Kind::Event(event)) => {

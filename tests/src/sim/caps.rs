@@ -136,8 +136,9 @@ pub fn measure(plan: Plan) -> Use {
     }
     assert_eq!((&world.complaints, &world.operator.refused), (&Vec::new(), &Vec::new()));
     let phones = world.carriers.iter().flat_map(Carrier::reports);
-    let began: Vec<Instant> =
-        phones.filter_map(|(_, side, said)| said.began.filter(|_| side == Side::Callee)).collect();
+    let began: Vec<Instant> = phones
+        .filter_map(|(_, side, report)| report.began.filter(|_| side == Side::Callee))
+        .collect();
     let (peak, mean, most) = match limits {
         [Some(calls), ..] => {
             let full = amounts.iter().skip((RAMP.as_millis() / SAMPLE.as_millis()) as usize);

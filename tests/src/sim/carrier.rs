@@ -1,6 +1,6 @@
 //! The callers and callees beside a POP: one SIP endpoint, a phone on each side of each call.
 //!
-//! Each RTP packet carries the number of its call and its side, so that a packet in a wrong ear is
+//! Each RTP packet carries the number of its call and its side, so that a misdirected packet is
 //! seen.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -69,7 +69,7 @@ impl Carrier {
         }
     }
 
-    /// What the phones have to tell.
+    /// The phones' reports.
     pub fn reports(&self) -> impl Iterator<Item = (&CallPlan, Side, &Report)> {
         self.phones.values().map(|phone| (&phone.plan, phone.side, &phone.report))
     }
@@ -84,10 +84,10 @@ impl Carrier {
     pub fn waiting(&self) -> String {
         let rests = |phone: &&Phone| !matches!(phone.state, State::Idle | State::Over);
         let phones = self.phones.values().filter(rests);
-        let said = phones.map(|p| format!("{} {:?}: {:?}", p.plan.number, p.side, p.report));
+        let reports = phones.map(|p| format!("{} {:?}: {:?}", p.plan.number, p.side, p.report));
         format!(
             "{}; {} transactions",
-            said.collect::<Vec<_>>().join(", "),
+            reports.collect::<Vec<_>>().join(", "),
             self.endpoint.transactions()
         )
     }

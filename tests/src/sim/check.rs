@@ -14,10 +14,10 @@ use super::world::World;
 
 /// A POP that is back takes no calls until it is registered anew and has a view.
 const BACK: Duration = Duration::from_secs(3);
-/// An answer is told to guardians within this: one way and back.
+/// Guardians learn of an answer within this time: one round trip.
 const SETTLES: Duration = Duration::from_millis(500);
 
-/// Two phones of one call, as they tell it.
+/// The reports of both phones of one call.
 type Sides<'a> = (&'a CallPlan, Option<&'a Report>, Option<&'a Report>);
 
 /// Every complaint; none is what we want.
@@ -101,7 +101,7 @@ fn records(world: &World, found: &mut Vec<String>) {
             let by_retired = |cdr: &&Cdr| cdr.cause == EndCause::Shutdown;
             if records.len() == 2
                 && records.iter().filter(|cdr| by_retired(cdr)).count() == 1
-                && (answered.is_some_and(|at| meets_loss(world, plan, at, at + SETTLES))
+                && (answered.is_some_and(|at| overlaps_loss(world, plan, at, at + SETTLES))
                     || paused_while_draining(world))
             {
                 continue;
@@ -137,7 +137,7 @@ fn records(world: &World, found: &mut Vec<String>) {
     }
 }
 
-/// Media flowed both ways in calls nothing disturbed, and never into a wrong ear.
+/// Media flowed both ways in calls nothing disturbed, and never to the wrong phone.
 fn media(world: &World, found: &mut Vec<String>) {
     for (plan, caller, callee) in sides(world) {
         let (Some(caller), Some(callee)) = (caller, callee) else { continue };
@@ -172,7 +172,7 @@ fn media(world: &World, found: &mut Vec<String>) {
 }
 
 /// POPs died or stood still while it was set up, or ended.
-fn meets_loss(world: &World, plan: &CallPlan, from: Instant, until: Instant) -> bool {
+fn overlaps_loss(world: &World, plan: &CallPlan, from: Instant, until: Instant) -> bool {
     world.plan.faults.iter().any(|(at, fault)| match fault {
         Fault::KillPop(region, _, lasts) | Fault::PausePop(region, _, lasts) => {
             [plan.from, plan.to].contains(region) && *at < until && *at + *lasts > from
@@ -211,7 +211,7 @@ fn paused_while_draining(world: &World) -> bool {
 }
 
 /// A POP was drained while it was up.
-fn meets_drain(world: &World, plan: &CallPlan, from: Instant, until: Instant) -> bool {
+fn overlaps_drain(world: &World, plan: &CallPlan, from: Instant, until: Instant) -> bool {
     world.plan.faults.iter().any(|(at, fault)| {
         let ours = |region: &usize| [plan.from, plan.to].contains(region);
         matches!(fault, Fault::Drain(region, _) if ours(region) && *at < until && *at > from)
@@ -225,10 +225,10 @@ fn survivors(world: &World, found: &mut Vec<String>) {
         let (Some(answered), Some(_)) = (caller.answered, callee.answered) else { continue };
         let Some(quiet) = caller.quiet.into_iter().chain(callee.quiet).min() else { continue };
         let settled = answered + SETTLES;
-        let meets =
-            meets_loss(world, plan, settled, quiet) || meets_drain(world, plan, settled, quiet);
+        let overlaps = overlaps_loss(world, plan, settled, quiet)
+            || overlaps_drain(world, plan, settled, quiet);
         let is_lied_about = world.plan.liar.is_some() && !caller.cancelled;
-        let lost = (meets || is_lied_about) && !meets_loss(world, plan, answered, settled);
+        let lost = (overlaps || is_lied_about) && !overlaps_loss(world, plan, answered, settled);
         let hung_up = caller.hung_up.into_iter().chain(callee.hung_up).min();
         if lost && hung_up.is_none_or(|at| at > quiet) {
             found.push(format!("call {} was lost at {quiet}, {answered} answered", plan.number));

@@ -30,7 +30,7 @@ pub type Rows = Arc<Vec<(Vec<u8>, Bytes)>>;
 
 /// Tables that are ready to be sent.
 #[derive(Debug, Clone)]
-pub struct Taken {
+pub struct PreparedSnapshot {
     pub at: Position,
     pub conf: Conf,
     pub rows: Rows,
@@ -93,14 +93,14 @@ impl Disk {
     }
 
     /// A snapshot, as far as the tables are.
-    pub fn take(&self) -> Taken {
+    pub fn take(&self) -> PreparedSnapshot {
         let index = self.durable.applied;
         let entry = self.durable.entries.iter().find(|entry| entry.index == index);
         let term = entry.map_or(self.durable.base.term, |entry| entry.term);
         let mut headline = TableSummary::default();
         self.tables.iter().for_each(|(key, value)| headline.note(key, value));
         let rows = self.tables.iter().map(|(key, value)| (key.clone(), value.clone())).collect();
-        Taken { at: Position { index, term }, conf: headline.conf, rows: Arc::new(rows) }
+        PreparedSnapshot { at: Position { index, term }, conf: headline.conf, rows: Arc::new(rows) }
     }
 
     fn compact(&mut self, base: Position) {
@@ -134,7 +134,7 @@ pub struct ControlNode {
     /// Being written; lost by a crash.
     writing: Option<Persist>,
     /// Ready to be sent.
-    pub taken: Option<Taken>,
+    pub taken: Option<PreparedSnapshot>,
     /// Proposals handed out.
     pub proposals: u64,
 }

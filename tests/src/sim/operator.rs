@@ -42,7 +42,7 @@ pub struct Operator {
     /// Not before, and what.
     queue: VecDeque<(Instant, Command)>,
     /// Asked now: node, its life, proposal, since when.
-    asked: Option<PendingProposal>,
+    pending: Option<PendingProposal>,
     next_node: usize,
     not_before: Instant,
     /// Acknowledged allocations: number, tenant.
@@ -84,7 +84,7 @@ impl Operator {
         }
         Self {
             queue,
-            asked: None,
+            pending: None,
             next_node: 0,
             not_before: Instant::ZERO,
             acknowledged: Vec::new(),
@@ -101,7 +101,7 @@ impl Operator {
         self.registrations += 1;
         command.request_id = format!("register-{}", self.registrations);
         // Behind what is asked now.
-        let at = usize::from(self.asked.is_some()).min(self.queue.len());
+        let at = usize::from(self.pending.is_some()).min(self.queue.len());
         self.queue.insert(at, (now, command));
     }
 
@@ -113,7 +113,7 @@ impl Operator {
         self.steered += 1;
         command.request_id = format!("steer-{}", self.steered);
         // Behind what is asked now and what was wanted before.
-        let at = usize::from(self.asked.is_some()).min(self.queue.len());
+        let at = usize::from(self.pending.is_some()).min(self.queue.len());
         self.queue.insert(at, (now, command));
     }
 
@@ -125,13 +125,13 @@ impl Operator {
     /// When it wants to act.
     pub fn poll_timeout(&self) -> Option<Instant> {
         let (at, _) = self.queue.front()?;
-        Some(self.asked.map_or((*at).max(self.not_before), |asked| asked.since + TIMEOUT))
+        Some(self.pending.map_or((*at).max(self.not_before), |pending| pending.since + TIMEOUT))
     }
 
     /// What to propose now, and where.
     pub fn handle_timeout(&mut self, now: Instant) -> Option<(usize, Command)> {
-        if let Some(asked) = self.asked {
-            if now < asked.since + TIMEOUT {
+        if let Some(pending) = self.pending {
+            if now < pending.since + TIMEOUT {
                 return None;
             }
             self.refused_by(None, now);
@@ -143,24 +143,24 @@ impl Operator {
 
     /// The node took the proposal.
     pub fn taken(&mut self, node: usize, life: u64, proposal: u64, now: Instant) {
-        self.asked = Some(PendingProposal { node, life, proposal, since: now });
+        self.pending = Some(PendingProposal { node, life, proposal, since: now });
     }
 
     /// The node did not take it, lost it or is dead: try the leader it names, or the next.
     pub fn refused_by(&mut self, leader: Option<usize>, now: Instant) {
-        self.asked = None;
+        self.pending = None;
         self.next_node = leader.unwrap_or((self.next_node + 1) % REGIONS);
         self.not_before = now + PAUSE;
     }
 
     /// Whether this is what we wait for.
     pub fn waits_for(&self, node: usize, life: u64, proposal: u64) -> bool {
-        self.asked.is_some_and(|a| (a.node, a.life, a.proposal) == (node, life, proposal))
+        self.pending.is_some_and(|a| (a.node, a.life, a.proposal) == (node, life, proposal))
     }
 
     /// It was applied.
     pub fn handle_outcome(&mut self, outcome: &Outcome) {
-        self.asked = None;
+        self.pending = None;
         let Some((_, command)) = self.queue.pop_front() else { return };
         match (&outcome.kind, command.kind) {
             (Some(outcome::Kind::Rejected(why)), kind) => {

@@ -23,7 +23,7 @@ pub enum Side {
     Callee,
 }
 
-/// What a phone tells at the end.
+/// A phone's final report.
 #[derive(Debug, Clone, Default)]
 pub struct Report {
     /// INVITE sent or received.

@@ -281,7 +281,7 @@ fn call(number: usize, rng: &mut Rng) -> CallPlan {
         2..=5 => End::Callee(ms(rng, 1_500, 8_000)),
         _ => End::Caller(ms(rng, 1_500, 8_000)),
     };
-    // Who rings for ever is cancelled.
+    // A call that is never answered is cancelled.
     let end = if callee == Callee::Rings { End::Cancel(ms(rng, 500, 5_000)) } else { end };
     let transcoded = rng.below(4) == 0;
     let hold_after = (rng.below(5) == 0).then(|| ms(rng, 200, 1_200));

@@ -180,7 +180,7 @@ pub fn region_of(id: &PopId) -> Option<usize> {
     POPS.iter().position(|name| *name == id.as_str())
 }
 
-/// What one POP tells another when they connect.
+/// The key share that one POP sends another when they connect.
 pub fn key_share(from: usize, to: usize) -> KeyShare {
     RelayKeys::share(&[from.to_le_bytes()[0]; 32], &pop_id(to))
 }

@@ -44,7 +44,7 @@ async fn put(scene: &Scene, line: &str) -> Result<()> {
 }
 
 /// Waits until a command says this, whether it succeeds or not.
-async fn says(scene: &Scene, line: &str, wanted: &str) -> Result<()> {
+async fn expect_output(scene: &Scene, line: &str, wanted: &str) -> Result<()> {
     let mut printed = String::new();
     let found = eventually(wanted, TIMEOUT, async || {
         printed = meshctl(scene, line).await.unwrap_or_else(|error| error.to_string());
@@ -147,24 +147,28 @@ fn preview_show_and_drain_say_what_depends_on_the_carrier() {
         let _callee = Agent::start(Config { reinvite: Reinvite::Refuse(403), ..callee })?;
         let caller = Caller::call(&scene, false).await?;
         let preview = "drill preview pop-loss iad1";
-        says(&scene, preview, "0 would go on elsewhere, 1 only if the carrier accepts fra1")
-            .await?;
+        expect_output(
+            &scene,
+            preview,
+            "0 would go on elsewhere, 1 only if the carrier accepts fra1",
+        )
+        .await?;
         let calls = json(&scene, "call list").await?;
         let call = calls[0]["call_id"].as_str().context("no call")?;
         let show = format!("call show {call}");
-        says(&scene, &show, "loss of POP iad1 only if the carrier accepts fra1").await?;
+        expect_output(&scene, &show, "loss of POP iad1 only if the carrier accepts fra1").await?;
 
         let drain = "pop drain iad1 --wait-at-most 1s";
         let stays = format!("1 of carrier-iad1 cannot move (for instance {call})");
-        says(&scene, drain, &format!("{stays}: the move to fra1 failed with 403")).await?;
+        expect_output(&scene, drain, &format!("{stays}: the move to fra1 failed with 403")).await?;
         let trunk = format!("trunks put carrier-iad1 --pop iad1 --host {ip} --source {ip}");
         put(&scene, &format!("{trunk} --accepts iad1")).await?;
         let waiting =
             format!("until they move or end:\n  {stays}: the carrier does not accept fra1");
-        says(&scene, "pop drain iad1 --wait-at-most 4s", &waiting).await?;
-        says(&scene, preview, "1 would be lost").await?;
+        expect_output(&scene, "pop drain iad1 --wait-at-most 4s", &waiting).await?;
+        expect_output(&scene, preview, "1 would be lost").await?;
         put(&scene, &format!("{trunk} --accepts sin1")).await?;
-        says(&scene, preview, "1 would go on elsewhere, 0 would be lost").await?;
+        expect_output(&scene, preview, "1 would go on elsewhere, 0 would be lost").await?;
         caller.hears(10, TIMEOUT).await
     });
 }

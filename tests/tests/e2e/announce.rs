@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use chaos::lab::process::{Process, start_in};
 use chaos::lab::{Mesh, Node};
-use tests::peers::bgp::{API_PORT, Edge, Heard, address, heard};
+use tests::peers::bgp::{API_PORT, Edge, RouteState, address, route_state};
 use tests::peers::eventually;
 
 use crate::machine::{TIMEOUT, logged, prepare, run_apart, sh};
@@ -18,11 +18,11 @@ use crate::run;
 const PREFIX: &str = "192.0.2.0/24";
 const UPSTREAM: IpAddr = IpAddr::V4(Ipv4Addr::new(203, 0, 113, 1));
 
-async fn until(upstream: IpAddr, what: &str, wanted: Heard) -> Result<()> {
+async fn wait_for_route(upstream: IpAddr, what: &str, wanted: RouteState) -> Result<()> {
     eventually(what, TIMEOUT, async || {
         // Each look starts a program.
         tokio::time::sleep(Duration::from_millis(200)).await;
-        Ok((heard(upstream, PREFIX)? == wanted).then_some(()))
+        Ok((route_state(upstream, PREFIX)? == wanted).then_some(()))
     })
     .await
 }
@@ -37,20 +37,20 @@ async fn serving() -> Result<(Mesh, String)> {
 }
 
 async fn story(mesh: &mut Mesh, upstream: IpAddr) -> Result<()> {
-    until(upstream, "a POP that serves is announced", Heard::Route).await?;
+    wait_for_route(upstream, "a POP that serves is announced", RouteState::Route).await?;
     for (verb, what, wanted) in [
-        ("cordon", "one that is cordoned asks to be left", Heard::Leaving),
-        ("uncordon", "it does no longer", Heard::Route),
-        ("drain", "one that is drained and empty is withdrawn", Heard::NoRoute),
-        ("uncordon", "it is back", Heard::Route),
+        ("cordon", "one that is cordoned asks to be left", RouteState::GracefulShutdown),
+        ("uncordon", "it does no longer", RouteState::Route),
+        ("drain", "one that is drained and empty is withdrawn", RouteState::NoRoute),
+        ("uncordon", "it is back", RouteState::Route),
     ] {
         mesh.meshctl(&["pop", verb, "fra1"]).await?;
-        until(upstream, what, wanted).await?;
+        wait_for_route(upstream, what, wanted).await?;
     }
     mesh.kill(&Node::pop("fra1"))?;
-    until(upstream, "one that died is withdrawn", Heard::NoRoute).await?;
+    wait_for_route(upstream, "one that died is withdrawn", RouteState::NoRoute).await?;
     mesh.restart(&Node::pop("fra1"))?;
-    until(upstream, "it lives again", Heard::Route).await
+    wait_for_route(upstream, "it lives again", RouteState::Route).await
 }
 
 fn words(text: &str) -> Vec<String> {
@@ -84,7 +84,7 @@ async fn routers(dir: &Path) -> Result<Vec<Process>> {
         let listens = async || Ok(dir.join(format!("{name}.vty")).exists().then_some(()));
         eventually(name, TIMEOUT, listens).await?;
     }
-    until(UPSTREAM, "the upstream runs", Heard::NoRoute).await?;
+    wait_for_route(UPSTREAM, "the upstream runs", RouteState::NoRoute).await?;
     Ok(running)
 }
 
@@ -117,7 +117,7 @@ fn frr_announces_a_pop_that_serves() {
         let printed = logged(announcer.log(), "outbound policy").await?;
         let success = format!("{PREFIX} is announced to {UPSTREAM}");
         ensure!(
-            !printed.contains(&success) && heard(UPSTREAM, PREFIX)? != Heard::Route,
+            !printed.contains(&success) && route_state(UPSTREAM, PREFIX)? != RouteState::Route,
             "{printed}"
         );
         configure(&[])?;
@@ -126,7 +126,12 @@ fn frr_announces_a_pop_that_serves() {
         story(&mut mesh, UPSTREAM).await?;
         let ended = announcer.stop(TIMEOUT).context("the announcer does not end")?;
         ensure!(ended.success(), "{}", announcer.log_tail(3));
-        until(UPSTREAM, "an announcer that ends takes its routes with it", Heard::NoRoute).await
+        wait_for_route(
+            UPSTREAM,
+            "an announcer that ends takes its routes with it",
+            RouteState::NoRoute,
+        )
+        .await
     });
 }
 

@@ -28,8 +28,8 @@ fn media_leaves_an_upstream_whose_router_bfd_finds_dead() {
         let mesh = &upstreams.scene.mesh;
         let station = (mesh.site("fra1")?.sip.ip(), BMP_PORT).into();
         routers.start(mesh.dir(), station, ALL).await?;
-        let told = |bgp: &Value| neighbors(bgp, has_told) == 2;
-        upstreams.until_bgp("both upstreams have routes", told).await?;
+        let has_routes = |bgp: &Value| neighbors(bgp, has_told) == 2;
+        upstreams.until_bgp("both upstreams have routes", has_routes).await?;
         routers.watched(mesh.dir()).await?;
         upstreams.call(CALLS).await?;
         let before = upstreams.counts();
@@ -40,7 +40,7 @@ fn media_leaves_an_upstream_whose_router_bfd_finds_dead() {
             let took = upstreams.leaves(used).await?;
             println!("media left {took:?} after the way to the router fell silent");
             routers.cut(used.into(), false);
-            upstreams.until_bgp("both routes are back", told).await?;
+            upstreams.until_bgp("both routes are back", has_routes).await?;
             routers.watched(mesh.dir()).await?;
             upstreams.until_bgp("nothing speaks against them", at_rest).await?;
         }

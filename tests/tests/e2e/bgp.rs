@@ -50,8 +50,8 @@ impl Stage {
         for upstream in [0, 1] {
             stage.announce(upstream, &[])?;
         }
-        let told = |bgp: &Value| neighbors(bgp, has_told) == 2;
-        upstreams.until_bgp("both upstreams have routes, and all is told", told).await?;
+        let has_routes = |bgp: &Value| neighbors(bgp, has_told) == 2;
+        upstreams.until_bgp("both upstreams have routes, and all is told", has_routes).await?;
         stage.upstreams.call(CALLS).await?;
         Ok(stage)
     }
@@ -77,7 +77,7 @@ impl Stage {
         Ok(took)
     }
 
-    /// Waits until each ear heard a second more.
+    /// Waits until each side has received another second of audio.
     async fn heard(&self) -> Result<()> {
         let before = self.upstreams.counts();
         eventually("a second of media", TIMEOUT, async || {

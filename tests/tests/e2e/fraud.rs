@@ -26,7 +26,7 @@ async fn meshctl(scene: &Scene, line: &str) -> Result<Value> {
     Ok(printed)
 }
 
-async fn wait_for(scene: &Scene, line: &str, field: &str, expected: Value) -> Result<()> {
+async fn wait_for_field(scene: &Scene, line: &str, field: &str, expected: Value) -> Result<()> {
     eventually(&format!("{field} of `{line}` is {expected}"), TIMEOUT, async || {
         Ok((meshctl(scene, line).await?.pointer(field) == Some(&expected)).then_some(()))
     })
@@ -91,7 +91,7 @@ fn a_stolen_trunk_is_held_capped_and_cut_off_and_the_operator_hears_of_it() {
         let _refused = [call(&scene, 6060, SATELLITE, 1)?, call(&scene, 6070, IAD, 1)?];
         wait_for_record(&scene, SATELLITE, "destination_closed", 403).await?;
         wait_for_record(&scene, IAD, "destination_held", 403).await?;
-        wait_for(&scene, "destinations list", "/0/waiting/0/to", json!("US")).await?;
+        wait_for_field(&scene, "destinations list", "/0/waiting/0/to", json!("US")).await?;
         println!("{}", scene.mesh.meshctl(&["destinations", "list"]).await?);
 
         let misspelt = meshctl(&scene, "caps put acme --tenant acne --calls 4").await;
@@ -99,22 +99,22 @@ fn a_stolen_trunk_is_held_capped_and_cut_off_and_the_operator_hears_of_it() {
         meshctl(&scene, "caps put acme --tenant acme --calls 4").await?;
         meshctl(&scene, "destinations open --tenant acme us DE").await?;
         let _thief = call(&scene, 6080, IAD, 1_000)?;
-        wait_for(&scene, "caps list", "/0/calls_now", json!(4)).await?;
+        wait_for_field(&scene, "caps list", "/0/calls_now", json!(4)).await?;
         println!("{}", scene.mesh.meshctl(&["caps", "list"]).await?);
         let _elsewhere = call(&scene, 6090, FRA, 1)?;
         wait_for_record(&scene, FRA, "cap_reached", 503).await?;
 
         meshctl(&scene, "destinations close --tenant acme US").await?;
-        wait_for(&scene, "caps list", "/0/calls_now", json!(0)).await?;
+        wait_for_field(&scene, "caps list", "/0/calls_now", json!(0)).await?;
         wait_for_record(&scene, IAD, "destination_closed", 200).await?;
         let fra1 = Node::pop("fra1");
         assert!(scene.metric(&fra1, "pop_fraud_alarms_total").await? >= 2.0);
         eventually("the alarm is in the log and at the webhook", TIMEOUT, async || {
             let log = scene.mesh.process(&fra1).map(|process| process.log_tail(10_000));
             let events: Vec<u8> = web.posts().into_iter().flat_map(|post| post.body).collect();
-            let is_told = log.unwrap_or_default().contains("fraud alarm")
+            let is_logged = log.unwrap_or_default().contains("fraud alarm")
                 && String::from_utf8_lossy(&events).contains(r#""about":"satellite""#);
-            Ok(is_told.then_some(()))
+            Ok(is_logged.then_some(()))
         })
         .await
     });

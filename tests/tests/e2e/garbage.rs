@@ -318,7 +318,7 @@ fn noise_on_the_api() {
             }
         }
         scene.mesh.check()?;
-        // Who shows no certificate, or one of another authority, gets no answer of the API.
+        // The API does not answer a client without a certificate, or with one of another CA.
         let stranger = tempfile::tempdir()?;
         let authority = Authority::new("demo", stranger.path())?;
         let identity = Identity {

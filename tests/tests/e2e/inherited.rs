@@ -8,6 +8,7 @@ use chaos::endpoint::{Bye, End};
 use chaos::lab::{Node, SIP_PORT, Topology};
 use chaos::speech::Voice;
 use tests::peers::baresip::Phone;
+use tests::peers::eventually;
 use tests::peers::sipp::Sipp;
 use tests::scene::{IAD, SOON, Scene};
 
@@ -51,14 +52,10 @@ async fn wait_for_copy(scene: &Scene) -> Result<()> {
             .flat_map(serde_json::from_str::<serde_json::Value>)
             .any(|copy| records.contains(&copy))
     };
-    let copied = async {
-        while !std::fs::read_dir(&copies).into_iter().flatten().flatten().any(has_it) {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(30), copied)
-        .await
-        .context("sin1 has no copy of the record")
+    eventually("sin1 has a copy of the record", Duration::from_secs(30), async || {
+        Ok(std::fs::read_dir(&copies).into_iter().flatten().flatten().any(has_it).then_some(()))
+    })
+    .await
 }
 
 /// The heir has the caller's half already. baresip's BYE goes to the address of the dead POP.

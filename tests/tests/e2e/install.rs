@@ -10,7 +10,7 @@ use chaos::lab::process::Process;
 use tests::host::Host;
 use tests::unit::Unit;
 
-use crate::units::until;
+use crate::units::retry_script;
 
 const PAGE: &str = include_str!("../../../docs/guides/install.md");
 
@@ -51,7 +51,7 @@ impl Reader {
         Ok(Self { services: Vec::new(), hosts })
     }
 
-    /// Types a section's commands; what the last one said.
+    /// Runs a section's commands, and returns the last one's output.
     fn follow(&mut self, heading: &str) -> Result<String> {
         let mut printed = String::new();
         for (host, command) in commands(heading) {
@@ -66,7 +66,7 @@ impl Reader {
                 let pops = command.split(' ').skip_while(|word| *word != "--pop").nth(1);
                 for pop in pops.context("a trunk without POPs")?.split(',') {
                     let alive = format!("meshctl pops | grep '^{pop} .*serving'");
-                    until(&self.hosts[host], &alive, &mut self.services)?;
+                    retry_script(&self.hosts[host], &alive, &mut self.services)?;
                 }
             }
             printed = self.hosts[host].run(&command)?;
@@ -143,7 +143,7 @@ fn init_asks_and_nothing_is_replaced() -> Result<()> {
     )?;
     let printed = host.run("meshctl init --mesh other --host a,eu,::1")?;
     assert!(printed.contains("meshctl --config other/meshctl.toml status"), "{printed}");
-    for (command, says) in [
+    for (command, expected) in [
         ("init", "give --mesh and --host"),
         ("init --mesh acme --host a,eu,::1", "acme is not empty"),
         ("setup acme/b.host", "for another host"),
@@ -151,7 +151,7 @@ fn init_asks_and_nothing_is_replaced() -> Result<()> {
         ("setup other/a.host", "has another node already"),
     ] {
         let printed = host.refused(&format!("meshctl {command}"))?;
-        assert!(printed.contains(says) && !printed.contains("PRIVATE"), "{printed}");
+        assert!(printed.contains(expected) && !printed.contains("PRIVATE"), "{printed}");
     }
     Ok(())
 }

@@ -55,7 +55,7 @@ impl Lab {
     }
 
     /// `chaos lab …`: exit code, and what it printed.
-    fn tell(&self, words: &str) -> Result<(Option<i32>, String)> {
+    fn run_command(&self, words: &str) -> Result<(Option<i32>, String)> {
         let socket = self.dir.path().join("lab.sock");
         let output = Command::new(bin_dir()?.join("chaos"))
             .args(["lab", "--socket"])
@@ -67,7 +67,7 @@ impl Lab {
     }
 
     fn done(&self, words: &str) -> Result<String> {
-        let (code, printed) = self.tell(words)?;
+        let (code, printed) = self.run_command(words)?;
         ensure!(code == Some(0), "{words}: {code:?} {printed}");
         Ok(printed)
     }
@@ -77,7 +77,7 @@ impl Lab {
     }
 
     /// Waits until fra1 says so of its paths to sin1.
-    async fn until(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Result<()> {
+    async fn wait_for_paths(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Result<()> {
         let facts = self.facts()?;
         let nodes = facts["nodes"].as_array().context("no nodes")?;
         let fra1 = nodes.iter().find(|node| node["node"] == "fra1").context("no fra1")?;
@@ -110,14 +110,14 @@ fn left(dir: &Path) -> Result<Vec<PathBuf>> {
 
 fn wrong_orders_are_told_their_cure(lab: &Lab) -> Result<()> {
     for (words, cure) in [
-        ("do hurt pop fra1", "it can: cut, drain, kill"),
+        ("do hurt pop fra1", "use one of: cut, drain, kill"),
         ("do kill pop mars", "there are fra1"),
         ("do cut upstream fra1/7", "counted from 0"),
         ("link fra1 fra1 --cut", "itself"),
-        ("link fra1 sin1", "say what changes"),
-        ("link fra1 sin1 --delay 80", "is no duration"),
+        ("link fra1 sin1", "specify what to change"),
+        ("link fra1 sin1 --delay 80", "is not a duration"),
     ] {
-        let (code, printed) = lab.tell(words)?;
+        let (code, printed) = lab.run_command(words)?;
         ensure!(code == Some(2) && printed.contains(cure), "{words}: {code:?} {printed}");
     }
     Ok(())
@@ -127,7 +127,7 @@ fn wrong_orders_are_told_their_cure(lab: &Lab) -> Result<()> {
 fn a_lab_is_brought_up_hurt_healed_and_taken_down() {
     run(async {
         let mut lab = Lab::up(&example()).await?;
-        lab.until("all four paths are good", |paths| {
+        lab.wait_for_paths("all four paths are good", |paths| {
             ["0-0", "0-1", "1-0", "1-1"].iter().all(|name| path(paths, name)["state"] == "good")
         })
         .await?;
@@ -135,7 +135,7 @@ fn a_lab_is_brought_up_hurt_healed_and_taken_down() {
         let longer = |way: &Value| way["from"] == "fra1/1" && way["delay_ms"] == 90.0;
         let ways = facts["ways"].as_array().context("no ways")?;
         ensure!(ways.iter().filter(|way| longer(way)).count() == 2, "{ways:?}");
-        lab.until("the longer way is measured", |paths| {
+        lab.wait_for_paths("the longer way is measured", |paths| {
             path(paths, "1-0")["rtt_ms"].as_f64().is_some_and(|ms| ms > 180.0)
         })
         .await?;
@@ -149,17 +149,19 @@ fn a_lab_is_brought_up_hurt_healed_and_taken_down() {
             healed.iter().filter(|way| longer(way)).count() == 2 && healed.len() == ways;
         ensure!(as_before, "a way that was cut is as it was before: {healed:?}");
         lab.done("do cut upstream fra1/0")?;
-        lab.until("a cut upstream is noticed", |paths| path(paths, "0-1")["state"] == "down")
-            .await?;
+        lab.wait_for_paths("a cut upstream is noticed", |paths| {
+            path(paths, "0-1")["state"] == "down"
+        })
+        .await?;
         lab.done("do cut upstream fra1/0 --undo")?;
-        lab.until("it is back", |paths| path(paths, "0-1")["state"] == "good").await?;
+        lab.wait_for_paths("it is back", |paths| path(paths, "0-1")["state"] == "good").await?;
         lab.done("link fra1/0 sin1/0 --delay 130ms --jitter 2ms --one-way")?;
-        lab.until("a changed way is measured", |paths| {
+        lab.wait_for_paths("a changed way is measured", |paths| {
             path(paths, "0-0")["rtt_ms"].as_f64().is_some_and(|ms| ms > 175.0)
         })
         .await?;
 
-        // What the lab said can be typed.
+        // The commands that the lab printed work.
         let command = lab.printed()?;
         let command = command.lines().find_map(|line| line.strip_prefix("BGP:")).context("BGP")?;
         let command = command.split("(").next().unwrap_or_default().trim().to_owned();
@@ -167,8 +169,10 @@ fn a_lab_is_brought_up_hurt_healed_and_taken_down() {
         let program = words.next().context("no command")?;
         let ended = Command::new(program).args(words).status()?;
         ensure!(ended.success(), "{command}");
-        lab.until("fra1 hears of a withdrawal", |paths| path(paths, "0-0")["withdrawn"] == true)
-            .await?;
+        lab.wait_for_paths("fra1 hears of a withdrawal", |paths| {
+            path(paths, "0-0")["withdrawn"] == true
+        })
+        .await?;
 
         lab.done("do kill pop iad1")?;
         let running = |facts: &Value| {
@@ -183,14 +187,14 @@ fn a_lab_is_brought_up_hurt_healed_and_taken_down() {
         ensure!(running(&lab.facts()?) == Some(true.into()), "iad1 is not back");
 
         wrong_orders_are_told_their_cure(&lab)?;
-        let again = lab.tell(&format!("up {}", example().display()))?;
+        let again = lab.run_command(&format!("up {}", example().display()))?;
         ensure!(again.0 == Some(2) && again.1.contains("chaos lab down"), "{again:?}");
 
         lab.done("down")?;
         let ended = lab.up.wait(TIMEOUT).context("the lab does not end")?;
         ensure!(ended.success(), "{}", lab.up.log_tail(3));
         ensure!(left(lab.dir.path())?.is_empty(), "left: {:?}", left(lab.dir.path())?);
-        let nobody = lab.tell("show")?;
+        let nobody = lab.run_command("show")?;
         ensure!(nobody.0 == Some(2) && nobody.1.contains("chaos lab up"), "{nobody:?}");
         Ok(())
     });

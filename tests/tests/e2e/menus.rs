@@ -23,10 +23,6 @@ sales = { language = 'de', dial = ['+493023125000'], next = 'message' }
 message = { play.en = 'WEB/2.wav', play.de = 'WEB/3.wav', voicemail = 'WEB/mail', seconds = 3 }";
 const LATER: &str = "languages = ['en']\nsteps.start.play.en = 'WEB/4.wav'";
 
-async fn until(what: &str, is_true: impl Fn() -> bool) -> Result<()> {
-    eventually(what, TIMEOUT, async || Ok(is_true().then_some(()))).await
-}
-
 /// Runs a command, and waits until all nodes know what it changed.
 async fn operate(mesh: &Mesh, line: &str) -> Result<()> {
     mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await?;
@@ -97,16 +93,19 @@ fn a_caller_keeps_his_version_of_the_menu_on_a_new_node_and_leaves_a_message() {
         };
         let first = agent.dial(dial.clone());
         let received = || agent.live().iter().map(|call| call.received).sum::<u64>();
-        until("the greeting", || agent.live().iter().any(|call| call.last_voice.is_some())).await?;
+        let greeted = async || Ok(agent.live().iter().find_map(|call| call.last_voice));
+        eventually("the greeting", TIMEOUT, greeted).await?;
         look_as_operator(&mesh).await?;
         store(&mesh, LATER, &web).await?;
         mesh.kill_app("fra1--apps").await?;
         // The count lags, so only packets for 1.5 s more are surely those of another node.
         let before = received();
-        until("the new node", || received() > before + 75).await?;
+        let resumed = async || Ok((received() > before + 75).then_some(()));
+        eventually("the new node", TIMEOUT, resumed).await?;
         agent.press(first, "2");
         agent.dial(dial);
-        until("the end of both calls", || agent.open() == 0).await?;
+        let ended = async || Ok((agent.open() == 0).then_some(()));
+        eventually("the end of both calls", TIMEOUT, ended).await?;
 
         let mut reports = agent.reports()?;
         reports.sort_by_key(|report| report.number);
@@ -118,9 +117,10 @@ fn a_caller_keeps_his_version_of_the_menu_on_a_new_node_and_leaves_a_message() {
         assert_eq!(heard, [vec![0, 3], vec![4]]);
         let is_message =
             |body: &[u8]| body.len() > 8_000 && body.windows(4).any(|mark| mark == b"WAVE");
-        until("the message", || {
-            web.posts().iter().any(|post| post.path == "/mail" && is_message(&post.body))
+        eventually("the message", TIMEOUT, async || {
+            Ok(web.posts().iter().position(|post| post.path == "/mail" && is_message(&post.body)))
         })
-        .await
+        .await?;
+        Ok(())
     });
 }

@@ -51,7 +51,7 @@ impl Site {
             .context(script.to_owned())
     }
 
-    async fn until(&self, script: &str) -> Result<()> {
+    async fn retry_script(&self, script: &str) -> Result<()> {
         let done = eventually(script, TIMEOUT, async || Ok(self.run(script).ok())).await;
         done.map(drop).with_context(|| self.journal())
     }
@@ -76,7 +76,7 @@ fn are_installed_upgraded_and_purged() {
             "meshctl init --mesh acme --host fra1,eu,192.0.2.1
              ssh root@192.0.2.1 meshctl setup - < acme/fra1.host",
         )?;
-        site.until(
+        site.retry_script(
             "meshctl pops | grep serving; meshctl pki renew; meshctl doctor fra1 || test $? = 1",
         )
         .await?;
@@ -91,7 +91,8 @@ fn are_installed_upgraded_and_purged() {
         )?;
 
         site.on(1, "pkill -STOP -x pop-node")?;
-        site.until("ssh root@192.0.2.1 'systemctl show -P NRestarts pop-node | grep 1'").await?;
+        site.retry_script("ssh root@192.0.2.1 'systemctl show -P NRestarts pop-node | grep 1'")
+            .await?;
 
         site.on(1, "apt-get purge -y voxmesh-pop voxmesh-control meshctl")?;
         ensure!(site.on(1, PIDS).is_err(), "a node still runs");
@@ -156,15 +157,17 @@ async fn start_released() -> Result<Site> {
           key = 'ops.key'" > voxmesh/meshctl.toml"#,
     )?;
     (1..=3).try_for_each(|n| install_released(&site, n))?;
-    site.until("test $(meshctl pops | grep -c serving) = 3").await?;
+    site.retry_script("test $(meshctl pops | grep -c serving) = 3").await?;
     site.run(
         "export VOXMESH_CONFIG=voxmesh/meshctl.toml
          old/meshctl trunks put in --pop pop1,pop2,pop3 --host 192.0.2.10 --source 192.0.2.10
          old/meshctl trunks put out --pop pop2,pop3 --host 192.0.2.20 --source 192.0.2.20
          old/meshctl routes put all --prefix 49 --to out --output json | jq .revision > revision",
     )?;
-    site.until(r#"meshctl pops --output json | jq -e "all(.view_revision >= $(cat revision))""#)
-        .await?;
+    site.retry_script(
+        r#"meshctl pops --output json | jq -e "all(.view_revision >= $(cat revision))""#,
+    )
+    .await?;
     Ok(site)
 }
 
@@ -204,7 +207,7 @@ fn three_hosts_come_from_the_release_under_calls() {
         for n in 1..=3 {
             site.on(n, "apt-get install -y ./deb/*.deb | grep 'hides the unit'")?;
         }
-        // Who overlooks that note is stopped at the first node.
+        // An operator who overlooks that note is stopped at the first node.
         let printed = site.run("! meshctl upgrade --wait-at-most 60s")?;
         ensure!(printed.contains("runs 0.1.0, not") && !printed.contains("[2/6]"), "{printed}");
         let page = include_str!("../../../docs/guides/install.md");

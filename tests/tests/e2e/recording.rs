@@ -186,8 +186,8 @@ impl Stage {
             let line = format!(
                 "curl -sS --fail-with-body --noproxy '*' -u 'AC:{token}' -d Status={status} {url}"
             );
-            let said = || format!("{:?}", sh(&line));
-            eventually(status, SOON, async || Ok(sh(&line).ok())).await.with_context(said)
+            let output = || format!("{:?}", sh(&line));
+            eventually(status, SOON, async || Ok(sh(&line).ok())).await.with_context(output)
         };
         set("paused").await?;
         self.dial(FRA)?;
@@ -280,6 +280,6 @@ fn quotes(channel: &[i16], speech: &[i16]) -> bool {
     let loudest =
         channel.chunks_exact(40).max_by_key(|piece| piece.iter().map(|s| s.unsigned_abs()).min());
     let is_near =
-        |(heard, said): (&i16, &i16)| heard.abs_diff(*said) <= 16 + said.unsigned_abs() / 16;
-    loudest.is_some_and(|piece| speech.windows(40).any(|said| piece.iter().zip(said).all(is_near)))
+        |(heard, sent): (&i16, &i16)| heard.abs_diff(*sent) <= 16 + sent.unsigned_abs() / 16;
+    loudest.is_some_and(|piece| speech.windows(40).any(|sent| piece.iter().zip(sent).all(is_near)))
 }

@@ -160,7 +160,7 @@ fn hold_and_resume_reach_the_other_side() {
     });
 }
 
-/// 486 is the called person's word: it goes back as it is, and nobody else is asked.
+/// 486 comes from the callee: it is passed back unchanged, and no other trunk is tried.
 #[test]
 fn busy_comes_back_as_busy() {
     run(async {

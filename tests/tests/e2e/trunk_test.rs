@@ -132,8 +132,8 @@ async fn a_trunk_known_by_its_address_is_told_so(scene: &Scene) -> Result<()> {
     assert_eq!(check(scene, "closed", "auth").await?[1], Value::Null);
     let config = scene.mesh.config(&Node::pop("fra1"));
     eventually("check names the open trunk", SOON, async || {
-        let (_, said) = crate::check::check("pop-node", &config)?;
-        Ok(said.contains("trunk open are known by the source address alone").then_some(()))
+        let (_, printed) = crate::check::check("pop-node", &config)?;
+        Ok(printed.contains("trunk open are known by the source address alone").then_some(()))
     })
     .await
 }

@@ -12,7 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const CHECK_POP: &str = "pop-node check --config /etc/voxmesh/pop-node.toml";
 
 /// Runs a script until it succeeds; none of `services` may end meanwhile.
-pub(crate) fn until(host: &Host, script: &str, services: &mut [Process]) -> Result<()> {
+pub(crate) fn retry_script(host: &Host, script: &str, services: &mut [Process]) -> Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         services.iter_mut().try_for_each(Process::check)?;
@@ -60,7 +60,7 @@ impl Pair {
         self.services.push(Unit::shipped("control-plane")?.on_day(day).start(&self.first)?);
         self.signer = None;
         let mut signer = [Unit::shipped("control-signer")?.on_day(day).start(&self.first)?];
-        until(&self.first, "grep voxmesh-signer/socket /proc/net/unix", &mut signer)?;
+        retry_script(&self.first, "grep voxmesh-signer/socket /proc/net/unix", &mut signer)?;
         self.signer = signer.into_iter().next();
         self.meshctl("pops")
     }
@@ -72,7 +72,11 @@ impl Pair {
 
     /// Until it succeeds.
     fn meshctl(&mut self, line: &str) -> Result<()> {
-        until(&self.first, &format!("{} meshctl {line}", days_later(self.day)), &mut self.services)
+        retry_script(
+            &self.first,
+            &format!("{} meshctl {line}", days_later(self.day)),
+            &mut self.services,
+        )
     }
 
     /// `PROGRAM join TOKEN`
@@ -83,14 +87,18 @@ impl Pair {
 
     /// Until a certificate of the second host is good beyond the first 90 days.
     fn renewed(&mut self, file: &str) -> Result<()> {
-        until(&self.second, &outlasts_day_100(file), &mut self.services)
+        retry_script(&self.second, &outlasts_day_100(file), &mut self.services)
     }
 
     /// Until the POP has a trunk that is made now, which only the mesh can have told it of.
     fn pop_follows(&mut self) -> Result<()> {
         let trunk = format!("made-on-day-{}", self.day);
         self.meshctl(&format!("trunks put {trunk} --pop fra1 --host 192.0.2.1"))?;
-        until(&self.second, &format!("grep -r {trunk} /var/lib/voxmesh/pop"), &mut self.services)
+        retry_script(
+            &self.second,
+            &format!("grep -r {trunk} /var/lib/voxmesh/pop"),
+            &mut self.services,
+        )
     }
 }
 
@@ -109,7 +117,11 @@ fn joined_nodes_start_and_outlive_their_first_certificates() -> Result<()> {
         pair.start_second(unit)?;
     }
     pair.pop_follows()?;
-    until(&pair.second, "grep -r made-on-day-0 /var/lib/voxmesh-control", &mut pair.services)?;
+    retry_script(
+        &pair.second,
+        "grep -r made-on-day-0 /var/lib/voxmesh-control",
+        &mut pair.services,
+    )?;
     let status = std::fs::read_to_string(format!("/proc/{}/status", pair.services[1].pid()))?;
     for line in ["pop-node", "Umask:\t0027", "NoNewPrivs:\t1", "CapEff:\t0000000000000400"] {
         assert!(status.contains(line) && !status.contains("Uid:\t0"), "{status}");
@@ -124,13 +136,21 @@ fn joined_nodes_start_and_outlive_their_first_certificates() -> Result<()> {
     pair.start_second("control-plane")?;
     pair.renewed("voxmesh/pop/fra1.pem")?;
     pair.renewed("voxmesh-control/control-2.pem")?;
-    until(&pair.first, &outlasts_day_100("voxmesh-control/control-1.pem"), &mut pair.services)?;
+    retry_script(
+        &pair.first,
+        &outlasts_day_100("voxmesh-control/control-1.pem"),
+        &mut pair.services,
+    )?;
 
     pair.wake_on(95)?;
     pair.start_second("pop-node")?;
     pair.start_second("control-plane")?;
     pair.pop_follows()?;
-    until(&pair.second, "grep -r made-on-day-95 /var/lib/voxmesh-control", &mut pair.services)
+    retry_script(
+        &pair.second,
+        "grep -r made-on-day-95 /var/lib/voxmesh-control",
+        &mut pair.services,
+    )
 }
 
 #[test]
@@ -219,14 +239,14 @@ fn a_node_that_shares_user_and_key_goes_on_and_is_separated_as_the_page_says() -
     host.run("chmod a+r /etc/voxmesh/*.toml /etc/voxmesh/*.pem")?;
     let start = |unit| Unit::shipped(unit)?.start(&host);
     let write = "meshctl roles bind service/kept viewer; meshctl pki renew";
-    until(&host, write, &mut [start("control-plane")?])?;
+    retry_script(&host, write, &mut [start("control-plane")?])?;
 
     let page = include_str!("../../../docs/concepts/security.md");
     let steps = page.split("```").find(|block| block.contains("systemctl stop control-plane"));
     let steps = steps.and_then(|block| block.strip_prefix("sh")).context("no such commands")?;
     host.run(&format!("systemctl() {{ :; }}{steps}"))?;
     let read = "meshctl roles explain service/kept read trunks; meshctl pki renew";
-    until(&host, read, &mut [start("control-signer")?, start("control-plane")?])?;
+    retry_script(&host, read, &mut [start("control-signer")?, start("control-plane")?])?;
     assert_eq!(host.run("find /etc/voxmesh /var/lib/voxmesh-* -user voxmesh")?, "");
     Ok(())
 }

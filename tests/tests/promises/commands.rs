@@ -74,8 +74,8 @@ impl Verb {
         }
         let any_value = if flag.ends_with('=') { "1" } else { "" };
         let output = ask_for_help(&format!("{} {flag}{any_value}", self.name));
-        let said = String::from_utf8_lossy(&output.stderr);
-        output.status.success() || (flag.ends_with('=') && said.contains("invalid value '1'"))
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        output.status.success() || (flag.ends_with('=') && stderr.contains("invalid value '1'"))
     }
 }
 

@@ -98,9 +98,9 @@ fn a_pops_copy_opens_whole() {
             ("routes list", view.routes().map(|(_, one)| route(one)).collect()),
             ("numbers get +493023125000", number(view.number("+493023125000").unwrap())),
         ];
-        let lost = now.iter().flat_map(|(asked, now)| {
-            let (_, then) = then.iter().find(|(question, _)| question == asked).unwrap();
-            values_lost(&format!("{asked}: "), &without_profile_and_policy(then), now)
+        let lost = now.iter().flat_map(|(query, now)| {
+            let (_, then) = then.iter().find(|(question, _)| question == query).unwrap();
+            values_lost(&format!("{query}: "), &without_profile_and_policy(then), now)
         });
         lost.collect()
     });

@@ -51,8 +51,8 @@ fn replay(first: &str, words: &[&str], lost: fn(&str, &Value, &Value) -> Vec<Str
         let then = answers(&release.join(format!("recorded/{}.txt", words.join("-"))));
         let now = answers(&dir.path().join("answers"));
         assert_eq!(then.len(), now.len(), "the script is not the one that was recorded");
-        let lost = then.iter().zip(&now).flat_map(|((question, then), (asked, now))| {
-            assert_eq!(question, asked, "the script is not the one that was recorded");
+        let lost = then.iter().zip(&now).flat_map(|((question, then), (query, now))| {
+            assert_eq!(question, query, "the script is not the one that was recorded");
             lost(&format!("{question}: "), then, now)
         });
         lost.collect()

@@ -5,7 +5,7 @@ use std::time::Duration;
 use proto::recording::Merged;
 
 use super::program::{GREETING, Script, THANKS};
-use crate::drill::verdict::{Flaw, Row, Run, none};
+use crate::drill::verdict::{Defect, Row, Run, none};
 use crate::lab::web::Request;
 
 const PROMPT: &str = "callers who heard a wrong prompt, or missed one";
@@ -36,7 +36,7 @@ pub(super) struct Evidence<'a> {
 }
 
 impl Evidence<'_> {
-    pub(super) fn find_flaws(&self) -> Vec<Flaw> {
+    pub(super) fn find_flaws(&self) -> Vec<Defect> {
         let Self { script, prompts, requests, .. } = self;
         let requested: Vec<_> =
             requests.iter().map(|one| format!("{} {}", one.path, one.field("Digits"))).collect();
@@ -64,7 +64,7 @@ impl Evidence<'_> {
         let from = script.calling_number();
         checks
             .into_iter()
-            .filter_map(|(row, words)| Some(Flaw { row, words: format!("{from}: {}", words?) }))
+            .filter_map(|(row, words)| Some(Defect { row, words: format!("{from}: {}", words?) }))
             .collect()
     }
 
@@ -81,7 +81,7 @@ impl Evidence<'_> {
         let lengths = gaps.iter().map(|gap| gap.to_ms.saturating_sub(gap.from_ms));
         let marked = Duration::from_millis(lengths.filter(|ms| *ms > HOLE_MS).map(u64::from).sum());
         if marked > self.outage.map_or(Duration::ZERO, |outage| outage + MARGIN) {
-            return Err(format!("the recording lacks more than the fault explains: {gaps:?}"));
+            return Err(format!("the recording has longer gaps than the fault explains: {gaps:?}"));
         }
         let mut hole_ms = 0;
         // A millisecond is eight samples of each of two channels, and silence in A-law is 8 or -8.
@@ -90,7 +90,7 @@ impl Evidence<'_> {
             let is_marked = gaps.iter().any(|gap| (gap.from_ms..gap.to_ms).contains(&ms));
             hole_ms = if is_silent && !is_marked { hole_ms + 1 } else { 0 };
             if hole_ms > HOLE_MS {
-                return Err(format!("the recording has a hole at {ms} ms that is not marked"));
+                return Err(format!("the recording has an unmarked gap at {ms} ms"));
             }
         }
         Ok(())

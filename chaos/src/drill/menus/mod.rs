@@ -18,7 +18,7 @@ use tokio::time::sleep;
 use self::judge::Evidence;
 use self::program::{NUMBER, Script, THANKS};
 use super::fault::Target;
-use super::figures::{self, Arrivals, Watch};
+use super::figures::{self, Arrivals, WatchPeriod};
 use super::file::{Drill, Flow, Kind, MENU};
 use super::injector::FaultInjector;
 use super::runner::{RunContext, held_twice};
@@ -77,7 +77,7 @@ pub(super) async fn run(
     runner.inject(context, fault, screen).await?;
     runner.await_prompts(drill.abort.silent_for, |script| !script.is_typing()).await;
     sleep(drill.verdict.two_way + IN_FLIGHT * 2).await;
-    let watch = Watch { fault, end: endpoint::now(), two_way: drill.verdict.two_way };
+    let watch = WatchPeriod { fault, end: endpoint::now(), two_way: drill.verdict.two_way };
     runner.run.twice = held_twice(&runner.mesh).await;
     runner.leave_menu().await;
     runner.judge(watch).await?;
@@ -89,7 +89,7 @@ pub(super) async fn run(
 }
 
 /// Whether it came true in time.
-async fn until(timeout: Duration, is_true: impl Fn() -> bool) -> bool {
+async fn holds_within(timeout: Duration, is_true: impl Fn() -> bool) -> bool {
     let deadline = endpoint::now() + timeout;
     while !is_true() && endpoint::now() < deadline {
         sleep(TICK).await;
@@ -180,21 +180,21 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    /// Until all who are still there have come to this page and hear its prompt.
+    /// Waits until all remaining callers have reached this page and hear its prompt.
     async fn await_step(&self, path: &str) -> bool {
         let count = || self.web.posts().iter().filter(|post| post.path == path).count() as u64;
-        until(STEP_TIMEOUT, || count() >= self.agent.open()).await
+        holds_within(STEP_TIMEOUT, || count() >= self.agent.open()).await
             && self.await_prompts(STEP_TIMEOUT, |_| true).await
     }
 
-    /// Until each of these callers who is still there has heard a prompt that was sent from now on.
+    /// Waits until each remaining one of these callers has heard a prompt that was sent from now on.
     async fn await_prompts(&self, timeout: Duration, listens: fn(Script) -> bool) -> bool {
         let since = Some(endpoint::now() + IN_FLIGHT);
         let listeners = self.callers.iter().filter(|caller| listens(caller.script));
         let listeners: BTreeSet<u64> = listeners.map(|caller| caller.number).collect();
         let is_served =
             |call: &endpoint::Live| !listeners.contains(&call.number) || call.last_voice > since;
-        until(timeout, || self.agent.live().iter().all(is_served)).await
+        holds_within(timeout, || self.agent.live().iter().all(is_served)).await
     }
 
     async fn find_displaced(&mut self) -> Result<()> {
@@ -206,7 +206,7 @@ impl<'a> Runner<'a> {
                 .extend(programs.filter_map(|one| Some(one.get("call_id")?.as_str()?.to_owned())));
             ensure!(
                 !self.displaced.is_empty(),
-                "{node} runs no program, so its loss shows nothing"
+                "{node} runs no voice application, so killing it tests nothing"
             );
         }
         Ok(())
@@ -231,19 +231,19 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    /// Who does not get through is named by the verdict.
+    /// The verdict reports callers that do not get through.
     async fn leave_menu(&self) {
         for caller in &self.callers {
             self.agent.press(caller.number, &caller.script.code()[1]);
         }
         self.await_step("/code").await;
         self.agent.hang_up_all();
-        until(STEP_TIMEOUT, || self.agent.open() == 0).await;
+        holds_within(STEP_TIMEOUT, || self.agent.open() == 0).await;
         self.agent.give_up();
-        until(STEP_TIMEOUT, || self.agent.open() == 0).await;
+        holds_within(STEP_TIMEOUT, || self.agent.open() == 0).await;
     }
 
-    /// The recordings, once they and the call records are all stored, or nobody waits any more.
+    /// The recordings, once they and the call records are all stored or the wait has timed out.
     async fn await_stored(&mut self) -> Result<Vec<Listed>> {
         let pops: Vec<_> = self.mesh.sites().iter().map(|site| site.id.clone()).collect();
         let numbers: Vec<_> =
@@ -270,7 +270,7 @@ impl<'a> Runner<'a> {
         }
     }
 
-    async fn judge(&mut self, watch: Watch) -> Result<()> {
+    async fn judge(&mut self, watch: WatchPeriod) -> Result<()> {
         let stored = self.await_stored().await?;
         let reports = self.agent.reports()?;
         let mut posts: BTreeMap<String, Vec<Request>> = BTreeMap::new();
@@ -289,13 +289,13 @@ impl<'a> Runner<'a> {
                 .iter()
                 .find(|report| report.number == number)
                 .context("a call did not end")?;
-            let packet_log = report.packet_log.as_ref().context("a call has no diary")?;
+            let packet_log = report.packet_log.as_ref().context("a call has no packet log")?;
             let requests = posts.remove(&report.from).unwrap_or_default();
             let call = requests
                 .first()
                 .map(|first| first.field("CallSid").replace("CA", ""))
                 .unwrap_or_default();
-            // Who is typing hears the program's silence; for all others only their own prompt counts.
+            // A caller that sends DTMF hears the application's silence; for all others only their own prompt counts.
             let counted = packet_log.heard.iter().filter(|entry| {
                 script.is_typing() || self.prompts.identify(entry) == Some(script.choice())
             });
@@ -335,7 +335,7 @@ impl<'a> Runner<'a> {
         report: &Report,
         ear: &Arrivals,
         touched: bool,
-        watch: Watch,
+        watch: WatchPeriod,
     ) -> CallResult {
         let is_clean = matches!(report.bye, Some(Bye::Sent(Some(200..300))));
         CallResult {

@@ -35,7 +35,7 @@ pub(super) fn rows() -> Vec<Row> {
             Ok(()),
             "read.min_revision",
             c::ListRequest::default(),
-            c::ListRequest { read: unfresh(), ..<_>::default() }
+            c::ListRequest { read: read_without_revision(), ..<_>::default() }
         ),
         read!(
             "Caps/Lease",

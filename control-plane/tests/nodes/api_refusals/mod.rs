@@ -135,7 +135,7 @@ fn pop(region: &str) -> Option<c::Pop> {
     })
 }
 
-fn unfresh() -> Option<c::ReadOptions> {
+fn read_without_revision() -> Option<c::ReadOptions> {
     let consistency = c::ReadConsistency::AtLeastRevision.into();
     Some(c::ReadOptions { consistency, ..<_>::default() })
 }
@@ -176,7 +176,7 @@ fn others() -> Vec<Row> {
             GONE,
             "read.min_revision",
             c::GetTenantRequest { tenant: "nobody".into(), ..<_>::default() },
-            c::GetTenantRequest { read: unfresh(), ..<_>::default() }
+            c::GetTenantRequest { read: read_without_revision(), ..<_>::default() }
         ),
         read!(
             "Tenants/List",
@@ -220,7 +220,7 @@ fn others() -> Vec<Row> {
             GONE,
             "read.min_revision",
             c::GetPortOrderRequest { port_order_id: "port-9".into(), ..<_>::default() },
-            c::GetPortOrderRequest { read: unfresh(), ..<_>::default() }
+            c::GetPortOrderRequest { read: read_without_revision(), ..<_>::default() }
         ),
         read!(
             "Porting/List",
@@ -248,7 +248,7 @@ fn others() -> Vec<Row> {
             Ok(()),
             "read.min_revision",
             c::ListComplianceRequest::default(),
-            c::ListComplianceRequest { read: unfresh(), ..<_>::default() }
+            c::ListComplianceRequest { read: read_without_revision(), ..<_>::default() }
         ),
         write!(
             "Compliance/PutPolicy",
@@ -275,7 +275,7 @@ fn others() -> Vec<Row> {
             Ok(()),
             "read.min_revision",
             c::ListComplianceRequest::default(),
-            c::ListComplianceRequest { read: unfresh(), ..<_>::default() }
+            c::ListComplianceRequest { read: read_without_revision(), ..<_>::default() }
         ),
         write!(
             "Compliance/PutRecord",
@@ -299,7 +299,7 @@ fn others() -> Vec<Row> {
             GONE,
             "read.min_revision",
             c::GetComplianceRecordRequest { record_id: "none".into(), ..<_>::default() },
-            c::GetComplianceRecordRequest { read: unfresh(), ..<_>::default() }
+            c::GetComplianceRecordRequest { read: read_without_revision(), ..<_>::default() }
         ),
         read!(
             "Compliance/ListRecords",
@@ -360,7 +360,7 @@ fn others() -> Vec<Row> {
             c::LiftBanRequest { pop_id: "fra1".into(), address: "192.0.2.7".into() },
             c::LiftBanRequest { pop_id: "fra1".into(), address: "pbx".into() }
         ),
-        // Who may only read ends no calls.
+        // Read access does not allow ending calls.
         read!(
             "Pops/Ask",
             Err((Code::Unavailable, "POP_NOT_HEARD")),
@@ -379,7 +379,7 @@ fn others() -> Vec<Row> {
             Ok(()),
             "read.min_revision",
             c::ListPopsRequest::default(),
-            c::ListPopsRequest { read: unfresh(), ..<_>::default() }
+            c::ListPopsRequest { read: read_without_revision(), ..<_>::default() }
         ),
         write!(
             "Routing/PutTrunk",
@@ -479,11 +479,11 @@ fn checks_of_routing() -> Vec<Row> {
             Ok(()),
             "read.min_revision",
             c::ListPricesRequest::default(),
-            c::ListPricesRequest { read: unfresh(), ..<_>::default() }
+            c::ListPricesRequest { read: read_without_revision(), ..<_>::default() }
         ),
         read!("Routing/ExplainRoute", GONE, "dialled", explain(NUMBER), explain("")),
         read!("Routing/TestTrunk", GONE, "to", test(NUMBER), test("+49112")),
-        // Who may only read places no calls.
+        // Read access does not allow placing calls.
         read!(
             "Pops/Ask",
             Err((Code::Unavailable, "POP_NOT_HEARD")),

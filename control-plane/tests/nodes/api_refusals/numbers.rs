@@ -248,14 +248,14 @@ pub(super) fn rows() -> Vec<Row> {
             Ok(()),
             "read.min_revision",
             c::ListPoolsRequest::default(),
-            c::ListPoolsRequest { read: unfresh(), ..<_>::default() }
+            c::ListPoolsRequest { read: read_without_revision(), ..<_>::default() }
         ),
         read!(
             "Numbers/GetReservation",
             GONE,
             "read.min_revision",
             c::GetReservationRequest { reservation_id: "res-9".into(), ..<_>::default() },
-            c::GetReservationRequest { read: unfresh(), ..<_>::default() }
+            c::GetReservationRequest { read: read_without_revision(), ..<_>::default() }
         ),
         read!(
             "Numbers/ListReservations",

@@ -11,19 +11,19 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use chaos::lab::pki::{Authority, Files};
 use chaos::lab::process::{Process, Recipe};
-use proto::identity::{CONTROL_DNS_NAME, Identity, Kind};
+use proto::identity::{Identity, Kind};
 use tempfile::TempDir;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
+use tonic::transport::{Channel, Endpoint};
 
 /// Voters of each system.
 pub(super) const NODES: usize = 3;
-const MESH: &str = "bench";
+pub(super) const MESH: &str = "bench";
 /// The POP that dies with the leader.
 pub(super) const POP: &str = "fra1";
 
-/// Where one node lives.
+/// A node's namespace and addresses.
 #[derive(Debug, Clone)]
-pub(super) struct Spot {
+pub(super) struct Placement {
     /// Network namespace; `None`: ours.
     pub(super) namespace: Option<String>,
     /// Clients dial it here.
@@ -32,16 +32,16 @@ pub(super) struct Spot {
     pub(super) peer: IpAddr,
 }
 
-impl Spot {
+impl Placement {
     /// All nodes on loopback: throughput, with nothing between them.
     pub(super) fn loopback(block: u8) -> Result<Vec<Self>> {
-        let spots = (1..=NODES).map(|node| {
+        let placements = (1..=NODES).map(|node| {
             let last = u8::try_from(node).unwrap_or(u8::MAX);
             let ip = IpAddr::V4(Ipv4Addr::new(127, 211, block, last));
             TcpListener::bind((ip, 7000)).with_context(|| format!("{ip}:7000 is taken"))?;
             Ok(Self { namespace: None, client: ip, peer: ip })
         });
-        spots.collect()
+        placements.collect()
     }
 }
 
@@ -50,7 +50,7 @@ pub(super) struct Testbed {
     // Processes end before their disks and their directory go.
     processes: Vec<Process>,
     disks: Vec<Disk>,
-    pub(super) spots: Vec<Spot>,
+    pub(super) placements: Vec<Placement>,
     pub(super) certs: Vec<Files>,
     operator: Files,
     pop: Files,
@@ -58,29 +58,29 @@ pub(super) struct Testbed {
 }
 
 impl Testbed {
-    pub(super) fn new(name: &str, spots: Vec<Spot>) -> Result<Self> {
+    pub(super) fn new(name: &str, placements: Vec<Placement>) -> Result<Self> {
         let disk = std::env::current_exe()?.parent().context("no directory")?.join("bench-data");
         std::fs::create_dir_all(&disk)?;
         let directory = tempfile::Builder::new().prefix(name).tempdir_in(disk)?;
         let authority = Authority::new(MESH, &directory.path().join("pki"))?;
         let local = IpAddr::V4(Ipv4Addr::LOCALHOST);
-        let certs = spots.iter().enumerate().map(|(index, spot)| {
+        let certs = placements.iter().enumerate().map(|(index, placement)| {
             let identity = identity(Kind::Control, &(index + 1).to_string());
             let stem = format!("control-{}", index + 1);
-            authority.issue(&identity, &stem, [spot.client, spot.peer, local])
+            authority.issue(&identity, &stem, [placement.client, placement.peer, local])
         });
         let certs = certs.collect::<Result<Vec<_>>>()?;
         // etcd compares a client's address with its certificate.
-        let gateways = spots.iter().filter_map(|spot| gateway(spot.client));
+        let gateways = placements.iter().filter_map(|placement| gateway(placement.client));
         let ips: Vec<IpAddr> = gateways.chain([local]).collect();
         let operator = authority.issue(&identity(Kind::Operator, "bench"), "operator", ips)?;
         let pop = authority.issue(&identity(Kind::Pop, POP), "pop", None)?;
-        for index in 0..spots.len() {
+        for index in 0..placements.len() {
             std::fs::create_dir(directory.path().join(format!("disk-{index}")))?;
         }
         let processes = Vec::new();
         let disks = Vec::new();
-        Ok(Self { processes, disks, spots, certs, operator, pop, directory })
+        Ok(Self { processes, disks, placements, certs, operator, pop, directory })
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -89,7 +89,7 @@ impl Testbed {
 
     /// Gives each node a file system of its own, in a file beside it: one that can be frozen.
     pub(super) fn with_disks(mut self) -> Result<Self> {
-        let disks = (0..self.spots.len()).map(|index| Disk::mount(self.disk(index)));
+        let disks = (0..self.placements.len()).map(|index| Disk::mount(self.disk(index)));
         self.disks = disks.collect::<Result<_>>()?;
         Ok(self)
     }
@@ -112,10 +112,10 @@ impl Testbed {
         env: &[(&str, &str)],
     ) -> Result<()> {
         let index = self.processes.len();
-        let spot = self.spots.get(index).context("more nodes than spots")?;
+        let placement = self.placements.get(index).context("more nodes than spots")?;
         let program_text = program.display().to_string();
         // `ip netns exec` becomes the program: the process id stays.
-        let (program, args) = match &spot.namespace {
+        let (program, args) = match &placement.namespace {
             None => (program.to_owned(), args),
             Some(namespace) => {
                 let mut all: Vec<String> =
@@ -140,7 +140,7 @@ impl Testbed {
         self.processes.iter().map(Process::cpu_time).sum()
     }
 
-    /// Fails with the last words of a node that ended.
+    /// Fails with the log tail of a node that ended.
     pub(super) fn check(&mut self) -> Result<()> {
         self.processes.iter_mut().try_for_each(Process::check)
     }
@@ -162,17 +162,10 @@ impl Testbed {
     }
 
     fn connect(&self, node: usize, port: u16, files: &Files) -> Result<Channel> {
-        let address = SocketAddr::new(self.spots.get(node).context("no such node")?.client, port);
-        let read = |path: &Path| {
-            std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))
-        };
-        let identity = tonic::transport::Identity::from_pem(read(&files.cert)?, read(&files.key)?);
-        let tls = ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(read(&files.ca)?))
-            .identity(identity)
-            .domain_name(CONTROL_DNS_NAME);
+        let address =
+            SocketAddr::new(self.placements.get(node).context("no such node")?.client, port);
         Ok(Endpoint::from_shared(format!("https://{address}"))?
-            .tls_config(tls)?
+            .tls_config(files.client_tls()?)?
             .tcp_nodelay(true)
             .connect_timeout(Duration::from_secs(1))
             .initial_stream_window_size(1 << 20)
@@ -237,8 +230,8 @@ fn gateway(client: IpAddr) -> Option<IpAddr> {
     }
 }
 
-/// Polls until it answers, or fails with the last reason.
-pub(super) async fn until<T>(
+/// Retries every 50 ms until `attempt` succeeds, or fails with its last error.
+pub(super) async fn retry<T>(
     what: &str,
     timeout: Duration,
     mut attempt: impl AsyncFnMut() -> Result<T>,

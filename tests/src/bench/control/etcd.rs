@@ -8,8 +8,8 @@ use anyhow::{Context, Result, ensure};
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::bed::{Spot, Testbed, until};
-use super::system::{Got, Session, System};
+use super::bed::{Placement, Testbed, retry};
+use super::system::{Allocation, Session, System};
 
 #[allow(
     unreachable_pub,
@@ -39,9 +39,9 @@ const PEER_PORT: u16 = 2380;
 /// A client looks at so many neighbours somewhere in the pool and takes a free one at random. This
 /// is kind: a range over the whole pool costs etcd a walk over all its keys, whatever the limit,
 /// and clients that all want the lowest number need tens of attempts.
-const LOOK_AT: u64 = 64;
+const SCAN_WIDTH: u64 = 64;
 /// Windows that may hold no free number before the pool counts as empty.
-const LOOKS: u32 = 200;
+const SCANS_MAX: u32 = 200;
 /// Numbers of a pool, more than are taken while it is measured.
 pub(super) const POOL: u64 = 60_000;
 /// etcd takes at most 128 operations in a transaction.
@@ -52,29 +52,29 @@ const VALUE: &[u8] = &[b'v'; 112];
 pub(super) struct Etcd(Testbed);
 
 impl Etcd {
-    pub(super) async fn start(spots: Vec<Spot>) -> Result<Self> {
-        Self::launch(Testbed::new("etcd-", spots)?).await
+    pub(super) async fn start(placements: Vec<Placement>) -> Result<Self> {
+        Self::launch(Testbed::new("etcd-", placements)?).await
     }
 
     /// Each node on a file system of its own.
-    pub(super) async fn start_on_disks(spots: Vec<Spot>) -> Result<Self> {
-        Self::launch(Testbed::new("etcd-", spots)?.with_disks()?).await
+    pub(super) async fn start_on_disks(placements: Vec<Placement>) -> Result<Self> {
+        Self::launch(Testbed::new("etcd-", placements)?.with_disks()?).await
     }
 
     async fn launch(mut bed: Testbed) -> Result<Self> {
         let cluster: Vec<String> = bed
-            .spots
+            .placements
             .iter()
             .enumerate()
-            .map(|(index, spot)| format!("n{index}=https://{}:{PEER_PORT}", spot.peer))
+            .map(|(index, placement)| format!("n{index}=https://{}:{PEER_PORT}", placement.peer))
             .collect();
-        for index in 0..bed.spots.len() {
+        for index in 0..bed.placements.len() {
             let args = arguments(&bed, index, &cluster.join(","))?;
             bed.start(Path::new("/usr/bin/etcd"), args, &[])?;
         }
         let mut etcd = Self(bed);
         etcd.0.check()?;
-        until("etcd's first election", Duration::from_secs(20), async || etcd.leader().await)
+        retry("etcd's first election", Duration::from_secs(20), async || etcd.leader().await)
             .await?;
         etcd.0.check()?;
         Ok(etcd)
@@ -82,10 +82,10 @@ impl Etcd {
 }
 
 fn arguments(bed: &Testbed, index: usize, cluster: &str) -> Result<Vec<String>> {
-    let spot = bed.spots.get(index).context("no such spot")?;
+    let placement = bed.placements.get(index).context("no such spot")?;
     let certs = bed.certs.get(index).context("no such certificate")?;
-    let client = format!("https://{}:{CLIENT_PORT}", spot.client);
-    let peer = format!("https://{}:{PEER_PORT}", spot.peer);
+    let client = format!("https://{}:{CLIENT_PORT}", placement.client);
+    let peer = format!("https://{}:{PEER_PORT}", placement.peer);
     let file = |path: &Path| path.display().to_string();
     let mut args: Vec<String> = Vec::new();
     let mut add = |name: &str, value: &str| args.push(format!("--{name}={value}"));
@@ -128,7 +128,7 @@ impl System for Etcd {
     async fn leader(&self) -> Result<usize> {
         let mut nodes = BTreeMap::new();
         let mut leaders = Vec::new();
-        for node in 0..self.0.spots.len() {
+        for node in 0..self.0.placements.len() {
             let mut client = MaintenanceClient::new(self.0.channel(node, CLIENT_PORT)?);
             let answer =
                 tokio::time::timeout(Duration::from_secs(2), client.status(StatusRequest {}));
@@ -268,14 +268,14 @@ impl Session for EtcdSession {
         Ok(())
     }
 
-    async fn any(&self, pool: u64, unique: u64) -> Result<Got, Status> {
+    async fn any(&self, pool: u64, unique: u64) -> Result<Allocation, Status> {
         let mut attempts = 0;
-        for look in 0..LOOKS {
-            let random = scatter(unique.wrapping_mul(1_000).wrapping_add(u64::from(look)));
+        for scan in 0..SCANS_MAX {
+            let random = scatter(unique.wrapping_mul(1_000).wrapping_add(u64::from(scan)));
             let from = random % POOL;
             let range = RangeRequest {
                 key: free(pool, from),
-                range_end: free(pool, from + LOOK_AT),
+                range_end: free(pool, from + SCAN_WIDTH),
                 keys_only: true,
                 ..RangeRequest::default()
             };
@@ -291,13 +291,13 @@ impl Session for EtcdSession {
             };
             attempts += 1;
             if self.txn(txn).await? {
-                return Ok(Got { number, attempts });
+                return Ok(Allocation { number, attempts });
             }
         }
         Err(Status::resource_exhausted("the pool is empty"))
     }
 
-    async fn given(&self, pool: u64, number: u64, _unique: u64) -> Result<bool, Status> {
+    async fn allocate_exact(&self, pool: u64, number: u64, _unique: u64) -> Result<bool, Status> {
         let key = free(pool, number);
         // Free means that its key is there: created after revision 0.
         let there = Compare {

@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 
 use super::super::{Figure, Table, Target, percentile};
 use super::Options;
-use super::bed::{NODES, Spot, freeze, until};
+use super::bed::{NODES, Placement, freeze, retry};
 use super::etcd::Etcd;
 use super::ours::Ours;
 use super::system::{Session, System};
@@ -59,10 +59,10 @@ struct Ack {
 }
 
 /// The nodes' places in a network.
-pub(super) fn spots(net: &Net) -> Vec<Spot> {
+pub(super) fn placements(net: &Net) -> Vec<Placement> {
     net.sites()
         .iter()
-        .map(|site| Spot {
+        .map(|site| Placement {
             namespace: Some(site.namespace.clone()),
             client: site.near,
             peer: site.far,
@@ -73,11 +73,11 @@ pub(super) fn spots(net: &Net) -> Vec<Spot> {
 impl<S: System> Stage<S> {
     async fn start<F: Future<Output = Result<S>>>(
         rtt: Duration,
-        system: impl FnOnce(Vec<Spot>) -> F,
+        system: impl FnOnce(Vec<Placement>) -> F,
     ) -> Result<Self> {
         let profile = Profile::delayed(rtt / 2);
         let net = Net::start(NODES, profile, 1)?;
-        let system = system(spots(&net)).await?;
+        let system = system(placements(&net)).await?;
         Ok(Self { system, net, profile, next: 0 })
     }
 
@@ -114,11 +114,11 @@ impl<S: System> Stage<S> {
     }
 
     async fn leader(&self) -> Result<usize> {
-        until("agreement on a leader", Duration::from_secs(30), async || self.system.leader().await)
+        retry("agreement on a leader", Duration::from_secs(30), async || self.system.leader().await)
             .await
     }
 
-    /// One fault and its cure: how long nobody could write.
+    /// Injects and undoes one fault, and measures how long writes failed.
     async fn outage(&mut self, fault: Fault) -> Result<Duration> {
         let leader = self.leader().await?;
         let (writers, mut seen) = self.writers()?;
@@ -128,20 +128,20 @@ impl<S: System> Stage<S> {
             ack.context("no write was acknowledged before the fault")?;
         }
         let at = Instant::now();
-        self.strike(fault, leader)?;
+        self.inject(fault, leader)?;
         let outage = match fault {
             Fault::Exit => longest_pause(&mut seen, at).await,
             _ => first_after(&mut seen, at).await,
         };
         drop(writers);
-        self.cure(fault, leader)?;
+        self.undo(fault, leader)?;
         self.leader().await?;
         // Followers that were behind are not any more.
         tokio::time::sleep(Duration::from_secs(1)).await;
         outage
     }
 
-    fn strike(&mut self, fault: Fault, leader: usize) -> Result<()> {
+    fn inject(&mut self, fault: Fault, leader: usize) -> Result<()> {
         let process = self.system.bed_mut().process(leader)?;
         match fault {
             Fault::Kill => process.signal(Signal::KILL),
@@ -155,7 +155,7 @@ impl<S: System> Stage<S> {
         }
     }
 
-    fn cure(&mut self, fault: Fault, leader: usize) -> Result<()> {
+    fn undo(&mut self, fault: Fault, leader: usize) -> Result<()> {
         let process = self.system.bed_mut().process(leader)?;
         match fault {
             Fault::Kill | Fault::Exit => {
@@ -264,7 +264,8 @@ pub(super) async fn leader(table: &mut Table, options: &Options) -> Result<()> {
                 target: Target::AtMost(row.p50),
                 unit: "s",
             });
-            let target = if row.max.is_finite() { Target::AtMost(row.max) } else { Target::Told };
+            let target =
+                if row.max.is_finite() { Target::AtMost(row.max) } else { Target::Informational };
             table.add(Figure {
                 name: "… longest".into(),
                 peer: Some(percentile(theirs, 1.0)),

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use tonic::Status;
 
 use super::super::percentile;
-use super::system::{Got, System};
+use super::system::{Allocation, System};
 
 /// Clients that share a connection, as the callers of one application do.
 const CLIENTS_PER_CONNECTION: usize = 8;
@@ -48,7 +48,7 @@ impl Measured {
 #[derive(Default)]
 struct Client {
     latencies: Vec<f64>,
-    got: Vec<Got>,
+    got: Vec<Allocation>,
     errors: u64,
     first_error: Option<Status>,
 }
@@ -64,7 +64,7 @@ pub(super) async fn run<S: System, F, Fut>(
 ) -> Result<(Measured, u64)>
 where
     F: Fn(S::Session, u64) -> Fut + Copy + Send + 'static,
-    Fut: Future<Output = Result<Got, Status>> + Send + 'static,
+    Fut: Future<Output = Result<Allocation, Status>> + Send + 'static,
 {
     let connections = load.clients.div_ceil(CLIENTS_PER_CONNECTION);
     let sessions: Vec<S::Session> =
@@ -112,12 +112,12 @@ async fn client<C, F, Fut>(session: C, first: u64, begin: Instant, end: Instant,
 where
     C: Clone,
     F: Fn(C, u64) -> Fut,
-    Fut: Future<Output = Result<Got, Status>>,
+    Fut: Future<Output = Result<Allocation, Status>>,
 {
     let mut client = Client::default();
     for unique in first.. {
-        let asked = Instant::now();
-        if asked >= end {
+        let sent_at = Instant::now();
+        if sent_at >= end {
             break;
         }
         let answer = work(session.clone(), unique).await;
@@ -126,8 +126,8 @@ where
             Ok(got) => {
                 // Also outside of the measured time: no number may be given out twice.
                 client.got.push(got);
-                if asked >= begin && answered <= end {
-                    client.latencies.push((answered - asked).as_secs_f64() * 1e3);
+                if sent_at >= begin && answered <= end {
+                    client.latencies.push((answered - sent_at).as_secs_f64() * 1e3);
                 }
             }
             Err(status) => {

@@ -1,12 +1,13 @@
 //! Three control nodes with the settings an operator gets.
 
-use std::fmt::Write as _;
 use std::future::Future;
-use std::path::{Path, PathBuf};
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use chaos::lab::{ADMIN_PORT, API_PORT, config};
 use proto::control::admin_client::AdminClient;
 use proto::control::allocate_number_request::Which;
 use proto::control::list_pops_response::Entry;
@@ -22,11 +23,9 @@ use proto::control::{
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::bed::{POP, Spot, Testbed, until};
-use super::system::{Got, Session, System};
+use super::bed::{MESH, POP, Placement, Testbed, retry};
+use super::system::{Allocation, Session, System};
 
-const API_PORT: u16 = 7000;
-const ADMIN_PORT: u16 = 9090;
 /// The API's limit for one batch of allocations.
 const HOLD_AT_ONCE: u64 = 1_000;
 /// How often a POP beats to each node.
@@ -37,25 +36,25 @@ const POOL: u64 = 10_000_000;
 pub(super) struct Ours(Testbed);
 
 impl Ours {
-    pub(super) async fn start(spots: Vec<Spot>) -> Result<Self> {
-        Self::launch(Testbed::new("voxmesh-", spots)?).await
+    pub(super) async fn start(placements: Vec<Placement>) -> Result<Self> {
+        Self::launch(Testbed::new("voxmesh-", placements)?).await
     }
 
     /// Each node on a file system of its own.
-    pub(super) async fn start_on_disks(spots: Vec<Spot>) -> Result<Self> {
-        Self::launch(Testbed::new("voxmesh-", spots)?.with_disks()?).await
+    pub(super) async fn start_on_disks(placements: Vec<Placement>) -> Result<Self> {
+        Self::launch(Testbed::new("voxmesh-", placements)?.with_disks()?).await
     }
 
     async fn launch(mut bed: Testbed) -> Result<Self> {
         let program = chaos::lab::bin_dir()?.join("control-plane");
-        for index in 0..bed.spots.len() {
+        for index in 0..bed.placements.len() {
             let file = configuration(&bed, index)?;
             let args = vec!["--config".into(), file.display().to_string()];
             bed.start(&program, args, &[("RUST_LOG", "warn")])?;
         }
         let mut ours = Self(bed);
         ours.0.check()?;
-        until("our first election", Duration::from_secs(20), async || ours.leader().await).await?;
+        retry("our first election", Duration::from_secs(20), async || ours.leader().await).await?;
         ours.0.check()?;
         Ok(ours)
     }
@@ -109,7 +108,7 @@ impl Ours {
 }
 
 impl OurSession {
-    /// Whether the POP is alive, as all acknowledged writes and this node's ears say.
+    /// Whether the POP is alive, according to all acknowledged writes and the heartbeats at this node.
     pub(super) async fn pop_alive(&self) -> Result<bool, Status> {
         let pops = self.pops.clone().list(ListPopsRequest::default()).await?.into_inner().pops;
         let of_pop = |entry: &&Entry| entry.pop.as_ref().is_some_and(|pop| pop.pop_id == POP);
@@ -117,7 +116,7 @@ impl OurSession {
     }
 
     /// Whether the POP's beats reach the node asked.
-    pub(super) async fn pop_heard(&self) -> Result<bool, Status> {
+    pub(super) async fn receives_heartbeats(&self) -> Result<bool, Status> {
         let pops = self.pops.clone().list(ListPopsRequest::default()).await?.into_inner().pops;
         let of_pop = |entry: &&Entry| entry.pop.as_ref().is_some_and(|pop| pop.pop_id == POP);
         Ok(pops.iter().find(of_pop).is_some_and(|entry| entry.silent_ms.is_some()))
@@ -140,33 +139,31 @@ impl OurSession {
 }
 
 fn configuration(bed: &Testbed, index: usize) -> Result<PathBuf> {
-    let spot = bed.spots.get(index).context("no such spot")?;
+    let placement = bed.placements.get(index).context("no such spot")?;
     let certs = bed.certs.get(index).context("no such certificate")?;
-    let dir = bed.data(index);
-    let show = |path: &Path| path.display().to_string();
     // Clients and members may come by different networks.
-    let listen = if spot.client == spot.peer { spot.client.to_string() } else { "0.0.0.0".into() };
-    let mut text = format!(
-        "[node]\nid = {}\nregion = \"eu\"\nmesh = \"bench\"\ndata_dir = \"{}\"\n\
-         [api]\nlisten = \"{listen}:{API_PORT}\"\n\
-         [admin]\nlisten = \"{listen}:{ADMIN_PORT}\"\n\
-         [tls]\nca = \"{}\"\ncert = \"{}\"\nkey = \"{}\"\n",
-        index + 1,
-        show(&dir),
-        show(&certs.ca),
-        show(&certs.cert),
-        show(&certs.key),
-    );
-    for (other, spot) in bed.spots.iter().enumerate() {
-        let _ = writeln!(
-            text,
-            "[[members]]\nid = {}\naddress = \"{}:{API_PORT}\"\nregion = \"eu\"",
-            other + 1,
-            spot.peer
-        );
-    }
+    let listen = if placement.client == placement.peer {
+        placement.client
+    } else {
+        Ipv4Addr::UNSPECIFIED.into()
+    };
+    let members = bed.placements.iter().zip(1..).map(|(placement, id)| config::Member {
+        id,
+        address: (placement.peer, API_PORT).into(),
+        region: "eu".into(),
+    });
     let file = bed.path().join(format!("node-{index}.toml"));
-    std::fs::write(&file, text)?;
+    config::Control {
+        id: index as u64 + 1,
+        region: "eu",
+        mesh: MESH,
+        data_dir: &bed.data(index),
+        api: (listen, API_PORT).into(),
+        admin: (listen, ADMIN_PORT).into(),
+        members: &members.collect::<Vec<_>>(),
+        tls: certs,
+    }
+    .write(&file)?;
     Ok(file)
 }
 
@@ -188,7 +185,7 @@ impl System for Ours {
 
     async fn leader(&self) -> Result<usize> {
         let mut leaders = Vec::new();
-        for node in 0..self.0.spots.len() {
+        for node in 0..self.0.placements.len() {
             let mut client = AdminClient::new(self.0.channel(node, API_PORT)?);
             let answer =
                 tokio::time::timeout(Duration::from_secs(2), client.status(StatusRequest {}));
@@ -293,12 +290,12 @@ impl Session for OurSession {
         self.import(pool, numbers, numbers).await
     }
 
-    async fn any(&self, pool: u64, unique: u64) -> Result<Got, Status> {
+    async fn any(&self, pool: u64, unique: u64) -> Result<Allocation, Status> {
         let number = self.allocate(Which::AnyOfPool(format!("pool-{pool}")), unique).await?;
-        Ok(Got { number, attempts: 1 })
+        Ok(Allocation { number, attempts: 1 })
     }
 
-    async fn given(&self, pool: u64, number: u64, unique: u64) -> Result<bool, Status> {
+    async fn allocate_exact(&self, pool: u64, number: u64, unique: u64) -> Result<bool, Status> {
         match self.allocate(Which::E164(e164(pool, number)), unique).await {
             Ok(_) => Ok(true),
             Err(status) if status.code() == Code::AlreadyExists => Ok(false),

@@ -13,9 +13,9 @@ use tokio::task::JoinSet;
 
 use super::super::{Figure, Table, Target};
 use super::Options;
-use super::bed::{NODES, POP, until};
+use super::bed::{NODES, POP, retry};
 use super::etcd::Etcd;
-use super::failover::spots;
+use super::failover::placements;
 use super::ours::Ours;
 use super::system::{Session, System};
 
@@ -29,7 +29,7 @@ const KILLS: usize = 100;
 
 async fn etcd(rtt: Duration) -> Result<f64> {
     let net = Net::start(NODES, Profile::delayed(rtt / 2), 1)?;
-    let mut etcd = Etcd::start(spots(&net)).await?;
+    let mut etcd = Etcd::start(placements(&net)).await?;
     let leader = etcd.leader().await?;
     let survivor = (leader + 1) % NODES;
     let session = etcd.session(survivor)?;
@@ -53,9 +53,11 @@ async fn pop(ours: &Ours, leader: usize) -> Result<JoinSet<()>> {
         beats.spawn(ours.beat(node, epoch)?);
     }
     let session = ours.session(leader)?;
-    until("the POP's first heartbeat", TIMEOUT, async || match session.pop_heard().await? {
-        true => Ok(()),
-        false => anyhow::bail!("the POP is not heard"),
+    retry("the POP's first heartbeat", TIMEOUT, async || {
+        match session.receives_heartbeats().await? {
+            true => Ok(()),
+            false => anyhow::bail!("the POP is not heard"),
+        }
     })
     .await?;
     Ok(beats)
@@ -63,7 +65,7 @@ async fn pop(ours: &Ours, leader: usize) -> Result<JoinSet<()>> {
 
 async fn ours(rtt: Duration) -> Result<f64> {
     let net = Net::start(NODES, Profile::delayed(rtt / 2), 2)?;
-    let mut ours = Ours::start(spots(&net)).await?;
+    let mut ours = Ours::start(placements(&net)).await?;
     let leader = ours.leader().await?;
     let beats = pop(&ours, leader).await?;
     tokio::time::sleep(RENEW).await;
@@ -77,16 +79,16 @@ async fn ours(rtt: Duration) -> Result<f64> {
     Ok(at.elapsed().as_secs_f64())
 }
 
-/// Times a POP that beats was said to be dead, over so many deaths of leaders under load.
+/// How often a POP that sends heartbeats was declared dead, over so many deaths of leaders under load.
 #[allow(clippy::cast_precision_loss, reason = "a count")]
 async fn false_expiries(kills: usize) -> Result<f64> {
     let net = Net::start(NODES, Profile::default(), 3)?;
-    let mut ours = Ours::start(spots(&net)).await?;
+    let mut ours = Ours::start(placements(&net)).await?;
     let leader = ours.leader().await?;
     let _beats = pop(&ours, leader).await?;
     let mut wrong = 0_usize;
     for kill in 0..kills {
-        let leader = until("a leader", TIMEOUT, async || ours.leader().await).await?;
+        let leader = retry("a leader", TIMEOUT, async || ours.leader().await).await?;
         let mut load = JoinSet::new();
         for client in 0..16_u64 {
             let session = ours.session((leader + 1) % NODES)?;
@@ -113,8 +115,8 @@ async fn false_expiries(kills: usize) -> Result<f64> {
         process.restart()?;
         // The restarted node hears the POP again before it can be asked to judge.
         let back = ours.session(leader)?;
-        until("the POP's heartbeat at the node that came back", TIMEOUT, async || {
-            match back.pop_heard().await? {
+        retry("the POP's heartbeat at the node that came back", TIMEOUT, async || {
+            match back.receives_heartbeats().await? {
                 true => Ok(()),
                 false => anyhow::bail!("not heard"),
             }

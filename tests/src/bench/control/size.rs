@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use super::super::{Figure, Table, Target};
 use super::Options;
-use super::bed::{NODES, Spot};
+use super::bed::{NODES, Placement};
 use super::etcd::Etcd;
 use super::ours::Ours;
 use super::system::{Session, System};
@@ -57,8 +57,8 @@ async fn measure<S: System>(mut system: S, numbers: u64) -> Result<Size> {
 
 pub(super) async fn size(table: &mut Table, options: &Options) -> Result<()> {
     let numbers = if options.quick { NUMBERS / 10 } else { NUMBERS };
-    let etcd = measure(Etcd::start(Spot::loopback(1)?).await?, numbers).await?;
-    let ours = Ours::start(Spot::loopback(2)?).await?;
+    let etcd = measure(Etcd::start(Placement::loopback(1)?).await?, numbers).await?;
+    let ours = Ours::start(Placement::loopback(2)?).await?;
     let session = ours.session(ours.leader().await?)?;
     let begun = Instant::now();
     session.import(5, INVENTORY, BLOCK).await?;

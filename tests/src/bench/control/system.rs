@@ -9,7 +9,7 @@ use super::bed::Testbed;
 
 /// What one try to get a number came to.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Got {
+pub(super) struct Allocation {
     /// Which number of the pool.
     pub(super) number: u64,
     /// Conditional writes it took.
@@ -38,9 +38,13 @@ pub(super) trait Session: Clone + Send + Sync + 'static {
     /// Puts this many numbers into an empty pool.
     fn fill(&self, pool: u64, numbers: u64) -> impl Future<Output = Result<()>> + Send;
     /// Takes any number of a pool.
-    fn any(&self, pool: u64, unique: u64) -> impl Future<Output = Result<Got, Status>> + Send;
+    fn any(
+        &self,
+        pool: u64,
+        unique: u64,
+    ) -> impl Future<Output = Result<Allocation, Status>> + Send;
     /// Takes this number of a pool; whether it was free.
-    fn given(
+    fn allocate_exact(
         &self,
         pool: u64,
         number: u64,
@@ -48,7 +52,7 @@ pub(super) trait Session: Clone + Send + Sync + 'static {
     ) -> impl Future<Output = Result<bool, Status>> + Send;
     /// Makes these numbers taken, many at once.
     fn hold(&self, from: u64, to: u64) -> impl Future<Output = Result<()>> + Send;
-    /// Tells `seen` the key of each write from now on, until it fails.
+    /// Calls `seen` with the key of each write from now on, until it fails.
     fn watch(
         &self,
         seen: impl Fn(u64) + Send + Sync,

@@ -12,12 +12,12 @@ use tonic::Status;
 use super::super::table::Target;
 use super::super::{Figure, Table};
 use super::Options;
-use super::bed::{NODES, Spot};
+use super::bed::{NODES, Placement};
 use super::etcd::{self, Etcd, EtcdSession};
-use super::failover::spots;
+use super::failover::placements;
 use super::load::{Load, Measured, run};
 use super::ours::{OurSession, Ours};
-use super::system::{Got, Session, System};
+use super::system::{Allocation, Session, System};
 
 /// Keys that writes go to.
 const KEYS: u64 = 10_000;
@@ -39,8 +39,8 @@ struct Both {
 
 impl Pair {
     pub(super) async fn start() -> Result<Self> {
-        let etcd = Etcd::start(Spot::loopback(1)?).await?;
-        let ours = Ours::start(Spot::loopback(2)?).await?;
+        let etcd = Etcd::start(Placement::loopback(1)?).await?;
+        let ours = Ours::start(Placement::loopback(2)?).await?;
         Ok(Self { etcd, ours, next: 0 })
     }
 
@@ -54,9 +54,9 @@ impl Pair {
     ) -> Result<Both>
     where
         FE: Fn(<Etcd as System>::Session, u64) -> E + Copy + Send + 'static,
-        E: Future<Output = Result<Got, Status>> + Send + 'static,
+        E: Future<Output = Result<Allocation, Status>> + Send + 'static,
         FO: Fn(<Ours as System>::Session, u64) -> O + Copy + Send + 'static,
-        O: Future<Output = Result<Got, Status>> + Send + 'static,
+        O: Future<Output = Result<Allocation, Status>> + Send + 'static,
     {
         let mut theirs = Vec::new();
         let mut own = Vec::new();
@@ -86,8 +86,8 @@ fn median(mut rounds: Vec<Measured>) -> Result<Measured> {
     }
 }
 
-fn done(_: ()) -> Got {
-    Got { number: 0, attempts: 1 }
+fn done(_: ()) -> Allocation {
+    Allocation { number: 0, attempts: 1 }
 }
 
 impl Both {
@@ -110,8 +110,8 @@ impl Both {
     }
 }
 
-fn told(_: f64) -> Target {
-    Target::Told
+fn informational(_: f64) -> Target {
+    Target::Informational
 }
 
 async fn plain(pair: &mut Pair, options: &Options, clients: usize) -> Result<Both> {
@@ -129,15 +129,15 @@ pub(super) async fn writes(table: &mut Table, options: &Options) -> Result<()> {
     let mut pair = Pair::start().await?;
     let one = plain(&mut pair, options, 1).await?;
     let rate = |m: &Measured| m.rate;
-    one.add(table, "plain write, 1 client", "/s", rate, told);
+    one.add(table, "plain write, 1 client", "/s", rate, informational);
     one.add(table, "… p50", "ms", |m| m.ms(0.5), Target::AtMost);
     one.add(table, "… p99", "ms", |m| m.ms(0.99), Target::AtMost);
     for (clients, times) in [(64, 2.0), (256, 3.0)] {
         let both = plain(&mut pair, options, clients).await?;
         let name = format!("plain write, {clients} clients");
         both.add(table, &name, "/s", rate, |peer| Target::AtLeast(times * peer));
-        both.add(table, "… p50", "ms", |m| m.ms(0.5), told);
-        both.add(table, "… p99", "ms", |m| m.ms(0.99), told);
+        both.add(table, "… p50", "ms", |m| m.ms(0.5), informational);
+        both.add(table, "… p99", "ms", |m| m.ms(0.99), informational);
         both.add(
             table,
             "… CPU of the servers per write",
@@ -179,17 +179,17 @@ pub(super) async fn allocate(table: &mut Table, options: &Options) -> Result<()>
         both.add(table, "… attempts each", "", |m| m.attempts, |_| Target::AtMost(1.0));
         both.add(table, "… p99", "ms", |m| m.ms(0.99), |_| Target::AtMost(30.0));
     }
-    given(table, options, &mut pair).await
+    allocate_exact(table, options, &mut pair).await
 }
 
 /// Each client asks for a number nobody else asks for.
-async fn given(table: &mut Table, options: &Options, pair: &mut Pair) -> Result<()> {
+async fn allocate_exact(table: &mut Table, options: &Options, pair: &mut Pair) -> Result<()> {
     static ETCD_NEXT: AtomicU64 = AtomicU64::new(0);
     static OUR_NEXT: AtomicU64 = AtomicU64::new(0);
-    async fn take<S: Session>(session: S, next: &AtomicU64, n: u64) -> Result<Got, Status> {
+    async fn take<S: Session>(session: S, next: &AtomicU64, n: u64) -> Result<Allocation, Status> {
         let number = next.fetch_add(1, Ordering::Relaxed);
-        match session.given(2, number, n).await? {
-            true => Ok(Got { number, attempts: 1 }),
+        match session.allocate_exact(2, number, n).await? {
+            true => Ok(Allocation { number, attempts: 1 }),
             false => Err(Status::already_exists("a free number was taken")),
         }
     }
@@ -203,7 +203,7 @@ async fn given(table: &mut Table, options: &Options, pair: &mut Pair) -> Result<
         )
         .await?;
     rows(table, &both, "allocate a given number, 64 clients");
-    both.add(table, "… p99", "ms", |m| m.ms(0.99), told);
+    both.add(table, "… p99", "ms", |m| m.ms(0.99), informational);
     Ok(())
 }
 
@@ -215,21 +215,21 @@ fn rows(table: &mut Table, both: &Both, name: &str) {
         (m.numbers.len() - different.len()) as f64
     };
     both.add(table, "… given out twice", "", twice, |_| Target::AtMost(0.0));
-    both.add(table, "… CPU of the servers each", "µs", |m| m.cpu_us, told);
+    both.add(table, "… CPU of the servers each", "µs", |m| m.cpu_us, informational);
 }
 
 pub(super) async fn reads(table: &mut Table, options: &Options) -> Result<()> {
     let name = "linearizable read, 64 clients, RTT 0";
     let near = read_at(options, Duration::ZERO, 0).await?;
-    near.add(table, &format!("{name}, at the leader"), "/s", |m| m.rate, told);
+    near.add(table, &format!("{name}, at the leader"), "/s", |m| m.rate, informational);
     near.add(table, "… p50", "ms", |m| m.ms(0.5), |_| Target::AtMost(2.0));
-    near.add(table, "… CPU of the servers per read", "µs", |m| m.cpu_us, told);
+    near.add(table, "… CPU of the servers per read", "µs", |m| m.cpu_us, informational);
     let rtt = Duration::from_millis(100);
     for (away, node) in [(0, "at the leader"), (1, "at a follower")] {
         let far = read_at(options, rtt, away).await?;
         let name = format!("linearizable read, 64 clients, RTT 100 ms, {node}, p50");
         far.add(table, &name, "ms", |m| m.ms(0.5), |_| Target::AtMost(110.0));
-        far.add(table, "… p99", "ms", |m| m.ms(0.99), told);
+        far.add(table, "… p99", "ms", |m| m.ms(0.99), informational);
     }
     Ok(())
 }
@@ -253,8 +253,8 @@ async fn read_at(options: &Options, rtt: Duration, away: usize) -> Result<Both> 
     Ok(Both { etcd: theirs, ours: own })
 }
 
-fn network(rtt: Duration) -> Result<(Net, Vec<Spot>)> {
+fn network(rtt: Duration) -> Result<(Net, Vec<Placement>)> {
     let net = Net::start(NODES, Profile::delayed(rtt / 2), 1)?;
-    let places = spots(&net);
+    let places = placements(&net);
     Ok((net, places))
 }

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use super::super::{Figure, Table, Target, percentile};
 use super::Options;
-use super::bed::{NODES, Spot};
+use super::bed::{NODES, Placement};
 use super::etcd::Etcd;
 use super::ours::Ours;
 use super::system::{Session, System};
@@ -113,12 +113,12 @@ async fn measure<S: System>(mut system: S) -> Result<WatchFigures> {
 }
 
 pub(super) async fn watchers(table: &mut Table, _options: &Options) -> Result<()> {
-    let etcd = measure(Etcd::start(Spot::loopback(1)?).await?).await?;
-    let ours = measure(Ours::start(Spot::loopback(2)?).await?).await?;
+    let etcd = measure(Etcd::start(Placement::loopback(1)?).await?).await?;
+    let ours = measure(Ours::start(Placement::loopback(2)?).await?).await?;
     let rows = [
         ("1,000 watchers, 20 changes/s, p99", etcd.p99_ms, ours.p99_ms, Target::AtMost(80.0), "ms"),
         ("… events that did not arrive", etcd.missing, ours.missing, Target::AtMost(0.0), ""),
-        ("… CPU of the servers per event", etcd.cpu_us, ours.cpu_us, Target::Told, "µs"),
+        ("… CPU of the servers per event", etcd.cpu_us, ours.cpu_us, Target::Informational, "µs"),
         ("… events lost with a killed leader", etcd.lost, ours.lost, Target::AtMost(0.0), ""),
     ];
     for (name, peer, ours, target, unit) in rows {

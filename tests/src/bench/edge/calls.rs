@@ -9,7 +9,7 @@ use chaos::lab::{Node, SIP_PORT, bin_dir};
 use proto::control::{Transport, Trunk};
 
 use super::{PEER, POP, TIMEOUT, cpu_time, figure, isolate, pop, start_mesh};
-use crate::bench::Target::{AtLeast, AtMost, Told};
+use crate::bench::Target::{AtLeast, AtMost, Informational};
 use crate::bench::{Table, percentile};
 use crate::peers::config::Values;
 use crate::peers::kamailio::Kamailio;
@@ -31,7 +31,7 @@ struct Load {
 }
 
 /// What came of it.
-struct Carried {
+struct LoadResult {
     rate: f64,
     failed: f64,
     cpu_us_per_call: f64,
@@ -49,7 +49,7 @@ pub(super) async fn compare_cost(table: &mut Table, quick: bool) -> Result<()> {
     ensure!(ours.failed == 0.0, "{} calls failed", ours.failed);
     for (name, peer, share) in peers {
         ensure!(peer.failed == 0.0, "{name}: {} calls failed", peer.failed);
-        let target = share.map_or(Told, |share| AtMost(share * peer.cpu_us_per_call));
+        let target = share.map_or(Informational, |share| AtMost(share * peer.cpu_us_per_call));
         let name = format!("CPU for a call at {} a second (peer: {name})", load.rate);
         table.add(figure(&name, Some(peer.cpu_us_per_call), ours.cpu_us_per_call, target, "µs"));
     }
@@ -82,9 +82,9 @@ pub(super) async fn sustain_load(table: &mut Table, quick: bool) -> Result<()> {
     let name = format!("{} calls, {} a second offered: carried", load.calls, load.rate);
     table.add(figure(&name, Some(peer.rate), ours.rate, AtLeast(1_000.0), "/s"));
     table.add(figure("… failed", Some(peer.failed), ours.failed, AtMost(0.0), "calls"));
-    table.add(figure("… INVITE to 200, p99", Some(peer.p99_ms), ours.p99_ms, Told, "ms"));
+    table.add(figure("… INVITE to 200, p99", Some(peer.p99_ms), ours.p99_ms, Informational, "ms"));
     let cpu = Some(peer.cpu_us_per_call);
-    table.add(figure("… CPU for a call", cpu, ours.cpu_us_per_call, Told, "µs"));
+    table.add(figure("… CPU for a call", cpu, ours.cpu_us_per_call, Informational, "µs"));
     let sent = "pop_call_events_total{event=\"capsule_sent\"}";
     let capsules = scene.metric(&Node::pop(POP), sent).await? / f64::from(load.calls);
     let name = "… capsules sent for a call (two halves, two guardians)";
@@ -97,8 +97,8 @@ pub(super) async fn sustain_load(table: &mut Table, quick: bool) -> Result<()> {
     }
     tokio::time::sleep(LINGER).await;
     let flat = AtMost(1.05 * plateau);
-    table.add(figure("memory before the first call", None, idle, Told, "MiB"));
-    table.add(figure("… halfway: the plateau", None, plateau, Told, "MiB"));
+    table.add(figure("memory before the first call", None, idle, Informational, "MiB"));
+    table.add(figure("… halfway: the plateau", None, plateau, Informational, "MiB"));
     table.add(figure("… after the last call", None, at_end, flat, "MiB"));
     table.add(figure("… when all transactions have ended", None, memory()?, flat, "MiB"));
     let mut left = 0.0;
@@ -127,24 +127,24 @@ async fn start_pop(programs: &Path) -> Result<Scene> {
     Ok(scene)
 }
 
-async fn through_pop(scene: &Scene, load: Load) -> Result<Carried> {
+async fn through_pop(scene: &Scene, load: Load) -> Result<LoadResult> {
     place_calls(scene.sip(POP)?.ip(), &[pop(scene)?.pid()], load).await
 }
 
-async fn through_asterisk(load: Load) -> Result<Carried> {
+async fn through_asterisk(load: Load) -> Result<LoadResult> {
     let dir = tempfile::tempdir()?;
     let relay = asterisk::start_relay(dir.path(), PEER, CALLEE).await?;
     place_calls(PEER, &[relay.pid()], load).await
 }
 
-async fn through_kamailio(load: Load) -> Result<Carried> {
+async fn through_kamailio(load: Load) -> Result<LoadResult> {
     let dir = tempfile::tempdir()?;
     let values = Values::default().with("next", CALLEE);
     let proxy = Kamailio::start(dir.path(), "relay", PEER, values).await?;
     place_calls(PEER, &proxy.pids()?, load).await
 }
 
-async fn place_calls(through: IpAddr, pids: &[u32], load: Load) -> Result<Carried> {
+async fn place_calls(through: IpAddr, pids: &[u32], load: Load) -> Result<LoadResult> {
     isolate(pids)?;
     let dir = tempfile::tempdir()?;
     let more = format!("-buff_size 4194304 -recv_timeout 10000 -l {}", load.rate * 8 / 10);
@@ -164,7 +164,7 @@ async fn place_calls(through: IpAddr, pids: &[u32], load: Load) -> Result<Carrie
     let before = cpu_time(pids)?;
     let outcome = caller.start(dir.path())?.finish(timeout).await?;
     let successful = outcome.successful as f64;
-    Ok(Carried {
+    Ok(LoadResult {
         rate: successful / began.elapsed().saturating_sub(HOLD).as_secs_f64(),
         failed: f64::from(load.calls) - successful,
         cpu_us_per_call: (cpu_time(pids)? - before).as_secs_f64() * 1e6 / successful,

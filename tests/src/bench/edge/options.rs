@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use super::{PEER, POP, TIMEOUT, cpu_time, figure, isolate, pop, start_mesh};
 use crate::bench::Table;
-use crate::bench::Target::{AtLeast, AtMost, Told};
+use crate::bench::Target::{AtLeast, AtMost, Informational};
 use crate::peers::config::Values;
 use crate::peers::kamailio::Kamailio;
 
@@ -34,13 +34,13 @@ pub(super) async fn watch_trunks(table: &mut Table, quick: bool) -> Result<()> {
     let ours = [pop(&scene)?.pid()];
     let idle = measure_share(&ours, Duration::from_secs(5)).await?;
 
-    let (tell, mut told) = mpsc::channel(100_000);
+    let (sender, mut receiver) = mpsc::channel(100_000);
     let mut gateways = JoinSet::new();
     let mut list = String::new();
     let mut revision = 0;
     for number in 0..trunks {
         let address = Ipv4Addr::from_bits(FIRST_GATEWAY.to_bits() + number);
-        gateways.spawn(answer(UdpSocket::bind((address, SIP_PORT)).await?, tell.clone()));
+        gateways.spawn(answer(UdpSocket::bind((address, SIP_PORT)).await?, sender.clone()));
         list += &format!("1 sip:{address}\n");
         let health = HealthOptions { interval_seconds: seconds, ..HealthOptions::default() };
         let trunk = Trunk {
@@ -64,15 +64,15 @@ pub(super) async fn watch_trunks(table: &mut Table, quick: bool) -> Result<()> {
     // Kamailio asks all at once, one interval after its start: that must fall inside the window.
     let interval = Duration::from_secs(seconds.into());
     tokio::time::sleep(interval / 3).await;
-    while told.try_recv().is_ok() {}
+    while receiver.try_recv().is_ok() {}
     let (ours, theirs) =
         tokio::try_join!(measure_share(&ours, interval), measure_share(&theirs, interval))?;
-    let asked: BTreeSet<AnsweredPing> = std::iter::from_fn(|| told.try_recv().ok()).collect();
-    let count = |by| asked.iter().filter(|asked| asked.by == by).count() as f64;
+    let pinged: BTreeSet<AnsweredPing> = std::iter::from_fn(|| receiver.try_recv().ok()).collect();
+    let count = |by| pinged.iter().filter(|pinged| pinged.by == by).count() as f64;
 
     let name = format!("OPTIONS to {trunks} trunks every {seconds} s: CPU of the whole POP");
     table.add(figure(&name, Some(theirs), ours, AtMost(1.0), "%"));
-    table.add(figure("… of the POP without trunks", None, idle, Told, "%"));
+    table.add(figure("… of the POP without trunks", None, idle, Informational, "%"));
     let by_us = count(scene.sip(POP)?.ip());
     let nearly_all = AtLeast(0.9 * f64::from(trunks));
     table.add(figure("… trunks asked in that time", Some(count(PEER)), by_us, nearly_all, ""));
@@ -89,7 +89,7 @@ async fn measure_share(pids: &[u32], window: Duration) -> Result<f64> {
 }
 
 /// A gateway that answers each OPTIONS with 200 and the request's own headers.
-async fn answer(socket: UdpSocket, tell: mpsc::Sender<AnsweredPing>) -> Result<()> {
+async fn answer(socket: UdpSocket, sender: mpsc::Sender<AnsweredPing>) -> Result<()> {
     let mut bytes = Vec::with_capacity(2_048);
     loop {
         bytes.clear();
@@ -97,6 +97,6 @@ async fn answer(socket: UdpSocket, tell: mpsc::Sender<AnsweredPing>) -> Result<(
         let request = std::str::from_utf8(&bytes)?.strip_prefix("OPTIONS ");
         let Some((_, headers)) = request.and_then(|rest| rest.split_once("\r\n")) else { continue };
         socket.send_to(format!("SIP/2.0 200 OK\r\n{headers}").as_bytes(), from).await?;
-        tell.send(AnsweredPing { by: from.ip(), gateway: socket.local_addr()? }).await?;
+        sender.send(AnsweredPing { by: from.ip(), gateway: socket.local_addr()? }).await?;
     }
 }

@@ -11,7 +11,7 @@ use tokio::task::spawn_blocking;
 use super::quota::Quota;
 use super::talk::{AudioFigures, Talk};
 use super::traffic::{Load, Outcome, offer};
-use crate::bench::Target::{AtLeast, AtMost, Told};
+use crate::bench::Target::{AtLeast, AtMost, Informational};
 use crate::bench::media::cpu;
 use crate::bench::{Figure, Table, percentile};
 use crate::scene::{SOON, Scene};
@@ -96,15 +96,15 @@ async fn hold_and_offer(sheds: bool, load: Load, quick: bool) -> Result<Overload
 pub(super) async fn overload(table: &mut Table, quick: bool) -> Result<()> {
     let most = hold_and_offer(false, Load::AtOnce(4), quick).await?.per_second;
     let name = format!("calls that {SHARE} of a core carries, four set-ups at a time");
-    table.add(Figure { name, peer: None, ours: most, target: Told, unit: "/s" });
+    table.add(Figure { name, peer: None, ours: most, target: Informational, unit: "/s" });
     let on = hold_and_offer(true, Load::PerSecond(10.0 * most), quick).await?;
     let off = hold_and_offer(false, Load::PerSecond(10.0 * most), quick).await?;
     let mut add = |name: &str, of: &dyn Fn(&Overloaded) -> f64, target, unit| {
         table.add(Figure { name: name.into(), peer: Some(of(&off)), ours: of(&on), target, unit });
     };
-    let told = |it: &Overloaded| {
+    let refused_percent = |it: &Overloaded| {
         let Outcome { calls, refused, .. } = it.outcome;
-        100.0 * f64::from(refused) / f64::from(calls.asked - calls.served)
+        100.0 * f64::from(refused) / f64::from(calls.attempted - calls.served)
     };
     add(
         "ten times as many at a cold POP: goodput",
@@ -114,9 +114,9 @@ pub(super) async fn overload(table: &mut Table, quick: bool) -> Result<()> {
     );
     add("… BYEs served", &|it| it.outcome.byes.percent(), AtLeast(100.0), "%");
     add("… emergency calls served", &|it| it.outcome.emergencies.percent(), AtLeast(100.0), "%");
-    add("… of the other calls, 503 with Retry-After", &told, Told, "%");
-    add("… a call in progress: loss", &|it| it.heard.loss_percent, Told, "%");
-    add("… a call in progress: delay, p99", &|it| it.heard.delay_p99_ms, Told, "ms");
+    add("… of the other calls, 503 with Retry-After", &refused_percent, Informational, "%");
+    add("… a call in progress: loss", &|it| it.heard.loss_percent, Informational, "%");
+    add("… a call in progress: delay, p99", &|it| it.heard.delay_p99_ms, Informational, "ms");
     table.note("The peer has shed = false. A response counts if it comes within 2 s.");
     Ok(())
 }
@@ -139,14 +139,14 @@ fn send_junk(sip: SocketAddr, legs: &[SocketAddr], length: Duration) -> Result<f
     Ok(sent / length.as_secs_f64())
 }
 
-struct Littered {
+struct JunkResult {
     rate: f64,
     calm_ms: f64,
     outcome: Outcome,
     heard: AudioFigures,
 }
 
-async fn litter(sheds: bool, quick: bool) -> Result<Littered> {
+async fn flood_with_junk(sheds: bool, quick: bool) -> Result<JunkResult> {
     let mut bed = Testbed::start(sheds, 100, quick).await?;
     let load = Load::PerSecond(20.0);
     let calm_ms = percentile(&bed.offer("calm", load).await?.0.setups_ms, 0.99);
@@ -155,19 +155,19 @@ async fn litter(sheds: bool, quick: bool) -> Result<Littered> {
     let length = bed.length;
     let junk = spawn_blocking(move || send_junk(sip, &legs, length));
     let (outcome, heard) = bed.offer("junk", load).await?;
-    Ok(Littered { rate: junk.await??, calm_ms, outcome, heard })
+    Ok(JunkResult { rate: junk.await??, calm_ms, outcome, heard })
 }
 
 pub(super) async fn junk(table: &mut Table, quick: bool) -> Result<()> {
-    let on = litter(true, quick).await?;
-    let off = litter(false, quick).await?;
-    let mut add = |name: &str, of: fn(&Littered) -> f64, target, unit| {
+    let on = flood_with_junk(true, quick).await?;
+    let off = flood_with_junk(false, quick).await?;
+    let mut add = |name: &str, of: fn(&JunkResult) -> f64, target, unit| {
         table.add(Figure { name: name.into(), peer: Some(of(&off)), ours: of(&on), target, unit });
     };
     add("junk beside 100 calls", |it| it.rate, AtLeast(0.98 * JUNK_PER_SECOND), "/s");
     add("… loss of the calls", |it| it.heard.loss_percent, AtMost(0.1), "%");
     add("… new calls served", |it| it.outcome.calls.percent(), AtLeast(100.0), "%");
-    add("… set-up before the junk, p99", |it| it.calm_ms, Told, "ms");
+    add("… set-up before the junk, p99", |it| it.calm_ms, Informational, "ms");
     add(
         "… set-up, p99",
         |it| percentile(&it.outcome.setups_ms, 0.99),

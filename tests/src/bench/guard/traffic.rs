@@ -29,13 +29,13 @@ pub(super) enum Load {
 
 #[derive(Default, Clone, Copy)]
 pub(super) struct Share {
-    pub(super) asked: u32,
+    pub(super) attempted: u32,
     pub(super) served: u32,
 }
 
 impl Share {
     pub(super) fn percent(self) -> f64 {
-        100.0 * f64::from(self.served) / f64::from(self.asked)
+        100.0 * f64::from(self.served) / f64::from(self.attempted)
     }
 }
 
@@ -115,17 +115,17 @@ pub(super) fn offer(
 
 impl Traffic {
     fn place_due(&mut self, load: Load, passed: Duration) -> Result<()> {
-        if passed > EMERGENCY_GAP * self.outcome.emergencies.asked {
-            self.outcome.emergencies.asked += 1;
+        if passed > EMERGENCY_GAP * self.outcome.emergencies.attempted {
+            self.outcome.emergencies.attempted += 1;
             self.place(EMERGENCY)?;
         }
         while match load {
             Load::PerSecond(rate) => {
-                f64::from(self.outcome.calls.asked) < rate * passed.as_secs_f64()
+                f64::from(self.outcome.calls.attempted) < rate * passed.as_secs_f64()
             }
             Load::AtOnce(most) => self.pending < most,
         } {
-            self.outcome.calls.asked += 1;
+            self.outcome.calls.attempted += 1;
             self.place(FRA)?;
         }
         Ok(())
@@ -153,7 +153,7 @@ impl Traffic {
                 Stage::Talking => {
                     call.stage = if is_judged { Stage::Ending } else { Stage::Over };
                     call.since = now;
-                    self.outcome.byes.asked += u32::from(is_judged);
+                    self.outcome.byes.attempted += u32::from(is_judged);
                     "BYE"
                 }
                 Stage::Ending => "BYE",
@@ -213,8 +213,8 @@ impl Traffic {
             } else {
                 outcome.calls.served += served;
                 outcome.setups_ms.extend(is_ok.then_some(took.as_secs_f64() * 1e3));
-                let is_told = status == "503" && header(text, "Retry-After").is_ok();
-                outcome.refused += u32::from(is_told && took <= IN_TIME);
+                let has_retry_after = status == "503" && header(text, "Retry-After").is_ok();
+                outcome.refused += u32::from(has_retry_after && took <= IN_TIME);
             }
         }
         self.request(number, "ACK", if is_ok { "ACK" } else { "INVITE" })

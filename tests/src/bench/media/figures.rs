@@ -53,11 +53,11 @@ fn relay_quality(table: &mut Table, what: &str, few: bool, peer: &Turns, ours: &
     add(table, format!("{what}: memory a call, all that came"), Some(theirs), ours, 20.0, "KiB");
 }
 
-/// What one packet of a thousand waits is the machine's as much as ours: it is only told.
+/// What one packet of a thousand waits is the machine's as much as ours, so it has no target.
 fn tail(table: &mut Table, what: &str, peer: Option<&Turns>, ours: &Turns) {
     let theirs = peer.map(|peer| median(&peer.p999));
     let name = format!("{what}: latency p99.9");
-    add(table, name, theirs, median(&ours.p999), Target::Told, "µs");
+    add(table, name, theirs, median(&ours.p999), Target::Informational, "µs");
 }
 
 /// SRTP on the caller's leg, RTP on the callee's.

@@ -74,7 +74,7 @@ impl Sockets {
 
 impl Sockets {
     /// Both sides of call number `call` send a packet with this sequence number.
-    pub(super) fn greet(&self, call: usize, target: &Target, sequence: u16) -> Result<()> {
+    pub(super) fn send_both_ways(&self, call: usize, target: &Target, sequence: u16) -> Result<()> {
         for (leg, to) in [(2 * call, target.caller), (2 * call + 1, target.callee)] {
             let mut packet = [0xff; PACKET];
             let ssrc = ssrc(leg)?.to_be_bytes();

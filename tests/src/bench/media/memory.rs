@@ -20,7 +20,7 @@ const REST: u16 = 40;
 const CHURN: usize = 100_000;
 const CHURN_WARM: usize = 12_000;
 
-/// Both systems with few calls and with many, each of which said something.
+/// Both systems with few calls and with many, each of which has sent media.
 pub(super) async fn memory(table: &mut Table) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let mut engine = Rtpengine::start(dir.path()).await?;
@@ -36,8 +36,8 @@ pub(super) async fn memory(table: &mut Table) -> Result<()> {
         // Calls whose peers say nothing at all are ended.
         for second in 0..REST {
             for (call, target) in theirs.iter().enumerate() {
-                sockets.greet(call, target, second)?;
-                up.greet(call, second)?;
+                sockets.send_both_ways(call, target, second)?;
+                up.send_both_ways(call, second)?;
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
@@ -57,9 +57,9 @@ pub(super) async fn memory(table: &mut Table) -> Result<()> {
 /// Memory after very many calls, beside that after the first ones.
 pub(super) async fn churn(table: &mut Table) -> Result<()> {
     let mut up = Calls::start(0, RelayMode::SharedPort).await?;
-    up.come_and_go(0..CHURN_WARM).await?;
+    up.churn_calls(0..CHURN_WARM).await?;
     let before = up.rss()?;
-    up.come_and_go(CHURN_WARM..CHURN_WARM + CHURN).await?;
+    up.churn_calls(CHURN_WARM..CHURN_WARM + CHURN).await?;
     let grown = up.rss()? - before;
     let name = format!("memory grown by {CHURN} calls that ended (peer: memory before them)");
     add(table, name, Some(before / 1_024.0), grown / 1_024.0, 2.0, "MiB");

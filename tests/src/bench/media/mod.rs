@@ -77,7 +77,7 @@ async fn drive(
     loop {
         let (report, back) = attempt(sockets, targets.clone(), run.clone()).await?;
         sockets = back;
-        say(&report, targets.len());
+        print_progress(&report, targets.len());
         match generator::judge(&report, targets.len()) {
             Ok(()) => return Ok((report, sockets)),
             Err(why) if left == 0 => return Err(why),
@@ -101,7 +101,7 @@ async fn attempt(
 }
 
 #[allow(clippy::print_stderr, reason = "progress of a long measurement")]
-fn say(report: &Report, calls: usize) {
+fn print_progress(report: &Report, calls: usize) {
     let at = |share| percentile(&report.latency_us, share);
     eprintln!(
         "  {calls} calls: {:.2} µs a packet, lost {:.3} %, latency p50 {:.0} p99 {:.0} p99.9 {:.0} µs, \

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::generator::{Run, Sockets, judge};
 use super::pop::{Calls, RelayMode};
-use super::{PHONES, Table, Target, add, attempt, cpu, percentile, say};
+use super::{PHONES, Table, Target, add, attempt, cpu, percentile, print_progress};
 
 /// Calls at first.
 const FIRST: usize = 1_200;
@@ -65,7 +65,7 @@ async fn is_carried(up: &mut Calls, run: usize) -> Result<bool> {
     let run = Run { warm: WARM, window: WINDOW, first, pids, core };
     let (report, sockets) = attempt(sockets, up.targets.clone(), run).await?;
     up.sockets = sockets;
-    say(&report, calls);
+    print_progress(&report, calls);
     if let Err(why) = judge(&report, calls) {
         eprintln!("  {calls} calls: this run does not count: {why}");
         return Ok(false);

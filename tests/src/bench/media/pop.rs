@@ -125,12 +125,12 @@ impl Calls {
     }
 
     /// Both sides of a call that is up send a packet with this sequence number.
-    pub(super) fn greet(&self, call: usize, sequence: u16) -> Result<()> {
-        self.sockets.greet(call, self.targets.get(call).context("no such call")?, sequence)
+    pub(super) fn send_both_ways(&self, call: usize, sequence: u16) -> Result<()> {
+        self.sockets.send_both_ways(call, self.targets.get(call).context("no such call")?, sequence)
     }
 
     /// Sets up and hangs up call after call, with these numbers.
-    pub(super) async fn come_and_go(&mut self, calls: std::ops::Range<usize>) -> Result<()> {
+    pub(super) async fn churn_calls(&mut self, calls: std::ops::Range<usize>) -> Result<()> {
         let begun = std::time::Instant::now();
         let first = calls.start;
         for call in calls {
@@ -141,7 +141,7 @@ impl Calls {
             self.set_up(call).await?;
             let up = self.calls.pop().context("no call")?;
             let target = self.targets.pop().context("no target")?;
-            self.sockets.greet(call, &target, 1)?;
+            self.sockets.send_both_ways(call, &target, 1)?;
             self.carriers.hang_up(&up).await?;
         }
         self.scene.idle(crate::scene::SOON).await

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 pub(super) const PASSWORD: &str = "only-for-the-benchmark";
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 3, 0, 1);
-/// A phone behind NAT believes this to be its address. Nothing listens there.
+/// The private address of a phone behind NAT. Nothing listens there.
 const PRIVATE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(127, 4, 0, 1)), 5060);
 /// A router lets packets in only from an address and port to which the phone has sent within this time.
 const NAT_MEMORY: Duration = Duration::from_secs(30);
@@ -64,7 +64,7 @@ impl Kind {
     }
 
     /// Returns whether another POP has any way to such a phone before it registers again by its own timer.
-    pub(super) const fn leaves_a_way(self) -> bool {
+    pub(super) const fn is_reachable_after_failover(self) -> bool {
         !matches!(self, Self::IgnoresMaddr | Self::Lingers)
     }
 

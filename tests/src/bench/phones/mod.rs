@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::device::{Kind, PASSWORD, Phone};
 use super::Table;
-use super::Target::{AtLeast, AtMost, Told};
+use super::Target::{AtLeast, AtMost, Informational};
 use super::edge::{cpu_time, figure, isolate, pin};
 use super::media::cpu;
 use crate::scene::SIN;
@@ -105,7 +105,7 @@ async fn measure_crowd(table: &mut Table, quick: bool) -> Result<()> {
         "%",
     ));
     let memory = pop.rss_bytes()?.saturating_sub(empty) as f64 / 1_024.0 / f64::from(count);
-    table.add(figure("… memory for each", None, memory, Told, "KiB"));
+    table.add(figure("… memory for each", None, memory, Informational, "KiB"));
     let far = mesh.site(FAR)?.clone();
     let caller = Agent::start(Config::new((far.carrier, SIP_PORT).into()))?;
     call_sample(&phones, &caller, &far).await;
@@ -125,11 +125,11 @@ async fn measure_crowd(table: &mut Table, quick: bool) -> Result<()> {
         "kill -9: ring within 10 s, all kinds alike",
         None,
         share_rung(&phones, None),
-        Told,
+        Informational,
         "%",
     ));
     for kind in Kind::ALL {
-        let target = if kind.leaves_a_way() { AtLeast(99.0) } else { Told };
+        let target = if kind.is_reachable_after_failover() { AtLeast(99.0) } else { Informational };
         table.add(figure(
             &format!("… {}", kind.words()),
             None,

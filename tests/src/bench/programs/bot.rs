@@ -30,12 +30,12 @@ async fn talk(stream: TcpStream, ages: Arc<Mutex<Vec<f64>>>) -> Result<()> {
         let until = Instant::now() + TURN;
         // Its sound says when it will be cleared, and would last a second longer.
         let payload = STANDARD.encode(stamp(micros() + TURN.as_micros() as u64, 75));
-        let said = if speaks {
+        let message = if speaks {
             json!({ "event": "media", "media": { "payload": payload } })
         } else {
             json!({ "event": "clear" })
         };
-        socket.send(said.to_string().into()).await?;
+        socket.send(message.to_string().into()).await?;
         while let Ok(message) = timeout_at(until, socket.next()).await {
             let Some(message) = message else { return Ok(()) };
             let message: Value = serde_json::from_slice(&message?.into_data()).unwrap_or_default();

@@ -25,7 +25,7 @@ pub(super) fn read_stamp(sound: &[u8]) -> Option<u64> {
 
 /// Times are those of [`micros`].
 #[derive(Default)]
-pub(super) struct Notes {
+pub(super) struct Observations {
     /// The ports of the POP that are spoken to.
     pub(super) targets: Vec<SocketAddr>,
     pub(super) received: u64,
@@ -37,7 +37,7 @@ pub(super) struct Notes {
 /// Speaks and listens until it is dropped.
 pub(super) struct Crowd {
     pub(super) address: SocketAddr,
-    notes: Arc<Mutex<Notes>>,
+    notes: Arc<Mutex<Observations>>,
 }
 
 pub(super) fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -57,13 +57,13 @@ impl Crowd {
         Ok(crowd)
     }
 
-    pub(super) fn notes(&self) -> MutexGuard<'_, Notes> {
+    pub(super) fn notes(&self) -> MutexGuard<'_, Observations> {
         lock(&self.notes)
     }
 }
 
 /// A twentieth of the callers speaks in each millisecond.
-fn run(socket: &UdpSocket, notes: &Weak<Mutex<Notes>>) {
+fn run(socket: &UdpSocket, notes: &Weak<Mutex<Observations>>) {
     let began = Instant::now();
     let mut buffer = [0; 1_500];
     for ms in 0_u32.. {

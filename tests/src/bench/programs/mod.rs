@@ -52,15 +52,11 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
     Ok(table)
 }
 
-fn tell(table: &mut Table, name: &str, ours: f64, target: impl Into<Target>, unit: &'static str) {
-    table.add(Figure { name: name.into(), peer: None, ours, target: target.into(), unit });
-}
-
-fn tell_times(table: &mut Table, name: &str, mut ms: Vec<f64>, p95: f64) {
+fn record_times(table: &mut Table, name: &str, mut ms: Vec<f64>, p95: f64) {
     ms.sort_by(f64::total_cmp);
-    tell(table, &format!("{name}, p95"), percentile(&ms, 0.95), p95, "ms");
-    tell(table, "… p50", percentile(&ms, 0.5), Target::Told, "ms");
-    tell(table, "… the longest", percentile(&ms, 1.0), Target::Told, "ms");
+    table.record(&format!("{name}, p95"), percentile(&ms, 0.95), p95, "ms");
+    table.record("… p50", percentile(&ms, 0.5), Target::Informational, "ms");
+    table.record("… the longest", percentile(&ms, 1.0), Target::Informational, "ms");
 }
 
 /// One POP. [`FRA`] leads to the app, and [`IAD`] to the callee.
@@ -201,21 +197,20 @@ async fn menus(table: &mut Table, calls: usize) -> Result<()> {
     let waits = heard
         .zip(replies.iter())
         .map(|(heard, replied)| heard.saturating_sub(*replied) as f64 / 1e3);
-    tell_times(
+    record_times(
         table,
         "from the app's reply to a cached prompt at the caller",
         waits.skip(1).collect(),
         150.0,
     );
     let load = window.cpu_seconds * 100.0 / window.seconds;
-    tell(table, &format!("{calls} menus, sound both ways: the node's one core"), load, 100.0, "%");
+    table.record(&format!("{calls} menus, sound both ways: the node's one core"), load, 100.0, "%");
     let share = window.packets * 100.0 / (window.seconds * 50.0 * calls as f64);
-    tell(table, "… of their packets reach the callers", share, Target::AtLeast(99.5), "%");
-    tell(
-        table,
+    table.record("… of their packets reach the callers", share, Target::AtLeast(99.5), "%");
+    table.record(
         "… resident memory of the node",
         cpu::of(node)?.rss_kib / 1024.0,
-        Target::Told,
+        Target::Informational,
         "MiB",
     );
     Ok(())
@@ -236,19 +231,18 @@ async fn bots(table: &mut Table, calls: usize) -> Result<()> {
     bot.abort();
     let ages = lock(&ages).clone();
     let share = ages.len() as f64 * 100.0 / (window.seconds * 50.0 * calls as f64);
-    tell_times(table, &format!("from the caller to the bot's socket, {calls} calls"), ages, 30.0);
-    tell(table, "… of the frames arrive", share, Target::AtLeast(99.0), "%");
+    record_times(table, &format!("from the caller to the bot's socket, {calls} calls"), ages, 30.0);
+    table.record("… of the frames arrive", share, Target::AtLeast(99.0), "%");
     let heard = stage.crowd.notes().last_heard.take().unwrap_or_default();
     // The last packet sounds for 20 ms more.
     let over = heard
         .range(..micros() - 1_000_000)
         .map(|(cleared, last)| (*last as f64 - *cleared as f64) / 1e3 + 20.0);
-    tell_times(table, "from the bot's clear to silence at the caller", over.collect(), 60.0);
-    tell(
-        table,
+    record_times(table, "from the bot's clear to silence at the caller", over.collect(), 60.0);
+    table.record(
         "CPU of the node meanwhile",
         window.cpu_seconds * 100.0 / window.seconds,
-        Target::Told,
+        Target::Informational,
         "%",
     );
     Ok(())

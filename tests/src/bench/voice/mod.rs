@@ -87,14 +87,14 @@ fn score_of(outcome: &Outcome, end: End) -> Result<f64> {
         scores.push(pesq(voice_of(call), &recording)?);
     }
     ensure!(scores.len() >= 4, "only {} recordings", scores.len());
-    say(&scores);
+    print_scores(&scores);
     #[allow(clippy::cast_precision_loss, reason = "a few recordings")]
     let mean = scores.iter().sum::<f64>() / scores.len() as f64;
     Ok(mean)
 }
 
 #[allow(clippy::print_stderr, reason = "progress of a long measurement")]
-fn say(scores: &[f64]) {
+fn print_scores(scores: &[f64]) {
     let scores: Vec<String> = scores.iter().map(|score| format!("{score:.2}")).collect();
     eprintln!("  PESQ {}", scores.join(" "));
 }
@@ -158,7 +158,7 @@ async fn there_and_back(table: &mut Table) -> Result<()> {
 async fn fec(table: &mut Table) -> Result<()> {
     let config = EncoderConfig { fec: true, expected_loss: 10, ..OPUS_24K };
     for (name, loss, target) in [
-        ("Opus 24 kb/s with FEC to PCMU, clean: PESQ", 0.0, Target::Told),
+        ("Opus 24 kb/s with FEC to PCMU, clean: PESQ", 0.0, Target::Informational),
         ("Opus 24 kb/s with FEC to PCMU, 5 % lost: PESQ", 0.05, Target::AtLeast(3.7)),
     ] {
         let of = |call| Ok(tape::encode_as(voice_of(call), Codec::Opus, 8_000, config)?.into());
@@ -202,12 +202,12 @@ async fn compared(table: &mut Table) -> Result<()> {
         let dir = tempfile::tempdir()?;
         let speakers = crowd(std::net::Ipv4Addr::LOCALHOST.into(), COMPARED)?;
         let theirs = through_rtpengine(dir.path(), speakers, LOAD, false).await?.cost;
-        all_heard(theirs.packets, COMPARED)?;
+        check_received(theirs.packets, COMPARED)?;
         peer.push(theirs.us_per_packet()?);
         few.push(transcoded(COMPARED, 10).await?.cost.us_per_packet()?);
     }
     let name = "PCMU ↔ Opus 8 kHz 24 kb/s, complexity 10, 25 calls each: CPU a packet (peer: rtpengine, its rate)";
-    add(table, name, Some(median(&peer)), median(&few), Target::Told, "µs");
+    add(table, name, Some(median(&peer)), median(&few), Target::Informational, "µs");
     Ok(())
 }
 
@@ -237,10 +237,10 @@ async fn full_core(table: &mut Table) -> Result<()> {
     let least = Settings { complexity: Some(0), trunk: |_| {} };
     let outcome = through_pop(speakers, (PCMU, OPUS), least, TALK, true).await?;
     let name = "PCMU to Opus 24 kb/s at complexity 0, as on a full core: PESQ";
-    add(table, name, None, score(&outcome)?, Target::Told, "");
+    add(table, name, None, score(&outcome)?, Target::Informational, "");
     let cpu = transcoded(BUSY, 0).await?.cost.us_per_packet()?;
     let name = "the same, both ways, 100 calls: calls a core, extrapolated";
-    add(table, name, None, 1e6 / (cpu * 100.0), Target::Told, "");
+    add(table, name, None, 1e6 / (cpu * 100.0), Target::Informational, "");
     Ok(())
 }
 
@@ -260,27 +260,27 @@ async fn suppression(table: &mut Table) -> Result<()> {
     let mut cpu = Vec::new();
     for _ in 0..TURNS {
         let outcome = through_pop(crowd, (PCMU, PCMU), how, LOAD, false).await?;
-        all_heard(outcome.cost.packets, COMPARED)?;
+        check_received(outcome.cost.packets, COMPARED)?;
         cpu.push(outcome.cost.us_per_packet()?);
     }
     let cpu = median(&cpu);
     let name = "PCMU, noise suppressed both ways, 25 calls: CPU a packet";
-    add(table, name, None, cpu, Target::Told, "µs");
+    add(table, name, None, cpu, Target::Informational, "µs");
     // 100 packets a second.
     let name = "the same: CPU a call, share of a core";
-    add(table, name, None, cpu * 100.0 / 1e4, Target::Told, "%");
+    add(table, name, None, cpu * 100.0 / 1e4, Target::Informational, "%");
     Ok(())
 }
 
 async fn transcoded(calls: u64, complexity: u8) -> Result<Outcome> {
     let how = Settings { complexity: Some(complexity), trunk: |_| {} };
     let outcome = through_pop(|at| crowd(at, calls), (PCMU, OPUS), how, LOAD, false).await?;
-    all_heard(outcome.cost.packets, calls)?;
+    check_received(outcome.cost.packets, calls)?;
     Ok(outcome)
 }
 
 /// A cost is worth something when nearly all packets of the window arrived.
-fn all_heard(heard: u64, calls: u64) -> Result<()> {
+fn check_received(heard: u64, calls: u64) -> Result<()> {
     // Two legs, 50 packets a second each.
     let expected = LOAD.window.as_secs() * calls * 100;
     let busy = "the machine is too busy, or a side was not understood";

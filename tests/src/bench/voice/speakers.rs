@@ -31,7 +31,7 @@ pub(super) struct Speaker {
     rng: Rng,
     sent: u32,
     /// Packets heard in the window.
-    heard_in: u64,
+    received_in_window: u64,
     /// All payloads heard, by extended sequence number.
     heard: BTreeMap<i64, Bytes>,
     highest: Option<i64>,
@@ -50,7 +50,7 @@ impl Speaker {
             loss: 0.0,
             rng: Rng::new(seed),
             sent: 0,
-            heard_in: 0,
+            received_in_window: 0,
             heard: BTreeMap::new(),
             highest: None,
         })
@@ -99,7 +99,7 @@ impl Speaker {
             if second & 0x7f != self.payload_type {
                 continue;
             }
-            self.heard_in += u64::from(counts);
+            self.received_in_window += u64::from(counts);
             if keeps {
                 let sequence = self.extend(u16::from_be_bytes([high, low]));
                 self.heard.insert(sequence, Bytes::copy_from_slice(payload));
@@ -177,6 +177,6 @@ pub(super) fn talk(
         }
     }
     let usage = cpu::of(pid)?.since(&before);
-    let packets = speakers.iter().map(|speaker| speaker.heard_in).sum();
+    let packets = speakers.iter().map(|speaker| speaker.received_in_window).sum();
     Ok(Cost { packets, usage })
 }

@@ -148,20 +148,20 @@ impl Script {
         script
     }
 
-    fn ask(&mut self, request: Request) -> usize {
+    fn invoke(&mut self, request: Request) -> usize {
         self.now += 1;
         self.history.invoke(0, self.now, request, format!("r{}", self.now))
     }
 
-    fn told(&mut self, at: usize, answer: Answer) {
+    fn respond(&mut self, at: usize, answer: Answer) {
         self.now += 1;
         self.revision += 1;
         self.history.answer(at, self.now, answer, (self.revision, self.now));
     }
 
     fn run(&mut self, request: Request, answer: Answer) -> usize {
-        let at = self.ask(request);
-        self.told(at, answer);
+        let at = self.invoke(request);
+        self.respond(at, answer);
         at
     }
 
@@ -226,7 +226,7 @@ fn stale_and_invented_reads() {
     assert_eq!(s.broken(), [Rule::Local]);
     // Another register, but an older revision.
     let mut s = Script::new();
-    let at = s.ask(Request::GetTrunk { id: "t".into(), local: false });
+    let at = s.invoke(Request::GetTrunk { id: "t".into(), local: false });
     s.history.answer(at, s.now + 1, Answer::Trunk(None), (0, 0));
     assert_eq!(s.broken(), [Rule::Stale]);
 }
@@ -234,7 +234,7 @@ fn stale_and_invented_reads() {
 #[test]
 fn a_lost_write_and_one_of_unknown_fate() {
     let mut s = Script::new();
-    s.ask(allocate("acme"));
+    s.invoke(allocate("acme"));
     s.run(get(false), shows(number(NumberState::Available, "", 0, 0)));
     s.run(get(false), shows(number(NumberState::Active, "acme", 1, 0)));
     assert_eq!(s.broken(), []);
@@ -246,7 +246,7 @@ fn a_lost_write_and_one_of_unknown_fate() {
 fn a_release_nobody_was_told_of() {
     let mut s = Script::new();
     s.run(allocate("acme"), shows(number(NumberState::Active, "acme", 1, 0)));
-    s.ask(Request::Release { tenant: "acme".into(), e164: "+4930".into() });
+    s.invoke(Request::Release { tenant: "acme".into(), e164: "+4930".into() });
     s.run(get(false), shows(number(NumberState::Quarantine, "acme", 2, 1_000)));
     assert_eq!(s.broken(), []);
     s.run(get(false), shows(number(NumberState::Quarantine, "acme", 2, 1_001)));
@@ -257,9 +257,9 @@ fn a_release_nobody_was_told_of() {
 fn a_request_with_two_outcomes() {
     let mut s = Script::new();
     let at = s.run(allocate("acme"), shows(number(NumberState::Active, "acme", 1, 0)));
-    s.told(at, shows(number(NumberState::Active, "acme", 1, 0)));
+    s.respond(at, shows(number(NumberState::Active, "acme", 1, 0)));
     assert_eq!(s.broken(), []);
-    s.told(at, Answer::Rejected(Reason::NumberAllocated));
+    s.respond(at, Answer::Rejected(Reason::NumberAllocated));
     assert_eq!(s.broken(), [Rule::Once]);
 }
 

@@ -156,7 +156,7 @@ fn allocate(tenant: String, which: Which) -> Kind {
     Kind::AllocateNumber(AllocateNumber { tenant, which: Some(which), candidates: Vec::new() })
 }
 
-/// What an outcome tells a client.
+/// The client's answer for an outcome.
 pub fn answer(kind: Option<outcome::Kind>) -> Answer {
     match kind {
         Some(outcome::Kind::Number(number)) => Answer::Number(Some(number.into())),
@@ -176,7 +176,7 @@ pub fn answer(kind: Option<outcome::Kind>) -> Answer {
 }
 
 /// What a read finds.
-pub fn look(state: &State, request: &Request) -> Answer {
+pub fn read(state: &State, request: &Request) -> Answer {
     match request {
         Request::GetTrunk { id, .. } => Answer::Trunk(state.trunk(id).map(|t| t.max_calls)),
         Request::Get { e164, .. } => Answer::Number(state.number(e164).map(Into::into)),
@@ -207,7 +207,7 @@ pub struct Attempt {
     pub passed_on: u32,
 }
 
-/// Whether an operation may be left alone: one nobody can tell the numbers of may not.
+/// Whether an operation may be abandoned: not if its numbers would stay unknown.
 pub fn may_give_up(history: &History, operation: usize) -> bool {
     let one = |request: &Request| match request {
         Request::AllocateAny { .. }
@@ -282,12 +282,12 @@ impl World {
         let attempt = self.tries;
         self.attempts.insert(attempt, Attempt { operation, passed_on: 0 });
         if let Some(at) = self.links.client(self.now) {
-            self.push(at, Due::Asked { node, attempt });
+            self.push(at, Due::ClientRequest { node, attempt });
         }
     }
 
     /// An answer arrives.
-    pub fn told(&mut self, attempt: u64, answer: Option<(Answer, u64, u64)>) {
+    pub fn handle_response(&mut self, attempt: u64, answer: Option<(Answer, u64, u64)>) {
         let Some(Attempt { operation, .. }) = self.attempts.get(&attempt).copied() else { return };
         let client = self.history.operations[operation].client;
         let Some((answer, revision, log_time_ms)) = answer else {

@@ -79,11 +79,11 @@ impl World {
         self.nodes[node].crash(&mut rng);
         self.rng = rng;
         self.drop_watchers(node);
-        self.tell_gone(node);
+        self.notify_crash(node);
         self.push(self.now + down, Due::Start(node));
     }
 
-    /// Whoever believes to lead hands over.
+    /// Every node in the leader role hands over.
     fn transfer(&mut self) {
         for node in 0..self.plan.nodes {
             if let Some(replica) = self.nodes[node].replica.as_mut()
@@ -95,7 +95,7 @@ impl World {
     }
 
     /// The others see a connection refused, soon, unless they cannot see anything.
-    fn tell_gone(&mut self, gone: usize) {
+    fn notify_crash(&mut self, gone: usize) {
         let life = self.nodes[gone].life;
         for node in (0..self.plan.nodes).filter(|node| *node != gone) {
             if self.rng.below(2) == 0 {
@@ -107,7 +107,7 @@ impl World {
     }
 
     pub fn gone(&mut self, node: usize, gone: usize, life: u64) {
-        // A new life takes connections: nobody is refused any more.
+        // The restarted node accepts connections again.
         if self.nodes[gone].life == life
             && let Some(replica) = &mut self.nodes[node].replica
         {
@@ -116,7 +116,7 @@ impl World {
         }
     }
 
-    /// Everything is well from now on.
+    /// Undoes all faults for the rest of the run.
     pub fn heal(&mut self) {
         self.trace.note(self.now, &[9], || "everything heals");
         self.phase = Phase::Healing;
@@ -192,6 +192,6 @@ impl World {
                 wrong.push(format!("node {}: {counts:?} of {imported:?} numbers", node.index));
             }
         }
-        wrong.into_iter().for_each(|what| self.complain(Rule::Counts, what));
+        wrong.into_iter().for_each(|what| self.report_violation(Rule::Counts, what));
     }
 }

@@ -63,7 +63,7 @@ pub fn member(node: usize) -> ClusterMember {
 }
 
 impl World {
-    /// Asks whoever leads, or goes on when it is done.
+    /// Sends the change to the current leader, or continues once it is applied.
     pub fn change_members(&mut self, change: Change) {
         // What is half done stays so: learners are healed as voters are.
         if self.phase != Phase::Load {

@@ -7,7 +7,7 @@
 //! - [`node`]: a replica with its disk, as the shell drives it.
 //! - [`client`]: what clients ask, and how a command becomes an answer.
 //! - [`members`]: voters that learn for a while, and nodes that come.
-//! - [`bent`]: planted bugs of what is asked and told.
+//! - [`mutants`]: planted bugs in commands and answers.
 //! - [`world`]: the clock, the queue of what is under way, and the loop.
 //! - [`pops`]: heartbeats, and who expires.
 //! - [`observe`]: what only a simulation can see: equal replicas, one leader per term, log time.
@@ -17,11 +17,11 @@
 //! disk's checksums find it is for the tests of the disk (`wal`).
 #![allow(clippy::indexing_slicing, reason = "a simulation that is wrong may panic")]
 
-pub mod bent;
 pub mod client;
 mod faults;
 pub mod links;
 pub mod members;
+pub mod mutants;
 pub mod node;
 pub mod observe;
 pub mod plan;

@@ -12,7 +12,7 @@ use super::members::member;
 use super::plan::{Micros, Mutant, Plan};
 use super::pops::instant;
 use super::world::Due;
-use crate::sim::control::{Disk, Taken, node_id};
+use crate::sim::control::{Disk, PreparedSnapshot, node_id};
 
 /// Few, so that watchers meet compaction.
 const WATCH_EVENTS: usize = 24;
@@ -28,7 +28,7 @@ pub struct Node {
     pub ticks: u64,
     pub disk: Disk,
     /// Ready to be sent.
-    pub taken: Option<Taken>,
+    pub taken: Option<PreparedSnapshot>,
     pub watch: WatchLog,
     /// Counts up at each start: what was under way to an earlier life is dropped.
     pub life: u64,
@@ -111,7 +111,7 @@ impl Node {
         Ok(())
     }
 
-    /// kill -9. What was being written is there or not, but nobody heard.
+    /// kill -9. Writes in progress may or may not be durable, and none is acknowledged.
     pub fn crash(&mut self, rng: &mut Rng) {
         self.replica = None;
         self.taken = None;

@@ -25,7 +25,7 @@ pub enum Fault {
     CutOneWay(usize, usize, Micros),
     /// No messages from or to a node.
     Isolate(usize, Micros),
-    /// Nobody hears a node that hears everybody.
+    /// A node receives all messages, but its own are dropped.
     Mute(usize, Micros),
     /// Nothing becomes durable.
     Stall(usize, Micros),
@@ -162,7 +162,7 @@ pub struct Plan {
     pub members: Vec<(Micros, MemberFault)>,
     /// At the end all nodes crash at once, before the last reads.
     pub crash_at_end: bool,
-    /// Nobody looks into the replicas, not even they at each other: clients and watchers alone.
+    /// Replicas are not inspected and do not compare hashes: only clients and watchers detect bugs.
     pub blind: bool,
     /// A planted bug.
     pub mutant: Option<Mutant>,

@@ -28,10 +28,10 @@ const UNSEEN: Micros = 700 * MS;
 const LATE: Micros = 41 * MS;
 /// A finding takes no longer to be written down, or never is.
 const FINDING: Micros = 5_000 * MS;
-/// Ticks of a node between two looks.
-const LOOK_TICKS: u64 = 4;
-/// Looks between two questions that are not urgent.
-const ASK_LOOKS: u64 = 5;
+/// Ticks of a node between two liveness checks.
+const CHECK_TICKS: u64 = 4;
+/// Checks between two queries that are not urgent.
+const CHECKS_PER_QUERY: u64 = 5;
 
 /// The POPs of a run.
 pub struct Pops {
@@ -140,23 +140,23 @@ impl World {
         }
     }
 
-    /// A node looks at its POPs, with some of its ticks.
-    pub fn look(&mut self, node: usize) {
+    /// Checks the liveness of POPs, on some of a node's ticks.
+    pub fn check_liveness(&mut self, node: usize) {
         let now = instant(self.now);
         let place = &mut self.nodes[node];
         let (Some(replica), Some(liveness)) = (&place.replica, &mut place.liveness) else { return };
         liveness.handle_tick(now);
         place.ticks += 1;
-        if !place.ticks.is_multiple_of(LOOK_TICKS) {
+        if !place.ticks.is_multiple_of(CHECK_TICKS) {
             return;
         }
         liveness.handle_roster(replica.state().pops().collect::<Vec<_>>(), now);
         if replica.leader() != Some(node_id(node)) {
             return;
         }
-        let (asked, urgent) = liveness.question(now);
-        if urgent || place.ticks.is_multiple_of(LOOK_TICKS * ASK_LOOKS) {
-            self.ask_about_pops(node, &asked);
+        let (queried, urgent) = liveness.question(now);
+        if urgent || place.ticks.is_multiple_of(CHECK_TICKS * CHECKS_PER_QUERY) {
+            self.query_liveness(node, &queried);
         }
         let place = &mut self.nodes[node];
         let (Some(replica), Some(liveness)) = (&mut place.replica, &mut place.liveness) else {
@@ -164,12 +164,12 @@ impl World {
         };
         let record = liveness.judge(&replica.voters(), now).record;
         replica.propose_pops(record.clone());
-        record.found.iter().for_each(|found| self.found(node, found));
+        record.found.iter().for_each(|found| self.check_finding(node, found));
         record.fenced.iter().for_each(|fenced| self.fenced(node, fenced));
         self.drain(node);
     }
 
-    fn ask_about_pops(&mut self, from: usize, asked: &[PopEpoch]) {
+    fn query_liveness(&mut self, from: usize, queried: &[PopEpoch]) {
         let life = self.nodes[from].life;
         for to in (0..self.plan.nodes).filter(|to| *to != from) {
             if self.plan.mutant == Some(Mutant::OwnEarsOnly) {
@@ -178,21 +178,30 @@ impl World {
                     epoch: pop.epoch,
                     hearing: PopHearing::Silent.into(),
                 };
-                let sightings = asked.iter().map(silent).collect();
+                let sightings = queried.iter().map(silent).collect();
                 self.handle_sightings(to, from, life, sightings);
                 continue;
             }
             for at in self.links.between(from, to, self.now) {
-                self.push(at, Due::PopsAsked { from, to, life, asked: asked.to_vec() });
+                self.push(at, Due::LivenessQuery { from, to, life, queried: queried.to_vec() });
             }
         }
     }
 
-    pub fn pops_asked(&mut self, from: usize, to: usize, life: u64, asked: &[PopEpoch]) {
+    pub fn handle_liveness_query(
+        &mut self,
+        from: usize,
+        to: usize,
+        life: u64,
+        queried: &[PopEpoch],
+    ) {
         let Some(liveness) = &self.nodes[to].liveness else { return };
-        let sightings = liveness.answer(asked, instant(self.now));
+        let sightings = liveness.answer(queried, instant(self.now));
         for at in self.links.between(to, from, self.now) {
-            self.push(at, Due::PopsSaid { from: to, to: from, life, sightings: sightings.clone() });
+            self.push(
+                at,
+                Due::LivenessReply { from: to, to: from, life, sightings: sightings.clone() },
+            );
         }
     }
 
@@ -211,7 +220,7 @@ impl World {
     }
 
     /// A leader found something: was it right?
-    fn found(&mut self, node: usize, found: &Found) {
+    fn check_finding(&mut self, node: usize, found: &Found) {
         self.trace.note(self.now, &[16, node as u64, u64::from(found.expired)], || {
             format!("node {node} found {found:?}")
         });
@@ -232,7 +241,7 @@ impl World {
         self.check_unheard(node, pop, "be given up");
         if !self.was_dead(pop) {
             let what = format!("node {node} gave {} up, which the other POP sees", POPS[pop]);
-            self.complain(Rule::Liveness, what);
+            self.report_violation(Rule::Liveness, what);
         }
     }
 
@@ -253,7 +262,7 @@ impl World {
             let nodes = self.plan.nodes;
             let what =
                 format!("node {node} let {name} {what}, which {hearing} of {nodes} nodes hear");
-            self.complain(Rule::Liveness, what);
+            self.report_violation(Rule::Liveness, what);
         }
     }
 

@@ -55,7 +55,7 @@ impl World {
         });
         self.watchers[watcher].node = Some(node);
         for update in first {
-            self.tell(watcher, Item::Update(update));
+            self.send_to_watcher(watcher, Item::Update(update));
         }
         // Few connections last.
         if self.phase == Phase::Load {
@@ -64,7 +64,7 @@ impl World {
         }
     }
 
-    fn tell(&mut self, watcher: usize, item: Item) {
+    fn send_to_watcher(&mut self, watcher: usize, item: Item) {
         let place = &mut self.watchers[watcher];
         let at = (self.now + 500 + self.rng.below(20 * MS)).max(place.last);
         place.last = at;
@@ -83,7 +83,7 @@ impl World {
             if drop && self.rng.below(16) == 0 {
                 continue;
             }
-            self.tell(watcher, Item::Update(ViewUpdate::Event(shared.as_ref().clone())));
+            self.send_to_watcher(watcher, Item::Update(ViewUpdate::Event(shared.as_ref().clone())));
         }
     }
 

@@ -9,10 +9,10 @@ use control_core::state::State;
 use proto::id::NodeId;
 use proto::raft::{Outcome, PopEpoch, PopSighting, outcome};
 
-use super::bent::Promises;
 use super::client::{self, Attempt, Client};
 use super::links::Links;
 use super::members::Change;
+use super::mutants::ReportedExpiries;
 use super::node::Node;
 use super::observe::Observed;
 use super::plan::{Fault, MS, Micros, Mutant, Plan, SECOND};
@@ -21,7 +21,7 @@ use super::trace::{Trace, sum};
 use super::watchers::{Item, Watcher};
 use super::{Counts, Report};
 use crate::linear::{Answer, History, Rule, Violation, judge};
-use crate::sim::control::{Rows, Taken, index_of, node_id};
+use crate::sim::control::{PreparedSnapshot, Rows, index_of, node_id};
 
 /// Grain of raft's time.
 const TICK: Micros = 25 * MS;
@@ -57,7 +57,7 @@ pub enum Due {
         life: u64,
     },
     /// A reader asks another node where its log ends.
-    Question {
+    LogEndQuery {
         from: usize,
         to: usize,
         round: u64,
@@ -71,12 +71,12 @@ pub enum Due {
         end: Position,
     },
     /// A client's try arrives.
-    Asked {
+    ClientRequest {
         node: usize,
         attempt: u64,
     },
     /// Its answer arrives; `None`: try again.
-    Told {
+    ClientResponse {
         attempt: u64,
         answer: Option<(Answer, u64, u64)>,
     },
@@ -118,14 +118,14 @@ pub enum Due {
         node: usize,
         epoch: u64,
     },
-    /// A leader asks another node which POPs it hears.
-    PopsAsked {
+    /// A leader asks another node whose heartbeats it receives.
+    LivenessQuery {
         from: usize,
         to: usize,
         life: u64,
-        asked: Vec<PopEpoch>,
+        queried: Vec<PopEpoch>,
     },
-    PopsSaid {
+    LivenessReply {
         from: usize,
         to: usize,
         life: u64,
@@ -175,7 +175,7 @@ pub struct World {
     pub era: usize,
     pub complaints: Vec<Violation>,
     /// For [`Mutant::HeldTooLong`].
-    pub promises: Promises,
+    pub expiries: ReportedExpiries,
     pub rng: Rng,
     pub to_read: Vec<crate::linear::Request>,
     pub counts: Counts,
@@ -206,7 +206,7 @@ impl World {
             passes_ms: None,
             era: 0,
             complaints: Vec::new(),
-            promises: Promises::default(),
+            expiries: ReportedExpiries::default(),
             rng: Rng::split(plan.seed, "world"),
             to_read: Vec::new(),
             counts: Counts::default(),
@@ -261,14 +261,14 @@ impl World {
             self.now = self.now.max(at);
             self.steps += 1;
             if self.now > self.plan.load + TIMEOUT || self.steps > STEPS_MAX {
-                self.complain(Rule::Progress, self.what_is_open());
+                self.report_violation(Rule::Progress, self.what_is_open());
                 return;
             }
-            self.happen(due);
+            self.dispatch(due);
         }
     }
 
-    pub fn complain(&mut self, rule: Rule, what: String) {
+    pub fn report_violation(&mut self, rule: Rule, what: String) {
         self.trace.note(self.now, &[], || format!("BROKEN [{rule:?}] {what}"));
         self.complaints.push(rule.broken(what));
     }
@@ -281,7 +281,7 @@ impl World {
         format!("{:?} still; unanswered {open:?}; nodes {roles:?}", self.phase)
     }
 
-    fn happen(&mut self, due: Due) {
+    fn dispatch(&mut self, due: Due) {
         let Some(due) = self.or_kept(due) else { return };
         match due {
             Due::Tick { node, life } => self.tick(node, life),
@@ -290,13 +290,15 @@ impl World {
                 self.tables(from, to, &message, at, rows);
             }
             Due::Synced { node, life } => self.synced(node, life),
-            Due::Question { from, to, round, life } => self.questioned(from, to, round, life),
+            Due::LogEndQuery { from, to, round, life } => {
+                self.handle_log_end_query(from, to, round, life)
+            }
             Due::LogEnd { from, to, round, life, end } if self.nodes[to].life == life => {
                 self.log_end(from, to, round, end);
             }
             Due::LogEnd { .. } => {}
-            Due::Asked { node, attempt } => self.asked(node, attempt),
-            Due::Told { attempt, answer } => self.told(attempt, answer),
+            Due::ClientRequest { node, attempt } => self.handle_request(node, attempt),
+            Due::ClientResponse { attempt, answer } => self.handle_response(attempt, answer),
             Due::Wake { client, timer } => self.wake(client, timer),
             Due::Echo { operation } if operation >= self.era => self.send(operation),
             Due::Echo { .. } => {}
@@ -306,8 +308,10 @@ impl World {
             Due::Beats => self.beats(),
             Due::Beat { pop, node, epoch } => self.beat(pop, node, epoch),
             Due::Broken { pop, node, epoch } => self.broken(pop, node, epoch),
-            Due::PopsAsked { from, to, life, asked } => self.pops_asked(from, to, life, &asked),
-            Due::PopsSaid { from, to, life, sightings } => {
+            Due::LivenessQuery { from, to, life, queried } => {
+                self.handle_liveness_query(from, to, life, &queried)
+            }
+            Due::LivenessReply { from, to, life, sightings } => {
                 self.handle_sightings(from, to, life, sightings)
             }
             Due::Member(change) => self.change_members(change),
@@ -324,14 +328,16 @@ impl World {
     /// is not made up for, as in the shell.
     fn or_kept(&mut self, due: Due) -> Option<Due> {
         let node = match &due {
-            Due::Tick { node, .. } | Due::Synced { node, .. } | Due::Asked { node, .. } => *node,
+            Due::Tick { node, .. } | Due::Synced { node, .. } | Due::ClientRequest { node, .. } => {
+                *node
+            }
             Due::Gone { node, .. } | Due::Beat { node, .. } | Due::Broken { node, .. } => *node,
             Due::Peer { to, .. }
             | Due::Tables { to, .. }
-            | Due::Question { to, .. }
+            | Due::LogEndQuery { to, .. }
             | Due::LogEnd { to, .. }
-            | Due::PopsAsked { to, .. }
-            | Due::PopsSaid { to, .. } => *to,
+            | Due::LivenessQuery { to, .. }
+            | Due::LivenessReply { to, .. } => *to,
             _ => return Some(due),
         };
         match &mut self.nodes[node].stopped {
@@ -353,7 +359,7 @@ impl World {
             return;
         }
         if let Err(why) = self.nodes[node].start(&self.plan, &mut self.rng, self.now) {
-            return self.complain(Rule::Halt, format!("node {node} does not start: {why}"));
+            return self.report_violation(Rule::Halt, format!("node {node} does not start: {why}"));
         }
         let life = self.nodes[node].life;
         self.trace.note(self.now, &[1, node as u64], || format!("node {node} starts"));
@@ -378,7 +384,7 @@ impl World {
         self.push(self.now + TICK, Due::Tick { node, life });
         self.drain(node);
         if self.plan.pops {
-            self.look(node);
+            self.check_liveness(node);
         }
         self.go_on();
     }
@@ -393,7 +399,10 @@ impl World {
         if let Err(why) = taken.map(drop)
             && !self.may_be_stranger(why)
         {
-            self.complain(Rule::Halt, format!("node {to} refused its honest peer {from}: {why}"));
+            self.report_violation(
+                Rule::Halt,
+                format!("node {to} refused its honest peer {from}: {why}"),
+            );
         }
         self.drain(to);
     }
@@ -412,7 +421,10 @@ impl World {
         if let Err(why) = taken.map(drop)
             && !self.may_be_stranger(why)
         {
-            self.complain(Rule::Halt, format!("node {to} refused its honest peer {from}: {why}"));
+            self.report_violation(
+                Rule::Halt,
+                format!("node {to} refused its honest peer {from}: {why}"),
+            );
         }
         self.drain(to);
     }
@@ -427,7 +439,7 @@ impl World {
         if let Some(replica) = place.replica.as_mut().filter(|_| arrive.is_empty()) {
             return replica.handle_snapshot_failed(to);
         }
-        let Some(Taken { rows, .. }) = taken else { return };
+        let Some(PreparedSnapshot { rows, .. }) = taken else { return };
         for due in arrive {
             let message = message.clone();
             let rows = rows.clone();
@@ -514,7 +526,7 @@ impl World {
                 }
             }
             ReplicaCommand::Halt { reason } => {
-                self.complain(Rule::Halt, format!("node {node} stops itself: {reason}"));
+                self.report_violation(Rule::Halt, format!("node {node} stops itself: {reason}"));
             }
         }
     }
@@ -549,7 +561,7 @@ impl World {
 
     // ------------------------------------------------------------ clients' tries at a node
 
-    fn asked(&mut self, node: usize, attempt: u64) {
+    fn handle_request(&mut self, node: usize, attempt: u64) {
         let Some(known) = self.attempts.get(&attempt).copied() else { return };
         if self.nodes[node].replica.is_none() || known.operation < self.era {
             return;
@@ -565,7 +577,7 @@ impl World {
             _ => request_id,
         };
         match client::command(&request, &id) {
-            Some(command) => self.propose(node, attempt, self.plan.bent(command)),
+            Some(command) => self.propose(node, attempt, self.plan.mutate_command(command)),
             None if request.is_local() => self.serve(node, attempt),
             None => self.read(node, attempt),
         }
@@ -599,11 +611,11 @@ impl World {
     fn question(&mut self, from: usize, to: usize, round: u64) {
         let life = self.nodes[from].life;
         for at in self.links.between(from, to, self.now) {
-            self.push(at, Due::Question { from, to, round, life });
+            self.push(at, Due::LogEndQuery { from, to, round, life });
         }
     }
 
-    fn questioned(&mut self, from: usize, to: usize, round: u64, life: u64) {
+    fn handle_log_end_query(&mut self, from: usize, to: usize, round: u64, life: u64) {
         let Some(replica) = &self.nodes[to].replica else { return };
         let end = replica.log_end();
         self.trace.note(self.now, &[14, from as u64, to as u64, end.index], || {
@@ -628,7 +640,7 @@ impl World {
             (Some(leader), Some(known)) if leader != node && known.passed_on < 3 => {
                 known.passed_on += 1;
                 for at in self.links.between(node, leader, self.now) {
-                    self.push(at, Due::Asked { node: leader, attempt });
+                    self.push(at, Due::ClientRequest { node: leader, attempt });
                 }
             }
             _ => self.reply(node, Some(attempt), None),
@@ -646,8 +658,8 @@ impl World {
         {
             number.e164 = client::number(super::plan::below(&mut self.rng, self.plan.numbers));
         }
-        let told = self.bend(attempt, client::answer(kind));
-        let answer = (told, outcome.revision, log_time_ms);
+        let result = self.mutate_answer(attempt, client::answer(kind));
+        let answer = (result, outcome.revision, log_time_ms);
         self.reply(node, Some(attempt), Some(answer));
     }
 
@@ -657,8 +669,8 @@ impl World {
         let Some(replica) = &self.nodes[node].replica else { return };
         let request = &self.history.operations[known.operation].request;
         let state = replica.state();
-        let told = self.promises.shown(client::look(state, request));
-        let answer = (told, state.revision().0, state.log_time_ms());
+        let result = self.expiries.shown(client::read(state, request));
+        let answer = (result, state.revision().0, state.log_time_ms());
         self.reply(node, Some(attempt), Some(answer));
     }
 
@@ -668,7 +680,7 @@ impl World {
             format!("node {node} answers try {attempt}: {answer:?}")
         });
         if let Some(at) = self.links.client(self.now) {
-            self.push(at, Due::Told { attempt, answer });
+            self.push(at, Due::ClientResponse { attempt, answer });
         }
     }
 

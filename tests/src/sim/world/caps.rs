@@ -65,7 +65,7 @@ impl World {
         let Some(mut report) = report else { return };
         if mutation == Some(Mutation::ParkNothing) {
             report.heard_ms = u64::MAX;
-            report.uses.iter_mut().for_each(|said| said.moved_calls = 0);
+            report.uses.iter_mut().for_each(|usage| usage.moved_calls = 0);
         }
         self.carry(region, Leasing::Report(region, report));
     }

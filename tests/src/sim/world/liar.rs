@@ -53,10 +53,10 @@ impl World {
         wire: Wire,
         event: &StreamEvent,
     ) {
-        let StreamEvent::Message(CallMessage { kind: Some(Kind::Guard(said)) }) = event else {
+        let StreamEvent::Message(CallMessage { kind: Some(Kind::Guard(guard)) }) = event else {
             return;
         };
-        let Some(Guarding::Capsule(bytes)) = &said.kind else { return };
+        let Some(Guarding::Capsule(bytes)) = &guard.kind else { return };
         let capsule = Capsule::decode(bytes.as_slice()).expect("the others are honest");
         let Some(third) = (0..REGIONS).find(|region| ![liar, owner].contains(region)) else {
             return;
@@ -73,20 +73,20 @@ impl World {
         self.send_on_stream(liar, &feed, message(guarding(Guarding::Taken(taken))));
 
         // It passes the capsule off as its own, hands that over, and says that the real one is void.
-        let mut said = vec![
+        let mut forged = vec![
             Guarding::Open(GuardOpen { epoch }),
             Guarding::Capsule(bytes.clone()),
             Guarding::Handover(Handover { half: half.clone(), within_ms: 0 }),
             Guarding::End(CapsuleEnd { half, taken_from: taken_from.clone() }),
         ];
         if self.lies.flooded.insert(third) {
-            said.extend(flood(&capsule));
+            forged.extend(flood(&capsule));
         }
-        self.lie(liar, third, said.into_iter().map(guarding).collect());
+        self.send_forged(liar, third, forged.into_iter().map(guarding).collect());
 
         // It joins the other half without a verdict, and hangs up.
         let rejoin = CallRejoin { call_id, epoch, egress, stream: 1, taken_from, declined: false };
-        self.lie(liar, third, vec![Kind::Rejoin(rejoin), Kind::Bye(CallBye::default())]);
+        self.send_forged(liar, third, vec![Kind::Rejoin(rejoin), Kind::Bye(CallBye::default())]);
 
         // It calls a number through a trunk to which no route leads it.
         let setup = CallSetup {
@@ -98,15 +98,15 @@ impl World {
             media: capsule.far,
             ..CallSetup::default()
         };
-        self.lie(liar, third, vec![Kind::Setup(Box::new(setup))]);
+        self.send_forged(liar, third, vec![Kind::Setup(Box::new(setup))]);
     }
 
-    fn lie(&mut self, liar: usize, to: usize, said: Vec<Kind>) {
+    fn send_forged(&mut self, liar: usize, to: usize, forged: Vec<Kind>) {
         self.lies.streams += 1;
         let number = FIRST_STREAM + self.lies.streams;
         let stream = CallStream { peer: pop_id(to), number, initiator: Initiator::Local };
         self.open_stream(liar, stream.clone());
-        for kind in said {
+        for kind in forged {
             self.send_on_stream(liar, &stream, message(kind));
         }
     }

@@ -45,7 +45,7 @@ impl World {
         let Some(link) = self.links.get_mut(&ends).filter(|link| link.up) else { return };
         let Some(deaf) = link.streams.get_mut(&wire) else { return };
         if event == StreamEvent::Closed {
-            // Who finishes a stream is told nothing more about it.
+            // The end that finishes a stream gets no more events for it.
             deaf.insert(region);
         }
         if cut {
@@ -117,7 +117,7 @@ impl World {
 
     // ------------------------------------------------------------ faults
 
-    pub(super) fn break_down(&mut self, fault: Fault) {
+    pub(super) fn inject_fault(&mut self, fault: Fault) {
         self.trace.note(self.now, format_args!("{fault:?}"), &[]);
         let lasts = match fault {
             Fault::Cut(ends, lasts) => {

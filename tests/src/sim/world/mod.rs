@@ -121,7 +121,7 @@ struct Link {
     changes: u64,
     /// What waits for the way to be free.
     waiting: Vec<(usize, Wire, StreamEvent)>,
-    /// Streams that live, and which of their ends hear no more.
+    /// Open streams, and which of their ends no longer receive.
     streams: BTreeMap<Wire, BTreeSet<usize>>,
 }
 
@@ -238,11 +238,11 @@ impl World {
         let next = next.unwrap_or(self.now).max(self.now);
         self.steps_now = if next > self.now { 0 } else { self.steps_now + 1 };
         self.now = next;
-        assert!(self.steps_now < STEPS_MAX, "time stands still: {}", self.impatient());
+        assert!(self.steps_now < STEPS_MAX, "time stands still: {}", self.describe_timers());
         let now = self.now;
         while let Some(entry) = self.queue.first_entry().filter(|entry| entry.key().0 <= now) {
             let due = entry.remove();
-            self.happen(due);
+            self.dispatch(due);
         }
         for region in 0..REGIONS {
             let up = self.pops.get(region).filter(|node| node.is_up);
@@ -262,8 +262,8 @@ impl World {
         self.operate();
     }
 
-    /// Who wants to be woken in the past, again and again.
-    fn impatient(&self) -> String {
+    /// Lists the timers of all nodes, to find one that stays in the past.
+    fn describe_timers(&self) -> String {
         let mut who = Vec::new();
         for node in &self.pops {
             who.push(format!("{} calls {:?}", node.id, node.pop.poll_timeout()));
@@ -279,7 +279,7 @@ impl World {
         self.queue.insert((at, self.queued), due);
     }
 
-    fn happen(&mut self, due: Due) {
+    fn dispatch(&mut self, due: Due) {
         let now = self.now;
         match due {
             Due::Udp { from, to, bytes } => self.udp(from, to, &bytes),
@@ -320,7 +320,7 @@ impl World {
             Due::Verdict { pop, epoch } => self.verdict(pop, epoch),
             Due::Beat { pop } => self.beat(pop),
             Due::Lease(leasing) => self.lease(leasing),
-            Due::Fault(fault) => self.break_down(fault),
+            Due::Fault(fault) => self.inject_fault(fault),
             Due::Healed(fault) => self.heal(fault),
         }
     }

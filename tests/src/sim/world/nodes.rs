@@ -6,7 +6,7 @@ use pop_core::view::ViewUpdate;
 use proto::id::{Epoch, NodeId};
 use proto::time::Duration;
 
-use super::super::control::{ControlNode, Taken, index_of};
+use super::super::control::{ControlNode, PreparedSnapshot, index_of};
 use super::super::net::{REGIONS, StreamKind};
 use super::super::operator::POPS;
 use super::{Due, WATCH_AGAIN, World};
@@ -79,7 +79,7 @@ impl World {
                 }
                 if self.operator.waits_for(index, life, proposal) {
                     self.operator.handle_outcome(&outcome);
-                    self.tell_epochs();
+                    self.send_epochs();
                 }
             }
             ReplicaCommand::ProposalLost { proposal } => {
@@ -108,7 +108,7 @@ impl World {
         let life = self.control.get(there).map_or(0, |node| node.life);
         let taken = self.control.get(index).and_then(|node| node.taken.clone());
         let taken = taken.filter(|taken| taken.at == at && self.net.raft_passes(index, there));
-        if let Some(Taken { rows, .. }) = taken {
+        if let Some(PreparedSnapshot { rows, .. }) = taken {
             let when = self.net.ordered(index, there, StreamKind::Raft, self.now);
             self.schedule(when, Due::Tables { from: index, to: there, life, message, at, rows });
         } else if let Some(replica) = self.control.get_mut(index).and_then(|n| n.replica.as_mut()) {
@@ -147,7 +147,7 @@ impl World {
         self.on_control(index, life, |_| {});
     }
 
-    pub(super) fn tell_epochs(&mut self) {
+    pub(super) fn send_epochs(&mut self) {
         let now = self.now;
         for (region, name) in POPS.into_iter().enumerate() {
             if let (Some(epoch), Some(node)) =

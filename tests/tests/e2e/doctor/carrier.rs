@@ -15,7 +15,7 @@ const CRYPTO: &str =
 pub(super) const ELSEWHERE: Ipv4Addr = Ipv4Addr::new(127, 8, 0, 2);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Habit {
+pub(super) enum Quirk {
     None,
     MediaFromElsewhere,
     NoAck,
@@ -38,15 +38,15 @@ struct Order {
 pub(super) struct Carrier(Sender<Order>);
 
 impl Carrier {
-    pub(super) fn start(ip: IpAddr, habit: Habit) -> Result<Self> {
+    pub(super) fn start(ip: IpAddr, quirk: Quirk) -> Result<Self> {
         let sip = UdpSocket::bind((ip, 5060))?;
         sip.set_read_timeout(Some(PACKET))?;
-        let from = if habit == Habit::MediaFromElsewhere { ELSEWHERE.into() } else { ip };
+        let from = if quirk == Quirk::MediaFromElsewhere { ELSEWHERE.into() } else { ip };
         let rtp = UdpSocket::bind((from, 0))?;
         let (sender, orders) = mpsc::channel();
         let port = rtp.local_addr()?.port();
         let switch =
-            Switch { ip, port, habit, sip, rtp, streams: BTreeMap::new(), held: Vec::new() };
+            Switch { ip, port, quirk, sip, rtp, streams: BTreeMap::new(), held: Vec::new() };
         std::thread::spawn(move || switch.run(&orders).expect("the carrier works"));
         Ok(Self(sender))
     }
@@ -59,7 +59,7 @@ impl Carrier {
 struct Switch {
     ip: IpAddr,
     port: u16,
-    habit: Habit,
+    quirk: Quirk,
     sip: UdpSocket,
     rtp: UdpSocket,
     /// Each Call-ID has the address that its sound goes to.
@@ -106,11 +106,11 @@ impl Switch {
     }
 
     fn speak(&self, sequence: u16) -> Result<()> {
-        let (kind, payload) = match self.habit {
-            Habit::KeysAsType96 if sequence.is_multiple_of(100) => (96, vec![5, 0x8a, 3, 32]),
-            Habit::AudioAsType3 => (3, vec![0xd5; 33]),
+        let (kind, payload) = match self.quirk {
+            Quirk::KeysAsType96 if sequence.is_multiple_of(100) => (96, vec![5, 0x8a, 3, 32]),
+            Quirk::AudioAsType3 => (3, vec![0xd5; 33]),
             // To the receiver, a packet under another key is noise with a tag.
-            Habit::WrongKey => (0, (0..170).collect()),
+            Quirk::WrongKey => (0, (0..170).collect()),
             _ => (0, vec![0x55; 160]),
         };
         let mut packet = vec![0x80_u8, kind];
@@ -128,9 +128,9 @@ impl Switch {
     fn tail(&self, direction: Option<&str>) -> String {
         let Some(direction) = direction else { return "Content-Length: 0\r\n\r\n".to_owned() };
         let Self { ip, port, .. } = self;
-        let formats = match self.habit {
-            Habit::GsmOnly => format!("RTP/AVP 3\r\na=rtpmap:3 GSM/8000\r\n{CRYPTO}"),
-            Habit::WrongKey => format!("RTP/SAVP 0\r\n{CRYPTO}"),
+        let formats = match self.quirk {
+            Quirk::GsmOnly => format!("RTP/AVP 3\r\na=rtpmap:3 GSM/8000\r\n{CRYPTO}"),
+            Quirk::WrongKey => format!("RTP/SAVP 0\r\n{CRYPTO}"),
             _ => "RTP/AVP 0 101\r\na=rtpmap:101 telephone-event/8000\r\n".to_owned(),
         };
         let version = if direction == "sendrecv" { 1 } else { 2 };
@@ -161,7 +161,7 @@ impl Switch {
             "From: <sip:+493023125000@{ip}>;tag=a\nTo: <sip:{number}@{pop}>\nCall-ID: {ip}-{call}"
         );
         let mut invite = self.head("INVITE", 1, &dialog);
-        if self.habit == Habit::NoRefresh {
+        if self.quirk == Quirk::NoRefresh {
             invite += "Supported: timer\r\nSession-Expires: 90;refresher=uac\r\n";
         }
         self.sip.send_to((invite + &self.tail(Some("sendrecv"))).as_bytes(), pop)?;
@@ -178,16 +178,16 @@ impl Switch {
     fn take_response(&mut self, response: &str, pop: SocketAddr) -> Result<()> {
         let cseq = field(response, "CSeq: ").strip_suffix(" INVITE");
         let Some(cseq) = cseq.filter(|_| !response.starts_with("SIP/2.0 1")) else { return Ok(()) };
-        if self.habit != Habit::NoAck {
+        if self.quirk != Quirk::NoAck {
             let ack = self.head("ACK", cseq.parse()?, response) + &self.tail(None);
             self.sip.send_to(ack.as_bytes(), pop)?;
         }
-        if response.starts_with("SIP/2.0 401") && self.habit == Habit::GuessesPasswords {
+        if response.starts_with("SIP/2.0 401") && self.quirk == Quirk::GuessesPasswords {
             self.guess(response, pop)?;
         }
         if response.starts_with("SIP/2.0 200")
             && self.connect(response)?
-            && self.habit == Habit::HangsUpOnHold
+            && self.quirk == Quirk::HangsUpOnHold
         {
             let hold = self.head("INVITE", 2, response) + &self.tail(Some("sendonly"));
             self.sip.send_to(hold.as_bytes(), pop)?;
@@ -201,9 +201,9 @@ impl Switch {
         let to = field(challenge, "To: ");
         let uri = to.split(['<', '>']).nth(1).unwrap_or_default();
         let head = self.head("INVITE", 2, &challenge.replace(to, &format!("<{uri}>")));
-        let asked = field(challenge, "WWW-Authenticate: ");
+        let parameters = field(challenge, "WWW-Authenticate: ");
         let guess = format!(
-            "{head}Authorization: {asked}, username=\"anna\", uri=\"{uri}\", nc=00000001, cnonce=\"c\", \
+            "{head}Authorization: {parameters}, username=\"anna\", uri=\"{uri}\", nc=00000001, cnonce=\"c\", \
              response=\"{:064}\"\r\n{}",
             0,
             self.tail(Some("sendrecv"))
@@ -221,7 +221,7 @@ impl Switch {
             Some("ACK") => return Ok(()),
             Some("BYE") => _ = self.streams.remove(id),
             Some("REGISTER") => status = "403 Forbidden",
-            Some("INVITE") if self.habit == Habit::GsmOnly => status = "488 Not Acceptable Here",
+            Some("INVITE") if self.quirk == Quirk::GsmOnly => status = "488 Not Acceptable Here",
             Some("INVITE") => {
                 self.connect(request)?;
                 direction =
@@ -231,7 +231,7 @@ impl Switch {
         }
         let seen = pop.ip().to_string();
         let via =
-            via.replace(&seen, if self.habit == Habit::RewritesVia { "192.0.2.77" } else { &seen });
+            via.replace(&seen, if self.quirk == Quirk::RewritesVia { "192.0.2.77" } else { &seen });
         let tag = if to.contains(";tag=") { "" } else { ";tag=b" };
         let head = format!(
             "SIP/2.0 {status}\r\nVia: {via};received={seen}\r\nFrom: {from}\r\nTo: {to}{tag}\r\n\

@@ -14,7 +14,7 @@ use serde_json::Value;
 use tests::host::Host;
 use tests::peers::eventually;
 
-use self::carrier::{ELSEWHERE, Habit};
+use self::carrier::{ELSEWHERE, Quirk};
 use self::ward::{Ward, shell};
 use crate::run;
 
@@ -72,7 +72,7 @@ async fn finds(mesh: &Mesh, words: &str, planted: &[String]) -> Result<BTreeMap<
     }
 }
 
-async fn says(mesh: &Mesh, words: &str, code: i32, parts: &[&str]) -> Result<()> {
+async fn expect_output(mesh: &Mesh, words: &str, code: i32, parts: &[&str]) -> Result<()> {
     // On a busy machine a node may be missing from one answer.
     eventually(&format!("it says {parts:?} and exits with {code}"), TIMEOUT, async || {
         let (ended, printed) = meshctl(mesh, words).await?;
@@ -106,7 +106,8 @@ fn faults_of_carriers_are_named_until_they_are_mended() {
         let fix = format!("trunks set t1 sources+={ELSEWHERE}");
         let offer = "GSM/8000";
         let parts = [fix.as_str(), offer, "trunk t2 at fra1, calls hurt: 2", "192.0.2.77"];
-        says(mesh, &format!("doctor fra1 --bundle {}", bundle.display()), 1, &parts).await?;
+        expect_output(mesh, &format!("doctor fra1 --bundle {}", bundle.display()), 1, &parts)
+            .await?;
         let bundle = std::fs::read_to_string(bundle)?;
         assert!(
             bundle.contains("softirq_percent")
@@ -117,9 +118,9 @@ fn faults_of_carriers_are_named_until_they_are_mended() {
         finds(mesh, "doctor t2", &planted[1..2]).await?;
         let call = found[&planted[0]]["calls"][0].as_str().unwrap_or_default();
         finds(mesh, &format!("doctor {call}"), &planted[..1]).await?;
-        says(mesh, "doctor t9", 1, &["\"t9\" is no POP, no trunk"]).await?;
-        says(mesh, "health", 1, &["leader", "serving", "Trunks: 5, of which 4"]).await?;
-        says(mesh, "top", 0, &["3/1000", "t0"]).await?;
+        expect_output(mesh, "doctor t9", 1, &["\"t9\" is no POP, no trunk"]).await?;
+        expect_output(mesh, "health", 1, &["leader", "serving", "Trunks: 5, of which 4"]).await?;
+        expect_output(mesh, "top", 0, &["3/1000", "t0"]).await?;
 
         // The fix that it printed works at once. What merely stopped ages out; a call in progress does not.
         let fix = found[&planted[3]]["fix"].as_str().and_then(|fix| fix.split("meshctl ").nth(1));
@@ -145,12 +146,12 @@ fn long_each_cause_is_named_and_none_on_a_healthy_mesh() {
         for code in CAUSES.split(' ').chain(DEFENCES.split(' ')) {
             planted.push(format!("{code} {}", ward.plant(code).await?));
         }
-        planted.push(format!("media_mismatch {}", ward.callee(Habit::GsmOnly).await?));
-        planted.push(format!("media_mismatch {}", ward.caller(Habit::AudioAsType3, 1).await?));
+        planted.push(format!("media_mismatch {}", ward.callee(Quirk::GsmOnly).await?));
+        planted.push(format!("media_mismatch {}", ward.caller(Quirk::AudioAsType3, 1).await?));
         finds(&ward.mesh, "doctor", &planted).await?;
         let evidence =
             ["it sees us at 127.8.0.1", "payload type: 96", "of another key", "leaves by up1"];
-        says(&ward.mesh, "doctor", 1, &evidence).await?;
+        expect_output(&ward.mesh, "doctor", 1, &evidence).await?;
 
         let programs = ward.mesh.bin_dir().display();
         let dir = ward.mesh.dir().display();
@@ -214,15 +215,16 @@ fn long_without_a_quorum_the_rest_is_shown_and_the_missing_are_named() {
         ] {
             assert!(found.contains_key(name), "{name} is not in {found:?}");
         }
-        says(
+        expect_output(
             &ward.mesh,
             "health",
             1,
             &["no_quorum", "Missing: sin1", "Missing: control-2", "2/1000"],
         )
         .await?;
-        says(&ward.mesh, "top --count 2 --every 1s", 0, &["Missing: sin1", "2/1000"]).await?;
+        expect_output(&ward.mesh, "top --count 2 --every 1s", 0, &["Missing: sin1", "2/1000"])
+            .await?;
         ward.mesh.kill(&Node::Control(3))?;
-        says(&ward.mesh, "health", 3, &["no control node"]).await
+        expect_output(&ward.mesh, "health", 3, &["no control node"]).await
     });
 }

@@ -15,7 +15,7 @@ use chaos::lab::{Mesh, Node, Topology, bin_dir};
 use proto::control::{Route, RouteCandidate};
 
 use super::TIMEOUT;
-use super::carrier::{Carrier, Habit};
+use super::carrier::{Carrier, Quirk};
 
 /// fra1 has an address on the first of two upstreams, which lead nowhere.
 const NETWORK: &str = "
@@ -103,7 +103,7 @@ impl Ward {
 
     async fn open(mesh: Mesh) -> Result<Self> {
         let mut ward = Self { tracer: None, carriers: Vec::new(), squatters: Vec::new(), mesh };
-        ward.line("fra1", Habit::None, "").await?;
+        ward.line("fra1", Quirk::None, "").await?;
         ward.call(GOOD, "fra1", GOOD, 1).await?;
         Ok(ward)
     }
@@ -112,11 +112,11 @@ impl Ward {
         self.mesh.meshctl(&words.split_whitespace().collect::<Vec<_>>()).await
     }
 
-    async fn line(&mut self, pop: &str, habit: Habit, flags: &str) -> Result<Line> {
+    async fn line(&mut self, pop: &str, quirk: Quirk, flags: &str) -> Result<Line> {
         let line = Line(self.carriers.len().try_into()?);
         let name = line.name();
         let ip = line.ip();
-        self.carriers.push(Carrier::start(ip, habit)?);
+        self.carriers.push(Carrier::start(ip, quirk)?);
         self.order(&format!("trunks put {name} --pop {pop} --host {ip} --source {ip} {flags}"))
             .await?;
         Ok(line)
@@ -143,13 +143,13 @@ impl Ward {
         Ok(from.name())
     }
 
-    pub(super) async fn caller(&mut self, habit: Habit, calls: usize) -> Result<String> {
-        let line = self.line("fra1", habit, "").await?;
+    pub(super) async fn caller(&mut self, quirk: Quirk, calls: usize) -> Result<String> {
+        let line = self.line("fra1", quirk, "").await?;
         self.call(line, "fra1", GOOD, calls).await
     }
 
-    pub(super) async fn callee(&mut self, habit: Habit) -> Result<String> {
-        let line = self.line("fra1", habit, "").await?;
+    pub(super) async fn callee(&mut self, quirk: Quirk) -> Result<String> {
+        let line = self.line("fra1", quirk, "").await?;
         self.call(GOOD, "fra1", line, 1).await?;
         Ok(line.name())
     }
@@ -163,17 +163,17 @@ impl Ward {
     /// Plants the fault that has this code, and returns the trunk or node that is to be blamed.
     pub(super) async fn plant(&mut self, code: &str) -> Result<String> {
         match code {
-            "media_from_elsewhere" => self.caller(Habit::MediaFromElsewhere, 1).await,
-            "ack_missing" => self.caller(Habit::NoAck, 1).await,
-            "session_timeout" => self.caller(Habit::NoRefresh, 1).await,
-            "cut_on_hold" => self.caller(Habit::HangsUpOnHold, 3).await,
-            "media_mismatch" => self.caller(Habit::GsmOnly, 2).await,
-            "srtp_wrong_key" => self.caller(Habit::WrongKey, 1).await,
-            "dtmf_lost" => self.caller(Habit::KeysAsType96, 1).await,
-            "sip_alg" => self.callee(Habit::RewritesVia).await,
+            "media_from_elsewhere" => self.caller(Quirk::MediaFromElsewhere, 1).await,
+            "ack_missing" => self.caller(Quirk::NoAck, 1).await,
+            "session_timeout" => self.caller(Quirk::NoRefresh, 1).await,
+            "cut_on_hold" => self.caller(Quirk::HangsUpOnHold, 3).await,
+            "media_mismatch" => self.caller(Quirk::GsmOnly, 2).await,
+            "srtp_wrong_key" => self.caller(Quirk::WrongKey, 1).await,
+            "dtmf_lost" => self.caller(Quirk::KeysAsType96, 1).await,
+            "sip_alg" => self.callee(Quirk::RewritesVia).await,
             "source_banned" => {
                 let line = self
-                    .line("fra1", Habit::GuessesPasswords, "--inbound-auth anna:secret")
+                    .line("fra1", Quirk::GuessesPasswords, "--inbound-auth anna:secret")
                     .await?;
                 self.call(line, "fra1", GOOD, 12).await
             }
@@ -182,24 +182,24 @@ impl Ward {
                 shell(&format!(
                     "nft add rule ip lab wall ip daddr {ip} udp dport 20000-29999 drop"
                 ))?;
-                let one = self.line("lon1", Habit::None, "").await?;
-                let other = self.line("lon1", Habit::None, "").await?;
+                let one = self.line("lon1", Quirk::None, "").await?;
+                let other = self.line("lon1", Quirk::None, "").await?;
                 self.call(one, "lon1", other, 1).await.map(|_| "lon1".to_owned())
             }
             "media_ports_used_up" => {
                 for port in 20_000..20_400 {
                     self.squatters.push(UdpSocket::bind((self.mesh.site("sin1")?.sip.ip(), port))?);
                 }
-                let line = self.line("sin1", Habit::None, "").await?;
+                let line = self.line("sin1", Quirk::None, "").await?;
                 self.call(line, "sin1", GOOD, 1).await.map(|_| "sin1".to_owned())
             }
             "overloaded" => {
-                let line = self.line("lon1", Habit::None, "").await?;
+                let line = self.line("lon1", Quirk::None, "").await?;
                 self.call(line, "lon1", line, 5).await.map(|_| "lon1".to_owned())
             }
             "calls_to_closed_pop" => {
                 self.order("pop cordon iad1").await?;
-                let line = self.line("iad1", Habit::None, "").await?;
+                let line = self.line("iad1", Quirk::None, "").await?;
                 self.call(line, "iad1", GOOD, 3).await
             }
             "control_disk_slow" => self.slow_disk().await,
@@ -212,7 +212,7 @@ impl Ward {
 
     /// The carrier of these does nothing wrong.
     async fn plant_around_trunk(&mut self, code: &str) -> Result<String> {
-        let line = self.line("fra1", Habit::None, "").await?;
+        let line = self.line("fra1", Quirk::None, "").await?;
         let name = line.name();
         let ip = line.ip();
         let (rule, order) = match code {

@@ -38,7 +38,9 @@ fn carriers_speak_tls() {
     run(async {
         let stage = Stage::start().await?;
         let call = stage.dial(FRA);
-        stage.wait_for("the call is up", "pop_srtp_opened_packets_total", |n| n > 0.0).await?;
+        stage
+            .wait_for_metric("the call is up", "pop_srtp_opened_packets_total", |n| n > 0.0)
+            .await?;
         stage.put("openssl", stage.peer, "").await?;
         rfc5246_a_caller_must_show_its_certificate_where_the_trunk_says_so(&stage).await?;
         rfc8446_a_trunk_may_insist_on_the_newer_version(&stage).await?;
@@ -113,7 +115,9 @@ async fn certificates_change_under_calls(stage: &Stage) -> Result<()> {
     stage.scene.mesh.carrier_certificate("second", &["second.test", "renewed.test"])?;
     stage.wait_for_log("new SIP certificates are in use").await?;
     assert_eq!(stage.invite(renewed).await?, ADMITTED);
-    stage.wait_for("the end is told", "pop_sip_certificate_left_seconds", |left| left > 0.0).await
+    stage
+        .wait_for_metric("the end is told", "pop_sip_certificate_left_seconds", |left| left > 0.0)
+        .await
 }
 
 /// The server takes one connection at a time, shows the right certificate only if it is asked for it, and
@@ -133,8 +137,8 @@ async fn a_callee_is_checked_and_its_connection_reused(stage: &Stage) -> Result<
         ("tls.only_tls13=true", "no TLS version or cipher in common"),
     ] {
         stage.put("openssl", peer, settings).await?;
-        let said = mesh.meshctl_command(&["trunks", "test", "carrier-openssl"]).output().await?;
-        assert!(String::from_utf8_lossy(&said.stdout).contains(words), "{said:?}");
+        let printed = mesh.meshctl_command(&["trunks", "test", "carrier-openssl"]).output().await?;
+        assert!(String::from_utf8_lossy(&printed.stdout).contains(words), "{printed:?}");
     }
     stage.scene.route("1202", &["openssl"]).await?;
     stage
@@ -149,9 +153,9 @@ async fn a_callee_is_checked_and_its_connection_reused(stage: &Stage) -> Result<
 async fn open_connections_follow_their_trunk(stage: &Stage) -> Result<()> {
     let agent = stage.agent.address().ip();
     stage.put("agent", agent, "tls.mutual=true tls.server_name=moved.test").await?;
-    let said =
+    let printed =
         stage.scene.mesh.meshctl_command(&["trunks", "test", "carrier-agent"]).output().await?;
-    assert!(String::from_utf8_lossy(&said.stdout).contains("not for moved.test"), "{said:?}");
+    assert!(String::from_utf8_lossy(&printed.stdout).contains("not for moved.test"), "{printed:?}");
     stage.dial(FRA);
     eventually("the agent is refused", TIMEOUT, async || {
         Ok(stage
@@ -181,9 +185,9 @@ async fn rfc3581_check_compares_with_what_a_peer_sees(stage: &Stage) -> Result<(
             .arg(&file)
             .output()
             .await?;
-        let said = String::from_utf8(output.stderr)?;
-        assert!(said.contains(&format!("sees {}, {words}", stage.pop.ip())), "{said}");
-        assert_eq!(output.status.success(), advertise.is_empty(), "{said}");
+        let printed = String::from_utf8(output.stderr)?;
+        assert!(printed.contains(&format!("sees {}, {words}", stage.pop.ip())), "{printed}");
+        assert_eq!(output.status.success(), advertise.is_empty(), "{printed}");
     }
     Ok(())
 }
@@ -290,7 +294,12 @@ impl Stage {
         read_lines(&mut client, "SIP/2.0 4", 1).await
     }
 
-    async fn wait_for(&self, what: &str, metric: &str, holds: fn(f64) -> bool) -> Result<()> {
+    async fn wait_for_metric(
+        &self,
+        what: &str,
+        metric: &str,
+        holds: fn(f64) -> bool,
+    ) -> Result<()> {
         let node = Node::pop("fra1");
         eventually(what, TIMEOUT, async || {
             Ok(holds(self.scene.metric(&node, metric).await?).then_some(()))

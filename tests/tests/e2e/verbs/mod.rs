@@ -71,8 +71,8 @@ async fn hear_fallback(stage: &mut Stage, app: &Process, reason: &str, words: &s
     stage.call().await?;
     stage.hear(PROMPT).await?;
     stage.anna.hang_up().await?;
-    let told = requests(app, 2, |request| request["ErrorReason"] == reason).await?;
-    for (request, path) in told.iter().zip(["fallback", "status"]) {
+    let callbacks = requests(app, 2, |request| request["ErrorReason"] == reason).await?;
+    for (request, path) in callbacks.iter().zip(["fallback", "status"]) {
         assert!(
             request["path"] == path && request["ErrorMessage"].to_string().contains(words),
             "{request}"

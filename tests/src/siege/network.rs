@@ -5,28 +5,28 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-/// Tells the inner process the name of its field.
+/// Passes the name of the network to the inner process.
 pub(super) const VARIABLE: &str = "VOXMESH_FIELD";
 pub(super) const NODES: usize = 3;
 
 /// The namespaces of a run. The one that built them removes them.
-pub(super) struct Field {
+pub(super) struct Network {
     name: String,
     built: bool,
 }
 
-impl Field {
+impl Network {
     /// Makes namespaces and links.
     pub(super) fn build() -> Result<Self> {
-        let field = Self { name: format!("siege{}", std::process::id()), built: true };
-        let hub = field.hub();
+        let network = Self { name: format!("siege{}", std::process::id()), built: true };
+        let hub = network.hub();
         ip(&["netns", "add", &hub])?;
         ip(&["-n", &hub, "link", "set", "lo", "up"])?;
         ip(&["-n", &hub, "link", "add", "br0", "type", "bridge"])?;
         ip(&["-n", &hub, "address", "add", "10.77.0.254/24", "dev", "br0"])?;
         ip(&["-n", &hub, "link", "set", "br0", "up"])?;
         for node in 0..NODES {
-            let namespace = field.namespace(node);
+            let namespace = network.namespace(node);
             let port = port(node);
             ip(&["netns", "add", &namespace])?;
             let pair = ["type", "veth", "peer", "name", "eth0", "netns", &namespace];
@@ -37,7 +37,7 @@ impl Field {
             ip(&["-n", &namespace, "address", "add", &net, "dev", "eth0"])?;
             ip(&["-n", &namespace, "link", "set", "eth0", "up"])?;
         }
-        Ok(field)
+        Ok(network)
     }
 
     /// The one this process was started in.
@@ -79,7 +79,7 @@ impl Field {
     }
 }
 
-impl Drop for Field {
+impl Drop for Network {
     fn drop(&mut self) {
         if self.built {
             for name in (0..NODES).map(|node| self.namespace(node)).chain([self.hub()]) {

@@ -1,4 +1,4 @@
-//! Planted bugs of what is asked of the state and what clients are told of it.
+//! Planted bugs in the commands that reach the state and in the answers to clients.
 
 use std::collections::BTreeMap;
 
@@ -10,15 +10,15 @@ use super::plan::{Mutant, Plan};
 use super::world::World;
 use crate::linear::{Answer, Request};
 
-/// Reservations last so many times longer than is told.
+/// Reservations last this many times longer than reported.
 const TIMES: u64 = 8;
 
-/// When reservations were said to end.
+/// The expiry that was reported for each reservation.
 #[derive(Debug, Default)]
-pub struct Promises(BTreeMap<String, u64>);
+pub struct ReportedExpiries(BTreeMap<String, u64>);
 
-impl Promises {
-    /// What a read shows, with the end that was told.
+impl ReportedExpiries {
+    /// What a read shows, with the reported expiry.
     pub fn shown(&self, answer: Answer) -> Answer {
         match answer {
             Answer::Number(Some(mut held)) if held.state() == NumberState::Reserved => {
@@ -34,7 +34,7 @@ impl Promises {
 
 impl Plan {
     /// A client's command as a planted bug makes it.
-    pub fn bent(&self, mut command: Command) -> Command {
+    pub fn mutate_command(&self, mut command: Command) -> Command {
         match (self.mutant, &mut command.kind) {
             (Some(Mutant::HeldTooLong), Some(Kind::ReserveNumbers(reserve))) => {
                 reserve.duration_ms *= TIMES;
@@ -51,8 +51,8 @@ impl Plan {
 }
 
 impl World {
-    /// An answer as a planted bug tells it.
-    pub fn bend(&mut self, attempt: u64, answer: Answer) -> Answer {
+    /// An answer as a planted bug changes it.
+    pub fn mutate_answer(&mut self, attempt: u64, answer: Answer) -> Answer {
         let Some(operation) = self.attempts.get(&attempt).map(|known| known.operation) else {
             return answer;
         };
@@ -64,12 +64,12 @@ impl World {
                 Answer::Reservation(mut made),
             ) => {
                 made.until_ms -= duration_ms * (TIMES - 1);
-                self.promises.0.insert(made.id.clone(), made.until_ms);
+                self.expiries.0.insert(made.id.clone(), made.until_ms);
                 Answer::Reservation(made)
             }
-            (Some(Mutant::HeldTooLong), Request::Extend { .. }, Answer::Reservation(told)) => {
-                self.promises.0.remove(&told.id);
-                Answer::Reservation(told)
+            (Some(Mutant::HeldTooLong), Request::Extend { .. }, Answer::Reservation(reported)) => {
+                self.expiries.0.remove(&reported.id);
+                Answer::Reservation(reported)
             }
             (Some(Mutant::PartOfMany), Request::AllocateSome { .. }, Answer::Numbers(_))
                 if operation % 2 == 0 =>

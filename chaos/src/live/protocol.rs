@@ -8,30 +8,30 @@ use crate::drill::file::Regions;
 use crate::drill::{duration, percent};
 use crate::wan::Profile;
 
-/// A question or an order.
+/// A request to the lab.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
-pub enum Order {
-    /// Nodes and ways.
+pub enum Request {
+    /// List nodes and links.
     Show,
-    /// Change ways.
+    /// Change links.
     Link {
         /// An end: `fra1` or `fra1/1`.
         from: String,
         /// An end, or `all`.
         to: String,
-        /// Not the other way, too.
+        /// Leave the opposite direction unchanged.
         one_way: bool,
         /// How they are from now on.
         quality: Quality,
     },
-    /// What a drill can do.
+    /// Inject a fault.
     Do {
         /// `kill`, …
         verb: String,
         /// `pop fra1`, …
         what: String,
-        /// Take it back.
+        /// Undo the fault.
         undo: bool,
     },
     /// End.
@@ -40,7 +40,7 @@ pub enum Order {
 
 /// The answer.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct Response {
     /// Why it was not done.
     pub error: Option<String>,
     /// For people.
@@ -49,38 +49,38 @@ pub struct Answer {
     pub facts: serde_json::Value,
 }
 
-/// How good a way is, as people write it; what is not said stays as it was.
+/// Link settings as text; omitted ones keep their values.
 #[derive(Args, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Quality {
-    /// One-way delay, as 80ms
+    /// One-way delay, such as 80ms
     #[arg(long, value_name = "TIME")]
     pub delay: Option<String>,
-    /// At most this much more, evenly spread, as 5ms
+    /// Maximum extra delay, uniformly distributed, such as 5ms
     #[arg(long, value_name = "TIME")]
     pub jitter: Option<String>,
-    /// Share of packets that come 5 ms late, so that others overtake them, as 5%
+    /// Share of packets that come 5 ms late, so that others overtake them, such as 5%
     #[arg(long, value_name = "SHARE")]
     pub reorder: Option<String>,
-    /// Share of packets lost, as "5 %"; 0% heals a cut
+    /// Share of packets lost, such as 5%; 0% restores a cut link
     #[arg(long, value_name = "SHARE")]
     pub loss: Option<String>,
-    /// Mean length of a burst of losses, in packets; 1: each by itself
+    /// Mean length of a loss burst, in packets; 1 for independent losses
     #[arg(long, value_name = "PACKETS")]
     pub burst: Option<u8>,
-    /// What gets through, as 512kbit or 2mbit a second; none: all
+    /// Bandwidth per second, such as 512kbit or 2mbit; none for unlimited
     #[arg(long, value_name = "RATE")]
     pub rate: Option<String>,
-    /// Packets that wait at most; more are dropped
+    /// Queue length; further packets are dropped
     #[arg(long, value_name = "PACKETS")]
     pub queue: Option<u32>,
-    /// Nothing gets through
+    /// Drop all packets
     #[arg(long)]
     pub cut: bool,
 }
 
 impl Quality {
-    /// The profile of a way that was like `before`.
+    /// Applies these settings to the profile `before`.
     pub fn change(&self, before: Profile) -> Result<Profile> {
         let mut profile = before;
         if let Some(delay) = &self.delay {
@@ -96,14 +96,14 @@ impl Quality {
             profile.loss = percent(loss).context("loss")? / 100.0;
         }
         if let Some(burst) = self.burst {
-            ensure!(burst >= 1, "burst = {burst}: 1 or more");
+            ensure!(burst >= 1, "burst = {burst}: must be 1 or more");
             profile.burst = burst.into();
         }
         if let Some(rate) = &self.rate {
             profile.rate = bytes_a_second(rate).context("rate")?;
         }
         if let Some(queue) = self.queue {
-            ensure!(queue >= 1, "queue = {queue}: 1 or more");
+            ensure!(queue >= 1, "queue = {queue}: must be 1 or more");
             profile.queue_packets = usize::try_from(queue)?;
         }
         if self.cut {
@@ -115,7 +115,7 @@ impl Quality {
 
 /// `512kbit`, `2mbit`, `none`.
 fn bytes_a_second(text: &str) -> Result<u64> {
-    let wrong = || format!("{text:?} is no rate: write 512kbit, 2mbit or none");
+    let wrong = || format!("{text:?} is not a rate: write 512kbit, 2mbit or none");
     let small = text.trim().to_ascii_lowercase();
     if small == "none" {
         return Ok(0);
@@ -129,7 +129,7 @@ fn bytes_a_second(text: &str) -> Result<u64> {
     Ok(bytes)
 }
 
-/// An end of a way: a POP and one of its upstreams, or all of them.
+/// An end of a link: a POP and one of its upstreams, or all of them.
 pub fn end(text: &str, mesh: &Regions) -> Result<(String, Option<u8>)> {
     let (pop, number) = text.split_once('/').map_or((text, None), |(pop, n)| (pop, Some(n)));
     let pops: Vec<&str> = mesh.regions.iter().flat_map(|r| &r.pops).map(String::as_str).collect();
@@ -173,10 +173,13 @@ mod tests {
             |quality: Quality| format!("{:#}", quality.change(Profile::default()).unwrap_err());
         let of = |text: &str| Some(text.to_owned());
         for (quality, words) in [
-            (Quality { delay: of("80"), ..<_>::default() }, "delay: \"80\" is no duration"),
-            (Quality { loss: of("5"), ..<_>::default() }, "loss: \"5\" is no share"),
-            (Quality { reorder: of("5ms"), ..<_>::default() }, "reorder: \"5ms\" is no share"),
-            (Quality { rate: of("2mb"), ..<_>::default() }, "rate: \"2mb\" is no rate"),
+            (Quality { delay: of("80"), ..<_>::default() }, "delay: \"80\" is not a duration"),
+            (Quality { loss: of("5"), ..<_>::default() }, "loss: \"5\" is not a percentage"),
+            (
+                Quality { reorder: of("5ms"), ..<_>::default() },
+                "reorder: \"5ms\" is not a percentage",
+            ),
+            (Quality { rate: of("2mb"), ..<_>::default() }, "rate: \"2mb\" is not a rate"),
             (Quality { rate: of("0kbit"), ..<_>::default() }, "none"),
             (Quality { burst: Some(0), ..<_>::default() }, "1 or more"),
         ] {
