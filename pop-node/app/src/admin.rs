@@ -5,7 +5,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use axum::Router;
+use axum::extract::{FromRequestParts, State};
+use axum::http::request::Parts;
+use axum::routing::any;
+use mesh_host::http::{PROMETHEUS, json};
 use metrics_exporter_prometheus::PrometheusHandle;
 use pop_shell::admin::ask::on_paths;
 use pop_shell::clock::Clock;
@@ -21,10 +25,10 @@ use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
 use super::driver::{DriverInput, Status};
-use super::http::{self, Handler, Request, Response};
+use super::http::{self, Response};
 
-/// The loop answers within this, or the node is not healthy.
-const ANSWER: Duration = Duration::from_secs(2);
+/// The node is unhealthy if its loop takes longer to respond.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const QUESTIONS_MAX: usize = 32;
 /// Samples of a histogram pile up until a scrape or the upkeep counts them.
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(10);
@@ -39,17 +43,35 @@ pub(super) struct Page {
     pub(super) drops: Drops,
 }
 
-impl Handler for Page {
-    fn answer(&self, request: Request) -> BoxFuture<'_, Response> {
-        Box::pin(async move {
-            let (answer, status) = oneshot::channel();
-            let _ = self.driver_inputs.try_send(DriverInput::Status(answer));
-            match tokio::time::timeout(ANSWER, status).await {
-                Ok(Ok(status)) => self.show(request.uri().path(), &status),
-                Ok(Err(_)) | Err(_) => plain(503, "the loop of the programs does not answer\n"),
-            }
-        })
+impl FromRequestParts<Arc<Page>> for Status {
+    type Rejection = Response;
+
+    async fn from_request_parts(_: &mut Parts, page: &Arc<Page>) -> Result<Self, Response> {
+        let (answer, status) = oneshot::channel();
+        let _ = page.driver_inputs.try_send(DriverInput::Status(answer));
+        let status = tokio::time::timeout(STATUS_TIMEOUT, status).await.ok().and_then(Result::ok);
+        status.ok_or_else(|| plain(503, "the loop of the programs does not answer\n"))
     }
+}
+
+async fn metrics(State(page): State<Arc<Page>>, status: Status) -> Response {
+    page.set_metrics(&status);
+    let text = page.prometheus.render() + &pop_shell::admin::figures::render_usage();
+    http::respond(200, PROMETHEUS, text)
+}
+
+async fn health(State(page): State<Arc<Page>>, status: Status) -> Response {
+    if page.control.is_fenced() {
+        plain(503, "fenced: a newer process has this name\n")
+    } else if status.revision.is_none() {
+        plain(503, "no view yet: no control node answered\n")
+    } else {
+        plain(200, "ok\n")
+    }
+}
+
+async fn status(State(page): State<Arc<Page>>, status: Status) -> Response {
+    json(&page.describe(&status))
 }
 
 fn plain(status: u16, text: &'static str) -> Response {
@@ -65,29 +87,12 @@ impl Page {
                 prometheus.run_upkeep();
             }
         });
-        http::serve(listener, None, Arc::new(self))
-    }
-
-    fn show(&self, path: &str, status: &Status) -> Response {
-        match path {
-            "/metrics" => {
-                self.set_metrics(status);
-                http::respond(
-                    200,
-                    "text/plain; version=0.0.4",
-                    self.prometheus.render() + &pop_shell::admin::figures::render_usage(),
-                )
-            }
-            "/status" => http::respond(200, "application/json", self.describe(status).to_string()),
-            "/healthz" if self.control.is_fenced() => {
-                plain(503, "fenced: a newer process has this name\n")
-            }
-            "/healthz" if status.revision.is_none() => {
-                plain(503, "no view yet: no control node answered\n")
-            }
-            "/healthz" => plain(200, "ok\n"),
-            _ => plain(404, "try /metrics, /healthz or /status\n"),
-        }
+        let router = Router::new()
+            .route("/metrics", any(metrics))
+            .route("/healthz", any(health))
+            .route("/status", any(status))
+            .fallback(async |_: Status| plain(404, "try /metrics, /healthz or /status\n"));
+        http::serve(listener, None, router.with_state(Arc::new(self)))
     }
 
     fn describe(&self, status: &Status) -> Value {

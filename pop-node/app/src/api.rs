@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use app_core::node::{self, Reply};
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::http::{HeaderMap, Method};
 use base64::Engine as _;
-use futures_util::future::BoxFuture;
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE};
-use hyper::{HeaderMap, Method};
 use pop_shell::config::Apps;
 use pop_shell::sip_tls::Certificates;
 use pop_shell::telemetry;
@@ -21,13 +22,13 @@ use tokio_rustls::TlsAcceptor;
 
 use super::check;
 use super::driver::DriverInput;
-use super::http::{self, Handler, Request, Response};
+use super::http::{self, Response};
 
 /// A document of 16 KiB fits, also if each byte is escaped.
 const BODY_BYTES_MAX: usize = 64 << 10;
 
 struct Api {
-    /// The ids of calls are drawn from these.
+    /// The source of random call ids.
     credentials: Credentials,
     driver_inputs: mpsc::Sender<DriverInput>,
 }
@@ -40,11 +41,10 @@ pub(super) fn start(
 ) -> Result<()> {
     let Some(address) = apps.api else { return Ok(()) };
     let tls = (!apps.certificates.is_empty()).then(|| accept_tls(apps)).transpose()?;
-    Ok(http::serve(
-        check::bind("api", address)?,
-        tls,
-        Arc::new(Api { credentials, driver_inputs }),
-    )?)
+    // The core matches paths and methods, so one handler takes every request.
+    let api = Arc::new(Api { credentials, driver_inputs });
+    let router = Router::new().fallback(handle).with_state(api);
+    Ok(http::serve(check::bind("api", address)?, tls, router)?)
 }
 
 fn accept_tls(apps: &Apps) -> Result<TlsAcceptor> {
@@ -55,20 +55,15 @@ fn accept_tls(apps: &Apps) -> Result<TlsAcceptor> {
     Ok(Arc::new(builder.with_no_client_auth().with_cert_resolver(certificates)).into())
 }
 
-impl Handler for Api {
-    fn answer(&self, request: Request) -> BoxFuture<'_, Response> {
-        Box::pin(async move {
-            let response =
-                self.pass_on(request).await.unwrap_or_else(|refusal| http::reply(&refusal));
-            let status = response.status().as_str().to_owned();
-            metrics::counter!(telemetry::APP_API_REQUESTS.name, "status" => status).increment(1);
-            response
-        })
-    }
+async fn handle(State(api): State<Arc<Api>>, request: Request) -> Response {
+    let response = api.forward(request).await.unwrap_or_else(|refusal| http::reply(&refusal));
+    let status = response.status().as_str().to_owned();
+    metrics::counter!(telemetry::APP_API_REQUESTS.name, "status" => status).increment(1);
+    response
 }
 
 impl Api {
-    async fn pass_on(&self, request: Request) -> Result<Response, Reply> {
+    async fn forward(&self, request: Request) -> Result<Response, Reply> {
         let (head, body) = request.into_parts();
         let is_post = head.method == Method::POST;
         if !is_post && head.method != Method::GET {
@@ -97,7 +92,7 @@ impl Api {
     }
 }
 
-async fn read_body(mut body: Incoming) -> Result<Vec<u8>, Reply> {
+async fn read_body(mut body: Body) -> Result<Vec<u8>, Reply> {
     let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|_| Reply::error(400, "the body is incomplete"))?;

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
 use proto::time::Instant;
 
 /// The cores' origin lies this long before the process began: calls that it takes over from another
@@ -78,30 +80,17 @@ pub fn unix_ms() -> u64 {
 
 /// Writes RFC 3339 in UTC with milliseconds: `2026-11-21T06:40:47.123Z`.
 pub fn rfc3339(time: SystemTime) -> String {
-    let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let seconds = since.as_secs();
-    let millis = since.subsec_millis();
-    let hour = seconds / 3600 % 24;
-    let minute = seconds / 60 % 60;
-    let second = seconds % 60;
-    format!("{}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z", date(time))
+    format!("{:.3}", timestamp(time))
 }
 
 /// Returns the UTC date: `2026-11-21`.
 pub fn date(time: SystemTime) -> String {
-    let days = time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs() / 86_400;
-    // This counts the gregorian calendar in years that begin in March: the leap day is the last of its year.
-    let day = days + 719_468;
-    let era = day / 146_097;
-    let day_of_era = day % 146_097;
-    let year_of_era =
-        (day_of_era - day_of_era / 1_460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day_of_month = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    let year = era * 400 + year_of_era + u64::from(month <= 2);
-    format!("{year:04}-{month:02}-{day_of_month:02}")
+    TimeZone::UTC.to_datetime(timestamp(time)).date().to_string()
+}
+
+/// Clamps to the years 1970 to 9999.
+fn timestamp(time: SystemTime) -> Timestamp {
+    Timestamp::try_from(time.max(UNIX_EPOCH)).unwrap_or(Timestamp::MAX)
 }
 
 #[cfg(test)]
@@ -115,6 +104,7 @@ mod tests {
         assert_eq!(date(at(951_782_400)), "2000-02-29");
         assert_eq!(date(at(951_868_800)), "2000-03-01");
         assert_eq!(rfc3339(at(1_795_243_247)), "2026-11-21T06:40:47.000Z");
+        assert_eq!(rfc3339(at(1) - Duration::from_nanos(1)), "1970-01-01T00:00:00.999Z");
         assert_eq!(date(at(4_107_542_400)), "2100-03-01");
     }
 

@@ -1,4 +1,4 @@
-//! What every Voxmesh process needs of its host: files, logging, systemd and self-checks.
+//! What every Voxmesh process needs of its host: files, logging, an HTTP server, systemd and self-checks.
 //!
 //! `service` has the paths and users that the shipped units expect. `mistakes` and `running` serve the `check`
 //! commands, and `diagnosis` has the facts and rules that they share with `meshctl doctor`.
@@ -6,6 +6,7 @@
 pub mod diagnosis;
 pub mod durable;
 pub mod files;
+pub mod http;
 pub mod log;
 pub mod mistakes;
 pub mod notify;

@@ -1,9 +1,9 @@
-//! The admin page, plain HTTP/1.1: `/metrics` for Prometheus, `/healthz` for whoever starts and
-//! watches the process, `/standing` for whoever sends calls there, `/status`, `/paths` and `/bgp` for people and tools (JSON), `/calls/ID` for
-//! how a call sounds.
+//! The admin page, plain HTTP/1.1: `/metrics` for Prometheus, `/healthz` for process supervisors,
+//! `/standing` for load balancers and route announcers, `/status`, `/paths` and `/bgp` (JSON) for people and
+//! tools, and `/calls/ID` for the quality of one call.
 //!
 //! The page is read-only. Figures are read from the cores at each request, so an idle POP does nothing. It
-//! deliberately has no TLS and no users. Listen on loopback or a management network.
+//! deliberately has no TLS and no authentication. Listen on loopback or a management network.
 
 pub mod ask;
 mod bans;
@@ -20,19 +20,17 @@ mod route;
 mod takeovers;
 mod trunk_test;
 
-use std::convert::Infallible;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use bytes::Bytes;
-use http_body_util::Full;
-use hyper::body::Incoming;
-use hyper::header::CONTENT_TYPE;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use axum::Router;
+use axum::extract::{FromRequestParts, State};
+use axum::http::request::Parts;
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use axum::routing::get;
+use mesh_host::http::{self, Limits, PROMETHEUS, json, plain};
 use metrics_exporter_prometheus::PrometheusHandle;
 use pop_core::pop::{Accepted, CallSummary, Guardian, Phase, Refusal};
 use pop_media::bgp::ServiceState;
@@ -42,7 +40,7 @@ use proto::id::{CallId, PopId, TrunkId};
 use proto::time::Instant;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::cdr::role;
 use crate::clock::Clock;
@@ -51,12 +49,8 @@ use crate::quality;
 use crate::signaling::{Status, StatusRequest};
 use crate::{control, media, telemetry as t};
 
-/// Up to this many connections are served at once; more wait in the backlog.
-const CONNECTIONS_MAX: usize = 32;
-/// A client sends its request within this.
-const REQUEST: Duration = Duration::from_secs(5);
-/// The loops answer within this, or the POP is not healthy.
-const ANSWER: Duration = Duration::from_secs(2);
+/// The POP is unhealthy if its loops take longer to respond.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub struct Page {
     pub pop: PopId,
@@ -83,114 +77,125 @@ struct Figures {
 
 /// Serves until the process ends.
 pub async fn serve(listener: TcpListener, page: Arc<Page>) {
-    let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    loop {
-        let Ok(permit) = connections.clone().acquire_owned().await else { return };
-        let socket = match listener.accept().await {
-            Ok((socket, _)) => socket,
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept on the admin address");
-                tokio::time::sleep(Duration::from_millis(100)).await;
-                continue;
-            }
+    let usage =
+        "try /metrics, /healthz, /standing, /status, /paths, /paths/POP, /bgp or /calls/ID\n";
+    // A wildcard does not match the empty string, so the prefixes have routes of their own.
+    let router = Router::new()
+        .route("/metrics", get(get_metrics))
+        .route("/healthz", get(get_health))
+        .route("/standing", get(get_standing))
+        .route("/status", get(get_status))
+        .route("/bgp", get(get_bgp))
+        .route("/paths", get(get_paths))
+        .route("/paths{*peer}", get(get_paths))
+        .route("/calls/", get(get_call))
+        .route("/calls/{*id}", get(get_call))
+        .fallback(move || async move { plain(StatusCode::NOT_FOUND, usage) })
+        .with_state(page);
+    http::serve(listener, None, Limits::ADMIN, http::get_only(router, "text/plain")).await;
+}
+
+impl FromRequestParts<Arc<Page>> for Figures {
+    type Rejection = Response;
+
+    async fn from_request_parts(_: &mut Parts, page: &Arc<Page>) -> Result<Self, Response> {
+        let (answer, status) = oneshot::channel();
+        let query = async {
+            page.signaling.send(StatusRequest::Figures(answer)).await.ok()?;
+            let status = status.await.ok()?;
+            Some(Self { status, media: page.media.status().await? })
         };
-        let page = page.clone();
-        tokio::spawn(async move {
-            let service = service_fn(|request| answer(&page, request));
-            let mut http = http1::Builder::new();
-            http.timer(TokioTimer::new()).header_read_timeout(REQUEST);
-            // A client that breaks off is its own affair.
-            let _ = http.serve_connection(TokioIo::new(socket), service).await;
-            drop(permit);
-        });
+        let figures = tokio::time::timeout(STATUS_TIMEOUT, query).await.ok().flatten();
+        figures
+            .ok_or_else(|| unavailable("the signaling loop or the media thread does not answer\n"))
     }
 }
 
-async fn answer(
-    page: &Page,
-    request: Request<Incoming>,
-) -> Result<Response<Full<Bytes>>, Infallible> {
-    if request.method() != Method::GET {
-        return Ok(plain(StatusCode::METHOD_NOT_ALLOWED, "only GET\n".into()));
+fn unavailable(text: &'static str) -> Response {
+    plain(StatusCode::SERVICE_UNAVAILABLE, text)
+}
+
+async fn get_metrics(State(page): State<Arc<Page>>, figures: Figures) -> Response {
+    page.count_socket_drops().await;
+    page.set_metrics(&figures);
+    let more = page.render_figures().await.unwrap_or_default();
+    if let Some(handle) = &page.bgp
+        && let Some(report) = handle.report().await
+    {
+        bgp::metrics(&report, handle);
     }
-    let path = request.uri().path();
-    if let Some(call) = path.strip_prefix("/calls/") {
-        return Ok(page.call(call).await);
+    let text = page.prometheus.render()
+        + &more
+        + &histograms::render(&figures.media.counters)
+        + &registrations::render(&figures.status.registrations)
+        + &health::render(&figures.status.trunks);
+    http::respond(StatusCode::OK, PROMETHEUS, text)
+}
+
+async fn get_health(State(page): State<Arc<Page>>, figures: Figures) -> Response {
+    if page.control.is_fenced() {
+        unavailable("fenced: a newer process registered as this POP; stop this one\n")
+    } else if figures.status.cluster_id.is_empty() {
+        unavailable("no view yet: no control node answered, and there is no copy on disk\n")
+    } else {
+        plain(StatusCode::OK, "ok\n")
     }
-    if let Some(peer) = path.strip_prefix("/paths") {
-        return Ok(page.paths(peer.trim_start_matches('/')).await);
-    }
-    if path == "/bgp" {
-        return Ok(page.bgp().await);
-    }
-    if !["/metrics", "/healthz", "/standing", "/status"].contains(&path) {
-        let text =
-            "try /metrics, /healthz, /standing, /status, /paths, /paths/POP, /bgp or /calls/ID\n";
-        return Ok(plain(StatusCode::NOT_FOUND, text.into()));
-    }
-    let Some(figures) = page.figures().await else {
-        let text = "the signaling loop or the media thread does not answer\n";
-        return Ok(plain(StatusCode::SERVICE_UNAVAILABLE, text.into()));
+}
+
+async fn get_standing(State(page): State<Arc<Page>>, Figures { status, .. }: Figures) -> Response {
+    let standing = page.standing(&status).name();
+    let inherited: Vec<&str> = status.inherited.iter().map(PopId::as_str).collect();
+    json(&json!({ "standing": standing, "calls": status.active_calls, "inherited": inherited }))
+}
+
+async fn get_status(State(page): State<Arc<Page>>, figures: Figures) -> Response {
+    json(&page.status(&figures))
+}
+
+async fn get_bgp(State(page): State<Arc<Page>>) -> Response {
+    let Some(handle) = &page.bgp else {
+        return plain(StatusCode::NOT_FOUND, "no [bgp] in the configuration\n");
     };
-    Ok(match path {
-        "/metrics" => {
-            page.count_socket_drops().await;
-            page.set_metrics(&figures);
-            let more = page.render_figures().await.unwrap_or_default();
-            if let Some(handle) = &page.bgp
-                && let Some(report) = handle.report().await
-            {
-                bgp::metrics(&report, handle);
-            }
-            let text = page.prometheus.render()
-                + &more
-                + &histograms::render(&figures.media.counters)
-                + &registrations::render(&figures.status.registrations)
-                + &health::render(&figures.status.trunks);
-            respond(StatusCode::OK, "text/plain; version=0.0.4", text)
-        }
-        "/standing" => {
-            let standing = page.standing(&figures.status).name();
-            let inherited: Vec<&str> = figures.status.inherited.iter().map(PopId::as_str).collect();
-            let calls = figures.status.active_calls;
-            let body = json!({ "standing": standing, "calls": calls, "inherited": inherited });
-            respond(StatusCode::OK, "application/json", body.to_string())
-        }
-        "/healthz" if page.control.is_fenced() => {
-            let text = "fenced: a newer process registered as this POP; stop this one\n";
-            plain(StatusCode::SERVICE_UNAVAILABLE, text.into())
-        }
-        "/healthz" if figures.status.cluster_id.is_empty() => {
-            let text = "no view yet: no control node answered, and there is no copy on disk\n";
-            plain(StatusCode::SERVICE_UNAVAILABLE, text.into())
-        }
-        "/healthz" => plain(StatusCode::OK, "ok\n".into()),
-        _ => respond(StatusCode::OK, "application/json", page.status(&figures).to_string()),
-    })
+    match handle.report().await {
+        Some(report) => json(&bgp::page(&report, handle.caches.as_ref())),
+        None => unavailable("the process is ending\n"),
+    }
 }
 
-fn plain(status: StatusCode, text: String) -> Response<Full<Bytes>> {
-    respond(status, "text/plain", text)
+/// Shows the paths to all POPs as JSON, or those to one POP as text.
+async fn get_paths(State(page): State<Arc<Page>>, uri: Uri) -> Response {
+    let peer = uri.path().strip_prefix("/paths").unwrap_or_default().trim_start_matches('/');
+    let Some(reports) = page.links.paths().await else {
+        return unavailable("the process is ending\n");
+    };
+    let now = page.clock.now();
+    if peer.is_empty() {
+        return json(&paths::page(&reports, now));
+    }
+    match reports.iter().find(|report| report.peer.as_str() == peer) {
+        Some(report) => plain(StatusCode::OK, paths::words(report, now)),
+        None => plain(StatusCode::NOT_FOUND, "no path to such a POP was ever up\n"),
+    }
 }
 
-fn respond(status: StatusCode, kind: &'static str, body: String) -> Response<Full<Bytes>> {
-    let mut response = Response::new(Full::new(Bytes::from(body)));
-    *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, hyper::header::HeaderValue::from_static(kind));
-    response
+/// Shows what the legs of a call received over time, also after the call has ended.
+async fn get_call(State(page): State<Arc<Page>>, uri: Uri) -> Response {
+    let Some(id) = uri.path().strip_prefix("/calls/").and_then(CallId::parse) else {
+        return plain(StatusCode::NOT_FOUND, "a call id has 32 hexadecimal digits: see /status\n");
+    };
+    let (answer, timeline) = oneshot::channel();
+    let query = async {
+        page.signaling.send(StatusRequest::Call(id, answer)).await.ok()?;
+        timeline.await.ok()
+    };
+    match tokio::time::timeout(STATUS_TIMEOUT, query).await.ok().flatten() {
+        None => unavailable("the signaling loop is busy\n"),
+        Some(None) => plain(StatusCode::NOT_FOUND, "no such call here, or it was over long ago\n"),
+        Some(Some(call)) => json(&quality::call(id, &call, &page.clock)),
+    }
 }
 
 impl Page {
-    async fn figures(&self) -> Option<Figures> {
-        let (answer, status) = oneshot::channel();
-        let asked = async {
-            self.signaling.send(StatusRequest::Figures(answer)).await.ok()?;
-            let status = status.await.ok()?;
-            Some(Figures { status, media: self.media.status().await? })
-        };
-        tokio::time::timeout(ANSWER, asked).await.ok().flatten()
-    }
-
     async fn render_figures(&self) -> Option<String> {
         let snapshot =
             ask::inspect(&self.signaling, |pop, _| figures::Snapshot::of(pop)).await.ok()?;
@@ -205,60 +210,6 @@ impl Page {
             (_, true) => ServiceState::Draining,
             (true, false) => ServiceState::Cordoned,
             (false, false) => ServiceState::Serving,
-        }
-    }
-
-    /// Shows the paths to all POPs, or in words those to one.
-    async fn paths(&self, peer: &str) -> Response<Full<Bytes>> {
-        let Some(reports) = self.links.paths().await else {
-            return plain(StatusCode::SERVICE_UNAVAILABLE, "the process is ending\n".into());
-        };
-        let now = self.clock.now();
-        if peer.is_empty() {
-            let page = paths::page(&reports, now).to_string();
-            return respond(StatusCode::OK, "application/json", page);
-        }
-        match reports.iter().find(|report| report.peer.as_str() == peer) {
-            Some(report) => plain(StatusCode::OK, paths::words(report, now)),
-            None => plain(StatusCode::NOT_FOUND, "no path to such a POP was ever up\n".into()),
-        }
-    }
-
-    async fn bgp(&self) -> Response<Full<Bytes>> {
-        let Some(handle) = &self.bgp else {
-            return plain(StatusCode::NOT_FOUND, "no [bgp] in the configuration\n".into());
-        };
-        match handle.report().await {
-            Some(report) => respond(
-                StatusCode::OK,
-                "application/json",
-                bgp::page(&report, handle.caches.as_ref()).to_string(),
-            ),
-            None => plain(StatusCode::SERVICE_UNAVAILABLE, "the process is ending\n".into()),
-        }
-    }
-
-    /// Shows what the legs of a call received, over time, also when it is over.
-    async fn call(&self, id: &str) -> Response<Full<Bytes>> {
-        let Some(id) = CallId::parse(id) else {
-            let text = "a call id has 32 hexadecimal digits: see /status\n";
-            return plain(StatusCode::NOT_FOUND, text.into());
-        };
-        let (answer, timeline) = oneshot::channel();
-        let asked = async {
-            self.signaling.send(StatusRequest::Call(id, answer)).await.ok()?;
-            timeline.await.ok()
-        };
-        match tokio::time::timeout(ANSWER, asked).await.ok().flatten() {
-            None => plain(StatusCode::SERVICE_UNAVAILABLE, "the signaling loop is busy\n".into()),
-            Some(None) => {
-                let text = "no such call here, or it was over long ago\n";
-                plain(StatusCode::NOT_FOUND, text.into())
-            }
-            Some(Some(call)) => {
-                let body = quality::call(id, &call, &self.clock);
-                respond(StatusCode::OK, "application/json", body.to_string())
-            }
         }
     }
 

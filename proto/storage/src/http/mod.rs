@@ -16,8 +16,7 @@ use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
     HttpResponse, HttpResponseBody, HttpService,
 };
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -30,8 +29,6 @@ const IDLE_MAX: usize = 64;
 /// The kernel takes no more than this ahead of the link. With megabytes there, the end of a slow
 /// upload would look like silence.
 const UNSENT_BYTES_MAX: u32 = 64 * 1024;
-/// Who may vouch for a server, unless SSL_CERT_FILE says otherwise.
-const AUTHORITIES: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// Makes clients and their connections.
 #[derive(Debug, Clone, Copy)]
@@ -98,22 +95,29 @@ async fn connect(uri: &Uri) -> std::io::Result<Box<dyn Io>> {
         return Ok(Box::new(stream));
     }
     let name = ServerName::try_from(host).map_err(std::io::Error::other)?;
-    let tls = TlsConnector::from(Arc::new(tls()?)).connect(name, stream).await?;
+    // Read for each new connection, so that a changed CA needs no restart.
+    let config = tokio::task::spawn_blocking(tls).await??;
+    let tls = TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
     Ok(Box::new(tls))
 }
 
-/// TLS that trusts the authorities of this host.
+/// Returns a client configuration that trusts the CAs in `SSL_CERT_FILE`, or else the system's.
 pub fn tls() -> std::io::Result<ClientConfig> {
-    let file = std::env::var_os("SSL_CERT_FILE").unwrap_or_else(|| AUTHORITIES.into());
-    let unreadable = |error: &dyn std::fmt::Display| {
-        let file = file.display();
-        std::io::Error::other(format!(
-            "{file} ({error}): install ca-certificates, or name a file by SSL_CERT_FILE"
-        ))
+    let file = std::env::var_os("SSL_CERT_FILE");
+    let loaded = match &file {
+        // `load_native_certs` would also trust `SSL_CERT_DIR`, which many hosts set.
+        Some(file) => rustls_native_certs::load_certs_from_paths(Some(file.as_ref()), None),
+        None => rustls_native_certs::load_native_certs(),
     };
+    // An empty file is valid, and trusts no server.
+    if loaded.certs.is_empty() && (file.is_none() || !loaded.errors.is_empty()) {
+        let cause = loaded.errors.first().map(|error| format!(" ({error})")).unwrap_or_default();
+        return Err(std::io::Error::other(format!(
+            "no CA certificates found{cause}: install ca-certificates, or set SSL_CERT_FILE"
+        )));
+    }
     let mut roots = RootCertStore::empty();
-    let read = CertificateDer::pem_file_iter(&file).map_err(|error| unreadable(&error))?;
-    roots.add_parsable_certificates(read.filter_map(Result::ok));
+    roots.add_parsable_certificates(loaded.certs);
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()

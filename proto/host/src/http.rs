@@ -1,0 +1,196 @@
+//! The HTTP/1.1 server behind every admin page and HTTP API.
+//!
+//! It serves an axum [`Router`] and adds what `axum::serve` lacks: a connection limit, timeouts and
+//! TLS. A handler that reads a request body must limit its size and duration itself.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{Method, StatusCode};
+use axum::middleware::{self, Next};
+use axum::response::{IntoResponse as _, Response};
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+
+/// The content type of the Prometheus text format.
+pub const PROMETHEUS: &str = "text/plain; version=0.0.4";
+const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    /// Further connections wait in the listen backlog.
+    pub connections_max: usize,
+    /// For the TLS handshake, and for the head of each request, including idle time before it.
+    pub header_timeout: Duration,
+    pub keep_alive: bool,
+    /// After this, a connection only finishes its current request, for at most as long again.
+    pub lifetime: Duration,
+}
+
+impl Limits {
+    /// For an admin page, whose clients are a few scrapers and probes.
+    pub const ADMIN: Self = Self {
+        connections_max: 32,
+        header_timeout: Duration::from_secs(5),
+        keep_alive: true,
+        lifetime: Duration::MAX,
+    };
+}
+
+/// Serves until the process ends.
+pub async fn serve(
+    listener: TcpListener,
+    tls: Option<TlsAcceptor>,
+    limits: Limits,
+    router: Router,
+) {
+    let connections = Arc::new(Semaphore::new(limits.connections_max));
+    while let Ok(permit) = connections.clone().acquire_owned().await {
+        let socket = match listener.accept().await {
+            Ok((socket, _)) => socket,
+            Err(error) => {
+                let address = listener.local_addr().ok().map(tracing::field::display);
+                tracing::warn!(%error, address, "cannot accept an HTTP connection");
+                tokio::time::sleep(ACCEPT_RETRY).await;
+                continue;
+            }
+        };
+        let tls = tls.clone();
+        let router = router.clone();
+        tokio::spawn(async move {
+            match tls {
+                None => serve_connection(socket, limits, router).await,
+                Some(tls) => {
+                    if let Ok(Ok(socket)) = timeout(limits.header_timeout, tls.accept(socket)).await
+                    {
+                        serve_connection(socket, limits, router).await;
+                    }
+                }
+            }
+            drop(permit);
+        });
+    }
+}
+
+/// Ignores connection errors: they affect only the client that caused them.
+async fn serve_connection(
+    socket: impl AsyncRead + AsyncWrite + Unpin + 'static,
+    limits: Limits,
+    router: Router,
+) {
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(limits.header_timeout);
+    http.keep_alive(limits.keep_alive);
+    let service = TowerToHyperService::new(router);
+    let mut connection = Box::pin(http.serve_connection(TokioIo::new(socket), service));
+    if timeout(limits.lifetime, connection.as_mut()).await.is_err() {
+        connection.as_mut().graceful_shutdown();
+        let _ = timeout(limits.lifetime, connection).await;
+    }
+}
+
+/// Answers every method but GET with 405, including HEAD, and whether or not the path exists.
+pub fn get_only(router: Router, content_type: &'static str) -> Router {
+    let check = move |request: Request, next: Next| async move {
+        if request.method() == Method::GET {
+            next.run(request).await
+        } else {
+            respond(StatusCode::METHOD_NOT_ALLOWED, content_type, "only GET\n")
+        }
+    };
+    // A layer on `router` itself would run after routing, which adds `Allow: GET,HEAD`.
+    Router::new().fallback_service(router).layer(middleware::from_fn(check))
+}
+
+pub fn respond(status: StatusCode, content_type: &'static str, body: impl Into<Body>) -> Response {
+    let body: Body = body.into();
+    (status, [(CONTENT_TYPE, content_type)], body).into_response()
+}
+
+pub fn plain(status: StatusCode, text: impl Into<Body>) -> Response {
+    respond(status, "text/plain", text)
+}
+
+/// Returns 200 with a value that displays as JSON.
+pub fn json(value: &impl ToString) -> Response {
+    respond(StatusCode::OK, "application/json", value.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use axum::routing::get;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpStream;
+
+    use super::*;
+
+    const SHORT: Duration = Duration::from_millis(200);
+    const LONG: Duration = Duration::from_secs(3600);
+
+    async fn start(limits: Limits) -> SocketAddr {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let router = Router::new().route("/a", get(async || plain(StatusCode::OK, "ok\n")));
+        tokio::spawn(serve(listener, None, limits, get_only(router, "text/plain")));
+        address
+    }
+
+    /// Sends one request, and returns all that arrives until the server closes the connection.
+    async fn exchange(address: SocketAddr, request: &str) -> String {
+        let mut socket = TcpStream::connect(address).await.unwrap();
+        socket.write_all(format!("{request} HTTP/1.1\r\n\r\n").as_bytes()).await.unwrap();
+        let mut response = String::new();
+        let closed = timeout(Duration::from_secs(20), socket.read_to_string(&mut response));
+        closed.await.unwrap().unwrap();
+        response
+    }
+
+    #[tokio::test]
+    async fn only_get_is_routed() {
+        let limits = Limits { keep_alive: false, header_timeout: LONG, ..Limits::ADMIN };
+        let address = start(limits).await;
+        for (request, status, body) in [
+            ("GET /a?b=c", 200, "ok\n"),
+            ("GET /a/", 404, ""),
+            ("HEAD /a", 405, ""),
+            ("POST /a", 405, "only GET\n"),
+            ("POST /b", 405, "only GET\n"),
+            ("OPTIONS *", 405, "only GET\n"),
+        ] {
+            let response = exchange(address, request).await;
+            assert!(response.starts_with(&format!("HTTP/1.1 {status} ")), "{request}: {response}");
+            assert!(response.ends_with(&format!("\r\n\r\n{body}")), "{request}: {response}");
+            assert!(!response.contains("allow:"), "{request}: {response}");
+        }
+    }
+
+    #[tokio::test]
+    async fn an_idle_client_holds_its_slot_until_the_header_timeout() {
+        let address =
+            start(Limits { connections_max: 1, header_timeout: SHORT, ..Limits::ADMIN }).await;
+        let start = std::time::Instant::now();
+        let _idle = TcpStream::connect(address).await.unwrap();
+        assert!(exchange(address, "GET /a").await.ends_with("ok\n"));
+        // One timeout for the idle client, and one after the response.
+        assert!(start.elapsed() >= SHORT * 2);
+    }
+
+    #[tokio::test]
+    async fn a_kept_connection_closes_after_its_lifetime() {
+        let address =
+            start(Limits { lifetime: SHORT, header_timeout: LONG, ..Limits::ADMIN }).await;
+        assert!(exchange(address, "GET /a").await.ends_with("ok\n"));
+    }
+}
