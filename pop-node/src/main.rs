@@ -34,7 +34,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Runs programs, menus and recorders, as the table "apps" of the file says
+    /// Runs voice applications, IVR menus and recorders, as configured in the table "apps"
     ///
     /// A POP whose file has that table starts this by itself. On a host of its own the file has no "sip" and
     /// no "media" (see deploy/app-node.toml), and `pop-node --config FILE` does the same.
@@ -49,8 +49,8 @@ enum Command {
     Check {
         #[command(flatten)]
         file: File,
-        /// Ask this SIP server, by OPTIONS over UDP, which address it sees, and compare that with what
-        /// carriers are told
+        /// Send OPTIONS over UDP to this SIP server, and compare the source address that it reports with
+        /// the advertised one
         #[arg(long, value_name = "HOST[:PORT]")]
         peer: Option<String>,
     },
@@ -69,12 +69,12 @@ enum Command {
         #[arg(long, conflicts_with = "dir")]
         start: bool,
     },
-    /// Has ExaBGP or FRR announce the POP's own prefixes while it serves, and take them back in the order a drain needs
+    /// Announces the POP's prefixes through ExaBGP or FRR while it is serving, and withdraws them after a drain
     ///
-    /// A process of its own, beside the POP. It looks at the POP's /standing once a second: while it serves the
-    /// prefixes are announced; when it is cordoned or drained, with the community 65535:0 (RFC 8326), so
-    /// that whoever has another way uses it; when the last call has moved, or the POP has said nothing for 3 s, they
-    /// are withdrawn.
+    /// Runs as a separate process and polls the POP's /standing once a second. While the POP is serving, the
+    /// prefixes are announced. While it is cordoned or draining, they carry the community 65535:0 (RFC 8326), so
+    /// that routers prefer other routes. They are withdrawn when the last call has moved, or when the POP has
+    /// not responded for 3 s.
     Announce(Announce),
 }
 
@@ -85,14 +85,14 @@ struct Announce {
     /// A prefix of the POP's own, such as 192.0.2.0/24; may be given again
     #[arg(long = "prefix", value_name = "PREFIX", required = true)]
     prefixes: Vec<Prefix>,
-    /// A prefix of another POP, as fra1=198.51.100.0/24: announced while this POP, its heir, has its
-    /// addresses; may be given again
+    /// A prefix of another POP, as fra1=198.51.100.0/24: announced while this POP holds that POP's
+    /// addresses after IP failover; may be given again
     #[arg(long = "inherit", value_name = "POP=PREFIX", value_parser = announce::inherited)]
     inherited: Vec<(PopId, Prefix)>,
-    /// Who announces: exabgp, as its process (commands on standard output), or frr, by vtysh
+    /// The BGP speaker: exabgp (run as its process, with commands on standard output) or frr (through vtysh)
     #[arg(long, value_name = "WHO")]
     to: Speaker,
-    /// Where ExaBGP's routes lead, if not to ExaBGP
+    /// The next hop of ExaBGP's routes [default: ExaBGP itself]
     #[arg(long, value_name = "ADDRESS")]
     next_hop: Option<IpAddr>,
     /// FRR's AS

@@ -144,7 +144,7 @@ pub(super) fn answer_operators(
     mut eraser: Eraser,
     clock: Clock,
 ) -> mpsc::Sender<OperatorQuery> {
-    let (asked, mut questions) = mpsc::channel(QUESTIONS_MAX);
+    let (queries, mut questions) = mpsc::channel(QUESTIONS_MAX);
     tokio::spawn(async move {
         while let Some(OperatorQuery { question, answer }) = questions.recv().await {
             let response = match question.about {
@@ -157,5 +157,5 @@ pub(super) fn answer_operators(
             );
         }
     });
-    asked
+    queries
 }

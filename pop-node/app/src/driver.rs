@@ -23,7 +23,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::events::Events;
 use super::http::{self, Response};
-use super::jobs::{Access, Jobs, Reported};
+use super::jobs::{Access, JobReport, Jobs};
 use super::recording::Spool;
 use super::stores::Stores;
 
@@ -47,7 +47,7 @@ pub(super) struct Inputs {
     pub(super) control: mpsc::Receiver<control::Event>,
     pub(super) link: mpsc::Receiver<link::Event>,
     pub(super) unseen: watch::Receiver<BTreeSet<PopId>>,
-    pub(super) reports: mpsc::Receiver<Reported>,
+    pub(super) reports: mpsc::Receiver<JobReport>,
     pub(super) driver_inputs: mpsc::Receiver<DriverInput>,
 }
 
@@ -129,7 +129,7 @@ impl Driver {
                     let unseen = self.inputs.unseen.borrow().clone();
                     self.node.handle_unseen(unseen, self.clock.now());
                 }
-                Some(Reported { program, job, report }) = self.inputs.reports.recv() => {
+                Some(JobReport { program, job, report }) = self.inputs.reports.recv() => {
                     self.node.handle_report(program, job, report, self.clock.now());
                 }
                 Some(driver_input) = self.inputs.driver_inputs.recv() => self.handle_input(driver_input, self.clock.now()),
@@ -169,7 +169,7 @@ impl Driver {
             }
             control::Event::View(update) => {
                 if let Err(gap) = self.node.view_mut().apply(update) {
-                    tracing::error!(%gap, "the view did not take a checked update");
+                    tracing::error!(%gap, "cannot apply a validated update to the configuration cache");
                 }
             }
             // Owners decide by themselves which node they listen to.

@@ -50,7 +50,7 @@ pub async fn run(config: Config, file: PathBuf) -> Result<()> {
     // The links close first, so that the owners set their programs up elsewhere.
     outputs.links.shutdown().await;
     tokio::join!(outputs.spool.stop(), outputs.events.flush(), control.shutdown());
-    tracing::info!(node = %config.id, "runs no more programs");
+    tracing::info!(node = %config.id, "stopped running programs");
     Ok(())
 }
 
@@ -79,18 +79,18 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
 
     let mut settings = control_settings(config, &links);
     settings.pop.runs_apps = true;
-    // It testifies for nobody.
+    // An application node reports no POP as unreachable.
     settings.unseen = watch::channel(BTreeSet::new()).1;
     let (control_events, control_in) = mpsc::channel(EVENTS_MAX);
-    let asked =
+    let queries =
         admin::answer_operators(links.clone(), Eraser::new(&config.data_dir, &outbox), clock);
     let view = node.view().clone();
     let control =
-        control::Client::start(settings, &credentials, view, control_events, asked, peers)?;
+        control::Client::start(settings, &credentials, view, control_events, queries, peers)?;
     let shared = control.shared.clone();
     reload::start(file, shared.clone())?;
 
-    let (driver_inputs, errands_in) = mpsc::channel(EVENTS_MAX);
+    let (driver_inputs, driver_inputs_in) = mpsc::channel(EVENTS_MAX);
     api::start(&apps, credentials.clone(), driver_inputs.clone())?;
     tokio::spawn(rotation::run(own, credentials, links.clone(), shared.clone()));
     let id = config.id.clone();
@@ -112,8 +112,14 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
         Jobs::new(jobs::Settings { speech: apps.speech, prompts: apps.prompts, cache });
     let stop = stop_signal(0)?;
     let unseen = links.unseen();
-    let inputs =
-        Inputs { stop, control: control_in, link, unseen, reports, driver_inputs: errands_in };
+    let inputs = Inputs {
+        stop,
+        control: control_in,
+        link,
+        unseen,
+        reports,
+        driver_inputs: driver_inputs_in,
+    };
     let spool = Spool::start(config.data_dir.join("recordings"), config.id.clone())?;
     let events = Events::start(outbox, drops.clone())?;
     let outputs = Outputs { links, jobs, spool, stores, events, control: shared, drops };

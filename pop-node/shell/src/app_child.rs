@@ -18,7 +18,7 @@ use crate::telemetry;
 /// A child that ran for this long is started again at once.
 const STABLE_UPTIME: Duration = Duration::from_secs(10);
 /// A child gets this long to store its recordings and events.
-const GRACE: Duration = Duration::from_secs(6);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(6);
 
 pub struct Supervisor {
     stop: oneshot::Sender<()>,
@@ -28,7 +28,7 @@ pub struct Supervisor {
 impl Supervisor {
     /// Starts the child with the POP's own file.
     pub fn start(file: &Path) -> io::Result<Self> {
-        // The name is asked now: once an upgrade has replaced the file, the system no longer tells its name.
+        // Resolve the path now: it is not available once an upgrade has replaced the file.
         let program = std::env::current_exe()?;
         let (stop, stopped) = oneshot::channel();
         Ok(Self { stop, task: tokio::spawn(supervise(program, file.to_owned(), stopped)) })
@@ -47,7 +47,7 @@ async fn supervise(program: PathBuf, file: PathBuf, mut stopped: oneshot::Receiv
         .args(["app", "--supervised", "--config"])
         .arg(file)
         .env_remove(mesh_host::notify::SOCKET);
-    // In a group of its own it does not hear Ctrl-C, and serves calls while the POP drains.
+    // In its own process group it does not receive Ctrl-C, and serves calls while the POP drains.
     command.stdin(Stdio::piped()).process_group(0).kill_on_drop(true);
     let mut backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(5), 1);
     for restarts in 0.. {
@@ -60,7 +60,7 @@ async fn supervise(program: PathBuf, file: PathBuf, mut stopped: oneshot::Receiv
                     ended = child.wait() => ended,
                     _ = &mut stopped => {
                         drop(pipe);
-                        let _ = tokio::time::timeout(GRACE, child.wait()).await;
+                        let _ = tokio::time::timeout(SHUTDOWN_TIMEOUT, child.wait()).await;
                         return;
                     }
                 }
@@ -68,7 +68,7 @@ async fn supervise(program: PathBuf, file: PathBuf, mut stopped: oneshot::Receiv
             Err(error) => Err(error),
         };
         let why = ended.map_or_else(|error| error.to_string(), |status| status.to_string());
-        tracing::error!(why, "the child that runs programs has ended: starting another");
+        tracing::error!(why, "the child process for programs exited: restarting it");
         if started.elapsed() > STABLE_UPTIME {
             backoff.reset();
         }

@@ -31,16 +31,16 @@ impl Clock {
 
     /// Converts a moment of the system's clock, for a core.
     pub fn instant(&self, at: std::time::Instant) -> Instant {
-        let lives = at.saturating_duration_since(self.origin);
-        Instant::ZERO + (ORIGIN_OFFSET + lives)
+        let uptime = at.saturating_duration_since(self.origin);
+        Instant::ZERO + (ORIGIN_OFFSET + uptime)
     }
 
     /// Converts a core's deadline for a timer of the system. Far deadlines come early, never late: the core
     /// is asked again.
     pub fn deadline(&self, at: Instant) -> std::time::Instant {
         let day = Duration::from_secs(86_400);
-        let lives = at.since(Instant::ZERO).saturating_sub(ORIGIN_OFFSET);
-        self.origin + lives.min(self.origin.elapsed() + day)
+        let uptime = at.since(Instant::ZERO).saturating_sub(ORIGIN_OFFSET);
+        self.origin + uptime.min(self.origin.elapsed() + day)
     }
 
     /// Returns the wall time of a moment that passed, right also after the wall clock was stepped.

@@ -47,7 +47,7 @@ reasons! {
     NoLink = "no_link",
     /// A media socket could not be opened.
     MediaBindFailed = "media_bind_failed",
-    /// More probes of paths came than are read: their sender is not who it says, or we are too slow.
+    /// More probes of paths came than are read: their sender is spoofed, or we are too slow.
     ProbeQueueFull = "probe_queue_full",
     /// A probe was of nobody known, or malformed.
     ProbeUnknown = "probe_unknown",
@@ -65,7 +65,7 @@ reasons! {
     UdpUnknownSource = "udp_unknown_source",
     /// SIP over TCP had more connections than `[limits] max_tcp_connections`.
     TcpConnectionRefused = "tcp_connection_refused",
-    /// A connection of SIP over TCP was silent for too long.
+    /// A connection of SIP over TCP was idle for too long.
     TcpIdle = "tcp_idle",
     /// A peer of SIP over TCP does not read.
     TcpOutboxFull = "tcp_outbox_full",

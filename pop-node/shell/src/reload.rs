@@ -17,10 +17,12 @@ pub fn start(file: PathBuf, control: Arc<Shared>) -> std::io::Result<()> {
             match Config::load(&file) {
                 Ok(config) => {
                     let endpoints = config.control.join(" ");
-                    tracing::info!(endpoints, "[control] endpoints was read again");
+                    tracing::info!(endpoints, "reloaded [control] endpoints");
                     control.set_endpoints(config.control);
                 }
-                Err(error) => tracing::error!("[control] endpoints stays as it was: {error}"),
+                Err(error) => tracing::error!(
+                    "cannot reload [control] endpoints; keeping the old list: {error}"
+                ),
             }
         }
     });

@@ -29,7 +29,7 @@ use crate::{admin, bgp, cdr, control, link, media, reload, resolve, telemetry};
 pub const EVENTS_MAX: usize = 1_024;
 /// A frame waits no longer for company. Twice as long would halve what headers add (QUIC and IP: 9 % of the bytes of
 /// G.711), and every call would hear the delay.
-const FLUSH: Duration = Duration::from_millis(2);
+const FLUSH_DELAY: Duration = Duration::from_millis(2);
 /// QUIC promises 1,200 bytes a packet (RFC 9000 §14); this is what is left for a datagram, until it
 /// finds that the path takes more. The tag of a datagram that is passed on fits behind it.
 const DATAGRAM_BYTES: usize = 1_150;
@@ -38,7 +38,7 @@ const COST_PER_THREAD: u32 = 1_500;
 
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// `pop-node check` would have told of this.
+    /// `pop-node check` would have reported this.
     #[error(transparent)]
     Problem(#[from] Problem),
     #[error(transparent)]
@@ -47,7 +47,7 @@ pub enum RunError {
     #[error("[control] endpoints cannot be used: {0}; list control nodes as \"host:port\"")]
     Control(#[from] tonic::transport::Error),
     /// The system refuses a thread, a task or a signal handler.
-    #[error("the system refuses what a process needs: {0}; look at its limits (ulimit -a)")]
+    #[error("cannot get a system resource: {0}; check the process limits (ulimit -a)")]
     System(#[from] std::io::Error),
     /// Two POPs run in one process.
     #[error("metrics cannot be recorded: {0}; start one POP per process")]
@@ -305,7 +305,7 @@ fn announce(config: &Config, view: &View) {
         overlay = overlay.join(" "),
         %admin,
         revision = view.revision().0,
-        "starting, with the view's copy at this revision"
+        "starting from the cached configuration"
     );
 }
 
@@ -342,7 +342,7 @@ pub fn media_config(config: &Config, credentials: &Credentials) -> MediaConfig {
     MediaConfig {
         own: proto::overlay::PopTag::of(&config.id),
         seed: u64::from_ne_bytes(credentials.random()),
-        flush_delay: FLUSH,
+        flush_delay: FLUSH_DELAY,
         datagram_bytes: DATAGRAM_BYTES,
         cname: format!("{}@{}", config.id, config.media_addresses.first()),
         opus_complexity: config.opus_complexity,
@@ -376,7 +376,7 @@ pub fn control_settings(config: &Config, links: &link::Links) -> control::Settin
         sip_addresses: config.public_sip_addresses(),
         phone_addresses: config.public_phone_addresses(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        // The rest is for the cluster to say.
+        // The control plane fills in the rest.
         ..<_>::default()
     };
     control::Settings {
@@ -387,7 +387,7 @@ pub fn control_settings(config: &Config, links: &link::Links) -> control::Settin
     }
 }
 
-/// The receiver is told at the first SIGTERM or SIGINT; the second one ends the process at once.
+/// The receiver is notified at the first SIGTERM or SIGINT; the second one ends the process at once.
 pub fn stop_signal(drain_seconds: u32) -> std::io::Result<oneshot::Receiver<Duration>> {
     let limit = Duration::from_secs(drain_seconds.into());
     let (stop, stopped) = oneshot::channel();
@@ -403,7 +403,7 @@ pub fn stop_signal(drain_seconds: u32) -> std::io::Result<oneshot::Receiver<Dura
             match stop.take() {
                 // The loop may be gone already.
                 Some(stop) => drop(stop.send(limit)),
-                None => crate::log::exit("a second signal: ending at once", 1),
+                None => crate::log::exit("second signal received: exiting immediately", 1),
             }
         }
     });

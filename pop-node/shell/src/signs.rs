@@ -17,9 +17,9 @@ use crate::media::SocketDrops;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A write that failed counts as one that took this long.
-const FAILED: Duration = Duration::from_secs(60);
+const FAILED_WRITE_TIME: Duration = Duration::from_secs(60);
 /// Drop reasons that show that this process fell behind with media.
-const BEHIND: [Reason; 3] =
+const BACKLOG_DROPS: [Reason; 3] =
     [Reason::MediaSocketFull, Reason::OverlaySocketFull, Reason::DatagramQueueFull];
 
 #[derive(Debug, Default)]
@@ -88,7 +88,7 @@ impl Gauges {
         loop {
             let began = Instant::now();
             self.disk().writing_since = Some(began);
-            let took = write(path).map_or(FAILED, |()| began.elapsed());
+            let took = write(path).map_or(FAILED_WRITE_TIME, |()| began.elapsed());
             self.disk().note_write(took);
             sleep(INTERVAL);
         }
@@ -107,7 +107,7 @@ impl Gauges {
                 // The admin page logs it if the table cannot be read.
                 let _ = sockets.count(drops);
             }
-            let total: u64 = BEHIND.iter().map(|reason| drops.get(*reason)).sum();
+            let total: u64 = BACKLOG_DROPS.iter().map(|reason| drops.get(*reason)).sum();
             self.drops_per_second.store(total - before, Ordering::Relaxed);
             before = total;
         }

@@ -30,7 +30,7 @@ fn explain(source: &io::Error) -> String {
                 .into()
         }
         io::ErrorKind::AddrNotAvailable => {
-            "is no address of this machine; write one that ip address shows".into()
+            "is not an address of this machine; use one that ip address shows".into()
         }
         io::ErrorKind::PermissionDenied => {
             "may not be opened by this user; choose a port from 1024 up or give \
@@ -60,7 +60,7 @@ pub fn udp(address: SocketAddr, buffer_bytes: usize) -> io::Result<std::net::Udp
 }
 
 /// Lets the kernel hold up to `bytes` that came for the socket at `address`: beyond the system's limit with
-/// CAP_NET_ADMIN, else as much as that allows, and the operator is told. Returns what is granted.
+/// CAP_NET_ADMIN, else as much as that allows, with a warning in the log. Returns what is granted.
 pub fn hold(socket: &impl AsFd, bytes: usize, address: SocketAddr) -> io::Result<usize> {
     setsockopt(socket, sockopt::RcvBufForce, &bytes)
         .or_else(|_| setsockopt(socket, sockopt::RcvBuf, &bytes))?;
@@ -71,7 +71,7 @@ pub fn hold(socket: &impl AsFd, bytes: usize, address: SocketAddr) -> io::Result
             %address,
             granted,
             wanted = bytes,
-            "the kernel holds less for this socket: packets of a busy moment may be lost; \
+            "the socket's receive buffer is smaller than requested, so bursts may lose packets; \
              raise net.core.rmem_max"
         );
     }

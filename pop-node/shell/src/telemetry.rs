@@ -78,96 +78,96 @@ table! {
     INFO = Gauge "pop_info" Count "Always 1 {pop, region, version}";
     UPTIME = Gauge "pop_uptime_seconds" Seconds "Time since the process started";
     CERTIFICATE_LEFT = Gauge "pop_certificate_left_seconds" Seconds
-        "Time until this POP's certificate ends";
+        "Time until this POP's certificate expires";
     SIP_CERTIFICATE_LEFT = Gauge "pop_sip_certificate_left_seconds" Seconds
-        "Time until a certificate for SIP over TLS ends {file}";
-    VIEW_REVISION = Gauge "pop_view_revision" Count "Revision of the control plane's view in use";
-    VIEW_LIVE = Gauge "pop_view_live" Count "1 while a control node feeds the view, else 0";
+        "Time until a certificate for SIP over TLS expires {file}";
+    VIEW_REVISION = Gauge "pop_view_revision" Count "Revision of the cached configuration in use";
+    VIEW_LIVE = Gauge "pop_view_live" Count "1 while a control node streams configuration updates, else 0";
     EPOCH = Gauge "pop_epoch" Count "Epoch of the registration; 0 before the first";
     FENCED = Gauge "pop_fenced" Count "1 if a newer process registered as this POP, else 0";
-    SICK = Gauge "pop_sick" Count "1 for the stage that this POP's sickness is in, else 0 {stage}";
-    SICK_SIGN = Gauge "pop_sick_sign" Count "1 for what it complains of, or was found sick by {sign}";
-    SIGN_RATIO = Gauge "pop_sign_ratio" Count "A sign of sickness as a multiple of its limit {sign}";
+    SICK = Gauge "pop_sick" Count "1 for this POP's current stage of health detection, else 0 {stage}";
+    SICK_SIGN = Gauge "pop_sick_sign" Count "1 for the health signal that exceeds its limit or marked this POP unhealthy {sign}";
+    SIGN_RATIO = Gauge "pop_sign_ratio" Count "A health signal as a multiple of its limit {sign}";
     HALVES_GUARDED = Gauge "pop_guarded_halves" Count
-        "Halves of calls of other POPs that this one would take over";
+        "Call legs of other POPs for which this POP is a standby";
     CAPSULE_BYTES = Gauge "pop_guarded_bytes" Bytes "Their capsules";
     HALVES_UNGUARDED = Gauge "pop_unguarded_halves" Count
-        "Answered halves here that no other POP has as they are";
+        "Answered call legs without a current checkpoint on a standby POP";
     TAKEOVER_MAX = Gauge "pop_takeover_max_seconds" Seconds
-        "Deprecated, see pop_takeover_seconds: the longest time from taking a half over to its peer's answer";
+        "Deprecated, see pop_takeover_seconds: the longest time from a call leg's failover to the SIP peer's answer";
     CALLS = Gauge "pop_calls_active" Count "Calls now";
     CALLS_COST = Gauge "pop_calls_cost_ratio" Count
         "The share of [limits] max_cost that the calls use now";
     BANS = Gauge "pop_bans" Count "Bans in force, of sources and of single users at a source";
-    BANS_BEGUN = Counter "pop_bans_begun_total" Count "Bans that began";
-    CALLS_LIMIT = Gauge "pop_calls_limit" Count "Calls that this POP takes at most";
+    BANS_BEGUN = Counter "pop_bans_begun_total" Count "Bans started";
+    CALLS_LIMIT = Gauge "pop_calls_limit" Count "Maximum number of concurrent calls";
     CALLS_BEGUN = Counter "pop_calls_begun_total" Count
-        "Calls admitted (in), and attempts to leave here (out) {direction}";
+        "Inbound calls admitted (in), and outbound attempts (out) {direction}";
     CALLS_ANSWERED = Counter "pop_calls_answered_total" Count
         "Calls answered, counted where they came in";
     CALLS_REJOINED = Counter "pop_calls_rejoined_total" Count
-        "Calls whose halves lost their stream and found another";
+        "Calls whose legs reconnected after losing their overlay stream";
     TRANSFERS = Counter "pop_transfers_total" Count
         "Transfers that reached their target (made), or did not (failed) {result}";
     REDIRECTS = Counter "pop_redirects_total" Count "3xx responses that were followed or passed on";
     MESSAGES = Counter "pop_messages_total" Count
         "MESSAGE, SUBSCRIBE and NOTIFY that were relayed, or refused {result}";
     CANDIDATES_FAILED = Counter "pop_candidates_failed_total" Count
-        "Candidates given up for the next one";
+        "Route candidates that failed, so that the next one was tried";
     CANDIDATES_PASSED_OVER = Counter "pop_candidates_passed_over_total" Count
-        "Candidates put off because their trunk is down";
+        "Route candidates tried later because their trunk is down";
     RECORDS = Counter "pop_call_records_total" Count
         "Call records made, or skipped in a flood of refusals {result}";
-    CAPSULES_SENT = Counter "pop_capsules_sent_total" Count "Capsules sent to guardians";
+    CAPSULES_SENT = Counter "pop_capsules_sent_total" Count "Checkpoints sent to standby POPs";
     HALVES_ABROAD = Counter "pop_halves_guarded_abroad_total" Count
-        "Halves whose capsules had to leave their region";
+        "Call legs whose checkpoints had to be stored in another region";
     HALVES_TAKEN = Counter "pop_halves_taken_total" Count
-        "Halves of lost or drained POPs that this one began to take";
+        "Call legs of failed or draining POPs that this POP began to take over";
     TAKEOVERS = Counter "pop_takeovers_total" Count
-        "Halves of other POPs that arrived here, or were lost {result}";
+        "Call legs of other POPs that failed over to this POP, or were lost {result}";
     TAKEOVER = Buckets "pop_takeover_seconds_bucket" Seconds
-        "Time from taking a half over to its peer's answer {le}";
+        "Time from a call leg's failover to the SIP peer's answer {le}";
     HANDOVERS = Counter "pop_handovers_total" Count
-        "Halves that moved to another POP on request, or had to be kept {result}";
+        "Call legs that were handed over to another POP, or could not be {result}";
     CPU = Counter "pop_cpu_seconds_total" Count "CPU time of the process";
     MEMORY = Gauge "pop_resident_memory_bytes" Bytes "Resident memory of the process";
     OPEN_FDS = Gauge "pop_open_fds" Count "Open file descriptors";
-    FDS_LIMIT = Gauge "pop_fds_limit" Count "File descriptors that the process may have";
+    FDS_LIMIT = Gauge "pop_fds_limit" Count "File descriptor limit of the process";
     MEDIA_BUSY = Counter "pop_media_busy_seconds_total" Count
         "CPU time of a media thread; its rate is the busy share {thread}";
     PORTS_USED = Gauge "pop_media_ports_used" Count "Legs that have a pair of media ports";
     PORTS_LIMIT = Gauge "pop_media_ports_limit" Count
         "Pairs of media ports; absent with a shared port";
     PORTS_TAKEN = Counter "pop_media_ports_taken_total" Count
-        "Media ports that another program had";
+        "Media ports that were in use by another process";
     SIP_GLARE = Counter "pop_sip_glare_total" Count "Re-INVITEs refused with 491";
     SIP_INFOS_DROPPED = Counter "pop_sip_infos_dropped_total" Count
-        "Keys in INFO that could not be passed on";
+        "DTMF digits in INFO that could not be forwarded";
     SIP_PROBES = Counter "pop_sip_probes_total" Count
-        "Session refreshes, and questions whether the peer of a call is there";
+        "Session refreshes, and in-dialog liveness probes";
     SIP_STRAY_ANSWERS = Counter "pop_sip_stray_answers_total" Count
         "Answers to INVITEs that were cancelled or answered already";
     PINGS = Counter "pop_pings_total" Count
-        "OPTIONS to trunks that were sent, or skipped for want of room {result}";
+        "OPTIONS to trunks that were sent, or skipped for lack of capacity {result}";
     EXPORTED = Counter "pop_exported_total" Count
         "Messages for HEP and spans for OTLP, sent or dropped {to, result}";
     REGION_LINKS = Gauge "pop_region_links" Count
         "POPs of a region to which the link is up, or down {peer_region, state}";
     REGION_R = Gauge "pop_region_r_factor" Count
         "Lowest E-model R of the paths in use to a region {peer_region}";
-    REGION_RTT = Gauge "pop_region_rtt_seconds" Seconds "Their longest round trip {peer_region}";
-    REGION_LOSS = Gauge "pop_region_loss_ratio" Count "Their highest loss {peer_region}";
-    REGION_JITTER = Gauge "pop_region_jitter_seconds" Seconds "Their highest jitter {peer_region}";
+    REGION_RTT = Gauge "pop_region_rtt_seconds" Seconds "Longest round-trip time of the paths in use to a region {peer_region}";
+    REGION_LOSS = Gauge "pop_region_loss_ratio" Count "Highest loss of the paths in use to a region {peer_region}";
+    REGION_JITTER = Gauge "pop_region_jitter_seconds" Seconds "Highest jitter of the paths in use to a region {peer_region}";
     LINK_MISSED = Counter "pop_link_missed_datagrams_total" Count
-        "Datagrams from the peer that were lost or overtaken {peer}";
+        "Datagrams from the peer that were lost or reordered {peer}";
     TRUNK_CALLS = Gauge "pop_trunk_calls" Count
         "Calls of a trunk now; trunks beyond 100 count as `_other` {trunk, direction}";
     TRUNK_CALLS_LIMIT = Gauge "pop_trunk_calls_limit" Count
-        "Its max_calls, for both directions together, if it has one {trunk}";
+        "A trunk's max_calls, for both directions together, if it has one {trunk}";
     TRUNK_ATTEMPTS = Counter "pop_trunk_attempts_total" Count
-        "Set-ups: answered, busy, unanswered, refused by this POP, or failed {trunk, direction, outcome}";
+        "Call attempts: answered, busy, unanswered, refused by this POP, or failed {trunk, direction, outcome}";
     TRUNK_RESPONSES = Counter "pop_trunk_responses_total" Count
-        "The same by final SIP status; silence counts as 408 {trunk, direction, status}";
+        "Call attempts by final SIP status; a timeout counts as 408 {trunk, direction, status}";
     TRUNK_DELAY = Buckets "pop_trunk_post_dial_delay_seconds_bucket" Seconds
         "Time from the INVITE to the first 18x or 2xx {trunk, direction, le}";
     TRUNK_ENDED = Counter "pop_trunk_ended_total" Count
@@ -175,30 +175,30 @@ table! {
     TRUNK_UP = Gauge "pop_trunk_up" Count
         "0 while all addresses of a trunk are down for this POP, else 1 {trunk}";
     TRUNK_REGISTERED = Gauge "pop_trunk_registered" Count
-        "1 while a trunk is registered at its carrier, else 0; only at the POP whose turn it is {trunk}";
+        "1 while a trunk is registered at its carrier, else 0; only at the POP that registers it {trunk}";
     TRUNK_ADDRESSES_DOWN = Gauge "pop_trunk_addresses_down" Count
-        "Addresses of a trunk that are tried last {trunk}";
+        "Addresses of a trunk that are down, and so are tried last {trunk}";
     MEDIA_STALLS = Counter "pop_media_stalls_total" Count
-        "How often a media thread stood still for a second; after three the process ends";
+        "Media thread stalls of one second; after three seconds the process exits";
     MEDIA_LEGS = Gauge "pop_media_legs" Count "Open media legs";
     CALL_EVENTS = Counter "pop_call_events_total" Count
-        "Deprecated, since each event has a counter of its own: what the call machine counted {event}";
+        "Deprecated, since each event has a counter of its own: call events {event}";
     CALLS_REFUSED = Counter "pop_calls_refused_total" Count
         "Calls and messages refused or dropped before they became a call {reason}";
     FRAUD_ALARMS = Counter "pop_fraud_alarms_total" Count
         "Caps reached, calls to closed destinations and sudden changes; the same one once a minute {kind}";
     ANSWERS_REFUSED = Counter "pop_sdp_answers_refused_total" Count
-        "Answers to our offers that were of no use {reason}";
+        "SDP answers that were rejected as unusable {reason}";
     SIP_REQUESTS_RECEIVED = Counter "pop_sip_requests_received_total" Count
-        "Requests that reached the calls";
+        "SIP requests passed to call handling";
     SIP_RESPONSES_RECEIVED = Counter "pop_sip_responses_received_total" Count
-        "Responses that reached the calls";
-    SIP_REQUESTS_SENT = Counter "pop_sip_requests_sent_total" Count "Client transactions begun";
+        "SIP responses passed to call handling";
+    SIP_REQUESTS_SENT = Counter "pop_sip_requests_sent_total" Count "Client transactions started";
     SIP_RETRANSMISSIONS_SENT = Counter "pop_sip_retransmissions_sent_total" Count
-        "Messages sent again";
+        "Retransmissions sent";
     SIP_RETRANSMISSIONS_RECEIVED = Counter "pop_sip_retransmissions_received_total" Count
-        "Messages received again";
-    SIP_TIMEOUTS = Counter "pop_sip_timeouts_total" Count "Client transactions nobody answered";
+        "Retransmissions received";
+    SIP_TIMEOUTS = Counter "pop_sip_timeouts_total" Count "Client transactions that timed out";
     SIP_TRANSPORT_ERRORS = Counter "pop_sip_transport_errors_total" Count
         "Transactions ended by a transport error";
     SIP_ACKS_MISSING = Counter "pop_sip_acks_missing_total" Count "Final responses never ACKed";
@@ -207,8 +207,8 @@ table! {
     SIP_TCP_CONNECTIONS = Gauge "pop_sip_tcp_connections" Count "SIP over TCP connections now";
     PHONES_REGISTERED = Gauge "pop_phones_registered" Count "Registrations of phones and PBXs that this POP holds";
     PHONE_REGISTRATIONS = Counter "pop_phone_registrations_total" Count "REGISTERs answered with 200";
-    PHONES_ADOPTED = Counter "pop_phones_adopted_total" Count "Registrations taken over from a lost POP, or taken back";
-    PHONE_MESSAGES_LOST = Counter "pop_phone_lost_messages_total" Count "SIP to or from a phone that found no way between two POPs";
+    PHONES_ADOPTED = Counter "pop_phones_adopted_total" Count "Registrations taken over from a failed POP, or taken back";
+    PHONE_MESSAGES_LOST = Counter "pop_phone_lost_messages_total" Count "SIP messages to or from a phone that could not be relayed between two POPs";
     RTP_RECEIVED = Counter "pop_rtp_received_packets_total" Count "RTP packets from legs";
     RTP_SENT = Counter "pop_rtp_sent_packets_total" Count "RTP packets to legs";
     RTCP_RECEIVED = Counter "pop_rtcp_received_packets_total" Count "RTCP packets from legs";
@@ -232,24 +232,24 @@ table! {
         "Lost frames played from the copy in the next packet (Opus FEC)";
     OPUS_COMPLEXITY = Gauge "pop_opus_complexity" Count
         "libopus complexity in use, 0 to 10: falls when the media thread is busy";
-    CONCEALED = Counter "pop_concealed_frames_total" Count "Frames made up for missing ones";
-    RTP_LOST = Counter "pop_rtp_lost_packets_total" Count "RTP packets of legs that never came";
+    CONCEALED = Counter "pop_concealed_frames_total" Count "Frames generated by packet loss concealment";
+    RTP_LOST = Counter "pop_rtp_lost_packets_total" Count "RTP packets from legs that were lost";
     STREAM_CHANGES = Counter "pop_rtp_stream_changes_total" Count
-        "How often what a peer sends changed in the middle of a call, and was heard {change}";
+        "Accepted changes of a peer's RTP stream during a call {change}";
     SILENCES = Counter "pop_silent_legs_total" Count
-        "Legs silent for 10 s though their peers may send, or should hear another POP {cause}";
+        "Legs that received no audio for 10 s from their peer or from another POP, although it was expected {cause}";
     RATINGS = Counter "pop_rated_intervals_total" Count
-        "5 s of a leg, a stream from another POP, or a peer's ear, by MOS (good: 4.2 and more, fair: 4.0, poor: 3.6, bad: 2.6) {of, rating}";
+        "5 s intervals of a leg, a stream from another POP, or the audio that a peer receives, by MOS (good: 4.2 and more, fair: 4.0, poor: 3.6, bad: 2.6) {of, rating}";
     JITTER = Buckets "pop_rated_jitter_seconds_bucket" Seconds
-        "5 s of a leg or of a stream from another POP, by interarrival jitter {of, le}";
+        "5 s intervals of a leg or of a stream from another POP, by interarrival jitter {of, le}";
     ROUND_TRIP = Buckets "pop_rated_round_trip_seconds_bucket" Seconds
-        "The same, by round trip to the peer (RTCP) or the other POP {of, le}";
+        "5 s intervals, by round-trip time to the peer (RTCP) or the other POP {of, le}";
     DELAY_CHANGE = Buckets "pop_rated_delay_change_seconds_bucket" Seconds
-        "The same, by how much longer the way is than at the beginning {of, le}";
+        "5 s intervals, by the increase in delay since the stream began {of, le}";
     BURST_RATIO = Buckets "pop_rated_burst_ratio_bucket" Count
-        "The same, with losses, by their BurstR (G.107): 1 by chance, more when they come together {of, le}";
+        "5 s intervals with loss, by BurstR (G.107): 1 for random loss, more for bursts {of, le}";
     CONCEALED_RATIO = Buckets "pop_rated_concealed_ratio_bucket" Count
-        "The same, decoded here, by the share of frames that were made up {of, le}";
+        "5 s intervals decoded here, by the share of concealed frames {of, le}";
     DATAGRAMS_RECEIVED = Counter "pop_overlay_received_datagrams_total" Count
         "Overlay datagrams received";
     DATAGRAMS_SENT = Counter "pop_overlay_sent_datagrams_total" Count "Overlay datagrams sent";
@@ -258,61 +258,61 @@ table! {
     SHELL_DROPPED = Counter "pop_shell_dropped_total" Count
         "Dropped between socket and core, or by the kernel at a full socket of legs or the overlay {reason}";
     LINK_UP = Gauge "pop_link_up" Count "1 while the link to the peer is up, else 0 {peer}";
-    LINK_RTT = Gauge "pop_link_rtt_seconds" Seconds "Round trip by QUIC {peer}";
+    LINK_RTT = Gauge "pop_link_rtt_seconds" Seconds "Round-trip time measured by QUIC {peer}";
     LINK_RECEIVED = Counter "pop_link_received_datagrams_total" Count
         "Datagrams from the peer {peer}";
     LINK_LOST = Gauge "pop_link_lost_datagrams" Count
         "Deprecated, see pop_link_missed_datagrams_total: datagrams from the peer that did not arrive {peer}";
     COPIES_RECEIVED = Counter "pop_overlay_received_copies_total" Count
-        "Overlay datagrams whose frames another path had brought before";
+        "Overlay datagrams whose frames had already arrived on another path";
     DATAGRAMS_PASSED = Counter "pop_overlay_passed_datagrams_total" Count
-        "Overlay datagrams passed on from one POP to another";
-    PATH_GOOD = Gauge "pop_path_good" Count "1 if the path to the peer carries, else 0; deprecated, see pop_region_* {peer, path}";
+        "Overlay datagrams relayed from one POP to another";
+    PATH_GOOD = Gauge "pop_path_good" Count "1 if the path to the peer is up, else 0; deprecated, see pop_region_* {peer, path}";
     PATH_R = Gauge "pop_path_r_factor" Count
         "E-model R (G.107) of a G.711 call by this path; deprecated, see pop_region_* {peer, path}";
-    PATH_RTT = Gauge "pop_path_rtt_seconds" Seconds "Round trip by probes; deprecated, see pop_region_* {peer, path}";
+    PATH_RTT = Gauge "pop_path_rtt_seconds" Seconds "Round-trip time measured by probes; deprecated, see pop_region_* {peer, path}";
     PATH_LOSS = Gauge "pop_path_loss_ratio" Count
         "Share lost towards the peer in the last seconds; deprecated, see pop_region_* {peer, path}";
     PATH_JITTER = Gauge "pop_path_jitter_seconds" Seconds
         "Interarrival jitter at the peer; deprecated, see pop_region_* {peer, path}";
     PATH_QUEUEING = Gauge "pop_path_queueing_seconds" Seconds
-        "One-way delay to the peer above the shortest of late; deprecated, see pop_region_* {peer, path}";
+        "One-way delay to the peer above the recent minimum; deprecated, see pop_region_* {peer, path}";
     PATH_CHANGES = Counter "pop_path_changes_total" Count
         "Changes of the route to the peer {peer, reason}";
     PATH_RISK = Gauge "pop_path_bgp_risk" Count
-        "R that BGP holds against the path {peer, path}";
+        "Penalty in R that BGP data gives the path {peer, path}";
     PATH_DRAINED = Gauge "pop_path_drained" Count
-        "1 if BGP says that the path is to be left, else 0 {peer, path}";
+        "1 if BGP data indicates that the path must be avoided, else 0 {peer, path}";
     BGP_FEED_UP = Gauge "pop_bgp_feed_up" Count
-        "1 while the router tells and it makes sense; else 0: measurement alone chooses {router}";
+        "1 while the router sends usable BMP data; at 0, paths are chosen by measurement only {router}";
     BGP_DISTRUSTS = Counter "pop_bgp_distrusts_total" Count
-        "How often what a router told of a neighbor was no longer believed {router, reason}";
+        "Times that a router's data about a neighbor was discarded as unreliable {router, reason}";
     BGP_NEIGHBOR_UP = Gauge "pop_bgp_neighbor_up" Count
         "1 while the router's BGP session with the upstream is up, else 0 {router, neighbor}";
     BGP_NEIGHBOR_DOWNS = Counter "pop_bgp_neighbor_downs_total" Count
-        "How often that session went down {router, neighbor}";
+        "Times that the router's BGP session with the upstream went down {router, neighbor}";
     BGP_ROUTES = Gauge "pop_bgp_routes" Count
         "Routes kept: those that cover an address of interest {router, neighbor}";
-    BGP_ADDRESSES = Gauge "pop_bgp_addresses" Count "Addresses of interest";
+    BGP_ADDRESSES = Gauge "pop_bgp_addresses" Count "Addresses of interest: those whose BGP routes this POP tracks";
     BGP_ROUTE_CHANGES = Counter "pop_bgp_route_changes_total" Count
-        "How often an upstream's route to an address of interest went another way";
+        "Changes of an upstream's route to an address of interest";
     BGP_WITHDRAWALS = Counter "pop_bgp_withdrawals_total" Count
-        "How often an upstream had no route to an address of interest any more";
-    BMP_MESSAGES = Counter "pop_bmp_messages_total" Count "BMP messages of routers";
+        "Withdrawals of an upstream's route to an address of interest";
+    BMP_MESSAGES = Counter "pop_bmp_messages_total" Count "BMP messages received from routers";
     BMP_IGNORED = Counter "pop_bmp_ignored_total" Count
-        "What of them was of no use {router, reason}";
+        "BMP messages or routes that were ignored {router, reason}";
     BMP_HANGUPS = Counter "pop_bmp_hangups_total" Count
         "Connections of routers that ended, or were refused {reason}";
     RPKI_CACHE_UP = Gauge "pop_rpki_cache_up" Count
-        "1 for the RPKI cache that is connected; of several all but one are 0 {cache}";
+        "1 for the RPKI cache that is connected; 0 for the others {cache}";
     RPKI_CACHE_LEFT = Counter "pop_rpki_cache_left_total" Count
-        "Connections to RPKI caches that ended, or did not come about {reason}";
+        "Connections to RPKI caches that ended, or could not be established {reason}";
     RPKI_RECORDS = Gauge "pop_rpki_records" Count
         "Records (VRPs) of RPKI kept: those that cover an address of interest";
     RPKI_INVALID = Gauge "pop_rpki_invalid_ways" Count
-        "Ways to addresses of interest whose route's origin RPKI does not allow";
+        "Routes to addresses of interest whose origin is RPKI-invalid";
     OUTBOX_UP = Gauge "pop_outbox_up" Count "0 if the last delivery of events failed, else 1 {outbox}";
-    OUTBOX_PENDING = Gauge "pop_outbox_pending_bytes" Bytes "Events that wait on disk {outbox}";
+    OUTBOX_PENDING = Gauge "pop_outbox_pending_bytes" Bytes "Events queued on disk {outbox}";
     OUTBOX_DELIVERED = Counter "pop_outbox_delivered_total" Count
         "Events that the destination acknowledged {outbox}";
     OUTBOX_FAILURES = Counter "pop_outbox_failures_total" Count
@@ -321,26 +321,26 @@ table! {
         "Events that will never be delivered {outbox, reason}";
     APP_INFO = Gauge "pop_app_info" Count "Always 1 on a node that runs programs {node, region, version}";
     APP_RESTARTS = Counter "pop_app_restarts_total" Count
-        "How often this POP had to start its child for programs again";
+        "Restarts of this POP's child process for programs";
     APP_PROGRAMS = Gauge "pop_app_programs" Count "Calls whose program runs at this node";
     APP_STARTED = Counter "pop_app_started_total" Count "Programs that began at this node";
     APP_RESUMED = Counter "pop_app_resumed_total" Count
-        "Programs that went on at this node after their node or their POP changed";
+        "Programs that resumed at this node after their node or their POP changed";
     APP_REFUSED = Counter "pop_app_refused_total" Count
-        "Calls, taps and messages that this node did not take {reason}";
+        "Calls, taps and messages that this node rejected {reason}";
     APP_WEBHOOK = Buckets "pop_app_webhook_seconds_bucket" Seconds
         "Time until an app answered with a document, or failed to";
     APP_VERB_ERRORS = Counter "pop_app_verb_errors_total" Count "Steps of programs that failed {reason}";
     APP_IGNORED = Counter "pop_app_ignored_attributes_total" Count
-        "Harmless attributes in documents that mean nothing here";
+        "Unsupported attributes in documents that were safely ignored";
     APP_SKIPPED = Counter "pop_app_skipped_frames_total" Count
         "Frames of 20 ms that callers missed because this node was behind";
     APP_API_REQUESTS = Counter "pop_app_api_requests_total" Count "Requests of the calls API {status}";
     APP_NOTIFICATIONS_LOST = Counter "pop_app_notifications_lost_total" Count
-        "Callbacks and voice messages that an app did not take in any try";
+        "Callbacks and voice messages that could not be delivered to an app after all retries";
     RECORDINGS = Gauge "pop_recording_active" Count "Recordings that this node is writing";
     RECORDING_GAPS = Counter "pop_recording_gap_seconds_total" Count
-        "Seconds that this recorder marked as missing, added over channels {cause}";
+        "Seconds that this recorder marked as missing, summed over channels {cause}";
     RECORDING_PENDING = Gauge "pop_recording_pending_bytes" Bytes
         "Finished parts of recordings that wait on disk for their upload";
     RECORDING_STORED = Counter "pop_recording_stored_total" Count "Parts of recordings uploaded";
@@ -349,7 +349,7 @@ table! {
     RECORDING_DROPPED = Counter "pop_recording_dropped_total" Count
         "Pieces of recordings, about a second each, that did not reach the disk {reason}";
     LOG_LOST = Counter "pop_log_lines_lost_total" Count
-        "Lines of the log that found no room: who reads it, or its disk, is too slow";
+        "Log lines dropped because the log's reader or disk is too slow";
     LINK_JITTER = Gauge "pop_link_jitter_seconds" Seconds "Interarrival jitter {peer}";
 }
 

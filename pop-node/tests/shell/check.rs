@@ -68,7 +68,7 @@ fn certificates_are_explained() {
     assert_one(&reported("nobody", "fra1"), &["[tls] cert", "nobody.pem", "cannot be read"]);
     assert_one(&reported("empty", "fra1"), &["[tls] cert", "empty.pem", "no certificate"]);
     assert_one(&reported("unpaired", "fra1"), &["[tls] key", "unpaired.key", "does not belong"]);
-    assert_one(&reported("early", "fra1"), &["[tls] cert", "early.pem", "clock says", "(NTP)"]);
+    assert_one(&reported("early", "fra1"), &["[tls] cert", "early.pem", "clock reads", "(NTP)"]);
     assert_one(&reported("late", "fra1"), &["[tls] cert", "late.pem", "expired at"]);
     assert_one(&reported("foreign", "fra1"), &["[pop] mesh is \"demo\"", "mesh \"other\""]);
     assert_one(&reported("impostor", "fra1"), &["[tls] cert", "not issued by ca"]);
@@ -104,7 +104,7 @@ fn taken_ports_and_foreign_addresses_are_named() {
     let elsewhere = toml.replace("address = \"127.0.40.3\"", "address = \"192.0.2.77\"");
     assert_one(
         &problems(&elsewhere),
-        &["[media] address 192.0.2.77 is no address of this machine"],
+        &["[media] address 192.0.2.77 is not an address of this machine"],
     );
 }
 

@@ -328,15 +328,18 @@ fn a_full_outbox_counts_what_it_drops_and_a_forgotten_one_is_named() {
 fn mistakes_in_an_outbox_are_named() {
     let toml = Authority::new("demo").toml("fra1", "fra1", "127.0.61.5");
     for (table, words) in [
-        ("url = 'ftp://a'", "[[outbox]] url of \"a\" is no destination; write"),
-        ("url = 'nats://a:99999'", "is no destination"),
+        ("url = 'ftp://a'", "[[outbox]] url of \"a\" is not a valid destination; write"),
+        ("url = 'nats://a:99999'", "is not a valid destination"),
         ("url = 'https://a'", "secret_file of \"a\" is missing"),
         ("url = 'nats://u:hunter2@a'", "holds credentials"),
         ("url = 'nats://a'\nsubject = 'a.>'", "without wildcards"),
         ("url = 's3://a'\nevents = ['cdr']", "call.ended"),
         ("url = 's3://a'\nmax_megabytes = 0", "is 0"),
         ("url = 's3://a'\n[[outbox]]\nname = 'a'\nurl = 's3://b'", "used twice"),
-        ("url = 's3://a'\n[[outbox]]\nname = '../a'\nurl = 's3://b'", "cannot name a directory"),
+        (
+            "url = 's3://a'\n[[outbox]]\nname = '../a'\nurl = 's3://b'",
+            "not usable as a directory name",
+        ),
     ] {
         let toml = format!("{toml}[[outbox]]\nname = 'a'\n{table}");
         let error_text = Config::parse(&toml, Path::new("pop.toml")).unwrap_err().to_string();

@@ -71,14 +71,14 @@ pub async fn watch(mut seen: WatchedFiles, mut reload: impl FnMut()) -> io::Resu
     let mut ticks = tokio::time::interval(POLL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        let asked = tokio::select! {
+        let is_signaled = tokio::select! {
             _ = ticks.tick() => false,
             got = hangup.recv() => match got {
                 Some(()) => true,
                 None => return Ok(()),
             },
         };
-        if seen.changed() || asked {
+        if seen.changed() || is_signaled {
             reload();
         }
     }

@@ -8,7 +8,7 @@ use std::ops::Range;
 use serde::de::DeserializeOwned;
 use toml::de::{DeTable, DeValue, Deserializer, Error};
 
-/// What the text says, if nothing but unknown keys is wrong with it, and its mistakes by line.
+/// The parsed value, if nothing but unknown keys is wrong with it, and its mistakes by line.
 pub fn read<T: DeserializeOwned>(text: &str) -> (Option<T>, Vec<Error>) {
     let mut root = match DeTable::parse(text) {
         Ok(root) => root,

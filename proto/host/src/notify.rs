@@ -21,7 +21,7 @@ pub fn report_alive() {
     }
     LAST_NOTIFIED.set(Some(Instant::now()));
     if let Ok(Err(error)) = std::env::var(SOCKET).as_deref().map(send) {
-        tracing::warn!(%error, "systemd could not be told that this node runs");
+        tracing::warn!(%error, "cannot notify systemd that this node is ready");
     }
 }
 

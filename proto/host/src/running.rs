@@ -31,7 +31,7 @@ impl Running {
         Self { open: open.collect() }
     }
 
-    /// Whether this node, and nobody else, is in the way of a TCP listener there.
+    /// Whether this node, and nobody else, holds the port that a TCP listener there needs.
     pub fn holds_tcp(&self, address: SocketAddr) -> bool {
         self.holds("tcp", TCP_LISTEN, address)
     }
@@ -44,12 +44,12 @@ impl Running {
     fn holds(&self, protocol: &str, state: &str, wanted: SocketAddr) -> bool {
         let family = if wanted.is_ipv6() { "6" } else { "" };
         let table = fs::read_to_string(format!("/proc/net/{protocol}{family}")).unwrap_or_default();
-        let in_the_way = |held: &SocketAddr| {
+        let conflicts = |held: &SocketAddr| {
             let any = held.ip().is_unspecified() || wanted.ip().is_unspecified();
             held.port() == wanted.port() && (any || held.ip() == wanted.ip())
         };
         let sockets = table.lines().filter_map(|line| socket(line, state));
-        let mut sockets = sockets.filter(|(held, _)| in_the_way(held)).peekable();
+        let mut sockets = sockets.filter(|(held, _)| conflicts(held)).peekable();
         sockets.peek().is_some() && sockets.all(|(_, name)| self.open.contains(&name))
     }
 }

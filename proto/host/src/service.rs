@@ -104,7 +104,7 @@ pub fn start_unit(unit: &str) -> io::Result<()> {
     };
     Err(io::Error::other(format!(
         "the files are in place, but `systemctl enable --now {unit}` failed ({why}): \
-         journalctl -u {unit} says more"
+         see journalctl -u {unit}"
     )))
 }
 

@@ -82,7 +82,7 @@ impl Service<Uri> for Dialer {
             let stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting).await??;
             let leaf = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
             let Some(holder) = leaf.and_then(|leaf| Holder::of(leaf)) else {
-                return Err(io::Error::other("its certificate names no node of a mesh"));
+                return Err(io::Error::other("its certificate does not identify a mesh node"));
             };
             if revocations.cover(&holder) {
                 return Err(io::Error::other("its certificate was revoked"));

@@ -31,22 +31,22 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Why a machine was not let in.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// A node said no: another one would too.
+    /// A node refused, and the others would too.
     #[error("the mesh refuses this token: {0}")]
     Refused(String),
     /// No node of the token could be asked.
-    #[error("no control node could be asked: {0}; see that one of them runs and is reachable")]
+    #[error("cannot contact any control node: {0}; check that one of them runs and is reachable")]
     Unreachable(String),
     /// What came back is not what was asked for.
     #[error("the answer is not a certificate for this key and mesh: {0}")]
     Answer(&'static str),
-    #[error("a key cannot be made: {0}")]
+    #[error("cannot generate a key: {0}")]
     Key(#[from] rcgen::Error),
 }
 
 /// What a machine has afterwards.
 pub struct Joined {
-    /// Who it is now.
+    /// The identity that was issued.
     pub identity: Identity,
     /// Key and certificate in one PEM text: they change together.
     pub pem: String,
@@ -105,13 +105,13 @@ async fn ask(
     }
 }
 
-/// A node said it, not the way to it.
+/// Whether the status came from a node and not from the transport.
 fn is_final(status: &Status) -> bool {
     !matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::Unknown)
         && status.metadata().contains_key("voxmesh-reason")
 }
 
-/// The innermost cause says it: "Connection refused", "invalid peer certificate".
+/// The innermost cause is the useful one: "Connection refused", "invalid peer certificate".
 fn cause(status: &Status) -> String {
     let mut error_text = status.message().to_owned();
     let mut cause = std::error::Error::source(status);
@@ -130,7 +130,7 @@ pub(crate) fn take(answer: CertificateResponse, key: &KeyPair) -> Result<Joined,
     let signing = rustls_pki_types::PrivateKeyDer::try_from(key.serialize_der())
         .ok()
         .and_then(|der| provider().key_provider.load_private_key(der).ok())
-        .ok_or(JoinError::Answer("the key is of no kind we use"))?;
+        .ok_or(JoinError::Answer("the key type is not supported"))?;
     if rustls::sign::CertifiedKey::new(chain, signing).keys_match().is_err() {
         return Err(JoinError::Answer("the certificate is for another key"));
     }

@@ -26,7 +26,7 @@ pub enum PlaceError {
     Io(PathBuf, io::Error),
     #[error(transparent)]
     Join(#[from] JoinError),
-    #[error("{0} exists: remove it if this machine begins anew, or join with another --dir")]
+    #[error("{0} exists: remove it to set this machine up again, or join with another --dir")]
     Exists(PathBuf),
     /// The other program's token.
     #[error("this token is for {0}: use the program of that name")]
@@ -35,7 +35,7 @@ pub enum PlaceError {
     #[error("this machine has no user {0}: run `make install` first, or join with --dir")]
     NoUser(&'static str),
     /// A slip, or the wrong machine.
-    #[error("{0} is no address of this machine: `ip address` shows those that it has")]
+    #[error("{0} is not an address of this machine: `ip address` lists them")]
     Elsewhere(IpAddr),
     #[error(transparent)]
     Start(io::Error),
@@ -198,9 +198,9 @@ pub async fn enter(
         format!("{check}\nthen: {}", service.start_command())
     };
     let what = if written {
-        "written: look at the addresses in it"
+        "written: check the addresses in it"
     } else {
-        "left as it was: see that its [tls] names the new files"
+        "left as it was: check that its [tls] names the new files"
     };
     let uri = identity.to_uri();
     let pem = pem.display();

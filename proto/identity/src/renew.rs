@@ -127,17 +127,21 @@ async fn renewed(file: &Path, nodes: &[Channel]) -> bool {
     for node in nodes {
         match renew(node.clone()).await {
             Ok(joined) => match files::write(file, joined.pem.as_bytes(), 0o600) {
-                Ok(()) => return true, // Who watches the file reads it.
+                Ok(()) => return true, // The file watcher loads it.
                 Err(error) => {
                     let file = file.display();
                     tracing::error!(%error, %file, "a renewed certificate cannot be written");
                     return false;
                 }
             },
-            Err(error) => tracing::debug!(%error, "a node does not renew this certificate"),
+            Err(error) => {
+                tracing::debug!(%error, "a control node failed to renew this certificate")
+            }
         }
     }
-    tracing::warn!("no control node renews this certificate: see that one has [ca], or issue one");
+    tracing::warn!(
+        "no control node renews this certificate: check that one has [ca], or issue one"
+    );
     false
 }
 

@@ -20,7 +20,7 @@ pub fn serial_number(first_issued_ms: u64, public_key: &[u8]) -> Vec<u8> {
     head.chain(Sha256::digest(public_key)).take(SERIAL_BYTES).collect()
 }
 
-/// Who showed a certificate.
+/// The owner of a presented certificate.
 #[derive(Debug, Clone)]
 pub struct Holder {
     /// Whom it names.
@@ -59,8 +59,8 @@ pub struct Revocations(watch::Sender<Revoked>);
 impl Revocations {
     /// Puts these in force.
     pub fn publish(&self, revoked: &Revoked) {
-        let is_news = *self.0.borrow() != *revoked;
-        if is_news {
+        let changed = *self.0.borrow() != *revoked;
+        if changed {
             self.0.send_replace(revoked.clone());
         }
     }

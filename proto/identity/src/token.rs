@@ -1,6 +1,6 @@
 //! The text of a join token: mesh, the authority's fingerprint, where to go, and a secret.
 //!
-//! `vxj1-` and base64url (RFC 4648 §5) of `JoinToken`. Who holds it is let in once, so it is
+//! `vxj1-` and base64url (RFC 4648 §5) of `JoinToken`. It admits its holder once, so it is
 //! printed in full in one place only, where it is made.
 
 use std::fmt;
@@ -24,10 +24,12 @@ pub struct Token(JoinToken);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// Something else altogether, or cut off.
-    #[error("this is no join token: it begins with \"vxj1-\" and is one line; copy all of it")]
+    #[error(
+        "this is not a join token: a token begins with \"vxj1-\" and is one line; copy all of it"
+    )]
     Form,
     /// A field is missing.
-    #[error("this join token is damaged: have a new one made (meshctl tokens create)")]
+    #[error("this join token is damaged: create a new one (meshctl tokens create)")]
     Damaged,
 }
 

@@ -11,7 +11,7 @@ use crate::http::Connector;
 
 /// A connection on which no byte moves for this long is given up.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// One of these says who asks.
+/// The environment variables that supply credentials.
 const CREDENTIALS: [&str; 4] = [
     "AWS_ACCESS_KEY_ID",
     "AWS_WEB_IDENTITY_TOKEN_FILE",
@@ -19,7 +19,7 @@ const CREDENTIALS: [&str; 4] = [
     "AWS_CONTAINER_CREDENTIALS_FULL_URI",
 ];
 
-/// One of these says where it is, for other than Amazon's.
+/// The environment variables that name an endpoint other than Amazon's.
 const ENDPOINTS: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
 
 /// Asks nothing of the bucket yet.
@@ -28,12 +28,12 @@ pub fn open(bucket: &str, retry: RetryConfig) -> Result<AmazonS3> {
     ensure!(
         has,
         "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (and \
-             AWS_REGION; AWS_ENDPOINT_URL for other than Amazon's)"
+             AWS_REGION; AWS_ENDPOINT_URL for providers other than Amazon)"
     );
     let plain = |name: &&&str| std::env::var(name).is_ok_and(|url| url.starts_with("http://"));
     let allowed = std::env::var("AWS_ALLOW_HTTP").is_ok_and(|allow| allow == "true");
     if let Some(name) = ENDPOINTS.iter().find(plain) {
-        ensure!(allowed, "{name} is without TLS: use https://, or set AWS_ALLOW_HTTP=true");
+        ensure!(allowed, "{name} does not use TLS: use https://, or set AWS_ALLOW_HTTP=true");
     }
     let builder = AmazonS3Builder::from_env().with_bucket_name(bucket).with_retry(retry);
     Ok(builder.with_http_connector(Connector { timeout: STALL_TIMEOUT }).build()?)

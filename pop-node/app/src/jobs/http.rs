@@ -168,7 +168,11 @@ impl Client {
         let secure = match url.scheme() {
             "http" | "ws" => false,
             "https" | "wss" => true,
-            other => return Err(Reason::OutOfReach.because(format_args!("{other}: is not HTTP"))),
+            other => {
+                return Err(
+                    Reason::OutOfReach.because(format_args!("the URL scheme {other}: is not HTTP"))
+                );
+            }
         };
         access.map_or(Ok(()), |access| access.check_host(url))?;
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
@@ -190,7 +194,7 @@ impl Client {
             };
             return Ok((io, address.ip()));
         }
-        Err(failure.unwrap_or_else(|| unreachable("the name has no address")))
+        Err(failure.unwrap_or_else(|| unreachable("the host name has no address")))
     }
 
     async fn secure(&self, host: &str, stream: TcpStream) -> Result<Box<dyn Io>, Fault> {

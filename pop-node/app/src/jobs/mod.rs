@@ -40,7 +40,7 @@ pub struct Settings {
 }
 
 #[derive(Debug)]
-pub struct Reported {
+pub struct JobReport {
     pub program: u64,
     pub job: JobId,
     pub report: Report,
@@ -48,7 +48,7 @@ pub struct Reported {
 
 pub struct Jobs {
     tools: Arc<Tools>,
-    reports: mpsc::Sender<Reported>,
+    reports: mpsc::Sender<JobReport>,
     sockets: BTreeMap<u64, BTreeMap<JobId, Socket>>,
     budgets: BTreeMap<String, Budget>,
 }
@@ -70,11 +70,11 @@ struct Task {
     job: JobId,
     access: Arc<Access>,
     tools: Arc<Tools>,
-    reports: mpsc::Sender<Reported>,
+    reports: mpsc::Sender<JobReport>,
 }
 
 impl Jobs {
-    pub fn new(settings: Settings) -> (Self, mpsc::Receiver<Reported>) {
+    pub fn new(settings: Settings) -> (Self, mpsc::Receiver<JobReport>) {
         let (reports, reported) = mpsc::channel(REPORTS_MAX);
         let tools = Arc::new(Tools {
             client: Client::default(),
@@ -128,7 +128,7 @@ impl Jobs {
                 }
                 (_, job, _) => task.work(job).await,
             };
-            // The program that would tell of it has usually ended by now.
+            // The program that would report it has usually ended by now.
             if background && let Err(fault) = &outcome {
                 metrics::counter!(pop_shell::telemetry::APP_NOTIFICATIONS_LOST.name).increment(1);
                 tracing::warn!(tenant = task.access.tenant, %fault, "an app could not be notified");
@@ -147,7 +147,7 @@ impl Jobs {
         let weight = if let Job::Deliver(_, sound) = job { 1 + sound.len() / 16_000 } else { 1 };
         let permit = budget.clone().try_acquire_many_owned(weight as u32);
         permit.map_err(|_| {
-            Reason::Overloaded.because("the tenant has too many requests under way at this node")
+            Reason::Overloaded.because("the tenant has too many requests in progress at this node")
         })
     }
 }
@@ -177,7 +177,7 @@ impl Task {
 
     async fn report(&self, report: Report) {
         // It fails only when the node stops.
-        let _ = self.reports.send(Reported { program: self.program, job: self.job, report }).await;
+        let _ = self.reports.send(JobReport { program: self.program, job: self.job, report }).await;
     }
 }
 

@@ -143,7 +143,7 @@ impl Prompts {
                 let sound = sound.clone();
                 tokio::task::spawn_blocking(move || {
                     if let Err(error) = store(&file, &sound) {
-                        tracing::warn!(%error, file = %file.display(), "a spoken phrase cannot be kept");
+                        tracing::warn!(%error, file = %file.display(), "cannot cache a synthesized phrase");
                     }
                 });
             }
@@ -228,7 +228,7 @@ impl Prompts {
 
 fn check_size(bytes: usize) -> Result<(), Fault> {
     if bytes > FILE_BYTES_MAX {
-        Err(Reason::TooLarge.because("it has more than 32 MiB"))
+        Err(Reason::TooLarge.because("it is larger than 32 MiB"))
     } else {
         Ok(())
     }

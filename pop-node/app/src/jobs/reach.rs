@@ -62,7 +62,7 @@ impl Access {
             Some(Host::Domain(_)) => public,
             _ => true,
         };
-        // Who writes 0.0.0.0/0 means the internet.
+        // 0.0.0.0/0 stands for the public internet only.
         let mut blocks = self.reach.iter().filter_map(|entry| parse_block(entry));
         let listed =
             blocks.any(|block| block.range().contains(&address) && (public || block.length() > 0));

@@ -32,14 +32,14 @@ pub struct Spool {
 
 impl Spool {
     pub fn start(dir: PathBuf, node: PopId) -> Result<Self> {
-        let failed = || format!("cannot keep recordings in {}", dir.display());
+        let failed = || format!("cannot store recordings in {}", dir.display());
         mesh_host::durable::create_dir(&dir, 0o700).with_context(failed)?;
         let (pieces, queue) = mpsc::sync_channel(QUEUE_MAX);
-        let (finished, news) = tokio::sync::mpsc::channel(1);
+        let (finished, finished_in) = tokio::sync::mpsc::channel(1);
         let dir = Arc::from(dir);
         let writer = writer::Writer::new(Arc::clone(&dir), node, finished);
         std::thread::Builder::new().name("recordings".into()).spawn(move || writer.run(&queue))?;
-        Ok(Self { pieces, uploader: tokio::spawn(upload::run(dir, news)) })
+        Ok(Self { pieces, uploader: tokio::spawn(upload::run(dir, finished_in)) })
     }
 
     /// Never blocks. A piece that is dropped is a gap of this recorder, and the next begins a part.

@@ -102,7 +102,7 @@ impl Destination {
             Err(error) => {
                 metrics::counter!(RECORDING_FAILURES.name).increment(1);
                 tracing::warn!(
-                    "recordings stay on this node's disk and are tried again: {error:#}"
+                    "cannot upload recordings; they stay on this node's disk and will be retried: {error:#}"
                 );
                 self.retry = Instant::now() + self.backoff.delay();
                 self.refused += CONCURRENT_UPLOADS;

@@ -114,7 +114,7 @@ impl Writer {
         let Some(OpenPart { part, .. }) = self.open.remove(&id) else { return };
         let dir = part.dir.clone();
         if let Err(error) = part.finish() {
-            tracing::error!("the end of {} is not written: {error}", dir.display());
+            tracing::error!("cannot finish writing {}: {error}", dir.display());
             count_drop("not_written");
             self.salvage(&dir);
         }
@@ -124,7 +124,9 @@ impl Writer {
     fn salvage(&self, dir: &Path) {
         match part::salvage(dir) {
             Ok(()) => self.wake_uploader(),
-            Err(error) => tracing::error!("{} stays until the next start: {error}", dir.display()),
+            Err(error) => {
+                tracing::error!("cannot finalize {} until the next start: {error}", dir.display())
+            }
         }
     }
 

@@ -68,7 +68,7 @@ async fn answer(
             Some(About::Facts(about)) => crate::facts::ask(&gatherer, about).await,
             Some(About::Route(request)) => route::explain(request, &signaling).await,
             Some(About::TestCall(wanted)) => trunk_test::run(wanted, &signaling, &clock).await,
-            None => Err("this POP is of a version that does not know the question".to_owned()),
+            None => Err("this POP's version does not support the query; upgrade it".to_owned()),
         };
         let response =
             response.and_then(|response| match response.document.len() > DOCUMENT_BYTES_MAX {
@@ -97,10 +97,10 @@ pub(super) async fn ask<T>(
 /// Runs a function in the signaling loop.
 pub(crate) async fn inspect<T: Send + 'static>(
     signaling: &mpsc::Sender<StatusRequest>,
-    look: impl FnOnce(&mut pop_core::pop::Pop, Instant) -> T + Send + 'static,
+    read: impl FnOnce(&mut pop_core::pop::Pop, Instant) -> T + Send + 'static,
 ) -> Result<T, String> {
     let question = |answer: oneshot::Sender<T>| {
-        StatusRequest::Inspect(Box::new(move |pop, now| drop(answer.send(look(pop, now)))))
+        StatusRequest::Inspect(Box::new(move |pop, now| drop(answer.send(read(pop, now)))))
     };
     ask(signaling, question).await
 }
@@ -132,7 +132,8 @@ fn keep_page(
     about: &CallsQuestion,
 ) -> Result<Option<CallId>, String> {
     if !about.page_token.is_empty() {
-        let after = CallId::parse(&about.page_token).ok_or("page_token is no next_page_token")?;
+        let after = CallId::parse(&about.page_token)
+            .ok_or("page_token is not the next_page_token of an earlier response")?;
         calls.retain(|(call, _)| call.call_id > after);
     }
     let size = (about.page_size as usize).min(PAGE_MAX);
@@ -167,7 +168,10 @@ pub async fn on_paths(
         let at = Instant::ZERO + (now - Instant::ZERO).saturating_sub(ago);
         let moment = links.past(&about.peer, at).await.ok_or_else(ending)?;
         let moment = moment.ok_or_else(|| {
-            format!("nothing is known of {:?} from {} s ago", about.peer, about.seconds_ago)
+            format!(
+                "there is no path history for {:?} from {} s ago",
+                about.peer, about.seconds_ago
+            )
         })?;
         let document = paths::moment(&about.peer, &moment, now).to_string();
         let words = paths::describe_moment(&about.peer, &moment, now);
@@ -181,7 +185,7 @@ pub async fn on_paths(
         }
     }
     let words = match reports.as_slice() {
-        [report] if !about.peer.is_empty() => paths::words(report, now),
+        [report] if !about.peer.is_empty() => paths::describe_peer(report, now),
         _ => String::new(),
     };
     // All of them go together without their past, so a mesh of 200 POPs fits.

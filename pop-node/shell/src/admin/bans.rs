@@ -15,7 +15,7 @@ use crate::signaling::StatusRequest;
 const LISTED_MAX: usize = 1_000;
 
 fn address(text: &str) -> Result<IpAddr, String> {
-    text.parse().map_err(|_| format!("address {text:?} is none: write one like 192.0.2.7"))
+    text.parse().map_err(|_| format!("{text:?} is not an IP address: write one like 192.0.2.7"))
 }
 
 pub(super) async fn list(

@@ -17,7 +17,7 @@ pub(super) fn page(report: &Report, caches: Option<&Caches>) -> Value {
     })
 }
 
-/// Returns what caches told, and until when it is believed.
+/// Returns the state of the RPKI data, and when it expires.
 fn rpki(caches: &Caches, now: Instant) -> Value {
     let report = caches.report.borrow().clone();
     let cache = report.cache.and_then(|cache| caches.addresses.get(cache));

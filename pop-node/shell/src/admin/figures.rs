@@ -65,39 +65,41 @@ impl Snapshot {
     }
 
     fn render_trunks(&self, out: &mut Exposition) {
-        let mut ways = Vec::new();
+        let mut directions = Vec::new();
         out.begin(t::TRUNK_CALLS_LIMIT);
         for (id, trunk) in &self.trunks {
             let id = id.as_ref().map_or(OTHER, TrunkId::as_str);
             if trunk.limit > 0 {
                 out.sample(format_args!("trunk=\"{id}\""), &trunk.limit);
             }
-            ways.push((format!("trunk=\"{id}\",direction=\"in\""), &trunk.inbound));
-            ways.push((format!("trunk=\"{id}\",direction=\"out\""), &trunk.outbound));
+            directions.push((format!("trunk=\"{id}\",direction=\"in\""), &trunk.inbound));
+            directions.push((format!("trunk=\"{id}\",direction=\"out\""), &trunk.outbound));
         }
         let mut each = |metric: Metric, write: fn(&mut Exposition, &str, &Tally)| {
             out.begin(metric);
-            ways.iter().for_each(|(way, tally)| write(out, way, tally));
+            directions.iter().for_each(|(labels, tally)| write(out, labels, tally));
         };
-        each(t::TRUNK_CALLS, |out, way, tally| out.sample(format_args!("{way}"), &tally.calls));
-        each(t::TRUNK_ATTEMPTS, |out, way, tally| {
+        each(t::TRUNK_CALLS, |out, labels, tally| {
+            out.sample(format_args!("{labels}"), &tally.calls)
+        });
+        each(t::TRUNK_ATTEMPTS, |out, labels, tally| {
             for outcome in Outcome::ALL {
                 let count = tally.outcomes.get(&outcome).unwrap_or(&0);
-                out.sample(format_args!("{way},outcome=\"{}\"", outcome.name()), count);
+                out.sample(format_args!("{labels},outcome=\"{}\"", outcome.name()), count);
             }
         });
-        each(t::TRUNK_RESPONSES, |out, way, tally| {
+        each(t::TRUNK_RESPONSES, |out, labels, tally| {
             for (status, count) in &tally.statuses {
-                out.sample(format_args!("{way},status=\"{status}\""), count);
+                out.sample(format_args!("{labels},status=\"{status}\""), count);
             }
         });
-        each(t::TRUNK_ENDED, |out, way, tally| {
+        each(t::TRUNK_ENDED, |out, labels, tally| {
             for (cause, count) in &tally.causes {
-                out.sample(format_args!("{way},cause=\"{cause}\""), count);
+                out.sample(format_args!("{labels},cause=\"{cause}\""), count);
             }
         });
-        each(t::TRUNK_DELAY, |out, way, Tally { post_dial_delay: delay, .. }| {
-            out.histogram(way, &delay.buckets(), seconds(delay.sum));
+        each(t::TRUNK_DELAY, |out, labels, Tally { post_dial_delay: delay, .. }| {
+            out.histogram(labels, &delay.buckets(), seconds(delay.sum));
         });
     }
 

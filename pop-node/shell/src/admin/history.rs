@@ -194,7 +194,7 @@ pub(super) async fn on_trace(
     }
     let order = TraceOrder { id, trunk: Some(parse_trunk(&trunk_id)?), is_whole };
     let page = inspect(signaling, move |pop, now| pop.read_trace(&order, cursor, now)).await?;
-    let page = page.ok_or("too many traces run at this POP: end one, and wait 10 s")?;
+    let page = page.ok_or("too many traces are running at this POP: end one, and wait 10 s")?;
     let wall = clock.read_wall();
     let messages = page.messages.iter().map(|message| {
         json!({

@@ -173,7 +173,7 @@ async fn get_paths(State(page): State<Arc<Page>>, uri: Uri) -> Response {
         return json(&paths::page(&reports, now));
     }
     match reports.iter().find(|report| report.peer.as_str() == peer) {
-        Some(report) => plain(StatusCode::OK, paths::words(report, now)),
+        Some(report) => plain(StatusCode::OK, paths::describe_peer(report, now)),
         None => plain(StatusCode::NOT_FOUND, "no path to such a POP was ever up\n"),
     }
 }
@@ -217,7 +217,7 @@ impl Page {
         let Figures { status, media } = figures;
         let (trunks, routes, numbers) = status.resources;
         let nodes = self.control.nodes().into_iter().map(
-            |node| json!({ "endpoint": node.endpoint, "heard": node.heard.load(Ordering::Relaxed) }),
+            |node| json!({ "endpoint": node.endpoint, "heard": node.is_connected.load(Ordering::Relaxed) }),
         );
         json!({
             "pop": self.pop.as_str(),
@@ -273,9 +273,9 @@ impl Page {
     pub(crate) async fn count_socket_drops(&self) {
         let sockets = self.socket_drops.clone();
         let drops = self.drops.clone();
-        let look = move || sockets.lock().map_or(Ok(()), |mut sockets| sockets.count(&drops));
+        let count = move || sockets.lock().map_or(Ok(()), |mut sockets| sockets.count(&drops));
         // No answer means that the runtime is ending.
-        if let Ok(Err(error)) = tokio::task::spawn_blocking(look).await {
+        if let Ok(Err(error)) = tokio::task::spawn_blocking(count).await {
             tracing::warn!(%error, "cannot read the kernel's table of sockets");
         }
     }

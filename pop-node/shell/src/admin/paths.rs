@@ -32,7 +32,7 @@ pub(super) fn brief(reports: &[PeerReport], now: Instant) -> Value {
 }
 
 /// Describes one peer in sentences, and what changed lately, newest first.
-pub(super) fn words(report: &PeerReport, now: Instant) -> String {
+pub(super) fn describe_peer(report: &PeerReport, now: Instant) -> String {
     let changes = report.history(now).into_iter().map(|change| format!("  {change}\n"));
     let changes: String = changes.collect();
     format!("{}\n\nChanges, newest first:\n{changes}", report.explain(now).join("\n"))

@@ -42,27 +42,30 @@ fn render_answer(answer: &RouteAnswer) -> PopAnswer {
         let trunk = &prospect.candidate.target;
         let pop = &prospect.candidate.pop;
         let sent = &prospect.sent;
-        let Some(way) = plan.ways.iter().find(|way| way.target == *trunk) else { continue };
-        let why = [describe_option(way, &policy, plan.compared), of_prospect(prospect)].concat();
+        let Some(ranked) = plan.ways.iter().find(|ranked| ranked.target == *trunk) else {
+            continue;
+        };
+        let why = [describe_option(ranked, &policy, plan.compared), of_prospect(prospect)].concat();
         lines.push(format!("  {place}. {trunk} at {pop}, as {sent}: {}", why.join("; ")));
         let length = plan.compared.unwrap_or(MINUTE);
         tried.push(json!({
             "trunk": trunk.to_string(),
             "pop": pop.as_str(),
             "sent": sent,
-            "price": way.rate.as_ref().map(|rate| price::to_json(rate, Some(length))),
+            "price": ranked.rate.as_ref().map(|rate| price::to_json(rate, Some(length))),
             "health": prospect.health.as_ref().map(|health| health.state.name()),
-            "below_floor": way.shortfall.is_some(),
+            "below_floor": ranked.shortfall.is_some(),
             "why": why,
         }));
     }
-    let is_untried =
-        |way: &&RankedTrunk| prospects.iter().all(|tried| tried.candidate.target != way.target);
-    for way in plan.ways.iter().filter(is_untried) {
-        let why = why_left_out(way, &policy)
+    let is_untried = |ranked: &&RankedTrunk| {
+        prospects.iter().all(|tried| tried.candidate.target != ranked.target)
+    };
+    for ranked in plan.ways.iter().filter(is_untried) {
+        let why = why_left_out(ranked, &policy)
             .unwrap_or_else(|| format!("only {CANDIDATES_MAX} candidates are tried"));
-        lines.push(format!("  not {}: {why}", way.target));
-        left_out.push(json!({ "trunk": way.target.to_string(), "why": why }));
+        lines.push(format!("  not {}: {why}", ranked.target));
+        left_out.push(json!({ "trunk": ranked.target.to_string(), "why": why }));
     }
     let document = json!({
         "pop": pop.as_str(),
@@ -82,13 +85,15 @@ fn why_refused(refusal: Refusal, answer: &RouteAnswer) -> &'static str {
     match refusal {
         Refusal::NotACaller => "the trunk has no sources, so no call comes from it: add --source",
         Refusal::NoRegion => "its country is not known: give the trunk a --default-region",
-        Refusal::BadNumber => "by the trunk's number format, this is no number: see `trunks get`",
+        Refusal::BadNumber => {
+            "this is not a valid number in the trunk's number format: see `trunks get`"
+        }
         Refusal::NoAppNode => "no node runs programs: add [apps] to the file of a POP",
-        Refusal::Overload => "the POP has as many calls as it takes",
-        Refusal::TrunkFull => "the calling trunk has as many calls as its --max-calls",
+        Refusal::Overload => "the POP is at its call limit",
+        Refusal::TrunkFull => "the calling trunk is at its --max-calls limit",
         Refusal::NoRoute if !answer.plan.ways.is_empty() => "all its trunks are left out",
         Refusal::NoRoute if answer.to.is_short() => "no route has all of this short code as prefix",
-        Refusal::NoRoute => "no route has a prefix of it, and it is no active number of yours",
+        Refusal::NoRoute => "no route matches it, and it is not one of your active numbers",
         _ => "the POP takes no new calls: see `meshctl pops`",
     }
 }
@@ -110,12 +115,12 @@ fn rule(answer: &RouteAnswer, policy: &RoutePolicy) -> Option<String> {
 }
 
 fn describe_option(
-    way: &RankedTrunk,
+    ranked: &RankedTrunk,
     policy: &RoutePolicy,
     compared: Option<Duration>,
 ) -> Vec<String> {
-    let mut all = vec![format!("priority {}, weight {}", way.priority, way.weight)];
-    if let Some(rate) = &way.rate {
+    let mut all = vec![format!("priority {}, weight {}", ranked.priority, ranked.weight)];
+    if let Some(rate) = &ranked.rate {
         let currency = &rate.currency;
         let first = rate.first_seconds;
         let next = rate.next_seconds;
@@ -126,22 +131,22 @@ fn describe_option(
     } else if policy.least_cost {
         all.push("no price".into());
     }
-    let terms = policy.terms.iter().find(|terms| terms.trunk_id == way.target.trunk_name());
+    let terms = policy.terms.iter().find(|terms| terms.trunk_id == ranked.target.trunk_name());
     let share = terms.map(|terms| terms.share_percent).filter(|share| *share > 0);
     all.extend(share.map(|share| format!("first for {share} % of the calls")));
-    all.extend(way.shortfall.map(|shortfall| shortfall.to_string()));
-    all.extend(why_left_out(way, policy).map(|why| format!("{why}, but a short code tries it")));
+    all.extend(ranked.shortfall.map(|shortfall| shortfall.to_string()));
+    all.extend(why_left_out(ranked, policy).map(|why| format!("{why}, but a short code tries it")));
     all
 }
 
-fn why_left_out(way: &RankedTrunk, policy: &RoutePolicy) -> Option<String> {
-    Some(match way.left_out? {
+fn why_left_out(ranked: &RankedTrunk, policy: &RoutePolicy) -> Option<String> {
+    Some(match ranked.left_out? {
         LeftOut::NoHost => "it has no host to call".into(),
         LeftOut::NoNode => "no node runs programs".into(),
         LeftOut::Blocked => "its price list blocks the number".into(),
         LeftOut::OutsideHours => {
             let terms =
-                policy.terms.iter().find(|terms| terms.trunk_id == way.target.trunk_name())?;
+                policy.terms.iter().find(|terms| terms.trunk_id == ranked.target.trunk_name())?;
             format!("outside its hours ({}, {})", terms.hours, policy.time_zone)
         }
     })
@@ -149,8 +154,8 @@ fn why_left_out(way: &RankedTrunk, policy: &RoutePolicy) -> Option<String> {
 
 fn of_prospect(prospect: &CandidateReport) -> Vec<String> {
     let mut all = Vec::from_iter(prospect.health.as_ref().map(|health| format!("health {health}")));
-    all.extend(prospect.is_full.then(|| "full (--max-calls), so it is passed over".to_owned()));
+    all.extend(prospect.is_full.then(|| "full (--max-calls), so it is skipped".to_owned()));
     all.extend(prospect.is_cordoned.then(|| "its POP is cordoned".to_owned()));
-    all.extend(prospect.is_out_of_reach.then(|| "its POP is out of reach".to_owned()));
+    all.extend(prospect.is_out_of_reach.then(|| "its POP is unreachable".to_owned()));
     all
 }

@@ -34,7 +34,7 @@ pub(super) async fn abort(
         id => Some(TrunkId::new(id).map_err(|error| format!("trunk_id {id:?} {error}"))?),
     };
     let ended = ask(signaling, |answer| StatusRequest::AbortTakeover(trunk, answer)).await?;
-    let ended = ended.ok_or("this POP stood still, and may have been given up: ask again")?;
+    let ended = ended.ok_or("this POP's process was paused and may have been fenced: try again")?;
     let by = &wanted.principal;
     let trunk = &wanted.trunk_id;
     tracing::warn!(by, trunk, legs = ended, "an operator aborted a takeover");

@@ -14,7 +14,7 @@ use crate::clock::Clock;
 use crate::quality;
 use crate::signaling::StatusRequest;
 
-/// Begins a test, or says how far it is.
+/// Starts a test, or reports its progress.
 pub(super) async fn run(
     wanted: TestCall,
     signaling: &mpsc::Sender<StatusRequest>,
@@ -37,7 +37,7 @@ pub(super) async fn run(
         TestState::Behind => "behind",
         TestState::Calling => {
             if let Some(to) = called {
-                tracing::info!(by = principal, trunk = trunk_id, %to, "a test call is placed");
+                tracing::info!(by = principal, trunk = trunk_id, %to, "placing a test call");
             }
             "calling"
         }
@@ -114,11 +114,11 @@ fn audio(report: &TestReport) -> Option<String> {
 fn explain(report: &TestReport) -> (String, Option<&'static str>) {
     let peer = report.flow.map(|flow| flow.remote.to_string()).unwrap_or_default();
     let (status, phrase) = report.response.clone().unwrap_or_default();
-    let reported = format!("{peer} said {status} {phrase}");
+    let reported = format!("{peer} responded {status} {phrase}");
     let (finding, fix) = match report.verdict() {
         TestVerdict::Works => {
             let heard = match report.heard.and_then(|heard| heard.echo) {
-                Some(delay) => format!("our beeps came back after {} ms", delay.as_millis()),
+                Some(delay) => format!("the test tones were echoed after {} ms", delay.as_millis()),
                 None => "its audio arrives; ours does if the callee heard beeps".into(),
             };
             return (format!("{peer} answered, and {heard}"), None);
@@ -152,13 +152,13 @@ fn explain(report: &TestReport) -> (String, Option<&'static str>) {
             "set the trunk's --codec and --srtp to what the carrier wants",
         ),
         TestVerdict::NoAudio | TestVerdict::Silence if report.hung_up => (
-            format!("{peer} answered, and hung up before any sound came"),
+            format!("{peer} answered, and hung up before any audio arrived"),
             "give --to a number that speaks or echoes for five seconds",
         ),
         TestVerdict::NoAudio => no_audio(report, &peer),
         TestVerdict::Silence => (
-            format!("{peer} answered and its packets arrive, but they hold only silence"),
-            "speak during the test; of an echo number this means that our audio does not get there",
+            format!("{peer} answered and its packets arrive, but they contain only silence"),
+            "speak during the test; with an echo number, this means that our audio does not reach it",
         ),
         TestVerdict::PoorAudio => (
             format!("{peer} answered, but too many of its packets are lost"),
@@ -169,7 +169,7 @@ fn explain(report: &TestReport) -> (String, Option<&'static str>) {
 }
 
 fn explain_obstacle(report: &TestReport) -> (String, &'static str) {
-    let why = report.hindrance.as_deref().unwrap_or("no word of its media thread");
+    let why = report.hindrance.as_deref().unwrap_or("no report from its media thread");
     let fix = match why {
         "trunk_full" => "wait until the trunk has fewer calls, or raise its --max-calls",
         _ => "look at that POP's log and test again, or name another with --pop",
@@ -185,7 +185,7 @@ fn not_reached(report: &TestReport) -> (String, &'static str) {
             (format!("the name {host} does not resolve"), "correct the trunk's --host")
         }
         (Some(_), _) => (
-            format!("no name server told POP {pop} the address of {host}"),
+            format!("POP {pop} got no DNS response for {host}"),
             "look at /etc/resolv.conf of that POP, and at the name servers of that domain",
         ),
         (None, None) => (
@@ -193,12 +193,16 @@ fn not_reached(report: &TestReport) -> (String, &'static str) {
             "add one to [sip] listen of that POP, or change the trunk's --transport or --host",
         ),
         (None, Some(flow)) => {
-            let how = if report.unreachable { "cannot be reached" } else { "is silent to INVITEs" };
+            let how = if report.unreachable {
+                "cannot be reached"
+            } else {
+                "does not respond to INVITEs"
+            };
             let transport = flow.transport.as_param();
             (
                 format!("{} {how} over {transport} from {}", flow.remote, flow.local.ip()),
                 "check the trunk's --host, --port and --transport, and that carrier and firewalls \
-                 let the POP's address in",
+                 allow the POP's address",
             )
         }
     }
@@ -211,8 +215,10 @@ const fn fix_of_status(status: u16) -> &'static str {
         402 => "look at the balance of your account with the carrier",
         403 => "have the carrier allow the POP's address; test with --from a number it gave you",
         404 | 410 | 484 | 604 => "the carrier is reached: give --to a number that it can call",
-        433 => "it takes no anonymous calls: test with --from a number it gave you",
-        408 | 480 | 486 | 600 | 603 => "the callee takes no call now: try later, or another --to",
+        433 => "it rejects anonymous calls: test with --from a number it gave you",
+        408 | 480 | 486 | 600 | 603 => {
+            "the callee is busy or unavailable: try later, or another --to"
+        }
         _ => "ask the carrier why, with this status and the time of the call",
     }
 }
@@ -227,8 +233,10 @@ fn no_audio(report: &TestReport, peer: &str) -> (String, &'static str) {
     };
     let fix = match reason {
         DropReason::WrongSource => "if that address is the carrier's, add it to --source",
-        DropReason::SrtpTag => "it is not encrypted as agreed: compare --srtp with the carrier's",
-        _ => "it is not what was agreed on: give the trunk one --codec, or ask the carrier",
+        DropReason::SrtpTag => {
+            "it is not encrypted as negotiated: compare --srtp with the carrier's"
+        }
+        _ => "it is not the negotiated codec: give the trunk one --codec, or ask the carrier",
     };
     (format!("{peer} answered, but audio from {source} is dropped ({})", reason.name()), fix)
 }

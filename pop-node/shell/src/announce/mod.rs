@@ -38,13 +38,13 @@ const ANSWER_BYTES_MAX: usize = 4 << 10;
 const REAPPLY_INTERVAL: Duration = Duration::from_secs(30);
 /// How many times a withdrawal is attempted at shutdown.
 const WITHDRAW_ATTEMPTS: u32 = 3;
-/// vtysh has this long to do what it is told.
+/// The time limit for one run of vtysh.
 const VTYSH_TIMEOUT: Duration = Duration::from_secs(10);
 /// We define this route map in FRR for routes that go away.
-const LEAVING: &str = "voxmesh-leaving";
-/// vtysh says this when it is to withdraw what is not announced: then there is nothing to do.
+const SHUTDOWN_ROUTE_MAP: &str = "voxmesh-leaving";
+/// What vtysh prints on withdrawing a route that is not announced, which is harmless.
 const ROUTE_NOT_FOUND: &str = "Can't find static route";
-/// vtysh says this about a file of its own that it does not need.
+/// What vtysh prints about a file of its own that it does not need.
 const NO_FILE: &str = "Can't open configuration file";
 
 #[derive(Debug, Clone)]
@@ -102,7 +102,7 @@ pub async fn run(options: Options) -> Result<()> {
             _ = terminate.recv() => break,
             _ = interrupt.recv() => break,
             () = when(&mut ended) => {
-                tracing::info!("ExaBGP has ended, and with it what it announced");
+                tracing::info!("ExaBGP has exited, which withdraws its announcements");
                 return Ok(());
             }
         }
@@ -127,7 +127,7 @@ pub async fn run(options: Options) -> Result<()> {
         }
     }
     applied.send_replace(verify::Announcements::new());
-    tracing::info!("asked to end: the POP's prefixes are withdrawn");
+    tracing::info!("stopping: the POP's prefixes are withdrawn");
     for _ in 0..WITHDRAW_ATTEMPTS {
         let mut all = true;
         for group in &groups {
@@ -147,7 +147,7 @@ struct Group {
     /// The prefixes belong to this lost POP, or to us if it is `None`.
     of: Option<PopId>,
     prefixes: Vec<Prefix>,
-    /// The router did this last. It is told again at `again` in any case.
+    /// What was last applied to the router. It is sent again at `again` in any case.
     done: Option<Announcement>,
     again: Instant,
 }
@@ -186,7 +186,7 @@ impl Group {
     ) -> Result<()> {
         if self.done != Some(wanted) {
             let of = self.of.as_ref().map(PopId::as_str);
-            tracing::info!(?wanted, of, "telling the router of the POP's prefixes");
+            tracing::info!(?wanted, of, "updating the POP's prefixes on the router");
         } else if clock.now() < self.again || matches!(router, Router::ExaBgp(_)) {
             return Ok(());
         }
@@ -204,7 +204,7 @@ pub fn inherited(text: &str) -> Result<(PopId, Prefix), String> {
     Ok((pop, prefix))
 }
 
-/// ExaBGP answers on our standard input, which ends with it: nothing that it says is needed.
+/// ExaBGP answers on our standard input, which ends with it: its output is not needed.
 fn input_ended() -> oneshot::Receiver<()> {
     let (ended, receiver) = oneshot::channel();
     std::thread::spawn(move || {
@@ -241,7 +241,7 @@ async fn standing(admin: SocketAddr) -> Result<(ServiceState, Page)> {
     Ok((*known, page))
 }
 
-/// Returns false if the router did not do it: it is told again. An error means that it never will be done.
+/// Returns false if the router did not apply it, so that it is retried. An error is permanent.
 async fn apply_announcement(
     router: &Router,
     prefixes: &[Prefix],
@@ -252,7 +252,7 @@ async fn apply_announcement(
             let text = exabgp(prefixes, *next_hop, wanted);
             let mut out = std::io::stdout().lock();
             let written = out.write_all(text.as_bytes()).and_then(|()| out.flush());
-            written.context("ExaBGP does not listen any more")?;
+            written.context("cannot write to ExaBGP")?;
             Ok(true)
         }
         Router::Frr { asn, vtysh } => {
@@ -260,7 +260,7 @@ async fn apply_announcement(
             let mut all = true;
             for prefix in prefixes {
                 if let Err(error) = run_vtysh(vtysh, &frr(prefix, *asn, wanted)).await {
-                    tracing::warn!(%prefix, "FRR was not told, again in a second: {error:#}");
+                    tracing::warn!(%prefix, "cannot configure FRR, retrying in a second: {error:#}");
                     all = false;
                 }
             }
@@ -286,7 +286,7 @@ fn exabgp(prefixes: &[Prefix], next_hop: Option<IpAddr>, wanted: Announcement) -
 fn frr(prefix: &Prefix, asn: u32, wanted: Announcement) -> Vec<String> {
     let mut commands = vec!["configure terminal".to_owned()];
     if wanted == Announcement::Leaving {
-        commands.push(format!("route-map {LEAVING} permit 10"));
+        commands.push(format!("route-map {SHUTDOWN_ROUTE_MAP} permit 10"));
         commands.push("set community 65535:0 additive".to_owned());
         commands.push("exit".to_owned());
     }
@@ -294,7 +294,7 @@ fn frr(prefix: &Prefix, asn: u32, wanted: Announcement) -> Vec<String> {
     commands.push(format!("address-family {} unicast", family(prefix)));
     commands.push(match wanted {
         Announcement::Announced => format!("network {prefix}"),
-        Announcement::Leaving => format!("network {prefix} route-map {LEAVING}"),
+        Announcement::Leaving => format!("network {prefix} route-map {SHUTDOWN_ROUTE_MAP}"),
         Announcement::Withdrawn => format!("no network {prefix}"),
     });
     commands
@@ -310,18 +310,18 @@ async fn run_vtysh(vtysh: &[String], commands: &[String]) -> Result<String> {
     let mut command = tokio::process::Command::new(program);
     command.args(first).kill_on_drop(true).stdin(std::process::Stdio::null());
     commands.iter().for_each(|text| _ = command.args(["-c", text]));
-    let output = timeout(VTYSH_TIMEOUT, command.output()).await.context("vtysh does not end")?;
-    let output = output.with_context(|| format!("{program} does not start"))?;
+    let output = timeout(VTYSH_TIMEOUT, command.output()).await.context("vtysh timed out")?;
+    let output = output.with_context(|| format!("cannot start {program}"))?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     let reported = [output.stdout, output.stderr].concat();
     let reported = String::from_utf8_lossy(&reported);
-    // It says what it does not take, also with success: "% Unknown command…".
+    // vtysh prints rejected commands even when it exits with success: "% Unknown command…".
     let is_complaint = |line: &&str| line.starts_with('%') && !line.contains(NO_FILE);
     match reported.lines().find(is_complaint) {
         Some(line) if line.contains(ROUTE_NOT_FOUND) => Ok(printed),
-        Some(line) => bail!("vtysh says: {line}"),
+        Some(line) => bail!("vtysh reports: {line}"),
         None if !output.status.success() => {
-            bail!("vtysh: {}: {}", output.status, reported.lines().next().unwrap_or("no word"))
+            bail!("vtysh: {}: {}", output.status, reported.lines().next().unwrap_or("no output"))
         }
         None => Ok(printed),
     }

@@ -29,7 +29,7 @@ type Finding = Result<String, String>;
 
 /// Runs until the sender of `applied` is gone.
 pub(super) async fn run(vtysh: Vec<String>, mut applied: watch::Receiver<Announcements>) {
-    let mut said: BTreeMap<Prefix, (Finding, Instant)> = BTreeMap::new();
+    let mut logged: BTreeMap<Prefix, (Finding, Instant)> = BTreeMap::new();
     loop {
         let prefixes = applied.borrow_and_update().clone();
         tokio::time::sleep(SETTLE_TIME).await;
@@ -37,11 +37,11 @@ pub(super) async fn run(vtysh: Vec<String>, mut applied: watch::Receiver<Announc
         for (prefix, wanted) in prefixes {
             let finding = match ask(&vtysh, prefix).await {
                 Ok(route) => check_route(prefix, wanted, &route),
-                Err(error) => Err(format!("may be announced or not, FRR does not say: {error:#}")),
+                Err(error) => Err(format!("cannot be verified in FRR: {error:#}")),
             };
             is_well &= finding.is_ok();
             let is_outdated = applied.borrow().get(&prefix) != Some(&wanted);
-            let is_logged = said.get(&prefix).is_some_and(|(last, at)| {
+            let is_logged = logged.get(&prefix).is_some_and(|(last, at)| {
                 *last == finding && (finding.is_ok() || at.elapsed() < LOG_INTERVAL)
             });
             if is_outdated || is_logged {
@@ -51,7 +51,7 @@ pub(super) async fn run(vtysh: Vec<String>, mut applied: watch::Receiver<Announc
                 Ok(sentence) => tracing::info!("{prefix} {sentence}"),
                 Err(sentence) => tracing::error!("{prefix} {sentence}"),
             }
-            said.insert(prefix, (finding, Instant::now()));
+            logged.insert(prefix, (finding, Instant::now()));
         }
         let pause = if is_well { VERIFY_INTERVAL } else { Duration::ZERO };
         if let Ok(Err(_)) = tokio::time::timeout(pause, applied.changed()).await {
@@ -62,10 +62,10 @@ pub(super) async fn run(vtysh: Vec<String>, mut applied: watch::Receiver<Announc
 
 async fn ask(vtysh: &[String], prefix: Prefix) -> Result<Value> {
     let question = format!("show bgp {} unicast {prefix} json", family(&prefix));
-    let said = run_vtysh(vtysh, &[question]).await?;
+    let output = run_vtysh(vtysh, &[question]).await?;
     // Remarks of vtysh about its own files may come first.
-    let json = said.find('{').and_then(|at| said.get(at..)).unwrap_or_default();
-    serde_json::from_str(json).context("its answer is no JSON")
+    let json = output.find('{').and_then(|at| output.get(at..)).unwrap_or_default();
+    serde_json::from_str(json).context("its output is not JSON")
 }
 
 fn check_route(prefix: Prefix, wanted: Announcement, route: &Value) -> Finding {
@@ -85,7 +85,8 @@ fn check_route(prefix: Prefix, wanted: Announcement, route: &Value) -> Finding {
         )),
         (_, false) => Ok(format!("is announced to {to}")),
         _ if own.is_empty() => {
-            Err("is not announced: FRR has forgotten it, and is told again".into())
+            Err("is not announced: it is missing from FRR's configuration and will be added again"
+                .into())
         }
         _ if valid.is_none() => Err(format!(
             "is not announced: FRR has no route of exactly this prefix; give it \

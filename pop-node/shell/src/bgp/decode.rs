@@ -183,7 +183,7 @@ fn asn(open: &BgpOpenMessage) -> u32 {
 
 /// A family has ADD-PATH if the neighbor sends it and the router takes it (RFC 7911 §4).
 fn add_path(sent: &BgpOpenMessage, received: &BgpOpenMessage) -> AddPath {
-    let says = |open: &BgpOpenMessage, afi: Afi, not: AddPathSendReceive| {
+    let supports = |open: &BgpOpenMessage, afi: Afi, not: AddPathSendReceive| {
         capabilities(open).any(|value| match value {
             CapabilityValue::AddPath(families) => families.address_families.iter().any(|family| {
                 family.afi == afi && family.safi == Safi::Unicast && family.send_receive != not
@@ -192,8 +192,8 @@ fn add_path(sent: &BgpOpenMessage, received: &BgpOpenMessage) -> AddPath {
         })
     };
     let agreed = |afi| {
-        says(sent, afi, AddPathSendReceive::Send)
-            && says(received, afi, AddPathSendReceive::Receive)
+        supports(sent, afi, AddPathSendReceive::Send)
+            && supports(received, afi, AddPathSendReceive::Receive)
     };
     AddPath { ipv4: agreed(Afi::Ipv4), ipv6: agreed(Afi::Ipv6) }
 }

@@ -91,7 +91,7 @@ impl Handle {
     }
 }
 
-/// Listens for routers, and tells `links` what speaks against their paths.
+/// Listens for routers, and sends `links` the BGP hints for their paths.
 pub fn start(
     listener: std::net::TcpListener,
     settings: &Settings,
@@ -167,7 +167,7 @@ impl Station {
                         let why = why.sentence();
                         tracing::warn!(
                             %router, %neighbor, why,
-                            "what BGP says is not believed: paths are chosen by measurement"
+                            "ignoring BGP data: paths are chosen by measurement only"
                         );
                     }
                     Event::Hint { upstream, address, hint } => {
@@ -211,7 +211,10 @@ impl Station {
                 self.counters.hung_up(why);
                 let now = self.clock.now();
                 // Whoever scans must not fill the log: the counter has all of them.
-                if self.refusal_logged_at.is_none_or(|told| now - told >= REFUSAL_LOG_INTERVAL) {
+                if self
+                    .refusal_logged_at
+                    .is_none_or(|logged_at| now - logged_at >= REFUSAL_LOG_INTERVAL)
+                {
                     self.refusal_logged_at = Some(now);
                     tracing::warn!(%router, %why, "a connection for BMP was refused");
                 }
@@ -238,7 +241,7 @@ impl Station {
     }
 
     fn close(&mut self, session: Session, why: BmpCloseReason) {
-        // What was under way when it was closed comes late.
+        // Messages that were in flight when it closed can still arrive.
         if let Some(reader) = self.readers.remove(&session) {
             reader.abort();
             self.counters.hung_up(why);
@@ -250,6 +253,6 @@ impl Station {
 fn keep_alive(socket: &TcpStream) {
     let keep_alive = TcpKeepalive::new().with_time(KEEP_ALIVE).with_interval(KEEP_ALIVE);
     if let Err(error) = SockRef::from(socket).set_tcp_keepalive(&keep_alive.with_retries(2)) {
-        tracing::warn!(%error, "no keep-alives for a connection of a router or an RPKI cache");
+        tracing::warn!(%error, "cannot enable TCP keep-alive for a router or an RPKI cache");
     }
 }

@@ -157,7 +157,7 @@ fn array<'a, const N: usize>(bytes: &mut &'a [u8]) -> Result<&'a [u8; N], Malfor
     Ok(taken)
 }
 
-/// Returns as many bytes as the two before them say.
+/// Returns a field that has a two-byte length prefix.
 fn length_16<'a>(bytes: &mut &'a [u8]) -> Result<&'a [u8], Malformed> {
     let length = u16::from_be_bytes(*array(bytes)?);
     take(bytes, length.into())
@@ -220,8 +220,8 @@ mod tests {
             let mut cut = message.get(..length).unwrap().to_vec();
             assert_eq!(listed_routes(&cut, [false; 2]), Err(Malformed), "shorter than it says");
             // A message that is cut anywhere, and says so, is read or refused.
-            if let Some(says) = cut.get_mut(16..18) {
-                says.copy_from_slice(&u16::try_from(length).unwrap().to_be_bytes());
+            if let Some(length_field) = cut.get_mut(16..18) {
+                length_field.copy_from_slice(&u16::try_from(length).unwrap().to_be_bytes());
             }
             let read = listed_routes(&cut, [false; 2]);
             assert!(read.is_err() || length == message.len() - 2, "{length}: {read:?}");

@@ -57,8 +57,8 @@ impl Reader {
             }
             let mut batch = Batch::default();
             let framed = self.drain(&mut batch);
-            let heard = Input::Received { session: self.session, messages: batch.0 };
-            if self.inputs.send(heard).await.is_err() {
+            let input = Input::Received { session: self.session, messages: batch.0 };
+            if self.inputs.send(input).await.is_err() {
                 return BmpCloseReason::Closed;
             }
             if let Err(error) = framed {

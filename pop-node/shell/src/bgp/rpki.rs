@@ -1,6 +1,6 @@
 //! Connections to RPKI caches around [`pop_media::bgp::Rtr`].
 //!
-//! One task has one connection at a time. What caches say goes to the station when it changed. There is
+//! One task has one connection at a time. Changed data is sent to the station. There is
 //! deliberately no TLS or SSH towards caches (RFC 8210 §9): they and POPs share a network.
 
 use std::collections::BTreeSet;
@@ -45,7 +45,7 @@ impl Caches {
     }
 }
 
-/// Asks caches, and tells the station.
+/// Queries the caches, and sends their records to the station.
 pub(super) fn start(
     addresses: &[SocketAddr],
     interest: watch::Receiver<Arc<BTreeSet<IpAddr>>>,
@@ -53,7 +53,7 @@ pub(super) fn start(
     clock: Clock,
 ) -> Caches {
     let rtr = Rtr::new();
-    let (told, report) = watch::channel(rtr.report());
+    let (report_sender, report) = watch::channel(rtr.report());
     let caches = Caches { addresses: addresses.into(), report, left: Arc::default() };
     // Caches stop with the station, whose queue ends.
     let client = Client {
@@ -62,7 +62,7 @@ pub(super) fn start(
         clock,
         interest,
         inputs,
-        told,
+        report_sender,
         caches: caches.clone(),
         lost: vec![false; addresses.len()],
     };
@@ -75,7 +75,7 @@ struct Client {
     clock: Clock,
     interest: watch::Receiver<Arc<BTreeSet<IpAddr>>>,
     inputs: mpsc::Sender<Input>,
-    told: watch::Sender<RtrReport>,
+    report_sender: watch::Sender<RtrReport>,
     caches: Caches,
     /// The VRPs last sent to the station.
     published: Arc<Vrps>,
@@ -103,32 +103,32 @@ impl Client {
         }
     }
 
-    /// Talks as long as there is something to say.
+    /// Runs one RTR session until it ends.
     async fn run_session(&mut self, cache: usize, address: SocketAddr) {
         loop {
             let before = self.rtr.report().told.map(|(_, at)| at);
             let why = self.session(cache, address).await;
             self.rtr.disconnect(why);
             self.publish().await;
-            let told = self.rtr.report().told.map(|(_, at)| at) > before;
-            self.log(cache, address, why, told);
+            let got_update = self.rtr.report().told.map(|(_, at)| at) > before;
+            self.log(cache, address, why, got_update);
             if why != RtrCloseReason::Version {
                 return;
             }
         }
     }
 
-    fn log(&mut self, cache: usize, address: SocketAddr, why: RtrCloseReason, told: bool) {
+    fn log(&mut self, cache: usize, address: SocketAddr, why: RtrCloseReason, got_update: bool) {
         let counters = RtrCloseReason::NAMES.iter().zip(self.caches.left.iter());
         for (_, counter) in counters.filter(|(name, _)| **name == why.name()) {
             counter.fetch_add(1, Ordering::Relaxed);
         }
         let Some(lost) = self.lost.get_mut(cache) else { return };
         if why == RtrCloseReason::Version {
-            tracing::info!(cache = %address, "an RPKI cache knows version 0 only");
-        } else if told || !*lost {
+            tracing::info!(cache = %address, "an RPKI cache supports only RTR version 0");
+        } else if got_update || !*lost {
             *lost = true;
-            tracing::warn!(cache = %address, %why, "an RPKI cache is lost");
+            tracing::warn!(cache = %address, %why, "the connection to an RPKI cache failed");
         }
     }
 
@@ -149,7 +149,7 @@ impl Client {
                 return why;
             }
             buffer.reserve(READ_BYTES);
-            let heard = tokio::select! {
+            let outcome = tokio::select! {
                 read = socket.read_buf(&mut buffer) => match read {
                     Ok(0) | Err(_) => Err(RtrCloseReason::Closed),
                     Ok(_) => self.handle_pdus(&mut buffer),
@@ -164,7 +164,7 @@ impl Client {
                     self.rtr.handle_timeout(self.clock.now())
                 },
             };
-            if let Err(why) = heard {
+            if let Err(why) = outcome {
                 return why;
             }
             self.publish().await;
@@ -191,7 +191,7 @@ impl Client {
 
     async fn expire(&mut self) {
         if self.rtr.expire(self.clock.now()) {
-            tracing::warn!("what RPKI caches told is too old: nothing is held against any origin");
+            tracing::warn!("RPKI data has expired: route origins are no longer validated");
             self.publish().await;
         }
     }
@@ -203,15 +203,15 @@ impl Client {
         if !Arc::ptr_eq(&vrps, &self.published) {
             let before = self.published.len();
             let records = report.records;
-            tracing::info!(before, records, "RPKI caches told who may originate routes");
+            tracing::info!(before, records, "RPKI records updated");
             self.published = vrps.clone();
             self.lost.fill(false);
             // The station is ending, too.
             drop(self.inputs.send(Input::Vrps(vrps)).await);
         }
-        self.told.send_if_modified(|told| {
-            let differs = *told != report;
-            *told = report;
+        self.report_sender.send_if_modified(|current| {
+            let differs = *current != report;
+            *current = report;
             differs
         });
     }

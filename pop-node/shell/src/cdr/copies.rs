@@ -122,7 +122,7 @@ async fn send_batch(connection: &Connection, lines: &str) -> Result<()> {
     let mut stream = connection.open_uni().await?;
     stream.write_all(&u32::try_from(lines.len())?.to_be_bytes()).await?;
     stream.write_all(lines.as_bytes()).await?;
-    ensure!(stream.stopped().await? == Some(STORED), "it could not store them");
+    ensure!(stream.stopped().await? == Some(STORED), "the peer could not store them");
     Ok(())
 }
 
@@ -176,7 +176,7 @@ impl Sender {
         }
     }
 
-    /// Picks the nearest POP in sight, one of our region if there is any.
+    /// Picks the nearest reachable POP, one of our region if there is any.
     fn choose(&mut self) -> Option<(PopId, Connection)> {
         self.shunned.retain(|_, since| since.elapsed() < FAILURE_BACKOFF);
         let pops = self.pops.borrow();
@@ -204,7 +204,7 @@ impl Sender {
         }
         let sent = timeout(BATCH_TIMEOUT, send_batch(connection, &lines)).await;
         if let Err(error) = sent.unwrap_or_else(|late| Err(late.into())) {
-            tracing::info!(%pop, %error, "a POP took no copies of call records");
+            tracing::info!(%pop, %error, "cannot copy call records to a POP");
             self.shunned.insert(pop.clone(), Instant::now());
             return Vec::new();
         }

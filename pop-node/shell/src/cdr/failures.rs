@@ -54,7 +54,7 @@ const fn advice(cause: EndCause) -> &'static str {
     match cause {
         EndCause::NoRoute => ": see `meshctl routes list`; a short code needs a route of its own",
         EndCause::Refused(Refusal::NoRegion) => ": give its trunk a --default-region",
-        EndCause::Refused(Refusal::NotACaller) => ": its address is no --source of a trunk",
+        EndCause::Refused(Refusal::NotACaller) => ": its address is not a --source of any trunk",
         EndCause::Refused(Refusal::BadOffer) => ": see --codec and --srtp of its trunk",
         EndCause::Unresolved => ": the --host of the trunk does not resolve",
         _ => "",

@@ -74,7 +74,7 @@ impl Writer {
         })
     }
 
-    /// Writes one record, soon, and tells the log if the call failed. Gives its line if it is billed.
+    /// Writes one record, soon, and logs it if the call failed. Returns its line if it is billed.
     pub fn write(&mut self, cdr: &Cdr) -> Option<String> {
         self.failures.log(cdr);
         let line = format!("{}\n", to_json(cdr, &self.clock));

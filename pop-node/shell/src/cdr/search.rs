@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use crate::clock::rfc3339;
 
 /// The question has to be answered soon, and calls need the CPU more.
-const BUDGET: Duration = Duration::from_millis(700);
+const SEARCH_TIME_MAX: Duration = Duration::from_millis(700);
 const BLOCK_BYTES: u64 = 256 << 10;
 
 pub(crate) struct SearchResult {
@@ -141,7 +141,7 @@ pub(crate) fn find(data_dir: &Path, about: &LegsQuestion) -> SearchResult {
         let Some(file) = files.iter_mut().max_by(|a, b| a.newest.cmp(&b.newest)) else {
             break None;
         };
-        if began.elapsed() > BUDGET {
+        if began.elapsed() > SEARCH_TIME_MAX {
             break Some(file.newest.clone());
         }
         let text = file.read_back().unwrap_or_default();

@@ -36,11 +36,11 @@ pub fn examine(config: &Config, findings: &mut Findings) {
     if let Some(prompts) = apps.prompts.as_ref().filter(|prompts| prompts.read_dir().is_err()) {
         let path = prompts.display();
         findings.notes.push(format!(
-            "[apps] prompts {path} is no readable directory, so file: prompts would fail"
+            "[apps] prompts {path} is not a readable directory, so file: prompts would fail"
         ));
     }
     if apps.certificates.is_empty() && apps.api.is_some_and(|api| !api.ip().is_loopback()) {
-        let note = "[apps] api takes tokens over plain HTTP; add [[apps.certificate]], or keep it on a private network";
+        let note = "[apps] api accepts tokens over plain HTTP; add [[apps.certificate]], or keep it on a private network";
         findings.notes.push(note.to_owned());
     }
 }

@@ -56,7 +56,7 @@ pub enum Problem {
 pub struct Findings {
     /// The POP would not start.
     pub problems: Vec<Problem>,
-    /// The POP would start, but an operator wants to know.
+    /// Warnings that do not prevent a start.
     pub notes: Vec<String>,
 }
 
@@ -86,7 +86,7 @@ pub fn check(config: &Config, wall: SystemTime) -> Findings {
 
 /// Runs those rules of `meshctl doctor` that need no calls. Cores are judged since the machine started.
 fn machine(config: &Config) -> Vec<String> {
-    let host = host::look(config, &Ticks::default(), &Ticks::read());
+    let host = host::collect(config, &Ticks::default(), &Ticks::read());
     let mut found = mesh_host::diagnosis::host::judge(&host, Counted::default());
     let renewed = Some(config.tls.cert.as_path()).filter(|cert| *cert == config.tls.key);
     found.extend(
@@ -194,8 +194,7 @@ fn missing_media_family(config: &Config) -> Option<String> {
     let own = media.first();
     let other = listen.address.ip();
     Some(format!(
-        "[media] address has no {family} address for the calls of [sip] listen {listen}, which \
-         would be silent; write one of each family: address = [\"{own}\", \"{other}\"]"
+        "[media] address has no {family} address for the calls of [sip] listen {listen}, which would have no audio; write one of each family: address = [\"{own}\", \"{other}\"]"
     ))
 }
 
@@ -222,8 +221,7 @@ fn inherited(heritage: &InheritedAddresses) -> Vec<String> {
     let missing = addresses.into_iter().filter(|ip| UdpSocket::bind((*ip, 0)).is_err());
     let note = |ip: IpAddr| {
         format!(
-            "[[inherit]] {ip} of {} is no address of this machine, so its calls would be called over; \
-             give it one: ip address add {ip} dev lo",
+            "[[inherit]] {ip} of {} is not an address of this machine, so its calls would fail over by re-INVITE; add it: ip address add {ip} dev lo",
             heritage.pop
         )
     };
@@ -239,8 +237,7 @@ fn control(config: &Config) -> Option<String> {
         return None;
     }
     Some(format!(
-        "no control node answers at [control] endpoints {}; the POP would start from its copy in \
-         data_dir, if it has one",
+        "no control node answers at [control] endpoints {}; the POP would start from its cached configuration in data_dir, if it has one",
         config.control.join(", ")
     ))
 }

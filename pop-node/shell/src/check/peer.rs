@@ -17,7 +17,7 @@ use crate::config::{Config, advertised_address};
 const TRIES: usize = 5;
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns a sentence on whether `peer` sees the addresses that carriers are told.
+/// Returns a sentence on whether `peer` sees the advertised addresses.
 pub fn compare(config: &Config, peer: &str) -> Result<String, String> {
     let found =
         peer.to_socket_addrs().or_else(|_| (peer, Transport::Udp.default_port()).to_socket_addrs());
@@ -30,7 +30,7 @@ pub fn compare(config: &Config, peer: &str) -> Result<String, String> {
         format!("--peer {peer} has no address of a family of [sip] listen; write HOST or HOST:PORT")
     })?;
     let see = |local| {
-        let fix = "name a SIP server that takes UDP from this machine";
+        let fix = "name a SIP server that accepts UDP from this machine";
         ask(local, remote)
             .ok_or_else(|| format!("{peer} does not answer OPTIONS from {local}; {fix}"))
     };
@@ -40,12 +40,12 @@ pub fn compare(config: &Config, peer: &str) -> Result<String, String> {
     if let Some(name) = name
         && !(name, 0).to_socket_addrs().into_iter().flatten().any(|at| at.ip() == seen)
     {
-        wrong.push(format!("{peer} sees {seen}, to which {name} of [sip] advertise does not lead; correct its DNS record"));
+        wrong.push(format!("{peer} sees {seen}, but {name} of [sip] advertise does not resolve to it; correct its DNS record"));
     }
     let mut judge = |table, hosts, local, seen| {
         let advertised = advertised_address(hosts, local).unwrap_or(local);
         if advertised != seen {
-            wrong.push(format!("{peer} sees {seen}, but [{table}] tells {advertised}; put \"{seen}\" into [{table}] advertise"));
+            wrong.push(format!("{peer} sees {seen}, but [{table}] advertises {advertised}; put \"{seen}\" into [{table}] advertise"));
         }
     };
     judge("sip", &config.advertise.sip, sip, seen);
@@ -58,7 +58,7 @@ pub fn compare(config: &Config, peer: &str) -> Result<String, String> {
         );
     }
     match wrong.is_empty() {
-        true => Ok(format!("{peer} sees {seen}, as carriers are told")),
+        true => Ok(format!("{peer} sees {seen}, as advertised to carriers")),
         false => Err(wrong.join("\n")),
     }
 }

@@ -16,7 +16,7 @@ pub(super) fn read(sip: &Sip, media: &Media, found: &mut ConfigErrors) -> Advert
             ConfigError::Value { table, key: "advertise", problem: format!("is {values:?}"), fix };
         found.ok(hosts(values, takes_name).ok_or(refused)).unwrap_or_default()
     };
-    let for_sip = "write what carriers reach, without a port: at most one address of each family and one host name";
+    let for_sip = "write the address that carriers connect to, without a port: at most one address of each family and one host name";
     let for_media = "write the IP address that carriers reach, or one of each family";
     Advertise {
         sip: read("sip", &sip.advertise, true, for_sip),

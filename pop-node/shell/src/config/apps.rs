@@ -76,7 +76,7 @@ impl AppsFile {
         ];
         for (key, _) in given.into_iter().filter(|(_, is_given)| *is_given && !config.is_pop) {
             let fix = "without [sip], [overlay] and [admin] have the node's addresses";
-            found.add(mistake(key, "is for the child of a POP".into(), fix));
+            found.add(mistake(key, "applies only to the child process of a POP".into(), fix));
         }
         let has_child = config.is_pop && !config.overlay_advertise.is_empty();
         let child = has_child.then(|| found.ok(self.child(config))).flatten();
@@ -212,7 +212,7 @@ mod tests {
             (format!("{POP}\n[apps]\nlisten = 'x'"), "[apps] listen is"),
             (format!("{POP}\n[apps]\napi = '8480'"), "[apps] api is"),
             (format!("{POP}\n[apps]\napi_url = 'calls:1'"), "[apps] api_url is"),
-            (NODE.replace("\n[apps]", "\n[apps]\nadmin = 'x'\n"), "is for the child"),
+            (NODE.replace("\n[apps]", "\n[apps]\nadmin = 'x'\n"), "only to the child"),
         ] {
             let error_text = parse(&file).unwrap_err().to_string();
             assert!(error_text.contains(expected), "{error_text}");

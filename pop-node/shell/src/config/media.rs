@@ -42,7 +42,7 @@ fn media_address(
     let address: IpAddr =
         value.parse().map_err(|_| refused(format!("is {value:?}, not an IP address")))?;
     if address.is_unspecified() {
-        return Err(refused(format!("is {value:?}, which cannot stand in an SDP")));
+        return Err(refused(format!("is {value:?}, which cannot be used in SDP")));
     }
     Ok(address)
 }
@@ -54,7 +54,7 @@ pub(super) fn media_dscp(value: u8) -> Result<u8, ConfigError> {
     if value < 64 { Ok(value) } else { Err(refused) }
 }
 
-/// More would only be in each other's way.
+/// More threads would only compete for cores.
 const THREADS_MAX: u8 = 64;
 
 /// By default there are as many as leave half of the cores to signaling, QUIC and the kernel.
@@ -126,7 +126,7 @@ pub(super) fn opus_complexity(value: Option<u8>) -> Result<Option<u8>, ConfigErr
             table: "media",
             key: "opus_complexity",
             problem: format!("is {value}"),
-            fix: "give 0 (least CPU) to 10 (best sound), or leave it out to follow the load",
+            fix: "give 0 (least CPU) to 10 (best quality), or leave it out to follow the load",
         }),
         value => Ok(value),
     }

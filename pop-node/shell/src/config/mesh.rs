@@ -78,7 +78,7 @@ pub(super) fn advertise(overlay: &Overlay) -> Result<Vec<String>, ConfigError> {
     if values.len() != overlay.listen.all().len() {
         return Err(refused(
             format!("lists {} addresses, listen {}", values.len(), overlay.listen.all().len()),
-            "list what other POPs dial for each address of listen, in its order",
+            "list the public address for each address of listen, in the same order",
         ));
     }
     match values.iter().find(|value| !is_host_port(value)) {

@@ -140,7 +140,7 @@ pub struct Config {
     pub sip_certificates: Vec<CertificateFiles>,
     /// `[sip] advertise` and `[media] advertise`.
     pub advertise: Advertise,
-    /// `[sip]` says how dead peers are found.
+    /// How dead peers are detected, from `[sip]`.
     pub liveness: Liveness,
     /// `[media] address` gives one address, or one of each family.
     pub media_addresses: MediaAddresses,
@@ -165,11 +165,11 @@ pub struct Config {
     pub tls: TlsFiles,
     pub admin: SocketAddr,
     pub export: crate::export::Settings,
-    /// With `[bgp]`, routers tell of the upstreams.
+    /// The routers that report on the upstreams, from `[bgp]`.
     pub bgp: Option<crate::bgp::Settings>,
-    /// `[[outbox]]` says where call records are delivered.
+    /// Where call records are delivered, from `[[outbox]]`.
     pub outbox: Vec<crate::outbox::Settings>,
-    /// `[sickness]` says what this POP does about a sick host.
+    /// What this POP does when its host is unhealthy, from `[sickness]`.
     pub defences: pop_core::sickness::Defences,
     pub max_calls: u32,
     /// `[limits] max_cost` bounds the cost of all calls, counted in relayed ones.
@@ -180,9 +180,9 @@ pub struct Config {
     pub bans: bool,
     /// Ended legs that the call history keeps, if not the default number.
     pub history_legs: Option<usize>,
-    /// `[limits] takeover_rate` says how many peers of a lost POP are called over, for each trunk and second.
+    /// Failover re-INVITEs per trunk and second, from `[limits] takeover_rate`.
     pub takeover_rate: u32,
-    /// `[limits] drain_seconds` says how long calls get to move after SIGTERM.
+    /// How long calls get to move after SIGTERM, from `[limits] drain_seconds`.
     pub drain_seconds: u32,
     pub max_tcp_connections: usize,
     /// False for a node that only runs programs: it has neither SIP nor media ports.
@@ -297,7 +297,8 @@ impl Config {
         for &(transport, address) in self.inherit.iter().flat_map(|heritage| &heritage.sip) {
             let listen = SipListen { transport, address };
             if !seen.insert(listen) {
-                let problem = format!("has {listen}, as has [sip] listen or another [[inherit]]");
+                let problem =
+                    format!("has {listen}, which is also in [sip] listen or another [[inherit]]");
                 let fix = "give each POP an address of its own, which moves to its heir";
                 found.add(ConfigError::Value { table: "inherit", key: "sip", problem, fix });
             }
@@ -306,22 +307,23 @@ impl Config {
 
     fn check_limits(&self, found: &mut ConfigErrors) {
         if self.max_calls == 0 {
-            let problem = "is 0, so no call could ever be taken".into();
+            let problem = "is 0, so every call would be rejected".into();
             let fix = "give the number of calls this machine may carry at once";
             found.add(ConfigError::Value { table: "limits", key: "max_calls", problem, fix });
         }
         if self.max_cost == Some(0) {
-            let problem = "is 0, so no call could ever be taken".into();
+            let problem = "is 0, so every call would be rejected".into();
             let fix = "give the number of relayed calls this machine can carry, or leave it out";
             found.add(ConfigError::Value { table: "limits", key: "max_cost", problem, fix });
         }
         if self.takeover_rate == 0 {
-            let problem = "is 0, so no call of a lost POP could ever be saved".into();
-            let fix = "give how many re-INVITEs a second a carrier takes, such as 200";
+            let problem = "is 0, so no call of a failed POP could fail over".into();
+            let fix =
+                "give the number of re-INVITEs per second that a carrier accepts, such as 200";
             found.add(ConfigError::Value { table: "limits", key: "takeover_rate", problem, fix });
         }
         if self.max_tcp_connections == 0 {
-            let problem = "is 0, so no SIP over TCP could ever be taken".into();
+            let problem = "is 0, so every SIP connection over TCP would be rejected".into();
             let fix = "give a number of connections, such as 1024";
             let key = "max_tcp_connections";
             found.add(ConfigError::Value { table: "limits", key, problem, fix });

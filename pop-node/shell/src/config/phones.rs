@@ -10,7 +10,7 @@ use super::sip::sip_listen;
 use super::{Config, ConfigError, ConfigErrors, SipListen, advertised_address};
 
 /// With two sockets for each leg of 1,000 calls, this stays within the files that the systemd unit allows.
-const CONNECTIONS: usize = 20_000;
+const DEFAULT_CONNECTIONS: usize = 20_000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -37,7 +37,7 @@ impl PhonesFile {
         for one in &listen {
             if !taken.insert(port(one)) {
                 let fix = "give phones ports of their own, such as 5070, and 5071 for TLS";
-                refuse("listen", format!("has {one}, whose port another listener has"), fix);
+                refuse("listen", format!("has {one}, whose port is used by another listener"), fix);
             }
             if one.transport == Transport::Tls && config.sip_certificates.is_empty() {
                 let fix = "add [[sip.certificate]] with cert and key";
@@ -48,7 +48,7 @@ impl PhonesFile {
             let problem = "is 0, so no phone could ever connect".into();
             refuse("max_connections", problem, "give more than there are phones on TCP and TLS");
         }
-        Phones { listen, max_connections: self.max_connections.unwrap_or(CONNECTIONS) }
+        Phones { listen, max_connections: self.max_connections.unwrap_or(DEFAULT_CONNECTIONS) }
     }
 }
 

@@ -8,7 +8,7 @@ use super::ConfigError;
 
 /// With the value `off`, no sign counts. It is for test meshes that share one busy machine, and their files
 /// with releases that know no `[sickness]`.
-const VARIABLE: &str = "VOXMESH_SICKNESS";
+const ENV_VAR: &str = "VOXMESH_SICKNESS";
 
 #[derive(Deserialize, Default)]
 #[serde(deny_unknown_fields, default)]
@@ -23,13 +23,13 @@ impl SicknessFile {
         let mut signs = Sign::ALL.to_vec();
         for name in &self.ignore {
             if Sign::ALL.iter().all(|sign| sign.name() != name) {
-                let problem = format!("has {name:?}, which is no sign");
+                let problem = format!("has {name:?}, which is not a health signal");
                 let fix = "choose from late, queue, drops, loss, stutter, disk and clock";
                 return Err(ConfigError::Value { table: "sickness", key: "ignore", problem, fix });
             }
             signs.retain(|sign| sign.name() != name);
         }
-        if std::env::var_os(VARIABLE).is_some_and(|value| value == "off") {
+        if std::env::var_os(ENV_VAR).is_some_and(|value| value == "off") {
             signs.clear();
         }
         Ok(Defences {

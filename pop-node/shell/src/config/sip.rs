@@ -33,7 +33,7 @@ pub(super) fn sip_listen(
         let address: SocketAddr = address.parse().map_err(|_| refused(format!("has {value:?}")))?;
         // Via and Contact are written from it.
         if address.ip().is_unspecified() || address.port() == 0 {
-            return Err(refused(format!("has {value:?}, which no carrier could answer")));
+            return Err(refused(format!("has {value:?}, which carriers cannot send to")));
         }
         if !seen.insert(SipListen { transport, address }) {
             return Err(refused(format!("has {value:?} twice")));

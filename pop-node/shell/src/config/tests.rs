@@ -112,7 +112,7 @@ fn an_heir_and_what_it_inherits_are_checked() {
     let ours = good.replacen("udp:203.0.113.1", "udp:192.0.2.1", 1);
     for shared in [ours, format!("{good}{good}")] {
         let text = parse(&format!("{GOOD}\n{shared}")).unwrap_err().to_string();
-        assert!(text.contains("as has [sip] listen or another [[inherit]]"), "{text}");
+        assert!(text.contains("also in [sip] listen or another [[inherit]]"), "{text}");
     }
 }
 
@@ -137,7 +137,7 @@ fn values_that_cannot_be_are_refused_with_a_fix() {
     let cases = [
         ("id = \"fra1\"", "id = \"Fra 1\"", "[pop] id has 'F'"),
         ("udp:192.0.2.1:5060", "192.0.2.1:5060", "[sip] listen has \"192.0.2.1:5060\""),
-        ("udp:192.0.2.1:5060", "udp:0.0.0.0:5060", "no carrier could answer"),
+        ("udp:192.0.2.1:5060", "udp:0.0.0.0:5060", "carriers cannot send to"),
         (
             "address = \"192.0.2.1\"",
             "address = [\"192.0.2.1\", \"192.0.2.2\"]",

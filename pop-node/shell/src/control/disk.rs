@@ -23,12 +23,12 @@ impl ViewFile {
             Ok(bytes) => bytes,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return View::default(),
             Err(error) => {
-                tracing::error!(path = %self.path.display(), %error, "cannot read the view's copy");
+                tracing::error!(path = %self.path.display(), %error, "cannot read the configuration cache");
                 return View::default();
             }
         };
         View::decode(&bytes).unwrap_or_else(|error| {
-            tracing::error!(path = %self.path.display(), %error, "starting without the copy");
+            tracing::error!(path = %self.path.display(), %error, "starting without the configuration cache");
             View::default()
         })
     }

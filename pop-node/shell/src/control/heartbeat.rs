@@ -20,12 +20,12 @@ use crate::backoff::Backoff;
 pub(super) const INTERVAL: Duration = Duration::from_millis(500);
 /// A node that answers nothing for this long is left, and tried again.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
-/// One heartbeat names at most this many POPs; whoever misses more is cut off itself.
+/// One heartbeat names at most this many POPs; a POP that cannot reach more is itself cut off.
 const UNSEEN_MAX: usize = 256;
 /// Up to this many questions are taken from one message; a node sends one in each.
 const QUESTIONS_MAX: usize = 8;
-/// Later nobody waits for the answer.
-const ANSWER: Duration = Duration::from_secs(3);
+/// After this, the operator's request has timed out.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Runs for as long as the node is a member.
 pub(super) async fn run(
@@ -43,8 +43,8 @@ pub(super) async fn run(
         }
         let epoch = shared.epoch.load(Ordering::Relaxed);
         let status = beat(&shared, &node, &pop_id, epoch, &events, &mut backoff).await;
-        node.heard.store(false, Ordering::Relaxed);
-        // A broken stream is silence for the node soon: what it heard before counts no more.
+        node.is_connected.store(false, Ordering::Relaxed);
+        // With the stream broken the node will soon time this POP out, so earlier heartbeats no longer count.
         renew(&shared, &node, None, &events);
         if status.code() == Code::FailedPrecondition {
             if is_verdict(&status) {
@@ -56,7 +56,11 @@ pub(super) async fn run(
         if shared.is_fenced() {
             return;
         }
-        tracing::info!(node = node.endpoint, why = super::status_message(&status), "no heartbeats");
+        tracing::info!(
+            node = node.endpoint,
+            why = super::status_message(&status),
+            "heartbeat stream failed"
+        );
         tokio::time::sleep(backoff.delay()).await;
     }
 }
@@ -93,24 +97,24 @@ async fn beat(
     let mut last = tokio::time::Instant::now();
     let mut unseen = shared.unseen.clone();
     let mut checkup = shared.checkup.subscribe();
-    // What does not fit yet leaves when the one before has, and says the newest.
+    // A heartbeat that does not fit yet is sent after the previous one, with the newest state.
     let mut due = false;
     let mut answered: Vec<PopAnswer> = Vec::new();
     loop {
         tokio::select! {
             answer = answers.message() => match answer {
                 Ok(Some(answer)) => {
-                    let asks = !answer.questions.is_empty();
+                    let has_queries = !answer.questions.is_empty();
                     for question in answer.questions.into_iter().take(QUESTIONS_MAX) {
-                        tokio::spawn(reply(shared.asked.clone(), question, replies.clone()));
+                        tokio::spawn(reply(shared.queries.clone(), question, replies.clone()));
                         // Asking is no answer to a beat.
                         continue;
                     }
-                    if !asks && let Some(at) = sent.pop_front() {
+                    if !has_queries && let Some(at) = sent.pop_front() {
                         node.skew_ms.store(skew_ms(answer.unix_ms, at), Ordering::Relaxed);
                         renew(shared, node, Some(at), events);
                     }
-                    node.heard.store(true, Ordering::Relaxed);
+                    node.is_connected.store(true, Ordering::Relaxed);
                     backoff.reset();
                     last = tokio::time::Instant::now();
                 }
@@ -126,7 +130,7 @@ async fn beat(
                 }
                 due = true;
             }
-            // Who is out of sight is told at once: others may be waiting for that word.
+            // Report unreachable POPs at once: a failover may be waiting for this report.
             Ok(()) = unseen.changed() => due = true,
             Ok(()) = checkup.changed() => due = true,
             permit = beats.reserve(), if due => {
@@ -146,8 +150,8 @@ async fn beat(
     }
 }
 
-/// The node heard a beat that was sent at `at`: it does not find this POP silent before its time is
-/// over. What a majority of the voters heard says how long none can have given it up.
+/// The node received a heartbeat sent at `at`, so it will not time this POP out until its timeout is
+/// over. The heartbeats that a majority of the voters received determine the lease.
 fn renew(shared: &Shared, node: &Node, at: Option<Instant>, events: &mpsc::Sender<Event>) {
     *node.answered.lock().unwrap_or_else(PoisonError::into_inner) = at;
     let nodes = shared.nodes.borrow();
@@ -157,31 +161,31 @@ fn renew(shared: &Shared, node: &Node, at: Option<Instant>, events: &mpsc::Sende
     // Without a majority there is none.
     let oldest = times.get(nodes.majority.saturating_sub(1));
     let until = oldest.map_or_else(Instant::now, |at| *at + HEARTBEAT_LEASE);
-    // If the queue is full, the loop is late, and hears of it by the next one.
+    // If the queue is full, the loop is late, and gets the lease with the next heartbeat.
     let _ = events.try_send(Event::Lease(until));
 }
 
 /// A node read its clock between `sent` and now, so a slow answer is never taken for a wrong clock.
 fn skew_ms(theirs: u64, sent: Instant) -> u64 {
     let ours = crate::clock::unix_ms();
-    let under_way = u64::try_from(sent.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let round_trip_ms = u64::try_from(sent.elapsed().as_millis()).unwrap_or(u64::MAX);
     if theirs == 0 {
         0
     } else {
-        theirs.abs_diff(theirs.clamp(ours.saturating_sub(under_way), ours))
+        theirs.abs_diff(theirs.clamp(ours.saturating_sub(round_trip_ms), ours))
     }
 }
 
 /// The answer to a question goes with the next heartbeat.
 async fn reply(
-    asked: mpsc::Sender<OperatorQuery>,
+    queries: mpsc::Sender<OperatorQuery>,
     question: PopQuestion,
     replies: mpsc::Sender<PopAnswer>,
 ) {
     let (answer, status_message) = oneshot::channel();
     let number = question.number;
-    if asked.try_send(OperatorQuery { question, answer }).is_ok()
-        && let Ok(Ok(answer)) = tokio::time::timeout(ANSWER, status_message).await
+    if queries.try_send(OperatorQuery { question, answer }).is_ok()
+        && let Ok(Ok(answer)) = tokio::time::timeout(QUERY_TIMEOUT, status_message).await
     {
         // The stream is over: so is the question.
         let _ = replies.send(PopAnswer { number, ..answer }).await;

@@ -65,7 +65,8 @@ impl Members {
         let mut saved = self.roster.clone();
         while !self.shared.is_fenced() {
             self.endpoints = endpoints.borrow_and_update().clone();
-            answered = self.ask_all(self.roster.to_ask(&self.endpoints, &answered)).await;
+            answered =
+                self.query_all(self.roster.addresses_to_query(&self.endpoints, &answered)).await;
             self.roster.note(&self.endpoints, &answered);
             self.connect();
             if self.roster != saved {
@@ -73,7 +74,7 @@ impl Members {
                     Ok(()) => saved = self.roster.clone(),
                     Err(error) => {
                         let path = self.file.display();
-                        tracing::error!(%path, %error, "cannot write the members; trying on");
+                        tracing::error!(%path, %error, "cannot save the list of control nodes; retrying");
                     }
                 }
             }
@@ -87,23 +88,23 @@ impl Members {
     }
 
     /// Asks all at once, and takes the members from the first in their order that has news.
-    async fn ask_all(&mut self, addresses: Vec<String>) -> NodeIds {
+    async fn query_all(&mut self, addresses: Vec<String>) -> NodeIds {
         let begin = |at: String| {
             let channel = self.node(&at)?.channel.clone();
             Some((at, tokio::spawn(ask(channel, self.roster.members.clone()))))
         };
-        let asked: Vec<_> = addresses.into_iter().filter_map(begin).collect();
+        let requests: Vec<_> = addresses.into_iter().filter_map(begin).collect();
         let mut answered = NodeIds::new();
-        let mut news = None;
-        for (at, answer) in asked {
+        let mut update = None;
+        for (at, answer) in requests {
             if let Ok(Some((id, members))) = answer.await {
                 answered.insert(at, id);
-                news = news.or(members);
+                update = update.or(members);
             }
         }
-        if let Some(members) = news {
+        if let Some(members) = update {
             let named: Vec<_> = members.iter().map(|m| format!("{}={}", m.id, m.address)).collect();
-            tracing::info!(members = named.join(" "), "the control plane has these members");
+            tracing::info!(members = named.join(" "), "control plane members updated");
             self.roster.members = members;
         }
         answered
@@ -156,13 +157,13 @@ impl Members {
 
 /// Returns the node's id, and the members if a majority confirms that they are other than `known`.
 async fn ask(channel: Channel, known: Vec<Member>) -> Option<(u64, Option<Vec<Member>>)> {
-    let is_news = |members: &Vec<Member>| !members.is_empty() && *members != known;
+    let is_changed = |members: &Vec<Member>| !members.is_empty() && *members != known;
     let (id, members) = list(channel.clone(), ReadConsistency::Local).await?;
-    if !is_news(&members) {
+    if !is_changed(&members) {
         return Some((id, None));
     }
     let confirmed = list(channel, ReadConsistency::Linearizable).await;
-    Some((id, confirmed.map(|(_, members)| members).filter(is_news)))
+    Some((id, confirmed.map(|(_, members)| members).filter(is_changed)))
 }
 
 async fn list(channel: Channel, consistency: ReadConsistency) -> Option<(u64, Vec<Member>)> {
@@ -170,7 +171,10 @@ async fn list(channel: Channel, consistency: ReadConsistency) -> Option<(u64, Ve
     let mut client = ClusterClient::new(channel);
     let answer = tokio::time::timeout(REQUEST_TIMEOUT, client.list_members(request)).await.ok()?;
     let answer = answer.inspect_err(|status| {
-        tracing::debug!(why = super::status_message(status), "a control node names no members");
+        tracing::debug!(
+            why = super::status_message(status),
+            "cannot list the members of the control plane"
+        );
     });
     let answer = answer.ok()?.into_inner();
     Some((answer.header?.node_id, Member::present(answer.members)))
@@ -180,7 +184,7 @@ fn load(file: &Path) -> Roster {
     let read = std::fs::read(file).and_then(|bytes| Ok(serde_json::from_slice::<Roster>(&bytes)?));
     read.unwrap_or_else(|error| {
         if error.kind() != io::ErrorKind::NotFound {
-            tracing::error!(path = %file.display(), %error, "beginning with [control] endpoints");
+            tracing::error!(path = %file.display(), %error, "cannot read the saved control nodes; using [control] endpoints");
         }
         Roster::default()
     })

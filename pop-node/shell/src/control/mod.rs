@@ -39,8 +39,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// A connection without life is given up after this and [`KEEP_ALIVE_TIMEOUT`].
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// A node answers if it did so to a beat that is no older: the last one may be on its way yet.
-const ANSWERS: Duration = Duration::from_millis(2 * heartbeat::INTERVAL.as_millis() as u64 + 200);
+/// A node is responsive if it acknowledged a heartbeat this recent; the latest may still be in flight.
+const RESPONSIVE_WINDOW: Duration =
+    Duration::from_millis(2 * heartbeat::INTERVAL.as_millis() as u64 + 200);
 
 /// An event from the control plane for the signaling loop.
 #[derive(Debug)]
@@ -65,19 +66,19 @@ pub enum Event {
 pub struct Node {
     pub endpoint: String,
     /// It answers heartbeats.
-    pub heard: AtomicBool,
+    pub is_connected: AtomicBool,
     /// When the last heartbeat that the node acknowledged was sent.
     answered: Mutex<Option<std::time::Instant>>,
-    /// Its clock differed from ours by this much at least, in ms. A node that does not tell agrees.
+    /// Its clock differed from ours by this much at least, in ms. A node that does not report its time counts as 0.
     skew_ms: AtomicU64,
     channel: Channel,
 }
 
 impl Node {
-    /// It answered a beat that was sent lately, two intervals and a long way ago at most.
+    /// Whether it acknowledged a heartbeat sent within two intervals plus a long round trip.
     fn answers(&self) -> bool {
         let answered = *self.answered.lock().unwrap_or_else(PoisonError::into_inner);
-        answered.is_some_and(|at| at.elapsed() < ANSWERS)
+        answered.is_some_and(|at| at.elapsed() < RESPONSIVE_WINDOW)
     }
 }
 
@@ -120,7 +121,7 @@ pub struct Shared {
     pub cap_report: channel::Sender<proto::control::CapReport>,
     registered: Notify,
     revocations: mesh_identity::revocation::Revocations,
-    asked: mpsc::Sender<OperatorQuery>,
+    queries: mpsc::Sender<OperatorQuery>,
     /// The latest epoch of ours that a node calls outdated.
     fenced: AtomicU64,
     /// Our latest epoch that was declared lost, though no newer process has our name.
@@ -154,7 +155,7 @@ impl Shared {
         self.nodes().iter().map(|node| node.channel.clone()).collect()
     }
 
-    /// Others answer heartbeats and this one does not: what it has to tell will not come.
+    /// Others answer heartbeats and this one does not: its updates will not arrive.
     fn is_cut_off(&self, node: &Node) -> bool {
         !node.answers() && self.nodes().iter().any(|other| other.answers())
     }
@@ -168,13 +169,13 @@ impl Shared {
         nodes.iter().find(|node| !is_left(node) && node.answers()).or(nodes.first()).cloned()
     }
 
-    /// A node says that this epoch is not ours any more.
+    /// A node reported that a newer process has registered as this POP.
     fn fence(&self, epoch: u64) {
         self.fenced.fetch_max(epoch, Ordering::Relaxed);
         self.fenced_changed.notify_one();
     }
 
-    /// A node says that this epoch of ours was found lost.
+    /// A node reported that this epoch was fenced as unreachable.
     fn lose(&self, epoch: u64) {
         self.lost.fetch_max(epoch, Ordering::Relaxed);
         self.fenced_changed.notify_one();
@@ -220,7 +221,7 @@ impl Client {
         credentials: &Credentials,
         view: View,
         events: mpsc::Sender<Event>,
-        asked: mpsc::Sender<OperatorQuery>,
+        queries: mpsc::Sender<OperatorQuery>,
         peers: tokio::sync::watch::Sender<Vec<Peer>>,
     ) -> Result<Self, tonic::transport::Error> {
         for endpoint in &settings.endpoints {
@@ -238,7 +239,7 @@ impl Client {
             cap_report: channel::Sender::default(),
             registered: Notify::new(),
             revocations: credentials.revocations().clone(),
-            asked,
+            queries,
             fenced: AtomicU64::new(0),
             lost: AtomicU64::new(0),
             fenced_changed: Notify::new(),
@@ -276,7 +277,7 @@ fn node(endpoint: &str, credentials: &Credentials) -> Result<Node, tonic::transp
     let channel = mesh_identity::dial::channel(&settings, control_name(), credentials.dial());
     Ok(Node {
         endpoint: endpoint.to_owned(),
-        heard: AtomicBool::new(false),
+        is_connected: AtomicBool::new(false),
         answered: Mutex::new(None),
         skew_ms: AtomicU64::new(0),
         channel,
@@ -290,9 +291,9 @@ fn control_name() -> ServerName<'static> {
         .unwrap_or(ServerName::IpAddress(std::net::Ipv4Addr::UNSPECIFIED.into()))
 }
 
-/// Enters the POP in the registry, once per process, and again when it was found lost. Who registers later has the higher epoch and
-/// the name; the older process learns it by a refused heartbeat and keeps away from then on, or the
-/// two would take each other's links for ever.
+/// Enters the POP in the registry, once per process, and again when it was found lost. A later
+/// registration has the higher epoch and the name; the older process learns it by a refused
+/// heartbeat and keeps away from then on, or the two would take each other's links for ever.
 struct Register {
     shared: Arc<Shared>,
     pop: Pop,
@@ -318,8 +319,7 @@ impl Register {
             }
             tracing::warn!(
                 epoch,
-                "this POP was found lost while it was out of reach, and others took its calls over: \
-                 leaving them, and registering anew"
+                "this POP was fenced while it was unreachable, and its calls failed over: releasing them and registering again"
             );
             self.shared.epoch.store(0, Ordering::Relaxed);
             if self.events.send(Event::Lost).await.is_err() {
@@ -351,10 +351,10 @@ impl Register {
                     Ok(Err(status)) => {
                         why = format!("{} {}", node.endpoint, status_message(&status))
                     }
-                    Err(_) => why = format!("{} is silent", node.endpoint),
+                    Err(_) => why = format!("{} timed out", node.endpoint),
                 }
             }
-            tracing::warn!(why, "no control node registers this POP yet; trying on");
+            tracing::warn!(why, "cannot register with any control node; retrying");
             tokio::time::sleep(backoff.delay()).await;
         }
     }

@@ -44,7 +44,7 @@ pub(super) struct Roster {
 }
 
 impl Roster {
-    /// Takes note of who answered where. A silent member stays where it was.
+    /// Records which member responded at which address. One that did not respond keeps its address.
     pub(super) fn note(&mut self, endpoints: &[String], answered: &NodeIds) {
         let place = |member: &Member| {
             let known = || endpoints.iter().chain([&member.address]);
@@ -82,8 +82,12 @@ impl Roster {
         voters / 2 + 1
     }
 
-    /// Returns the addresses to ask next: those in use, and wherever a silent member might be.
-    pub(super) fn to_ask(&self, endpoints: &[String], answered: &NodeIds) -> Vec<String> {
+    /// Returns the addresses in use, and the other possible addresses of unresponsive members.
+    pub(super) fn addresses_to_query(
+        &self,
+        endpoints: &[String],
+        answered: &NodeIds,
+    ) -> Vec<String> {
         let is_silent = |member: &&Member| !answered.values().any(|id| *id == member.id);
         let silent: Vec<&Member> = self.members.iter().filter(is_silent).collect();
         let mut all = if silent.is_empty() { Vec::new() } else { endpoints.to_vec() };
@@ -123,12 +127,12 @@ mod tests {
         let all = answered(&[("near", 2), ("far", 1), ("a", 1), ("gone", 3), ("d", 4)]);
         roster.note(&endpoints, &all);
         assert_eq!(addresses(&roster, &endpoints), ["near", "far", "d"]);
-        assert_eq!(roster.to_ask(&endpoints, &all), ["near", "far", "d"]);
+        assert_eq!(roster.addresses_to_query(&endpoints, &all), ["near", "far", "d"]);
 
         let two = answered(&[("far", 1), ("d", 4)]);
         roster.note(&endpoints, &two);
         assert_eq!(addresses(&roster, &endpoints), ["near", "far", "d"], "silence moves nobody");
-        assert_eq!(roster.to_ask(&endpoints, &two), ["near", "far", "gone", "d", "b"]);
+        assert_eq!(roster.addresses_to_query(&endpoints, &two), ["near", "far", "gone", "d", "b"]);
 
         roster.note(&endpoints[1..], &NodeIds::new());
         assert_eq!(addresses(&roster, &endpoints[1..]), ["far", "b", "d"]);

@@ -29,10 +29,14 @@ pub(super) async fn run(shared: Arc<Shared>, events: mpsc::Sender<Event>) {
                 continue;
             }
             Ok(Err(status)) => status_message(&status),
-            Err(_) => "is silent".to_owned(),
+            Err(_) => "timed out".to_owned(),
         };
         if !std::mem::replace(&mut is_failing, true) {
-            tracing::warn!(node = node.endpoint, why, "shares of caps stay as they are for now");
+            tracing::warn!(
+                node = node.endpoint,
+                why,
+                "cannot update this POP's shares of caps; keeping the current ones"
+            );
         }
     }
 }

@@ -19,7 +19,7 @@ use super::{Event, REQUEST_TIMEOUT, Shared, ViewFile};
 use crate::backoff::Backoff;
 use crate::link::Peer;
 
-/// Nodes send progress every second; one that is silent for this long is left.
+/// Nodes send progress every second; after this long without any, the watch moves to another node.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often the watch checks whether the node answers heartbeats.
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(100);
@@ -34,17 +34,17 @@ enum WatchEnd {
     Status(#[from] Status),
     #[error("ended the watch")]
     Ended,
-    #[error("is silent")]
+    #[error("timed out")]
     Silent(#[from] tokio::time::error::Elapsed),
-    #[error("answers no heartbeats, and others do")]
+    #[error("does not answer heartbeats, while other nodes do")]
     CutOff,
-    #[error("missed something: {0}")]
+    #[error("left a gap in the updates: {0}")]
     Gap(#[from] pop_core::view::Gap),
-    #[error("is at revision {theirs}, we hold {ours} without what came between")]
+    #[error("is at revision {theirs}, but the updates since our revision {ours} are missing")]
     Behind { ours: Revision, theirs: Revision },
-    #[error("holds revision {theirs}, older than ours {ours}")]
+    #[error("is at revision {theirs}, older than our revision {ours}")]
     Older { ours: Revision, theirs: Revision },
-    #[error("has no more to tell: the process is ending")]
+    #[error("is no longer watched: the process is ending")]
     Closed,
 }
 
@@ -159,8 +159,8 @@ impl Watch {
         node: &super::Node,
         backoff: &mut Backoff,
     ) -> WatchEnd {
-        // The word that a POP is lost must not wait for the silence of a node that is lost with it.
-        let mut looks = tokio::time::interval(LIVENESS_INTERVAL);
+        // A fencing decision must not wait for the timeout of a node that failed together with the POP.
+        let mut liveness_checks = tokio::time::interval(LIVENESS_INTERVAL);
         let mut silent_at = tokio::time::Instant::now() + SILENCE_TIMEOUT;
         loop {
             let save_at = self.save_at.unwrap_or_else(far_future);
@@ -178,7 +178,7 @@ impl Watch {
                     }
                     backoff.reset();
                 }
-                _ = looks.tick() => {
+                _ = liveness_checks.tick() => {
                     if self.shared.is_cut_off(node) {
                         return WatchEnd::CutOff;
                     }
@@ -202,7 +202,7 @@ impl Watch {
                 self.shared.live.store(true, Ordering::Relaxed);
                 Ok(())
             }
-            // A newer control plane may say more than we know.
+            // A newer control plane may send kinds of message that this version does not know.
             None => Ok(()),
         }
     }
@@ -276,7 +276,7 @@ impl Watch {
 
     fn finish_save(&mut self, saved: io::Result<()>) {
         if let Err(error) = saved {
-            tracing::error!(%error, "the view's copy was not written; it is tried again");
+            tracing::error!(%error, "cannot write the configuration cache; retrying");
             self.save_at = Some(tokio::time::Instant::now() + SAVE_AFTER * 10);
         }
     }

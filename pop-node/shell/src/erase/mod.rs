@@ -56,7 +56,7 @@ impl Eraser {
             return Ok(PopAnswer { document, ..PopAnswer::default() });
         }
         if !wanted.begin {
-            return Err("this POP does not know the erasure any more: begin again".into());
+            return Err("this POP no longer has the erasure job: start it again".into());
         }
         if self.jobs.len() >= JOBS_MAX {
             let done = self.jobs.iter().position(|job| job.report.get().is_some());

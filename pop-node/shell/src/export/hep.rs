@@ -41,7 +41,7 @@ pub(super) async fn run(
     let any = if collector.is_ipv4() { IpAddr::from([0_u8; 4]) } else { IpAddr::from([0_u8; 16]) };
     let socket = match UdpSocket::bind(SocketAddr::new(any, 0)).await {
         Ok(socket) => socket,
-        Err(error) => return tracing::error!(%error, "nothing can be sent to [admin] hep"),
+        Err(error) => return tracing::error!(%error, "cannot send to [admin] hep"),
     };
     let mut cursor = 0;
     let mut dropped = 0;

@@ -28,8 +28,8 @@ impl Settings {
             text.parse().ok().filter(is_http).ok_or_else(|| ConfigError::Value {
                 table: "admin",
                 key: "otlp",
-                problem: format!("is {text:?}, not a URL of HTTP"),
-                fix: "write the collector's, such as \"http://10.0.0.9:4318/v1/traces\"",
+                problem: format!("is {text:?}, not an HTTP URL"),
+                fix: "write the collector's URL, such as \"http://10.0.0.9:4318/v1/traces\"",
             })
         };
         Ok(Self {

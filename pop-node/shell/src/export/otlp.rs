@@ -21,15 +21,15 @@ use crate::signaling::StatusRequest;
 const INTERVAL: Duration = Duration::from_secs(1);
 const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 const SPANS_MAX: usize = 256;
-const SLOW: Duration = Duration::from_secs(5);
+const SLOW_SETUP: Duration = Duration::from_secs(5);
 /// Of the other calls, one in so many is sent. The id decides, so all POPs choose the same.
-const SAMPLE: u128 = 100;
+const SAMPLE_ONE_IN: u128 = 100;
 
 fn is_wanted(leg: &LegHistory) -> bool {
     leg.call_id.is_some_and(|id| {
         leg.has_failed()
-            || leg.post_dial_delay > Some(SLOW)
-            || u128::from_be_bytes(id.0).is_multiple_of(SAMPLE)
+            || leg.post_dial_delay > Some(SLOW_SETUP)
+            || u128::from_be_bytes(id.0).is_multiple_of(SAMPLE_ONE_IN)
     })
 }
 
@@ -62,7 +62,7 @@ pub(super) async fn run(
         if std::mem::replace(&mut works, sent.is_ok())
             && let Err(error) = sent
         {
-            tracing::warn!("[admin] otlp takes no traces: {error:#}");
+            tracing::warn!("cannot export traces to [admin] otlp: {error:#}");
         }
     }
 }
@@ -92,7 +92,7 @@ fn to_span(leg: &LegHistory, wall: Wall) -> Option<Value> {
     let call = leg.call_id?.to_string();
     let end = leg.end?;
     let time = |at| wall.to_unix_ns(at).to_string();
-    // Every POP can name the span of the caller's leg without being told.
+    // Every POP can name the span of the caller's leg without coordination.
     let root = call.get(..16)?;
     let is_in = leg.direction == Direction::In;
     let is_root = is_in && leg.moved_from.is_none();

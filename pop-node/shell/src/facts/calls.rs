@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mesh_host::diagnosis::facts::{Case, Counted, PopFacts, Reflection, Seen, TrunkFacts};
+use mesh_host::diagnosis::facts::{Case, Counted, PopFacts, Reflection, SymptomFacts, TrunkFacts};
 use pop_core::bans::Ban;
 use pop_core::health::TrunkState;
 use pop_core::history::{Direction, LegHistory, Outcome};
@@ -81,14 +81,14 @@ fn count_leg(trunk: &mut TrunkFacts, leg: &LegHistory, from: Instant, now: Insta
     }
 }
 
-fn describe(seen: symptoms::Seen, now: Instant) -> Seen {
+fn describe(seen: symptoms::Seen, now: Instant) -> SymptomFacts {
     let case = |case: &symptoms::Case| Case {
         call: case.call.to_string(),
         seconds_ago: now.since(case.at).as_secs(),
         lasted_seconds: case.lasted.as_secs(),
         hung_up: case.hung_up,
     };
-    Seen {
+    SymptomFacts {
         count: seen.count,
         calls_since: seen.calls_since,
         cases: seen.cases.iter().rev().map(case).collect(),

@@ -39,7 +39,7 @@ impl Ticks {
 }
 
 /// Looks at the machine; the load of its cores is that between two readings.
-pub(crate) fn look(config: &Config, before: &Ticks, now: &Ticks) -> Host {
+pub(crate) fn collect(config: &Config, before: &Ticks, now: &Ticks) -> Host {
     let disk = rustix::fs::statvfs(&config.data_dir).ok();
     Host {
         softirq_percent: now.softirq_percent(before),

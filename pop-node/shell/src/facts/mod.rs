@@ -45,10 +45,10 @@ pub(crate) async fn ask(
     gatherer: &mpsc::Sender<Request>,
     question: FactsQuestion,
 ) -> Result<PopAnswer, String> {
-    let (answer, said) = oneshot::channel();
+    let (answer, response) = oneshot::channel();
     // If it cannot be sent, its answer is dropped with it.
     let _ = gatherer.send(Request { question, answer }).await;
-    said.await.map_err(|_| "the process is ending")?
+    response.await.map_err(|_| "the process is ending")?
 }
 
 struct Sample {
@@ -90,7 +90,7 @@ impl FactCollector {
         turns.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             tokio::select! {
-                _ = turns.tick() => self.look().await,
+                _ = turns.tick() => self.take_sample().await,
                 Some(request) = requests.recv() => {
                     // It is fine if nobody waits any more.
                     let _ = request.answer.send(self.answer(&request.question).await);
@@ -99,7 +99,7 @@ impl FactCollector {
         }
     }
 
-    async fn look(&mut self) {
+    async fn take_sample(&mut self) {
         let read = inspect(&self.page.signaling, |pop, _| {
             (pop.counters().clone(), pop.guarding().unguarded, pop.unreached())
         });
@@ -180,13 +180,15 @@ impl FactCollector {
             }
         }
         if let Some(oldest) = samples.get(SAMPLES_TO_CONFIRM - 1) {
-            facts.unguarded = samples.iter().map(|look| look.unguarded).min().unwrap_or(0);
-            facts.view_is_stale = !samples.iter().any(|look| look.view_is_live);
+            facts.unguarded = samples.iter().map(|sample| sample.unguarded).min().unwrap_or(0);
+            facts.view_is_stale = !samples.iter().any(|sample| sample.view_is_live);
             facts.unreached = oldest.unreached.clone();
-            facts.unreached.retain(|pop| samples.iter().all(|look| look.unreached.contains(pop)));
+            facts
+                .unreached
+                .retain(|pop| samples.iter().all(|sample| sample.unreached.contains(pop)));
         }
         if let (Some(oldest), Some(newest)) = (samples.back(), samples.front()) {
-            facts.host = host::look(&self.config, &oldest.ticks, &newest.ticks);
+            facts.host = host::collect(&self.config, &oldest.ticks, &newest.ticks);
         }
         let ports = &self.config.media_ports;
         PopFacts {

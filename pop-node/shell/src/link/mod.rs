@@ -75,7 +75,7 @@ pub enum Event {
 pub(crate) struct Context {
     own: PopId,
     own_tag: PopTag,
-    /// Peers know this process by it.
+    /// Identifies this process to its peers.
     instance: Instance,
     /// The key shares for all peers are made from this.
     relay_secret: [u8; 32],
@@ -173,7 +173,7 @@ impl Links {
         moment.await.ok()
     }
 
-    /// Returns the best connection with a POP in sight. One of 0.1.0, known by having no keys, keeps no
+    /// Returns the best connection with a reachable POP. One of 0.1.0, known by having no keys, keeps no
     /// copies.
     pub(crate) fn connection_for_copies(&self, peer: &PopId) -> Option<quinn::Connection> {
         let registry = &self.context.registry;
@@ -192,12 +192,12 @@ impl Links {
         self.known.unseen.clone()
     }
 
-    /// Returns how well the other POPs are heard.
-    pub fn heard(&self) -> pop_core::sickness::PeerLoss {
-        self.known.heard.borrow().clone()
+    /// Returns the packet loss from the other POPs.
+    pub fn peer_loss(&self) -> pop_core::sickness::PeerLoss {
+        self.known.peer_loss.borrow().clone()
     }
 
-    /// What speaks against sending to an address from one of our upstreams is this now.
+    /// Replaces the BGP hints, each for one of our upstreams and a remote address.
     pub async fn hint(&self, hints: Vec<(u8, IpAddr, Hint)>) {
         // Only while the process ends nobody listens.
         drop(self.context.path_task.send(path_task::Input::Hints(hints)).await);
@@ -307,7 +307,7 @@ async fn dial_all(context: Arc<Context>, mut peers: watch::Receiver<Vec<Peer>>) 
     }
 }
 
-/// Lists the ways from each of our upstreams to each address of each peer.
+/// Lists the paths from each of our upstreams to each address of each peer.
 fn wanted(context: &Context, peers: &[Peer]) -> BTreeMap<(PopId, peer::Upstreams), String> {
     let higher = peers.iter().filter(|peer| peer.id > context.own);
     let addresses = higher.flat_map(|peer| {

@@ -33,7 +33,7 @@ const INPUTS_PER_TURN: usize = 256;
 const COUNTS_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the task checks which POPs are unreachable.
 const REACHABILITY_INTERVAL: Duration = Duration::from_millis(50);
-/// Nobody hears so small a change of a round trip.
+/// A smaller change of the round-trip time is inaudible.
 const RTT_CHANGE_MIN: Duration = Duration::from_millis(1);
 
 #[derive(Debug)]
@@ -44,7 +44,7 @@ pub(super) enum Input {
     Pops(Vec<PopId>),
     /// A probe for us, and the POP at the other end of the connection.
     Probe(PopId, Bytes),
-    /// Each hint is about the way from an upstream of ours to an address.
+    /// Each hint is about the path from an upstream of ours to an address.
     Hints(Vec<(u8, IpAddr, Hint)>),
     Report(oneshot::Sender<Vec<PeerReport>>),
     /// A query for the paths to a POP at a past moment.
@@ -57,7 +57,7 @@ pub(super) struct PathWatches {
     pub(super) remotes: watch::Receiver<BTreeSet<IpAddr>>,
     /// A path led to these POPs and none does now.
     pub(super) unseen: watch::Receiver<BTreeSet<PopId>>,
-    pub(super) heard: watch::Receiver<PeerLoss>,
+    pub(super) peer_loss: watch::Receiver<PeerLoss>,
 }
 
 pub(super) struct PathTask {
@@ -80,9 +80,9 @@ pub(super) struct PathTask {
     remotes: watch::Sender<BTreeSet<IpAddr>>,
     unseen: watch::Sender<BTreeSet<PopId>>,
     /// That was last looked at then.
-    looked: Instant,
+    reachability_checked_at: Instant,
     hearing: PeerLossMonitor,
-    heard: watch::Sender<PeerLoss>,
+    peer_loss: watch::Sender<PeerLoss>,
     listened: Instant,
     /// Routes that did not fit into the queues of the media threads.
     held: BTreeMap<PopId, Route>,
@@ -105,7 +105,7 @@ impl PathTask {
         inputs: mpsc::Receiver<Input>,
     ) -> (Self, PathWatches) {
         let (remotes, addresses) = watch::channel(BTreeSet::new());
-        let (unseen, out_of_sight) = watch::channel(BTreeSet::new());
+        let (unseen, unreachable) = watch::channel(BTreeSet::new());
         let path_task = Self {
             own: PopTag::of(&config.own),
             own_id: config.own.clone(),
@@ -113,9 +113,9 @@ impl PathTask {
             hints: BTreeMap::new(),
             remotes,
             unseen,
-            looked: Instant::ZERO,
+            reachability_checked_at: Instant::ZERO,
             hearing: PeerLossMonitor::default(),
-            heard: watch::Sender::default(),
+            peer_loss: watch::Sender::default(),
             listened: Instant::ZERO,
             paths: Paths::new(config),
             registry,
@@ -132,13 +132,13 @@ impl PathTask {
             published_rtt: BTreeMap::new(),
             counts: None,
         };
-        let heard = path_task.heard.subscribe();
-        (path_task, PathWatches { remotes: addresses, unseen: out_of_sight, heard })
+        let peer_loss = path_task.peer_loss.subscribe();
+        (path_task, PathWatches { remotes: addresses, unseen: unreachable, peer_loss })
     }
 
     pub(super) async fn run(mut self) {
-        let mut look = tokio::time::interval(COUNTS_INTERVAL);
-        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut counts_timer = tokio::time::interval(COUNTS_INTERVAL);
+        counts_timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             let wake = self.paths.poll_timeout().map(|at| self.clock.deadline(at));
             tokio::select! {
@@ -154,7 +154,7 @@ impl PathTask {
                 }
                 Some(counts) = answer(&mut self.counts) => self.count(counts),
                 () = sleep_until(wake) => {}
-                _ = look.tick(), if self.counts.is_none() => {
+                _ = counts_timer.tick(), if self.counts.is_none() => {
                     self.counts = self.media.path_counts();
                 }
             }
@@ -162,13 +162,13 @@ impl PathTask {
             if self.paths.poll_timeout().is_some_and(|at| at <= now) {
                 self.paths.handle_timeout(now);
             }
-            if now - self.looked >= REACHABILITY_INTERVAL {
-                self.looked = now;
+            if now - self.reachability_checked_at >= REACHABILITY_INTERVAL {
+                self.reachability_checked_at = now;
                 self.sync_connections(now);
             }
             if now - self.listened >= sickness::INTERVAL {
                 self.listened = now;
-                self.heard.send_replace(self.hearing.look(self.paths.receptions(now), now));
+                self.peer_loss.send_replace(self.hearing.look(self.paths.receptions(now), now));
             }
             self.execute();
         }
@@ -179,7 +179,7 @@ impl PathTask {
         self.unseen.send_if_modified(|known| {
             let changed = *known != unseen;
             if changed {
-                tracing::info!(pops = ?unseen, "POPs out of sight");
+                tracing::info!(pops = ?unseen, "unreachable POPs changed");
             }
             *known = unseen;
             changed
@@ -207,7 +207,7 @@ impl PathTask {
         }
     }
 
-    /// Catches up with whatever happened since the last look, in whatever order it was told.
+    /// Catches up with whatever happened since the last call, in whatever order it was reported.
     fn compare(&mut self, peer: &PopId, now: Instant) {
         let (instance, ids) = self.registry.state(peer);
         if !ids.is_empty() {
@@ -239,7 +239,7 @@ impl PathTask {
     fn set_pops(&mut self, known: Vec<PopId>, now: Instant) {
         let before = std::mem::replace(&mut self.known, known);
         for peer in before.iter().filter(|peer| !self.known.contains(peer)) {
-            tracing::info!(%peer, "no longer of this mesh: its paths are forgotten");
+            tracing::info!(%peer, "the peer left the mesh: removing its paths");
             self.peers.remove(&PopTag::of(peer));
             self.keys.remove(&PopTag::of(peer));
             self.connected.remove(peer);
@@ -263,7 +263,7 @@ impl PathTask {
         };
         let ours = if self.own_id < peer { lower } else { higher };
         let endpoint = (ours, connection.remote_address().ip().to_canonical());
-        // An empty hint is told, too: what was held against another address is no matter of this one.
+        // An empty hint is sent too, to clear a penalty that applied to another address.
         let hint = self.hints.get(&endpoint).cloned().unwrap_or_default();
         self.paths.handle_hint(&peer, path, hint, self.clock.now());
         self.endpoints.insert((peer, path), endpoint);
@@ -330,7 +330,7 @@ impl PathTask {
                 published_rtt.abs_diff(now) <= *published_rtt / 10 + RTT_CHANGE_MIN
             });
             let order = media::Order::RoundTrip(peer.clone(), now);
-            // If they are busy, they are told next time.
+            // If they are busy, it is sent next time.
             if !same && self.media.order(order).is_ok() {
                 self.published_rtt.insert(peer.clone(), now);
             }
@@ -353,7 +353,7 @@ impl PathTask {
                         None => bytes,
                     };
                     let connection = self.registry.get(&to, path);
-                    // A connection that just broke is told of by its task.
+                    // A connection that just broke is reported by its task.
                     let sent = connection.map(|connection| connection.send_datagram(bytes));
                     if !matches!(sent, Some(Ok(()))) {
                         self.drops.count(Reason::NoLink);

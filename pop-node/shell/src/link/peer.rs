@@ -28,7 +28,7 @@ const VERSION: u8 = 2;
 /// The child of a POP, which shows that POP's certificate, sends this in place of the version. An older POP
 /// refuses it, and so never takes the child for a new process of its parent.
 const CHILD_VERSION: u8 = VERSION | 0x80;
-/// The dialer says the version, its upstream, which of ours it dialed (several addresses may lead to one
+/// The dialer sends the version, its upstream, which of ours it dialed (several addresses may lead to one
 /// socket), and its process.
 const HELLO_BYTES: usize = 3 + size_of::<Instance>();
 /// The answer holds the version and the process.
@@ -42,7 +42,7 @@ const HANDSHAKES_UNPROVEN_MAX: usize = 16;
 /// A handshake, or the welcome after it, takes no longer.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The peer prefers another process with our name: time to hear from the control plane which of us
+/// The peer prefers another process with our name: time to learn from the control plane which of us
 /// is the older one, and has to go.
 const REPLACED_PAUSE: Duration = Duration::from_secs(4);
 
@@ -73,13 +73,13 @@ pub(super) fn is_of_one_path(code: VarInt) -> bool {
 enum LinkError {
     #[error("cannot be dialed: {0}")]
     Dial(#[from] quinn::ConnectError),
-    #[error("broke: {0}")]
+    #[error("disconnected: {0}")]
     Connection(#[from] quinn::ConnectionError),
-    #[error("gave no welcome: {0}")]
+    #[error("did not send its handshake: {0}")]
     Welcome(#[from] quinn::ReadExactError),
-    #[error("took no welcome: {0}")]
+    #[error("did not accept our handshake: {0}")]
     Write(#[from] quinn::WriteError),
-    #[error("speaks version {0}, we speak {VERSION}")]
+    #[error("uses protocol version {0}, but this POP uses {VERSION}")]
     Version(u8),
     #[error("address does not resolve: {0}")]
     Address(#[from] std::io::Error),
@@ -87,19 +87,19 @@ enum LinkError {
     NoAddress,
     #[error("did not answer within 4 s")]
     Timeout(#[from] tokio::time::error::Elapsed),
-    #[error("shows a certificate that {0}")]
+    #[error("presented a certificate that {0}")]
     Identity(#[from] IdentityError),
-    #[error("is {0}, not a POP of this mesh that may be here")]
+    #[error("is {0}, not a POP that is allowed on this link")]
     Stranger(String),
-    #[error("shows a certificate of {0} that was revoked")]
+    #[error("presented a revoked certificate of {0}")]
     Revoked(String),
-    #[error("dialed us, but the lower id dials")]
+    #[error("connected to us, but the POP with the lower id must connect")]
     Direction,
     #[error("has upstream {0}: a POP has 16 at most")]
     Upstream(u8),
 }
 
-/// One way to a peer pairs an upstream of ours with one of its.
+/// A path to a peer pairs an upstream of ours with one of its.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Upstreams {
     pub(super) ours: u8,
@@ -137,7 +137,7 @@ pub(super) async fn dial(
                             backoff.reset();
                         }
                         if is_replaced(&connection) {
-                            tracing::error!(%peer, "another process speaks for this POP");
+                            tracing::error!(%peer, "another process is using this POP's name");
                             tokio::time::sleep(REPLACED_PAUSE).await;
                         }
                     }
@@ -274,7 +274,7 @@ pub(super) async fn answer(context: Arc<Context>, upstream: u8) {
                 Ok(linked) => serve(&context, linked).await,
                 Err(error) => {
                     context.drops.count(Reason::LinkRefused);
-                    tracing::info!(%remote, "caller {error}");
+                    tracing::info!(%remote, "inbound peer {error}");
                 }
             }
         });
@@ -368,7 +368,7 @@ async fn serve(context: &Arc<Context>, linked: EstablishedLink) {
     let EstablishedLink { peer, path, instance, keys, connection } = linked;
     let remote = connection.remote_address();
     tracing::info!(%peer, path = %Hop::direct(path), address = %remote, "path up");
-    // Old connections are closed before anybody hears of the new one: what is open is of the newest process.
+    // Old connections are closed before the new one is announced, so all open ones belong to the newest process.
     context.registry.up(&peer, path, &connection, instance, keys).iter().for_each(super::replace);
     let up = Event::Up { peer: peer.clone(), path, connection: connection.clone(), instance };
     let known = Input::Changed(peer.clone());

@@ -17,7 +17,7 @@ use super::secret::Secret;
 use super::stream::MESSAGE_BYTES_MAX;
 use crate::tls::Credentials;
 
-/// A silent connection is over after this. Calls go on over another one, or wait for one.
+/// The idle timeout of a connection. Calls go on over another one, or wait for one.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 /// Often enough to survive two losses within [`IDLE_TIMEOUT`].
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ const CALL_BYTES_PER_SECOND: u64 = 12_000;
 const RTT_MAX_MS: u64 = 500;
 /// Nobody sends voice again, so one acknowledgement for this many packets is enough, or one in 25
 /// ms (draft-ietf-quic-ack-frequency). By default every second packet has one.
-const ACKNOWLEDGED: u32 = 20;
+const PACKETS_PER_ACK: u32 = 20;
 /// Streams in addition to one per call, for calls that just ended.
 const SPARE_STREAMS: u32 = 256;
 
@@ -75,7 +75,7 @@ fn transport(max_calls: u32) -> TransportConfig {
     let in_flight = u64::from(max_calls) * CALL_BYTES_PER_SECOND * RTT_MAX_MS / 1000;
     let window = in_flight.clamp(256 << 10, 16 << 20);
     let mut acknowledgements = AckFrequencyConfig::default();
-    acknowledgements.ack_eliciting_threshold(VarInt::from_u32(ACKNOWLEDGED));
+    acknowledgements.ack_eliciting_threshold(VarInt::from_u32(PACKETS_PER_ACK));
     let mut transport = TransportConfig::default();
     transport
         .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok())

@@ -27,7 +27,7 @@ impl Secret {
             && let Err(error) = mesh_host::files::write(&path, &fresh, 0o600)
         {
             let path = path.display();
-            tracing::warn!(%path, %error, "not written: other POPs will notice a restart late");
+            tracing::warn!(%path, %error, "cannot save the QUIC reset key: other POPs will be slow to detect a restart");
         }
         Self(Key::new(HMAC_SHA256, kept.as_deref().unwrap_or(&fresh)))
     }

@@ -18,7 +18,7 @@ pub(super) fn pin_to_core(core: usize) {
     let mut set = CpuSet::new();
     set.set(core);
     if let Err(error) = sched_setaffinity(None, &set) {
-        tracing::warn!(%error, core, "a media thread cannot be kept on its core");
+        tracing::warn!(%error, core, "cannot pin a media thread to its CPU core");
     }
 }
 

@@ -8,7 +8,7 @@ use proto::time::{Duration, Instant};
 use super::watch::BUSY_TURN_INTERVAL;
 
 /// A jitter buffer hides less than this.
-const AUDIBLE: Duration = Duration::from_millis(40);
+const AUDIBLE_DELAY: Duration = Duration::from_millis(40);
 
 /// All values are in ns.
 #[derive(Debug, Default)]
@@ -32,7 +32,7 @@ impl Lateness {
             if self.reported.load(Relaxed) != due {
                 self.longest.fetch_max(nanos, Relaxed);
             }
-            self.stalled.fetch_add(if late >= AUDIBLE { nanos } else { 0 }, Release);
+            self.stalled.fetch_add(if late >= AUDIBLE_DELAY { nanos } else { 0 }, Release);
         }
     }
 
@@ -40,7 +40,7 @@ impl Lateness {
     pub(super) fn stalled(&self, now: Instant) -> Duration {
         // In this order, a delay that ends meanwhile is not counted twice.
         let past = Duration::from_nanos(self.stalled.load(Acquire));
-        past + Some(self.overdue(now)).filter(|late| *late >= AUDIBLE).unwrap_or_default()
+        past + Some(self.overdue(now)).filter(|late| *late >= AUDIBLE_DELAY).unwrap_or_default()
     }
 
     /// Returns the longest delay since the last look. A hiccup must not seem to be two, so one that

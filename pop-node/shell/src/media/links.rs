@@ -20,14 +20,14 @@ const MTU_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Links {
     connections: BTreeMap<(PopId, PathId), Connection>,
     /// What they take is looked at next at this time.
-    look: Instant,
+    next_mtu_check: Instant,
 }
 
 impl Links {
     pub(super) fn up(&mut self, peer: PopId, path: PathId, connection: Connection) {
         self.connections.insert((peer, path), connection);
         // It takes little at first, and may carry media at once.
-        self.look = Instant::ZERO;
+        self.next_mtu_check = Instant::ZERO;
     }
 
     pub(super) fn down(&mut self, peer: PopId, path: PathId) {
@@ -37,10 +37,10 @@ impl Links {
     /// Tells the media plane, now and then, what all connections with each POP take: media may change
     /// to any of them.
     pub(super) fn measure(&mut self, media: &mut Media, now: Instant) {
-        if now < self.look {
+        if now < self.next_mtu_check {
             return;
         }
-        self.look = now + MTU_CHECK_INTERVAL;
+        self.next_mtu_check = now + MTU_CHECK_INTERVAL;
         let mut room: BTreeMap<&PopId, usize> = BTreeMap::new();
         for ((peer, _), connection) in &self.connections {
             // A peer without datagrams speaks no voxmesh/1.
@@ -65,7 +65,7 @@ impl Links {
             Err(SendDatagramError::TooLarge) => {
                 drops.count(Reason::DatagramTooLarge);
                 // The path takes less than before: the next burst shall fit.
-                self.look = Instant::ZERO;
+                self.next_mtu_check = Instant::ZERO;
             }
             // LinkDown is on its way to us; a peer without datagrams speaks no voxmesh/1.
             Err(

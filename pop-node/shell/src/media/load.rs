@@ -16,7 +16,7 @@ pub(super) struct Load {
 
 impl Load {
     /// Returns the share of a core used since the last measurement, 0 to 1. It is `None` if asked more often
-    /// than once a second, and where the system does not tell.
+    /// than once a second, and where the system does not report it.
     pub(super) fn measure(&mut self, now: Instant) -> Option<f64> {
         if self.before.is_some_and(|(at, _)| now - at < INTERVAL) {
             return None;

@@ -11,7 +11,7 @@ use std::ops::RangeInclusive;
 
 use crate::drops::{Drops, Reason};
 
-/// The kernel tells here, for IPv4 and IPv6.
+/// The kernel's socket tables, for IPv4 and IPv6.
 const TABLES: [&str; 2] = ["/proc/self/net/udp", "/proc/self/net/udp6"];
 
 #[derive(Debug)]

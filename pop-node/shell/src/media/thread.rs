@@ -128,7 +128,9 @@ impl Thread {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => self.ready.clear(),
                 Err(error) => {
                     // Without epoll there is no media; the supervisor starts a new process.
-                    crate::log::abort(&format!("epoll failed, no media without it: {error}"));
+                    crate::log::abort(&format!(
+                        "epoll failed, so the media thread cannot continue: {error}"
+                    ));
                 }
             }
             self.turn();
@@ -237,7 +239,7 @@ impl Thread {
             // Without descriptors, every call would have several lines.
             let count = self.output.drops.get(Reason::MediaBindFailed);
             if count.is_power_of_two() {
-                tracing::warn!(%error, %local, count, "cannot open media ports: the call takes others");
+                tracing::warn!(%error, %local, count, "cannot open media ports: trying other ports for the call");
             }
             self.taken.push_back(MediaEvent::PortTaken { leg: *leg });
             return;

@@ -3,56 +3,56 @@
 
 use proto::time::{Duration, Instant};
 
-/// A thread with nothing to do turns as often, so that it is seen to live.
+/// An idle thread runs its loop this often, to show that it is alive.
 pub(super) const IDLE_TURN_INTERVAL: Duration = Duration::from_millis(100);
-/// One that has legs turns as often as they send, so that a delay of their packets is seen as its own.
+/// A thread with legs runs at their packet rate, so that a delay of their packets shows as its own delay.
 pub(super) const BUSY_TURN_INTERVAL: Duration = Duration::from_millis(20);
-/// A thread that stands still this long is worth a count.
-const STALLED: Duration = Duration::from_secs(1);
-/// It will not turn any more. Its turns are bounded and take milliseconds, and a busy machine gives
+/// A thread whose loop has not run for this long counts as stalled.
+const STALL_THRESHOLD: Duration = Duration::from_secs(1);
+/// After this, a thread counts as hung. Its turns are bounded and take milliseconds, and a busy machine gives
 /// each thread a core many times a second, so this is far from both; to end a process whose thread
 /// would have gone on costs every call a second, and those that nobody guards.
 const HANG_TIMEOUT: Duration = Duration::from_secs(3);
-/// One look adds this much at most: whoever looks has to run, too. So a process that was stopped,
-/// or that hardly gets a core, does not blame its threads.
+/// One check adds at most this much stall time, because the checker may have been paused too. So a
+/// process that was stopped, or that hardly gets a core, does not blame its threads.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 /// A change in the state of a thread, with its number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Finding {
-    /// It stands still for a second.
+    /// Its loop has not run for a second.
     Stalled(usize),
-    /// It does not turn any more.
+    /// Its loop has stopped.
     Hung(usize),
 }
 
 /// Tracks the turns of all threads. Poll it at least each [`CHECK_INTERVAL_MAX`].
 #[derive(Debug, Default)]
 pub struct Watch {
-    looked: Option<Instant>,
+    checked_at: Option<Instant>,
     /// Each thread's turn count, and how long it has been unchanged.
     threads: Vec<(u64, Duration)>,
 }
 
 impl Watch {
-    /// Looks at the turns of each thread so far; each finding comes once.
-    pub fn look(&mut self, turns: impl Iterator<Item = u64>, now: Instant) -> Option<Finding> {
-        let before = self.looked.replace(now).unwrap_or(now);
+    /// Checks each thread's turn count. Each finding is returned once.
+    pub fn check(&mut self, turns: impl Iterator<Item = u64>, now: Instant) -> Option<Finding> {
+        let before = self.checked_at.replace(now).unwrap_or(now);
         let passed = now.since(before).min(CHECK_INTERVAL_MAX);
         let mut found = None;
         for (number, turns) in turns.enumerate() {
-            let Some((seen, still)) = self.threads.get_mut(number) else {
+            let Some((last_turns, stalled_for)) = self.threads.get_mut(number) else {
                 self.threads.push((turns, Duration::ZERO));
                 continue;
             };
-            let was = *still;
-            *still = if *seen == turns { was + passed } else { Duration::ZERO };
-            *seen = turns;
-            let is_news = |bound| was < bound && *still >= bound;
-            if is_news(HANG_TIMEOUT) {
+            let was = *stalled_for;
+            *stalled_for = if *last_turns == turns { was + passed } else { Duration::ZERO };
+            *last_turns = turns;
+            let has_crossed = |bound| was < bound && *stalled_for >= bound;
+            if has_crossed(HANG_TIMEOUT) {
                 return Some(Finding::Hung(number));
             }
-            if is_news(STALLED) {
+            if has_crossed(STALL_THRESHOLD) {
                 found = Some(Finding::Stalled(number));
             }
         }
@@ -72,7 +72,7 @@ mod tests {
         let mut found = Vec::new();
         while *now < end {
             *now += CHECK_INTERVAL;
-            let finding = watch.look([now.as_nanos(), 7].into_iter(), *now);
+            let finding = watch.check([now.as_nanos(), 7].into_iter(), *now);
             found.extend(finding.map(|finding| (finding, *now)));
         }
         found
@@ -86,7 +86,7 @@ mod tests {
         let at = |time| Instant::ZERO + CHECK_INTERVAL + time;
         assert_eq!(
             found,
-            [(Finding::Stalled(1), at(STALLED)), (Finding::Hung(1), at(HANG_TIMEOUT))]
+            [(Finding::Stalled(1), at(STALL_THRESHOLD)), (Finding::Hung(1), at(HANG_TIMEOUT))]
         );
     }
 
@@ -97,7 +97,7 @@ mod tests {
         for _ in 0..5 {
             let found = watch(&mut threads, &mut now, HANG_TIMEOUT - CHECK_INTERVAL);
             assert!(matches!(found.as_slice(), [(Finding::Stalled(1), _)]), "{found:?}");
-            assert_eq!(threads.look([0, 8].into_iter(), now), None);
+            assert_eq!(threads.check([0, 8].into_iter(), now), None);
         }
     }
 
@@ -109,7 +109,7 @@ mod tests {
         // The process is stopped for an hour, then hardly ever on a core.
         now += Duration::from_secs(3_600);
         for _ in 0..9 {
-            assert_eq!(threads.look([1, 7].into_iter(), now), None);
+            assert_eq!(threads.check([1, 7].into_iter(), now), None);
             now += Duration::from_secs(2);
         }
     }

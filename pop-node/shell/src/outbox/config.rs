@@ -48,7 +48,7 @@ pub(crate) fn settings(
         if !is_word(&file.name) {
             return Err(file.mistake(
                 "name",
-                "cannot name a directory",
+                "is not usable as a directory name",
                 "use letters, digits and hyphens",
             ));
         }
@@ -58,14 +58,18 @@ pub(crate) fn settings(
         let events = file.events.clone().unwrap_or_else(|| vec![CALL_ENDED.to_owned()]);
         if events.is_empty() || events.iter().any(|kind| !KINDS.contains(&kind.as_str())) {
             let problem = format!("is not a choice of {}", KINDS.join(", "));
-            return Err(file.mistake("events", &problem, "leave it out for the records to bill"));
+            return Err(file.mistake(
+                "events",
+                &problem,
+                "leave it out to get the billable records",
+            ));
         }
         let max_bytes = u64::from(file.max_megabytes.unwrap_or(1_024)) << 20;
         if max_bytes == 0 {
             return Err(file.mistake(
                 "max_megabytes",
                 "is 0",
-                "give the room for events that wait",
+                "give the disk space for queued events",
             ));
         }
         Ok(Settings { name: file.name.clone(), target: file.target(pop)?, events, max_bytes })
@@ -85,7 +89,7 @@ impl OutboxFile {
     fn target(&self, pop: &str) -> Result<Target, ConfigError> {
         let fix =
             "write https://HOST/PATH, nats://HOST:PORT (tls:// with TLS) or s3://BUCKET/PREFIX";
-        let unknown = || self.mistake("url", "is no destination", fix);
+        let unknown = || self.mistake("url", "is not a valid destination", fix);
         let url: Uri = self.url.parse().map_err(|_| unknown())?;
         let host = url.host().filter(|host| !host.is_empty()).ok_or_else(unknown)?;
         let authority = url.authority().map_or("", |authority| authority.as_str());
@@ -101,7 +105,7 @@ impl OutboxFile {
                 if !subject.split('.').all(is_word) {
                     return Err(self.mistake(
                         "subject",
-                        "is no subject",
+                        "is not a valid NATS subject",
                         "join words by dots, without wildcards",
                     ));
                 }

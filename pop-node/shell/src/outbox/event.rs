@@ -29,7 +29,7 @@ pub const KINDS: [&str; 8] = [
     FRAUD_ALARM,
 ];
 
-/// Receivers tell doubles by source and id, and two POPs may report the same event.
+/// Receivers detect duplicates by source and id, and two POPs may report the same event.
 const SOURCE: &str = "/voxmesh";
 
 #[derive(Clone, Deserialize)]

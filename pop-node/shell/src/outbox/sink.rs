@@ -19,7 +19,7 @@ pub(super) enum Target {
 }
 
 impl Target {
-    /// So many events are under way at once.
+    /// The number of events in flight at once.
     pub(super) const fn batch_max(&self) -> usize {
         match self {
             Self::Webhook { .. } => 64,

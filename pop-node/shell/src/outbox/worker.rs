@@ -43,9 +43,13 @@ impl DeliveryWorker {
             let outbox = self.queue.settings.name.as_str();
             match (&outcome, self.queue.is_failing.swap(outcome.is_err(), Ordering::Relaxed)) {
                 (Err(error), false) => {
-                    tracing::warn!(outbox, error = describe(error), "events wait on disk");
+                    tracing::warn!(
+                        outbox,
+                        error = describe(error),
+                        "delivery failed: events are queued on disk"
+                    );
                 }
-                (Ok(_), true) => tracing::info!(outbox, "events are delivered again"),
+                (Ok(_), true) => tracing::info!(outbox, "event delivery has resumed"),
                 _ => {}
             }
             match outcome {

@@ -120,12 +120,12 @@ pub(super) fn draw(mut servers: Vec<SRV>, mut random: impl FnMut() -> u64) -> Ve
 
 /// All are asked for at once, so that one whose name servers are away does not use up the time.
 async fn find_addresses(dns: &Records, servers: Vec<(String, u16)>, deadline: Instant) -> Located {
-    let mut asked = Vec::new();
+    let mut lookups = Vec::new();
     for (name, port) in servers {
         for kind in [RecordType::AAAA, RecordType::A] {
             let dns = dns.clone();
             let name = name.clone();
-            asked.push((
+            lookups.push((
                 tokio::spawn(async move { dns.get(&name, kind, QUERY_TIMEOUT).await }),
                 port,
             ));
@@ -133,7 +133,7 @@ async fn find_addresses(dns: &Records, servers: Vec<(String, u16)>, deadline: In
     }
     let mut found = Vec::<SocketAddr>::new();
     let mut failure = ResolveError::NotFound;
-    for (answer, port) in asked {
+    for (answer, port) in lookups {
         let Ok(Ok(Some(records))) = tokio::time::timeout_at(deadline, answer).await else {
             failure = ResolveError::Timeout;
             continue;

@@ -84,7 +84,7 @@ impl Resolver {
 
     async fn look_up(&self, query: &Query) -> Result<Vec<SocketAddr>, ResolveError> {
         let system = self.system.get_or_try_init(build).await.map_err(|error| {
-            tracing::error!(%error, "the system's resolver settings are of no use");
+            tracing::error!(%error, "cannot use the system's DNS resolver settings");
             ResolveError::Timeout
         })?;
         locate::locate(system, query).await

@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout};
 
 /// A caller waits this long for a new answer when there is an old one.
 const STALE_ANSWER_TIMEOUT: Duration = Duration::from_millis(400);
-/// A question that found no answer is not asked again for this long.
+/// A query that got no response is not repeated for this long.
 const RECHECK: Duration = Duration::from_secs(30);
 /// The pause is this long if there is no old answer either.
 const RETRY: Duration = Duration::from_secs(2);
@@ -26,7 +26,7 @@ struct CachedAnswer {
     /// `None` if there never was an answer.
     records: Option<Vec<RData>>,
     at: Instant,
-    /// The question is under way or has failed: until then nobody asks it.
+    /// The query is in flight or has failed, and is not repeated before then.
     held_until: Instant,
 }
 
@@ -47,7 +47,7 @@ impl Records {
         self.0.last.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the records of a name, which may be none, or `None` if nobody says within `limit`.
+    /// Returns the records of a name, which may be none, or `None` if no server responds within `limit`.
     pub(super) async fn get(
         &self,
         name: &str,

@@ -50,7 +50,7 @@ struct Zone {
     /// Questions of these types get SERVFAIL, or no answer at all.
     failing: Vec<RecordType>,
     dropped: Vec<RecordType>,
-    asked: Vec<String>,
+    queried: Vec<String>,
 }
 
 impl Zone {
@@ -69,7 +69,7 @@ impl Zone {
                 message.add_answer(Record::from_rdata(question.name().clone(), 0, data.clone()));
             }
         }
-        self.asked.push(name);
+        self.queried.push(name);
         (!self.dropped.contains(&kind)).then_some(message)
     }
 }
@@ -162,7 +162,7 @@ async fn rfc3263_naptr_then_srv_then_the_host_itself() {
 async fn only_a_single_label_goes_through_search_domains() {
     let (resolver, zone) = serve().await;
     assert_eq!(found(&resolver, "typo.example", Transport::Udp).await, "NotFound");
-    assert!(zone.lock().unwrap().asked.iter().all(|name| !name.contains("corp")));
+    assert!(zone.lock().unwrap().queried.iter().all(|name| !name.contains("corp")));
     assert_eq!(found(&resolver, "pbx", Transport::Udp).await, "[127.0.0.9:5060]");
 }
 
@@ -202,7 +202,7 @@ async fn rfc8767_the_last_answer_serves_while_name_servers_are_away() {
         assert_eq!(found(&resolver, "carrier.example", Transport::Udp).await, SERVERS);
         *zone.lock().unwrap() = Zone { failing: all.clone(), dropped, ..Zone::default() };
         assert_eq!(found(&resolver, "carrier.example", Transport::Udp).await, SERVERS);
-        assert!(zone.lock().unwrap().asked.iter().any(|name| name.starts_with("_sip")));
+        assert!(zone.lock().unwrap().queried.iter().any(|name| name.starts_with("_sip")));
         // They are back, and say that the name is gone.
         *zone.lock().unwrap() = Zone::default();
         let gone = async {

@@ -30,7 +30,7 @@ impl Signaling {
             return;
         }
         let outputs = &self.outputs;
-        let heard = self.outputs.links.heard();
+        let peer_loss = self.outputs.links.peer_loss();
         let stalled: Vec<Duration> = outputs.media.stalled(now).collect();
         let late =
             stalled.iter().zip(&self.last_checkup.stalled).map(|(is, was)| is.saturating_sub(*was));
@@ -42,24 +42,24 @@ impl Signaling {
             .min(100),
             queue_percent: if self.held.is_empty() { outputs.media.queue_percent() } else { 100 },
             drops_percent: narrow(outputs.gauges.drops_per_second() * 100 / packets).min(100),
-            loss_percent: heard.loss_percent,
+            loss_percent: peer_loss.loss_percent,
             disk_ms: narrow(outputs.gauges.disk_time().as_millis()),
             clock_ms: narrow(outputs.control.skew_ms()),
         };
-        let checkup = self.pop.handle_signs(signs, &heard, now);
-        let found = LastCheckup {
+        let checkup = self.pop.handle_signs(signs, &peer_loss, now);
+        let current = LastCheckup {
             at: now,
             stalled,
             complaint: checkup.complaint(),
             sickness: self.pop.sickness(),
         };
-        found.log(&self.last_checkup, &signs, calls);
-        found.set_metrics(&signs);
-        self.last_checkup = found;
-        outputs.control.checkup.send_if_modified(|told| {
-            let is_news = told.as_ref().map(Checkup::complaint) != Some(checkup.complaint());
-            *told = Some(checkup);
-            is_news
+        current.log(&self.last_checkup, &signs, calls);
+        current.set_metrics(&signs);
+        self.last_checkup = current;
+        outputs.control.checkup.send_if_modified(|published| {
+            let changed = published.as_ref().map(Checkup::complaint) != Some(checkup.complaint());
+            *published = Some(checkup);
+            changed
         });
     }
 }
@@ -74,13 +74,13 @@ impl LastCheckup {
             tracing::warn!(
                 sign = self.complaint.name(),
                 ?signs,
-                "a sign of sickness is past its limit"
+                "a health signal exceeds its limit"
             );
         }
         match self.sickness {
             same if same == before.sickness => {}
             Some(sickness) => tracing::warn!(calls, "this POP is {sickness}"),
-            None => tracing::info!("this POP is well again"),
+            None => tracing::info!("this POP is healthy again"),
         }
     }
 

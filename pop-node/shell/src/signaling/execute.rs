@@ -61,7 +61,7 @@ impl Signaling {
             PopCommand::Notice(notice) => super::notice::log(notice),
             PopCommand::Inherit(heritage) => self.inherit(&heritage),
             PopCommand::Disinherit(heritage) => {
-                tracing::info!(pop = %heritage.pop, "the POP has its addresses again");
+                tracing::info!(pop = %heritage.pop, "the POP is back: releasing its addresses");
                 self.close(&heritage.sip);
             }
         }
@@ -81,9 +81,9 @@ impl Signaling {
             anyhow::Ok(())
         });
         match all {
-            Ok(()) => tracing::info!(%pop, "the POP is lost: its addresses are ours"),
+            Ok(()) => tracing::info!(%pop, "the POP failed: took over its addresses"),
             Err(error) => {
-                tracing::warn!(%pop, "the POP is lost, its addresses cannot be had: {error:#}");
+                tracing::warn!(%pop, "the POP failed, but its addresses cannot be taken over: {error:#}");
                 self.close(&opened);
                 self.pop.handle_not_inherited(pop, self.clock.now());
             }
@@ -119,7 +119,7 @@ impl Signaling {
         self.streams.insert(stream, outbox);
     }
 
-    /// The peer takes nothing any more: tell the call, once.
+    /// The peer accepts no more data: notify the call, once.
     fn fail_stream(&mut self, stream: CallStream) {
         if self.streams.remove(&stream).is_some() {
             self.outputs.drops.count(Reason::CallStreamFull);

@@ -47,12 +47,12 @@ const COMMANDS_PER_TURN: usize = 4_096;
 /// When the media thread was behind, its order is given again after this.
 const MEDIA_RETRY: Duration = Duration::from_millis(2);
 
-/// The loop runs twenty times a second at least; so late, the process stood still.
+/// The loop runs twenty times a second at least; a delay this long means that the process was paused.
 const PAUSE_THRESHOLD: Duration = Duration::from_secs(1);
 /// The process ends with this code when a media thread hangs: its guardians take the calls, and a
 /// supervisor starts it again.
 const MEDIA_HUNG: i32 = 3;
-/// A control node that hears this POP answers within this.
+/// A control node that receives this POP's heartbeats responds within this.
 const MUTE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// A SIP socket has something.
@@ -171,7 +171,7 @@ pub struct Outputs {
     pub drops: Drops,
 }
 
-/// Heartbeats are told news after this, and media threads looked at as often.
+/// The delay before changes reach the heartbeats, and the interval of the media watchdog.
 const PUBLISH_DELAY: Duration = Duration::from_millis(50);
 
 enum Event {
@@ -198,14 +198,14 @@ pub struct Signaling {
     links: BTreeMap<PopId, BTreeMap<PathId, (quinn::Connection, link::Instance)>>,
     /// The process last linked with, for each POP.
     processes: BTreeMap<PopId, link::Instance>,
-    /// The core was told that there is no link to these POPs.
+    /// The POPs that were reported to the core as having no link.
     missing: BTreeSet<PopId>,
     streams: BTreeMap<CallStream, Outbox>,
     /// The media thread had no room for these orders; no command is executed before them.
     held: VecDeque<media::Order>,
     /// Commands were left for the next turn.
     more: bool,
-    /// Heartbeats are told at this time what is news to them.
+    /// When the next changes are published to the heartbeats.
     publish: Option<Instant>,
     /// Set after this process was paused: it sends nothing until it knows whether it still owns its
     /// calls.
@@ -265,12 +265,15 @@ impl Signaling {
     }
 
     /// The loop should have run at `due`. If it did not for long, because the process or its machine
-    /// stood still, other POPs may have taken its calls over: their peers must not hear of it before
+    /// was paused, other POPs may have taken its calls over: it must send nothing to their peers until
     /// it knows.
     fn detect_pause(&mut self, due: Option<std::time::Instant>) {
         let late = due.map_or(Duration::ZERO, |due| due.elapsed());
         if late > PAUSE_THRESHOLD {
-            tracing::warn!(?late, "this process did not run: silent until it is heard or given up");
+            tracing::warn!(
+                ?late,
+                "this process was paused: holding traffic while it checks whether it was fenced"
+            );
             self.muted = Some(self.clock.now() + MUTE_TIMEOUT);
         }
     }
@@ -280,7 +283,7 @@ impl Signaling {
     async fn next(&mut self) -> Event {
         let wake = self.wake();
         let stopping = self.pop.is_stopping();
-        let speaks = self.muted.is_none();
+        let may_send = self.muted.is_none();
         let idle_at = self.pop.poll_idle().map(|at| self.clock.deadline(at));
         let inputs = &mut self.inputs;
         tokio::select! {
@@ -292,20 +295,20 @@ impl Signaling {
             // Priority 3 is routes and epochs, which come before the calls that need them.
             Some(event) = inputs.control.recv() => Event::Control(event),
             // Priority 4 is calls of other POPs, which are already admitted there.
-            Some(event) = inputs.link.recv(), if speaks => Event::Link(event),
-            Ok(()) = inputs.unseen.changed(), if speaks => Event::Unseen,
-            // Priority 5 is what media tells, and names that calls wait for.
-            Some(event) = inputs.media.recv(), if speaks => Event::Media(event),
-            Some(answer) = inputs.resolved.recv(), if speaks => Event::Resolved(answer),
-            Some(calls) = inputs.copied.recv(), if speaks => Event::Copied(calls),
+            Some(event) = inputs.link.recv(), if may_send => Event::Link(event),
+            Ok(()) = inputs.unseen.changed(), if may_send => Event::Unseen,
+            // Priority 5 is media events, and DNS results that calls wait for.
+            Some(event) = inputs.media.recv(), if may_send => Event::Media(event),
+            Some(answer) = inputs.resolved.recv(), if may_send => Event::Resolved(answer),
+            Some(calls) = inputs.copied.recv(), if may_send => Event::Copied(calls),
             // Priority 6 is people.
             Some(request) = inputs.status.recv() => Event::Status(request),
             // Priority 7 is carriers, and whoever else sends to our SIP ports.
-            Some(event) = inputs.sip.recv(), if speaks => Event::Sip(event),
+            Some(event) = inputs.sip.recv(), if may_send => Event::Sip(event),
             // Priority 8 is phones, whose ports are open to all.
-            Some(event) = self.outputs.phones.events.recv(), if speaks => Event::Phone(event),
+            Some(event) = self.outputs.phones.events.recv(), if may_send => Event::Phone(event),
             // New calls that had to wait come last.
-            () = overload::wait_for_idle(idle_at), if speaks => Event::Leisure,
+            () = overload::wait_for_idle(idle_at), if may_send => Event::Leisure,
         }
     }
 
@@ -336,7 +339,7 @@ impl Signaling {
             }
             Event::Timer => {
                 if self.muted.is_some_and(|until| until <= now) {
-                    // No control node says anything: calls are never to wait for that.
+                    // No control node responded, and calls must never wait for one.
                     self.muted = None;
                 }
             }
@@ -366,8 +369,8 @@ impl Signaling {
                 drop(answer.send(self.pop.takeovers()));
             }
             Event::Status(StatusRequest::AbortTakeover(trunk, answer)) => {
-                let speaks = self.muted.is_none();
-                let ended = speaks.then(|| self.pop.abort_takeover(trunk.as_ref(), now));
+                let may_send = self.muted.is_none();
+                let ended = may_send.then(|| self.pop.abort_takeover(trunk.as_ref(), now));
                 let _ = answer.send(ended);
             }
             Event::Status(StatusRequest::TestTrunk(trunk, id, order, answer)) => {
@@ -385,8 +388,8 @@ impl Signaling {
             Event::Phone(event) => self.phone(event, now),
         }
         // Timers run also after other events: under load the timer alone could come late.
-        let speaks = self.muted.is_none();
-        if speaks && self.pop.poll_timeout().is_some_and(|at| at <= now) {
+        let may_send = self.muted.is_none();
+        if may_send && self.pop.poll_timeout().is_some_and(|at| at <= now) {
             self.pop.handle_timeout(now);
         }
     }
@@ -402,11 +405,11 @@ impl Signaling {
                 self.muted = None;
                 let calls = self.pop.active_calls();
                 self.pop.retire(now);
-                tracing::warn!(calls, "calls left to the POPs that took them over");
+                tracing::warn!(calls, "released the calls that failed over to other POPs");
             }
             control::Event::Lease(until) => {
                 let until = self.clock.instant(until);
-                // A lease that was given before the sleep says nothing of now.
+                // A lease that was given before the pause is no longer valid.
                 if until > now {
                     self.muted = None;
                 }
@@ -429,7 +432,9 @@ impl Signaling {
         match self.pop.handle_view(update, now) {
             Ok(revision) => tracing::debug!(%revision, "view"),
             // The watch has checked the same update against the same view.
-            Err(gap) => tracing::error!(%gap, "the view did not take a checked update"),
+            Err(gap) => {
+                tracing::error!(%gap, "cannot apply a validated update to the configuration cache")
+            }
         }
         self.follow_members(now);
         if may_change_trunks {
@@ -441,12 +446,12 @@ impl Signaling {
     fn follow_members(&mut self, now: Instant) {
         let own = self.pop.id().clone();
         self.outputs.copies.follow(self.pop.view(), &own);
-        let is_news = |id: &&PopId| {
+        let is_unreported = |id: &&PopId| {
             **id != own && !self.links.contains_key(*id) && !self.missing.contains(*id)
         };
-        let news: Vec<PopId> =
-            self.pop.view().members().map(|(id, _)| id).filter(is_news).cloned().collect();
-        for peer in news {
+        let unreported: Vec<PopId> =
+            self.pop.view().members().map(|(id, _)| id).filter(is_unreported).cloned().collect();
+        for peer in unreported {
             self.missing.insert(peer.clone());
             self.pop.handle_link(peer, LinkState::Down, now);
         }
@@ -523,7 +528,7 @@ impl Signaling {
         }
     }
 
-    /// Updates what heartbeats tell. Calls are counted one by one, so not after each event.
+    /// Updates what heartbeats report. Calls are counted one by one, so not after each event.
     fn publish(&mut self) {
         let now = self.clock.now();
         if now < *self.publish.get_or_insert(now + PUBLISH_DELAY) {
@@ -537,7 +542,7 @@ impl Signaling {
         if let Some(report) = self.pop.poll_cap_report(now) {
             self.outputs.control.cap_report.send_replace(report);
         }
-        if self.refusals.look(&self.pop, now) {
+        if self.refusals.poll(&self.pop, now) {
             self.pop.expire_history(now);
         }
         let calls = u32::try_from(self.pop.active_calls()).unwrap_or(u32::MAX);
@@ -547,15 +552,16 @@ impl Signaling {
     }
 
     fn watch_media(&mut self, now: Instant) {
-        match self.media_watch.look(self.outputs.media.turns(), now) {
+        match self.media_watch.check(self.outputs.media.turns(), now) {
             None => {}
             Some(media::Finding::Stalled(thread)) => {
                 self.media_stalls += 1;
                 telemetry::MEDIA_STALLS.total(self.media_stalls);
-                tracing::warn!(thread, "a media thread stands still");
+                tracing::warn!(thread, "a media thread is stalled");
             }
             Some(media::Finding::Hung(thread)) => {
-                let why = format!("media thread {thread} hangs: others take its calls over");
+                let why =
+                    format!("media thread {thread} hangs: its calls will fail over to other POPs");
                 log::exit(&why, MEDIA_HUNG);
             }
         }

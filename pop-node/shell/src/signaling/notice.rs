@@ -26,21 +26,23 @@ pub(super) fn log(notice: Notice) {
         }
         Notice::Draining { calls } => tracing::info!(calls, "draining: calls move to other POPs"),
         Notice::GuardedAbroad => {
-            tracing::warn!("capsules leave the region: no other POP in it could save their calls")
+            tracing::warn!(
+                "call checkpoints are sent to another region: this region has no standby POP for them"
+            )
         }
         Notice::Fraud(pop_core::caps::Alarm { kind, subject, about, stops_calls }) => {
             tracing::warn!(kind = %kind.name(), %subject, %about, stops_calls, "fraud alarm");
         }
         Notice::Drained => tracing::info!("drained: no call is left"),
-        Notice::DrainEnded => tracing::info!("the drain is over: calls stay here again"),
+        Notice::DrainEnded => tracing::info!("the drain has ended: calls are no longer moved away"),
         Notice::NotDrained { left, ended, quorum } => tracing::warn!(
             left,
             ended,
             quorum,
-            "not all calls moved: left to their guardians, or ended where none can take over"
+            "not all calls moved: the rest fail over to their standby POPs, or end if they have none"
         ),
         Notice::TakingOver { from, halves } => {
-            tracing::warn!(%from, halves, "taking over calls of a lost POP");
+            tracing::warn!(%from, halves, "taking over the calls of a failed POP");
         }
         Notice::TookOver { from, saved, gone } => {
             tracing::info!(%from, saved, gone, "takeover done");

@@ -22,7 +22,7 @@ const UNRECORDED: [Refusal; 7] = [
 
 #[derive(Default)]
 pub(super) struct RefusalLog {
-    looked: Instant,
+    polled_at: Instant,
     /// When each reason was last logged, and its total then.
     lines: BTreeMap<Refusal, (Instant, u64)>,
     sources_logged_at: Instant,
@@ -30,22 +30,22 @@ pub(super) struct RefusalLog {
 
 impl RefusalLog {
     /// Returns false if it is too early to look again.
-    pub(super) fn look(&mut self, pop: &Pop, now: Instant) -> bool {
-        if now.since(self.looked) < POLL_INTERVAL {
+    pub(super) fn poll(&mut self, pop: &Pop, now: Instant) -> bool {
+        if now.since(self.polled_at) < POLL_INTERVAL {
             return false;
         }
-        self.looked = now;
+        self.polled_at = now;
         for reason in UNRECORDED {
             let total = pop.counters().refused(reason);
-            let (at, told) = self.lines.entry(reason).or_default();
-            if total > *told && now.since(*at) >= INTERVAL {
+            let (at, logged) = self.lines.entry(reason).or_default();
+            if total > *logged && now.since(*at) >= INTERVAL {
                 tracing::info!(
                     reason = reason.name(),
-                    count = total - *told,
+                    count = total - *logged,
                     "messages were refused"
                 );
                 *at = now;
-                *told = total;
+                *logged = total;
             }
         }
         if now.since(self.sources_logged_at) >= INTERVAL {
@@ -62,7 +62,7 @@ impl RefusalLog {
         self.sources_logged_at = now;
         let address = source.address;
         let others = sources.len() - 1;
-        let what = "an address of no trunk gets no answer: see `meshctl trunks unknown`";
+        let what = "ignoring requests from an address that belongs to no trunk: see `meshctl trunks unknown`";
         match &source.nearest {
             Some(nearest) => {
                 tracing::warn!(%address, nearest_trunk = %nearest.trunk, others, "{what}")

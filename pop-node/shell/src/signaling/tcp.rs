@@ -556,7 +556,7 @@ mod tests {
         let (mut tcp, local, mut events, drops) = start(1_024);
         assert!(!tcp.send(Flow::new(Transport::Tls, local, local), Bytes::from_static(b"x"), None));
         let certificates = crate::sip_tls::Certificates::load(&[]).unwrap();
-        let handshake = Handshake::Server { certificates, asks: false };
+        let handshake = Handshake::Server { certificates, requests_client_cert: false };
         let mut peers = Vec::new();
         let mut accepted = Vec::new();
         for _ in 0..=HANDSHAKES_MAX {
@@ -579,7 +579,7 @@ mod tests {
         let trunk = TrunkTag::of(&proto::id::TrunkId::new("carrier").unwrap());
         let flow = Flow { trunk, ..Flow::new(Transport::Tls, local, local) };
         let certificates = crate::sip_tls::Certificates::load(&[]).unwrap();
-        let handshake = Some(Handshake::Server { certificates, asks: false });
+        let handshake = Some(Handshake::Server { certificates, requests_client_cert: false });
         let both = [(); 2].map(|()| tcp.enter(flow, handshake.clone()).unwrap().1);
         assert_eq!(both.map(|ended| flow.is_hit_by(&tcp.attribute(ended))), [false, true]);
     }
@@ -588,7 +588,7 @@ mod tests {
     async fn a_send_does_not_overtake_the_report_of_a_failed_handshake() {
         let (mut tcp, local, _events, drops) = start(4);
         let certificates = crate::sip_tls::Certificates::load(&[]).unwrap();
-        let handshake = Some(Handshake::Server { certificates, asks: false });
+        let handshake = Some(Handshake::Server { certificates, requests_client_cert: false });
         let (task, flow) = tcp.enter(Flow::new(Transport::Tls, local, local), handshake).unwrap();
         drop(task);
         assert!(tcp.send(flow, Bytes::from_static(b"x"), None));

@@ -78,7 +78,7 @@ impl Udp {
         }
     }
 
-    /// Returns false if the system says that it cannot get there. A full buffer is a lost packet, as any
+    /// Returns false if the kernel reports the destination as unreachable. A full buffer is a lost packet, as any
     /// other on the way: SIP sends again.
     pub(super) fn send(&self, flow: Flow, bytes: &[u8]) -> bool {
         let Some((socket, _)) = self.sockets.get(&flow.local) else { return false };

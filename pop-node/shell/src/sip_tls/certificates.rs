@@ -19,7 +19,7 @@ use super::names::Subject;
 use crate::config::CertificateFiles;
 use crate::telemetry;
 
-/// `check` speaks of a certificate with fewer seconds left.
+/// `check` warns about a certificate with fewer seconds left.
 const EXPIRY_WARNING_SECONDS: i64 = 14 * 86_400;
 const METRIC_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -80,7 +80,9 @@ impl Certificates {
                 tracing::info!("new SIP certificates are in use");
                 self.publish();
             }
-            Err(error) => tracing::error!("the SIP certificates stay as they were: {error}"),
+            Err(error) => {
+                tracing::error!("cannot reload the SIP certificates; keeping the old ones: {error}")
+            }
         };
         let mut watch = std::pin::pin!(files::watch(seen, reload));
         self.publish();
@@ -178,7 +180,7 @@ fn read(
     let key = CertifiedKey::from_der(chain, key, provider).map_err(|error| {
         let fix =
             "give the key of the first certificate there: RSA from 2048 bits, ECDSA or Ed25519";
-        bad("key", &files.key, &format!("does not go with cert ({error}); {fix}"))
+        bad("key", &files.key, &format!("does not match cert ({error}); {fix}"))
     })?;
     Ok(OwnCertificate { key: Arc::new(key), subject })
 }

@@ -27,7 +27,7 @@ pub(crate) enum Handshake {
     /// A certificate is asked for only where a trunk needs it, because some peers stumble over the question.
     Server {
         certificates: Arc<Certificates>,
-        asks: bool,
+        requests_client_cert: bool,
     },
 }
 
@@ -48,7 +48,7 @@ pub enum Progress {
 pub struct Session {
     pub(super) chain: Vec<CertificateDer<'static>>,
     /// It was asked for a certificate.
-    pub(super) was_asked: bool,
+    pub(super) client_cert_requested: bool,
     pub(super) server_name: Option<String>,
     pub(super) is_tls13: bool,
 }
@@ -85,7 +85,7 @@ impl Handshake {
         self,
         socket: TcpStream,
     ) -> io::Result<(TlsStream<TcpStream>, Session)> {
-        let (stream, was_asked, server_name) = match self {
+        let (stream, client_cert_requested, server_name) = match self {
             Self::Client(policy) => {
                 let peer = socket.peer_addr()?.ip();
                 let name =
@@ -94,18 +94,19 @@ impl Handshake {
                 let stream = connector.connect(name.unwrap_or(peer.into()), socket).await?;
                 (TlsStream::Client(stream), true, None)
             }
-            Self::Server { certificates, asks } => {
-                let acceptor =
-                    TlsAcceptor::from(server(certificates, asks).map_err(io::Error::other)?);
+            Self::Server { certificates, requests_client_cert } => {
+                let acceptor = TlsAcceptor::from(
+                    server(certificates, requests_client_cert).map_err(io::Error::other)?,
+                );
                 let stream = acceptor.accept(socket).await?;
                 let name = stream.get_ref().1.server_name().map(str::to_owned);
-                (TlsStream::Server(stream), asks, name)
+                (TlsStream::Server(stream), requests_client_cert, name)
             }
         };
         let (_, state) = stream.get_ref();
         let chain = state.peer_certificates().unwrap_or_default().to_vec();
         let is_tls13 = state.protocol_version() == Some(ProtocolVersion::TLSv1_3);
-        Ok((stream, Session { chain, was_asked, server_name, is_tls13 }))
+        Ok((stream, Session { chain, client_cert_requested, server_name, is_tls13 }))
     }
 }
 
@@ -127,11 +128,14 @@ fn client(policy: Arc<Policy>, peer: IpAddr) -> Result<Arc<ClientConfig>, Error>
     Ok(Arc::new(config))
 }
 
-fn server(certificates: Arc<Certificates>, asks: bool) -> Result<Arc<ServerConfig>, Error> {
+fn server(
+    certificates: Arc<Certificates>,
+    requests_client_cert: bool,
+) -> Result<Arc<ServerConfig>, Error> {
     let algorithms = certificates.provider.signature_verification_algorithms;
     let mut config = ServerConfig::builder_with_provider(certificates.provider.clone())
         .with_protocol_versions(&[&TLS13, &TLS12])?
-        .with_client_cert_verifier(Arc::new(KeyVerifier { asks, algorithms }))
+        .with_client_cert_verifier(Arc::new(KeyVerifier { requests_client_cert, algorithms }))
         .with_cert_resolver(certificates);
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.send_tls13_tickets = 0;
@@ -148,7 +152,9 @@ pub(crate) fn explain(error: &io::Error) -> String {
         None if error.kind() == io::ErrorKind::TimedOut => {
             format!("it does not complete the handshake; {PORT}")
         }
-        None => format!("it hung up in the handshake; {PORT}, and that it admits this POP"),
+        None => format!(
+            "it closed the connection during the handshake; {PORT}, and that it admits this POP"
+        ),
         Some(Error::General(why)) => why.clone(),
         Some(Error::InvalidCertificate(CertificateError::Other(why))) => why.to_string(),
         Some(Error::InvalidMessage(_)) => format!("what it sends is not TLS; {PORT}"),
@@ -162,7 +168,7 @@ pub(crate) fn explain(error: &io::Error) -> String {
             format!("it refuses the handshake; {CIPHERS}, and must accept our certificate")
         }
         Some(Error::AlertReceived(Alert::UnrecognisedName)) => {
-            "it does not know the name that we ask for; correct tls.server_name".into()
+            "it does not recognize our server name (SNI); correct tls.server_name".into()
         }
         Some(Error::AlertReceived(
             alert @ (Alert::BadCertificate
@@ -177,7 +183,7 @@ pub(crate) fn explain(error: &io::Error) -> String {
             let fix = "give [[sip.certificate]] one that it trusts, with its whole chain";
             format!("it refuses our certificate ({alert:?}); {fix}")
         }
-        Some(other) => format!("{other}; its own log may say more"),
+        Some(other) => format!("{other}; its own log may have details"),
     }
 }
 
@@ -233,13 +239,13 @@ impl ServerCertVerifier for TrunkVerifier {
 /// certificate authorises.
 #[derive(Debug)]
 struct KeyVerifier {
-    asks: bool,
+    requests_client_cert: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl ClientCertVerifier for KeyVerifier {
     fn offer_client_auth(&self) -> bool {
-        self.asks
+        self.requests_client_cert
     }
 
     fn client_auth_mandatory(&self) -> bool {

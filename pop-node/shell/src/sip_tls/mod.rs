@@ -70,13 +70,13 @@ impl SipTls {
 
     /// Returns the handshake with a peer that connects.
     pub(crate) fn answer(&self, remote: IpAddr, view: &View) -> Handshake {
-        let asks = mutual_trunks(view, remote).next().is_some();
-        Handshake::Server { certificates: self.certificates.clone(), asks }
+        let requests_client_cert = mutual_trunks(view, remote).next().is_some();
+        Handshake::Server { certificates: self.certificates.clone(), requests_client_cert }
     }
 
     /// A phone shows a password, and no certificate.
     pub(crate) fn answer_phone(&self) -> Handshake {
-        Handshake::Server { certificates: self.certificates.clone(), asks: false }
+        Handshake::Server { certificates: self.certificates.clone(), requests_client_cert: false }
     }
 
     /// Returns the handshake with the peer of a flow, or `None` if no trunk says who that must be.
@@ -133,7 +133,7 @@ impl SipTls {
         {
             self.log_failure(flow, why, now);
         }
-        let must_reconnect = !verdicts.is_empty() && !session.was_asked;
+        let must_reconnect = !verdicts.is_empty() && !session.client_cert_requested;
         let peer = TlsPeer {
             server_name: session.server_name.clone(),
             is_tls13: session.is_tls13,

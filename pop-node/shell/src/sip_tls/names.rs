@@ -64,7 +64,7 @@ impl Subject {
     pub(super) fn describe_validity(&self) -> String {
         match self.seconds_left() {
             left if left < 0 => format!("expired {} days ago", left / -86_400),
-            left if self.is_valid() => format!("ends in {} days", left / 86_400),
+            left if self.is_valid() => format!("expires in {} days", left / 86_400),
             _ => "is not valid yet".into(),
         }
     }

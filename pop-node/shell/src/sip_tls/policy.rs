@@ -39,7 +39,7 @@ impl Policy {
         Self { names: tls::names(trunk).map(str::to_owned).collect(), options, roots, certificates }
     }
 
-    /// Tells whether the trunk still says the same.
+    /// Returns whether the trunk's TLS settings are unchanged.
     pub(super) fn is_of(&self, trunk: &Trunk) -> bool {
         *tls::of(trunk).unwrap_or(&TlsOptions::default()) == self.options
             && tls::names(trunk).eq(self.names.iter().map(String::as_str))
@@ -61,7 +61,7 @@ impl Policy {
         chain: &[CertificateDer<'_>],
         peer: IpAddr,
     ) -> Result<(), String> {
-        let none = "it showed no certificate; give it one, or set tls.mutual=false";
+        let none = "it presented no certificate; give it one, or set tls.mutual=false";
         let (leaf, rest) = chain.split_first().ok_or(none)?;
         let signed = self.verify_chain(leaf, rest).or_else(|error| {
             let provider = self.certificates.provider.clone();
@@ -143,16 +143,16 @@ impl Policy {
         let whose = if self.options.roots.is_empty() { "this POP's system" } else { "tls.roots" };
         let problem = match error {
             _ if self.authorities().is_empty() => {
-                format!("cannot be checked, as {whose} has no readable authority")
+                format!("cannot be checked, as {whose} has no readable CA certificate")
             }
             Error::InvalidCertificate(
                 CertificateError::UnknownIssuer | CertificateError::BadSignature,
             ) => {
-                format!("leads to no authority of {whose}, or a part of its chain is missing")
+                format!("does not chain to a CA of {whose}, or a part of its chain is missing")
             }
             error => format!("is refused ({error})"),
         };
-        let fix = "give its authority, or the certificate itself, as tls.roots=@FILE";
+        let fix = "give its CA, or the certificate itself, as tls.roots=@FILE";
         format!("its certificate, signed by {issuer}, {problem}; {fix}")
     }
 }

@@ -79,9 +79,9 @@ fn a_certificate_must_be_valid_and_lead_to_the_roots() {
     let client =
         issue(|params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth]);
     for (leaf, roots, verdict) in [
-        (&good, other.pem(), "signed by CN=root, leads to no authority of tls.roots"),
+        (&good, other.pem(), "signed by CN=root, does not chain to a CA of tls.roots"),
         (&good, other.pem() + &root.pem(), "good"),
-        (&good, "-----BEGIN CERTIFICATE-----".into(), "tls.roots has no readable authority"),
+        (&good, "-----BEGIN CERTIFICATE-----".into(), "tls.roots has no readable CA certificate"),
         (&other, other.pem(), "good"),
         (&other, root.pem(), "is refused"),
         (&old, root.pem(), "expired"),
@@ -115,7 +115,7 @@ fn our_own_files_are_explained() {
         ("none", "key", "cannot be read"),
         ("key", "key", "has no certificate"),
         ("cert", "cert", "has no private key"),
-        ("cert", "other", "does not go with cert"),
+        ("cert", "other", "does not match cert"),
         ("cert", "key", "expired"),
     ] {
         let files = CertificateFiles { cert: dir.path().join(cert), key: dir.path().join(key) };

@@ -54,7 +54,7 @@ pub enum TlsError {
     KeyMismatch { key: PathBuf, cert: PathBuf },
     /// The clock is before the certificate's validity.
     #[error(
-        "[tls] {field} {path} is valid only from {from}, but this machine's clock says {clock}; \
+        "[tls] {field} {path} is valid only from {from}, but this machine's clock reads {clock}; \
          set the clock (NTP)"
     )]
     NotYetValid {
@@ -68,7 +68,7 @@ pub enum TlsError {
     },
     /// The clock is behind the certificate's validity.
     #[error(
-        "[tls] {field} {path} expired at {until}, and this machine's clock says {clock}; \
+        "[tls] {field} {path} expired at {until}, and this machine's clock reads {clock}; \
          issue a new one (meshctl pki issue)"
     )]
     Expired {
@@ -93,7 +93,7 @@ pub enum TlsError {
         field: &'static str,
         ours: String,
         cert: PathBuf,
-        /// The certificate says this.
+        /// Taken from the certificate.
         theirs: String,
     },
     /// rustls refused the settings.
@@ -103,13 +103,13 @@ pub enum TlsError {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum IdentityError {
-    #[error("is no X.509 certificate")]
+    #[error("is not an X.509 certificate")]
     Certificate,
     /// There is no URI among the subject's names, or more than one.
     #[error("does not name exactly one spiffe:// URI")]
     Missing,
     /// The URI is not one of ours.
-    #[error("names a URI that is no identity of a mesh")]
+    #[error("has a URI that is not a mesh identity")]
     Malformed,
 }
 
@@ -259,12 +259,12 @@ fn random_bytes<const N: usize>(provider: &CryptoProvider) -> [u8; N] {
     let mut bytes = [0; N];
     // The provider fails only when the system has no entropy source at all: nothing could run.
     if provider.secure_random.fill(&mut bytes).is_err() {
-        crate::log::abort("the system gives no random bytes");
+        crate::log::abort("cannot get random bytes from the system");
     }
     bytes
 }
 
-/// Returns who a peer's certificate says it is. The chain must have been verified by TLS before.
+/// Returns the identity in a peer's certificate. The chain must have been verified by TLS before.
 pub fn identity_of(leaf: &CertificateDer<'_>) -> Result<Identity, IdentityError> {
     let (_, certificate) =
         X509Certificate::from_der(leaf).map_err(|_| IdentityError::Certificate)?;

@@ -32,7 +32,9 @@ pub async fn run(config: Config, credentials: Credentials, links: Links, control
             validity.send_replace(now_valid);
         }
         Err(why) => {
-            tracing::error!("changed certificate files are not used, the old stay: {why}");
+            tracing::error!(
+                "cannot use the changed certificate files; keeping the old ones: {why}"
+            );
         }
     };
     let show = |seconds: i64| telemetry::CERTIFICATE_LEFT.set(seconds as f64);

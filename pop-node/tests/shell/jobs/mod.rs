@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use app_core::job::{Fault, Job, JobId, Report};
-use app_shell::jobs::{Access, Jobs, Reported, Settings};
+use app_shell::jobs::{Access, JobReport, Jobs, Settings};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -19,7 +19,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 struct Node {
     jobs: Jobs,
-    reports: mpsc::Receiver<Reported>,
+    reports: mpsc::Receiver<JobReport>,
     access: Access,
     program: u64,
 }

@@ -70,9 +70,9 @@ pub struct TrunkFacts {
     pub statuses: BTreeMap<u16, u64>,
     /// Unanswered calls from this trunk, by cause.
     pub causes: BTreeMap<String, Counted>,
-    /// Symptoms were looked for in so many calls.
+    /// The number of calls that were checked for symptoms.
     pub examined: u64,
-    pub symptoms: BTreeMap<String, Seen>,
+    pub symptoms: BTreeMap<String, SymptomFacts>,
     pub reflection: Option<Reflection>,
     /// Why the trunk is down, if it is; likewise for the fields below.
     pub down: Option<String>,
@@ -85,7 +85,7 @@ pub struct TrunkFacts {
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Seen {
+pub struct SymptomFacts {
     pub count: u64,
     /// The number of calls that ended without the symptom since the last case.
     pub calls_since: u64,
@@ -94,6 +94,8 @@ pub struct Seen {
     /// Labels and values of the newest case.
     pub evidence: Vec<(String, String)>,
 }
+
+pub type Seen = SymptomFacts;
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]

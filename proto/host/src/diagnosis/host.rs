@@ -8,23 +8,22 @@ pub fn judge(host: &Host, conntrack_drops: Counted) -> Vec<Finding> {
     let mut found = Vec::new();
     found.extend(interrupts(host));
     found.extend(conntrack(host, conntrack_drops));
-    for way in host.ways.iter().filter(|way| way.leaves_by != way.interface) {
-        let address = &way.address;
-        let interface = &way.interface;
-        let sentence =
-            format!("What is sent from {address} leaves by another upstream than its own.");
+    for route in host.ways.iter().filter(|route| route.leaves_by != route.interface) {
+        let address = &route.address;
+        let interface = &route.interface;
+        let sentence = format!("Traffic from {address} leaves through the wrong upstream.");
         let fix = format!(
             "ip route add default via GATEWAY dev {interface} table 101; ip rule add from {address} table 101"
         );
         let strict =
-            if way.rp_filter == 1 { ", so the kernel also drops what arrives there" } else { "" };
+            if route.rp_filter == 1 { ", so the kernel also drops what arrives there" } else { "" };
         found.push(
             Finding::new("wrong_upstream", &sentence, &fix)
                 .because(format!(
                     "{address} is on {interface}, its route leaves by {}",
-                    way.leaves_by
+                    route.leaves_by
                 ))
-                .because(format!("rp_filter of {interface} is {}{strict}", way.rp_filter)),
+                .because(format!("rp_filter of {interface} is {}{strict}", route.rp_filter)),
         );
     }
     found
@@ -58,7 +57,7 @@ fn conntrack(host: &Host, drops: Counted) -> Option<Finding> {
             "Exempt the SIP and media ports with notrack, or: sysctl -w net.netfilter.nf_conntrack_max={}",
             max.saturating_mul(4)
         );
-        Finding::new("conntrack_full", "The kernel's table of connections has no room for new calls.", &fix)
+        Finding::new("conntrack_full", "The conntrack table has no room for new calls.", &fix)
             .because(format!("{count} of {max} entries are in use, {} packets were dropped", drops.count))
     })
 }

@@ -171,7 +171,7 @@ mod tests {
         );
         for ended in [sending, waiting, receiving] {
             let error_text = format!("{:#}", ended.unwrap_err());
-            assert!(error_text.contains("no byte moved for 1s"), "{error_text}");
+            assert!(error_text.contains("no data was transferred for 1s"), "{error_text}");
         }
     }
 

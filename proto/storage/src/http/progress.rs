@@ -47,7 +47,7 @@ impl StallGuard {
             return polled;
         }
         ready!(self.deadline.as_mut().poll(cx));
-        let why = format!("no byte moved for {:?}", self.timeout);
+        let why = format!("no data was transferred for {:?}", self.timeout);
         Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, why)))
     }
 }

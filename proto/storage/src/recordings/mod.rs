@@ -64,7 +64,7 @@ pub fn name_part(
     Ok(format!("{}/{call}_{node}_{from_ms}_{:08x}", folder(tenant, id), u32::from_be_bytes(nonce)))
 }
 
-/// What the names of its objects say of a recording.
+/// A recording, as far as the names of its objects describe it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed {
     pub id: RecordingId,

@@ -48,7 +48,7 @@ impl Store {
     /// Whole and durably, or not at all.
     pub async fn put(&self, name: &str, bytes: Vec<u8>) -> Result<()> {
         let path = self.path(name);
-        let failed = || format!("{self} does not take {name}");
+        let failed = || format!("cannot write {name} to {self}");
         if let Some(bucket) = &self.bucket {
             return bucket.put(&path.into(), bytes.into()).await.map(|_| ()).with_context(failed);
         }
@@ -62,7 +62,7 @@ impl Store {
 
     pub(super) async fn get(&self, name: &str) -> Result<Vec<u8>> {
         let path = self.path(name);
-        let failed = || format!("{self} does not give {name}");
+        let failed = || format!("cannot read {name} from {self}");
         let Some(bucket) = &self.bucket else {
             return tokio::fs::read(path).await.with_context(failed);
         };
@@ -72,7 +72,7 @@ impl Store {
 
     pub(super) async fn remove(&self, name: &str) -> Result<()> {
         let path = self.path(name);
-        let failed = || format!("{self} does not delete {name}");
+        let failed = || format!("cannot delete {name} from {self}");
         match &self.bucket {
             Some(bucket) => bucket.delete(&path.into()).await.with_context(failed),
             None => tokio::fs::remove_file(path).await.with_context(failed),

@@ -74,7 +74,8 @@ impl<W: Write> Sealer<W> {
         let prefix = random()?;
         let segments = Segments::new(&secret, &salt, prefix, context)?;
         let wrapped = key.encrypt(&[KEYSET_START, &secret, KEYSET_END].concat());
-        let wrapped = wrapped.ok_or_else(|| io::Error::other("the public key does not encrypt"))?;
+        let wrapped =
+            wrapped.ok_or_else(|| io::Error::other("cannot encrypt with the public key"))?;
         let length = u16::try_from(wrapped.len()).map_err(io::Error::other)?.to_be_bytes();
         let id = key.id().0;
         let head: [&[u8]; 7] = [MAGIC, &id, &length, &wrapped, &[HEADER_BYTES], &salt, &prefix];

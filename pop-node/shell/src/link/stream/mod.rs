@@ -298,7 +298,7 @@ impl StreamTask {
         connections.preferred().is_some() && connections.instance() != self.instance
     }
 
-    /// Opens a QUIC stream on the preferred path, with both hellos said.
+    /// Opens a QUIC stream on the preferred path, and exchanges hellos.
     async fn connect(
         &mut self,
         first: bool,
@@ -379,10 +379,11 @@ impl StreamTask {
 
     /// Returns false if the peer says it has more than was sent, or less than it said before.
     fn forget_acked(&mut self, received: u32) -> bool {
-        let news = received.wrapping_sub(self.acked);
-        let known = usize::try_from(news).is_ok_and(|news| news <= self.unacked.len());
+        let newly_acked = received.wrapping_sub(self.acked);
+        let known =
+            usize::try_from(newly_acked).is_ok_and(|newly_acked| newly_acked <= self.unacked.len());
         if known {
-            self.unacked.drain(..usize::try_from(news).unwrap_or(0));
+            self.unacked.drain(..usize::try_from(newly_acked).unwrap_or(0));
             self.acked = received;
         }
         known
@@ -459,7 +460,7 @@ impl StreamTask {
                         return Err(self.malformed());
                     }
                 }
-                // This is the answer to ours, said when the stream was new.
+                // This is the answer to ours, sent when the stream was new.
                 Ok(Some(CallMessage { kind: Some(Kind::Hello(hello)) })) => {
                     if hello.received != self.acked && !self.forget_acked(hello.received) {
                         return Err(self.malformed());
@@ -507,7 +508,7 @@ impl StreamTask {
                     Err(quinn::StoppedError::ConnectionLost(error)) => {
                         retry_if(!is_acked && is_path(&error))
                     }
-                    // The peer goes on elsewhere: there it hears the rest.
+                    // The peer continues on another path, and receives the rest there.
                     Ok(Some(MOVED)) => retry_if(!is_acked),
                     Ok(_) | Err(_) => Finish::Done,
                 },

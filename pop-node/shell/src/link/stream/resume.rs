@@ -14,7 +14,7 @@ use crate::link::registry::Instance;
 
 /// Up to this many attempts may wait for the task of a call stream.
 const ATTEMPTS_MAX: usize = 4;
-/// A hello on its way for longer than this belongs to no connection that lives.
+/// A hello in flight for longer than this cannot belong to a live connection.
 const RETENTION: Duration = Duration::from_secs(15);
 
 /// A call stream is known by its peer, that peer's process, and its number.
@@ -56,7 +56,7 @@ pub(in crate::link) struct Resumable {
 }
 
 impl Resumable {
-    /// A QUIC stream said hello.
+    /// Handles the hello of a QUIC stream.
     pub(super) fn greet(&mut self, key: &Key, resumed: Resumed) -> HelloOutcome {
         self.forget();
         let attempt = resumed.hello.attempt;
