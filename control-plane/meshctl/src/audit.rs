@@ -66,7 +66,7 @@ pub(crate) async fn run(command: Audit, mesh: &Mesh, printer: &Printer) -> Resul
             let head = follow(0, mesh, |row| Ok(verifier.row(row)?)).await?;
             ensure!(
                 verifier.last().is_none_or(|last| last == (head.0, head.1.as_slice())),
-                "the last row is not the head of the chain: ask again"
+                "the last row is not the head of the hash chain: run the command again"
             );
             verdict(&verifier, None, expect_last.as_deref(), printer)
         }
@@ -186,16 +186,16 @@ async fn export(path: &Path, mesh: &Mesh, printer: &Printer) -> Result<()> {
     follow(known, mesh, |row| {
         if known > 0 && count == 0 && row.sequence > known + 1 {
             bail!(
-                "rows {} to {} are no longer kept, so {} cannot be continued: begin a new file, \
+                "rows {} to {} are no longer kept, so {} cannot be continued: start a new file, \
                  and export more often",
                 known + 1,
                 row.sequence - 1,
                 path.display()
             );
         }
-        verifier
-            .row(row)
-            .context("the mesh does not continue this file: is it of another mesh?")?;
+        verifier.row(row).context(
+            "the audit log does not continue this file: check that it was exported from this mesh",
+        )?;
         write(&mut lines, row)?;
         count += 1;
         if lines.len() > 1 << 20 {

@@ -1,4 +1,4 @@
-//! A backup from a running node: any that answers.
+//! Downloads a backup from any running control node.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -45,42 +45,47 @@ pub(crate) async fn run(
             Ok(head) => {
                 let manifest = rescue::finish(&beside, &to)?;
                 let same = (manifest.revision, manifest.applied) == (head.revision, head.index);
-                ensure!(same, "{} is not the backup that node {} sent", to.display(), head.node_id);
+                ensure!(
+                    same,
+                    "{} does not match the backup that node {} sent",
+                    to.display(),
+                    head.node_id
+                );
                 let summary = pending.end(&manifest).await?;
                 return printer.done(&manifest, &summary);
             }
-            Err(Failed::Node(status)) if is_retryable(&status) => {
+            Err(BackupError::Node(status)) if is_retryable(&status) => {
                 failures.push(format!("{address} ({})", describe(&status)));
             }
-            Err(Failed::Node(status)) => return Err(Refusal::of(&status).into()),
-            Err(Failed::Here(error)) => return Err(error),
+            Err(BackupError::Node(status)) => return Err(Refusal::of(&status).into()),
+            Err(BackupError::Local(error)) => return Err(error),
         }
     }
     Err(Unreachable::new(failures.join(", ")).into())
 }
 
-enum Failed {
-    Here(anyhow::Error),
+enum BackupError {
+    Local(anyhow::Error),
     Node(Status),
 }
 
-impl From<Status> for Failed {
+impl From<Status> for BackupError {
     fn from(status: Status) -> Self {
         Self::Node(status)
     }
 }
 
-impl From<anyhow::Error> for Failed {
+impl From<anyhow::Error> for BackupError {
     fn from(error: anyhow::Error) -> Self {
-        Self::Here(error)
+        Self::Local(error)
     }
 }
 
-/// Writes the file, every byte checked.
-async fn receive(mut parts: Streaming<BackupPart>, dir: &Path) -> Result<BackupHead, Failed> {
+/// Writes the file and verifies all of its content.
+async fn receive(mut parts: Streaming<BackupPart>, dir: &Path) -> Result<BackupHead, BackupError> {
     let first = parts.message().await?.and_then(|part| part.part);
     let Some(Part::Head(head)) = first else {
-        return Err(Status::data_loss("a backup begins with its head").into());
+        return Err(Status::data_loss("the backup stream did not start with a header").into());
     };
     let path = dir.join(spool::file_name(head.index));
     let mut file = File::create(&path).with_context(|| path.display().to_string())?;
@@ -88,7 +93,9 @@ async fn receive(mut parts: Streaming<BackupPart>, dir: &Path) -> Result<BackupH
     while let Some(part) = parts.message().await? {
         let Some(Part::Chunk(chunk)) = part.part else { continue };
         if chunk.offset != have || !is_sound(&chunk) {
-            return Err(Status::unavailable("a piece of the backup came damaged").into());
+            return Err(
+                Status::unavailable("a chunk of the backup was corrupted in transit").into()
+            );
         }
         file.write_all(&chunk.data).with_context(|| path.display().to_string())?;
         have += chunk.data.len() as u64;
@@ -105,7 +112,7 @@ async fn receive(mut parts: Streaming<BackupPart>, dir: &Path) -> Result<BackupH
 
 fn whole(path: &Path, head: &BackupHead) -> Result<()> {
     if spool::checksum(path)? != head.crc32c {
-        bail!("{} is not what node {} sent: check this disk", path.display(), head.node_id);
+        bail!("{} differs from what node {} sent: check this disk", path.display(), head.node_id);
     }
     Ok(())
 }

@@ -40,18 +40,18 @@ struct Ban {
 }
 
 #[derive(Deserialize)]
-struct Listed {
+struct BanList {
     bans: Vec<Ban>,
     more: u64,
 }
 
 #[derive(Deserialize)]
-struct Lifted {
+struct LiftResponse {
     lifted: u64,
 }
 
 fn address(text: &str) -> Result<IpAddr, &'static str> {
-    text.trim_end_matches("/64").parse().map_err(|_| "write an address, such as 192.0.2.7")
+    text.trim_end_matches("/64").parse().map_err(|_| "expected an IP address, such as 192.0.2.7")
 }
 
 pub(crate) async fn run(command: Bans, mesh: &Mesh, printer: &Printer) -> Result<()> {
@@ -64,14 +64,14 @@ pub(crate) async fn run(command: Bans, mesh: &Mesh, printer: &Printer) -> Result
 async fn list(address: Option<IpAddr>, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let question = BansQuestion { address: address.map(|it| it.to_string()).unwrap_or_default() };
     let ask = async |pop: &str| {
-        let answer = survey::ask(mesh, pop, About::Bans(question.clone())).await?;
-        serde_json::from_str::<Listed>(&answer.document).context("it is no list of bans")
+        let answer = survey::query_pop(mesh, pop, About::Bans(question.clone())).await?;
+        serde_json::from_str::<BanList>(&answer.document).context("cannot parse the list of bans")
     };
     let mut documents = Vec::new();
     let mut rows = Vec::new();
     for (pop, reply) in survey::each(&survey::pops(mesh).await?, ask).await {
         match reply {
-            Ok(Listed { bans, more }) => {
+            Ok(BanList { bans, more }) => {
                 for Ban { source, user, offence, seconds } in bans {
                     documents.push(json!({
                         "pop": pop, "source": source, "user": user, "offence": offence, "seconds": seconds,
@@ -81,7 +81,7 @@ async fn list(address: Option<IpAddr>, mesh: &Mesh, printer: &Printer) -> Result
                 }
                 if more > 0 {
                     documents.push(json!({ "pop": pop, "more": more }));
-                    rows.push(vec![pop, format!("{more} more: name an address")]);
+                    rows.push(vec![pop, format!("{more} more are not shown: specify an address")]);
                 }
             }
             Err(error) => {
@@ -98,7 +98,7 @@ async fn lift(address: IpAddr, mesh: &Mesh, printer: &Printer) -> Result<()> {
         let request = LiftBanRequest { pop_id: pop.to_owned(), address: address.to_string() };
         let call = async |channel, request| PopsClient::new(channel).lift_ban(request).await;
         let answer = mesh.call(request, call).await?.answer.unwrap_or_default();
-        serde_json::from_str::<Lifted>(&answer.document).context("it does not say what it did")
+        serde_json::from_str::<LiftResponse>(&answer.document).context("cannot parse the response")
     };
     let mut lifted = 0;
     let mut silent = Vec::new();

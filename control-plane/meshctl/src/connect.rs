@@ -29,10 +29,10 @@ const POP_UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// No control node was reached, or none could answer; a write may be tried again.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unreachable {
-    #[error("no control node could do it: {0}: start one, or correct --endpoint")]
+    #[error("no control node could handle the request: {0}: start one, or correct --endpoint")]
     Nodes(String),
     /// Control nodes answer, so the advice to start one would mislead.
-    #[error("no control node hears {0}: see `meshctl pops list`")]
+    #[error("no control node receives heartbeats from {0}: see `meshctl pops list`")]
     Pop(String),
 }
 
@@ -66,7 +66,7 @@ struct File {
 }
 
 impl Mesh {
-    /// Reads what is needed; connects when first used.
+    /// Loads the settings and certificates; connects on first use.
     pub(crate) fn open(given: &Connection) -> Result<Self> {
         let file = file(given)?;
         let files = tls_files(given)?;
@@ -89,7 +89,7 @@ impl Mesh {
         Ok(Self { nodes: nodes.collect::<Result<_>>()?, files, timeout })
     }
 
-    /// The same caller at other addresses.
+    /// Returns a client with the same identity and different endpoints.
     pub(crate) fn at(&self, endpoints: &[String]) -> Result<Self> {
         Self::dial(endpoints, &Credentials::load(&self.files)?, self.files.clone(), self.timeout)
     }
@@ -109,7 +109,7 @@ impl Mesh {
         self.nodes.iter().map(|(address, channel)| (address.as_str(), channel.clone()))
     }
 
-    /// Asks one node after the other until one answers, or time is up. `ask` must be safe to
+    /// Tries each node in turn until one responds or time runs out. `ask` must be safe to
     /// repeat: a read, or a write with the same request id.
     pub(crate) async fn call<A, T>(
         &self,
@@ -211,12 +211,12 @@ fn chosen(given: &Connection, of_file: Vec<String>) -> Result<Vec<String>> {
         endpoints = of_file;
     }
     if endpoints.is_empty() {
-        bail!("no control node is given: use --endpoint, VOXMESH_ENDPOINT or --config");
+        bail!("no control node is configured: use --endpoint, VOXMESH_ENDPOINT or --config");
     }
     Ok(endpoints)
 }
 
-/// Where the configuration is looked for when none is named.
+/// Returns the default path of the configuration file.
 pub(crate) fn default_config() -> Option<PathBuf> {
     let dir =
         variable("XDG_CONFIG_HOME").or_else(|| Some(format!("{}/.config", variable("HOME")?)))?;
@@ -288,7 +288,10 @@ mod tests {
         let details = ErrorDetails::with_error_info("POP_NOT_HEARD", "voxmesh", facts);
         let status = Status::with_error_details(Code::Unavailable, "unheard", details);
         let message = Unreachable::unreachable_pop(&Refusal::of(&status)).to_string();
-        assert_eq!(message, "no control node hears POP \"ams1\": see `meshctl pops list`");
+        assert_eq!(
+            message,
+            "no control node receives heartbeats from POP \"ams1\": see `meshctl pops list`"
+        );
     }
 
     #[test]

@@ -174,7 +174,7 @@ fn member(new: &MemberArgs) -> ClusterMember {
     }
 }
 
-/// The new one votes before the old one is gone.
+/// The new member becomes a voter before the old one is removed.
 async fn replace(
     old: u64,
     new: u64,

@@ -19,7 +19,7 @@ use crate::cli::Connection;
 use crate::connect;
 use crate::table::Printer;
 
-/// Where the shipped unit has the configuration of a node.
+/// The configuration path in the shipped systemd unit.
 const INSTALLED: &str = "/etc/voxmesh/control-plane.toml";
 
 #[derive(Subcommand)]
@@ -166,7 +166,7 @@ impl PendingBackup {
 impl Drop for PendingBackup {
     fn drop(&mut self) {
         if let Some(scratch) = &self.scratch {
-            // Only its owner can read what stays.
+            // The files that remain are readable only by their owner.
             let _ = std::fs::remove_dir_all(scratch);
         }
     }
@@ -191,7 +191,7 @@ fn fetched(
         Target::Directory(dir) => Ok((dir, None)),
         Target::Bucket { bucket, prefix } => {
             let to = data_dir.with_extension("fetched");
-            anyhow::ensure!(!to.exists(), "{} is there already: remove it", to.display());
+            anyhow::ensure!(!to.exists(), "{} already exists: remove it", to.display());
             let fetching = fetch::fetch(Store::open(&bucket, &prefix)?, revision, &to);
             if let Err(error) = wait(fetching) {
                 let _ = std::fs::remove_dir_all(&to);
@@ -233,7 +233,7 @@ pub(crate) fn run(command: &Data, given: &Connection, printer: &Printer) -> Resu
         }
         Data::Backup { data_dir, to, seal_with } => {
             let sealing = seal_with.as_ref().map(|key| sealing(key, connect::tls_files(given)?));
-            let Some(data_dir) = data_dir else { anyhow::bail!("--data-dir is not given") };
+            let Some(data_dir) = data_dir else { anyhow::bail!("--data-dir is required") };
             let (manifest, summary) = wait(async {
                 let pending = PendingBackup::begin(to, sealing.transpose()?).await?;
                 let manifest = rescue::backup(data_dir, &pending.dir)?;
@@ -294,7 +294,7 @@ fn run_restore(restore: &Restore, given: &Connection, printer: &Printer) -> Resu
 fn run_recover(recover: &Recover, printer: &Printer) -> Result<()> {
     let (Some(file), None) = (&recover.plan, &recover.apply) else {
         let (Some(file), [dir]) = (&recover.apply, recover.data_dir.as_slice()) else {
-            anyhow::bail!("--apply needs one --data-dir: that of the chosen node");
+            anyhow::bail!("--apply needs exactly one --data-dir, that of the node to keep");
         };
         let kept = rescue::apply_plan(file, dir)?;
         let sentence = format!(

@@ -61,7 +61,7 @@ pub(crate) struct Show {
     server: Vec<String>,
 }
 
-/// What callers are told.
+/// The DNS answers that callers receive.
 #[derive(Serialize)]
 struct ZoneAnswers {
     zone: String,
@@ -100,11 +100,12 @@ pub(crate) fn run(command: &Dns, connection: &Connection, printer: &Printer) -> 
         }
         Dns::Ds { zone } => {
             let key = connection.key.as_deref();
-            let key = key.context("--key is not given: name the file of `meshctl dns keygen`")?;
+            let key =
+                key.context("--key is required: specify the file from `meshctl dns keygen`")?;
             print_ds(zone, key, "", printer)
         }
         Dns::Show(show) => {
-            let answers = ask_in_turn(show, connection)?;
+            let answers = query_in_turn(show, connection)?;
             let head = ["ORDER", "SERVICE", "PRIORITY", "WEIGHT", "TARGET", "PORT", "ADDRESSES"];
             printer.list(&answers, &head, &rows(&answers))
         }
@@ -120,7 +121,7 @@ fn print_ds(zone: &Name, key: &Path, before: &str, printer: &Printer) -> Result<
     printer.done(&document, &format!("{before}{record}"))
 }
 
-fn ask_in_turn(show: &Show, connection: &Connection) -> Result<ZoneAnswers> {
+fn query_in_turn(show: &Show, connection: &Connection) -> Result<ZoneAnswers> {
     let mut servers = show.server.clone();
     if servers.is_empty() {
         let endpoints = connect::endpoints(connection)?;
@@ -131,16 +132,17 @@ fn ask_in_turn(show: &Show, connection: &Connection) -> Result<ZoneAnswers> {
     let timeout = timeout / u32::try_from(servers.len())?.max(1);
     let mut failures = Vec::new();
     for server in &servers {
-        match ask(show, server, timeout) {
+        match query_server(show, server, timeout) {
             Err(error) if error.is::<io::Error>() => failures.push(format!("{server} ({error})")),
             answered => return answered,
         }
     }
-    let message = format!("{}; DNS is where [dns] says (--server)", failures.join(", "));
+    let message =
+        format!("{}; use --server if [dns] listens on a different address", failures.join(", "));
     Err(Unreachable::new(message).into())
 }
 
-fn ask(show: &Show, server: &str, timeout: Duration) -> Result<ZoneAnswers> {
+fn query_server(show: &Show, server: &str, timeout: Duration) -> Result<ZoneAnswers> {
     let mut stream = Err(io::Error::from(io::ErrorKind::AddrNotAvailable));
     for address in server.to_socket_addrs()? {
         stream = stream.or_else(|_| TcpStream::connect_timeout(&address, timeout));
@@ -197,7 +199,7 @@ fn query(show: &Show, name: &Name, kind: RecordType) -> Message {
     message
 }
 
-/// RFC 1035 §4.2.2: each message after its length.
+/// RFC 1035 §4.2.2: each message is prefixed with its length.
 fn exchange(stream: &mut TcpStream, query: &Message) -> Result<Message> {
     let bytes = query.to_vec()?;
     stream.write_all(&[&u16::try_from(bytes.len())?.to_be_bytes(), &*bytes].concat())?;
@@ -209,7 +211,9 @@ fn exchange(stream: &mut TcpStream, query: &Message) -> Result<Message> {
     match reply.metadata.response_code {
         ResponseCode::NoError => Ok(reply),
         ResponseCode::Refused => bail!("the control node serves another zone: correct --zone"),
-        code => bail!("the control node answers \"{code}\": see that it is one of this version"),
+        code => {
+            bail!("the control node responded with \"{code}\": check that it runs this version")
+        }
     }
 }
 
@@ -237,7 +241,7 @@ fn rows(answers: &ZoneAnswers) -> Vec<Vec<String>> {
     rows
 }
 
-/// As people write it, without the last dot.
+/// Without the trailing dot.
 fn plain(name: &Name) -> String {
     name.to_ascii().trim_end_matches('.').to_owned()
 }
@@ -245,7 +249,7 @@ fn plain(name: &Name) -> String {
 fn name(text: &str) -> Result<Name, String> {
     let name = Name::from_ascii(text).map_err(|error| error.to_string())?;
     if name.is_root() {
-        return Err("write a domain name, such as \"sip.acme.example\"".into());
+        return Err("expected a domain name, such as \"sip.acme.example\"".into());
     }
     let mut name = name.to_lowercase();
     name.set_fqdn(true);

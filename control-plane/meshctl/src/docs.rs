@@ -1,4 +1,4 @@
-//! Resources as files and JSON show them.
+//! The representation of resources in files and JSON output.
 
 use std::path::Path;
 
@@ -83,7 +83,9 @@ impl AuthDoc {
                 let algorithms = Vec::new();
                 Ok(Self { username, password, realm, algorithms })
             }
-            _ => bail!("credentials are not USER:PASSWORD[:REALM]: use --file for others"),
+            _ => bail!(
+                "expected credentials as USER:PASSWORD[:REALM]; use --file if they contain a colon"
+            ),
         }
     }
 }
@@ -217,7 +219,7 @@ impl CandidateDoc {
     }
 }
 
-/// All of a `--to` flag.
+/// Parses all values of `--to`.
 pub(crate) fn candidates(texts: &[String]) -> Result<Vec<RouteCandidate>> {
     texts.iter().map(|text| Ok(CandidateDoc::parse(text)?.into())).collect()
 }

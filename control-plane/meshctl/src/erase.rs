@@ -18,7 +18,7 @@ use crate::{recording, survey};
 
 /// The polling interval while a POP is still scanning.
 const PAUSE: Duration = Duration::from_millis(200);
-/// What no erasure reaches.
+/// Data that an erasure cannot remove.
 const OUT_OF_REACH: [&str; 5] = [
     "calls in progress, and recordings that a recorder has not stored yet",
     "what outboxes, programs and carriers have received",
@@ -65,7 +65,8 @@ struct Receipt {
 
 pub(crate) async fn run(args: Erase, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
     let number = E164::parse_in(&args.number, None);
-    let number = number.map_err(|error| anyhow!("NUMBER {error}: write it like +4930123456"))?;
+    let number =
+        number.map_err(|error| anyhow!("NUMBER {error}: use a format like +4930123456"))?;
     let erasure = Erasure {
         erasure_id: new_request_id(),
         e164: number.as_str().to_owned(),
@@ -75,11 +76,11 @@ pub(crate) async fn run(args: Erase, mesh: &Mesh, printer: &Printer) -> Result<E
     let pops = all_pops(mesh).await?;
     // Recordings are erased first, because only the CDRs identify them.
     let mut receipt =
-        ask_all(mesh, &pops, &Erasure { validate_only: true, ..erasure.clone() }).await;
+        query_all(mesh, &pops, &Erasure { validate_only: true, ..erasure.clone() }).await;
     let mut recordings = erase_recordings(mesh, &receipt.calls, args.dry_run).await;
     if !args.dry_run {
         let mut calls = receipt.calls;
-        receipt = ask_all(mesh, &pops, &erasure).await;
+        receipt = query_all(mesh, &pops, &erasure).await;
         receipt.calls.append(&mut calls);
         // A call may have ended meanwhile.
         let late = erase_recordings(mesh, &receipt.calls, false).await;
@@ -111,11 +112,12 @@ async fn all_pops(mesh: &Mesh) -> Result<Vec<(String, String)>> {
     Ok(entries.filter_map(|entry| entry.pop).map(|p| (p.pop_id, p.region)).collect())
 }
 
-async fn ask_all(mesh: &Mesh, pops: &[(String, String)], erasure: &Erasure) -> Receipt {
+async fn query_all(mesh: &Mesh, pops: &[(String, String)], erasure: &Erasure) -> Receipt {
     let dry_run = erasure.validate_only;
     let salt = erasure.erasure_id.clone();
     let mut receipt = Receipt { dry_run, salt, out_of_reach: OUT_OF_REACH, ..Receipt::default() };
-    for (pop, reply) in survey::each(pops, async |pop| ask(mesh, pop, erasure.clone()).await).await
+    for (pop, reply) in
+        survey::each(pops, async |pop| erase_at_pop(mesh, pop, erasure.clone()).await).await
     {
         match reply {
             Ok((mut report, fingerprint)) => {
@@ -134,7 +136,7 @@ async fn ask_all(mesh: &Mesh, pops: &[(String, String)], erasure: &Erasure) -> R
 }
 
 /// Waits for the report of one POP, which comes with the fingerprint.
-async fn ask(mesh: &Mesh, pop: &str, mut erasure: Erasure) -> Result<(Report, String)> {
+async fn erase_at_pop(mesh: &Mesh, pop: &str, mut erasure: Erasure) -> Result<(Report, String)> {
     loop {
         let request = EraseRequest { pop_id: pop.to_owned(), erasure: Some(erasure.clone()) };
         let ask = async |channel, request| AuditClient::new(channel).erase(request).await;

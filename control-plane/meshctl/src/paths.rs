@@ -56,13 +56,13 @@ pub(crate) async fn run(command: Path, mesh: &Mesh, printer: &Printer) -> Result
     match command {
         Path::List { from } => list(from, mesh, printer).await,
         Path::Explain { from, to } => {
-            let answer = ask(mesh, &from, &to, 0).await?;
+            let answer = fetch_paths(mesh, &from, &to, 0).await?;
             let words = answer.words.split("\n\nChanges").next().unwrap_or_default();
             printer.done(&document(&answer)?, words.trim_end())
         }
         Path::History { from, to, ago } => {
             let seconds = u32::try_from(ago.unwrap_or(0) / 1_000).unwrap_or(0);
-            let answer = ask(mesh, &from, &to, seconds).await?;
+            let answer = fetch_paths(mesh, &from, &to, seconds).await?;
             let words = match answer.words.find("Changes") {
                 Some(changes) if ago.is_none() => answer.words.split_at(changes).1,
                 _ => &answer.words,
@@ -72,17 +72,17 @@ pub(crate) async fn run(command: Path, mesh: &Mesh, printer: &Printer) -> Result
     }
 }
 
-async fn ask(mesh: &Mesh, pop: &str, peer: &str, seconds_ago: u32) -> Result<PopAnswer> {
+async fn fetch_paths(mesh: &Mesh, pop: &str, peer: &str, seconds_ago: u32) -> Result<PopAnswer> {
     let about = About::Paths(PathsQuestion { peer: peer.to_owned(), seconds_ago });
-    survey::ask(mesh, pop, about).await
+    survey::query_pop(mesh, pop, about).await
 }
 
 fn document(answer: &PopAnswer) -> Result<Value> {
-    serde_json::from_str(&answer.document).context("the POP's answer is no JSON")
+    serde_json::from_str(&answer.document).context("the POP's response is not valid JSON")
 }
 
 async fn list(from: Option<String>, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let paths = async |pop: &str| ask(mesh, pop, "", 0).await;
+    let paths = async |pop: &str| fetch_paths(mesh, pop, "", 0).await;
     let answers = match from {
         Some(from) => vec![(from.clone(), Ok(paths(&from).await?))],
         None => survey::each(&survey::pops(mesh).await?, paths).await,
@@ -101,7 +101,8 @@ async fn list(from: Option<String>, mesh: &Mesh, printer: &Printer) -> Result<()
         };
         let mut found = document(&answer)?;
         let peers = found.get_mut("peers").map(Value::take).unwrap_or_default();
-        let known = Vec::<Peer>::deserialize(&peers).context("the POP's answer is no such list")?;
+        let known =
+            Vec::<Peer>::deserialize(&peers).context("cannot parse the POP's list of paths")?;
         rows.extend(known.into_iter().map(|peer| row(&pop, peer)));
         documents.push(serde_json::json!({ "pop": pop, "peers": peers }));
     }
@@ -109,7 +110,7 @@ async fn list(from: Option<String>, mesh: &Mesh, printer: &Printer) -> Result<()
     printer.list(&documents, &head, &rows)
 }
 
-/// What is shown of `/paths` of a POP.
+/// The displayed fields of a POP's `/paths`.
 #[derive(Deserialize)]
 struct Peer {
     peer: String,
@@ -117,14 +118,14 @@ struct Peer {
     copy: Option<String>,
     why: Option<String>,
     since_seconds: Option<f64>,
-    /// Of the primary path alone; POPs of older builds do not say it.
+    /// For the primary path only; older POPs do not report it.
     primary_why: Option<String>,
     primary_since_seconds: Option<f64>,
-    paths: Vec<Measured>,
+    paths: Vec<PathMetrics>,
 }
 
 #[derive(Deserialize)]
-struct Measured {
+struct PathMetrics {
     path: String,
     state: String,
     rtt_ms: Option<f64>,

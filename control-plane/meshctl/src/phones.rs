@@ -15,7 +15,7 @@ use crate::refusal::Refusal;
 use crate::table::{Printer, note, or_dash};
 use crate::{review, survey, tokens, trunks};
 
-/// Passwords get typed into phones, so no two of these look alike. Twenty of them have 100 bits.
+/// Omits look-alike characters, since passwords are typed into phones. Twenty give 100 bits.
 const ALPHABET: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
 const PASSWORD_CHARS: usize = 20;
 
@@ -23,8 +23,7 @@ const PASSWORD_CHARS: usize = 20;
 pub(crate) enum Phones {
     /// Create a SIP account and print the settings for the device
     ///
-    /// An account is a trunk: route calls to it with `routes put`, change it with `trunks set`, and remove it
-    /// with `trunks delete`.
+    /// An account is a trunk: route calls to it with `routes put`, and change it with `trunks set`.
     #[command(
         after_help = "Examples:\n  meshctl phones create desk-21 --pop fra1 --pop ams1 --number +493023125021\n  \
         meshctl phones create office --pbx --pop fra1 --pop ams1 --number +493023126000 --extension-digits 3"
@@ -35,6 +34,13 @@ pub(crate) enum Phones {
     List {
         /// Only this account
         account: Option<String>,
+    },
+    /// Delete a SIP account that no route or number uses
+    Delete {
+        /// Account name
+        name: String,
+        #[command(flatten)]
+        write: Write,
     },
 }
 
@@ -88,7 +94,21 @@ pub(crate) async fn run(command: Phones, mesh: &Mesh, printer: &Printer) -> Resu
     match command {
         Phones::Create(args) => create(&args, mesh, printer).await,
         Phones::List { account } => list(&account.unwrap_or_default(), mesh, printer).await,
+        Phones::Delete { name, write } => {
+            ensure_account(&trunks::fetch(&name, mesh).await?)?;
+            trunks::delete("account", &name, &write, mesh, printer).await
+        }
     }
+}
+
+/// Accounts and carrier trunks share their names, so a typo must not delete a carrier.
+fn ensure_account(trunk: &Trunk) -> Result<()> {
+    let name = &trunk.trunk_id;
+    ensure!(
+        proto::profile::phone::is_phone(trunk),
+        "{name} is a trunk, not a SIP account: use `meshctl trunks delete {name}`"
+    );
+    Ok(())
 }
 
 impl CreateAccount {
@@ -98,7 +118,7 @@ impl CreateAccount {
         let random: String =
             letters.take(PASSWORD_CHARS).map(|letter| char::from(*letter)).collect();
         let password = self.password.as_ref().unwrap_or(&random);
-        ensure!(!password.is_empty(), "--password is empty: leave it out for a random one");
+        ensure!(!password.is_empty(), "--password is empty: omit it to generate a random one");
         let kind = if self.pbx { PhoneKind::Pbx } else { PhoneKind::Desk };
         let mut account =
             proto::profile::phone::account(&self.name, kind, password, self.pop.clone());
@@ -119,7 +139,7 @@ impl CreateAccount {
                 numbers.extension_digits = digits.into();
             }
         }
-        trunks::apply(&mut account, &trunks::with_files(&self.set)?)?;
+        trunks::apply(&mut account, &trunks::normalize(&self.set)?)?;
         Ok(account)
     }
 }
@@ -127,10 +147,10 @@ impl CreateAccount {
 async fn create(args: &CreateAccount, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let name = &args.name;
     let account = args.to_account()?;
-    let warnings = review::ask(Subject::Trunk(account.clone()), mesh).await?;
+    let warnings = review::warnings(Subject::Trunk(account.clone()), mesh).await?;
     match trunks::fetch(name, mesh).await {
         Ok(_) => {
-            bail!("there is a trunk {name} already: change it with `meshctl trunks set {name}`")
+            bail!("trunk {name} already exists: change it with `meshctl trunks set {name}`")
         }
         Err(error)
             if error.downcast_ref().is_some_and(|why: &Refusal| why.has_reason("NOT_FOUND")) => {}
@@ -161,13 +181,13 @@ async fn create(args: &CreateAccount, mesh: &Mesh, printer: &Printer) -> Result<
     printer.done(&document, &words)
 }
 
-async fn ask(mesh: &Mesh, pop: &str, account: &str) -> Result<Vec<Device>> {
+async fn fetch_devices(mesh: &Mesh, pop: &str, account: &str) -> Result<Vec<Device>> {
     let mut devices = Vec::new();
     let mut next = Some(String::new());
     while let Some(page_token) = next {
         let about = About::Phones(PhonesQuestion { account: account.to_owned(), page_token });
-        let page: Page = serde_json::from_str(&survey::ask(mesh, pop, about).await?.document)
-            .context("its answer is no list of phones")?;
+        let page: Page = serde_json::from_str(&survey::query_pop(mesh, pop, about).await?.document)
+            .context("cannot parse the list of phones")?;
         devices
             .extend(page.phones.into_iter().map(|device| Device { pop: pop.to_owned(), ..device }));
         next = page.next_page_token;
@@ -182,7 +202,7 @@ async fn list(account: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
     }
     let pops = survey::pops(mesh).await?;
     let mut devices = Vec::new();
-    let answers = survey::each(&pops, async |pop| ask(mesh, pop, account).await).await;
+    let answers = survey::each(&pops, async |pop| fetch_devices(mesh, pop, account).await).await;
     let has_answer = answers.iter().any(|(_, reply)| reply.is_ok());
     for (pop, reply) in answers {
         match reply {
@@ -209,4 +229,18 @@ async fn list(account: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
     };
     let rows: Vec<_> = devices.iter().map(row).collect();
     printer.list(&devices, &["ACCOUNT", "POP", "FROM", "EXPIRES IN", "DEVICE"], &rows)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn delete_accepts_only_accounts() {
+        for kind in [PhoneKind::Desk, PhoneKind::Pbx] {
+            ensure_account(&proto::profile::phone::account("a", kind, "p", Vec::new())).unwrap();
+        }
+        let carrier = Trunk { trunk_id: "telco".into(), ..Trunk::default() };
+        assert!(ensure_account(&carrier).unwrap_err().to_string().contains("trunks delete telco"));
+    }
 }

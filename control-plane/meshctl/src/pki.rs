@@ -54,10 +54,13 @@ pub(crate) async fn renew(mesh: &Mesh, printer: &Printer) -> Result<()> {
         });
         return printer.done(&document, &sentence);
     }
-    bail!("no control node renews it: {}: see that one has [ca]", failures.join(", "))
+    bail!(
+        "no control node renewed the certificate: {}: check that one has [ca] configured",
+        failures.join(", ")
+    )
 }
 
-/// For how many days a certificate was issued.
+/// Returns a certificate's total validity in days.
 fn days_of(files: &TlsFiles) -> Result<i64> {
     let validity = Credentials::load(files)?.validity()?;
     Ok((validity.not_after - validity.not_before) / 86_400)
@@ -76,7 +79,8 @@ pub(crate) fn run(command: &Pki, connection: &Connection, printer: &Printer) -> 
         }
         Pki::Issue { kind, name, region, ip, days, out, force } => {
             let ca = connection.ca.as_deref();
-            let ca = ca.context("--ca is not given: name the directory of `meshctl pki init`")?;
+            let ca =
+                ca.context("--ca is required: specify the directory from `meshctl pki init`")?;
             let kind = match kind {
                 KindArg::Control => Kind::Control,
                 KindArg::Operator => Kind::Operator,

@@ -226,7 +226,9 @@ async fn wait(drain: &Drain, revision: u64, mesh: &Mesh, began: Instant) -> Resu
         let all = entries(mesh, Read::default()).await?;
         let found = all.pops.into_iter().chain(all.app_nodes);
         let mut found = found.filter(|e| e.pop.as_ref().is_some_and(|pop| pop.pop_id == *name));
-        let Some(entry) = found.next() else { bail!("POP \"{name}\" is no longer of this mesh") };
+        let Some(entry) = found.next() else {
+            bail!("POP \"{name}\" is no longer a member of this mesh")
+        };
         let pop = entry.pop.clone().unwrap_or_default();
         if pop.fenced {
             bail!(
@@ -235,7 +237,7 @@ async fn wait(drain: &Drain, revision: u64, mesh: &Mesh, began: Instant) -> Resu
         }
         if !pop.draining {
             bail!(
-                "somebody ended the drain of POP \"{name}\" meanwhile: {} calls left",
+                "the drain of POP \"{name}\" was cancelled by someone else: {} calls left",
                 entry.calls
             );
         }
@@ -269,14 +271,14 @@ async fn wait(drain: &Drain, revision: u64, mesh: &Mesh, began: Instant) -> Resu
             }
         } else if last_report.elapsed() > HEARTBEAT_TIMEOUT {
             bail!(
-                "no heartbeats of POP \"{name}\" arrive: see `meshctl pops list`; it stays draining"
+                "no heartbeats arrive from POP \"{name}\": see `meshctl pops list`; it stays draining"
             );
         }
         if drain.wait_at_most.is_some_and(|ms| began.elapsed() >= Duration::from_millis(ms)) {
             let why = obstacles(mesh, name).await;
             bail!(
-                "POP \"{name}\" still carries {} calls; it stays draining: wait on with the same \
-                 command, or end it with `meshctl pops uncordon {name}`{why}",
+                "POP \"{name}\" still carries {} calls; it stays draining: run the same command \
+                 to keep waiting, or cancel with `meshctl pops uncordon {name}`{why}",
                 entry.calls
             );
         }
@@ -327,10 +329,10 @@ mod tests {
         assert_eq!(progress.describe(200), "200 calls left");
         progress.add(at(1), 180);
         assert_eq!(progress.describe(180), "180 calls left, 20.0 a second, 9 s to go");
-        // A pause: the pace of long ago does not count.
+        // After a pause, old samples no longer count toward the rate.
         (2..=12).for_each(|second| progress.add(at(second), 180));
         assert_eq!(progress.describe(180), "180 calls left");
-        // Calls that came meanwhile are no negative pace.
+        // New calls must not make the rate negative.
         progress.add(at(13), 190);
         assert_eq!(progress.describe(190), "190 calls left");
     }

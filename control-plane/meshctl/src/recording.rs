@@ -163,7 +163,7 @@ impl Scope {
 }
 
 impl RecordingArgs {
-    async fn fetch(&self, connection: &Connection) -> Result<Fetched> {
+    async fn fetch(&self, connection: &Connection) -> Result<Download> {
         let keys = self.private_key.iter().map(|path| PrivateKey::read(path));
         let keys = keys.collect::<Result<Vec<_>>>()?;
         // An operator may have the rights to one domain only.
@@ -172,7 +172,7 @@ impl RecordingArgs {
             match self.find(&place).await {
                 Ok(Some(listed)) => {
                     let opened = Store::open(&place)?.read(&listed, &keys).await?;
-                    return Ok(Fetched { listed, opened });
+                    return Ok(Download { listed, opened });
                 }
                 Ok(None) => {}
                 Err(error) => unread += &format!("; {error:#}"),
@@ -217,7 +217,7 @@ fn print_list(all: &[Listed], printer: &Printer) -> Result<()> {
     )
 }
 
-struct Fetched {
+struct Download {
     listed: Listed,
     opened: Opened,
 }
@@ -231,7 +231,7 @@ fn state(fault: Option<Broken>) -> &'static str {
     }
 }
 
-impl Fetched {
+impl Download {
     fn document(&self) -> Value {
         let Opened { merged, faults } = &self.opened;
         let parts = self.listed.parts.iter().zip(faults).map(|(part, fault)| {
@@ -247,7 +247,7 @@ impl Fetched {
         })
     }
 
-    /// What is wrong beyond the gaps, which are marked.
+    /// Returns the problems other than gaps, which are marked separately.
     fn complaints(&self) -> Vec<String> {
         let mut complaints = Vec::new();
         for (part, fault) in self.listed.parts.iter().zip(&self.opened.faults) {
@@ -310,6 +310,6 @@ impl Fetched {
             ensure!(child.wait()?.success(), "{player} failed: name another with --player");
             return Ok(());
         }
-        bail!("found no player: install sox, or name one with --player")
+        bail!("no audio player was found: install sox, or specify one with --player")
     }
 }

@@ -11,7 +11,7 @@ use crate::refusal::Refusal;
 use crate::table::Printer;
 
 /// Must run before the write, while the old version still exists.
-pub(crate) async fn ask(subject: Subject, mesh: &Mesh) -> Result<Vec<Warning>> {
+pub(crate) async fn warnings(subject: Subject, mesh: &Mesh) -> Result<Vec<Warning>> {
     let ask = async |channel, request| RoutingClient::new(channel).review(request).await;
     match mesh.call(ReviewRequest { subject: Some(subject) }, ask).await {
         Ok(answer) => Ok(answer.warnings),

@@ -33,7 +33,8 @@ pub(crate) async fn run(revoke: Revoke, mesh: &Mesh, printer: &Printer) -> Resul
     let own = Credentials::load(mesh.files())?.check(SystemTime::now())?.principal();
     ensure!(
         myself || own != principal,
-        "{own} is you, and only the authority's key would let you in again: add --myself"
+        "{own} is your own identity, and you would need the CA key to regain access: add --myself \
+         to confirm"
     );
     let request = RevokeRequest { options: options(&write), principal: principal.clone(), reason };
     let ask = async |channel, request| AccessClient::new(channel).revoke(request).await;

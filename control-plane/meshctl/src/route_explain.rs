@@ -50,17 +50,17 @@ pub(crate) async fn run(explain: Explain, mesh: &Mesh, printer: &Printer) -> Res
         let response = mesh.call(request.clone(), ask).await?;
         min_revision = min_revision.or(response.header.map(|header| header.revision));
         let answer = response.answer.unwrap_or_default();
-        let document: Value =
-            serde_json::from_str(&answer.document).context("the POP's answer is no JSON")?;
+        let document: Value = serde_json::from_str(&answer.document)
+            .context("the POP's response is not valid JSON")?;
         if document.get("revision").and_then(Value::as_u64) < min_revision {
             if began.elapsed() < SYNC_TIMEOUT {
                 tokio::time::sleep(PAUSE).await;
                 continue;
             }
-            printer.hint("this POP has yet to learn the latest changes: see `meshctl pops`");
+            printer.hint("this POP has not received the latest changes yet: see `meshctl pops`");
         }
         printer.done(&document, &answer.words)?;
-        let goes = document.get("refusal") == Some(&Value::Null);
-        return Ok(if goes { ExitCode::SUCCESS } else { ExitCode::FAILURE });
+        let is_routed = document.get("refusal") == Some(&Value::Null);
+        return Ok(if is_routed { ExitCode::SUCCESS } else { ExitCode::FAILURE });
     }
 }

@@ -55,7 +55,10 @@ impl PolicyFlags {
     pub(crate) fn document(&self) -> Result<Option<PolicyDoc>> {
         let share = pairs("--share", &self.share)?.into_iter().map(|(trunk, text)| {
             let percent = text.trim_end_matches('%').parse::<u32>().ok();
-            Ok((trunk, percent.with_context(|| format!("--share: {text:?} is no whole percent"))?))
+            Ok((
+                trunk,
+                percent.with_context(|| format!("--share: {text:?} is not a whole percentage"))?,
+            ))
         });
         let doc = PolicyDoc {
             least_cost: self.least_cost,
@@ -77,7 +80,7 @@ fn pairs(flag: &str, texts: &[String]) -> Result<BTreeMap<String, String>> {
         let pair = text.split_once('=');
         let (name, value) = pair.with_context(|| format!("{flag}: {text:?} is not NAME=VALUE"))?;
         let is_new = all.insert(name.to_owned(), value.to_owned()).is_none();
-        ensure!(is_new, "{flag} names {name} twice: say it all in one value");
+        ensure!(is_new, "{flag} names {name} twice: combine them into one value");
     }
     Ok(all)
 }

@@ -89,7 +89,7 @@ async fn store(put: &PutRoute, mesh: &Mesh, printer: &Printer) -> Result<()> {
     if doc.prefix.contains(|c: char| c.is_ascii_digit()) {
         doc.prefix = doc.prefix.trim_start_matches('+').replace(' ', "");
     }
-    let warnings = review::ask(Subject::Route(doc.clone().into()), mesh).await?;
+    let warnings = review::warnings(Subject::Route(doc.clone().into()), mesh).await?;
     let request = PutRouteRequest { options: options(&put.write), route: Some(doc.clone().into()) };
     let ask = async |channel, request| {
         let mut client = RoutingClient::new(channel);
@@ -98,7 +98,7 @@ async fn store(put: &PutRoute, mesh: &Mesh, printer: &Printer) -> Result<()> {
             && let Err(status) = client.list_prices(ListPricesRequest::default()).await
             && status.code() == Code::Unimplemented
         {
-            let why = "policies of routes need feature level 7: upgrade all control nodes first";
+            let why = "route policies need feature level 7: upgrade all control nodes first";
             return Err(Status::unimplemented(why));
         }
         client.put_route(request).await

@@ -9,7 +9,7 @@ use tonic::Code;
 use crate::numbers::typed::ascii;
 use crate::refusal::Refusal;
 
-/// What may stand between cells, the most usual last.
+/// Possible cell separators, the most common last.
 pub(crate) const SEPARATORS: &[u8] = b"|\t;,";
 
 /// The most errors that one message lists.
@@ -29,12 +29,12 @@ pub(crate) fn cells(line: &str, separator: u8) -> StringRecord {
     reader(line, separator).into_records().next().and_then(Result::ok).unwrap_or_default()
 }
 
-/// Whether blanks follow the separators of this head.
+/// Whether the separators in this header row are followed by spaces.
 pub(crate) fn is_padded(names: &StringRecord) -> bool {
     names.iter().any(|name| name.starts_with(' '))
 }
 
-/// Gives each row below the head that is not empty: its line, its cells, and its text in the file.
+/// Yields each non-empty row below the header: its line, its cells, and its text in the file.
 pub(crate) fn read(
     text: &str,
     head_line: usize,
@@ -68,12 +68,12 @@ pub(crate) fn read(
 
 /// All errors in a file, so that they can be corrected at once.
 #[derive(Default)]
-pub(crate) struct Faults {
+pub(crate) struct RowErrors {
     shown: Vec<String>,
     more: usize,
 }
 
-impl Faults {
+impl RowErrors {
     pub(crate) fn add(&mut self, line: Option<u64>, what: impl Display) {
         match line {
             _ if self.shown.len() >= FAULTS_SHOWN => self.more += 1,
@@ -82,7 +82,7 @@ impl Faults {
         }
     }
 
-    /// Refuses as a node would, if there are any.
+    /// Fails in the format of a node's rejection if there are any errors.
     pub(crate) fn refuse(mut self, code: Code, reason: &str, fix: &str) -> Result<()> {
         if self.shown.is_empty() {
             return Ok(());

@@ -50,7 +50,7 @@ pub(crate) fn run(setup: &Setup, printer: &Printer) -> Result<()> {
     let text = crate::text::read(&setup.file)?;
     // The reader's own error would quote the text, which holds keys.
     let host = toml::from_str::<HostFile>(&text).ok().with_context(|| {
-        format!("{name} is no host file: give a NAME.host that `meshctl init` wrote")
+        format!("{name} is not a host file: specify a NAME.host file from `meshctl init`")
     })?;
     check_address(host.address).context("this file is for another host")?;
     for node in &host.nodes {
@@ -90,7 +90,7 @@ fn place(node: &Node, ca: &str) -> Result<()> {
     let config = layout.config();
     ensure!(
         !layout.ca().exists() && !fs::read_to_string(&config).is_ok_and(|has| has != node.config),
-        "this host has another node already: if it is to begin anew, stop {} and remove {} and {}",
+        "this host already has another node: to start over, stop {} and remove {} and {}",
         node.service.program(),
         config.display(),
         node.service.home().display()

@@ -29,7 +29,7 @@ pub(crate) struct Document {
     /// The preferred leader; 0 if all members have the same priority.
     preferred_id: u64,
     members: Vec<MemberDoc>,
-    /// One for each member; the endpoints, if none of them names the members.
+    /// Returns one entry per member, or per endpoint if none reports the membership.
     pub(crate) nodes: Vec<NodeDoc>,
     pub(crate) healthy: bool,
 }
@@ -63,13 +63,13 @@ pub(crate) struct NodeDoc {
 }
 
 pub(crate) async fn survey(mesh: &Mesh) -> Result<Document> {
-    let mut found = ask_all(mesh).await;
-    // Twice: an endpoint may be behind, and the leader that it leads to knows of further members.
+    let mut found = query_all(mesh).await;
+    // Two rounds: an endpoint may be stale, and the leader that it names may list more members.
     for _ in 0..2 {
         let members = best(&found).map(members).unwrap_or_default();
-        let unasked = members.into_iter().filter(|member| of_member(&found, member).is_none());
-        let unasked: Vec<String> = unasked.map(|member| member.address).collect();
-        found.extend(ask_all(&mesh.at(&unasked)?).await);
+        let unqueried = members.into_iter().filter(|member| of_member(&found, member).is_none());
+        let unqueried: Vec<String> = unqueried.map(|member| member.address).collect();
+        found.extend(query_all(&mesh.at(&unqueried)?).await);
     }
     let learners = learners(mesh, &found).await.unwrap_or_default();
     Ok(document(&found, &learners))
@@ -88,11 +88,11 @@ pub(crate) async fn run(mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
     Ok(if healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-async fn ask_all(mesh: &Mesh) -> Vec<NodeResponse> {
+async fn query_all(mesh: &Mesh) -> Vec<NodeResponse> {
     let mut answers = Vec::new();
     for (address, channel) in mesh.nodes() {
         // Queried concurrently, so that several dead nodes cost one timeout.
-        answers.push((address.to_owned(), tokio::spawn(ask(channel))));
+        answers.push((address.to_owned(), tokio::spawn(fetch_status(channel))));
     }
     let mut found = Vec::new();
     for (address, answer) in answers {
@@ -102,7 +102,7 @@ async fn ask_all(mesh: &Mesh) -> Vec<NodeResponse> {
     found
 }
 
-async fn ask(channel: Channel) -> Result<StatusResponse, Status> {
+async fn fetch_status(channel: Channel) -> Result<StatusResponse, Status> {
     let mut request = Request::new(StatusRequest {});
     request.set_timeout(STATUS_TIMEOUT);
     let mut client = AdminClient::new(channel);
@@ -125,7 +125,7 @@ async fn learners(mesh: &Mesh, found: &[NodeResponse]) -> Option<Vec<u64>> {
     Some(learners.map(|member| member.node_id).collect())
 }
 
-/// The answer of the leader, or else of the node that has come furthest.
+/// Returns the leader's response, or else that of the most up-to-date node.
 fn best(found: &[NodeResponse]) -> Option<&StatusResponse> {
     let answers = found.iter().filter_map(|(_, answer)| answer.as_ref().ok());
     answers.max_by_key(|answer| (answer.role == "leader", answer.applied_index))
@@ -135,7 +135,7 @@ fn id_of((_, answer): &NodeResponse) -> Option<u64> {
     Some(answer.as_ref().ok()?.header.as_ref()?.node_id)
 }
 
-/// The member's answer from whichever address, or else what came from its own.
+/// Returns the member's response from any address, or else the result for its own address.
 fn of_member<'a>(found: &'a [NodeResponse], member: &MemberDoc) -> Option<&'a NodeResponse> {
     let answered = found.iter().find(|one| id_of(one) == Some(member.node_id));
     answered.or_else(|| found.iter().find(|(address, _)| *address == member.address))

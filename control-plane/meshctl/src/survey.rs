@@ -14,18 +14,21 @@ use crate::connect::{LIST_BYTES_MAX, Mesh, Unreachable};
 /// Returns the live POPs and their regions. An unreachable POP that is not fenced may still carry calls, so
 /// it is named on standard error.
 pub(crate) async fn pops(mesh: &Mesh) -> Result<Vec<(String, String)>> {
-    let mut living = Vec::new();
+    let mut alive = Vec::new();
     for entry in members(mesh).await?.pops {
         let pop = entry.pop.unwrap_or_default();
         if entry.alive {
-            living.push((pop.pop_id, pop.region));
+            alive.push((pop.pop_id, pop.region));
         } else if !pop.fenced {
-            let warning = format!("meshctl: {} is left out: no control node hears it", pop.pop_id);
+            let warning = format!(
+                "meshctl: {} is left out: no control node receives its heartbeats",
+                pop.pop_id
+            );
             // A failed write to standard error does not affect the outcome.
             let _ = writeln!(std::io::stderr(), "{warning}");
         }
     }
-    Ok(living)
+    Ok(alive)
 }
 
 pub(crate) async fn members(mesh: &Mesh) -> Result<ListPopsResponse> {
@@ -36,24 +39,24 @@ pub(crate) async fn members(mesh: &Mesh) -> Result<ListPopsResponse> {
     mesh.call(ListPopsRequest::default(), ask).await
 }
 
-/// One question to one POP.
-pub(crate) async fn ask(mesh: &Mesh, pop: &str, about: About) -> Result<PopAnswer> {
+/// Sends one query to one POP.
+pub(crate) async fn query_pop(mesh: &Mesh, pop: &str, about: About) -> Result<PopAnswer> {
     let question = Some(PopQuestion { number: 0, about: Some(about) });
     let request = AskPopRequest { pop_id: pop.to_owned(), question };
     let ask = async |channel, request| PopsClient::new(channel).ask(request).await;
     mesh.call(request, ask).await?.answer.context("the answer is empty")
 }
 
-/// The document of one POP's answer.
+/// Queries one POP and parses its JSON response.
 pub(crate) async fn read<T: DeserializeOwned>(mesh: &Mesh, pop: &str, about: About) -> Result<T> {
     // An older node drops a question that it does not know, then reports it as missing.
     let plain = |error: anyhow::Error| match error.to_string().contains("question is missing") {
-        true => anyhow!("the control node is too old for this question: upgrade it"),
+        true => anyhow!("the control node is too old for this request: upgrade it"),
         false => error,
     };
-    let answer = ask(mesh, pop, about).await.map_err(plain)?;
+    let answer = query_pop(mesh, pop, about).await.map_err(plain)?;
     serde_json::from_str(&answer.document)
-        .with_context(|| format!("the answer of {pop} cannot be read"))
+        .with_context(|| format!("cannot parse the response from {pop}"))
 }
 
 /// The documents of the POPs that answered, and why the others did not.
@@ -62,7 +65,7 @@ pub(crate) struct Answers<T> {
     pub(crate) missing: Vec<serde_json::Value>,
 }
 
-/// Puts one question to all living POPs. It fails only if none answers.
+/// Queries all live POPs. Fails only if none responds.
 pub(crate) async fn gather<T: DeserializeOwned>(mesh: &Mesh, about: &About) -> Result<Answers<T>> {
     let all = each(&pops(mesh).await?, async |pop| read::<T>(mesh, pop, about.clone()).await).await;
     let is_answered = all.iter().any(|(_, reply)| reply.is_ok());

@@ -56,7 +56,7 @@ struct Takeovers {
 }
 
 #[derive(Deserialize)]
-struct Ended {
+struct AbortResponse {
     ended: u64,
 }
 
@@ -67,10 +67,10 @@ pub(crate) async fn run(command: Takeover, mesh: &Mesh, printer: &Printer) -> Re
     }
 }
 
-async fn ask(mesh: &Mesh, pop: &str) -> Result<Vec<PendingTakeovers>> {
-    let answer = survey::ask(mesh, pop, About::Takeovers(TakeoversQuestion {})).await?;
+async fn fetch_pending(mesh: &Mesh, pop: &str) -> Result<Vec<PendingTakeovers>> {
+    let answer = survey::query_pop(mesh, pop, About::Takeovers(TakeoversQuestion {})).await?;
     let reply: Takeovers = serde_json::from_str(&answer.document)
-        .with_context(|| format!("the answer of {pop} is no list of takeovers"))?;
+        .with_context(|| format!("cannot parse the list of takeovers from {pop}"))?;
     Ok(reply.takeovers)
 }
 
@@ -78,7 +78,9 @@ async fn ask(mesh: &Mesh, pop: &str) -> Result<Vec<PendingTakeovers>> {
 async fn list(mesh: &Mesh, printer: &Printer) -> Result<()> {
     let mut documents = Vec::new();
     let mut rows = Vec::new();
-    for (pop, reply) in survey::each(&pops(mesh).await?, async |pop| ask(mesh, pop).await).await {
+    for (pop, reply) in
+        survey::each(&pops(mesh).await?, async |pop| fetch_pending(mesh, pop).await).await
+    {
         match reply {
             Ok(found) => {
                 for PendingTakeovers { trunk, legs, seconds } in found {
@@ -113,9 +115,9 @@ async fn abort(args: Abort, mesh: &Mesh, printer: &Printer) -> Result<()> {
         match mesh.call(request, ask).await {
             Ok(reply) => {
                 let document = reply.answer.unwrap_or_default().document;
-                match serde_json::from_str::<Ended>(&document) {
+                match serde_json::from_str::<AbortResponse>(&document) {
                     Ok(reply) => ended += reply.ended,
-                    Err(_) => silent.push(format!("{pop_id}: does not say how many ended")),
+                    Err(_) => silent.push(format!("{pop_id}: cannot parse the response")),
                 }
             }
             Err(error) => silent.push(format!("{pop_id}: {error:#}")),

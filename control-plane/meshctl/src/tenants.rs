@@ -68,13 +68,25 @@ pub(crate) struct Put {
     /// Prefixes that its apps may call besides its own numbers: +49, or + for all; "" for none
     #[arg(long, value_delimiter = ',', value_name = "PREFIX,…")]
     pub(crate) destinations: Option<Vec<String>>,
-    /// Tags; replaces the current ones
-    #[arg(long, value_delimiter = ',', value_name = "KEY=VALUE,…", value_parser = tag)]
+    /// Tags, which replace the current ones; "" for none
+    #[arg(long, value_delimiter = ',', value_name = "KEY=VALUE,…", value_parser = tag_or_empty)]
     pub(crate) tag: Vec<Tag>,
     #[command(flatten)]
     pub(crate) expected: Expected,
     #[command(flatten)]
     pub(crate) write: Write,
+}
+
+/// Parses `""` as a tag without a key, which [`replace_tags`] drops.
+fn tag_or_empty(text: &str) -> Result<Tag, String> {
+    if text.is_empty() { Ok(Tag::default()) } else { tag(text) }
+}
+
+fn replace_tags(stored: Vec<Tag>, given: Vec<Tag>) -> Vec<Tag> {
+    if given.is_empty() {
+        return stored;
+    }
+    given.into_iter().filter(|tag| !tag.key.is_empty()).collect()
 }
 
 pub(crate) async fn run(command: Tenants, mesh: &Mesh, printer: &Printer) -> Result<()> {
@@ -115,7 +127,7 @@ async fn store(put: Put, base: Tenant, mesh: &Mesh) -> Result<Option<Tenant>> {
         end_user_type: put.end_user.map_or(base.end_user_type, |kind| EndUser::of(Some(kind))),
         max_numbers: put.max_numbers.unwrap_or(base.max_numbers),
         max_reserved: put.max_reserved.unwrap_or(base.max_reserved),
-        tags: if put.tag.is_empty() { base.tags } else { put.tag },
+        tags: replace_tags(base.tags, put.tag),
         ..<_>::default()
     };
     let options = options(&put.write);
@@ -135,7 +147,7 @@ pub(crate) async fn get(tenant: String, read: Read, mesh: &Mesh) -> Result<Optio
     Ok(mesh.call(request, ask).await?.tenant)
 }
 
-/// The stored grants with what was given; none if they are to stay.
+/// Returns the stored grants with the flags applied, or `None` if no flag changes them.
 async fn amend_grants(put: &Put, mesh: &Mesh) -> Result<Option<TenantGrants>> {
     if put.trunks.is_none() && put.destinations.is_none() {
         return Ok(None);
@@ -195,4 +207,23 @@ fn document(tenant: &Tenant) -> serde_json::Value {
         "tags": tag_map(tenant.tags.clone()), "etag": tenant.etag,
         "trunks": grants.trunk_ids, "destinations": grants.destinations,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::cli::{Cli, Command};
+
+    #[test]
+    fn set_keeps_replaces_or_clears_tags() {
+        for (flag, expected) in
+            [("--max-numbers=1", "old"), ("--tag=a=b,c", "a=b c"), ("--tag=", "")]
+        {
+            let cli = Cli::try_parse_from(["meshctl", "tenants", "set", "acme", flag]).unwrap();
+            let Command::Tenants(Tenants::Set(set)) = cli.command else { panic!("{flag}") };
+            assert_eq!(tags(&replace_tags(vec![tag("old").unwrap()], set.tag)), expected);
+        }
+    }
 }

@@ -40,5 +40,5 @@ fn bytes(path: &Path) -> io::Result<Vec<u8>> {
 /// The value of `--encoding`.
 pub(crate) fn encoding(label: &str) -> Result<&'static Encoding, String> {
     Encoding::for_label_no_replacement(label.as_bytes())
-        .ok_or_else(|| format!("{label:?} is no encoding like windows-1250, shift_jis or gbk"))
+        .ok_or_else(|| format!("{label:?} is not an encoding like windows-1250, shift_jis or gbk"))
 }

@@ -54,11 +54,11 @@ fn duration_ms(text: &str) -> Result<u64, String> {
         'm' => 60,
         'h' => 3_600,
         'd' => 86_400,
-        _ => return Err("write a number and s, m, h or d".into()),
+        _ => return Err("expected a number followed by s, m, h or d".into()),
     };
     let number = text.trim_end_matches(unit).parse::<u64>();
-    let number = number.map_err(|_| "write a number and s, m, h or d".to_owned())?;
-    number.checked_mul(seconds * 1_000).ok_or_else(|| "that is too long".into())
+    let number = number.map_err(|_| "expected a number followed by s, m, h or d".to_owned())?;
+    number.checked_mul(seconds * 1_000).ok_or_else(|| "the duration is too long".into())
 }
 
 pub(crate) async fn run(command: Tokens, mesh: &Mesh, printer: &Printer) -> Result<()> {
@@ -67,7 +67,7 @@ pub(crate) async fn run(command: Tokens, mesh: &Mesh, printer: &Printer) -> Resu
             let (kind, name) = match (pop, control) {
                 (Some(pop), _) => ("pop", pop),
                 (None, Some(node)) => ("control", node.to_string()),
-                (None, None) => bail!("name a --pop or a --control node"),
+                (None, None) => bail!("specify --pop or --control"),
             };
             let request = CreateTokenRequest {
                 options: options(&write),
@@ -92,7 +92,7 @@ pub(crate) async fn run(command: Tokens, mesh: &Mesh, printer: &Printer) -> Resu
     }
 }
 
-/// The secret is made here and goes into the token's text; the mesh learns its hash.
+/// The secret is generated locally and embedded in the token; only its hash is sent.
 async fn create(request: CreateTokenRequest, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let secret = random()?;
     let placeholder = Token::new("x", &[0; 32], vec!["x".into()], secret)?;
@@ -130,7 +130,7 @@ async fn create(request: CreateTokenRequest, mesh: &Mesh, printer: &Printer) -> 
 pub(crate) fn random() -> Result<[u8; 32]> {
     let mut bytes = [0; 32];
     let source = rustls::crypto::aws_lc_rs::default_provider().secure_random;
-    source.fill(&mut bytes).ok().context("the system gives no random bytes")?;
+    source.fill(&mut bytes).ok().context("the system's random number generator failed")?;
     Ok(bytes)
 }
 

@@ -71,14 +71,14 @@ impl Message {
     fn words(&self) -> String {
         let Self { pop, step, transport, bytes, .. } = self;
         let time = jiff::Timestamp::from_nanosecond(step.unix_ns.into()).unwrap_or_default();
-        let way = if step.sent { "->" } else { "<-" };
+        let arrow = if step.sent { "->" } else { "<-" };
         let peer = step.peer.as_deref().unwrap_or("?");
         let call = self.call_id.as_ref().unwrap_or(&self.sip_call_id);
         let text =
             self.text.as_ref().map_or(String::new(), |text| format!("\n{}\n", text.trim_end()));
         let what = step.words();
         format!(
-            "{time:.3} {pop} {way} {transport}:{peer}  {what:16} {bytes:5} B  {call}{}",
+            "{time:.3} {pop} {arrow} {transport}:{peer}  {what:16} {bytes:5} B  {call}{}",
             text.replace('\r', "")
         )
     }
@@ -99,13 +99,16 @@ impl Reader {
         (self, page)
     }
 
-    fn turn(&mut self, page: &Page) {
+    fn advance(&mut self, page: &Page) {
         let pop = &self.pop;
         match self.dropped.replace(page.dropped) {
             None => note(&format!("tracing {} at {pop}", self.about.trunk_id)),
             Some(_) if page.new => note(&format!("the trace at {pop} had a gap")),
             Some(before) if page.dropped > before => {
-                note(&format!("{} messages at {pop} came too fast", page.dropped - before));
+                note(&format!(
+                    "{} messages at {pop} were skipped because they arrived too fast",
+                    page.dropped - before
+                ));
             }
             Some(_) => {}
         }
@@ -143,10 +146,10 @@ pub(crate) async fn run(
         let page = match page {
             Ok(page) => page,
             Err(error) => {
-                let is_news = failing.insert(reader.pop.clone());
+                let is_new_failure = failing.insert(reader.pop.clone());
                 if failing.len() == pops.len() {
                     return Err(error);
-                } else if is_news {
+                } else if is_new_failure {
                     note(&format!("{} is missing: {error:#}", reader.pop));
                 }
                 readers.push(reader.read(mesh, RETRY));
@@ -154,7 +157,7 @@ pub(crate) async fn run(
             }
         };
         failing.remove(&reader.pop);
-        reader.turn(&page);
+        reader.advance(&page);
         for mut message in page.messages {
             message.pop.clone_from(&reader.pop);
             shown += 1;

@@ -49,8 +49,8 @@ pub(crate) async fn run(test: TestTrunk, mesh: &Mesh, printer: &Printer) -> Resu
         let response = mesh.call(request.clone(), ask).await?;
         request.pop_id = response.pop_id;
         let answer = response.answer.unwrap_or_default();
-        let document: Value =
-            serde_json::from_str(&answer.document).context("the POP's answer is no JSON")?;
+        let document: Value = serde_json::from_str(&answer.document)
+            .context("the POP's response is not valid JSON")?;
         match document.get("state").and_then(Value::as_str) {
             Some("done") => {
                 printer.done(&document, &answer.words)?;
@@ -66,7 +66,8 @@ pub(crate) async fn run(test: TestTrunk, mesh: &Mesh, printer: &Printer) -> Resu
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    let what = if request.begun { "end the test" } else { "learn the trunk as it is now" };
+    let what =
+        if request.begun { "finish the test" } else { "receive the trunk's latest settings" };
     bail!("POP {} did not {what} in time: see `meshctl pops` and its log", request.pop_id)
 }
 

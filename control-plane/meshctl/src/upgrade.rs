@@ -18,7 +18,7 @@ use crate::table::Printer;
 use crate::values::duration_ms;
 use crate::{pops, status, survey};
 
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Args)]
 pub(crate) struct Upgrade {
@@ -81,7 +81,7 @@ pub(crate) async fn run(order: &Upgrade, mesh: &Mesh, printer: &Printer) -> Resu
     // One endpoint is enough to begin with, but it is going to be restarted too.
     let members = status::survey(mesh).await?.nodes.into_iter().map(|node| node.address);
     let mesh = &mesh.at(&members.collect::<Vec<_>>())?;
-    let steps = order.plan(&look(mesh).await?)?;
+    let steps = order.plan(&fetch_nodes(mesh).await?)?;
     let document = json!({ "to": order.to, "steps": steps, "dry_run": order.dry_run });
     if order.dry_run {
         let row = |step: &Step| vec![step.node.clone(), step.from.clone(), step.command.clone()];
@@ -118,7 +118,7 @@ impl Upgrade {
             let is_plain = word.chars().all(|c| c.is_ascii_alphanumeric() || ".:-_".contains(c));
             ensure!(
                 is_plain && !word.starts_with('-'),
-                "{name:?} announces {word:?}, which is no host name: --skip it"
+                "{name:?} advertises {word:?}, which is not a host name: --skip it"
             );
         }
         let units = if node.role < Role::Pop { "control-signer control-plane" } else { "pop-node" };
@@ -134,16 +134,16 @@ impl Upgrade {
             ensure!(node.is_up, "{name} does not answer: bring it back, or add --skip {name}");
             ensure!(
                 !node.is_draining,
-                "{name} is drained: type `meshctl pops uncordon {name}`, or add --skip {name}"
+                "{name} is drained: run `meshctl pops uncordon {name}`, or add --skip {name}"
             );
         }
         Ok(())
     }
 
     async fn take(&self, step: &Step, mesh: &Mesh) -> Result<()> {
-        let may_go_on =
+        let is_available =
             |node: &Node| !node.lags || node.name == step.node || self.skip.contains(&node.name);
-        let all = self.wait(mesh, &|all| all.iter().all(may_go_on)).await;
+        let all = self.wait(mesh, &|all| all.iter().all(is_available)).await;
         let all =
             all.context("a POP cannot keep up, or no control node answers: see `meshctl health`")?;
         self.check_whole(&all)?;
@@ -155,23 +155,25 @@ impl Upgrade {
             return self.restart(step, node, revision, mesh).await;
         }
         if let Err(why) = pops::empty(name, self.wait_at_most, mesh).await {
-            let unsure = || {
+            let drain_warning = || {
                 format!(
                     "{name} was not restarted ({why:#}), and may stay drained until `meshctl pops uncordon {name}`"
                 )
             };
-            pops::end_drain(name, node.is_cordoned, mesh).await.with_context(unsure)?;
-            return Err(why
-                .context(format!("{name} was not restarted, and its drain was ended after this")));
+            pops::end_drain(name, node.is_cordoned, mesh).await.with_context(drain_warning)?;
+            return Err(
+                why.context(format!("{name} was not restarted, and its drain was cancelled"))
+            );
         }
         let stays = || format!("{name} stays drained until `meshctl pops uncordon {name}`");
         self.restart(step, node, revision, mesh).await.with_context(stays)?;
         let revision = pops::end_drain(name, node.is_cordoned, mesh).await.with_context(stays)?;
-        // The next POP moves its calls here only once it knows that it may.
-        let knows = |node: &Node| node.revision >= revision || self.skip.contains(&node.name);
-        self.wait(mesh, &|all| all.iter().all(knows))
+        // The next POP can move its calls here only after it has seen that the drain ended.
+        let has_revision =
+            |node: &Node| node.revision >= revision || self.skip.contains(&node.name);
+        self.wait(mesh, &|all| all.iter().all(has_revision))
             .await
-            .context("not all nodes follow the mesh")
+            .context("not all nodes have caught up with the control plane")
             .map(drop)
     }
 
@@ -180,7 +182,7 @@ impl Upgrade {
         let status = Command::new("sh").args(["-c", command]).stdout(stderr()).status()?;
         ensure!(
             status.success(),
-            "`{command}` failed ({status}): mend that, or give another --restart"
+            "`{command}` failed ({status}): fix the cause, or use a different --restart"
         );
         let is_back = |node: &Node| {
             node.is_up
@@ -197,8 +199,8 @@ impl Upgrade {
         let to = &self.to;
         ensure!(
             version == to,
-            "{name} runs {version}, not {to}: install {to} on {}, and see with `systemctl cat` that its \
-             unit starts that program",
+            "{name} runs {version}, not {to}: install {to} on {}, and check with `systemctl cat` \
+             that its unit starts that binary",
             old.host
         );
         Ok(())
@@ -209,11 +211,11 @@ impl Upgrade {
         let timeout = Duration::from_millis(self.wait_at_most);
         loop {
             // A mesh of one control node cannot answer while that restarts.
-            if let Some(all) = look(mesh).await.ok().filter(|all| is_ready(all)) {
+            if let Some(all) = fetch_nodes(mesh).await.ok().filter(|all| is_ready(all)) {
                 return Ok(all);
             }
             ensure!(began.elapsed() < timeout, "waited for {timeout:?}");
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -225,19 +227,19 @@ fn find<'a>(all: &'a [Node], name: &str) -> Result<&'a Node> {
     })
 }
 
-/// A mesh of fewer than three voters cannot do better than to have all of them up.
+/// With fewer than three voters, any restart loses the quorum, so require only that all are up.
 fn check_majority(all: &[Node]) -> Result<()> {
     let voters = all.iter().filter(|node| node.role < Role::Pop && !node.is_learner);
     let up = voters.clone().filter(|node| node.is_up).count();
     let count = voters.count();
     ensure!(
         up == count || up > count / 2 + 1,
-        "only {up} of {count} control nodes answer, so a restart would cost the majority: bring one back"
+        "only {up} of {count} control nodes answer, so a restart would lose the quorum: bring one back"
     );
     Ok(())
 }
 
-async fn look(mesh: &Mesh) -> Result<Vec<Node>> {
+async fn fetch_nodes(mesh: &Mesh) -> Result<Vec<Node>> {
     let mut all: Vec<Node> =
         status::survey(mesh).await?.nodes.into_iter().map(control_node).collect();
     let members = survey::members(mesh).await?;
@@ -347,7 +349,7 @@ mod tests {
         for host in ["a;id", "$(id)", "a b", "-v", "{name}"] {
             let mut all = mesh();
             all[0].host = host.into();
-            assert!(plan("", &all).contains("no host name"), "{host}");
+            assert!(plan("", &all).contains("not a host name"), "{host}");
         }
     }
 }

@@ -12,7 +12,7 @@ use time::format_description::well_known::Rfc3339;
 
 /// "90s", "30m", "12h", "45d", as milliseconds.
 pub(crate) fn duration_ms(text: &str) -> Result<u64, String> {
-    let wrong = || format!("{text:?} is no duration like 90s, 30m, 12h or 45d");
+    let wrong = || format!("{text:?} is not a duration like 90s, 30m, 12h or 45d");
     let split = text.find(|c: char| !c.is_ascii_digit()).ok_or_else(wrong)?;
     let (count, unit) = text.split_at(split);
     let count: u64 = count.parse().map_err(|_| wrong())?;
@@ -33,7 +33,7 @@ pub(crate) fn moment_ms(text: &str) -> Result<u64, String> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         return Ok(unix_ms(now).saturating_add(duration_ms(ahead)?));
     }
-    let wrong = |_| format!("{text:?} is neither a moment like 2027-01-31T10:00:00Z nor like +3d");
+    let wrong = |_| format!("{text:?} is not a time like 2027-01-31T10:00:00Z or +3d");
     let moment = OffsetDateTime::parse(text, &Rfc3339).map_err(wrong)?;
     u64::try_from(moment.unix_timestamp_nanos() / 1_000_000)
         .map_err(|_| format!("{text:?} is before 1970"))
@@ -43,7 +43,7 @@ fn unix_ms(since: Duration) -> u64 {
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// A log time for people; a dash for none.
+/// Formats a log timestamp, or a dash for 0.
 pub(crate) fn moment(unix_ms: u64) -> String {
     exact_moment(unix_ms - unix_ms % 1_000)
 }
@@ -60,7 +60,7 @@ pub(crate) fn exact_moment(unix_ms: u64) -> String {
 pub(crate) fn tag(text: &str) -> Result<Tag, String> {
     let (key, value) = text.split_once('=').unwrap_or((text, ""));
     if key.is_empty() {
-        return Err(format!("{text:?} is no tag like customer=4711"));
+        return Err(format!("{text:?} is not a tag like customer=4711"));
     }
     Ok(Tag { key: key.into(), value: value.into() })
 }
@@ -82,13 +82,13 @@ macro_rules! words {
         pub(crate) enum $name { $(#[value(name = $word)] $variant),* }
 
         impl $name {
-            /// As the API has it.
+            /// Returns the API's enum value.
             pub(crate) fn of(given: Option<Self>) -> i32 {
                 given.map_or($of::Unspecified, |one| match one { $(Self::$variant => $of::$variant),* })
                     .into()
             }
 
-            /// As it is shown.
+            /// Returns the display name.
             pub(crate) fn word(of: i32) -> &'static str {
                 match $of::try_from(of) {
                     $(Ok($of::$variant) => $word,)*
@@ -106,7 +106,7 @@ words! {
 }
 
 words! {
-    /// Where a number is in its life.
+    /// A number's lifecycle state.
     State for NumberState, "unknown":
     Active = "active", Available = "available", Blocked = "blocked",
     Decommissioned = "decommissioned", Pending = "pending", PortedOut = "ported-out",
@@ -115,13 +115,13 @@ words! {
 }
 
 words! {
-    /// Whom a country's requirements are about.
+    /// The kind of end user that a country's requirements apply to.
     EndUser for EndUserType, "-":
     Individual = "individual", Business = "business",
 }
 
 words! {
-    /// How far a port order is.
+    /// The state of a port order.
     PortStateWord for PortState, "unknown":
     Draft = "draft", Submitted = "submitted", Exception = "exception",
     FocConfirmed = "foc-confirmed", Completed = "completed", Cancelled = "cancelled",
@@ -149,24 +149,24 @@ words! {
 }
 
 words! {
-    /// How a compliance record stands.
+    /// The review status of a compliance record.
     Status for ComplianceStatus, "-":
     Draft = "draft", Submitted = "submitted", Approved = "approved", Rejected = "rejected",
     Expired = "expired",
 }
 
 impl Type {
-    /// A word of a file.
+    /// Parses a number type from a file.
     pub(crate) fn parse(word: &str) -> Result<i32, String> {
         let word = word.replace(['_', ' '], "-");
         let found = <Self as ValueEnum>::from_str(&word, true);
         found
             .map(|one| Self::of(Some(one)))
-            .map_err(|_| format!("type {word:?} is none of local, national, mobile, toll-free"))
+            .map_err(|_| format!("type {word:?} must be local, national, mobile or toll-free"))
     }
 }
 
-/// Which part of the inventory.
+/// Selects a part of the inventory.
 #[derive(Args, Clone, Default)]
 pub(crate) struct Filter {
     /// Number pool
@@ -283,7 +283,7 @@ impl Read {
     }
 }
 
-/// How much of a list.
+/// Limits the length of a list.
 #[derive(Args, Clone, Copy)]
 pub(crate) struct Pages {
     /// Maximum number of entries
@@ -295,12 +295,12 @@ pub(crate) struct Pages {
 }
 
 impl Pages {
-    /// Entries wanted in all.
+    /// Returns the total number of entries to fetch.
     pub(crate) fn limit(self) -> usize {
         if self.all { usize::MAX } else { self.limit }
     }
 
-    /// The size of the next page, when `have` are there.
+    /// Returns the size of the next page, after `have` entries have been fetched.
     pub(crate) fn next(self, have: usize, most: u32) -> u32 {
         u32::try_from(self.limit().saturating_sub(have)).unwrap_or(most).min(most)
     }

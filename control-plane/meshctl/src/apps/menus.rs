@@ -87,5 +87,5 @@ fn read(file: &Path) -> Result<Menu> {
 
 async fn fetch(name: &str, mesh: &Mesh) -> Result<Menu> {
     let app = store::fetch(name, false, mesh).await?.app.unwrap_or_default();
-    app.menu.with_context(|| format!("app {name} is no menu: see `meshctl apps get {name}`"))
+    app.menu.with_context(|| format!("app {name} is not a menu: see `meshctl apps get {name}`"))
 }

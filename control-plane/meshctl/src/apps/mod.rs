@@ -109,7 +109,7 @@ async fn print_secret(args: &Secret, mesh: &Mesh, printer: &Printer) -> Result<(
     let mut app = store::fetch(&args.name, true, mesh).await?.app.unwrap_or_default();
     let stored = app.secrets.len();
     if args.switch {
-        ensure!(stored > 1, "app {} has no next secret: make it with --next", args.name);
+        ensure!(stored > 1, "app {} has no next secret: create one with --next", args.name);
         app.secrets.remove(0);
     } else if args.next && stored == 1 {
         app.secrets.push(store::make_secret()?);

@@ -45,7 +45,7 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// The stored app, or a new one, with what was given.
+    /// Returns the stored app, or a new one, with the flags applied.
     pub(super) async fn amend(&self, mesh: &Mesh) -> Result<App> {
         let mut app = match fetch(&self.name, false, mesh).await {
             Err(error)
@@ -83,7 +83,9 @@ impl Settings {
         let is_new_program = app.etag == "0" && app.menu.is_none();
         let revision = put(app, &self.write, mesh).await?;
         if is_new_program {
-            printer.hint(&format!("`meshctl apps secret {name}` prints what signs its requests"));
+            printer.hint(&format!(
+                "`meshctl apps secret {name}` prints the secret that signs its webhooks"
+            ));
         }
         let sentence = format!("app/{name} stored at revision {revision}");
         printer.done(&json!({ "app": document, "revision": revision }), &sentence)

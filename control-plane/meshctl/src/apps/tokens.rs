@@ -98,7 +98,7 @@ async fn create(args: Create, mesh: &Mesh, printer: &Printer) -> Result<()> {
             tenant => format!("tenant-service --tenant {tenant}"),
         };
         note(&format!(
-            "no role allows this token anything yet: meshctl roles bind {} {role}",
+            "this token has no permissions yet; grant a role with: meshctl roles bind {} {role}",
             token.principal
         ));
     }

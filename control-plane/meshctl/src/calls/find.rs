@@ -150,7 +150,7 @@ fn parse_time(text: &str, now: Timestamp) -> Option<Timestamp> {
     let today = TimeZone::UTC.to_datetime(now).date();
     let in_utc = || TimeZone::UTC.to_timestamp(today.to_datetime(text.parse::<Time>().ok()?)).ok();
     let at = format!("{today}T{text}").parse().ok().or_else(in_utc)?;
-    // In another zone it may be yesterday still, or tomorrow already.
+    // In another time zone, the date may differ by a day.
     let days = (now.as_second() - at.as_second()).div_euclid(86_400);
     at.checked_add(SignedDuration::from_hours(24 * days)).ok()
 }
@@ -184,11 +184,13 @@ pub(super) async fn run(find: Find, mesh: &Mesh, printer: &Printer) -> Result<()
         {
             return Err(error);
         }
-        bail!("no such call is known; if it got no answer at all, see `meshctl trunks unknown`");
+        bail!(
+            "no such call was found; if the caller got no SIP response, see `meshctl trunks unknown`"
+        );
     }
     if let Some(more) = calls.len().checked_sub(find.limit as usize) {
         calls.drain(..more);
-        printer.hint("there may be older ones: narrow the search, or raise --limit");
+        printer.hint("there may be older calls: narrow the search, or raise --limit");
     }
     let rows: Vec<_> = calls.iter().filter_map(|legs| to_row(legs)).collect();
     let calls: Vec<_> = calls

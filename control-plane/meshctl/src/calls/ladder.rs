@@ -9,13 +9,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::find::{Leg, SearchResult, search};
-use super::sound::Sound;
+use super::quality::CallQuality;
 use crate::connect::Mesh;
 use crate::survey;
 use crate::table::Printer;
 
 const ARROW_WIDTH: usize = 26;
-/// An id also finds the calls that became a part of that one.
+/// A search by id also returns the calls that were merged into it.
 const PARTS_MAX: u32 = 16;
 
 /// One SIP message.
@@ -37,13 +37,13 @@ impl Step {
     }
 }
 
-struct Rung {
+struct LadderRow {
     unix_ns: u64,
     /// The cells from the caller to the callee.
     cells: [String; 5],
 }
 
-impl Rung {
+impl LadderRow {
     fn new(unix_ns: u64, leg: &Leg, peer: String, what: String) -> Self {
         let mut cells = [peer, what, leg.pop.clone(), String::new(), String::new()];
         if leg.direction == "out" {
@@ -58,7 +58,7 @@ fn parse_id(text: &str) -> Option<String> {
     CallId::parse(text.strip_prefix("CA").unwrap_or(text)).map(|id| id.to_string())
 }
 
-async fn ask(mesh: &Mesh, text: &str) -> Result<SearchResult> {
+async fn search_with_messages(mesh: &Mesh, text: &str) -> Result<SearchResult> {
     let limit = if parse_id(text).is_some() { PARTS_MAX } else { 2 };
     search(mesh, LegsQuestion { text: text.into(), limit, with_steps: true, ..<_>::default() })
         .await
@@ -80,23 +80,23 @@ fn unknown(wanted: &str) -> &'static str {
         && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
         && digits.bytes().any(|digit| digit.is_ascii_alphabetic());
     if is_part {
-        "no such call is known: an id has 32 digits, and `meshctl calls find` shows them all"
+        "no such call was found: a call id has 32 digits; see `meshctl calls find`"
     } else {
-        "no such call is known: see `meshctl calls find`"
+        "no such call was found: see `meshctl calls find`"
     }
 }
 
 pub(super) async fn run(wanted: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let mut found = ask(mesh, wanted).await?;
+    let mut found = search_with_messages(mesh, wanted).await?;
     let id = choose(&found.calls, wanted).with_context(|| unknown(wanted))?;
     // Only one POP knows a SIP Call-ID.
     if id != wanted {
-        found = ask(mesh, &id).await?;
+        found = search_with_messages(mesh, &id).await?;
     }
     let mut legs: Vec<Leg> = found.calls.into_iter().flatten().collect();
     let joined: BTreeSet<String> = legs.iter().flat_map(|leg| leg.joined.clone()).collect();
     for call in joined.iter().filter(|call| **call != id) {
-        let more = ask(mesh, call).await?.calls.into_iter().flatten();
+        let more = search_with_messages(mesh, call).await?.calls.into_iter().flatten();
         let known: BTreeSet<String> = legs.iter().map(|leg| leg.call().to_owned()).collect();
         legs.extend(more.filter(|leg| !known.contains(leg.call()) && !leg.steps.is_empty()));
     }
@@ -119,9 +119,10 @@ pub(super) async fn run(wanted: &str, mesh: &Mesh, printer: &Printer) -> Result<
 }
 
 /// A POP that handed a call over still reports its messages; one that died does not.
-fn has_lost_its_start(leg: &Leg, legs: &[Leg]) -> bool {
-    let tells = |pop: &String| legs.iter().any(|one| one.pop == *pop && !one.steps.is_empty());
-    leg.moved_from.as_ref().is_some_and(|pop| !tells(pop))
+fn lacks_early_messages(leg: &Leg, legs: &[Leg]) -> bool {
+    let has_messages =
+        |pop: &String| legs.iter().any(|one| one.pop == *pop && !one.steps.is_empty());
+    leg.moved_from.as_ref().is_some_and(|pop| !has_messages(pop))
 }
 
 fn started_ns(leg: &Leg) -> Option<u64> {
@@ -131,7 +132,7 @@ fn started_ns(leg: &Leg) -> Option<u64> {
 fn describe(leg: &Leg, legs: &[Leg]) -> String {
     let mut parts = vec![leg.state(), format!("Call-ID {}", leg.sip_call_id.escape_debug())];
     parts.extend(leg.moved_from.iter().map(|pop| format!("moved here from {pop}")));
-    if has_lost_its_start(leg, legs) {
+    if lacks_early_messages(leg, legs) {
         parts.push("earlier messages were lost with that POP".into());
     }
     if leg.omitted > 0 {
@@ -143,7 +144,7 @@ fn describe(leg: &Leg, legs: &[Leg]) -> String {
     format!("{:3} {}: {}\n", leg.direction, leg.place(), parts.join("; "))
 }
 
-fn to_rows(legs: &[Leg], sounds: &[Sound]) -> Vec<Vec<String>> {
+fn to_rows(legs: &[Leg], sounds: &[CallQuality]) -> Vec<Vec<String>> {
     let mut rungs = Vec::new();
     for leg in legs {
         let mut seen = BTreeSet::new();
@@ -154,7 +155,12 @@ fn to_rows(legs: &[Leg], sounds: &[Sound]) -> Vec<Vec<String>> {
                 true => format!("{words:-^ARROW_WIDTH$}>"),
                 false => format!("<{words:-^ARROW_WIDTH$}"),
             };
-            rungs.push(Rung::new(step.unix_ns, leg, step.peer.clone().unwrap_or_default(), arrow));
+            rungs.push(LadderRow::new(
+                step.unix_ns,
+                leg,
+                step.peer.clone().unwrap_or_default(),
+                arrow,
+            ));
         }
     }
     for sound in sounds {
@@ -162,7 +168,7 @@ fn to_rows(legs: &[Leg], sounds: &[Sound]) -> Vec<Vec<String>> {
             let leg = legs.iter().find(|leg| leg.pop == sound.pop && leg.direction == direction);
             let Some(leg) = leg else { continue };
             for (unix_ns, words) in sound.changes(direction) {
-                rungs.push(Rung::new(
+                rungs.push(LadderRow::new(
                     unix_ns,
                     leg,
                     String::new(),
@@ -172,9 +178,9 @@ fn to_rows(legs: &[Leg], sounds: &[Sound]) -> Vec<Vec<String>> {
         }
     }
     rungs.sort_by_key(|rung| rung.unix_ns);
-    let starts = legs.iter().filter(|leg| has_lost_its_start(leg, legs)).filter_map(started_ns);
+    let starts = legs.iter().filter(|leg| lacks_early_messages(leg, legs)).filter_map(started_ns);
     let first = starts.chain(rungs.first().map(|rung| rung.unix_ns)).min().unwrap_or(0);
-    let to_row = |rung: Rung| {
+    let to_row = |rung: LadderRow| {
         let seconds = format!("{:7.3}", (rung.unix_ns - first) as f64 / 1e9);
         [seconds].into_iter().chain(rung.cells).collect()
     };

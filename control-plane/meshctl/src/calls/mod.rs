@@ -3,7 +3,7 @@
 mod find;
 mod ladder;
 mod programs;
-mod sound;
+mod quality;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,8 +15,8 @@ use proto::control::pop_question::About;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use self::programs::{Loss, Program, Programs, living_nodes};
-use self::sound::Sound;
+use self::programs::{Loss, Program, Programs, live_nodes};
+use self::quality::CallQuality;
 use crate::connect::Mesh;
 use crate::survey::{self, pops};
 use crate::table::{Printer, or_dash};
@@ -86,7 +86,7 @@ struct Half {
     age_seconds: f64,
     mos: Option<f64>,
     guardians: Vec<Guardian>,
-    /// Why it is still at a POP that is drained.
+    /// Why the call is still on a draining POP.
     obstacle: Option<String>,
     program: Option<Program>,
 }
@@ -122,7 +122,7 @@ enum Impact {
 struct Calls {
     calls: Vec<Half>,
     /// Present only when one call was requested; older POPs do not report it.
-    sound: Option<Sound>,
+    sound: Option<CallQuality>,
     next_page_token: Option<String>,
 }
 
@@ -130,7 +130,7 @@ struct Calls {
 #[derive(Default)]
 struct CallSurvey {
     halves: Vec<Half>,
-    sounds: Vec<Sound>,
+    sounds: Vec<CallQuality>,
     missing: Vec<Missing>,
 }
 
@@ -150,37 +150,38 @@ impl Missing {
 /// Returns the POP that takes over a half. If the other half's POP is lost too, the standbys after it have
 /// both halves.
 fn successor<'a>(half: &'a Half, lost: &BTreeSet<&str>) -> Option<&'a Guardian> {
-    let lives = |guardian: &&Guardian| !lost.contains(guardian.pop.as_str());
-    let is_lost_peer = |one: &Guardian| Some(&one.pop) == half.peer.as_ref() && !lives(&one);
+    let is_alive = |guardian: &&Guardian| !lost.contains(guardian.pop.as_str());
+    let is_lost_peer = |one: &Guardian| Some(&one.pop) == half.peer.as_ref() && !is_alive(&one);
     let after = half.guardians.iter().position(is_lost_peer).unwrap_or(0);
-    half.guardians.iter().skip(after).chain(&half.guardians).find(lives)
+    half.guardians.iter().skip(after).chain(&half.guardians).find(is_alive)
 }
 
 /// Returns what the loss of these POPs does to the call with these halves.
 fn impact(halves: &[&Half], lost: &BTreeSet<&str>) -> Impact {
-    let is_untold = |pop: &str| lost.contains(pop) && halves.iter().all(|half| half.pop != pop);
-    let untold = halves.iter().any(|half| half.peer.as_deref().is_some_and(is_untold));
+    let is_unreported = |pop: &str| lost.contains(pop) && halves.iter().all(|half| half.pop != pop);
+    let has_unreported_half =
+        halves.iter().any(|half| half.peer.as_deref().is_some_and(is_unreported));
     let mut touched = halves.iter().filter(|half| lost.contains(half.pop.as_str())).peekable();
-    if touched.peek().is_none() && !untold {
+    if touched.peek().is_none() && !has_unreported_half {
         return Impact::Untouched;
     }
     if halves.iter().any(|half| half.phase == "setting_up") {
         return Impact::SettingUp;
     }
-    let mut doubted = BTreeSet::new();
+    let mut unconfirmed = BTreeSet::new();
     for half in touched {
         match successor(half, lost) {
             Some(Guardian { fresh: true, accepted: Some(true), .. }) => {}
             Some(Guardian { fresh: true, accepted: None, pop, .. }) => {
-                _ = doubted.insert(pop.clone())
+                _ = unconfirmed.insert(pop.clone())
             }
             _ => return Impact::Lost,
         }
     }
-    match (untold, doubted.is_empty()) {
+    match (has_unreported_half, unconfirmed.is_empty()) {
         (true, _) => Impact::Unknown,
         (false, true) => Impact::Survives,
-        (false, false) => Impact::OnlyIf(doubted),
+        (false, false) => Impact::OnlyIf(unconfirmed),
     }
 }
 
@@ -221,7 +222,7 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
         bail!("there is no live POP in {what}: see `meshctl pops list`");
     }
     let CallSurvey { halves, missing, .. } = all(mesh, &pops, "").await;
-    let nodes = living_nodes(mesh).await?;
+    let nodes = live_nodes(mesh).await?;
     let loss = Loss::new(lost.iter().map(String::as_str).collect(), region.as_deref(), &nodes);
     let calls = by_call(&halves);
     let mut tally = Tally::default();
@@ -261,7 +262,7 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
     Ok(())
 }
 
-/// Calls by their fate.
+/// Calls counted by outcome.
 #[derive(Default)]
 struct Tally<'a> {
     untouched: usize,
@@ -303,15 +304,15 @@ fn by_call(halves: &[Half]) -> BTreeMap<&str, Vec<&Half>> {
 }
 
 /// The calls of one POP, oldest first, page after page.
-async fn ask(mesh: &Mesh, pop: &str, call: &str) -> Result<CallSurvey> {
+async fn fetch_calls(mesh: &Mesh, pop: &str, call: &str) -> Result<CallSurvey> {
     let mut known = CallSurvey::default();
     let mut next = Some(String::new());
     while let Some(after) = next {
         let about =
             CallsQuestion { call_id: call.to_owned(), page_size: PAGE, page_token: after.clone() };
-        let answer = survey::ask(mesh, pop, About::Calls(about)).await?;
+        let answer = survey::query_pop(mesh, pop, About::Calls(about)).await?;
         let reply: Calls = serde_json::from_str(&answer.document)
-            .with_context(|| format!("the answer of {pop} is no list of calls"))?;
+            .with_context(|| format!("cannot parse the list of calls from {pop}"))?;
         // An older control node drops the page token, so all calls are returned again.
         known.halves.extend(reply.calls.into_iter().filter(|half| half.call_id > after));
         known.sounds.extend(reply.sound);
@@ -325,7 +326,7 @@ async fn ask(mesh: &Mesh, pop: &str, call: &str) -> Result<CallSurvey> {
 
 async fn all(mesh: &Mesh, pops: &[(String, String)], call: &str) -> CallSurvey {
     let mut known = CallSurvey::default();
-    for (pop, reply) in survey::each(pops, async |pop| ask(mesh, pop, call).await).await {
+    for (pop, reply) in survey::each(pops, async |pop| fetch_calls(mesh, pop, call).await).await {
         match reply {
             Ok(reply) => {
                 known.halves.extend(reply.halves);
@@ -340,7 +341,7 @@ async fn all(mesh: &Mesh, pops: &[(String, String)], call: &str) -> CallSurvey {
 /// Returns why calls remain on a draining POP: one line per reason and trunk.
 pub(crate) async fn obstacles(mesh: &Mesh, pop: &str) -> Result<Vec<String>> {
     let mut kinds: BTreeMap<_, (usize, String)> = BTreeMap::new();
-    for half in ask(mesh, pop, "").await?.halves {
+    for half in fetch_calls(mesh, pop, "").await?.halves {
         let Some(why) = half.obstacle else { continue };
         // The trunk at the other POP of a call has no part in the move.
         let out = half.trunk_out.filter(|_| half.role != "ingress");
@@ -380,7 +381,7 @@ fn capsules(half: &Half) -> String {
 
 async fn list(pop: Option<String>, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let CallSurvey { halves, missing, .. } = match pop {
-        Some(pop) => ask(mesh, &pop, "").await?,
+        Some(pop) => fetch_calls(mesh, &pop, "").await?,
         None => all(mesh, &pops(mesh).await?, "").await,
     };
     let row = |half: &Half| {
@@ -424,9 +425,9 @@ async fn show(call: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let gaps: Vec<String> = missing.iter().map(Missing::words).collect();
     if halves.is_empty() && sounds.is_empty() {
         if !gaps.is_empty() {
-            bail!("no POP that answers knows a call {call:?}. {}", gaps.join(" "));
+            bail!("call {call:?} was not found on the POPs that responded. {}", gaps.join(" "));
         }
-        bail!("no living POP knows a call {call:?}: it ended long ago, or the id is another one's");
+        bail!("call {call:?} was not found: it ended too long ago, or the id is wrong");
     }
     let halves: Vec<&Half> = halves.iter().collect();
     let mut words = Vec::new();
@@ -445,7 +446,7 @@ async fn show(call: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
         words.extend(half.obstacle.iter().map(|why| format!("It cannot move: {why}")));
     }
     let voters = voters(mesh).await?;
-    let nodes = living_nodes(mesh).await?;
+    let nodes = live_nodes(mesh).await?;
     let mut losses = Vec::new();
     let of_pop = |pop| Loss::new(BTreeSet::from([pop]), None, &nodes);
     let at: BTreeSet<&str> = halves.iter().map(|half| half.pop.as_str()).collect();
@@ -464,7 +465,7 @@ async fn show(call: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
             stuck,
         ));
     }
-    let mut fates = Vec::new();
+    let mut outcomes = Vec::new();
     for (what, loss, stuck) in &losses {
         let impact = loss.judge(&halves, stuck.is_none());
         let word = match impact {
@@ -474,16 +475,18 @@ async fn show(call: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
             Impact::Lost => "does NOT survive",
             Impact::SettingUp => "is not answered yet, and would be tried again or fail after",
         };
-        let doubted = if let Impact::OnlyIf(pops) = &impact { Some(pops) } else { None };
-        let condition = doubted.map_or(String::new(), |pops| format!(" {}", only_if(pops)));
+        let unconfirmed = if let Impact::OnlyIf(pops) = &impact { Some(pops) } else { None };
+        let condition = unconfirmed.map_or(String::new(), |pops| format!(" {}", only_if(pops)));
         words.push(format!("It {word} the loss of {what}{condition}."));
         words.extend(stuck.clone().filter(|_| impact == Impact::Lost));
-        let survives = impact == Impact::Survives || doubted.is_some();
-        fates.push(json!({ "loss_of": what, "survives": survives, "only_if_accepted": doubted }));
+        let survives = impact == Impact::Survives || unconfirmed.is_some();
+        outcomes.push(
+            json!({ "loss_of": what, "survives": survives, "only_if_accepted": unconfirmed }),
+        );
     }
-    words.extend(sounds.iter().flat_map(Sound::words).chain(gaps));
+    words.extend(sounds.iter().flat_map(CallQuality::words).chain(gaps));
     let document =
-        json!({ "halves": halves, "losses": fates, "sound": sounds, "missing": missing });
+        json!({ "halves": halves, "losses": outcomes, "sound": sounds, "missing": missing });
     printer.done(&document, &words.join("\n"))
 }
 

@@ -29,9 +29,9 @@ impl Program {
     }
 }
 
-pub(super) async fn living_nodes(mesh: &Mesh) -> Result<Vec<Pop>> {
-    let living = survey::members(mesh).await?.app_nodes.into_iter().filter(|entry| entry.alive);
-    Ok(living.filter_map(|entry| entry.pop).collect())
+pub(super) async fn live_nodes(mesh: &Mesh) -> Result<Vec<Pop>> {
+    let alive = survey::members(mesh).await?.app_nodes.into_iter().filter(|entry| entry.alive);
+    Ok(alive.filter_map(|entry| entry.pop).collect())
 }
 
 /// POPs that fail together, and the app nodes that remain.
@@ -49,17 +49,17 @@ impl<'a> Loss<'a> {
         Self { nodes_left: left.map(|node| node.pop_id.as_str()).collect(), pops }
     }
 
-    /// The fate of one call. A takeover needs a majority of the control nodes; a change of node does not.
+    /// The outcome for one call. A takeover needs a majority of the control nodes; a change of node does not.
     pub(super) fn judge(&self, halves: &[&Half], has_majority: bool) -> Impact {
         let impact = match impact(halves, &self.pops) {
             Impact::Survives | Impact::OnlyIf(_) if !has_majority => Impact::Lost,
             impact => impact,
         };
         // A bridged call needs no app node.
-        let is_heard = |half: &Half, program: &Program| program.call_id == half.call_id;
+        let is_connected = |half: &Half, program: &Program| program.call_id == half.call_id;
         let loses_node = |half: &&&Half| {
             half.program.as_ref().is_some_and(|program| {
-                is_heard(half, program)
+                is_connected(half, program)
                     && program.node.as_deref().is_none_or(|node| !self.nodes_left.contains(node))
             })
         };
@@ -72,7 +72,7 @@ impl<'a> Loss<'a> {
     }
 }
 
-/// The calls that have a program, by their fate.
+/// Calls that an app controls, counted by outcome.
 #[derive(Default, Serialize)]
 pub(super) struct Programs {
     calls: usize,

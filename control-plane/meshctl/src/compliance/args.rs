@@ -234,6 +234,6 @@ impl FromStr for Hex {
             u8::from_str_radix(pair, 16).ok()
         });
         let bytes: Option<Vec<u8>> = pairs.collect();
-        bytes.map(Self).ok_or_else(|| "is not pairs of hex digits".into())
+        bytes.map(Self).ok_or_else(|| "expected pairs of hexadecimal digits".into())
     }
 }

@@ -32,20 +32,23 @@ impl Rule {
     }
 }
 
-pub(super) async fn run(asked: &Defaults, (mesh, printer): To<'_>) -> Result<()> {
+pub(super) async fn run(args: &Defaults, (mesh, printer): To<'_>) -> Result<()> {
     let mut rules = read()?;
-    if !asked.country.is_empty() {
+    if !args.country.is_empty() {
         let listed = |iso: &String| rules.iter().any(|rule| rule.requirement.country == *iso);
-        if let Some(iso) = asked.country.iter().find(|iso| !listed(iso)) {
-            bail!("{iso} is not in the list: write `compliance requirements put {iso}`");
+        if let Some(iso) = args.country.iter().find(|iso| !listed(iso)) {
+            bail!(
+                "there are no built-in requirements for {iso}: add them with `compliance \
+                requirements put {iso}`"
+            );
         }
-        rules.retain(|rule| asked.country.contains(&rule.requirement.country));
+        rules.retain(|rule| args.country.contains(&rule.requirement.country));
     }
-    if !asked.apply {
+    if !args.apply {
         let listed: Vec<Requirement> = rules.into_iter().map(|rule| rule.requirement).collect();
         return show_requirements(&listed, printer);
     }
-    let (kept, stored, policies) = apply(rules, asked.replace, mesh).await?;
+    let (kept, stored, policies) = apply(rules, args.replace, mesh).await?;
     let sentence = format!(
         "{stored} requirements and {policies} policies stored, {kept} kept as they were. This is \
          no legal advice: check them"
@@ -99,7 +102,7 @@ async fn stored(mesh: &Mesh) -> Result<BTreeSet<(String, i32)>> {
 fn read() -> Result<Vec<Rule>> {
     let text = include_str!("../../../data/requirements.tsv");
     let lines = text.lines().filter(|line| !line.starts_with('#'));
-    let wrong = |line: &str| anyhow!("a line of the list is wrong: {line}");
+    let wrong = |line: &str| anyhow!("invalid line in the built-in requirements: {line}");
     lines.map(|line| rule(line).ok_or_else(|| wrong(line))).collect()
 }
 

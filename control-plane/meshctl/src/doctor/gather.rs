@@ -110,29 +110,29 @@ fn unix_ms() -> i64 {
 }
 
 pub(super) async fn gather(mesh: &Mesh, seconds: u32, call: Option<String>) -> Result<Facts> {
-    let (mut facts, answering) = ask_nodes(mesh, seconds, call).await?;
-    if let Err(why) = ask_for_lists(&answering, &mut facts).await {
+    let (mut facts, answering) = query_nodes(mesh, seconds, call).await?;
+    if let Err(why) = fetch_lists(&answering, &mut facts).await {
         facts.missing.insert("trunks or destinations".into(), format!("{why:#}"));
     }
     Ok(facts)
 }
 
 /// Returns the facts that control nodes and POPs report, and the control nodes that answer.
-pub(super) async fn ask_nodes(
+pub(super) async fn query_nodes(
     mesh: &Mesh,
     seconds: u32,
     call: Option<String>,
 ) -> Result<(Facts, Mesh)> {
     let question = FactsQuestion { seconds, call_id: call.clone().unwrap_or_default() };
     let mut facts = Facts { seconds, call, ..Facts::default() };
-    let mesh = mesh.at(&ask_members(mesh, &mut facts).await?)?.with_max_timeout(FACTS_TIMEOUT);
+    let mesh = mesh.at(&query_members(mesh, &mut facts).await?)?.with_max_timeout(FACTS_TIMEOUT);
     let request = ListPopsRequest { consistency: ReadConsistency::Local.into(), read: None };
     let list = async |channel, request| {
         PopsClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).list(request).await
     };
     facts.pops = mesh.call(request, list).await?.pops.into_iter().map(site).collect();
-    let asked = facts.pops.iter_mut().map(|site| ask_pop(&mesh, site, question.clone()));
-    let failures = join_all(asked).await;
+    let requests = facts.pops.iter_mut().map(|site| query_pop_facts(&mesh, site, question.clone()));
+    let failures = join_all(requests).await;
     for (site, failure) in facts.pops.iter().zip(failures) {
         // A cordoned POP may have been stopped on purpose.
         let failure = failure.filter(|_| !(site.is_lost && site.is_cordoned));
@@ -142,7 +142,7 @@ pub(super) async fn ask_nodes(
 }
 
 /// Returns the addresses of the members that answer, the most up to date first.
-async fn ask_members(mesh: &Mesh, facts: &mut Facts) -> Result<Vec<String>> {
+async fn query_members(mesh: &Mesh, facts: &mut Facts) -> Result<Vec<String>> {
     let request_ms = unix_ms();
     let status = status::survey(mesh).await?;
     facts.has_quorum = status.healthy;
@@ -151,7 +151,8 @@ async fn ask_members(mesh: &Mesh, facts: &mut Facts) -> Result<Vec<String>> {
         let name = node.node_id.map_or_else(|| node.address.clone(), |id| format!("control-{id}"));
         let report: Option<ControlFacts> = serde_json::from_str(&node.facts).ok();
         if report.is_none() {
-            let why = node.error.unwrap_or_else(|| "its version tells no facts".into());
+            let why =
+                node.error.unwrap_or_else(|| "its version does not support diagnostics".into());
             facts.missing.insert(name.clone(), why);
         }
         if node.role.is_some() {
@@ -201,12 +202,16 @@ fn site(entry: Entry) -> PopStatus {
 }
 
 /// Returns the reason if the POP reports nothing. Without a quorum, a lost POP is still listed as alive.
-async fn ask_pop(mesh: &Mesh, site: &mut PopStatus, question: FactsQuestion) -> Option<String> {
+async fn query_pop_facts(
+    mesh: &Mesh,
+    site: &mut PopStatus,
+    question: FactsQuestion,
+) -> Option<String> {
     if site.is_lost {
-        return Some("the control nodes have given it up".into());
+        return Some("the control plane has fenced it".into());
     }
     let request_ms = unix_ms();
-    let answer = survey::ask(mesh, &site.name, About::Facts(question)).await;
+    let answer = survey::query_pop(mesh, &site.name, About::Facts(question)).await;
     match answer.and_then(|answer| Ok(serde_json::from_str::<PopFacts>(&answer.document)?)) {
         Ok(report) => {
             let left_out = report.trunks_left_out;
@@ -214,19 +219,19 @@ async fn ask_pop(mesh: &Mesh, site: &mut PopStatus, question: FactsQuestion) -> 
             site.facts = Some(report);
             (left_out > 0).then(|| {
                 format!(
-                    "{left_out} quiet trunks found no room in its answer; use a shorter --since"
+                    "{left_out} quiet trunks did not fit in its response; use a shorter --since"
                 )
             })
         }
         Err(why) if why.is::<Unreachable>() => {
             site.is_lost = true;
-            Some("it answers through no control node".into())
+            Some("it is unreachable from every control node".into())
         }
         Err(why) => Some(format!("{why:#}")),
     }
 }
 
-async fn ask_for_lists(mesh: &Mesh, facts: &mut Facts) -> Result<()> {
+async fn fetch_lists(mesh: &Mesh, facts: &mut Facts) -> Result<()> {
     let request =
         ListRequest { consistency: ReadConsistency::Local.into(), ..ListRequest::default() };
     let list = async |channel, request| {

@@ -13,7 +13,7 @@ use super::{Since, bytes, name_missing, place, rules, span};
 use crate::connect::Mesh;
 use crate::table::{Printer, or_dash, table};
 
-/// A longer table would not leave room for the others.
+/// A longer table would push the other sections off the screen.
 const ROWS_MAX: usize = 12;
 
 pub(crate) async fn run(since: Since, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
@@ -22,7 +22,7 @@ pub(crate) async fn run(since: Since, mesh: &Mesh, printer: &Printer) -> Result<
     let healthy = findings.is_empty() && facts.missing.is_empty();
     let verdict = match (healthy, findings.is_empty()) {
         (true, _) => "Healthy.",
-        (false, true) => "Nothing found, but not all is known.",
+        (false, true) => "Nothing found, but some data is missing.",
         (false, false) => "Not healthy: `meshctl doctor` has the evidence and the fixes.",
     };
     let document = json!({
@@ -44,8 +44,9 @@ fn screen(facts: &Facts, findings: &[Finding]) -> String {
     pops.sort_by_key(|site| !site.is_cordoned && !findings.iter().any(|one| one.node == site.name));
     let head = ["POP", "STATE", "VERSION", "CERTIFICATE", "DISK FREE", "CALLS"];
     text += &section(&head, pops.into_iter().map(pop).collect(), ROWS_MAX);
-    let ailing: BTreeSet<_> = findings.iter().filter_map(|one| one.trunk.as_ref()).collect();
-    text += &format!("Trunks: {}, of which {} with findings\n\n", facts.trunks.len(), ailing.len());
+    let affected: BTreeSet<_> = findings.iter().filter_map(|one| one.trunk.as_ref()).collect();
+    text +=
+        &format!("Trunks: {}, of which {} with findings\n\n", facts.trunks.len(), affected.len());
     let row = |one: &Finding| {
         vec![one.code.to_owned(), place(one), one.calls_hurt.to_string(), one.sentence.clone()]
     };

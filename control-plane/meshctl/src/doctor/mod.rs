@@ -46,7 +46,7 @@ pub(crate) struct Since {
 
 fn seconds(text: &str) -> Result<u32, String> {
     let seconds = Some(duration_ms(text)? / 1_000).filter(|n| (1..=MEMORY.as_secs()).contains(n));
-    seconds.and_then(|n| n.try_into().ok()).ok_or_else(|| "give 1s to 1h".to_owned())
+    seconds.and_then(|n| n.try_into().ok()).ok_or_else(|| "must be from 1s to 1h".to_owned())
 }
 
 pub(crate) async fn run(args: Doctor, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
@@ -81,7 +81,7 @@ pub(crate) async fn run(args: Doctor, mesh: &Mesh, printer: &Printer) -> Result<
     Ok(if findings.is_empty() && is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Returns the nodes whose faults can harm the subject.
+/// Returns the nodes whose faults can affect the subject.
 fn nodes_of<'a>(subject: &str, facts: &'a Facts) -> Result<Vec<&'a str>> {
     let listed = facts.trunks.get(subject);
     let pops = facts.pops.iter().filter(|site| {
@@ -95,8 +95,8 @@ fn nodes_of<'a>(subject: &str, facts: &'a Facts) -> Result<Vec<&'a str>> {
     let nodes: Vec<&str> = pops.map(|site| site.name.as_str()).chain(members).collect();
     ensure!(
         listed.is_some() || !nodes.is_empty(),
-        "{}{subject:?} is no POP, no trunk, and no call of the last {}: look further back with --since, or get \
-         the id of a call from `meshctl calls find`",
+        "{}{subject:?} is not a POP, a trunk, or a call in the last {}: look further back with \
+         --since, or get the call id from `meshctl calls find`",
         name_missing(facts),
         span(facts.seconds.into())
     );
@@ -115,7 +115,7 @@ fn place(finding: &Finding) -> String {
 fn describe(finding: &Finding) -> String {
     let mut text = format!("{}: {}", finding.code, place(finding));
     if finding.calls_hurt > 0 {
-        text += &format!(", calls hurt: {}", finding.calls_hurt);
+        text += &format!(", calls affected: {}", finding.calls_hurt);
     }
     if finding.last_seconds_ago > 0 {
         text += &format!(", last seen {} ago", span(finding.last_seconds_ago));
@@ -132,7 +132,7 @@ fn name_missing(facts: &Facts) -> String {
     facts.missing.iter().map(|(who, why)| format!("Missing: {who}: {why}\n")).collect()
 }
 
-/// Writes a time in the unit that suits it.
+/// Formats a duration in the most readable unit.
 fn span(seconds: u64) -> String {
     match seconds {
         ..120 => format!("{seconds} s"),

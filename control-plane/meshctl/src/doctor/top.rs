@@ -9,7 +9,7 @@ use clap::Args;
 use mesh_host::diagnosis::facts::{RATED, RATED_BAD, TrunkFacts};
 use serde_json::json;
 
-use super::gather::{Facts, PopStatus, ask_nodes};
+use super::gather::{Facts, PopStatus, query_nodes};
 use super::health::section;
 use super::{name_missing, rules, seconds};
 use crate::connect::{Mesh, Unreachable};
@@ -37,7 +37,7 @@ pub(crate) async fn run(args: Top, mesh: &Mesh, printer: &Printer) -> Result<()>
         if turn > 0 {
             tokio::time::sleep(Duration::from_secs(args.every.into())).await;
         }
-        let facts = match ask_nodes(mesh, SECONDS, None).await {
+        let facts = match query_nodes(mesh, SECONDS, None).await {
             Ok((facts, _)) => facts,
             // Keep running through an outage, so that its end is visible.
             Err(why) if turn > 0 && why.is::<Unreachable>() => {

@@ -33,22 +33,23 @@ impl FromStr for Host {
             [name, region, address, "control"] => (name, region, address, Some(Service::Control)),
             [name, region, address, "pop"] => (name, region, address, Some(Service::Pop)),
             _ => bail!(
-                "write NAME,REGION,ADDRESS, such as fra1,eu,192.0.2.1; ,pop or ,control may follow"
+                "expected NAME,REGION,ADDRESS, such as fra1,eu,192.0.2.1, optionally followed by \
+                 ,pop or ,control"
             ),
         };
         let ip = address.parse::<IpAddr>().ok().filter(|ip| !ip.is_unspecified());
         let address = ip.with_context(|| {
             format!(
-                "\"{address}\" is no IP address of a host: give one that `ip address` shows there"
+                "\"{address}\" is not a host's IP address: use one that `ip address` shows on that host"
             )
         })?;
         let name = label(name)?;
-        ensure!(name != "ca", "\"ca\" is the name of the authority's files: choose another");
+        ensure!(name != "ca", "the name \"ca\" is reserved for the CA's files: choose another");
         Ok(Self { name, region: label(region)?, address, only })
     }
 }
 
-/// A name that can stand in a certificate.
+/// Checks that a name is valid in a certificate.
 pub(super) fn label(text: &str) -> Result<String> {
     PopId::new(text).map(|_| text.to_owned()).map_err(|error| anyhow!("\"{text}\" {error}"))
 }
@@ -61,22 +62,25 @@ pub(super) fn check(hosts: &[Host]) -> Result<()> {
     let voters = hosts.iter().filter(|host| host.runs(Service::Control)).count();
     ensure!(
         [1, 3, 5, 7].contains(&voters),
-        "{voters} hosts would be control nodes, but a mesh has 1, 3, 5 or 7: add a host, or write \
-         ,pop behind the address of those that only carry calls"
+        "{voters} hosts would be control nodes, but a mesh has 1, 3, 5 or 7: add a host, or \
+         append ,pop to the hosts that only carry calls"
     );
     Ok(())
 }
 
 fn check_new(host: &Host, earlier: &[Host]) -> Result<()> {
     for Host { name, address, .. } in earlier {
-        ensure!(*name != host.name, "two hosts are called {name}: give each a name of its own");
-        ensure!(*address != host.address, "{name} has {address} already: give each host its own");
+        ensure!(*name != host.name, "two hosts are called {name}: host names must be unique");
+        ensure!(
+            *address != host.address,
+            "{name} already has the address {address}: each host needs its own"
+        );
     }
     Ok(())
 }
 
-/// Asks for hosts until an empty line ends a list that makes a mesh.
-pub(super) fn ask_all() -> Result<Vec<Host>> {
+/// Prompts for hosts until an empty line ends a valid list.
+pub(super) fn query_all() -> Result<Vec<Host>> {
     writeln!(
         io::stderr(),
         "Give name, region and address of each host, such as: fra1 eu 192.0.2.1\n\
@@ -85,7 +89,7 @@ pub(super) fn ask_all() -> Result<Vec<Host>> {
     )?;
     let mut hosts: Vec<Host> = Vec::new();
     loop {
-        let answer = ask(&format!("Host {}", hosts.len() + 1), |line| {
+        let answer = prompt(&format!("Host {}", hosts.len() + 1), |line| {
             if line.is_empty() {
                 return check(&hosts).map(|()| None);
             }
@@ -99,8 +103,8 @@ pub(super) fn ask_all() -> Result<Vec<Host>> {
     }
 }
 
-/// Asks until `read` takes the answer.
-pub(super) fn ask<T>(question: &str, read: impl Fn(&str) -> Result<T>) -> Result<T> {
+/// Prompts until `read` accepts the answer.
+pub(super) fn prompt<T>(question: &str, read: impl Fn(&str) -> Result<T>) -> Result<T> {
     loop {
         write!(io::stderr(), "{question}: ")?;
         let mut line = String::new();
@@ -108,7 +112,7 @@ pub(super) fn ask<T>(question: &str, read: impl Fn(&str) -> Result<T>) -> Result
         match read(line.trim()) {
             Ok(answer) => return Ok(answer),
             Err(_) if has_ended => {
-                bail!("the input ended early: answer, or give --mesh and --host")
+                bail!("the input ended early: answer the prompts, or use --mesh and --host")
             }
             Err(error) => writeln!(io::stderr(), "  {error}")?,
         }

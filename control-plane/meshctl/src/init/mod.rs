@@ -1,4 +1,4 @@
-//! `meshctl init`: all files of a new mesh. It reaches no host, and replaces nothing.
+//! `meshctl init`: all files of a new mesh. It contacts no host and overwrites nothing.
 
 mod hosts;
 
@@ -44,7 +44,7 @@ pub(crate) struct Init {
     out: Option<PathBuf>,
 }
 
-/// The mesh that is being made.
+/// The mesh being created.
 struct Plan {
     mesh: String,
     out: PathBuf,
@@ -55,15 +55,16 @@ struct Plan {
 }
 
 pub(crate) fn run(init: Init, printer: &Printer) -> Result<()> {
-    let mesh = init.mesh.map_or_else(|| hosts::ask("Name of the mesh, such as acme", label), Ok)?;
+    let mesh =
+        init.mesh.map_or_else(|| hosts::prompt("Name of the mesh, such as acme", label), Ok)?;
     let out = init.out.unwrap_or_else(|| PathBuf::from(&mesh));
     let is_used = out.read_dir().is_ok_and(|mut entries| entries.next().is_some());
     ensure!(
         !is_used,
-        "{} is not empty: choose another --out, a mesh is not replaced",
+        "{} is not empty: choose another --out; an existing mesh is never overwritten",
         out.display()
     );
-    let hosts = if init.hosts.is_empty() { hosts::ask_all()? } else { init.hosts };
+    let hosts = if init.hosts.is_empty() { hosts::query_all()? } else { init.hosts };
     hosts::check(&hosts)?;
 
     let plan = Plan::begin(mesh, out, init.operator.clone(), &hosts)?;
@@ -93,7 +94,7 @@ pub(crate) fn run(init: Init, printer: &Printer) -> Result<()> {
 }
 
 impl Plan {
-    /// Makes the authority, and numbers the control nodes in the order of `hosts`.
+    /// Creates the CA, and numbers the control nodes in the order of `hosts`.
     fn begin(mesh: String, out: PathBuf, admin: String, hosts: &[Host]) -> Result<Self> {
         // People run this inside a checkout, and keys must not be committed by accident.
         write(&out.join(".gitignore"), "*\n")?;
@@ -171,7 +172,7 @@ fn api(host: &Host) -> String {
 
 /// Writes a new file that only its owner can read, and makes its directory.
 fn write(path: &Path, text: &str) -> Result<()> {
-    ensure!(!path.exists(), "{} exists: move it away, and begin again", path.display());
+    ensure!(!path.exists(), "{} exists: move it and run the command again", path.display());
     path.parent()
         .map_or(Ok(()), |dir| durable::create_dir(dir, 0o700))
         .and_then(|()| files::write(path, text.as_bytes(), 0o600))

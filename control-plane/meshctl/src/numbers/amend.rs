@@ -10,20 +10,20 @@ use proto::control::{Block, ListBlocksRequest, MoveBlocksRequest, Shelf, Unimpor
 use serde_json::json;
 use tonic::Code;
 
-use super::args::{Importing, Move};
+use super::args::{ImportArgs, Move};
 use super::batches::{self, ExistingRange};
 use super::entries::{Entry, Place, value};
-use super::typed::{self, Reading};
+use super::typed::{self, NumberFormat};
 use super::{To, client};
 use crate::cli::Write;
 use crate::connect::{Mesh, announce, new_request_id, options_of};
-use crate::rows::Faults;
+use crate::rows::RowErrors;
 use crate::values::exact_moment;
 
-/// Takes out those of the entries that are in the inventory as they describe them.
+/// Removes the entries that match the inventory exactly.
 pub(super) async fn undo(
     entries: &[Entry],
-    how: &Importing,
+    how: &ImportArgs,
     batch: usize,
     (mesh, printer): To<'_>,
 ) -> Result<()> {
@@ -35,12 +35,11 @@ pub(super) async fn undo(
     if how.since.is_none() {
         refuse_several_imports(&ours)?;
     }
-    let mut faults = Faults::default();
+    let mut faults = RowErrors::default();
     for ExistingRange { entry, .. } in ours.iter().filter(|known| known.touched) {
         faults.add(entry.line, format_args!("{}: is or was in use", entry.numbers()));
     }
-    let fix =
-        "leave these out; `numbers move` changes their pool, `numbers decommission` ends them";
+    let fix = "omit these numbers; `numbers move` changes their pool, and `numbers decommission` retires them";
     faults.refuse(Code::FailedPrecondition, "ILLEGAL_TRANSITION", fix)?;
     let write = async |blocks: Vec<Block>| -> Result<u32> {
         let options = Some(options_of(&how.write, new_request_id()));
@@ -63,7 +62,7 @@ fn refuse_several_imports(known: &[ExistingRange]) -> Result<()> {
     for known in known {
         *imports.entry(known.imported_ms).or_default() += known.entry.count;
     }
-    let mut faults = Faults::default();
+    let mut faults = RowErrors::default();
     if imports.len() > 1 {
         for (at_ms, count) in imports.into_iter().rev() {
             faults.add(
@@ -72,7 +71,11 @@ fn refuse_several_imports(known: &[ExistingRange]) -> Result<()> {
             );
         }
     }
-    faults.refuse(Code::InvalidArgument, "INVALID", "say by --since TIME which are to go")
+    faults.refuse(
+        Code::InvalidArgument,
+        "INVALID",
+        "use --since TIME to select the numbers to remove",
+    )
 }
 
 /// Moves a range, or all of a pool, to another pool.
@@ -83,7 +86,8 @@ pub(super) async fn change_pool(args: Move, (mesh, printer): To<'_>) -> Result<(
     let shelf = Shelf { pool: args.from.clone(), ..Shelf::default() };
     let ranges = match &args.first {
         Some(first) => {
-            let first = typed::number(first, Reading::default()).map_err(|what| anyhow!(what))?;
+            let first =
+                typed::number(first, NumberFormat::default()).map_err(|what| anyhow!(what))?;
             vec![(value(first.as_str()), args.count)]
         }
         None => ranges_on(&shelf, mesh).await?,

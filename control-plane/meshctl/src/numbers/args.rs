@@ -224,7 +224,7 @@ pub(crate) struct Import {
     #[arg(long, default_value = "1", value_name = "NAME", hide = true)]
     pub(crate) run: String,
     #[command(flatten)]
-    pub(crate) how: Importing,
+    pub(crate) how: ImportArgs,
 }
 
 #[derive(Args)]
@@ -239,11 +239,11 @@ pub(crate) struct ImportBlock {
     #[arg(long)]
     pub(crate) count: u64,
     #[command(flatten)]
-    pub(crate) how: Importing,
+    pub(crate) how: ImportArgs,
 }
 
 #[derive(Args)]
-pub(crate) struct Importing {
+pub(crate) struct ImportArgs {
     #[command(flatten)]
     pub(crate) shelf: Filter,
     /// Tags for all the numbers

@@ -12,7 +12,7 @@ use super::client;
 use super::entries::{Entry, value};
 use crate::connect::Mesh;
 
-/// A request stays far below what a control node takes.
+/// Keeps a request well below a control node's size limit.
 const BATCH_BYTES_MAX: usize = 512 * 1024;
 
 /// Merges adjacent entries.
@@ -109,8 +109,8 @@ pub(super) async fn send(
             Err(error) if all == 1 => return Err(error),
             answer => answer.with_context(|| {
                 format!(
-                    "batch {at} of {all} failed after {numbers} numbers were {done}; the same \
-                     command goes on there"
+                    "batch {at} of {all} failed after {numbers} numbers were {done}; run the same \
+                     command to resume"
                 )
             })?,
         };

@@ -7,22 +7,22 @@ use control_plane::api::checked_shelf;
 use proto::control::{Block, Shelf, Tag};
 use tonic::Code;
 
-use crate::rows::Faults;
+use crate::rows::RowErrors;
 
-/// Where numbers go. Lines that say the same share one.
+/// The pool, attributes and tags for numbers, shared by lines with the same values.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Place {
     /// As it was given.
     pub(super) shelf: Shelf,
     pub(super) tags: Vec<Tag>,
-    /// As the numbering plan fills it in: lines that differ in this are never one block.
+    /// Completed from the numbering plan; lines that differ here are never merged into a block.
     pub(super) planned: Shelf,
 }
 
 /// Consecutive numbers, as integers.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
-    /// Of the file; `None` for an argument.
+    /// The line in the file; `None` for an argument.
     pub(super) line: Option<u64>,
     pub(super) first: u64,
     pub(super) count: u64,
@@ -35,7 +35,7 @@ impl Entry {
         self.first.saturating_add(self.count)
     }
 
-    /// Those from `first` up to, and without, `end`.
+    /// Returns the numbers in `first..end`.
     pub(super) fn part(&self, first: u64, end: u64) -> Self {
         Self { first, count: end - first, ..self.clone() }
     }
@@ -64,7 +64,7 @@ pub(super) fn value(e164: &str) -> u64 {
 #[derive(Default)]
 pub(super) struct Entries {
     entries: Vec<Entry>,
-    faults: Faults,
+    faults: RowErrors,
 }
 
 impl Entries {

@@ -13,15 +13,15 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 use tonic::Code;
 
-use super::args::{Import, ImportBlock, Importing};
+use super::args::{Import, ImportArgs, ImportBlock};
 use super::batches::{self, ExistingRange};
 use super::entries::{Entries, Entry};
 use super::sheet::{self, Defaults};
-use super::typed::{self, Reading};
+use super::typed::{self, NumberFormat};
 use super::{To, amend, client};
 use crate::connect::{announce, new_request_id, options_of};
 use crate::refusal::Refusal;
-use crate::rows::Faults;
+use crate::rows::RowErrors;
 use crate::table::note;
 use crate::text;
 
@@ -49,11 +49,14 @@ pub(super) async fn run(import: Import, to: To<'_>) -> Result<()> {
         match import.csv.or(import.file) {
             Some(path) => bail!("there are no numbers in {}", path.display()),
             None => {
-                bail!("no numbers are given: name some, or a --file with one a line, or a --csv")
+                bail!(
+                    "no numbers were given: pass them as arguments, with --file (one per line), \
+                    or with --csv"
+                )
             }
         }
     }
-    carry_out(entries, &import.how, import.batch as usize, &import.run, to).await
+    execute(entries, &import.how, import.batch as usize, &import.run, to).await
 }
 
 pub(super) async fn run_block(import: ImportBlock, to: To<'_>) -> Result<()> {
@@ -61,10 +64,10 @@ pub(super) async fn run_block(import: ImportBlock, to: To<'_>) -> Result<()> {
     let mut entries = Entries::default();
     need_pool(&defaults)?;
     entries.add(None, block(&import.first, import.count, &defaults));
-    carry_out(entries.finish()?, &import.how, IMPORT_MAX, &new_request_id(), to).await
+    execute(entries.finish()?, &import.how, IMPORT_MAX, &new_request_id(), to).await
 }
 
-fn defaults(how: &Importing) -> Defaults {
+fn defaults(how: &ImportArgs) -> Defaults {
     let mut shelf = how.shelf.shelf();
     let tags = how.tag.clone();
     shelf.country.make_ascii_uppercase();
@@ -74,22 +77,23 @@ fn defaults(how: &Importing) -> Defaults {
 fn need_pool(defaults: &Defaults) -> Result<()> {
     ensure!(
         !defaults.shelf.pool.is_empty(),
-        "--pool is missing: which pool do the numbers belong to?"
+        "--pool is required: specify the pool for these numbers"
     );
     Ok(())
 }
 
 fn block(first: &str, count: u64, defaults: &Defaults) -> Result<Block, String> {
-    let reading = Reading { country: &defaults.shelf.country, without_plus: defaults.without_plus };
+    let reading =
+        NumberFormat { country: &defaults.shelf.country, without_plus: defaults.without_plus };
     let first = typed::number(first, reading)?.as_str().to_owned();
     let shelf = Some(defaults.shelf.clone());
     let tags = defaults.tags.clone();
     Ok(Block { first, count, shelf, tags, imported_ms: 0 })
 }
 
-async fn carry_out(
+async fn execute(
     entries: Vec<Entry>,
-    how: &Importing,
+    how: &ImportArgs,
     batch: usize,
     run: &str,
     (mesh, printer): To<'_>,
@@ -106,7 +110,10 @@ async fn carry_out(
         match batches::compare(&entries, mesh).await {
             Ok((new, known)) => (new, known, new_request_id()),
             Err(error) if is_too_old(&error) && !how.skip_existing => {
-                note("this node is too old to tell what is new: a repeated batch is counted again");
+                note(
+                    "this control node is too old to detect existing numbers, so a repeated \
+                    batch is counted again",
+                );
                 (entries, Vec::new(), run.to_owned())
             }
             Err(error) => return Err(error),
@@ -118,7 +125,7 @@ async fn carry_out(
     let cut = batches::cut(&batches::joined(new), batch);
     let count = cut.len();
     if given_id.is_some() && count > 1 {
-        bail!("--request-id names one request, and this takes {count}: leave it away");
+        bail!("--request-id identifies one request, but this import needs {count}: omit it");
     }
     let write = async |blocks: Vec<Block>| -> Result<u32> {
         let mut request = ImportBlocksRequest { options: None, blocks };
@@ -145,17 +152,17 @@ fn is_too_old(error: &anyhow::Error) -> bool {
 
 /// Rejects numbers whose details in the inventory differ from the import.
 fn refuse_conflicts(known: &[ExistingRange]) -> Result<()> {
-    let mut faults = Faults::default();
+    let mut faults = RowErrors::default();
     for ExistingRange { entry, standing, .. } in known {
         let what = match standing {
             Standing::Alike => continue,
-            Standing::OtherPool => "in the inventory already, in another pool",
+            Standing::OtherPool => "already in the inventory, in another pool",
             Standing::OtherDetails => {
-                "in the inventory already, with another country, area, type, carrier or tags"
+                "already in the inventory, with another country, area, type, carrier or tags"
             }
             Standing::Decommissioned => "decommissioned, and its quarantine is not over",
             Standing::PortedOut => "ported out",
-            Standing::Unspecified => "in the inventory already",
+            Standing::Unspecified => "already in the inventory",
         };
         faults.add(entry.line, format_args!("{}: {what}", entry.numbers()));
     }

@@ -212,7 +212,7 @@ async fn allocate(args: Allocate, to: To<'_>) -> Result<()> {
         return allocate_one(request, to).await;
     }
     if expect.is_some() {
-        bail!("--if-generation and --if-etag are about one number: allocate one");
+        bail!("--if-generation and --if-etag apply to a single number: allocate only one");
     }
     let reservation_id = args.reservation.unwrap_or_default();
     let named = !reservation_id.is_empty() && pick.e164.is_empty();
@@ -233,7 +233,9 @@ async fn allocate(args: Allocate, to: To<'_>) -> Result<()> {
 
 fn pick(e164: Vec<String>, filter: &Filter, prefix: String, count: u32) -> Result<NumberPick> {
     if !e164.is_empty() && !filter.is_empty() {
-        bail!("numbers are named: leave --pool, --country, --area, --type and --carrier away");
+        bail!(
+            "explicit numbers cannot be combined with --pool, --country, --area, --type or --carrier"
+        );
     }
     let count = if e164.is_empty() { count } else { 0 };
     let shelf = (!filter.is_empty()).then(|| filter.shelf());

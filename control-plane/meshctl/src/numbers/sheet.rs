@@ -9,7 +9,7 @@ use icu_normalizer::ComposingNormalizerBorrowed;
 use proto::control::{Block, Shelf, Tag};
 
 use super::entries::{Entries, value};
-use super::typed::{self, Reading, ascii, is_digits};
+use super::typed::{self, NumberFormat, ascii, is_digits};
 use crate::rows::{self, SEPARATORS, cells, word};
 use crate::table::note;
 use crate::values::{Type, tag};
@@ -18,7 +18,7 @@ use crate::values::{Type, tag};
 const HEAD_WITHIN: usize = 20;
 const COLUMNS: &str = "number, count, last, pool, country, area, type, carrier, tags";
 
-/// What the flags say.
+/// Values from the command-line flags.
 #[derive(Default)]
 pub(super) struct Defaults {
     pub(super) shelf: Shelf,
@@ -60,14 +60,14 @@ impl Column {
     }
 }
 
-/// Whether a line that is about to be passed over has a telephone number among its cells.
+/// Whether a line that would be skipped has a telephone number among its cells.
 fn has_number(line: &str, separator: u8) -> bool {
-    cells(line, separator).iter().any(|cell| typed::number(cell, Reading::default()).is_ok())
+    cells(line, separator).iter().any(|cell| typed::number(cell, NumberFormat::default()).is_ok())
 }
 
 /// Adds the rows of a table whose lines end in line feeds.
 pub(super) fn read(text: &str, defaults: &Defaults, entries: &mut Entries) -> Result<()> {
-    let head = Head::find(text, defaults)?;
+    let head = HeaderRow::find(text, defaults)?;
     let mut first_wide = None;
     let mut all_wide = true;
     rows::read(text, head.line, head.separator, |line, row, raw| {
@@ -86,7 +86,7 @@ pub(super) fn read(text: &str, defaults: &Defaults, entries: &mut Entries) -> Re
     Ok(())
 }
 
-struct Head {
+struct HeaderRow {
     line: usize,
     separator: u8,
     names: StringRecord,
@@ -95,7 +95,7 @@ struct Head {
     is_international: bool,
 }
 
-impl Head {
+impl HeaderRow {
     fn find(text: &str, defaults: &Defaults) -> Result<Self> {
         let found = text.lines().zip(1..=HEAD_WITHIN).find_map(|(text, line)| {
             // The last candidate wins a tie, so a single column is read with commas.
@@ -104,26 +104,29 @@ impl Head {
         });
         let Some(head) = found else {
             bail!(
-                "line 1: there is no head with a column \"number\": name the columns ({COLUMNS}), \
-                 or give a plain list by --file"
+                "line 1: there is no header row with a column \"number\": name the columns \
+                 ({COLUMNS}), or pass a plain list with --file"
             );
         };
         for (text, line) in text.lines().zip(1..head.line) {
             if has_number(text, head.separator) {
-                bail!("line {line}: a number stands above the head: move line {} up", head.line);
+                bail!(
+                    "line {line}: there is a number above the header row: move line {} up",
+                    head.line
+                );
             }
         }
         if head.line > 1 {
-            note(&format!("line {} is the head: what is above it is left out", head.line));
+            note(&format!("line {} is the header row: the lines above it are ignored", head.line));
         }
         for (name, column) in head.names.iter().zip(&head.columns) {
             match column {
                 Column::Unknown if !name.trim().is_empty() => {
-                    note(&format!("column {name:?} is left out: it is none of {COLUMNS}"));
+                    note(&format!("column {name:?} is ignored: the known columns are {COLUMNS}"));
                 }
                 Column::Unknown | Column::Ignored => {}
                 _ if head.columns.iter().filter(|other| *other == column).count() > 1 => {
-                    bail!("line {}: column {name:?} is there twice: remove one", head.line);
+                    bail!("line {}: column {name:?} appears twice: remove one", head.line);
                 }
                 _ => {}
             }
@@ -151,7 +154,7 @@ impl Head {
 
     fn too_wide(&self, row: &StringRecord) -> String {
         format!(
-            "{} cells, but the head has {}: write 1000 for 1,000, and put text with {:?} in quotes",
+            "{} cells, but the header row has {}: write 1000 for 1,000, and put text with {:?} in quotes",
             row.len(),
             self.width(),
             char::from(self.separator)
@@ -191,7 +194,7 @@ impl Head {
         });
         figure.map_or(Ok(()), |((name, _), cell)| {
             Err(format!(
-                "{cell:?} may tell how many: name its column \"count\" or \"last\", or add \
+                "{cell:?} may be a count: name its column \"count\" or \"last\", or add \
                  --ignore-column {name:?}"
             ))
         })
@@ -208,7 +211,7 @@ impl Head {
         };
         let country = ascii(&or(Column::Country, &defaults.shelf.country)).to_ascii_uppercase();
         let without_plus = defaults.without_plus || self.is_international;
-        let reading = Reading { country: &country, without_plus };
+        let reading = NumberFormat { country: &country, without_plus };
         let first = typed::number(cell(Column::Number), reading)?.as_str().to_owned();
         let about = |what: String| format!("{first}: {what}");
         let count =
@@ -239,7 +242,7 @@ fn searchable(text: &str) -> String {
     ComposingNormalizerBorrowed::new_nfc().normalize(text).replace(['\u{a0}', '\u{202f}'], " ")
 }
 
-fn count(first: &str, count: &str, last: &str, reading: Reading<'_>) -> Result<u64, String> {
+fn count(first: &str, count: &str, last: &str, reading: NumberFormat<'_>) -> Result<u64, String> {
     let counted = if count.is_empty() { 1 } else { typed::count(count)? };
     if last.is_empty() {
         return Ok(counted);
@@ -247,7 +250,7 @@ fn count(first: &str, count: &str, last: &str, reading: Reading<'_>) -> Result<u
     let last = typed::number(last, reading)?;
     let last = last.as_str();
     match value(last).checked_sub(value(first)) {
-        None => Err(format!("the last one, {last}, is before it")),
+        None => Err(format!("the last number, {last}, is lower than the first")),
         Some(beyond) if count.is_empty() || counted == beyond + 1 => Ok(beyond + 1),
         Some(_) => Err(format!("count {count} does not end at {last}: correct one of them")),
     }
@@ -294,16 +297,16 @@ mod tests {
             ("number,count,tags\n@0,2,000\n", "line 2: a comma splits"),
             ("number,carrier,tags\n@0,Süd, AG,\n", "line 2: 4 cells"),
             ("number,carrier,tags\n@0,Süd,AG,\n@1,Nord,\n", "line 2: 4 cells"),
-            ("number;Anzahl\n@0;10\n", "line 2: \"10\" may tell how many"),
+            ("number;Anzahl\n@0;10\n", "line 2: \"10\" may be a count"),
             ("number,note\n@0,\"a\n", "line 2: a quote"),
             ("number,note\n@0,\"\n@1,\"\n", "line 2: a quote"),
             ("Title\nnumber,count,note\n@0,1,\"a\nb\"\n\n\n@1,0\n", "line 7: @1: count"),
             ("number,country\n@0,\n@1,FR\n", "line 3: @1: country FR"),
             ("number,pool\n@0,My Pool\n", "line 2: @0: pool"),
             ("number,count\n@0,9\n@1\n@5\n", "line 4: @5 is named twice, also in line 2"),
-            ("number,last\n@5,@1\n", "line 2: @5: the last one"),
+            ("number,last\n@5,@1\n", "line 2: @5: the last number"),
             ("number,last,count\n@1,@5,4\n", "line 2: @1: count 4"),
-            ("@0\nnumber\n@1\n", "line 1: a number stands above"),
+            ("@0\nnumber\n@1\n", "line 1: there is a number above"),
             ("@0\n", "line 1: there is no head"),
             ("number,first\n", "twice"),
         ] {

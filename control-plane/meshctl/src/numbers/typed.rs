@@ -1,6 +1,6 @@
 //! Numbers and counts as people type them and spreadsheets save them.
 //!
-//! What could mean two things is refused: a wrong number that is imported is noticed only when a
+//! Ambiguous input is rejected: a wrong number that is imported is noticed only when a
 //! customer has it. So libphonenumber, which would drop an extension and turn letters into digits,
 //! sees digits only.
 
@@ -13,7 +13,7 @@ const SEPARATORS: [char; 6] = [' ', '-', '.', '/', '(', ')'];
 
 /// How to read a number that begins with neither "+" nor 00.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Reading<'a> {
+pub(crate) struct NumberFormat<'a> {
     /// ISO 3166-1; empty when none is given.
     pub(crate) country: &'a str,
     /// Numbers begin with their country code.
@@ -32,7 +32,7 @@ pub(crate) fn in_country(text: &str, country: Option<&str>) -> String {
     if text.strip_prefix('+').is_some_and(is_digits) {
         return text.into();
     }
-    let reading = Reading { country: country.unwrap_or_default(), without_plus: false };
+    let reading = NumberFormat { country: country.unwrap_or_default(), without_plus: false };
     number(text, reading).map_or_else(|_| text.into(), |e164| e164.as_str().into())
 }
 
@@ -43,11 +43,11 @@ pub(crate) fn prefix(text: &str) -> Result<String, Infallible> {
 }
 
 /// A number, or what is wrong with it.
-pub(super) fn number(text: &str, reading: Reading<'_>) -> Result<E164, String> {
+pub(super) fn number(text: &str, reading: NumberFormat<'_>) -> Result<E164, String> {
     E164::parse(text).or_else(|_| read(text, reading)).map_err(|what| format!("{text:?} {what}"))
 }
 
-fn read(text: &str, reading: Reading<'_>) -> Result<E164, String> {
+fn read(text: &str, reading: NumberFormat<'_>) -> Result<E164, String> {
     let text = ascii(text).to_ascii_lowercase();
     // Spreadsheets mark a cell as text with '+49… or ="+49…".
     let text = text.trim_matches(['\'', '"', '=', '<', '>']);
@@ -62,7 +62,7 @@ fn read(text: &str, reading: Reading<'_>) -> Result<E164, String> {
     let resolve = |part: &str| {
         let digits = part.replace(SEPARATORS, "");
         if !is_digits(&digits) {
-            Err("is no telephone number like +49 30 123456".to_owned())
+            Err("is not a telephone number like +49 30 123456".to_owned())
         } else if international.is_some() || (reading.without_plus && !digits.starts_with('0')) {
             possible(&format!("+{digits}"), None)
         } else {
@@ -93,7 +93,7 @@ fn may_be_several(body: &str, is_number: impl Fn(&str) -> bool) -> bool {
 fn national(digits: &str, country: &str) -> Result<E164, String> {
     let Some(plan) = numbering::country(country) else {
         return Err(if digits.starts_with('0') {
-            "is a national number: give its country, such as DE, by --country or a column \"country\""
+            "is a national number: specify its country, such as DE, with --country or a column \"country\""
         } else {
             "has no \"+\": add --without-plus if it begins with its country code, else --country"
         }
@@ -117,14 +117,14 @@ fn national(digits: &str, country: &str) -> Result<E164, String> {
 fn possible(text: &str, country: Option<&str>) -> Result<E164, String> {
     let read = match E164::parse_in(text, country) {
         Ok(read) if read.digits().len() > 15 => return Err("has more than 15 digits".into()),
-        // The strict reading tells better what is wrong.
+        // The strict parser gives the better error message.
         Err(_) if country.is_none() => E164::parse(text),
         read => read,
     };
     read.map_err(|error| error.to_string())
 }
 
-/// How many. "1.000" is one in some countries and a thousand in others, and is refused.
+/// Parses a count. "1.000" is one in some countries and a thousand in others, and is refused.
 pub(super) fn count(text: &str) -> Result<u64, String> {
     let plain = ascii(text);
     let whole = [".0", ",0", ".00", ",00"].into_iter().find_map(|zero| plain.strip_suffix(zero));
@@ -165,7 +165,7 @@ mod tests {
     use super::*;
 
     fn of(text: &str, country: &str) -> String {
-        let read = number(text, Reading { country, without_plus: false });
+        let read = number(text, NumberFormat { country, without_plus: false });
         read.map_or_else(|wrong| wrong, |e164| e164.as_str().into())
     }
 
@@ -208,8 +208,8 @@ mod tests {
             ("+49 69 90009121 – 25", "", "range"),
             ("+496990009120 10", "", "range"),
             ("496990009123.0", "DE", "range"),
-            ("+49 69 90009 x12", "", "no telephone number"),
-            ("+49 69 90009123²", "", "no telephone number"),
+            ("+49 69 90009 x12", "", "not a telephone number"),
+            ("+49 69 90009123²", "", "not a telephone number"),
             ("+1 202 555", "", "length"),
         ] {
             let message = of(text, country);

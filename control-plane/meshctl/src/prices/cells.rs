@@ -1,19 +1,18 @@
-//! Prefixes, amounts and increments as carriers write them. What can be read in two ways is refused.
+//! Prefixes, amounts and increments as carriers write them. Ambiguous values are rejected.
 
 use proto::prices::{Amount, INCREMENT_SECONDS_MAX, Prefix, is_currency};
 
 use crate::numbers::typed::is_digits;
 
-/// Most prefixes of one range.
+/// The maximum number of prefixes in a range.
 const RANGE_MAX: u64 = 10_000;
-/// Known inside other text, where three letters may be any word.
+/// Currencies recognized inside other text, where any word may have three letters.
 const CURRENCIES: &str = "AED AUD BRL CAD CHF CNY CZK DKK EUR GBP HKD HUF IDR ILS INR JPY KRW MXN \
                           NOK NZD PLN RON SEK SGD USD ZAR";
 
 /// The prefixes of a cell: lists and ranges. With a `country` code, they are what follows it.
 pub(super) fn prefixes(cell: &str, country: &str) -> Result<Vec<Prefix>, String> {
-    let wrong =
-        || format!("{cell:?} is no prefix: write it like 4930, \"4930, 4940\" or 4915-4917");
+    let wrong = || format!("{cell:?} is not a prefix like 4930, \"4930, 4940\" or 4915-4917");
     let plain = cell.trim_matches(['\'', '=', '"']).trim_end_matches(".0");
     if country.is_empty() && has_thousands(plain) {
         return Err(wrong());
@@ -24,7 +23,7 @@ pub(super) fn prefixes(cell: &str, country: &str) -> Result<Vec<Prefix>, String>
             let whole = format!("{country}{digits}");
             let whole = whole.strip_prefix("00").or(whole.strip_prefix("011")).unwrap_or(&whole);
             if whole.starts_with('0') {
-                return Err(format!("{cell:?} is national: begin it with the country code"));
+                return Err(format!("{cell:?} is national: add the country code"));
             }
             all.push(Prefix::parse(whole).ok_or_else(wrong)?);
         }
@@ -43,7 +42,7 @@ fn has_thousands(cell: &str) -> bool {
 fn spell_out(item: &str, is_area: bool) -> Option<Vec<String>> {
     let parts: Vec<&str> = item.split([' ', '-']).filter(|part| !part.is_empty()).collect();
     let (first, rest) = parts.split_first().filter(|_| parts.iter().all(|part| is_digits(part)))?;
-    // A country code, set off from what follows it.
+    // A country code that is separated from the remaining digits.
     let is_code = !is_area && first.trim_start_matches('0').len() <= 3;
     match (rest, item.contains('-')) {
         ([], true) => None,
@@ -60,7 +59,7 @@ fn spell_out(item: &str, is_area: bool) -> Option<Vec<String>> {
     }
 }
 
-/// The currency that a text names. Too many are written `$` for that to name one.
+/// The currency that a text names. `$` is ambiguous and identifies none.
 pub(super) fn currency_in(text: &str) -> Option<&'static str> {
     // Most cells of a large list are bare figures.
     if text.bytes().all(|byte| byte <= b'9') {
@@ -76,7 +75,7 @@ pub(super) fn currency_in(text: &str) -> Option<&'static str> {
 pub(super) fn currency(text: &str) -> Result<String, String> {
     let code = Some(text.to_ascii_uppercase()).filter(|code| is_currency(code));
     let code = code.or_else(|| currency_in(text).map(str::to_owned));
-    code.ok_or_else(|| format!("{text:?} is no currency like EUR"))
+    code.ok_or_else(|| format!("{text:?} is not a currency like EUR"))
 }
 
 /// An amount without its currency.
@@ -105,7 +104,7 @@ pub(super) fn amount(cell: &str, mark: Option<char>) -> Result<Amount, String> {
         }
         None => figure.to_owned(),
     };
-    Amount::parse(&plain).ok_or_else(|| format!("{cell:?} is no price like 0.0125"))
+    Amount::parse(&plain).ok_or_else(|| format!("{cell:?} is not a price like 0.0125"))
 }
 
 /// How a call is rounded up, in seconds.
@@ -124,6 +123,6 @@ pub(super) fn increment(text: &str) -> Result<Increment, String> {
     };
     match (seconds(first), seconds(next)) {
         (Some(first), Some(next @ 1..)) => Ok(Increment { first, next }),
-        _ => Err(format!("{text:?} is no increment in seconds like 60/1")),
+        _ => Err(format!("{text:?} is not an increment in seconds like 60/1")),
     }
 }

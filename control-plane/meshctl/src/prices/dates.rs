@@ -5,12 +5,12 @@ use jiff::Timestamp;
 use jiff::civil::{Date, Time};
 use jiff::tz::TimeZone;
 
-/// Forms that can be read in one way only. Short years come first: `%Y` would take them, too.
+/// Unambiguous formats. Short years come first: `%Y` would take them, too.
 const DATES: &str = "%Y-%m-%d|%Y/%m/%d|%Y.%m.%d|%Y%m%d|%d.%m.%y|%d.%m.%Y|%d-%b-%y|%d-%b-%Y|\
                      %d %b %Y|%d %B %Y|%b %d, %Y|%B %d, %Y";
 const TIMES: [&str; 4] = ["%H:%M", "%H:%M:%S%.f", "%I:%M %p", "%I:%M:%S %p"];
 
-/// How 01/02/2027 is meant.
+/// Whether 01/02/2027 starts with the day or the month.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq)]
 pub(super) enum DateOrder {
     Dmy,
@@ -48,7 +48,7 @@ fn split(cell: &str) -> (&str, &str) {
     (date.trim(), time.trim_start_matches([' ', 'T']))
 }
 
-/// From when to when a text reaches, in Unix ms: a whole day, or one moment.
+/// Returns the interval that a text denotes, in Unix ms: a whole day, or one instant.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Period {
     pub(super) begin_ms: u64,
@@ -62,7 +62,7 @@ pub(super) struct Calendar {
 }
 
 impl Calendar {
-    /// No date is no bound: 0.
+    /// A missing date is 0, which means unbounded.
     pub(super) fn read(&self, cell: &str) -> Result<Period, String> {
         if ["", "-", "n/a", "null"].contains(&cell.to_lowercase().as_str()) {
             return Ok(Period::default());
@@ -71,7 +71,7 @@ impl Calendar {
         if let Ok(at) = cell.replace(" UTC", "Z").replace(" GMT", "Z").replace(" +", "+").parse() {
             return Ok(Period { begin_ms: unix_ms(at), end_ms: unix_ms(at) });
         }
-        let wrong = || format!("{cell:?} is no date like 2027-01-31 or 2027-01-31 18:00");
+        let wrong = || format!("{cell:?} is not a date like 2027-01-31 or 2027-01-31 18:00");
         let (date, time) = split(cell);
         let date = match (read(DATES, date), self.order) {
             (Some(date), _) => Some(date),

@@ -28,7 +28,7 @@ pub(super) enum Column {
     Ignore,
 }
 
-/// What carriers call them, without blanks, units and a final s.
+/// The column names that carriers use, without spaces, units or a final s.
 const NAMES: [(Column, &str); 11] = [
     (
         Column::Prefix,
@@ -65,7 +65,7 @@ fn words(name: &str) -> Vec<String> {
     ascii(name).to_lowercase().split(|c: char| !c.is_alphanumeric()).map(str::to_owned).collect()
 }
 
-/// Whether a text speaks of hundredths of a currency.
+/// Whether a text mentions cents or another hundredth of a currency.
 pub(super) fn names_cents(text: &str) -> bool {
     !text.is_empty() && words(text).iter().any(|word| CENTS.contains(&word.as_str()))
 }
@@ -76,8 +76,8 @@ impl Column {
         let is_per_second = bare.iter().any(|word| word.starts_with("sec"));
         bare.retain(|w| !UNITS.iter().chain(&CENTS).any(|u| u == w) && currency_in(w).is_none());
         let spellings = [word(name), bare.concat()];
-        let is_it = |known: &str| spellings.iter().any(|s| s.trim_end_matches('s') == known);
-        let (column, _) = NAMES.into_iter().find(|(_, names)| names.split(' ').any(is_it))?;
+        let is_match = |known: &str| spellings.iter().any(|s| s.trim_end_matches('s') == known);
+        let (column, _) = NAMES.into_iter().find(|(_, names)| names.split(' ').any(is_match))?;
         (column != Self::Price || !is_per_second).then_some(column)
     }
 }
@@ -91,12 +91,12 @@ pub(super) struct ColumnMapping {
 
 impl ColumnMapping {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let (kind, name) = text.split_once('=').ok_or("write it like price='Peak rate'")?;
+        let (kind, name) = text.split_once('=').ok_or("expected a value like price='Peak rate'")?;
         Ok(Self { column: Column::from_str(kind, true)?, name: word(name) })
     }
 }
 
-pub(super) struct Head {
+pub(super) struct HeaderRow {
     pub(super) line: usize,
     pub(super) separator: u8,
     pub(super) names: StringRecord,
@@ -105,28 +105,32 @@ pub(super) struct Head {
     preamble: Vec<StringRecord>,
 }
 
-impl Head {
+impl HeaderRow {
     pub(super) fn find(text: &str, named: &[ColumnMapping]) -> Result<Self> {
         let found = text.lines().zip(1..=HEAD_WITHIN).find_map(|(text, line)| {
             let heads = SEPARATORS.iter().map(|by| Self::of(text, line, *by, named));
-            heads.filter(Self::suffices).max_by_key(|head| head.columns.len())
+            heads.filter(Self::has_required_columns).max_by_key(|head| head.columns.len())
         });
         let mut head = found.context(
-            "no line names columns for prefix and price: say which they are, as \
+            "no header row with columns for prefix and price was found: specify them, as in \
              --column prefix=Code --column price='Peak rate'",
         )?;
         head.preamble =
             text.lines().take(head.line - 1).map(|l| cells(l, head.separator)).collect();
         if let Some(at) = head.preamble.iter().position(|row| head.has_rate(row)) {
-            bail!("line {}: a rate stands above the head: move line {} up", at + 1, head.line);
+            bail!(
+                "line {}: there is a rate above the header row: move line {} up",
+                at + 1,
+                head.line
+            );
         }
         for ColumnMapping { name, .. } in named {
-            let is_there = head.names.iter().any(|known| word(known) == *name);
-            ensure!(is_there, "line {}: no column is {name:?}: correct --column", head.line);
+            let exists = head.names.iter().any(|known| word(known) == *name);
+            ensure!(exists, "line {}: there is no column {name:?}: correct --column", head.line);
         }
         for (at, (name, column)) in head.names.iter().zip(&head.columns).enumerate() {
             match *column {
-                None if !name.trim().is_empty() => note(&format!("column {name:?} is left out")),
+                None if !name.trim().is_empty() => note(&format!("column {name:?} is ignored")),
                 Some(column) if column != Column::Ignore && head.place(column) != Some(at) => {
                     bail!(
                         "line {}: {:?} and {name:?} mean the same: add --column ignore=NAME for one",
@@ -151,7 +155,7 @@ impl Head {
         Self { line, separator, names, columns, preamble: Vec::new() }
     }
 
-    fn suffices(&self) -> bool {
+    fn has_required_columns(&self) -> bool {
         self.has(Column::Price) && (self.has(Column::Prefix) || self.has(Column::Country))
     }
 
@@ -208,12 +212,12 @@ impl Head {
                 || after_price.is_some_and(|c| c.len() > 1 && c.starts_with('0') && is_digits(c)));
         if is_split || row.iter().skip(width).any(|cell| !cell.trim().is_empty()) {
             let by = char::from(self.separator);
-            return Err(format!("a cell is split in two: put what has {by:?} in quotes"));
+            return Err(format!("a cell is split in two: quote text that contains {by:?}"));
         }
         Ok(())
     }
 
-    /// What a line above says for the whole list in place of a column, as `Currency: EUR`.
+    /// Returns a deck-wide setting from above the header row, such as `Currency: EUR`.
     pub(super) fn stated(&self, column: Column) -> Option<String> {
         self.statement(|name| Column::of(name) == Some(column))
     }
@@ -223,12 +227,12 @@ impl Head {
         self.statement(|name| matches!(word(name).as_str(), "timezone" | "zeitzone"))
     }
 
-    fn statement(&self, is_it: impl Fn(&str) -> bool) -> Option<String> {
+    fn statement(&self, is_match: impl Fn(&str) -> bool) -> Option<String> {
         self.preamble.iter().find_map(|row| {
             let line = ascii(&row.iter().collect::<Vec<_>>().join(","));
             let (name, value) = line.trim_start_matches(',').split_once([':', ','])?;
             let value = value.trim_matches([',', ' ']);
-            (is_it(name) && !value.is_empty()).then(|| value.to_owned())
+            (is_match(name) && !value.is_empty()).then(|| value.to_owned())
         })
     }
 }

@@ -67,7 +67,7 @@ pub(crate) struct File {
     #[arg(long, value_parser = text::encoding)]
     encoding: Option<&'static Encoding>,
     #[command(flatten)]
-    reading: sheet::Reading,
+    reading: sheet::ParseOptions,
 }
 
 impl File {

@@ -12,9 +12,9 @@ use tonic::Code;
 
 use super::cells::{self, Increment};
 use super::dates::{Calendar, DateOrder, Period};
-use super::head::{Column, ColumnMapping, Head, names_cents};
+use super::head::{Column, ColumnMapping, HeaderRow, names_cents};
 use crate::numbers::typed::is_digits;
-use crate::rows::{self, Faults, word};
+use crate::rows::{self, RowErrors, word};
 use crate::table::note;
 
 /// A rate takes two bytes at least.
@@ -24,7 +24,7 @@ const REMOVED: [&str; 6] = ["removed", "remove", "deleted", "delete", "closed", 
 
 /// Settings that a file may omit.
 #[derive(Args)]
-pub(super) struct Reading {
+pub(super) struct ParseOptions {
     /// Currency, such as EUR [default: from the file]
     #[arg(long, value_name = "CODE", value_parser = cells::currency)]
     currency: Option<String>,
@@ -57,12 +57,12 @@ struct Row {
     cells: StringRecord,
 }
 
-/// The list in a text whose lines end in line feeds; it has no trunk yet.
-pub(super) fn read(text: &str, reading: &Reading) -> Result<PriceList> {
-    let head = Head::find(text, &reading.column)?;
+/// Parses text with LF line endings into a deck that has no trunk yet.
+pub(super) fn read(text: &str, reading: &ParseOptions) -> Result<PriceList> {
+    let head = HeaderRow::find(text, &reading.column)?;
     let mut rows = Vec::new();
     let mut remarks = Vec::new();
-    let mut faults = Faults::default();
+    let mut faults = RowErrors::default();
     rows::read(text, head.line, head.separator, |line, row, _| match head.check(row) {
         Err(what) => faults.add(Some(line), what),
         Ok(()) if head.is_remark(row) => remarks.push(line),
@@ -99,7 +99,7 @@ pub(super) fn read(text: &str, reading: &Reading) -> Result<PriceList> {
     Ok(list.pack(rates))
 }
 
-/// Of the rates of one prefix, by date: a row that removes it also ends the rows before it.
+/// Takes one prefix's rates in date order. A row that removes the prefix also ends earlier rows.
 fn end_at_removal(rates: &mut [Rate]) {
     let mut removal_ms = None;
     for Rate { terms, .. } in rates.iter_mut().rev() {
@@ -114,17 +114,17 @@ fn end_at_removal(rates: &mut [Rate]) {
 }
 
 /// The different texts in these columns.
-fn texts(head: &Head, rows: &[Row], columns: &[Column]) -> BTreeSet<String> {
+fn texts(head: &HeaderRow, rows: &[Row], columns: &[Column]) -> BTreeSet<String> {
     let columns = columns.iter().filter(|column| head.has(**column));
     columns.flat_map(|column| rows.iter().map(move |row| head.cell(&row.cells, *column))).collect()
 }
 
-/// What all agree on.
+/// Returns the value if all are the same.
 fn unanimous<T: PartialEq>(mut votes: impl Iterator<Item = T>) -> Option<T> {
     votes.next().filter(|first| votes.all(|vote| vote == *first))
 }
 
-fn currency(head: &Head, rows: &[Row], reading: &Reading) -> Result<String> {
+fn currency(head: &HeaderRow, rows: &[Row], reading: &ParseOptions) -> Result<String> {
     let mut amounts = texts(head, rows, &[Column::Price, Column::Fee]);
     amounts.insert(head.cell(&head.names, Column::Price));
     let mut named = texts(head, rows, &[Column::Currency]);
@@ -134,13 +134,16 @@ fn currency(head: &Head, rows: &[Row], reading: &Reading) -> Result<String> {
     match Vec::from_iter(all).as_slice() {
         [] => bail!("it names no currency: add --currency, such as --currency EUR"),
         [one] => Ok(one.clone()),
-        all => bail!("{} are named, and a list has one currency: correct one", all.join(" and ")),
+        all => bail!(
+            "the file names {}, but a rate deck has one currency: correct it",
+            all.join(" and ")
+        ),
     }
 }
 
-/// What holds for all rows.
+/// Settings that apply to all rows.
 struct Sheet<'a> {
-    head: &'a Head,
+    head: &'a HeaderRow,
     mark: Option<char>,
     increment: Increment,
     valid_from_ms: u64,
@@ -153,7 +156,7 @@ struct Sheet<'a> {
 }
 
 impl<'a> Sheet<'a> {
-    fn survey(head: &'a Head, rows: &[Row], reading: &Reading) -> Result<Self> {
+    fn survey(head: &'a HeaderRow, rows: &[Row], reading: &ParseOptions) -> Result<Self> {
         let amounts = [Column::Price, Column::Fee];
         let mark =
             reading.decimal_mark.as_ref().and_then(|mark| mark.chars().next()).or_else(|| {
@@ -199,9 +202,10 @@ impl<'a> Sheet<'a> {
     fn rates(&self, row: &StringRecord) -> Result<Vec<Rate>, String> {
         let cell = |column| self.head.cell(row, column);
         let labels = [Column::Status, Column::Price].map(|column| cell(column).to_lowercase());
-        let says = |words: &[&str]| labels.iter().any(|labels| words.contains(&labels.as_str()));
-        let blocked = says(&BLOCKED);
-        let removed = says(&REMOVED);
+        let has_label =
+            |words: &[&str]| labels.iter().any(|labels| words.contains(&labels.as_str()));
+        let blocked = has_label(&BLOCKED);
+        let removed = has_label(&REMOVED);
         let amount = |column| match cell(column).as_str() {
             "" | "-" if column == Column::Fee => Ok(Amount(0)),
             text => cells::amount(text, self.mark).map(|Amount(amount)| {

@@ -3,13 +3,13 @@
 use clap::Parser;
 use proto::prices::{Amount, Rate};
 
-use super::sheet::{Reading, read};
+use super::sheet::{ParseOptions, read};
 use crate::values::moment;
 
 #[derive(Parser)]
 struct Flags {
     #[command(flatten)]
-    reading: Reading,
+    reading: ParseOptions,
 }
 
 /// A line for each rate, or what is wrong.
@@ -100,7 +100,7 @@ fn what_is_wrong_or_ambiguous_names_line_and_fix() {
         ("49,0.01\n", "--column prefix"),
         ("code,rate/sec\n49,0.01\n", "--column price"),
         ("code,rate,price\n49,1,2\n", "mean the same"),
-        ("44,1\ncode,rate\n49,1\n", "line 1: a rate stands above"),
+        ("44,1\ncode,rate\n49,1\n", "line 1: there is a rate above"),
         ("code,rate\n", "no rates"),
         ("code,rate\n49,$1\n", "--currency"),
         ("code,rate\n49,€1\n44,£1\n", "EUR and GBP"),
@@ -108,18 +108,18 @@ fn what_is_wrong_or_ambiguous_names_line_and_fix() {
         ("code,rate,note\n49,0,01\n", "line 2: a cell is split"),
         ("code,rate,note\n49,1,\"a\n44,1,b\n", "line 2: a quote"),
         ("name,code,rate\nUK;44;1\n", "line 2: "),
-        ("code,rate\n\n49,\n", "line 3: \"\" is no price"),
-        ("code,rate\n49,-1\n", "is no price"),
+        ("code,rate\n\n49,\n", "line 3: \"\" is not a price"),
+        ("code,rate\n49,-1\n", "is not a price"),
         ("code;rate\n49;1,250\n", "--decimal-mark"),
-        ("code;rate\n49,151;1\n", "is no prefix"),
-        ("code;rate\n49-89;1\n", "is no prefix"),
-        ("code;rate\n4.9151E+11;1\n", "is no prefix"),
+        ("code;rate\n49,151;1\n", "is not a prefix"),
+        ("code;rate\n49-89;1\n", "is not a prefix"),
+        ("code;rate\n4.9151E+11;1\n", "is not a prefix"),
         ("code;rate\n030;1\n", "is national"),
         ("cc;code;rate\n49;30;1\n", "--column area"),
         ("cc;area code;rate\n49;4930;1\n44;44;1\n", "--column prefix"),
-        ("code,rate,billing\n49,1,1-Jan\n", "is no increment"),
+        ("code,rate,billing\n49,1,1-Jan\n", "is not an increment"),
         ("code,rate,effective\n49,1,01/02/2027\n", "--date-order"),
-        ("code,rate,effective\n49,1,46418\n", "is no date"),
+        ("code,rate,effective\n49,1,46418\n", "is not a date"),
         ("code,rate\n49,1\n49,2\n", "line 3: +49 has another rate in line 2"),
     ] {
         let found = rates(text, "");

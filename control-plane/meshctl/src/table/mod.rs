@@ -28,7 +28,7 @@ impl Printer {
         }
     }
 
-    /// Rows under a head, or `document` as JSON.
+    /// Prints a table, or `document` as JSON.
     pub(crate) fn list(
         &self,
         document: &impl Serialize,
@@ -115,7 +115,7 @@ fn aligned(head: Option<&[&str]>, rows: &[Vec<String>], widths: &mut [usize]) ->
     text
 }
 
-/// A dash for nothing.
+/// Replaces an empty string with a dash.
 pub(crate) fn or_dash(text: impl Into<String>) -> String {
     let text = text.into();
     if text.is_empty() { "-".into() } else { text }

@@ -1,4 +1,4 @@
-//! Lists that come page by page are printed as they come, so that memory does not grow with them.
+//! Prints paginated lists as the pages arrive, so that memory use stays bounded.
 
 use anyhow::Result;
 use serde::Serialize;
@@ -7,7 +7,7 @@ use super::{Printer, aligned, note, try_print};
 use crate::cli::Output;
 use crate::values::Pages;
 
-/// Entries that are gathered before they are printed: columns are aligned over so many.
+/// How many entries are buffered before printing; columns are aligned within each batch.
 const CHUNK: usize = 1_000;
 
 /// How the entries of a list are shown.
@@ -18,7 +18,7 @@ pub(crate) struct Layout<'a, T, D> {
 }
 
 impl Printer {
-    /// Prints what `fetch` brings for a page size and a token, until it brings no token. Says so
+    /// Prints the pages that `fetch` returns for a size and a token, up to the last one. Warns
     /// when the list goes on beyond its limit. After an error, JSON is left without its end.
     pub(crate) async fn paged<T, D: Serialize>(
         &self,

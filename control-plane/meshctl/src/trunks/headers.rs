@@ -13,7 +13,7 @@ use serde_json::json;
 use crate::connect::Mesh;
 use crate::table::Printer;
 
-/// The compact names that a rule can meet. A POP writes them out before it applies rules.
+/// Compact header names. A POP expands them before it applies rules.
 const COMPACT: [(&str, &str); 6] = [
     ("b", "Referred-By"),
     ("k", "Supported"),
@@ -58,7 +58,7 @@ pub(super) async fn run(trial: &TryHeaders, mesh: &Mesh, printer: &Printer) -> R
         let before = headers.clone();
         passed = apply_in(&rules(id, trial, mesh).await?, &mut headers);
         rows.extend(effects("in", &before, &headers, &passed));
-        // The INVITE that leaves is a new one.
+        // The outgoing INVITE is built from scratch.
         headers.clear();
     }
     if let Some(id) = &trial.to {
@@ -116,7 +116,7 @@ fn read(message: &str) -> Result<Vec<SipHeader>> {
             let name = compact.map_or(name.trim(), |(_, long)| long).to_owned();
             headers.push(SipHeader { name, value: value.trim().into() });
         } else {
-            bail!("{line:?} is no header: give an INVITE, or lines of NAME: VALUE");
+            bail!("{line:?} is not a header: provide an INVITE, or lines of NAME: VALUE");
         }
     }
     Ok(headers)

@@ -1,4 +1,4 @@
-//! `meshctl trunks options`, and the page of the manual that says the same.
+//! `meshctl trunks options`, and the reference page generated from the same data.
 
 use anyhow::{Result, ensure};
 use clap::builder::PossibleValuesParser;
@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::table::Printer;
 
-/// What `--like` takes.
+/// Returns the values that `--like` accepts.
 pub(crate) fn profile_names() -> PossibleValuesParser {
     PossibleValuesParser::new(named::ALL.iter().map(|named| named.name))
 }
@@ -53,7 +53,7 @@ pub(crate) fn explain(word: Option<&str>, printer: &Printer) -> Result<()> {
     let all =
         settings::all().map(Entry::of_setting).chain(named::ALL.iter().map(Entry::of_profile));
     let entries: Vec<_> = all.filter(|entry| entry.key.contains(word)).collect();
-    ensure!(!entries.is_empty(), "no key has {word:?} in it: leave it out to see all");
+    ensure!(!entries.is_empty(), "no key contains {word:?}: omit the argument to list all keys");
     let text = entries.iter().map(|Entry { key, values, help }| {
         format!("{key}: {values}\n    {}", help.replace('\n', "\n      "))
     });

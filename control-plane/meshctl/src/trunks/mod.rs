@@ -1,10 +1,10 @@
 //! `meshctl trunks`
 
-mod figures;
 mod headers;
 mod manual;
 mod profile;
 mod set;
+mod stats;
 
 use std::process::ExitCode;
 
@@ -20,7 +20,7 @@ use proto::control::{
     WriteOptions, WriteResponse,
 };
 use serde_json::json;
-pub(crate) use set::{SetTrunk, apply, with_files};
+pub(crate) use set::{SetTrunk, apply, normalize};
 use tonic::{Code, Status};
 
 use crate::cli::{Pages, PutTrunk, Read, Srtp, Transport, Trunks, Write};
@@ -30,7 +30,7 @@ use crate::refusal::Refusal;
 use crate::table::{Layout, Printer, or_dash};
 use crate::{review, trunk_test};
 
-/// Entries of one page.
+/// Entries per page.
 const PAGE: u32 = 1_000;
 
 pub(crate) async fn run(command: Trunks, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
@@ -38,14 +38,14 @@ pub(crate) async fn run(command: Trunks, mesh: &Mesh, printer: &Printer) -> Resu
         Trunks::List { pages, read } => list(pages, read, mesh, printer).await?,
         Trunks::Put(put) => store(&put, mesh, printer).await?,
         Trunks::Get { id } => profile::show(fetch(&id, mesh).await?, printer)?,
-        Trunks::Show { id, since } => figures::show(&id, since, mesh, printer).await?,
-        Trunks::Unknown { limit } => figures::list_unknown(limit, mesh, printer).await?,
+        Trunks::Show { id, since } => stats::show(&id, since, mesh, printer).await?,
+        Trunks::Unknown { limit } => stats::list_unknown(limit, mesh, printer).await?,
         Trunks::Set(change) => set::run(&change, mesh, printer).await?,
         Trunks::Options { word } => explain(word.as_deref(), printer)?,
         Trunks::Trace { id, options } => crate::trace::run(id, options, mesh, printer).await?,
         Trunks::Headers(trial) => headers::run(&trial, mesh, printer).await?,
         Trunks::Test(test) => return trunk_test::run(test, mesh, printer).await,
-        Trunks::Delete { id, write } => delete(id, &write, mesh, printer).await?,
+        Trunks::Delete { id, write } => delete("trunk", &id, &write, mesh, printer).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -78,7 +78,7 @@ pub(crate) async fn fetch(id: &str, mesh: &Mesh) -> Result<Trunk> {
     let found = mesh.call(request, ask).await?.trunks.pop().filter(|trunk| trunk.trunk_id == id);
     let mut trunk = found.ok_or_else(|| {
         let message = format!("there is no trunk {id}");
-        Refusal::local(Code::NotFound, "NOT_FOUND", message, "`meshctl trunks list` names them")
+        Refusal::local(Code::NotFound, "NOT_FOUND", message, "see `meshctl trunks list`")
     })?;
     hide_passwords(&mut trunk);
     Ok(trunk)
@@ -122,11 +122,11 @@ async fn store(put: &PutTrunk, mesh: &Mesh, printer: &Printer) -> Result<()> {
         None => from_flags(put)?,
     };
     let mut trunk = Trunk::try_from(doc)?;
-    apply(&mut trunk, &with_files(&put.set)?)?;
+    apply(&mut trunk, &normalize(&put.set)?)?;
     let has_options = trunk.profile.is_some();
     // An empty profile removes the stored one.
     trunk.profile.get_or_insert_default();
-    let warnings = review::ask(Subject::Trunk(trunk.clone()), mesh).await?;
+    let warnings = review::warnings(Subject::Trunk(trunk.clone()), mesh).await?;
     let options = options(&put.write);
     let answer = if has_options {
         update(options, trunk.clone(), None, mesh).await?
@@ -202,11 +202,18 @@ fn from_flags(put: &PutTrunk) -> Result<TrunkDoc> {
     })
 }
 
-async fn delete(id: String, write: &Write, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let request = DeleteTrunkRequest { options: options(write), trunk_id: id.clone() };
+/// Deletes a trunk; `kind` is its name in the confirmation.
+pub(crate) async fn delete(
+    kind: &str,
+    id: &str,
+    write: &Write,
+    mesh: &Mesh,
+    printer: &Printer,
+) -> Result<()> {
+    let request = DeleteTrunkRequest { options: options(write), trunk_id: id.to_owned() };
     let ask = async |channel, request| RoutingClient::new(channel).delete_trunk(request).await;
     let answer = mesh.call(request, ask).await?;
     let revision = answer.header.unwrap_or_default().revision;
-    let sentence = format!("trunk {id} deleted at revision {revision}");
+    let sentence = format!("{kind} {id} deleted at revision {revision}");
     printer.done(&json!({ "deleted": id, "revision": revision }), &sentence)
 }

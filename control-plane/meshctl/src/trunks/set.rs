@@ -14,7 +14,7 @@ use serde_json::json;
 use super::{fetch, profile_names, report, update};
 use crate::cli::Write;
 use crate::connect::{Mesh, options};
-use crate::docs::TrunkDoc;
+use crate::docs::{AuthDoc, TrunkDoc};
 use crate::refusal::Refusal;
 use crate::review;
 use crate::table::Printer;
@@ -39,7 +39,7 @@ pub(crate) struct SetTrunk {
     /// Trunk id
     id: String,
     /// KEY=VALUE; KEY= resets to the default; KEY=@FILE reads a file; KEY+=ENTRY and KEY-=ENTRY edit a list.
-    /// See `trunks options` for the keys
+    /// KEY is a setting from `trunks options` or a flag of `trunks put`, such as max-calls
     #[arg(value_name = "KEY=VALUE", required_unless_present = "like")]
     settings: Vec<String>,
     /// First apply the profile for this kind of peer
@@ -50,14 +50,14 @@ pub(crate) struct SetTrunk {
 }
 
 pub(super) async fn run(change: &SetTrunk, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let settings = with_files(&change.settings)?;
+    let settings = normalize(&change.settings)?;
     // A request id is tied to one content, and a retry would have different content.
     let mut tries = if change.write.request_id.is_some() { 1 } else { TRIES };
-    let is_overtaken = |refusal: &Refusal| refusal.has_reason("ETAG_MISMATCH");
+    let is_conflict = |refusal: &Refusal| refusal.has_reason("ETAG_MISMATCH");
     loop {
         tries -= 1;
         match attempt(change, &settings, mesh, printer).await {
-            Err(error) if tries > 0 && error.downcast_ref().is_some_and(is_overtaken) => {}
+            Err(error) if tries > 0 && error.downcast_ref().is_some_and(is_conflict) => {}
             outcome => return outcome,
         }
     }
@@ -80,8 +80,8 @@ async fn attempt(
         return printer.done(&answer, &format!("trunk {} is so already", change.id));
     }
     trunk.profile.get_or_insert_default();
-    let mut warnings = review::ask(Subject::Trunk(trunk.clone()), mesh).await?;
-    // What is removed here was asked for by name.
+    let mut warnings = review::warnings(Subject::Trunk(trunk.clone()), mesh).await?;
+    // Do not warn about removals that the user requested explicitly.
     warnings.retain(|warning| match warning.field.as_str() {
         "profile" => false,
         "inbound_auth" => trunk.inbound_auth.is_some(),
@@ -93,15 +93,41 @@ async fn attempt(
     report(trunk, answer, warnings, printer)
 }
 
-/// Puts the text of the file in the place of each `@FILE`.
-pub(crate) fn with_files(settings: &[String]) -> Result<Vec<String>> {
-    let read = |setting: &String| {
-        let (key, value) = setting.split_once('=').unwrap_or_default();
-        let Some(path) = value.strip_prefix('@') else { return Ok(setting.clone()) };
-        let text = crate::text::read(Path::new(path))?;
-        Ok(format!("{key}={}", text.trim_end_matches(['\r', '\n'])))
-    };
-    settings.iter().map(read).collect()
+/// Rewrites settings to use only the keys of `trunks options`, and reads each `@FILE`.
+pub(crate) fn normalize(settings: &[String]) -> Result<Vec<String>> {
+    let mut normalized = Vec::new();
+    for setting in settings {
+        let Some((left, value)) = setting.split_once('=') else {
+            normalized.push(setting.clone());
+            continue;
+        };
+        let name = left.trim_end_matches(['+', '-']);
+        let sign = left.strip_prefix(name).unwrap_or_default();
+        let key = key_of(name);
+        let value = match value.strip_prefix('@') {
+            Some(path) => crate::text::read(Path::new(path))?.trim_end_matches(['\r', '\n']).into(),
+            None => value.to_owned(),
+        };
+        let is_auth = matches!(key.as_str(), "inbound_auth" | "outbound_auth");
+        if is_auth && sign.is_empty() && value.contains(':') {
+            let AuthDoc { username, password, realm, .. } = AuthDoc::parse(&value)?;
+            normalized.push(format!("{key}.username={username}"));
+            normalized.push(format!("{key}.password={password}"));
+            normalized.extend((!realm.is_empty()).then(|| format!("{key}.realm={realm}")));
+        } else {
+            normalized.push(format!("{key}{sign}={value}"));
+        }
+    }
+    Ok(normalized)
+}
+
+/// Returns the key for a name that may be a flag of `trunks put`.
+fn key_of(name: &str) -> String {
+    match name {
+        "pop" | "source" | "codec" => format!("{name}s"),
+        "srtp" => "media_encryption".to_owned(),
+        _ => name.replace('-', "_"),
+    }
 }
 
 /// A repeated key adds to its list, so that no argument silently overrides another.
@@ -130,11 +156,12 @@ fn check_lists(mut before: Trunk, mut after: Trunk, settings: &[String]) -> Resu
         }
         ensure!(
             is_all,
-            "{key} allows all now, and += would leave only that entry: write the whole list, as {key}=A,B"
+            "{key} is empty and so allows everything; += would allow only that entry: set the \
+             whole list, as in {key}=A,B"
         );
         ensure!(
             !has("-="),
-            "{key} would allow all without its last entry: if that is meant, write {key}="
+            "{key} would allow everything without its last entry: if you intend that, use {key}="
         );
     }
     Ok(())
@@ -142,7 +169,39 @@ fn check_lists(mut before: Trunk, mut after: Trunk, settings: &[String]) -> Resu
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory;
+
     use super::*;
+
+    #[test]
+    fn every_flag_of_put_is_a_key() {
+        let root = crate::cli::Cli::command();
+        let put = root.find_subcommand("trunks").unwrap().find_subcommand("put").unwrap();
+        let flags = put.get_arguments().filter_map(clap::Arg::get_long);
+        let other = ["file", "like", "set", "request-id", "dry-run"];
+        for flag in flags.filter(|flag| !other.contains(flag)) {
+            let settings = normalize(&[format!("{flag}=")]).unwrap();
+            apply(&mut Trunk::default(), &settings).expect(flag);
+        }
+    }
+
+    #[test]
+    fn flags_as_keys_keep_their_sign_and_value() {
+        for (given, expected) in [
+            ("srtp=required", "media_encryption=required"),
+            ("pop-=fra-1", "pops-=fra-1"),
+            ("codec+=AMR-WB", "codecs+=AMR-WB"),
+            ("max-calls=5", "max_calls=5"),
+            ("outbound-auth=u:p", "outbound_auth.username=u outbound_auth.password=p"),
+            (
+                "inbound-auth=u:p:r",
+                "inbound_auth.username=u inbound_auth.password=p inbound_auth.realm=r",
+            ),
+            ("inbound_auth.password=a:b", "inbound_auth.password=a:b"),
+        ] {
+            assert_eq!(normalize(&[given.to_owned()]).unwrap().join(" "), expected);
+        }
+    }
 
     #[test]
     fn adding_to_a_list_never_allows_less_nor_taking_out_more() {

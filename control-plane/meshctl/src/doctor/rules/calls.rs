@@ -6,13 +6,13 @@ use mesh_host::diagnosis::Finding;
 use mesh_host::diagnosis::facts::{Case, Seen, TrunkFacts};
 use proto::symptom::Symptom;
 
-/// One call in so many makes a pattern.
+/// A symptom is a pattern if it affects one in this many calls.
 const COMMON: u64 = 20;
 /// A symptom counts as fixed once it has been absent for this multiple of its usual interval.
 const FIXED_AFTER_INTERVALS: u64 = 5;
-/// This many calls ending within `ALIKE_SECONDS` of the same duration indicate a timer.
-const ALIKE_MIN: usize = 3;
-const ALIKE_SECONDS: u64 = 1;
+/// This many calls ending within `TOLERANCE_SECONDS` of the same duration indicate a timer.
+const SAME_DURATION_MIN: usize = 3;
+const TOLERANCE_SECONDS: u64 = 1;
 const NAMED_MAX: usize = 3;
 
 /// The calls of one trunk at one POP.
@@ -20,7 +20,7 @@ pub(super) struct Calls<'a> {
     pub(super) id: &'a str,
     pub(super) trunk: &'a TrunkFacts,
     pub(super) is_account: bool,
-    /// Only this call is asked about, so a single case is enough.
+    /// Set when diagnosing one call, for which a single occurrence is enough.
     pub(super) only: Option<&'a str>,
 }
 
@@ -36,46 +36,54 @@ impl Calls<'_> {
         let id = self.id;
         let common = self.trunk.examined.div_ceil(COMMON);
         let mut found = Vec::new();
-        let fix = "See that the carrier can reach the address in our SDP, and that no firewall drops its media.";
-        let finding =
-            Finding::new("no_audio", "Its calls are answered, but no media comes from it.", fix);
-        found.extend(self.often(Symptom::NoPackets, common, finding));
+        let fix = "Check that the carrier can reach the address in our SDP, and that no firewall \
+            drops its RTP.";
+        let finding = Finding::new(
+            "no_audio",
+            "Calls are answered, but no media arrives from this trunk.",
+            fix,
+        );
+        found.extend(self.if_frequent(Symptom::NoPackets, common, finding));
 
         let source = self.seen(Symptom::Stranger).and_then(|seen| seen.evidence.first());
         let source = source.map_or("", |(_, address)| address.as_str());
         let fix = if self.is_account {
-            "A phone must send media from the address of its SIP or its SDP. Look for a second \
-             interface, a VPN, or a NAT with several addresses."
+            "A phone must send media from its SIP source address or the address in its SDP. Look \
+             for a second interface, a VPN, or a NAT with several addresses."
                 .to_owned()
         } else {
             format!(
                 "If the carrier confirms the address: meshctl trunks set {id} sources+={source}"
             )
         };
-        let sentence = "Its media comes from an address that may not send, and is dropped.";
-        found.extend(self.often(
+        let sentence =
+            "Media from this trunk is dropped because its source address is not allowed.";
+        found.extend(self.if_frequent(
             Symptom::Stranger,
             common,
             Finding::new("media_from_elsewhere", sentence, &fix),
         ));
 
-        let fix = "Have the peer use the keys of the latest SDP, also after a re-INVITE; or switch SRTP off on both sides.";
-        let finding = Finding::new("srtp_wrong_key", "Its media cannot be decrypted.", fix);
-        found.extend(self.often(Symptom::WrongKey, 1, finding));
+        let fix = "Make the peer use the keys from the latest SDP, including after a re-INVITE, \
+            or disable SRTP on both sides.";
+        let finding =
+            Finding::new("srtp_wrong_key", "SRTP from this trunk cannot be decrypted.", fix);
+        found.extend(self.if_frequent(Symptom::WrongKey, 1, finding));
 
         let fix = format!(
-            "Have the peer send what it agreed to, or offer one codec only: meshctl trunks set {id} codecs=PCMA"
+            "Make the peer send the negotiated codec, or offer only one: meshctl trunks set {id} \
+             codecs=PCMA"
         );
         let finding =
-            Finding::new("media_mismatch", "It sends a codec that was not agreed on.", &fix);
-        found.extend(self.often(Symptom::UnknownCodec, common, finding));
+            Finding::new("media_mismatch", "The peer sends a codec that was not negotiated.", &fix);
+        found.extend(self.if_frequent(Symptom::UnknownCodec, common, finding));
 
         let fix = format!(
-            "Have the peer name telephone-event in its SDP and send that type; or let it use INFO: \
-             meshctl trunks set {id} media.dtmf=info"
+            "Make the peer list telephone-event in its SDP and use that payload type, or use SIP \
+             INFO: meshctl trunks set {id} media.dtmf=info"
         );
-        let finding = Finding::new("dtmf_lost", "Keys that people press are dropped.", &fix);
-        found.extend(self.often(Symptom::KeysLost, 1, finding));
+        let finding = Finding::new("dtmf_lost", "DTMF digits are dropped.", &fix);
+        found.extend(self.if_frequent(Symptom::KeysLost, 1, finding));
         found
     }
 
@@ -83,10 +91,12 @@ impl Calls<'_> {
         let id = self.id;
         let common = self.trunk.examined.div_ceil(COMMON);
         let mut found = Vec::new();
-        let fix =
-            format!("Make both sides agree: meshctl trunks set {id} codecs=… media_encryption=…");
-        let sentence = "Calls fail with 488: the two sides share no codec, or differ on SRTP.";
-        found.extend(self.often(
+        let fix = format!(
+            "Match the peer's settings: meshctl trunks set {id} codecs=… media_encryption=…"
+        );
+        let sentence = "Calls fail with 488: the two sides have no common codec, or their SRTP \
+            settings differ.";
+        found.extend(self.if_frequent(
             Symptom::NotAcceptable,
             common,
             Finding::new("media_mismatch", sentence, &fix),
@@ -94,29 +104,32 @@ impl Calls<'_> {
 
         // A trunk that is down loses small requests, too.
         let first = self.seen(Symptom::LargeUnanswered).and_then(|seen| seen.cases.last());
-        let heard = self.trunk.reflection.as_ref().map(|echo| echo.seconds_ago);
-        if first.zip(heard).is_some_and(|(first, heard)| heard <= first.seconds_ago)
+        let last_response = self.trunk.reflection.as_ref().map(|echo| echo.seconds_ago);
+        if first
+            .zip(last_response)
+            .is_some_and(|(first, last_response)| last_response <= first.seconds_ago)
             && self.count(Symptom::SmallUnanswered) <= self.count(Symptom::LargeUnanswered) / COMMON
         {
             let fix = format!(
-                "meshctl trunks set {id} transport=tcp, or give it fewer codecs and headers."
+                "meshctl trunks set {id} transport=tcp, or configure fewer codecs and headers."
             );
             let sentence =
                 "INVITEs above 1,300 bytes are lost over UDP, while smaller requests are answered.";
-            found.extend(self.often(
+            found.extend(self.if_frequent(
                 Symptom::LargeUnanswered,
                 2,
                 Finding::new("large_invite_lost", sentence, &fix),
             ));
         }
         if is_cordoned || self.only.is_some() {
-            let fix = "Have the carrier call the mesh's DNS name or heed 503 to OPTIONS; or meshctl pops uncordon.";
+            let fix = "Ask the carrier to use the mesh's DNS name or to honor 503 responses to \
+                OPTIONS, or run meshctl pops uncordon.";
             let finding = Finding::new(
                 "calls_to_closed_pop",
-                "It keeps calling a POP that takes no calls.",
+                "The trunk keeps sending calls to a POP that does not accept them.",
                 fix,
             );
-            found.extend(self.often(Symptom::TurnedAway, 3, finding));
+            found.extend(self.if_frequent(Symptom::TurnedAway, 3, finding));
         }
         found
     }
@@ -124,48 +137,47 @@ impl Calls<'_> {
     fn timers(&self) -> Vec<Finding> {
         let id = self.id;
         let mut found = Vec::new();
-        let fix = "See that the peer can reach our Contact; behind NAT, set [sip] advertise.";
+        let fix =
+            "Check that the peer can reach our Contact address; behind NAT, set [sip] advertise.";
         let finding = Finding::new(
             "ack_missing",
-            "Calls end after 32 s, because its ACK does not arrive.",
+            "Calls end after 32 s because the peer's ACK does not arrive.",
             fix,
         );
-        found.extend(self.often(
+        found.extend(self.if_frequent(
             Symptom::AckMissing,
             self.trunk.examined.div_ceil(COMMON),
             finding,
         ));
 
-        let fix =
-            format!("Its Contact may be out of reach: meshctl trunks set {id} sip.nat=always");
+        let fix = format!(
+            "The peer's Contact address may be unreachable: meshctl trunks set {id} sip.nat=always"
+        );
         let finding = Finding::new(
             "ack_missing",
-            "It hangs up after 32 s, as if our ACK did not arrive.",
+            "The peer hangs up after 32 s, probably because our ACK does not arrive.",
             &fix,
         );
-        found.extend(self.alike(Symptom::Lasted, 31..=33, finding));
+        found.extend(self.if_same_duration(Symptom::Lasted, 31..=33, finding));
 
         let fix = format!(
-            "A firewall may forget the call: meshctl trunks set {id} sip.keep_alive_seconds=25. \
-             Else have the peer mend its session timers."
+            "A firewall may be expiring idle connections: meshctl trunks set {id} \
+             sip.keep_alive_seconds=25. Otherwise, check the peer's session timers."
         );
         let finding =
-            Finding::new("session_timeout", "Long calls end when a timer runs out.", &fix);
-        found.extend(self.often(
+            Finding::new("session_timeout", "Long calls are dropped when a timer expires.", &fix);
+        found.extend(self.if_frequent(
             Symptom::SessionExpired,
             self.count(Symptom::LastedLong).div_ceil(COMMON),
             finding.clone(),
         ));
-        found.extend(self.alike(Symptom::LastedLong, 240..=u64::MAX, finding));
+        found.extend(self.if_same_duration(Symptom::LastedLong, 240..=u64::MAX, finding));
 
         let fix =
-            "Raise the peer's RTP timeout on hold, or have whoever holds the call play music.";
-        let finding = Finding::new(
-            "cut_on_hold",
-            "It hangs up on calls that are on hold for a certain time.",
-            fix,
-        );
-        found.extend(self.alike(Symptom::Held, 10..=u64::MAX, finding));
+            "Raise the peer's RTP timeout for held calls, or have the holding side play music.";
+        let finding =
+            Finding::new("cut_on_hold", "The peer hangs up calls after a fixed time on hold.", fix);
+        found.extend(self.if_same_duration(Symptom::Held, 10..=u64::MAX, finding));
         found
     }
 
@@ -178,7 +190,7 @@ impl Calls<'_> {
     }
 
     /// Returns the finding if the symptom occurred often enough and is not fixed.
-    fn often(&self, symptom: Symptom, least: u64, finding: Finding) -> Option<Finding> {
+    fn if_frequent(&self, symptom: Symptom, least: u64, finding: Finding) -> Option<Finding> {
         let seen = self.seen(symptom)?;
         let examined = self.trunk.examined;
         let gap = examined.saturating_sub(seen.calls_since).checked_div(seen.count)?.max(1);
@@ -195,7 +207,7 @@ impl Calls<'_> {
     }
 
     /// Returns the finding if the peer hangs up most calls at the same duration, which people do not do.
-    fn alike(
+    fn if_same_duration(
         &self,
         symptom: Symptom,
         ages: RangeInclusive<u64>,
@@ -203,8 +215,9 @@ impl Calls<'_> {
     ) -> Option<Finding> {
         let seen = self.seen(symptom)?;
         let at = |age: u64| -> Vec<&Case> {
-            let is_cut =
-                |case: &&Case| case.hung_up && case.lasted_seconds.abs_diff(age) <= ALIKE_SECONDS;
+            let is_cut = |case: &&Case| {
+                case.hung_up && case.lasted_seconds.abs_diff(age) <= TOLERANCE_SECONDS
+            };
             seen.cases.iter().filter(is_cut).collect()
         };
         let ages =
@@ -213,17 +226,17 @@ impl Calls<'_> {
         let longer = seen
             .cases
             .iter()
-            .filter(|case| case.lasted_seconds > age.saturating_add(ALIKE_SECONDS))
+            .filter(|case| case.lasted_seconds > age.saturating_add(TOLERANCE_SECONDS))
             .count();
-        let is_meant = self.only.is_none_or(|id| cut.iter().any(|case| case.call == id));
-        if cut.len() < ALIKE_MIN || cut.len() <= longer || !is_meant {
+        let is_relevant = self.only.is_none_or(|id| cut.iter().any(|case| case.call == id));
+        if cut.len() < SAME_DURATION_MIN || cut.len() <= longer || !is_relevant {
             return None;
         }
         // The cases are a sample of all that were counted.
-        let hurt = seen.count.saturating_mul(cut.len() as u64) / seen.cases.len() as u64;
+        let affected = seen.count.saturating_mul(cut.len() as u64) / seen.cases.len() as u64;
         let evidence =
             format!("it sent BYE after {age} s in {} calls; {longer} lasted longer", cut.len());
-        Some(with_cases(finding.because(evidence).hurting(hurt), &cut))
+        Some(with_cases(finding.because(evidence).hurting(affected), &cut))
     }
 }
 

@@ -12,10 +12,11 @@ const DAY: i64 = 86_400;
 pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
     let mut found = Vec::new();
     if !facts.has_quorum {
-        let sentence = "No leader has a majority: calls go on, but those of a lost POP would not be taken over.";
-        let fix = "Start the silent control nodes, or mend the network between them.";
+        let sentence = "The control plane has no quorum: calls continue, but would not fail over \
+            if a POP were lost.";
+        let fix = "Start the control nodes that are down, or repair the network between them.";
         let answering = facts.members.iter().filter(|member| member.role.is_some()).count();
-        let evidence = format!("{answering} of {} members answer", facts.members.len());
+        let evidence = format!("{answering} of {} members respond", facts.members.len());
         found.push(Finding::new("no_quorum", sentence, fix).because(evidence));
     }
     for member in &facts.members {
@@ -24,33 +25,46 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
         if member.role.is_none() {
             let fix = "On its host: systemctl status control-plane; control-plane check";
             let why = facts.missing.get(&member.name).map_or("", String::as_str);
-            let finding = Finding::new("member_down", "A control node does not answer.", fix);
+            let finding = Finding::new("member_down", "The control node is unreachable.", fix);
             own.push(finding.because(format!("{}: {why}", member.address)));
         }
         found.extend(own.into_iter().map(|one| one.at(&member.name)));
     }
     found.extend(clocks(facts));
-    let lives = |name: &String| facts.pops.iter().any(|site| site.name == *name && !site.is_lost);
+    let is_alive =
+        |name: &String| facts.pops.iter().any(|site| site.name == *name && !site.is_lost);
     for (id, pops) in
-        facts.trunks.iter().filter(|(_, pops)| !pops.is_empty() && !pops.iter().any(lives))
+        facts.trunks.iter().filter(|(_, pops)| !pops.is_empty() && !pops.iter().any(is_alive))
     {
         let fix = format!(
             "Start one, or add one that the carrier accepts: meshctl trunks set {id} pops+=POP"
         );
-        let finding = Finding::new("calls_to_closed_pop", "None of its POPs lives.", &fix);
+        let finding = Finding::new(
+            "calls_to_closed_pop",
+            "All of this trunk's POPs are unreachable or fenced.",
+            &fix,
+        );
         found.push(finding.because(format!("its POPs: {}", pops.join(", "))).of_trunk(id));
     }
     for change in &facts.changes {
         let subject = &change.subject;
         let destination = &change.destination;
-        let what = if change.is_surge { "far more minutes than usual" } else { "its first call" };
+        let what = if change.is_surge {
+            "used far more minutes than usual on calls"
+        } else {
+            "made its first call"
+        };
         let flag = subject.replace('/', " ");
         let fix = format!(
-            "Ask its owner, then close it, or: meshctl destinations open --{flag} {destination}"
+            "Check with the owner. Close the destination, or allow it: meshctl destinations open \
+             --{flag} {destination}"
         );
-        let finding =
-            Finding::new("sudden_change", "Somebody calls in a new way, which may be fraud.", &fix)
-                .because(format!("{subject} has {what} to {destination}"));
+        let finding = Finding::new(
+            "sudden_change",
+            "The calling pattern has changed suddenly, which may be toll fraud.",
+            &fix,
+        )
+        .because(format!("{subject} {what} to {destination}"));
         found.push(Finding { trunk: subject.strip_prefix("trunk/").map(str::to_owned), ..finding });
     }
     found
@@ -60,40 +74,52 @@ fn control(report: &ControlFacts, facts: &Facts) -> Vec<Finding> {
     let mut found = certificate(report.certificate.as_ref(), facts);
     let election = report.election_ms;
     if let Some(sync) = report.sync_ms.filter(|sync| election > 0 && *sync >= election / 4) {
-        let fix = "Give node.data_dir a local SSD of its own; until then raise timers.election.";
-        let finding =
-            Finding::new("control_disk_slow", "Its disk is too slow for it to lead.", fix);
-        found.push(
-            finding.because(format!(
-                "a write takes {sync} ms, an election begins after {election} ms"
-            )),
+        let fix = "Put node.data_dir on a dedicated local SSD; until then, raise timers.election.";
+        let finding = Finding::new(
+            "control_disk_slow",
+            "The node's disk is too slow for it to be the leader.",
+            fix,
         );
+        found
+            .push(finding.because(format!(
+                "a write takes {sync} ms; the election timeout is {election} ms"
+            )));
     }
     if report.disk_is_low {
-        let sentence = "Its disk is nearly full, so the mesh refuses what makes its data grow.";
-        let finding = Finding::new("disk_low", sentence, "Make room on the disk of node.data_dir.");
+        let sentence = "The node's disk is nearly full, so writes that add data are rejected.";
+        let finding = Finding::new(
+            "disk_low",
+            sentence,
+            "Free up space on the disk that holds node.data_dir.",
+        );
         found.push(
             finding.because(format!("{} are free", bytes(report.disk_free_bytes.unwrap_or(0)))),
         );
     }
     if let Some(lag) = report.backup_lag_seconds.filter(|_| report.backup_is_late) {
-        let fix = "See in its log why backup.target cannot be written.";
-        let finding = Finding::new("backup_late", "A restore would lose changes.", fix);
-        found.push(finding.because(format!("the archive has not been whole for {}", span(lag))));
+        let fix = "Check the node's log for why backup.target cannot be written.";
+        let finding = Finding::new(
+            "backup_late",
+            "The backup is behind, so a restore would lose changes.",
+            fix,
+        );
+        found.push(finding.because(format!("the archive has been incomplete for {}", span(lag))));
     }
     found
 }
 
 pub(super) fn certificate(report: Option<&Certificate>, facts: &Facts) -> Vec<Finding> {
     let Some(report) = report else { return Vec::new() };
-    let left = format!("it is valid for {} more", span(report.left_seconds.max(0).unsigned_abs()));
+    let left =
+        format!("the certificate expires in {}", span(report.left_seconds.max(0).unsigned_abs()));
     let mut found: Vec<Finding> = report.obstacle.iter().cloned().map(host::unwritable).collect();
     // A member that reported nothing may be the one that issues certificates.
     let mut members = facts.members.iter().map(|member| member.facts.as_ref());
-    let nobody_issues =
+    let has_no_issuer =
         members.all(|report| report.is_some_and(|report| !report.issues_certificates));
-    if report.renews_itself && nobody_issues && report.left_seconds < 365 * DAY {
-        let fix = "Give a control node [ca], or replace the file in time: meshctl pki issue";
+    if report.renews_itself && has_no_issuer && report.left_seconds < 365 * DAY {
+        let fix = "Configure [ca] on a control node, or replace the certificate before it \
+            expires: meshctl pki issue";
         found.push(Finding::new(
             "certificate_will_not_renew",
             "No control node issues certificates.",
@@ -103,10 +129,10 @@ pub(super) fn certificate(report: Option<&Certificate>, facts: &Facts) -> Vec<Fi
     // A self-renewing certificate renews with a third of its lifetime left, however short that is.
     let overdue = if report.renews_itself { report.lifetime_seconds / 4 } else { i64::MAX };
     if report.left_seconds < overdue.min(14 * DAY) {
-        let fix = "Replace its files, which needs no restart: meshctl pki issue";
+        let fix = "Replace the certificate and key; no restart is needed: meshctl pki issue";
         found.push(Finding::new(
             "certificate_ending",
-            "Its certificate ends, and it will drop out of the mesh.",
+            "The node's certificate expires soon, which will disconnect it from the mesh.",
             fix,
         ));
     }
@@ -120,7 +146,7 @@ fn clocks(facts: &Facts) -> Vec<Finding> {
     let mut all: Vec<Offset> =
         nodes.clone().map(|(_, clock)| clock).chain([Offset::default()]).collect();
     all.sort_by_key(|clock| clock.least_ms.midpoint(clock.most_ms));
-    // Of two middle ones, the one nearer to our own counts.
+    // With two medians, use the one closer to the local clock.
     let middle = all.get((all.len() - 1) / 2..=all.len() / 2).unwrap_or_default();
     let Some(right) = middle.iter().min_by_key(|clock| clock.most_ms.unsigned_abs()) else {
         return Vec::new();
@@ -128,11 +154,11 @@ fn clocks(facts: &Facts) -> Vec<Finding> {
     let mut found = Vec::new();
     for (name, clock) in nodes {
         let ahead = (clock.least_ms.saturating_sub(right.most_ms), "ahead of");
-        let (off, way) = ahead.max((right.least_ms.saturating_sub(clock.most_ms), "behind"));
+        let (off, direction) = ahead.max((right.least_ms.saturating_sub(clock.most_ms), "behind"));
         if off > CLOCK_OFF_MS {
-            let fix = "On its host: timedatectl set-ntp true, and see that UDP port 123 is open.";
-            let finding = Finding::new("clock_off", "Its clock is wrong.", fix).at(name);
-            found.push(finding.because(format!("it is at least {off} ms {way} the others")));
+            let fix = "On its host: timedatectl set-ntp true, and check that UDP port 123 is open.";
+            let finding = Finding::new("clock_off", "The node's clock is wrong.", fix).at(name);
+            found.push(finding.because(format!("it is at least {off} ms {direction} the others")));
         }
     }
     found

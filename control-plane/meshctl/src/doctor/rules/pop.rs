@@ -8,7 +8,7 @@ use super::{mesh, trunk};
 use crate::doctor::bytes;
 use crate::doctor::gather::{Facts, PopStatus};
 
-/// Fewer dropped packets are less than a second of one call.
+/// Fewer drops amount to less than one second of one call.
 const DROPS_MIN: u64 = 50;
 const DISK_LOW_BYTES: u64 = 256 << 20;
 
@@ -16,16 +16,18 @@ pub(super) fn judge(site: &PopStatus, facts: &Facts) -> Vec<Finding> {
     let mut found = Vec::new();
     if site.is_lost && !site.is_cordoned {
         let fix = format!(
-            "On its host: systemctl status pop-node. If it is meant to be off: meshctl pops cordon {}",
+            "On its host: systemctl status pop-node. If it was stopped on purpose: meshctl pops cordon {}",
             site.name
         );
         let why = facts.missing.get(&site.name).cloned().unwrap_or_default();
-        found.push(Finding::new("pop_lost", "A POP does not answer.", &fix).because(why));
+        found.push(Finding::new("pop_lost", "The POP is unreachable.", &fix).because(why));
     }
     if let Some(sickness) = site.sickness.as_ref().filter(|_| !site.is_lost) {
-        let fix = "Find what takes its CPU, network, disk or clock. It returns by itself after a minute of health.";
+        let fix = "Check the host's CPU, network, disk and clock. The POP returns to service \
+            after a minute without problems.";
         let finding =
-            Finding::new("pop_sick", "Its host serves it badly.", fix).hurting(site.calls.into());
+            Finding::new("pop_sick", "The POP is unhealthy because of a problem on its host.", fix)
+                .hurting(site.calls.into());
         found.push(finding.because(sickness.clone()).because(site.signs.clone()));
     }
     let Some(report) = &site.facts else { return found };
@@ -37,21 +39,21 @@ pub(super) fn judge(site: &PopStatus, facts: &Facts) -> Vec<Finding> {
         found.extend(own.into_iter().map(|one| one.of_trunk(id)));
     }
     if facts.call.is_none() {
-        blame_own_ports(report, &mut found);
+        merge_into_closed_ports(report, &mut found);
     }
     found.extend(host::judge(&report.host, report.count(CONNTRACK_DROPS)));
     found.extend(mesh::certificate(report.certificate.as_ref(), facts));
     found.extend(capacity(report));
-    found.extend(sound(report));
+    found.extend(audio_quality(report));
     found.extend(risks(report, facts));
     found
 }
 
-/// If nearly all trunks are silent, the fault is not theirs.
-fn blame_own_ports(report: &PopFacts, found: &mut Vec<Finding>) {
+/// If nearly all trunks deliver no media, reports the POP's firewall instead of each trunk.
+fn merge_into_closed_ports(report: &PopFacts, found: &mut Vec<Finding>) {
     let silent = found.iter().filter(|one| one.code == "no_audio").count();
-    let talking = report.trunks.values().filter(|trunk| trunk.calls + trunk.answered > 0).count();
-    if silent < 2 || silent * 4 < talking * 3 {
+    let active = report.trunks.values().filter(|trunk| trunk.calls + trunk.answered > 0).count();
+    if silent < 2 || silent * 4 < active * 3 {
         return;
     }
     let fix = format!(
@@ -59,7 +61,7 @@ fn blame_own_ports(report: &PopFacts, found: &mut Vec<Finding>) {
         report.media_ports
     );
     let mut closed = Finding::new("rtp_ports_closed", "No media reaches this POP.", &fix)
-        .because(format!("{silent} of {} trunks with calls are silent", talking.max(silent)))
+        .because(format!("{silent} of {} trunks with calls deliver no media", active.max(silent)))
         .last_seen(u64::MAX);
     for one in found.extract_if(.., |one| one.code == "no_audio") {
         // Both legs of a call may be here.
@@ -74,36 +76,37 @@ fn capacity(report: &PopFacts) -> Vec<Finding> {
     let mut found = Vec::new();
     let taken = report.count("media_bind_failed").count;
     let ports = format!(
-        "{} of {} pairs in {} are in use; {taken} could not be opened",
+        "{} of {} port pairs in {} are in use; {taken} could not be opened",
         report.ports_used,
         report.ports_limit.unwrap_or(0),
         report.media_ports
     );
     let load = format!(
-        "{} of {} calls, its busiest media thread at {} %",
+        "{} of {} calls; the busiest media thread is at {} %",
         report.calls, report.calls_limit, report.busy_percent
     );
-    let widen = "Widen [media] ports, or use shared_port. If ports could not be opened, see who has \
-                 them (ss -uanp) and raise LimitNOFILE.";
-    let grow = "Add a POP to its trunks; if its CPU has room, raise [limits] max_calls and max_cost, or [media] threads.";
+    let widen = "Widen [media] ports, or use shared_port. If ports could not be opened, find the \
+        process that uses them (ss -uanp) and raise LimitNOFILE.";
+    let grow = "Add another POP to its trunks. If it has spare CPU, raise [limits] max_calls and \
+        max_cost, or [media] threads.";
     for (counter, finding, evidence) in [
         (
             "no_port",
             Finding::new(
                 "media_ports_used_up",
-                "Calls are refused for want of a media port.",
+                "Calls are rejected because no media port is free.",
                 widen,
             ),
             &ports,
         ),
         (
             "overload",
-            Finding::new("overloaded", "Calls are refused because it is at its limit.", grow),
+            Finding::new("overloaded", "Calls are rejected because the POP is at its limit.", grow),
             &load,
         ),
         (
             "shed",
-            Finding::new("overloaded", "Calls come faster than it can set them up.", grow),
+            Finding::new("overloaded", "Calls arrive faster than the POP can set them up.", grow),
             &load,
         ),
     ] {
@@ -122,28 +125,30 @@ fn capacity(report: &PopFacts) -> Vec<Finding> {
             Finding::new("media_ports_used_up", "Few media ports are left.", widen).because(ports),
         );
     } else if found.is_empty() && is_near(report.calls, report.calls_limit) {
-        found.push(Finding::new("near_capacity", "It will soon refuse calls.", grow).because(load));
+        found.push(
+            Finding::new("near_capacity", "The POP is close to its call limit.", grow)
+                .because(load),
+        );
     }
     found
 }
 
-fn sound(report: &PopFacts) -> Vec<Finding> {
+fn audio_quality(report: &PopFacts) -> Vec<Finding> {
     let mut found = Vec::new();
-    for (counter, sockets) in
-        [("media_socket_full", "media"), ("overlay_socket_full", "the overlay")]
-    {
+    for (counter, sockets) in [("media_socket_full", "media"), ("overlay_socket_full", "overlay")] {
         let Some(drops) = report.counted.get(counter).filter(|drops| drops.count >= DROPS_MIN)
         else {
             continue;
         };
-        let fix = "sysctl -w net.core.rmem_max=16777216, and restart the POP. If it is that high already, the POP lacks CPU.";
+        let fix = "Run sysctl -w net.core.rmem_max=16777216 and restart the POP. If it is already \
+            that high, the POP needs more CPU.";
         found.push(
             Finding::new(
                 "socket_drops",
                 "The kernel drops packets before the POP reads them.",
                 fix,
             )
-            .because(format!("{} packets at the sockets of {sockets}", drops.count))
+            .because(format!("{} packets dropped on the {sockets} sockets", drops.count))
             .because(format!("net.core.rmem_max is {}", report.host.rmem_max))
             .hurting(drops.count.min(report.calls as u64))
             .last_seen(drops.last_seconds_ago),
@@ -152,12 +157,17 @@ fn sound(report: &PopFacts) -> Vec<Finding> {
     let bad = report.count(RATED_BAD);
     let rated = report.count(RATED).count;
     if bad.count >= 12 && bad.count >= rated / 10 {
-        let fix = "meshctl calls list, then meshctl calls show ID: it tells the carrier's side from the path between POPs.";
+        let fix = "meshctl calls list, then meshctl calls show ID, which shows whether the \
+            carrier or the path between POPs is at fault.";
         found.push(
-            Finding::new("poor_audio", "Much of the sound that it receives is bad.", fix)
-                .because(format!("{} of {rated} intervals of 5 s have a MOS below 3.6", bad.count))
-                .hurting(bad.count.saturating_mul(report.calls as u64).div_ceil(rated.max(1)))
-                .last_seen(bad.last_seconds_ago),
+            Finding::new(
+                "poor_audio",
+                "Much of the audio that the POP receives is of poor quality.",
+                fix,
+            )
+            .because(format!("{} of {rated} intervals of 5 s have a MOS below 3.6", bad.count))
+            .hurting(bad.count.saturating_mul(report.calls as u64).div_ceil(rated.max(1)))
+            .last_seen(bad.last_seconds_ago),
         );
     }
     found
@@ -173,37 +183,50 @@ fn risks(report: &PopFacts, facts: &Facts) -> Vec<Finding> {
     };
     // A few checkpoints are always in transit to a standby, and a single-POP mesh has no standby.
     if report.unguarded > report.calls / 10 && facts.pops.len() > 1 {
-        let evidence = vec![format!("{} halves of calls have no guardian", report.unguarded)];
+        let evidence =
+            vec![format!("{} call legs have no standby POP (guardian)", report.unguarded)];
         add(
             "calls_unguarded",
-            "Calls would end with this POP.",
-            "meshctl drills preview says why.",
+            "Calls would be lost if this POP failed.",
+            "meshctl drills preview shows why.",
             evidence,
         );
     }
     if report.view_is_stale {
-        let (fix, evidence) =
-            ("See in its log why its watch fails.", "no control node feeds its view");
-        add("view_stale", "It routes by old data.", fix, vec![evidence.to_owned()]);
+        let (fix, evidence) = (
+            "Check the POP's log for why its watch on the control plane fails.",
+            "its configuration cache (view) gets no updates from any control node",
+        );
+        add(
+            "view_stale",
+            "The POP routes calls with stale configuration.",
+            fix,
+            vec![evidence.to_owned()],
+        );
     }
     if let Some(free) = report.host.disk_free_bytes.filter(|free| *free < DISK_LOW_BYTES) {
-        let fix = "Make room on the disk of [pop] data_dir.";
+        let fix = "Free up space on the disk that holds [pop] data_dir.";
         let evidence = format!("{} are free", bytes(free));
-        add("disk_low", "Call records will soon find no room.", fix, vec![evidence]);
+        add("disk_low", "The disk for CDRs is nearly full.", fix, vec![evidence]);
     }
-    let living =
+    let alive =
         facts.pops.iter().filter(|site| !site.is_lost && report.unreached.contains(&site.name));
-    let unreached = living.map(|site| format!("no link to {}", site.name)).collect();
-    let fix = "Open the UDP port of [overlay] between them; meshctl paths list";
-    add("link_down", "It cannot reach other POPs that live.", fix, unreached);
-    let fix = "Look at the BMP session on the router, and at /bgp of the POP.";
+    let unreached = alive.map(|site| format!("no link to {}", site.name)).collect();
+    let fix = "Open the [overlay] UDP port between them, and check with meshctl paths list.";
+    add("link_down", "The POP cannot reach other POPs that are running.", fix, unreached);
+    let fix = "Check the BMP session on the router, and the POP's /bgp endpoint.";
     add(
         "bgp_feed_down",
-        "An upstream would fail without warning.",
+        "The BGP feed is down, so an upstream failure would come without warning.",
         fix,
         report.silent_routers.clone(),
     );
-    let fix = "Replace the files of [[sip.certificate]].";
-    add("certificate_ending", "Carriers will refuse TLS.", fix, report.sip_certificates.clone());
+    let fix = "Replace the files in [[sip.certificate]].";
+    add(
+        "certificate_ending",
+        "Carriers will reject TLS connections once the SIP certificate has expired.",
+        fix,
+        report.sip_certificates.clone(),
+    );
     found
 }

@@ -18,10 +18,14 @@ pub(super) fn judge(id: &str, trunk: &TrunkFacts, found: &mut Vec<Finding>) {
     found.extend(failures(id, trunk).filter(|_| !is_explained));
     if trunk.slow >= ATTEMPTS_MIN.max(trunk.sent / 5) {
         let fix = format!(
-            "meshctl calls find --trunk {id}, then send the carrier a meshctl calls ladder."
+            "meshctl calls find --trunk {id}, then send the carrier the output of meshctl calls ladder."
         );
-        let finding = Finding::new("slow_setup", "Callers wait long until it rings.", &fix)
-            .hurting(trunk.slow);
+        let finding = Finding::new(
+            "slow_setup",
+            "Post-dial delay is high: callers wait a long time for ringing.",
+            &fix,
+        )
+        .hurting(trunk.slow);
         found.push(
             finding.because(format!("{} of {} attempts took 8 s or more", trunk.slow, trunk.sent)),
         );
@@ -32,7 +36,7 @@ pub(super) fn judge(id: &str, trunk: &TrunkFacts, found: &mut Vec<Finding>) {
         );
         let finding = Finding::new(
             "unknown_source",
-            "Calls from an address near its own get no answer.",
+            "Calls from an address close to the trunk's sources are ignored.",
             &fix,
         );
         let evidence =
@@ -40,51 +44,57 @@ pub(super) fn judge(id: &str, trunk: &TrunkFacts, found: &mut Vec<Finding>) {
                 format!("INVITEs or connections from {from}: {}", tries.count)
             });
         // An INVITE without an answer is sent seven times (RFC 3261 §17.1.1.2).
-        let hurt = trunk.strangers.values().map(|tries| tries.count.div_ceil(7)).sum();
+        let affected = trunk.strangers.values().map(|tries| tries.count.div_ceil(7)).sum();
         found.push(
             Finding { evidence: evidence.collect(), ..finding }
-                .hurting(hurt)
+                .hurting(affected)
                 .last_seen(most.last_seconds_ago),
         );
     }
     if let Some(why) = &trunk.unregistered {
         let fix = format!(
-            "Compare outbound_auth and register.* of `meshctl trunks get {id}` with the carrier's data."
+            "Compare outbound_auth and register.* in `meshctl trunks get {id}` with the details \
+             from the carrier."
         );
-        let sentence = "We are not registered at the carrier, so it sends no calls.";
+        let sentence = "Registration with the carrier has failed, so it sends no calls.";
         found.push(Finding::new("not_registered", sentence, &fix).because(why.clone()));
     }
     if !trunk.bans.is_empty() {
         let fix = "Correct the password at the peer, then: meshctl bans lift ADDRESS";
-        let finding =
-            Finding::new("source_banned", "One of its addresses failed to log in too often.", fix);
-        let hurt = trunk.causes.get("banned").map_or(0, |refused| refused.count);
-        found.push(Finding { evidence: trunk.bans.clone(), ..finding }.hurting(hurt));
+        let finding = Finding::new(
+            "source_banned",
+            "One of the trunk's addresses is banned after too many failed logins.",
+            fix,
+        );
+        let affected = trunk.causes.get("banned").map_or(0, |refused| refused.count);
+        found.push(Finding { evidence: trunk.bans.clone(), ..finding }.hurting(affected));
     }
     found.extend(refusals(id, trunk));
 }
 
 fn addresses(id: &str, echo: &Reflection) -> Option<Finding> {
     if let Some(changed) = echo.changed_via {
-        let fix = format!(
-            "Switch the SIP ALG of the router off, or: meshctl trunks set {id} transport=tls"
+        let fix =
+            format!("Disable the router's SIP ALG, or: meshctl trunks set {id} transport=tls");
+        let finding = Finding::new(
+            "sip_alg",
+            "A device on the network path rewrites our SIP messages.",
+            &fix,
         );
-        let finding =
-            Finding::new("sip_alg", "Something on the way rewrites our SIP messages.", &fix);
-        return Some(
-            finding
-                .because(format!("our Via names {}, and comes back as {changed}", echo.told_sip)),
-        );
+        return Some(finding.because(format!(
+            "our Via was sent with {} and came back with {changed}",
+            echo.told_sip
+        )));
     }
     let seen = echo.seen.filter(|seen| Some(*seen) != echo.local)?;
     let mut tables = Vec::new();
-    let mut evidence = vec![format!("it sees us at {seen}")];
+    let mut evidence = vec![format!("the peer sees our address as {seen}")];
     for (table, place, report) in
         [("[sip]", "Contact", &echo.told_sip), ("[media]", "SDP", &echo.told_media)]
     {
         if report.trim_matches(['[', ']']).parse().is_ok_and(|ip| is_private(ip) && ip != seen) {
             tables.push(table);
-            evidence.push(format!("our {place} names {report}"));
+            evidence.push(format!("our {place} contains {report}"));
         }
     }
     let fix = format!(
@@ -93,22 +103,23 @@ fn addresses(id: &str, echo: &Reflection) -> Option<Finding> {
     );
     let finding = Finding::new(
         "private_address",
-        "The POP is behind NAT, but tells its private address.",
+        "The POP is behind NAT, but advertises its private address.",
         &fix,
     );
     (!tables.is_empty()).then_some(Finding { evidence, ..finding })
 }
 
 fn failures(id: &str, trunk: &TrunkFacts) -> Option<Finding> {
-    let fix = format!("meshctl trunks test {id} says which step fails.");
+    let fix = format!("meshctl trunks test {id} shows which step fails.");
     if let Some(why) = &trunk.down {
-        let finding = Finding::new("trunk_down", "None of its addresses takes calls.", &fix);
+        let finding =
+            Finding::new("trunk_down", "None of the trunk's addresses accepts calls.", &fix);
         return Some(finding.because(why.clone()).hurting(trunk.failed));
     }
     (trunk.failed >= ATTEMPTS_MIN.max(trunk.sent / 2)).then(|| {
         let statuses: Vec<_> =
             trunk.statuses.iter().map(|(status, count)| format!("{count} × {status}")).collect();
-        Finding::new("few_answers", "Most calls to it fail.", &fix)
+        Finding::new("few_answers", "Most calls to this trunk fail.", &fix)
             .because(format!(
                 "{} of {} attempts: {}",
                 trunk.failed,
@@ -125,12 +136,17 @@ fn refusals(id: &str, trunk: &TrunkFacts) -> Vec<Finding> {
     for (cause, refused) in &trunk.causes {
         let finding = match cause.as_str() {
             "cap_reached" => {
-                let fix = "meshctl caps list shows which. Rule out fraud before you raise it.";
-                Finding::new("cap_reached", "Its calls are refused by a cap.", fix)
+                let fix = "meshctl caps list shows which cap. Rule out fraud before you raise it.";
+                Finding::new("cap_reached", "Calls from this trunk are rejected by a cap.", fix)
             }
             "destination_closed" | "destination_held" => {
-                let fix = "Ask its owner whether the calls are wanted; meshctl destinations open lets them pass.";
-                Finding::new("destination_closed", "It calls where it may not.", fix)
+                let fix = "Ask the trunk's owner whether the calls are legitimate; meshctl \
+                    destinations open allows them.";
+                Finding::new(
+                    "destination_closed",
+                    "The trunk calls destinations that are blocked.",
+                    fix,
+                )
             }
             "auth_wrong" if !trunk.bans.is_empty() => continue,
             "auth_wrong" | "bad_number" | "no_region" | "no_route" | "no_app_node"
@@ -140,7 +156,7 @@ fn refusals(id: &str, trunk: &TrunkFacts) -> Vec<Finding> {
                 let fix = format!(
                     "meshctl calls find --trunk {id} --failed, then meshctl routes explain NUMBER"
                 );
-                Finding::new("calls_refused", "Many of its calls are refused.", &fix)
+                Finding::new("calls_refused", "Many calls from this trunk are rejected.", &fix)
             }
             _ => continue,
         };
@@ -151,8 +167,9 @@ fn refusals(id: &str, trunk: &TrunkFacts) -> Vec<Finding> {
         );
     }
     if trunk.limit > 0 && trunk.calls >= trunk.limit.into() {
-        let fix = format!("If the carrier takes more: meshctl trunks set {id} max_calls=N");
-        let finding = Finding::new("near_capacity", "It has all the calls that it may have.", &fix);
+        let fix = format!("If the carrier allows more: meshctl trunks set {id} max_calls=N");
+        let finding =
+            Finding::new("near_capacity", "The trunk is at its limit of concurrent calls.", &fix);
         found.push(finding.because(format!("{} of {} calls", trunk.calls, trunk.limit)));
     }
     found

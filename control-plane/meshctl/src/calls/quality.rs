@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// What one POP knows of a call.
+/// One POP's quality measurements for a call.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Sound {
+pub(super) struct CallQuality {
     #[serde(default)]
     pub(super) pop: String,
     /// The end time; `None` while the call is live.
@@ -26,7 +26,7 @@ struct Leg {
 /// The change in MOS at which a ladder shows the quality again.
 const AUDIBLE: f64 = 0.3;
 
-impl Sound {
+impl CallQuality {
     /// Returns each change in one direction's audio quality, with its time in ns since the Unix epoch.
     pub(super) fn changes(&self, direction: &str) -> Vec<(u64, String)> {
         let legs = self.legs.iter().filter(|leg| leg.leg == direction);
@@ -83,7 +83,7 @@ mod tests {
                 { "leg": "out", "quality": { "mos": 4.2 }, "timeline": [] },
             ],
         });
-        let mut sound: Sound = serde_json::from_value(document).unwrap();
+        let mut sound: CallQuality = serde_json::from_value(document).unwrap();
         sound.pop = "fra1".to_owned();
         let words = [
             "Over at fra1: 12:00:12Z, caller hung up.",

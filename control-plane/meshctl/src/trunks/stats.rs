@@ -16,17 +16,17 @@ use crate::table::{Printer, or_dash, table};
 type Counts = BTreeMap<String, u64>;
 
 #[derive(Serialize, Deserialize)]
-struct Figures {
+struct TrunkStats {
     pop: String,
     /// The period that the statistics cover.
     seconds: u32,
-    health: Standing,
-    registration: Option<Standing>,
+    health: OptionsHealth,
+    registration: Option<OptionsHealth>,
     directions: Vec<DirectionStats>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Standing {
+struct OptionsHealth {
     state: String,
     finding: String,
 }
@@ -73,7 +73,7 @@ pub(super) async fn show(id: &str, since_ms: u64, mesh: &Mesh, printer: &Printer
     let trunk = super::fetch(id, mesh).await?;
     let seconds = u32::try_from(since_ms / 1_000).unwrap_or(u32::MAX);
     let about = About::Trunk(TrunkQuestion { trunk_id: id.to_owned(), seconds });
-    let Answers::<Figures> { replies, missing } = gather(mesh, &about).await?;
+    let Answers::<TrunkStats> { replies, missing } = gather(mesh, &about).await?;
     let is_used = |stats: &DirectionStats| stats.calls > 0 || !stats.causes.is_empty();
     let mut pops: Vec<_> = replies.into_iter().map(|(_, figures)| figures).collect();
     pops.retain(|at| {
@@ -84,7 +84,7 @@ pub(super) async fn show(id: &str, since_ms: u64, mesh: &Mesh, printer: &Printer
     let limit = Some(trunk.max_calls).filter(|limit| *limit > 0);
     let mut text = String::new();
     let mut rows = Vec::new();
-    for Figures { pop, seconds, health, registration, directions } in &pops {
+    for TrunkStats { pop, seconds, health, registration, directions } in &pops {
         let calls: u64 = directions.iter().map(|stats| stats.calls).sum();
         let limit = limit.map_or("no limit".into(), |limit| format!("limit {limit}"));
         let finding = &health.finding;

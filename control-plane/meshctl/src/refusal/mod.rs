@@ -1,28 +1,33 @@
 //! A node's rejection with its google.rpc error details, as text and as JSON.
 
+mod arguments;
+
 use std::collections::BTreeMap;
 use std::fmt;
 
+use clap::{ArgMatches, CommandFactory as _};
 use serde::Serialize;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-/// A refusal of a node.
+use self::arguments::Invocation;
+use crate::cli::Cli;
+
 #[derive(Debug, Serialize)]
 pub(crate) struct Refusal {
     /// gRPC's code, such as `NotFound`.
     code: String,
-    /// Programs may rely on this text.
+    /// A stable identifier that programs may rely on.
     reason: String,
     message: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     fix: Option<String>,
-    /// Fields that are wrong.
+    /// The invalid API fields.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     fields: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     retry_after_ms: Option<u128>,
-    /// The rest of what the details say.
+    /// The remaining `ErrorInfo` metadata.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     metadata: BTreeMap<String, String>,
 }
@@ -43,22 +48,46 @@ impl Refusal {
         Self::local(Code::NotFound, "NOT_FOUND", format!("there is no {kind} {id}"), &fix)
     }
 
-    /// Replaces the API field that starts a validation message with the flag that set it, and drops
-    /// the generic fix, which only points at that field.
-    pub(crate) fn name_flags(&mut self, flags_by_field: &[(&str, &str)]) {
-        let field = self.message.split([' ', ':']).next().unwrap_or_default();
-        let flag = flags_by_field.iter().find(|(name, _)| *name == field);
-        if let Some((field, flag)) = flag.filter(|_| self.has_reason("INVALID")) {
-            self.message = self.message.replacen(field, flag, 1);
+    /// Names the arguments of this process's command line.
+    pub(crate) fn name_flags(&mut self, _: &[(&str, &str)]) {
+        if let Ok(matches) = Cli::command().try_get_matches() {
+            self.name_arguments(&matches);
+        }
+    }
+
+    /// Replaces the API fields in the message with the arguments that set them. Once the invalid
+    /// argument is named, the generic fix adds nothing and is dropped.
+    pub(crate) fn name_arguments(&mut self, matches: &ArgMatches) {
+        let root = Cli::command();
+        let invocation = Invocation::new(&root, matches);
+        // A node reports no field if the message starts with a singular, such as `codec`.
+        let first_word = self.message.split([' ', ':']).next().unwrap_or_default();
+        let field = self.fields.first().map_or(first_word, String::as_str);
+        if let Some(mut name) = invocation.name_of(field).filter(|_| self.has_reason("INVALID")) {
+            if field.ends_with("_ms") && self.message.contains(|c: char| c.is_ascii_digit()) {
+                name += " (in milliseconds)";
+            }
+            self.message = if field == first_word {
+                self.message.replacen(field, &name, 1)
+            } else {
+                format!("{name}: {}", self.message)
+            };
             self.fix = None;
         }
+        // Elsewhere in the text, only an underscore distinguishes a field from an English word.
+        let words = self.message.split(' ').map(|word| {
+            let field = word.trim_end_matches([',', ':', ';']);
+            let name = field.contains('_').then(|| invocation.name_of(field)).flatten();
+            name.map_or_else(|| word.to_owned(), |name| word.replacen(field, &name, 1))
+        });
+        self.message = words.collect::<Vec<_>>().join(" ");
     }
 
     pub(crate) fn has_reason(&self, reason: &str) -> bool {
         self.reason == reason
     }
 
-    /// What it is about, such as `pops/fra1`.
+    /// The affected resource, such as `pops/fra1`.
     pub(crate) fn subject(&self) -> Option<&str> {
         self.metadata.get("subject").map(String::as_str)
     }
@@ -103,12 +132,12 @@ pub(crate) fn reason(status: &Status) -> Option<&str> {
     status.metadata().get("voxmesh-reason").and_then(|reason| reason.to_str().ok())
 }
 
-/// Reason and sentence of a status, or what kept the connection from being made.
+/// Returns the reason and message of a status, or the cause of a connection failure.
 pub(crate) fn describe(status: &Status) -> String {
     if let Some(reason) = reason(status) {
         return format!("{reason}: {}", status.message());
     }
-    // The innermost cause says it: "Connection refused", "invalid peer certificate".
+    // The innermost cause is the useful one: "Connection refused", "invalid peer certificate".
     let mut cause = std::error::Error::source(status);
     let mut message = status.message().to_owned();
     while let Some(error) = cause {
@@ -127,14 +156,23 @@ mod tests {
 
     #[test]
     fn a_validation_error_names_the_flag() {
-        let print = |message: &str| {
+        let line = "meshctl compliance records put r --tenant a --kind bundle --status draft \
+                    --country DE";
+        let matches = Cli::command().try_get_matches_from(line.split(' ')).unwrap();
+        for (field, message, expected) in [
+            ("record.country", "record.country is empty", "--country is empty"),
+            ("", "record_id: too long", "ID: too long"),
+            ("tenant", "the name is too long", "--tenant: the name is too long"),
+            ("", "area needs content_hash, too", "--area needs --content-hash, too"),
+            ("", "valid_until_ms is 5", "--valid-until (in milliseconds) is 5"),
+            ("port", "port is 0", "port is 0\n  fix: correct it"),
+        ] {
             let mut refusal =
                 Refusal::local(Code::InvalidArgument, "INVALID", message.into(), "correct it");
-            refusal.name_flags(&[("pop_id", "--wrong"), ("pop_ids", "--pop")]);
-            refusal.to_string()
-        };
-        assert_eq!(print("pop_ids is empty"), "INVALID: --pop is empty");
-        assert_eq!(print("port is 0"), "INVALID: port is 0\n  fix: correct it");
+            refusal.fields.extend((!field.is_empty()).then(|| field.to_owned()));
+            refusal.name_arguments(&matches);
+            assert_eq!(refusal.to_string(), format!("INVALID: {expected}"));
+        }
     }
 
     #[test]
