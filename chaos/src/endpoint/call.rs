@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use mio::net::UdpSocket;
 use pop_media::codec::Codec;
-use pop_sip::sip::{ClientTx, Dialog, HeaderName, Request, Response, ServerTx};
+use pop_sip::sip::{ClientTx, Dialog, HeaderName, Request, Response, ServerTx, Status};
 use proto::time::Instant;
 
 use super::listener::{Listener, Statistics};
@@ -211,22 +211,26 @@ impl Call {
 
 impl Call {
     /// A refusal of a request within the call.
-    pub(super) fn refuse(&mut self, request: &Request, status: u16) -> Response {
+    pub(super) fn refuse(&mut self, request: &Request, status: Status) -> Response {
         match &mut self.state {
             State::Up { dialog, .. } => {
                 // Its CSeq is used up all the same, but only a 2xx moves the target (RFC 3261
                 // §12.2.2).
                 let target = dialog.remote_target.clone();
-                let status = if dialog.accept_request(request).is_err() { 500 } else { status };
+                let status = if dialog.accept_request(request).is_err() {
+                    Status::SERVER_INTERNAL_ERROR
+                } else {
+                    status
+                };
                 dialog.remote_target = target;
                 let mut response = dialog.respond(request, status);
-                if status == 503 {
+                if status == Status::SERVICE_UNAVAILABLE {
                     response.headers.push(HeaderName::RetryAfter, "1");
                 }
                 response
             }
             State::Calling { .. } | State::Ending { .. } | State::Over | State::Ringing(_) => {
-                Response::to_request(request, 491)
+                Response::to_request(request, Status::REQUEST_PENDING)
             }
         }
     }
@@ -237,23 +241,23 @@ impl Call {
         request: &Request,
     ) -> (Option<Response>, Option<std::net::SocketAddr>) {
         let State::Up { dialog, .. } = &mut self.state else {
-            return (Some(self.refuse(request, 491)), None);
+            return (Some(self.refuse(request, Status::REQUEST_PENDING)), None);
         };
         if self.pending_reinvite.is_some() {
             // Glare (RFC 3261 §14.2).
-            return (Some(self.refuse(request, 491)), None);
+            return (Some(self.refuse(request, Status::REQUEST_PENDING)), None);
         }
         let Some(media) = self.media.as_mut() else {
-            return (Some(self.refuse(request, 488)), None);
+            return (Some(self.refuse(request, Status::NOT_ACCEPTABLE_HERE)), None);
         };
         let Ok((agreed, sdp)) = self.ours.answer(&request.body, &[media.agreed.codec]) else {
-            return (Some(self.refuse(request, 488)), None);
+            return (Some(self.refuse(request, Status::NOT_ACCEPTABLE_HERE)), None);
         };
         if dialog.accept_request(request).is_err() {
-            return (Some(dialog.respond(request, 500)), None);
+            return (Some(dialog.respond(request, Status::SERVER_INTERNAL_ERROR)), None);
         }
         media.follow(agreed);
-        let mut response = dialog.respond(request, 200);
+        let mut response = dialog.respond(request, Status::OK);
         response.set_body("application/sdp", Bytes::from(sdp));
         (Some(response), Some(media.agreed.remote))
     }

@@ -6,7 +6,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use pop_sip::sip::{
     CSeq, ClientTx, Dialog, DialogId, DialogState, Event, FailReason, Flow, HeaderName, Method,
-    NameAddr, Request, Response, ServerTx, Uri,
+    NameAddr, Request, Response, ServerTx, Status, Uri,
 };
 use proto::time::Instant;
 
@@ -17,6 +17,11 @@ use super::{Dial, Reinvite, Reply};
 
 /// Calls at once; further INVITEs get 503.
 const CALLS_MAX: usize = 2_000;
+
+/// Returns the configured status of a refusal, or 500 if the number is not a SIP status.
+fn refusal_status(code: u16) -> Status {
+    Status::new(code).unwrap_or(Status::SERVER_INTERNAL_ERROR)
+}
 
 impl Shell {
     pub(super) fn event(&mut self, event: Event, now: Instant) {
@@ -118,20 +123,24 @@ impl Shell {
                 }
             }
             (Method::Options, None) => {
-                self.endpoint.respond(tx, Response::to_request(request, 200), now);
+                self.endpoint.respond(tx, Response::to_request(request, Status::OK), now);
             }
             // RFC 3261 §12.2.2: an unknown dialog; §8.2.1: an unsupported method.
             (_, None) => {
-                let status = if request.is_in_dialog() { 481 } else { 405 };
+                let status = if request.is_in_dialog() {
+                    Status::CALL_DOES_NOT_EXIST
+                } else {
+                    Status::METHOD_NOT_ALLOWED
+                };
                 self.endpoint.respond(tx, Response::to_request(request, status), now);
             }
         }
     }
 
     /// Takes note of a request that the dialog refuses; asked after it did.
-    fn stale(&mut self, number: u64, flow: Flow, request: &Request, status: u16, now: Instant) {
+    fn stale(&mut self, number: u64, flow: Flow, request: &Request, status: Status, now: Instant) {
         let Some(call) = self.calls.get_mut(&number) else { return };
-        if status == 500 && call.stale.len() < MOVES_MAX {
+        if status == Status::SERVER_INTERNAL_ERROR && call.stale.len() < MOVES_MAX {
             let method = request.method.to_string();
             call.stale.push(Stale { at: now, from: flow.remote, method });
         }
@@ -139,19 +148,20 @@ impl Shell {
 
     fn in_dialog(&mut self, number: u64, request: &Request) -> Response {
         let Some(call) = self.calls.get_mut(&number) else {
-            return Response::to_request(request, 481);
+            return Response::to_request(request, Status::CALL_DOES_NOT_EXIST);
         };
         let State::Up { dialog, .. } = &mut call.state else {
             // Our BYE crossed theirs, or they were faster than our 200.
-            let status = if request.method == Method::Bye { 200 } else { 491 };
+            let status =
+                if request.method == Method::Bye { Status::OK } else { Status::REQUEST_PENDING };
             return Response::to_request(request, status);
         };
         if dialog.accept_request(request).is_err() {
-            return dialog.respond(request, 500);
+            return dialog.respond(request, Status::SERVER_INTERNAL_ERROR);
         }
         match request.method {
-            Method::Bye | Method::Options => dialog.respond(request, 200),
-            _ => dialog.respond(request, 405),
+            Method::Bye | Method::Options => dialog.respond(request, Status::OK),
+            _ => dialog.respond(request, Status::METHOD_NOT_ALLOWED),
         }
     }
 
@@ -175,11 +185,11 @@ impl Shell {
         };
         let (answer, media) = match refusal {
             Some(0) => (None, None),
-            Some(status) => (Some(call.refuse(request, status)), None),
+            Some(status) => (Some(call.refuse(request, refusal_status(status))), None),
             None => call.follow(request),
         };
         if call.moves.len() < MOVES_MAX {
-            let status = answer.as_ref().map_or(0, |response| response.status);
+            let status = answer.as_ref().map_or(0, |response| response.status.code());
             call.moves.push(Move { at: now, from: flow.remote, answer: status, media });
         }
         answer
@@ -192,27 +202,29 @@ impl Shell {
         flow: Flow,
         request: &Request,
         now: Instant,
-    ) -> Result<(), u16> {
+    ) -> Result<(), Status> {
         if self.calls.len() >= CALLS_MAX {
-            return Err(503);
+            return Err(Status::SERVICE_UNAVAILABLE);
         }
-        let to = request.uri.user_unescaped().ok_or(404u16)?;
+        let to = request.uri.user_unescaped().ok_or(Status::NOT_FOUND)?;
         let from = request.headers.from().and_then(|f| f.uri.user_unescaped()).unwrap_or_default();
         let reply = self.config.replies.get(&to).unwrap_or(&self.config.default_reply).clone();
         let (ring, codecs) = match reply {
-            Reply::Refuse(status) => return Err(status),
+            Reply::Refuse(status) => return Err(refusal_status(status)),
             Reply::Answer { ring, codecs } => (ring, codecs),
         };
         let number = self.next_incoming;
         self.next_incoming += 2;
-        let (rtp, mut ours) = self.open_media(number, None).map_err(|_| 500u16)?;
-        let (agreed, answer) = ours.answer(&request.body, &codecs).map_err(|_| 488u16)?;
+        let (rtp, mut ours) =
+            self.open_media(number, None).map_err(|_| Status::SERVER_INTERNAL_ERROR)?;
+        let (agreed, answer) =
+            ours.answer(&request.body, &codecs).map_err(|_| Status::NOT_ACCEPTABLE_HERE)?;
         // What it is once, it stays.
         ours.secure = Some(agreed.key.is_some());
         let tag = self.endpoint.new_token();
-        let dialog =
-            Dialog::uas(request, &tag, self.contact(&to, flow.remote)).map_err(|_| 400u16)?;
-        self.endpoint.respond(tx, dialog.respond(request, 180), now);
+        let dialog = Dialog::uas(request, &tag, self.contact(&to, flow.remote))
+            .map_err(|_| Status::BAD_REQUEST)?;
+        self.endpoint.respond(tx, dialog.respond(request, Status::RINGING), now);
         self.by_dialog.insert(dialog.id(), number);
         self.by_server.insert(tx, number);
         let ringing =
@@ -252,7 +264,7 @@ impl Shell {
             return;
         };
         let Ringing { tx, invite, mut dialog, agreed, answer, .. } = *ringing;
-        let mut response = dialog.respond(&invite, 200);
+        let mut response = dialog.respond(&invite, Status::OK);
         response.set_body("application/sdp", Bytes::from(answer));
         dialog.state = DialogState::Confirmed;
         call.state = State::Up { dialog: Box::new(dialog), until: None };
@@ -270,7 +282,7 @@ impl Shell {
         let Some(number) = self.by_server.get(&tx).copied() else { return };
         let Some(call) = self.calls.get(&number) else { return };
         if let State::Ringing(ringing) = &call.state {
-            let response = ringing.dialog.respond(&ringing.invite, 487);
+            let response = ringing.dialog.respond(&ringing.invite, Status::REQUEST_TERMINATED);
             self.endpoint.respond(tx, response, now);
             self.finish(number, End::Refused(487), now);
         }
@@ -281,7 +293,7 @@ impl Shell {
         let Some(call) = self.calls.get_mut(&number) else { return };
         match &call.state {
             State::Calling { .. } if response.is_provisional() => {
-                if response.status > 100 {
+                if response.status != Status::TRYING {
                     call.ringing.get_or_insert(now - call.started);
                 }
             }
@@ -290,11 +302,11 @@ impl Shell {
             }
             State::Calling { .. } => {
                 if self.answer_challenge(number, response, now).is_none() {
-                    self.finish(number, End::Refused(response.status), now);
+                    self.finish(number, End::Refused(response.status.code()), now);
                 }
             }
             State::Ending { bye } if *bye == tx && response.is_final() => {
-                call.bye = Some(Bye::Sent(Some(response.status)));
+                call.bye = Some(Bye::Sent(Some(response.status.code())));
                 let end = if response.is_success() {
                     End::Completed
                 } else {
@@ -413,7 +425,8 @@ impl Shell {
                 }
             }
             State::Ringing(ringing) => {
-                let response = ringing.dialog.respond(&ringing.invite, 480);
+                let response =
+                    ringing.dialog.respond(&ringing.invite, Status::TEMPORARILY_UNAVAILABLE);
                 self.endpoint.respond(ringing.tx, response, now);
                 self.finish(number, End::Refused(480), now);
             }

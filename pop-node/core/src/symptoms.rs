@@ -92,9 +92,9 @@ pub(crate) struct Symptoms {
 
 /// How often a symptom showed on a trunk.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct SymptomSummary {
     pub count: u64,
-    /// So many calls have ended without it since the last case.
+    /// Calls that have ended without it since the last case.
     pub calls_since: u64,
     /// The newest is the last.
     pub cases: Vec<Case>,
@@ -105,7 +105,7 @@ pub struct Seen {
 pub struct TrunkSymptoms {
     /// The number of calls that ended in the queried period or are in progress.
     pub calls: u64,
-    pub seen: BTreeMap<Symptom, Seen>,
+    pub seen: BTreeMap<Symptom, SymptomSummary>,
 }
 
 impl TrunkSymptoms {
@@ -173,7 +173,7 @@ impl Symptoms {
             for (symptom, series) in &notes.series {
                 // Whether a length is suspicious shows only beside those of other calls, so all are given.
                 if series.cases.iter().any(|case| is_meant(&case)) {
-                    let one = Seen {
+                    let one = SymptomSummary {
                         count: series.tally.since(from),
                         calls_since: notes.ended - series.ended_before,
                         cases: series

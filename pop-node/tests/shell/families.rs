@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use pop_core::view::{View, ViewUpdate};
 use pop_sip::sdp::SessionDescription;
-use pop_sip::sip::{HeaderName, Message, NameAddr, Response, Text, Transport, Uri, parse};
+use pop_sip::sip::{HeaderName, Message, NameAddr, Response, Status, Text, Transport, Uri, parse};
 use proto::control::{Resource, Route, RouteCandidate, Trunk, resource::Kind};
 use proto::id::Revision;
 
@@ -150,7 +150,7 @@ fn call(anna: &Phone, ben: &Phone) -> [SocketAddr; 2] {
     };
     let Message::Request(request) = &invited else { panic!("{invited:?}") };
     let contact = NameAddr::new(Uri::sip(Some("b"), ben.address()));
-    let mut answer = Response::to_request(request, 200).with_to_tag(&Text::from("b"));
+    let mut answer = Response::to_request(request, Status::OK).with_to_tag(&Text::from("b"));
     answer.headers.push(HeaderName::Contact, &contact);
     answer.set_body("application/sdp", Bytes::from(ben.describe()));
     ben.sip.send_to(&answer.serialize(), pop).unwrap();
@@ -158,7 +158,7 @@ fn call(anna: &Phone, ben: &Phone) -> [SocketAddr; 2] {
         assert!(Instant::now() < deadline, "Anna heard of no answer");
         let Some((heard, _)) = anna.receive() else { continue };
         let Message::Response(response) = &heard else { panic!("{heard:?}") };
-        assert!(response.status < 300, "{response:?}");
+        assert!(!response.status.is_failure(), "{response:?}");
         if response.is_success() {
             // An ACK would change nothing of the media.
             return [media(&heard), media(&invited)];

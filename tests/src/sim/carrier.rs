@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 use pop_sip::sip::{
     CSeq, ClientTx, Config, Dialog, DialogId, Endpoint, Event, Flow, HeaderName, Method, NameAddr,
-    Request, Response, ServerTx, Uri,
+    Request, Response, ServerTx, Status, Uri,
 };
 use proto::time::{Duration, Instant, earlier};
 
@@ -206,7 +206,7 @@ impl Carrier {
         match &phone.state {
             State::Calling { .. } => self.cancel(key, now),
             State::Ringing { tx, invite, dialog } => {
-                let response = dialog.respond(invite, 480);
+                let response = dialog.respond(invite, Status::TEMPORARILY_UNAVAILABLE);
                 self.endpoint.respond(*tx, response, now);
                 self.over(key, |report| report.status = Some(480), now);
             }
@@ -239,7 +239,7 @@ impl Carrier {
                 self.up(key, tx, dialog, response, now);
             }
             State::Calling { .. } if response.is_final() => {
-                self.over(key, |report| report.status = Some(response.status), now);
+                self.over(key, |report| report.status = Some(response.status.code()), now);
             }
             State::Ending { bye } if *bye == tx && response.is_final() => {
                 self.over(key, |_| {}, now);
@@ -261,7 +261,7 @@ impl Carrier {
         self.endpoint.send_ack(tx, dialog.ack(1), flow, now);
         self.dialogs.insert(dialog.id(), key);
         let Some(phone) = self.phones.get_mut(&key) else { return };
-        phone.report.status = Some(response.status);
+        phone.report.status = Some(response.status.code());
         phone.report.answered = Some(now);
         phone.state = State::Up { dialog: Box::new(dialog) };
         phone.agree(&response.body);
@@ -282,37 +282,41 @@ impl Carrier {
                 .invited(tx, request, now)
                 .err()
                 .map(|status| Response::to_request(request, status)),
-            (None, Method::Options) => Some(Response::to_request(request, 200)),
-            (None, _) => Some(Response::to_request(request, 481)),
+            (None, Method::Options) => Some(Response::to_request(request, Status::OK)),
+            (None, _) => Some(Response::to_request(request, Status::CALL_DOES_NOT_EXIST)),
         };
         if let Some(response) = response {
             self.endpoint.respond(tx, response, now);
         }
     }
 
-    fn invited(&mut self, tx: ServerTx, request: &Request, now: Instant) -> Result<(), u16> {
-        let to = request.uri.user_unescaped().ok_or(404_u16)?;
+    fn invited(&mut self, tx: ServerTx, request: &Request, now: Instant) -> Result<(), Status> {
+        let to = request.uri.user_unescaped().ok_or(Status::NOT_FOUND)?;
         let mine = |p: &&Phone| p.side == Side::Callee && number(p.plan.to, p.plan.number) == to;
-        let key =
-            self.phones.values().find(mine).map(|p| (p.plan.number, p.side)).ok_or(404_u16)?;
+        let key = self
+            .phones
+            .values()
+            .find(mine)
+            .map(|p| (p.plan.number, p.side))
+            .ok_or(Status::NOT_FOUND)?;
         let tag = self.endpoint.new_token();
-        let phone = self.phones.get_mut(&key).ok_or(404_u16)?;
+        let phone = self.phones.get_mut(&key).ok_or(Status::NOT_FOUND)?;
         if !matches!(phone.state, State::Idle) {
             // Another candidate of the same call, while the first is not over.
-            return Err(486);
+            return Err(Status::BUSY_HERE);
         }
         phone.report.began.get_or_insert(now);
         if phone.plan.callee == Callee::Busy {
             phone.report.status = Some(486);
-            return Err(486);
+            return Err(Status::BUSY_HERE);
         }
         phone.pick(&request.body)?;
         let contact = NameAddr::new(Uri::sip(Some(&to), carrier_sip(self.region)));
-        let dialog = Dialog::uas(request, &tag, contact).map_err(|_| 400_u16)?;
+        let dialog = Dialog::uas(request, &tag, contact).map_err(|_| Status::BAD_REQUEST)?;
         if let Callee::Answers(after) = phone.plan.callee {
             phone.due.insert(Todo::Answer, now + after);
         }
-        self.endpoint.respond(tx, dialog.respond(request, 180), now);
+        self.endpoint.respond(tx, dialog.respond(request, Status::RINGING), now);
         self.dialogs.insert(dialog.id(), key);
         self.servers.insert(tx, key);
         phone.due.insert(Todo::GiveUp, now + GIVE_UP);
@@ -328,7 +332,7 @@ impl Carrier {
         else {
             return;
         };
-        let mut response = dialog.respond(&invite, 200);
+        let mut response = dialog.respond(&invite, Status::OK);
         response
             .set_body("application/sdp", sdp(phone.address(), &[phone.payload_type], "sendrecv"));
         dialog.confirm();
@@ -343,7 +347,7 @@ impl Carrier {
         let Some(key) = self.servers.get(&tx).copied() else { return };
         let Some(phone) = self.phones.get_mut(&key) else { return };
         if let State::Ringing { invite, dialog, .. } = &phone.state {
-            let response = dialog.respond(invite, 487);
+            let response = dialog.respond(invite, Status::REQUEST_TERMINATED);
             self.endpoint.respond(tx, response, now);
             self.over(key, |report| report.status = Some(487), now);
         }
@@ -353,16 +357,16 @@ impl Carrier {
 
     fn in_dialog(&mut self, key: PhoneKey, request: &Request, now: Instant) -> Response {
         let Some(phone) = self.phones.get_mut(&key) else {
-            return Response::to_request(request, 481);
+            return Response::to_request(request, Status::CALL_DOES_NOT_EXIST);
         };
         let local = phone.address();
         match &mut phone.state {
             State::Up { dialog, .. } => {
                 if dialog.accept_request(request).is_err() {
-                    return dialog.respond(request, 500);
+                    return dialog.respond(request, Status::SERVER_INTERNAL_ERROR);
                 }
                 if request.method == Method::Bye {
-                    let response = dialog.respond(request, 200);
+                    let response = dialog.respond(request, Status::OK);
                     self.over(key, |_| {}, now);
                     return response;
                 }
@@ -370,13 +374,13 @@ impl Carrier {
                     && let Some(tx) = phone.reinvite.take()
                 {
                     // RFC 3261 §14.2. Ours may never be answered: it does not stand in the way twice.
-                    let response = dialog.respond(request, 491);
+                    let response = dialog.respond(request, Status::REQUEST_PENDING);
                     self.endpoint.cancel(tx, now);
                     return response;
                 }
                 if request.method == Method::Invite {
                     let direction = mirrored(direction(&request.body));
-                    let mut response = dialog.respond(request, 200);
+                    let mut response = dialog.respond(request, Status::OK);
                     response
                         .set_body("application/sdp", sdp(local, &[phone.payload_type], direction));
                     phone.agree(&request.body);
@@ -384,18 +388,22 @@ impl Carrier {
                     phone.talk_again(now);
                     return response;
                 }
-                dialog.respond(request, 405)
+                dialog.respond(request, Status::METHOD_NOT_ALLOWED)
             }
             // Our BYE crossed theirs.
             State::Ending { .. } | State::Over => {
-                let status = if request.method == Method::Bye { 200 } else { 481 };
+                let status = if request.method == Method::Bye {
+                    Status::OK
+                } else {
+                    Status::CALL_DOES_NOT_EXIST
+                };
                 Response::to_request(request, status)
             }
             State::Ringing { dialog, .. } if request.method == Method::Bye => {
-                dialog.respond(request, 200)
+                dialog.respond(request, Status::OK)
             }
             State::Idle | State::Calling { .. } | State::Ringing { .. } => {
-                Response::to_request(request, 491)
+                Response::to_request(request, Status::REQUEST_PENDING)
             }
         }
     }

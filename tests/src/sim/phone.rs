@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use pop_sip::sip::{ClientTx, Dialog, Request, ServerTx};
+use pop_sip::sip::{ClientTx, Dialog, Request, ServerTx, Status};
 use proto::time::{Duration, Instant, earlier};
 
 use super::net::carrier_sip;
@@ -200,13 +200,13 @@ impl Phone {
     }
 
     /// A callee chooses from an offer.
-    pub(super) fn pick(&mut self, body: &[u8]) -> Result<(), u16> {
+    pub(super) fn pick(&mut self, body: &[u8]) -> Result<(), Status> {
         self.agree(body);
         let text = String::from_utf8_lossy(body);
-        let (_, offered) = audio(&text).ok_or(488_u16)?;
+        let (_, offered) = audio(&text).ok_or(Status::NOT_ACCEPTABLE_HERE)?;
         let wanted: &[u8] = if self.plan.transcoded { &[PCMA] } else { &[PCMU, PCMA] };
         let chosen = offered.into_iter().find(|codec| wanted.contains(codec));
-        self.payload_type = chosen.ok_or(488_u16)?;
+        self.payload_type = chosen.ok_or(Status::NOT_ACCEPTABLE_HERE)?;
         Ok(())
     }
 }

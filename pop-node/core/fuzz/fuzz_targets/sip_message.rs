@@ -6,7 +6,8 @@ use bytes::Bytes;
 use libfuzzer_sys::fuzz_target;
 use pop_core::caller::{CallerPresentation, identify};
 use pop_sip::sip::{
-    Config, Endpoint, Event, Flow, MAX_MESSAGE_BYTES, Message, Request, Response, Transport, parse,
+    Config, Endpoint, Event, Flow, MAX_MESSAGE_BYTES, Message, Request, Response, Status,
+    Transport, parse,
 };
 use proto::control::{HeaderOptions, Trunk, Trust};
 use proto::time::Instant;
@@ -25,7 +26,7 @@ fuzz_target!(|bytes: &[u8]| {
     endpoint.handle_message(flow, bytes, Instant::ZERO);
     if let Some(Event::Request { tx, request, .. }) = endpoint.poll_event() {
         endpoint.handle_message(flow, bytes, Instant::ZERO);
-        endpoint.respond(tx, Response::to_request(&request, 200), Instant::ZERO);
+        endpoint.respond(tx, Response::to_request(&request, Status::OK), Instant::ZERO);
     }
     while let Some(at) = endpoint.poll_timeout() {
         endpoint.handle_timeout(at);

@@ -9,7 +9,7 @@ use proto::id::TrunkId;
 use crate::resources::Resources;
 use crate::view::View;
 
-/// So many answered set-ups of a trunk may owe their ACK. Each is ended after 32 s.
+/// Maximum number of answered calls of a trunk that still lack their ACK. Each is ended after 32 s.
 pub(crate) const UNACKNOWLEDGED_MAX: usize = 32;
 
 fn calls_from(view: &View, trunk: &TrunkId, source: IpAddr) -> bool {
@@ -19,11 +19,11 @@ fn calls_from(view: &View, trunk: &TrunkId, source: IpAddr) -> bool {
 /// A carrier's cluster may respond from any address of the trunk that was asked. Its host counts too,
 /// because a request inside a call goes to the Contact, which may be another address of that machine.
 pub(crate) fn speaks_for(view: &View, source: IpAddr, dialog_flow: &Flow) -> bool {
-    let is_asked = |trunk: &TrunkId| {
+    let is_dialog_trunk = |trunk: &TrunkId| {
         TrunkTag::of(trunk) == dialog_flow.trunk || calls_from(view, trunk, dialog_flow.remote.ip())
     };
     let host = view.tagged(dialog_flow.trunk).and_then(|trunk| trunk.host.parse::<IpAddr>().ok());
-    host == Some(source.to_canonical()) || view.acl().trunks(source).flatten().any(is_asked)
+    host == Some(source.to_canonical()) || view.acl().trunks(source).flatten().any(is_dialog_trunk)
 }
 
 /// Who forges a trunk's address can place calls, but sees no answer and so acknowledges none. A

@@ -113,15 +113,15 @@ impl Caller<'_> {
 /// Returns whether a trunk of this address has `sip.nat=always`. The address alone decides, because the first
 /// response leaves before a call has its trunk.
 pub(crate) fn is_behind_nat(view: &View, source: IpAddr) -> bool {
-    let says_so = |trunk: &Trunk| {
+    let has_nat_option = |trunk: &Trunk| {
         let options = trunk.profile.as_ref().and_then(|profile| profile.sip);
         options.is_some_and(|sip| sip.nat() == Nat::Always)
     };
     match view.acl().trunks(source).next() {
-        Some(ids) => ids.iter().filter_map(|id| view.trunk(id)).any(says_so),
+        Some(ids) => ids.iter().filter_map(|id| view.trunk(id)).any(has_nat_option),
         None => view
             .trunks()
-            .any(|(_, trunk)| says_so(trunk) && trunk.host.parse::<IpAddr>() == Ok(source)),
+            .any(|(_, trunk)| has_nat_option(trunk) && trunk.host.parse::<IpAddr>() == Ok(source)),
     }
 }
 

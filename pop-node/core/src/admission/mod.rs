@@ -18,7 +18,7 @@ use pop_media::media::Lane;
 use pop_sip::sdp::offer_answer::Policy;
 use pop_sip::sip::answers::{busy, other_request, plain};
 use pop_sip::sip::digest::Algorithm;
-use pop_sip::sip::{Dialog, Flow, HeaderName, Method, Request, Response, ServerTx};
+use pop_sip::sip::{Dialog, Flow, HeaderName, Method, Request, Response, ServerTx, Status};
 use proto::call::CallSetup;
 use proto::control::Trunk;
 use proto::e164::E164;
@@ -30,7 +30,7 @@ pub use routing::{CandidateReport, RouteAnswer, RouteQuery};
 pub(crate) use sick::turn_ping_away;
 
 use self::matching::Caller;
-use self::routing::{hindrance, needs_transcoding, why_unread};
+use self::routing::{find_refusal, needs_transcoding, why_unread};
 use crate::call::{
     Call, Early, Half, HalfParams, Hunt, Leg, Offer, Opening, Reliable, Side, TakeoverHooks,
     security, timer, too_short, trunk_codecs,
@@ -102,7 +102,7 @@ pub(crate) fn answer_outside(resources: &mut Resources, request: &Request) -> Re
         matches!(request.method, Method::Bye | Method::Info | Method::Prack | Method::Update);
     if needs_dialog || request.headers.to_tag().is_some() {
         resources.counters.refuse(Refusal::NoDialog);
-        return plain(request, 481);
+        return plain(request, Status::CALL_DOES_NOT_EXIST);
     }
     match request.method {
         // A peer that asks before it calls takes its calls elsewhere (RFC 3261 §11.2).
@@ -156,7 +156,7 @@ fn check(
     let Arrival { request, trunk, .. } = arrival;
     let Some(trunk_id) = arrival.trunk_id.clone() else {
         let why = find_trunk(resources, &arrival.flow, request).err();
-        return Err((plain(request, 403), why.unwrap_or(Refusal::NotACaller)));
+        return Err((plain(request, Status::FORBIDDEN), why.unwrap_or(Refusal::NotACaller)));
     };
     // A carrier at which we register knows no other POP to turn to, and few phones look for one.
     let has_choice = || proto::profile::register::Account::of(trunk).is_none() && !is_phone(trunk);
@@ -169,7 +169,7 @@ fn check(
         matches!(&arrival.to, Called::Number(to) if emergency::is_emergency(&arrival.caller, to));
     authenticate(resources, trunk, &arrival.flow, request, is_emergency, now)?;
     if !accepts_sdp(request) {
-        return Err((plain(request, 406), Refusal::BadOffer));
+        return Err((plain(request, Status::NOT_ACCEPTABLE), Refusal::BadOffer));
     }
     if timer::answer(&request.headers, &resources.config.timing).is_err() {
         return Err((too_short(request, &resources.config.timing), Refusal::SessionInterval));
@@ -177,10 +177,10 @@ fn check(
     let offer = Offer::of(request, &trunk_codecs(trunk), security(trunk) == Policy::Require)
         .map_err(|status| (plain(request, status), Refusal::BadOffer))?;
     let Called::Number(to) = arrival.to.clone() else {
-        return Err((plain(request, 404), why_unread(&arrival.to, trunk)));
+        return Err((plain(request, Status::NOT_FOUND), why_unread(&arrival.to, trunk)));
     };
     if arrival.needs_unknown_part && !emergency::is_emergency(&arrival.caller, &to) {
-        return Err((plain(request, 415), Refusal::BadOffer));
+        return Err((plain(request, Status::UNSUPPORTED_MEDIA_TYPE), Refusal::BadOffer));
     }
     if sick::turns_call_away(resources, trunk) && !emergency::is_emergency(&arrival.caller, &to) {
         return Err((busy(request), Refusal::Sick));
@@ -197,11 +197,15 @@ fn check(
     let is_transcoded = needs_transcoding(resources, trunk, offer.as_ref(), &plan);
     let demand =
         Demand { is_transcoded, is_emergency: emergency::is_emergency(&arrival.caller, &to) };
-    let candidates = match hindrance(resources, Some(&trunk_id), &plan, demand) {
+    let candidates = match find_refusal(resources, Some(&trunk_id), &plan, demand) {
         None => plan.candidates,
         // With Retry-After, the carrier would avoid this POP for all numbers.
-        Some(Refusal::NoAppNode) => return Err((plain(request, 503), Refusal::NoAppNode)),
-        Some(Refusal::NoRoute) => return Err((plain(request, 404), Refusal::NoRoute)),
+        Some(Refusal::NoAppNode) => {
+            return Err((plain(request, Status::SERVICE_UNAVAILABLE), Refusal::NoAppNode));
+        }
+        Some(Refusal::NoRoute) => {
+            return Err((plain(request, Status::NOT_FOUND), Refusal::NoRoute));
+        }
         Some(refusal) => return Err((busy(request), refusal)),
     };
     Ok(Admitted { trunk_id, offer, to, candidates, is_transcoded })
@@ -232,7 +236,13 @@ fn call(
         peer: media.map_or(flow.remote.ip(), |rtp| rtp.ip()),
     };
     if Dialog::uas(request, &opening.call_id, resources.contact(&flow)).is_err() {
-        return refuse(resources, &arrival, plain(request, 400), Refusal::BadOffer, now);
+        return refuse(
+            resources,
+            &arrival,
+            plain(request, Status::BAD_REQUEST),
+            Refusal::BadOffer,
+            now,
+        );
     }
     let Some(leg) = Leg::open(key, opening, resources, now) else {
         return refuse(resources, &arrival, busy(request), Refusal::NoPort, now);
@@ -259,7 +269,7 @@ fn call(
         hunt_progress: crate::call::failover::HuntProgress::default(),
         silence_limit: None,
         early: Early::Undescribed,
-        failure: (EndCause::Unreachable, 503),
+        failure: (EndCause::Unreachable, Status::SERVICE_UNAVAILABLE),
     };
     Some(Call::ingress(half, hunt, resources, hooks, now))
 }
@@ -298,7 +308,7 @@ fn refuse(
             answered: None,
             ended: now,
             cause: EndCause::of_refusal(refusal),
-            status: response.status,
+            status: response.status.code(),
             attempts: 0,
             moved_from: None,
             codec_in: None,
@@ -315,7 +325,9 @@ fn refuse(
         }
     }
     resources.counters.refuse(refusal);
-    resources.history.refuse(leg, End { at: now, cause: refusal.name(), status: response.status });
+    resources
+        .history
+        .refuse(leg, End { at: now, cause: refusal.name(), status: response.status.code() });
     resources.respond(arrival.tx, response, now);
     None
 }

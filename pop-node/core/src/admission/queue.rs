@@ -12,9 +12,9 @@ use proto::time::{Duration, Instant, earlier};
 
 /// A call is taken or refused well before its INVITE is sent again (T1 is 500 ms).
 const WAIT_MAX: Duration = Duration::from_millis(250);
-/// So many calls wait in each rank.
+/// Maximum number of calls that wait in each rank.
 const WAITING_MAX: usize = 512;
-/// So many refusals and tickets are kept, each by its remainder, so that a new one displaces an old one.
+/// Number of refusals and tickets kept. The slot is a remainder, so a new one displaces an old one.
 const SLOTS: u64 = 8_192;
 /// The POP counts as overloaded for so long after a refusal.
 const OVERLOAD_HOLD: Duration = Duration::from_secs(2);

@@ -81,8 +81,8 @@ pub(super) fn needs_transcoding(
     })
 }
 
-/// Returns what refuses a proper call from this trunk: no room, or no way.
-pub(crate) fn hindrance(
+/// Returns why a valid call from this trunk is refused: no capacity, or no route.
+pub(crate) fn find_refusal(
     resources: &Resources,
     trunk: Option<&TrunkId>,
     plan: &Plan,
@@ -95,12 +95,12 @@ pub(crate) fn hindrance(
         return Some(Refusal::TrunkFull);
     }
     plan.candidates.is_empty().then(|| {
-        let lacks_node = plan.ways.iter().any(|way| way.left_out == Some(LeftOut::NoNode));
+        let lacks_node = plan.ways.iter().any(|entry| entry.left_out == Some(LeftOut::NoNode));
         if lacks_node { Refusal::NoAppNode } else { Refusal::NoRoute }
     })
 }
 
-/// Goes the way of admission, but for what only an INVITE can show: credentials and codecs.
+/// Follows the steps of admission, except for what only an INVITE can show: credentials and codecs.
 pub(crate) fn explain_route(
     resources: &Resources,
     question: &RouteQuery,
@@ -137,7 +137,7 @@ pub(crate) fn explain_route(
     let query = Query { to, local, random, unix_ms: answer.unix_ms, now };
     answer.plan = resources.router.plan(&resources.view, query);
     let demand = Demand { is_emergency: is_emergency(&<_>::default(), to), ..Demand::default() };
-    answer.refusal = answer.refusal.or(hindrance(resources, id, &answer.plan, demand));
+    answer.refusal = answer.refusal.or(find_refusal(resources, id, &answer.plan, demand));
     for candidate @ Candidate { pop, target } in &answer.plan.candidates {
         let here = target.trunk().filter(|_| pop == local);
         let sent =

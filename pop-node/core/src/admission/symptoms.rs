@@ -1,6 +1,7 @@
 //! Records refusals as symptoms for `meshctl doctor`.
 
 use pop_sip::sdp::offer_answer::Policy;
+use pop_sip::sip::Status;
 use proto::symptom::Symptom;
 
 use super::Arrival;
@@ -19,7 +20,7 @@ pub(super) fn note_refusal(resources: &mut Resources, arrival: &Arrival, cdr: &C
             let from = arrival.flow.remote.to_string();
             (Symptom::TurnedAway, vec![("it calls from", from), ("it calls", called.to_owned())])
         }
-        _ if cdr.status == 488 => {
+        _ if Status::NOT_ACCEPTABLE_HERE == cdr.status => {
             let trunk = &arrival.trunk;
             let codecs = if trunk.codecs.is_empty() {
                 "all codecs".to_owned()

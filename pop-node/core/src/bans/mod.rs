@@ -108,14 +108,14 @@ struct KnownLogin {
     /// The port tells the device with the right password from another one behind the same NAT.
     port: u16,
     failures: u32,
-    seen: Instant,
+    last_used: Instant,
 }
 
 /// Wrong passwords were given for this account.
 #[derive(Debug, Default)]
 struct Target {
     guessers: u32,
-    seen: Instant,
+    last_used: Instant,
 }
 
 /// A request without credentials for an account that does not exist.
@@ -135,7 +135,7 @@ pub struct Bans {
 }
 
 impl Bans {
-    /// Returns for how much longer this login is refused without a look at its password.
+    /// Returns for how much longer this login is refused without checking its password.
     pub fn bars(&self, login: &Login<'_>, now: Instant) -> Option<Duration> {
         let source = Source::from(login.source.ip());
         let suspect = self.suspects.get(&source)?;
@@ -160,8 +160,8 @@ impl Bans {
             if let Some(suspect) = self.suspects.get_mut(&source) {
                 suspect.forgive(&key.1, now);
             }
-            make_room(&mut self.known_logins, KNOWN_LOGINS_MAX, |regular| regular.seen);
-            self.known_logins.insert(key, KnownLogin { port, failures: 0, seen: now });
+            make_room(&mut self.known_logins, KNOWN_LOGINS_MAX, |regular| regular.last_used);
+            self.known_logins.insert(key, KnownLogin { port, failures: 0, last_used: now });
             return None;
         }
         if let Some(regular) = self.known_logins.get_mut(&key).filter(|it| it.port == port) {
@@ -226,13 +226,13 @@ impl Bans {
 
     /// Returns whether many addresses have lately failed at this account.
     fn note_guesser(&mut self, source: Source, user: &str, now: Instant) -> bool {
-        make_room(&mut self.targets, TARGETS_MAX, |target| target.seen);
+        make_room(&mut self.targets, TARGETS_MAX, |target| target.last_used);
         let target = self.targets.entry(user.to_owned()).or_default();
-        if now - target.seen > FAILURE_MEMORY {
+        if now - target.last_used > FAILURE_MEMORY {
             target.guessers = 0;
         }
         if !self.suspects.get(&source).is_some_and(|suspect| suspect.has_tried(user)) {
-            *target = Target { guessers: target.guessers.saturating_add(1), seen: now };
+            *target = Target { guessers: target.guessers.saturating_add(1), last_used: now };
         }
         target.guessers >= GUESSERS_MAX
     }

@@ -6,15 +6,15 @@ use proto::time::{Duration, Instant};
 
 use super::{Ban, BanReason, Source, make_room};
 
-/// So many failures in a row ban a name at a source. After a ban, fewer do.
+/// Consecutive failures that ban a name at a source. After a ban, fewer are enough.
 pub(super) const GUESSES_MAX: u32 = 10;
 const GUESSES_AFTER_BAN: u32 = 3;
 /// Failures under so many names ban a source. Each user who has logged in from there allows one more.
 const UNKNOWN_NAMES_MAX: usize = 10;
-/// So many extensions that do not exist, each at most a step from the next, are a search.
+/// Number of nonexistent extensions, each at most a step from the next, that counts as a scan.
 const SEQUENCE: usize = 5;
 const STEP_MAX: u64 = 2;
-/// So many names are remembered of a source.
+/// Maximum number of names remembered for a source.
 pub(super) const NAMES_MAX: usize = 64;
 /// The failures of a name are forgotten after so long without another.
 pub(super) const FAILURE_MEMORY: Duration = Duration::from_secs(3_600);
@@ -40,7 +40,7 @@ pub(super) struct LoginContext {
     /// Many other sources have failed at it.
     pub(super) is_under_attack: bool,
     pub(super) is_emergency: bool,
-    /// So many users have logged in from this source.
+    /// Number of users that have logged in from this source.
     pub(super) known_logins: usize,
 }
 

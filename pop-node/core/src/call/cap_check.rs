@@ -3,6 +3,7 @@
 //! It runs at the egress, because trunks, phones, programs, transfers and redirections all create an egress
 //! half. The call's `CallCharge` stays with that half wherever it moves.
 
+use pop_sip::sip::Status;
 use proto::call::call_message::Kind;
 use proto::call::{CallCharge, CallSetup};
 use proto::control::PhoneKind;
@@ -50,16 +51,16 @@ pub(super) fn admit(
     trunk: &TrunkId,
     resources: &mut Resources,
     now: Instant,
-) -> Result<(), (u16, Refusal)> {
+) -> Result<(), (Status, Refusal)> {
     let (caps, at) = resources.caps_at(now);
     caps.admit(key.0, Ticket::new(charge.clone(), trunk.clone()), at).map_err(to_refusal)
 }
 
-const fn to_refusal(denial: Denial) -> (u16, Refusal) {
+const fn to_refusal(denial: Denial) -> (Status, Refusal) {
     match denial {
-        Denial::Cap => (503, Refusal::CapReached),
-        Denial::Closed => (403, Refusal::DestinationClosed),
-        Denial::Held => (403, Refusal::DestinationHeld),
+        Denial::Cap => (Status::SERVICE_UNAVAILABLE, Refusal::CapReached),
+        Denial::Closed => (Status::FORBIDDEN, Refusal::DestinationClosed),
+        Denial::Held => (Status::FORBIDDEN, Refusal::DestinationHeld),
     }
 }
 

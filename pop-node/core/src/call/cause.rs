@@ -1,6 +1,6 @@
 //! Why a peer ended a call: its Reason header (RFC 3326), passed on to the other peer.
 
-use pop_sip::sip::{HeaderName, Headers, Response};
+use pop_sip::sip::{HeaderName, Headers, Response, Status};
 use proto::call::{CallReject, Cause};
 
 /// At most this many values of one message are passed on.
@@ -55,7 +55,7 @@ pub(crate) fn write<'a>(causes: impl IntoIterator<Item = &'a Cause>) -> Option<S
     values.reduce(|all, value| format!("{all}, {value}"))
 }
 
-/// Adds to the caller's final response what the trunk said beside its status.
+/// Adds to the caller's final response the Reason and Retry-After of the trunk's refusal.
 pub(crate) fn put_refusal(refusal: &CallReject, response: &mut Response) {
     // The SIP cause of a response is its status (RFC 6432).
     let others = refusal.causes.iter().filter(|cause| !cause.protocol.eq_ignore_ascii_case("SIP"));
@@ -63,14 +63,28 @@ pub(crate) fn put_refusal(refusal: &CallReject, response: &mut Response) {
         response.headers.push(HeaderName::Reason, reason);
     }
     // With these it is about the callee (RFC 3261 §20.33). With a 5xx the caller would avoid us.
-    if refusal.retry_after_s != 0 && matches!(refusal.status, 404 | 480 | 486 | 600 | 603) {
+    let is_about_callee = matches!(
+        Status::from_u32(refusal.status),
+        Some(
+            Status::NOT_FOUND
+                | Status::TEMPORARILY_UNAVAILABLE
+                | Status::BUSY_HERE
+                | Status::BUSY_EVERYWHERE
+                | Status::DECLINE
+        )
+    );
+    if refusal.retry_after_s != 0 && is_about_callee {
         response.headers.push(HeaderName::RetryAfter, refusal.retry_after_s);
     }
 }
 
 /// A phone that is cancelled with this lists no missed call (RFC 3326 §3.1).
 pub(crate) fn answered_elsewhere() -> Cause {
-    Cause { protocol: "SIP".to_owned(), number: 200, text: "Call completed elsewhere".to_owned() }
+    Cause {
+        protocol: "SIP".to_owned(),
+        number: Status::OK.into(),
+        text: "Call completed elsewhere".to_owned(),
+    }
 }
 
 /// Returns the cause of the telephone network among them.

@@ -1,6 +1,6 @@
 //! Adds each attempt to the call's record, and reports its result to routing.
 
-use pop_sip::sip::Request;
+use pop_sip::sip::{Request, Status};
 use proto::call::CallProgress;
 use proto::call::call_message::Kind;
 
@@ -21,7 +21,11 @@ impl Turn<'_> {
         let to = invite.headers.to().and_then(|to| to.uri.user_unescaped());
         let invited = Some(sip_side(invite, &to.unwrap_or_default()));
         self.half.record.details.side_out.clone_from(&invited);
-        self.send_far(Kind::Progress(CallProgress { status: 100, invited, ..<_>::default() }));
+        self.send_far(Kind::Progress(CallProgress {
+            status: Status::TRYING.into(),
+            invited,
+            ..<_>::default()
+        }));
     }
 
     /// A trunk is judged only by INVITEs that were sent to it: a full POP is not its fault.

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use pop_media::media::Direction;
 use pop_sip::sip::answers::{other_request, plain};
-use pop_sip::sip::{HeaderName, Method, Request, Response};
+use pop_sip::sip::{HeaderName, Method, Request, Response, Status};
 use proto::call::Media;
 
 use super::leg::FarMedia;
@@ -29,12 +29,12 @@ pub(super) fn answer_offer(
     request: &Request,
     wish: Direction,
     turn: &mut Turn<'_>,
-) -> Result<Exchanged, u16> {
-    let agreed = turn.half.leg.media.agreed.ok_or(500_u16)?;
+) -> Result<Exchanged, Status> {
+    let agreed = turn.half.leg.media.agreed.ok_or(Status::SERVER_INTERNAL_ERROR)?;
     let offer =
         Offer::of(request, &turn.half.leg.media.allowed, turn.half.leg.media.insists_on_srtp())
             .inspect_err(|_| turn.resources.counters.refuse(Refusal::BadOffer))?
-            .ok_or(400_u16)?;
+            .ok_or(Status::BAD_REQUEST)?;
     // Before a callee has described its media, ours stays as it is.
     let far = turn
         .half
@@ -43,7 +43,7 @@ pub(super) fn answer_offer(
     let wanted = Media { direction: media::direction_to_proto(wish).into(), ..far.to_proto() };
     let what = answer_description(&offer.remote, &turn.half.leg, far, &wanted);
     if what.codecs.is_empty() {
-        return Err(488);
+        return Err(Status::NOT_ACCEPTABLE_HERE);
     }
     let answer =
         turn.half.leg.answer(&offer.description, offer.remote.clone(), what, turn.resources);
@@ -51,9 +51,9 @@ pub(super) fn answer_offer(
 }
 
 /// Returns the response to an offer that is not taken.
-pub(super) fn refuse_offer(request: &Request, status: u16) -> Response {
+pub(super) fn refuse_offer(request: &Request, status: Status) -> Response {
     let mut response = plain(request, status);
-    if status == 500 {
+    if status == Status::SERVER_INTERNAL_ERROR {
         response.headers.push(HeaderName::RetryAfter, RETRY_AFTER_S);
     }
     response
@@ -63,7 +63,7 @@ pub(super) fn refuse_offer(request: &Request, status: u16) -> Response {
 pub(super) fn answer_other(request: &Request) -> Response {
     match request.method {
         Method::Info => match info::take(request) {
-            (_, Some(_)) => plain(request, 491),
+            (_, Some(_)) => plain(request, Status::REQUEST_PENDING),
             (response, None) => response,
         },
         _ => other_request(request),

@@ -5,7 +5,9 @@
 
 use pop_sip::sip::answers::plain;
 use pop_sip::sip::digest::RETRIES_MAX;
-use pop_sip::sip::{ClientTx, Dialog, FailReason, HeaderName, Method, Request, Response, ServerTx};
+use pop_sip::sip::{
+    ClientTx, Dialog, FailReason, HeaderName, Method, Request, Response, ServerTx, Status,
+};
 
 use super::{Input, SipInput, State, Turn, is_of};
 use crate::resources::Handle;
@@ -79,9 +81,9 @@ impl Ending {
             ) if tx == *sent && response.is_final() => self.handle_response(&response, turn),
             (Input::Sip(SipInput::Request { tx, request, .. }), _) => {
                 let crossing = request.method == Method::Bye && is_of(&self.dialog, &request);
-                let status = if crossing { 200 } else { 481 };
+                let status = if crossing { Status::OK } else { Status::CALL_DOES_NOT_EXIST };
                 turn.respond(tx, plain(&request, status));
-                // Whoever says BYE will not send the ACK we wait for.
+                // A peer that sends BYE will not send the ACK we wait for.
                 let done = crossing && matches!(self.wait, EndingState::Ack(_));
                 if done { State::Over } else { State::Ending(self) }
             }
@@ -113,7 +115,7 @@ impl Ending {
         };
         let retries = *retries;
         let moved = *moved;
-        if !matches!(response.status, 401 | 407) || retries >= RETRIES_MAX {
+        if !response.status.is_challenge() || retries >= RETRIES_MAX {
             return State::Over;
         }
         let Some(mut again) = turn.authorize(request, response) else {

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 
+use pop_sip::sip::Status;
 use proto::call::{CallReject, Caller};
 use proto::control::{FailoverOptions, Trunk};
 use proto::e164::E164;
@@ -17,7 +18,7 @@ use crate::route::Candidate;
 
 /// The reason of a reject by a POP that did not try a trunk, because it is down.
 pub(crate) const TRUNK_DOWN: &str = "trunk_down";
-/// Many networks ring with 183 alone, but others say 183 before they look for a line.
+/// Many networks ring with 183 alone, but others send 183 before they have found a circuit.
 const PROGRESS_IS_RINGING: Duration = Duration::from_secs(5);
 
 /// Returns the options of a trunk, or the defaults.
@@ -38,13 +39,18 @@ pub(crate) fn is_urgent(caller: &Caller, called: &E164) -> bool {
     called.short_code().is_some() || !caller.service.is_empty()
 }
 
-/// Returns whether another way is tried after this refusal of a trunk.
+/// Returns true for 6xx, and for any higher number that another POP sends.
+pub(crate) fn is_global_failure(refusal: &CallReject) -> bool {
+    refusal.status >= u32::from(Status::BUSY_EVERYWHERE)
+}
+
+/// Returns whether the next candidate is tried after this refusal of a trunk.
 pub(crate) fn should_fail_over(
     refusal: &CallReject,
     call: FailoverContext,
     options: &FailoverOptions,
 ) -> bool {
-    if call.is_urgent && refusal.status < 600 {
+    if call.is_urgent && !is_global_failure(refusal) {
         return true;
     }
     if call.has_rung && !options.next_after_ringing {
@@ -63,19 +69,27 @@ pub(crate) fn should_fail_over(
     }
 }
 
-/// Returns whether a call that a program places tries another way after this refusal of `trunk`.
+/// Returns whether a call that a program places tries the next candidate after this refusal of `trunk`.
 pub fn is_route_failure(refusal: &CallReject, trunk: Option<&Trunk>, has_rung: bool) -> bool {
     should_fail_over(refusal, FailoverContext { has_rung, is_urgent: false }, options(trunk))
 }
 
-/// Returns what the caller is told of a failure: nothing that asks it to act towards a trunk it does not
-/// know.
-pub(crate) fn status_for_caller(cause: EndCause, status: u16, caller: &FailoverOptions) -> u16 {
+/// Returns the status that the caller gets for a failure: never one that asks it to act on a trunk
+/// that it does not know.
+pub(crate) fn status_for_caller(
+    cause: EndCause,
+    status: Status,
+    caller: &FailoverOptions,
+) -> Status {
     match status {
-        300..=399 => 480,
-        401 | 405 | 407 => 500,
+        _ if status.is_redirection() => Status::TEMPORARILY_UNAVAILABLE,
+        Status::UNAUTHORIZED
+        | Status::METHOD_NOT_ALLOWED
+        | Status::PROXY_AUTHENTICATION_REQUIRED => Status::SERVER_INTERNAL_ERROR,
         // It would take this POP for unavailable, for all numbers (RFC 3261 §16.7, step 6).
-        503 if cause == EndCause::Rejected && !caller.pass_503 => 500,
+        Status::SERVICE_UNAVAILABLE if cause == EndCause::Rejected && !caller.pass_503 => {
+            Status::SERVER_INTERNAL_ERROR
+        }
         other => other,
     }
 }
@@ -97,10 +111,11 @@ impl Ringing {
         Self { time, renewed: now, limit: now + defaults::answer_time(options), rung: None }
     }
 
-    fn note(&mut self, status: u32, now: Instant) {
+    fn note(&mut self, status: Status, now: Instant) {
         let rung = match status {
-            180..=182 | 200 => now,
-            101..=198 => now + PROGRESS_IS_RINGING,
+            Status::TRYING | Status::EARLY_DIALOG_TERMINATED => return,
+            _ if status.is_alerting() || status == Status::OK => now,
+            _ if status.is_provisional() => now + PROGRESS_IS_RINGING,
             _ => return,
         };
         self.renewed = now;
@@ -146,12 +161,12 @@ pub(crate) struct HuntProgress {
     /// Candidates deferred because their trunks are down; tried when no other is left.
     pub(crate) down: VecDeque<Candidate>,
     pub(crate) forwards: super::forward::Forwards,
-    /// The way that failed last was refused like this.
+    /// The refusal of the candidate that failed last.
     pub(crate) refusal: Option<CallReject>,
 }
 
 impl HuntProgress {
-    pub(crate) fn note_progress(&mut self, status: u32, now: Instant) {
+    pub(crate) fn note_progress(&mut self, status: Status, now: Instant) {
         if let Some(attempt) = &mut self.attempt {
             attempt.ringing.note(status, now);
         }
@@ -168,17 +183,17 @@ pub(crate) struct Wait {
 }
 
 impl Wait {
-    /// The ingress half ends a call that rings too long; this is for when its word does not come.
+    /// The ingress half ends a call that rings too long; this covers the loss of its message.
     const GRACE: Duration = Duration::from_secs(3);
 
     pub(crate) fn new(first_response: Duration, ringing: Ringing, now: Instant) -> Self {
         Self { began: now, ringing, first_response, has_response: false }
     }
 
-    pub(crate) fn note_response(&mut self, status: u16, now: Instant) {
-        self.has_response = status < 200;
+    pub(crate) fn note_response(&mut self, status: Status, now: Instant) {
+        self.has_response = status.is_provisional();
         if self.has_response {
-            self.ringing.note(status.into(), now);
+            self.ringing.note(status, now);
         } else {
             // If the INVITE is sent again, as after a challenge, it has the whole time again.
             self.began = now;

@@ -27,7 +27,7 @@ pub(super) struct SentReport {
 }
 
 impl SentReport {
-    /// Returns what is said now, or `None` if there is nothing new since `before`.
+    /// Returns the report to send now, or `None` if there is nothing new since `before`.
     fn next(before: Option<Self>, report: &QualityReport, now: Instant) -> Option<Self> {
         let worst = report.summary.worst().and_then(|worst| worst.mos).unwrap_or(f64::INFINITY);
         let silence = report.point.and_then(|point| point.silence);
@@ -62,22 +62,22 @@ impl Half {
         self.side == Side::Egress && self.peer_leg.is_none() && self.record.answered.is_some()
     }
 
-    /// Returns what a BYE says of the leg, which may be empty.
+    /// Returns the leg report for a BYE, which may be empty.
     pub(super) fn latest_report(&self, now: Instant) -> Vec<u8> {
         let report = self.leg.measured.quality.as_ref().filter(|_| self.is_recorded_elsewhere());
         report.map(|report| write(report, now)).unwrap_or_default()
     }
 
-    /// The other half says something of its leg, or nothing.
+    /// Stores the other half's leg report, which may be empty.
     pub(super) fn handle_far_leg_report(&mut self, report: &[u8], now: Instant) {
         if !report.is_empty() {
             self.far_leg = Some((now, report.to_vec()));
         }
     }
 
-    /// Returns what the other half said last of its leg.
+    /// Returns the other half's latest leg report.
     pub(super) fn far_quality(&self) -> Option<QualityReport> {
-        self.far_leg.as_ref().and_then(|(said, report)| read(report, *said))
+        self.far_leg.as_ref().and_then(|(at, report)| read(report, *at))
     }
 }
 
@@ -112,11 +112,11 @@ fn write(report: &QualityReport, now: Instant) -> Vec<u8> {
     .encode_to_vec()
 }
 
-fn read(bytes: &[u8], said: Instant) -> Option<QualityReport> {
+fn read(bytes: &[u8], received: Instant) -> Option<QualityReport> {
     let report = LegReport::decode(bytes).ok()?;
     let time = Duration::from_micros;
     let codec = call::Codec::try_from(report.codec).ok();
-    let worst = report.worst.map(|point| read_point(point, said));
+    let worst = report.worst.map(|point| read_point(point, received));
     let mut summary = Summary::told(worst, report.mos_median);
     if let Some(cause) = read_cause(report.last_silence) {
         summary.add_silence(time(report.silent_us), cause);
@@ -141,11 +141,11 @@ fn read(bytes: &[u8], said: Instant) -> Option<QualityReport> {
         band: if report.wideband { Band::Wide } else { Band::Narrow },
         r_factor: report.r_factor,
         mos: report.mos,
-        point: report.point.map(|point| read_point(point, said)),
+        point: report.point.map(|point| read_point(point, received)),
         summary,
         stream: None,
         heard: report.heard.map(read_heard),
-        said: Some(said),
+        said: Some(received),
         trouble: None,
     })
 }
@@ -174,10 +174,10 @@ fn write_point(point: &Point, now: Instant) -> LegPoint {
     }
 }
 
-fn read_point(point: LegPoint, said: Instant) -> Point {
+fn read_point(point: LegPoint, received: Instant) -> Point {
     let time = Duration::from_micros;
     Point {
-        end: said.before(time(point.age_us)),
+        end: received.before(time(point.age_us)),
         length: time(point.length_us),
         received: point.received,
         lost: point.lost,
@@ -272,7 +272,7 @@ mod tests {
     #[test]
     fn a_leg_is_told_of_when_it_is_worse_and_now_and_then() {
         let mut sent_report = None;
-        let mut is_told = |second: u64, mos: f64| {
+        let mut is_reported = |second: u64, mos: f64| {
             let summary = Summary::told(Some(point(second, mos)), None);
             let report = QualityReport { summary, ..QualityReport::default() };
             let next = SentReport::next(sent_report, &report, Instant::from_millis(second * 1_000));
@@ -280,7 +280,7 @@ mod tests {
             next.is_some()
         };
         let seconds = [(5, 4.4), (10, 4.35), (15, 4.2), (40, 4.2), (45, 4.2)];
-        let said = seconds.map(|(second, mos)| is_told(second, mos));
+        let said = seconds.map(|(second, mos)| is_reported(second, mos));
         assert_eq!(said, [true, false, true, false, true]);
     }
 }

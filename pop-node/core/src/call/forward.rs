@@ -24,7 +24,7 @@ pub(super) const FORWARDS_MAX: usize = 8;
 pub(crate) struct Forwards {
     waiting: VecDeque<Forward>,
     /// No number is called twice, which ends loops.
-    seen: Vec<E164>,
+    visited: Vec<E164>,
 }
 
 #[derive(Debug)]
@@ -47,8 +47,8 @@ impl Forwards {
             !reject.forward_to.is_empty() && view.trunk(id).is_some_and(may_forward)
         };
         let Some(by) = record.trunk_out.as_ref().filter(is_allowed) else { return false };
-        if self.seen.is_empty() {
-            self.seen.push(record.to.clone());
+        if self.visited.is_empty() {
+            self.visited.push(record.to.clone());
         }
         let mut history =
             setup.caller.as_ref().map(|caller| caller.forwardings.clone()).unwrap_or_default();
@@ -57,8 +57,8 @@ impl Forwards {
         history.push(Forwarding { number, reason, withheld: false, counter: 1 });
         let mut added = 0;
         for to in reject.forward_to.iter().filter_map(|to| E164::parse(to).ok()) {
-            if self.seen.len() <= FORWARDS_MAX && !self.seen.contains(&to) {
-                self.seen.push(to.clone());
+            if self.visited.len() <= FORWARDS_MAX && !self.visited.contains(&to) {
+                self.visited.push(to.clone());
                 self.waiting
                     .insert(added, Forward { to, by: by.clone(), history: history.clone() });
                 added += 1;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use pop_media::codec::Codec;
 use pop_media::media::Direction;
+use pop_sip::sip::Status;
 use proto::call::call_message::Kind;
 use proto::call::{CallBye, Media};
 use proto::id::{CallId, LegId, PopId, StreamId};
@@ -121,7 +122,7 @@ impl Half {
         self.peer_leg.is_some() || self.far.is_some_and(|far| far.send != StreamId(0))
     }
 
-    /// Returns the POP of the other half, if it has not heard where this one is.
+    /// Returns the POP of the other half, if it does not know where this one is yet.
     pub(crate) fn unjoined(&self) -> Option<&PopId> {
         self.peer().filter(|_| !self.is_joined())
     }
@@ -202,7 +203,7 @@ impl Half {
         &mut self,
         pop: PopId,
         cause: EndCause,
-        status: u16,
+        status: Status,
         now: Instant,
     ) -> Cdr {
         let mut cdr = self.record.clone().close(pop, self.call_id, cause, status, now);
@@ -249,7 +250,7 @@ impl Turn<'_> {
         self.resources.add_calls(usize::from(self.half.counts()));
     }
 
-    /// It goes on at another POP: no word to anybody, no record.
+    /// The half continues at another POP: no message is sent and no CDR written.
     pub(crate) fn leave(&mut self) {
         if std::mem::replace(&mut self.half.finished, true) {
             return;
@@ -258,7 +259,7 @@ impl Turn<'_> {
         self.stop_transfer();
         self.leave_program();
         self.resources.caps.note_move(self.half.key.0, self.now);
-        self.end_history("moved", 200);
+        self.end_history("moved", Status::OK);
         self.drop_link();
         self.half.leg.close(self.resources, self.now);
         self.resources.remove_calls(usize::from(self.half.counts()));
@@ -266,7 +267,7 @@ impl Turn<'_> {
 
     /// The other half calls the media it receives so; 0 keeps the name as it was.
     pub(crate) fn rejoin(&mut self, send: StreamId) {
-        // It may be at a POP that was told nothing.
+        // It may be at a POP that was not notified.
         self.half.sent_report = None;
         if let Some(far) = self.half.far.filter(|far| send != StreamId(0) && far.send != send) {
             self.half.far = Some(FarMedia { send, ..far });
@@ -284,11 +285,12 @@ impl Turn<'_> {
         }
     }
 
-    /// Ends the other half. A `status` of 0 means an ordinary end.
-    pub(crate) fn send_final_bye(&mut self, status: u16, reason: &str) {
+    /// Ends the other half. No `status` means an ordinary end.
+    pub(crate) fn send_final_bye(&mut self, status: Option<Status>, reason: &str) {
         let reason = reason.to_owned();
         let leg = self.half.latest_report(self.now);
-        let bye = CallBye { status: u32::from(status), reason, leg, ..CallBye::default() };
+        let bye =
+            CallBye { status: status.map_or(0, u32::from), reason, leg, ..CallBye::default() };
         self.send_final(Kind::Bye(bye));
     }
 
@@ -300,7 +302,7 @@ impl Turn<'_> {
         self.send_final(Kind::Bye(CallBye { causes, leg, ..CallBye::default() }));
     }
 
-    /// Takes over what the other half said of its media, and joins the leg with it.
+    /// Adopts the other half's media parameters, and joins the leg with them.
     pub(crate) fn connect(&mut self, far: FarMedia) {
         self.half.far = Some(far);
         let link = self.half.link.as_ref().filter(|_| self.half.is_joined());
@@ -312,7 +314,7 @@ impl Turn<'_> {
     }
 
     /// The call is over for its users: closes the leg, hands in the record.
-    pub(crate) fn finish(&mut self, cause: EndCause, status: u16) {
+    pub(crate) fn finish(&mut self, cause: EndCause, status: Status) {
         if std::mem::replace(&mut self.half.finished, true) {
             return;
         }
@@ -328,7 +330,7 @@ impl Turn<'_> {
         self.release_cap_ticket(cause);
         self.end_history(cause.name(), status);
         self.drop_link();
-        // If its POP is lost it may never hear of this.
+        // If its POP is lost it may never receive this.
         self.hooks.note_end(Name::of(self.half).other(), cause);
         self.half.leg.close(self.resources, self.now);
         if self.half.record.answered.is_some() {

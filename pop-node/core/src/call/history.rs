@@ -1,5 +1,6 @@
 //! Reports the start and end of a half to the POP's history.
 
+use pop_sip::sip::Status;
 use proto::profile::phone::is_phone;
 
 use super::{Half, Side, Turn};
@@ -25,8 +26,10 @@ impl Half {
 }
 
 impl Turn<'_> {
-    pub(super) fn end_history(&mut self, cause: &'static str, status: u16) {
+    pub(super) fn end_history(&mut self, cause: &'static str, status: Status) {
         self.resources.history.join(self.half.key.0, self.half.call_id);
-        self.resources.history.end(self.half.key.0, End { at: self.now, cause, status });
+        self.resources
+            .history
+            .end(self.half.key.0, End { at: self.now, cause, status: status.code() });
     }
 }

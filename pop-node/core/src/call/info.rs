@@ -10,7 +10,7 @@ use pop_media::media::MediaCommand;
 use pop_media::rtp::telephone_event::{Event, Key};
 use pop_sip::sip::answers::plain;
 use pop_sip::sip::digest::RETRIES_MAX;
-use pop_sip::sip::{ClientTx, HeaderName, Method, Request, Response};
+use pop_sip::sip::{ClientTx, HeaderName, Method, Request, Response, Status};
 use proto::call::CallInfo;
 use proto::call::call_message::Kind;
 use proto::control::DtmfMode;
@@ -20,7 +20,7 @@ use super::Turn;
 use super::session::Session;
 
 const DTMF_RELAY: &str = "application/dtmf-relay";
-/// A key lasts so long if its INFO does not say.
+/// Duration of a DTMF key whose INFO gives none.
 const DURATION_MS: u32 = 160;
 /// An INFO may carry these types.
 const TYPES: [&str; 2] = [DTMF_RELAY, "application/dtmf"];
@@ -68,7 +68,7 @@ impl Infos {
         transport: DtmfTransport,
         now: Instant,
     ) -> bool {
-        // An INFO may be sent when the key goes down, but an event is told when it is over.
+        // An INFO may be sent when the key goes down, but an event is reported when it is over.
         let held = Duration::from_millis(if transport == DtmfTransport::Event {
             duration_ms.into()
         } else {
@@ -90,26 +90,27 @@ impl Infos {
     }
 }
 
-/// Returns the answer to an INFO, and what the other peer shall hear.
+/// Returns the answer to an INFO, and what to relay to the other peer.
 pub(super) fn take(request: &Request) -> (Response, Option<CallInfo>) {
     if request.headers.has(&HeaderName::new("Info-Package")) {
         // The package is not one that we name, since we name none (RFC 6086 §4.2.2).
-        let refused = plain(request, 469).with_header(HeaderName::new("Recv-Info"), "");
+        let refused =
+            plain(request, Status::BAD_INFO_PACKAGE).with_header(HeaderName::new("Recv-Info"), "");
         return (refused, None);
     }
     if request.body.is_empty() {
-        return (plain(request, 200), None);
+        return (plain(request, Status::OK), None);
     }
     if request.body.len() > BODY_MAX {
-        return (plain(request, 413), None);
+        return (plain(request, Status::REQUEST_ENTITY_TOO_LARGE), None);
     }
     let kind = request.headers.content_type().unwrap_or_default();
     let Some(kind) = TYPES.iter().find(|known| **known == kind) else {
-        let refused = Response::to_request(request, 415);
+        let refused = Response::to_request(request, Status::UNSUPPORTED_MEDIA_TYPE);
         return (refused.with_header(HeaderName::Accept, &TYPES.join(", ")), None);
     };
     let info = CallInfo { content_type: (*kind).to_owned(), body: request.body.to_vec() };
-    (plain(request, 200), Some(info))
+    (plain(request, Status::OK), Some(info))
 }
 
 /// Returns the key in a body: `Signal=5` and `Duration=160` on two lines, or the key alone.
@@ -210,7 +211,7 @@ impl Session {
 
     /// The one sent has a final response (`None`: will have none).
     pub(super) fn finish_info(&mut self, response: Option<&Response>, turn: &mut Turn<'_>) {
-        if let Some(challenge) = response.filter(|response| matches!(response.status, 401 | 407))
+        if let Some(challenge) = response.filter(|response| response.status.is_challenge())
             && let Some(sent) = self.infos.sent.take_if(|sent| sent.retries < RETRIES_MAX)
             && let Some(mut again) = turn.authorize(&sent.request, challenge)
         {
@@ -218,9 +219,11 @@ impl Session {
             return self.transmit_info(again, sent.retries + 1, turn);
         }
         match response.map(|response| response.status) {
-            Some(status) if status < 200 => return,
-            Some(200..300) => {}
-            Some(408 | 481) | None => self.liveness.probe_soon(turn),
+            Some(status) if status.is_provisional() => return,
+            Some(status) if status.is_success() => {}
+            Some(Status::REQUEST_TIMEOUT | Status::CALL_DOES_NOT_EXIST) | None => {
+                self.liveness.probe_soon(turn)
+            }
             Some(_) => turn.resources.counters.infos_dropped += 1,
         }
         self.send_info(turn);

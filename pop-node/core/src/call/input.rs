@@ -55,7 +55,7 @@ pub(crate) enum MediaInput {
     FirstPacket,
     /// The peer's media stopped although it may send.
     Silent,
-    /// The other party pressed a key in RTP, and the peer is to hear of it by INFO.
+    /// The other party pressed a key in RTP, and the peer gets it by INFO.
     Key(Key),
 }
 
@@ -74,6 +74,6 @@ pub(crate) enum TakeoverInput {
     ReturnToOwnAddress(Instant),
     /// An operator gave up the halves that wait for their re-INVITE.
     Aborted,
-    /// The ways to the devices of its account may be others now.
+    /// The flows to the devices of its account may have changed.
     PhoneMoved,
 }

@@ -10,7 +10,8 @@
 
 use pop_sip::sip::digest::RETRIES_MAX;
 use pop_sip::sip::{
-    ClientTx, FailReason, HeaderName, Headers, Method, Refresher, Request, Response, SessionExpires,
+    ClientTx, FailReason, HeaderName, Headers, Method, Refresher, Request, Response,
+    SessionExpires, Status,
 };
 use proto::time::{Duration, Instant, earlier};
 
@@ -75,7 +76,7 @@ pub(crate) struct RestoredTimer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ProbeVerdict {
     Alive,
-    Gone(EndCause, u16),
+    Gone(EndCause, Status),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -123,7 +124,7 @@ impl Liveness {
         timer_request.seconds = timer_request.seconds.max(min_se_s);
         let mut liveness = Self::with(timer_request, updates);
         if passed_on {
-            liveness.rescue = RescueAttempt::Spent;
+            liveness.rescue = RescueAttempt::Exhausted;
         }
         liveness.agree(terms, turn);
         liveness
@@ -131,7 +132,7 @@ impl Liveness {
 
     /// No third POP is to try.
     pub(super) const fn is_passed_on(&self) -> bool {
-        matches!(self.rescue, RescueAttempt::Spent)
+        matches!(self.rescue, RescueAttempt::Exhausted)
     }
 
     /// Returns the terms, the shortest interval in seconds, whether the peer takes UPDATE.
@@ -179,7 +180,7 @@ impl Liveness {
 
     /// The peer gave a sign of life.
     pub(super) fn note_sign_of_life(&mut self, turn: &Turn<'_>) {
-        if let RescueAttempt::Asked(_, cause) = &mut self.rescue {
+        if let RescueAttempt::Requested(_, cause) = &mut self.rescue {
             *cause = None;
         }
         let probes = self.terms.is_none().then_some(turn.resources.config.timing.probe_interval);
@@ -208,7 +209,7 @@ impl Liveness {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        if let RescueAttempt::Asked(at, _) = self.rescue {
+        if let RescueAttempt::Requested(at, _) = self.rescue {
             return Some(at);
         }
         let next = match &self.probe_in_flight {
@@ -221,7 +222,7 @@ impl Liveness {
 
     pub(super) fn due(&self, now: Instant) -> Option<LivenessAction> {
         let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
-        if let RescueAttempt::Asked(at, _) = self.rescue {
+        if let RescueAttempt::Requested(at, _) = self.rescue {
             is_due(Some(at)).then_some(LivenessAction::PeerUnreachable)
         } else if is_due(self.expires_at) {
             Some(LivenessAction::Expired)
@@ -272,7 +273,7 @@ impl super::session::Session {
     pub(super) fn check_liveness(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let Some(due) = self.liveness.due(turn.now) else { return State::Talking(self) };
         if due == LivenessAction::Expired {
-            return self.end(EndCause::SessionExpired, 408, turn);
+            return self.end(EndCause::SessionExpired, Status::REQUEST_TIMEOUT, turn);
         }
         if due == LivenessAction::PeerUnreachable {
             return self.end_rescue(turn);
@@ -350,17 +351,21 @@ impl super::session::Session {
         let refresh = request.method == Method::Update;
         self.liveness.note_sign_of_life(turn);
         match response.status {
-            408 if !refresh && sends_media(turn.half, turn.now) => {}
-            408 => return ProbeVerdict::Gone(EndCause::PeerVanished, 408),
-            481 => return ProbeVerdict::Gone(EndCause::DialogLost, 481),
-            200..=299 if refresh => {
+            Status::REQUEST_TIMEOUT if !refresh && sends_media(turn.half, turn.now) => {}
+            Status::REQUEST_TIMEOUT => {
+                return ProbeVerdict::Gone(EndCause::PeerVanished, Status::REQUEST_TIMEOUT);
+            }
+            Status::CALL_DOES_NOT_EXIST => {
+                return ProbeVerdict::Gone(EndCause::DialogLost, Status::CALL_DOES_NOT_EXIST);
+            }
+            status if status.is_success() && refresh => {
                 self.dialog.update_from_response(response);
                 let terms = Terms::as_client(&response.headers);
                 self.liveness.agree(terms, turn);
             }
-            401 | 407 | 422 if retries < RETRIES_MAX => {
+            status if super::asks_for_retry(status) && retries < RETRIES_MAX => {
                 let again = match response.status {
-                    422 => self.liveness.raise(&request, response),
+                    Status::SESSION_INTERVAL_TOO_SMALL => self.liveness.raise(&request, response),
                     _ => turn.authorize(&request, response),
                 };
                 if let Some(mut again) = again {
@@ -371,7 +376,7 @@ impl super::session::Session {
                     self.liveness.later(LivenessAction::Refresh, turn.now);
                 }
             }
-            405 | 501 if refresh => {
+            Status::METHOD_NOT_ALLOWED | Status::NOT_IMPLEMENTED if refresh => {
                 self.liveness.updates = false;
                 self.liveness.later(LivenessAction::Refresh, turn.now);
             }

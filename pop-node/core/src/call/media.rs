@@ -11,7 +11,7 @@ use proto::call::{self, Fmtp, Media, OpusWish};
 use proto::control::{DtmfMode, MediaEncryption, Trunk};
 use proto::id::StreamId;
 
-/// A packet holds this many milliseconds when nobody says otherwise (RFC 3551 §4.2).
+/// A packet holds this many milliseconds by default (RFC 3551 §4.2).
 pub(crate) const PTIME_MS: u32 = 20;
 
 /// Returns the codecs of a trunk, in its order, or all when it names none.
@@ -204,7 +204,7 @@ pub(crate) fn to_far(
     }
 }
 
-/// Returns what a peer says of those of `codecs` that are only relayed.
+/// Returns a peer's format parameters for those of `codecs` that are only relayed.
 pub(crate) fn fmtp_to_proto(remote: &RemoteMedia, codecs: &[Codec]) -> Vec<Fmtp> {
     let relayed =
         remote.codecs.iter().filter(|n| n.codec.is_relayed() && codecs.contains(&n.codec));
@@ -214,10 +214,10 @@ pub(crate) fn fmtp_to_proto(remote: &RemoteMedia, codecs: &[Codec]) -> Vec<Fmtp>
         .collect()
 }
 
-/// Returns what the peer of the other half says of such a codec.
+/// Returns the format parameters of the other half's peer for such a codec.
 pub(crate) fn fmtp(media: &Media, codec: Codec) -> Option<&str> {
-    let said = media.fmtp.iter().find(|fmtp| fmtp.codec == to_proto(codec));
-    said.map(|fmtp| fmtp.parameters.as_str())
+    let entry = media.fmtp.iter().find(|fmtp| fmtp.codec == to_proto(codec));
+    entry.map(|fmtp| fmtp.parameters.as_str())
 }
 
 /// Returns the offer or answer in a message of the other half, after its set-up.
@@ -235,27 +235,27 @@ pub(crate) fn of_message(kind: &Kind) -> Option<&Media> {
 pub(crate) fn opus_to_proto(fmtp: Option<&str>) -> Option<OpusWish> {
     let wish = EncoderConfig::for_fmtp(fmtp);
     let default = EncoderConfig::default();
-    let said = |value: u32, default: u32| if value == default { 0 } else { value };
+    let unless_default = |value: u32, default: u32| if value == default { 0 } else { value };
     (wish != default).then(|| OpusWish {
-        max_average_bitrate: said(wish.bitrate, default.bitrate),
-        max_playback_rate: said(wish.playback_rate, default.playback_rate),
+        max_average_bitrate: unless_default(wish.bitrate, default.bitrate),
+        max_playback_rate: unless_default(wish.playback_rate, default.playback_rate),
         inband_fec: wish.fec,
         dtx: wish.dtx,
         cbr: wish.cbr,
     })
 }
 
-/// Reads what the other half's peer wants of Opus. What is beyond Opus counts as not said.
+/// Reads what the other half's peer wants of Opus. Values outside the range of Opus count as absent.
 pub(crate) fn opus_from_proto(wish: &OpusWish) -> EncoderConfig {
     let default = EncoderConfig::default();
     let bitrates = 6_000..=default.bitrate;
     let rates = 8_000..=default.playback_rate;
-    let said = |value: u32, range: std::ops::RangeInclusive<u32>| {
+    let checked = |value: u32, range: std::ops::RangeInclusive<u32>| {
         if range.contains(&value) { value } else { *range.end() }
     };
     EncoderConfig {
-        bitrate: said(wish.max_average_bitrate, bitrates),
-        playback_rate: said(wish.max_playback_rate, rates),
+        bitrate: checked(wish.max_average_bitrate, bitrates),
+        playback_rate: checked(wish.max_playback_rate, rates),
         fec: wish.inband_fec,
         dtx: wish.dtx,
         cbr: wish.cbr,

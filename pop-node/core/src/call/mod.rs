@@ -58,7 +58,7 @@ pub(crate) use moving::{AdoptParams, Arrival};
 pub(crate) use pending_bye::{end_lost_half, handle_pending_bye_response, stray_answer};
 use pop_media::media::MediaCommand;
 use pop_sip::sip::answers::plain;
-use pop_sip::sip::{HeaderName, Request, Response, Text};
+use pop_sip::sip::{HeaderName, Request, Response, Status, Text};
 use proto::call::call_message::Kind;
 use proto::call::{Capsule, MediaLoss};
 use proto::time::{Instant, earlier};
@@ -124,7 +124,7 @@ impl Call {
         Some(Self { half, state })
     }
 
-    /// So much of what the other half sends is lost on its way to our peer's ear.
+    /// Reports how much of the other half's audio is lost before it reaches our peer.
     pub(crate) fn report_loss(&self, percent: u8, resources: &mut Resources) {
         self.half.send_far(Kind::Loss(MediaLoss { percent: percent.into() }), resources);
     }
@@ -142,7 +142,7 @@ impl Call {
         {
             // The answer could carry the keys of the media.
             resources.counters.refuse(Refusal::Insecure);
-            return resources.respond(*tx, plain(request, 403), now);
+            return resources.respond(*tx, plain(request, Status::FORBIDDEN), now);
         }
         // This is the same in all states: it is for the media plane.
         if let Input::Far(Kind::Loss(MediaLoss { percent })) = input {
@@ -229,18 +229,23 @@ impl Call {
 
 /// Makes a 422 (RFC 4028 §6).
 pub(crate) fn too_short(request: &Request, timing: &Timing) -> Response {
-    let mut response = plain(request, 422);
+    let mut response = plain(request, Status::SESSION_INTERVAL_TOO_SMALL);
     response.headers.push(HeaderName::MinSe, timer::min_se(timing));
     response
 }
 
-/// Returns the status of a message between POPs, as one of SIP.
-pub(crate) fn status(number: u32, default: u16) -> u16 {
-    u16::try_from(number).ok().filter(|s| (300..700).contains(s)).unwrap_or(default)
+/// Returns whether the request is to be sent again, with credentials or a longer session interval.
+fn asks_for_retry(status: Status) -> bool {
+    status.is_challenge() || status == Status::SESSION_INTERVAL_TOO_SMALL
+}
+
+/// Returns the failure status in a message from another POP, or `default` if the number is not one.
+pub(crate) fn status(number: u32, default: Status) -> Status {
+    Status::from_u32(number).filter(|status| status.is_failure()).unwrap_or(default)
 }
 
 /// Writes the `Reason` of a BYE or CANCEL (RFC 3326).
-pub(crate) fn reason(status: u16, text: &str) -> String {
+pub(crate) fn reason(status: Status, text: &str) -> String {
     let words = text.chars().map(|c| if c == '_' { ' ' } else { c });
     let clean: String = words.filter(|c| c.is_ascii_alphanumeric() || *c == ' ').collect();
     format!("SIP ;cause={status} ;text=\"{clean}\"")

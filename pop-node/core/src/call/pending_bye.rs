@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use pop_sip::sip::digest::RETRIES_MAX;
 use pop_sip::sip::{
-    ClientTx, Dialog, Flow, HeaderName, Method, NameAddr, Request, Response, SentInvite,
+    ClientTx, Dialog, Flow, HeaderName, Method, NameAddr, Request, Response, SentInvite, Status,
 };
 use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
@@ -26,7 +26,8 @@ pub(crate) fn end_lost_half(
     raise_cseq(&mut dialog, rank(&restored.guardians, resources));
     if let Some(flow) = flow {
         let mut bye = dialog.request(Method::Bye);
-        bye.headers.push(HeaderName::Reason, super::reason(503, cause.name()));
+        bye.headers
+            .push(HeaderName::Reason, super::reason(Status::SERVICE_UNAVAILABLE, cause.name()));
         send_bye(bye, flow, &restored.trunk, resources, now);
     }
     if let Some(kept) = restored.kept {
@@ -37,7 +38,7 @@ pub(crate) fn end_lost_half(
     if let Some(program) = program {
         program.record_lost_parent(&from, cause, resources, now);
     }
-    let mut cdr = record.close(resources.config.id.clone(), name.call_id, cause, 200, now);
+    let mut cdr = record.close(resources.config.id.clone(), name.call_id, cause, Status::OK, now);
     cdr.moved_from = Some(from);
     cdr.peer = peer;
     (cdr.role, cdr.codec_in, cdr.codec_out) = match (name.side, &cdr.peer) {
@@ -103,7 +104,7 @@ pub(super) fn send_bye(
     }
 }
 
-/// Handles a response to a request of no call: to a challenge the BYE is said again (RFC 3261 §22.2).
+/// Handles a response to a request of no call: after a challenge the BYE is sent again (RFC 3261 §22.2).
 pub(crate) fn handle_pending_bye_response(
     tx: ClientTx,
     response: &Response,
@@ -114,7 +115,7 @@ pub(crate) fn handle_pending_bye_response(
         return;
     }
     let Some(pending) = resources.pending_byes.remove(&tx) else { return };
-    if matches!(response.status, 401 | 407)
+    if response.status.is_challenge()
         && pending.retries < RETRIES_MAX
         && let Some(bye) = leg::authorize(&pending.bye, response, &pending.credentials, resources)
         && let Ok(tx) = resources.endpoint.request(bye.clone(), pending.flow, now)

@@ -51,7 +51,7 @@ impl PhoneLeg {
         Some(Box::new(Self { account, device: carried.device, token: None, keep_alive_at: None }))
     }
 
-    /// Returns the ways to this device that are as safe as the flow so far.
+    /// Returns the flows to this device that are as safe as the flow so far.
     fn usable_flows(&self, flow: &Flow, resources: &Resources) -> Vec<DeviceFlow> {
         let mut device_flows = resources.flows_to(&self.account);
         let device =
@@ -76,7 +76,7 @@ impl RestoredHalf {
         let Some(phone) = &self.phone else {
             return resources.flow_to(&self.trunk, self.transport, self.remote);
         };
-        // A home is about to name a better way, and a phone that got the re-INVITE on both would refuse one.
+        // A home is about to name a better flow, and a phone that got the re-INVITE on both would refuse one.
         let has_home = phone.device != 0 && !resources.homes(&phone.account).is_empty();
         Some(self.direct_flow(resources).filter(|_| !has_home).unwrap_or(self.no_flow()))
     }
@@ -145,7 +145,7 @@ impl Turn<'_> {
 }
 
 impl Session {
-    /// Takes a new way to the phone, if the one so far is gone.
+    /// Switches to a new flow to the phone, if the current one is gone.
     pub(super) fn follow_phone(&mut self, turn: &mut Turn<'_>) {
         let Some(phone) = &turn.half.leg.sip.phone else { return };
         let old = turn.half.leg.sip.flow;

@@ -3,7 +3,7 @@
 
 use pop_media::media::Direction;
 use pop_sip::sip::answers::{other_request, plain};
-use pop_sip::sip::{Dialog, Flow, Method, Request, ServerTx, Transport};
+use pop_sip::sip::{Dialog, Flow, Method, Request, ServerTx, Status, Transport};
 use proto::call::call_message::Kind;
 use proto::id::StreamId;
 use proto::time::{Duration, Instant, earlier};
@@ -30,7 +30,7 @@ pub(crate) struct Session {
     pub(super) infos: Infos,
     /// The peer's codec does not reach the other party's.
     pub(super) mismatch: Option<Mismatch>,
-    /// The peer still believes the leg to be at another POP.
+    /// Set while the peer still sends to another POP.
     pub(super) moving: Option<Box<Move>>,
     /// The other half is out of reach until then, or lost.
     pub(super) orphaned: Option<Instant>,
@@ -53,14 +53,14 @@ impl Session {
             Input::Link(LinkInput::Lost) => {
                 turn.drop_link();
                 if self.moving.is_none() && !turn.hooks.holds(Name::of(turn.half).other()) {
-                    return self.end(EndCause::LinkLost, 503, turn);
+                    return self.end(EndCause::LinkLost, Status::SERVICE_UNAVAILABLE, turn);
                 }
                 self.orphaned.get_or_insert(turn.now + ORPHAN_TIMEOUT);
                 State::Talking(self)
             }
             Input::Media(input) => self.handle_media(input, turn),
             Input::Takeover(input) => self.handle_takeover(input, turn),
-            Input::Shutdown => self.end_here(EndCause::Shutdown, 503, turn),
+            Input::Shutdown => self.end_here(EndCause::Shutdown, Status::SERVICE_UNAVAILABLE, turn),
             Input::Timeout => self.handle_timeout(turn),
             Input::Link(LinkInput::Up | LinkInput::SecondaryLink { .. }) | Input::Resolved(_) => {
                 State::Talking(self)
@@ -99,7 +99,7 @@ impl Session {
             SipInput::Ack { tx, request } => self.handle_ack(tx, &request, turn),
             SipInput::AckMissing { tx } if self.exchange.unacknowledged() == Some(tx) => {
                 self.exchange = Exchange::Idle;
-                self.end(EndCause::AckMissing, 408, turn)
+                self.end(EndCause::AckMissing, Status::REQUEST_TIMEOUT, turn)
             }
             SipInput::AckMissing { .. } | SipInput::PrackMissing { .. } => State::Talking(self),
         }
@@ -157,7 +157,7 @@ impl Session {
         } else if is_due(self.realign_at()) {
             self.realign(turn)
         } else if is_due(self.orphaned) {
-            self.end(EndCause::LinkLost, 503, turn)
+            self.end(EndCause::LinkLost, Status::SERVICE_UNAVAILABLE, turn)
         } else {
             self.check_liveness(turn)
         }
@@ -166,7 +166,7 @@ impl Session {
     fn request(mut self: Box<Self>, tx: ServerTx, request: &Request, turn: &mut Turn<'_>) -> State {
         if !is_of(&self.dialog, request) {
             turn.resources.counters.refuse(Refusal::NoDialog);
-            turn.respond(tx, plain(request, 481));
+            turn.respond(tx, plain(request, Status::CALL_DOES_NOT_EXIST));
             return State::Talking(self);
         }
         self.liveness.note_sign_of_life(turn);
@@ -176,15 +176,15 @@ impl Session {
             return self.handle_reinvite(tx, request, turn);
         }
         if self.dialog.accept_request(request).is_err() {
-            turn.respond(tx, plain(request, 500));
+            turn.respond(tx, plain(request, Status::SERVER_INTERNAL_ERROR));
             return State::Talking(self);
         }
         if request.method == Method::Bye {
-            turn.respond(tx, plain(request, 200));
+            turn.respond(tx, plain(request, Status::OK));
             self.exchange.refuse_pending(turn.resources, turn.now);
-            self.report_end_of_move(200, turn);
+            self.report_end_of_move(Status::OK, turn);
             turn.pass_bye(request);
-            turn.finish(turn.half.near_hung_up(), 200);
+            turn.finish(turn.half.near_hung_up(), Status::OK);
             return State::Over;
         }
         let response = match request.method {
@@ -200,17 +200,18 @@ impl Session {
         match kind {
             Kind::Bye(bye) => {
                 let cause = turn.half.far_ended(&bye);
-                self.report_end_of_move(200, turn);
+                self.report_end_of_move(Status::OK, turn);
                 turn.drop_link();
-                let bye_reason =
-                    (bye.status != 0).then(|| reason(status(bye.status, 500), &bye.reason));
+                let bye_reason = (bye.status != 0).then(|| {
+                    reason(status(bye.status, Status::SERVER_INTERNAL_ERROR), &bye.reason)
+                });
                 turn.half.record.details.q850 = cause::q850(&bye.causes);
                 self.close(cause, bye_reason.or_else(|| cause::write(&bye.causes)), turn)
             }
             // It crossed our answer: a hang-up like any other.
             Kind::Cancel(cancel) => {
                 turn.half.record.details.q850 = cause::q850(&cancel.causes);
-                self.report_end_of_move(200, turn);
+                self.report_end_of_move(Status::OK, turn);
                 turn.drop_link();
                 self.close(EndCause::CallerCancelled, cause::write(&cancel.causes), turn)
             }
@@ -223,7 +224,11 @@ impl Session {
                 State::Talking(self)
             }
             Kind::UpdateReject(reject) => {
-                self.handle_update_reject(status(reject.status, 488), turn.resources, turn.now);
+                self.handle_update_reject(
+                    status(reject.status, Status::NOT_ACCEPTABLE_HERE),
+                    turn.resources,
+                    turn.now,
+                );
                 State::Talking(self)
             }
             Kind::Info(info) => {
@@ -257,9 +262,14 @@ impl Session {
     }
 
     /// Ends the call on both sides for a reason of ours.
-    pub(super) fn end(self: Box<Self>, cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
+    pub(super) fn end(
+        self: Box<Self>,
+        cause: EndCause,
+        status: Status,
+        turn: &mut Turn<'_>,
+    ) -> State {
         turn.note_own_end(cause);
-        turn.send_final_bye(status, cause.name());
+        turn.send_final_bye(Some(status), cause.name());
         let bye_reason = Some(reason(status, cause.name()));
         self.close(cause, bye_reason, turn)
     }
@@ -272,13 +282,13 @@ impl Session {
     ) -> State {
         self.exchange.refuse_pending(turn.resources, turn.now);
         if turn.hooks.is_offered(Name::of(turn.half)) {
-            // The peer may have heard more from whom it was offered to (RFC 3261 §12.2.2).
+            // The peer may have seen higher CSeqs from the POP that the half was offered to (RFC 3261 §12.2.2).
             raise_cseq(&mut self.dialog, JUMPS_MAX);
         }
         if self.moving.as_ref().is_some_and(|moving| !moving.is_requested) {
-            self.report_end_of_move(487, turn);
+            self.report_end_of_move(Status::REQUEST_TERMINATED, turn);
         }
-        turn.finish(cause, 200);
+        turn.finish(cause, Status::OK);
         // Only the first INVITE holds a BYE back: later ones change no dialog (RFC 3261 §15).
         let unacknowledged = self.exchange.first_unacknowledged();
         ending::end(self.dialog, unacknowledged, bye_reason, turn)

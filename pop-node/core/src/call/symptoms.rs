@@ -25,7 +25,7 @@ impl Half {
         let report = self.leg.measured.quality.as_ref()?;
         let (symptom, label, value) = match report.trouble {
             Some(MediaFault::UnknownKeys(number)) => {
-                (Symptom::KeysLost, "its keys have payload type", number.to_string())
+                (Symptom::KeysLost, "its DTMF has payload type", number.to_string())
             }
             Some(MediaFault::KeysNotSent) => {
                 (Symptom::KeysLost, "its SDP lacks", "telephone-event".to_owned())

@@ -14,7 +14,7 @@ pub(crate) trait TakeoverHooks {
     fn holds(&self, name: Name) -> bool;
     /// Returns whether this POP has or guards a half of that call.
     fn knows_call(&self, call: CallId) -> bool;
-    /// Returns whether another POP was asked to take this half, and has not said how it went.
+    /// Returns whether another POP was asked to take this half, and has not reported the result.
     fn is_offered(&self, name: Name) -> bool;
     /// Reserves a time for a re-INVITE: carriers take only so many a second.
     fn pace(&mut self, trunk: TrunkId, limits: &Limits, now: Instant) -> Instant;
@@ -22,7 +22,7 @@ pub(crate) trait TakeoverHooks {
     fn touch(&mut self, name: Name, key: CallKey, answered: bool);
     /// Notes that a half goes on under another name.
     fn forget_name(&mut self, name: Name);
-    /// Notes that the call of another POP's half has ended here; that half may never hear of it.
+    /// Notes that the call of another POP's half has ended here; that half may never be notified.
     fn note_end(&mut self, name: Name, cause: EndCause);
     /// Has the guardians of a half that ends keep it until its record is safe at another POP.
     fn await_record_copy(&mut self, key: CallKey, call: CallId, now: Instant);

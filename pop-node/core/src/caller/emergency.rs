@@ -1,7 +1,7 @@
 //! Emergency calls: urn:service:sos (RFC 5031) and the caller's location (RFC 6442).
 
 use pop_sip::sip::multipart::{self, PIDF, Part};
-use pop_sip::sip::{CSeq, HeaderName, Headers, Request, Scheme, Uri};
+use pop_sip::sip::{CSeq, HeaderName, Headers, Request, Scheme, Status, Uri};
 use proto::call::{Caller, LocationDocument};
 use proto::control::{SendLocation, Trunk};
 use proto::e164::E164;
@@ -98,9 +98,16 @@ fn to_part(document: &LocationDocument) -> Part {
 
 /// Returns our INVITE again without its location documents, if they may be why it got `status`. A call for
 /// help without a location is better than none.
-pub fn without_location(refused: &Request, status: u16) -> Option<Request> {
-    if !matches!(status, 400 | 413 | 415 | 424 | 488 | 513)
-        || !multipart::is_multipart(&refused.headers)
+pub fn without_location(refused: &Request, status: Status) -> Option<Request> {
+    if !matches!(
+        status,
+        Status::BAD_REQUEST
+            | Status::REQUEST_ENTITY_TOO_LARGE
+            | Status::UNSUPPORTED_MEDIA_TYPE
+            | Status::BAD_LOCATION_INFORMATION
+            | Status::NOT_ACCEPTABLE_HERE
+            | Status::MESSAGE_TOO_LARGE
+    ) || !multipart::is_multipart(&refused.headers)
     {
         return None;
     }

@@ -33,7 +33,7 @@ fn by_reason(reason: &str) -> (&'static str, &'static str) {
     REASONS.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(reason)).unwrap_or(UNKNOWN)
 }
 
-/// The earliest comes first. Of the two headers the one that tells more counts, and privacy from both.
+/// The earliest comes first. Of the two headers the more detailed one counts, and privacy from both.
 pub(super) fn read(headers: &Headers, plan: DialPlan<'_>, hides_all: bool) -> Vec<Forwarding> {
     let mut steps = read_diversion(headers, plan);
     let mut others = read_history(headers, plan);

@@ -49,7 +49,7 @@ pub fn identify(request: &mut Request, trunk: &Trunk) -> Identified {
     let options = options(trunk);
     let forwardings = forwarding::read(&request.headers, DialPlan::of(trunk), hides_history);
     let is_forwarded_by_own = forwardings.last().is_some_and(|last| owns(options, &last.number));
-    if is_believed(options) || is_forwarded_by_own {
+    if is_trusted(options) || is_forwarded_by_own {
         caller.forwardings = forwardings;
     }
     let is_screened = !options.allowed_callers.is_empty() && !is_forwarded_by_own;
@@ -83,7 +83,7 @@ fn choose(
             .find_map(|address| party(&address))
     };
     let claimed = || from.as_ref().and_then(party).or_else(|| named_in("P-Preferred-Identity"));
-    let asserted = match is_believed(options) {
+    let asserted = match is_trusted(options) {
         true => named_in("P-Asserted-Identity").or_else(|| named_in(REMOTE_PARTY_ID)),
         false => None,
     };
@@ -104,7 +104,7 @@ fn choose(
     number
 }
 
-fn is_believed(options: &IdentityOptions) -> bool {
+fn is_trusted(options: &IdentityOptions) -> bool {
     matches!(options.trust(), Trust::In | Trust::Both)
 }
 
@@ -112,7 +112,7 @@ fn owns(options: &IdentityOptions, number: &str) -> bool {
     options.allowed_callers.iter().any(|prefix| number.starts_with(prefix))
 }
 
-/// A wish for privacy counts from any peer, believed or not.
+/// A privacy request counts from any peer, trusted or not.
 fn withholds(headers: &Headers) -> bool {
     asks_privacy(headers, &["id", "user", "header"])
         || addresses(headers, REMOTE_PARTY_ID).any(|party| is_calling(&party) && is_private(&party))

@@ -39,7 +39,7 @@ pub(super) struct HabitKey {
 struct Tally {
     talk_time: TalkTime,
     changed: Instant,
-    /// So many seconds of the talk were reported, and so many are in the habit.
+    /// Seconds of talk time that were reported, and seconds that are in the baseline.
     reported: u64,
     counted: u64,
     /// The last known mesh-wide habit, plus our talk time since.

@@ -10,7 +10,7 @@ use proto::time::{Duration, Instant};
 
 use super::{Caps, Moment};
 
-/// Reports follow each other after this, for only their answers say that others need a share.
+/// Interval between reports. Only their responses show that other POPs need a share.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// They come sooner while calls are refused, or a share is to be given back.
 const URGENT_INTERVAL: Duration = Duration::from_millis(200);
@@ -39,10 +39,10 @@ pub(super) struct Lease {
 
 impl Lease {
     /// Returns since when this POP may have been fenced without knowing: no majority of the control nodes
-    /// hears it, and a POP could bear witness against it. Only the control plane can end that doubt.
+    /// receives its heartbeats, and another POP could report it unreachable. Only the control plane can settle that.
     pub(super) fn find_cut(&mut self, at: Moment<'_>) -> Option<Instant> {
-        let is_witness = |id: &PopId| at.view.pop(id).is_some_and(|pop| !pop.fenced);
-        if self.safe_until + LEASE_GRACE <= at.now && self.unseen.iter().any(is_witness) {
+        let is_unfenced = |id: &PopId| at.view.pop(id).is_some_and(|pop| !pop.fenced);
+        if self.safe_until + LEASE_GRACE <= at.now && self.unseen.iter().any(is_unfenced) {
             self.cut_off_since.get_or_insert(at.now);
         }
         self.cut_off_since

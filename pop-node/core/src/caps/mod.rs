@@ -104,7 +104,7 @@ impl Ticket {
             }
         }
         // An account logs in from anywhere, so it is never without rules. These learn, and the control
-        // plane stores them when it hears of the first call.
+        // plane stores them when the first call is reported.
         if rules.is_empty()
             && TrunkId::new(source_trunk).is_ok_and(|id| view.trunk(&id).is_some_and(is_phone))
         {

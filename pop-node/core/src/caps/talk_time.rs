@@ -14,7 +14,7 @@ impl TalkTime {
         self.total + now.since(self.until) * self.calls
     }
 
-    /// So many more calls talk from now on, or fewer.
+    /// Changes the number of calls that accrue talk time from now on.
     pub(super) fn add_calls(&mut self, calls: i32, now: Instant) {
         self.total = self.total(now);
         self.until = now;

@@ -101,7 +101,7 @@ impl DialPlan<'_> {
         codes.find(is_routed).or_else(|| self.read(&text, self.format(&[self.options.format_in()])))
     }
 
-    /// Reads the number of a caller. An extension is none, unless the trunk says how to complete it.
+    /// Reads the number of a caller. An extension is not a number, unless the trunk defines how to complete it.
     pub fn read_caller(self, uri: &Uri) -> Option<E164> {
         let dialled = Dialled::of(uri);
         let text = compact(&dialled.text);

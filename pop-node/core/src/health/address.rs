@@ -1,5 +1,6 @@
 //! The verdict on one address of a trunk.
 
+use pop_sip::sip::Status;
 use proto::profile::health::Rules;
 use proto::time::{Duration, Instant};
 
@@ -11,7 +12,7 @@ const TRIAL_FACTOR_MAX: u32 = 10;
 /// An observation about an address.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Sign {
-    CallResponse(u16),
+    CallResponse(Status),
     CallFailed {
         fault: Fault,
         sent: Instant,
@@ -54,8 +55,8 @@ impl Address {
         match sign {
             Sign::CallResponse(status) => {
                 self.last_response = Some(now);
-                // A server that is out of service says these two all the same.
-                let serves = !matches!(status, 100 | 503);
+                // A server that is out of service still sends these two.
+                let serves = !matches!(status, Status::TRYING | Status::SERVICE_UNAVAILABLE);
                 if serves && self.failed > 0 {
                     self.pings = Pings::Ignored;
                 }

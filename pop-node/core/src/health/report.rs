@@ -12,9 +12,9 @@ pub enum Fault {
     Silent,
     /// Nothing could be sent, or the connection failed.
     Unreachable,
-    /// It says 503 to OPTIONS.
+    /// It responds to OPTIONS with 503.
     Unavailable,
-    /// It said 503 with Retry-After to a call.
+    /// It refused a call with 503 and Retry-After.
     Resting,
 }
 
@@ -29,15 +29,15 @@ impl fmt::Display for Fault {
         f.write_str(match self {
             Self::Silent => "does not respond",
             Self::Unreachable => "cannot be reached",
-            Self::Unavailable => "says 503 to OPTIONS",
-            Self::Resting => "asked for a rest by Retry-After",
+            Self::Unavailable => "responds to OPTIONS with 503",
+            Self::Resting => "sent 503 with Retry-After",
         })
     }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AddressState {
-    /// It has not been heard yet.
+    /// It has not responded yet.
     Unknown,
     /// It responded, and has not gone down since.
     Up,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use pop_sip::sip::Status;
 use proto::id::TrunkId;
 use proto::profile::phone::is_phone;
 use proto::time::Duration;
@@ -9,7 +10,7 @@ use proto::time::Duration;
 use super::leg::{Direction, End, LegHistory};
 use crate::view::View;
 
-/// So many trunks have totals of their own: the first that have a call.
+/// Maximum number of trunks with totals of their own: the first that have a call.
 const TRUNKS_MAX: usize = 100;
 /// Accounts come in thousands, and must leave places for the carriers.
 const ACCOUNTS_MAX: usize = 50;
@@ -44,10 +45,10 @@ impl Outcome {
     }
 
     pub(super) const fn of(end: End) -> Self {
-        match end.status {
-            200 => Self::Answered,
-            486 | 600 | 603 => Self::Busy,
-            480 | 487 => Self::Unanswered,
+        match Status::new(end.status) {
+            Some(Status::OK) => Self::Answered,
+            Some(Status::BUSY_HERE | Status::BUSY_EVERYWHERE | Status::DECLINE) => Self::Busy,
+            Some(Status::TEMPORARILY_UNAVAILABLE | Status::REQUEST_TERMINATED) => Self::Unanswered,
             _ => Self::Failed,
         }
     }
@@ -92,7 +93,8 @@ impl Tally {
     pub fn add_attempt(&mut self, leg: &LegHistory) {
         let Some(outcome) = leg.outcome else { return };
         *self.outcomes.entry(outcome).or_default() += 1;
-        let mut status = leg.end.filter(|_| leg.answered.is_none()).map_or(200, |end| end.status);
+        let mut status =
+            leg.end.filter(|_| leg.answered.is_none()).map_or(Status::OK.code(), |end| end.status);
         if self.statuses.len() >= STATUSES_MAX && !self.statuses.contains_key(&status) {
             status -= status % 100;
         }

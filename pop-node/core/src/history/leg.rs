@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use pop_sip::sip::Flow;
+use pop_sip::sip::{Flow, Status};
 use proto::id::{CallId, PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
@@ -62,7 +62,7 @@ pub struct LegHistory {
     pub outcome: Option<Outcome>,
     pub end: Option<End>,
     pub steps: Vec<Step>,
-    /// So many steps are missing in the middle.
+    /// Number of steps omitted in the middle.
     pub omitted: u32,
     pub(crate) peers: Vec<SocketAddr>,
 }
@@ -132,14 +132,19 @@ impl LegHistory {
 
     pub(super) fn follow_setup(&mut self, step: Step, tallies: &mut Tallies) {
         let is_of_callee = step.is_sent == (self.direction == Direction::In);
-        if !is_of_callee || !(180..300).contains(&step.status) || step.method() != "INVITE" {
+        let Some(status) = Status::new(step.status) else { return };
+        if !is_of_callee
+            || status < Status::RINGING
+            || status.is_failure()
+            || step.method() != "INVITE"
+        {
             return;
         }
         if self.post_dial_delay.is_none() {
             self.post_dial_delay = Some(step.at.since(self.started));
             tallies.count(self, Tally::add_delay);
         }
-        if step.status >= 200 {
+        if status.is_success() {
             self.answered = Some(step.at);
             self.outcome = Some(Outcome::Answered);
             tallies.count(self, Tally::add_attempt);
@@ -176,7 +181,11 @@ impl Search {
     pub fn is_failure(cause: &str, status: u16) -> bool {
         let is_wanted =
             ["callee_hung_up", "caller_cancelled", "caller_hung_up", "moved", "transferred"];
-        !(is_wanted.contains(&cause) || cause == "rejected" && matches!(status, 486 | 600 | 603))
+        let is_busy = matches!(
+            Status::new(status),
+            Some(Status::BUSY_HERE | Status::BUSY_EVERYWHERE | Status::DECLINE)
+        );
+        !(is_wanted.contains(&cause) || cause == "rejected" && is_busy)
     }
 
     pub fn is_party(&self, party: &str) -> bool {

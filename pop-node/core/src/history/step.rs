@@ -19,7 +19,7 @@ const METHODS: [&str; 14] = [
     "PUBLISH",
 ];
 
-/// Peers choose a Call-ID, so only so much of it counts.
+/// Peers choose a Call-ID, so only this many bytes of it count.
 const CALL_ID_BYTES_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

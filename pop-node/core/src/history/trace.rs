@@ -58,7 +58,7 @@ pub struct TracePage {
     pub messages: Vec<TracedMessage>,
     /// The next reading names this, and so acknowledges these messages.
     pub cursor: u64,
-    /// So many messages found no room since the trace began.
+    /// Messages dropped for lack of space since the trace began.
     pub dropped: u64,
     /// The trace began with this reading.
     pub is_new: bool,

@@ -12,7 +12,7 @@ mod subscriptions;
 use std::collections::VecDeque;
 
 use pop_sip::sip::answers::plain;
-use pop_sip::sip::{Event, Flow, HeaderName, Method, Request, ServerTx, Uri};
+use pop_sip::sip::{Event, Flow, HeaderName, Method, Request, ServerTx, Status, Uri};
 use proto::call::Bulletin;
 use proto::call::call_message::Kind;
 use proto::control::{PhoneKind, Trunk};
@@ -83,13 +83,13 @@ impl Messaging {
             Method::Subscribe => {
                 self.subscriptions.subscribe(incoming, &mut self.presence, &mut context)
             }
-            _ if incoming.request.is_in_dialog() => Err(481),
+            _ if incoming.request.is_in_dialog() => Err(Status::CALL_DOES_NOT_EXIST),
             _ => self.relay.accept(incoming, &mut context),
         };
         if let Err(status) = handled {
             context.resources.counters.messages_refused += 1;
             let mut response = plain(&incoming.request, status);
-            if status == 489 {
+            if status == Status::BAD_EVENT {
                 response.headers.push(HeaderName::new("Allow-Events"), documents::PACKAGES);
             }
             context.resources.respond(incoming.tx, response, now);
@@ -112,7 +112,7 @@ impl Messaging {
         self.finish(context);
     }
 
-    /// Handles the event if it ends a request of ours, and says whether it does.
+    /// Handles the event if it ends a request of ours, and returns whether it does.
     pub(crate) fn take_event(
         &mut self,
         event: &Event,
@@ -205,12 +205,12 @@ fn is_desk_phone(trunk: &Trunk) -> bool {
 
 /// Finds whom a request names, by a number or by the name of an account. Those of other tenants are as unknown
 /// as those who do not exist.
-fn find_addressee(uri: &Uri, asker: &TrunkId, view: &View) -> Option<Addressee> {
-    let sender = view.trunk(asker)?;
+fn find_addressee(uri: &Uri, from: &TrunkId, view: &View) -> Option<Addressee> {
+    let sender = view.trunk(from)?;
     let dialled = Dialled::of(uri);
     let find =
         |name: &str| view.trunk(&TrunkId::new(name).ok()?).filter(|trunk| takes_messages(trunk));
-    let (number, trunk) = match DialPlan::of(sender).resolve(&dialled, view, Some(asker), None) {
+    let (number, trunk) = match DialPlan::of(sender).resolve(&dialled, view, Some(from), None) {
         Some(number) => {
             let candidates = match Rule::find(view, &number) {
                 Rule::Number(candidates) => candidates,

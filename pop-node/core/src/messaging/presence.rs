@@ -20,7 +20,7 @@ const LIFETIME: Duration = Duration::from_secs(70);
 const WATCHED_MAX: usize = 100_000;
 const SUBJECT_BYTES_MAX: usize = 80;
 pub(super) const SUMMARY_BYTES_MAX: usize = 512;
-/// So many subjects with their states fit into a message between POPs.
+/// Number of subjects, with their states, that fit into a message between POPs.
 const BATCH: usize = 96;
 const MAILBOX: &str = "mailbox/";
 
@@ -193,7 +193,7 @@ impl PresenceTable {
         for state in bulletin.mailboxes.into_iter().filter(is_bounded) {
             let subject = state.subject.clone();
             if is_mailbox_of_account(&subject, context.resources) {
-                // The later word wins here, whatever the clocks of POPs say.
+                // The update that arrives later wins here, regardless of the clocks of POPs.
                 let rank = state.rank.max(self.own_state(&subject).rank.saturating_add(1));
                 self.mailboxes.insert(subject.clone(), SubjectState { rank, ..state });
                 self.notify_watchers(&BTreeSet::from([&subject]), context);

@@ -5,7 +5,8 @@ use std::net::SocketAddr;
 
 use pop_sip::sip::answers::plain;
 use pop_sip::sip::{
-    CSeq, ClientTx, Flow, HeaderName, Method, NameAddr, Request, Response, ServerTx, Transport, Uri,
+    CSeq, ClientTx, Flow, HeaderName, Method, NameAddr, Request, Response, ServerTx, Status,
+    Transport, Uri,
 };
 use proto::call::{Bulletin, Letter, LetterReceipt, SubjectState};
 use proto::control::Trunk;
@@ -25,7 +26,17 @@ use crate::resources::{Resolved, Resources};
 use crate::route::pops_of;
 
 const BODY_BYTES_MAX: usize = 8_192;
-const UNDER_WAY_MAX: usize = 1_024;
+const IN_FLIGHT_MAX: usize = 1_024;
+
+/// The failures besides 6xx that the sender gets unchanged. All others become 480.
+const PASSED_ON: [Status; 6] = [
+    Status::FORBIDDEN,
+    Status::NOT_FOUND,
+    Status::REQUEST_ENTITY_TOO_LARGE,
+    Status::UNSUPPORTED_MEDIA_TYPE,
+    Status::BUSY_HERE,
+    Status::NOT_ACCEPTABLE_HERE,
+];
 const PER_SENDER_MAX: usize = 64;
 /// The sender gets a response before its own transaction ends (RFC 4320 §4.2).
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(20);
@@ -67,35 +78,36 @@ impl MessageRelay {
         &mut self,
         incoming: &AuthenticatedRequest,
         context: &mut Context<'_>,
-    ) -> Result<(), u16> {
+    ) -> Result<(), Status> {
         let request = &incoming.request;
         let resources = &mut *context.resources;
         let is_summary = request.method == Method::Notify;
         let id = u64::from_be_bytes(resources.ids.unguessable());
-        let sender = resources.view.trunk(&incoming.trunk).ok_or(403_u16)?;
+        let sender = resources.view.trunk(&incoming.trunk).ok_or(Status::FORBIDDEN)?;
         match request.headers.event().as_deref() {
             _ if !is_summary => {}
             // Some phones keep their router open so.
             Some("keep-alive") => {
-                resources.respond(incoming.tx, plain(request, 200), context.now);
+                resources.respond(incoming.tx, plain(request, Status::OK), context.now);
                 return Ok(());
             }
             // Other events make phones restart, or fetch their settings.
-            _ if Package::of(request) != Some(Package::Summary) => return Err(489),
-            _ if is_desk_phone(sender) => return Err(403),
+            _ if Package::of(request) != Some(Package::Summary) => return Err(Status::BAD_EVENT),
+            _ if is_desk_phone(sender) => return Err(Status::FORBIDDEN),
             _ => {}
         }
         if request.body.len() > if is_summary { SUMMARY_BYTES_MAX } else { BODY_BYTES_MAX } {
-            return Err(413);
+            return Err(Status::REQUEST_ENTITY_TOO_LARGE);
         }
         let own = self.accepted.values().filter(|other| other.sender == incoming.trunk).count();
-        if self.accepted.len() >= UNDER_WAY_MAX || own >= PER_SENDER_MAX {
-            return Err(503);
+        if self.accepted.len() >= IN_FLIGHT_MAX || own >= PER_SENDER_MAX {
+            return Err(Status::SERVICE_UNAVAILABLE);
         }
-        let to = find_addressee(&request.uri, &incoming.trunk, &resources.view).ok_or(404_u16)?;
+        let to = find_addressee(&request.uri, &incoming.trunk, &resources.view)
+            .ok_or(Status::NOT_FOUND)?;
         let mut pops = pops_of(&resources.view, &to.trunk, &resources.config.id);
         pops.retain(|pop| !resources.is_out_of_reach(pop));
-        let next_hop = pops.first().cloned().ok_or(480_u16)?;
+        let next_hop = pops.first().cloned().ok_or(Status::TEMPORARILY_UNAVAILABLE)?;
         let caller = identify(&mut request.clone(), sender).caller;
         let letter = Letter {
             id,
@@ -117,7 +129,7 @@ impl MessageRelay {
             let mailboxes = vec![SubjectState { subject, rank, body: letter.body.clone() }];
             let bulletin = Bulletin { mailboxes, ..Bulletin::default() };
             context.bulletins.extend(pops.into_iter().map(|pop| (pop, bulletin.clone())));
-            resources.respond(incoming.tx, plain(request, 200), context.now);
+            resources.respond(incoming.tx, plain(request, Status::OK), context.now);
         } else {
             let request = request.clone();
             let sender = incoming.trunk.clone();
@@ -149,8 +161,12 @@ impl MessageRelay {
         if self.accepted.get(&receipt.id).is_some_and(|letter| letter.next_hop == *from)
             && let Some(InboundMessage { tx, request, .. }) = self.accepted.remove(&receipt.id)
         {
-            let is_passed_on = |status: &u16| matches!(status, 200..=299 | 403 | 404 | 413 | 415 | 486 | 488 | 600..=699);
-            let status = u16::try_from(receipt.status).ok().filter(is_passed_on).unwrap_or(480);
+            let is_passed_on = |status: &Status| {
+                status.is_success() || status.is_global_failure() || PASSED_ON.contains(status)
+            };
+            let status = Status::from_u32(receipt.status)
+                .filter(is_passed_on)
+                .unwrap_or(Status::TEMPORARILY_UNAVAILABLE);
             context.resources.respond(tx, Response::to_request(&request, status), context.now);
         }
     }
@@ -160,17 +176,21 @@ impl MessageRelay {
             let is_lost =
                 letter.until <= context.now || context.resources.is_out_of_reach(&letter.next_hop);
             if is_lost {
-                context.resources.respond(letter.tx, plain(&letter.request, 480), context.now);
+                context.resources.respond(
+                    letter.tx,
+                    plain(&letter.request, Status::TEMPORARILY_UNAVAILABLE),
+                    context.now,
+                );
             }
             !is_lost
         });
     }
 
     pub(super) fn deliver(&mut self, origin: &PopId, letter: Letter, context: &mut Context<'_>) {
-        let has_room = self.sent.len() + self.resolving.len() < UNDER_WAY_MAX;
+        let has_room = self.sent.len() + self.resolving.len() < IN_FLIGHT_MAX;
         let Some((name, trunk)) = find_trunk(&letter, context.resources).filter(|_| has_room)
         else {
-            return self.report(origin, letter.id, 480, context);
+            return self.report(origin, letter.id, Status::TEMPORARILY_UNAVAILABLE, context);
         };
         if is_phone(&trunk) {
             for device in context.resources.devices_of(&name) {
@@ -189,7 +209,7 @@ impl MessageRelay {
                     context,
                 );
             }
-            return self.report(origin, letter.id, 480, context);
+            return self.report(origin, letter.id, Status::TEMPORARILY_UNAVAILABLE, context);
         }
         let transport = Transport::of(&trunk);
         let port = u16::try_from(trunk.port).unwrap_or(0);
@@ -244,7 +264,7 @@ impl MessageRelay {
                 context,
             );
         }
-        self.report(origin, letter.id, 480, context);
+        self.report(origin, letter.id, Status::TEMPORARILY_UNAVAILABLE, context);
     }
 
     fn send(&mut self, sent: OutboundMessage, context: &mut Context<'_>) {
@@ -263,8 +283,9 @@ impl MessageRelay {
         context: &mut Context<'_>,
     ) -> bool {
         let Some(mut sent) = self.sent.remove(&tx) else { return false };
-        let status = response.map_or(480, |response| response.status);
-        if let (401 | 407, Some(request), Some(challenge)) = (status, sent.request.take(), response)
+        let status = response.map_or(Status::TEMPORARILY_UNAVAILABLE, |response| response.status);
+        if let (Some(request), Some(challenge)) = (sent.request.take(), response)
+            && status.is_challenge()
             && let Some(credentials) =
                 context.resources.view.trunk(&sent.trunk).and_then(credentials)
             && let Some(again) = authorize(&request, challenge, &credentials, context.resources)
@@ -278,8 +299,8 @@ impl MessageRelay {
     }
 
     /// A success is reported at once, and a failure only if no other device may still take the message.
-    fn report(&self, origin: &PopId, id: u64, status: u16, context: &mut Context<'_>) {
-        if status < 300 || self.sent.values().all(|sent| sent.id != id) {
+    fn report(&self, origin: &PopId, id: u64, status: Status, context: &mut Context<'_>) {
+        if !status.is_failure() || self.sent.values().all(|sent| sent.id != id) {
             let receipt = Some(LetterReceipt { id, status: status.into() });
             context
                 .bulletins

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use pop_sip::sip::{ClientTx, Dialog, Flow, HeaderName, Method, Response, Text};
+use pop_sip::sip::{ClientTx, Dialog, Flow, HeaderName, Method, Response, Status, Text};
 use proto::id::TrunkId;
 use proto::time::{Duration, Instant};
 
@@ -57,21 +57,21 @@ impl Subscriptions {
         incoming: &AuthenticatedRequest,
         presence: &mut PresenceTable,
         context: &mut Context<'_>,
-    ) -> Result<(), u16> {
+    ) -> Result<(), Status> {
         let request = &incoming.request;
         let own = self.all.entry(incoming.trunk.clone()).or_default();
         let one = if let Some(tag) = request.headers.to_tag() {
             let one = own
                 .get_mut(&tag)
                 .filter(|one| request.headers.call_id().as_ref() == Some(&one.dialog.call_id));
-            let one = one.ok_or(481_u16)?;
-            one.dialog.accept_request(request).map_err(|_| 500_u16)?;
+            let one = one.ok_or(Status::CALL_DOES_NOT_EXIST)?;
+            one.dialog.accept_request(request).map_err(|_| Status::SERVER_INTERNAL_ERROR)?;
             // The number may have gone to another phone or tenant meanwhile.
             if find_subject(one.package, &one.dialog, &incoming.trunk, context).as_ref()
                 != Some(&one.subject)
             {
                 one.until = context.now;
-                return Err(481);
+                return Err(Status::CALL_DOES_NOT_EXIST);
             }
             one.due.get_or_insert(context.now);
             one
@@ -81,7 +81,7 @@ impl Subscriptions {
                 || presence.is_full()
                 || context.resources.closed().is_some()
             {
-                return Err(503);
+                return Err(Status::SERVICE_UNAVAILABLE);
             }
             let tag = context.resources.endpoint.new_token();
             let one = Subscription::begin(incoming, &tag, context)?;
@@ -98,7 +98,7 @@ impl Subscriptions {
         if let Some(contact) = request.headers.contact() {
             one.dialog.remote_target = contact.uri;
         }
-        let mut response = one.dialog.respond(request, 200);
+        let mut response = one.dialog.respond(request, Status::OK);
         response.headers.copy(&HeaderName::RecordRoute, &request.headers);
         response.headers.push(HeaderName::Contact, &one.dialog.contact);
         response.headers.push(HeaderName::Expires, seconds);
@@ -169,20 +169,21 @@ impl Subscription {
         incoming: &AuthenticatedRequest,
         tag: &Text,
         context: &Context<'_>,
-    ) -> Result<Self, u16> {
+    ) -> Result<Self, Status> {
         let request = &incoming.request;
-        let package = Package::of(&incoming.request).ok_or(489_u16)?;
+        let package = Package::of(&incoming.request).ok_or(Status::BAD_EVENT)?;
         let types = request.headers.tokens(&HeaderName::Accept);
         let fits = |kind: &Text| {
             kind.contains('*') || kind.to_ascii_lowercase().starts_with(package.content_type())
         };
         if !types.is_empty() && !types.iter().any(fits) {
-            return Err(406);
+            return Err(Status::NOT_ACCEPTABLE);
         }
         let dialog = Dialog::uas(request, tag, context.resources.contact(&incoming.flow))
-            .map_err(|_| 400_u16)?;
+            .map_err(|_| Status::BAD_REQUEST)?;
         Ok(Self {
-            subject: find_subject(package, &dialog, &incoming.trunk, context).ok_or(404_u16)?,
+            subject: find_subject(package, &dialog, &incoming.trunk, context)
+                .ok_or(Status::NOT_FOUND)?,
             dialog,
             flow: incoming.flow,
             event: request.headers.get(&HeaderName::Event).cloned().unwrap_or_default(),

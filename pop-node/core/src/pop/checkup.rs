@@ -7,19 +7,19 @@ use proto::time::Instant;
 use super::Pop;
 use crate::sickness::{Defences, PeerLoss, SicknessDetector};
 
-/// One heartbeat blames at most so many POPs.
-const BLAMED_MAX: usize = 256;
+/// Maximum number of POPs that one heartbeat reports as faulty.
+const SUSPECTS_MAX: usize = 256;
 
 impl Pop {
     pub fn set_defences(&mut self, defences: Defences) {
         self.resources.sickness_detector = SicknessDetector::new(defences);
     }
 
-    /// Takes a measurement, and returns what the control nodes are to be told.
+    /// Takes a measurement, and returns the report for the control nodes.
     pub fn handle_signs(&mut self, signs: Signs, heard: &PeerLoss, now: Instant) -> Checkup {
         self.resources.sickness_detector.handle_signs(signs, now);
         let sickness_detector = &self.resources.sickness_detector;
-        let names = |pops: &[PopId]| pops.iter().take(BLAMED_MAX).map(PopId::to_string).collect();
+        let names = |pops: &[PopId]| pops.iter().take(SUSPECTS_MAX).map(PopId::to_string).collect();
         Checkup {
             signs: Some(signs),
             complaint: sickness_detector.complaint().unwrap_or_default().into(),

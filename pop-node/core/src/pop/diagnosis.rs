@@ -61,9 +61,9 @@ impl Pop {
                 trunk: resources.view.tagged(echo.flow.trunk)?.trunk_id.clone(),
                 at: echo.at,
                 local: echo.flow.local,
-                told_sip: echo.told.as_str().to_owned(),
+                told_sip: echo.advertised_host.as_str().to_owned(),
                 told_media: resources.advertise_media(SocketAddr::new(media, 0), &echo.flow).ip(),
-                seen: echo.seen,
+                seen: echo.received,
                 changed_via: echo.changed,
             })
         });

@@ -30,7 +30,7 @@ impl Pop {
         self.resources.history.sources.note(flow, bytes, now);
     }
 
-    /// Returns the addresses that were heard since a moment and are still of no trunk, the latest first.
+    /// Returns the addresses that have sent requests since a moment and still belong to no trunk, the latest first.
     pub fn unknown_sources(&self, since: Instant) -> Vec<UnknownSource> {
         self.resources.history.sources.report(&self.resources.view, since)
     }

@@ -179,7 +179,7 @@ impl Pop {
         old
     }
 
-    /// A link came up or went down; a POP never heard of counts as up.
+    /// A link came up or went down; a POP without a link so far counts as up.
     pub fn handle_link(&mut self, peer: PopId, state: LinkState, now: Instant) {
         // This comes first of all, or a call that hunts would choose the lost POP again.
         self.resources.set_link(peer.clone(), state);
@@ -208,7 +208,7 @@ impl Pop {
         self.settle(now);
     }
 
-    /// The media plane has something to tell.
+    /// Handles an event of the media plane.
     pub fn handle_media_event(&mut self, event: MediaEvent, now: Instant) {
         self.tests.handle_media_event(&event);
         match event {
@@ -363,7 +363,7 @@ impl Pop {
     pub fn is_idle(&self) -> bool {
         let resources = &self.resources;
         self.calls.is_empty()
-            && resources.endpoint.transactions() == self.pings.under_way()
+            && resources.endpoint.transactions() == self.pings.in_flight()
             && self.guard.is_idle()
             && resources.is_idle()
     }

@@ -21,7 +21,7 @@ use crate::bans::Ban;
 const LATE: Duration = Duration::from_millis(20);
 /// With so many messages behind it, an INVITE lets them go first.
 const BACKLOG: usize = 8;
-/// Overdue calls are refused so much later at most, and together: waking costs more than refusing.
+/// Overdue calls are refused at most this much later, and together: waking costs more than refusing.
 const REFUSAL_DELAY: Duration = Duration::from_millis(50);
 
 impl Pop {

@@ -11,7 +11,7 @@ use super::Pop;
 use crate::call::{Input, TakeoverInput};
 use crate::registrar::Registrar;
 
-/// Changes of trunks come in bursts, and one look at all accounts serves a whole burst. It waits so long for
+/// Changes of trunks come in bursts, and one scan of all accounts serves a whole burst. It waits so long for
 /// each thousand accounts.
 const REVIEW_DELAY: Duration = Duration::from_millis(100);
 /// A stream that failed is not opened again before.
@@ -110,7 +110,7 @@ impl Pop {
         self.resources.phones.review_by(now + RETRY);
     }
 
-    /// What others were told under our last epoch counts no more.
+    /// What we announced under our previous epoch is no longer valid.
     pub(super) fn resend_bindings(&mut self, now: Instant) {
         let pops = self.resources.view.pops().map(|(id, _)| id.clone());
         self.resources.phones.relay.interrupted.extend(pops);

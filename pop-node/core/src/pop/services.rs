@@ -1,7 +1,7 @@
 //! Requests that neither begin a call nor come in the dialog of one: Replaces, MESSAGE, SUBSCRIBE and NOTIFY.
 
 use pop_sip::sip::answers::plain;
-use pop_sip::sip::{Flow, HeaderName, Method, Request, ServerTx};
+use pop_sip::sip::{Flow, HeaderName, Method, Request, ServerTx, Status};
 use proto::call::TransferMessage;
 use proto::call::call_message::Kind;
 use proto::profile::transfer::{may_refer, takes_messages};
@@ -14,7 +14,7 @@ use crate::messaging::AuthenticatedRequest;
 use crate::resources::{CallStream, Handle, Link};
 
 impl Pop {
-    /// Handles the request if it is one of these and its trunk may send it, and says whether it did.
+    /// Handles the request if it is one of these and its trunk may send it, and returns whether it did.
     pub(super) fn serve(
         &mut self,
         tx: ServerTx,
@@ -30,7 +30,8 @@ impl Pop {
         let response =
             match admission::find_sender(&mut self.resources, flow, request, is_allowed, now) {
                 None if request.headers.has_token(&HeaderName::Require, "replaces") => {
-                    plain(request, 420).with_header(HeaderName::Unsupported, "replaces")
+                    plain(request, Status::BAD_EXTENSION)
+                        .with_header(HeaderName::Unsupported, "replaces")
                 }
                 None => return false,
                 Some(Err(response)) => response,
@@ -62,7 +63,7 @@ impl Pop {
         true
     }
 
-    /// Gives a stream that begins with a word of a transfer to the half that it names. Its end says that there is none.
+    /// Gives a stream that begins with a transfer message to the half that it names, or closes it.
     pub(super) fn accept_transfer_stream(
         &mut self,
         stream: CallStream,

@@ -1,6 +1,7 @@
 //! Call signaling with other POPs.
 
 use pop_media::media::Lane;
+use pop_sip::sip::Status;
 use proto::call::GuardMessage;
 use proto::call::call_message::Kind;
 use proto::call::guard_message::Kind as GuardKind;
@@ -104,7 +105,11 @@ impl Pop {
         };
         if self.takeover().is_call_of_others(call_id, &stream.peer) {
             self.resources.counters.refuse(Refusal::FalseClaim);
-            return self.resources.reject(Link::Remote(stream), 503, Refusal::FalseClaim.name());
+            return self.resources.reject(
+                Link::Remote(stream),
+                Status::SERVICE_UNAVAILABLE,
+                Refusal::FalseClaim.name(),
+            );
         }
         let resources = &mut self.resources;
         let key = resources.ids.new_key();

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
 use pop_sip::sip::{
-    CSeq, ClientTx, Event, Flow, HeaderName, Method, NameAddr, Request, Transport, Uri,
+    CSeq, ClientTx, Event, Flow, HeaderName, Method, NameAddr, Request, Status, Transport, Uri,
 };
 use proto::id::TrunkId;
 use proto::profile::failover::first_response_time;
@@ -49,7 +49,7 @@ impl Pings {
         self.deadlines.first().map(|(at, _)| *at)
     }
 
-    pub(crate) fn under_way(&self) -> usize {
+    pub(crate) fn in_flight(&self) -> usize {
         self.sent.len()
     }
 
@@ -159,7 +159,7 @@ impl Prober<'_> {
         now: Instant,
     ) -> Option<()> {
         let resources = &mut *self.resources;
-        let trunk = resources.view.trunk(id).filter(|_| self.pings.under_way() < PINGS_MAX)?;
+        let trunk = resources.view.trunk(id).filter(|_| self.pings.in_flight() < PINGS_MAX)?;
         let timeout = first_response_time(failover::options(Some(trunk)));
         let deadline = now + timeout.unwrap_or(resources.config.timing.first_response);
         let port = u16::try_from(trunk.port).ok().filter(|port| *port != 0);
@@ -180,7 +180,8 @@ impl Prober<'_> {
         match event {
             Event::Response { tx, response } if response.is_final() => {
                 // Whoever refuses OPTIONS is there all the same.
-                let status = Some(response.status).filter(|status| *status != 503);
+                let status =
+                    Some(response.status).filter(|status| *status != Status::SERVICE_UNAVAILABLE);
                 self.end_ping(*tx, status.ok_or(Fault::Unavailable), now)
             }
             Event::ClientFailed { tx, reason } => self.end_ping(*tx, Err((*reason).into()), now),
@@ -188,7 +189,7 @@ impl Prober<'_> {
         }
     }
 
-    fn end_ping(&mut self, tx: ClientTx, outcome: Result<u16, Fault>, now: Instant) -> bool {
+    fn end_ping(&mut self, tx: ClientTx, outcome: Result<Status, Fault>, now: Instant) -> bool {
         let Some(Ping { trunk, address, sent, test, .. }) = self.pings.remove(tx) else {
             return false;
         };

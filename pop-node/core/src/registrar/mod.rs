@@ -7,8 +7,8 @@
 //! ```
 //!
 //! Nothing is replicated. The POP that has the flow of a binding holds the truth and tells the homes of the
-//! account, and every change passes [`Registrar::keep`]. Two POPs that both believe to hold a device do no
-//! harm, because a call takes one way to each device at a time.
+//! account, and every change passes [`Registrar::keep`]. Two POPs that both claim to hold a device do no
+//! harm, because a call uses one flow to each device at a time.
 
 mod adopt;
 mod homes;
@@ -26,7 +26,7 @@ use crate::random::splitmix;
 use crate::resources::Resources;
 use crate::resources::phones::Account;
 
-/// So many accounts are served in one turn, so that keep-alives hold up no call.
+/// Maximum number of accounts served in one turn, so that keep-alives hold up no call.
 const DUE_MAX: usize = 128;
 
 /// The registrar, with the state it borrows for one event.

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use pop_sip::sip::answers::{busy, plain};
-use pop_sip::sip::{Flow, HeaderName, NameAddr, Request, Response, Scheme, Text};
+use pop_sip::sip::{Flow, HeaderName, NameAddr, Request, Response, Scheme, Status, Text};
 use proto::call::PhoneEnd;
 use proto::control::PhoneOptions;
 use proto::id::TrunkId;
@@ -71,16 +71,18 @@ impl Registration {
         let most = if is_outbound { 1 } else { phone::max_devices(options) as usize };
         let expected_lines = if removes_all { 1 } else { updates.len() };
         if lines != expected_lines || added().count() > most || !updates.iter().all(is_sound) {
-            return Err(plain(request, 400).with_reason("Bad Contact"));
+            return Err(plain(request, Status::BAD_REQUEST).with_reason("Bad Contact"));
         }
         if added().any(|update| update.seconds < phone::EXPIRES_MIN) {
             let least = phone::EXPIRES_MIN.to_string();
-            return Err(plain(request, 423).with_header(HeaderName::new("Min-Expires"), &least));
+            return Err(plain(request, Status::INTERVAL_TOO_BRIEF)
+                .with_header(HeaderName::new("Min-Expires"), &least));
         }
         let is_first_hop = headers.get_all(&HeaderName::Via).count() == 1;
         if is_outbound && !is_first_hop && !path.first().is_some_and(|hop| hop.uri.params.has("ob"))
         {
-            return Err(plain(request, 439).with_reason("First Hop Lacks Outbound Support"));
+            return Err(plain(request, Status::FIRST_HOP_LACKS_OUTBOUND_SUPPORT)
+                .with_reason("First Hop Lacks Outbound Support"));
         }
         let agent = headers.get_str(&HeaderName::UserAgent).unwrap_or_default().chars();
         Ok(Self {
@@ -137,7 +139,7 @@ impl Registrar<'_> {
             to.is_some_and(|to| to != *name && self.resources.account(&to).is_some());
         let options = self.resources.account(name).and_then(phone::of).cloned();
         let Some(options) = options.filter(|_| !is_for_other && !is_relayed(&flow)) else {
-            return self.refuse(plain(request, 403));
+            return self.refuse(plain(request, Status::FORBIDDEN));
         };
         let registration = match Registration::read(request, flow, &options) {
             Ok(registration) => registration,
@@ -157,7 +159,9 @@ impl Registrar<'_> {
                 && known.cseq >= registration.cseq
         };
         if self.resources.phones.table.bindings(name).iter().any(is_newer) {
-            return self.refuse(plain(request, 500).with_reason("CSeq Out Of Order"));
+            return self.refuse(
+                plain(request, Status::SERVER_INTERNAL_ERROR).with_reason("CSeq Out Of Order"),
+            );
         }
         let mut account = self.take(name);
         self.unbind(name, &registration, &mut account);
@@ -261,7 +265,7 @@ impl Registrar<'_> {
         let mut bindings: Vec<&Binding> =
             known.filter(|one| self.resources.is_usable(one)).collect();
         bindings.sort_by_key(|one| (one.flow != registration.flow, Reverse(one.renewed)));
-        let mut response = plain(request, 200);
+        let mut response = plain(request, Status::OK);
         let mut seen = BTreeSet::new();
         let headers = &mut response.headers;
         for binding in bindings.into_iter().filter(|one| seen.insert((one.device, one.reg_id))) {

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use pop_sip::sip::answers::{busy, other_request, plain};
 use pop_sip::sip::digest::{self, Algorithm};
 use pop_sip::sip::{
-    Flow, HeaderName, Message, Method, Params, Request, Response, Transport, TrunkTag, parse,
+    Flow, HeaderName, Message, Method, Params, Request, Response, Status, Transport, TrunkTag,
+    parse,
 };
 use proto::id::{PopId, TrunkId};
 use proto::numbering::EMERGENCY_CODES;
@@ -89,9 +90,11 @@ impl Registrar<'_> {
         let verdict = match request.method {
             // It acknowledges a challenge, of which nothing was kept.
             Method::Ack => return,
-            Method::Cancel => Err((plain(&request, 481), Refusal::NoDialog)),
+            Method::Cancel => {
+                Err((plain(&request, Status::CALL_DOES_NOT_EXIST), Refusal::NoDialog))
+            }
             _ if dialog.is_some() && !stands_alone => {
-                Err((plain(&request, 481), Refusal::NoDialog))
+                Err((plain(&request, Status::CALL_DOES_NOT_EXIST), Refusal::NoDialog))
             }
             Method::Options if self.is_registered(&flow) => {
                 let is_willing = self.resources.refusal_of_new_calls().is_none();
@@ -130,7 +133,7 @@ impl Registrar<'_> {
         let account = names.find_map(|name| self.resources.account(&name));
         let account = account.or_else(|| self.resources.account(registered?.first()?));
         if account.is_some_and(|account| !is_served_by(account, &self.resources.config.id)) {
-            return Err((plain(request, 503), Refusal::NotAllowed));
+            return Err((plain(request, Status::SERVICE_UNAVAILABLE), Refusal::NotAllowed));
         }
         let needs_tls = account.is_some_and(|account| Transport::of(account) == Transport::Tls);
         let auth = account.and_then(|account| account.inbound_auth.clone()).unwrap_or_default();
@@ -156,9 +159,12 @@ impl Registrar<'_> {
         };
         let user = self.resources.log_in(&auth_request, &password, self.now)?;
         if needs_tls && flow.transport != Transport::Tls {
-            return Err((plain(request, 403).with_reason("TLS Required"), Refusal::Insecure));
+            return Err((
+                plain(request, Status::FORBIDDEN).with_reason("TLS Required"),
+                Refusal::Insecure,
+            ));
         }
-        TrunkId::new(&user).map_err(|_| (plain(request, 403), Refusal::AuthWrong))
+        TrunkId::new(&user).map_err(|_| (plain(request, Status::FORBIDDEN), Refusal::AuthWrong))
     }
 }
 

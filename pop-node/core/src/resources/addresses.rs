@@ -13,7 +13,7 @@ use proto::profile::{matching, tls};
 use super::Resources;
 
 impl Resources {
-    /// Reads what trunks say of our addresses, once for all their calls.
+    /// Reads the advertised addresses of all trunks, once for all their calls.
     pub(crate) fn index_addresses(&mut self) {
         let config = &self.config;
         let begin = |own, usual: &[Host]| Advertised {
@@ -54,13 +54,13 @@ impl Resources {
         let port = self.view.trunk(trunk).map_or(0, |trunk| matching::of(trunk).port);
         let trunk = TrunkTag::of(trunk);
         let advertised = self.endpoint.advertised.by_trunk.get(&trunk);
-        let is_told = |at: &SocketAddr| {
+        let is_advertised = |at: &SocketAddr| {
             advertised.is_some_and(|advertised| advertised.contains(&Host::Address(at.ip())))
         };
         let sockets = self.config.sip.iter().filter(|(of, _)| *of == transport).map(|(_, at)| *at);
         let local = sockets
             .filter(|at| at.is_ipv4() == remote.is_ipv4())
-            .min_by_key(|at| (!is_told(at), u32::from(at.port()) != port))?;
+            .min_by_key(|at| (!is_advertised(at), u32::from(at.port()) != port))?;
         Some(Flow { trunk, ..Flow::new(transport, local, remote) })
     }
 
@@ -109,7 +109,7 @@ impl Resources {
         }
     }
 
-    /// Returns what the peer of a flow is told of a media socket.
+    /// Returns the address of a media socket as advertised to the peer of a flow.
     pub(crate) fn advertise_media(&self, local: SocketAddr, flow: &Flow) -> SocketAddr {
         SocketAddr::new(self.advertised_media.address(flow.trunk, local.ip()), local.port())
     }

@@ -22,9 +22,9 @@ pub struct PopConfig {
     pub sip: Vec<(Transport, SocketAddr)>,
     /// Phones register here, from any address.
     pub phones: Vec<(Transport, SocketAddr)>,
-    /// Peers are told these in place of `sip` and `media_addresses`.
+    /// Addresses advertised in place of `sip` and `media_addresses`.
     pub advertise: Advertise,
-    /// We receive media here; each peer is told the one of its family.
+    /// We receive media here; each peer is given the one of its family.
     pub media_addresses: MediaAddresses,
     /// RTP takes even ports of these, RTCP the next odd one; a leg has its own at all addresses.
     pub media_ports: RangeInclusive<u16>,
@@ -47,7 +47,7 @@ pub struct PopConfig {
     pub secret: Secret,
 }
 
-/// Peers are told these, unless their trunks say otherwise. An empty list stands for the addresses that we
+/// Addresses advertised to peers, unless their trunks override them. An empty list stands for the addresses that we
 /// listen on.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Advertise {
@@ -105,7 +105,7 @@ impl MediaAddresses {
         self.all().find(|address| address.is_ipv4() == peer.is_ipv4())
     }
 
-    /// Returns what `peer` is told: the one of its family, else the only one there is.
+    /// Returns the address advertised to `peer`: the one of its family, else the only one there is.
     pub fn towards(self, peer: IpAddr) -> IpAddr {
         self.of_family(peer).unwrap_or(self.first)
     }
@@ -187,9 +187,9 @@ pub struct Timing {
     pub session_expires: Duration,
     /// Session intervals below it get 422 (RFC 4028 §6). The default is 90 s, and the minimum 90.
     pub min_session_expires: Duration,
-    /// A peer without session timers is asked whether it lives so often. The default is 180 s.
+    /// Interval of liveness probes to a peer without session timers. The default is 180 s.
     pub probe_interval: Duration,
-    /// A peer whose media fell silent is asked within this. The default is 2 s.
+    /// A peer whose media fell silent is probed within this time. The default is 2 s.
     pub probe_spread: Duration,
 }
 

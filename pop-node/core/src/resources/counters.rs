@@ -138,7 +138,7 @@ pub struct PopCounters {
     pub stray_answers: u64,
     /// Capsules sent to guardians.
     pub capsules_sent: u64,
-    /// So many of the refusals for overload were of capsules, and not of calls.
+    /// Refusals for overload that were of capsules, and not of calls.
     pub capsules_without_room: u64,
     /// Halves that had to be guarded outside the region in which their capsules should stay.
     pub halves_guarded_abroad: u64,

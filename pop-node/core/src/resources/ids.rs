@@ -20,7 +20,7 @@ pub(crate) struct Ids {
     seed: u64,
     random: u64,
     keys: KeySource,
-    /// All that peers get to see is drawn from here, since one value of `random` tells the next.
+    /// All that peers get to see is drawn from here, since one value of `random` reveals the next.
     names: KeySource,
     /// Everything of ours that needs a number counts on from here, so none is reused.
     next: u64,

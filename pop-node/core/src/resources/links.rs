@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use pop_sip::sip::Status;
 use proto::call::call_message::Kind;
 use proto::call::{CallMessage, CallReject, CallSetup};
 use proto::id::{CallId, Epoch, LegId, PopId};
@@ -106,7 +107,7 @@ impl Resources {
         }
     }
 
-    pub(crate) fn reject(&mut self, link: Link, status: u16, reason: &str) {
+    pub(crate) fn reject(&mut self, link: Link, status: Status, reason: &str) {
         let reason = reason.to_owned();
         let reject = CallReject { status: u32::from(status), reason, ..CallReject::default() };
         self.send(&link, Kind::Reject(reject));
@@ -125,7 +126,7 @@ impl Resources {
         }
     }
 
-    /// A POP that was never heard of counts as reached.
+    /// A POP without a link so far counts as reachable.
     pub(crate) fn reaches(&self, pop: &PopId) -> bool {
         self.links.get(pop) != Some(&LinkState::Down)
     }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use pop_sip::sip::answers::plain;
 use pop_sip::sip::digest::{Algorithm, Claim, Verdict, Verifier};
-use pop_sip::sip::{Flow, HeaderName, Request, Response};
+use pop_sip::sip::{Flow, HeaderName, Request, Response, Status};
 use proto::time::{Duration, Instant};
 
 use super::{Notice, Refusal, Resources};
@@ -40,7 +40,7 @@ impl Resources {
             .for_source(flow.remote.ip());
         let claim = verifier.claim(request, now);
         let Some(Claim { username, challenged: Some(address) }) = claim else {
-            // Nobody could be blamed for this guess, so the response must not tell whether it is right.
+            // This guess cannot be attributed to a source, so the response must not reveal whether it is right.
             let challenge = verifier.challenge(request, claim.is_some(), now);
             if flow.transport.is_reliable() && self.config.limits.bans && !is_emergency {
                 if let Some(left) = self.bans.bars_all(flow.remote.ip(), now) {
@@ -76,7 +76,7 @@ impl Resources {
         }
         match outcome {
             Outcome::Accepted => Ok(username),
-            _ => Err((plain(request, 403), Refusal::AuthWrong)),
+            _ => Err((plain(request, Status::FORBIDDEN), Refusal::AuthWrong)),
         }
     }
 
@@ -87,7 +87,7 @@ impl Resources {
 }
 
 fn banned(request: &Request, left: Duration) -> (Response, Refusal) {
-    let mut response = plain(request, 403);
+    let mut response = plain(request, Status::FORBIDDEN);
     response.headers.push(HeaderName::RetryAfter, (left.as_secs() + 1).to_string());
     (response, Refusal::Banned)
 }

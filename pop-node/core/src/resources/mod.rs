@@ -264,7 +264,7 @@ impl Resources {
         self.commands.push_back(PopCommand::Notice(notice));
     }
 
-    /// Counts a call towards the floors of its route, and tells the log of a trunk that falls below one.
+    /// Counts a call towards the floors of its route, and logs a trunk that falls below one.
     pub(crate) fn measure_trunk(
         &mut self,
         to: &E164,

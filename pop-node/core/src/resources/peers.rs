@@ -11,17 +11,17 @@ const LINGER: Duration = Duration::from_secs(40);
 /// Addresses are counted by calls, and linger after their last one.
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
-    seen: BTreeMap<IpAddr, (u32, Instant)>,
+    addresses: BTreeMap<IpAddr, (u32, Instant)>,
 }
 
 impl Peers {
     pub(crate) fn add(&mut self, address: IpAddr) {
-        self.seen.entry(address.to_canonical()).or_default().0 += 1;
+        self.addresses.entry(address.to_canonical()).or_default().0 += 1;
     }
 
     pub(crate) fn release(&mut self, address: IpAddr, now: Instant) {
-        self.seen.retain(|_, (calls, until)| *calls > 0 || *until > now);
-        if let Some((calls, until)) = self.seen.get_mut(&address.to_canonical()) {
+        self.addresses.retain(|_, (calls, until)| *calls > 0 || *until > now);
+        if let Some((calls, until)) = self.addresses.get_mut(&address.to_canonical()) {
             *calls = calls.saturating_sub(1);
             *until = now + LINGER;
         }
@@ -29,11 +29,11 @@ impl Peers {
 
     /// Returns whether no live call counts an address.
     pub(crate) fn is_idle(&self) -> bool {
-        self.seen.values().all(|(calls, _)| *calls == 0)
+        self.addresses.values().all(|(calls, _)| *calls == 0)
     }
 
     pub(crate) fn knows(&self, address: IpAddr, now: Instant) -> bool {
-        let seen = self.seen.get(&address.to_canonical());
-        seen.is_some_and(|(calls, until)| *calls > 0 || *until > now)
+        let addresses = self.addresses.get(&address.to_canonical());
+        addresses.is_some_and(|(calls, until)| *calls > 0 || *until > now)
     }
 }

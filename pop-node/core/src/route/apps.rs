@@ -9,7 +9,7 @@ use proto::identity::certified_name;
 use crate::random::splitmix;
 use crate::view::View;
 
-/// A new call tries so many nodes of one app, which leaves room for the ways after it.
+/// Maximum nodes of one app that a new call tries, which leaves room for the candidates after it.
 pub(super) const NODES_MAX: usize = 4;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

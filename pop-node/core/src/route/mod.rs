@@ -9,7 +9,7 @@
 //!
 //! A route's policy leaves trunks out (hours, blocked destinations), orders each priority by price,
 //! puts one first for its share of the calls, and those below a floor of quality last. It never
-//! leaves a short code without a way.
+//! leaves a short code without a candidate.
 //!
 //! Deliberately absent: path quality, and whether a trunk is down, which only its own POP knows.
 
@@ -156,18 +156,18 @@ impl Router {
         };
         let drawn = order::by_weight(named, query.random).into_iter();
         let mut ways: Vec<RankedTrunk> =
-            drawn.filter_map(|way| self.weigh(view, route, way, query)).collect();
+            drawn.filter_map(|entry| self.weigh(view, route, entry, query)).collect();
         let mut compared = None;
         if let Some(policy) = view.policy(route) {
             if policy.given.least_cost {
                 compared = order::by_price(&mut ways, policy);
             }
             let first = order::draw_share(&policy.given, query.random);
-            ways.sort_by_key(|way| {
+            ways.sort_by_key(|entry| {
                 (
-                    way.left_out.is_some(),
-                    way.shortfall.is_some(),
-                    first != Some(way.target.trunk_name()),
+                    entry.left_out.is_some(),
+                    entry.shortfall.is_some(),
+                    first != Some(entry.target.trunk_name()),
                 )
             });
         }
@@ -178,13 +178,13 @@ impl Router {
         &self,
         view: &View,
         route: &str,
-        way: &RouteCandidate,
+        entry: &RouteCandidate,
         query: Query<'_>,
     ) -> Option<RankedTrunk> {
-        let target = Target::of(way)?;
+        let target = Target::of(entry)?;
         let policy = view.policy(route);
-        let priority = way.priority;
-        let weight = way.weight;
+        let priority = entry.priority;
+        let weight = entry.weight;
         let Some(trunk) = target.trunk() else {
             let left_out = view.app_nodes().next().is_none().then_some(LeftOut::NoNode);
             return Some(RankedTrunk {
@@ -196,8 +196,8 @@ impl Router {
                 shortfall: None,
             });
         };
-        let quote = view.prices().quote(&way.trunk_id, query.to, query.unix_ms);
-        let hours = policy.and_then(|policy| policy.hours.get(&way.trunk_id));
+        let quote = view.prices().quote(&entry.trunk_id, query.to, query.unix_ms);
+        let hours = policy.and_then(|policy| policy.hours.get(&entry.trunk_id));
         let left_out = if view.trunk(trunk).is_none_or(|trunk| !phone::is_callable(trunk)) {
             Some(LeftOut::NoHost)
         } else if hours.is_some_and(|hours| !hours.contain(query.unix_ms)) {
@@ -249,19 +249,19 @@ pub fn trunk_candidates(
         Router::default().plan(view, Query { to, local, random, unix_ms, now: Instant::ZERO });
     plan.candidates
         .into_iter()
-        .filter_map(|way| Some((way.pop, way.target.trunk()?.clone())))
+        .filter_map(|entry| Some((entry.pop, entry.target.trunk()?.clone())))
         .collect()
 }
 
 fn candidates(view: &View, ways: &[RankedTrunk], query: Query<'_>) -> Vec<Candidate> {
-    let is_tried = |way: &&RankedTrunk| match way.left_out {
+    let is_tried = |entry: &&RankedTrunk| match entry.left_out {
         None => true,
         Some(LeftOut::NoHost | LeftOut::NoNode) => false,
         Some(LeftOut::OutsideHours | LeftOut::Blocked) => query.to.short_code().is_some(),
     };
-    let mut found = Vec::new();
-    for way in ways.iter().filter(is_tried) {
-        let pops = match &way.target {
+    let mut result = Vec::new();
+    for entry in ways.iter().filter(is_tried) {
+        let pops = match &entry.target {
             Target::Trunk(trunk) => pops_of(view, trunk, query.local),
             Target::App(_) => rank_nodes(view, query.local, query.random)
                 .into_iter()
@@ -269,16 +269,16 @@ fn candidates(view: &View, ways: &[RankedTrunk], query: Query<'_>) -> Vec<Candid
                 .collect(),
         };
         for pop in pops {
-            let candidate = Candidate { pop, target: way.target.clone() };
-            if !found.contains(&candidate) {
-                found.push(candidate);
+            let candidate = Candidate { pop, target: entry.target.clone() };
+            if !result.contains(&candidate) {
+                result.push(candidate);
             }
         }
     }
     // Whoever shall take no new calls gets them only where nobody else is.
-    found.sort_by_key(|candidate| view.is_avoided(&candidate.pop, query.random));
-    found.truncate(CANDIDATES_MAX);
-    found
+    result.sort_by_key(|candidate| view.is_avoided(&candidate.pop, query.random));
+    result.truncate(CANDIDATES_MAX);
+    result
 }
 
 /// Returns the POPs that reach a trunk, `local` first.

@@ -10,19 +10,19 @@ use crate::view::Policy;
 const CALL_SECONDS: u32 = 150;
 
 /// Orders by priority, then draws by weight without putting back (RFC 2782, "Weight").
-pub(super) fn by_weight(ways: &[RouteCandidate], random: u64) -> Vec<&RouteCandidate> {
-    let mut left: Vec<&RouteCandidate> = ways.iter().collect();
-    left.sort_by_key(|way| way.priority);
+pub(super) fn by_weight(entries: &[RouteCandidate], random: u64) -> Vec<&RouteCandidate> {
+    let mut left: Vec<&RouteCandidate> = entries.iter().collect();
+    left.sort_by_key(|entry| entry.priority);
     let mut drawn = Vec::with_capacity(left.len());
     let mut state = random;
-    while let Some(priority) = left.first().map(|way| way.priority) {
-        let same = left.iter().take_while(|way| way.priority == priority).count();
+    while let Some(priority) = left.first().map(|entry| entry.priority) {
+        let same = left.iter().take_while(|entry| entry.priority == priority).count();
         let group = left.iter().take(same);
-        let total: u64 = group.clone().map(|way| u64::from(way.weight)).sum();
+        let total: u64 = group.clone().map(|entry| u64::from(entry.weight)).sum();
         state = crate::random::splitmix(state);
         let mut point = if total == 0 { 0 } else { state % total };
         let index = group
-            .map(|way| u64::from(way.weight))
+            .map(|entry| u64::from(entry.weight))
             .position(|weight| {
                 let hit = point < weight || total == 0;
                 point = point.saturating_sub(weight);
@@ -36,21 +36,21 @@ pub(super) fn by_weight(ways: &[RouteCandidate], random: u64) -> Vec<&RouteCandi
 
 /// Puts the cheapest first inside each priority; equal ones stay as they were drawn. Gives the length of the
 /// call that was compared, or `None` if the currencies cannot be.
-pub(super) fn by_price(ways: &mut [RankedTrunk], policy: &Policy) -> Option<Duration> {
+pub(super) fn by_price(entries: &mut [RankedTrunk], policy: &Policy) -> Option<Duration> {
     let seconds = Some(policy.given.call_seconds).filter(|seconds| *seconds > 0);
     let length = Duration::from_secs(seconds.unwrap_or(CALL_SECONDS).into());
-    let usable = ways.iter().filter(|way| way.left_out.is_none());
-    let mut currencies = usable.filter_map(|way| Some(&way.rate.as_ref()?.currency));
+    let usable = entries.iter().filter(|entry| entry.left_out.is_none());
+    let mut currencies = usable.filter_map(|entry| Some(&entry.rate.as_ref()?.currency));
     let is_mixed = currencies.clone().min() != currencies.clone().max();
     if is_mixed && !currencies.all(|currency| policy.worth.contains_key(currency)) {
         return None;
     }
-    ways.sort_by_key(|way| {
-        let cost = way.rate.as_ref().map_or(u128::MAX, |rate| {
+    entries.sort_by_key(|entry| {
+        let cost = entry.rate.as_ref().map_or(u128::MAX, |rate| {
             let worth = policy.worth.get(&rate.currency).map_or(1, |worth| worth.0);
             u128::from(rate.cost(length).0) * u128::from(worth)
         });
-        (way.priority, cost)
+        (entry.priority, cost)
     });
     Some(length)
 }

@@ -19,7 +19,7 @@ const BUSY_SAMPLES: usize = 12;
 /// A POP stutters whose pauses add up to [`PAUSED`] within this time.
 const WINDOW: Duration = Duration::from_secs(8);
 const PAUSED: Duration = Duration::from_millis(1_500);
-/// One outage counts for so much at most: a single one is no stutter.
+/// The most that one outage counts for: a single one is not stutter.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -44,13 +44,13 @@ struct Peer {
 #[derive(Debug, Default)]
 struct Path {
     totals: LinkStats,
-    /// Each look has the datagrams received and lost. The newest comes first.
+    /// Datagrams received and lost in each sample, newest first.
     samples: VecDeque<(u64, u64)>,
 }
 
 impl PeerLossMonitor {
     /// Takes the totals of all peers, at each [`INTERVAL`](super::INTERVAL).
-    pub fn look(&mut self, receptions: Vec<Reception>, now: Instant) -> PeerLoss {
+    pub fn update(&mut self, receptions: Vec<Reception>, now: Instant) -> PeerLoss {
         let mut before = std::mem::take(&mut self.0);
         for reception in receptions {
             let mut peer = before.remove(&reception.peer).unwrap_or_default();
@@ -59,10 +59,10 @@ impl PeerLossMonitor {
         }
         let loss = self.shared_loss(BUSY_SAMPLES).or_else(|| self.shared_loss(SAMPLES_MAX));
         let is_well = |peer: &Peer| peer.is_seen && peer.pauses() < PAUSED / 3 && !peer.is_lossy();
-        let hears_well = self.0.values().any(is_well);
+        let has_good_peer = self.0.values().any(is_well);
         let those = |is: fn(&Peer) -> bool| {
-            let blamed = self.0.iter().filter(|(_, peer)| hears_well && is(peer));
-            blamed.map(|(id, _)| id.clone()).collect()
+            let suspects = self.0.iter().filter(|(_, peer)| has_good_peer && is(peer));
+            suspects.map(|(id, _)| id.clone()).collect()
         };
         PeerLoss {
             loss_percent: loss.unwrap_or(0),

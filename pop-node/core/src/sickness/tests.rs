@@ -70,20 +70,20 @@ fn first() -> Vec<PopId> {
 fn observe(paths: &[PathBehaviour], samples: u64) -> PeerLoss {
     let mut monitor = PeerLossMonitor::default();
     let mut heard = PeerLoss::default();
-    for look in 1..=samples {
+    for sample in 1..=samples {
         let reception = |(number, path): (usize, &PathBehaviour)| {
-            let received = path.received * look;
-            let lost = path.lost * look;
+            let received = path.received * sample;
+            let lost = path.lost * sample;
             let totals = LinkStats { received, lost, bursts: lost / 100, ..LinkStats::default() };
             Reception {
                 peer: PopId::new(&format!("p{number}")).unwrap(),
                 is_seen: true,
-                paused: Duration::from_millis(path.paused_ms * look),
+                paused: Duration::from_millis(path.paused_ms * sample),
                 paths: [(PathId(0), totals)].into(),
             }
         };
         let receptions = paths.iter().enumerate().map(reception).collect();
-        heard = monitor.look(receptions, Instant::from_millis(250 * look));
+        heard = monitor.update(receptions, Instant::from_millis(250 * sample));
     }
     heard
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use pop_media::media::Lane;
+use pop_sip::sip::Status;
 use prost::Message as _;
 use proto::call::Capsule;
 use proto::id::{CallId, Epoch, LegId, PopId};
@@ -50,7 +51,7 @@ pub(super) struct AdoptOptions {
     pub(super) until: Option<Instant>,
     /// The POP where its other half stays.
     pub(super) far: Option<PopId>,
-    /// It goes on here without a word to its peer.
+    /// It continues here without a re-INVITE.
     pub(super) place: Option<Place>,
 }
 
@@ -114,7 +115,7 @@ impl Takeover<'_> {
         }
     }
 
-    /// Leaves the halves of which we are the heir, and whose other half is lost before it heard so: others
+    /// Leaves the halves of which we are the heir, and whose other half is lost before it learned that: others
     /// guard both.
     fn leave_unjoined(&mut self, peer: &PopId, now: Instant) {
         let view = &self.resources.view;
@@ -226,7 +227,7 @@ impl Takeover<'_> {
         }
         match here.as_slice() {
             [one] if far.is_some() => {
-                far.iter().for_each(|far| self.look_for_other(one.key, far));
+                far.iter().for_each(|far| self.open_stream_to_other_half(one.key, far));
             }
             [one, other] if !self.is_paired(one.key) || !self.is_paired(other.key) => {
                 self.join(*one, *other, now);
@@ -276,7 +277,7 @@ impl Takeover<'_> {
                 let took = Duration::ZERO;
                 let last = until.is_some();
                 let name = restored.name;
-                let status = 503;
+                let status = Status::SERVICE_UNAVAILABLE;
                 let guardians = Vec::new();
                 self.guard.arrivals.push(Arrival {
                     name,
@@ -306,7 +307,7 @@ impl Takeover<'_> {
         }
     }
 
-    /// The peer of a half that cannot go on is told, and its record is written.
+    /// Sends BYE to the peer of a half that cannot continue, and writes its CDR.
     fn hang_up(&mut self, owner: Owner, restored: RestoredHalf, cause: EndCause, now: Instant) {
         self.resources.counters.halves_lost += 1;
         end_lost_half(restored, owner.pop, cause, self.resources, now);
@@ -337,7 +338,7 @@ impl Takeover<'_> {
             let is_requested = arrived.is_requested;
             let status = arrived.status;
             let counters = &mut self.resources.counters;
-            if status == 200 {
+            if status == Status::OK {
                 let took = u64::try_from(arrived.took.as_millis()).unwrap_or(u64::MAX);
                 counters.halves_arrived += 1;
                 counters.takeover_ms_max = counters.takeover_ms_max.max(took);

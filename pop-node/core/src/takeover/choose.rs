@@ -26,7 +26,7 @@ struct GuardianCandidate<'a> {
     home: bool,
     /// A carrier of the halves here is known not to accept it.
     ruled_out: bool,
-    /// So many carriers of the halves here may not know it: see [`count_unlisting_trunks`].
+    /// Number of carriers of the halves here that may not accept it: see [`count_unlisting_trunks`].
     unlisting: usize,
     /// With rendezvous hashing, when a POP comes or goes, only its own share of the calls changes hands.
     score: Reverse<u64>,
@@ -111,7 +111,7 @@ fn between<'a>(
 
 /// Chooses for a call that has both halves here: they have to stay together.
 fn local<'a>(others: &[GuardianCandidate<'a>], heir: Option<&'a PopId>) -> Vec<&'a PopId> {
-    // A neighbour keeps the way short; the second is for the loss of the region.
+    // A neighbour keeps the path short; the second is for the loss of the region.
     let first = others.iter().min_by_key(|other| {
         (other.ruled_out, other.leaves, other.unlisting, !other.near, other.score)
     });

@@ -18,7 +18,7 @@ use crate::resources::{CallStream, Handle, Refusal, StreamEvent, is_lost};
 
 /// Claims are looked at so often, to drop those whose call has ended.
 const REVIEW: Duration = Duration::from_secs(1);
-/// So many messages may wait behind a claim, beside the one that ends the call.
+/// Maximum number of messages that wait behind a claim, beside the one that ends the call.
 const MESSAGES_MAX: usize = 16;
 
 /// The evidence for a POP's claim to have taken a half over.
@@ -103,7 +103,7 @@ impl Takeover<'_> {
         claims.review_at.get_or_insert(now + REVIEW);
     }
 
-    /// Keeps the event if a claim waits on its stream, and says whether one does.
+    /// Keeps the event if a claim waits on its stream, and returns whether one does.
     pub(super) fn defer_event(&mut self, stream: &CallStream, event: &StreamEvent) -> bool {
         let Some(claim) = self.guard.claims.waiting.get_mut(stream) else { return false };
         let input = match event {
@@ -169,7 +169,7 @@ impl Takeover<'_> {
         halves.into_iter().flatten().any(|half| half.peer() != Some(sender))
     }
 
-    /// A guardian says that it has taken a half from `from`, so that we need not.
+    /// Handles a guardian's claim that it has taken a half from `from`, so that we need not.
     pub(super) fn forget_taken(&mut self, name: Name, sender: &PopId, from: &PopId) {
         if self.guard.halves.contains_key(&name.other()) {
             // The capsule is the proof when the sender joins our half.
@@ -177,14 +177,14 @@ impl Takeover<'_> {
         }
         let view = &self.resources.view;
         let own = &self.resources.config.id;
-        // A guardian before us could as well fail to take over. One after us is not believed while
+        // A guardian before us could as well fail to take over. One after us is not trusted while
         // `from` can speak for itself.
-        let is_believed = self.guard.capsules(name).any(|((pop, epoch), held)| {
+        let is_credible = self.guard.capsules(name).any(|((pop, epoch), held)| {
             let is_silent = || is_lost(view, pop, *epoch) || self.guard.incoming_of(pop).is_none();
             let is_named = || held.guardians().iter().any(|one| one.pop_id == sender.as_str());
             pop == from && (held.puts_first(sender, own) || is_silent() && is_named())
         });
-        if is_believed {
+        if is_credible {
             self.guard.release(name, from);
         }
     }

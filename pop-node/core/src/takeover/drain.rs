@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use pop_sip::sip::Status;
 use proto::id::PopId;
 use proto::time::{Duration, Instant};
 
@@ -13,14 +14,14 @@ use super::stop::Stop;
 use crate::call::{Input, Name, TakeoverInput};
 use crate::resources::{CallKey, Resources};
 
-/// At most this many halves are under way at once.
+/// Maximum number of concurrent handovers.
 const AT_ONCE: usize = 32;
 /// A drain looks for halves to hand over at this interval.
 const ROUND: Duration = Duration::from_millis(20);
 /// A sick POP runs seldom and has little time to spare, so it offers more halves less often.
 const AT_ONCE_SICK: usize = 96;
 const ROUND_SICK: Duration = Duration::from_millis(100);
-/// A guardian that says nothing has not taken the half.
+/// After this time without a response, the guardian counts as not having taken the half.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(100);
 /// A half that could not be handed over is offered again after this.
 pub(super) const REOFFER_DELAY: Duration = Duration::from_secs(30);
@@ -132,21 +133,23 @@ impl Takeover<'_> {
             }
         };
         for name in guard.handing.iter().filter_map(offered).collect::<Vec<_>>() {
-            self.finish_handover(name, 503, now);
+            self.finish_handover(name, Status::SERVICE_UNAVAILABLE.into(), now);
         }
     }
 
-    /// Handles what a guardian says of a half it was offered.
-    pub(super) fn finish_handover(&mut self, name: Name, status: u32, now: Instant) {
+    /// Handles a guardian's response to a handover. An invalid `code` counts as a failure.
+    pub(super) fn finish_handover(&mut self, name: Name, code: u32, now: Instant) {
+        let status = Status::from_u32(code);
         let handing = self.guard.handing.remove(&name);
         let offered = matches!(handing, Some(HandoverState::Offered(..) | HandoverState::Last(..)));
         let Some(key) = self.guard.own.get(&name).map(OwnHalf::key) else {
-            // It left by the word of the other half already.
-            self.resources.counters.halves_handed_over += u64::from(offered && status == 200);
+            // It has already left, on a message from the other half.
+            self.resources.counters.halves_handed_over +=
+                u64::from(offered && status == Some(Status::OK));
             return;
         };
-        // The peer has followed, however late we hear of it.
-        if status == 200 {
+        // The peer has followed, however late the response is.
+        if status == Some(Status::OK) {
             self.guard.came.remove(&name);
             self.resources.counters.halves_handed_over += 1;
             return self.deliver(key, Input::Takeover(TakeoverInput::Moved), now);
@@ -154,35 +157,35 @@ impl Takeover<'_> {
         if let (Some(HandoverState::Offered(_, to)), Some(call)) =
             (&handing, self.calls.get_mut(&key))
         {
-            call.half.failed_move = Some((to.clone(), status));
+            call.half.failed_move = Some((to.clone(), code));
         }
         if let Some(last @ HandoverState::Last(..)) = handing {
-            // It counts as offered yet: its BYE needs a CSeq above those of that POP.
+            // It still counts as offered: its BYE needs a CSeq above those of that POP.
             self.guard.handing.insert(name, last);
             self.deliver(key, Input::Takeover(TakeoverInput::PeerUnreachable), now);
             if self.is_moving(key) {
-                // The peer was heard again meanwhile, and is re-INVITEd back.
+                // The peer has become reachable again, and is re-INVITEd back.
                 self.guard.handing.insert(name, HandoverState::Refused(now + REOFFER_DELAY));
             }
             return;
         }
-        let again = if self.resources.is_closing() && status == 404 {
+        let again = if self.resources.is_closing() && status == Some(Status::NOT_FOUND) {
             STOPPING_REOFFER_DELAY
         } else {
             REOFFER_DELAY
         };
         self.guard.handing.insert(name, HandoverState::Refused(now + again));
         self.resources.counters.halves_kept += u64::from(offered);
-        // 404: it was never tried. Else the peer may have followed, also when a repeated word had the half
+        // 404: it was never tried. Else the peer may have followed, also when a repeated request had the half
         // taken a second time.
-        if status != 404 {
+        if status != Some(Status::NOT_FOUND) {
             self.deliver(key, Input::Takeover(TakeoverInput::HandoverFailed), now);
         }
     }
 }
 
 impl super::TakeoverState {
-    /// Returns the halves that this guardian was asked to take, and of which it did not say how it went; with
+    /// Returns the halves that this guardian was asked to take, and for which it reported no result; with
     /// the moment by which their peers have to follow, if there is one.
     pub(super) fn offered_to(&self, guardian: &PopId) -> Vec<(Name, Option<Instant>)> {
         let theirs = |(name, handing): (&Name, &HandoverState)| match handing {

@@ -39,7 +39,7 @@ impl<'a> Takeover<'a> {
         true
     }
 
-    /// Runs last for each event, when no half has anything left to say.
+    /// Runs last for each event, when no half has anything left to send.
     pub(crate) fn finish_event(&mut self, now: Instant) {
         self.release_addresses();
         self.notice_takeovers_done();
@@ -81,7 +81,7 @@ impl<'a> Takeover<'a> {
         self.rejoin(peer);
     }
 
-    /// Handles the event if its stream carries capsules or a waiting claim, and says whether it does.
+    /// Handles the event if its stream carries capsules or a waiting claim, and returns whether it does.
     pub(crate) fn handle_stream(
         &mut self,
         stream: &CallStream,
@@ -108,7 +108,7 @@ impl<'a> Takeover<'a> {
         true
     }
 
-    /// Leaves all halves that somebody guards, without a word, and guards none. `all` says whether the rest
+    /// Leaves all halves that somebody guards, without signaling, and guards none. `all` says whether the rest
     /// ends.
     pub(crate) fn leave_calls(&mut self, all: bool, now: Instant) {
         self.resources.set_fenced(true);

@@ -90,7 +90,7 @@ pub(super) fn send_guard_message(stream: &CallStream, kind: GuardKind, resources
     resources.send(&Link::Remote(stream.clone()), wrap(kind));
 }
 
-/// Hashes a half without what differs each time it is said.
+/// Hashes a half without the fields that differ each time it is sent.
 fn hash(capsule: &Capsule) -> u64 {
     let mut hasher = DefaultHasher::new();
     hasher.write(&capsule.encode_to_vec());
@@ -205,7 +205,7 @@ impl Takeover<'_> {
         }
     }
 
-    /// All that this POP guards is said anew.
+    /// All that this POP guards is sent again.
     fn open_feed(&mut self, guardian: &PopId, feed: &mut Feed) {
         let own = &self.guard.own;
         let theirs = own.iter().filter(|(_, own)| own.is_guarded_by(guardian));
@@ -249,7 +249,7 @@ impl Takeover<'_> {
         }
         if feed.pending.is_empty() && !std::mem::replace(&mut feed.synced, true) {
             send_guard_message(stream, GuardKind::Synced(GuardSynced {}), self.resources);
-            // What it said of these may have been lost with the stream before.
+            // Its results for these may have been lost with the stream before.
             for (name, until) in self.guard.offered_to(&stream.peer) {
                 send_guard_message(stream, handover(name, until, now), self.resources);
             }
@@ -434,7 +434,7 @@ impl GuardianState {
 }
 
 impl super::TakeoverState {
-    /// Returns whether a guardian may say how the handover of this half went. Its word may come late.
+    /// Returns whether a guardian may report the result of this half's handover. The report may come late.
     pub(super) fn may_report(&self, name: Name, guardian: &PopId) -> bool {
         self.own.get(&name).is_none_or(|own| own.offered_to.contains(guardian))
     }
@@ -461,7 +461,7 @@ impl super::TakeoverState {
         }
     }
 
-    /// All guardians may be told more now.
+    /// All guardians may be sent more now.
     pub(super) fn pump_all(&mut self) {
         self.pump.extend(self.feeds.keys().cloned());
     }
@@ -513,7 +513,7 @@ impl super::TakeoverState {
         self.halves.len().saturating_sub(safe)
     }
 
-    /// A guardian that takes it over has this half of ours, or had it when it was last heard.
+    /// A guardian that takes it over has this half of ours, or had it at its last message.
     pub(super) fn is_kept(&self, name: Name) -> bool {
         self.holders(name).next().is_some()
     }
@@ -524,7 +524,7 @@ impl super::TakeoverState {
         guardians.filter(|state| state.kept).map(|state| (&state.pop, state.epoch))
     }
 
-    /// All is to be said anew, with another epoch or to nobody.
+    /// Everything must be sent again, with another epoch or to nobody.
     pub(super) fn close_feeds(&mut self) -> Vec<CallStream> {
         let feeds = std::mem::take(&mut self.feeds);
         for own in self.own.values_mut() {
@@ -543,7 +543,7 @@ impl super::TakeoverState {
 
     /// Returns the stream to the first guardian that can be reached, if it has this half of ours as it is.
     /// `older`: as it was will do. That half changed when its peer was asked whether it lives, and nobody
-    /// waits for a guardian's word about it; what we sent since is jumped over.
+    /// waits for a guardian's report on it; what we sent since is jumped over.
     fn known_at(&self, name: Name, older: bool) -> Option<CallStream> {
         let own = self.own.get(&name)?;
         // The guardian is the same for both halves of a call. For a call with another POP it can only be that
@@ -560,7 +560,7 @@ impl super::TakeoverState {
             .find(|state| feed(&state.pop).is_some());
         let fresh =
             first.filter(|state| state.is_fresh(own.version) || older && state.has.is_some())?;
-        // Before all was said on a stream, what is offered is said again at its end.
+        // During a stream's initial sync, what is offered is sent again at the end of the sync.
         feed(&fresh.pop).filter(|feed| feed.synced)?.stream.clone()
     }
 }

@@ -1,6 +1,7 @@
 //! Takes halves that a running POP hands over, because it is drained or cannot reach their peers.
 
 use pop_media::media::Lane;
+use pop_sip::sip::Status;
 use prost::Message as _;
 use proto::call::call_message::Kind;
 use proto::call::guard_message::Kind as GuardKind;
@@ -26,21 +27,21 @@ impl Takeover<'_> {
         let name = owner.name;
         let from = owner.pop.clone();
         if self.guard.has_come(name, &from) {
-            return self.answer_handover(&from, name, 200);
+            return self.answer_handover(&from, name, Status::OK);
         }
         if let Some(LocalHalf { key, .. }) = self.half(name) {
             // Its POP asks again: the half is still on its way, or is here and our answer was lost.
             let comes = self.is_moving(key) || self.guard.waiting.contains_key(&name);
             let call = self.calls.get(&key).filter(|_| !comes);
             if call.is_some_and(|call| call.half.record.moved_from.as_ref() == Some(&from)) {
-                self.answer_handover(&from, name, 200);
+                self.answer_handover(&from, name, Status::OK);
             }
             return;
         }
         if self.is_false_owner(&owner) || self.known_owner(name).is_some_and(|known| *known != from)
         {
             self.resources.counters.refuse(Refusal::FalseClaim);
-            return self.answer_handover(&from, name, 404);
+            return self.answer_handover(&from, name, Status::NOT_FOUND);
         }
         let existing = self.half(name.other());
         let with_other = existing.is_some_and(|other| self.is_moving(other.key));
@@ -51,7 +52,7 @@ impl Takeover<'_> {
         let Some(restored) =
             restored.filter(|restored| self.resources.closed().is_none() && may(restored))
         else {
-            return self.answer_handover(&from, name, 404);
+            return self.answer_handover(&from, name, Status::NOT_FOUND);
         };
         let other = Owner { name: name.other(), ..owner.clone() };
         let lane =
@@ -72,18 +73,18 @@ impl Takeover<'_> {
         }
     }
 
-    /// So many of its trunk come first that its POP had better keep it, and ask again.
+    /// With this many halves of its trunk queued ahead, its POP should keep it, and ask again.
     fn has_to_wait(&self, restored: &RestoredHalf, now: Instant) -> bool {
         let next = self.guard.pace.get(&restored.trunk);
         next.is_some_and(|next| next.since(now) > REOFFER_DELAY) && !is_urgent(&restored.record)
     }
 
-    /// Its POP waits to hear how it went; of both halves of a call only when both are here.
+    /// Its POP waits for the result; of both halves of a call only when both are here.
     pub(super) fn report_handover(&mut self, arrived: Arrival, now: Instant) {
         let Arrival { name, from, last, status, .. } = arrived;
         let other = self.half(name.other());
         let other_moves = other.is_some_and(|other| self.is_moving(other.key));
-        if status != 200 {
+        if status != Status::OK {
             self.guard.to_return.remove(&name);
             self.answer_handover(&from, name, status);
             if self.guard.waiting.remove(&name.other()).is_some() {
@@ -98,7 +99,7 @@ impl Takeover<'_> {
             return self.end_during_handover(name, &from, now);
         }
         if self.guard.to_return.remove(&name) {
-            return self.send_back(name, &from, 487, last, now);
+            return self.send_back(name, &from, Status::REQUEST_TERMINATED, last, now);
         }
         if other_moves {
             self.guard.waiting.insert(name, from);
@@ -106,10 +107,10 @@ impl Takeover<'_> {
         }
         match (self.half(name), other) {
             (Some(here), Some(other)) if !self.is_paired(here.key) => self.join(here, other, now),
-            // Its other half was here and is over, which its old POP hears from that one; or it is not
+            // Its other half was here and is over, which its old POP learns from that one; or it is not
             // here at all.
             (Some(here), None) if !self.is_alone(here.key) => {
-                return self.send_back(name, &from, 487, last, now);
+                return self.send_back(name, &from, Status::REQUEST_TERMINATED, last, now);
             }
             _ => {}
         }
@@ -126,16 +127,16 @@ impl Takeover<'_> {
         if let Some(from) = self.guard.waiting.remove(&name.other()) {
             self.keep_handed(name.other(), &from, now);
         }
-        // Paired ones heard of it from each other.
+        // Paired ones learned of it from each other.
         if let Some(LocalHalf { key, .. }) = self.half(name.other()) {
             self.deliver(key, Input::Far(Kind::Bye(CallBye::default())), now);
         }
     }
 
-    /// A half is here for good. Its POP may die before it hears of it: neither we nor those that would
+    /// A half is here for good. Its POP may die before it learns that: neither we nor those that would
     /// have come after us need its capsule any more.
     fn keep_handed(&mut self, name: Name, from: &PopId, now: Instant) {
-        self.answer_handover(from, name, 200);
+        self.answer_handover(from, name, Status::OK);
         self.guard.stays(name);
         self.guard.remember(name, from, now);
         let own = self.resources.config.id.clone();
@@ -145,7 +146,7 @@ impl Takeover<'_> {
     }
 
     /// A half whose peer is here, and which is its old POP's all the same. `last`: that one ends the call.
-    fn send_back(&mut self, name: Name, pop: &PopId, status: u16, last: bool, now: Instant) {
+    fn send_back(&mut self, name: Name, pop: &PopId, status: Status, last: bool, now: Instant) {
         self.answer_handover(pop, name, status);
         if let Some(LocalHalf { key, .. }) = self.half(name) {
             self.deliver(
@@ -160,7 +161,7 @@ impl Takeover<'_> {
         }
     }
 
-    fn answer_handover(&mut self, pop: &PopId, name: Name, status: u16) {
+    fn answer_handover(&mut self, pop: &PopId, name: Name, status: Status) {
         let Some(stream) = self.guard.incoming_of(pop) else { return };
         let half = Some(name.write());
         let status = u32::from(status);

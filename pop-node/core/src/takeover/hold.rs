@@ -15,10 +15,10 @@ use super::{HeldCapsule, Owner, Takeover, WINDOW, bytes_max};
 use crate::call::{Name, RestoredHalf};
 use crate::resources::{CallStream, Initiator, Refusal, is_lost};
 
-/// A POP that gave us a half asks for it within this, if it did not hear that we have it.
+/// A POP that gave us a half asks for it within this time, if it missed our confirmation.
 const HANDOVER_MEMORY: Duration = Duration::from_secs(120);
 
-/// A stream on which a POP says which halves it has.
+/// A stream on which a POP sends the capsules of its halves.
 #[derive(Debug)]
 pub(super) struct Incoming {
     epoch: Epoch,
@@ -73,7 +73,7 @@ impl Takeover<'_> {
         };
         let pop = stream.peer.clone();
         if is_lost(&self.resources.view, &pop, epoch) {
-            // It was fenced meanwhile: what it says now may be of a call that is elsewhere.
+            // It was fenced meanwhile: what it sends now may be of a call that is elsewhere.
             return self.resources.counters.refuse(Refusal::StaleEpoch);
         }
         match message.kind {
@@ -189,7 +189,7 @@ impl Takeover<'_> {
 }
 
 impl super::TakeoverState {
-    /// A POP says that a half of its own is over.
+    /// Handles a POP's report that one of its halves has ended.
     fn forget_half(&mut self, name: Name, sender: &PopId, epoch: Epoch) {
         let Some(capsules) = self.held.get_mut(&name) else { return };
         capsules.retain(|(pop, of), _| (pop, *of) != (sender, epoch));
@@ -250,7 +250,7 @@ impl super::TakeoverState {
         released
     }
 
-    /// All halves were said: others of this epoch are over.
+    /// The sync is complete: other halves of this epoch have ended.
     fn sweep(&mut self, stream: &CallStream) {
         let Some(incoming) = self.incoming.get_mut(stream) else { return };
         let (epoch, Some(announced)) = (incoming.epoch, incoming.announced.take()) else { return };
@@ -259,12 +259,12 @@ impl super::TakeoverState {
         });
     }
 
-    /// The stream is one on which a POP says what it has.
+    /// The stream is one on which a POP sends its capsules.
     pub(super) fn is_incoming(&self, stream: &CallStream) -> bool {
         self.incoming.contains_key(stream)
     }
 
-    /// It is over. What was said on it stays: its POP may be lost.
+    /// The stream has ended. Its capsules stay: its POP may be lost.
     pub(super) fn forget_incoming(&mut self, stream: &CallStream) {
         self.incoming.remove(stream);
     }

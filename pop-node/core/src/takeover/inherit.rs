@@ -111,7 +111,7 @@ impl Takeover<'_> {
         }
     }
 
-    /// Returns where a half of a lost POP goes on without a word to its peer, or `None` if the peer is
+    /// Returns where a half of a lost POP continues without a re-INVITE, or `None` if the peer is
     /// re-INVITEd.
     pub(super) fn place(&self, from: &PopId, restored: &RestoredHalf) -> Option<Place> {
         let heritage =

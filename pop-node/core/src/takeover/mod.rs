@@ -6,7 +6,7 @@
 //!                               its POP asks ──────▶ adopted here   (drain.rs, rescue.rs, handover.rs)
 //! ```
 //!
-//! The way in is `entry.rs`. What other POPs are believed is in `claims.rs`.
+//! The entry points are in `entry.rs`. `claims.rs` decides which claims of other POPs are trusted.
 //!
 //! A POP's epoch is *lost* when the control plane says so (`Pop.fenced`), or a newer one is
 //! registered. Then the first guardian of a half that is not lost itself takes it; nobody asks and
@@ -160,7 +160,7 @@ pub(crate) struct TakeoverState {
     /// The halves whose peers followed here, while the other half of the same call is still to come; their
     /// POP waits for both.
     waiting: BTreeMap<Name, PopId>,
-    /// POPs gave us these halves at these times, and may not have heard that we have them.
+    /// POPs gave us these halves at these times, and may have missed our confirmation.
     came: BTreeMap<Name, (PopId, Instant)>,
     /// The halves that were to come with another one that did not: they go back.
     to_return: BTreeSet<Name>,
@@ -168,7 +168,7 @@ pub(crate) struct TakeoverState {
     shares: shares::Shares,
     claims: claims::Claims,
     ended: ended::Ended,
-    /// The log was told that halves are guarded outside the region, since the POPs last changed.
+    /// It was logged that halves are guarded outside the region, since the POPs last changed.
     noticed_abroad: bool,
     inherited: InheritStates,
     /// Halves whose peers have followed, or have not, wait here until the POP returns to its shell.

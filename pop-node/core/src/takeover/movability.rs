@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use pop_sip::sip::Status;
 use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
 
@@ -11,12 +12,16 @@ use crate::call::{Call, Calls, Name, Phase};
 use crate::resources::Resources;
 use crate::view::View;
 
+/// Results of a handover, as another POP reports them.
+const TIMED_OUT: u32 = Status::REQUEST_TIMEOUT.code() as u32;
+const NOT_TRIED: u32 = Status::NOT_FOUND.code() as u32;
+
 /// Whether a carrier would continue a call at a POP's address, according to its trunk. The best comes first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Accepted {
     /// The trunk names the POP.
     Yes,
-    /// The trunk does not say: it is tried.
+    /// The trunk does not specify it, so the move is tried.
     Unknown,
     /// The trunk lists the POPs that are accepted, and this is none of them.
     No,
@@ -86,14 +91,16 @@ impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotAnswered => write!(f, "not answered yet, and only answered calls move"),
-            Self::NoGuardian => write!(f, "no other POP in reach can take over"),
+            Self::NoGuardian => write!(f, "no other reachable POP can take over"),
             Self::NotAccepted(pop) => {
-                write!(f, "the carrier does not accept {pop}, says the trunk (--accepts)")
+                write!(f, "the carrier does not accept {pop}, according to the trunk's --accepts")
             }
-            Self::Pending(pop) | Self::Failed(pop, 408) => {
+            Self::Pending(pop) | Self::Failed(pop, TIMED_OUT) => {
                 write!(f, "the carrier has not followed to {pop}: does it accept that POP?")
             }
-            Self::Failed(pop, 404) => write!(f, "{pop} does not take over: it is busy or stopping"),
+            Self::Failed(pop, NOT_TRIED) => {
+                write!(f, "{pop} does not take over: it is busy or stopping")
+            }
             Self::Failed(pop, status) => {
                 write!(
                     f,

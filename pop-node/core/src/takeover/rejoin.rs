@@ -2,6 +2,7 @@
 //! opens another (`CallRejoin`). So does an heir that took over one half of a call, whose other one stays
 //! where it is.
 
+use pop_sip::sip::Status;
 use proto::call::call_message::Kind;
 use proto::call::{CallBye, CallMoved, CallRejoin};
 use proto::id::{CallId, Epoch, PopId};
@@ -20,7 +21,7 @@ impl Takeover<'_> {
     pub(super) fn rejoin(&mut self, peer: &PopId) {
         let waits = |call: &Call| {
             let half = &call.half;
-            // Only the heir knows where the two halves are, until the other one has heard of it.
+            // Only the heir knows where the two halves are, until the other one has been notified.
             (half.side == Side::Ingress || half.unjoined().is_some())
                 && call.is_orphan()
                 && half.record.peer.as_ref() == Some(peer)
@@ -28,12 +29,12 @@ impl Takeover<'_> {
         let keys: Vec<CallKey> =
             self.calls.iter().filter(|(_, call)| waits(call)).map(|(key, _)| *key).collect();
         for key in keys {
-            self.look_for_other(key, peer);
+            self.open_stream_to_other_half(key, peer);
         }
     }
 
     /// Opens a stream to the other half of a call.
-    pub(super) fn look_for_other(&mut self, key: CallKey, peer: &PopId) {
+    pub(super) fn open_stream_to_other_half(&mut self, key: CallKey, peer: &PopId) {
         let Some(call) = self.calls.get_mut(&key) else { return };
         let link = self.resources.open_stream(key, peer.clone());
         self.resources.send(&link, Kind::Rejoin(rejoin(&call.half, self.resources.config.epoch)));
@@ -79,17 +80,22 @@ impl Takeover<'_> {
                 .is_some_and(|peer| *peer == stream.peer || proof == Some(Proof::Proven))
         };
         let Some((key, call)) = call.filter(|(_, call)| is_it(call)) else {
-            // The call has ended or moved, and the sender has not heard of it.
+            // The call has ended or moved, and the sender does not know yet.
             if self.would_know(name, now) {
                 let reason = "link_lost".to_owned();
-                let bye = CallBye { status: 481, reason, ..CallBye::default() };
+                let bye = CallBye {
+                    status: Status::CALL_DOES_NOT_EXIST.into(),
+                    reason,
+                    ..CallBye::default()
+                };
                 self.resources.send(&link, Kind::Bye(bye));
             }
             self.resources.close_stream(stream);
             return;
         };
-        let asked = matches!(&call.half.link, Some(Link::Remote(own)) if own.peer == stream.peer);
-        if asked && call.is_orphan() && call.half.side == Side::Ingress {
+        let has_own_stream =
+            matches!(&call.half.link, Some(Link::Remote(own)) if own.peer == stream.peer);
+        if has_own_stream && call.is_orphan() && call.half.side == Side::Ingress {
             // Each looks for the other one, as our answer to an heir was lost: ours is the stream that stays.
             self.resources.close_stream(stream);
             return;
@@ -139,13 +145,14 @@ impl Takeover<'_> {
         };
         self.resources.send(&link, Kind::Rejoin(rejoin));
         let reason = EndCause::NotMoved.name().to_owned();
-        let bye = CallBye { status: 503, reason, ..CallBye::default() };
+        let bye =
+            CallBye { status: Status::SERVICE_UNAVAILABLE.into(), reason, ..CallBye::default() };
         self.resources.send(&link, Kind::Bye(bye));
         self.resources.close_link(link);
     }
 }
 
-/// Returns what a half says of itself to the other one.
+/// Returns the state that a half sends to the other one.
 fn rejoin(half: &Half, epoch: Epoch) -> CallRejoin {
     let from = half.record.moved_from.as_ref();
     CallRejoin {

@@ -22,7 +22,7 @@ use super::{Accepted, Takeover};
 use crate::call::{Call, Input, Name, Phase};
 use crate::resources::{CallKey, CallStream, Notice, is_lost};
 
-/// A process that stops looks at what is left at this interval.
+/// A process that stops checks what is left at this interval.
 const ROUND: Duration = Duration::from_millis(20);
 /// Peers get so long to answer BYE, and guardians to confirm that a call is over.
 const ENDING: Duration = Duration::from_secs(5);
@@ -160,8 +160,8 @@ impl Takeover<'_> {
 
     /// As far as is known here, this process runs and will go on running.
     fn stays(&self, pop: &PopId, epoch: Epoch) -> bool {
-        let is_heard = self.resources.view.pop(pop).is_some_and(|known| !known.expired);
-        (is_heard || self.resources.reaches(pop))
+        let has_lease = self.resources.view.pop(pop).is_some_and(|known| !known.expired);
+        (has_lease || self.resources.reaches(pop))
             && !is_lost(&self.resources.view, pop, epoch)
             && !self.guard.is_stopping(pop, epoch)
     }

@@ -19,13 +19,13 @@ const HASH_BYTES: usize = 32;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DiskError {
     /// The file is not a copy of a view, or of another version.
-    #[error("this is not a view of a version we read")]
+    #[error("the file is not a saved view, or its format version is unsupported")]
     Mark,
     /// The copy is torn or damaged.
-    #[error("the view is damaged: its hash differs")]
+    #[error("the view is damaged: its checksum does not match")]
     Hash,
     /// The hash is right, the content is not.
-    #[error("the view does not decode")]
+    #[error("the view cannot be decoded")]
     Content,
 }
 

@@ -9,7 +9,7 @@ use proto::control::{PriceList, PriceListKey, RateTerms};
 use proto::e164::E164;
 use proto::prices::{Amount, Prefix, Rate};
 
-/// The lists of a trunk say this of a number.
+/// The result of looking a number up in a trunk's rate decks.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Quote {
     Priced(CallRate),
@@ -125,9 +125,11 @@ impl Prices {
 fn quote_prefix(tables: &[Arc<Table>], prefix: Prefix, unix_ms: u64) -> Option<Quote> {
     for table in tables.iter().filter(|table| table.list.valid_from_ms <= unix_ms) {
         let mut named = table.rates(prefix);
-        let mut begun = named.clone().filter(|rate| rate.terms.valid_from_ms <= unix_ms).peekable();
-        if begun.peek().is_some() {
-            let valid = begun.filter(|rate| !(1..=unix_ms).contains(&rate.terms.valid_until_ms));
+        let mut effective =
+            named.clone().filter(|rate| rate.terms.valid_from_ms <= unix_ms).peekable();
+        if effective.peek().is_some() {
+            let valid =
+                effective.filter(|rate| !(1..=unix_ms).contains(&rate.terms.valid_until_ms));
             return valid.max_by_key(|rate| rate.terms.valid_from_ms).map(|rate| table.quote(rate));
         }
         if named.next().is_none() && !table.list.partial {

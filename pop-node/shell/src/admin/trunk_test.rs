@@ -82,7 +82,7 @@ fn done(report: &TestReport, clock: &Clock) -> PopAnswer {
         })).collect::<Vec<_>>(),
         "call_id": report.call_id.map(|id| id.to_string()),
         "address": report.flow.map(|flow| flow.remote.to_string()),
-        "status": report.response.as_ref().map(|(status, _)| status),
+        "status": report.response.as_ref().map(|(status, _)| status.code()),
         "answer_ms": report.answered_after.map(|time| time.as_millis()),
         "audio": report.heard.map(|heard| json!({
             "packets": heard.packets,
@@ -113,7 +113,8 @@ fn audio(report: &TestReport) -> Option<String> {
 /// Returns what was found, and what to do about it.
 fn explain(report: &TestReport) -> (String, Option<&'static str>) {
     let peer = report.flow.map(|flow| flow.remote.to_string()).unwrap_or_default();
-    let (status, phrase) = report.response.clone().unwrap_or_default();
+    let (status, phrase) =
+        report.response.clone().map(|(status, phrase)| (status.code(), phrase)).unwrap_or_default();
     let reported = format!("{peer} responded {status} {phrase}");
     let (finding, fix) = match report.verdict() {
         TestVerdict::Works => {

@@ -81,7 +81,7 @@ fn count_leg(trunk: &mut TrunkFacts, leg: &LegHistory, from: Instant, now: Insta
     }
 }
 
-fn describe(seen: symptoms::Seen, now: Instant) -> SymptomFacts {
+fn describe(seen: symptoms::SymptomSummary, now: Instant) -> SymptomFacts {
     let case = |case: &symptoms::Case| Case {
         call: case.call.to_string(),
         seconds_ago: now.since(case.at).as_secs(),

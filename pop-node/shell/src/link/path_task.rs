@@ -168,7 +168,7 @@ impl PathTask {
             }
             if now - self.listened >= sickness::INTERVAL {
                 self.listened = now;
-                self.peer_loss.send_replace(self.hearing.look(self.paths.receptions(now), now));
+                self.peer_loss.send_replace(self.hearing.update(self.paths.receptions(now), now));
             }
             self.execute();
         }

@@ -55,7 +55,7 @@ impl SessionDescription {
 
 #[derive(Default)]
 struct Parser {
-    seen: bool,
+    has_version: bool,
     origin: Option<Origin>,
     name: String,
     connection: Option<Connection>,
@@ -70,11 +70,11 @@ impl Parser {
         };
         let value = String::from_utf8_lossy(value);
         let bad = ParseError::Value { kind: char::from(*kind), line };
-        if !self.seen && *kind != b'v' {
+        if !self.has_version && *kind != b'v' {
             return Err(ParseError::Version);
         }
         match kind {
-            b'v' if value.trim() == "0" => self.seen = true,
+            b'v' if value.trim() == "0" => self.has_version = true,
             b'v' => return Err(ParseError::Version),
             b'o' => self.origin = Some(origin(&value).ok_or(bad)?),
             b's' => self.name = value.into_owned(),
@@ -114,7 +114,7 @@ impl Parser {
     }
 
     fn finish(self) -> Result<SessionDescription, ParseError> {
-        if !self.seen {
+        if !self.has_version {
             return Err(ParseError::Empty);
         }
         Ok(SessionDescription {

@@ -1,4 +1,4 @@
-//! What peers are told in place of the addresses that we listen on, as behind 1:1 NAT.
+//! The addresses advertised to peers in place of those that we listen on, as behind 1:1 NAT.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

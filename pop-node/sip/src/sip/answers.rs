@@ -1,6 +1,6 @@
 //! Responses that depend on nothing but their request.
 
-use super::{HeaderName, Method, Request, Response};
+use super::{HeaderName, Method, Request, Response, Status};
 
 /// We take these methods (RFC 3261 §20.5).
 pub const ALLOW: &str = "INVITE, ACK, CANCEL, BYE, OPTIONS, UPDATE, INFO, PRACK";
@@ -15,18 +15,18 @@ pub const SUPPORTED: &str = "timer, 100rel";
 const RETRY_AFTER_S: u32 = 5;
 
 /// Returns a bare response. A 405 names what is allowed (RFC 3261 §21.4.6).
-pub fn plain(request: &Request, status: u16) -> Response {
+pub fn plain(request: &Request, status: Status) -> Response {
     let response = Response::to_request(request, status);
     match status {
-        405 => response.with_header(HeaderName::Allow, ALLOW),
-        415 => response.with_header(HeaderName::Accept, ACCEPT),
+        Status::METHOD_NOT_ALLOWED => response.with_header(HeaderName::Allow, ALLOW),
+        Status::UNSUPPORTED_MEDIA_TYPE => response.with_header(HeaderName::Accept, ACCEPT),
         _ => response,
     }
 }
 
 /// Returns 200 to OPTIONS (RFC 3261 §11.2).
 fn capabilities(request: &Request) -> Response {
-    Response::to_request(request, 200)
+    Response::to_request(request, Status::OK)
         .with_header(HeaderName::Allow, ALLOW)
         .with_header(HeaderName::Accept, ACCEPT)
         .with_header(HeaderName::Supported, SUPPORTED)
@@ -37,15 +37,15 @@ pub fn other_request(request: &Request) -> Response {
     match &request.method {
         Method::Options => capabilities(request),
         // It matches no reliable response of ours (RFC 3262 §3).
-        Method::Prack => plain(request, 481),
-        Method::Other(_) => plain(request, 501),
-        _ => plain(request, 405),
+        Method::Prack => plain(request, Status::CALL_DOES_NOT_EXIST),
+        Method::Other(_) => plain(request, Status::NOT_IMPLEMENTED),
+        _ => plain(request, Status::METHOD_NOT_ALLOWED),
     }
 }
 
 /// Returns a 503 that says when to come again.
 pub fn busy(request: &Request) -> Response {
-    let mut response = plain(request, 503);
+    let mut response = plain(request, Status::SERVICE_UNAVAILABLE);
     response.headers.push(HeaderName::RetryAfter, RETRY_AFTER_S);
     response
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use super::header::HeaderName;
 use super::message::{Method, Request, Response};
+use super::status::Status;
 use super::text::Text;
 use super::uri::Uri;
 use super::value::{CSeq, NameAddr};
@@ -205,13 +206,13 @@ impl Dialog {
 
     /// Returns our response to `request` within, or making, this dialog: with our tag, and from 101 to 2xx
     /// with Contact, and Record-Route if it makes the dialog (RFC 3261 §12.1.1).
-    pub fn respond(&self, request: &Request, status: u16) -> Response {
+    pub fn respond(&self, request: &Request, status: Status) -> Response {
         let mut response = Response::to_request(request, status);
-        if status == 100 {
+        if status == Status::TRYING {
             return response;
         }
         response = response.with_to_tag(&self.local.tag().unwrap_or_default());
-        if status < 300 && is_target_refresh(&request.method) {
+        if !status.is_failure() && is_target_refresh(&request.method) {
             if !request.is_in_dialog() {
                 response.headers.copy(&HeaderName::RecordRoute, &request.headers);
             }

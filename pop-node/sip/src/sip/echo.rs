@@ -17,12 +17,12 @@ pub struct Echo {
     pub at: Instant,
     /// The request left on this flow.
     pub flow: Flow,
-    /// We call ourselves so in Via and Contact.
-    pub told: Text,
+    /// The host that we put in Via and Contact.
+    pub advertised_host: Text,
     /// The Via came back with this address instead.
     pub changed: Option<SocketAddr>,
     /// The peer got the request from here (RFC 3261 §18.2.1).
-    pub seen: Option<IpAddr>,
+    pub received: Option<IpAddr>,
 }
 
 #[derive(Debug, Default)]
@@ -37,11 +37,11 @@ impl Echoes {
         }
         let port = via.port.unwrap_or(flow.transport.default_port());
         let returned = parse_ip(&via.host).map(|ip| SocketAddr::new(ip, port));
-        let told = advertised.uri(None, &flow).host;
-        let ours = parse_ip(&told).map(|ip| SocketAddr::new(ip, flow.local.port()));
+        let advertised_host = advertised.uri(None, &flow).host;
+        let ours = parse_ip(&advertised_host).map(|ip| SocketAddr::new(ip, flow.local.port()));
         let changed = returned.filter(|_| returned != ours);
-        let seen = via.params.get("received").and_then(parse_ip).map(|ip| ip.to_canonical());
-        self.0.insert(flow.trunk, Echo { at: now, flow, told, changed, seen });
+        let received = via.params.get("received").and_then(parse_ip).map(|ip| ip.to_canonical());
+        self.0.insert(flow.trunk, Echo { at: now, flow, advertised_host, changed, received });
     }
 
     pub fn all(&self) -> impl Iterator<Item = &Echo> {

@@ -7,6 +7,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::header::{HeaderName, Headers};
 use super::lex;
 use super::parse::Malformed;
+use super::status::Status;
 use super::text::Text;
 use super::uri::Uri;
 use super::value::CSeq;
@@ -37,33 +38,33 @@ macro_rules! methods {
 }
 
 methods! {
-    /// RFC 3261 §13 defines it.
+    /// RFC 3261 §13.
     Ack = "ACK";
-    /// RFC 3261 §15 defines it.
+    /// RFC 3261 §15.
     Bye = "BYE";
-    /// RFC 3261 §9 defines it.
+    /// RFC 3261 §9.
     Cancel = "CANCEL";
-    /// RFC 6086 defines it.
+    /// RFC 6086.
     Info = "INFO";
-    /// RFC 3261 §13 defines it.
+    /// RFC 3261 §13.
     Invite = "INVITE";
-    /// RFC 3428 defines it.
+    /// RFC 3428.
     Message = "MESSAGE";
-    /// RFC 6665 defines it.
+    /// RFC 6665.
     Notify = "NOTIFY";
-    /// RFC 3261 §11 defines it.
+    /// RFC 3261 §11.
     Options = "OPTIONS";
-    /// RFC 3262 defines it.
+    /// RFC 3262.
     Prack = "PRACK";
-    /// RFC 3903 defines it.
+    /// RFC 3903.
     Publish = "PUBLISH";
-    /// RFC 3515 defines it.
+    /// RFC 3515.
     Refer = "REFER";
-    /// RFC 3261 §10 defines it.
+    /// RFC 3261 §10.
     Register = "REGISTER";
-    /// RFC 6665 defines it.
+    /// RFC 6665.
     Subscribe = "SUBSCRIBE";
-    /// RFC 3311 defines it.
+    /// RFC 3311.
     Update = "UPDATE";
 }
 
@@ -152,8 +153,7 @@ impl Request {
 /// `Debug` shows no numbers and no body.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Response {
-    /// The code is between 100 and 699.
-    pub status: u16,
+    pub status: Status,
     /// The phrase may hold any bytes.
     pub reason: Bytes,
     /// Content-Length is derived from the body when writing.
@@ -163,14 +163,14 @@ pub struct Response {
 
 impl Response {
     /// Returns a response with nothing but a status line and the standard reason phrase.
-    pub const fn new(status: u16) -> Self {
-        let reason = Bytes::from_static(reason_phrase(status).as_bytes());
+    pub const fn new(status: Status) -> Self {
+        let reason = Bytes::from_static(status.reason_phrase().as_bytes());
         Self { status, reason, headers: Headers::new(), body: Bytes::new() }
     }
 
     /// Returns the response to `request`: Via, From, To, Call-ID, CSeq and Timestamp of a 100 are copied
     /// (RFC 3261 §8.2.6). To gets no tag: see [`Response::with_to_tag`].
-    pub fn to_request(request: &Request, status: u16) -> Self {
+    pub fn to_request(request: &Request, status: Status) -> Self {
         let mut response = Self::new(status);
         let from = &request.headers;
         let to = &mut response.headers;
@@ -183,7 +183,7 @@ impl Response {
         ] {
             to.copy(&name, from);
         }
-        if status == 100 {
+        if status == Status::TRYING {
             to.copy(&HeaderName::Timestamp, from);
         }
         response
@@ -218,15 +218,15 @@ impl Response {
     }
 
     pub const fn is_provisional(&self) -> bool {
-        self.status < 200
+        self.status.is_provisional()
     }
 
     pub const fn is_success(&self) -> bool {
-        self.status >= 200 && self.status < 300
+        self.status.is_success()
     }
 
     pub const fn is_final(&self) -> bool {
-        self.status >= 200
+        self.status.is_final()
     }
 
     /// Returns the method of the request it answers, from CSeq.
@@ -236,7 +236,7 @@ impl Response {
 
     pub fn serialize(&self) -> Bytes {
         let mut out = BytesMut::with_capacity(512 + self.body.len());
-        out.put_slice(format!("SIP/2.0 {:03} ", self.status).as_bytes());
+        out.put_slice(format!("SIP/2.0 {} ", self.status).as_bytes());
         out.extend(self.reason.iter().filter(|byte| !matches!(byte, b'\r' | b'\n')));
         out.put_slice(b"\r\n");
         write_rest(&mut out, &self.headers, &self.body);
@@ -288,77 +288,4 @@ fn debug_rest(f: &mut fmt::Formatter<'_>, headers: &Headers, body: &Bytes) -> fm
         write!(f, " (no CSeq")?;
     }
     write!(f, ", {} headers, {} B body)", headers.len(), body.len())
-}
-
-/// Returns the standard reason phrase (RFC 3261 §21 and later).
-pub const fn reason_phrase(status: u16) -> &'static str {
-    match status {
-        100 => "Trying",
-        180 => "Ringing",
-        181 => "Call Is Being Forwarded",
-        182 => "Queued",
-        183 => "Session Progress",
-        199 => "Early Dialog Terminated",
-        200 => "OK",
-        202 => "Accepted",
-        300 => "Multiple Choices",
-        301 => "Moved Permanently",
-        302 => "Moved Temporarily",
-        305 => "Use Proxy",
-        380 => "Alternative Service",
-        400 => "Bad Request",
-        401 => "Unauthorized",
-        403 => "Forbidden",
-        404 => "Not Found",
-        405 => "Method Not Allowed",
-        406 => "Not Acceptable",
-        407 => "Proxy Authentication Required",
-        408 => "Request Timeout",
-        410 => "Gone",
-        413 => "Request Entity Too Large",
-        414 => "Request-URI Too Long",
-        415 => "Unsupported Media Type",
-        416 => "Unsupported URI Scheme",
-        420 => "Bad Extension",
-        421 => "Extension Required",
-        422 => "Session Interval Too Small",
-        469 => "Bad Info Package",
-        423 => "Interval Too Brief",
-        480 => "Temporarily Unavailable",
-        481 => "Call/Transaction Does Not Exist",
-        482 => "Loop Detected",
-        483 => "Too Many Hops",
-        484 => "Address Incomplete",
-        485 => "Ambiguous",
-        486 => "Busy Here",
-        487 => "Request Terminated",
-        488 => "Not Acceptable Here",
-        489 => "Bad Event",
-        491 => "Request Pending",
-        493 => "Undecipherable",
-        500 => "Server Internal Error",
-        501 => "Not Implemented",
-        502 => "Bad Gateway",
-        503 => "Service Unavailable",
-        504 => "Server Time-out",
-        505 => "Version Not Supported",
-        513 => "Message Too Large",
-        600 => "Busy Everywhere",
-        603 => "Decline",
-        604 => "Does Not Exist Anywhere",
-        606 => "Not Acceptable",
-        _ => class_phrase(status),
-    }
-}
-
-/// Codes without a phrase of their own get that of their class.
-const fn class_phrase(status: u16) -> &'static str {
-    match status / 100 {
-        1 => "Progress",
-        2 => "OK",
-        3 => "Redirection",
-        4 => "Request Failure",
-        5 => "Server Failure",
-        _ => "Global Failure",
-    }
 }

@@ -1,7 +1,7 @@
 //! Peers behind NAT: their Contact names an address that only their own network reaches.
 //!
 //! Requests in such a dialog go to where the peer's messages come from. Two other kinds of peers also
-//! name an address that they do not send from, and must be believed: those behind a proxy that left the
+//! name an address that they do not send from, and must be trusted: those behind a proxy that left the
 //! dialog, and those that send from ports where they do not listen.
 
 use std::net::{IpAddr, SocketAddr};
@@ -26,7 +26,7 @@ impl Dialog {
     }
 
     /// Learns where the peer is that answered our INVITE to `dialled`. A response shows no proxies, so a
-    /// public Contact is believed.
+    /// public Contact is trusted.
     pub fn locate_callee(&mut self, dialled: SocketAddr, nat: Nat) {
         let named = self.remote_target.socket_addr();
         let is_hidden = named.is_some_and(|named| named != dialled && !is_public(named.ip()));

@@ -10,7 +10,8 @@ use bytes::Bytes;
 use super::flow::Transport;
 use super::header::{HeaderName, Headers, parse_contact};
 use super::lex;
-use super::message::{Message, Method, Request, Response, reason_phrase};
+use super::message::{Message, Method, Request, Response};
+use super::status::Status;
 use super::text::Text;
 use super::uri::Uri;
 use super::value::{CSeq, NameAddr, Via};
@@ -89,12 +90,12 @@ pub enum Malformed {
 
 impl Malformed {
     /// Returns the status of the answer to a request with this fault.
-    pub const fn status(self) -> u16 {
+    pub const fn status(self) -> Status {
         match self {
-            Self::BodyTooLarge => 413,
-            Self::TooLarge => 513,
-            Self::Version => 505,
-            _ => 400,
+            Self::BodyTooLarge => Status::REQUEST_ENTITY_TOO_LARGE,
+            Self::TooLarge => Status::MESSAGE_TOO_LARGE,
+            Self::Version => Status::VERSION_NOT_SUPPORTED,
+            _ => Status::BAD_REQUEST,
         }
     }
 }
@@ -306,9 +307,9 @@ fn response(
     let (version, rest) = lex::split_once(line, b' ').ok_or(Malformed::StartLine)?;
     check_version(version)?;
     let (status, reason) = lex::split_once(rest, b' ').unwrap_or((rest, &[]));
-    let status: u16 = lex::number(status).ok_or(Malformed::StartLine)?;
+    let status = lex::number(status).and_then(Status::new).ok_or(Malformed::StartLine)?;
     // A lone CR would end the line for a laxer parser behind us.
-    if !(100..=699).contains(&status) || reason.contains(&b'\r') {
+    if reason.contains(&b'\r') {
         return Err(Malformed::StartLine);
     }
     if let Some(fault) = section.fault {
@@ -384,8 +385,8 @@ fn answer(line: &[u8], headers: &Headers, malformed: Malformed) -> Option<Box<Re
     }
     let status = malformed.status();
     let mut response = Response::new(status);
-    if status == 400 {
-        response.reason = Bytes::from(format!("{} ({malformed})", reason_phrase(status)));
+    if status == Status::BAD_REQUEST {
+        response.reason = Bytes::from(format!("{} ({malformed})", status.reason_phrase()));
     }
     for name in
         [HeaderName::Via, HeaderName::From, HeaderName::To, HeaderName::CallId, HeaderName::CSeq]

@@ -11,7 +11,7 @@ use super::{Flow, Via, lex};
 
 /// The To tag of a refusal begins so, by which its ACK is known.
 const TAG: &str = "shed-";
-/// Callers are told to stay away for one to so many seconds, so that they do not all return at once.
+/// Retry-After is from one to this many seconds, so that callers do not all return at once.
 const RETRY_AFTER_MAX_S: u64 = 5;
 
 #[derive(Default)]
@@ -167,7 +167,7 @@ mod tests {
             panic!("{bytes:?}")
         };
         let headers = &response.headers;
-        assert_eq!((response.status, flow.remote.port()), (503, 5070));
+        assert_eq!((response.status.code(), flow.remote.port()), (503, 5070));
         assert_eq!(headers.get_all(&HeaderName::Via).count(), 3);
         assert!(headers.via().unwrap().to_string().contains("received=127.0.0.2"));
         assert!(headers.to_tag().is_some() && headers.get(&HeaderName::RetryAfter).is_some());

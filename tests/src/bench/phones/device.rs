@@ -15,7 +15,7 @@ use chaos::endpoint::register::{refresh_after, register};
 use pop_sip::sip::digest::{self, Credentials};
 use pop_sip::sip::framing::Stream;
 use pop_sip::sip::{
-    CSeq, HeaderName, Message, Method, NameAddr, Request, Response, Transport, Uri, parse,
+    CSeq, HeaderName, Message, Method, NameAddr, Request, Response, Status, Transport, Uri, parse,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream, UdpSocket};
@@ -229,7 +229,8 @@ impl Flow<'_> {
             let maddr = via.params.get("maddr").filter(|_| self.phone.kind == Kind::HonoursMaddr);
             let maddr = maddr.and_then(|host| host.parse().ok());
             let to = maddr.map_or(source, |ip| SocketAddr::new(ip, via.port.unwrap_or(5060)));
-            let status = if request.method == Method::Invite { 603 } else { 200 };
+            let status =
+                if request.method == Method::Invite { Status::DECLINE } else { Status::OK };
             self.send(
                 &Response::to_request(&request, status).with_to_tag(&"1".into()).serialize(),
                 to,

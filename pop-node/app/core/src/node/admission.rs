@@ -2,6 +2,7 @@
 //! tries another node.
 
 use pop_core::pop::CallStream;
+use pop_sip::sip::Status as SipStatus;
 use prost::Message as _;
 use proto::call::call_message::Kind;
 use proto::call::{CallReject, CallSetup};
@@ -24,9 +25,16 @@ impl Node {
             }
             Err(reason) => {
                 self.shared.count_refusal(reason);
-                let status = if reason == NO_CODEC { 488 } else { 503 };
-                let reject =
-                    CallReject { status, reason: reason.to_owned(), ..CallReject::default() };
+                let status = if reason == NO_CODEC {
+                    SipStatus::NOT_ACCEPTABLE_HERE
+                } else {
+                    SipStatus::SERVICE_UNAVAILABLE
+                };
+                let reject = CallReject {
+                    status: status.into(),
+                    reason: reason.to_owned(),
+                    ..CallReject::default()
+                };
                 self.shared.send(&stream, Kind::Reject(reject));
                 self.shared.close(stream);
             }

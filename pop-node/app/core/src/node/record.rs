@@ -1,5 +1,6 @@
 //! A call and its recordings as the calls API shows them.
 
+use pop_sip::sip::Status as SipStatus;
 use proto::id::CallId;
 use proto::recording::RecordingId;
 use serde_json::{Value, json};
@@ -21,11 +22,13 @@ pub(super) enum Status {
 
 impl Status {
     /// Returns the status of a call that was refused with this SIP status.
-    pub(super) const fn of_refusal(status: u32) -> Self {
-        match status {
-            486 | 600 | 603 => Self::Busy,
-            408 | 480 => Self::NoAnswer,
-            487 => Self::Canceled,
+    pub(super) fn of_refusal(status: u32) -> Self {
+        match SipStatus::from_u32(status) {
+            Some(SipStatus::BUSY_HERE | SipStatus::BUSY_EVERYWHERE | SipStatus::DECLINE) => {
+                Self::Busy
+            }
+            Some(SipStatus::REQUEST_TIMEOUT | SipStatus::TEMPORARILY_UNAVAILABLE) => Self::NoAnswer,
+            Some(SipStatus::REQUEST_TERMINATED) => Self::Canceled,
             _ => Self::Failed,
         }
     }

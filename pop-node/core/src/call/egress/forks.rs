@@ -9,7 +9,7 @@ use bytes::Bytes;
 use pop_media::media::Direction;
 use pop_sip::sip::answers::plain;
 use pop_sip::sip::digest::RETRIES_MAX;
-use pop_sip::sip::{ClientTx, Dialog, HeaderName, Method, RAck, Request, Response, Text};
+use pop_sip::sip::{ClientTx, Dialog, HeaderName, Method, RAck, Request, Response, Status, Text};
 
 use crate::call::early::{self, Exchanged};
 use crate::call::leg::{NegotiatedMedia, Negotiation, SDP};
@@ -178,23 +178,23 @@ impl Forks {
     ) -> Response {
         match request.method {
             Method::Update => {}
-            Method::Invite => return plain(request, 491),
+            Method::Invite => return plain(request, Status::REQUEST_PENDING),
             _ => return early::answer_other(request),
         }
         let Some(fork) = self.forks.get_mut(&request.headers.from_tag().unwrap_or_default()) else {
             // Its 18x or 2xx may have been lost; 481 would make it end the call.
-            return plain(request, 491);
+            return plain(request, Status::REQUEST_PENDING);
         };
         if fork.dialog.accept_request(request).is_err() {
-            return plain(request, 500);
+            return plain(request, Status::SERVER_INTERNAL_ERROR);
         }
-        let mut response = fork.dialog.respond(request, 200);
+        let mut response = fork.dialog.respond(request, Status::OK);
         if request.body.is_empty() {
             return response;
         }
         if fork.answer.is_none() {
             // Our own offer is still open (RFC 3311 §5.2).
-            return plain(request, 491);
+            return plain(request, Status::REQUEST_PENDING);
         }
         let offered =
             self.offered.get_or_insert_with(|| Box::new(turn.half.leg.media.save_negotiation()));

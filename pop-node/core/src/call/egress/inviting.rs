@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use pop_sip::sip::answers::ALLOW;
 use pop_sip::sip::digest::RETRIES_MAX;
+use pop_sip::sip::{Status, StatusClass};
 
 use super::forks::Forks;
 use super::servers::Failure;
@@ -47,7 +48,7 @@ impl Inviting {
             return Preparing::again(wanted, host, addresses, turn.resources, turn.now);
         }
         let Some((tx, request)) = attempt(&wanted, &host, &mut addresses, turn) else {
-            return reject(EndCause::Unreachable, 503, turn);
+            return reject(EndCause::Unreachable, Status::SERVICE_UNAVAILABLE, turn);
         };
         State::Inviting(Box::new(Self { host, addresses, ..Self::new(wanted, tx, request, turn) }))
     }
@@ -84,43 +85,45 @@ impl Inviting {
         servers::observe(self.tx, &input, &mut self.wait, turn);
         match input {
             Input::Sip(SipInput::Response { tx, response }) if tx == self.tx => {
-                match response.status {
-                    ..200 => {
+                match response.status.class() {
+                    StatusClass::Provisional => {
                         self.provisional(&response, turn);
                         State::Inviting(self)
                     }
-                    200..=299 => self.handle_answer(&response, turn),
+                    StatusClass::Success => self.handle_answer(&response, turn),
                     _ => self.handle_refusal(&response, turn),
                 }
             }
-            Input::Sip(SipInput::Response { tx, response })
-                if matches!(response.status, 401 | 407) =>
-            {
+            Input::Sip(SipInput::Response { tx, response }) if response.status.is_challenge() => {
                 self.forks.answer_challenge(tx, &response, turn);
                 State::Inviting(self)
             }
             Input::Sip(SipInput::Failed { tx, reason }) if tx == self.tx => {
                 // The statuses are those of RFC 3261 §8.1.3.1.
-                let status = if reason == FailReason::Timeout { 408 } else { 503 };
+                let status = if reason == FailReason::Timeout {
+                    Status::REQUEST_TIMEOUT
+                } else {
+                    Status::SERVICE_UNAVAILABLE
+                };
                 self.next_address(Failure::Unreachable(status), turn)
             }
             Input::Timeout if self.deadline() <= turn.now => {
                 turn.abandon(self.tx);
                 if self.wait.has_response() {
-                    return reject(EndCause::RingTimeout, 480, turn);
+                    return reject(EndCause::RingTimeout, Status::TEMPORARILY_UNAVAILABLE, turn);
                 }
-                self.next_address(Failure::Unreachable(408), turn)
+                self.next_address(Failure::Unreachable(Status::REQUEST_TIMEOUT), turn)
             }
             Input::Shutdown => {
                 turn.abandon(self.tx);
-                reject(EndCause::Shutdown, 503, turn)
+                reject(EndCause::Shutdown, Status::SERVICE_UNAVAILABLE, turn)
             }
             // The callee may not say BYE before the answer, but its answer may have been lost on
             // the way to us: both are over then (RFC 5407 §3.1).
             Input::Sip(SipInput::Request { tx, request, .. }) if request.method == Method::Bye => {
-                turn.respond(tx, plain(&request, 200));
+                turn.respond(tx, plain(&request, Status::OK));
                 turn.abandon(self.tx);
-                reject(EndCause::CalleeHungUp, 480, turn)
+                reject(EndCause::CalleeHungUp, Status::TEMPORARILY_UNAVAILABLE, turn)
             }
             Input::Sip(SipInput::Request { tx, request, .. }) => {
                 let response = self.respond(&request, turn);
@@ -141,21 +144,21 @@ impl Inviting {
     }
 
     fn provisional(&mut self, response: &Response, turn: &mut Turn<'_>) {
-        if response.status == 100
+        if response.status == Status::TRYING
             || !self.forks.acknowledge(&self.request, response, turn)
-            || response.status == 199
+            || response.status == Status::EARLY_DIALOG_TERMINATED
         {
             return;
         }
         turn.half.record.ringing.get_or_insert(turn.now);
         // RFC 3261 §8.1.3.2: an unknown one counts as 183.
         let status =
-            if matches!(response.status, 180..=182) { response.status.into() } else { 183 };
+            if response.status.is_alerting() { response.status } else { Status::SESSION_PROGRESS };
         let media = self.forks.follow(response, turn).map(|agreed| self.join(agreed, turn));
-        turn.send_far(Kind::Progress(CallProgress { status, media, invited: None }));
+        turn.send_far(Kind::Progress(CallProgress { status: status.into(), media, invited: None }));
     }
 
-    /// Returns the response to a request in an early dialog. The other half hears of a new offer if more than
+    /// Returns the response to a request in an early dialog. The other half is sent a new offer if more than
     /// the address changes.
     fn respond(&mut self, request: &Request, turn: &mut Turn<'_>) -> Response {
         let before = turn.half.leg.media.agreed;
@@ -163,7 +166,7 @@ impl Inviting {
         if let Some(agreed) = turn.half.leg.media.agreed.filter(|agreed| before != Some(*agreed)) {
             let media = Some(self.join(agreed, turn));
             turn.send_far(Kind::Progress(CallProgress {
-                status: 183,
+                status: Status::SESSION_PROGRESS.into(),
                 media,
                 ..CallProgress::default()
             }));
@@ -171,7 +174,7 @@ impl Inviting {
         response
     }
 
-    /// Joins our leg with the other half and says what it needs to know.
+    /// Joins our leg with the other half and returns the media parameters for it.
     fn join(&self, agreed: NegotiatedMedia, turn: &mut Turn<'_>) -> Media {
         let far = FarMedia::with(&self.wanted.media, agreed.codec);
         turn.connect(far);
@@ -183,7 +186,7 @@ impl Inviting {
         turn.resources.index.remove(&Handle::Client(self.tx));
         let Ok(mut dialog) = Dialog::uac(&self.request, response) else {
             stray_answer(self.tx, response, turn.resources, turn.now);
-            return reject(EndCause::Rejected, 502, turn);
+            return reject(EndCause::Rejected, Status::BAD_GATEWAY, turn);
         };
         dialog.locate_callee(turn.half.leg.sip.flow.remote, turn.half.leg.sip.options.nat());
         // A large INVITE may have gone by TCP. The dialog stays there if the callee asks for that.
@@ -198,13 +201,13 @@ impl Inviting {
         self.forks.continue_cseq(&mut dialog);
         let Some(agreed) = self.forks.follow(response, turn) else {
             turn.note_mismatch(&self.request, response);
-            let reason = pop_sip::sip::reason_phrase(488).to_owned();
+            let reason = Status::NOT_ACCEPTABLE_HERE.reason_phrase().to_owned();
             turn.send_final(Kind::Reject(CallReject {
-                status: 488,
+                status: Status::NOT_ACCEPTABLE_HERE.into(),
                 reason,
                 ..CallReject::default()
             }));
-            turn.finish(EndCause::NoMedia, 488);
+            turn.finish(EndCause::NoMedia, Status::NOT_ACCEPTABLE_HERE);
             return crate::call::ending::end(dialog, None, None, turn);
         };
         turn.half.record.answered = Some(turn.now);
@@ -225,7 +228,7 @@ impl Inviting {
     fn handle_refusal(mut self: Box<Self>, response: &Response, turn: &mut Turn<'_>) -> State {
         turn.resources.index.remove(&Handle::Client(self.tx));
         self.forks.end();
-        if matches!(response.status, 401 | 407)
+        if response.status.is_challenge()
             && self.challenges < RETRIES_MAX
             && let Some(again) = turn.authorize(&self.request, response)
             && let Some(tx) = send(&again, turn)
@@ -235,7 +238,7 @@ impl Inviting {
             self.request = again;
             return State::Inviting(self);
         }
-        if response.status == 422
+        if response.status == Status::SESSION_INTERVAL_TOO_SMALL
             && let Some(timer) = self.timer.raised(&response.headers)
             && let Some(again) = self.with_timer(timer, turn)
             && let Some(tx) = send(&again, turn)
@@ -253,7 +256,8 @@ impl Inviting {
                 return State::Inviting(self);
             }
         }
-        if matches!(response.status, 488 | 606) {
+        if matches!(response.status, Status::NOT_ACCEPTABLE_HERE | Status::NOT_ACCEPTABLE_ANYWHERE)
+        {
             turn.note_mismatch(&self.request, response);
         }
         let mut refusal = servers::refusal(response);

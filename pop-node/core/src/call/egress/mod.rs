@@ -21,7 +21,7 @@ use pop_sip::sdp::offer_answer::Description;
 use pop_sip::sip::answers::plain;
 use pop_sip::sip::{
     CSeq, ClientTx, Dialog, FailReason, Flow, HeaderName, Method, NameAddr, Request, Response,
-    Text, Transport, Uri,
+    Status, Text, Transport, Uri,
 };
 use proto::call::call_message::Kind;
 use proto::call::{CallAnswer, CallProgress, CallReject, CallSetup, Media};
@@ -106,7 +106,7 @@ pub(super) fn begin(
 ) -> Option<(Half, State)> {
     let Begin { key, back, leg, peer_leg, call_id, setup } = begin;
     if servers::is_passed_over(&setup, resources, now) {
-        resources.reject(back, 503, super::failover::TRUNK_DOWN);
+        resources.reject(back, Status::SERVICE_UNAVAILABLE, super::failover::TRUNK_DOWN);
         return None;
     }
     let program = Program::of_placed_call(&setup, &back, resources, now);
@@ -137,12 +137,15 @@ pub(super) fn begin(
     let Some(mut leg) = Leg::open(key, opening, resources, now) else {
         resources.caps.release(key.0, now);
         resources.counters.refuse(Refusal::NoPort);
-        resources.reject(back, 503, Refusal::NoPort.name());
+        resources.reject(back, Status::SERVICE_UNAVAILABLE, Refusal::NoPort.name());
         return None;
     };
     leg.media.note_far(&wanted.media);
     // The other POP has the call: its timer for a dead candidate stops, ours run now.
-    resources.send(&back, Kind::Progress(CallProgress { status: 100, media: None, invited: None }));
+    resources.send(
+        &back,
+        Kind::Progress(CallProgress { status: Status::TRYING.into(), media: None, invited: None }),
+    );
     let peer = back.peer().cloned();
     let record = Record {
         from: wanted.from.clone(),
@@ -178,14 +181,14 @@ fn check(
     setup: CallSetup,
     resources: &mut Resources,
     now: Instant,
-) -> Result<(ValidatedSetup, control::Trunk), (u16, Refusal)> {
+) -> Result<(ValidatedSetup, control::Trunk), (Status, Refusal)> {
     if let Some(refusal) = resources.closed() {
-        return Err((503, refusal));
+        return Err((Status::SERVICE_UNAVAILABLE, refusal));
     }
     if let Link::Remote(stream) = back {
         // A POP that is not in the view is none of the mesh, or not yet.
         if is_lost(&resources.view, &stream.peer, Epoch(setup.epoch)) {
-            return Err((503, Refusal::StaleEpoch));
+            return Err((Status::SERVICE_UNAVAILABLE, Refusal::StaleEpoch));
         }
     }
     let is_allowed = match back {
@@ -193,32 +196,33 @@ fn check(
         Link::Local(_) => true,
     };
     let charge = super::cap_check::read(&setup, &resources.view);
-    let mut wanted = ValidatedSetup::of(setup).ok_or((500, Refusal::BadPeerMessage))?;
+    let mut wanted = ValidatedSetup::of(setup)
+        .ok_or((Status::SERVER_INTERNAL_ERROR, Refusal::BadPeerMessage))?;
     let is_emergency = crate::caller::emergency::is_emergency(&wanted.caller, &wanted.to);
     if back.peer().is_some()
         && (resources.is_overloaded(Demand { is_emergency, is_transcoded: false })
             || !(is_emergency || resources.pace.take_in_advance(now)))
     {
-        return Err((503, Refusal::Overload));
+        return Err((Status::SERVICE_UNAVAILABLE, Refusal::Overload));
     }
     let is_here = |trunk: &&control::Trunk| {
         phone::is_callable(trunk)
             && trunk.pop_ids.iter().any(|pop| pop == resources.config.id.as_str())
     };
     let trunk = resources.view.trunk(&wanted.trunk).filter(is_here);
-    // The other POP's view may be ahead of ours: it should try another way.
-    let trunk = trunk.cloned().ok_or((503, Refusal::NoRoute))?;
+    // The other POP's view may be ahead of ours: it should try another candidate.
+    let trunk = trunk.cloned().ok_or((Status::SERVICE_UNAVAILABLE, Refusal::NoRoute))?;
     if !is_allowed {
-        return Err((503, Refusal::NotAllowed));
+        return Err((Status::SERVICE_UNAVAILABLE, Refusal::NotAllowed));
     }
     if resources.is_full(&wanted.trunk) {
-        return Err((503, Refusal::TrunkFull));
+        return Err((Status::SERVICE_UNAVAILABLE, Refusal::TrunkFull));
     }
     if phone::is_phone(&trunk) && phones::first_host(&wanted.trunk, resources).is_none() {
-        return Err((480, Refusal::NotRegistered));
+        return Err((Status::TEMPORARILY_UNAVAILABLE, Refusal::NotRegistered));
     }
     if media::preferred(&wanted.codecs, &media::trunk_codecs(&trunk)).is_empty() {
-        return Err((488, Refusal::BadOffer));
+        return Err((Status::NOT_ACCEPTABLE_HERE, Refusal::BadOffer));
     }
     // This comes last, because it counts the call.
     if !is_emergency {
@@ -253,11 +257,11 @@ fn call_out(mut wanted: ValidatedSetup, host: String, port: u16, turn: &mut Turn
 }
 
 /// Ends the half with a verdict for the other one.
-fn reject(cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
+fn reject(cause: EndCause, status: Status, turn: &mut Turn<'_>) -> State {
     let reason = match cause {
         EndCause::Overload | EndCause::Unreachable | EndCause::Unresolved => cause.name(),
         EndCause::Shutdown => Refusal::ShuttingDown.name(),
-        _ => pop_sip::sip::reason_phrase(status),
+        _ => status.reason_phrase(),
     };
     let reason = reason.to_owned();
     let reject = CallReject { status: u32::from(status), reason, ..CallReject::default() };
@@ -269,7 +273,7 @@ fn reject(cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
 /// The other half gave up or is gone.
 fn give_up(cause: EndCause, turn: &mut Turn<'_>) -> State {
     turn.drop_link();
-    turn.finish(cause, 487);
+    turn.finish(cause, Status::REQUEST_TERMINATED);
     State::Over
 }
 
@@ -328,13 +332,15 @@ impl Preparing {
             }
             Input::Media(MediaInput::PortTaken) => {
                 turn.resources.counters.refuse(Refusal::NoPort);
-                reject(EndCause::Overload, 503, turn)
+                reject(EndCause::Overload, Status::SERVICE_UNAVAILABLE, turn)
             }
-            Input::Shutdown => reject(EndCause::Shutdown, 503, turn),
-            Input::Timeout if self.deadline <= turn.now => reject(EndCause::Overload, 503, turn),
+            Input::Shutdown => reject(EndCause::Shutdown, Status::SERVICE_UNAVAILABLE, turn),
+            Input::Timeout if self.deadline <= turn.now => {
+                reject(EndCause::Overload, Status::SERVICE_UNAVAILABLE, turn)
+            }
             // It comes from a server that was given up.
             Input::Sip(SipInput::Request { tx, request, .. }) => {
-                turn.respond(tx, plain(&request, 481));
+                turn.respond(tx, plain(&request, Status::CALL_DOES_NOT_EXIST));
                 State::Opening(self)
             }
             _ => State::Opening(self),
@@ -363,9 +369,13 @@ impl Resolving {
                 let addresses = servers::choose(addresses, turn);
                 Inviting::start(self.wanted, self.host, addresses, turn)
             }
-            Input::Resolved(Err(_)) => reject(EndCause::Unresolved, 503, turn),
-            Input::Shutdown => reject(EndCause::Shutdown, 503, turn),
-            Input::Timeout if self.deadline <= turn.now => reject(EndCause::Unresolved, 408, turn),
+            Input::Resolved(Err(_)) => {
+                reject(EndCause::Unresolved, Status::SERVICE_UNAVAILABLE, turn)
+            }
+            Input::Shutdown => reject(EndCause::Shutdown, Status::SERVICE_UNAVAILABLE, turn),
+            Input::Timeout if self.deadline <= turn.now => {
+                reject(EndCause::Unresolved, Status::REQUEST_TIMEOUT, turn)
+            }
             _ => State::Resolving(self),
         }
     }

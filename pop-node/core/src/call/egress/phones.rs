@@ -7,7 +7,7 @@
 use std::net::IpAddr;
 
 use bytes::Bytes;
-use pop_sip::sip::{CSeq, ClientTx, HeaderName, Method, Request, Response, Text};
+use pop_sip::sip::{CSeq, ClientTx, HeaderName, Method, Request, Response, Status, Text};
 use proto::call::call_message::Kind;
 use proto::control::PhoneKind;
 use proto::id::TrunkId;
@@ -20,7 +20,7 @@ use crate::call::{Input, SipInput, State, TakeoverInput, Turn, cause};
 use crate::resources::phones::DeviceFlow;
 use crate::resources::{EndCause, Handle, Resources};
 
-/// One call tries at most so many ways.
+/// Maximum number of flows that one call tries.
 const BRANCHES_MAX: usize = 64;
 
 #[derive(Debug)]
@@ -28,10 +28,10 @@ struct Branch {
     tx: ClientTx,
     request: Request,
     device_flow: DeviceFlow,
-    is_heard: bool,
+    has_response: bool,
     /// The To tag of its early dialog.
     tag: Option<Text>,
-    /// If it is still silent then, another way to its device takes its place.
+    /// If it is still silent then, another flow to its device takes its place.
     replace_at: Option<Instant>,
 }
 
@@ -43,11 +43,11 @@ pub(super) struct Phones {
     branches: Vec<Branch>,
     tried: Vec<DeviceFlow>,
     refused: Vec<DeviceFlow>,
-    /// The caller is told this if nobody answers.
+    /// The caller gets this response if nobody answers.
     best: Option<(Branch, Response)>,
 }
 
-/// Returns the best way to each device that a call to this trunk rings.
+/// Returns the best flow to each device that a call to this trunk rings.
 fn devices(trunk: &TrunkId, resources: &Resources) -> Vec<DeviceFlow> {
     resources.ring_group(trunk).iter().flat_map(|account| resources.devices_of(account)).collect()
 }
@@ -75,7 +75,7 @@ pub(super) fn ring(wanted: ValidatedSetup, turn: &mut Turn<'_>) -> State {
         Box::new(Phones { offer: offer(&wanted, turn), accounts, ..Phones::default() });
     phones.ring_more(&wanted, turn);
     let Some(last) = phones.branches.last() else {
-        return reject(EndCause::Unreachable, 480, turn);
+        return reject(EndCause::Unreachable, Status::TEMPORARILY_UNAVAILABLE, turn);
     };
     turn.record_invite(&last.request);
     let mut inviting = Inviting::new(wanted, last.tx, last.request.clone(), turn);
@@ -96,7 +96,7 @@ impl Phones {
         self.branches.iter().filter_map(|branch| branch.replace_at).min()
     }
 
-    /// Invites each device that neither rings nor has refused, on its best way that was not tried.
+    /// Invites each device that neither rings nor has refused, on its best flow that was not tried.
     fn ring_more(&mut self, wanted: &ValidatedSetup, turn: &mut Turn<'_>) {
         let device_flows: Vec<DeviceFlow> =
             self.accounts.iter().flat_map(|name| turn.resources.flows_to(name)).collect();
@@ -131,7 +131,7 @@ impl Phones {
                     tx,
                     request,
                     device_flow,
-                    is_heard: false,
+                    has_response: false,
                     tag: None,
                     replace_at,
                 });
@@ -147,9 +147,9 @@ impl Phones {
     ) -> State {
         let ringing = self.branches.len();
         match &input {
-            Input::Sip(SipInput::Response { tx, response }) if response.status < 300 => {
+            Input::Sip(SipInput::Response { tx, response }) if !response.status.is_failure() => {
                 if let Some(branch) = self.branches.iter_mut().find(|branch| branch.tx == *tx) {
-                    branch.is_heard = true;
+                    branch.has_response = true;
                     branch.replace_at = None;
                     branch.tag = response.headers.to_tag().or(branch.tag.take());
                     branch.focus(&mut inviting, turn);
@@ -159,7 +159,7 @@ impl Phones {
             Input::Sip(SipInput::Response { response, .. })
                 if response.method() == Some(Method::Prack) =>
             {
-                // The answer to a challenge must take the way of the device that sent it.
+                // The answer to a challenge must use the flow of the device that sent it.
                 let tag = response.headers.to_tag();
                 if let Some(branch) = self.branches.iter().find(|branch| branch.tag == tag) {
                     branch.focus(&mut inviting, turn);
@@ -193,14 +193,14 @@ impl Phones {
         self.ring_more(&inviting.wanted, turn);
         let Some(branch) = self.branches.last() else { return self.give_verdict(inviting, turn) };
         branch.focus(&mut inviting, turn);
-        if has_lost && self.branches.iter().all(|branch| !branch.is_heard) {
+        if has_lost && self.branches.iter().all(|branch| !branch.has_response) {
             inviting.wait = servers::wait(turn);
         }
         inviting.phones = Some(self);
         State::Inviting(inviting)
     }
 
-    /// The last way to a device is kept, because the device may yet wake up while the others ring.
+    /// The last flow to a device is kept, because the device may yet wake up while the others ring.
     fn drop_silent_flows(&mut self, turn: &mut Turn<'_>) {
         let mut silent = Vec::new();
         for branch in &mut self.branches {
@@ -221,12 +221,14 @@ impl Phones {
         let Some(at) = self.branches.iter().position(|branch| branch.tx == tx) else { return };
         let branch = self.branches.remove(at);
         turn.resources.index.remove(&Handle::Client(tx));
-        // With these a proxy says that this way to the device has failed (RFC 5626 §7).
-        if response.status == 430 || response.status == 408 && !branch.device_flow.path.is_empty() {
+        // With these a proxy reports that this flow to the device has failed (RFC 5626 §7).
+        if response.status == Status::FLOW_FAILED
+            || response.status == Status::REQUEST_TIMEOUT && !branch.device_flow.path.is_empty()
+        {
             return;
         }
         self.refused.push(branch.device_flow.clone());
-        if response.status >= 600 {
+        if response.status.is_global_failure() {
             let reason = crate::call::reason(response.status, "Declined elsewhere");
             self.accounts.retain(|account| *account != branch.device_flow.account);
             self.cancel(
@@ -235,7 +237,9 @@ impl Phones {
                 turn,
             );
         }
-        let rank = |status: u16| (status < 600, status / 100, status != 486);
+        let rank = |status: Status| {
+            (!status.is_global_failure(), status.class(), status != Status::BUSY_HERE)
+        };
         if self.best.as_ref().is_none_or(|(_, best)| rank(response.status) < rank(best.status)) {
             self.best = Some((branch, response.clone()));
         }
@@ -247,7 +251,7 @@ impl Phones {
         turn: &mut Turn<'_>,
     ) -> State {
         let Some((branch, response)) = self.best.take() else {
-            return reject(EndCause::Unreachable, 480, turn);
+            return reject(EndCause::Unreachable, Status::TEMPORARILY_UNAVAILABLE, turn);
         };
         branch.focus(&mut inviting, turn);
         let input = Input::Sip(SipInput::Response { tx: branch.tx, response });

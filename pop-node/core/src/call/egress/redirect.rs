@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::net::{IpAddr, SocketAddr};
 
-use pop_sip::sip::{CSeq, HeaderName, Method, NameAddr, Request, Response, Uri};
+use pop_sip::sip::{CSeq, HeaderName, Method, NameAddr, Request, Response, Status, Uri};
 use proto::profile::transfer;
 
 use super::ValidatedSetup;
@@ -50,7 +50,10 @@ pub(super) fn read(
     wanted: &ValidatedSetup,
     turn: &Turn<'_>,
 ) -> Option<Redirect> {
-    if !matches!(response.status, 300..=302) {
+    if !matches!(
+        response.status,
+        Status::MULTIPLE_CHOICES | Status::MOVED_PERMANENTLY | Status::MOVED_TEMPORARILY
+    ) {
         return None;
     }
     let trunk = turn.resources.view.trunk(&wanted.trunk)?;

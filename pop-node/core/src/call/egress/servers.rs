@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
-use pop_sip::sip::{ClientTx, Response, reason_phrase};
+use pop_sip::sip::{ClientTx, Response, Status};
 use proto::call::call_message::Kind;
 use proto::call::{CallReject, CallSetup};
 use proto::id::TrunkId;
@@ -20,8 +20,8 @@ use crate::resources::{EndCause, Resources};
 const ADDRESSES_MAX: usize = 3;
 
 pub(super) enum Failure {
-    /// It said nothing; the status stands for that (RFC 3261 §8.1.3.1).
-    Unreachable(u16),
+    /// No response came; the status stands in for one (RFC 3261 §8.1.3.1).
+    Unreachable(Status),
     Refused(CallReject),
 }
 
@@ -31,7 +31,7 @@ impl Failure {
         match self {
             Self::Unreachable(status) => super::reject(EndCause::Unreachable, status, turn),
             Self::Refused(refusal) => {
-                let status = crate::call::status(refusal.status, 500);
+                let status = crate::call::status(refusal.status, Status::SERVER_INTERNAL_ERROR);
                 turn.half.record.details.q850 = cause::q850(&refusal.causes);
                 turn.send_final(Kind::Reject(refusal));
                 turn.finish(EndCause::Rejected, status);
@@ -41,7 +41,7 @@ impl Failure {
     }
 }
 
-/// Returns whether the other half should try its other ways first.
+/// Returns whether the other half should try its other candidates first.
 pub(super) fn is_passed_over(setup: &CallSetup, resources: &mut Resources, now: Instant) -> bool {
     let is_passed = setup.has_alternative
         && TrunkId::new(&setup.trunk_id)
@@ -76,15 +76,16 @@ pub(super) fn wait(turn: &Turn<'_>) -> Wait {
     Wait::new(first_response, Ringing::new(options, timing.ring_limit, turn.now), turn.now)
 }
 
-/// Notes what an input says of the server that has our INVITE.
+/// Records what an input shows about the server that has our INVITE.
 pub(super) fn observe(invite: ClientTx, input: &Input, wait: &mut Wait, turn: &mut Turn<'_>) {
     let trunk = &turn.half.leg.trunk;
     let sent = wait.began;
     let sign = match input {
         Input::Sip(SipInput::Response { tx, response }) if *tx == invite => {
             wait.note_response(response.status, turn.now);
-            let requested =
-                (response.status == 503).then(|| response.headers.retry_after()).flatten();
+            let requested = (response.status == Status::SERVICE_UNAVAILABLE)
+                .then(|| response.headers.retry_after())
+                .flatten();
             requested
                 .and_then(|requested| {
                     rest_time(failover::options(turn.resources.view.trunk(trunk)), requested)
@@ -114,16 +115,18 @@ pub(super) fn cancel(tx: ClientTx, input: &Input, turn: &mut Turn<'_>) {
     turn.abandon(tx);
 }
 
-/// Returns a final response as the other half is told it.
+/// Converts a final response into the message for the other half.
 pub(super) fn refusal(response: &Response) -> CallReject {
     let status = match response.status {
         // These ask something of us, not of the caller: another trunk might not.
-        420..=422 => 500,
+        Status::BAD_EXTENSION | Status::EXTENSION_REQUIRED | Status::SESSION_INTERVAL_TOO_SMALL => {
+            Status::SERVER_INTERNAL_ERROR
+        }
         status => status,
     };
     CallReject {
         status: status.into(),
-        reason: reason_phrase(status).to_owned(),
+        reason: status.reason_phrase().to_owned(),
         causes: cause::read(&response.headers),
         retry_after_s: response.headers.retry_after().unwrap_or(0),
         forward_to: Vec::new(),
@@ -141,7 +144,9 @@ pub(super) fn leads_to_next(
     let is_urgent = failover::is_urgent(&wanted.caller, &wanted.to);
     let call = FailoverContext { has_rung: wait.ringing.has_rung(now), is_urgent };
     let options = failover::options(resources.view.trunk(&wanted.trunk));
-    let is_of_contact = wanted.redirected.is_some() && refusal.status < 600 && !call.has_rung;
+    let is_of_contact =
+        wanted.redirected.is_some() && !failover::is_global_failure(refusal) && !call.has_rung;
     is_of_contact && refusal.forward_to.is_empty()
-        || refusal.status == 503 && failover::should_fail_over(refusal, call, options)
+        || refusal.status == u32::from(Status::SERVICE_UNAVAILABLE)
+            && failover::should_fail_over(refusal, call, options)
 }

@@ -1,5 +1,6 @@
 //! Handles a candidate that refuses or times out, and a caller that cancels.
 
+use pop_sip::sip::Status;
 use proto::call::call_message::Kind;
 use proto::call::{CallCancel, CallReject, Cause};
 use proto::profile::failover::progress_time;
@@ -38,7 +39,7 @@ impl Hunt {
     pub(super) fn cancel(self: Box<Self>, causes: Vec<Cause>, turn: &mut Turn<'_>) -> State {
         turn.half.record.details.q850 = cause::q850(&causes);
         turn.send_final(Kind::Cancel(CallCancel { causes }));
-        self.refuse(EndCause::CallerCancelled, 487, turn)
+        self.refuse(EndCause::CallerCancelled, Status::REQUEST_TERMINATED, turn)
     }
 
     pub(super) fn timeout(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
@@ -49,7 +50,7 @@ impl Hunt {
         let Some(attempt) = &self.hunt_progress.attempt else { return self.next(turn) };
         self.cancel_far(turn);
         if self.silence_limit.is_some() {
-            return self.fail_candidate(EndCause::Unreachable, 408, turn);
+            return self.fail_candidate(EndCause::Unreachable, Status::REQUEST_TIMEOUT, turn);
         }
         let options = failover::options(attempt.candidate.target.find_trunk(&turn.resources.view));
         let is_urgent = self.is_urgent(turn.half);
@@ -58,9 +59,13 @@ impl Hunt {
             if !is_urgent {
                 self.candidates.retain(|other| other.target != attempt.candidate.target);
             }
-            return self.fail_candidate(EndCause::RingTimeout, 480, turn);
+            return self.fail_candidate(
+                EndCause::RingTimeout,
+                Status::TEMPORARILY_UNAVAILABLE,
+                turn,
+            );
         }
-        self.refuse(EndCause::RingTimeout, 480, turn)
+        self.refuse(EndCause::RingTimeout, Status::TEMPORARILY_UNAVAILABLE, turn)
     }
 
     pub(super) fn handle_reject(
@@ -84,7 +89,7 @@ impl Hunt {
             turn.half.record.attempts = turn.half.record.attempts.saturating_sub(1);
             return self.next(turn);
         }
-        let status = status(reject.status, 500);
+        let status = status(reject.status, Status::SERVER_INTERNAL_ERROR);
         reject.status = status.into();
         if attempt.candidate.target.trunk().is_none() {
             return match reject.reason.as_str() {
@@ -95,8 +100,9 @@ impl Hunt {
         let cause = EndCause::of_reject(&reject.reason);
         let lacks_codec = reject.reason == Refusal::BadOffer.name();
         if lacks_codec || cause != EndCause::Rejected {
-            // It is not the trunk that says so, so its options have no say.
-            let cause = if status == 488 { EndCause::Rejected } else { cause };
+            // The refusal is not from the trunk, so its failover options do not apply.
+            let cause =
+                if status == Status::NOT_ACCEPTABLE_HERE { EndCause::Rejected } else { cause };
             return self.fail_candidate(cause, status, turn);
         }
         let has_rung = attempt.ringing.has_rung(turn.now);

@@ -1,6 +1,6 @@
 //! Handles a callee that forwards the call during the hunt.
 
-use pop_sip::sip::{HeaderName, NameAddr, Text};
+use pop_sip::sip::{HeaderName, NameAddr, Status, Text};
 use proto::call::CallProgress;
 
 use super::Hunt;
@@ -18,10 +18,16 @@ impl Hunt {
             proto::profile::transfer::of(trunk).is_some_and(|options| options.pass_forward)
         };
         let Some(trunk) = trunk.filter(passes).cloned() else {
-            self.progress(&CallProgress { status: 181, ..CallProgress::default() }, turn);
-            return self.refuse(EndCause::Rejected, 480, turn);
+            self.progress(
+                &CallProgress {
+                    status: Status::CALL_IS_BEING_FORWARDED.into(),
+                    ..CallProgress::default()
+                },
+                turn,
+            );
+            return self.refuse(EndCause::Rejected, Status::TEMPORARILY_UNAVAILABLE, turn);
         };
-        let mut response = self.dialog.respond(&self.request, 302);
+        let mut response = self.dialog.respond(&self.request, Status::MOVED_TEMPORARILY);
         let mut record = turn.half.record.clone();
         let mut tenths = 9;
         while self.hunt_progress.forwards.advance(&mut record, &mut self.setup) {
@@ -35,10 +41,10 @@ impl Hunt {
             }
         }
         if !response.headers.has(&HeaderName::Contact) {
-            return self.refuse(EndCause::Rejected, 403, turn);
+            return self.refuse(EndCause::Rejected, Status::FORBIDDEN, turn);
         }
         turn.respond(self.tx, response);
-        turn.finish(EndCause::Rejected, 302);
+        turn.finish(EndCause::Rejected, Status::MOVED_TEMPORARILY);
         State::Over
     }
 
@@ -46,14 +52,14 @@ impl Hunt {
     pub(super) fn turn_to_next_number(
         &mut self,
         cause: EndCause,
-        status: u16,
+        status: Status,
         turn: &mut Turn<'_>,
     ) -> bool {
         let is_of_number =
             matches!(cause, EndCause::Rejected | EndCause::RingTimeout | EndCause::Refused(_))
                 || (cause, status) == self.failure;
         if !is_of_number
-            || status >= 600
+            || status.is_global_failure()
             || !self.hunt_progress.forwards.advance(&mut turn.half.record, &mut self.setup)
         {
             return false;
@@ -61,7 +67,7 @@ impl Hunt {
         self.candidates = find_candidates(&turn.half.record.to.clone(), turn);
         self.hunt_progress.down.clear();
         self.linkless.clear();
-        self.failure = (EndCause::NoRoute, 404);
+        self.failure = (EndCause::NoRoute, Status::NOT_FOUND);
         self.hunt_progress.refusal = None;
         true
     }

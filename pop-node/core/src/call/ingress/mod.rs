@@ -1,7 +1,7 @@
 //! The half where the call came in, until it is answered: hunts through the candidates.
 //!
 //! How long a candidate has, and which failures lead to the next one, is decided in `failover`. A
-//! POP whose link is down is passed over; if there is no other way, the link gets `link_wait` to
+//! POP whose link is down is passed over; if there is no other candidate, the link gets `link_wait` to
 //! come, once. A trunk that is known to be down is tried after all others.
 
 mod failures;
@@ -15,7 +15,7 @@ use pop_media::media::Lane;
 use pop_sip::sdp::SessionDescription;
 use pop_sip::sdp::offer_answer::RemoteMedia;
 use pop_sip::sip::answers::{ALLOW, plain};
-use pop_sip::sip::{Dialog, HeaderName, Method, Request, Response, ServerTx};
+use pop_sip::sip::{Dialog, HeaderName, Method, Request, Response, ServerTx, Status};
 use proto::call::call_message::Kind;
 use proto::call::{CallAnswer, CallCancel, CallProgress, CallSetup, Media};
 use proto::time::Instant;
@@ -48,7 +48,7 @@ impl Offer {
         request: &Request,
         allowed: &[Codec],
         encrypted: bool,
-    ) -> Result<Option<Self>, u16> {
+    ) -> Result<Option<Self>, Status> {
         if request.body.is_empty() {
             return Ok(None);
         }
@@ -56,12 +56,22 @@ impl Offer {
         let kind = kind.split(';').next().unwrap_or_default().trim();
         if !kind.eq_ignore_ascii_case(SDP) {
             // A multipart body is still here only if it could not be unpacked.
-            return Err(if kind.starts_with("multipart/") { 400 } else { 415 });
+            return Err(if kind.starts_with("multipart/") {
+                Status::BAD_REQUEST
+            } else {
+                Status::UNSUPPORTED_MEDIA_TYPE
+            });
         }
-        let description = SessionDescription::parse(&request.body).map_err(|_| 400_u16)?;
-        let remote = RemoteMedia::from_offer(&description, encrypted).map_err(|_| 488_u16)?;
+        let description =
+            SessionDescription::parse(&request.body).map_err(|_| Status::BAD_REQUEST)?;
+        let remote = RemoteMedia::from_offer(&description, encrypted)
+            .map_err(|_| Status::NOT_ACCEPTABLE_HERE)?;
         let usable = remote.codecs.iter().any(|n| allowed.contains(&n.codec));
-        if usable { Ok(Some(Self { description, remote })) } else { Err(488) }
+        if usable {
+            Ok(Some(Self { description, remote }))
+        } else {
+            Err(Status::NOT_ACCEPTABLE_HERE)
+        }
     }
 }
 
@@ -77,7 +87,7 @@ pub(crate) struct Hunt {
     pub(crate) linkless: Vec<Candidate>,
     /// The first of those links must be up until then.
     pub(crate) link_limit: Option<Instant>,
-    /// Nothing is under way but that.
+    /// Nothing else is in progress.
     pub(crate) waiting: bool,
     pub(crate) hunt_progress: HuntProgress,
     /// The candidate must give a first sign of life by then.
@@ -86,7 +96,7 @@ pub(crate) struct Hunt {
     /// Only a caller that acknowledges provisional responses has this.
     pub(crate) reliable: Option<Reliable>,
     /// The cause for the record and the status for the caller, if no candidate is left.
-    pub(crate) failure: (EndCause, u16),
+    pub(crate) failure: (EndCause, Status),
 }
 
 impl Hunt {
@@ -166,7 +176,7 @@ impl Hunt {
             if !is_down(&candidate) {
                 return Some(candidate);
             }
-            self.failure = (EndCause::Unreachable, 503);
+            self.failure = (EndCause::Unreachable, Status::SERVICE_UNAVAILABLE);
             self.hunt_progress.refusal = None;
             self.linkless.push(candidate);
         }
@@ -212,7 +222,9 @@ impl Hunt {
             }
             Input::Sip(SipInput::Request { tx, request, .. }) => self.request(tx, &request, turn),
             Input::Far(Kind::Progress(progress)) => {
-                self.hunt_progress.note_progress(progress.status, turn.now);
+                if let Some(status) = Status::from_u32(progress.status) {
+                    self.hunt_progress.note_progress(status, turn.now);
+                }
                 self.progress(&progress, turn);
                 State::Hunting(self)
             }
@@ -222,22 +234,30 @@ impl Hunt {
                 turn.drop_link();
                 if self.reliable.as_ref().is_some_and(Reliable::holds_answer) {
                     // The callee hung up before the caller heard that it was answered.
-                    return self.refuse(turn.half.far_ended(&bye), 480, turn);
+                    return self.refuse(
+                        turn.half.far_ended(&bye),
+                        Status::TEMPORARILY_UNAVAILABLE,
+                        turn,
+                    );
                 }
-                self.fail_candidate(EndCause::Rejected, status(bye.status, 503), turn)
+                self.fail_candidate(
+                    EndCause::Rejected,
+                    status(bye.status, Status::SERVICE_UNAVAILABLE),
+                    turn,
+                )
             }
             Input::Link(LinkInput::Lost) => {
                 turn.drop_link();
-                self.fail_candidate(EndCause::Unreachable, 503, turn)
+                self.fail_candidate(EndCause::Unreachable, Status::SERVICE_UNAVAILABLE, turn)
             }
             Input::Far(_) => {
                 turn.resources.counters.refuse(Refusal::BadPeerMessage);
                 self.cancel_far(turn);
-                self.fail_candidate(EndCause::Rejected, 502, turn)
+                self.fail_candidate(EndCause::Rejected, Status::BAD_GATEWAY, turn)
             }
             Input::Shutdown => {
                 self.cancel_far(turn);
-                self.refuse(EndCause::Shutdown, 503, turn)
+                self.refuse(EndCause::Shutdown, Status::SERVICE_UNAVAILABLE, turn)
             }
             Input::Timeout => self.timeout(turn),
             Input::Link(LinkInput::Up) if self.waiting => self.next(turn),
@@ -247,11 +267,11 @@ impl Hunt {
                 }
                 turn.resources.counters.refuse(Refusal::NoPort);
                 self.cancel_far(turn);
-                self.refuse(EndCause::Overload, 503, turn)
+                self.refuse(EndCause::Overload, Status::SERVICE_UNAVAILABLE, turn)
             }
             Input::Sip(SipInput::PrackMissing { tx }) if tx == self.tx => {
                 self.cancel_far(turn);
-                self.refuse(EndCause::PeerVanished, 504, turn)
+                self.refuse(EndCause::PeerVanished, Status::SERVER_TIMEOUT, turn)
             }
             Input::Link(_)
             | Input::Media(_)
@@ -270,23 +290,23 @@ impl Hunt {
     fn request(mut self: Box<Self>, tx: ServerTx, request: &Request, turn: &mut Turn<'_>) -> State {
         match request.method {
             _ if !is_of(&self.dialog, request) => {
-                turn.respond(tx, plain(request, 481));
+                turn.respond(tx, plain(request, Status::CALL_DOES_NOT_EXIST));
                 State::Hunting(self)
             }
             Method::Bye => {
-                turn.respond(tx, plain(request, 200));
+                turn.respond(tx, plain(request, Status::OK));
                 self.cancel(cause::read(&request.headers), turn)
             }
             Method::Invite => {
                 // RFC 3261 §14.2: the first INVITE has no final response yet.
-                let mut response = plain(request, 500);
+                let mut response = plain(request, Status::SERVER_INTERNAL_ERROR);
                 response.headers.push(HeaderName::RetryAfter, 2);
                 turn.respond(tx, response);
                 State::Hunting(self)
             }
             // RFC 3262 §3: also before the answer the numbers must grow.
             _ if self.dialog.accept_request(request).is_err() => {
-                turn.respond(tx, plain(request, 500));
+                turn.respond(tx, plain(request, Status::SERVER_INTERNAL_ERROR));
                 State::Hunting(self)
             }
             Method::Prack => self.handle_prack(tx, request, turn),
@@ -307,8 +327,10 @@ impl Hunt {
         if progress.invited.is_some() {
             turn.half.record.details.side_out.clone_from(&progress.invited);
         }
-        let status = match u16::try_from(progress.status) {
-            Ok(status @ 180..=199) => status.min(183),
+        let status = match Status::from_u32(progress.status) {
+            Some(status) if status.is_provisional() && status >= Status::RINGING => {
+                status.min(Status::SESSION_PROGRESS)
+            }
             // 100: the other POP has the call; the caller knows that of us.
             _ => return,
         };
@@ -322,15 +344,15 @@ impl Hunt {
     fn handle_answer(mut self: Box<Self>, answer: &CallAnswer, turn: &mut Turn<'_>) -> State {
         if let Some(reliable) = self.reliable.as_mut().filter(|reliable| reliable.is_waiting()) {
             self.silence_limit = None;
-            self.hunt_progress.note_progress(200, turn.now);
+            self.hunt_progress.note_progress(Status::OK, turn.now);
             reliable.hold(HeldResponse::Answer(answer.clone()));
             return State::Hunting(self);
         }
         let media = answer.media.clone().unwrap_or_default();
         let Some(far) = FarMedia::of(&media, None) else {
             turn.resources.counters.refuse(Refusal::BadPeerMessage);
-            turn.send_final_bye(502, "answer without media");
-            return self.fail_candidate(EndCause::Rejected, 502, turn);
+            turn.send_final_bye(Some(Status::BAD_GATEWAY), "answer without media");
+            return self.fail_candidate(EndCause::Rejected, Status::BAD_GATEWAY, turn);
         };
         turn.resources.counters.calls_answered += 1;
         turn.half.record.answered = Some(turn.now);
@@ -347,7 +369,7 @@ impl Hunt {
         let timing = turn.resources.config.timing;
         // A wish too short was refused at admission.
         let agreed = timer::answer(&self.request.headers, &timing).unwrap_or_default();
-        let mut response = self.dialog.respond(&self.request, 200);
+        let mut response = self.dialog.respond(&self.request, Status::OK);
         response.headers.push(HeaderName::Allow, ALLOW);
         timer::put_answer(agreed, &mut response.headers);
         turn.offer_transfers(&mut response.headers);
@@ -376,7 +398,7 @@ impl Hunt {
     fn fail_candidate(
         mut self: Box<Self>,
         cause: EndCause,
-        status: u16,
+        status: Status,
         turn: &mut Turn<'_>,
     ) -> State {
         turn.resources.counters.candidates_failed += 1;
@@ -389,7 +411,7 @@ impl Hunt {
 
     /// Sends the caller's final answer; the endpoint sees it acknowledged. A forwarded call tries its other numbers
     /// first.
-    fn refuse(mut self: Box<Self>, cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
+    fn refuse(mut self: Box<Self>, cause: EndCause, status: Status, turn: &mut Turn<'_>) -> State {
         if self.turn_to_next_number(cause, status, turn) {
             return self.next(turn);
         }
@@ -400,7 +422,7 @@ impl Hunt {
             turn.half.record.details.q850 = cause::q850(&refusal.causes);
             cause::put_refusal(refusal, &mut response);
         }
-        if status == 503 && cause == EndCause::Shutdown {
+        if status == Status::SERVICE_UNAVAILABLE && cause == EndCause::Shutdown {
             response.headers.push(HeaderName::RetryAfter, 10);
         }
         turn.respond(self.tx, response);

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use pop_media::media::Direction;
 use pop_sip::sip::answers::{ALLOW, plain};
-use pop_sip::sip::{HeaderName, Request, Response, ServerTx};
+use pop_sip::sip::{HeaderName, Request, Response, ServerTx, Status};
 use proto::call::Media;
 
 use super::{Hunt, Offer};
@@ -24,13 +24,13 @@ pub(crate) enum Early {
     Answered(Bytes),
     /// Our offer is not answered yet.
     Offered,
-    /// PRACK or UPDATE had the last word: responses to the INVITE describe nothing (RFC 6337 §3.1).
+    /// The latest offer was in PRACK or UPDATE: responses to the INVITE carry no SDP (RFC 6337 §3.1).
     Settled,
 }
 
 impl Hunt {
     /// Sends a 18x; `callee` describes its early media.
-    pub(super) fn ring(&mut self, status: u16, callee: Option<&Media>, turn: &mut Turn<'_>) {
+    pub(super) fn ring(&mut self, status: Status, callee: Option<&Media>, turn: &mut Turn<'_>) {
         let far = callee.and_then(|media| FarMedia::of(media, None));
         let is_late = self.offer.is_none();
         let wants_prack =
@@ -51,9 +51,11 @@ impl Hunt {
             body = Some(turn.half.leg.media.offer(full_offer(turn.half, Direction::SendRecv)));
             self.early = Early::Offered;
         }
-        let is_unheard = status == 183 && far.is_some() && self.early == Early::Undescribed;
-        let mut response =
-            self.dialog.respond(&self.request, if is_unheard { 180 } else { status });
+        let lacks_early_media =
+            status == Status::SESSION_PROGRESS && far.is_some() && self.early == Early::Undescribed;
+        let mut response = self
+            .dialog
+            .respond(&self.request, if lacks_early_media { Status::RINGING } else { status });
         if let Some(body) = body {
             response.set_body(SDP, body);
         }
@@ -87,14 +89,14 @@ impl Hunt {
 
     /// Returns the response to an UPDATE or PRACK, with the answer to its offer if it has one.
     pub(super) fn update(&mut self, request: &Request, turn: &mut Turn<'_>) -> Response {
-        let mut response = self.dialog.respond(request, 200);
+        let mut response = self.dialog.respond(request, Status::OK);
         if request.body.is_empty() {
             return response;
         }
         // This follows RFC 3311 §5.2.
         let exchanged = match self.early {
-            Early::Undescribed => Err(500),
-            Early::Offered => Err(491),
+            Early::Undescribed => Err(Status::SERVER_INTERNAL_ERROR),
+            Early::Offered => Err(Status::REQUEST_PENDING),
             Early::Answered(_) | Early::Settled => {
                 early::answer_offer(request, Direction::SendRecv, turn)
             }
@@ -121,7 +123,7 @@ impl Hunt {
             .as_mut()
             .and_then(|r| r.accept_prack(self.tx, &self.request, prack, turn.resources));
         let Some(held) = held else {
-            turn.respond(tx, plain(prack, 481));
+            turn.respond(tx, plain(prack, Status::CALL_DOES_NOT_EXIST));
             return State::Hunting(self);
         };
         let response = if self.early == Early::Offered {
@@ -129,7 +131,7 @@ impl Hunt {
             if turn.half.leg.accept_answer(&prack.body, turn.resources).is_some() {
                 self.early = Early::Settled;
             }
-            self.dialog.respond(prack, 200)
+            self.dialog.respond(prack, Status::OK)
         } else {
             self.update(prack, turn)
         };

@@ -255,7 +255,7 @@ impl Leg {
         resources.media(MediaCommand::OpenLeg { leg: self.id, local });
     }
 
-    /// The session goes on with what the peer said at the POP before; false if that cannot be.
+    /// Resumes the session with the peer's SDP from the previous POP. Returns false if that is impossible.
     pub(super) fn resume_in_place(
         &mut self,
         theirs: RemoteMedia,

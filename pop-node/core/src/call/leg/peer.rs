@@ -151,7 +151,7 @@ pub(in crate::call) fn sip_options(trunk: &Trunk) -> SipOptions {
     options
 }
 
-/// Returns what a trunk wants to hear of us.
+/// Returns the credentials with which we authenticate to a trunk.
 pub(crate) fn credentials(trunk: &Trunk) -> Option<Credentials> {
     let auth = trunk.outbound_auth.as_ref()?;
     Some(Credentials { username: auth.username.clone(), password: auth.password.clone() })

@@ -109,7 +109,7 @@ impl MediaSession {
         self.session.restart_security();
     }
 
-    /// Notes the codecs in an offer or answer of the other half, for what we say in its name.
+    /// Notes the codecs in an offer or answer of the other half, for the SDP that we send on its behalf.
     pub(crate) fn note_far(&mut self, far: &Media) {
         self.far_codecs = media::codecs(far);
         for codec in &self.far_codecs {
@@ -130,7 +130,7 @@ impl MediaSession {
         Some(what)
     }
 
-    /// Returns what our last offer or answer said, to be said again.
+    /// Returns the content of our last offer or answer, to be repeated.
     pub(crate) fn offer_again(&mut self) -> Option<Bytes> {
         let what = self.repeatable()?;
         Some(self.offer(what))

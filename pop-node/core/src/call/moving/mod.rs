@@ -15,7 +15,7 @@ pub(super) mod rescue;
 
 use pop_media::media::Direction;
 use pop_sip::sip::answers::ALLOW;
-use pop_sip::sip::{Dialog, FailReason, Flow, HeaderName, Method, Response};
+use pop_sip::sip::{Dialog, FailReason, Flow, HeaderName, Method, Response, Status};
 use proto::call::CallMoved;
 use proto::call::call_message::Kind;
 use proto::id::{Epoch, LegId, PopId};
@@ -47,7 +47,7 @@ const PHONE_MOVE_TIMEOUT: Duration = Duration::from_secs(120);
 const RETRY: Duration = Duration::from_millis(500);
 const RETRY_MAX: Duration = Duration::from_secs(15);
 
-/// The peer still believes the leg to be elsewhere.
+/// A move in progress: the peer still sends to the previous POP.
 #[derive(Debug)]
 pub(crate) struct Move {
     from: PopId,
@@ -67,13 +67,13 @@ pub(crate) struct Move {
     wide: bool,
     /// The direction that the peer announced at the previous POP.
     direction: Direction,
-    /// The POP before lives, and waits to hear how it went.
+    /// The previous POP is alive, and waits for the result.
     pub(in crate::call) is_requested: bool,
     /// That POP waits only until then, because it does not reach the peer.
     pub(in crate::call) until: Option<Instant>,
     /// The POPs that would have taken the half.
     guardians: Vec<(PopId, Epoch)>,
-    /// The peer was re-INVITEd, and the other half has yet to hear where this one is.
+    /// The peer was re-INVITEd, and the other half has yet to learn where this one is.
     pub(in crate::call) followed: bool,
     /// The peer is not re-INVITEd, for it finds us where the POP before was.
     pub(in crate::call) in_place: Option<InPlace>,
@@ -99,7 +99,7 @@ pub(crate) struct Arrival {
     /// The POP before does not reach the peer, and ends the call if it is not here.
     pub(crate) last: bool,
     /// The peer answered with this; 200 means that it has followed.
-    pub(crate) status: u16,
+    pub(crate) status: Status,
     /// Measured from when the half was taken over.
     pub(crate) took: Duration,
     /// The POPs that would have taken it after this one.
@@ -119,7 +119,7 @@ pub(crate) struct AdoptParams {
     pub(crate) until: Option<Instant>,
     /// The POP of the other half, if that stays where it is.
     pub(crate) far: Option<PopId>,
-    /// It goes on there, without a word to the peer.
+    /// It continues there without a re-INVITE.
     pub(crate) place: Option<Place>,
 }
 
@@ -141,7 +141,7 @@ impl Call {
         let call_id = restored.dialog.call_id.clone();
         let tag = restored.dialog.local.tag();
         let media = place.as_ref().map(|place| place.media);
-        // The POP before told the peer an address of its family.
+        // The previous POP gave the peer an address of its family.
         let advertised = restored.carried.sent.audio_at(restored.carried.section);
         let peer = advertised.map_or(flow.remote.ip(), |advertised| advertised.ip());
         let trunk = restored.trunk.clone();
@@ -230,14 +230,14 @@ impl Call {
         moving.is_some_and(|moving| moving.guardians.iter().any(|(id, _)| id != own))
     }
 
-    /// Returns the POP of its other half, which has not heard where this one is, and who else guards both.
+    /// Returns the POP of its other half, which does not know where this one is, and who else guards both.
     pub(crate) fn unjoined(&self) -> Option<(&PopId, &[(PopId, Epoch)])> {
         let State::Talking(session) = &self.state else { return None };
         let peer = self.half.unjoined()?;
         Some((peer, session.moving.as_ref().map_or(&[], |moving| &moving.guardians)))
     }
 
-    /// Its other half is as it was, and has heard that this one is at another POP.
+    /// Its other half is as it was, and knows that this one is at another POP.
     pub(crate) fn follow(&mut self, peer: PopId, resources: &mut Resources, now: Instant) {
         self.half.record.peer = Some(peer);
         if let State::Talking(session) = &mut self.state {
@@ -308,7 +308,7 @@ impl Session {
         moving.at.map(|at| moving.until.map_or(at, |until| until.min(at)))
     }
 
-    /// Re-INVITEs a peer that may believe the leg to be at a POP that did not keep it.
+    /// Re-INVITEs a peer that may still send to a POP that did not keep the leg.
     pub(in crate::call) fn reinvite_back(&mut self, turn: &mut Turn<'_>) {
         // That POP raised the numbers, perhaps twice.
         turn.half.leg.media.skip_versions(JUMPS_MAX);
@@ -338,10 +338,12 @@ impl Session {
             (false, Some(_)) if turn.half.leg.open_another(turn.resources, turn.now) => {
                 State::Talking(self)
             }
-            (false, Some(_)) => self.fail_move(EndCause::NoMedia, 503, turn),
+            (false, Some(_)) => {
+                self.fail_move(EndCause::NoMedia, Status::SERVICE_UNAVAILABLE, turn)
+            }
             (true, None) => State::Talking(self),
             // The peer was told the port already.
-            (false, None) => self.end(EndCause::NoMedia, 503, turn),
+            (false, None) => self.end(EndCause::NoMedia, Status::SERVICE_UNAVAILABLE, turn),
         }
     }
 
@@ -352,7 +354,7 @@ impl Session {
             return self.return_to_own_address(turn);
         }
         if moving.aborted {
-            return self.fail_move(EndCause::TakeoverAborted, 503, turn);
+            return self.fail_move(EndCause::TakeoverAborted, Status::SERVICE_UNAVAILABLE, turn);
         }
         let first_try = *moving.first_try.get_or_insert(turn.now);
         // A POP that has the half yet does not wait for longer in all.
@@ -362,7 +364,7 @@ impl Session {
         let is_late =
             moving.until.is_some_and(|until| until <= turn.now) || since + limit <= turn.now;
         if is_late || moving.tries >= TRIES_MAX {
-            return self.fail_move(EndCause::NotMoved, 408, turn);
+            return self.fail_move(EndCause::NotMoved, Status::REQUEST_TIMEOUT, turn);
         }
         if !matches!(self.exchange, Exchange::Idle) {
             moving.at = Some(turn.now + RETRY);
@@ -375,7 +377,7 @@ impl Session {
             false => turn.half.leg.media.offer_again(),
         };
         let Some(body) = body else {
-            return self.fail_move(EndCause::NoMedia, 488, turn);
+            return self.fail_move(EndCause::NoMedia, Status::NOT_ACCEPTABLE_HERE, turn);
         };
         let mut request = self.dialog.request(Method::Invite);
         request.headers.push(HeaderName::Allow, ALLOW);
@@ -408,17 +410,26 @@ impl Session {
             .retry_after()
             .map(|after| Duration::from_secs(after.into()).min(RETRY_MAX));
         let at = match status {
-            491 => turn.now + glare(turn),
-            500 => {
+            Status::REQUEST_PENDING => turn.now + glare(turn),
+            Status::SERVER_INTERNAL_ERROR => {
                 raise_cseq(&mut self.dialog, 1);
                 turn.now + retry.unwrap_or(RETRY)
             }
-            480 | 486 | 502..=504 | 600 => turn.now + retry.unwrap_or(RETRY * 2),
-            415 | 488 | 606 if self.moving.as_ref().is_some_and(|moving| !moving.wide) => turn.now,
-            415 | 488 | 606 => return self.fail_move(EndCause::NoMedia, status, turn),
-            401 | 407 => return self.fail_move(EndCause::NotMoved, status, turn),
+            Status::TEMPORARILY_UNAVAILABLE
+            | Status::BUSY_HERE
+            | Status::BAD_GATEWAY
+            | Status::SERVICE_UNAVAILABLE
+            | Status::SERVER_TIMEOUT
+            | Status::BUSY_EVERYWHERE => turn.now + retry.unwrap_or(RETRY * 2),
+            _ if status.rejects_offer()
+                && self.moving.as_ref().is_some_and(|moving| !moving.wide) =>
+            {
+                turn.now
+            }
+            _ if status.rejects_offer() => return self.fail_move(EndCause::NoMedia, status, turn),
+            _ if status.is_challenge() => return self.fail_move(EndCause::NotMoved, status, turn),
             // The dialog is gone at the peer (RFC 3261 §12.2.1.2).
-            408 | 481 => return self.fail_move(EndCause::DialogLost, status, turn),
+            _ if status.ends_dialog() => return self.fail_move(EndCause::DialogLost, status, turn),
             _ => match retry {
                 Some(after) => turn.now + after,
                 None => return self.fail_move(EndCause::NotMoved, status, turn),
@@ -426,7 +437,7 @@ impl Session {
         };
         if let Some(moving) = &mut self.moving {
             moving.at = Some(at);
-            moving.wide |= matches!(status, 415 | 488 | 606);
+            moving.wide |= status.rejects_offer();
         }
         State::Talking(self)
     }
@@ -446,14 +457,14 @@ impl Session {
             sip.flow.connection = crate::resources::phones::NO_FLOW;
         }
         if reason != FailReason::Transport && sip.phone.is_none() {
-            return self.fail_move(EndCause::PeerVanished, 408, turn);
+            return self.fail_move(EndCause::PeerVanished, Status::REQUEST_TIMEOUT, turn);
         }
         turn.reconnect(&self.dialog);
         self.reinvite_here_later(turn.now + RETRY);
         State::Talking(self)
     }
 
-    /// Notes that the peer is here, and returns what it said it would do at the POP before. Until the other
+    /// Notes that the peer is here, and returns its media direction at the previous POP. Until the other
     /// half knows where this one is, another guardian may have to take both.
     pub(in crate::call) fn finish_move(&mut self, turn: &mut Turn<'_>) -> Option<Direction> {
         if turn.half.unjoined().is_some() {
@@ -462,13 +473,13 @@ impl Session {
             return Some(moving.direction);
         }
         let moving = self.moving.take()?;
-        turn.hooks.note_arrival(moving.to_arrival(200, turn.half, turn.now));
+        turn.hooks.note_arrival(moving.to_arrival(Status::OK, turn.half, turn.now));
         Some(moving.direction)
     }
 
     /// The call is over while the peer was re-INVITEd: the POP that has the half yet need not keep it,
     /// and those that would have taken it, too, must not.
-    pub(in crate::call) fn report_end_of_move(&mut self, status: u16, turn: &mut Turn<'_>) {
+    pub(in crate::call) fn report_end_of_move(&mut self, status: Status, turn: &mut Turn<'_>) {
         if let Some(moving) = self.moving.take_if(|moving| moving.from != turn.resources.config.id)
         {
             turn.hooks.note_arrival(moving.to_arrival(status, turn.half, turn.now));
@@ -479,7 +490,7 @@ impl Session {
     pub(in crate::call) fn abort_move(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         match &mut self.moving {
             Some(moving) if moving.at.is_some() => {
-                self.fail_move(EndCause::TakeoverAborted, 503, turn)
+                self.fail_move(EndCause::TakeoverAborted, Status::SERVICE_UNAVAILABLE, turn)
             }
             Some(moving) => {
                 moving.aborted = true;
@@ -490,13 +501,16 @@ impl Session {
     }
 
     /// The peer is not to be had. A POP that still has it keeps it; else the call is over.
-    fn fail_move(mut self: Box<Self>, cause: EndCause, status: u16, turn: &mut Turn<'_>) -> State {
+    fn fail_move(
+        mut self: Box<Self>,
+        cause: EndCause,
+        status: Status,
+        turn: &mut Turn<'_>,
+    ) -> State {
         let Some(moving) = self.moving.take() else {
             return self.end(cause, status, turn);
         };
-        if moving.from == turn.resources.config.id
-            && !moving.has_new_port
-            && !matches!(status, 408 | 481)
+        if moving.from == turn.resources.config.id && !moving.has_new_port && !status.ends_dialog()
         {
             // The half was here all along, so a refusal changes nothing (RFC 3261 §14.1).
             return State::Talking(self);
@@ -513,7 +527,7 @@ impl Session {
     pub(in crate::call) fn end_here(
         self: Box<Self>,
         cause: EndCause,
-        status: u16,
+        status: Status,
         turn: &mut Turn<'_>,
     ) -> State {
         if self.moving.as_ref().is_some_and(|moving| moving.is_requested) {
@@ -522,7 +536,7 @@ impl Session {
         self.end(cause, status, turn)
     }
 
-    /// The half goes on elsewhere: nobody is told, and no record written.
+    /// The half continues elsewhere: no message is sent and no CDR written.
     pub(in crate::call) fn leave(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         self.exchange.refuse_pending(turn.resources, turn.now);
         turn.leave();
@@ -552,7 +566,7 @@ impl Move {
         }
     }
 
-    fn to_arrival(&self, status: u16, half: &Half, now: Instant) -> Arrival {
+    fn to_arrival(&self, status: Status, half: &Half, now: Instant) -> Arrival {
         let name = Name::of(half);
         let from = self.from.clone();
         let is_requested = self.is_requested;

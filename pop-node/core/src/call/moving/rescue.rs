@@ -5,13 +5,14 @@
 //! response and ends the call at once. After [`RESCUE_TIMEOUT`] the call ends as it would have without the
 //! rescue.
 
+use pop_sip::sip::Status;
 use proto::time::{Duration, Instant};
 
 use crate::call::session::Session;
 use crate::call::{State, Turn, ending, reason};
 use crate::resources::EndCause;
 
-/// A guardian gets so long to re-INVITE the peer and to say how it went.
+/// Time for a guardian to re-INVITE the peer and report the result.
 pub(crate) const RESCUE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Whether another POP may try to reach the peer.
@@ -19,10 +20,10 @@ pub(crate) const RESCUE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(in crate::call) enum RescueAttempt {
     /// None was asked.
     NotTried,
-    /// One may be trying. The call ends then, for this reason; `None`: the peer was heard meanwhile.
-    Asked(Instant, Option<EndCause>),
+    /// One may be trying. The call ends then, for this reason; `None`: the peer has responded meanwhile.
+    Requested(Instant, Option<EndCause>),
     /// One did not reach it, and gave the half away.
-    Spent,
+    Exhausted,
 }
 
 impl Session {
@@ -34,28 +35,29 @@ impl Session {
     ) -> State {
         match self.liveness.rescue {
             RescueAttempt::NotTried => {
-                self.liveness.rescue = RescueAttempt::Asked(turn.now + RESCUE_TIMEOUT, Some(cause));
+                self.liveness.rescue =
+                    RescueAttempt::Requested(turn.now + RESCUE_TIMEOUT, Some(cause));
                 turn.hooks.ask_for_rescue(turn.half.key);
                 State::Talking(self)
             }
-            RescueAttempt::Asked(..) => State::Talking(self),
-            RescueAttempt::Spent => self.end(cause, 408, turn),
+            RescueAttempt::Requested(..) => State::Talking(self),
+            RescueAttempt::Exhausted => self.end(cause, Status::REQUEST_TIMEOUT, turn),
         }
     }
 
     /// No other POP reaches the peer, or none could try.
     pub(in crate::call) fn end_rescue(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         let cause = match self.liveness.rescue {
-            RescueAttempt::Asked(_, Some(cause)) => cause,
-            RescueAttempt::Asked(_, None) => {
+            RescueAttempt::Requested(_, Some(cause)) => cause,
+            RescueAttempt::Requested(_, None) => {
                 self.liveness.rescue = RescueAttempt::NotTried;
                 self.reinvite_back(turn);
                 return State::Talking(self);
             }
             // It was offered with the other half of its call.
-            RescueAttempt::NotTried | RescueAttempt::Spent => EndCause::PeerVanished,
+            RescueAttempt::NotTried | RescueAttempt::Exhausted => EndCause::PeerVanished,
         };
-        self.end(cause, 408, turn)
+        self.end(cause, Status::REQUEST_TIMEOUT, turn)
     }
 
     /// We were asked to take the half, and it comes to nothing. Its POP writes the record, and does not
@@ -63,7 +65,7 @@ impl Session {
     pub(in crate::call) fn abandon_handover(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         self.exchange.refuse_pending(turn.resources, turn.now);
         turn.leave();
-        let bye_reason = reason(408, EndCause::PeerVanished.name());
+        let bye_reason = reason(Status::REQUEST_TIMEOUT, EndCause::PeerVanished.name());
         ending::end(self.dialog, None, Some(bye_reason), turn)
     }
 }

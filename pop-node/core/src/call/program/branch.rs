@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use pop_media::media::Lane;
+use pop_sip::sip::Status;
 use proto::call::call_message::Kind;
 use proto::call::{CallCancel, CallProgress, CallReject, CallSetup};
 use proto::id::{CallId, LegId, StreamId};
@@ -29,7 +30,7 @@ pub(in crate::call) struct Branch {
     pub(in crate::call) forwards: Forwards,
     /// Without one, the branch has failed.
     pub(in crate::call) attempt: Option<Attempt>,
-    pub(in crate::call) failure: (EndCause, u16),
+    pub(in crate::call) failure: (EndCause, Status),
 }
 
 #[derive(Debug)]
@@ -107,9 +108,11 @@ impl Branch {
 
     /// Goes on with the next number that the call was forwarded to, if there is one.
     fn try_next_number(&mut self, turn: &mut Turn<'_>) {
-        if self.failure.1 < 600 && self.forwards.advance(&mut self.record, &mut self.setup) {
+        if !self.failure.1.is_global_failure()
+            && self.forwards.advance(&mut self.record, &mut self.setup)
+        {
             self.candidates = find_candidates(&self.record.to, turn);
-            self.failure = (EndCause::NoRoute, 404);
+            self.failure = (EndCause::NoRoute, Status::NOT_FOUND);
             self.candidates.retain(|other| other.target.trunk().is_some());
             self.down.clear();
             self.try_next(turn);
@@ -119,8 +122,8 @@ impl Branch {
     pub(in crate::call) fn note_progress(&mut self, progress: CallProgress, now: Instant) {
         let Some(attempt) = &mut self.attempt else { return };
         attempt.silence_limit = None;
-        attempt.has_rung |= matches!(progress.status, 180..=182);
-        if progress.status >= 180 {
+        attempt.has_rung |= Status::from_u32(progress.status).is_some_and(Status::is_alerting);
+        if progress.status >= u32::from(Status::RINGING) {
             attempt.progress_limit = None;
             self.record.ringing.get_or_insert(now);
         }
@@ -141,7 +144,7 @@ impl Branch {
             return self.try_next_number(turn);
         }
         let cause = EndCause::of_reject(&reject.reason);
-        self.failure = (cause, status(reject.status, 500));
+        self.failure = (cause, status(reject.status, Status::SERVER_INTERNAL_ERROR));
         let trunk = attempt.candidate.target.find_trunk(&turn.resources.view);
         if cause != EndCause::Rejected
             || failover::is_route_failure(reject, trunk, attempt.has_rung)
@@ -153,18 +156,18 @@ impl Branch {
         self.try_next_number(turn);
     }
 
-    /// Gives up a candidate that is lost or says nothing of use, and tries the next.
+    /// Gives up a candidate that is lost or sends nothing usable, and tries the next.
     pub(in crate::call) fn fail_attempt(&mut self, turn: &mut Turn<'_>) {
         self.cancel(Vec::new(), turn.resources);
         turn.resources.counters.candidates_failed += 1;
-        self.failure = (EndCause::Unreachable, 503);
+        self.failure = (EndCause::Unreachable, Status::SERVICE_UNAVAILABLE);
         self.try_next(turn);
     }
 
     pub(in crate::call) fn refuse(
         &mut self,
         refusal: Refusal,
-        status: u16,
+        status: Status,
         resources: &mut Resources,
     ) {
         resources.counters.refuse(refusal);
@@ -189,14 +192,15 @@ impl Branch {
     /// Tells a callee that still rings that another one has answered, so that it lists no missed call.
     pub(in crate::call) fn lose(&mut self, resources: &mut Resources) {
         if self.attempt.is_some() {
-            self.failure = (EndCause::CallerCancelled, 487);
+            self.failure = (EndCause::CallerCancelled, Status::REQUEST_TERMINATED);
             self.cancel(vec![cause::answered_elsewhere()], resources);
         }
     }
 
     /// Hands in the record of a branch that did not win. If it still rings, it ends for `cause`.
     pub(in crate::call) fn finish(mut self, cause: EndCause, turn: &mut Turn<'_>) {
-        let (cause, status) = if self.attempt.is_some() { (cause, 487) } else { self.failure };
+        let (cause, status) =
+            if self.attempt.is_some() { (cause, Status::REQUEST_TERMINATED) } else { self.failure };
         self.cancel(Vec::new(), turn.resources);
         let pop = turn.resources.config.id.clone();
         let cdr = self.record.close(pop, self.call_id, cause, status, turn.now);

@@ -6,6 +6,7 @@
 
 use std::mem::replace;
 
+use pop_sip::sip::Status;
 use proto::call::call_message::Kind;
 use proto::call::{CallOutcome, ConnectStage};
 use proto::time::Duration;
@@ -79,7 +80,7 @@ impl Program {
             }
             other => return Some(other),
         };
-        turn.send_final_bye(503, cause.name());
+        turn.send_final_bye(Some(Status::SERVICE_UNAVAILABLE), cause.name());
         self.parted.get_or_insert((turn.now, cause));
         session.orphaned = None;
         if session.moving.is_some() {
@@ -92,7 +93,7 @@ impl Program {
 
     pub(super) fn hang_up_on_callee(&mut self, turn: &mut Turn<'_>) {
         if self.is_bridged() {
-            turn.send_final_bye(0, "");
+            turn.send_final_bye(None, "");
             self.parted.get_or_insert((turn.now, EndCause::CallerHungUp));
         }
     }
@@ -114,14 +115,14 @@ impl Program {
         session.orphaned = None;
         // The answer to a re-INVITE in the callee's name would join the leg with the callee's media.
         if !matches!(session.exchange, Exchange::Inviting { .. }) {
-            self.unbridge(cause, 200, turn);
+            self.unbridge(cause, Status::OK, turn);
             let seconds = u32::try_from(at.since(answered).as_secs()).unwrap_or(u32::MAX);
             self.report(CallOutcome { seconds, ..self.to_outcome(ConnectStage::Ended) }, turn);
         }
     }
 
     /// Hands in the record of the dialled call, and makes the half that of its own call again.
-    pub(super) fn unbridge(&mut self, cause: EndCause, status: u16, turn: &mut Turn<'_>) {
+    pub(super) fn unbridge(&mut self, cause: EndCause, status: Status, turn: &mut Turn<'_>) {
         let Some(Parent { name, record }) = self.kept.parent.take() else { return };
         let (ended, cause) = self.parted.take().unwrap_or((turn.now, cause));
         let ended = turn.stop_transfer().unwrap_or(ended);
@@ -138,7 +139,7 @@ impl Program {
         let dialled = replace(&mut half.record, record);
         half.record.moved_from = dialled.moved_from.or(half.record.moved_from.take());
         // The caller may have been refused while the callee's answer waited for its PRACK.
-        half.record.answered = half.record.answered.filter(|_| status == 200);
+        half.record.answered = half.record.answered.filter(|_| status == Status::OK);
         rename(name, turn);
     }
 }

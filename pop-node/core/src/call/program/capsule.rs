@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use pop_sip::sip::Status;
 use proto::call::{CallOutcome, ConnectStage, ProgramState};
 use proto::id::PopId;
 use proto::time::{Duration, Instant};
@@ -57,9 +58,11 @@ impl RestoredProgram {
         }
         // Callees that ring are guarded by nobody.
         let outcome = state.outcome.map(|outcome| match outcome.stage() {
-            ConnectStage::Ringing => {
-                CallOutcome { stage: ConnectStage::Failed.into(), status: 503, ..outcome }
-            }
+            ConnectStage::Ringing => CallOutcome {
+                stage: ConnectStage::Failed.into(),
+                status: Status::SERVICE_UNAVAILABLE.into(),
+                ..outcome
+            },
             _ => outcome,
         });
         let kept = SavedProgram {
@@ -93,7 +96,8 @@ impl RestoredProgram {
         now: Instant,
     ) {
         let Some(Parent { name, record }) = self.kept.parent else { return };
-        let mut cdr = record.close(resources.config.id.clone(), name.call_id, cause, 200, now);
+        let mut cdr =
+            record.close(resources.config.id.clone(), name.call_id, cause, Status::OK, now);
         cdr.moved_from = Some(from.clone());
         if name.side == Side::Egress {
             cdr.role = CdrRole::Local;

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use pop_media::media::Lane;
+use pop_sip::sip::Status;
 use proto::call::call_message::Kind;
 use proto::call::{
     CallAnswer, CallConnect, CallOutcome, CallSetup, Caller, ConnectStage, ConnectTarget, Media,
@@ -33,12 +34,18 @@ impl Ringing {
         self.branches.iter().filter_map(Branch::deadline).fold(self.until, Instant::min)
     }
 
-    /// Returns the refusal that says most about the callees.
-    fn best_status(&self) -> u16 {
+    /// Returns the most informative refusal of the callees.
+    fn best_status(&self) -> Status {
         let statuses = self.branches.iter().map(|branch| branch.failure.1);
         statuses
-            .min_by_key(|status| (!matches!(status, 486 | 600..), *status != 480, *status))
-            .unwrap_or(404)
+            .min_by_key(|status| {
+                (
+                    *status != Status::BUSY_HERE && !status.is_global_failure(),
+                    *status != Status::TEMPORARILY_UNAVAILABLE,
+                    *status,
+                )
+            })
+            .unwrap_or(Status::NOT_FOUND)
     }
 }
 
@@ -70,9 +77,9 @@ impl Program {
             };
             branch.setup.media = Some(offer.clone());
             if !self.may_call(target, &connect.from, &turn.resources.view) {
-                branch.refuse(Refusal::NotAllowed, 403, turn.resources);
+                branch.refuse(Refusal::NotAllowed, Status::FORBIDDEN, turn.resources);
             } else if branch.candidates.is_empty() {
-                branch.refuse(Refusal::NoRoute, 404, turn.resources);
+                branch.refuse(Refusal::NoRoute, Status::NOT_FOUND, turn.resources);
             } else {
                 branch.try_next(turn);
             }
@@ -137,7 +144,7 @@ impl Program {
         };
         let candidates = find_candidates(&to, &target.trunk_id, turn)?;
         let down = VecDeque::new();
-        let failure = (EndCause::Unreachable, 503);
+        let failure = (EndCause::Unreachable, Status::SERVICE_UNAVAILABLE);
         let forwards = crate::call::forward::Forwards::default();
         Some(Branch {
             index,
@@ -157,9 +164,9 @@ impl Program {
         let is_wanted = self.standing_order().is_some();
         let Some(ringing) = &mut self.ringing else { return };
         let (cause, status) = if !is_wanted {
-            (EndCause::CallerCancelled, 487)
+            (EndCause::CallerCancelled, Status::REQUEST_TERMINATED)
         } else if ringing.until <= turn.now {
-            (EndCause::RingTimeout, 408)
+            (EndCause::RingTimeout, Status::REQUEST_TIMEOUT)
         } else {
             for branch in &mut ringing.branches {
                 if branch.deadline().is_some_and(|at| at <= turn.now) {

@@ -18,6 +18,7 @@ mod node;
 pub(super) use branch::Branch;
 pub(crate) use capsule::RestoredProgram;
 pub(super) use node::offer;
+use pop_sip::sip::Status;
 use prost::Message as _;
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as ProgramKind;
@@ -118,7 +119,7 @@ impl Program {
         })
     }
 
-    /// Our own view says whose the app is, whatever a node claims.
+    /// Our own view decides who owns the app, whatever a node claims.
     fn begin(
         app: &str,
         node: &PopId,
@@ -251,7 +252,7 @@ impl Program {
             return self.wake_at(Some(turn.now + RETRY));
         }
         let Some(offer) = offer(turn.half) else { return };
-        // A half keeps its name while it moves, because other POPs wait to hear of it by that name.
+        // A half keeps its name while it moves, because other POPs expect messages about it under that name.
         if session.moving.is_none() {
             self.watch_bridge(session, turn);
             self.dial(&offer, turn);
@@ -332,7 +333,7 @@ impl Turn<'_> {
     }
 
     /// Ends all that the program has begun, and gives the cause as the record of its call names it.
-    pub(super) fn end_program(&mut self, cause: EndCause, status: u16) -> EndCause {
+    pub(super) fn end_program(&mut self, cause: EndCause, status: Status) -> EndCause {
         let Some(mut program) = self.half.program.take() else { return cause };
         let was_bridged = program.is_bridged();
         program.stop_ringing(EndCause::CallerCancelled, self);

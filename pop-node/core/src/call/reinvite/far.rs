@@ -1,6 +1,9 @@
 //! Re-INVITEs to the near peer, requested by the other half or by our session timer.
 
+use pop_sip::sip::Status;
+
 use super::*;
+use crate::call::asks_for_retry;
 
 impl Session {
     /// The other half's peer wants other media: re-INVITE ours.
@@ -8,17 +11,17 @@ impl Session {
         let codecs = media::codecs(&media);
         if codecs.is_empty() {
             turn.resources.counters.refuse(Refusal::BadPeerMessage);
-            return reject_update(488, turn);
+            return reject_update(Status::NOT_ACCEPTABLE_HERE, turn);
         }
         if !matches!(self.exchange, Exchange::Idle) {
             turn.resources.counters.glare += 1;
-            return reject_update(491, turn);
+            return reject_update(Status::REQUEST_PENDING, turn);
         }
         let codecs = media::preferred(&codecs, &turn.half.leg.media.allowed);
         let is_fax = codecs.contains(&pop_media::codec::Codec::T38);
         // A peer that has agreed on encryption is never asked to give it up.
         if codecs.is_empty() || is_fax && turn.half.leg.media.is_encrypted() {
-            return reject_update(488, turn);
+            return reject_update(Status::NOT_ACCEPTABLE_HERE, turn);
         }
         // Should the peer refuse fax, later offers repeat this description with the codec in use.
         let keeps_keys =
@@ -59,9 +62,9 @@ impl Session {
         let flow = turn.dialog_flow(&self.dialog);
         let Some(tx) = turn.request(draft.request.clone(), flow) else {
             self.exchange = Exchange::Idle;
-            return draft.fail(503, turn);
+            return draft.fail(Status::SERVICE_UNAVAILABLE, turn);
         };
-        // We wait a little less than the other half waits, so that it hears our verdict.
+        // We wait a little less than the other half waits, so that it gets our result in time.
         let deadline = turn.now + turn.resources.config.timing.update_limit.mul_f32(0.9);
         // A POP that gives its half up waits no longer than that.
         let until = self.moving.as_ref().and_then(|moving| moving.until);
@@ -88,17 +91,21 @@ impl Session {
             return State::Talking(self);
         };
         match response.status {
-            200..=299 => return self.accept_reinvite_answer(&invite, response, turn),
-            status if invite.draft.moves_peer && !matches!(status, 401 | 407 | 422) => {
+            status if status.is_success() => {
+                return self.accept_reinvite_answer(&invite, response, turn);
+            }
+            status if invite.draft.moves_peer && !asks_for_retry(status) => {
                 return self.handle_move_refusal(response, turn);
             }
             // The dialog is gone at the peer (RFC 3261 §12.2.1.2).
-            408 | 481 => {
+            status if status.ends_dialog() => {
                 return self.end(EndCause::DialogLost, response.status, turn);
             }
-            401 | 407 | 422 if invite.draft.retries < RETRIES_MAX => {
+            status if asks_for_retry(status) && invite.draft.retries < RETRIES_MAX => {
                 let again = match response.status {
-                    422 => self.liveness.raise(&invite.draft.request, response),
+                    Status::SESSION_INTERVAL_TOO_SMALL => {
+                        self.liveness.raise(&invite.draft.request, response)
+                    }
                     _ => turn.authorize(&invite.draft.request, response),
                 };
                 match again {
@@ -111,13 +118,15 @@ impl Session {
                     None if invite.draft.moves_peer => {
                         return self.handle_move_refusal(response, turn);
                     }
-                    None => invite.draft.fail(488, turn),
+                    None => invite.draft.fail(Status::NOT_ACCEPTABLE_HERE, turn),
                 }
             }
-            401 | 407 | 422 if invite.draft.moves_peer => {
+            status if asks_for_retry(status) && invite.draft.moves_peer => {
                 return self.handle_move_refusal(response, turn);
             }
-            401 | 407 | 422 => invite.draft.fail(488, turn),
+            status if asks_for_retry(status) => {
+                invite.draft.fail(Status::NOT_ACCEPTABLE_HERE, turn)
+            }
             status => invite.draft.fail(status, turn),
         }
         State::Talking(self)
@@ -146,7 +155,7 @@ impl Session {
         let Some(agreed) = turn.half.leg.accept_answer(&response.body, turn.resources) else {
             // The peer took the offer, so it sends what nobody agreed on: the session cannot be as
             // it was (RFC 3261 §14.1, §13.2.2.4).
-            return self.end_here(EndCause::NoMedia, 488, turn);
+            return self.end_here(EndCause::NoMedia, Status::NOT_ACCEPTABLE_HERE, turn);
         };
         let Some(wanted) = &invite.draft.media else {
             let before = before.as_ref().map(|before| before.direction);
@@ -212,7 +221,7 @@ impl Session {
     pub(in crate::call) fn expire_exchange(mut self: Box<Self>, turn: &mut Turn<'_>) -> State {
         match std::mem::replace(&mut self.exchange, Exchange::Idle) {
             Exchange::AwaitingFar { then, .. } => {
-                self.drop_offer(then, 500, turn.resources, turn.now);
+                self.drop_offer(then, Status::SERVER_INTERNAL_ERROR, turn.resources, turn.now);
                 State::Talking(self)
             }
             // The peer has answered only provisionally for so long: nobody knows what the peer thinks.

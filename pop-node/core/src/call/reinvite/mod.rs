@@ -16,7 +16,7 @@ use pop_sip::sdp::SessionDescription;
 use pop_sip::sdp::offer_answer::{Description, RemoteMedia, both, reversed};
 use pop_sip::sip::answers::plain;
 use pop_sip::sip::digest::RETRIES_MAX;
-use pop_sip::sip::{ClientTx, FailReason, HeaderName, Method, Request, Response, ServerTx};
+use pop_sip::sip::{ClientTx, FailReason, HeaderName, Method, Request, Response, ServerTx, Status};
 use proto::call::call_message::Kind;
 use proto::call::{Media, MediaUpdate, MediaUpdateAnswer, MediaUpdateReject};
 use proto::time::{Duration, Instant};
@@ -44,7 +44,7 @@ pub(crate) enum Exchange {
         /// while it rang.
         peer_direction: Option<Direction>,
     },
-    /// The other half was told; its answer is due.
+    /// The offer was sent to the other half; its answer is due.
     AwaitingFar {
         then: AfterAnswer,
         deadline: Instant,
@@ -132,7 +132,7 @@ impl Exchange {
                 std::mem::replace(self, Self::Idle)
         {
             // It asks again (RFC 3261 §14.1).
-            refuse(&pending.peer_invite, 491, resources, now);
+            refuse(&pending.peer_invite, Status::REQUEST_PENDING, resources, now);
         }
     }
 
@@ -151,7 +151,7 @@ impl Exchange {
             Self::AwaitingFar { then: AfterAnswer::Answer(pending), .. } => {
                 resources.respond(
                     pending.peer_invite.tx,
-                    plain(&pending.peer_invite.request, 487),
+                    plain(&pending.peer_invite.request, Status::REQUEST_TERMINATED),
                     now,
                 );
             }
@@ -182,7 +182,7 @@ impl Draft {
     }
 
     /// The update it was for, if any, came to nothing.
-    fn fail(&self, status: u16, turn: &mut Turn<'_>) {
+    fn fail(&self, status: Status, turn: &mut Turn<'_>) {
         if self.media.is_some() {
             reject_update(status, turn);
         }
@@ -190,13 +190,13 @@ impl Draft {
 }
 
 /// Answers an INVITE of the near peer with no.
-fn refuse(peer_invite: &PeerInvite, status: u16, resources: &mut Resources, now: Instant) {
+fn refuse(peer_invite: &PeerInvite, status: Status, resources: &mut Resources, now: Instant) {
     resources.respond(peer_invite.tx, plain(&peer_invite.request, status), now);
     resources.index.remove(&Handle::Server(peer_invite.tx));
 }
 
-fn reject_update(status: u16, turn: &mut Turn<'_>) {
-    let reason = pop_sip::sip::reason_phrase(status).to_owned();
+fn reject_update(status: Status, turn: &mut Turn<'_>) {
+    let reason = status.reason_phrase().to_owned();
     let reject = MediaUpdateReject { status: u32::from(status), reason };
     turn.send_far(Kind::UpdateReject(reject));
 }

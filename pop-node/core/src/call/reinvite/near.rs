@@ -1,5 +1,6 @@
 //! Offers from the near peer in INVITE and UPDATE, and the other half's replies to them.
 
+use pop_sip::sip::Status;
 use pop_sip::sip::answers::ALLOW;
 
 use super::*;
@@ -16,7 +17,7 @@ impl Session {
             Exchange::Idle => None,
             Exchange::AwaitingFar { then: AfterAnswer::Answer(_), .. } => {
                 let wait = u32::try_from(turn.resources.ids.random() % 11).unwrap_or(0);
-                let mut response = plain(request, 500);
+                let mut response = plain(request, Status::SERVER_INTERNAL_ERROR);
                 response.headers.push(HeaderName::RetryAfter, wait);
                 Some(response)
             }
@@ -24,12 +25,12 @@ impl Session {
             | Exchange::AwaitingFar { .. }
             | Exchange::Inviting { .. } => {
                 turn.resources.counters.glare += 1;
-                Some(plain(request, 491))
+                Some(plain(request, Status::REQUEST_PENDING))
             }
         };
         let refusal = refusal.or_else(|| {
             let in_order = self.dialog.accept_request(request).is_ok();
-            (!in_order).then(|| plain(request, 500))
+            (!in_order).then(|| plain(request, Status::SERVER_INTERNAL_ERROR))
         });
         let refusal = refusal.or_else(|| {
             let timing = &turn.resources.config.timing;
@@ -83,7 +84,7 @@ impl Session {
         if self.orphaned.is_some() {
             // Nobody could be asked now; the peer asks again (RFC 3261 §14.1).
             turn.resources.counters.glare += 1;
-            return refuse(&peer_invite, 491, turn.resources, turn.now);
+            return refuse(&peer_invite, Status::REQUEST_PENDING, turn.resources, turn.now);
         }
         let media = turn.half.leg.media.to_far(&remote, turn.half.receive);
         let pending = Pending { peer_invite, offer: description, remote };
@@ -131,7 +132,7 @@ impl Session {
         let Ok(answer) = timer::answer(&request.headers, &turn.resources.config.timing) else {
             return too_short(request, &turn.resources.config.timing);
         };
-        let mut response = self.dialog.respond(request, 200);
+        let mut response = self.dialog.respond(request, Status::OK);
         response.headers.push(HeaderName::Allow, ALLOW);
         timer::put_answer(answer, &mut response.headers);
         turn.offer_transfers(&mut response.headers);
@@ -150,7 +151,7 @@ impl Session {
         };
         let Some(far) = FarMedia::of(answer, None) else {
             turn.resources.counters.refuse(Refusal::BadPeerMessage);
-            return self.drop_offer(then, 500, turn.resources, turn.now);
+            return self.drop_offer(then, Status::SERVER_INTERNAL_ERROR, turn.resources, turn.now);
         };
         match then {
             AfterAnswer::Settle => turn.connect(far),
@@ -173,7 +174,7 @@ impl Session {
 
     pub(in crate::call) fn handle_update_reject(
         &mut self,
-        status: u16,
+        status: Status,
         resources: &mut Resources,
         now: Instant,
     ) {
@@ -186,7 +187,7 @@ impl Session {
     pub(super) fn drop_offer(
         &mut self,
         then: AfterAnswer,
-        status: u16,
+        status: Status,
         resources: &mut Resources,
         now: Instant,
     ) {
@@ -206,7 +207,7 @@ impl Session {
             && matches!(then, AfterAnswer::Answer(pending) if pending.peer_invite.tx == cancelled)
             && let AfterAnswer::Answer(pending) = std::mem::replace(then, AfterAnswer::Undo)
         {
-            refuse(&pending.peer_invite, 487, resources, now);
+            refuse(&pending.peer_invite, Status::REQUEST_TERMINATED, resources, now);
         }
     }
 
@@ -233,7 +234,7 @@ impl Session {
         }
         let before = turn.half.leg.media.remote.clone();
         match turn.half.leg.accept_answer(&ack.body, turn.resources) {
-            None if first => return self.end(EndCause::NoMedia, 488, turn),
+            None if first => return self.end(EndCause::NoMedia, Status::NOT_ACCEPTABLE_HERE, turn),
             // The session stays as it was before (RFC 3264 §8).
             None => {}
             Some(_) => {

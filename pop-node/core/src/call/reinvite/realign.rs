@@ -3,6 +3,8 @@
 //! It arises when the caller was answered for an announcement and the callee then picks another codec. Our
 //! peer is asked to switch; if it refuses, the call ends rather than stay silent.
 
+use pop_sip::sip::Status;
+
 use super::*;
 
 const TRIES_MAX: u8 = 3;
@@ -36,7 +38,7 @@ impl Session {
         let tries = self.mismatch.map_or(0, |mismatch| mismatch.tries);
         let what = full_offer(turn.half, self.wish);
         if tries >= TRIES_MAX || what.codecs.is_empty() {
-            return self.end(EndCause::NoMedia, 488, turn);
+            return self.end(EndCause::NoMedia, Status::NOT_ACCEPTABLE_HERE, turn);
         }
         self.mismatch = Some(Mismatch { next_try: turn.now + RETRY, tries: tries + 1 });
         self.offer_unasked(what, turn);

@@ -1,7 +1,7 @@
 //! The two halves of the call in which the transferor has consulted the target.
 
 use pop_media::media::Lane;
-use pop_sip::sip::Dialog;
+use pop_sip::sip::{Dialog, Status};
 use proto::call::call_message::Kind;
 use proto::call::transfer_message::Kind as TransferKind;
 use proto::call::{CallBye, Consultation, TransferJoin, TransferSearch};
@@ -18,22 +18,27 @@ use crate::call::{Input, LinkInput, Name, Side, SipInput, State, Turn, cause, pr
 use crate::resources::phones::is_served_by;
 use crate::resources::{EndCause, Handle, Link, Refusal};
 
-fn reply(asker: Link, found: Consultation, turn: &mut Turn<'_>) {
+fn reply(requester: Link, consultation: Consultation, turn: &mut Turn<'_>) {
     turn.resources.send_secondary(
-        &asker,
+        &requester,
         turn.half.key,
-        wrap(TransferKind::Found(Box::new(found))),
+        wrap(TransferKind::Found(Box::new(consultation))),
     );
-    turn.resources.close_link(asker);
+    turn.resources.close_link(requester);
 }
 
-pub(super) fn refuse(asker: Link, status: u32, turn: &mut Turn<'_>) {
-    reply(asker, Consultation { status, ..Consultation::default() }, turn);
+pub(super) fn refuse(requester: Link, status: Status, turn: &mut Turn<'_>) {
+    reply(requester, Consultation { status: status.into(), ..Consultation::default() }, turn);
 }
 
 /// A trunk may name only its own dialogs, and only its own POPs speak for it: guardians know the tags, too.
 /// A phone has its calls at any POP that is given its password.
-fn matches_search(search: &TransferSearch, asker: &Link, dialog: &Dialog, turn: &Turn<'_>) -> bool {
+fn matches_search(
+    search: &TransferSearch,
+    requester: &Link,
+    dialog: &Dialog,
+    turn: &Turn<'_>,
+) -> bool {
     let trunk = turn.resources.view.trunk(turn.half.peer_trunk());
     let is_of_trunk = |pop: &PopId| {
         trunk.is_some_and(|trunk| {
@@ -44,7 +49,7 @@ fn matches_search(search: &TransferSearch, asker: &Link, dialog: &Dialog, turn: 
     turn.may_refer()
         && turn.half.peer_trunk().as_str() == search.trunk_id
         && dialog.remote.tag().unwrap_or_default().as_str() == search.from_tag
-        && asker.peer().is_none_or(is_of_trunk)
+        && requester.peer().is_none_or(is_of_trunk)
 }
 
 /// Handles an input of a half that is not talking. A target that still rings is cancelled, to be called anew
@@ -57,14 +62,18 @@ pub(super) fn handle_unanswered(input: Input, state: &State, turn: &mut Turn<'_>
             if matches_search(search, link, &hunt.dialog, turn) && !turn.half.is_emergency() =>
         {
             let to = turn.half.record.to.as_str().to_owned();
-            reply(link.clone(), Consultation { status: 180, to, ..Consultation::default() }, turn);
+            reply(
+                link.clone(),
+                Consultation { status: Status::RINGING.into(), to, ..Consultation::default() },
+                turn,
+            );
             return Input::Sip(SipInput::Cancelled {
                 tx: hunt.tx,
                 causes: vec![cause::answered_elsewhere()],
             });
         }
         (Some(TransferKind::Search(_) | TransferKind::Join(_)), _) => {
-            refuse(link.clone(), 481, turn)
+            refuse(link.clone(), Status::CALL_DOES_NOT_EXIST, turn)
         }
         _ => {}
     }
@@ -74,24 +83,24 @@ pub(super) fn handle_unanswered(input: Input, state: &State, turn: &mut Turn<'_>
 impl Transfer {
     pub(super) fn begin_consulting(
         &mut self,
-        asker: Link,
+        requester: Link,
         search: &TransferSearch,
         session: &Session,
         turn: &mut Turn<'_>,
     ) {
-        if !matches_search(search, &asker, &session.dialog, turn) {
-            return refuse(asker, 481, turn);
+        if !matches_search(search, &requester, &session.dialog, turn) {
+            return refuse(requester, Status::CALL_DOES_NOT_EXIST, turn);
         }
         if turn.half.program.is_some() || turn.half.is_emergency() {
-            return refuse(asker, 403, turn);
+            return refuse(requester, Status::FORBIDDEN, turn);
         }
         if !self.is_free(session, turn) {
-            return refuse(asker, 491, turn);
+            return refuse(requester, Status::REQUEST_PENDING, turn);
         }
         let half = &*turn.half;
         let call_id = turn.resources.ids.new_call_id().0.to_vec();
         let target = Party::far(half);
-        let found = Box::new(Consultation {
+        let consultation = Box::new(Consultation {
             status: 0,
             to: target.number.as_ref().unwrap_or(&half.record.to).as_str().to_owned(),
             withheld: target.withheld,
@@ -100,14 +109,14 @@ impl Transfer {
             billed: records::billed(half),
         });
         turn.send_far(wrap(TransferKind::Expect(call_id)));
-        self.set_role(Role::Consulting { asker, found }, turn.now + REPLY_TIME);
+        self.set_role(Role::Consulting { requester, consultation }, turn.now + REPLY_TIME);
     }
 
-    pub(super) fn finish_consulting(&mut self, status: u32, turn: &mut Turn<'_>) {
-        if let Some(Role::Consulting { asker, found }) =
+    pub(super) fn finish_consulting(&mut self, status: Status, turn: &mut Turn<'_>) {
+        if let Some(Role::Consulting { requester, consultation }) =
             self.role.take_if(|role| matches!(role, Role::Consulting { .. }))
         {
-            reply(asker, Consultation { status, ..*found }, turn);
+            reply(requester, Consultation { status: status.into(), ..*consultation }, turn);
         }
     }
 
@@ -142,7 +151,7 @@ impl Transfer {
     ) {
         let call_id = match self.role {
             Some(Role::Target(id)) if id.0[..] == join.call_id[..] => id,
-            _ => return refuse(link, 481, turn),
+            _ => return refuse(link, Status::CALL_DOES_NOT_EXIST, turn),
         };
         self.drop_role(EndCause::Transferred, turn);
         let reported =
@@ -154,11 +163,11 @@ impl Transfer {
             program::offer(turn.half),
             is_moving(session, turn),
         ) else {
-            return refuse(link, 491, turn);
+            return refuse(link, Status::REQUEST_PENDING, turn);
         };
         if !session.change_lane(Lane::of(LegId(join.leg)), turn) {
             turn.resources.counters.refuse(Refusal::NoPort);
-            return refuse(link, 503, turn);
+            return refuse(link, Status::SERVICE_UNAVAILABLE, turn);
         }
         let receive = turn.resources.ids.new_stream_id();
         media.stream = receive.0;

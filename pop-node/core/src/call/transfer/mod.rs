@@ -20,7 +20,7 @@ mod transferee;
 mod transferor;
 
 use pop_sip::sip::answers::{ALLOW, plain};
-use pop_sip::sip::{HeaderName, Headers, Method, Text};
+use pop_sip::sip::{HeaderName, Headers, Method, Status, Text};
 use proto::call::call_message::Kind;
 use proto::call::transfer_message::Kind as TransferKind;
 use proto::call::{CallBye, Consultation, TransferMessage};
@@ -73,8 +73,8 @@ enum Role {
     /// That peer has made the new call, and ours is expected to hang up.
     Passed,
     Consulting {
-        asker: Link,
-        found: Box<Consultation>,
+        requester: Link,
+        consultation: Box<Consultation>,
     },
     Target(CallId),
 }
@@ -89,7 +89,9 @@ pub(super) fn intercept(input: Input, state: &mut State, turn: &mut Turn<'_>) ->
         return consulting::handle_unanswered(input, state, turn);
     };
     let mut transfer = turn.half.transfer.take().unwrap_or_default();
-    let is_released = matches!(&input, Input::Far(Kind::Transfer(message)) if message.kind == Some(TransferKind::Status(200)));
+    let success = Some(TransferKind::Status(Status::OK.into()));
+    let is_released =
+        matches!(&input, Input::Far(Kind::Transfer(message)) if message.kind == success);
     let mut rest = transfer.handle(input, session, turn);
     if let (None, Some((_, bye))) = (&transfer.role, &transfer.deserted) {
         rest = rest.or_else(|| Some(Input::Far(Kind::Bye(bye.clone()))));
@@ -146,7 +148,7 @@ fn open_secondary(pop: proto::id::PopId, kind: TransferKind, turn: &mut Turn<'_>
     Some(link)
 }
 
-/// A half keeps its name while it moves, because other POPs wait to hear of it by that name.
+/// A half keeps its name while it moves, because other POPs expect messages about it under that name.
 fn is_moving(session: &Session, turn: &Turn<'_>) -> bool {
     session.moving.is_some() || turn.hooks.is_offered(Name::of(turn.half))
 }
@@ -208,7 +210,7 @@ impl Transfer {
                 self.keep_leg(turn.now);
             }
             Input::Link(LinkInput::Lost) | Input::Far(Kind::Rejoin(_)) => {
-                self.report(503, session, turn);
+                self.report(Status::SERVICE_UNAVAILABLE, session, turn);
                 return Some(input);
             }
             Input::Timeout => {
@@ -216,7 +218,7 @@ impl Transfer {
                     if self.role.take_if(|role| matches!(role, Role::Passed)).is_some() {
                         // Nobody is left to talk in this call, so both peers get BYE.
                         let reason = EndCause::Transferred.name().to_owned();
-                        turn.send_final_bye(0, &reason);
+                        turn.send_final_bye(None, &reason);
                         let bye = CallBye { reason, ..CallBye::default() };
                         return Some(Input::Far(Kind::Bye(bye)));
                     }
@@ -238,7 +240,8 @@ impl Transfer {
     ) -> Option<SipInput> {
         if self.outbox.awaits(&input) {
             if let Some(status) = self.outbox.handle(&input, &mut session.dialog, turn) {
-                self.pass_status(if status < 300 { 100 } else { status }, turn);
+                let status = if status.is_failure() { status } else { Status::TRYING };
+                self.pass_status(status.code(), turn);
             }
             return None;
         }
@@ -257,7 +260,7 @@ impl Transfer {
         }
         session.follow_sender(request, *flow, turn);
         let status = if session.dialog.accept_request(request).is_err() {
-            500
+            Status::SERVER_INTERNAL_ERROR
         } else if request.method == Method::Notify {
             self.handle_notify(request, turn)
         } else {
@@ -277,15 +280,18 @@ impl Transfer {
     ) {
         match kind {
             TransferKind::Order(order) => self.follow_order(*order, session, turn),
-            TransferKind::PeerStatus(200..=299) => self.report_passed(session, turn),
-            TransferKind::Status(status) | TransferKind::PeerStatus(status) => {
-                let status =
-                    u16::try_from(status).ok().filter(|status| (100..700).contains(status));
-                self.report(status.unwrap_or(500), session, turn);
+            TransferKind::PeerStatus(code)
+                if Status::from_u32(code).is_some_and(Status::is_success) =>
+            {
+                self.report_passed(session, turn)
+            }
+            TransferKind::Status(code) | TransferKind::PeerStatus(code) => {
+                let status = Status::from_u32(code).unwrap_or(Status::SERVER_INTERNAL_ERROR);
+                self.report(status, session, turn);
             }
             TransferKind::Expect(call_id) => self.expect_transferee(&call_id, session, turn),
             TransferKind::Ready(is_ready) => {
-                self.finish_consulting(if is_ready { 200 } else { 603 }, turn)
+                self.finish_consulting(if is_ready { Status::OK } else { Status::DECLINE }, turn)
             }
             TransferKind::Search(_)
             | TransferKind::Found(_)
@@ -331,9 +337,13 @@ impl Transfer {
     fn expire(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
         match &self.role {
             Some(Role::Transferor(_)) => self.expire_referral(session, turn),
-            Some(Role::Ringing(..)) => self.fail(EndCause::RingTimeout, 480, turn),
-            Some(Role::Joining(_) | Role::Passing) => self.fail(EndCause::Unreachable, 504, turn),
-            Some(Role::Consulting { .. }) => self.finish_consulting(504, turn),
+            Some(Role::Ringing(..)) => {
+                self.fail(EndCause::RingTimeout, Status::TEMPORARILY_UNAVAILABLE, turn)
+            }
+            Some(Role::Joining(_) | Role::Passing) => {
+                self.fail(EndCause::Unreachable, Status::SERVER_TIMEOUT, turn)
+            }
+            Some(Role::Consulting { .. }) => self.finish_consulting(Status::SERVER_TIMEOUT, turn),
             Some(Role::Target(_) | Role::Passed) | None => {
                 self.drop_role(EndCause::Unreachable, turn)
             }
@@ -343,7 +353,7 @@ impl Transfer {
     /// Takes back what the role has begun. A target that still rings ends for `cause`.
     fn drop_role(&mut self, cause: EndCause, turn: &mut Turn<'_>) {
         match self.role.take() {
-            Some(Role::Transferor(referral)) => referral.close(487, turn),
+            Some(Role::Transferor(referral)) => referral.close(Status::REQUEST_TERMINATED, turn),
             Some(Role::Ringing(branch)) => branch.finish(cause, turn),
             Some(Role::Joining(joining)) => {
                 // The target may have joined meanwhile. One at this POP replies at once.
@@ -352,7 +362,9 @@ impl Transfer {
                 }
                 turn.resources.close_link(joining.link);
             }
-            Some(Role::Consulting { asker, .. }) => consulting::refuse(asker, 481, turn),
+            Some(Role::Consulting { requester, .. }) => {
+                consulting::refuse(requester, Status::CALL_DOES_NOT_EXIST, turn)
+            }
             Some(Role::Target(call_id)) => turn.resources.index.remove(&Handle::Target(call_id)),
             Some(Role::Passing | Role::Passed) | None => {}
         }
@@ -391,7 +403,7 @@ impl Turn<'_> {
     /// The other half was taken over, and has forgotten an order of ours.
     pub(super) fn outdate_order(&mut self, session: &mut Session) {
         if let Some(mut transfer) = self.half.transfer.take() {
-            transfer.report(503, session, self);
+            transfer.report(Status::SERVICE_UNAVAILABLE, session, self);
             self.half.transfer = Some(transfer);
         }
     }

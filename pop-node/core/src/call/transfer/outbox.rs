@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use pop_sip::sip::digest::RETRIES_MAX;
-use pop_sip::sip::{ClientTx, Dialog, HeaderName, Headers, Method, Request};
+use pop_sip::sip::{ClientTx, Dialog, HeaderName, Headers, Method, Request, Status};
 
 use crate::call::{SipInput, Turn};
 
@@ -85,14 +85,14 @@ impl Outbox {
         input: &SipInput,
         dialog: &mut Dialog,
         turn: &mut Turn<'_>,
-    ) -> Option<u16> {
+    ) -> Option<Status> {
         let response = match input {
             SipInput::Response { response, .. } => Some(response),
             _ => None,
         };
-        let status = response.map_or(408, |response| response.status);
-        let sent = self.sent.take_if(|_| status >= 200)?;
-        if matches!(status, 401 | 407)
+        let status = response.map_or(Status::REQUEST_TIMEOUT, |response| response.status);
+        let sent = self.sent.take_if(|_| status.is_final())?;
+        if status.is_challenge()
             && sent.retries < RETRIES_MAX
             && let Some(mut again) = turn.authorize(&sent.request, response?)
         {

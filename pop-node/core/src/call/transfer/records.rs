@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use pop_sip::sip::Status;
 use proto::call::{CallRate, RecordState};
 use proto::e164::E164;
 use proto::id::{CallId, TrunkId};
@@ -52,7 +53,8 @@ impl KeptLeg {
     }
 
     pub(in crate::call) fn submit(self, cause: EndCause, resources: &mut Resources, now: Instant) {
-        let mut cdr = self.record.close(resources.config.id.clone(), self.call_id, cause, 200, now);
+        let mut cdr =
+            self.record.close(resources.config.id.clone(), self.call_id, cause, Status::OK, now);
         cdr.role = CdrRole::Local;
         resources.records.add(cdr, BTreeMap::new(), now);
     }

@@ -2,7 +2,7 @@
 //! hang up (RFC 5589 §6); if it does not, we do.
 
 use pop_sip::sip::answers::plain;
-use pop_sip::sip::{Dialog, Method};
+use pop_sip::sip::{Dialog, Method, Status};
 use proto::time::{Duration, Instant};
 
 use super::outbox::Outbox;
@@ -22,8 +22,8 @@ pub(crate) struct Released {
 impl Released {
     pub(super) fn begin(mut session: Session, outbox: Outbox, turn: &mut Turn<'_>) -> State {
         session.exchange.refuse_pending(turn.resources, turn.now);
-        session.report_end_of_move(200, turn);
-        turn.finish(EndCause::Transferred, 200);
+        session.report_end_of_move(Status::OK, turn);
+        turn.finish(EndCause::Transferred, Status::OK);
         // Without a NOTIFY, only our BYE tells the peer that it is done.
         let until = if outbox.is_empty() { turn.now } else { turn.now + HANGUP_TIMEOUT };
         State::Released(Box::new(Self { dialog: session.dialog, outbox, until }))
@@ -36,7 +36,10 @@ impl Released {
             }
             Input::Sip(SipInput::Request { tx, request, .. }) => {
                 let is_bye = request.method == Method::Bye && is_of(&self.dialog, &request);
-                turn.respond(tx, plain(&request, if is_bye { 200 } else { 481 }));
+                turn.respond(
+                    tx,
+                    plain(&request, if is_bye { Status::OK } else { Status::CALL_DOES_NOT_EXIST }),
+                );
                 if is_bye {
                     return State::Over;
                 }

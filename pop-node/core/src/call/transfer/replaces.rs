@@ -2,7 +2,7 @@
 //! changes its dialog, so the call keeps its id and its record.
 
 use pop_sip::sip::answers::plain;
-use pop_sip::sip::{Dialog, Flow, HeaderName, Method, Request, Response, ServerTx, Text};
+use pop_sip::sip::{Dialog, Flow, HeaderName, Method, Request, Response, ServerTx, Status, Text};
 use proto::call::TransferSearch;
 use proto::id::TrunkId;
 
@@ -37,21 +37,22 @@ pub(crate) fn find_replaced(
     trunk: &TrunkId,
     calls: &Calls,
     resources: &Resources,
-) -> Result<CallKey, u16> {
+) -> Result<CallKey, Status> {
     let value = invite.headers.get_str(&HeaderName::Replaces).unwrap_or_default();
-    let named = read(value, trunk).ok_or(400_u16)?;
+    let named = read(value, trunk).ok_or(Status::BAD_REQUEST)?;
     let handle = Handle::Dialog(Text::from(named.sip_call_id), Text::from(named.to_tag));
     let call = resources.index.find(&handle).and_then(|key| calls.get(&key));
-    let call = call.filter(|call| call.half.peer_trunk() == trunk).ok_or(481_u16)?;
+    let call =
+        call.filter(|call| call.half.peer_trunk() == trunk).ok_or(Status::CALL_DOES_NOT_EXIST)?;
     match &call.state {
         State::Talking(session)
             if session.dialog.remote.tag().unwrap_or_default().as_str() == named.from_tag =>
         {
             let is_early_only =
                 value.split(';').any(|param| param.trim().eq_ignore_ascii_case("early-only"));
-            if is_early_only { Err(486) } else { Ok(call.half.key) }
+            if is_early_only { Err(Status::BUSY_HERE) } else { Ok(call.half.key) }
         }
-        _ => Err(481),
+        _ => Err(Status::CALL_DOES_NOT_EXIST),
     }
 }
 
@@ -67,7 +68,7 @@ impl Transfer {
         let response = if !self.is_free(session, turn)
             || !matches!(session.exchange, Exchange::Idle)
         {
-            plain(invite, 491)
+            plain(invite, Status::REQUEST_PENDING)
         } else if timer::answer(&invite.headers, &turn.resources.config.timing).is_err() {
             too_short(invite, &turn.resources.config.timing)
         } else {
@@ -84,12 +85,12 @@ fn accept(
     invite: &Request,
     session: &mut Session,
     turn: &mut Turn<'_>,
-) -> Result<Response, u16> {
+) -> Result<Response, Status> {
     let before = turn.half.leg.sip.flow;
     let flow = Flow { trunk: before.trunk, ..flow };
     let tag = turn.resources.endpoint.new_token();
-    let mut dialog =
-        Dialog::uas(invite, &tag, turn.resources.contact(&flow)).map_err(|_| 400_u16)?;
+    let mut dialog = Dialog::uas(invite, &tag, turn.resources.contact(&flow))
+        .map_err(|_| Status::BAD_REQUEST)?;
     dialog.contact = turn.resources.contact_in(&dialog, Some(&invite.uri), &flow);
     dialog.locate_sender(invite, flow, turn.half.leg.sip.options.nat());
     dialog.confirm();

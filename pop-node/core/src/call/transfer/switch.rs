@@ -1,6 +1,7 @@
 //! A half leaves its call and becomes a half of another one, while its peer keeps its dialog.
 
 use pop_media::media::{Direction, Lane};
+use pop_sip::sip::Status;
 use proto::id::{LegId, StreamId};
 use proto::time::{Duration, Instant};
 
@@ -49,7 +50,7 @@ impl Transfer {
         half.leg.disconnect(resources);
         resources.records.past.add(half.call_id, half.timeline(), cause, ended);
         if half.counts() {
-            let cdr = half.closed_record(resources.config.id.clone(), cause, 200, ended);
+            let cdr = half.closed_record(resources.config.id.clone(), cause, Status::OK, ended);
             let missing = half.peer_leg.map(|leg| (leg, crate::resources::LegSide::Out));
             resources.records.add(cdr, missing.into_iter().collect(), turn.now);
         }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use pop_media::media::Lane;
-use pop_sip::sip::{HeaderName, Headers, Method, NameAddr, Request, Uri};
+use pop_sip::sip::{HeaderName, Headers, Method, NameAddr, Request, Status, Uri};
 use proto::call::call_message::Kind;
 use proto::call::transfer_message::Kind as TransferKind;
 use proto::call::{
@@ -46,7 +46,7 @@ impl Transfer {
         turn: &mut Turn<'_>,
     ) {
         if let Err(status) = self.try_order(order, session, turn) {
-            turn.send_far(wrap(TransferKind::Status(status)));
+            turn.send_far(wrap(TransferKind::Status(status.into())));
         }
     }
 
@@ -55,33 +55,37 @@ impl Transfer {
         order: TransferOrder,
         session: &mut Session,
         turn: &mut Turn<'_>,
-    ) -> Result<(), u32> {
-        let offer =
-            program::offer(turn.half).filter(|_| self.is_free(session, turn)).ok_or(491_u32)?;
+    ) -> Result<(), Status> {
+        let offer = program::offer(turn.half)
+            .filter(|_| self.is_free(session, turn))
+            .ok_or(Status::REQUEST_PENDING)?;
         // Our own view says who may transfer, and an application node may not.
         let view = &turn.resources.view;
         let may_refer =
             |id: &TrunkId| view.trunk(id).is_some_and(proto::profile::transfer::may_refer);
         let by =
             TrunkId::new(&order.trunk_id).ok().filter(|id| may_refer(id) && !turn.half.is_alone());
-        let (Some(by), Ok(to)) = (by, E164::parse_called(&order.to)) else { return Err(403) };
+        let (Some(by), Ok(to)) = (by, E164::parse_called(&order.to)) else {
+            return Err(Status::FORBIDDEN);
+        };
         let record = records::begin(to, by, turn.half, turn.now);
         self.planned = order.billed.and_then(|billed| KeptLeg::plan(billed, &record, turn));
         if let Some(consultation) = order.consultation {
-            self.join_target(consultation, record, offer, turn).ok_or(481_u32)?;
-            turn.send_far(wrap(TransferKind::Status(100)));
+            self.join_target(consultation, record, offer, turn)
+                .ok_or(Status::CALL_DOES_NOT_EXIST)?;
+            turn.send_far(wrap(TransferKind::Status(Status::TRYING.into())));
             return Ok(());
         }
         let mut setup = make_setup(&record, offer, turn);
         if let Some(refer) = to_passed_refer(&record.to, session, turn) {
             if !turn.may_pass_on(&setup) {
-                return Err(403);
+                return Err(Status::FORBIDDEN);
             }
             self.outbox.send(refer, &mut session.dialog, turn);
             self.set_role(Role::Passing, turn.now + RING_TIME);
             return Ok(());
         }
-        turn.send_far(wrap(TransferKind::Status(100)));
+        turn.send_far(wrap(TransferKind::Status(Status::TRYING.into())));
         let call_id = turn.resources.ids.new_call_id();
         let mut candidates = find_candidates(&record.to, turn);
         setup.call_id = call_id.0.to_vec();
@@ -103,7 +107,7 @@ impl Transfer {
         candidates.retain(|candidate| candidate.target.trunk().is_some());
         let down = VecDeque::new();
         let forwards = Forwards::default();
-        let failure = (EndCause::Unreachable, 503);
+        let failure = (EndCause::Unreachable, Status::SERVICE_UNAVAILABLE);
         let mut branch = Box::new(Branch {
             index: 0,
             call_id,
@@ -116,7 +120,7 @@ impl Transfer {
             failure,
         });
         if branch.candidates.is_empty() {
-            branch.refuse(Refusal::NoRoute, 404, turn.resources);
+            branch.refuse(Refusal::NoRoute, Status::NOT_FOUND, turn.resources);
         }
         branch.try_next(turn);
         self.set_role(Role::Ringing(branch), turn.now + RING_TIME);
@@ -124,7 +128,7 @@ impl Transfer {
         Ok(())
     }
 
-    pub(super) fn fail(&mut self, cause: EndCause, status: u16, turn: &mut Turn<'_>) {
+    pub(super) fn fail(&mut self, cause: EndCause, status: Status, turn: &mut Turn<'_>) {
         self.drop_role(cause, turn);
         turn.resources.counters.transfers_failed += u64::from(self.deserted.is_some());
         turn.send_far(wrap(TransferKind::Status(status.into())));
@@ -132,12 +136,12 @@ impl Transfer {
 
     fn succeed(&mut self, successor: Successor, session: &mut Session, turn: &mut Turn<'_>) {
         turn.resources.counters.transfers_made += 1;
-        turn.send_final(wrap(TransferKind::Status(200)));
+        turn.send_final(wrap(TransferKind::Status(Status::OK.into())));
         self.switch(successor, session, turn);
         self.keep_leg(turn.now);
     }
 
-    /// Gives up a way that takes too long, and the transfer if no way is left.
+    /// Gives up a candidate that takes too long, and the transfer if none is left.
     pub(super) fn watch_ringing(&mut self, turn: &mut Turn<'_>) {
         let Some(Role::Ringing(branch)) = &mut self.role else { return };
         if branch.deadline().is_some_and(|at| at <= turn.now) {
@@ -158,14 +162,14 @@ impl Transfer {
         let Some(Role::Ringing(branch)) = &mut self.role else { return };
         match message {
             Some(Kind::Progress(progress)) => {
-                if progress.status >= 180 {
-                    turn.send_far(wrap(TransferKind::Status(180)));
+                if progress.status >= u32::from(Status::RINGING) {
+                    turn.send_far(wrap(TransferKind::Status(Status::RINGING.into())));
                 }
                 branch.note_progress(progress, turn.now);
             }
             Some(Kind::Reject(reject)) => branch.handle_reject(&reject, turn),
             Some(Kind::Answer(_)) if is_moving(session, turn) => {
-                self.fail(EndCause::LinkLost, 503, turn)
+                self.fail(EndCause::LinkLost, Status::SERVICE_UNAVAILABLE, turn)
             }
             Some(Kind::Answer(CallAnswer { media: Some(media) }))
                 if FarMedia::of(&media, None).is_some() =>
@@ -234,7 +238,7 @@ impl Transfer {
         turn: &mut Turn<'_>,
     ) {
         let Some(TransferKind::Joined(joined)) = kind.filter(|_| !is_moving(session, turn)) else {
-            return self.fail(EndCause::Unreachable, 503, turn);
+            return self.fail(EndCause::Unreachable, Status::SERVICE_UNAVAILABLE, turn);
         };
         let Some(Role::Joining(joining)) = self.role.take() else { return };
         let PendingJoin { link, call_id, receive, mut record } = *joining;
@@ -251,25 +255,28 @@ impl Transfer {
     }
 
     /// Takes a NOTIFY for a REFER of ours, and returns the status of its response.
-    pub(super) fn handle_notify(&mut self, notify: &Request, turn: &mut Turn<'_>) -> u16 {
+    pub(super) fn handle_notify(&mut self, notify: &Request, turn: &mut Turn<'_>) -> Status {
         if !matches!(self.role, Some(Role::Passing)) {
-            return 481;
+            return Status::CALL_DOES_NOT_EXIST;
         }
         let message =
             std::str::from_utf8(&notify.body).ok().and_then(|line| line.split_whitespace().nth(1));
-        let status = message.and_then(|status| status.parse().ok()).unwrap_or(100);
+        let code = message.and_then(|code| code.parse().ok()).unwrap_or(Status::TRYING.code());
         let state =
             notify.headers.get_str(&HeaderName::new("Subscription-State")).unwrap_or_default();
-        let is_cut_short = status < 200 && state.to_ascii_lowercase().starts_with("terminated");
-        self.pass_status(if is_cut_short { 504 } else { status }, turn);
-        200
+        let is_cut_short =
+            code < Status::OK.code() && state.to_ascii_lowercase().starts_with("terminated");
+        self.pass_status(if is_cut_short { Status::SERVER_TIMEOUT.code() } else { code }, turn);
+        Status::OK
     }
 
-    pub(super) fn pass_status(&mut self, status: u16, turn: &mut Turn<'_>) {
+    /// Passes on `code` as the peer wrote it: the other half checks its range.
+    pub(super) fn pass_status(&mut self, code: u16, turn: &mut Turn<'_>) {
         if matches!(self.role, Some(Role::Passing)) {
-            turn.send_far(wrap(TransferKind::PeerStatus(status.into())));
-            turn.resources.counters.transfers_made += u64::from((200..300).contains(&status));
-            self.role.take_if(|_| status >= 200);
+            turn.send_far(wrap(TransferKind::PeerStatus(code.into())));
+            turn.resources.counters.transfers_made +=
+                u64::from(Status::new(code).is_some_and(Status::is_success));
+            self.role.take_if(|_| code >= Status::OK.code());
         }
     }
 }

@@ -2,7 +2,7 @@
 //! peer.
 
 use pop_sip::sip::answers::plain;
-use pop_sip::sip::{HeaderName, Headers, Method, NameAddr, Request, ServerTx, reason_phrase};
+use pop_sip::sip::{HeaderName, Headers, Method, NameAddr, Request, ServerTx, Status, StatusClass};
 use proto::call::transfer_message::Kind as TransferKind;
 use proto::call::{Consultation, TransferOrder, TransferSearch};
 use proto::id::PopId;
@@ -15,7 +15,7 @@ use crate::call::session::Session;
 use crate::call::{Turn, status};
 use crate::resources::Link;
 
-/// So many POPs are asked for the dialog of a Replaces.
+/// Maximum number of POPs that are searched for the dialog of a Replaces.
 const SEARCHED_MAX: usize = 8;
 const REFER_SUB: &str = "Refer-Sub";
 
@@ -25,8 +25,8 @@ pub(super) struct Referral {
     tx: Option<ServerTx>,
     request: Request,
     search: Option<Search>,
-    /// The last NOTIFY had this status.
-    notified_status: u16,
+    /// The status in the last NOTIFY.
+    notified_status: Option<Status>,
     /// NOTIFY names the CSeq of any REFER but the first (RFC 3515 §2.4.6). A proxy that logs in for its
     /// phones renumbers their requests, and such a phone would not know the number.
     id: Option<u32>,
@@ -46,14 +46,16 @@ impl Referral {
     }
 
     /// Ends it, and refuses the REFER unless that was accepted.
-    pub(super) fn close(self, status: u16, turn: &mut Turn<'_>) {
+    pub(super) fn close(self, status: Status, turn: &mut Turn<'_>) {
         if let Some(link) = self.search.and_then(|search| search.link) {
             turn.resources.close_link(link);
         }
         // These would speak of the dialog in which the REFER came (RFC 5057 §5.1), or ask something of it.
-        let status = match status {
-            300..=399 | 401 | 404 | 405 | 407 | 408 | 410 | 416 | 480..=485 | 502 | 604 => 603,
-            other => other,
+        let status = match status.code() {
+            300..=399 | 401 | 404 | 405 | 407 | 408 | 410 | 416 | 480..=485 | 502 | 604 => {
+                Status::DECLINE
+            }
+            _ => status,
         };
         if let Some(tx) = self.tx {
             turn.respond(tx, plain(&self.request, status));
@@ -65,16 +67,16 @@ impl Referral {
         !self.request.headers.has_token(&HeaderName::new(REFER_SUB), "false")
     }
 
-    fn to_notify(&self, status: u16) -> Draft {
+    fn to_notify(&self, status: Status) -> Draft {
         let id = self.id.map(|id| format!(";id={id}")).unwrap_or_default();
-        let state = match status {
-            ..200 => format!("active;expires={}", 2 * RING_TIME.as_secs()),
+        let state = match status.class() {
+            StatusClass::Provisional => format!("active;expires={}", 2 * RING_TIME.as_secs()),
             _ => "terminated;reason=noresource".to_owned(),
         };
         let mut headers = Headers::new();
         headers.push(HeaderName::Event, format!("refer{id}"));
         headers.push(HeaderName::new("Subscription-State"), state);
-        let sipfrag = format!("SIP/2.0 {status} {}\r\n", reason_phrase(status));
+        let sipfrag = format!("SIP/2.0 {status} {}\r\n", status.reason_phrase());
         Draft { method: Method::Notify, headers, sipfrag: Some(sipfrag.into()) }
     }
 }
@@ -87,35 +89,36 @@ impl Transfer {
         request: &Request,
         session: &mut Session,
         turn: &mut Turn<'_>,
-    ) -> Result<(), u16> {
+    ) -> Result<(), Status> {
         let is_first = !std::mem::replace(&mut self.has_had_refer, true);
         let id = request.headers.cseq().filter(|_| !is_first).map(|cseq| cseq.number);
         let mut targets =
             request.headers.get_all(&HeaderName::ReferTo).flat_map(NameAddr::parse_list);
         let (Some(NameAddr { uri, .. }), None) = (targets.next(), targets.next()) else {
-            return Err(400);
+            return Err(Status::BAD_REQUEST);
         };
         let is_call = uri.params.get("method").is_none_or(|method| method == "INVITE");
         if !is_call || turn.half.program.is_some() || turn.half.is_emergency() {
-            return Err(403);
+            return Err(Status::FORBIDDEN);
         }
         if !self.is_free(session, turn) {
-            return Err(491);
+            return Err(Status::REQUEST_PENDING);
         }
         let mut referral = Box::new(Referral {
             tx: Some(tx),
             request: request.clone(),
             search: None,
-            notified_status: 0,
+            notified_status: None,
             id,
         });
         match uri.header("Replaces") {
             Some(value) => {
-                let dialog = replaces::read(&value, turn.half.peer_trunk()).ok_or(400_u16)?;
+                let dialog =
+                    replaces::read(&value, turn.half.peer_trunk()).ok_or(Status::BAD_REQUEST)?;
                 referral.search = Some(Search { dialog, link: None, pops: list_pops(turn) });
             }
             None => {
-                let to = read_number(&uri, turn).ok_or(603_u16)?;
+                let to = read_number(&uri, turn).ok_or(Status::DECLINE)?;
                 give_order(to.as_str().to_owned(), None, turn);
             }
         }
@@ -137,11 +140,15 @@ impl Transfer {
             turn.resources.close_link(link);
         }
         self.until = Some(turn.now + 2 * REPLY_TIME);
-        if let Some(TransferKind::Found(found)) = kind {
-            return match found.status {
-                180 => give_order(found.to, None, turn),
-                200 => give_order(found.to.clone(), Some(*found), turn),
-                refusal => self.report(status(refusal, 500), session, turn),
+        if let Some(TransferKind::Found(consultation)) = kind {
+            return match Status::from_u32(consultation.status) {
+                Some(Status::RINGING) => give_order(consultation.to, None, turn),
+                Some(Status::OK) => give_order(consultation.to.clone(), Some(*consultation), turn),
+                _ => self.report(
+                    status(consultation.status, Status::SERVER_INTERNAL_ERROR),
+                    session,
+                    turn,
+                ),
             };
         }
         while let Some(pop) = search.pops.pop() {
@@ -151,7 +158,7 @@ impl Transfer {
                 return;
             }
         }
-        self.report(481, session, turn);
+        self.report(Status::CALL_DOES_NOT_EXIST, session, turn);
     }
 
     pub(super) fn expire_referral(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
@@ -159,7 +166,7 @@ impl Transfer {
             Some(Role::Transferor(referral)) if referral.search.is_some() => {
                 self.handle_search_reply(None, session, turn)
             }
-            _ => self.report(504, session, turn),
+            _ => self.report(Status::SERVER_TIMEOUT, session, turn),
         }
     }
 
@@ -168,15 +175,15 @@ impl Transfer {
         let Some(Role::Transferor(referral)) = &self.role else { return };
         // Without a NOTIFY, only our BYE tells the peer that it is done.
         let until = if referral.is_subscribed() { turn.now + HANGUP_TIMEOUT } else { turn.now };
-        self.report(200, session, turn);
+        self.report(Status::OK, session, turn);
         self.set_role(Role::Passed, until);
     }
 
     /// Tells a transferor how its transfer stands.
-    pub(super) fn report(&mut self, status: u16, session: &mut Session, turn: &mut Turn<'_>) {
+    pub(super) fn report(&mut self, status: Status, session: &mut Session, turn: &mut Turn<'_>) {
         let Some(Role::Transferor(referral)) = &mut self.role else { return };
-        if let Some(tx) = referral.tx.take_if(|_| status < 300) {
-            let mut response = plain(&referral.request, 202);
+        if let Some(tx) = referral.tx.take_if(|_| !status.is_failure()) {
+            let mut response = plain(&referral.request, Status::ACCEPTED);
             response.headers.push(HeaderName::Contact, &session.dialog.contact);
             if !referral.is_subscribed() {
                 response.headers.push(HeaderName::new(REFER_SUB), "false");
@@ -184,14 +191,17 @@ impl Transfer {
             turn.respond(tx, response);
             self.until = Some(turn.now + RING_TIME + REPLY_TIME);
         }
-        if referral.tx.is_none() && referral.is_subscribed() && status > referral.notified_status {
-            referral.notified_status = status;
+        if referral.tx.is_none()
+            && referral.is_subscribed()
+            && Some(status) > referral.notified_status
+        {
+            referral.notified_status = Some(status);
             self.outbox.send(referral.to_notify(status), &mut session.dialog, turn);
         }
-        if status >= 200
+        if status.is_final()
             && let Some(Role::Transferor(referral)) = self.role.take()
         {
-            turn.resources.counters.transfers_failed += u64::from(status >= 300);
+            turn.resources.counters.transfers_failed += u64::from(status.is_failure());
             referral.close(status, turn);
         }
     }

@@ -11,7 +11,7 @@ use pop_sip::sdp::offer_answer::{Negotiated, RemoteMedia};
 use pop_sip::sip::digest::{self, Credentials};
 use pop_sip::sip::{
     CSeq, Dialog, Flow, HeaderName, Headers, Message, Method, NameAddr, RAck, Request, Response,
-    Text, Transport, Uri, Via, parse,
+    Status, Text, Transport, Uri, Via, parse,
 };
 
 const SDP: &str = "application/sdp";
@@ -220,7 +220,7 @@ impl Phone {
     ) -> Option<Bytes> {
         let request = self.invited.clone()?;
         let tag = Text::from(format!("{}-tag{fork}", self.name));
-        let mut response = Response::to_request(&request, status).with_to_tag(&tag);
+        let mut response = Response::to_request(&request, Status::new(status)?).with_to_tag(&tag);
         self.add_extra(&mut response.headers);
         if status < 300 {
             response.headers.push(HeaderName::Contact, &self.contact());
@@ -279,7 +279,7 @@ impl Phone {
 
     /// Answers 401 to the last request that was no INVITE.
     pub(super) fn challenges(&mut self) -> Option<Bytes> {
-        let response = Response::to_request(&self.request.take()?, 401);
+        let response = Response::to_request(&self.request.take()?, Status::UNAUTHORIZED);
         Some(response.with_header(HeaderName::WwwAuthenticate, CHALLENGE).serialize())
     }
 
@@ -294,7 +294,7 @@ impl Phone {
     }
 
     pub(super) fn refuses(&mut self, status: u16) -> Option<Bytes> {
-        let mut response = Response::to_request(&self.request.take()?, status);
+        let mut response = Response::to_request(&self.request.take()?, Status::new(status)?);
         self.add_extra(&mut response.headers);
         Some(response.serialize())
     }
@@ -330,7 +330,7 @@ impl Phone {
         match message {
             Message::Request(request) => match request.method {
                 Method::Ack => Vec::new(),
-                Method::Cancel => vec![Response::to_request(&request, 200).serialize()],
+                Method::Cancel => vec![Response::to_request(&request, Status::OK).serialize()],
                 Method::Invite => {
                     if !request.is_in_dialog() {
                         self.dialog = None;
@@ -351,7 +351,7 @@ impl Phone {
     }
 
     fn response(&mut self, response: Response) -> Vec<Bytes> {
-        let failed = response.status >= 300 && response.method() == Some(Method::Invite);
+        let failed = response.status.is_failure() && response.method() == Some(Method::Invite);
         let mut acks = Vec::new();
         if failed && let Some(invite) = &self.invite {
             // This ACK follows RFC 3261 §17.1.1.3.
@@ -364,7 +364,7 @@ impl Phone {
             ack.headers.push(HeaderName::CSeq, &CSeq { number, method: Method::Ack });
             acks.push(ack.serialize());
         }
-        if response.method() == Some(Method::Invite) && response.status > 100 {
+        if response.method() == Some(Method::Invite) && response.status != Status::TRYING {
             self.response = Some(response);
         }
         acks

@@ -1,6 +1,6 @@
 //! Grace is a carrier that wants REGISTER. Nobody is at the first address of her name.
 
-use pop_sip::sip::{HeaderName, Request, Response};
+use pop_sip::sip::{HeaderName, Request, Response, Status};
 use proto::control::resource::Kind;
 use proto::control::{DigestCredentials, Trunk};
 use proto::id::{PopId, TrunkId};
@@ -50,7 +50,7 @@ impl Story {
     }
 
     fn registrar_says(&mut self, status: u16, header: &str) -> &mut Self {
-        let mut response = Response::to_request(self.last_register(), status);
+        let mut response = Response::to_request(self.last_register(), Status::new(status).unwrap());
         if let Some((name, value)) = header.split_once(": ") {
             response.headers.push(HeaderName::new(name), value);
         }

@@ -3,7 +3,9 @@
 use std::net::SocketAddr;
 
 use pop_media::media::{MediaCommand, MediaEvent};
-use pop_sip::sip::{Flow, HeaderName, Message, Method, Response, Transport, TrunkTag, parse};
+use pop_sip::sip::{
+    Flow, HeaderName, Message, Method, Response, Status, Transport, TrunkTag, parse,
+};
 use proto::control::resource::Kind;
 use proto::id::{PopId, Revision, TrunkId};
 use proto::profile::advertise::Host;
@@ -115,7 +117,7 @@ impl Edge {
         let (flow, text) = self.last("INVITE");
         let now = self.world.now;
         let Ok(Message::Request(invite)) = parse(&text.into(), flow.transport) else { panic!() };
-        let mut response = Response::to_request(&invite, 200).with_to_tag(&"bob".into());
+        let mut response = Response::to_request(&invite, Status::OK).with_to_tag(&"bob".into());
         response.headers.push(HeaderName::Contact, contact);
         response.set_body("application/sdp", bytes::Bytes::from(SDP));
         self.pop().handle_sip(flow, &response.serialize(), now);

@@ -130,7 +130,7 @@ fn each_address_of_a_name_is_checked() {
         "dns ok: grace.example is 10.9.9.9:5060, 10.0.0.7:5060",
         "options ok: 10.0.0.7:5060 answers with 200",
         "options warning: 10.9.9.9:5060 does not respond",
-        "codecs ok: of PCMU, PCMA, G722, opus it takes PCMA, and keys",
+        "codecs ok: of PCMU, PCMA, G722, opus it accepts PCMA, and DTMF",
         "nat ok",
         "auth warning",
     ];
@@ -156,8 +156,8 @@ fn routers_on_both_sides_are_told_with_their_fixes() {
     let expected = [
         "options warning: 10.0.0.2:5060 ignores OPTIONS",
         "no telephone events",
-        "nat warning: the POP says 127.0.1.1, but the peer sees 192.0.2.7: set advertise",
-        "nat warning: the peer is at 10.0.0.2, its Contact says 192.168.1.2",
+        "nat warning: the POP advertises 127.0.1.1, but the peer sees 192.0.2.7: set advertise",
+        "nat warning: the peer is at 10.0.0.2, but its Contact is 192.168.1.2",
         "nat warning: its audio comes from 10.0.0.2:61000, not 10.0.0.2:4000",
         "auth warning: its calls are known by the source address alone",
     ];

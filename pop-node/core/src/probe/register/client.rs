@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 
 use pop_sip::sip::digest::{self, Credentials, RETRIES_MAX};
 use pop_sip::sip::{
-    CSeq, ClientTx, Event, FailReason, Flow, HeaderName, Method, Request, Response, Text,
-    Transport, Uri, reason_phrase,
+    CSeq, ClientTx, Event, FailReason, Flow, HeaderName, Method, Request, Response, Status, Text,
+    Transport, Uri,
 };
 use proto::control::Trunk;
 use proto::id::{PopId, TrunkId};
@@ -343,7 +343,7 @@ impl Client {
                 if time.is_zero() {
                     self.binding = None;
                     return self.try_next(
-                        format!("{} grants no time", flow.remote),
+                        format!("{} granted an expiry of 0 seconds", flow.remote),
                         resources,
                         now,
                     );
@@ -406,18 +406,23 @@ impl Client {
         }
         let status = response.status;
         // Asterisk says 403 when an account has too many bindings, and Kamailio 503.
-        if matches!(status, 403 | 503) && self.round.stale.is_none() && self.trunk.pop_ids.len() > 1
+        if matches!(status, Status::FORBIDDEN | Status::SERVICE_UNAVAILABLE)
+            && self.round.stale.is_none()
+            && self.trunk.pop_ids.len() > 1
         {
             self.round.refusal = Some(response.clone());
             return self.send_register(RegisterAction::List, flow, resources, now);
         }
         let fix = match status {
-            401 | 407 => ": check --outbound-auth",
-            403 | 404 => ": check --outbound-auth, register.user and register.domain",
+            _ if status.is_challenge() => ": check --outbound-auth",
+            Status::FORBIDDEN | Status::NOT_FOUND => {
+                ": check --outbound-auth, register.user and register.domain"
+            }
             _ => "",
         };
-        let why = format!("{} answers {status} {}{fix}", flow.remote, reason_phrase(status));
-        let is_passing = matches!(status, 408 | 480 | 500..=599);
+        let why = format!("{} answers {status} {}{fix}", flow.remote, status.reason_phrase());
+        let is_passing = status.is_server_failure()
+            || matches!(status, Status::REQUEST_TIMEOUT | Status::TEMPORARILY_UNAVAILABLE);
         if is_passing && !self.round.untried.is_empty() {
             return self.try_next(why, resources, now);
         }

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use pop_sip::sip::{Flow, HeaderName, Method, NameAddr, Request, Response, Uri};
+use pop_sip::sip::{Flow, HeaderName, Method, NameAddr, Request, Response, Status, Uri};
 use proto::id::TrunkId;
 use proto::profile::register::{Account, EXPIRES_MAX};
 
@@ -93,5 +93,6 @@ pub(super) fn left_by_others(response: &Response, ours: &Uri) -> Vec<Uri> {
 /// Returns the least time that a 423 asks for (RFC 3261 §10.2.8).
 pub(super) fn min_expires(response: &Response) -> Option<u32> {
     let seconds = response.headers.get_str(&HeaderName::new("Min-Expires"))?.trim().parse().ok();
-    seconds.filter(|seconds| response.status == 423 && *seconds <= EXPIRES_MAX)
+    seconds
+        .filter(|seconds| response.status == Status::INTERVAL_TOO_BRIEF && *seconds <= EXPIRES_MAX)
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use pop_media::codec::Codec;
-use pop_sip::sip::{Method, Response};
+use pop_sip::sip::{Method, Response, Status};
 
 use super::{TestReport, TestVerdict};
 use crate::call::{Input, Leg, SipInput};
@@ -48,7 +48,7 @@ pub(super) struct Observations {
     /// What the host's name resolved to.
     pub(super) addresses: Vec<SocketAddr>,
     /// An outcome is `None` while its ping is under way.
-    pub(super) pings: BTreeMap<SocketAddr, Option<Result<u16, Fault>>>,
+    pub(super) pings: BTreeMap<SocketAddr, Option<Result<Status, Fault>>>,
     /// Where the peer's media came from, and the address in its description.
     pub(super) media_source: Option<SocketAddr>,
     media_described: Option<SocketAddr>,
@@ -104,7 +104,10 @@ impl TestReport {
     pub fn checks(&self) -> Vec<Check> {
         let mut all = vec![("dns", self.check_dns()), ("tls", self.check_tls())];
         all.extend(
-            self.seen.pings.iter().map(|(at, got)| ("options", Some(self.check_ping(*at, *got)))),
+            self.observed
+                .pings
+                .iter()
+                .map(|(at, got)| ("options", Some(self.check_ping(*at, *got)))),
         );
         all.extend([("codecs", self.check_codecs()), ("nat", self.check_own_address())]);
         all.extend([("nat", self.check_contact()), ("nat", self.check_media_source())]);
@@ -119,7 +122,7 @@ impl TestReport {
 
     fn check_dns(&self) -> Option<Finding> {
         let host = &self.order.trunk.host;
-        let all: Vec<_> = self.seen.addresses.iter().map(SocketAddr::to_string).collect();
+        let all: Vec<_> = self.observed.addresses.iter().map(SocketAddr::to_string).collect();
         let found = format!("{host} is {}", all.join(", "));
         Some(match self.unresolved {
             Some(ResolveError::NotFound) if self.order.trunk.port != 0 => {
@@ -146,14 +149,14 @@ impl TestReport {
         })
     }
 
-    fn check_ping(&self, address: SocketAddr, outcome: Option<Result<u16, Fault>>) -> Finding {
+    fn check_ping(&self, address: SocketAddr, outcome: Option<Result<Status, Fault>>) -> Finding {
         let took_call = self.response.is_some() && self.flow.is_some_and(|f| f.remote == address);
         let wrong = match outcome {
             Some(Ok(status)) => return (Grade::Ok, format!("{address} answers with {status}")),
             Some(Err(Fault::Silent)) if took_call => {
-                "ignores OPTIONS, so only calls can tell whether it is up: have them switched on there".to_owned()
+                "ignores OPTIONS, so only failed calls reveal an outage: enable OPTIONS replies there".to_owned()
             }
-            Some(Err(fault)) => format!("{fault}: ask whether it is in service and lets this POP in"),
+            Some(Err(fault)) => format!("{fault}: ask whether it is in service and allows this POP's address"),
             None => "had not answered when the call ended".to_owned(),
         };
         (Grade::Warning, format!("{address} {wrong}"))
@@ -163,48 +166,54 @@ impl TestReport {
         let names =
             |codecs: &[Codec]| codecs.iter().map(|c| c.name()).collect::<Vec<_>>().join(", ");
         let offered = names(&super::offered(&self.order.trunk));
-        let taken = names(&self.seen.taken);
+        let taken = names(&self.observed.taken);
         if self.verdict() == TestVerdict::NoCommonMedia {
-            return Some((Grade::Failed, format!("our offer of {offered} led to no agreement")));
+            return Some((
+                Grade::Failed,
+                format!("the peer accepted no codec of our offer ({offered})"),
+            ));
         }
-        let found = (!taken.is_empty()).then(|| format!("of {offered} it takes {taken}"))?;
-        Some(if self.seen.has_keys {
-            (Grade::Ok, found + ", and keys as telephone events")
+        let found = (!taken.is_empty()).then(|| format!("of {offered} it accepts {taken}"))?;
+        Some(if self.observed.has_keys {
+            (Grade::Ok, found + ", and DTMF as telephone events")
         } else {
             let lack =
-                ", but no telephone events, so keys may not arrive: switch RFC 4733 on there";
+                ", but no telephone events, so DTMF may not arrive: enable RFC 4733 on the peer";
             (Grade::Warning, found + lack)
         })
     }
 
     fn check_own_address(&self) -> Option<Finding> {
         self.response.as_ref()?;
-        Some(match (self.seen.sent_by, self.seen.received) {
-            (Some(advertised), Some(seen)) if advertised != seen.to_canonical() => {
-                let fix = format!("set advertise = \"{seen}\" in [sip] and [media] of that POP");
+        Some(match (self.observed.sent_by, self.observed.received) {
+            (Some(advertised), Some(observed)) if advertised != observed.to_canonical() => {
+                let fix =
+                    format!("set advertise = \"{observed}\" in [sip] and [media] of that POP");
                 (
                     Grade::Warning,
-                    format!("the POP says {advertised}, but the peer sees {seen}: {fix}"),
+                    format!("the POP advertises {advertised}, but the peer sees {observed}: {fix}"),
                 )
             }
-            (_, Some(seen)) => (Grade::Ok, format!("the peer sees the POP at {seen}")),
-            (_, None) => (Grade::Ok, "the peer tells of no other address than the POP says".into()),
+            (_, Some(observed)) => (Grade::Ok, format!("the peer sees the POP at {observed}")),
+            (_, None) => {
+                (Grade::Ok, "the peer reports no address other than the advertised one".into())
+            }
         })
     }
 
     fn check_contact(&self) -> Option<Finding> {
-        let contact = self.seen.contact?;
+        let contact = self.observed.contact?;
         let peer = self.flow?.remote.ip();
         let fix = "if it is behind a router, set sip.keep_alive_seconds";
         (contact != peer).then(|| {
-            (Grade::Warning, format!("the peer is at {peer}, its Contact says {contact}: {fix}"))
+            (Grade::Warning, format!("the peer is at {peer}, but its Contact is {contact}: {fix}"))
         })
     }
 
     fn check_media_source(&self) -> Option<Finding> {
-        let source = self.seen.media_source?;
-        let described = self.seen.media_described?;
-        let fix = "it may hear nothing until it sends; tell it its public address";
+        let source = self.observed.media_source?;
+        let described = self.observed.media_described?;
+        let fix = "it may receive no audio until it sends some; configure its public address there";
         (source != described).then(|| {
             (Grade::Warning, format!("its audio comes from {source}, not {described}: {fix}"))
         })

@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 pub use checks::{Check, Grade};
 use pop_media::codec::Codec;
 use pop_media::media::{MediaCommand, MediaEvent};
-use pop_sip::sip::Transport;
+use pop_sip::sip::{Status, Transport};
 use proto::call::call_message::Kind;
 use proto::call::{self, CallBye, CallCancel, CallSetup, Media, MediaUpdateAnswer};
 use proto::control::Trunk;
@@ -64,11 +64,11 @@ pub enum TestRefusal {
     #[error("that may be an emergency number: a test calls ordinary numbers only")]
     Emergency,
     /// Only one test runs at a time.
-    #[error("another test of this trunk is under way: try again in half a minute")]
+    #[error("another test of this trunk is in progress: try again in half a minute")]
     Running,
     #[error("this POP has placed {TESTS_MAX} test calls within ten minutes: try again later")]
     TooMany,
-    /// It was asked about, and never ordered of this process.
+    /// A result was requested for a test that this process never started.
     #[error("the POP does not know this test, it may have been restarted: test again")]
     Unknown,
 }
@@ -148,7 +148,7 @@ impl Prober<'_> {
         report.note_leg(&call.half.leg);
         let Some(flow) = report.flow else { return };
         // The connection is not made yet when the INVITE leaves: what is known then is of another.
-        let is_first = report.seen.pings.is_empty();
+        let is_first = report.observed.pings.is_empty();
         if !is_first {
             let outcome = resources.tls.outcome(trunk).filter(|_| flow.transport == Transport::Tls);
             // Pings make connections to other addresses, too.
@@ -158,10 +158,10 @@ impl Prober<'_> {
             }
             return;
         }
-        let mut addresses: BTreeSet<_> = report.seen.addresses.iter().copied().collect();
+        let mut addresses: BTreeSet<_> = report.observed.addresses.iter().copied().collect();
         addresses.retain(|remote| resources.local_sip(flow.transport, remote.ip()).is_some());
         addresses.insert(flow.remote);
-        report.seen.pings.extend(addresses.iter().map(|address| (*address, None)));
+        report.observed.pings.extend(addresses.iter().map(|address| (*address, None)));
         for address in addresses {
             self.ping(trunk, address, Some(key), now);
         }
@@ -216,9 +216,14 @@ impl Tests {
     }
 
     /// Notes the outcome of a ping, also when the call is over.
-    pub(crate) fn note_ping(&mut self, key: CallKey, at: SocketAddr, outcome: Result<u16, Fault>) {
+    pub(crate) fn note_ping(
+        &mut self,
+        key: CallKey,
+        at: SocketAddr,
+        outcome: Result<Status, Fault>,
+    ) {
         if let Some(test) = self.0.iter_mut().find(|test| test.key == key) {
-            test.report.seen.pings.insert(at, Some(outcome));
+            test.report.observed.pings.insert(at, Some(outcome));
         }
     }
 
@@ -262,12 +267,12 @@ impl Tests {
         }
     }
 
-    /// Notes the last words of a test call's leg.
+    /// Records the final media events of a test call's leg.
     pub(crate) fn handle_media_event(&mut self, event: &MediaEvent) {
         match event {
             MediaEvent::Latched { leg, remote } => {
                 if let Some(test) = self.running(|test| test.leg == *leg) {
-                    test.report.seen.media_source = Some(*remote);
+                    test.report.observed.media_source = Some(*remote);
                 }
             }
             MediaEvent::Probed { leg, heard } => {

@@ -2,7 +2,7 @@
 
 use pop_media::media::{ProbeResult, QualityReport};
 use pop_sip::sdp::offer_answer::NegotiationError;
-use pop_sip::sip::{FailReason, Flow, HeaderName, Method, Response};
+use pop_sip::sip::{FailReason, Flow, HeaderName, Method, Response, Status};
 use proto::id::{CallId, PopId};
 use proto::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::resources::ResolveError;
 const SOUND_MIN: Duration = Duration::from_millis(100);
 /// With more packets lost, people complain.
 const LOST_PERCENT_MAX: u64 = 5;
-/// A carrier's own words are cut to this length.
+/// A carrier's reason text is cut to this length.
 const REASON_TEXT_MAX: usize = 200;
 
 #[derive(Debug, Clone)]
@@ -33,7 +33,7 @@ pub struct TestReport {
     /// An INVITE could not be sent, or its connection failed.
     pub unreachable: bool,
     /// The last response to an INVITE: its status and reason phrase.
-    pub response: Option<(u16, String)>,
+    pub response: Option<(Status, String)>,
     /// The carrier asked for credentials.
     pub challenged: bool,
     /// Why its session description was unusable.
@@ -48,7 +48,7 @@ pub struct TestReport {
     pub quality: Option<Box<QualityReport>>,
     /// A description of the TLS handshake: what was negotiated, or the problem and its fix.
     pub handshake: Option<Result<String, String>>,
-    pub(super) seen: Observations,
+    pub(super) observed: Observations,
 }
 
 /// Whether a trunk works, or the first thing that is wrong with it.
@@ -120,13 +120,13 @@ impl TestReport {
             heard: None,
             quality: None,
             handshake: None,
-            seen: Observations::default(),
+            observed: Observations::default(),
         }
     }
 
     /// Notes what happens to the egress half before the answer.
     pub(super) fn note_input(&mut self, input: &Input) {
-        self.seen.note_input(input);
+        self.observed.note_input(input);
         match input {
             Input::Media(MediaInput::Opened) => {
                 // A name is looked up now; if no result ever comes, that is why the call ends.
@@ -140,7 +140,7 @@ impl TestReport {
             Input::Sip(SipInput::Response { response, .. })
                 if response.method() == Some(Method::Invite) =>
             {
-                self.challenged |= matches!(response.status, 401 | 407);
+                self.challenged |= response.status.is_challenge();
                 self.response = Some((response.status, reason_text(response)));
             }
 
@@ -150,7 +150,7 @@ impl TestReport {
 
     pub(super) fn note_leg(&mut self, leg: &Leg) {
         self.bad_answer = leg.media.bad_answer;
-        self.seen.note_leg(leg);
+        self.observed.note_leg(leg);
         if leg.sip.flow.remote.port() != 0 {
             self.flow = Some(leg.sip.flow);
             self.unresolved = None;
@@ -170,11 +170,13 @@ impl TestReport {
             None if matches!(self.handshake, Some(Err(_))) => TestVerdict::Tls,
             None if self.unreachable || self.flow.is_none() => TestVerdict::Unreachable,
             None => TestVerdict::NoResponse,
-            Some(..200) => TestVerdict::NotAnswered,
-            Some(200..300) if self.bad_answer.is_some() => TestVerdict::NoCommonMedia,
-            Some(415 | 488 | 606) => TestVerdict::NoCommonMedia,
-            Some(401 | 407) => TestVerdict::Credentials,
-            Some(403) if self.challenged => TestVerdict::Credentials,
+            Some(status) if status.is_provisional() => TestVerdict::NotAnswered,
+            Some(status) if status.is_success() && self.bad_answer.is_some() => {
+                TestVerdict::NoCommonMedia
+            }
+            Some(status) if status.rejects_offer() => TestVerdict::NoCommonMedia,
+            Some(status) if status.is_challenge() => TestVerdict::Credentials,
+            Some(Status::FORBIDDEN) if self.challenged => TestVerdict::Credentials,
             Some(_) => TestVerdict::Refused,
         }
     }

@@ -28,7 +28,7 @@ pub(crate) struct Phones {
     pub(crate) table: table::Table,
     pub(crate) relay: relay::Relay,
     pub(crate) response_limiter: response_limiter::ResponseLimiter,
-    /// The halves of these accounts are to look at their ways again.
+    /// Accounts whose halves must check their flows again.
     pub(crate) changed: BTreeSet<TrunkId>,
     /// All accounts are looked at then, because POPs, links or trunks have changed.
     pub(crate) review_at: Option<Instant>,
@@ -116,7 +116,7 @@ impl Resources {
         }
     }
 
-    /// Returns all ways to the devices of an account: the newest first, and adopted ones last.
+    /// Returns all flows to the devices of an account: the newest first, and adopted ones last.
     pub(crate) fn flows_to(&self, name: &TrunkId) -> Vec<DeviceFlow> {
         let known = self.phones.table.bindings(name).iter();
         let mut usable: Vec<&Binding> = known.filter(|binding| self.is_usable(binding)).collect();
@@ -133,12 +133,12 @@ impl Resources {
         usable.into_iter().map(reach).collect()
     }
 
-    /// Returns the best way to each device of an account.
+    /// Returns the best flow to each device of an account.
     pub(crate) fn devices_of(&self, name: &TrunkId) -> Vec<DeviceFlow> {
-        let mut ways = self.flows_to(name);
+        let mut flows = self.flows_to(name);
         let mut seen = BTreeSet::new();
-        ways.retain(|way| seen.insert(way.device));
-        ways
+        flows.retain(|flow| seen.insert(flow.device));
+        flows
     }
 
     /// Returns an account and those that ring with it. All get one offer, which must be safe enough for each.

@@ -19,7 +19,7 @@ use crate::resources::{CallStream, Link, Refusal, Resources};
 
 /// The parameter of our Via and Contact that names the POP with the transaction or dialog.
 pub(crate) const POP_PARAM: &str = "pop";
-/// What is sent on this connection is lost. A half has it while no way to its phone is known.
+/// What is sent on this connection is lost. A half has it while no flow to its phone is known.
 pub(crate) const NO_FLOW: u64 = u64::MAX;
 const CONNECTION_BITS: u32 = 48;
 const CONNECTION_MASK: u64 = (1 << CONNECTION_BITS) - 1;
@@ -140,7 +140,7 @@ impl Resources {
         self.send(&Link::Remote(stream), Kind::Phone(message));
     }
 
-    /// Gives up our stream to a POP, which is told everything again at the next review.
+    /// Gives up our stream to a POP, which is sent everything again at the next review.
     pub(crate) fn interrupt_phone_stream(&mut self, pop: &PopId) {
         self.phones.relay.batches.remove(pop);
         self.phones.relay.interrupted.insert(pop.clone());

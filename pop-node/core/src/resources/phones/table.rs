@@ -77,7 +77,7 @@ pub(crate) struct Account {
     pub(crate) synced: Vec<PopId>,
     /// POPs that get the same updates as homes, each with its expiry.
     pub(crate) watchers: BTreeMap<PopId, Instant>,
-    /// What we hold has changed since others were told.
+    /// What we hold has changed since other POPs were last updated.
     pub(crate) has_news: bool,
 }
 

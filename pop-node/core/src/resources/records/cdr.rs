@@ -7,6 +7,7 @@ use std::fmt;
 
 use pop_media::codec::Codec;
 use pop_media::media::QualityReport;
+use pop_sip::sip::Status;
 use proto::e164::{E164, redact};
 use proto::id::{CallId, PopId, TrunkId};
 use proto::time::Instant;
@@ -108,7 +109,7 @@ pub enum EndCause {
     TakeoverAborted,
     /// One party went on in a new call with somebody else.
     Transferred,
-    /// The last candidate, or its POP, could not be reached or said nothing.
+    /// The last candidate, or its POP, could not be reached or did not respond.
     Unreachable,
     /// The host name of the last candidate did not resolve.
     Unresolved,
@@ -142,7 +143,7 @@ impl EndCause {
         }
     }
 
-    /// Returns what the record of a call says that was refused for this reason.
+    /// Returns the CDR cause of a call that was refused for this reason.
     pub(crate) const fn of_refusal(refusal: Refusal) -> Self {
         match refusal {
             Refusal::NoRoute => Self::NoRoute,
@@ -205,9 +206,9 @@ pub struct Cdr {
     pub answered: Option<Instant>,
     pub ended: Instant,
     pub cause: EndCause,
-    /// The SIP status is 200 after an answer, else what the caller was told.
+    /// The SIP status: 200 after an answer, else the one that the caller got.
     pub status: u16,
-    /// So many candidates were tried.
+    /// Number of candidates tried.
     pub attempts: u32,
     /// The POP that had a half of the call before this one took it over.
     pub moved_from: Option<PopId>,
@@ -254,7 +255,7 @@ impl Record {
         pop: PopId,
         call_id: CallId,
         cause: EndCause,
-        status: u16,
+        status: Status,
         now: Instant,
     ) -> Cdr {
         let Self { from, to, trunk_in, trunk_out, peer, started, ringing, answered, .. } = self;
@@ -274,7 +275,7 @@ impl Record {
             answered,
             ended: now,
             cause,
-            status,
+            status: status.code(),
             attempts,
             moved_from: moved_from.or(other_from),
             codec_in: None,

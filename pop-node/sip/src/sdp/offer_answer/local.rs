@@ -17,7 +17,7 @@ use crate::sdp::description::{
 /// The dynamic payload types (RFC 3551 §6).
 const DYNAMIC: std::ops::RangeInclusive<u8> = 96..=127;
 
-/// One of our descriptions shall say this.
+/// The content of one of our descriptions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
     /// The preferred codec comes first.
@@ -45,7 +45,7 @@ pub struct LocalSession {
     codecs: BTreeMap<Codec, u8>,
     /// Our last offer had these payload types; an answer does not change them.
     offered_codecs: BTreeMap<Codec, u8>,
-    /// The other party of the call says this of codecs that are only relayed.
+    /// The other party's format parameters for codecs that are only relayed.
     pub fmtp: BTreeMap<Relayed, String>,
     /// The payload type for each clock rate.
     telephone_events: BTreeMap<u32, u8>,
@@ -159,7 +159,7 @@ impl LocalSession {
         self.sent = Some(sent.serialize());
     }
 
-    /// Media is received there from now on. A session that has said nothing yet begins there, too.
+    /// Media is received there from now on. A session that has sent no description yet begins there, too.
     pub fn receive_at(&mut self, local: SocketAddr) {
         self.address = local.ip();
         self.port = local.port();
@@ -276,7 +276,7 @@ impl LocalSession {
         self.send(sections)
     }
 
-    /// So many other POPs spoke for this session meanwhile, each a few times at most: what we say next
+    /// This many other POPs sent descriptions for this session meanwhile, each a few at most: our next one
     /// is newer than that (RFC 3264 §8).
     pub fn skip_versions(&mut self, times: u32) {
         if let Some(mut sent) = self.sent() {
@@ -290,7 +290,7 @@ impl LocalSession {
         self.security.restart();
     }
 
-    /// Takes over what the peer's answer to our last offer says.
+    /// Applies the peer's answer to our last offer.
     pub fn accept(&mut self, remote: &RemoteMedia) -> Result<(), NegotiationError> {
         self.security.accept(remote)?;
         self.learn(remote);

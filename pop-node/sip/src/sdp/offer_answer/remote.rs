@@ -76,7 +76,7 @@ pub struct RemoteMedia {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NegotiationError {
     /// Media is encrypted in a way we do not speak, as DTLS-SRTP.
-    #[error("media is encrypted, with no key we understand in a=crypto")]
+    #[error("media is encrypted, but a=crypto has no supported key")]
     Encrypted,
     /// The trunk wants encrypted media.
     #[error("media is plain, the trunk requires SRTP")]

@@ -35,7 +35,7 @@ pub struct Security {
 }
 
 impl Security {
-    /// Nothing was said about the leg yet; `source` is its own.
+    /// No description of the leg was sent yet; `source` is its own.
     pub const fn new(policy: Policy, source: KeySource) -> Self {
         Self {
             policy,
@@ -100,7 +100,7 @@ impl Security {
     }
 
     /// Returns the line that answers an offer: the first of its lines, as the peer prefers it (RFC 4568
-    /// §5.1.2). There is none if it is plain. A peer that says its key again hears ours again; one with a new
+    /// §5.1.2). There is none if it is plain. A peer that repeats its key gets ours again; one with a new
     /// key may be another device, which knows nothing of our packet index.
     pub(super) fn answer(&mut self, remote: &RemoteMedia) -> Option<Crypto> {
         self.settled = true;

@@ -72,7 +72,7 @@ pub fn authorize(
     credentials: &Credentials,
     cnonce: &str,
 ) -> Option<Request> {
-    if !matches!(challenge.status, 401 | 407) {
+    if !challenge.status.is_challenge() {
         return None;
     }
     let mut all = Challenge::read_all(&request.headers, &CREDENTIALS);

@@ -18,6 +18,7 @@ use super::header::HeaderName;
 use super::lex;
 use super::message::{Request, Response};
 use super::uri::Uri;
+use crate::sip::Status;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
@@ -128,7 +129,7 @@ impl<'a> Verifier<'a> {
 
     /// Returns 401 to `request` with a WWW-Authenticate for each hash, best first (RFC 8760 §2.4).
     pub fn challenge(&mut self, request: &Request, stale: bool, now: Instant) -> Response {
-        let mut response = Response::to_request(request, 401);
+        let mut response = Response::to_request(request, Status::UNAUTHORIZED);
         let nonce = self.nonces.issue(self.source, now);
         let stale = if stale { ", stale=true" } else { "" };
         for algorithm in &self.algorithms {
@@ -448,7 +449,7 @@ mod tests {
 
     #[test]
     fn answers_a_proxy_without_qop_and_leaves_the_unknown_alone() {
-        let mut challenge = Response::new(407);
+        let mut challenge = Response::new(Status::PROXY_AUTHENTICATION_REQUIRED);
         challenge.headers.push(HeaderName::ProxyAuthenticate, "Basic realm=\"x\"");
         challenge
             .headers
@@ -457,7 +458,7 @@ mod tests {
         let value = again.headers.get_str(&HeaderName::ProxyAuthorization).unwrap();
         assert!(value.contains("opaque=\"o,p\"") && !value.contains("qop"), "{value}");
 
-        let mut foreign = Response::new(401);
+        let mut foreign = Response::new(Status::UNAUTHORIZED);
         foreign
             .headers
             .push(HeaderName::WwwAuthenticate, "Digest realm=\"x\", nonce=\"n\", qop=\"auth-int\"");

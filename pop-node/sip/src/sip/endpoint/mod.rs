@@ -37,6 +37,7 @@ use super::transaction::{
     Context, InviteClient, InviteServer, NonInviteClient, NonInviteServer, TimerValues,
 };
 use super::value::{MAGIC_COOKIE, Via};
+use crate::sip::Status;
 
 /// One transaction in so many is kept free for requests within dialogs.
 const RESERVED: usize = 8;
@@ -347,7 +348,7 @@ impl Endpoint {
         let Some(response) = self.complete(tx, response) else { return };
         let Some(entry) = self.servers.get_mut(&tx) else { return };
         // A refused request may be tried again at once, with nothing new but its branch (RFC 3263 §4.3).
-        if response.status >= 300
+        if response.status.is_failure()
             && entry.ack.is_none()
             && let Some(merge) = entry.merge.take()
         {
@@ -375,7 +376,7 @@ impl Endpoint {
     /// Adds our tag and name. Returns `None` if there is no such transaction.
     fn complete(&mut self, tx: ServerTx, mut response: Response) -> Option<Response> {
         let entry = self.servers.get_mut(&tx)?;
-        if response.status > 100 {
+        if response.status != Status::TRYING {
             let given = response.headers.to_tag().or_else(|| entry.local_tag.take());
             let tag = given.unwrap_or_else(|| self.tokens.text());
             response = response.with_to_tag(&tag);

@@ -5,6 +5,7 @@ use proto::time::Instant;
 
 use super::keys::{AckKey, MergeKey, ServerKey};
 use super::{Client, ClientEntry, Endpoint, Event, Server, ServerEntry, ServerTx, add_server};
+use crate::sip::Status;
 use crate::sip::counters::Reason;
 use crate::sip::flow::{Flow, Transport};
 use crate::sip::header::HeaderName;
@@ -169,7 +170,13 @@ impl Endpoint {
             (Method::Ack, _) => self.handle_ack(known, flow, request, now),
             (Method::Cancel, Some(tx)) => self.handle_cancel(tx, path, &request, now),
             (Method::Cancel, None) => {
-                self.refuse(path, &request, 481, Reason::CancelUnmatched, now);
+                self.refuse(
+                    path,
+                    &request,
+                    Status::CALL_DOES_NOT_EXIST,
+                    Reason::CancelUnmatched,
+                    now,
+                );
             }
             (_, Some(tx)) => self.handle_repeat(tx, now),
             (_, None) => self.handle_new(flow, path, key, request, now),
@@ -203,13 +210,19 @@ impl Endpoint {
     fn handle_cancel(&mut self, tx: ServerTx, path: ReplyPath, cancel: &Request, now: Instant) {
         let Some(entry) = self.servers.get_mut(&tx) else { return };
         let Server::Invite(invite) = &mut entry.machine else {
-            return self.refuse(path, cancel, 481, Reason::CancelUnmatched, now);
+            return self.refuse(
+                path,
+                cancel,
+                Status::CALL_DOES_NOT_EXIST,
+                Reason::CancelUnmatched,
+                now,
+            );
         };
         if invite.handle_cancel() {
             self.events.push_back(Event::Cancelled { tx, request: cancel.clone() });
         }
         let tag = entry.local_tag.get_or_insert_with(|| self.tokens.text()).clone();
-        let response = Response::to_request(cancel, 200).with_to_tag(&tag);
+        let response = Response::to_request(cancel, Status::OK).with_to_tag(&tag);
         self.send_stateless(path, response, now);
     }
 
@@ -238,7 +251,7 @@ impl Endpoint {
         let tx = ServerTx(self.numbered);
         let ctx = &mut self.out.context(now);
         let machine = if request.method == Method::Invite {
-            let mut trying = Response::to_request(&request, 100);
+            let mut trying = Response::to_request(&request, Status::TRYING);
             add_server(&mut trying, &self.user_agent);
             Server::Invite(InviteServer::new(trying.serialize(), path, ctx))
         } else {
@@ -256,22 +269,23 @@ impl Endpoint {
     }
 
     /// Runs the checks of §8.2 that need no knowledge of calls, in the RFC's order.
-    fn inspect(&self, request: &Request, merge: Option<&MergeKey>) -> Option<(u16, Reason)> {
+    fn inspect(&self, request: &Request, merge: Option<&MergeKey>) -> Option<(Status, Reason)> {
         if matches!(request.uri.scheme, Scheme::Other(_)) && !request.uri.is_sos() {
-            return Some((416, Reason::BadScheme));
+            return Some((Status::UNSUPPORTED_URI_SCHEME, Reason::BadScheme));
         }
         if merge.is_some_and(|merge| self.merges.contains_key(merge)) {
-            return Some((482, Reason::Merged));
+            return Some((Status::LOOP_DETECTED, Reason::Merged));
         }
         // In a dialog we are the target, not a hop; OPTIONS is answered in our own name (§11).
         let is_hop = !request.is_in_dialog() && request.method != Method::Options;
         if is_hop && request.headers.max_forwards() == Some(0) {
-            return Some((483, Reason::TooManyHops));
+            return Some((Status::TOO_MANY_HOPS, Reason::TooManyHops));
         }
         if !self.unsupported(request).is_empty() {
-            return Some((420, Reason::ExtensionRequired));
+            return Some((Status::BAD_EXTENSION, Reason::ExtensionRequired));
         }
-        (self.transactions() >= self.room_for(request)).then_some((503, Reason::Overload))
+        (self.transactions() >= self.room_for(request))
+            .then_some((Status::SERVICE_UNAVAILABLE, Reason::Overload))
     }
 
     fn unsupported(&self, request: &Request) -> Vec<Text> {
@@ -285,19 +299,21 @@ impl Endpoint {
         &mut self,
         path: ReplyPath,
         request: &Request,
-        status: u16,
+        status: Status,
         reason: Reason,
         now: Instant,
     ) {
         self.out.counters.count(reason);
         let mut response = Response::to_request(request, status);
         match status {
-            420 => {
+            Status::BAD_EXTENSION => {
                 let tags = self.unsupported(request);
                 let tags: Vec<&str> = tags.iter().map(Text::as_str).collect();
                 response.headers.push(HeaderName::Unsupported, tags.join(", "));
             }
-            503 => response.headers.push(HeaderName::RetryAfter, RETRY_AFTER_S),
+            Status::SERVICE_UNAVAILABLE => {
+                response.headers.push(HeaderName::RetryAfter, RETRY_AFTER_S)
+            }
             _ => {}
         }
         self.send_stateless(path, response, now);

@@ -1,7 +1,9 @@
 //! Dialogs (RFC 3261 §12): who is addressed, by which way, with which numbers.
 
 use super::{request, response};
-use crate::sip::{Dialog, DialogError, DialogId, DialogState, HeaderName, Method, NameAddr, Text};
+use crate::sip::{
+    Dialog, DialogError, DialogId, DialogState, HeaderName, Method, NameAddr, Status, Text,
+};
 
 const INVITE: &str = "INVITE sip:bob@192.0.2.9 SIP/2.0
 Via: SIP/2.0/UDP 192.0.2.1:5060;branch=z9hG4bK1
@@ -38,12 +40,12 @@ fn uas_sends_back_the_way_the_invite_came() {
     let invite = request(INVITE);
     let mut dialog = Dialog::uas(&invite, &Text::from("b"), us()).expect("dialog");
     assert_eq!(dialog.state, DialogState::Early);
-    let ok = dialog.respond(&invite, 200);
+    let ok = dialog.respond(&invite, Status::OK);
     assert_eq!(ok.headers.to_tag().as_deref(), Some("b"));
     assert_eq!(ok.headers.record_routes().len(), 2);
     assert_eq!(ok.headers.contact(), Some(us()));
-    assert!(!dialog.respond(&invite, 486).headers.has(&HeaderName::Contact));
-    assert_eq!(dialog.respond(&invite, 100).headers.to_tag(), None);
+    assert!(!dialog.respond(&invite, Status::BUSY_HERE).headers.has(&HeaderName::Contact));
+    assert_eq!(dialog.respond(&invite, Status::TRYING).headers.to_tag(), None);
     dialog.confirm();
 
     let bye = dialog.request(Method::Bye);

@@ -8,8 +8,8 @@ use super::{request, udp};
 use crate::sip::echo::Echoes;
 use crate::sip::peek::{RequestPeek, may_be_emergency};
 use crate::sip::{
-    Advertised, Config, Endpoint, HeaderName, Message, Method, NameAddr, Request, Response, Text,
-    Transport, Uri, Via, parse,
+    Advertised, Config, Endpoint, HeaderName, Message, Method, NameAddr, Request, Response, Status,
+    Text, Transport, Uri, Via, parse,
 };
 
 const INVITE: &str = "INVITE sip:+4930123@192.0.2.9 SIP/2.0
@@ -279,7 +279,7 @@ proptest! {
 
     #[test]
     fn responses_round_trip(request in arb_request(), status in 100_u16..700) {
-        let mut response = Response::to_request(&request, status);
+        let mut response = Response::to_request(&request, Status::new(status).unwrap());
         response.set_body("application/sdp", request.body);
         let again = parse(&response.serialize(), Transport::Udp);
         prop_assert_eq!(again, Ok(Message::Response(response)));
@@ -310,7 +310,7 @@ proptest! {
                 }
                 _ => {
                     if let Some(tx) = servers.last().copied() {
-                        endpoint.respond(tx, Response::to_request(&invite, status), now);
+                        endpoint.respond(tx, Response::to_request(&invite, Status::new(status).unwrap()), now);
                     }
                     if status >= 200 {
                         servers.pop();
@@ -326,7 +326,7 @@ proptest! {
             endpoint.handle_timeout(now);
         }
         for tx in servers {
-            endpoint.respond(tx, Response::to_request(&invite, 486), now);
+            endpoint.respond(tx, Response::to_request(&invite, Status::BUSY_HERE), now);
         }
         while let Some(at) = endpoint.poll_timeout() {
             prop_assert!(at >= now, "time runs backwards");

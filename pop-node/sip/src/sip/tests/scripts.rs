@@ -15,7 +15,7 @@ use proto::time::{Duration, Instant};
 use super::address;
 use crate::sip::{
     ClientTx, Config, Endpoint, Event, Flow, HeaderName, Message, Reason, Request, Response,
-    ServerTx, Text, Transport, parse,
+    ServerTx, Status, Text, Transport, parse,
 };
 
 struct World {
@@ -109,7 +109,7 @@ impl World {
         let (branch, method) =
             self.last_sent(command.option("of", "c1"), command.option("method", ""));
         let request = &self.sent[&(branch, method)];
-        let mut response = Response::to_request(request, status);
+        let mut response = Response::to_request(request, Status::new(status).expect("status"));
         if status > 100 {
             response = response.with_to_tag(&Text::from(command.option("tag", "bob")));
         }
@@ -151,7 +151,7 @@ impl World {
         let index: usize = command.word(0).trim_start_matches('s').parse().expect("s1, s2…");
         let (tx, request) = &self.servers[index - 1];
         let status = command.word(1).parse().expect("status");
-        let mut response = Response::to_request(request, status);
+        let mut response = Response::to_request(request, Status::new(status).expect("status"));
         if let Some(tag) = command.options.get("tag") {
             response = response.with_to_tag(&Text::from(*tag));
         }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use proto::time::{Duration, Instant};
 
 use super::{Context, Timer, Timers};
+use crate::sip::StatusClass;
 use crate::sip::digest::CREDENTIALS;
 use crate::sip::endpoint::FailReason;
 use crate::sip::flow::Flow;
@@ -87,7 +88,7 @@ impl InviteClient {
         &self.request
     }
 
-    /// Nothing was heard over TCP: goes on with the same request as it is written for UDP.
+    /// No response came over TCP: continues with the same request as it is written for UDP.
     pub(in crate::sip) fn resend_by_udp(
         &mut self,
         request: Request,
@@ -111,15 +112,15 @@ impl InviteClient {
         response: &Response,
         ctx: &mut Context<'_>,
     ) -> ResponseOutcome {
-        match (&mut self.state, response.status) {
-            (State::Calling { cancel_wanted, .. }, 100..=199) => {
+        match (&mut self.state, response.status.class()) {
+            (State::Calling { cancel_wanted, .. }, StatusClass::Provisional) => {
                 let cancel = *cancel_wanted;
                 self.timers.clear();
                 self.state = State::Proceeding { cancelled: false };
                 if cancel { ResponseOutcome::DeliverAndCancel } else { ResponseOutcome::Deliver }
             }
-            (State::Proceeding { .. }, 100..=199) => ResponseOutcome::Deliver,
-            (State::Calling { .. } | State::Proceeding { .. }, 200..=299) => {
+            (State::Proceeding { .. }, StatusClass::Provisional) => ResponseOutcome::Deliver,
+            (State::Calling { .. } | State::Proceeding { .. }, StatusClass::Success) => {
                 self.timers.clear();
                 self.timers.set(Timer::M, ctx.after(ctx.values.give_up()));
                 self.state = State::Accepted { forks: Vec::new() };
@@ -132,12 +133,12 @@ impl InviteClient {
                 self.request.body = Bytes::new();
                 self.handle_success(response, ctx)
             }
-            (State::Accepted { .. }, 200..=299) => self.handle_success(response, ctx),
+            (State::Accepted { .. }, StatusClass::Success) => self.handle_success(response, ctx),
             (State::Calling { .. } | State::Proceeding { .. }, _) => {
                 self.complete(response, ctx);
                 ResponseOutcome::Deliver
             }
-            (State::Completed { ack }, 300..) => {
+            (State::Completed { ack }, _) if response.status.is_failure() => {
                 ctx.counters.retransmissions_received += 1;
                 let ack = ack.clone();
                 ctx.resend(self.flow, &ack);
@@ -241,7 +242,7 @@ impl InviteClient {
         }
     }
 
-    /// An error is fatal only while nothing has been heard (§17.1.4, figure 5); later the far end can still
+    /// An error is fatal only while no response has come (§17.1.4, figure 5); later the far end can still
     /// reach us by a connection of its own.
     pub(in crate::sip) fn handle_transport_error(&mut self, failed: &Flow) -> Option<FailReason> {
         if self.flow.is_hit_by(failed) && matches!(self.state, State::Calling { .. }) {

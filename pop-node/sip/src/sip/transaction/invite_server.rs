@@ -6,6 +6,7 @@ use proto::time::{Duration, Instant};
 
 use super::{Context, ReplyPath, Timer, Timers};
 use crate::sip::flow::Flow;
+use crate::sip::{Status, StatusClass};
 
 #[derive(Debug)]
 enum State {
@@ -40,7 +41,7 @@ struct Reliable {
     interval: Duration,
 }
 
-/// The user must hear that one of these never came.
+/// An acknowledgment that never came, which is reported to the transaction user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::sip) enum Missing {
     /// The ACK is for our 2xx.
@@ -78,20 +79,20 @@ impl InviteServer {
     /// Sends the user's response unless a final one went before. Returns true if it was sent.
     pub(in crate::sip) fn respond(
         &mut self,
-        status: u16,
+        status: Status,
         bytes: Bytes,
         ctx: &mut Context<'_>,
     ) -> bool {
         let State::Proceeding { last, .. } = &mut self.state else { return false };
         ctx.send(self.path.flow, &bytes);
         let interval = ctx.values.t1;
-        if status >= 200 {
+        if status.is_final() {
             // A final response ends the repeats of a provisional one (RFC 3262 §3).
             self.timers.clear();
         }
-        match status {
-            100..=199 => *last = bytes,
-            200..=299 => {
+        match status.class() {
+            StatusClass::Provisional => *last = bytes,
+            StatusClass::Success => {
                 // The 2xx is repeated over reliable transports too, as the loss may be behind a proxy
                 // (§13.3.1.4).
                 self.timers.set(Timer::Success, ctx.after(interval));
@@ -141,7 +142,7 @@ impl InviteServer {
         true
     }
 
-    /// A CANCEL came: true if the user must hear of it (§9.2: no effect after a final response).
+    /// A CANCEL came: true if the user must be notified (§9.2: no effect after a final response).
     pub(in crate::sip) const fn handle_cancel(&mut self) -> bool {
         match &mut self.state {
             State::Proceeding { cancelled, .. } if !*cancelled => {

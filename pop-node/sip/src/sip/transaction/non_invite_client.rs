@@ -45,7 +45,7 @@ impl NonInviteClient {
         Self { state: State::Trying { interval }, timers, flow, bytes }
     }
 
-    /// Nothing was heard over TCP: goes on with the same request as it is written for UDP.
+    /// No response came over TCP: continues with the same request as it is written for UDP.
     pub(in crate::sip) fn resend_by_udp(
         &mut self,
         bytes: Bytes,

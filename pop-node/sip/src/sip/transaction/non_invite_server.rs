@@ -4,6 +4,7 @@ use bytes::Bytes;
 use proto::time::Instant;
 
 use super::{Context, ReplyPath, Timer, Timers};
+use crate::sip::Status;
 use crate::sip::flow::Flow;
 
 #[derive(Debug)]
@@ -48,7 +49,7 @@ impl NonInviteServer {
     /// Sends the user's response unless a final one went before. Returns true if it was sent.
     pub(in crate::sip) fn respond(
         &mut self,
-        status: u16,
+        status: Status,
         bytes: Bytes,
         ctx: &mut Context<'_>,
     ) -> bool {
@@ -56,7 +57,7 @@ impl NonInviteServer {
             return false;
         }
         ctx.send(self.path.flow, &bytes);
-        if status < 200 {
+        if status.is_provisional() {
             self.state = State::Proceeding { last: bytes };
             return true;
         }

@@ -7,6 +7,7 @@ mod create;
 mod fan_out;
 mod form;
 
+use pop_sip::sip::Status as SipStatus;
 use proto::id::CallId;
 use proto::time::Instant;
 use serde::{Deserialize, Serialize};
@@ -187,7 +188,7 @@ fn write(
                 }
                 ("", Some(source)) => half.feed(Input::Update(source), now),
                 ("canceled", _) if half.is_answered() => {}
-                _ => half.hang_up(487, shared, now),
+                _ => half.hang_up(SipStatus::REQUEST_TERMINATED, shared, now),
             }
             read(&half.record, about)
         }

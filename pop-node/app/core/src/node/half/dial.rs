@@ -1,6 +1,7 @@
 //! Dial: the node checks what the tenant may do, and the owner rings.
 
 use pop_core::view::View;
+use pop_sip::sip::Status as SipStatus;
 use proto::call::call_message::Kind;
 use proto::call::{CallConnect, CallProgress, ConnectStage, ConnectTarget};
 use proto::time::Instant;
@@ -26,7 +27,11 @@ impl Half {
             self.ring_at = None;
             let media = Some(self.leg.describe());
             self.send_to_owner(
-                Kind::Progress(CallProgress { status: 180, media, invited: None }),
+                Kind::Progress(CallProgress {
+                    status: SipStatus::RINGING.into(),
+                    media,
+                    invited: None,
+                }),
                 shared,
             );
         }

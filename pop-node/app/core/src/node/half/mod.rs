@@ -11,6 +11,7 @@ mod recordings;
 use std::sync::Arc;
 
 use pop_core::pop::CallStream;
+use pop_sip::sip::Status as SipStatus;
 use prost::Message as _;
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as ProgramKind;
@@ -141,7 +142,10 @@ impl Half {
         }
         if self.ring_at.take_if(|at| *at <= now).is_some() && !self.is_answered() {
             self.send_to_owner(
-                Kind::Progress(CallProgress { status: 180, ..CallProgress::default() }),
+                Kind::Progress(CallProgress {
+                    status: SipStatus::RINGING.into(),
+                    ..CallProgress::default()
+                }),
                 shared,
             );
         }
@@ -179,8 +183,12 @@ impl Half {
             }
             Effect::Answer if self.record.status == Status::Ringing => self.answer(shared, now),
             Effect::Answer => {}
-            Effect::Reject { busy } => self.hang_up(if busy { 486 } else { 603 }, shared, now),
-            Effect::Hangup => self.hang_up(480, shared, now),
+            Effect::Reject { busy } => self.hang_up(
+                if busy { SipStatus::BUSY_HERE } else { SipStatus::DECLINE },
+                shared,
+                now,
+            ),
+            Effect::Hangup => self.hang_up(SipStatus::TEMPORARILY_UNAVAILABLE, shared, now),
             Effect::SendDigit(digit) => {
                 // The owner passes it on in the way that its trunk takes keys.
                 let body = format!("Signal={digit}\r\nDuration=100\r\n").into_bytes();
@@ -258,14 +266,18 @@ impl Half {
     }
 
     /// Ends the call. A caller who was not answered yet is refused with `status`.
-    pub(super) fn hang_up(&mut self, status: u32, shared: &mut Shared, now: Instant) {
+    pub(super) fn hang_up(&mut self, status: SipStatus, shared: &mut Shared, now: Instant) {
         let (word, end) = if self.is_answered() {
             (Kind::Bye(CallBye::default()), Status::Completed)
         } else if self.placing.is_some() {
-            (Kind::Cancel(CallCancel::default()), Status::of_refusal(status))
+            (Kind::Cancel(CallCancel::default()), Status::of_refusal(status.into()))
         } else {
-            let reject = CallReject { status, reason: "program".into(), ..CallReject::default() };
-            (Kind::Reject(reject), Status::of_refusal(status))
+            let reject = CallReject {
+                status: status.into(),
+                reason: "program".into(),
+                ..CallReject::default()
+            };
+            (Kind::Reject(reject), Status::of_refusal(status.into()))
         };
         self.send_to_owner(word, shared);
         self.end(end, shared, now);

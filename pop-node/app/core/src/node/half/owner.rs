@@ -4,6 +4,7 @@ use pop_core::call::read_key;
 use pop_core::pop::CallStream;
 use pop_media::media::Lane;
 use pop_media::rtp::telephone_event::Key;
+use pop_sip::sip::Status as SipStatus;
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as ProgramKind;
 use proto::call::{
@@ -69,9 +70,10 @@ impl Half {
                     true => {
                         Kind::UpdateAnswer(MediaUpdateAnswer { media: Some(self.leg.describe()) })
                     }
-                    false => {
-                        Kind::UpdateReject(MediaUpdateReject { status: 488, reason: String::new() })
-                    }
+                    false => Kind::UpdateReject(MediaUpdateReject {
+                        status: SipStatus::NOT_ACCEPTABLE_HERE.into(),
+                        reason: String::new(),
+                    }),
                 };
                 self.send_to_owner(answer, shared);
             }

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 
 use pop_core::call::is_route_failure;
+use pop_sip::sip::Status as SipStatus;
 use proto::call::call_message::Kind;
 use proto::call::{CallBye, CallCancel, CallSetup, ProgramSetup};
 use proto::id::{PopId, TrunkId};
@@ -93,14 +94,19 @@ impl Half {
         placing.first_response_by = None;
         let has_rung = self.record.status == Status::Ringing;
         match kind {
-            Kind::Progress(progress) if progress.status >= 180 && !has_rung => {
+            Kind::Progress(progress)
+                if progress.status >= u32::from(SipStatus::RINGING) && !has_rung =>
+            {
                 self.record.status = Status::Ringing;
                 self.report_status("ringing", shared);
             }
             Kind::Answer(answer) => {
                 if !self.join(&answer.media.unwrap_or_default(), shared, now) {
                     self.send_to_owner(
-                        Kind::Bye(CallBye { status: 488, ..CallBye::default() }),
+                        Kind::Bye(CallBye {
+                            status: SipStatus::NOT_ACCEPTABLE_HERE.into(),
+                            ..CallBye::default()
+                        }),
                         shared,
                     );
                     return self.end(Status::Failed, shared, now);
@@ -125,7 +131,7 @@ impl Half {
     pub(super) fn watch_placing(&mut self, shared: &mut Shared, now: Instant) {
         let Some(placing) = &self.placing else { return };
         if placing.answer_by <= now {
-            self.hang_up(408, shared, now);
+            self.hang_up(SipStatus::REQUEST_TIMEOUT, shared, now);
         } else if placing.first_response_by.is_some_and(|by| by <= now) {
             self.send_to_owner(Kind::Cancel(CallCancel::default()), shared);
             self.try_next(Status::Failed, shared, now);

@@ -316,7 +316,7 @@ impl Story {
     }
 
     fn status(&self) -> u16 {
-        self.world.phones["alice"].response.as_ref().unwrap().status
+        self.world.phones["alice"].response.as_ref().unwrap().status.code()
     }
 
     fn hang_up(&mut self) -> Vec<Cdr> {

@@ -12,7 +12,9 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use pop_sip::sip::digest::{self, Credentials};
-use pop_sip::sip::{Flow, HeaderName, Message, Method, Request, Response, Transport, parse};
+use pop_sip::sip::{
+    Flow, HeaderName, Message, Method, Request, Response, Status, Transport, parse,
+};
 use proto::control::resource::Kind;
 use proto::control::{PhoneKind, Route, RouteCandidate};
 use proto::id::{PopId, TrunkId};
@@ -70,7 +72,7 @@ impl World {
         let to = maddr
             .map_or(flow.local, |host| SocketAddr::new(host.parse().unwrap(), via.port.unwrap()));
         let server = std::mem::replace(&mut phone.pop, to);
-        self.phone_sends(name, &Response::to_request(&request, 200).serialize());
+        self.phone_sends(name, &Response::to_request(&request, Status::OK).serialize());
         self.phones.get_mut(name).unwrap().pop = server;
         false
     }
@@ -248,7 +250,7 @@ impl Office {
 
     #[track_caller]
     fn assert_status(&mut self, caller: &str, status: u16) {
-        let got = self.phone(caller).response.as_ref().map(|response| response.status);
+        let got = self.phone(caller).response.as_ref().map(|response| response.status.code());
         assert_eq!(got, Some(status), "{}", self.0.trace);
     }
 

@@ -293,8 +293,8 @@ impl Noise {
         self.office.play(&format!("alice calls {DESK} pcmu"));
         let invite = self.office.got("desk", &Method::Invite);
         let status = [300, 301, 302, 305, 380][self.dice.below(5)];
-        let mut whole =
-            Response::to_request(&invite, status).with_to_tag(&"gone".to_owned().into());
+        let mut whole = Response::to_request(&invite, Status::new(status).unwrap())
+            .with_to_tag(&"gone".to_owned().into());
         add(&mut whole.headers, MOVED);
         let mut response = whole.clone();
         self.dice.spoil(&mut response.headers, &mut response.body);

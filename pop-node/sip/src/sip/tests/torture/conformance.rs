@@ -259,5 +259,5 @@ fn reason_phrases_may_be_any_bytes_or_none() {
     let Ok(Message::Response(noreason)) = parse(&load("noreason"), Transport::Udp) else {
         panic!("noreason")
     };
-    assert_eq!((noreason.status, noreason.reason.len()), (100, 0));
+    assert_eq!((noreason.status.code(), noreason.reason.len()), (100, 0));
 }
