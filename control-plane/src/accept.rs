@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use mesh_identity::cut::Cut;
+use mesh_identity::cut::ClosableStream;
 use mesh_identity::revocation::{Holder, Revocations};
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -50,7 +50,7 @@ const HANDSHAKE: Duration = Duration::from_secs(5);
 pub type Caller = Result<Holder, Arc<str>>;
 
 pub struct Connection {
-    stream: Cut<TlsStream<TcpStream>>,
+    stream: ClosableStream<TlsStream<TcpStream>>,
     caller: Caller,
     _open: Open,
 }
@@ -178,9 +178,9 @@ async fn handshake(
                 tokio::time::sleep(REVOKED_STAYS).await;
             };
             let counts = !revocations.cover(holder);
-            (Cut::new(stream, end), counts.then(|| holder.identity.principal()))
+            (ClosableStream::new(stream, end), counts.then(|| holder.identity.principal()))
         }
-        _ => (Cut::new(stream, tokio::time::sleep(STRANGER_STAYS)), None),
+        _ => (ClosableStream::new(stream, tokio::time::sleep(STRANGER_STAYS)), None),
     };
     let Some(slot) = slots.take(address.ip(), principal) else {
         telemetry::connection_refused(ConnectionRefused::Limit);

@@ -254,7 +254,7 @@ pub fn neighbors(bgp: &Value, holds: impl Fn(&Value) -> bool) -> usize {
 }
 
 /// A neighbor that told its route to all POPs.
-pub fn has_told(neighbor: &Value) -> bool {
+pub fn has_sent_all_routes(neighbor: &Value) -> bool {
     neighbor["routes"] == 1 && neighbor["everything_told"] == true
 }
 

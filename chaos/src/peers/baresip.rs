@@ -51,7 +51,7 @@ pub struct Phone<'a> {
     pub tls: Option<&'a Files>,
     /// Its media encryption: "srtp-mand" insists on SRTP, "srtp" offers it (RFC 8643).
     pub srtp: Option<&'static str>,
-    /// Picks up by itself; else it rings until told.
+    /// Answers automatically; otherwise it rings until a command accepts the call.
     pub answers: bool,
     /// A line of its file `accounts`, which replaces the one made of the fields above.
     pub account: Option<&'a str>,
@@ -83,7 +83,8 @@ impl Phone<'_> {
     /// Starts it, and waits until it listens.
     pub async fn start(&self, dir: &Path) -> Result<Baresip> {
         let dir = dir.join(self.name);
-        std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
+        std::fs::create_dir_all(&dir)
+            .with_context(|| format!("cannot create {}", dir.display()))?;
         let rate_hz = if self.codecs.iter().any(|c| c.contains("48000")) { 48_000 } else { 8_000 };
         let source = dir.join("speech.wav");
         write_wav(&source, rate_hz, self.sound(rate_hz)?)?;
@@ -223,16 +224,16 @@ impl Baresip {
         timeout(limit, wanted)
             .await
             .unwrap_or_else(|_| bail!("no {kind} within {limit:?}"))
-            .with_context(|| format!("baresip said:\n{}", self.process.log_tail(60)))
+            .with_context(|| format!("baresip's log ends with:\n{}", self.process.log_tail(60)))
     }
 
-    /// What it said so far, with each SIP message.
+    /// Its log so far, with each SIP message.
     pub fn log(&self) -> String {
         String::from_utf8_lossy(&std::fs::read(self.process.log()).unwrap_or_default()).into_owned()
     }
 
     /// Waits until its log holds `text` more than `seen` times: what it sends and hears may come
-    /// after the event that tells of it.
+    /// after the event that announces it.
     pub async fn logs(&self, text: &str, seen: usize) -> Result<()> {
         let what = format!("'{text}' in the log of {}", self.dir.display());
         eventually(&what, Duration::from_secs(10), async || {
@@ -272,7 +273,7 @@ impl Baresip {
         self.command("audio_debug", "").await?;
         loop {
             let next = timeout(Duration::from_secs(30), self.next()).await;
-            let message = next.context("baresip tells of no audio stream")??;
+            let message = next.context("baresip reports no audio stream")??;
             let text = message.get("data").and_then(Value::as_str).unwrap_or_default();
             if text.contains("Audio stream") {
                 let counts = text.split_whitespace().filter_map(|word| word.strip_prefix("rcvd="));

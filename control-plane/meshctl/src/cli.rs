@@ -105,7 +105,7 @@ pub(crate) enum Command {
     /// Manage SIP trunks to carriers and PBXs
     #[command(subcommand, alias = "trunk")]
     Trunks(Trunks),
-    /// Create SIP accounts for phones and PBXs, and list registrations
+    /// Manage SIP accounts for phones and PBXs, and list registrations
     #[command(subcommand, alias = "phone")]
     Phones(crate::phones::Phones),
     /// Manage routes from number prefixes to trunks and apps
@@ -171,37 +171,6 @@ pub(crate) enum Command {
         /// Shell to generate the script for
         shell: Shell,
     },
-}
-
-impl Command {
-    /// Returns the API fields that this command fills from flags, each with its flag.
-    pub(crate) fn flags_by_field(&self) -> &'static [(&'static str, &'static str)] {
-        match self {
-            Self::Trunks(Trunks::Put(put)) if put.file.is_none() && put.set.is_empty() => &[
-                ("pop_ids", "--pop"),
-                ("pop_id", "--pop"),
-                ("accepted_pop_ids", "--accepts"),
-                ("host", "--host"),
-                ("sources", "--source"),
-                ("source", "--source"),
-                ("codecs", "--codec"),
-                ("codec", "--codec"),
-                ("low_bandwidth", "--low-bandwidth"),
-                ("default_region", "--default-region"),
-                ("outbound_auth", "--outbound-auth"),
-                ("inbound_auth", "--inbound-auth"),
-            ],
-            Self::Routes(Routes::Put(put)) if put.file.is_none() => &[
-                ("prefix", "--prefix"),
-                ("candidates", "--to"),
-                ("trunk_id", "--to"),
-                ("app_id", "--to"),
-            ],
-            Self::Phones(_) => &[("pop_ids", "--pop"), ("pop_id", "--pop")],
-            Self::Numbers(_) | Self::Porting(_) => &[("candidates", "--to")],
-            _ => &[],
-        }
-    }
 }
 
 #[derive(Args, Clone)]

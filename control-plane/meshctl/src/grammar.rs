@@ -22,12 +22,16 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Security", &["caps", "destinations", "bans", "roles", "tokens", "pki", "audit", "erase"]),
 ];
 
-pub(crate) fn parse(mut args: Vec<OsString>) -> Result<Cli, clap::Error> {
+pub(crate) fn parse(args: Vec<OsString>) -> Result<Cli, clap::Error> {
+    Cli::from_arg_matches(&matches(args)?)
+}
+
+pub(crate) fn matches(mut args: Vec<OsString>) -> Result<clap::ArgMatches, clap::Error> {
     let root = with_grouped_help(Cli::command());
     if let Some(position) = missing_list_position(&root, &args) {
         args.insert(position, "list".into());
     }
-    Cli::from_arg_matches(&root.try_get_matches_from(args)?)
+    root.try_get_matches_from(args)
 }
 
 /// Replaces clap's flat list of commands with [`GROUPS`].

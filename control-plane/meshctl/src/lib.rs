@@ -69,12 +69,13 @@ use table::Printer;
 pub fn main() -> ExitCode {
     let cli = grammar::parse(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
     let output = cli.connection.output;
-    let flags = cli.command.flags_by_field();
     match run(cli) {
         Ok(code) => code,
         Err(mut error) => {
-            if let (Output::Table, Some(refusal)) = (output, error.downcast_mut::<Refusal>()) {
-                refusal.name_flags(flags);
+            if let (Output::Table, Some(refusal)) = (output, error.downcast_mut::<Refusal>())
+                && let Ok(matches) = grammar::matches(std::env::args_os().collect())
+            {
+                refusal.name_arguments(&matches);
             }
             // A closed standard error changes nothing about the outcome.
             let _ = writeln!(io::stderr(), "{}", format_error(&error, output));

@@ -69,7 +69,7 @@ async fn the_same_import_goes_on_after_a_refusal_and_counts_what_is_new() {
     let import = "numbers import --csv a.csv --pool a --batch 1";
     save(cluster, "a.csv", "number,count\n+496990009000,10\n+496990009100,10\n");
     json(cluster, "numbers import +496990009105 --pool wrong");
-    refused(cluster, import, "line 3: +496990009105: in the inventory already, in another pool");
+    refused(cluster, import, "line 3: +496990009105: already in the inventory, in another pool");
     assert_eq!(pools(cluster), ["wrong 1"]);
     assert_eq!(json(cluster, &format!("{import} --skip-existing"))["imported"], 19);
     json(cluster, "compliance policies put DE --quarantine 0s");

@@ -143,7 +143,7 @@ async fn header_rules_are_tried_on_a_message() {
     );
     for (line, words) in [
         ("trunks headers invite --to a --rule drop", "write in or out"),
-        ("trunks headers a.toml --to a", "is no header"),
+        ("trunks headers a.toml --to a", "is not a header"),
     ] {
         let (code, _, stderr) = meshctl(&cluster, "anna", line);
         assert!(code == 1 && stderr.contains(words), "{line}: {stderr}");

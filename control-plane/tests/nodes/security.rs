@@ -200,7 +200,7 @@ async fn a_join_token_lets_one_machine_in_once() {
     let (code, printed) = join(text, &dir);
     assert!(code == Some(1) && printed.contains("ca.pem exists"), "{printed}");
     let (code, printed) = join("vxj1-nonsense!", &dir);
-    assert!(code == Some(1) && printed.contains("no join token"), "{printed}");
+    assert!(code == Some(1) && printed.contains("not a join token"), "{printed}");
     let rows = meshctl(&cluster, "audit list").to_string();
     assert!(rows.contains("create_token") && rows.contains("redeem_token"), "{rows}");
     assert!(rows.contains("tokens/control/3"), "{rows}");

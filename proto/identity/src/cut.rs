@@ -7,13 +7,13 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// A stream whose reads and writes fail once a future is done.
-pub struct Cut<S> {
+pub struct ClosableStream<S> {
     stream: S,
     /// `None` once it is done.
     end: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
-impl<S: Unpin> Cut<S> {
+impl<S: Unpin> ClosableStream<S> {
     /// `stream` until `end` is done.
     pub fn new(stream: S, end: impl Future<Output = ()> + Send + 'static) -> Self {
         Self { stream, end: Some(Box::pin(end)) }
@@ -28,7 +28,7 @@ impl<S: Unpin> Cut<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Cut<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for ClosableStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -38,7 +38,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Cut<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Cut<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for ClosableStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

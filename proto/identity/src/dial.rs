@@ -21,7 +21,7 @@ use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::cut::Cut;
+use crate::cut::ClosableStream;
 use crate::revocation::{Holder, Revocations};
 
 /// What connections are made with.
@@ -58,7 +58,7 @@ struct Dialer {
     tls: Tls,
 }
 
-type Dialed = TokioIo<Cut<TlsStream<TcpStream>>>;
+type Dialed = TokioIo<ClosableStream<TlsStream<TcpStream>>>;
 
 impl Service<Uri> for Dialer {
     type Response = Dialed;
@@ -87,7 +87,7 @@ impl Service<Uri> for Dialer {
             if revocations.cover(&holder) {
                 return Err(io::Error::other("its certificate was revoked"));
             }
-            Ok(TokioIo::new(Cut::new(stream, revocations.wait_for(holder))))
+            Ok(TokioIo::new(ClosableStream::new(stream, revocations.wait_for(holder))))
         })
     }
 }

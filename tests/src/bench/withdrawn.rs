@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::{Figure, Table, percentile};
 use crate::peers::bgp::{Edge, Kind, address, router};
-use crate::upstreams::{Upstreams, at_rest, grown, has_told, neighbors};
+use crate::upstreams::{Upstreams, at_rest, grown, has_sent_all_routes, neighbors};
 
 const CALLS: usize = 60;
 /// What covers the addresses of all POPs of the lab.
@@ -46,7 +46,7 @@ impl Stage {
         for upstream in [0, 1] {
             stage.announce(upstream)?;
         }
-        let has_routes = |bgp: &Value| neighbors(bgp, has_told) == 2;
+        let has_routes = |bgp: &Value| neighbors(bgp, has_sent_all_routes) == 2;
         upstreams.until_bgp("both have routes", has_routes).await?;
         stage.upstreams.call(CALLS).await?;
         Ok(stage)

@@ -5,7 +5,7 @@ use anyhow::{Context as _, ensure};
 use chaos::lab::{BMP_PORT, Routers};
 use serde_json::Value;
 use tests::peers::{bfd, bgp};
-use tests::upstreams::{Upstreams, at_rest, grown, has_told, neighbors};
+use tests::upstreams::{Upstreams, at_rest, grown, has_sent_all_routes, neighbors};
 
 use crate::run;
 
@@ -28,7 +28,7 @@ fn media_leaves_an_upstream_whose_router_bfd_finds_dead() {
         let mesh = &upstreams.scene.mesh;
         let station = (mesh.site("fra1")?.sip.ip(), BMP_PORT).into();
         routers.start(mesh.dir(), station, ALL).await?;
-        let has_routes = |bgp: &Value| neighbors(bgp, has_told) == 2;
+        let has_routes = |bgp: &Value| neighbors(bgp, has_sent_all_routes) == 2;
         upstreams.until_bgp("both upstreams have routes", has_routes).await?;
         routers.watched(mesh.dir()).await?;
         upstreams.call(CALLS).await?;

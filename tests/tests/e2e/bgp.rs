@@ -7,7 +7,7 @@ use chaos::lab::{BMP_PORT, Routers};
 use serde_json::Value;
 use tests::peers::bgp::{Edge, Kind, address, router};
 use tests::peers::{eventually, rpki};
-use tests::upstreams::{Counts, Upstreams, at_rest, grown, has_told, neighbors};
+use tests::upstreams::{Counts, Upstreams, at_rest, grown, has_sent_all_routes, neighbors};
 
 use crate::run;
 
@@ -50,7 +50,7 @@ impl Stage {
         for upstream in [0, 1] {
             stage.announce(upstream, &[])?;
         }
-        let has_routes = |bgp: &Value| neighbors(bgp, has_told) == 2;
+        let has_routes = |bgp: &Value| neighbors(bgp, has_sent_all_routes) == 2;
         upstreams.until_bgp("both upstreams have routes, and all is told", has_routes).await?;
         stage.upstreams.call(CALLS).await?;
         Ok(stage)

@@ -127,7 +127,9 @@ fn init_asks_and_nothing_is_replaced() -> Result<()> {
     let answers = "acme\na eu 127.0.0.300\na eu ::1\na us 192.0.2.2\nb us 192.0.2.2\n\n\
                    c ap 192.0.2.3 control\n\n";
     let printed = host.run(&format!("printf '{answers}' | meshctl init"))?;
-    for part in ["no IP address", "two hosts are called a", "1, 3, 5 or 7", "< acme/c.host"] {
+    for part in
+        ["not a host's IP address", "two hosts are called a", "1, 3, 5 or 7", "< acme/c.host"]
+    {
         assert!(printed.contains(part), "{printed}");
     }
     assert_eq!(host.run("find acme .config -perm /077 ! -name ca.pem")?, "");
@@ -144,11 +146,11 @@ fn init_asks_and_nothing_is_replaced() -> Result<()> {
     let printed = host.run("meshctl init --mesh other --host a,eu,::1")?;
     assert!(printed.contains("meshctl --config other/meshctl.toml status"), "{printed}");
     for (command, expected) in [
-        ("init", "give --mesh and --host"),
+        ("init", "use --mesh and --host"),
         ("init --mesh acme --host a,eu,::1", "acme is not empty"),
         ("setup acme/b.host", "for another host"),
-        ("setup acme/ca.key", "is no host file"),
-        ("setup other/a.host", "has another node already"),
+        ("setup acme/ca.key", "is not a host file"),
+        ("setup other/a.host", "already has another node"),
     ] {
         let printed = host.refused(&format!("meshctl {command}"))?;
         assert!(printed.contains(expected) && !printed.contains("PRIVATE"), "{printed}");

@@ -151,10 +151,10 @@ fn sighup_reads_the_endpoints_again() {
             mesh.signal(&fra, Signal::HUP)
         };
         hang_up(&mut mesh, "no port".into())?;
-        ensure!(logged(&log, "endpoints stays as it was").await?.contains("no port"));
+        ensure!(logged(&log, "cannot reload [control] endpoints").await?.contains("no port"));
         hang_up(&mut mesh, node.to_string())?;
         beats_at(&mesh, &[node]).await?;
-        logged(&log, "the control plane has these members").await?;
+        logged(&log, "control plane members updated").await?;
 
         // The same member at the address that the operator gives, and not at both.
         let front = TcpListener::bind((node.ip(), 0)).await?;

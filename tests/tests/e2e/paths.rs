@@ -69,7 +69,10 @@ fn an_operator_is_told_which_path_and_why() {
         assert!(nobody.to_string().contains("no path to a POP \"nowhere\""), "{nobody}");
         let nobody = mesh.meshctl(&["--timeout", "1", "path", "explain", "nowhere", "fra1"]);
         let nobody = nobody.await.unwrap_err().to_string();
-        assert!(nobody.contains("no control node hears POP \"nowhere\""), "{nobody}");
+        assert!(
+            nobody.contains("no control node receives heartbeats from POP \"nowhere\""),
+            "{nobody}"
+        );
         Ok(())
     });
 }

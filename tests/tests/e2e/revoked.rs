@@ -60,7 +60,7 @@ fn a_revoked_pop_loses_its_links_and_its_call_goes_on() {
         // The one dials it, and the other is dialed by it.
         for pop in ["fra1", "sin1"] {
             logged(&scene, pop, "revoked: the link is closed").await?;
-            logged(&scene, pop, "a certificate of pop/iad1 that was revoked").await?;
+            logged(&scene, pop, "a revoked certificate of pop/iad1").await?;
         }
         println!("shut out after {:?}", began.elapsed());
         eventually("it is given up", MOVED, async || {

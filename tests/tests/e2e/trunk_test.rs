@@ -80,10 +80,10 @@ fn a_trunk_that_fails_is_told_why_and_what_to_do() {
             (5110, Some(Scenario::Uas), "", "no audio arrived", "[media] ports"),
             (5120, Some(Scenario::Uas), "--codec G722", "no codec in common", "--codec"),
             (5130, Some(Scenario::Uas), "--srtp required", "requires SRTP", "--srtp"),
-            (5140, Some(BUSY), "", "said 486 Busy Here", "--to"),
+            (5140, Some(BUSY), "", "responded 486 Busy Here", "--to"),
             (5150, Some(CHALLENGE), "", "has no credentials", "--outbound-auth"),
             (5160, Some(CHALLENGE), "--outbound-auth anna:guess", "403", "--outbound-auth"),
-            (5170, None, "", "is silent to INVITEs over udp", "--port"),
+            (5170, None, "", "does not respond to INVITEs over udp", "--port"),
             (5180, None, "--transport tcp", "cannot be reached over tcp", "--transport"),
         ] {
             let _sipp = match scenario {

@@ -48,13 +48,6 @@ impl Refusal {
         Self::local(Code::NotFound, "NOT_FOUND", format!("there is no {kind} {id}"), &fix)
     }
 
-    /// Names the arguments of this process's command line.
-    pub(crate) fn name_flags(&mut self, _: &[(&str, &str)]) {
-        if let Ok(matches) = Cli::command().try_get_matches() {
-            self.name_arguments(&matches);
-        }
-    }
-
     /// Replaces the API fields in the message with the arguments that set them. Once the invalid
     /// argument is named, the generic fix adds nothing and is dropped.
     pub(crate) fn name_arguments(&mut self, matches: &ArgMatches) {

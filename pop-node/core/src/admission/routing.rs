@@ -95,7 +95,8 @@ pub(crate) fn find_refusal(
         return Some(Refusal::TrunkFull);
     }
     plan.candidates.is_empty().then(|| {
-        let lacks_node = plan.ways.iter().any(|entry| entry.left_out == Some(LeftOut::NoNode));
+        let lacks_node =
+            plan.ranked_trunks.iter().any(|entry| entry.left_out == Some(LeftOut::NoNode));
         if lacks_node { Refusal::NoAppNode } else { Refusal::NoRoute }
     })
 }

@@ -105,7 +105,7 @@ pub struct RankedTrunk {
 #[derive(Debug, Clone, Default)]
 pub struct Plan {
     /// All trunks of the rule, best first.
-    pub ways: Vec<RankedTrunk>,
+    pub ranked_trunks: Vec<RankedTrunk>,
     /// The trunks to try, each at each of its POPs.
     pub candidates: Vec<Candidate>,
     /// Prices were compared, for a call of this length.
@@ -155,15 +155,15 @@ impl Router {
             Rule::Unallocated | Rule::Missing => return Plan::default(),
         };
         let drawn = order::by_weight(named, query.random).into_iter();
-        let mut ways: Vec<RankedTrunk> =
+        let mut ranked_trunks: Vec<RankedTrunk> =
             drawn.filter_map(|entry| self.weigh(view, route, entry, query)).collect();
         let mut compared = None;
         if let Some(policy) = view.policy(route) {
             if policy.given.least_cost {
-                compared = order::by_price(&mut ways, policy);
+                compared = order::by_price(&mut ranked_trunks, policy);
             }
             let first = order::draw_share(&policy.given, query.random);
-            ways.sort_by_key(|entry| {
+            ranked_trunks.sort_by_key(|entry| {
                 (
                     entry.left_out.is_some(),
                     entry.shortfall.is_some(),
@@ -171,7 +171,7 @@ impl Router {
                 )
             });
         }
-        Plan { candidates: candidates(view, &ways, query), ways, compared }
+        Plan { candidates: candidates(view, &ranked_trunks, query), ranked_trunks, compared }
     }
 
     fn weigh(
@@ -253,14 +253,14 @@ pub fn trunk_candidates(
         .collect()
 }
 
-fn candidates(view: &View, ways: &[RankedTrunk], query: Query<'_>) -> Vec<Candidate> {
+fn candidates(view: &View, ranked_trunks: &[RankedTrunk], query: Query<'_>) -> Vec<Candidate> {
     let is_tried = |entry: &&RankedTrunk| match entry.left_out {
         None => true,
         Some(LeftOut::NoHost | LeftOut::NoNode) => false,
         Some(LeftOut::OutsideHours | LeftOut::Blocked) => query.to.short_code().is_some(),
     };
     let mut result = Vec::new();
-    for entry in ways.iter().filter(is_tried) {
+    for entry in ranked_trunks.iter().filter(is_tried) {
         let pops = match &entry.target {
             Target::Trunk(trunk) => pops_of(view, trunk, query.local),
             Target::App(_) => rank_nodes(view, query.local, query.random)

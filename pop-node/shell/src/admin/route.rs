@@ -42,7 +42,7 @@ fn render_answer(answer: &RouteAnswer) -> PopAnswer {
         let trunk = &prospect.candidate.target;
         let pop = &prospect.candidate.pop;
         let sent = &prospect.sent;
-        let Some(ranked) = plan.ways.iter().find(|ranked| ranked.target == *trunk) else {
+        let Some(ranked) = plan.ranked_trunks.iter().find(|ranked| ranked.target == *trunk) else {
             continue;
         };
         let why = [describe_option(ranked, &policy, plan.compared), of_prospect(prospect)].concat();
@@ -61,7 +61,7 @@ fn render_answer(answer: &RouteAnswer) -> PopAnswer {
     let is_untried = |ranked: &&RankedTrunk| {
         prospects.iter().all(|tried| tried.candidate.target != ranked.target)
     };
-    for ranked in plan.ways.iter().filter(is_untried) {
+    for ranked in plan.ranked_trunks.iter().filter(is_untried) {
         let why = why_left_out(ranked, &policy)
             .unwrap_or_else(|| format!("only {CANDIDATES_MAX} candidates are tried"));
         lines.push(format!("  not {}: {why}", ranked.target));
@@ -91,7 +91,7 @@ fn why_refused(refusal: Refusal, answer: &RouteAnswer) -> &'static str {
         Refusal::NoAppNode => "no node runs programs: add [apps] to the file of a POP",
         Refusal::Overload => "the POP is at its call limit",
         Refusal::TrunkFull => "the calling trunk is at its --max-calls limit",
-        Refusal::NoRoute if !answer.plan.ways.is_empty() => "all its trunks are left out",
+        Refusal::NoRoute if !answer.plan.ranked_trunks.is_empty() => "all its trunks are left out",
         Refusal::NoRoute if answer.to.is_short() => "no route has all of this short code as prefix",
         Refusal::NoRoute => "no route matches it, and it is not one of your active numbers",
         _ => "the POP takes no new calls: see `meshctl pops`",
@@ -100,7 +100,11 @@ fn why_refused(refusal: Refusal, answer: &RouteAnswer) -> &'static str {
 
 fn rule(answer: &RouteAnswer, policy: &RoutePolicy) -> Option<String> {
     let Some(route) = &answer.route else {
-        return answer.plan.ways.first().map(|_| "a number of yours, with its own trunks".into());
+        return answer
+            .plan
+            .ranked_trunks
+            .first()
+            .map(|_| "a number of yours, with its own trunks".into());
     };
     let found = match route.prefix.as_str() {
         "" => "is the default route".to_owned(),

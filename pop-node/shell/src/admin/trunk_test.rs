@@ -170,7 +170,7 @@ fn explain(report: &TestReport) -> (String, Option<&'static str>) {
 }
 
 fn explain_obstacle(report: &TestReport) -> (String, &'static str) {
-    let why = report.hindrance.as_deref().unwrap_or("no report from its media thread");
+    let why = report.local_failure.as_deref().unwrap_or("no report from its media thread");
     let fix = match why {
         "trunk_full" => "wait until the trunk has fewer calls, or raise its --max-calls",
         _ => "look at that POP's log and test again, or name another with --pop",

@@ -95,8 +95,6 @@ pub struct SymptomFacts {
     pub evidence: Vec<(String, String)>,
 }
 
-pub type Seen = SymptomFacts;
-
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Case {

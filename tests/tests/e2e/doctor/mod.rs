@@ -105,7 +105,7 @@ fn faults_of_carriers_are_named_until_they_are_mended() {
         let bundle = mesh.dir().join("ticket.json");
         let fix = format!("trunks set t1 sources+={ELSEWHERE}");
         let offer = "GSM/8000";
-        let parts = [fix.as_str(), offer, "trunk t2 at fra1, calls hurt: 2", "192.0.2.77"];
+        let parts = [fix.as_str(), offer, "trunk t2 at fra1, calls affected: 2", "192.0.2.77"];
         expect_output(mesh, &format!("doctor fra1 --bundle {}", bundle.display()), 1, &parts)
             .await?;
         let bundle = std::fs::read_to_string(bundle)?;
@@ -118,7 +118,7 @@ fn faults_of_carriers_are_named_until_they_are_mended() {
         finds(mesh, "doctor t2", &planted[1..2]).await?;
         let call = found[&planted[0]]["calls"][0].as_str().unwrap_or_default();
         finds(mesh, &format!("doctor {call}"), &planted[..1]).await?;
-        expect_output(mesh, "doctor t9", 1, &["\"t9\" is no POP, no trunk"]).await?;
+        expect_output(mesh, "doctor t9", 1, &["\"t9\" is not a POP, a trunk"]).await?;
         expect_output(mesh, "health", 1, &["leader", "serving", "Trunks: 5, of which 4"]).await?;
         expect_output(mesh, "top", 0, &["3/1000", "t0"]).await?;
 
@@ -149,8 +149,12 @@ fn long_each_cause_is_named_and_none_on_a_healthy_mesh() {
         planted.push(format!("media_mismatch {}", ward.callee(Quirk::GsmOnly).await?));
         planted.push(format!("media_mismatch {}", ward.caller(Quirk::AudioAsType3, 1).await?));
         finds(&ward.mesh, "doctor", &planted).await?;
-        let evidence =
-            ["it sees us at 127.8.0.1", "payload type: 96", "of another key", "leaves by up1"];
+        let evidence = [
+            "the peer sees our address as 127.8.0.1",
+            "payload type: 96",
+            "of another key",
+            "leaves by up1",
+        ];
         expect_output(&ward.mesh, "doctor", 1, &evidence).await?;
 
         let programs = ward.mesh.bin_dir().display();

@@ -80,7 +80,7 @@ async fn rfc5246_a_caller_must_show_its_certificate_where_the_trunk_says_so(
             assert_eq!(stage.invite(&format!("{version} {}", show(files, ""))).await?, answer);
         }
     }
-    stage.wait_for_log("it showed no certificate").await
+    stage.wait_for_log("it presented no certificate").await
 }
 
 async fn rfc8446_a_trunk_may_insist_on_the_newer_version(stage: &Stage) -> Result<()> {
@@ -107,7 +107,7 @@ async fn certificates_change_under_calls(stage: &Stage) -> Result<()> {
     let renewed = "-servername second.test -verify_hostname renewed.test";
     assert!(stage.invite(renewed).await.is_err());
     std::fs::write(stage.files.key.with_file_name("second.key"), "half written")?;
-    stage.wait_for_log("the SIP certificates stay as they were").await?;
+    stage.wait_for_log("cannot reload the SIP certificates").await?;
     assert_eq!(
         stage.invite("-servername second.test -verify_hostname second.test").await?,
         ADMITTED
@@ -175,9 +175,10 @@ async fn rfc3581_check_compares_with_what_a_peer_sees(stage: &Stage) -> Result<(
     let _server = Agent::start(Config::new(peer))?;
     let text = std::fs::read_to_string(mesh.config(&Node::pop("fra1")))?;
     let file = mesh.dir().join("checked.toml");
-    for (advertise, words) in
-        [("", "as carriers are told"), ("advertise = '127.9.9.9'", "but [media] tells 127.9.9.9")]
-    {
+    for (advertise, words) in [
+        ("", "as advertised to carriers"),
+        ("advertise = '127.9.9.9'", "but [media] advertises 127.9.9.9"),
+    ] {
         std::fs::write(&file, text.replace("[media]", &format!("[media]\n{advertise}")))?;
         let mut check = Command::new(mesh.bin_dir().join("pop-node"));
         let output = check

@@ -3,7 +3,7 @@
 use std::ops::RangeInclusive;
 
 use mesh_host::diagnosis::Finding;
-use mesh_host::diagnosis::facts::{Case, Seen, TrunkFacts};
+use mesh_host::diagnosis::facts::{Case, SymptomFacts, TrunkFacts};
 use proto::symptom::Symptom;
 
 /// A symptom is a pattern if it affects one in this many calls.
@@ -181,7 +181,7 @@ impl Calls<'_> {
         found
     }
 
-    fn seen(&self, symptom: Symptom) -> Option<&Seen> {
+    fn seen(&self, symptom: Symptom) -> Option<&SymptomFacts> {
         self.trunk.symptoms.get(symptom.name())
     }
 

@@ -244,15 +244,15 @@ impl Tests {
             }
             Kind::Reject(reject) => {
                 if test.report.call_id.is_none() || reject.reason == EndCause::Overload.name() {
-                    test.report.hindrance = Some(reject.reason);
+                    test.report.local_failure = Some(reject.reason);
                 } else if reject.reason == Refusal::ShuttingDown.name() {
-                    test.report.hindrance = Some(EndCause::Shutdown.name().to_owned());
+                    test.report.local_failure = Some(EndCause::Shutdown.name().to_owned());
                 }
                 test.stage = None;
             }
             Kind::Bye(bye) => {
                 test.report.hung_up = true;
-                test.report.hindrance = (bye.status != 0).then_some(bye.reason);
+                test.report.local_failure = (bye.status != 0).then_some(bye.reason);
                 test.stage = Some((Stage::Closing, now + REPORT_TIMEOUT));
             }
             // Carriers often settle on one codec by a re-INVITE: whatever they want is fine.

@@ -25,7 +25,7 @@ pub struct TestReport {
     /// The record has the same id; `None` if the POP placed no call.
     pub call_id: Option<CallId>,
     /// Why the POP itself refused or ended the call, by the name in metrics and records.
-    pub hindrance: Option<String>,
+    pub local_failure: Option<String>,
     /// Why the host has no address.
     pub unresolved: Option<ResolveError>,
     /// The last INVITE went this way.
@@ -108,7 +108,7 @@ impl TestReport {
             order,
             pop,
             call_id: None,
-            hindrance: None,
+            local_failure: None,
             unresolved: None,
             flow: None,
             unreachable: false,
@@ -159,7 +159,7 @@ impl TestReport {
 
     /// Returns what all that comes to.
     pub fn verdict(&self) -> TestVerdict {
-        if self.hindrance.is_some() {
+        if self.local_failure.is_some() {
             return TestVerdict::NotTested;
         }
         if self.answered_after.is_some() {
