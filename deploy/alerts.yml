@@ -1,5 +1,5 @@
-# Alert rules for Prometheus; prometheus.yml loads them. `runbook` is the paragraph that says what to do,
-# and `doctor` the code by which `meshctl doctor` reports the same.
+# Alert rules for Prometheus; prometheus.yml loads them. `runbook` links to the steps to take,
+# and `doctor` is the code under which `meshctl doctor` reports the same problem.
 groups:
   - name: voxmesh
     rules:
@@ -10,7 +10,7 @@ groups:
         for: 5m
         labels: { severity: page, doctor: few_answers }
         annotations:
-          summary: "most calls of trunk {{ $labels.trunk }} fail"
+          summary: "most calls on trunk {{ $labels.trunk }} are failing"
           runbook: docs/guides/troubleshooting.md#voxmeshfewanswers
 
       # Prometheus 3 stores the bound 8 as 8.0.
@@ -21,7 +21,7 @@ groups:
         for: 5m
         labels: { severity: ticket, doctor: slow_setup }
         annotations:
-          summary: "trunk {{ $labels.trunk }} is slow to ring"
+          summary: "trunk {{ $labels.trunk }} has a high post-dial delay"
           runbook: docs/guides/troubleshooting.md#voxmeshslowsetup
 
       - alert: VoxmeshTrunkDown
@@ -39,7 +39,7 @@ groups:
         for: 2m
         labels: { severity: page, doctor: no_audio }
         annotations:
-          summary: "callers at {{ $labels.pop }} hear nothing"
+          summary: "calls at {{ $labels.pop }} have no audio"
           runbook: docs/guides/troubleshooting.md#voxmeshsilentlegs
 
       - alert: VoxmeshPoorAudio
@@ -49,7 +49,7 @@ groups:
         for: 5m
         labels: { severity: page, doctor: poor_audio }
         annotations:
-          summary: "calls at {{ $labels.pop }} sound poor"
+          summary: "calls at {{ $labels.pop }} have poor audio quality"
           runbook: docs/guides/troubleshooting.md#voxmeshpooraudio
 
       - alert: VoxmeshCallsUnguarded
@@ -57,7 +57,7 @@ groups:
         for: 5m
         labels: { severity: ticket, doctor: calls_unguarded }
         annotations:
-          summary: "calls would die with {{ $labels.pop }}"
+          summary: "calls at {{ $labels.pop }} have no standby POP and cannot fail over"
           runbook: docs/guides/troubleshooting.md#voxmeshcallsunguarded
 
       - alert: VoxmeshNearCapacity
@@ -67,14 +67,14 @@ groups:
         for: 10m
         labels: { severity: ticket, doctor: near_capacity }
         annotations:
-          summary: "{{ $labels.pop }} is nearly full"
+          summary: "{{ $labels.pop }} is near capacity"
           runbook: docs/guides/troubleshooting.md#voxmeshnearcapacity
 
       - alert: VoxmeshPopSick
         expr: max by (pop) (pop_sick{stage=~"held|leaving"} > 0 or increase(pop_media_stalls_total[5m]) > 0)
         labels: { severity: page, doctor: pop_sick }
         annotations:
-          summary: "the host of {{ $labels.pop }} cannot keep up"
+          summary: "{{ $labels.pop }} is unhealthy or its media threads are stalling"
           runbook: docs/guides/troubleshooting.md#voxmeshpopsick
 
       - alert: VoxmeshViewStale
@@ -82,14 +82,14 @@ groups:
         for: 2m
         labels: { severity: ticket, doctor: view_stale }
         annotations:
-          summary: "{{ $labels.pop }} routes by old data"
+          summary: "{{ $labels.pop }} is routing with a stale configuration cache"
           runbook: docs/guides/troubleshooting.md#voxmeshviewstale
 
       - alert: VoxmeshPopFenced
         expr: pop_fenced == 1 or increase(control_pops_found_total{finding="fenced"}[5m]) > 0
         labels: { severity: page, doctor: pop_lost }
         annotations:
-          summary: "a POP was given up"
+          summary: "a POP was fenced"
           runbook: docs/guides/troubleshooting.md#voxmeshpopfenced
 
       - alert: VoxmeshNodeDown
@@ -97,7 +97,7 @@ groups:
         for: 2m
         labels: { severity: page, doctor: pop_lost }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} is down or cannot be scraped"
           runbook: docs/guides/troubleshooting.md#voxmeshnodedown
 
       - alert: VoxmeshNoQuorum
@@ -105,7 +105,7 @@ groups:
         for: 1m
         labels: { severity: page, doctor: no_quorum }
         annotations:
-          summary: "no control node leads"
+          summary: "the control plane has no leader"
           runbook: docs/guides/troubleshooting.md#voxmeshnoquorum
 
       - alert: VoxmeshSlowDisk
@@ -133,7 +133,7 @@ groups:
         for: 10m
         labels: { severity: ticket, doctor: certificate_ending }
         annotations:
-          summary: "a certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          summary: "a certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           runbook: docs/guides/troubleshooting.md#voxmeshcertificateending
 
       - alert: VoxmeshBackupLate
@@ -141,7 +141,7 @@ groups:
         for: 10m
         labels: { severity: ticket, doctor: backup_late }
         annotations:
-          summary: "a restore would lose {{ $value | humanizeDuration }} of changes"
+          summary: "the backup is lagging: a restore would lose {{ $value | humanizeDuration }} of changes"
           runbook: docs/guides/troubleshooting.md#voxmeshbackuplate
 
       - alert: VoxmeshBgpFeedDown
@@ -149,12 +149,12 @@ groups:
         for: 10m
         labels: { severity: ticket, doctor: bgp_feed_down }
         annotations:
-          summary: "{{ $labels.pop }} hears nothing of router {{ $labels.router }}"
+          summary: "{{ $labels.pop }} has lost its BMP feed from router {{ $labels.router }}"
           runbook: docs/guides/troubleshooting.md#voxmeshbgpfeeddown
 
       - alert: VoxmeshFraud
         expr: sum by (kind) (increase(pop_fraud_alarms_total[5m])) > 0
         labels: { severity: page, doctor: sudden_change }
         annotations:
-          summary: "calls look like fraud: {{ $labels.kind }}"
+          summary: "possible toll fraud: {{ $labels.kind }}"
           runbook: docs/guides/troubleshooting.md#voxmeshfraud

@@ -1,13 +1,13 @@
 # Prometheus scrape configuration of a mesh (prometheus.io, scrape_config).
-# Both programs serve /metrics on the address of [admin] listen; put yours in the lists. These fit
+# Both programs serve /metrics on the address of [admin] listen; put yours in the lists. These match
 # pop-node.toml and control-plane.toml beside this file. `meshctl init` and `join` write the same
 # ports on 127.0.0.1: change that to an address that Prometheus reaches.
-# Keep admin addresses inside your own network: they answer whoever asks.
-# On the machine of a control node, Prometheus needs another port than 9090: --web.listen-address.
+# Keep admin addresses inside your own network: they have no authentication.
+# On the machine of a control node, Prometheus needs a port other than 9090: --web.listen-address.
 # Adapt, then check with: promtool check config deploy/prometheus.yml
 
 global:
-  # A call that ends badly is over in seconds: look often.
+  # Call failures last only seconds, so scrape often.
   scrape_interval: 10s
   scrape_timeout: 5s
   evaluation_interval: 10s
