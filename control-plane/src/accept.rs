@@ -1,8 +1,8 @@
-//! Accepts connections: TCP, then mutual TLS 1.3, then the caller's name.
+//! Accepts connections: TCP, then mutual TLS 1.3, then the caller's identity.
 //!
-//! Handshakes are bounded in time and number and never hold up the next one. The caller is read
-//! from its certificate once per connection; who may do what is `api`'s matter. A connection ends
-//! when its certificate is revoked.
+//! Handshakes are bounded in time and number and never hold up the next one. The caller is read from its
+//! certificate once per connection; `api` does the authorization. A connection ends when its certificate is
+//! revoked.
 
 use std::io;
 use std::net::IpAddr;
@@ -31,22 +31,22 @@ const CONNECTIONS_MAX: usize = 2_048;
 const CONNECTIONS_PER_PREFIX: usize = 1_536;
 /// A program may run many times under one identity.
 const CONNECTIONS_PER_IDENTITY: usize = 256;
-/// A stranger is a caller without a certificate that counts.
-const STRANGERS_PER_PREFIX: usize = 32;
+/// Limit per network prefix on callers without a valid certificate.
+const UNAUTHENTICATED_PER_PREFIX: usize = 32;
 /// A join takes no longer.
-const STRANGER_STAYS: Duration = Duration::from_secs(30);
-/// Who is revoked has this long to hear why his requests are refused.
-const REVOKED_STAYS: Duration = Duration::from_secs(2);
+const UNAUTHENTICATED_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a revoked caller stays connected, so that it can learn why its requests are refused.
+const REVOKED_TIMEOUT: Duration = Duration::from_secs(2);
 /// One network may have this many handshakes at once.
 const HANDSHAKES_PER_PREFIX: usize = 128;
-/// Callers who never end a handshake must not take the places of those who did.
+/// Callers that never finish a handshake must not use up the slots of those that did.
 const HANDSHAKES_MAX: usize = 512;
 /// One address may have this many handshakes at once.
 const HANDSHAKES_PER_IP: usize = 32;
 /// A handshake takes two round trips; longer than this is no client of ours.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 
-/// Who is at the other end, or why nobody of this mesh is.
+/// The caller's identity, or why it is not a member of this mesh.
 pub type Caller = Result<Holder, Arc<str>>;
 
 pub struct Connection {
@@ -120,11 +120,11 @@ fn begin_handshake(handshakes: &Shares, address: IpAddr) -> Option<Share> {
     ])
 }
 
-/// Strangers and the revoked are counted apart, and take no place of a member.
+/// Unauthenticated and revoked callers are counted separately and never use a member's slot.
 #[derive(Default, Clone)]
 struct Slots {
     members: Shares,
-    strangers: Shares,
+    unauthenticated: Shares,
 }
 
 impl Slots {
@@ -132,7 +132,7 @@ impl Slots {
         let all = (ShareKey::All, CONNECTIONS_MAX);
         let network = ShareKey::Prefix(prefix(address));
         let Some(principal) = principal else {
-            return self.strangers.take(&[all, (network, STRANGERS_PER_PREFIX)]);
+            return self.unauthenticated.take(&[all, (network, UNAUTHENTICATED_PER_PREFIX)]);
         };
         let own = (ShareKey::Principal(principal), CONNECTIONS_PER_IDENTITY);
         self.members.take(&[all, (network, CONNECTIONS_PER_PREFIX), own])
@@ -160,11 +160,11 @@ async fn handshake(
         }
     };
     let caller = match client_auth {
-        ClientAuth::Anonymous => Err("was not asked for here".into()),
+        ClientAuth::Anonymous => Err("was not requested on this port".into()),
         ClientAuth::Mesh(mesh, _) => {
             let caller = caller_of(&stream, mesh);
             if let Err(why) = &caller {
-                tracing::warn!(?address, "a caller was refused: its certificate {why}");
+                tracing::warn!(?address, "client connection refused: its certificate {why}");
             }
             caller
         }
@@ -175,12 +175,12 @@ async fn handshake(
             let end = async {
                 revoked.await;
                 telemetry::connection_refused(ConnectionRefused::Revoked);
-                tokio::time::sleep(REVOKED_STAYS).await;
+                tokio::time::sleep(REVOKED_TIMEOUT).await;
             };
             let counts = !revocations.cover(holder);
             (ClosableStream::new(stream, end), counts.then(|| holder.identity.principal()))
         }
-        _ => (ClosableStream::new(stream, tokio::time::sleep(STRANGER_STAYS)), None),
+        _ => (ClosableStream::new(stream, tokio::time::sleep(UNAUTHENTICATED_TIMEOUT)), None),
     };
     let Some(slot) = slots.take(address.ip(), principal) else {
         telemetry::connection_refused(ConnectionRefused::Limit);
@@ -196,7 +196,8 @@ fn caller_of(stream: &TlsStream<TcpStream>, mesh: &str) -> Caller {
     let identity = leaf.map_or(Err(tls::NoIdentity::Unreadable), tls::identity_of);
     let identity = identity.map_err(|error| Arc::<str>::from(error.to_string()))?;
     if identity.mesh != mesh {
-        let why = format!("belongs to mesh \"{}\", this is \"{mesh}\"", identity.mesh);
+        let why =
+            format!("belongs to mesh \"{}\", but this node is in mesh \"{mesh}\"", identity.mesh);
         return Err(why.into());
     }
     leaf.and_then(|leaf| Holder::of(leaf)).ok_or_else(|| "names nobody".into())
@@ -286,7 +287,7 @@ mod tests {
         assert_eq!(held.len(), CONNECTIONS_PER_PREFIX);
         assert_eq!(
             fill(|| slots.take([127, 0, 1, 1].into(), None), &mut held),
-            STRANGERS_PER_PREFIX
+            UNAUTHENTICATED_PER_PREFIX
         );
         assert!(take(1, 99).is_some());
         held.clear();

@@ -55,7 +55,8 @@ pub fn credentials(config: &Config, now: SystemTime) -> Result<Credentials, Prob
     Ok(credentials)
 }
 
-/// Returns who signs, on a node with `[ca]`. A signer is not asked: the node must start without it.
+/// Returns the certificate signer of a node with `[ca]`. An external signer is not contacted, because the
+/// node must start without it.
 pub fn authority(config: &Config) -> Result<Option<pki::signer::Signer>, Problem> {
     let Some(ca) = &config.ca else { return Ok(None) };
     let authority = match &ca.key {
@@ -65,37 +66,41 @@ pub fn authority(config: &Config) -> Result<Option<pki::signer::Signer>, Problem
     if authority.mesh() == config.node.mesh {
         return Ok(Some(pki::signer::Signer::Here(Box::new(authority))));
     }
-    let what = format!("is of mesh \"{}\", this is \"{}\"", authority.mesh(), config.node.mesh);
-    Err(Problem::new("ca.key", what, "give the key of this mesh's authority"))
+    let what = format!(
+        "belongs to mesh \"{}\", but this node is in mesh \"{}\"",
+        authority.mesh(),
+        config.node.mesh
+    );
+    Err(Problem::new("ca.key", what, "use the key of this mesh's CA"))
 }
 
-/// Returns what seals the archive, on a node that is told to.
+/// Returns the archive's encryption settings, if configured.
 pub fn sealing(config: &Config) -> Result<Option<Sealing>, Problem> {
     let path = config.backup.as_ref().and_then(|backup| backup.seal_with.as_deref());
     let key = path.map(PublicKey::read).transpose().map_err(|error| {
-        let fix = "give the .pub file that `meshctl control keygen` wrote";
+        let fix = "use the .pub file that `meshctl control keygen` wrote";
         Problem::new("backup.seal_with", format!("cannot be used ({error:#})"), fix)
     })?;
     Ok(key.map(|key| Sealing { key, signer: config.tls.clone() }))
 }
 
-/// Makes the directory and proves that files can be written there. That a disk is full is no
-/// fault of the configuration: a node that holds data begins all the same, and heals by itself.
+/// Creates the directory and checks that it is writable. A full disk is not a configuration error: a node
+/// that holds data still starts, and recovers when space is freed.
 pub fn data_dir(dir: &Path) -> Result<(), Problem> {
     let probe = dir.join("writable.probe");
     let written = mesh_host::durable::create_dir(dir, 0o777).and_then(|()| fs::write(&probe, b"x"));
-    // What was made of it goes away whatever came of it.
+    // Remove the probe even if the write failed.
     let removed = fs::remove_file(&probe);
     let written = match written {
         Err(error) if is_full(&error) && dir.is_dir() => {
-            tracing::warn!(dir = %dir.display(), "the disk is full: growth is refused until it heals");
+            tracing::warn!(dir = %dir.display(), "the disk is full: writes that grow the state are refused until space is freed");
             return Ok(());
         }
         written => written.and(removed),
     };
     written.map_err(|error| {
         let what = format!("{} is not writable ({error})", dir.display());
-        let fix = "create it and give it to the user that runs control-plane";
+        let fix = "create it and make the user that runs control-plane its owner";
         Problem::new("node.data_dir", what, fix)
     })
 }
@@ -131,14 +136,15 @@ pub fn dns(config: &DnsConfig) -> Result<dns::Ready, Problem> {
 
 fn unusable(field: &str, address: SocketAddr, error: &io::Error) -> Problem {
     let (what, fix) = match error.kind() {
-        io::ErrorKind::AddrInUse => {
-            ("is taken", "stop what listens there (`ss -ltnp` names it) or choose another port")
-        }
+        io::ErrorKind::AddrInUse => (
+            "is taken by another process",
+            "stop that process (`ss -ltnp` shows it) or choose another port",
+        ),
         io::ErrorKind::AddrNotAvailable => {
-            ("is no address of this machine", "choose one that `ip address` shows")
+            ("is not an address of this machine", "choose one that `ip address` shows")
         }
         io::ErrorKind::PermissionDenied => {
-            ("is not allowed to this user", "choose a port above 1023")
+            ("cannot be bound by this user", "choose a port above 1023")
         }
         _ => return Problem::new(field, format!("{address} cannot be used ({error})"), FIX),
     };
@@ -156,10 +162,13 @@ mod tests {
         let taken = listen("api.listen", "127.0.0.1:0".parse().unwrap()).unwrap();
         let address = taken.local_addr().unwrap();
         let error = listen("api.listen", address).unwrap_err().to_string();
-        assert!(error.starts_with(&format!("api.listen {address} is taken: stop what")), "{error}");
+        assert!(
+            error.starts_with(&format!("api.listen {address} is taken by another process: stop")),
+            "{error}"
+        );
         let error =
             listen("api.listen", "192.0.2.1:7000".parse().unwrap()).unwrap_err().to_string();
-        assert!(error.contains("is no address of this machine"), "{error}");
+        assert!(error.contains("is not an address of this machine"), "{error}");
     }
 
     #[test]

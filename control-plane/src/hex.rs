@@ -5,7 +5,7 @@ pub fn hex(bytes: &[u8]) -> String {
 }
 
 pub(crate) fn unhex(text: &str) -> Result<Vec<u8>, String> {
-    let wrong = || format!("{text:?} is no hexadecimal text");
+    let wrong = || format!("{text:?} is not hexadecimal");
     if !text.len().is_multiple_of(2) || !text.is_ascii() {
         return Err(wrong());
     }

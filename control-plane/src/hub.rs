@@ -1,7 +1,7 @@
 //! Shares the history of changes with all watches: one buffer, no copy per watcher.
 //!
-//! A watch asks for what follows its revision. One that is slower than the buffer is long finds
-//! its place gone and begins anew; nobody waits for it.
+//! A watch requests the changes after its revision. One that falls out of the buffer starts over; a slow
+//! watch never blocks anything.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -38,7 +38,7 @@ pub struct Hub {
 }
 
 impl Hub {
-    /// The state is at `revision`; what was before is not known here.
+    /// Starts at `revision`, with no earlier history.
     pub fn new(revision: Revision) -> Self {
         Self {
             log: Mutex::new(WatchLog::new(EVENTS_MAX, revision)),
@@ -61,7 +61,7 @@ impl Hub {
         self.revision.send_replace(revision);
     }
 
-    /// A watch begins; it tells there how far it is.
+    /// Registers a watch, which reports its position through the returned counter.
     pub fn enter(&self) -> Arc<AtomicU64> {
         let place = Arc::new(AtomicU64::new(u64::MAX));
         lock(&self.places).push(Arc::downgrade(&place));
@@ -83,7 +83,7 @@ impl Hub {
         behind.max().unwrap_or_default()
     }
 
-    /// Tells of new revisions.
+    /// Subscribes to new revisions.
     pub fn subscribe(&self) -> watch::Receiver<Revision> {
         self.revision.subscribe()
     }
@@ -101,12 +101,12 @@ impl Hub {
         (young && self.since(snapshot.revision).is_ok()).then_some(snapshot)
     }
 
-    /// Offers a snapshot to those who come next.
+    /// Caches a snapshot for later watches.
     pub fn share_snapshot(&self, snapshot: &Arc<Snapshot>, now: Instant) {
         *lock(&self.snapshot) = Some((now, snapshot.clone()));
     }
 
-    /// Frees a snapshot nobody will ask for.
+    /// Frees a cached snapshot that is too old to be reused.
     pub fn forget_old_snapshot(&self, now: Instant) {
         let mut snapshot = lock(&self.snapshot);
         if snapshot.as_ref().is_some_and(|(at, _)| now.duration_since(*at) > SNAPSHOT_AGE) {

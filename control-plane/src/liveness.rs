@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use control_core::liveness::{self as core, Judgment};
+use control_core::liveness::{self as core, ExpiryDecision};
 use control_core::replica::Replica;
 use proto::control::{HeartbeatRequest, Pop, Signs};
 use proto::id::NodeId;
@@ -20,10 +20,11 @@ use crate::telemetry;
 
 /// More POPs than any mesh has; certificates limit their number first.
 const POPS_MAX: usize = 10_000;
-const EVERY: Duration = Duration::from_millis(100);
+const TICK: Duration = Duration::from_millis(100);
 /// All POPs of the state are looked at this often.
 const ROSTER_EVERY: Duration = Duration::from_secs(5);
-/// After a finding the state is looked at each time for so long: it takes it, or not.
+/// After proposing a change, the roster is reread on every tick for this long, until the change is applied or
+/// rejected.
 const ROSTER_SOON: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,7 +74,7 @@ impl Liveness {
         Self { origin: Instant::now(), inner, question: watch::Sender::default() }
     }
 
-    /// Starts a task that looks at what this node hears, until the node stops.
+    /// Starts the task that evaluates heartbeats until the node stops.
     pub fn start(own: NodeId, driver: &Driver, pace: &Pace) -> Arc<Self> {
         let liveness = Arc::new(Self::new(own));
         tokio::spawn(liveness.clone().run(driver.clone(), pace.clone()));
@@ -123,7 +124,7 @@ impl Liveness {
             tracing::info!(
                 pop_id = stream.pop_id,
                 epoch = stream.epoch,
-                "its heartbeats broke off"
+                "POP heartbeat stream disconnected"
             );
             inner.core.handle_broken(&stream.pop_id, stream.epoch, at);
         }
@@ -138,12 +139,12 @@ impl Liveness {
         self.lock().core.heard(now)
     }
 
-    /// Returns what a leader asks the other nodes, now and from now on.
+    /// Returns a watch of the leader's query to the other nodes.
     pub fn question(&self) -> watch::Receiver<Arc<Vec<PopEpoch>>> {
         self.question.subscribe()
     }
 
-    /// Returns what this node hears of them.
+    /// Returns this node's observations of these POPs.
     pub fn answer(&self, asked: &[PopEpoch]) -> Vec<PopSighting> {
         if asked.is_empty() {
             return Vec::new();
@@ -162,7 +163,7 @@ impl Liveness {
         self.lock().core.handle_peer_lost(node.0);
     }
 
-    /// Looks, asks and finds while this node leads, until it stops.
+    /// Evaluates heartbeats, queries the other nodes and proposes changes while this node leads.
     async fn run(self: Arc<Self>, driver: Driver, pace: Pace) {
         let mut voters = Vec::new();
         let mut level = 0;
@@ -170,7 +171,7 @@ impl Liveness {
         let mut soon = Instant::now();
         let mut led = false;
         loop {
-            tokio::time::sleep(EVERY).await;
+            tokio::time::sleep(TICK).await;
             let leads = driver.progress().borrow().leads;
             let now = Instant::now();
             self.tick(&pace, now);
@@ -183,7 +184,7 @@ impl Liveness {
                 self.lock().core.handle_roster(roster, now);
             }
             led = leads;
-            let Judgment { mut record, held } = self.look(leads, &voters);
+            let ExpiryDecision { mut record, held } = self.evaluate(leads, &voters);
             if leads && level >= control_core::level::SICKNESS {
                 let now = self.time(Instant::now());
                 record.diagnosed = self.lock().core.triage(now);
@@ -191,8 +192,8 @@ impl Liveness {
             telemetry::pops_held(held);
             if record != RecordPops::default() {
                 soon = now + ROSTER_SOON;
-                say(&record);
-                telemetry::pops_found(&record);
+                log_changes(&record);
+                telemetry::pop_changes(&record);
                 if driver.record_pops(record).await.is_err() {
                     return;
                 }
@@ -209,17 +210,18 @@ impl Liveness {
     }
 
     /// Asks and judges, if this node leads.
-    fn look(&self, leads: bool, voters: &[u64]) -> Judgment {
+    fn evaluate(&self, leads: bool, voters: &[u64]) -> ExpiryDecision {
         let now = self.time(Instant::now());
         let mut inner = self.lock();
         let (asked, urgent) = if leads { inner.core.question(now) } else { <_>::default() };
-        let judgment = if leads { inner.core.judge(voters, now) } else { Judgment::default() };
+        let decision =
+            if leads { inner.core.judge(voters, now) } else { ExpiryDecision::default() };
         drop(inner);
         self.question.send_if_modified(|question| {
             *question = Arc::new(asked);
             urgent
         });
-        judgment
+        decision
     }
 
     fn time(&self, at: Instant) -> proto::time::Instant {
@@ -231,27 +233,31 @@ impl Liveness {
     }
 }
 
-fn say(record: &RecordPops) {
+fn log_changes(record: &RecordPops) {
     for PopEpoch { pop_id, epoch } in &record.fenced {
-        tracing::warn!(pop_id, epoch, "a POP is given up: neither heartbeats nor paths of others");
+        tracing::warn!(
+            pop_id,
+            epoch,
+            "POP fenced: it sends no heartbeats and other POPs cannot reach it"
+        );
     }
     for pop in &record.diagnosed {
         match pop.sickness {
-            Some(sickness) => tracing::warn!(pop_id = pop.pop_id, "a POP is {sickness}"),
-            None => tracing::info!(pop_id = pop.pop_id, "a POP is well again"),
+            Some(sickness) => tracing::warn!(pop_id = pop.pop_id, "POP is {sickness}"),
+            None => tracing::info!(pop_id = pop.pop_id, "POP is healthy again"),
         }
     }
     for pop in &record.found {
         let pop_id = pop.pop_id.as_str();
         let epoch = pop.epoch;
         match pop.expired {
-            true => tracing::warn!(pop_id, epoch, "a POP expired: no heartbeats"),
-            false => tracing::info!(pop_id, epoch, "a POP is back"),
+            true => tracing::warn!(pop_id, epoch, "POP is unreachable: its heartbeats timed out"),
+            false => tracing::info!(pop_id, epoch, "POP is reachable again"),
         }
     }
 }
 
-/// Returns the POPs of the state, who decides, and the feature level.
+/// Returns the POPs in the state, the voters, and the feature level.
 fn roster(replica: &Replica) -> (Vec<Pop>, Vec<u64>, u32) {
     (replica.state().pops_and_app_nodes().collect(), replica.voters(), replica.feature_level())
 }

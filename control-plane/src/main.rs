@@ -83,11 +83,11 @@ fn main() -> ExitCode {
         (Some(Command::Join { token, dir, address, start }), _) => {
             match join(&token, dir, address, start) {
                 Ok(text) => {
-                    say(text);
+                    eprint_lines(text);
                     ExitCode::SUCCESS
                 }
                 Err(error) => {
-                    say(error);
+                    eprint_lines(error);
                     ExitCode::FAILURE
                 }
             }
@@ -95,7 +95,7 @@ fn main() -> ExitCode {
         (Some(Command::Signer { dir, socket }), _) => {
             let _log = telemetry::log();
             let Err(error) = control_plane::pki::signer::serve(&dir, &socket);
-            say(format_args!("{error:#}"));
+            eprint_lines(format_args!("{error:#}"));
             ExitCode::FAILURE
         }
         (None, Some(file)) => run_file(&file),
@@ -104,7 +104,7 @@ fn main() -> ExitCode {
 }
 
 /// Lines on standard error.
-fn say(text: impl std::fmt::Display) {
+fn eprint_lines(text: impl std::fmt::Display) {
     for line in text.to_string().lines() {
         // A closed standard error changes nothing about the outcome.
         let _ = writeln!(std::io::stderr(), "control-plane: {line}");
@@ -114,23 +114,23 @@ fn say(text: impl std::fmt::Display) {
 fn check_file(file: &File) -> ExitCode {
     let (config, mut problems) = Config::examine(&file.config);
     let Some(config) = config else {
-        problems.iter().for_each(say);
+        problems.iter().for_each(eprint_lines);
         return ExitCode::FAILURE;
     };
     let cert = &config.tls.cert;
     let key = &config.tls.key;
     let paths = Paths { config: &file.config, cert, key, data_dir: &config.node.data_dir };
     if let Some(advice) = paths.advice(Service::Control) {
-        say(format_args!("note: {advice}"));
+        eprint_lines(format_args!("note: {advice}"));
     }
     problems.extend(check::check(&config, SystemTime::now()));
-    problems.iter().for_each(say);
+    problems.iter().for_each(eprint_lines);
     if !problems.is_empty() {
         return ExitCode::FAILURE;
     }
     let id = config.node.id;
     let members = config.members.len();
-    say(format_args!("{} can start as node {id} of {members}", file.config.display()));
+    eprint_lines(format_args!("{} can start as node {id} of {members}", file.config.display()));
     ExitCode::SUCCESS
 }
 
@@ -150,7 +150,7 @@ fn run_file(file: &File) -> ExitCode {
     let config = match Config::load(&file.config) {
         Ok(config) => config,
         Err(problems) => {
-            say(problems);
+            eprint_lines(problems);
             return ExitCode::FAILURE;
         }
     };
@@ -176,7 +176,7 @@ fn run_file(file: &File) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            say(&error);
+            eprint_lines(&error);
             ExitCode::from(error.exit_code())
         }
     }

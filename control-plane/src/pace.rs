@@ -16,10 +16,10 @@ use crate::telemetry;
 
 /// Of the last ones the shortest counts: the others waited in queues.
 const SAMPLES: usize = 8;
-/// No path on Earth is longer; what is was a pause.
+/// No path on Earth is longer, so a longer sample was a pause.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
-/// The pace is shared by all who measure and by the driver.
+/// Shared by the peer links, which measure round trips, and the driver.
 #[derive(Debug, Clone)]
 pub struct Pace {
     timers: Timers,
@@ -65,8 +65,7 @@ impl Pace {
         self.timers.pop_ttl.unwrap_or_else(|| TTL + self.longest() * 4)
     }
 
-    /// Returns the silence allowed for a POP whose heartbeat stream broke: it connects anew in three round
-    /// trips.
+    /// Returns the timeout for a POP whose heartbeat stream broke; reconnecting takes three round trips.
     pub fn pop_reconnect_timeout(&self) -> Duration {
         RECONNECT_TIMEOUT + self.longest() * 4
     }

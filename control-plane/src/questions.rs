@@ -62,7 +62,7 @@ impl Questions {
         mut question: PopQuestion,
     ) -> Result<oneshot::Receiver<PopAnswer>, NotAsked> {
         let mut inner = self.lock();
-        // Whoever asked has gone: its time is over.
+        // Drop queries whose callers have timed out.
         inner.open.retain(|_, (_, waiting)| !waiting.is_closed());
         if inner.open.len() >= OPEN_MAX {
             return Err(NotAsked::Busy);
@@ -80,13 +80,13 @@ impl Questions {
         Ok(answer)
     }
 
-    /// A POP may answer only what it was asked itself.
+    /// Accepts an answer only from the POP to which the query was sent.
     pub fn answered(&self, pop_id: &str, answer: PopAnswer) {
         let mut inner = self.lock();
         if inner.open.get(&answer.number).is_some_and(|(asked, _)| asked == pop_id)
             && let Some((_, waiting)) = inner.open.remove(&answer.number)
         {
-            // Nobody waits any more: fine.
+            // The caller may have gone.
             let _ = waiting.send(answer);
         }
     }

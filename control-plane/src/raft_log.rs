@@ -1,7 +1,7 @@
 //! Forwards the slog output of raft-rs to this process's log.
 //!
-//! Its "info" tells each step of each election and message of a node that is behind: ours is
-//! `debug`. The leader is logged once, by the driver.
+//! Its info level logs every step of an election and every message of a lagging node, so it is mapped to
+//! `debug`. The driver logs each new leader once.
 
 use std::fmt::{self, Write as _};
 

@@ -41,12 +41,12 @@ use crate::tls::rotation::Rotation;
 use crate::wal::{Health, Opened, Options, Owner, Wal, WalError};
 
 /// Open requests get this long to end.
-const DRAIN: Duration = Duration::from_secs(2);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// A leader that is asked to stop has this long to hand over.
 const HAND_OVER: Duration = Duration::from_millis(300);
 /// A start that found no room on the disk is tried again after this.
 const ROOM_AGAIN: Duration = Duration::from_secs(1);
-/// The state changes all the time, so looks for revocations are this far apart.
+/// The interval between checks for revocations, since the state changes constantly.
 const REVOCATIONS_EVERY: Duration = Duration::from_millis(100);
 /// Connections that may wait to be served after their handshake.
 const ACCEPTED: usize = 64;
@@ -57,23 +57,21 @@ pub enum RunError {
     #[error(transparent)]
     Driver(#[from] DriverError),
     /// The system refused something small.
-    #[error(
-        "the system refused a socket, thread or signal handler ({0}): raise this user's limits"
-    )]
+    #[error("cannot create a socket, thread or signal handler ({0}): raise this user's limits")]
     Io(#[from] std::io::Error),
     #[error("metrics cannot be served ({0})")]
     Metrics(#[from] BuildError),
     /// Something that the configuration names is wrong.
     #[error(transparent)]
     Problem(#[from] Problem),
-    /// What the disk holds does not fit.
+    /// The stored data does not match the configuration or is inconsistent.
     #[error("{0}: correct the configuration, or restore node.data_dir from a copy")]
     Restore(#[from] RestoreError),
     /// TLS refused the certificates.
     #[error("tls cannot be used ({0}): issue certificates with `meshctl pki issue`")]
     Tls(#[from] rustls::Error),
     /// The gRPC server failed.
-    #[error("the API ended ({0})")]
+    #[error("the API server stopped ({0})")]
     Transport(#[from] tonic::transport::Error),
     #[error(transparent)]
     Wal(#[from] WalError),
@@ -106,7 +104,7 @@ struct Ready {
     prometheus: PrometheusHandle,
 }
 
-/// The replica, and what is known of the others' data directories.
+/// The replica, and the data directory ids of the other nodes.
 struct Restored {
     replica: Replica,
     wal: Wal,
@@ -208,7 +206,7 @@ impl Ready {
         // The node asks itself too: it may be the one that issues.
         let own = channel(node, &self.config.api.to_string(), &rotation.client())?;
         tokio::spawn(rotation.run(own, peers));
-        tracing::info!(%node, api = %self.config.api, admin = %self.config.admin, "control node");
+        tracing::info!(%node, api = %self.config.api, admin = %self.config.admin, "control node started");
         mesh_host::notify::report_alive();
         tokio::select! {
             () = signals => {}
@@ -222,7 +220,7 @@ impl Ready {
     }
 }
 
-/// Keeps an archive and the whole audit log, on a node that is told to.
+/// Starts the backup archive and the audit export, if configured.
 fn ship(config: &Config, driver: &Driver) -> std::io::Result<()> {
     audit::start(config, driver);
     let sealing = check::sealing(config).map_err(std::io::Error::other)?;
@@ -230,7 +228,7 @@ fn ship(config: &Config, driver: &Driver) -> std::io::Result<()> {
     backup.map_or(Ok(()), |backup| archive::ship::start(backup, sealing, driver.clone()))
 }
 
-/// Answers DNS, on a node that is told to.
+/// Starts the DNS server, if configured.
 fn steer(config: &Config, ready: Option<dns::Ready>, driver: &Driver) -> std::io::Result<()> {
     let configured = config.dns.as_ref().zip(ready);
     configured.map_or(Ok(()), |(config, ready)| dns::start(config, ready, driver))
@@ -295,7 +293,9 @@ fn issuing(
     let (signer, config) = authority.zip(config.ca.clone())?;
     let authority = match &signer {
         Signer::Here(authority) => {
-            tracing::warn!("this process holds the authority's key: see [ca] signer");
+            tracing::warn!(
+                "the CA key is loaded into this process: set [ca] signer to keep it in a separate one"
+            );
             authority.certificate()
         }
         Signer::At(_) => credentials.issuer()?,
@@ -311,25 +311,25 @@ async fn shut_down(
 ) -> Result<(), RunError> {
     // Without a successor the others elect one.
     let _ = tokio::time::timeout(HAND_OVER, hand_over(driver)).await;
-    tracing::info!("stopping: requests end, then the disk is made durable");
+    tracing::info!("shutting down: finishing requests, then syncing the disk");
     stop.send_replace(true);
     // Connections that stay idle hold up the server; it is not waited for longer.
-    let _ = tokio::time::timeout(DRAIN, serving).await;
+    let _ = tokio::time::timeout(DRAIN_TIMEOUT, serving).await;
     driver.stop();
     match end.await {
         Ok(result) => Ok(result?),
-        Err(_) => Err(std::io::Error::other("the driver's thread is gone").into()),
+        Err(_) => Err(std::io::Error::other("the Raft driver thread exited").into()),
     }
 }
 
-/// Returns when another node leads and what was proposed here is decided.
+/// Returns once another node leads and this node's proposals are decided.
 async fn hand_over(driver: &Driver) {
     let mut progress = driver.progress();
     if !progress.borrow().leads {
         return;
     }
     let Ok(Ok(to)) = driver.transfer_leader(None).await else { return };
-    tracing::info!(%to, "handing leadership over");
+    tracing::info!(%to, "transferring leadership");
     let taken = |progress: &Progress| !progress.leads && progress.leader.is_some();
     if progress.wait_for(taken).await.is_err() {
         return;
@@ -345,23 +345,23 @@ async fn hand_over(driver: &Driver) {
 fn failed(ended: Result<Result<(), DriverError>, oneshot::error::RecvError>) -> RunError {
     match ended {
         Ok(Err(error)) => error.into(),
-        Ok(Ok(())) | Err(_) => std::io::Error::other("the driver's thread is gone").into(),
+        Ok(Ok(())) | Err(_) => std::io::Error::other("the Raft driver thread exited").into(),
     }
 }
 
-/// Waits while the disk has no room even for what a start needs. Returns `None` if asked to end meanwhile.
+/// Waits while the disk is too full to start. Returns `None` if a shutdown is requested meanwhile.
 async fn with_room(
     config: &Config,
-    mut asked: std::pin::Pin<&mut impl Future<Output = ()>>,
+    mut shutdown: std::pin::Pin<&mut impl Future<Output = ()>>,
 ) -> Result<Option<Restored>, RunError> {
     loop {
         let file = match restore(config) {
             Err(RunError::Wal(WalError::Full { file })) => file,
             other => return other.map(Some),
         };
-        tracing::warn!(file = %file.display(), "the disk is full: this node begins when there is room");
+        tracing::warn!(file = %file.display(), "the disk is full: this node will start when space is freed");
         tokio::select! {
-            () = asked.as_mut() => return Ok(None),
+            () = shutdown.as_mut() => return Ok(None),
             () = tokio::time::sleep(ROOM_AGAIN) => {}
         }
     }
@@ -402,7 +402,7 @@ fn restore(config: &Config) -> Result<Restored, RunError> {
     if let Some(lost) = repair {
         tracing::warn!(
             index = lost.index,
-            "this node lost what it had acknowledged: it votes again when that came back"
+            "this node lost acknowledged log entries: it will not vote until the leader has restored them"
         );
         replica.begin_repair(lost);
     }

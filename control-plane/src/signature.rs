@@ -1,8 +1,7 @@
-//! Signatures on what is kept outside the mesh, by the key of a member's certificate.
+//! Signatures on data stored outside the mesh, made with the key of a member's certificate.
 //!
-//! A signature carries its certificate, so the authority's file is all that checking needs. It
-//! outlives that certificate: expiry and revocation are deliberately not asked, and whoever checks
-//! is told who signed.
+//! A signature includes its certificate, so verifying needs only the CA file. It outlives that certificate:
+//! expiry and revocation are deliberately not checked, and the verifier gets the signer's identity.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -59,7 +58,7 @@ impl Trust {
         roots.add_parsable_certificates(certificates(path)?);
         let provider = Arc::new(default_provider());
         let built = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
-        built.map(Self).with_context(|| format!("{} holds no authority", path.display()))
+        built.map(Self).with_context(|| format!("{} holds no CA certificate", path.display()))
     }
 
     /// Returns who signed the statement.
@@ -74,7 +73,7 @@ impl Trust {
         let issued = u64::try_from(parsed.validity().not_before.timestamp())?;
         let issued = UnixTime::since_unix_epoch(Duration::from_secs(issued));
         self.0.verify_client_cert(leaf, others, issued).context(
-            "it was signed outside this mesh: if the authority has changed, give --ca the old one",
+            "it was signed outside this mesh: if the CA has changed, pass the old one with --ca",
         )?;
         let key = &parsed.public_key().subject_public_key.data;
         let value = unhex(&signature.value).map_err(anyhow::Error::msg)?;

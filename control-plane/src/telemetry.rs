@@ -31,108 +31,108 @@ table! {
     API_REQUESTS = "control_api_requests_total", Counter, "API requests by method and gRPC code";
     API_SECONDS = "control_api_request_seconds", Histogram, "Time to answer an API request, by method";
     APPLY_SECONDS = "control_apply_seconds", Histogram,
-        "Time of applying the committed entries of one step";
+        "Time to apply one batch of committed entries";
     AUDIT_EXPORTED = "control_audit_exported_row", Gauge,
-        "Last audit row in the files of [audit] export";
+        "Sequence number of the last audit row written to the [audit] export files";
     AUDIT_EXPORT_LAG = "control_audit_export_lag_rows", Gauge, "Audit rows not exported yet";
     AUDIT_EXPORT_FAILED = "control_audit_export_failures_total", Counter,
-        "Times the files of [audit] export could not be written";
+        "Failed writes to the [audit] export files";
     AUDIT_EXPORT_MISSED = "control_audit_export_missed_rows_total", Counter,
-        "Audit rows that left the state before they were exported";
+        "Audit rows dropped from the state before they were exported";
     AUDIT_ROOM = "control_audit_room_rows", Gauge,
-        "Audit rows that may still come before one leaves the state that this node has not exported";
+        "Audit rows that can still be added before one that this node has not exported is dropped";
     BACKUP_FAILURES = "control_backup_failures_total", Counter,
-        "Times the log or the tables could not be shipped";
-    BACKUP_INDEX = "control_backup_index", Gauge, "Last log index in the archive";
+        "Failed attempts to ship the log or a snapshot to the backup archive";
+    BACKUP_INDEX = "control_backup_index", Gauge, "Last log index in the backup archive";
     BACKUP_LAG = "control_backup_lag_seconds", Gauge,
-        "Time since the archive held all that was applied, or since the start if it never did";
+        "Time since the backup archive was last up to date, or since startup if it never was";
     BACKUP_TIME = "control_backup_timestamp_seconds", Gauge,
-        "When the archive held all that was applied, Unix time";
-    BUILD_INFO = "control_build_info", Gauge, "1, with the version as a label";
+        "Unix time at which the backup archive was last up to date";
+    BUILD_INFO = "control_build_info", Gauge, "Always 1, with the version as a label";
     CERTIFICATE_LEFT = "control_certificate_left_seconds", Gauge,
-        "Time until this node's certificate ends";
+        "Time until this node's certificate expires";
     COMMIT_SECONDS = "control_commit_seconds", Histogram,
-        "Time from a proposal on this node, as leader, until it was committed";
+        "Time from proposal to commit, measured on the leader";
     CONNECTIONS = "control_connections", Gauge, "Open TLS connections of clients and peers";
     CONNECTIONS_REFUSED = "control_connections_refused_total", Counter,
         "Connections refused, by reason";
     CPU = "control_cpu_seconds_total", Counter, "CPU time of the process";
     MEMORY = "control_resident_memory_bytes", Gauge, "Resident memory of the process";
     OPEN_FDS = "control_open_fds", Gauge, "Open file descriptors";
-    FDS_LIMIT = "control_fds_limit", Gauge, "File descriptors that the process may have";
+    FDS_LIMIT = "control_fds_limit", Gauge, "Limit on open file descriptors";
     DNS_QUERIES = "control_dns_queries_total", Counter,
-        "DNS queries of clients and resolvers, by what became of them";
+        "DNS queries received, by outcome";
     DNS_TARGETS = "control_dns_targets", Gauge,
-        "Addresses of POPs that DNS steers new calls to; 0: callers that follow DNS find none";
-    DISK_FREE = "control_disk_free_bytes", Gauge, "Free bytes of the disk with the data directory";
-    DISK_LOW = "control_disk_low", Gauge, "1 while growth is refused for want of disk space";
+        "POP addresses that DNS returns for new calls; at 0, callers that use DNS find no POP";
+    DISK_FREE = "control_disk_free_bytes", Gauge, "Free space on the disk of the data directory";
+    DISK_LOW = "control_disk_low", Gauge, "1 while disk space is low and writes that grow the state are refused";
     DISK_STALLS = "control_disk_stalls_total", Counter,
-        "Writes that took longer than an election: this node could not lead";
+        "Disk writes that exceeded the election timeout, during which this node could not lead";
     DISK_WRITE_AGE = "control_disk_write_age_seconds", Gauge,
-        "Age of the durable write under way, 0 without one";
-    FSYNC_SECONDS = "control_fsync_seconds", Histogram, "Time of one write and sync of the log";
-    HEARTBEATS = "control_heartbeats_total", Counter, "Heartbeats of POPs";
-    LOG_BYTES = "control_log_bytes", Gauge, "Bytes of the log on disk";
+        "Age of the durable write in progress; 0 if there is none";
+    FSYNC_SECONDS = "control_fsync_seconds", Histogram, "Time to write and fsync the log";
+    HEARTBEATS = "control_heartbeats_total", Counter, "Heartbeats received from POPs";
+    LOG_BYTES = "control_log_bytes", Gauge, "Size of the Raft log on disk";
     LOG_LOST = "control_log_lines_lost_total", Counter,
-        "Lines for standard error that found no room: who reads them, or its disk, is too slow";
-    NUMBERS = "control_numbers", Gauge, "Numbers of the inventory by state";
-    POOL_NUMBERS = "control_pool_numbers", Gauge, "Numbers by pool and state, of the first 100 pools";
+        "Log lines dropped because the reader of standard error, or its disk, is too slow";
+    NUMBERS = "control_numbers", Gauge, "Phone numbers in the inventory, by state";
+    POOL_NUMBERS = "control_pool_numbers", Gauge, "Phone numbers by pool and state, for the first 100 pools";
     PEER_FRAMES = "control_peer_frames_total", Counter, "Raft messages by direction";
     PEER_DROPPED = "control_peer_dropped_frames_total", Counter,
         "Raft messages dropped before sending or refused on arrival, by reason";
     PEER_ROUND_TRIP = "control_peer_round_trip_seconds", Gauge,
-        "Shortest of the last round trips to a member";
-    PERSIST_SECONDS = "control_persist_seconds", Histogram, "Time of one durable transaction";
+        "Shortest recent round-trip time to a member";
+    PERSIST_SECONDS = "control_persist_seconds", Histogram, "Time to persist one transaction";
     POPS_ALIVE = "control_pops_alive", Gauge, "POPs whose heartbeats reach this node";
-    POPS_FOUND = "control_pops_found_total", Counter,
-        "POPs this node, as leader, found expired, returned or fenced, by finding";
+    POP_CHANGES = "control_pops_found_total", Counter,
+        "POP state changes detected by this node as leader, by finding: expired (unreachable), returned or fenced";
     POPS_HELD = "control_pops_held", Gauge,
-        "POPs that a majority does not hear but some node does, kept because many went at once";
-    PROPOSALS = "control_proposals_total", Counter, "Commands proposed here, by result";
+        "POPs whose heartbeats reach only a minority of control nodes, not marked unreachable because many failed at once";
+    PROPOSALS = "control_proposals_total", Counter, "Commands proposed on this node, by result";
     RAFT_APPLIED = "control_raft_applied_index", Gauge, "Last log index applied";
-    RAFT_COMMIT = "control_raft_commit_index", Gauge, "Last log index known committed";
+    RAFT_COMMIT = "control_raft_commit_index", Gauge, "Last log index known to be committed";
     RAFT_ELECTED = "control_raft_elections_won_total", Counter,
         "Times this node became leader";
     RAFT_EVENTS = "control_raft_events_total", Counter,
-        "Deprecated, since each event has a counter of its own: what the replica did, by event";
+        "Raft events by type. Deprecated: each event has its own counter";
     RAFT_ENTRIES = "control_raft_applied_entries_total", Counter, "Log entries applied";
-    RAFT_HAS_LEADER = "control_raft_has_leader", Gauge, "1 while this node knows a leader, else 0";
+    RAFT_HAS_LEADER = "control_raft_has_leader", Gauge, "1 while this node has a leader, otherwise 0";
     RAFT_MESSAGES = "control_raft_messages_total", Counter,
-        "Messages of other members by result: taken, dropped or refused";
+        "Raft messages received from other members, by result: taken, dropped or refused";
     RAFT_PREFERRED = "control_raft_preferred_moves_total", Counter,
-        "Times leadership was passed to a member of higher priority";
-    RAFT_LOST = "control_raft_lost_proposals_total", Counter, "Proposals whose outcome never came";
+        "Leadership transfers to a member with higher priority";
+    RAFT_LOST = "control_raft_lost_proposals_total", Counter, "Proposals that timed out with an unknown outcome";
     RAFT_REPEATED = "control_raft_repeated_requests_total", Counter,
-        "Writes that came again with a known request id";
+        "Retried writes, recognized by their request id";
     RAFT_SNAPSHOTS = "control_raft_snapshots_total", Counter,
         "Snapshots installed (in) and sent (out), by direction";
     RAFT_FOLLOWER_LAG = "control_raft_follower_lag_entries", Gauge,
-        "Entries a member is behind this leader, by peer; 0 where this node does not lead";
-    RAFT_ELECTIONS = "control_raft_leader_changes_total", Counter, "Changes of the known leader";
-    RAFT_LEADER = "control_raft_is_leader", Gauge, "1 while this node leads";
-    RAFT_LOG = "control_raft_log_entries", Gauge, "Entries in the log";
+        "Replication lag in log entries, by peer; 0 unless this node is the leader";
+    RAFT_ELECTIONS = "control_raft_leader_changes_total", Counter, "Leader changes observed by this node";
+    RAFT_LEADER = "control_raft_is_leader", Gauge, "1 while this node is the leader";
+    RAFT_LOG = "control_raft_log_entries", Gauge, "Entries in the Raft log";
     RAFT_TERM = "control_raft_term", Gauge, "Raft term";
     READ_SECONDS = "control_read_round_seconds", Histogram,
-        "Time until a linearizable read may look at the state";
+        "Time that a linearizable read waits before it can be served";
     TURN_SECONDS = "control_turn_seconds", Histogram,
-        "Time of one turn of the driver: what was asked made durable, sent and applied";
-    WATCH_BUFFER = "control_watch_buffer_events", Gauge, "Events kept for watches that come back";
-    WATCH_LAG = "control_watch_lag_events", Gauge, "Events the slowest open watch is behind";
+        "Duration of one iteration of the Raft loop: persist, send and apply";
+    WATCH_BUFFER = "control_watch_buffer_events", Gauge, "Events buffered for watches that reconnect";
+    WATCH_LAG = "control_watch_lag_events", Gauge, "Lag of the slowest open watch, in events";
     REVISION = "control_revision", Gauge, "Revision of the replicated state";
     SNAPSHOT_BYTES = "control_snapshot_bytes_total", Counter,
-        "Bytes of tables that came from a leader";
+        "Snapshot bytes received from a leader";
     SNAPSHOT_DAMAGED = "control_snapshot_damaged_total", Counter,
-        "Pieces of tables that came damaged and were asked for again";
+        "Snapshot chunks that arrived damaged and were requested again";
     SNAPSHOT_PROGRESS = "control_snapshot_progress_ratio", Gauge,
-        "How much of the tables under way is there, by direction";
+        "Completed fraction of the current snapshot transfer, by direction";
     SNAPSHOT_RETRIES = "control_snapshot_retries_total", Counter,
-        "Connections that broke while tables were sent over them";
-    TABLES_BYTES = "control_tables_bytes", Gauge, "Bytes of the tables on disk";
+        "Snapshot transfers retried after a lost connection";
+    TABLES_BYTES = "control_tables_bytes", Gauge, "Size of the state tables on disk";
     TABLES_MERGE_BYTES = "control_tables_merge_bytes", Gauge, "Size of the last merged table file";
     TABLES_MERGE_SECONDS = "control_tables_merge_seconds", Histogram,
         "Time to merge table files";
     WATCHERS = "control_watchers", Gauge, "Open watches";
-    WATCHERS_CUT = "control_watchers_cut_total", Counter, "Watches ended by this node, by reason";
+    WATCHERS_CUT = "control_watchers_cut_total", Counter, "Watches closed by this node, by reason";
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -143,7 +143,7 @@ pub enum PeerDrop {
     Incarnation,
     /// It broke raft's rules.
     Misbehaved,
-    /// More waited than the queue holds; the oldest went.
+    /// The queue was full, so the oldest message was dropped.
     QueueFull,
     /// It names another sender or receiver than the connection does.
     Sender,
@@ -190,10 +190,10 @@ impl ConnectionRefused {
     }
 }
 
-/// The recorder keeps each sample of a histogram until it is counted into its bucket: so often.
+/// The interval at which the recorder's buffered histogram samples are counted into buckets.
 const UPKEEP: Duration = Duration::from_secs(1);
 
-/// Runs for ever, for there may be nobody who scrapes.
+/// Runs forever, because the metrics may never be scraped.
 async fn keep_up(handle: PrometheusHandle) {
     loop {
         tokio::time::sleep(UPKEEP).await;
@@ -231,13 +231,13 @@ pub fn install() -> Result<PrometheusHandle, BuildError> {
     }
     gauge!(BUILD_INFO, "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     // An alert sees no increase in a counter that begins at 1.
-    pops_found(&proto::raft::RecordPops::default());
+    pop_changes(&proto::raft::RecordPops::default());
     tokio::spawn(keep_up(handle.clone()));
     Ok(handle)
 }
 
-/// Records what the process takes of its host. Its CPU time is returned as text, because the recorder's
-/// counters have no fractions.
+/// Records the process's resource usage. Its CPU time is returned as text, because the recorder's counters
+/// have no fractions.
 pub fn usage() -> String {
     let Some(usage) = mesh_host::usage::Usage::read() else { return String::new() };
     gauge!(MEMORY).set(usage.resident_bytes as f64);
@@ -247,7 +247,7 @@ pub fn usage() -> String {
     format!("# HELP {CPU} CPU time of the process\n# TYPE {CPU} counter\n{CPU} {seconds}\n")
 }
 
-/// The receiver of tables has so much of them.
+/// Records the progress of an outgoing snapshot.
 pub fn snapshot_sent(have: u64, of: u64) {
     gauge!(SNAPSHOT_PROGRESS, "direction" => "out").set(have as f64 / of.max(1) as f64);
 }
@@ -257,13 +257,13 @@ pub fn snapshot_incoming(have: u64, of: u64) {
     gauge!(SNAPSHOT_PROGRESS, "direction" => "in").set(have as f64 / of.max(1) as f64);
 }
 
-/// A piece of tables came.
+/// Records a received snapshot chunk.
 pub fn snapshot_received(bytes: usize, have: u64, of: u64) {
     counter!(SNAPSHOT_BYTES).increment(bytes as u64);
     snapshot_incoming(have, of);
 }
 
-/// A piece of tables came damaged.
+/// Counts a damaged snapshot chunk.
 pub fn snapshot_damaged() {
     counter!(SNAPSHOT_DAMAGED).increment(1);
 }
@@ -285,7 +285,7 @@ pub fn shipped(index: u64) {
     gauge!(BACKUP_TIME).set(now.unwrap_or_default().as_secs_f64());
 }
 
-/// So long ago the archive held everything.
+/// Records the time since the archive was up to date.
 pub fn shipping_lag(lag: Duration) {
     gauge!(BACKUP_LAG).set(lag.as_secs_f64());
 }
@@ -349,27 +349,27 @@ pub fn dns_targets(count: usize) {
     gauge!(DNS_TARGETS).set(count as f64);
 }
 
-/// A POP's heartbeat came.
+/// Counts a POP's heartbeat.
 pub fn heartbeat() {
     counter!(HEARTBEATS).increment(1);
 }
 
-/// Records the POPs heard within the liveness window.
+/// Records the number of POPs with a heartbeat within the liveness window.
 pub fn pops_alive(count: usize) {
     gauge!(POPS_ALIVE).set(count as f64);
 }
 
 /// A leader found that POPs are gone, given up or back.
-pub fn pops_found(record: &proto::raft::RecordPops) {
+pub fn pop_changes(record: &proto::raft::RecordPops) {
     let count = |expired| record.found.iter().filter(|pop| pop.expired == expired).count();
     let found =
         [("expired", count(true)), ("returned", count(false)), ("fenced", record.fenced.len())];
     for (finding, count) in found {
-        counter!(POPS_FOUND, "finding" => finding).increment(count as u64);
+        counter!(POP_CHANGES, "finding" => finding).increment(count as u64);
     }
 }
 
-/// Records the POPs that a leader does not let expire, though a majority does not hear them.
+/// Records the number of POPs that a leader does not expire although their heartbeats miss a majority.
 pub fn pops_held(count: usize) {
     gauge!(POPS_HELD).set(count as f64);
 }
@@ -379,12 +379,12 @@ pub fn frame_sent() {
     counter!(PEER_FRAMES, "direction" => "sent").increment(1);
 }
 
-/// A raft message came in.
+/// Counts a received raft message.
 pub fn frame_received() {
     counter!(PEER_FRAMES, "direction" => "received").increment(1);
 }
 
-/// A raft message went nowhere.
+/// Counts a dropped raft message.
 pub fn frame_dropped(reason: PeerDrop) {
     counter!(PEER_DROPPED, "reason" => reason.as_str()).increment(1);
 }
@@ -409,7 +409,7 @@ pub fn persisted(took: Duration) {
     histogram!(PERSIST_SECONDS).record(took);
 }
 
-/// A proposal came to this: `applied`, `rejected`, `lost`, `not_leader`, `overloaded`.
+/// Counts a proposal's result: `applied`, `rejected`, `lost`, `not_leader`, `overloaded`.
 pub fn proposal(result: &'static str) {
     counter!(PROPOSALS, "result" => result).increment(1);
 }
@@ -429,7 +429,7 @@ pub fn applied(took: Duration) {
     histogram!(APPLY_SECONDS).record(took);
 }
 
-/// A proposal of this leader was committed so long after it came.
+/// Records the commit latency of one of this leader's proposals.
 pub fn committed(took: Duration) {
     histogram!(COMMIT_SECONDS).record(took);
 }
@@ -452,7 +452,7 @@ pub fn audit_exported(last: u64, head: u64, missed: u64) {
     counter!(AUDIT_EXPORT_MISSED).increment(missed);
 }
 
-/// So many audit rows may come before one is lost to the export.
+/// Records how many audit rows can be added before an unexported one is dropped.
 pub fn audit_room(rows: u64) {
     gauge!(AUDIT_ROOM).set(rows as f64);
 }
@@ -462,7 +462,7 @@ pub fn audit_export_failed() {
     counter!(AUDIT_EXPORT_FAILED).increment(1);
 }
 
-/// Records what the replica counted, and how far the others are.
+/// Records the replica's counters and the followers' lag.
 fn raft(replica: &control_core::replica::Replica, status: &control_core::replica::Status) {
     let counters = replica.counters();
     counter!(RAFT_ELECTED).absolute(counters.elected);
@@ -552,7 +552,7 @@ pub fn tables_merged(took: Duration, bytes: u64) {
     gauge!(TABLES_MERGE_BYTES).set(bytes as f64);
 }
 
-/// Records the disk, and what is on it.
+/// Records free disk space and file sizes.
 pub fn disk(health: &Health, log_bytes: u64, tables_bytes: u64) {
     gauge!(DISK_FREE).set(health.free_bytes() as f64);
     gauge!(DISK_LOW).set(f64::from(u8::from(health.is_low())));
@@ -574,9 +574,9 @@ pub fn watcher_cut(reason: &'static str) {
 const LOG_LINES_MAX: usize = 8_192;
 static LOG_QUEUE: OnceLock<ErrorCounter> = OnceLock::new();
 
-/// Sends the log to standard error; `VOXMESH_LOG` chooses, `info` without it. Lines go through a bounded
-/// queue: whoever reads it, or the disk behind it, may be slow, and no election waits for that. What still
-/// waits is written when the guard is dropped. hickory-proto warns of each odd record that a stranger sends.
+/// Sends the log to standard error, filtered by `VOXMESH_LOG` (default `info`). Lines go through a bounded
+/// queue, so that a slow reader or disk never delays an election. Dropping the guard flushes the queue.
+/// hickory-proto warns about every odd record that a client sends.
 pub fn log() -> WorkerGuard {
     let filter = mesh_host::log::filter("RUST_LOG")
         .and_then(|text| tracing_subscriber::EnvFilter::try_new(text).ok())

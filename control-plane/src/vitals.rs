@@ -9,7 +9,7 @@ use mesh_host::diagnosis::facts::ControlFacts;
 use crate::driver::wall_ms;
 use crate::wal::Health;
 
-/// The middle one of so many writes stands for the disk: a single slow one says little.
+/// The disk's latency is the median of this many writes, because a single slow one means little.
 const SYNCS_KEPT: usize = 5;
 const SYNCS_AGE_MAX: Duration = Duration::from_secs(600);
 

@@ -31,11 +31,12 @@ pub async fn put_backup(store: &Store, dir: &Path) -> Result<()> {
 /// Refuses a place where something is.
 pub async fn check_free(store: &Store) -> Result<()> {
     let there = store.objects().await?;
-    ensure!(there.is_empty(), "{store} holds something already: name a new prefix");
+    ensure!(there.is_empty(), "{store} is not empty: choose a new prefix");
     Ok(())
 }
 
-/// Brings into the new directory `to` what a restore of `revision` needs of a backup or an archive.
+/// Downloads into the new directory `to` the files of a backup or archive that are needed to restore
+/// `revision`.
 pub async fn fetch(store: Store, revision: Option<u64>, to: &Path) -> Result<()> {
     let names: Vec<String> = store.objects().await?.into_iter().map(|o| o.name).collect();
     make(to)?;
@@ -83,10 +84,10 @@ async fn get_archive(
         }
         return Ok(());
     }
-    bail!("{store} has no backup of so old a revision")
+    bail!("{store} has no backup at or before that revision")
 }
 
-/// Returns what the names of the only archive begin with.
+/// Returns the name prefix of the only archive.
 fn the_archive(store: &Store, names: &[String]) -> Result<String> {
     let of_tables = |name: &String| {
         let (above, file) = name.strip_suffix(MANIFEST)?.rsplit_once("tables-")?;
@@ -101,7 +102,7 @@ fn the_archive(store: &Store, names: &[String]) -> Result<String> {
         (Some(last), others) => {
             let all = others.iter().chain([&last]);
             let all: Vec<_> = all.map(|above| format!("{store}/{above}")).collect();
-            bail!("{store} holds several archives: name one of {}", all.join(", "))
+            bail!("{store} holds several archives: specify one of {}", all.join(", "))
         }
     }
 }

@@ -63,7 +63,7 @@ impl Contents {
         Ok(contents.sorted())
     }
 
-    /// Notes what a directory or an object of this name is.
+    /// Classifies a directory or object by its name and records it.
     fn note(&mut self, name: &str, path: PathBuf) {
         let index = |text: &str| u64::from_str_radix(text, 16).ok();
         if let Some(index) = name.strip_prefix("tables-").and_then(index) {
@@ -153,7 +153,7 @@ impl<'a> Entries<'a> {
             None => bytes = fs::read(&segment.path).with_context(context)?,
         }
         let Some(rest) = bytes.strip_prefix(MAGIC.as_slice()) else {
-            bail!("{} is damaged: it does not begin as a part of the log does", context());
+            bail!("{} is damaged: it has no valid log segment header", context());
         };
         let begins = bytes.len() - rest.len();
         let bytes = Bytes::from(bytes).slice(begins..);

@@ -46,7 +46,7 @@ impl Place {
         Ok(Self { site, cluster: cluster.to_owned(), sealing })
     }
 
-    /// Returns what it holds, and when its newest tables were made. This takes long: a week is 120,000 names.
+    /// Returns the contents, and when the newest tables were written. This is slow: a week is 120,000 names.
     pub(super) async fn contents(&self) -> Result<(Contents, Option<SystemTime>)> {
         match &self.site {
             Site::Directory(dir) => {

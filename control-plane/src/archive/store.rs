@@ -1,5 +1,5 @@
-//! Objects of a bucket: S3, or what speaks it. Endpoint, region and credentials come from the
-//! environment that all tools for S3 know.
+//! Objects in an S3-compatible bucket. Endpoint, region and credentials come from the standard AWS
+//! environment variables.
 
 use std::fs::File;
 use std::io::{Read as _, Write as _};
@@ -16,13 +16,13 @@ use tokio_stream::{Stream, StreamExt as _};
 
 use super::Target;
 
-/// A part of a long object has the least size that S3 takes, for a part that breaks is sent again whole.
-/// 10,000 parts are allowed, ten times what the largest tables need.
+/// Multipart uploads use the smallest part size that S3 allows, because a failed part is resent in full. S3
+/// allows 10,000 parts, ten times what the largest tables need.
 const PART_BYTES: u64 = 5 * 1024 * 1024;
 /// Parts of an unfinished upload are billed but not listed. So an object with this ending holds the
 /// id of the upload until it has ended, for whoever cleans up after a crash or a lost link.
 const UPLOAD: &str = ".upload";
-/// A request that fails is tried so often, so long; its signature must stay valid meanwhile.
+/// The number and total duration of retries; the request's signature must stay valid meanwhile.
 const RETRIES: usize = 4;
 const RETRY: Duration = Duration::from_secs(180);
 
@@ -190,7 +190,7 @@ impl Store {
 
     fn failed(&self, what: &str) -> String {
         format!(
-            "{} cannot {what}: check the bucket, its rights, AWS_ENDPOINT_URL and AWS_REGION",
+            "{} cannot {what}: check the bucket, its permissions, AWS_ENDPOINT_URL and AWS_REGION",
             self.url
         )
     }

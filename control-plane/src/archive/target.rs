@@ -7,7 +7,7 @@ use std::path::PathBuf;
 pub enum Target {
     /// The path is absolute.
     Directory(PathBuf),
-    /// The bucket is in s3, or what speaks it.
+    /// A bucket in S3 or a compatible store.
     Bucket {
         bucket: String,
         /// Names of all objects begin with it and a slash. It may be empty.
@@ -16,14 +16,14 @@ pub enum Target {
 }
 
 impl Target {
-    /// Parses a target, or says why it names no place.
+    /// Parses a target, or returns why it is invalid.
     pub fn parse(target: &str) -> Result<Self, String> {
         let path = match target.split_once("://") {
             None => target,
             Some(("file", path)) => path,
             Some(("s3", rest)) => return bucket(rest),
             Some((scheme, _)) => {
-                return Err(format!("is of {scheme}, which this version does not know"));
+                return Err(format!("uses the unsupported scheme {scheme}"));
             }
         };
         let path = PathBuf::from(path);
@@ -45,7 +45,9 @@ fn bucket(rest: &str) -> Result<Target, String> {
     let parts = || prefix.split('/');
     let is_part = |part: &str| !matches!(part, "" | "." | "..") && part.chars().all(sound);
     if !prefix.is_empty() && !parts().all(is_part) {
-        return Err(format!("\"s3://{rest}\" has a prefix with other than letters, digits, -._"));
+        return Err(format!(
+            "\"s3://{rest}\" has an invalid prefix (only letters, digits and -._ are allowed)"
+        ));
     }
     Ok(Target::Bucket { bucket: bucket.to_owned(), prefix: prefix.to_owned() })
 }

@@ -15,7 +15,7 @@ use crate::dns::regions::Regions;
 use crate::dns::zone::Settings;
 use crate::problem::Problem;
 
-/// Resolvers forget what they heard after this, unless told otherwise.
+/// The default TTL of records.
 const TTL: Duration = Duration::from_secs(5);
 /// Far more than caching resolvers ask.
 const ANSWERS_PER_SECOND: u32 = 500;
@@ -58,7 +58,7 @@ impl RawDns {
         let regions = regions(&self.regions, problems);
         for pop in self.weights.keys().filter(|pop| PopId::new(pop).is_err()) {
             let what = format!("has \"{pop}\"");
-            problems.push(Problem::new("dns.weights", what, "name POPs by their ids"));
+            problems.push(Problem::new("dns.weights", what, "use POP ids as keys"));
         }
         let ttl = u32::try_from(ttl?.as_secs()).ok()?;
         let settings = Settings { zone, servers, ttl, regions, weights: self.weights };
@@ -94,12 +94,12 @@ fn servers(texts: &[String], zone: &Name, problems: &mut Vec<Problem>) -> Vec<(N
             "" => Some(Vec::new()),
             some => some.split(',').map(|one| one.parse().ok()).collect(),
         };
-        // Who asks for a server in the zone would have to ask that server.
+        // A name server inside the zone cannot be resolved without glue addresses.
         let addresses = addresses.filter(|all| zone.zone_of(&host) != all.is_empty());
         match addresses {
             Some(addresses) => servers.push((host, addresses)),
             None => {
-                let fix = "give the addresses of a name in the zone, and of no other: \
+                let fix = "list addresses for name servers inside the zone, and only for those: \
                            \"ns1.sip.acme.example=192.0.2.11,2001:db8::11\"";
                 problems.push(Problem::new("dns.servers", format!("has \"{text}\""), fix));
             }
@@ -116,7 +116,7 @@ fn regions(texts: &BTreeMap<String, Vec<String>>, problems: &mut Vec<Problem>) -
     let mut regions = Regions::default();
     let count: usize = texts.values().map(Vec::len).sum();
     if count > PREFIXES_MAX {
-        let fix = format!("{PREFIXES_MAX} at most: join neighbors");
+        let fix = format!("use at most {PREFIXES_MAX} by merging adjacent prefixes");
         problems.push(Problem::new("dns.regions", format!("has {count} prefixes"), fix));
         return regions;
     }

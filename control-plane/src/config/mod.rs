@@ -51,11 +51,11 @@ pub struct Config {
 pub struct BackupConfig {
     /// The target is a directory, on another disk than the data, or a bucket.
     pub target: Target,
-    /// The log is shipped this often, which is what a loss of all nodes costs.
+    /// The shipping interval, which bounds the data lost if all nodes fail.
     pub every: Duration,
     /// All tables are shipped this often.
     pub tables_every: Duration,
-    /// So many of these stay.
+    /// How many of them are kept.
     pub keep: usize,
     /// The public key that seals the archive.
     pub seal_with: Option<PathBuf>,
@@ -108,16 +108,16 @@ pub struct TlsFiles {
     pub key: PathBuf,
 }
 
-/// Whoever gets at the key of the mesh's authority on this node can be anybody in the mesh.
+/// Access to the CA key on this node allows impersonating any member of the mesh.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CaConfig {
     pub key: CaKey,
-    /// Join tokens are taken here, without a client certificate. They have a port of their own, so that the
-    /// API never has to look at anybody without one.
+    /// The address that accepts join tokens, without a client certificate. It is a separate port so that the
+    /// API never handles unauthenticated callers.
     pub listen: SocketAddr,
     /// Join tokens name the `host:port` of this node and of others that take tokens.
     pub advertise: Vec<String>,
-    /// What the authority signs is valid for this many days, 90 by default.
+    /// The validity of issued certificates, 90 days by default.
     pub days: u32,
 }
 
@@ -145,7 +145,7 @@ pub struct Timers {
     pub election: Duration,
     /// A POP expires after this much silence. The default is 2 s plus four of the longest round trips.
     pub pop_ttl: Option<Duration>,
-    /// The file says so: the tick does not follow the measured round trips.
+    /// The timers are configured, so the tick does not follow the measured round trips.
     pub fixed: bool,
 }
 
@@ -196,8 +196,7 @@ impl Config {
         match std::fs::read_to_string(path) {
             Ok(text) => Self::examine_text(&text, &name),
             Err(error) => {
-                let fix =
-                    "give --config a readable TOML file (an example is deploy/control-plane.toml)";
+                let fix = "pass a readable TOML file to --config (an example is deploy/control-plane.toml)";
                 (None, vec![Problem::new(name, format!("cannot be read ({error})"), fix)])
             }
         }
@@ -236,8 +235,9 @@ impl Config {
     fn check_members(&self, problems: &mut Vec<Problem>) {
         if !self.node.join.is_empty() {
             if !self.members.is_empty() {
-                let fix = "leave [[members]] out: the cluster tells this node who they are";
-                let what = "is given, and [[members]] too";
+                let fix =
+                    "remove [[members]]; a joining node gets the member list from the cluster";
+                let what = "and [[members]] are both set";
                 problems.push(Problem::new("node.join", what, fix));
             }
             return;
@@ -245,7 +245,7 @@ impl Config {
         let count = self.members.len();
         if count.is_multiple_of(2) || count > MEMBERS_MAX {
             let what = format!("lists {count} voters");
-            let fix = "list 1, 3, 5 or 7 (an even number survives no more failures than one less)";
+            let fix = "list 1, 3, 5 or 7 (an even number adds no fault tolerance)";
             problems.push(Problem::new("[[members]]", what, fix));
         }
         let mut ids = BTreeSet::new();
@@ -288,7 +288,7 @@ impl Config {
         }
         if pop_ttl.is_some_and(|ttl| ttl < TTL || ttl > POP_TTL_MAX) {
             let what = format!("is {:?}", pop_ttl.unwrap_or_default());
-            let fix = "choose 2s to 1m, or leave it out: it follows the measured round trips";
+            let fix = "choose 2s to 1m, or omit it to derive it from the measured round-trip times";
             problems.push(Problem::new("timers.pop_ttl", what, fix));
         }
         if heartbeat < tick {
@@ -298,7 +298,8 @@ impl Config {
         }
         if election < heartbeat.saturating_mul(8) {
             let what = format!("({election:?}) is less than 8 heartbeats of {heartbeat:?}");
-            let fix = "raise it, or lower timers.heartbeat: shorter ones elect leaders for nothing";
+            let fix =
+                "raise it, or lower timers.heartbeat; a short timeout causes needless elections";
             problems.push(Problem::new("timers.election", what, fix));
         }
     }

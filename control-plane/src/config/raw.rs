@@ -119,7 +119,7 @@ struct RawTimers {
 }
 
 impl File {
-    /// Returns `None` when it does not say who the node is or where its data lies.
+    /// Returns `None` if the node's identity or data directory is invalid.
     pub(super) fn validate(self, problems: &mut Vec<Problem>) -> Option<Config> {
         let region = label("node.region", self.node.region, problems);
         let mesh = label("node.mesh", self.node.mesh, problems);
@@ -140,7 +140,7 @@ impl File {
         let dns = self.dns.and_then(|dns| dns.validate(problems));
         let data_dir = self.node.data_dir.clone();
         if data_dir.as_os_str().is_empty() {
-            let fix = "name a directory on a local disk";
+            let fix = "specify a directory on a local disk";
             problems.push(Problem::new("node.data_dir", "is empty", fix));
             return None;
         }
@@ -184,7 +184,7 @@ const TABLES_EVERY: Duration = Duration::from_secs(24 * 3_600);
 /// Full backups to keep.
 const KEEP: usize = 7;
 
-/// Fewer would send tables for nothing, more would not fit into memory.
+/// Fewer would cause needless snapshots, more would not fit in memory.
 const LOG_ENTRIES: std::ops::RangeInclusive<usize> = 100..=10_000_000;
 
 impl RawStorage {
@@ -193,7 +193,7 @@ impl RawStorage {
             let read = bytes(text);
             if read.is_none() {
                 let fix = "write a number and a unit, such as \"512MiB\" or \"2GiB\"";
-                let what = format!("is \"{text}\", no size");
+                let what = format!("is \"{text}\", which is not a size");
                 problems.push(Problem::new("storage.low_water", what, fix));
             }
             read
@@ -213,7 +213,7 @@ impl RawBackup {
         let target = match Target::parse(&self.target) {
             Ok(target) => Some(target),
             Err(what) => {
-                let fix = "name an absolute directory, file:///… or s3://bucket/prefix";
+                let fix = "specify an absolute directory path, file:///… or s3://bucket/prefix";
                 problems.push(Problem::new("backup.target", what, fix));
                 None
             }
@@ -223,7 +223,7 @@ impl RawBackup {
             let value = value.filter(|value| *value >= Duration::from_millis(100));
             if value.is_none() {
                 let what = format!("is \"{}\"", text.as_deref().unwrap_or_default());
-                let fix = "write a number and a unit, such as \"5s\" or \"24h\"; 100ms at least";
+                let fix = "write a number and a unit, such as \"5s\" or \"24h\" (at least 100ms)";
                 problems.push(Problem::new(name, what, fix));
             }
             value
@@ -232,7 +232,7 @@ impl RawBackup {
         let tables_every = read("backup.tables_every", &self.tables_every, TABLES_EVERY);
         let keep = self.keep.unwrap_or(KEEP);
         if keep == 0 {
-            problems.push(Problem::new("backup.keep", "is 0", "keep one at least (7 is usual)"));
+            problems.push(Problem::new("backup.keep", "is 0", "keep at least 1 (7 is usual)"));
         }
         Some(BackupConfig {
             target: target?,
@@ -258,7 +258,7 @@ impl RawCa {
         }
         let days = self.days.unwrap_or(CA_DAYS);
         if !(1..=825).contains(&days) {
-            let fix = "choose 1 to 825: machines renew by themselves";
+            let fix = "choose 1 to 825 (nodes renew their certificates automatically)";
             problems.push(Problem::new("ca.days", format!("is {days}"), fix));
         }
         let key = match (self.key, self.signer) {
@@ -266,7 +266,7 @@ impl RawCa {
             (None, Some(socket)) => CaKey::Signer(socket),
             _ => {
                 let (what, fix) =
-                    ("and ca.key are both given, or both missing", "give one of them");
+                    ("and ca.key are both set or both missing", "set exactly one of them");
                 problems.push(Problem::new("ca.signer", what, fix));
                 return None;
             }
@@ -278,7 +278,7 @@ impl RawCa {
 impl RawAudit {
     fn validate(self, problems: &mut Vec<Problem>) -> Option<Export> {
         if self.export.as_os_str().is_empty() {
-            let fix = "name a directory of this node's own, or leave [audit] out";
+            let fix = "specify a directory that only this node uses, or remove [audit]";
             problems.push(Problem::new("audit.export", "is empty", fix));
             return None;
         }
@@ -286,7 +286,7 @@ impl RawAudit {
             None => ROTATE_BYTES,
             Some(text) => bytes(text).filter(|bytes| *bytes > 0).or_else(|| {
                 let fix = "write a number and a unit, such as \"64MiB\"";
-                let what = format!("is \"{text}\", no size");
+                let what = format!("is \"{text}\", which is not a size");
                 problems.push(Problem::new("audit.rotate", what, fix));
                 None
             })?,
@@ -301,7 +301,11 @@ impl RawTimers {
             None => Some(default),
             Some(text) => duration(text).or_else(|| {
                 let fix = "write a number and a unit, such as \"25ms\" or \"1s\"";
-                problems.push(Problem::new(name, format!("is \"{text}\", no duration"), fix));
+                problems.push(Problem::new(
+                    name,
+                    format!("is \"{text}\", which is not a duration"),
+                    fix,
+                ));
                 None
             }),
         };

@@ -55,7 +55,7 @@ fn an_archive_is_a_directory_and_has_usual_times() {
     assert_eq!(backup.every, Duration::from_secs(5));
     assert_eq!(backup.tables_every, Duration::from_secs(86_400));
     for (lines, says) in [
-        ("target = \"gs://bucket\"", "backup.target is of gs, which this version does not know"),
+        ("target = \"gs://bucket\"", "backup.target uses the unsupported scheme gs"),
         ("target = \"here\"", "backup.target \"here\" is not absolute"),
         ("target = \"/b\"\nevery = \"fast\"", "backup.every is \"fast\""),
         ("target = \"/b\"\nkeep = 0", "backup.keep is 0"),

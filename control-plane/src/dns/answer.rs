@@ -22,7 +22,7 @@ const HEADER: usize = 12;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Outcome {
-    /// There was what it asked for.
+    /// The requested records exist.
     Answered,
     /// The name exists without that type, or does not exist.
     Nothing,
@@ -104,7 +104,7 @@ pub fn send_to_tcp(query: &[u8]) -> Option<Vec<u8>> {
     reply.truncate().to_vec().ok()
 }
 
-/// Returns FORMERR to what has a header of a query, at least.
+/// Returns FORMERR if the message has at least a query header.
 fn unreadable(query: &[u8]) -> Option<Message> {
     let &[high, low, flags, ..] = query.get(..HEADER)? else { return None };
     let is_query = flags & 0x80 == 0;
@@ -163,8 +163,8 @@ fn reply(zone: &Zone, query: &Message, arrival: Arrival) -> (Outcome, Message) {
 
 fn fill(zone: &Zone, question: &Query, region: Option<&str>, reply: &mut Message) -> Outcome {
     reply.metadata.authoritative = true;
-    let turn = reply.metadata.id;
-    let found = zone.find(question.name(), question.query_type(), region, turn);
+    let rotation = reply.metadata.id;
+    let found = zone.find(question.name(), question.query_type(), region, rotation);
     if found.answers.is_empty() {
         if !found.exists {
             reply.metadata.response_code = ResponseCode::NXDomain;
@@ -177,7 +177,7 @@ fn fill(zone: &Zone, question: &Query, region: Option<&str>, reply: &mut Message
     Outcome::Answered
 }
 
-/// Adds signatures, and the proof of what is not there, for who understands them (RFC 4035 §3.1).
+/// Adds signatures and denial-of-existence proofs for clients that request DNSSEC (RFC 4035 §3.1).
 fn sign(zone: &Zone, question: &Query, now: u64, reply: &mut Message) {
     let is_wanted = reply.edns.as_ref().is_some_and(|edns| edns.flags().dnssec_ok);
     let by_name = question.query_type() == RecordType::RRSIG;
@@ -193,7 +193,7 @@ fn sign(zone: &Zone, question: &Query, now: u64, reply: &mut Message) {
     }
 }
 
-/// Returns the client's subnet as a resolver told it, or `Err` if it breaks RFC 7871 §6.
+/// Returns the client subnet that the resolver sent, or `Err` if it violates RFC 7871 §6.
 fn subnet(query: &Message) -> Result<Option<ClientSubnet>, ()> {
     let option = query.edns.as_ref().and_then(|edns| edns.option(EdnsCode::Subnet));
     let Some(EdnsOption::Subnet(subnet)) = option else { return Ok(None) };
@@ -207,7 +207,7 @@ fn subnet(query: &Message) -> Result<Option<ClientSubnet>, ()> {
     if too_long || more || subnet.scope_prefix() != 0 { Err(()) } else { Ok(Some(*subnet)) }
 }
 
-/// Locates by the client's subnet, else by who asks. A client that wants not to be located is not.
+/// Locates the client by its subnet, otherwise by the query's source. A client that opts out is not located.
 fn locate(zone: &Zone, subnet: Option<ClientSubnet>, source: IpAddr) -> Located<'_> {
     let regions = &zone.settings().regions;
     match subnet {

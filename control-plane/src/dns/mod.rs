@@ -49,11 +49,11 @@ const CONNECTIONS_MAX: usize = 128;
 const CONNECTIONS_PER_PREFIX: usize = 16;
 const QUERIES_PER_CONNECTION: usize = 128;
 /// A connection that is silent is closed.
-const IDLE: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A socket rests this long after an error.
-const ERROR: Duration = Duration::from_millis(1);
-/// The state changes all the time, so looks at it are this far apart.
-const PAUSE: Duration = Duration::from_millis(50);
+const ERROR_BACKOFF: Duration = Duration::from_millis(1);
+/// The minimum interval between reads of the state, which changes constantly.
+const REBUILD_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
 pub struct Ready {
@@ -87,7 +87,7 @@ pub fn start(config: &DnsConfig, ready: Ready, driver: &Driver) -> std::io::Resu
     Ok(())
 }
 
-/// Makes the zone anew when POPs change.
+/// Rebuilds the zone when POPs change.
 async fn follow(driver: Driver, zones: watch::Sender<Arc<Zone>>) {
     let mut progress = driver.progress();
     let mut known = None;
@@ -105,7 +105,7 @@ async fn follow(driver: Driver, zones: watch::Sender<Arc<Zone>>) {
             zones.send_replace(Arc::new(zone));
             known = Some(pops);
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(REBUILD_INTERVAL).await;
         if progress.changed().await.is_err() {
             return;
         }
@@ -125,12 +125,12 @@ async fn datagrams(mut socket: udp::Socket, zone: Current, mut rate: Rate) {
     let mut buffer = vec![0; QUERY_MAX];
     loop {
         let Ok((length, client)) = socket.receive(&mut buffer).await else {
-            // This is the ICMP error of an earlier answer, and there is nobody to tell.
-            tokio::time::sleep(ERROR).await;
+            // An ICMP error for an earlier answer; there is no client to notify.
+            tokio::time::sleep(ERROR_BACKOFF).await;
             continue;
         };
         let query = buffer.get(..length).unwrap_or_default();
-        let reply = match rate.judge(client.address.ip(), began.elapsed().as_secs()) {
+        let reply = match rate.check(client.address.ip(), began.elapsed().as_secs()) {
             Verdict::Answer => answered(&zone, query, client.address.ip(), Transport::Udp),
             verdict => {
                 telemetry::dns_query(answer::Outcome::Limited);
@@ -148,7 +148,7 @@ async fn connections(listener: TcpListener, zone: Current, slots: Shares) {
     loop {
         let Ok((stream, source)) = listener.accept().await else {
             // The process is most likely out of file descriptors, so it waits for some to close.
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(REBUILD_INTERVAL).await;
             continue;
         };
         let network = (ShareKey::Prefix(prefix(source.ip())), CONNECTIONS_PER_PREFIX);
@@ -175,12 +175,12 @@ async fn connection(mut stream: TcpStream, source: IpAddr, zone: &Current) -> st
             stream.read_exact(query).await?;
             Ok::<_, std::io::Error>(length)
         };
-        let length = tokio::time::timeout(IDLE, read).await??;
+        let length = tokio::time::timeout(IDLE_TIMEOUT, read).await??;
         let query = buffer.get(..length).unwrap_or_default();
         let Some(reply) = answered(zone, query, source, Transport::Tcp) else { return Ok(()) };
         let length = u16::try_from(reply.len()).unwrap_or(u16::MAX).to_be_bytes();
         let framed = [length.as_slice(), &reply].concat();
-        tokio::time::timeout(IDLE, stream.write_all(&framed)).await??;
+        tokio::time::timeout(IDLE_TIMEOUT, stream.write_all(&framed)).await??;
     }
     Ok(())
 }

@@ -1,14 +1,14 @@
-//! Limits the answers over UDP to one network, whose addresses anybody can forge to flood it.
+//! Response rate limiting per network over UDP, where source addresses can be forged to flood a victim.
 //!
-//! Beyond the limit every second query is sent to TCP, with an answer no longer than itself, so that
-//! the network's true resolvers still get through.
+//! Beyond the limit every second query is redirected to TCP, with an answer no longer than the query, so that
+//! the network's real resolvers still get through.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 
 use crate::shares::prefix;
 
-/// Networks share so many counters by a secret hash, so forged sources cost no memory.
+/// Networks share this many counters by a keyed hash, so forged sources cost no memory.
 const COUNTERS: usize = 1 << 14;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl Rate {
         Self { per_second, hasher: RandomState::new(), second: 0, counts: vec![0; COUNTERS] }
     }
 
-    pub(super) fn judge(&mut self, source: IpAddr, second: u64) -> Verdict {
+    pub(super) fn check(&mut self, source: IpAddr, second: u64) -> Verdict {
         if std::mem::replace(&mut self.second, second) != second {
             self.counts.fill(0);
         }
@@ -80,10 +80,10 @@ mod tests {
     #[test]
     fn a_network_has_its_own_share_of_each_second() {
         let mut rate = Rate::new(2);
-        let verdicts = [1, 2, 3, 4].map(|host| rate.judge([127, 0, 0, host].into(), 0));
+        let verdicts = [1, 2, 3, 4].map(|host| rate.check([127, 0, 0, host].into(), 0));
         assert_eq!(verdicts, [Answer, Answer, Drop, SendToTcp]);
         // Any one network may happen to share the counter.
-        assert!((1..5).any(|network| rate.judge([127, 0, network, 1].into(), 0) == Answer));
-        assert_eq!(rate.judge([127, 0, 0, 1].into(), 1), Answer);
+        assert!((1..5).any(|network| rate.check([127, 0, network, 1].into(), 0) == Answer));
+        assert_eq!(rate.check([127, 0, 0, 1].into(), 1), Answer);
     }
 }

@@ -18,7 +18,7 @@ pub struct Regions(Vec<Prefix>);
 pub struct Located<'a> {
     /// `None` for an address in no prefix.
     pub region: Option<&'a str>,
-    /// The same holds for all addresses with so many first bits in common (RFC 7871 §7.2.1).
+    /// The prefix length for which the result is valid (RFC 7871 §7.2.1).
     pub scope: u8,
 }
 

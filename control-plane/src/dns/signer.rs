@@ -46,13 +46,13 @@ impl Signer {
     /// Loads the key from a file with a private key; `field` is what named the file.
     pub fn load(field: &str, path: &Path, zone: &Name) -> Result<Self, Problem> {
         let problem = |what: &str, error: &dyn fmt::Display| {
-            let fix = "give the file that `meshctl dns keygen` wrote (PKCS#8 in PEM, ECDSA P-256)";
+            let fix = "use the file that `meshctl dns keygen` wrote (PKCS#8 in PEM, ECDSA P-256)";
             Problem::new(field, format!("{} {what} ({error})", path.display()), fix)
         };
         let pem = std::fs::read(path).map_err(|error| problem("cannot be read", &error))?;
         let der = PrivateKeyDer::from_pem_slice(&pem);
         let der = der.map_err(|error| problem("holds no private key", &error))?;
-        Self::new(&der, zone).map_err(|error| problem("holds no key of this kind", &error))
+        Self::new(&der, zone).map_err(|error| problem("holds no key of the required type", &error))
     }
 
     fn new(der: &PrivateKeyDer<'_>, zone: &Name) -> Result<Self, DnsSecError> {
@@ -127,7 +127,7 @@ pub fn create(field: &str, path: &Path) -> Result<(), Problem> {
     let problem = |what: String, fix| Problem::new(field, what, fix);
     if path.exists() {
         let what = format!("{} exists", path.display());
-        return Err(problem(what, "choose another file, a key is not replaced"));
+        return Err(problem(what, "choose another file; an existing key is never overwritten"));
     }
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256);
     let written = key
@@ -135,7 +135,7 @@ pub fn create(field: &str, path: &Path) -> Result<(), Problem> {
         .and_then(|key| mesh_host::files::write(path, key.serialize_pem().as_bytes(), 0o600));
     written.map_err(|error| {
         let what = format!("{} cannot be written ({error})", path.display());
-        problem(what, "choose a directory you may write")
+        problem(what, "choose a writable directory")
     })
 }
 

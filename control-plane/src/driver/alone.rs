@@ -1,4 +1,4 @@
-//! A node alone on a real disk, for tests of what goes on beside it.
+//! A single-node cluster on a real disk, for tests of the tasks that run beside it.
 
 use std::fs;
 use std::ops::Range;
@@ -29,7 +29,7 @@ pub(crate) struct Alone {
 }
 
 impl Alone {
-    /// Starts a node with a log of at most so many entries.
+    /// Starts a node that keeps at most `log_entries` entries.
     pub(crate) async fn start(log_entries: usize) -> Self {
         let home = tempfile::tempdir().unwrap();
         let dir = home.path().join("data");

@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::Proposed;
 
-/// A delivery tells somebody who waits.
+/// A callback that notifies a waiting caller.
 pub(super) type Delivery = Box<dyn FnOnce() + Send>;
 
 /// Turns that may wait to be handed out; beyond that the driver delivers them itself.
@@ -32,7 +32,7 @@ impl Answer {
 }
 
 pub(super) struct Answers {
-    turn: Vec<Answer>,
+    batch: Vec<Answer>,
     turns: mpsc::Sender<Vec<Answer>>,
 }
 
@@ -41,28 +41,28 @@ impl Answers {
     pub(super) fn start() -> Self {
         let (turns, mut waiting) = mpsc::channel::<Vec<Answer>>(TURNS);
         tokio::spawn(async move {
-            while let Some(turn) = waiting.recv().await {
-                turn.into_iter().for_each(Answer::deliver);
+            while let Some(batch) = waiting.recv().await {
+                batch.into_iter().for_each(Answer::deliver);
             }
         });
-        Self { turn: Vec::new(), turns }
+        Self { batch: Vec::new(), turns }
     }
 
     pub(super) fn push(&mut self, answer: Answer) {
-        self.turn.push(answer);
+        self.batch.push(answer);
     }
 
     /// Hands the answers over for delivery. Must be called before anything that takes long.
     pub(super) fn hand_over(&mut self) {
-        if self.turn.len() <= FEW {
-            return self.turn.drain(..).for_each(Answer::deliver);
+        if self.batch.len() <= FEW {
+            return self.batch.drain(..).for_each(Answer::deliver);
         }
-        let turn = std::mem::take(&mut self.turn);
+        let batch = std::mem::take(&mut self.batch);
         if let Err(
-            mpsc::error::TrySendError::Full(turn) | mpsc::error::TrySendError::Closed(turn),
-        ) = self.turns.try_send(turn)
+            mpsc::error::TrySendError::Full(batch) | mpsc::error::TrySendError::Closed(batch),
+        ) = self.turns.try_send(batch)
         {
-            turn.into_iter().for_each(Answer::deliver);
+            batch.into_iter().for_each(Answer::deliver);
         }
     }
 }
@@ -95,9 +95,9 @@ mod tests {
         // The task has no turn before the first await.
         let waiting: Vec<_> = (0..TURNS + 3)
             .flat_map(|_| {
-                let of_turn: Vec<_> = (0..=FEW).map(|_| lost(&mut answers)).collect();
+                let of_batch: Vec<_> = (0..=FEW).map(|_| lost(&mut answers)).collect();
                 answers.hand_over();
-                of_turn
+                of_batch
             })
             .collect();
         for answer in waiting {

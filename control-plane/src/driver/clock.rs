@@ -1,6 +1,5 @@
-//! What a leader may stamp the log with: its own clock, but at most 500 ms away from the middle
-//! one of the voters' clocks. One clock that is wrong by hours must not move everybody's
-//! quarantines and expiries.
+//! The time with which a leader stamps the log: its own clock, limited to 500 ms from the median of the
+//! voters' clocks. One clock that is wrong by hours must not shift all quarantines and expiries.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -9,7 +8,7 @@ use proto::id::NodeId;
 
 /// A stamp may be this far from the middle clock.
 const AWAY_MAX_MS: u64 = 500;
-/// What a node said longer ago says nothing of its clock now.
+/// Older clock reports are ignored.
 const AGE_MAX: Duration = Duration::from_secs(60);
 
 /// The clocks of the other nodes, as they reported them.
@@ -21,7 +20,7 @@ impl Clocks {
         self.0.insert(node, (wall_ms, now));
     }
 
-    /// Returns `own_ms` within the bounds that it and the clocks of `voters` set, as far as they told.
+    /// Returns `own_ms`, clamped by the median of it and the clocks that `voters` have reported.
     pub(super) fn bounded(&self, own_ms: u64, voters: &[u64], now: Instant) -> u64 {
         let reported = |id: &u64| {
             let (wall_ms, at) = self.0.get(&NodeId(*id))?;

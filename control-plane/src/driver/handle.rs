@@ -121,7 +121,7 @@ impl Driver {
         Self { api, peer, stop: Arc::new(stop), shared }
     }
 
-    /// Proposes a command on this node and waits for what it comes to.
+    /// Proposes a command on this node and waits for its outcome.
     pub async fn propose(&self, command: Command) -> Result<Proposed, Stopped> {
         let (reply, answer) = oneshot::channel();
         match self.api.try_send(ApiInput::Propose(Box::new(command), reply)) {
@@ -133,8 +133,8 @@ impl Driver {
         }
     }
 
-    /// Looks, on the driver's thread, when the state holds everything acknowledged before the
-    /// call; or gives `inspect` back. Be quick.
+    /// Runs `inspect` on the driver's thread once the state holds everything acknowledged before the call, or
+    /// returns it unused. `inspect` must be fast.
     pub async fn read<T: Send + 'static, F>(
         &self,
         inspect: F,
@@ -144,7 +144,7 @@ impl Driver {
     {
         let (reply, answer) = oneshot::channel();
         let reader = Box::new(move |ready: Result<&Replica, ReadFailure>| -> Delivery {
-            // The caller may have left: then nobody needs the work.
+            // Skip the work if the caller has gone.
             if reply.is_closed() {
                 return Box::new(|| ());
             }
@@ -172,19 +172,19 @@ impl Driver {
         answer.await.map_err(|_| Stopped)
     }
 
-    /// Proposes what a leader found of the POPs.
+    /// Proposes the POP state changes that a leader detected.
     pub async fn record_pops(&self, record: RecordPops) -> Result<(), Stopped> {
         self.api.send(ApiInput::RecordPops(record)).await.map_err(|_| Stopped)
     }
 
-    /// Looks at the replica, on the driver's thread: be quick.
+    /// Runs a closure on the replica, on the driver's thread. It must be fast.
     pub async fn query<T: Send + 'static>(
         &self,
         inspect: impl FnOnce(&Replica) -> T + Send + 'static,
     ) -> Result<T, Stopped> {
         let (reply, answer) = oneshot::channel();
         let query = Box::new(move |replica: &Replica| -> Delivery {
-            // The caller may have left: then nobody needs the work.
+            // Skip the work if the caller has gone.
             if reply.is_closed() {
                 return Box::new(|| ());
             }
@@ -205,22 +205,22 @@ impl Driver {
         self.peer.send(PeerInput::Remember(node, it)).await.map_err(|_| Stopped)
     }
 
-    /// A node told its clock.
+    /// Passes on a node's clock report.
     pub async fn clock_of(&self, node: NodeId, wall_ms: u64) -> Result<(), Stopped> {
         self.peer.send(PeerInput::Clock(node, wall_ms)).await.map_err(|_| Stopped)
     }
 
-    /// Tells the driver who the members are, until the state says so.
+    /// Gives the driver the member list to use until the state has one.
     pub async fn introduce(&self, members: Vec<ClusterMember>) -> Result<(), Stopped> {
         self.peer.send(PeerInput::Introduce(members)).await.map_err(|_| Stopped)
     }
 
-    /// A node told which feature levels it knows.
+    /// Passes on the feature levels that a node supports.
     pub async fn levels_of(&self, node: NodeId, levels: (u32, u32)) -> Result<(), Stopped> {
         self.peer.send(PeerInput::Levels(node, levels)).await.map_err(|_| Stopped)
     }
 
-    /// A node told where its log ends.
+    /// Passes on the end of a node's log.
     pub async fn log_end_of(&self, it: NodeId, round: u64, end: Position) -> Result<(), Stopped> {
         self.peer.send(PeerInput::LogEnd(it, round, end)).await.map_err(|_| Stopped)
     }
@@ -278,7 +278,7 @@ impl Driver {
         self.shared.progress.clone()
     }
 
-    /// Returns who leads. That changes seldom, so that each write under way can wait for it.
+    /// Returns a watch of the leader. It changes seldom, so every pending write can wait on it.
     pub fn led(&self) -> watch::Receiver<LeaderTerm> {
         self.shared.led.clone()
     }

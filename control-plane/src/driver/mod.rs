@@ -79,7 +79,8 @@ pub enum ReadFailure {
 
 type Query = Box<dyn FnOnce(&Replica) -> Delivery + Send>;
 
-/// A reader looks when the state holds everything acknowledged before, or is told why not.
+/// A callback that runs once the state holds everything acknowledged earlier, or gets the reason why it
+/// cannot.
 type Reader = Box<dyn FnOnce(Result<&Replica, ReadFailure>) -> Delivery + Send>;
 
 enum ApiInput {
@@ -93,7 +94,7 @@ enum ApiInput {
 }
 
 enum PeerInput {
-    /// The node told what its clock shows.
+    /// A node's wall clock.
     Clock(NodeId, u64),
     /// Its process has ended.
     Gone(NodeId),
@@ -101,11 +102,11 @@ enum PeerInput {
     Introduce(Vec<ClusterMember>),
     /// The node knows these feature levels.
     Levels(NodeId, (u32, u32)),
-    /// The node told where its log ends, for the reader's round of this number.
+    /// The end of a node's log, for the read round with this number.
     LogEnd(NodeId, u64, Position),
     /// A raft message came from the sender that the certificate names.
     Message(NodeId, Bytes),
-    /// Another node came with this data directory for the first time.
+    /// The data directory id with which another node first connected.
     Remember(NodeId, String),
     /// The node sent a whole snapshot.
     Snapshot(NodeId, Box<Arrival>),
@@ -132,8 +133,9 @@ pub struct Parts {
 /// All current and former members.
 pub type Members = Arc<Vec<ClusterMember>>;
 
-/// Returns whom this node knows. A cluster that begins anew forgot who was a member, and its configuration
-/// may name the lost ones still: only who votes or learns now is believed before the state says.
+/// Returns the members. A restored cluster has no member records, and its configuration may still list lost
+/// nodes, so until the state has the records only current voters and learners are taken from the
+/// configuration.
 pub(crate) fn members(replica: &Replica, founders: &[ClusterMember]) -> Members {
     let known: Vec<ClusterMember> = replica.state().members().collect();
     if !known.is_empty() {
@@ -141,8 +143,8 @@ pub(crate) fn members(replica: &Replica, founders: &[ClusterMember]) -> Members 
     }
     let conf = replica.state().conf();
     let is_new = conf.voters.is_empty();
-    let believed = founders.iter().filter(|member| is_new || conf.contains(member.node_id));
-    Arc::new(believed.cloned().collect())
+    let current = founders.iter().filter(|member| is_new || conf.contains(member.node_id));
+    Arc::new(current.cloned().collect())
 }
 
 struct Waiting {
@@ -171,12 +173,12 @@ struct Loop {
     snapshots: Snapshots,
     next: u64,
     gauges_at: Instant,
-    /// What was applied last was known to be committed then.
+    /// When the last applied entry was known to be committed.
     committed_at: Instant,
     leader: Option<NodeId>,
 }
 
-/// Starts the thread. It ends after `Driver::stop`, or with an error; either is told to `ended`.
+/// Starts the thread. It ends after `Driver::stop` or with an error, and sends the result to `ended`.
 pub fn start(
     parts: Parts,
     ended: oneshot::Sender<Result<(), DriverError>>,
@@ -185,12 +187,12 @@ pub fn start(
     let (peer, peer_inputs) = mpsc::channel(PEER_QUEUE);
     let (stop, stopped) = watch::channel(false);
     let (progress, seen) = watch::channel(Progress::of(&parts.replica));
-    let (led, led_seen) = watch::channel((parts.replica.leader(), parts.replica.term()));
+    let (led, led_receiver) = watch::channel((parts.replica.leader(), parts.replica.term()));
     let (stalls, stalled) = watch::channel(false);
     let Parts { replica, wal, hub, outboxes, pace, founders, levels } = parts;
     let tables = wal.tables();
     let health = wal.health();
-    let (members, members_seen) = watch::channel(members(&replica, &founders));
+    let (members, members_receiver) = watch::channel(members(&replica, &founders));
     let log_end = Arc::new(Mutex::new(replica.log_end()));
     let writing = Writing::new();
     tokio::spawn(stall::watch(Arc::downgrade(&writing), pace.clone(), stalls));
@@ -220,7 +222,7 @@ pub fn start(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     std::thread::Builder::new().name("driver".into()).spawn(move || {
         let result = runtime.block_on(driver.run(api_inputs, peer_inputs, stopped));
-        // Nobody listens only when the process ends anyway.
+        // The receiver is gone only if the process is exiting.
         let _ = ended.send(result);
     })?;
     Ok(Driver::new(
@@ -229,10 +231,10 @@ pub fn start(
         stop,
         Shared {
             progress: seen,
-            led: led_seen,
+            led: led_receiver,
             stalled,
             log_end,
-            members: members_seen,
+            members: members_receiver,
             levels,
             tables,
             health,
@@ -256,18 +258,18 @@ impl Loop {
                 _ = stop.wait_for(|stop| *stop) => break,
                 () = tick.as_mut() => {
                     self.tick()?;
-                    // The next tick counts from now: after a pause of the process, time that nobody lived
-                    // through must not elect leaders.
+                    // Schedule the next tick from now, so that ticks missed during a pause of the process do
+                    // not trigger an election.
                     tick.as_mut().reset(tokio::time::Instant::now() + self.pace.tick());
                 }
                 Some(input) = peer.recv() => {
-                    self.peer_turn(input, &mut peer)?;
+                    self.drain_peer_inputs(input, &mut peer)?;
                     // Peers come first, and however busy they are, the API has its turn.
                     if let Ok(input) = api.try_recv() {
-                        self.api_turn(input, &mut api);
+                        self.drain_api_inputs(input, &mut api);
                     }
                 }
-                Some(input) = api.recv() => self.api_turn(input, &mut api),
+                Some(input) = api.recv() => self.drain_api_inputs(input, &mut api),
             }
             let began = Instant::now();
             self.execute()?;
@@ -294,7 +296,7 @@ impl Loop {
         Ok(())
     }
 
-    fn peer_turn(
+    fn drain_peer_inputs(
         &mut self,
         first: PeerInput,
         more: &mut mpsc::Receiver<PeerInput>,
@@ -333,11 +335,11 @@ impl Loop {
     fn peer_message(&mut self, from: NodeId, message: &[u8]) {
         if let Err(error) = self.replica.handle_peer(from, message) {
             telemetry::frame_dropped(PeerDrop::Misbehaved);
-            tracing::warn!(%from, %error, "a raft message was refused");
+            tracing::warn!(%from, %error, "rejected a Raft message");
         }
     }
 
-    fn api_turn(&mut self, first: ApiInput, more: &mut mpsc::Receiver<ApiInput>) {
+    fn drain_api_inputs(&mut self, first: ApiInput, more: &mut mpsc::Receiver<ApiInput>) {
         let wall_ms = self.wall_ms();
         let mut next = Some(first);
         let mut left = BATCH;
@@ -403,7 +405,7 @@ impl Loop {
         self.clocks.bounded(wall_ms(), &self.replica.voters(), Instant::now())
     }
 
-    /// Returns the next command. What is committed is applied on the way to it.
+    /// Returns the next command, applying committed entries first.
     fn poll(&mut self) -> Option<ReplicaCommand> {
         let began = Instant::now();
         let before = self.replica.applied();
@@ -456,7 +458,7 @@ impl Loop {
                 }
                 ReplicaCommand::SnapshotWanted { at_least } => self.want_snapshot(at_least),
                 ReplicaCommand::StateReplaced { revision } => {
-                    tracing::info!(%revision, "the leader's snapshot replaced the state");
+                    tracing::info!(%revision, "installed a snapshot from the leader");
                     self.hub.reset(revision);
                 }
             }
@@ -477,7 +479,7 @@ impl Loop {
         self.replica.handle_persisted(persist.number);
         if self.replica.take_repaired() {
             self.wal.finish_repair()?;
-            tracing::warn!("what this node had lost came back: it votes again");
+            tracing::warn!("lost log entries were restored from the leader: this node votes again");
         }
         Ok(())
     }
@@ -505,7 +507,7 @@ impl Loop {
             self.leader = leader;
         }
         let leader = leader.map_or_else(|| "none".to_owned(), |l| l.to_string());
-        tracing::info!(role = role.as_str(), leader, term, "raft role");
+        tracing::info!(role = role.as_str(), leader, term, "Raft role changed");
     }
 
     fn publish(&self) {

@@ -1,4 +1,4 @@
-//! Tables for members that are behind the log, and tables that came from a leader.
+//! Snapshots sent to lagging members, and snapshots received from a leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use crate::telemetry::{self, PeerDrop};
 use crate::wal::spool::{self, Spool};
 use crate::wal::{Health, Tables, WalError};
 
-/// Tables that go to nobody are kept so long: the next one who is behind may take them.
-const KEEP: Duration = Duration::from_secs(60);
+/// How long an unused snapshot is kept for the next lagging member.
+const UNUSED_TTL: Duration = Duration::from_secs(60);
 
 pub(super) struct Snapshots {
     own: mpsc::Sender<PeerInput>,
@@ -41,8 +41,8 @@ impl Snapshots {
 }
 
 impl Loop {
-    /// What is there already does, when the log goes on from there: a member that was being sent
-    /// it goes on where it is.
+    /// Reuses the existing snapshot if the log continues from it, so that a member that was receiving it can
+    /// resume.
     pub(super) fn want_snapshot(&mut self, at_least: u64) {
         self.snapshots.wanted = Some(at_least);
         let there = self.snapshots.spool.as_ref().map(|(spool, _)| spool.clone());
@@ -72,7 +72,7 @@ impl Loop {
         };
         match std::thread::Builder::new().name("spool".into()).spawn(make) {
             Ok(_) => self.snapshots.making = true,
-            Err(error) => tracing::error!(%error, "no thread to write tables for a member"),
+            Err(error) => tracing::error!(%error, "cannot start a thread to write a snapshot"),
         }
     }
 
@@ -83,7 +83,7 @@ impl Loop {
         if let Err(error) = &room
             && !was
         {
-            tracing::warn!(%error, "a member is behind the log and gets no tables yet");
+            tracing::warn!(%error, "snapshot for a lagging member postponed");
         }
         room.is_ok()
     }
@@ -99,7 +99,7 @@ impl Loop {
             // Raft asks again.
             Err(error) => {
                 self.snapshots.wanted = None;
-                tracing::error!(%error, "tables for a member that is behind cannot be written");
+                tracing::error!(%error, "cannot write a snapshot for a lagging member");
             }
         }
     }
@@ -123,14 +123,14 @@ impl Loop {
             Ok(false) => {}
             Err(error) => {
                 telemetry::frame_dropped(PeerDrop::Misbehaved);
-                tracing::warn!(%from, %error, "a snapshot was refused");
+                tracing::warn!(%from, %error, "rejected a snapshot");
             }
         }
         // Nothing asks for it. What stays is removed at the next start.
         let _ = std::fs::remove_file(file);
     }
 
-    /// Ends what nobody needs.
+    /// Drops unused snapshots and transfers.
     pub(super) fn expire_snapshots(&mut self, now: Instant) {
         let replica = &self.replica;
         let outboxes = &self.outboxes;
@@ -144,7 +144,7 @@ impl Loop {
         if let Some((spool, used)) = &mut self.snapshots.spool {
             if Arc::strong_count(spool) > 1 {
                 *used = now;
-            } else if now.saturating_duration_since(*used) > KEEP {
+            } else if now.saturating_duration_since(*used) > UNUSED_TTL {
                 self.snapshots.spool = None;
             }
         }

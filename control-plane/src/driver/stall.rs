@@ -1,6 +1,6 @@
-//! A disk that does not answer. The driver syncs on its own thread, so a write that hangs stops
-//! this node's heartbeats and the others elect a leader; what this file adds is that clients of
-//! this node are told at once to go elsewhere, and the operator why.
+//! Detection of a stalled disk. The driver syncs on its own thread, so a hung write stops this node's
+//! heartbeats and the others elect a leader. This module redirects the node's clients at once and logs the
+//! cause.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use crate::pace::Pace;
 use crate::telemetry;
 
-const LOOK_EVERY: Duration = Duration::from_millis(25);
+const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The start time of the write in progress.
 #[derive(Debug)]
@@ -43,10 +43,10 @@ impl Writing {
     }
 }
 
-/// Says when a write takes longer than an election would, until the driver is gone.
+/// Reports writes that exceed the election timeout, until the driver stops.
 pub(super) async fn watch(writing: Weak<Writing>, pace: Pace, stalled: watch::Sender<bool>) {
     loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         let Some(writing) = writing.upgrade() else { return };
         let takes = writing.takes();
         telemetry::disk_write_age(takes);
@@ -54,10 +54,13 @@ pub(super) async fn watch(writing: Weak<Writing>, pace: Pace, stalled: watch::Se
         let now = takes > pace.election();
         if stalled.send_if_modified(|before| std::mem::replace(before, now) != now) {
             if now {
-                tracing::error!(?takes, "the disk does not answer: this node cannot lead or write");
+                tracing::error!(
+                    ?takes,
+                    "disk write stalled: this node cannot lead or accept writes"
+                );
                 telemetry::disk_stalled();
             } else {
-                tracing::info!("the disk answers again");
+                tracing::info!("disk writes resumed");
             }
         }
     }

@@ -30,15 +30,15 @@ use crate::telemetry;
 
 /// The pause before a reconnect starts here and doubles up to `BACKOFF_MAX`, each time ± a half.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
-/// A leader must be heard again within an election.
+/// A leader must reconnect within an election timeout.
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 /// A refusal by the peer (wrong data directory, not a member) needs a person: try rarely.
 const BACKOFF_REFUSED: Duration = Duration::from_secs(5);
 const PING_EVERY: Duration = Duration::from_millis(500);
 /// Unanswered pings that are remembered.
 const PINGS_MAX: usize = 16;
-/// A look at whether an address refuses connections may take this long.
-const PROBE: Duration = Duration::from_millis(500);
+/// The timeout for checking whether an address refuses connections.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// A process that ends closes its streams a moment before it stops to listen.
 const PROBE_AGAIN: Duration = Duration::from_millis(10);
 const PROBES_MAX: usize = 10;
@@ -68,15 +68,15 @@ impl Link {
                 tracing::error!(to = %self.to, "member refuses this node: {}", status.message());
                 backoff = BACKOFF_REFUSED;
             } else if began {
-                tracing::info!(to = %self.to, reason = status.message(), "stream to a member ended");
+                tracing::info!(to = %self.to, reason = status.message(), "Raft stream to a member closed");
                 backoff = BACKOFF_MIN;
             } else {
-                tracing::debug!(to = %self.to, %status, "no stream to a member");
+                tracing::debug!(to = %self.to, %status, "cannot open a Raft stream to a member");
                 backoff = backoff.saturating_mul(2).clamp(BACKOFF_MIN, BACKOFF_MAX);
             }
             self.liveness.peer_lost(self.to);
             let delivered = if began && has_ended(&self.address).await {
-                tracing::warn!(to = %self.to, "the member's process has ended");
+                tracing::warn!(to = %self.to, "member is down: its address refuses connections");
                 self.driver.peer_gone(self.to).await
             } else {
                 self.driver.unreachable(self.to).await
@@ -96,14 +96,14 @@ impl Link {
             Ok(acks) => acks.into_inner(),
             Err(status) => return (false, status),
         };
-        tracing::info!(to = %self.to, "stream to a member begins");
+        tracing::info!(to = %self.to, "Raft stream to a member opened");
         let (pings, sent) = watch::channel(Pings { next: 0, sent: BTreeMap::new() });
         let (heard, first_pong) = watch::channel(false);
         let pump = async {
             tokio::join!(self.ping(frames.clone(), &pings), self.pump(frames.clone(), first_pong));
         };
         tokio::select! {
-            () = pump => (true, Status::unavailable("the connection broke")),
+            () = pump => (true, Status::unavailable("the connection was lost")),
             status = self.ended(acks, &pings, &heard) => {
                 drop(sent);
                 (true, status)
@@ -128,7 +128,7 @@ impl Link {
             if frames.send(frame).await.is_err() {
                 return;
             }
-            // A leader that does not hear a POP does not wait to ask.
+            // A leader that misses a POP's heartbeats sends its query at once.
             let _ = tokio::time::timeout(PING_EVERY, question.changed()).await;
         }
     }
@@ -160,7 +160,7 @@ impl Link {
         }
     }
 
-    /// Takes answers until the stream ends, and says why it did.
+    /// Handles responses until the stream ends, and returns the reason.
     async fn ended(
         &self,
         mut acks: Streaming<RaftAck>,
@@ -170,7 +170,7 @@ impl Link {
         loop {
             let ack = match acks.message().await {
                 Ok(Some(ack)) => ack,
-                Ok(None) => return Status::unavailable("the member ended it"),
+                Ok(None) => return Status::unavailable("the member closed the stream"),
                 Err(status) => return status,
             };
             let votes = |m: &ClusterMember| m.node_id == self.to.0 && m.role() == MemberRole::Voter;
@@ -204,10 +204,10 @@ impl Link {
     }
 }
 
-/// Returns whether nobody listens at the address any more. That is never true when it only is slow.
+/// Returns whether the address refuses connections. A slow peer never counts as ended.
 async fn has_ended(address: &str) -> bool {
     for _ in 0..PROBES_MAX {
-        match tokio::time::timeout(PROBE, TcpStream::connect(address)).await {
+        match tokio::time::timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await {
             Ok(Err(error)) => return error.kind() == ErrorKind::ConnectionRefused,
             Err(_) => return false,
             Ok(Ok(_)) => tokio::time::sleep(PROBE_AGAIN).await,

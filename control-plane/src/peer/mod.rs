@@ -39,10 +39,10 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A member says whether it knows another one, or does not count.
-const VOUCH: Duration = Duration::from_secs(1);
-/// One try to be let in may take this long.
-const JOIN: Duration = Duration::from_secs(6);
+/// The timeout for a member to confirm that it knows another node.
+const VOUCH_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout of one attempt to join.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(6);
 /// Two rounds of tries are this far apart.
 const JOIN_AGAIN: Duration = Duration::from_secs(1);
 
@@ -89,7 +89,7 @@ impl Peers {
         peers
     }
 
-    /// Keeps a stream of raft messages to each member, whoever they are, until this node stops.
+    /// Keeps a stream of raft messages to each current member until this node stops.
     async fn follow(self) {
         let mut members = self.0.parts.driver.members();
         loop {
@@ -112,7 +112,7 @@ impl Peers {
         open.retain(|id, peer| {
             let stays = wanted.get(id).is_some_and(|member| member.address == peer.address);
             if !stays {
-                tracing::info!(to = %id, address = peer.address, "no connection to it any more");
+                tracing::info!(to = %id, address = peer.address, "closing the connection to a former member or address");
                 peer.link.abort();
                 peer.snapshot_sender.abort();
                 outboxes.remove(*id);
@@ -126,7 +126,7 @@ impl Peers {
             }
             match self.dial(id, &member.address) {
                 Ok(peer) => drop(open.insert(id, peer)),
-                Err(problem) => tracing::error!(to = %id, %problem, "a member cannot be dialed"),
+                Err(problem) => tracing::error!(to = %id, %problem, "cannot connect to a member"),
             }
         }
     }
@@ -190,7 +190,7 @@ impl Peers {
             let incarnation = incarnation.to_owned();
             asked.spawn(async move {
                 let request = Request::new(VouchRequest { node_id, incarnation });
-                within(VOUCH, PeerClient::new(channel).vouch(request)).await
+                within(VOUCH_TIMEOUT, PeerClient::new(channel).vouch(request)).await
             });
         }
         while let Some(answer) = asked.join_next().await {
@@ -203,7 +203,9 @@ impl Peers {
 
     fn channel(&self, node: NodeId) -> Result<Channel, Status> {
         let channel = self.lock().get(&node).map(|peer| peer.channel.clone());
-        channel.ok_or_else(|| Status::unavailable(format!("node {node} is not a member here")))
+        channel.ok_or_else(|| {
+            Status::unavailable(format!("node {node} is not a member of this cluster"))
+        })
     }
 }
 
@@ -221,14 +223,17 @@ pub async fn join(
                 let mut client = PeerClient::new(endpoint.connect_lazy());
                 let request =
                     JoinRequest { member: Some(member.clone()), group: GroupId::ROOT.into() };
-                within(JOIN, client.join(Request::new(request))).await
+                within(JOIN_TIMEOUT, client.join(Request::new(request))).await
             };
             match asked.await {
                 Ok(answer) => {
-                    tracing::info!(address, "this node was let in: the leader sends it everything");
+                    tracing::info!(
+                        address,
+                        "joined the cluster: waiting for the state from the leader"
+                    );
                     return answer.into_inner().members;
                 }
-                Err(status) => tracing::warn!(address, %status, "not let in yet"),
+                Err(status) => tracing::warn!(address, %status, "cannot join the cluster yet"),
             }
         }
         tokio::time::sleep(jittered(JOIN_AGAIN)).await;
@@ -261,7 +266,7 @@ fn alive(endpoint: Endpoint) -> Endpoint {
 /// Returns how to reach a control node.
 pub fn endpoint(address: &str, name: &str, tls: &Credentials) -> Result<Endpoint, Problem> {
     let unusable = |error: tonic::transport::Error| {
-        let fix = "write host:port and the mesh's certificates";
+        let fix = "check the host:port and the mesh's certificates";
         Problem::new(address, format!("cannot be dialed ({error})"), fix)
     };
     let endpoint = Endpoint::from_shared(format!("https://{address}")).map_err(unusable)?;

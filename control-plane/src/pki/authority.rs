@@ -1,7 +1,7 @@
-//! The authority inside a control node: signs for keys that were made elsewhere.
+//! The CA inside a control node, which signs keys that were generated elsewhere.
 //!
-//! Of a request (PKCS #10) only the key counts, and its signature, which proves that the sender
-//! has it; who the certificate names is decided by the caller of this module.
+//! Only the key of a request (PKCS #10) is used, and its signature, which proves possession. The caller of
+//! this module decides the certificate's identity.
 
 use std::path::Path;
 
@@ -18,9 +18,9 @@ use crate::problem::Problem;
 #[derive(Debug, thiserror::Error)]
 pub enum SignError {
     /// The request is not PKCS #10, or not signed by its own key.
-    #[error("csr is no certificate request (PKCS #10, DER) signed by its own key ({0})")]
+    #[error("csr is not a certificate request (PKCS #10, DER) signed by its own key ({0})")]
     Request(rcgen::Error),
-    #[error("the authority cannot sign ({0})")]
+    #[error("the CA cannot sign ({0})")]
     Authority(rcgen::Error),
 }
 
@@ -57,7 +57,7 @@ impl Authority {
         };
         let pair = KeyPair::from_pem(&read("ca.key", key)?).map_err(|error| {
             let what = format!("{} holds no private key ({error})", key.display());
-            Problem::new("ca.key", what, "give the ca.key that `meshctl pki init` wrote")
+            Problem::new("ca.key", what, "use the ca.key that `meshctl pki init` wrote")
         })?;
         let spki = pair.subject_public_key_info();
         let bundled = read("tls.ca", bundle)?;
@@ -66,13 +66,13 @@ impl Authority {
             X509Certificate::from_der(der).is_ok_and(|(_, c)| c.public_key().raw == spki)
         });
         let Some(certificate) = own else {
-            let what = format!("{} belongs to no certificate of tls.ca", key.display());
-            let fix = "give the key of an authority in that file, or add its ca.pem there";
+            let what = format!("{} does not match any certificate in tls.ca", key.display());
+            let fix = "use the key of a CA in that file, or add its ca.pem there";
             return Err(Problem::new("ca.key", what, fix));
         };
         let unusable = |error: rcgen::Error| {
-            let what = format!("{} is no authority ({error})", bundle.display());
-            Problem::new("tls.ca", what, "give the ca.pem that `meshctl pki init` wrote")
+            let what = format!("{} is not a CA certificate ({error})", bundle.display());
+            Problem::new("tls.ca", what, "use the ca.pem that `meshctl pki init` wrote")
         };
         let issuer = Issuer::from_ca_cert_der(&certificate, pair).map_err(unusable)?;
         let mesh = mesh_of(&certificate)?;
@@ -132,7 +132,7 @@ mod tests {
         let expected = Authority::load(&new.join("ca.pem"), &new.join("ca.key")).unwrap();
         assert_eq!(authority.certificate(), expected.certificate());
         let error = Authority::load(&old.join("ca.pem"), &new.join("ca.key")).err().unwrap();
-        assert!(error.to_string().contains("belongs to no certificate of tls.ca"), "{error}");
+        assert!(error.to_string().contains("does not match any certificate in tls.ca"), "{error}");
     }
 
     #[test]

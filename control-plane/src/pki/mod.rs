@@ -75,7 +75,7 @@ pub fn init(mesh: &str, dir: &Path) -> Result<PathBuf, Problem> {
     let (cert_path, key_path) = (dir.join("ca.pem"), dir.join("ca.key"));
     refuse_existing(
         &[&cert_path, &key_path],
-        "choose another --out, an authority is not replaced",
+        "choose another --out; an existing CA is never overwritten",
     )?;
     write(&key_path, key.serialize_pem().as_bytes(), 0o600)?;
     write(&cert_path, cert.pem().as_bytes(), 0o644)?;
@@ -145,8 +145,8 @@ fn stem(request: &Request) -> Result<String, Problem> {
         Kind::Operator | Kind::Pop | Kind::Service
             if name == "ca" || name.starts_with("control-") =>
         {
-            let what = format!("is \"{name}\", and other files have such names");
-            Err(Problem::new("--name", what, "choose one but \"ca\" and \"control-…\""))
+            let what = format!("is \"{name}\", which is reserved for other certificate files");
+            Err(Problem::new("--name", what, "choose a name other than \"ca\" and \"control-…\""))
         }
         Kind::Operator | Kind::Pop | Kind::Service => Ok(name.clone()),
     }
@@ -184,7 +184,7 @@ fn validity(params: &mut CertificateParams, length: Duration) {
 }
 
 fn authority(dir: &Path) -> Result<(String, Issuer<'static, KeyPair>), Problem> {
-    let fix = "give --ca the directory that `meshctl pki init` wrote";
+    let fix = "set --ca to the directory that `meshctl pki init` wrote";
     let read = |name: &str| {
         let path = dir.join(name);
         crate::text::read(&path).map_err(|error| {
@@ -194,7 +194,7 @@ fn authority(dir: &Path) -> Result<(String, Issuer<'static, KeyPair>), Problem> 
     let cert = read("ca.pem")?;
     let key = read("ca.key")?;
     let unusable = |error: rcgen::Error| {
-        Problem::new("--ca", format!("{} holds no authority ({error})", dir.display()), fix)
+        Problem::new("--ca", format!("{} holds no CA certificate ({error})", dir.display()), fix)
     };
     let key = KeyPair::from_pem(&key).map_err(unusable)?;
     let issuer = Issuer::from_ca_cert_pem(&cert, key).map_err(unusable)?;
@@ -209,14 +209,14 @@ fn mesh_of(der: &CertificateDer<'_>) -> Result<String, Problem> {
     });
     mesh.ok_or_else(|| {
         let what = "ca.pem names no mesh (its subject has no organisation)";
-        Problem::new("--ca", what, "make the authority with `meshctl pki init`")
+        Problem::new("--ca", what, "create the CA with `meshctl pki init`")
     })
 }
 
 fn create_dir(dir: &Path) -> Result<(), Problem> {
     mesh_host::durable::create_dir(dir, 0o777).map_err(|error| {
-        let what = format!("{} cannot be made ({error})", dir.display());
-        Problem::new("--out", what, "choose a directory you may write")
+        let what = format!("{} cannot be created ({error})", dir.display());
+        Problem::new("--out", what, "choose a writable directory")
     })
 }
 
@@ -230,12 +230,16 @@ fn refuse_existing(paths: &[&Path], fix: &str) -> Result<(), Problem> {
 fn write(path: &Path, bytes: &[u8], mode: u32) -> Result<(), Problem> {
     files::write(path, bytes, mode).map_err(|error| {
         let what = format!("{} cannot be written ({error})", path.display());
-        Problem::new("--out", what, "choose a directory you may write")
+        Problem::new("--out", what, "choose a writable directory")
     })
 }
 
 fn failed(error: rcgen::Error) -> Problem {
-    Problem::new("certificate", format!("cannot be made ({error})"), "report this with its input")
+    Problem::new(
+        "certificate",
+        format!("cannot be created ({error})"),
+        "report this as a bug, with the command that you ran",
+    )
 }
 
 #[cfg(test)]

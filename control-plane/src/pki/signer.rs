@@ -1,8 +1,7 @@
-//! The authority's key in a process of its own, which has no network.
+//! Keeps the CA key in a separate process without network access.
 //!
-//! A control node sends an [`Order`] as JSON over a Unix socket, one for each connection. Whoever
-//! breaks into the node can order certificates while he is there, each with a line in the signer's
-//! log, but cannot take the key away.
+//! A control node sends one [`Order`] per connection, as JSON over a Unix socket. An intruder on the node can
+//! request certificates, each of which the signer logs, but cannot steal the key.
 
 use std::io::{self, Read as _};
 use std::os::unix::fs::FileTypeExt as _;
@@ -48,7 +47,8 @@ impl Signer {
         match self {
             Self::Here(authority) => fulfil(authority, order),
             Self::At(socket) => {
-                let answer = tokio::time::timeout(SIGNER_TIMEOUT, ask(socket, order)).await;
+                let answer =
+                    tokio::time::timeout(SIGNER_TIMEOUT, send_request(socket, order)).await;
                 let answer = answer.map_err(io::Error::from).flatten();
                 let silent = || format!("the signer at {} does not answer", socket.display());
                 answer.with_context(silent)?.map_err(anyhow::Error::msg)
@@ -57,7 +57,7 @@ impl Signer {
     }
 }
 
-async fn ask(socket: &Path, order: &Order) -> io::Result<Result<String, String>> {
+async fn send_request(socket: &Path, order: &Order) -> io::Result<Result<String, String>> {
     let mut stream = tokio::net::UnixStream::connect(socket).await?;
     stream.write_all(&serde_json::to_vec(order)?).await?;
     stream.shutdown().await?;
@@ -69,8 +69,8 @@ async fn ask(socket: &Path, order: &Order) -> io::Result<Result<String, String>>
 fn fulfil(authority: &Authority, order: &Order) -> anyhow::Result<String> {
     let Order { identity, csr, days, first_issued_ms } = order;
     let identity = Identity::parse_uri(identity)?;
-    ensure!(identity.mesh == authority.mesh(), "its key is of mesh {}", authority.mesh());
-    ensure!(*days <= DAYS_MAX, "it signs for {DAYS_MAX} days at most");
+    ensure!(identity.mesh == authority.mesh(), "its key belongs to mesh {}", authority.mesh());
+    ensure!(*days <= DAYS_MAX, "certificates can be valid for at most {DAYS_MAX} days");
     // No revocation would reach a certificate that is dated far ahead.
     let first_issued_ms = (now_ms() + BACKDATE.as_secs() * 1_000).min(*first_issued_ms);
     Ok(authority.sign(&identity, &VerifiedCsr::read(csr)?, *days, first_issued_ms)?)
@@ -87,12 +87,15 @@ pub fn serve(dir: &Path, socket: &Path) -> anyhow::Result<std::convert::Infallib
     }
     rustix::process::umask(Mode::RWXO);
     let listener = UnixListener::bind(socket).with_context(|| {
-        format!("--socket {}: give a free name in a directory of this user", socket.display())
+        format!(
+            "--socket {}: choose an unused path in a directory that this user can write",
+            socket.display()
+        )
     })?;
-    tracing::info!(mesh = authority.mesh(), socket = %socket.display(), "signer");
+    tracing::info!(mesh = authority.mesh(), socket = %socket.display(), "signer started");
     loop {
         if let Err(error) = answer(&authority, &listener.accept()?.0) {
-            tracing::warn!(%error, "an order was not answered");
+            tracing::warn!(%error, "cannot answer a signing request");
         }
     }
 }
@@ -103,7 +106,13 @@ fn answer(authority: &Authority, stream: &UnixStream) -> io::Result<()> {
     let mut bytes = Vec::new();
     stream.take(MESSAGE_BYTES_MAX).read_to_end(&mut bytes)?;
     let order: Order = serde_json::from_slice(&bytes)?;
-    let signed = fulfil(authority, &order).map_err(|why| format!("the signer refuses: {why}"));
-    tracing::info!(identity = order.identity, days = order.days, signed = signed.is_ok(), "order");
+    let signed =
+        fulfil(authority, &order).map_err(|why| format!("the signer rejected the request: {why}"));
+    tracing::info!(
+        identity = order.identity,
+        days = order.days,
+        signed = signed.is_ok(),
+        "signing request"
+    );
     Ok(serde_json::to_writer(stream, &signed)?)
 }

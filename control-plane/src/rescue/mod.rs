@@ -34,7 +34,7 @@ const REVISIONS_APART: u64 = 1_000_000_000;
 const FORMAT: u32 = 1;
 pub(crate) const MANIFEST: &str = "manifest.json";
 
-/// A report tells people and programs what a directory holds.
+/// A summary of a data directory, for text and JSON output.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub mesh: String,
@@ -57,7 +57,7 @@ pub struct Report {
     pub hash: String,
     /// A last write that never ended is harmless.
     pub torn: Option<String>,
-    /// The node lost what it acknowledged and waits for it.
+    /// The node lost acknowledged entries and is waiting for them to be restored.
     pub repairing: bool,
 }
 
@@ -121,11 +121,11 @@ pub fn backup(dir: &Path, to: &Path) -> Result<Manifest> {
 /// Makes a new directory for what becomes the backup `to`. It is readable by its owner only, for it holds the
 /// passwords of trunks.
 pub fn begin(to: &Path) -> Result<PathBuf> {
-    ensure!(!to.exists(), "{} is there already: name a new directory", to.display());
+    ensure!(!to.exists(), "{} already exists: choose a new directory", to.display());
     let beside = beside(to);
     ensure!(
         !beside.exists(),
-        "{} is there: a backup under way, or one that was interrupted; remove it first",
+        "{} exists: a backup is running or was interrupted; remove it first",
         beside.display()
     );
     made(&beside)
@@ -138,7 +138,7 @@ pub fn beside(to: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// Reads the file of tables in `beside`, writes down what it is, and gives it its name.
+/// Reads the table file in `beside`, writes its manifest, and renames the directory to `to`.
 pub fn finish(beside: &Path, to: &Path) -> Result<Manifest> {
     let manifest = describe_copy(beside)?;
     write_json(&beside.join(MANIFEST), &manifest)?;
@@ -146,7 +146,7 @@ pub fn finish(beside: &Path, to: &Path) -> Result<Manifest> {
     Ok(manifest)
 }
 
-/// Returns what the file of tables in this directory is.
+/// Returns a manifest for the table file in this directory.
 pub fn describe_copy(dir: &Path) -> Result<Manifest> {
     let (applied, rows) = offline::read_copy(dir)?;
     let count = rows.len();
@@ -167,7 +167,7 @@ fn describe(state: &State, applied: Position, rows: usize) -> Manifest {
     }
 }
 
-/// Returns what a backup says that it is.
+/// Reads a backup's manifest.
 pub fn manifest(backup: &Path) -> Result<Manifest> {
     let manifest: Manifest = read_json(&backup.join(MANIFEST))?;
     ensure!(manifest.format == FORMAT, "the backup has format {}", manifest.format);
@@ -188,7 +188,7 @@ pub fn load(
     };
     let state = State::from_tables(rows)?;
     let same = hex(&state.hash()) == manifest.hash && applied.index == manifest.applied;
-    ensure!(same, "the tables in {} are not those of its manifest", backup.display());
+    ensure!(same, "the tables in {} do not match its manifest", backup.display());
     Ok((state, applied))
 }
 
@@ -202,12 +202,16 @@ pub fn restore(
     revision: Option<u64>,
     opening: Option<&Opening>,
 ) -> Result<Manifest> {
-    ensure!(!dir.exists(), "{} is there already: move it aside", dir.display());
+    ensure!(!dir.exists(), "{} already exists: move it aside", dir.display());
     let (mut state, at) = if from.join(MANIFEST).exists() {
         let manifest = manifest(from)?;
         let fits = revision.is_none_or(|revision| revision == manifest.revision);
         let is = manifest.revision;
-        ensure!(fits, "{} is of revision {is}: name the archive it is in", from.display());
+        ensure!(
+            fits,
+            "{} is a backup of revision {is}: for another revision, specify the archive that contains it",
+            from.display()
+        );
         load(from, &manifest, opening)?
     } else {
         let found = crate::archive::restore::find(from, revision, opening)?;
@@ -217,7 +221,7 @@ pub fn restore(
     let voters = voters.choose(&manifest.voters)?;
     ensure!(
         voters.contains(&owner.node.0),
-        "node {} is not among the voters {}: restore those, or name others with --voters",
+        "node {} is not among the voters {}: restore those, or choose others with --voters",
         owner.node,
         id_list(&voters)
     );
@@ -236,7 +240,7 @@ pub fn restore(
 
 fn build(dir: &Path, owner: &Owner, incarnation: &str, restored: &Restored) -> Result<()> {
     let beside = dir.with_extension("partial");
-    ensure!(!beside.exists(), "{} is there already: remove it", beside.display());
+    ensure!(!beside.exists(), "{} already exists: remove it", beside.display());
     offline::write_new(&made(&beside)?, owner, incarnation, restored)?;
     rename(&beside, dir)
 }
@@ -254,7 +258,7 @@ fn rename(from: &Path, to: &Path) -> Result<()> {
 fn free_name(dir: &Path, what: &str) -> PathBuf {
     let name = dir.file_name().map(|n| n.to_string_lossy().into_owned()).unwrap_or_default();
     let names = (1u32..).map(|n| dir.with_file_name(format!("{name}.{what}-{n}")));
-    // One of so many is free.
+    // One of these names will be free.
     names.into_iter().find(|path| !path.exists()).unwrap_or_else(|| dir.with_extension(what))
 }
 

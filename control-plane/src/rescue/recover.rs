@@ -20,7 +20,8 @@ pub struct Plan {
     /// The survivor with the longest log becomes the only voter.
     pub chosen: Report,
     pub survivors: Vec<Report>,
-    /// Nobody left knows these entries to be committed. They are kept: some may have been acknowledged.
+    /// Entries that no survivor knows to be committed. They are kept, because some may have been
+    /// acknowledged.
     pub uncertain: Vec<Uncertain>,
     /// The id of the new cluster.
     pub cluster_id: String,
@@ -36,19 +37,24 @@ pub struct Uncertain {
     pub request_id: String,
 }
 
-/// Looks at what is left and chooses the most up-to-date log (Raft §5.4.1).
+/// Inspects the survivors and chooses the most up-to-date log (Raft §5.4.1).
 pub fn plan(survivors: &[PathBuf]) -> Result<Plan> {
     let mut found = Vec::new();
     for dir in survivors {
         let (inspected, examined) = read(dir)?;
         found.push((report(&inspected, &examined), examined));
     }
-    let Some((first, _)) = found.first() else { bail!("no data directory is named") };
+    let Some((first, _)) = found.first() else { bail!("no data directory was specified") };
     let mesh = first.mesh.clone();
     let voters = first.voters.clone();
     for (report, _) in &found {
         let same = report.mesh == mesh && report.voters == voters;
-        ensure!(same, "node {} belongs to another cluster than node {}", report.node, first.node);
+        ensure!(
+            same,
+            "node {} belongs to a different cluster than node {}",
+            report.node,
+            first.node
+        );
     }
     let survivors: Vec<Report> = found.iter().map(|(report, _)| report.clone()).collect();
     if survivors.len() > voters.len() / 2 {
@@ -60,14 +66,16 @@ pub fn plan(survivors: &[PathBuf]) -> Result<Plan> {
     }
     let whole = found.into_iter().filter(|(report, _)| !report.repairing);
     let best = whole.max_by_key(|(r, _)| (r.last_term, r.last_index, r.commit));
-    let Some((chosen, examined)) = best else { bail!("no survivor has a whole log") };
-    // A voter may have been added or removed: who may go on is not for a file to say.
+    let Some((chosen, examined)) = best else { bail!("no surviving node has a complete log") };
+    // A voter may have been added or removed, and the files cannot show which membership is in effect.
     let members = |record: &LogRecord| {
         let kind = record.command.as_ref().and_then(|command| command.kind.as_ref());
         matches!(kind, Some(Kind::ChangeMembers(_)))
     };
     if examined.uncertain.iter().any(|(_, record)| record.as_ref().is_some_and(members)) {
-        bail!("the end of the log changes the members, and nobody left knows whether it counts");
+        bail!(
+            "the log ends with a membership change, and no surviving node shows whether it was committed"
+        );
     }
     let commit = survivors.iter().map(|report| report.commit).max().unwrap_or_default();
     let uncertain = examined.uncertain.into_iter().filter(|(at, _)| at.index > commit);
@@ -83,12 +91,12 @@ pub fn plan(survivors: &[PathBuf]) -> Result<Plan> {
 
 /// Writes a plan into a new file.
 pub fn save_plan(plan: &Plan, file: &Path) -> Result<()> {
-    ensure!(!file.exists(), "{} is there already: name a new file", file.display());
+    ensure!(!file.exists(), "{} already exists: choose a new file", file.display());
     write_json(file, plan)
 }
 
-/// Carries out a plan on the chosen node's directory: from then on that node is the only voter. What was
-/// there is kept beside, and its place is returned.
+/// Applies a plan to the chosen node's directory, making that node the only voter. Returns where the previous
+/// contents are kept.
 pub fn apply_plan(file: &Path, dir: &Path) -> Result<PathBuf> {
     let plan: Plan = read_json(file)?;
     ensure!(plan.format == FORMAT, "the plan has format {}", plan.format);
@@ -96,11 +104,11 @@ pub fn apply_plan(file: &Path, dir: &Path) -> Result<PathBuf> {
     let now = report(&inspected, &examined);
     ensure!(
         now == plan.chosen,
-        "{} is not as it was when the plan was made: stop the node and plan again",
+        "{} has changed since the plan was made: stop the node and plan again",
         dir.display()
     );
     let Inspected { owner, restored, .. } = inspected;
-    // Nobody voted in the new term. The tail stays, and is committed by the one voter.
+    // There is no vote in the new term. The log's tail stays, and the single voter commits it.
     let HardState { term, commit, .. } = restored.hard_state;
     let hard_state = HardState { term: term + 1, vote: 0, commit };
     let mut state = examined.state;
@@ -113,7 +121,7 @@ pub fn apply_plan(file: &Path, dir: &Path) -> Result<PathBuf> {
     let restored = Restored { hard_state, applied: commit, tables: rows_of(&state), ..restored };
     let kept = free_name(dir, "before-recovery");
     let beside = dir.with_extension("recovered");
-    ensure!(!beside.exists(), "{} is there already: remove it", beside.display());
+    ensure!(!beside.exists(), "{} already exists: remove it", beside.display());
     offline::write_new(
         &made(&beside)?,
         &owner,

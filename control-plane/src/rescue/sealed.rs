@@ -96,7 +96,7 @@ impl Drop for Opened {
 
 impl Opening {
     pub(super) fn open_tables(&self, backup: &Path, manifest: &Manifest) -> Result<Opened> {
-        ensure!(!self.scratch.exists(), "{} is there already: remove it", self.scratch.display());
+        ensure!(!self.scratch.exists(), "{} already exists: remove it", self.scratch.display());
         let opened = Opened(super::made(&self.scratch)?);
         let name = file_name(manifest.applied);
         let mut file = File::create(opened.0.join(&name))?;
@@ -122,20 +122,20 @@ impl Opening {
             Some(wanted) => ensure!(principal == *wanted, "{principal} signed it, not {wanted}"),
             None => ensure!(
                 signer.kind == Kind::Control,
-                "{principal} signed it: if that is who took the backup, say so with --signed-by"
+                "{principal} signed it: if that identity took the backup, confirm it with --signed-by"
             ),
         }
         Ok(())
     }
 }
 
-/// Tells who comes without a key that one is needed, rather than that the tables are damaged.
+/// Reports a missing key as such, rather than as damaged tables.
 pub(super) fn refuse_sealed(backup: &Path, manifest: &Manifest) -> Result<()> {
     let mut start = [0; 8];
     let file = File::open(backup.join(file_name(manifest.applied)));
     let is_sealed =
         file.and_then(|mut f| f.read_exact(&mut start)).is_ok() && seal::is_sealed(&start);
-    ensure!(!is_sealed, "{} is sealed: give the private key with --open-with", backup.display());
+    ensure!(!is_sealed, "{} is encrypted: pass the private key with --open-with", backup.display());
     Ok(())
 }
 

@@ -136,7 +136,7 @@ fn a_backup_of_a_running_node_comes_back_as_another_cluster() {
     let error = restore(&copy, &home.path().join("x"), &owner(1), Voters::named(&[1]), None, None)
         .unwrap_err()
         .to_string();
-    assert!(error.contains("not those of its manifest"), "{error}");
+    assert!(error.contains("do not match its manifest"), "{error}");
     assert!(!home.path().join("x").exists());
 }
 

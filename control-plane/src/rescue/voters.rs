@@ -1,6 +1,5 @@
-//! A cluster that begins anew knows its voters by id only; where they are, `[[members]]` must say.
-//! That list is read once in the life of a cluster, so after a node was replaced it is out of date
-//! without anybody noticing.
+//! A restored cluster knows only the ids of its voters, so `[[members]]` must supply their addresses. That
+//! list is read only once in a cluster's life, so it can be out of date unnoticed after a node was replaced.
 
 use std::path::Path;
 
@@ -18,7 +17,7 @@ pub struct Voters<'a> {
 }
 
 impl<'a> Voters<'a> {
-    /// Takes these voters, whatever a configuration says.
+    /// Uses these voters, without checking a configuration.
     pub const fn named(ids: &'a [u64]) -> Self {
         Self { ids, config: None }
     }
@@ -52,7 +51,7 @@ fn check(voters: &[u64], config: &Config, file: &str) -> Result<(), Problem> {
     } else {
         format!("or restore every node with --voters {}", id_list(&listed))
     };
-    let fix = format!("list exactly these there and in the files of the other nodes, {other}");
+    let fix = format!("list exactly these voters in the configuration of every node, {other}");
     Err(Problem::new("[[members]]", what, fix))
 }
 

@@ -1,7 +1,7 @@
-//! The receiver's end: one file at a time, the newest sender's.
+//! The receiving end: one file at a time, from the most recent sender.
 //!
-//! What is here of a file stays over breaks and restarts (`incoming/….part`); another file takes
-//! its place. Nothing is believed before the checksum of the whole file fits.
+//! A partial file survives disconnections and restarts (`incoming/….part`) until another file replaces it.
+//! Nothing is used until the checksum of the whole file matches.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
@@ -21,12 +21,12 @@ use crate::wal::{Health, WalError, spool};
 #[derive(Debug, thiserror::Error)]
 pub enum Refused {
     /// The head makes no sense.
-    #[error("the head of the snapshot makes no sense")]
+    #[error("the snapshot header is invalid")]
     Head,
     #[error(transparent)]
     Disk(#[from] WalError),
-    /// Another sender came.
-    #[error("another snapshot is coming in")]
+    /// A newer sender replaced this one.
+    #[error("another snapshot is being received")]
     Superseded,
 }
 
@@ -72,12 +72,12 @@ impl Inbox {
         let io = |source| WalError::Io { file: dir.clone(), action: "made", source };
         fs::create_dir_all(&dir).map_err(io)?;
         let inbox = Self { dir: dir.clone(), health, now: Mutex::default() };
-        // Whole files nobody asked for belong to an earlier life.
+        // Complete files are left over from an earlier run.
         inbox.remove_all_but(|path| path.extension().is_some_and(|e| e == "part")).map_err(io)?;
         Ok(inbox)
     }
 
-    /// A sender begins, or goes on. Returns how much of the file is here.
+    /// Starts or resumes a transfer. Returns how much of the file is already here.
     pub fn begin(&self, head: &SnapshotHead) -> Result<(Ticket, SnapshotHave), Refused> {
         if head.index == 0 || head.bytes == 0 {
             return Err(Refused::Head);
@@ -95,7 +95,7 @@ impl Inbox {
         let length = file.metadata().map_err(|source| self.failed(source))?.len();
         let have = if length > head.bytes { 0 } else { length };
         file.set_len(have).map_err(|source| self.failed(source))?;
-        // All of it must fit, or nothing is begun. What is here of it stays.
+        // Start only if the whole file fits. The part already received is kept.
         self.health.check_room(&path, head.bytes - have)?;
         now.part = Some(Part { ticket, head: head.clone(), path, file, have });
         telemetry::snapshot_incoming(have, head.bytes);
@@ -124,7 +124,7 @@ impl Inbox {
         Ok(have(false, part.have))
     }
 
-    /// Returns the file when all of it is here and right. A file that is not right is begun anew.
+    /// Returns the file once it is complete and verified. A corrupt file is received again from the start.
     pub fn finish(&self, ticket: Ticket) -> Result<Option<Arrival>, Refused> {
         let mut now = self.lock();
         let part = part_of(&mut now, ticket)?;

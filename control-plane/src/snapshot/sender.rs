@@ -24,8 +24,8 @@ use crate::wal::spool::Spool;
 /// The pause before a reconnect starts here and doubles up to `BACKOFF_MAX`, each time ± a half.
 const BACKOFF_MIN: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
-/// A receiver that says nothing for so long is given up; the next try goes on where it is.
-const SILENCE: Duration = Duration::from_secs(10);
+/// The timeout for a receiver's response; the next attempt resumes at its position.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A snapshot's tables and the raft message that goes with them.
 #[derive(Debug, Clone)]
@@ -72,19 +72,19 @@ impl SnapshotSender {
     async fn deliver(&self, snapshot: &OutgoingSnapshot) {
         let at = snapshot.spool.at;
         let bytes = snapshot.spool.bytes;
-        tracing::info!(to = %self.to, index = at.index, bytes, "a member is behind the log: tables go to it");
+        tracing::info!(to = %self.to, index = at.index, bytes, "sending a snapshot to a lagging member");
         let mut backoff = BACKOFF_MIN;
         let mut tries = 0u64;
         loop {
             let mut moved = false;
             match self.once(snapshot, &mut moved).await {
                 Ok(()) => {
-                    tracing::info!(to = %self.to, index = at.index, tries, "the tables are there");
+                    tracing::info!(to = %self.to, index = at.index, tries, "snapshot sent");
                     return;
                 }
                 Err(status) => {
                     let why = status.message();
-                    tracing::warn!(to = %self.to, index = at.index, why, "tables did not get through yet");
+                    tracing::warn!(to = %self.to, index = at.index, why, "snapshot transfer failed, retrying");
                 }
             }
             tries += 1;
@@ -95,12 +95,14 @@ impl SnapshotSender {
         }
     }
 
-    /// Tries once, on a connection of its own: what raft says to the member does not wait for it.
+    /// Makes one attempt, on a separate connection so that raft messages to the member are not delayed.
     async fn once(&self, snapshot: &OutgoingSnapshot, moved: &mut bool) -> Result<(), Status> {
         let channel = channel(self.to, &self.address, &self.tls)
             .map_err(|problem| Status::invalid_argument(problem.to_string()))?;
         let (parts, outgoing) = mpsc::channel(WINDOW);
-        parts.try_send(self.head(snapshot)).map_err(|_| Status::internal("no room for a head"))?;
+        parts
+            .try_send(self.head(snapshot))
+            .map_err(|_| Status::internal("cannot queue the snapshot header"))?;
         let mut client = PeerClient::new(channel);
         let have = client.snapshot(ReceiverStream::new(outgoing)).await?.into_inner();
         let mut beginning = None;
@@ -129,15 +131,15 @@ impl SnapshotSender {
     }
 }
 
-/// Sends what the receiver does not have, piece by piece, until it has taken the whole file. `progress` is
-/// told what it has.
+/// Sends the chunks that the receiver lacks until it has the whole file. `progress` gets the receiver's
+/// position.
 pub async fn transfer(
     spool: &Arc<Spool>,
     parts: &mpsc::Sender<SnapshotPart>,
     mut answers: impl Stream<Item = Result<SnapshotHave, Status>> + Unpin,
     mut progress: impl FnMut(u64),
 ) -> Result<(), Status> {
-    let mut flow = Flow { under_way: VecDeque::new(), next: None, rewinds: false };
+    let mut flow = Flow { in_flight: VecDeque::new(), next: None, rewinds: false };
     loop {
         while let Some(offset) = flow.next_piece(spool.bytes) {
             let file = spool.clone();
@@ -145,12 +147,13 @@ pub async fn transfer(
             let data = data.map_err(|error| Status::internal(error.to_string()))?;
             let data = data.map_err(|error| Status::data_loss(error.to_string()))?;
             let part = SnapshotPart { part: Some(Part::Chunk(chunk(offset, &data))) };
-            parts.send(part).await.map_err(|_| Status::unavailable("the connection broke"))?;
+            parts.send(part).await.map_err(|_| Status::unavailable("the connection was lost"))?;
             flow.note_sent(offset + data.len() as u64);
         }
-        let answer = tokio::time::timeout(SILENCE, answers.next()).await;
-        let answer = answer.map_err(|_| Status::deadline_exceeded("the member says nothing"))?;
-        let have = answer.ok_or_else(|| Status::unavailable("the member ended it"))??;
+        let answer = tokio::time::timeout(RESPONSE_TIMEOUT, answers.next()).await;
+        let answer =
+            answer.map_err(|_| Status::deadline_exceeded("the member did not respond in time"))?;
+        let have = answer.ok_or_else(|| Status::unavailable("the member closed the stream"))??;
         if have.taken {
             return Ok(());
         }
@@ -161,27 +164,27 @@ pub async fn transfer(
 
 struct Flow {
     /// The pieces under way end at these offsets.
-    under_way: VecDeque<u64>,
+    in_flight: VecDeque<u64>,
     /// `None` until the receiver has reported where to resume.
     next: Option<u64>,
-    /// A piece was refused, those behind it will be: then it goes on from there.
+    /// A chunk was refused, so the following ones will be too; sending then resumes from it.
     rewinds: bool,
 }
 
 impl Flow {
     fn next_piece(&self, end: u64) -> Option<u64> {
-        let room = self.under_way.len() < WINDOW && !self.rewinds;
+        let room = self.in_flight.len() < WINDOW && !self.rewinds;
         self.next.filter(|next| room && *next < end)
     }
 
     fn note_sent(&mut self, end: u64) {
-        self.under_way.push_back(end);
+        self.in_flight.push_back(end);
         self.next = Some(end);
     }
 
     fn note_answer(&mut self, have: u64) {
-        self.rewinds |= self.under_way.pop_front() != Some(have);
-        if self.rewinds && self.under_way.is_empty() {
+        self.rewinds |= self.in_flight.pop_front() != Some(have);
+        if self.rewinds && self.in_flight.is_empty() {
             self.rewinds = false;
             self.next = Some(have);
         }

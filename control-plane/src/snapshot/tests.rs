@@ -194,7 +194,8 @@ fn the_newest_sender_is_the_one() {
 fn is_low(error: &WalError) -> bool {
     let text = error.to_string();
     matches!(error, WalError::Low { .. })
-        && text.contains("the low-water mark is 1000000 bytes: free space, it is tried again")
+        && text
+            .contains("the low-water mark is 1000000 bytes: free some space; the write is retried")
 }
 
 #[test]

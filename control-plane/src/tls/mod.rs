@@ -55,10 +55,10 @@ pub enum NoIdentity {
     #[error("has a URI name that {0}")]
     Foreign(#[from] proto::identity::IdentityError),
     /// There is not exactly one URI among the subject alternative names.
-    #[error("has {0} URI names where exactly one is due")]
+    #[error("has {0} URI names, but must have exactly one")]
     UriCount(usize),
     /// It is no X.509 certificate at all.
-    #[error("is no X.509 certificate")]
+    #[error("is not an X.509 certificate")]
     Unreadable,
 }
 
@@ -73,14 +73,14 @@ impl Credentials {
         let mut roots = RootCertStore::empty();
         for root in certificates("tls.ca", &files.ca, &pem.ca)? {
             roots.add(root).map_err(|error| {
-                let what = format!("{} is no authority ({error})", files.ca.display());
-                Problem::new("tls.ca", what, "give the ca.pem that `meshctl pki init` wrote")
+                let what = format!("{} is not a CA certificate ({error})", files.ca.display());
+                Problem::new("tls.ca", what, "use the ca.pem that `meshctl pki init` wrote")
             })?;
         }
         let chain = certificates("tls.cert", &files.cert, &pem.cert)?;
         let key = PrivateKeyDer::from_pem_slice(&pem.key).map_err(|error| {
             let what = format!("{} holds no private key ({error})", files.key.display());
-            Problem::new("tls.key", what, "give the .key file that belongs to tls.cert")
+            Problem::new("tls.key", what, "use the .key file that belongs to tls.cert")
         })?;
         Ok(Self { files: files.clone(), pem, chain, key, roots: Arc::new(roots) })
     }
@@ -167,7 +167,7 @@ impl Credentials {
                 ) => {
                     format!("was not signed by {}", self.files.ca.display())
                 }
-                other => format!("cannot serve here ({other})"),
+                other => format!("is not valid for this node ({other})"),
             };
             let fix = "use certificate and ca.pem of the same mesh (`meshctl pki issue`)";
             Problem::new("tls.cert", format!("{cert} {why}"), fix)
@@ -179,25 +179,25 @@ impl Credentials {
         let pair = key.map(|key| rustls::sign::CertifiedKey::new(self.chain.clone(), key));
         pair.and_then(|pair| pair.keys_match()).map_err(|error| {
             let key = self.files.key.display();
-            let what = format!("{key} does not belong to the certificate ({error})");
-            Problem::new("tls.key", what, "give the .key file written with tls.cert")
+            let what = format!("{key} does not match the certificate ({error})");
+            Problem::new("tls.key", what, "use the .key file written with tls.cert")
         })
     }
 
-    /// Returns what the API listens with: TLS 1.3, client certificate required, HTTP/2.
+    /// Returns the API's TLS configuration: TLS 1.3, client certificate required, HTTP/2.
     pub fn server_config(&self) -> Result<ServerConfig, rustls::Error> {
         let mut config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])?
             .with_client_cert_verifier(client_verifier(&self.roots)?)
             .with_single_cert(self.chain.clone(), self.key.clone_key())?;
         config.alpn_protocols = vec![b"h2".to_vec()];
-        // Who comes back shows its certificate again.
+        // No session resumption: a reconnecting client presents its certificate again.
         config.send_tls13_tickets = 0;
         Ok(config)
     }
 
-    /// Returns what the join address listens with: no client certificate, and the authority's own one beside
-    /// ours, which new machines look for.
+    /// Returns the TLS configuration of the join address: no client certificate, and a chain that includes
+    /// the CA certificate, which new machines look for.
     pub fn join_config(
         &self,
         authority: CertificateDer<'static>,
@@ -314,7 +314,7 @@ fn certificates(
         Ok(found) if !found.is_empty() => Ok(found),
         Ok(_) | Err(_) => {
             let what = format!("{} holds no PEM certificate", path.display());
-            Err(Problem::new(field, what, "give a file that `meshctl pki` wrote"))
+            Err(Problem::new(field, what, "use a file that `meshctl pki` wrote"))
         }
     }
 }

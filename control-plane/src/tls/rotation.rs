@@ -83,7 +83,7 @@ impl Rotation {
         tokio::select! {
             ended = files::watch(seen, || self.reload()) => {
                 if let Err(error) = ended {
-                    tracing::error!(%error, "certificate files are not watched: restart to rotate");
+                    tracing::error!(%error, "cannot watch the certificate files: restart this node to load new ones");
                 }
             }
             () = aging => {}
@@ -94,10 +94,12 @@ impl Rotation {
     pub fn reload(&self) {
         match self.read() {
             Ok(left) => {
-                tracing::info!(days_left = left / 86_400, "new certificate files are in use");
+                tracing::info!(days_left = left / 86_400, "reloaded the certificate files");
             }
             Err(why) => {
-                tracing::error!("changed certificate files are not used, the old stay: {why}");
+                tracing::error!(
+                    "cannot load the changed certificate files, keeping the old ones: {why}"
+                );
             }
         }
     }

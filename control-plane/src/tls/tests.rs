@@ -73,7 +73,7 @@ fn another_authority_or_key_is_named() {
     ours.files.ca = own_ca;
     ours.files.key = theirs.files.key.clone();
     let error = refusal(&ours);
-    assert!(error.starts_with("tls.key ") && error.contains("does not belong"), "{error}");
+    assert!(error.starts_with("tls.key ") && error.contains("does not match"), "{error}");
 }
 
 #[test]

@@ -31,16 +31,16 @@ pub(super) struct Evidence {
     pub(super) acked: SlotValues,
     /// An unfinished repair.
     pub(super) repair: Option<Repair>,
-    /// No other node could bring back what is lost.
+    /// No other node could restore lost data.
     pub(super) alone: bool,
 }
 
 pub(super) struct Verdict {
     pub(super) restored: Restored,
     pub(super) repair: Option<Repair>,
-    /// The log has to begin anew: its tail does not lead to the tables.
+    /// The log must be reset, because its tail does not connect to the tables.
     pub(super) reset: Option<Position>,
-    /// The log is to be moved aside, and what is left of it written anew.
+    /// The log must be moved aside, and its readable part rewritten.
     pub(super) rewrite_log: bool,
     /// The tables are to be moved aside.
     pub(super) discard_tables: bool,
@@ -90,7 +90,7 @@ pub(super) fn assess(dir: &Path, mut evidence: Evidence) -> Result<Verdict, WalE
         if evidence.acked.unreadable > 0 && evidence.acked.values.is_none() {
             return Err(damaged(
                 dir,
-                format!("the mark of what was acknowledged, beside {}", findings.join(", ")),
+                format!("the acknowledgement marker, in addition to {}", findings.join(", ")),
             ));
         }
         repair = Some(worse(repair, loss));
@@ -124,9 +124,9 @@ fn hard_state(dir: &Path, evidence: &Evidence) -> Result<HardState, WalError> {
         None if evidence.log.frames == 0 && !log_damaged => Ok(HardState::default()),
         None => refuse("term and vote (they are missing)"),
         Some([term, _]) if term < in_log.term && evidence.vote.unreadable == 0 => {
-            refuse("term and vote (the log knows a later term)")
+            refuse("term and vote (the log has a later term)")
         }
-        // The readable slot is older than the log: the other one was what the log says.
+        // The readable slot is older than the log, so the damaged one held the log's values.
         Some([term, _]) if term < in_log.term => Ok(in_log),
         Some([term, vote]) => {
             // A vote is not taken back in its term.

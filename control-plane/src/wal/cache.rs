@@ -20,8 +20,8 @@ use super::{files, scan};
 /// Pieces that hold only zeros, as the unused part of a segment does, are not copied.
 const PIECE_BYTES: usize = 64 * 1024;
 
-/// Writes anew, byte for byte, the files that were being written in place. The others were synced
-/// with success before they were left or got their names; those names are synced here.
+/// Rewrites, byte for byte, the files that were being written in place. The others were synced successfully
+/// before they were closed or renamed; their directory entries are synced here.
 pub(super) fn settle(dir: &Path) -> Result<(), WalError> {
     let log = log_dir(dir);
     let last = if log.exists() { scan::numbers(&log)?.pop() } else { None };

@@ -29,13 +29,13 @@ pub enum WalError {
         "{file} belongs to {stored}, but the configuration says {configured}: correct node.data_dir, node.id or node.mesh"
     )]
     Owner { file: PathBuf, stored: String, configured: String },
-    /// There is data, but nothing says whose it is.
+    /// There is data, but no owner file.
     #[error(
-        "{dir} holds {what}, but the file owner that says whose data this is is missing; the directory was left as it was: bring back the file from a copy of the directory, or set node.data_dir to an empty directory and replace the node"
+        "{dir} holds {what}, but the file \"owner\", which identifies the node, is missing; nothing was changed: restore the file from a copy of the directory, or set node.data_dir to an empty directory and replace the node"
     )]
     Unowned { dir: PathBuf, what: String },
     /// The data is not for this version or this node; nothing was changed.
-    #[error("{dir}: {why}; the directory was left as it was")]
+    #[error("{dir}: {why}; nothing was changed")]
     Unfit { dir: PathBuf, why: RestoreError },
     /// The disk is full, the reserve file is used up.
     #[error(
@@ -44,7 +44,7 @@ pub enum WalError {
     Full { file: PathBuf },
     /// There would be too little space left.
     #[error(
-        "{path} needs {needed} bytes, the disk has {free} bytes free and the low-water mark is {low} bytes: free space, it is tried again by itself"
+        "{path} needs {needed} bytes, the disk has {free} bytes free and the low-water mark is {low} bytes: free some space; the write is retried automatically"
     )]
     Low {
         path: PathBuf,

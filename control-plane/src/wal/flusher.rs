@@ -103,7 +103,7 @@ impl Flusher {
                     && let Err(error) = worker.merge()
                 {
                     // The runs that were to become one are still there.
-                    tracing::warn!(%error, "table files were not merged");
+                    tracing::warn!(%error, "cannot merge the table files");
                 }
                 let failed = ended.is_err();
                 if outbox.send(ended).is_err() || failed {
@@ -111,12 +111,12 @@ impl Flusher {
                 }
             }
         });
-        let thread = thread.named(dir, "given a thread")?;
+        let thread = thread.named(dir, "assigned a flusher thread")?;
         Ok(Self { jobs: Some(jobs), done, thread: Some(thread), tables, busy: false })
     }
 
     /// Returns how things stand. An error is for good.
-    pub(super) fn turn(&mut self) -> Result<FlushState, WalError> {
+    pub(super) fn poll(&mut self) -> Result<FlushState, WalError> {
         if !self.busy {
             return Ok(FlushState::Idle);
         }
@@ -152,7 +152,7 @@ impl Flusher {
     }
 
     fn gone(&self) -> WalError {
-        let source = std::io::Error::other("its thread ended");
+        let source = std::io::Error::other("the flusher thread exited");
         let file = self.tables.get().last().map(|run| run.path.clone()).unwrap_or_default();
         WalError::Io { file, action: "written", source }
     }
@@ -161,7 +161,7 @@ impl Flusher {
 impl Drop for Flusher {
     fn drop(&mut self) {
         self.jobs = None;
-        // A result nobody takes must not hold it up.
+        // An uncollected result must not block the thread.
         while self.busy && self.done.recv().is_ok() {
             self.busy = false;
         }

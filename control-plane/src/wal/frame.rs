@@ -11,7 +11,7 @@ use control_core::replica::{HardState, LogEntry, Position};
 
 /// The head holds the length, the checksum and two sequences.
 pub(super) const HEAD_BYTES: usize = 24;
-/// No frame is longer: a body that says so is damage.
+/// The maximum length of a frame; a larger length means damage.
 const BODY_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,7 +22,7 @@ pub(super) struct Frame {
     pub(super) hard_state: HardState,
     /// The position before the first entry; without entries, the end of the log.
     pub(super) previous: Position,
-    /// The log begins anew after this position.
+    /// The log restarts after this position.
     pub(super) reset: Option<Position>,
     pub(super) entries: Vec<LogEntry>,
 }

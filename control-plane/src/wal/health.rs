@@ -19,8 +19,9 @@ use super::error::WalError;
 const MIB: u64 = 1024 * 1024;
 /// Segments and a file of tables fit in.
 const RESERVE_BYTES_MAX: u64 = 64 * MIB;
-/// A voter says twice a second that its disk is low; one that fell silent holds nobody up.
-const BELIEVED_FOR: Duration = Duration::from_secs(3);
+/// A voter reports a low disk twice a second. The report expires, so that a failed voter does not block
+/// writes.
+const REPORT_TTL: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Marks {
@@ -30,7 +31,7 @@ pub struct Marks {
 }
 
 impl Marks {
-    /// A tenth of the disk is low, at most 512 MiB, unless `low_bytes` says otherwise.
+    /// The low-water mark is `low_bytes`, by default a tenth of the disk and at most 512 MiB.
     pub fn of_disk(total: u64, low_bytes: Option<u64>) -> Self {
         let low_bytes = low_bytes.unwrap_or((total / 10).min(512 * MIB));
         Self { low_bytes, reserve_bytes: (low_bytes / 8).min(RESERVE_BYTES_MAX) }
@@ -95,20 +96,20 @@ impl Health {
         self.free_bytes().saturating_sub(self.unwritten.load(Ordering::Relaxed))
     }
 
-    /// So many bytes wait to be written to the tables.
+    /// Records how many bytes are waiting to be written to the tables.
     pub(super) fn note_unwritten(&self, bytes: u64) {
         self.unwritten.store(bytes, Ordering::Relaxed);
     }
 
-    /// A longer log is compacted: by itself it must not make a small disk low for good.
+    /// Returns the size above which the log is compacted, so that the log alone cannot keep a small disk low.
     pub fn log_bytes_max(&self) -> usize {
         usize::try_from((self.total / 4).max(4 * MIB)).unwrap_or(usize::MAX)
     }
 
-    /// Another voter said how its disk is.
+    /// Records whether another voter's disk is low.
     pub fn note_voter(&self, node: NodeId, low: bool) {
         let mut voters = self.low_voters.lock().unwrap_or_else(PoisonError::into_inner);
-        voters.retain(|voter, reported| *voter != node && reported.elapsed() < BELIEVED_FOR);
+        voters.retain(|voter, reported| *voter != node && reported.elapsed() < REPORT_TTL);
         if low {
             voters.insert(node, Instant::now());
         }
@@ -117,21 +118,18 @@ impl Health {
     /// Returns another voter that runs and whose disk is low.
     pub fn low_voter(&self) -> Option<NodeId> {
         let voters = self.low_voters.lock().unwrap_or_else(PoisonError::into_inner);
-        voters
-            .iter()
-            .find(|(_, reported)| reported.elapsed() < BELIEVED_FOR)
-            .map(|(voter, _)| *voter)
+        voters.iter().find(|(_, reported)| reported.elapsed() < REPORT_TTL).map(|(voter, _)| *voter)
     }
 
-    /// Returns the bytes that a merge may write: what is above the mark. Small ones go on below it, or files
-    /// would pile up for as long as the disk is low.
+    /// Returns how many bytes a merge may write: the space above the low-water mark. Small merges continue
+    /// below it, or files would pile up while the disk is low.
     pub(super) fn room_to_merge(&self) -> u64 {
         let Some((_, free)) = self.space() else { return u64::MAX };
         let low = self.marks.low_bytes;
         free.saturating_sub(low).max(free.saturating_sub(self.log_share()).min(low / 8))
     }
 
-    /// Checks whether `path` may grow by so many bytes without taking what belongs to the log alone.
+    /// Checks whether `path` may grow by `needed` bytes without using the space reserved for the log.
     pub(super) fn check_log_share(&self, path: &Path, needed: u64) -> Result<(), WalError> {
         self.check_above(self.log_share(), path, needed)
     }
@@ -140,8 +138,7 @@ impl Health {
         self.marks.low_bytes / 4
     }
 
-    /// Checks whether `path` may grow by so many bytes: what is written beside the log must leave it the
-    /// space that is kept free for it.
+    /// Checks whether `path` may grow by `needed` bytes. Other files must leave the log its reserved space.
     pub fn check_room(&self, path: &Path, needed: u64) -> Result<(), WalError> {
         self.check_above(self.marks.low_bytes, path, needed)
     }
@@ -163,13 +160,13 @@ impl Health {
         space(&self.dir)
     }
 
-    /// Acts as if so much were free.
+    /// Overrides the free space.
     #[cfg(test)]
     pub(crate) fn pretend(&self, free: u64) {
         *self.pretended.lock().unwrap() = Some(free);
     }
 
-    /// Looks at the disk; makes the reserve when there is room for it.
+    /// Measures the free space, and creates the reserve file if there is room.
     pub fn look(&self) {
         let Some((_, free)) = self.space() else { return };
         self.free.store(free, Ordering::Relaxed);
@@ -184,7 +181,7 @@ impl Health {
             if low {
                 tracing::warn!(%dir, free, "disk space is low: writes that grow the state are refused");
             } else {
-                tracing::info!(%dir, free, "disk space is enough again");
+                tracing::info!(%dir, free, "disk space is no longer low");
             }
         }
         if !low && free > self.marks.low_bytes + self.marks.reserve_bytes {
@@ -201,7 +198,7 @@ impl Health {
         let made = File::create(&path)
             .and_then(|file| Ok(rustix::fs::fallocate(&file, mode, 0, self.marks.reserve_bytes)?));
         if let Err(error) = made {
-            tracing::warn!(%error, "no reserve file");
+            tracing::warn!(%error, "cannot create the disk reserve file");
             // Part of a reserve is none.
             let _ = fs::remove_file(&path);
             return;
@@ -210,14 +207,14 @@ impl Health {
     }
 
     /// Frees the reserve, and returns whether there was one.
-    pub(super) fn give_up_reserve(&self) -> bool {
+    pub(super) fn release_reserve(&self) -> bool {
         self.low.store(true, Ordering::Relaxed);
         self.has_reserve.store(false, Ordering::Relaxed);
-        let given = fs::remove_file(self.dir.join("reserve")).is_ok();
-        if given {
-            tracing::error!(dir = %self.dir.display(), "the disk is full: the reserve file was given up");
+        let released = fs::remove_file(self.dir.join("reserve")).is_ok();
+        if released {
+            tracing::error!(dir = %self.dir.display(), "the disk is full: deleted the reserve file to free space");
         }
-        given
+        released
     }
 }
 
@@ -253,7 +250,7 @@ mod tests {
         health.look();
         assert!(!health.is_low() && health.free_bytes() > 0);
         assert_eq!(dir.path().join("reserve").metadata().unwrap().len(), 4096);
-        assert!(health.give_up_reserve() && health.is_low());
-        assert!(!health.give_up_reserve());
+        assert!(health.release_reserve() && health.is_low());
+        assert!(!health.release_reserve());
     }
 }

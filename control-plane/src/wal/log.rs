@@ -74,7 +74,7 @@ pub(super) struct Log {
 }
 
 impl Log {
-    /// Goes on after what was found; what stands behind its end is overwritten.
+    /// Resumes after the scanned log; anything beyond its end is overwritten.
     pub(super) fn open(
         data: &Path,
         incarnation: &str,
@@ -170,7 +170,7 @@ impl Log {
         Ok(())
     }
 
-    /// Makes the mark of what was acknowledged durable, when nothing else is to do and at the end.
+    /// Syncs the acknowledgement marker, when idle and at shutdown.
     pub(super) fn sync_marks(&self) -> Result<(), WalError> {
         self.acked.sync()
     }
@@ -228,7 +228,7 @@ impl Log {
         let path = segment_path(&self.dir, number);
         let size = self.segment_bytes.max(bytes + SEGMENT_HEAD_BYTES as u64);
         let file = match self.make(&path, size) {
-            Err(WalError::Full { .. }) if self.health.give_up_reserve() => {
+            Err(WalError::Full { .. }) if self.health.release_reserve() => {
                 self.make(&path, size)?
             }
             made => made?,
@@ -252,7 +252,7 @@ impl Log {
         let mode = rustix::fs::FallocateFlags::empty();
         match rustix::fs::fallocate(&file, mode, 0, size) {
             Ok(()) => {}
-            // Not every file system can reserve; then the writes themselves tell.
+            // Not every file system can preallocate; a full disk then shows in the writes.
             Err(rustix::io::Errno::OPNOTSUPP) => file.set_len(size).named(path, "allocated")?,
             Err(error) => return Err(std::io::Error::from(error)).named(path, "allocated"),
         }

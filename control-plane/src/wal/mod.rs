@@ -52,14 +52,14 @@ use scan::Scanned;
 
 use crate::telemetry;
 
-/// Changes of tables are written when there are so many.
+/// The number of table changes that triggers a flush.
 const FLUSH_CHANGES: usize = 50_000;
-/// They are also written after this time: what is not written yet is applied again at the next start.
+/// The time after which they are flushed anyway. Unflushed changes are replayed at the next start.
 const FLUSH_AFTER: Duration = Duration::from_secs(2);
 /// The disk is looked at this often, and marks are synced when nothing else is.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// It is also looked at after so many bytes: an import fills a small disk within a second.
-const LOOK_AFTER_BYTES: u64 = 64 * 1024;
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// It is also checked after this many bytes, because an import fills a small disk within a second.
+const CHECK_AFTER_BYTES: u64 = 64 * 1024;
 const MIB: u64 = 1024 * 1024;
 /// A segment of the log has this size on a disk that has room.
 const SEGMENT_BYTES_MAX: u64 = 16 * MIB;
@@ -70,7 +70,7 @@ const SEGMENT_BYTES_MIN: u64 = MIB / 4;
 pub struct Options {
     /// The low-water mark of free space. With `None` the size of the disk decides.
     pub low_bytes: Option<u64>,
-    /// Whether this node is the only voter, so that nobody else has what it loses.
+    /// Whether this node is the only voter, so that lost data cannot be restored from another.
     pub alone: bool,
     /// With `None` the size of the disk decides.
     pub segment_bytes: Option<u64>,
@@ -82,7 +82,7 @@ pub type Check<'a> = &'a dyn Fn(&Restored) -> Result<(), RestoreError>;
 pub struct Opened {
     pub wal: Wal,
     pub restored: Restored,
-    /// Something this node promised is lost: it must not vote before that came back.
+    /// Acknowledged data was lost: the node must not vote until it is restored.
     pub repair: Option<Repair>,
     /// An id created with the data directory; a wiped directory gets a new one.
     pub incarnation: String,
@@ -111,10 +111,10 @@ pub struct Wal {
     compact_to: u64,
     /// Tables are wanted up to here.
     wanted: u64,
-    /// Files of tables that came from a leader.
+    /// Table files received from a leader.
     staged: BTreeMap<Position, PathBuf>,
-    looked: Instant,
-    bytes_since_look: u64,
+    checked_at: Instant,
+    bytes_since_check: u64,
     peers: BTreeMap<NodeId, String>,
     _lock: File,
 }
@@ -124,7 +124,7 @@ struct Place<'a> {
     dir: &'a Path,
     owner_file: OwnerFile,
     options: Options,
-    /// The log goes on here.
+    /// Where the log continues.
     place: Scanned,
     lock: File,
     peers: BTreeMap<NodeId, String>,
@@ -142,7 +142,7 @@ impl Wal {
     ) -> Result<Opened, WalError> {
         let owner_file = match owner::read(dir)? {
             Some(owner_file) => owner_file,
-            None => found(dir, owner, new_incarnation)?,
+            None => init_dir(dir, owner, new_incarnation)?,
         };
         owner::check(dir, &owner_file, owner)?;
         let lock = owner::lock(dir)?;
@@ -164,7 +164,7 @@ impl Wal {
             write_repair(dir, repair)?;
         }
         for what in &verdict.findings {
-            tracing::error!(dir = %dir.display(), %what, "damaged: kept aside");
+            tracing::error!(dir = %dir.display(), %what, "found damaged data and moved it aside");
         }
         if verdict.rewrite_log {
             place = Scanned { sequence: place.sequence.max(acked), ..Scanned::default() };
@@ -211,8 +211,8 @@ impl Wal {
             compact_to: restored.base.index,
             wanted: 0,
             staged: BTreeMap::new(),
-            looked: Instant::now(),
-            bytes_since_look: 0,
+            checked_at: Instant::now(),
+            bytes_since_check: 0,
             peers,
             _lock: lock,
         };
@@ -242,11 +242,11 @@ impl Wal {
             self.pending_since.get_or_insert_with(Instant::now);
             let bytes = flusher::weight(&persist.changes);
             self.pending_bytes += bytes;
-            self.bytes_since_look += bytes;
+            self.bytes_since_check += bytes;
         }
-        self.bytes_since_look += persist.entries.iter().map(|e| e.bytes.len() as u64).sum::<u64>();
-        if self.bytes_since_look >= LOOK_AFTER_BYTES {
-            self.look();
+        self.bytes_since_check += persist.entries.iter().map(|e| e.bytes.len() as u64).sum::<u64>();
+        if self.bytes_since_check >= CHECK_AFTER_BYTES {
+            self.check_space();
         }
         self.applied = self.applied.max(persist.applied);
         if let Some(position) = persist.compact_to {
@@ -255,23 +255,23 @@ impl Wal {
         self.flush_if_due(false)
     }
 
-    /// Writes what has waited and looks at the disk. It must be called often.
+    /// Flushes pending changes and checks the free space. It must be called often.
     pub fn tick(&mut self) -> Result<(), WalError> {
         self.flush_if_due(false)?;
-        if self.looked.elapsed() >= LOOK_EVERY {
-            self.looked = Instant::now();
-            self.look();
+        if self.checked_at.elapsed() >= CHECK_INTERVAL {
+            self.checked_at = Instant::now();
+            self.check_space();
             self.log.sync_marks()?;
             telemetry::disk(&self.health, self.log.bytes(), self.tables.bytes());
         }
         Ok(())
     }
 
-    fn look(&mut self) {
+    fn check_space(&mut self) {
         let flushing = if self.tables.applied() < self.flushing { self.flushing_bytes } else { 0 };
         self.health.note_unwritten(self.pending_bytes + flushing);
         self.health.look();
-        self.bytes_since_look = 0;
+        self.bytes_since_check = 0;
     }
 
     /// Makes everything durable, at the end.
@@ -321,19 +321,20 @@ impl Wal {
         self.tables.clone()
     }
 
-    /// What was lost came back: this node votes again.
+    /// Records that the lost data was restored, so this node votes again.
     pub fn finish_repair(&mut self) -> Result<(), WalError> {
         let path = repair_path(&self.dir);
         fs::remove_file(&path).named(&path, "removed")?;
         files::sync_dir(&self.dir).named(&self.dir, "synced")
     }
 
-    /// Who may vote as which node was fixed when the other nodes first met it; see `remember`.
+    /// Returns the data directory id with which a node first connected; only that directory may vote as that
+    /// node.
     pub fn known_incarnation(&self, node: NodeId) -> Result<Option<String>, WalError> {
         Ok(self.peers.get(&node).cloned())
     }
 
-    /// Remembers the data directory another node came with.
+    /// Records the data directory id with which another node connected.
     pub fn remember_incarnation(
         &mut self,
         node: NodeId,
@@ -395,7 +396,7 @@ impl Wal {
     }
 
     fn flush_if_due(&mut self, now: bool) -> Result<(), WalError> {
-        match self.flusher.turn()? {
+        match self.flusher.poll()? {
             FlushState::Busy => return Ok(()),
             FlushState::Full(job) => self.take_back(job),
             FlushState::Idle => {}
@@ -417,7 +418,7 @@ impl Wal {
         self.flusher.begin(Job { changes, applied: self.log.position(self.applied) })
     }
 
-    /// There was no space; it waits in front of what came since.
+    /// Requeues a job that ran out of space, ahead of newer changes.
     fn take_back(&mut self, job: Job) {
         let newer = std::mem::replace(&mut self.pending, job.changes);
         self.pending.extend(newer);
@@ -439,7 +440,7 @@ fn repair_path(dir: &Path) -> PathBuf {
     dir.join("repair")
 }
 
-/// Removes what a process that ended in the middle of its work left behind.
+/// Removes the temporary files of an interrupted process.
 fn remove_leftovers(dir: &Path) -> Result<(), WalError> {
     spool::forget(dir)?;
     flusher::tidy(&state_dir(dir))?;
@@ -448,9 +449,9 @@ fn remove_leftovers(dir: &Path) -> Result<(), WalError> {
     halves.try_for_each(|half| fs::remove_file(half).named(half, "removed"))
 }
 
-/// Makes a new directory: the places first, then the deed that makes it one. One that holds data of nobody
-/// knows whom is not new: what it promised, and to which mesh, cannot be told.
-fn found(dir: &Path, owner: &Owner, incarnation: &str) -> Result<OwnerFile, WalError> {
+/// Initializes a new directory: subdirectories first, the owner file last. A directory with data but no owner
+/// file is refused, because it is unknown what it acknowledged, and to which mesh.
+fn init_dir(dir: &Path, owner: &Owner, incarnation: &str) -> Result<OwnerFile, WalError> {
     let what = kept(dir)?;
     if !what.is_empty() {
         return Err(WalError::Unowned { dir: dir.to_owned(), what: what.join(", ") });
@@ -509,7 +510,7 @@ fn read_tables(dir: &Path) -> Result<Image, WalError> {
     Ok(Image { applied, rows: rows.collect::<Result<_, _>>()? })
 }
 
-/// Returns where writing goes on, without what was read.
+/// Returns the write position, without the scanned contents.
 fn place_of(log: &Scanned) -> Scanned {
     Scanned {
         sequence: log.sequence,
@@ -538,7 +539,7 @@ fn segment_bytes(health: &Health) -> u64 {
 fn read_peers(dir: &Path) -> Result<BTreeMap<NodeId, String>, WalError> {
     let path = peers_path(dir);
     let Some(bytes) = files::read(&path)? else { return Ok(BTreeMap::new()) };
-    let unreadable = || damaged(&path, "the data directories of the other nodes");
+    let unreadable = || damaged(&path, "the list of the other nodes' data directory ids");
     let (_, lines) = files::open_lines(&bytes).ok_or_else(unreadable)?;
     let peers = lines.into_iter().map(|(node, name)| Some((NodeId(node.parse().ok()?), name)));
     peers.collect::<Option<_>>().ok_or_else(unreadable)
@@ -547,7 +548,7 @@ fn read_peers(dir: &Path) -> Result<BTreeMap<NodeId, String>, WalError> {
 fn read_repair(dir: &Path) -> Result<Option<Repair>, WalError> {
     let path = repair_path(dir);
     let Some(bytes) = files::read(&path)? else { return Ok(None) };
-    let unreadable = || damaged(&path, "what has to be repaired");
+    let unreadable = || damaged(&path, "the repair marker");
     let (_, lines) = files::open_lines(&bytes).ok_or_else(unreadable)?;
     let number = |key| files::line(&lines, key)?.parse().ok();
     let repair = number("index").zip(number("term"));

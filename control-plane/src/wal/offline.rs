@@ -12,7 +12,7 @@ use super::log::{Append, Log, ResumePoint};
 use super::owner::{self, Owner};
 use super::runs::{self, Merge, Run, Writer, state_dir};
 use super::scan::Scanned;
-use super::{Tables, evidence, flusher, found};
+use super::{Tables, evidence, flusher, init_dir};
 
 #[derive(Debug)]
 pub struct Inspected {
@@ -31,7 +31,7 @@ pub struct Inspected {
 /// Reads and checks every byte; any damage is an error. Changes nothing.
 pub fn inspect(dir: &Path) -> Result<Inspected, WalError> {
     let Some(owner_file) = owner::read(dir)? else {
-        return Err(damaged(&dir.join("owner"), "who owns this directory (it is missing)"));
+        return Err(damaged(&dir.join("owner"), "the owner file (it is missing)"));
     };
     let mut evidence = evidence(dir, &owner_file, true)?;
     let segments = evidence.log.segments.len();
@@ -55,7 +55,7 @@ pub fn write_new(
     if owner::read(dir)?.is_some() {
         return Err(WalError::InUse { file: dir.to_owned() });
     }
-    let owner_file = found(dir, owner, incarnation)?;
+    let owner_file = init_dir(dir, owner, incarnation)?;
     let term = restored.entries.iter().find(|entry| entry.index == restored.applied);
     let term = term.map_or(restored.base.term, |entry| entry.term);
     let applied = Position { index: restored.applied, term };
@@ -99,7 +99,7 @@ pub fn copy_tables(dir: &Path, to: &Path) -> Result<Position, WalError> {
 pub fn read_copy(from: &Path) -> Result<(Position, Vec<(Vec<u8>, bytes::Bytes)>), WalError> {
     let (chain, _) = runs::list(from)?;
     let [Run { .. }] = chain.as_slice() else {
-        return Err(damaged(from, "the file of tables (it is missing)"));
+        return Err(damaged(from, "the table file (it is missing)"));
     };
     let image = super::read_tables(from)?;
     Ok((image.applied, image.rows))

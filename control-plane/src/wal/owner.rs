@@ -32,7 +32,7 @@ pub(super) fn path(dir: &Path) -> PathBuf {
     dir.join("owner")
 }
 
-/// Returns what the file says, or `None` for a directory without one.
+/// Reads the owner file; `None` if the directory has none.
 pub(super) fn read(dir: &Path) -> Result<Option<OwnerFile>, WalError> {
     let file = path(dir);
     let Some(bytes) = files::read(&file)? else {
@@ -42,7 +42,7 @@ pub(super) fn read(dir: &Path) -> Result<Option<OwnerFile>, WalError> {
         }
         return Ok(None);
     };
-    let unreadable = || damaged(&file, "who owns this directory");
+    let unreadable = || damaged(&file, "the owner file");
     let (title, lines) = files::open_lines(&bytes).ok_or_else(unreadable)?;
     let line = |key| files::line(&lines, key).ok_or_else(unreadable);
     let format = line("format")?.parse().map_err(|_| unreadable())?;

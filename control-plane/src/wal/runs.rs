@@ -27,8 +27,8 @@ const END: u32 = u32::MAX;
 const FIELD_BYTES_MAX: u32 = 64 * 1024 * 1024;
 /// A run is written to the disk in pieces, so that the log's syncs get between.
 const SYNC_EVERY: u64 = 4 * 1024 * 1024;
-/// Free space is looked at after so many bytes: the log grows while a run is written.
-const LOOK_EVERY: u64 = 256 * 1024;
+/// Free space is checked after this many bytes, because the log grows while a run is written.
+const CHECK_AFTER_BYTES: u64 = 256 * 1024;
 /// The head holds two lengths and a checksum.
 const ROW_HEAD_BYTES: usize = 12;
 
@@ -79,7 +79,7 @@ fn parse_name(name: &str) -> Option<(u64, u64)> {
     Some((u64::from_str_radix(applied, 16).ok()?, u64::from_str_radix(from, 16).ok()?))
 }
 
-/// Returns what a row takes in a run.
+/// Returns the size of a row in a run.
 pub(super) fn row_bytes(key: &[u8], value: Option<&[u8]>) -> u64 {
     (ROW_HEAD_BYTES + key.len() + value.map_or(0, <[u8]>::len)) as u64
 }
@@ -141,9 +141,9 @@ impl<'a> Writer<'a> {
         self.crc = crc32c::crc32c_append(self.crc, &crc.to_le_bytes());
         let bytes = row_bytes(key, value);
         if let Some(health) = self.health
-            && self.run.bytes % LOOK_EVERY + bytes >= LOOK_EVERY
+            && self.run.bytes % CHECK_AFTER_BYTES + bytes >= CHECK_AFTER_BYTES
         {
-            health.check_log_share(&self.beside, LOOK_EVERY)?;
+            health.check_log_share(&self.beside, CHECK_AFTER_BYTES)?;
         }
         self.run.bytes += bytes;
         self.unsynced += bytes;

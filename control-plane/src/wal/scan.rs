@@ -42,7 +42,7 @@ pub(super) struct Scanned {
     pub(super) damage: Vec<String>,
     /// A description of the bytes of a write that never finished.
     pub(super) torn: Option<String>,
-    /// What is missing was the end.
+    /// The end of the log is missing.
     pub(super) tail_lost: bool,
     /// The entries up to the first damage. `base` and `entries` are those after the last.
     pub(super) before_damage: Option<(Position, VecDeque<LogEntry>)>,
@@ -86,7 +86,7 @@ pub(super) fn numbers(dir: &Path) -> Result<Vec<u64>, WalError> {
     Ok(numbers)
 }
 
-/// Reads all segments. `acked` is the sequence the mark says was acknowledged.
+/// Reads all segments. `acked` is the sequence in the acknowledgement marker.
 pub(super) fn scan(dir: &Path, incarnation: &str, acked: u64) -> Result<Scanned, WalError> {
     let mut scan = Scan { out: Scanned::default(), first: true, suspect: None, acked };
     let numbers = numbers(dir)?;
@@ -119,13 +119,12 @@ impl Scan {
         let first = frame::claimed_sequence(head.get(8..).unwrap_or_default()).unwrap_or_default();
         if head != segment_head(incarnation, number, first) {
             // The segment was being made, or put to use again, when the machine stopped.
-            self.suspect(format!("the head of {name}"));
+            self.suspect(format!("the header of {name}"));
             if last && self.find(bytes, SEGMENT_HEAD_BYTES, seed(incarnation, number)).is_none() {
                 return;
             }
         } else if first == self.out.sequence + 1 {
-            // Nothing is missing: what is behind the last frame was there before the segment was
-            // used again.
+            // Nothing is missing: the bytes after the last frame predate the segment's reuse.
             self.suspect = None;
         } else if !self.first {
             self.suspect(format!("the end of the segment before {name}"));
@@ -210,8 +209,8 @@ impl Scan {
         self.suspect.get_or_insert(what);
     }
 
-    /// What was read before cannot be joined to what comes: a frame in between may have replaced
-    /// any of it.
+    /// Records damage. Earlier entries cannot be joined to later ones, because a lost frame may have replaced
+    /// any of them.
     fn damage(&mut self, what: String) {
         let entries = std::mem::take(&mut self.out.entries);
         if self.out.before_damage.is_none() {

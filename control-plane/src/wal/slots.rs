@@ -44,7 +44,7 @@ pub(super) struct Slots {
 }
 
 impl Slots {
-    /// Goes on after what was found.
+    /// Continues from the values that were read.
     pub(super) fn open(path: PathBuf, found: SlotValues) -> Result<Self, WalError> {
         let file = File::options().create(true).write(true).truncate(false).open(&path);
         let file = file.named(&path, "opened")?;

@@ -146,7 +146,7 @@ pub fn load(path: &Path, at: Position) -> Result<State, WalError> {
     let run = Run { path: path.to_owned(), from: 0, applied: at.index, bytes };
     let merge = Merge::of(std::slice::from_ref(&run), false)?;
     if merge.applied() != at {
-        return Err(damaged(path, "its place in the log"));
+        return Err(damaged(path, "its log position"));
     }
     let mut failed = None;
     let rows = merge.map_while(|row| match row {

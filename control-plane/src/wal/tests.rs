@@ -489,10 +489,7 @@ fn data_of_nobody_knows_whom_is_left_as_it_is() {
         assert!(!kept.is_empty(), "{part} is a part");
         restore_files(&dir, &kept);
         let error = refusal(&dir, &owner());
-        assert!(
-            error.contains("the file owner that says whose data this is is missing"),
-            "{error}"
-        );
+        assert!(error.contains("which identifies the node, is missing"), "{error}");
         assert!(error.contains(part.trim_end_matches('/')) && error.contains("replace the node"));
         assert_eq!(files_of(&dir), kept, "untouched");
         let found = fs::read_dir(&dir).unwrap().count();

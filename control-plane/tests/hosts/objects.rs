@@ -117,7 +117,7 @@ async fn a_cluster_is_saved_in_a_bucket_and_comes_back() {
     let first = import(&cluster, 0).await;
     let manifest = control(&cluster, &["backup", "--to", "s3://saves/one"]).unwrap();
     assert!(manifest["revision"].as_u64().unwrap() >= first);
-    refused(&cluster, "s3://saves/one", "s3://saves/one holds something already");
+    refused(&cluster, "s3://saves/one", "s3://saves/one is not empty");
     let copy = path(&cluster, "copy");
     restore(&cluster, "s3://saves/one", 1, &copy, &[]).unwrap();
     let verified = control(&cluster, &["verify", "--data-dir", copy.to_str().unwrap()]).unwrap();
@@ -140,7 +140,7 @@ async fn a_cluster_is_saved_in_a_bucket_and_comes_back() {
     assert_eq!(restored["revision"].as_u64(), Some(between));
     let several = eventually("another node ships, too", async || {
         let error = restore(&cluster, "s3://saves/archive", 1, &path(&cluster, "x"), &[]).err()?;
-        error.contains("several archives: name one of").then_some(error)
+        error.contains("several archives: specify one of").then_some(error)
     })
     .await;
     assert!(several.contains(&node_1), "{several}");
@@ -159,7 +159,7 @@ async fn a_cluster_is_saved_in_a_bucket_and_comes_back() {
     // Without the server nodes go on, and a request for a backup fails with the reason.
     drop(server);
     import(&cluster, 9).await;
-    refused(&cluster, "s3://saves/two", "check the bucket, its rights, AWS_ENDPOINT_URL");
+    refused(&cluster, "s3://saves/two", "check the bucket, its permissions, AWS_ENDPOINT_URL");
     cluster.stop().await;
 }
 

@@ -68,7 +68,7 @@ async fn a_running_cluster_is_saved_and_any_revision_comes_back() {
     })
     .await;
     let again = control(&cluster, &["backup", "--to", saved.to_str().unwrap()]).unwrap_err();
-    assert!(again.contains("is there already"), "{again}");
+    assert!(again.contains("already exists"), "{again}");
     let stranger = Command::new(crate::cluster::meshctl_program())
         .args(cluster.connection("portal"))
         .args(["control", "backup", "--to", path("stolen").to_str().unwrap()])
@@ -95,7 +95,7 @@ async fn a_running_cluster_is_saved_and_any_revision_comes_back() {
     let several = restore(&cluster, &archive, 1, &path("other"), &to_revision).unwrap_err();
     assert!(several.contains("several archives"), "{several}");
     let beyond = restore(&cluster, &node_1, 1, &path("other"), &["--to-revision", "1000000"]);
-    assert!(beyond.unwrap_err().contains("the log behind it is not there"));
+    assert!(beyond.unwrap_err().contains("later log entries are missing"));
     let verified = control(&cluster, &["verify", "--data-dir", trial.to_str().unwrap()]).unwrap();
     assert_eq!(verified["revision"].as_u64(), Some(between + 1_000_000_000));
 

@@ -85,7 +85,7 @@ async fn bit_rot_in_the_log_is_noticed_and_repaired_from_the_others() {
     let node = cluster.alive().find(|node| node.id == victim).unwrap();
     assert_eq!(count(&cluster, node).await, 41);
     let log = cluster.log(victim);
-    assert!(log.contains("damaged: kept aside"), "{log}");
+    assert!(log.contains("found damaged data and moved it aside"), "{log}");
     let kept = cluster.data_dir(victim).join("log.damaged-1");
     assert!(kept.exists(), "nothing is cut away");
     // It votes again: with it and one other, writes go on.
@@ -122,7 +122,7 @@ async fn after_the_loss_of_a_majority_one_goes_on_with_all_that_was_acknowledged
     let (code, text) = control(&["recover", "--apply", plan, "--data-dir", dir]);
     assert_eq!(code, Some(0), "{text}");
     let (code, text) = control(&["recover", "--apply", plan, "--data-dir", dir]);
-    assert!(code == Some(1) && text.contains("not as it was"), "a plan is good once: {text}");
+    assert!(code == Some(1) && text.contains("has changed since the plan"), "a plan is good once: {text}");
 
     cluster.go_on_alone(survivor);
     cluster.ready().await;

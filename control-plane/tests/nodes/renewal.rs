@@ -69,7 +69,7 @@ async fn a_certificate_is_renewed_while_a_stream_goes_on() {
     // Its log leaves by a thread of its own.
     eventually("the aged and the renewed one are in use", async || {
         let log = cluster.log(2);
-        (log.matches("new certificate files are in use").count() >= 2).then_some(())
+        (log.matches("reloaded the certificate files").count() >= 2).then_some(())
     })
     .await;
     assert_eq!(node.pid(), pid, "it was not started again");

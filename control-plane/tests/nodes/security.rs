@@ -209,7 +209,7 @@ async fn a_join_token_lets_one_machine_in_once() {
 
 /// How often a node took new certificate files.
 fn rotations(cluster: &Cluster, id: u64) -> usize {
-    cluster.log(id).matches("new certificate files are in use").count()
+    cluster.log(id).matches("reloaded the certificate files").count()
 }
 
 async fn rotated(cluster: &Cluster, before: [usize; 3]) {
@@ -268,7 +268,7 @@ async fn the_authority_is_replaced_while_everything_runs() {
     // What is broken is not used.
     files::write(&cluster.path().join("control-1.pem"), b"nonsense", 0o644).unwrap();
     eventually("the broken file is refused", async || {
-        cluster.log(1).contains("are not used, the old stay: tls.cert").then_some(())
+        cluster.log(1).contains("keeping the old ones: tls.cert").then_some(())
     })
     .await;
     status(&cluster, "bob").await.unwrap();
@@ -311,7 +311,7 @@ async fn no_number_is_in_the_logs() {
     meshctl(&cluster, "numbers release +493023125042 --tenant acme");
     for id in 1..=3 {
         let log = cluster.log(id);
-        assert!(log.contains("raft role"), "this is the log: {log}");
+        assert!(log.contains("Raft role changed"), "this is the log: {log}");
         assert!(!log.contains("23125042"), "node {id}: {log}");
     }
     for node in cluster.alive() {

@@ -45,7 +45,7 @@ pub fn report(report: &QualityReport, clock: &Clock) -> Value {
         "mos": (report.received > 0).then_some(report.mos),
         "stream": report.stream.as_deref().map(|of| stream(of, clock)),
         "heard": report.heard.filter(|_| report.sent > 0).map(heard),
-        "as_of": report.said.map(|at| rfc3339(clock.wall(at))),
+        "as_of": report.reported_at.map(|at| rfc3339(clock.wall(at))),
     });
     summarize(&mut value, &report.summary, clock);
     value

@@ -75,7 +75,7 @@ fn a_cache_is_understood_however_its_bytes_are_cut() {
         }
     }
     assert_eq!((changes, rtr.report().records), (1, 1));
-    assert_eq!(rtr.report().told, Some((State { session: 7, serial: 42 }, now)));
+    assert_eq!(rtr.report().last_update, Some((State { session: 7, serial: 42 }, now)));
     assert_eq!(rtr.report().expires, Some(now + Duration::from_secs(7_200)));
     let route = "192.0.2.0/24".parse().unwrap();
     assert_eq!(rtr.vrps().validity(address, route, Some(64_503)), Validity::Valid);

@@ -70,57 +70,57 @@ const ENCRYPTIONS: &[Choice] = &[
 pub static BASIC: &[Setting] = &[
     Setting {
         key: "pops",
-        help: "POPs that reach it, in order of preference.",
+        help: "POPs that connect to the peer, in order of preference.",
         slot: |t| Slot::Texts(&mut t.pop_ids),
     },
     Setting {
         key: "accepts",
-        help: "Other POPs that it accepts when a call moves; * for all. Default: any is tried.",
+        help: "Other POPs that the peer accepts when a call fails over; * for all. Default: any is tried.",
         slot: |t| Slot::Texts(&mut t.accepted_pop_ids),
     },
     Setting {
         key: "host",
-        help: "Where INVITEs go. Without it, only inbound calls.",
+        help: "Host to send INVITEs to. Without it, the trunk is inbound only.",
         slot: |t| Slot::Text(&mut t.host),
     },
     Setting {
         key: "port",
-        help: "Default: what DNS says of a name, else 5060, or 5061 for TLS.",
+        help: "Default: from DNS for a host name, otherwise 5060, or 5061 for TLS.",
         slot: |t| Slot::Number(&mut t.port),
     },
     Setting {
         key: "transport",
-        help: "How SIP is sent to it.",
+        help: "Transport for SIP to the peer.",
         slot: |t| Slot::Choice(&mut t.transport, TRANSPORTS),
     },
     Setting {
         key: "sources",
-        help: "Addresses or blocks that its calls and its media come from.",
+        help: "Source addresses or CIDR blocks of its calls and media.",
         slot: |t| Slot::Texts(&mut t.sources),
     },
     Setting {
         key: "codecs",
-        help: "In order of preference. Default: all.",
+        help: "Allowed codecs, in order of preference. Default: all.",
         slot: |t| Slot::Texts(&mut t.codecs),
     },
     Setting {
         key: "media_encryption",
-        help: "SRTP, as the flag --srtp.",
+        help: "SRTP policy, the same as --srtp.",
         slot: |t| Slot::Choice(&mut t.media_encryption, ENCRYPTIONS),
     },
     Setting {
         key: "low_bandwidth",
-        help: "Its link carries little: Opus at 10 kb/s in long packets.",
+        help: "For a low-bandwidth link: Opus at 10 kb/s in long packets.",
         slot: |t| Slot::Flag(&mut t.low_bandwidth),
     },
     Setting {
         key: "noise_suppression",
-        help: "What comes from it is freed of noise.",
+        help: "Suppress noise in audio from the peer.",
         slot: |t| Slot::Flag(&mut t.noise_suppression),
     },
     Setting {
         key: "max_calls",
-        help: "Calls at once at each POP. Default: no limit.",
+        help: "Concurrent calls per POP. Default: no limit.",
         slot: |t| Slot::Number(&mut t.max_calls),
     },
     Setting {
@@ -130,7 +130,7 @@ pub static BASIC: &[Setting] = &[
     },
     Setting {
         key: "outbound_auth.username",
-        help: "Its challenges are answered as this user. `outbound_auth=` removes the account.",
+        help: "User name for answering its challenges. `outbound_auth=` removes the account.",
         slot: |t| Slot::Text(&mut t.outbound_auth.get_or_insert_default().username),
     },
     Setting {
@@ -140,7 +140,7 @@ pub static BASIC: &[Setting] = &[
     },
     Setting {
         key: "inbound_auth.username",
-        help: "Its INVITEs must come from this user. `inbound_auth=` removes the account.",
+        help: "Its INVITEs must authenticate as this user. `inbound_auth=` removes the account.",
         slot: |t| Slot::Text(&mut t.inbound_auth.get_or_insert_default().username),
     },
     Setting {
@@ -155,7 +155,7 @@ pub static BASIC: &[Setting] = &[
     },
     Setting {
         key: "inbound_auth.algorithms",
-        help: "MD5 for a peer that knows no other hash. Default: SHA-256,MD5.",
+        help: "Set MD5 for a peer that supports only MD5. Default: SHA-256,MD5.",
         slot: |t| Slot::Texts(&mut t.inbound_auth.get_or_insert_default().algorithms),
     },
 ];

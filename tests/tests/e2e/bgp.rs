@@ -95,7 +95,7 @@ impl Stage {
         self.cache.allow(&[(ALL, *other)])?;
         let took = self.moved_from(used, &counts).await?;
         let words = self.upstreams.page("/paths/sin1").await?;
-        ensure!(words.contains("which RPKI does not allow"), "{words}");
+        ensure!(words.contains("which is RPKI-invalid"), "{words}");
         ensure!(self.metric("pop_rpki_invalid_ways").await? != "0", "not counted");
         let up = format!("pop_rpki_cache_up{{cache=\"{}\"}}", rpki::address());
         ensure!(self.metric(&up).await? == "1", "no cache");
@@ -127,7 +127,7 @@ async fn story(kind: Kind) -> Result<()> {
     stage.edge.withdraw(first, ALL)?;
     let withdrawn = stage.moved_from(first, &counts).await?;
     let words = stage.upstreams.page("/paths/sin1").await?;
-    ensure!(words.contains("only if there is no other, as BGP withdrew its route"), "{words}");
+    ensure!(words.contains("only as a last resort, because BGP withdrew its route"), "{words}");
     ensure!(words.contains(", as BGP withdrew the route of path "), "{words}");
     let drained = format!("pop_path_drained{{peer=\"sin1\",path=\"{first}-0\"}}");
     ensure!(stage.metric(&drained).await? == "1", "not drained");

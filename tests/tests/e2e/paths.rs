@@ -48,15 +48,15 @@ fn an_operator_is_told_which_path_and_why() {
         stage.call(2).await?;
         let mesh = &stage.scene.mesh;
         let words = mesh.meshctl(&["path", "explain", "fra1", "sin1"]).await?;
-        assert!(words.starts_with("Media for sin1 has gone by path 0-0"), "{words}");
+        assert!(words.starts_with("Media for sin1 has used path 0-0"), "{words}");
         // Its quality, and whether it carries copies, depend on timing.
         let other = words.lines().find(|line| line.starts_with("Path 1-1"));
         assert!(other.is_some_and(|line| line.contains(", round trip ")), "{words}");
         stage.cut(&"0-0".into())?;
         stage.until("fra1", "media moved", |paths| paths["primary"] != "0-0").await?;
         let words = mesh.meshctl(&["path", "explain", "fra1", "sin1"]).await?;
-        assert!(!words.starts_with("Media for sin1 has gone by path 0-0"), "{words}");
-        assert!(words.contains(", as path 0-0 fell silent"), "{words}");
+        assert!(!words.starts_with("Media for sin1 has used path 0-0"), "{words}");
+        assert!(words.contains(", because path 0-0 stopped responding"), "{words}");
         let words = mesh.meshctl(&["path", "history", "fra1", "sin1"]).await?;
         assert!(words.starts_with("Changes, newest first:"), "{words}");
         // Looks are ten seconds apart, and the first was long ago.

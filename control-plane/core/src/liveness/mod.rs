@@ -16,7 +16,7 @@
 //! Findings become a `RecordPops` command. The replicated state says which POPs are expired or fenced; this
 //! state machine only says which should be.
 
-mod judge;
+mod expiry;
 #[cfg(test)]
 mod tests;
 mod triage;
@@ -28,30 +28,30 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-pub use judge::Judgment;
+pub use expiry::ExpiryDecision;
 use proto::control::Pop;
 use proto::raft::{PopEpoch, PopHearing, PopSighting};
 use proto::time::{HEARTBEAT_LEASE, Instant};
 
-/// A POP is silent after this, unless told otherwise: four of its beats.
+/// The default heartbeat timeout: four heartbeat intervals.
 pub const TTL: Duration = Duration::from_secs(2);
 /// A POP whose heartbeat stream broke beats again within this, or its process is gone.
 pub const RECONNECT_TIMEOUT: Duration = Duration::from_millis(600);
-/// No POP whose stream broke is silent before its last beat is so old: it may not know of the break, and
-/// trusts in its lease yet. This is somewhat longer than the lease, because clocks differ.
-const LEASED: Duration = HEARTBEAT_LEASE.saturating_add(Duration::from_millis(50));
-/// Beats must have come for so long, without a silence, before an expired POP returns.
-pub const STEADY: Duration = Duration::from_secs(1);
-/// A POP that was never heard with its epoch is waited for so long: it has just registered, or
-/// this node has just begun.
-pub const GRACE: Duration = Duration::from_secs(10);
-/// What another node said longer ago counts no more.
+/// A POP whose stream broke does not count as silent until its last heartbeat is this old: it may not have
+/// noticed the break and still relies on its lease. This is a little longer than the lease, as clocks differ.
+const LEASE_WITH_MARGIN: Duration = HEARTBEAT_LEASE.saturating_add(Duration::from_millis(50));
+/// How long heartbeats must arrive without a gap before an expired POP returns.
+pub const RECOVERY_TIME: Duration = Duration::from_secs(1);
+/// How long to wait for the first heartbeat of an epoch: the POP has just registered, or this node has just
+/// started.
+pub const FIRST_BEAT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Reports from other nodes are ignored once they are older than this.
 pub const FRESH: Duration = Duration::from_millis(1_500);
 /// A longer gap between two ticks is a pause of this process. The limit is half of the silence: a shorter
 /// pause makes none, and a busy machine is not taken for a stopped one.
 pub const TICK_MAX: Duration = Duration::from_secs(1);
 /// One question names at most this many POPs; the next one asks about others.
-pub const QUESTION_MAX: usize = 1_000;
+pub const QUERY_POPS_MAX: usize = 1_000;
 /// A POP can miss this many others; one that misses more is cut off itself.
 const UNSEEN_MAX: usize = 256;
 /// More POPs than any mesh has; certificates limit their number first.
@@ -68,7 +68,7 @@ struct TrackedPop {
     /// Whether the state has the POP as expired. `None` if the state does not name it, as far as is known
     /// here.
     expired: Option<bool>,
-    /// The state says that this epoch is over.
+    /// This epoch has ended according to the replicated state.
     fenced: bool,
     /// An application node only expires: it has nothing that others would take over.
     runs_apps: bool,
@@ -76,13 +76,13 @@ struct TrackedPop {
     found: Option<(bool, Instant)>,
     /// Until when a decision to fence the POP counts as on its way into the log.
     fence_pending_until: Option<Instant>,
-    /// When its heartbeat stream broke, if no beat came since.
+    /// When its heartbeat stream broke, if no heartbeat has arrived since.
     broken: Option<Instant>,
-    /// The POP says that it does not see these POPs.
+    /// The POPs that this POP reports as unreachable.
     unseen: BTreeSet<String>,
     health: triage::PopHealth,
-    /// A newer epoch beats that the state does not name. Either the process has just registered and this node
-    /// lags, or nobody registered it.
+    /// A newer epoch that sends heartbeats but is not in the state. Either the process has just registered
+    /// and this node lags, or it was never registered.
     ahead: Option<Box<TrackedPop>>,
 }
 
@@ -119,8 +119,8 @@ impl TrackedPop {
         if self.ahead.as_ref().is_some_and(|other| other.epoch > epoch && beats(other)) {
             return;
         }
-        let known = self.ahead.take().filter(|other| other.epoch == epoch);
-        let mut ahead = known.unwrap_or_else(|| Box::new(Self::new(epoch, now)));
+        let tracked = self.ahead.take().filter(|other| other.epoch == epoch);
+        let mut ahead = tracked.unwrap_or_else(|| Box::new(Self::new(epoch, now)));
         ahead.record_beat(now, ttl);
         self.ahead = Some(ahead);
     }
@@ -168,7 +168,7 @@ pub struct Liveness {
     awake: Instant,
     ticked: Instant,
     /// The POP id at which the last question ended.
-    question_cursor: String,
+    query_cursor: String,
     /// POPs that were recently found expired or fenced.
     recent: BTreeMap<String, Instant>,
     /// When this node last looked for sick POPs as the leader.
@@ -186,7 +186,7 @@ impl Liveness {
             peers: BTreeMap::new(),
             awake: now,
             ticked: now,
-            question_cursor: String::new(),
+            query_cursor: String::new(),
             recent: BTreeMap::new(),
             triaged: None,
         }
@@ -210,46 +210,46 @@ impl Liveness {
         self.ticked = now;
     }
 
-    /// Takes a heartbeat, and returns `true` if it is from the process the state names, as far as is known
-    /// here. One with an older epoch says nothing. One with a newer epoch counts from when the state names
-    /// it.
+    /// Handles a heartbeat, and returns `true` if it is from the process registered in this node's copy of
+    /// the state. An older epoch is ignored. A newer epoch counts once it appears in the state.
     pub fn handle_beat(&mut self, pop_id: &str, epoch: u64, now: Instant) -> bool {
         let ttl = self.ttl;
-        let Some(known) = self.entry(pop_id, epoch, now) else { return false };
-        match epoch.cmp(&known.epoch) {
+        let Some(tracked) = self.entry(pop_id, epoch, now) else { return false };
+        match epoch.cmp(&tracked.epoch) {
             Ordering::Less => {}
-            Ordering::Equal => known.record_beat(now, ttl),
-            Ordering::Greater => known.record_newer_beat(epoch, now, ttl),
+            Ordering::Equal => tracked.record_beat(now, ttl),
+            Ordering::Greater => tracked.record_newer_beat(epoch, now, ttl),
         }
-        epoch == known.epoch
+        epoch == tracked.epoch
     }
 
-    /// Takes what the state says of a POP that beats, which is newer than the last roster.
+    /// Updates a POP that sends heartbeats from its entry in the state, which is newer than the last roster.
     pub fn handle_registered(&mut self, pop: &Pop, now: Instant) {
-        if let Some(known) = self.entry(&pop.pop_id, pop.epoch, now) {
-            known.name(pop, now);
+        if let Some(tracked) = self.entry(&pop.pop_id, pop.epoch, now) {
+            tracked.name(pop, now);
         }
     }
 
     /// The last heartbeat stream of a process broke, without its saying goodbye.
     pub fn handle_broken(&mut self, pop_id: &str, epoch: u64, now: Instant) {
-        let known = self.pops.get_mut(pop_id).filter(|known| known.epoch == epoch);
-        if let Some(known) = known.filter(|known| known.beat.is_some()) {
-            known.broken.get_or_insert(now);
+        let tracked = self.pops.get_mut(pop_id).filter(|tracked| tracked.epoch == epoch);
+        if let Some(tracked) = tracked.filter(|tracked| tracked.beat.is_some()) {
+            tracked.broken.get_or_insert(now);
         }
     }
 
     /// Takes the POPs of the state. The caller repeats this now and then, and after each change that this
     /// machine caused.
     pub fn handle_roster(&mut self, roster: impl IntoIterator<Item = Pop>, now: Instant) {
-        for known in self.pops.values_mut() {
-            known.expired = None;
+        for tracked in self.pops.values_mut() {
+            tracked.expired = None;
         }
         for pop in roster {
             self.handle_registered(&pop, now);
         }
-        self.pops.retain(|_, known| {
-            known.expired.is_some() || known.beat.is_some_and(|beat| now - beat < GRACE)
+        self.pops.retain(|_, tracked| {
+            tracked.expired.is_some()
+                || tracked.beat.is_some_and(|beat| now - beat < FIRST_BEAT_TIMEOUT)
         });
     }
 
@@ -258,53 +258,57 @@ impl Liveness {
         let peer = self.peers.entry(from).or_default();
         peer.heard = now;
         peer.sightings.retain(|_, (_, _, at)| now - *at <= FRESH);
-        for sighting in sightings.iter().take(QUESTION_MAX) {
+        for sighting in sightings.iter().take(QUERY_POPS_MAX) {
             let peer_report = (sighting.epoch, sighting.hearing(), now);
             peer.sightings.insert(sighting.pop_id.clone(), peer_report);
         }
     }
 
-    /// The connection to another node broke: what it said is of the past.
+    /// Discards another node's reports, because the connection to it broke.
     pub fn handle_peer_lost(&mut self, node: u64) {
         self.peers.remove(&node);
     }
 
-    /// Returns what a leader has to ask the others: about POPs it does not hear, and expired ones it does not
-    /// hear come back. Also tells whether it is urgent: one may expire.
+    /// Returns the POPs about which a leader must query the other nodes: those whose heartbeats it misses,
+    /// and expired ones that it has not seen return. Also returns whether the query is urgent because one may
+    /// expire.
     pub fn question(&mut self, now: Instant) -> (Vec<PopEpoch>, bool) {
-        let open = |known: &TrackedPop| match known.expired {
-            _ if known.fenced => false,
-            Some(false) => !self.is_heard(known, now),
-            Some(true) => self.hearing(known, now) != PopHearing::Steady,
+        let open = |tracked: &TrackedPop| match tracked.expired {
+            _ if tracked.fenced => false,
+            Some(false) => !self.has_recent_beat(tracked, now),
+            Some(true) => self.hearing(tracked, now) != PopHearing::Steady,
             None => false,
         };
-        let ask = |(id, known): (&String, &TrackedPop)| PopEpoch {
+        let ask = |(id, tracked): (&String, &TrackedPop)| PopEpoch {
             pop_id: id.clone(),
-            epoch: known.epoch,
+            epoch: tracked.epoch,
         };
-        let after = (std::ops::Bound::Excluded(&self.question_cursor), std::ops::Bound::Unbounded);
-        let later = self.pops.range::<String, _>(after).filter(|(_, known)| open(known));
-        let earlier =
-            self.pops.range::<String, _>(..=&self.question_cursor).filter(|(_, known)| open(known));
-        let asked: Vec<PopEpoch> = later.chain(earlier).map(ask).take(QUESTION_MAX).collect();
-        let full = asked.len() == QUESTION_MAX;
-        self.question_cursor =
+        let after = (std::ops::Bound::Excluded(&self.query_cursor), std::ops::Bound::Unbounded);
+        let later = self.pops.range::<String, _>(after).filter(|(_, tracked)| open(tracked));
+        let earlier = self
+            .pops
+            .range::<String, _>(..=&self.query_cursor)
+            .filter(|(_, tracked)| open(tracked));
+        let asked: Vec<PopEpoch> = later.chain(earlier).map(ask).take(QUERY_POPS_MAX).collect();
+        let full = asked.len() == QUERY_POPS_MAX;
+        self.query_cursor =
             asked.last().filter(|_| full).map_or_else(String::new, |p| p.pop_id.clone());
-        let urgent =
-            |known: &TrackedPop| known.expired == Some(false) && !self.is_heard(known, now);
+        let urgent = |tracked: &TrackedPop| {
+            tracked.expired == Some(false) && !self.has_recent_beat(tracked, now)
+        };
         let urgent = self.pops.values().any(urgent);
         (asked, urgent)
     }
 
-    /// Returns what this node hears, for a leader that asks.
+    /// Returns this node's observations in response to a leader's query.
     pub fn answer(&self, asked: &[PopEpoch], now: Instant) -> Vec<PopSighting> {
         let sighting = |asked: &PopEpoch| {
             let hearing = match self.pops.get(&asked.pop_id) {
-                // The asker lags: whoever is newer is not the one to expire.
-                Some(known) if known.epoch > asked.epoch && known.expired.is_some() => {
+                // The querying node lags; the newer epoch must not be expired.
+                Some(tracked) if tracked.epoch > asked.epoch && tracked.expired.is_some() => {
                     PopHearing::Heard
                 }
-                Some(known) if known.epoch == asked.epoch => self.hearing(known, now),
+                Some(tracked) if tracked.epoch == asked.epoch => self.hearing(tracked, now),
                 Some(TrackedPop { ahead: Some(ahead), .. }) if ahead.epoch == asked.epoch => {
                     self.hearing(ahead, now)
                 }
@@ -313,32 +317,39 @@ impl Liveness {
             let PopEpoch { pop_id, epoch } = asked.clone();
             PopSighting { pop_id, epoch, hearing: hearing.into() }
         };
-        asked.iter().take(QUESTION_MAX).map(sighting).collect()
+        asked.iter().take(QUERY_POPS_MAX).map(sighting).collect()
     }
 
-    /// Counts the POPs that were heard lately.
+    /// Counts the POPs with a recent heartbeat.
     pub fn heard(&self, now: Instant) -> usize {
-        self.pops.values().filter(|known| !known.runs_apps && self.is_heard(known, now)).count()
+        self.pops
+            .values()
+            .filter(|tracked| !tracked.runs_apps && self.has_recent_beat(tracked, now))
+            .count()
     }
 
-    fn is_heard(&self, known: &TrackedPop, now: Instant) -> bool {
-        known.broken.is_none() && known.beat.is_some_and(|beat| now - beat < self.ttl / 2)
+    fn has_recent_beat(&self, tracked: &TrackedPop, now: Instant) -> bool {
+        tracked.broken.is_none() && tracked.beat.is_some_and(|beat| now - beat < self.ttl / 2)
     }
 
-    fn hearing(&self, known: &TrackedPop, now: Instant) -> PopHearing {
-        let Some(beat) = known.beat else {
-            let listened = now - known.noticed.max(self.awake);
-            return if listened >= GRACE { PopHearing::Never } else { PopHearing::Unspecified };
+    fn hearing(&self, tracked: &TrackedPop, now: Instant) -> PopHearing {
+        let Some(beat) = tracked.beat else {
+            let listened = now - tracked.noticed.max(self.awake);
+            return if listened >= FIRST_BEAT_TIMEOUT {
+                PopHearing::Never
+            } else {
+                PopHearing::Unspecified
+            };
         };
-        if let Some(broken) = known.broken.filter(|_| now - beat < self.ttl) {
-            // Whoever left a node that slept comes back when it is tried again.
+        if let Some(broken) = tracked.broken.filter(|_| now - beat < self.ttl) {
+            // A POP that disconnected while this node was paused returns at its next retry.
             let gone = now - broken >= self.reconnect_timeout
-                && now - beat >= LEASED
+                && now - beat >= LEASE_WITH_MARGIN
                 && now - self.awake >= self.ttl;
             return if gone { PopHearing::Silent } else { PopHearing::Unspecified };
         }
         if now - beat < self.ttl {
-            let steady = beat - known.steady >= STEADY;
+            let steady = beat - tracked.steady >= RECOVERY_TIME;
             return if steady { PopHearing::Steady } else { PopHearing::Heard };
         }
         if now - beat.max(self.awake) >= self.ttl {
@@ -347,7 +358,7 @@ impl Liveness {
         PopHearing::Unspecified
     }
 
-    /// Returns what is known of it; `None` when there are too many.
+    /// Returns the POP's entry; `None` if too many POPs are tracked.
     fn entry(&mut self, pop_id: &str, epoch: u64, now: Instant) -> Option<&mut TrackedPop> {
         if !self.pops.contains_key(pop_id) && self.pops.len() >= POPS_MAX {
             return None;

@@ -68,7 +68,7 @@ impl Nodes {
             let peer_report = self.nodes[other].answer(&asked, now);
             self.nodes[leader].handle_answer(VOTERS[other], &peer_report, now);
         }
-        let Judgment { record, held } = self.nodes[leader].judge(&VOTERS, now);
+        let ExpiryDecision { record, held } = self.nodes[leader].judge(&VOTERS, now);
         self.held = held;
         for over in &record.fenced {
             let (pop, _) = self.expired.iter().find(|(id, _)| **id == over.pop_id).unwrap();
@@ -77,8 +77,8 @@ impl Nodes {
             assert!(expires || self.expired[pop], "who is over expired");
         }
         for pop in record.found {
-            let known = self.expired.iter_mut().find(|(id, _)| **id == pop.pop_id);
-            *known.unwrap().1 = pop.expired;
+            let tracked = self.expired.iter_mut().find(|(id, _)| **id == pop.pop_id);
+            *tracked.unwrap().1 = pop.expired;
         }
     }
 
@@ -187,7 +187,7 @@ fn without_a_quorum_nothing_is_found_and_without_answers_nothing_is_believed() {
     // A node that answers, but not about this POP, has not agreed.
     let now = nodes.now;
     nodes.nodes[0].handle_answer(2, &[], now);
-    assert_eq!(nodes.nodes[0].judge(&VOTERS, now), Judgment::default());
+    assert_eq!(nodes.nodes[0].judge(&VOTERS, now), ExpiryDecision::default());
 }
 
 #[test]
@@ -287,7 +287,7 @@ fn questions_come_round_to_all() {
     let mut asked = BTreeSet::new();
     for _ in 0..3 {
         let (question, urgent) = liveness.question(Instant::ZERO);
-        assert!(urgent && question.len() <= QUESTION_MAX);
+        assert!(urgent && question.len() <= QUERY_POPS_MAX);
         asked.extend(question.into_iter().map(|pop| pop.pop_id));
     }
     assert_eq!(asked.len(), 2_500);
@@ -335,18 +335,21 @@ fn a_process_that_died_is_given_up_before_its_silence_is_long() {
 fn no_pop_is_silent_before_its_lease_is_over() {
     for late in (0..500).step_by(50).map(Duration::from_millis) {
         let mut node = Liveness::new(1, Instant::ZERO);
-        let beat = Instant::ZERO + GRACE;
+        let beat = Instant::ZERO + FIRST_BEAT_TIMEOUT;
         let silent = |node: &Liveness, now| {
             let asked = PopEpoch { pop_id: "fra1".into(), epoch: 1 };
             node.answer(&[asked], now)[0].hearing() == PopHearing::Silent
         };
-        (0..=GRACE.as_secs())
+        (0..=FIRST_BEAT_TIMEOUT.as_secs())
             .for_each(|s| node.handle_tick(Instant::ZERO + Duration::from_secs(s)));
         node.handle_registered(&named("fra1", 1, false), beat);
         node.handle_beat("fra1", 1, beat);
         node.handle_broken("fra1", 1, beat + late);
         assert!(!silent(&node, beat + HEARTBEAT_LEASE), "{late:?}");
-        assert!(silent(&node, beat + (late + RECONNECT_TIMEOUT).max(LEASED)), "{late:?}");
+        assert!(
+            silent(&node, beat + (late + RECONNECT_TIMEOUT).max(LEASE_WITH_MARGIN)),
+            "{late:?}"
+        );
     }
 }
 

@@ -18,30 +18,31 @@ use proto::time::Instant;
 
 use super::{Liveness, TICK_MAX, TrackedPop, UNSEEN_MAX};
 
-/// POPs that fall sick together have all said so within this.
-const GATHER: Duration = Duration::from_secs(1);
-/// A POP rests so long after its sign has gone. Each relapse while it returns doubles that.
+/// POPs that become unhealthy together all report it within this time.
+const REPORT_WINDOW: Duration = Duration::from_secs(1);
+/// How long a POP stays closed after its symptom has cleared. Each relapse while it returns doubles this.
 const REST: Duration = Duration::from_secs(60);
 const REST_MAX: Duration = Duration::from_secs(960);
-/// It then takes each of these shares of its calls for [`STEP`].
+/// It then takes each of these shares of its calls for [`RAMP_STEP`].
 const SHARES: [u32; 3] = [25, 50, 75];
-const STEP: Duration = Duration::from_secs(10);
+const RAMP_STEP: Duration = Duration::from_secs(10);
 /// A POP that was only held is well after this. POPs that recover together do so within it.
-const CALM: Duration = Duration::from_secs(5);
-/// A POP has so long to answer. Witnesses forget sooner, so it has stuttered since it was asked.
-const ANSWER: Duration = Duration::from_secs(10);
+const HELD_RECOVERY_TIME: Duration = Duration::from_secs(5);
+/// How long a POP has to respond. Witness reports expire sooner, so a current one shows stutter after the
+/// request.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(10);
 /// A diagnosis that did not come into the state meanwhile is made again.
-const AGAIN: Duration = Duration::from_secs(1);
+const REPROPOSE_AFTER: Duration = Duration::from_secs(1);
 
-/// What a node knows of one POP's sickness.
+/// The health of one POP, as tracked by this node.
 #[derive(Debug, Clone, Default)]
 pub(super) struct PopHealth {
     checkup: Checkup,
-    /// The state says these two.
+    /// These two are copied from the replicated state.
     sickness: Option<Sickness>,
     is_in_service: bool,
     /// The state has asked it to hand over since then.
-    asked: Option<Instant>,
+    handover_requested: Option<Instant>,
     /// Only a leader keeps these two.
     case: Option<SickPeriod>,
     proposed: Option<Instant>,
@@ -61,7 +62,7 @@ impl PopHealth {
     pub(super) fn name(&mut self, pop: &proto::control::Pop, now: Instant) {
         self.sickness = pop.sickness;
         self.is_in_service = pop.is_in_service();
-        self.asked = pop.is_leaving().then(|| self.asked.unwrap_or(now));
+        self.handover_requested = pop.is_leaving().then(|| self.handover_requested.unwrap_or(now));
     }
 
     fn note(&mut self, sign: Option<Sign>, now: Instant) {
@@ -74,17 +75,17 @@ impl PopHealth {
         if let Some(rest) = case.rest.filter(|rest| now - case.shown >= *rest) {
             case.rest = Some((rest * 2).min(REST_MAX));
         }
-        // Witnesses remember for longer than the POP itself, whose word says more.
+        // Witness reports outlast the POP's own report, which is more specific.
         if sign != Sign::Stutter || !case.sign.is_audible() {
             case.sign = sign;
         }
         case.shown = now;
     }
 
-    /// Returns what the state should say.
+    /// Returns the sickness that the state should record.
     fn decide(&mut self, may_close: bool, now: Instant) -> Option<Sickness> {
         let case = self.case.as_mut()?;
-        if self.sickness.is_none() && case.shown - case.began < GATHER {
+        if self.sickness.is_none() && case.shown - case.began < REPORT_WINDOW {
             return None;
         }
         let (stage, percent) = match case.rest {
@@ -102,25 +103,26 @@ impl PopHealth {
 }
 
 impl SickPeriod {
-    /// A new leader does not know how long a POP has rested, and begins its stage anew.
+    /// A new leader does not know how long a POP has rested, so it restarts the current stage.
     fn inherit(sickness: Sickness, now: Instant) -> Self {
         let rest = (sickness.stage() != Stage::Held).then_some(REST);
-        let shown = now.before(if sickness.stage() == Stage::Returning { REST } else { AGAIN });
+        let shown =
+            now.before(if sickness.stage() == Stage::Returning { REST } else { REPROPOSE_AFTER });
         Self { sign: sickness.sign(), began: shown, shown, rest }
     }
 
     fn share(&self, now: Instant) -> Option<u32> {
-        let step = now.since(self.shown + self.rest?).as_secs() / STEP.as_secs();
+        let step = now.since(self.shown + self.rest?).as_secs() / RAMP_STEP.as_secs();
         SHARES.get(usize::try_from(step).ok()?).copied()
     }
 
     fn is_over(&self, now: Instant) -> bool {
-        self.share(now).is_none() && now - self.shown >= CALM
+        self.share(now).is_none() && now - self.shown >= HELD_RECOVERY_TIME
     }
 }
 
 impl Liveness {
-    /// Takes what a POP said with its heartbeat. Returns false if the beat must neither count nor be
+    /// Handles the health report in a heartbeat. Returns false if the heartbeat must be neither counted nor
     /// answered, because the POP is to be fenced.
     pub fn handle_checkup(
         &mut self,
@@ -130,32 +132,36 @@ impl Liveness {
         now: Instant,
     ) -> bool {
         let named = |ids: &[String]| {
-            let known = ids
+            let tracked = ids
                 .iter()
                 .take(UNSEEN_MAX)
                 .filter(|id| *id != pop_id && self.pops.contains_key(*id));
-            let mut ids: Vec<String> = known.cloned().collect();
+            let mut ids: Vec<String> = tracked.cloned().collect();
             ids.sort();
             ids.dedup();
             ids
         };
         let checkup =
             Checkup { pausing: named(&checkup.pausing), lossy: named(&checkup.lossy), ..*checkup };
-        let Some(known) = self.pops.get_mut(pop_id).filter(|known| known.epoch == epoch) else {
+        let Some(tracked) = self.pops.get_mut(pop_id).filter(|tracked| tracked.epoch == epoch)
+        else {
             return true;
         };
-        known.health.checkup = checkup;
+        tracked.health.checkup = checkup;
         !self.fails_to_answer(pop_id, now)
     }
 
-    /// It was asked long ago to hand over, does not know of it, and is still heard with pauses.
+    /// Returns whether the POP has not acknowledged a handover request in time and other POPs still report
+    /// pauses in its traffic.
     pub(super) fn fails_to_answer(&self, pop_id: &str, now: Instant) -> bool {
         let Some(TrackedPop { health, .. }) = self.pops.get(pop_id) else { return false };
         let Checkup { may_be_asked, may_be_fenced, knows, .. } = health.checkup;
         may_be_asked
             && may_be_fenced
             && !knows
-            && health.asked.is_some_and(|asked| now - asked.max(self.awake) >= ANSWER)
+            && health.handover_requested.is_some_and(|handover_requested| {
+                now - handover_requested.max(self.awake) >= HANDOVER_TIMEOUT
+            })
             && self.blamed(|checkup| &checkup.pausing, now).contains(&pop_id)
     }
 
@@ -163,10 +169,12 @@ impl Liveness {
     pub fn triage(&mut self, now: Instant) -> Vec<Diagnosis> {
         let is_new_leader = self.triaged.replace(now).is_none_or(|at| now - at > TICK_MAX);
         let signs = self.signs(now);
-        let (mut well, mut audible, mut quiet) = (0, 0, 0);
-        for (known, sign) in self.pops.values_mut().zip(signs).filter(|(known, _)| known.is_pop()) {
-            let beats = known.beats(self.ttl, now);
-            let health = &mut known.health;
+        let (mut healthy, mut audible, mut inaudible) = (0, 0, 0);
+        for (tracked, sign) in
+            self.pops.values_mut().zip(signs).filter(|(tracked, _)| tracked.is_pop())
+        {
+            let beats = tracked.beats(self.ttl, now);
+            let health = &mut tracked.health;
             if is_new_leader {
                 health.case = health.sickness.map(|sickness| SickPeriod::inherit(sickness, now));
             }
@@ -174,23 +182,26 @@ impl Liveness {
             match health.case {
                 _ if !health.is_in_service => {}
                 Some(case) if case.sign.is_audible() => audible += 1,
-                Some(_) => quiet += 1,
-                None => well += usize::from(beats),
+                Some(_) => inaudible += 1,
+                None => healthy += usize::from(beats),
             }
         }
         let mut diagnosed = Vec::new();
-        for (id, known) in self.pops.iter_mut().filter(|(_, known)| known.is_pop()) {
-            let health = &mut known.health;
-            // A POP with a slow disk stays open if one that callers hear needs its place.
+        for (id, tracked) in self.pops.iter_mut().filter(|(_, tracked)| tracked.is_pop()) {
+            let health = &mut tracked.health;
+            // A POP with a slow disk stays open if one with an audible fault must be closed instead.
             let is_audible = health.case.is_some_and(|case| case.sign.is_audible());
-            let (closed, open) =
-                if is_audible { (audible, well + quiet) } else { (audible + quiet, well) };
+            let (closed, open) = if is_audible {
+                (audible, healthy + inaudible)
+            } else {
+                (audible + inaudible, healthy)
+            };
             let sickness = health.decide(open > 0 && closed <= open, now);
             if sickness == health.sickness {
                 health.proposed = None;
-            } else if health.proposed.is_none_or(|at| now - at >= AGAIN) {
+            } else if health.proposed.is_none_or(|at| now - at >= REPROPOSE_AFTER) {
                 health.proposed = Some(now);
-                diagnosed.push(Diagnosis { pop_id: id.clone(), epoch: known.epoch, sickness });
+                diagnosed.push(Diagnosis { pop_id: id.clone(), epoch: tracked.epoch, sickness });
             }
         }
         diagnosed
@@ -200,26 +211,27 @@ impl Liveness {
     fn signs(&self, now: Instant) -> Vec<Option<Sign>> {
         let mut blamed = self.blamed(|checkup| &checkup.pausing, now);
         blamed.extend(self.blamed(|checkup| &checkup.lossy, now));
-        let sign = |(id, known): (&String, &TrackedPop)| {
-            let own = known.complaint().filter(|_| known.beats(self.ttl, now));
-            let stutters = known.health.checkup.may_be_asked && blamed.contains(&id.as_str());
+        let sign = |(id, tracked): (&String, &TrackedPop)| {
+            let own = tracked.complaint().filter(|_| tracked.beats(self.ttl, now));
+            let stutters = tracked.health.checkup.may_be_asked && blamed.contains(&id.as_str());
             own.filter(|sign| sign.is_audible()).or(stutters.then_some(Sign::Stutter)).or(own)
         };
         self.pops.iter().map(sign).collect()
     }
 
-    /// Returns the POPs that most of the others name, and two at least. Who hears badly itself has no say.
+    /// Returns the POPs that most of the others, and at least two, report. Reports from a POP that has poor
+    /// reception itself are ignored.
     fn blamed(&self, named: fn(&Checkup) -> &Vec<String>, now: Instant) -> Vec<&str> {
-        let is_witness = |known: &TrackedPop| {
-            known.is_pop()
-                && known.beats(self.ttl, now)
-                && !known.complaint().is_some_and(Sign::is_audible)
+        let is_witness = |tracked: &TrackedPop| {
+            tracked.is_pop()
+                && tracked.beats(self.ttl, now)
+                && !tracked.complaint().is_some_and(Sign::is_audible)
         };
         let mut witnesses = 0;
         let mut votes = BTreeMap::<&str, usize>::new();
-        for known in self.pops.values().filter(|known| is_witness(known)) {
+        for tracked in self.pops.values().filter(|tracked| is_witness(tracked)) {
             witnesses += 1;
-            for id in named(&known.health.checkup) {
+            for id in named(&tracked.health.checkup) {
                 *votes.entry(id).or_default() += 1;
             }
         }

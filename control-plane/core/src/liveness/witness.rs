@@ -8,14 +8,14 @@ use std::collections::BTreeSet;
 
 use proto::time::Instant;
 
-use super::judge::STORM_PERCENT;
+use super::expiry::STORM_PERCENT;
 use super::{Liveness, TrackedPop, UNSEEN_MAX};
 
 /// The reports of those other POPs that can be trusted.
 pub(super) struct Witnesses<'a>(Vec<(&'a str, &'a BTreeSet<String>)>);
 
 impl Witnesses<'_> {
-    /// A majority of the others says that no path reaches it any more.
+    /// Returns whether a majority of the other POPs report that no path reaches it.
     pub(super) fn miss(&self, pop_id: &str) -> bool {
         let others = self.0.iter().filter(|(id, _)| *id != pop_id);
         let (mut heard, mut miss) = (0, 0);
@@ -28,33 +28,33 @@ impl Witnesses<'_> {
 }
 
 impl Liveness {
-    /// Takes what a POP said with its heartbeat: whom no path of it reaches any more.
+    /// Handles the list of unreachable POPs in a heartbeat.
     pub fn handle_unreachable_report(&mut self, pop_id: &str, epoch: u64, unseen: &[String]) {
         let named = unseen.iter().take(UNSEEN_MAX).filter(|id| self.pops.contains_key(*id));
         let unseen = named.cloned().collect();
-        if let Some(known) = self.pops.get_mut(pop_id).filter(|known| known.epoch == epoch) {
-            known.unseen = unseen;
+        if let Some(tracked) = self.pops.get_mut(pop_id).filter(|tracked| tracked.epoch == epoch) {
+            tracked.unseen = unseen;
         }
     }
 
-    /// Returns the POPs that live as far as is known here, and were heard a moment ago.
+    /// Returns the POPs that are live in this node's view and sent a heartbeat a moment ago.
     pub(super) fn witnesses(&self, now: Instant) -> Witnesses<'_> {
-        let lives = |known: &TrackedPop| {
-            !known.runs_apps
-                && known.expired == Some(false)
-                && !known.fenced
-                && self.is_heard(known, now)
+        let lives = |tracked: &TrackedPop| {
+            !tracked.runs_apps
+                && tracked.expired == Some(false)
+                && !tracked.fenced
+                && self.has_recent_beat(tracked, now)
         };
-        let living = self.pops.iter().filter(|(_, known)| lives(known));
+        let living = self.pops.iter().filter(|(_, tracked)| lives(tracked));
         let living: Vec<(&str, &TrackedPop)> =
-            living.map(|(id, known)| (id.as_str(), known)).collect();
-        // Who misses many that are heard here is out of sight itself.
-        let sees = |known: &TrackedPop| {
+            living.map(|(id, tracked)| (id.as_str(), tracked)).collect();
+        // A POP that cannot reach many POPs whose heartbeats arrive here is itself cut off.
+        let sees = |tracked: &TrackedPop| {
             let heard = |id: &&String| self.pops.get(*id).is_some_and(lives);
-            let missed = known.unseen.iter().filter(heard).count();
+            let missed = tracked.unseen.iter().filter(heard).count();
             missed <= 1 || missed * 100 <= living.len() * STORM_PERCENT
         };
-        let seeing = living.iter().filter(|(_, known)| sees(known));
-        Witnesses(seeing.map(|(id, known)| (*id, &known.unseen)).collect())
+        let seeing = living.iter().filter(|(_, tracked)| sees(tracked));
+        Witnesses(seeing.map(|(id, tracked)| (*id, &tracked.unseen)).collect())
     }
 }

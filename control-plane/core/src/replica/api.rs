@@ -71,7 +71,7 @@ pub struct Position {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct HardState {
     pub term: u64,
-    /// The node voted for this one in `term`; 0 means nobody.
+    /// The node voted for in `term`; 0 means none.
     pub vote: u64,
     pub commit: u64,
 }
@@ -146,13 +146,13 @@ pub enum ReplicaCommand {
         /// The answer repeats this number.
         round: u64,
     },
-    /// A control resource changed, and watchers must hear of it.
+    /// A control resource changed, and watchers must be notified.
     Event(Event),
     /// Stop the process: going on could harm. Nothing comes after it.
     Halt {
         reason: HaltReason,
     },
-    /// Who the members are or where has changed: look at the state.
+    /// The members or their addresses changed; read them from the state.
     Members,
     /// A proposal of this node was applied.
     Outcome {
@@ -190,10 +190,9 @@ pub enum ReplicaCommand {
         /// The receiver gives this to `handle_peer`.
         message: Bytes,
     },
-    /// A member that is behind the log gets first the tables that were told to
-    /// [`super::Replica::handle_snapshot_taken`] with this position, then the message, for its
-    /// [`super::Replica::handle_snapshot`]. Tell what becomes of it:
-    /// [`super::Replica::handle_snapshot_progress`], [`super::Replica::handle_snapshot_failed`].
+    /// Send a lagging member the tables that were passed to [`super::Replica::handle_snapshot_taken`] with
+    /// this position, then the message for its [`super::Replica::handle_snapshot`]. Report the outcome with
+    /// [`super::Replica::handle_snapshot_progress`] and [`super::Replica::handle_snapshot_failed`].
     SendSnapshot {
         to: NodeId,
         at: Position,
@@ -216,7 +215,7 @@ pub enum ReplicaCommand {
 pub enum HaltReason {
     /// From here on the log holds what this version does not know.
     #[error(
-        "log index {index} raises the feature level to {level}, this version knows {newest}: run the version the other nodes run"
+        "log index {index} raises the feature level to {level}, but this version supports only {newest}: run the version the other nodes run"
     )]
     FeatureLevel { index: u64, level: u32, newest: u32 },
     /// Its state differs from the leader's at the same log index.
@@ -226,7 +225,7 @@ pub enum HaltReason {
     StateDiffers { index: u64 },
     /// The log holds a command of a newer version.
     #[error(
-        "log index {index} holds a command this version does not know: run the version the other nodes run"
+        "log index {index} holds a command that this version does not support: run the version the other nodes run"
     )]
     UnknownCommand { index: u64 },
 }
@@ -259,7 +258,7 @@ pub enum ProposeError {
     #[error("this node is not the leader")]
     NotLeader { leader: Option<NodeId> },
     /// Too much waits for a quorum already. Retry later.
-    #[error("too many commands wait for a quorum")]
+    #[error("too many commands are waiting for a quorum")]
     Overloaded,
     /// The command is larger than a log entry may be.
     #[error("the command is larger than {COMMAND_BYTES_MAX} bytes")]
@@ -275,18 +274,18 @@ pub enum MembersError {
         "this command needs feature level {needed}, the cluster is at {level}: upgrade all control nodes"
     )]
     FeatureLevel { needed: u32, level: u32 },
-    #[error("another change of members is not done yet: retry")]
+    #[error("another membership change is in progress: retry")]
     InProgress,
     /// It would stop the cluster.
-    #[error("only {alive} of the voters there would be are alive, {needed} are needed")]
+    #[error("only {alive} voters would be reachable after this change, but {needed} are needed")]
     NoQuorum { alive: usize, needed: usize },
-    /// The leader goes and nobody can follow it.
-    #[error("this leader can hand over to none of those who stay: wait until one has caught up")]
+    /// The leader is being removed and has no successor.
+    #[error("no remaining voter can take over from this leader: wait until one has caught up")]
     NoSuccessor,
-    #[error("node {node} was not heard from lately: start it, and look at its address")]
+    #[error("node {node} has not responded recently: start it and check its address")]
     NotHeard { node: NodeId },
     /// Not all members know it.
-    #[error("feature level {level} is not known to all members, {able} is: upgrade them first")]
+    #[error("not all members support feature level {level}, only {able}: upgrade them first")]
     Unsupported { level: u32, able: u32 },
 }
 
@@ -296,14 +295,14 @@ pub enum ReadError {
     #[error("this node stopped itself")]
     Halted,
     /// Too many reads wait. Retry later.
-    #[error("too many reads wait for a quorum")]
+    #[error("too many reads are waiting for a quorum")]
     Overloaded,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
-    /// Nobody could take over: not a voter, not heard from, or too far behind.
-    #[error("no voter that was heard from lately and is up to date can take over")]
+    /// Each candidate is a learner, unreachable, or too far behind.
+    #[error("no reachable, up-to-date voter can take over")]
     NoCandidate,
     #[error("this node is not the leader")]
     NotLeader { leader: Option<NodeId> },
@@ -314,15 +313,17 @@ pub enum RestoreError {
     #[error("the replica's configuration is not valid: {0}")]
     Config(&'static str),
     /// Storage lost or invented something.
-    #[error("the stored data contradicts itself: {0}")]
+    #[error("the stored data is inconsistent: {0}")]
     Corrupt(&'static str),
     #[error("a stored table entry is damaged: {0}")]
     Table(#[from] crate::state::TableError),
-    #[error("this data is at feature level {stored}, this version knows {newest}: run a newer one")]
+    #[error(
+        "this data is at feature level {stored}, but this version supports only {newest}: run a newer one"
+    )]
     FeatureLevel { stored: u32, newest: u32 },
     /// The data holds other keys than this node is to keep.
     #[error(
-        "this data is of group {stored}, this node is of group {own}: give it its own data_dir"
+        "this data belongs to group {stored}, but this node is in group {own}: give it its own data_dir"
     )]
     Group { stored: GroupId, own: GroupId },
     /// The node is no longer a member.

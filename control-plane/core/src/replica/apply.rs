@@ -25,16 +25,16 @@ impl Replica {
 
     fn apply_entry(&mut self, entry: &Entry) {
         let at = Position { index: entry.index, term: entry.term };
-        let fate = self.proposals.settle(at);
+        let resolution = self.proposals.settle(at);
         match validate::content(entry) {
             None => return self.halt(HaltReason::UnknownCommand { index: at.index }),
-            Some(Content::Record(record)) => self.apply_record(at, *record, fate),
+            Some(Content::Record(record)) => self.apply_record(at, *record, resolution),
             Some(other) => {
                 self.applied = at;
                 if let Content::LeaveJoint = other {
                     self.change_conf(&ConfChangeV2::default());
                 }
-                if let Some(Resolution::Applied(lost) | Resolution::Lost(lost)) = fate {
+                if let Some(Resolution::Applied(lost) | Resolution::Lost(lost)) = resolution {
                     self.proposal_lost(lost);
                 }
             }
@@ -42,7 +42,7 @@ impl Replica {
         self.note_hash(at.index);
     }
 
-    fn apply_record(&mut self, at: Position, record: LogRecord, fate: Option<Resolution>) {
+    fn apply_record(&mut self, at: Position, record: LogRecord, resolution: Option<Resolution>) {
         let command = record.command.unwrap_or_default();
         let applied = self.state.apply(record.log_time_ms, &command);
         self.applied = at;
@@ -56,7 +56,7 @@ impl Replica {
         if !rejected && !applied.repeated {
             self.follow_command(at.index, &command);
         }
-        match fate {
+        match resolution {
             Some(Resolution::Applied(proposal)) => {
                 let revision = self.revision();
                 let outcome = applied.outcome;
@@ -70,7 +70,7 @@ impl Replica {
         }
     }
 
-    /// Every so many entries the state's hash is noted, and the leader asks all to compare.
+    /// Records the state's hash at a fixed interval of entries; the leader has all nodes compare it.
     fn note_hash(&mut self, index: u64) {
         if !index.is_multiple_of(self.limits.hash_every) {
             return;

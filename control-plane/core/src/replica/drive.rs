@@ -20,8 +20,8 @@ use super::status::role;
 use super::{Replica, members, proposals};
 use crate::state::TableChange;
 
-/// Applied effects reach the disk with the next entries, or after so many ticks: they can be
-/// repeated from the log, so they are worth no write of their own.
+/// Applied changes reach the disk with the next entries, or after this many ticks. They can be replayed from
+/// the log, so they do not justify a separate write.
 const FLUSH_TICKS: u64 = 4;
 
 /// Nor are they kept waiting when there are many.
@@ -161,7 +161,7 @@ impl Replica {
         }));
     }
 
-    /// Makes the beginning of a new node durable before the node says anything.
+    /// Makes a new node's initial state durable before it sends any message.
     pub(super) fn persist_bootstrap(&mut self, base: Position) {
         let changes = self.state.take_changes();
         self.note_changes(changes);
@@ -231,7 +231,7 @@ impl Replica {
         }
     }
 
-    /// Tells the shell, and lets go of what only a leader has, when term, role or leader changed.
+    /// Notifies the shell, and drops leader-only state, when the term, role or leader changed.
     pub(super) fn note_role(&mut self) {
         let raft = &self.raw.raft;
         let now = (self.leader(), raft.term, role(raft.state));
@@ -242,8 +242,8 @@ impl Replica {
         self.announced_role = now;
         let (leader, now_term, now_role) = now;
         if before == Role::Leader && (now_role != Role::Leader || now_term != term) {
-            let give_up = self.tick + u64::from(self.config.election_ticks.1);
-            self.proposals.leadership_lost(give_up);
+            let deadline = self.tick + u64::from(self.config.election_ticks.1);
+            self.proposals.leadership_lost(deadline);
             self.drop_queued();
             self.snapshots.clear();
         }
@@ -255,8 +255,8 @@ impl Replica {
 
     fn begin_leading(&mut self) {
         self.counters.elected += 1;
-        self.snapshot_asked_until = 0;
-        // Log time goes on after everything in the log, applied or not.
+        self.snapshot_requested_until = 0;
+        // Log time continues from the newest entry, applied or not.
         self.stamped_ms = self.newest_stamp().max(self.state.log_time_ms());
         self.level_due = self.tick + u64::from(self.config.election_ticks.1);
         // What follows may be there already, unapplied: the second is rejected.
@@ -264,8 +264,8 @@ impl Replica {
             self.propose_later(Kind::SetFeatureLevel(self.config.levels.1));
         }
         if self.state.members().next().is_none() && !self.config.members.is_empty() {
-            // A cluster that began anew may have fewer than a configuration names: the others are
-            // free to join, not removed.
+            // A restored cluster may have fewer members than the configuration lists. The others are not
+            // marked as removed, so they can join.
             let conf = self.state.conf();
             let mut members = self.config.members.clone();
             members.retain(|member| conf.contains(member.node_id));
@@ -336,7 +336,7 @@ impl Replica {
         }
     }
 
-    /// Expiries happen also when nobody writes.
+    /// Advances log time, so that expiry also happens without writes.
     pub(super) fn advance_clock(&mut self) {
         let due = self.state.next_expiry_ms().is_some_and(|due| due <= self.wall_ms);
         if due && self.raw.raft.state == StateRole::Leader && self.tick >= self.clock_due {

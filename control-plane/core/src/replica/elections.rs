@@ -1,7 +1,7 @@
 //! Faster changes of leader: evidence that the leader is gone, stuck elections, and leadership transfer.
 //!
-//! Timers suffice for safety and progress; everything here only shortens the wait. A wrong belief
-//! costs a pre-vote (Raft thesis §9.6) that those who hear the leader do not grant.
+//! Timers suffice for safety and progress; everything here only shortens the wait. A false suspicion costs a
+//! pre-vote (Raft thesis §9.6), which nodes in contact with the leader reject.
 
 use proto::id::NodeId;
 use raft::StateRole;
@@ -30,7 +30,7 @@ impl Replica {
     /// never reports this on mere silence. When it led, the voters campaign at once, one after the other.
     pub fn handle_peer_gone(&mut self, node: NodeId) {
         self.report_unreachable(node);
-        self.heard.remove(&node.0);
+        self.last_contact.remove(&node.0);
         let raft = &mut self.raw.raft;
         if self.halted || raft.leader_id != node.0 || raft.state != StateRole::Follower {
             return;
@@ -38,15 +38,15 @@ impl Replica {
         // The term and the vote in it stay; without a leader there is no lease to respect.
         let term = raft.term;
         raft.become_follower(term, raft::INVALID_ID);
-        let turn = self.turn(node.0);
+        let rank = self.rank(node.0);
         self.early_election =
-            Some(EarlyElection { at: self.tick + turn * AGAIN_TICKS, left: TRIES_MAX });
+            Some(EarlyElection { at: self.tick + rank * AGAIN_TICKS, left: TRIES_MAX });
         self.campaign_if_due();
     }
 
-    /// Returns this node's place among the voters without `gone`: who comes first campaigns first, so that
+    /// Returns this node's rank among the voters other than `gone`. Voters campaign in that order, so that
     /// votes do not split.
-    fn turn(&self, gone: u64) -> u64 {
+    fn rank(&self, gone: u64) -> u64 {
         let mut voters = self.raw.store().conf_state().voters.clone();
         voters.retain(|id| *id != gone);
         voters.sort_unstable_by_key(|id| (std::cmp::Reverse(self.priority_of(*id)), *id));
@@ -63,11 +63,11 @@ impl Replica {
             return;
         }
         if raft.state == StateRole::PreCandidate && self.early_election.is_none() {
-            // Some may have been asked before their lease ended, some did not hear it.
+            // Some voters may have got the request before their lease ended, or not at all.
             self.early_election =
                 Some(EarlyElection { at: self.tick + AGAIN_TICKS, left: TRIES_MAX });
         }
-        // While a snapshot is being written the log is not there for raft to look at.
+        // Raft cannot read the log while a snapshot is being written.
         if self.outstanding.as_ref().is_some_and(Outstanding::is_snapshot) {
             return;
         }
@@ -99,8 +99,8 @@ impl Replica {
         Ok(NodeId(chosen))
     }
 
-    /// A node elected while its own removal was half done leads on when it is done; raft then drops
-    /// whatever it proposes. One of those who vote takes over.
+    /// A node elected while its own removal was half done remains leader afterwards, and raft then drops all
+    /// its proposals. Transfers leadership to a voter in that case.
     pub(super) fn hand_over_if_removed(&mut self) {
         let raft = &self.raw.raft;
         let conf = self.raw.store().conf_state();
@@ -131,9 +131,9 @@ impl Replica {
         self.state.member(id).map_or(0, |member| member.priority)
     }
 
-    /// Tells whether a message of it came within an election timeout.
+    /// Returns whether a message from the node arrived within an election timeout.
     pub(super) fn is_recently_active(&self, id: u64) -> bool {
         let window = u64::from(self.config.election_ticks.0);
-        self.heard.get(&id).is_some_and(|at| at + window >= self.tick)
+        self.last_contact.get(&id).is_some_and(|at| at + window >= self.tick)
     }
 }

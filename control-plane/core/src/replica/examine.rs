@@ -27,14 +27,14 @@ pub fn examine(restored: &Restored) -> Result<CheckedData, RestoreError> {
     let conf = members::to_raft(&state.conf());
     let log = Log::new(conf, restored.hard_state, restored.base, &restored.entries)?;
     if restored.hard_state.commit > log.last().index {
-        return Err(RestoreError::Corrupt("the log ends before what was committed"));
+        return Err(RestoreError::Corrupt("the log ends before the commit index"));
     }
     let mut uncertain = Vec::new();
     for stored in restored.entries.iter().filter(|e| e.index > restored.applied) {
         let entry = Entry::decode(stored.bytes.as_ref())
-            .map_err(|_| RestoreError::Corrupt("a log entry does not decode"))?;
+            .map_err(|_| RestoreError::Corrupt("a log entry cannot be decoded"))?;
         let content = validate::content(&entry);
-        let newer = RestoreError::Corrupt("a log entry holds a command of a newer version");
+        let newer = RestoreError::Corrupt("a log entry holds a command from a newer version");
         let record = content.ok_or(newer)?.record();
         if stored.index > restored.hard_state.commit {
             uncertain.push((Position { index: stored.index, term: stored.term }, record));
@@ -43,8 +43,8 @@ pub fn examine(restored: &Restored) -> Result<CheckedData, RestoreError> {
     Ok(CheckedData { state, last: log.last(), uncertain })
 }
 
-/// Checks for what a start refuses, before anything is changed: data of a newer version than one that knows
-/// feature level `newest`, or of a node that was removed.
+/// Checks, before anything is changed, for data that prevents a start: data above feature level `newest`, or
+/// of a node that was removed.
 pub fn check_start(id: NodeId, newest: u32, restored: &Restored) -> Result<(), RestoreError> {
     let mut headline = TableSummary::default();
     restored.tables.iter().for_each(|(key, value)| headline.note(key, value));
@@ -53,8 +53,8 @@ pub fn check_start(id: NodeId, newest: u32, restored: &Restored) -> Result<(), R
     let committed = restored.entries.iter().filter(|e| e.index > applied && e.index <= commit);
     for stored in committed {
         let entry = Entry::decode(stored.bytes.as_ref())
-            .map_err(|_| RestoreError::Corrupt("a log entry does not decode"))?;
-        let newer = RestoreError::Corrupt("a log entry holds a command of a newer version");
+            .map_err(|_| RestoreError::Corrupt("a log entry cannot be decoded"))?;
+        let newer = RestoreError::Corrupt("a log entry holds a command from a newer version");
         let record = validate::content(&entry).ok_or(newer)?.record();
         let kind = record.and_then(|record| record.command).and_then(|command| command.kind);
         if let Some(Kind::SetFeatureLevel(level)) = kind {
@@ -67,14 +67,14 @@ pub fn check_start(id: NodeId, newest: u32, restored: &Restored) -> Result<(), R
     if headline.is_removed(id.0) { Err(RestoreError::Removed(id)) } else { Ok(()) }
 }
 
-/// Checks what a start checks, except for what only a configuration knows.
+/// Runs the startup checks that need no configuration.
 fn check_sound(restored: &Restored) -> Result<(), RestoreError> {
     let Restored { hard_state, base, applied, .. } = restored;
     if base.index == 0 || base.term == 0 || hard_state.term < base.term {
-        return Err(RestoreError::Corrupt("the log has no beginning"));
+        return Err(RestoreError::Corrupt("the log's start position is missing"));
     }
     if *applied < base.index || *applied > hard_state.commit {
-        return Err(RestoreError::Corrupt("applied is outside of what was committed"));
+        return Err(RestoreError::Corrupt("the applied index is outside the committed range"));
     }
     Ok(())
 }

@@ -13,7 +13,7 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
 use super::api::{HardState, LogEntry, Position, RestoreError};
 
-/// The log holds entries, the position before the first of them, and a snapshot for those who are behind it.
+/// The entries, the position before the first of them, and a snapshot for lagging followers.
 pub(super) struct Log {
     initial: RaftHardState,
     conf_state: ConfState,
@@ -49,16 +49,16 @@ impl Log {
         };
         for stored in entries {
             let entry = Entry::decode(stored.bytes.as_ref())
-                .map_err(|_| RestoreError::Corrupt("a log entry does not decode"))?;
+                .map_err(|_| RestoreError::Corrupt("a log entry cannot be decoded"))?;
             let expected = log.last();
             if entry.index != stored.index || entry.term != stored.term {
-                return Err(RestoreError::Corrupt("a log entry is not the one its key names"));
+                return Err(RestoreError::Corrupt("a log entry's index does not match its key"));
             }
             if entry.index != expected.index + 1 || entry.term < expected.term {
-                return Err(RestoreError::Corrupt("the log has a gap or terms that fall"));
+                return Err(RestoreError::Corrupt("the log has a gap or decreasing terms"));
             }
             if entry.term > hard_state.term {
-                return Err(RestoreError::Corrupt("the log is ahead of the term"));
+                return Err(RestoreError::Corrupt("the log has a later term than the stored term"));
             }
             log.push(entry);
         }
@@ -79,7 +79,7 @@ impl Log {
         self.bytes
     }
 
-    /// What follows this index has at most so many bytes.
+    /// Returns the index after which the log holds at most `bytes`.
     pub(super) fn before_the_last(&self, bytes: usize) -> u64 {
         let mut kept = 0usize;
         let over = self.entries.iter().rev().find(|entry| {
@@ -156,7 +156,7 @@ impl Log {
         self.snapshot.as_ref().map(|snapshot| snapshot.get_metadata().index)
     }
 
-    /// Offers a snapshot to followers that need what is not in the log any more; `None` takes it back.
+    /// Offers a snapshot to followers that need compacted entries; `None` withdraws it.
     pub(super) fn offer_snapshot(&mut self, snapshot: Option<Snapshot>) {
         self.snapshot = snapshot;
         self.snapshot_wanted.store(false, Ordering::Relaxed);

@@ -26,7 +26,7 @@ use crate::state::{Conf, State, changes_conf};
 /// A learner that lags by more entries gets no vote.
 const CAUGHT_UP: u64 = 1_000;
 
-/// Returns the entry of a record: raft must see changes of who votes.
+/// Returns the raft entry for a record; raft must see membership changes as such.
 pub(super) fn entry(record: &LogRecord) -> Entry {
     let data = prost::Message::encode_to_vec(record);
     match record.command.as_ref().and_then(|command| command.kind.as_ref()) {
@@ -118,7 +118,7 @@ impl Replica {
         self.levels.insert(node.0, levels);
     }
 
-    /// Checks whether this command may be proposed now, as far as only a leader can say.
+    /// Runs the checks of a proposal that only a leader can make.
     pub(super) fn check_proposal(&mut self, kind: &Kind) -> Result<(), ProposeError> {
         self.check_feature_level(kind)?;
         match kind {
@@ -167,7 +167,7 @@ impl Replica {
     }
 
     fn check_change(&mut self, change: &ChangeMembers) -> Result<(), ProposeError> {
-        // What the state refuses is told as an outcome.
+        // A change that the state rejects is reported through the proposal's outcome.
         if self.state.check_members(change).is_err() || !changes_conf(change) {
             return Ok(());
         }
@@ -210,7 +210,7 @@ impl Replica {
         Ok(())
     }
 
-    /// A leader does not lead its own removal: one of those who stay does.
+    /// Transfers leadership to a remaining voter, because a leader does not carry out its own removal.
     fn hand_over_before_removal(&mut self, voters: &[u64]) -> Result<(), ProposeError> {
         let able = self.successors();
         let Some(to) = able.into_iter().find(|id| voters.contains(id)) else {
@@ -278,17 +278,17 @@ impl Replica {
         self.follow_members();
     }
 
-    /// Who takes part has changed.
+    /// Reacts to a change of membership.
     pub(super) fn follow_members(&mut self) {
         self.members_since = self.applied.index;
         // A new member lets go of tables that do not name it.
         self.raw.mut_store().offer_snapshot(None);
-        self.snapshot_asked_until = 0;
+        self.snapshot_requested_until = 0;
         self.reads.restart();
         self.commands.push_back(ReplicaCommand::Members);
     }
 
-    /// Returns the log time of what is in the log and not applied.
+    /// Returns the log time of the entries that are not applied yet.
     pub(super) fn newest_stamp(&self) -> u64 {
         let unapplied = self.raw.store().after(self.applied.index);
         let stamps = unapplied.filter_map(|e| validate::content(e)?.record());

@@ -95,17 +95,17 @@ pub struct Replica {
     /// The log index of the last change of members, or an earlier start.
     members_since: u64,
     /// The shell was asked for a snapshot, and is asked again after this tick.
-    snapshot_asked_until: u64,
+    snapshot_requested_until: u64,
     /// The state hashes at the last multiples of [`Limits::hash_every`].
     hashes: VecDeque<(u64, [u8; 32])>,
     /// The leader is gone for certain, or an election hangs.
     early_election: Option<EarlyElection>,
     preference: Preference,
-    /// Each member was last heard at this tick.
-    heard: BTreeMap<u64, u64>,
+    /// The tick of the last message from each member.
+    last_contact: BTreeMap<u64, u64>,
     levels: BTreeMap<u64, (u32, u32)>,
     level_due: u64,
-    /// [`ReplicaCommand::Role`] last said this.
+    /// The values last reported by [`ReplicaCommand::Role`].
     announced_role: (Option<NodeId>, u64, Role),
     /// The last log time stamped by this leader.
     stamped_ms: u64,
@@ -130,8 +130,8 @@ impl Replica {
         }
         self.tick += 1;
         self.wall_ms = wall_ms;
-        // An election while a snapshot is being written would look at a log that is not there.
-        // And one of a node that lost entries might win without them.
+        // An election cannot read the log while a snapshot is being written. And a node that lost entries
+        // might win without them.
         if !self.outstanding.as_ref().is_some_and(Outstanding::is_snapshot) && !self.is_repairing()
         {
             self.raw.tick();
@@ -206,8 +206,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Returns what a command would come to, as far as this node can tell: only a leader knows whether other
-    /// members are well enough for a change of members.
+    /// Returns the outcome that a command would have, as far as this node can tell: only a leader knows
+    /// whether the other members are healthy enough for a membership change.
     pub fn dry_run(&self, wall_ms: u64, command: &Command) -> Result<Outcome, MembersError> {
         if let Some(kind) = &command.kind {
             self.check_feature_level(kind)?;
@@ -251,7 +251,7 @@ impl Replica {
     pub fn log_end(&self) -> Position {
         let log = &self.raw.raft.raft_log;
         let end = Position { index: log.last_index(), term: log.last_term() };
-        // What was lost was acknowledged: a reader that counts this node must wait for it.
+        // The lost entries were acknowledged, so a read that counts this node must wait for them.
         self.lost_end().map_or(end, |lost| reads::newer(end, lost))
     }
 

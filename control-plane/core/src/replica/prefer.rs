@@ -10,8 +10,8 @@ use raft::StateRole;
 
 use super::Replica;
 
-/// All must be calm for so many of the longest election timeouts: 15 s next door.
-const CALM_ELECTIONS: u64 = 25;
+/// The cluster must be stable for this many of the longest election timeouts: 15 s on a LAN.
+const STABLE_ELECTIONS: u64 = 25;
 /// The pause between two moves lasts at most this many calm periods.
 const PAUSE_MAX: u64 = 64;
 /// The preferred voter must be as close to the end of the log as this.
@@ -29,22 +29,22 @@ pub(super) struct Preference {
 }
 
 impl Replica {
-    fn calm_ticks(&self) -> u64 {
-        u64::from(self.config.election_ticks.1).saturating_mul(CALM_ELECTIONS)
+    fn stable_ticks(&self) -> u64 {
+        u64::from(self.config.election_ticks.1).saturating_mul(STABLE_ELECTIONS)
     }
 
     pub(super) fn prefer(&mut self) {
         let candidate = self.preferred().unwrap_or_default();
-        let calm = self.calm_ticks();
+        let stable = self.stable_ticks();
         let preference = &mut self.preference;
         if candidate == 0 || candidate != preference.candidate {
             preference.candidate = candidate;
             preference.since = self.tick;
             return;
         }
-        let pause = preference.pause.max(1).saturating_mul(calm);
+        let pause = preference.pause.max(1).saturating_mul(stable);
         let rested = preference.moved.is_none_or(|moved| self.tick - moved >= pause);
-        if self.tick - preference.since < calm || !rested {
+        if self.tick - preference.since < stable || !rested {
             return;
         }
         let peace = preference.moved.is_none_or(|moved| self.tick - moved >= pause * 8);
@@ -66,8 +66,8 @@ impl Replica {
         }
         let conf = self.raw.store().conf_state();
         let own = self.config.id.0;
-        let all_heard = conf.voters.iter().all(|id| *id == own || self.is_recently_active(*id));
-        if raft.has_pending_conf() || !conf.voters_outgoing.is_empty() || !all_heard {
+        let all_active = conf.voters.iter().all(|id| *id == own || self.is_recently_active(*id));
+        if raft.has_pending_conf() || !conf.voters_outgoing.is_empty() || !all_active {
             return None;
         }
         let candidate = self.successors().into_iter().next()?;

@@ -1,8 +1,8 @@
 //! Which proposals of this node wait for which log index.
 //!
-//! A proposal is known by the (index, term) raft gave it: applied under that term it happened,
-//! another entry at its index means it did not. In between, nobody knows; after a while that is
-//! the answer, and the client retries with the same request id.
+//! A proposal is identified by the (index, term) that raft gave it. It succeeded if that index is applied
+//! with that term, and failed if another entry is. Until then the outcome is unknown; after a timeout it is
+//! reported as such, and the client retries with the same request id.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -69,7 +69,7 @@ pub(super) struct Proposals {
     /// Deadlines are in ticks. Both they and the positions rise in order of arrival.
     deadlines: VecDeque<(u64, Position)>,
     /// Those of older terms are given up at this tick: the leader that took them is gone.
-    give_up: Option<u64>,
+    expire_all_at: Option<u64>,
 }
 
 impl Proposals {
@@ -94,9 +94,9 @@ impl Proposals {
         })
     }
 
-    /// Leadership ended: what is not decided by `tick` is given up.
+    /// Leadership ended: proposals that are undecided at `tick` time out.
     pub(super) fn leadership_lost(&mut self, tick: u64) {
-        self.give_up = Some(tick);
+        self.expire_all_at = Some(tick);
     }
 
     /// Everything up to `index` was jumped over by a snapshot.
@@ -106,11 +106,11 @@ impl Proposals {
         gone.into_values().map(|waiting| waiting.proposal).collect()
     }
 
-    /// Returns what is given up at `tick`, in `term`.
+    /// Returns the proposals that have timed out at `tick`, in `term`.
     pub(super) fn take_expired(&mut self, tick: u64, term: u64) -> Vec<u64> {
         let mut lost = Vec::new();
-        if self.give_up.is_some_and(|at| at <= tick) {
-            self.give_up = None;
+        if self.expire_all_at.is_some_and(|at| at <= tick) {
+            self.expire_all_at = None;
             self.by_index.retain(|_, waiting| {
                 let keep = waiting.term == term;
                 if !keep {

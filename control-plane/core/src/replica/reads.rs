@@ -21,8 +21,8 @@ pub(super) const READS_MAX: usize = 65_536;
 /// Several rounds run at once, so that a reader far from the others waits for its own round only.
 const ROUNDS_MAX: usize = 16;
 
-/// A voter that does not answer is asked again after so many ticks.
-const ASK_AGAIN_TICKS: u64 = 8;
+/// The retry interval for a voter that does not answer.
+const RETRY_TICKS: u64 = 8;
 
 #[derive(Debug, Clone, Copy)]
 struct Read {
@@ -51,9 +51,9 @@ pub(super) struct Reads {
 }
 
 /// Tells whether these are a majority, in joint consensus of both sets.
-pub(super) fn is_quorum(conf: &ConfState, who: &BTreeSet<u64>) -> bool {
+pub(super) fn is_quorum(conf: &ConfState, nodes: &BTreeSet<u64>) -> bool {
     let majority = |set: &[u64]| {
-        set.is_empty() || set.iter().filter(|id| who.contains(id)).count() > set.len() / 2
+        set.is_empty() || set.iter().filter(|id| nodes.contains(id)).count() > set.len() / 2
     };
     !conf.voters.is_empty() && majority(&conf.voters) && majority(&conf.voters_outgoing)
 }
@@ -69,7 +69,7 @@ impl Reads {
         self.waiting.push_back(Read { read, deadline });
     }
 
-    /// Begins a round for all who wait and returns its number. `own` is the end of this voter's log.
+    /// Starts a round for all waiting reads and returns its number. `own` is the end of this voter's log.
     pub(super) fn begin(&mut self, own: Option<(u64, Position)>, tick: u64) -> Option<u64> {
         if self.waiting.is_empty() || self.rounds.len() >= ROUNDS_MAX {
             return None;
@@ -93,7 +93,7 @@ impl Reads {
     /// Returns whom to ask again about which round, because questions and answers get lost.
     pub(super) fn overdue(&mut self, conf: &ConfState, tick: u64) -> Vec<(u64, u64)> {
         let mut ask = Vec::new();
-        for round in self.rounds.iter_mut().filter(|round| round.asked + ASK_AGAIN_TICKS <= tick) {
+        for round in self.rounds.iter_mut().filter(|round| round.asked + RETRY_TICKS <= tick) {
             round.asked = tick;
             let voters: BTreeSet<u64> =
                 conf.voters.iter().chain(&conf.voters_outgoing).copied().collect();
@@ -119,7 +119,7 @@ impl Reads {
         done.into_iter().flat_map(|(_, reads)| reads).map(|read| read.read).collect()
     }
 
-    /// The voters changed: all begin anew.
+    /// Restarts all rounds, because the voters changed.
     pub(super) fn restart(&mut self) {
         let asked = self.rounds.drain(..).map(|round| round.reads);
         let reads: Vec<Read> =
@@ -143,7 +143,7 @@ impl Reads {
         for (_, reads) in &mut self.applying {
             reads.retain(&mut keep);
         }
-        // A round nobody waits for must not keep others from beginning.
+        // A round without reads must not block new ones.
         self.rounds.retain(|round| !round.reads.is_empty());
         self.applying.retain(|(_, reads)| !reads.is_empty());
         lost
@@ -219,7 +219,7 @@ mod tests {
     #[test]
     fn both_majorities_of_a_joint_configuration_must_answer() {
         let joint = conf(&[1, 4, 5], &[1, 2, 3]);
-        let is = |who: &[u64]| is_quorum(&joint, &who.iter().copied().collect());
+        let is = |nodes: &[u64]| is_quorum(&joint, &nodes.iter().copied().collect());
         assert!(!is(&[1, 4]) && !is(&[1, 2]) && is(&[1, 2, 4]) && is(&[2, 3, 4, 5]));
         assert!(!is_quorum(&conf(&[], &[]), &[1].into()), "nobody votes");
     }
@@ -238,8 +238,8 @@ mod tests {
         reads.note_answer(2, round, at(6, 2));
         reads.conclude(&three);
         assert_eq!(reads.ready(at(6, 2)), [], "an answer to the old round");
-        assert_eq!(reads.overdue(&three, ASK_AGAIN_TICKS), [(2, again), (3, again)]);
-        assert_eq!(reads.overdue(&three, ASK_AGAIN_TICKS + 1), []);
+        assert_eq!(reads.overdue(&three, RETRY_TICKS), [(2, again), (3, again)]);
+        assert_eq!(reads.overdue(&three, RETRY_TICKS + 1), []);
         assert_eq!(reads.take_expired(9), []);
         assert_eq!(reads.take_expired(10), [1]);
         reads.note_answer(2, again, at(6, 2));

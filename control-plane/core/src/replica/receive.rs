@@ -11,7 +11,7 @@ use super::validate::{PeerMisbehaved, Validator};
 use crate::state::State;
 
 impl Replica {
-    /// Takes a message of `from` (as its certificate says).
+    /// Handles a message from `from`, the node named in the sender's certificate.
     pub fn handle_peer(&mut self, from: NodeId, message: &[u8]) -> Result<(), PeerMisbehaved> {
         self.receive(from, message, None)
     }
@@ -71,7 +71,7 @@ impl Replica {
             return Ok(());
         }
         self.expect_snapshot(&message, tables)?;
-        self.heard.insert(from.0, self.tick);
+        self.last_contact.insert(from.0, self.tick);
         // Errors are about local messages and peers without progress: neither passes the judge.
         let _ = self.raw.step(message);
         self.forget_ignored_snapshots();

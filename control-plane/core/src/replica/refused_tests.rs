@@ -308,9 +308,9 @@ fn tables_of_another_place_than_announced() {
         Position { term: at.term + 1, ..at },
         Position { term: at.term - 1, ..at },
     ];
-    for came in elsewhere {
-        let refusal = tell(came, State::bootstrap(&NODES));
-        assert_eq!(refusal, Err(PeerMisbehaved::OtherTables { announced: at, came }));
+    for received in elsewhere {
+        let refusal = tell(received, State::bootstrap(&NODES));
+        assert_eq!(refusal, Err(PeerMisbehaved::OtherTables { announced: at, received }));
     }
     let mut newer = State::bootstrap(&NODES);
     let kind = Some(proto::raft::command::Kind::SetFeatureLevel(LEVELS.1 + 1));

@@ -35,18 +35,18 @@ impl Replica {
         self.repair.map(|lost| Position { index: lost.index, term: lost.term })
     }
 
-    /// Tells whether all that was lost has come back just now: from here on this node votes. Make that
-    /// durable before anything else.
+    /// Returns whether the last lost entry has just been restored, so that this node votes again. The caller
+    /// must make that durable before anything else.
     pub fn take_repaired(&mut self) -> bool {
         let Some(lost) = self.repair.filter(|_| self.outstanding.is_none()) else { return false };
-        let whole = self.applied.index >= lost.index || self.applied.term > lost.term;
-        if whole {
+        let is_restored = self.applied.index >= lost.index || self.applied.term > lost.term;
+        if is_restored {
             self.repair = None;
         }
-        whole
+        is_restored
     }
 
-    /// Returns what a node that lost entries does with a peer's message: `None` when it must not see it.
+    /// Filters a peer's message while this node is missing lost entries: `None` if raft must not see it.
     pub(super) fn repairing(&mut self, mut message: Message) -> Option<Message> {
         if self.repair.is_none() {
             return Some(message);
@@ -70,7 +70,7 @@ impl Replica {
         Some(message)
     }
 
-    /// Answers a heartbeat that commits what is not here any more.
+    /// Answers a heartbeat whose commit index covers entries that this node has lost.
     fn report_lost_entries(&mut self, heartbeat: &Message, last_index: u64) {
         let mut answer = Message::default();
         answer.set_msg_type(MessageType::MsgAppendResponse);

@@ -2,8 +2,8 @@
 
 use raft::prelude::{Message, MessageType};
 
-/// Leaves out what a later message to the same node says too: a commit index alone before an
-/// append, an acknowledgement before a higher one. To raft the earlier one got lost.
+/// Drops messages that a later one to the same node supersedes: a bare commit index before an append, an
+/// acknowledgement before a higher one. Raft treats the earlier one as lost.
 pub(super) fn without_repeated(messages: Vec<Message>) -> impl Iterator<Item = Message> {
     let mut kept: Vec<Message> = Vec::with_capacity(messages.len());
     for message in messages.into_iter().rev() {
@@ -14,7 +14,7 @@ pub(super) fn without_repeated(messages: Vec<Message>) -> impl Iterator<Item = M
     kept.into_iter().rev()
 }
 
-/// Tells whether `later` says all that `m` does.
+/// Returns whether `later` supersedes `m`.
 fn repeats(later: &Message, m: &Message) -> bool {
     let is = |kind: MessageType| m.msg_type == kind as i32;
     let alone = (is(MessageType::MsgAppend) && m.entries.is_empty() && later.commit >= m.commit)

@@ -9,8 +9,8 @@ use super::{Replica, members};
 use crate::state::State;
 
 impl Replica {
-    /// Returns the entries after `index` that are applied here, in order, of about so many bytes; `None` when
-    /// the log does not go back so far.
+    /// Returns about `bytes` of the applied entries after `index`, in order; `None` if the log no longer
+    /// reaches back that far.
     pub fn applied_after(&self, index: u64, bytes: usize) -> Option<Vec<LogEntry>> {
         let mut left = bytes;
         let entries = self.raw.store().follow(index)?;
@@ -24,11 +24,11 @@ impl Replica {
     }
 }
 
-/// Does to tables what this entry did, also to who votes: commands that follow are judged by it.
+/// Applies an entry to the state, including membership changes, on which later commands depend.
 pub fn replay(state: &mut State, entry: &LogEntry) -> Result<(), RestoreError> {
     let decoded = <raft::prelude::Entry as prost011::Message>::decode(entry.bytes.as_ref());
-    let decoded = decoded.map_err(|_| RestoreError::Corrupt("a log entry does not decode"))?;
-    let newer = RestoreError::Corrupt("a log entry holds a command of a newer version");
+    let decoded = decoded.map_err(|_| RestoreError::Corrupt("a log entry cannot be decoded"))?;
+    let newer = RestoreError::Corrupt("a log entry holds a command from a newer version");
     match validate::content(&decoded).ok_or(newer)? {
         Content::LeaveJoint => members::follow_leave(state),
         other => {

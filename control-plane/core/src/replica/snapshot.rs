@@ -14,9 +14,9 @@ use super::api::{Position, ReplicaCommand};
 use super::{PeerMisbehaved, Replica, members};
 use crate::state::{Conf, State};
 
-/// A snapshot is given up when it made no progress for so many times the timeout of a request.
+/// A snapshot transfer is aborted after this many request timeouts without progress.
 const SNAPSHOT_TIMEOUT_FACTOR: u64 = 4;
-/// The log grows to so many times its usual length for members that take long.
+/// The log may grow to this multiple of its usual length while a slow member catches up.
 const LOG_TIMES: usize = 4;
 /// The log grows to at most this many times its usual bytes, which cost memory and disk.
 const BYTES_TIMES: usize = 2;
@@ -26,20 +26,20 @@ pub(super) struct Transfer {
     index: u64,
     /// The snapshot is given up at this tick.
     until: u64,
-    /// They are there: what is left is the log.
+    /// The snapshot has arrived; only the log remains to be sent.
     there: bool,
 }
 
 impl Replica {
-    /// The tables of this position stand ready to be sent; `conf` says who took part there. This answers
-    /// [`ReplicaCommand::SnapshotWanted`].
+    /// The snapshot at this position is ready to be sent; `conf` is the membership at that position. This
+    /// answers [`ReplicaCommand::SnapshotWanted`].
     pub fn handle_snapshot_taken(&mut self, at: Position, conf: &Conf) {
         if self.halted || !self.raw.store().snapshot_wanted() {
             return;
         }
         let behind = at.index < self.snapshot_floor();
         if behind || at.index > self.applied.index || !conf.is_sound() {
-            self.snapshot_asked_until = self.tick + 1; // The log went on meanwhile.
+            self.snapshot_requested_until = self.tick + 1; // The log went on meanwhile.
             return;
         }
         let metadata = SnapshotMetadata {
@@ -49,7 +49,7 @@ impl Replica {
         };
         let snapshot = Snapshot { data: Vec::new(), metadata: Some(metadata) };
         self.raw.mut_store().offer_snapshot(Some(snapshot));
-        self.snapshot_asked_until = 0;
+        self.snapshot_requested_until = 0;
         self.snapshot_until = self.tick + self.request_timeout();
     }
 
@@ -84,15 +84,17 @@ impl Replica {
     /// A follower is behind the log: raft sends what is offered at the next heartbeat.
     pub(super) fn offer_snapshot(&mut self) {
         let leads = self.raw.raft.state == StateRole::Leader;
-        if self.raw.store().snapshot_wanted() && leads && self.snapshot_asked_until <= self.tick {
-            self.snapshot_asked_until =
+        if self.raw.store().snapshot_wanted() && leads && self.snapshot_requested_until <= self.tick
+        {
+            self.snapshot_requested_until =
                 self.tick + self.request_timeout().saturating_mul(SNAPSHOT_TIMEOUT_FACTOR);
             let at_least = self.snapshot_floor();
             self.commands.push_back(ReplicaCommand::SnapshotWanted { at_least });
         }
     }
 
-    /// The log goes on from here, and the members are those of now.
+    /// Returns the oldest index of a usable snapshot: the log continues from it, and it has the current
+    /// members.
     fn snapshot_floor(&self) -> u64 {
         self.raw.store().base().index.max(self.members_since)
     }
@@ -176,9 +178,9 @@ impl Replica {
         let metadata = message.get_snapshot().get_metadata();
         let announced = Position { index: metadata.index, term: metadata.term };
         if is_snapshot && announced != at {
-            return Err(PeerMisbehaved::OtherTables { announced, came: at });
+            return Err(PeerMisbehaved::OtherTables { announced, received: at });
         }
-        // Who votes is part of the state; raft believes what the envelope says.
+        // The membership is part of the state, but raft takes it from the message's metadata.
         let conf = metadata.conf_state.as_ref().map(members::of_raft);
         let ours = conf == Some(state.conf()) && state.group() == self.config.group;
         if !is_snapshot || !ours {

@@ -15,8 +15,8 @@ use super::{Replica, members};
 use crate::state::State;
 
 impl Replica {
-    /// Starts from what storage holds, which is `Restored::default()` for a new node. What raft itself has to
-    /// say is lost.
+    /// Starts from the stored data, which is `Restored::default()` for a new node. Raft's own log output is
+    /// discarded.
     pub fn new(config: ReplicaConfig, restored: Restored) -> Result<Self, RestoreError> {
         Self::with_logger(config, restored, &slog::Logger::root(slog::Discard, slog::o!()))
     }
@@ -28,7 +28,7 @@ impl Replica {
     ) -> Result<Self, RestoreError> {
         let voters = check_config(&config)?;
         let ids: Vec<u64> = voters.iter().copied().collect();
-        // A node that lost everything begins anew, but keeps its term and vote.
+        // A node that lost everything starts empty, but keeps its term and vote.
         let Restored { applied, tables, entries, .. } = &restored;
         let fresh = *applied == 0 && tables.is_empty() && entries.is_empty();
         let (restored, state) = if fresh && !ids.is_empty() {
@@ -42,12 +42,12 @@ impl Replica {
         let conf_state = members::to_raft(&state.conf());
         let log = Log::new(conf_state, restored.hard_state, restored.base, &restored.entries)?;
         if restored.hard_state.commit > log.last().index {
-            return Err(RestoreError::Corrupt("the log ends before what was committed"));
+            return Err(RestoreError::Corrupt("the log ends before the commit index"));
         }
         let term = raft::Storage::term(&log, restored.applied)
-            .map_err(|_| RestoreError::Corrupt("what was applied is not in the log"))?;
+            .map_err(|_| RestoreError::Corrupt("the applied index is not in the log"))?;
         let raw = RawNode::new(&raft_config(&config, restored.applied), log, logger)
-            .map_err(|_| RestoreError::Config("raft refuses it"))?;
+            .map_err(|_| RestoreError::Config("the Raft library rejected it"))?;
         let announced_role = (None, raw.raft.term, Role::Follower);
         let mut replica = Self {
             limits: Limits::default(),
@@ -69,11 +69,11 @@ impl Replica {
             snapshots: BTreeMap::new(),
             snapshot_until: 0,
             members_since: restored.applied,
-            snapshot_asked_until: 0,
+            snapshot_requested_until: 0,
             hashes: VecDeque::new(),
             early_election: None,
             preference: Preference::default(),
-            heard: BTreeMap::new(),
+            last_contact: BTreeMap::new(),
             levels: BTreeMap::new(),
             level_due: 0,
             announced_role,
@@ -95,7 +95,7 @@ impl Replica {
 fn check_config(config: &ReplicaConfig) -> Result<BTreeSet<u64>, RestoreError> {
     let voters: BTreeSet<u64> = config.voters.iter().map(|id| id.0).collect();
     if voters.len() != config.voters.len() {
-        return Err(RestoreError::Config("a voter is named twice"));
+        return Err(RestoreError::Config("a voter is listed twice"));
     }
     if voters.contains(&0) {
         return Err(RestoreError::Config("a voter has the id 0"));
@@ -141,7 +141,7 @@ fn check_restored(
         return Ok(()); // It joins: a leader sends it everything.
     }
     if base.index == 0 || base.term == 0 || hard_state.term < base.term {
-        return Err(RestoreError::Corrupt("the log has no beginning"));
+        return Err(RestoreError::Corrupt("the log's start position is missing"));
     }
     if state.group() != config.group {
         return Err(RestoreError::Group { stored: state.group(), own: config.group });
@@ -150,7 +150,7 @@ fn check_restored(
         return Err(RestoreError::Corrupt("nobody votes"));
     }
     if *applied < base.index || *applied > hard_state.commit {
-        return Err(RestoreError::Corrupt("applied is outside of what was committed"));
+        return Err(RestoreError::Corrupt("the applied index is outside the committed range"));
     }
     Ok(())
 }
@@ -169,8 +169,9 @@ fn raft_config(config: &ReplicaConfig, applied: u64) -> Config {
         max_inflight_msgs: 1024,
         check_quorum: true,
         pre_vote: true,
-        // A voter refuses to vote until `election_tick` after it heard the leader. Who asks right
-        // then would find some whose ticks lag by one, and wait for the whole timeout again.
+        // A voter refuses to vote until `election_tick` after the leader's last message. A candidate that
+        // starts exactly then would be refused by voters whose ticks lag by one, and would wait a whole
+        // timeout again.
         min_election_tick: (min + LEASE_MARGIN_TICKS).min(max - 1) as usize,
         max_election_tick: max as usize,
         read_only_option: ReadOnlyOption::Safe, // Not used: see `reads`.

@@ -1,7 +1,6 @@
-//! What a peer may say. raft-rs panics on messages that make no sense to it (an unknown type, a
-//! commit beyond the log, a gap between entries) and believes any term, so everything that could
-//! get there is refused here, before `step`. A refused message is only lost, and raft survives
-//! lost messages.
+//! Validation of peer messages. raft-rs panics on invalid messages (an unknown type, a commit beyond the log,
+//! a gap between entries) and accepts any term, so such messages are refused here, before `step`. A refused
+//! message is merely lost, which raft tolerates.
 
 use prost::Message as _;
 use proto::id::NodeId;
@@ -30,27 +29,27 @@ pub(super) const RECORD_BYTES_MAX: usize = COMMAND_BYTES_MAX + 1024;
 pub enum PeerMisbehaved {
     /// The heartbeat commits what this node does not have: data was lost here, or the peer lies.
     #[error(
-        "says index {commit} is committed here, but the log ends at {last_index}: was this node's data lost?"
+        "reports index {commit} as committed on this node, but the log ends at {last_index}: was this node's data lost?"
     )]
     CommitBeyondLog { commit: u64, last_index: u64 },
-    #[error("sent bytes that are no raft message")]
+    #[error("sent data that is not a Raft message")]
     Encoding,
     /// The tables are of a version newer than this one.
     #[error(
-        "sent tables of feature level {level}, this version knows {newest}: run the version the other nodes run"
+        "sent a snapshot at feature level {level}, but this version supports only {newest}: run the version the other nodes run"
     )]
     FeatureLevel { level: u32, newest: u32 },
-    /// The tables stand elsewhere than raft's message says.
+    /// The snapshot's position differs from that in raft's message.
     #[error(
-        "announced tables at index {} of term {}, and sent those at index {} of term {}",
-        announced.index, announced.term, came.index, came.term
+        "announced a snapshot at index {} of term {}, but sent one at index {} of term {}",
+        announced.index, announced.term, received.index, received.term
     )]
-    OtherTables { announced: Position, came: Position },
+    OtherTables { announced: Position, received: Position },
     /// The entries do not follow each other, fall in term or hold no record of ours.
-    #[error("sent log entries that do not belong into this log")]
+    #[error("sent log entries that do not fit this log")]
     Entries,
     /// The message names another sender than the certificate.
-    #[error("speaks as node {claimed}")]
+    #[error("sent a message as node {claimed}")]
     Impersonates { claimed: u64 },
     /// A response acknowledges what was never sent.
     #[error("acknowledges index {index} of a log that ends at {last_index}")]
@@ -60,10 +59,10 @@ pub enum PeerMisbehaved {
     MessageType(i32),
     #[error("sent a message for node {to}")]
     Misdirected { to: u64 },
-    #[error("is no member of this cluster")]
+    #[error("is not a member of this cluster")]
     NotAMember,
     /// The message has a number that no counter reaches, or a field that this cluster does not use.
-    #[error("sent a number or field that makes no sense")]
+    #[error("sent a message with an invalid field")]
     Range,
     #[error("was removed from this cluster")]
     Removed,
@@ -78,7 +77,7 @@ pub enum PeerMisbehaved {
     /// The sender leads a term that has another leader.
     #[error("claims to lead term {term}, which node {leader} leads")]
     TwoLeaders { term: u64, leader: u64 },
-    #[error("sent a vote that was not asked for")]
+    #[error("sent an unsolicited vote")]
     UnsolicitedVote,
 }
 
@@ -124,7 +123,7 @@ impl Validator<'_> {
         if self.state.is_removed(m.from) {
             return Err(PeerMisbehaved::Removed);
         }
-        let asks = matches!(
+        let is_request = matches!(
             MessageType::from_i32(m.msg_type),
             Some(
                 MessageType::MsgAppend
@@ -135,7 +134,7 @@ impl Validator<'_> {
                     | MessageType::MsgTimeoutNow
             )
         );
-        let known = asks || self.state.conf().contains(m.from);
+        let known = is_request || self.state.conf().contains(m.from);
         if known { Ok(()) } else { Err(PeerMisbehaved::NotAMember) }
     }
 
@@ -270,7 +269,7 @@ impl Validator<'_> {
 }
 
 pub(super) enum Content {
-    /// A leader's first entry only says that it leads.
+    /// The empty entry with which a leader starts its term.
     Empty,
     /// The second half of a change of voters.
     LeaveJoint,
@@ -292,7 +291,7 @@ fn is_ours(entry: &Entry) -> bool {
     entry.context.is_empty() && entry.data.len() <= RECORD_BYTES_MAX && content(entry).is_some()
 }
 
-/// Returns `None` when this version does not know what it says.
+/// Returns `None` if this version cannot decode the entry.
 pub(super) fn content(entry: &Entry) -> Option<Content> {
     match EntryType::from_i32(entry.entry_type)? {
         EntryType::EntryNormal if entry.data.is_empty() => Some(Content::Empty),

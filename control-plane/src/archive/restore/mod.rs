@@ -38,7 +38,7 @@ pub fn find(
         }
     }
     let Some((path, manifest)) = chosen else {
-        bail!("{} has no backup of so old a revision{damaged}", dir.display());
+        bail!("{} has no backup at or before that revision{damaged}", dir.display());
     };
     // The log is walked twice, for there is no way back from the first entry beyond the revision. One part of
     // the log is in memory at a time, and nothing behind the revision is looked at.
@@ -54,7 +54,7 @@ pub fn find(
     if let Some(wanted) = revision {
         ensure!(
             reached == wanted,
-            "{} goes to revision {reached}, not to {wanted}: the log behind it is not there",
+            "{} reaches only revision {reached}, not {wanted}: later log entries are missing",
             dir.display()
         );
     }
@@ -97,11 +97,11 @@ impl<'a> LogReplay<'a> {
         Ok(Self { found, segments: contents.segments.iter(), entries: None, opening })
     }
 
-    /// Does what the next entry did. Returns `false` if there is none.
+    /// Applies the next entry. Returns `false` if there is none.
     fn step(&mut self) -> Result<bool> {
         let next = self.next().transpose().with_context(|| {
             let reached = self.found.state.revision().0;
-            format!("`--to-revision {reached}` restores what comes before the damage")
+            format!("`--to-revision {reached}` restores the state before the damage")
         })?;
         let Some(entry) = next else { return Ok(false) };
         replay(&mut self.found.state, &entry)?;
@@ -157,7 +157,7 @@ fn the_archive(dir: &Path) -> Result<PathBuf> {
         [] => bail!("{} holds no backup", dir.display()),
         several => {
             let names: Vec<String> = several.iter().map(|dir| dir.display().to_string()).collect();
-            bail!("{} holds several archives: name one of {}", dir.display(), names.join(", "))
+            bail!("{} holds several archives: specify one of {}", dir.display(), names.join(", "))
         }
     }
 }

@@ -121,7 +121,7 @@ fn damage_behind_a_revision_is_not_in_its_way() {
     assert_eq!(trunks(dir, Some(first + 7)), 7);
     for wanted in [Some(first + 8), None] {
         let error = format!("{:#}", find(dir, wanted, None).err().unwrap());
-        let way_out = format!("`--to-revision {}` restores what comes before", first + 7);
+        let way_out = format!("`--to-revision {}` restores the state before", first + 7);
         assert!(error.contains("is damaged") && error.contains(&way_out), "{error}");
     }
 }

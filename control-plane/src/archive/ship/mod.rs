@@ -29,7 +29,7 @@ struct Limits {
 
 const LIMITS: Limits = Limits { part_bytes: 2 * 1024 * 1024, parts: 64 };
 const LAG_EVERY: Duration = Duration::from_secs(1);
-/// An archive that is so much later than its turn is worth a warning.
+/// Lag beyond the shipping interval at which a warning is logged.
 const LATE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +49,9 @@ pub fn start(
     driver: Driver,
 ) -> std::io::Result<()> {
     if sealing.is_none() {
-        tracing::warn!("the archive holds passwords and is not sealed: set backup.seal_with");
+        tracing::warn!(
+            "the backup archive contains passwords and is not encrypted: set backup.seal_with"
+        );
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (whole, seen) = watch::channel(Instant::now());
@@ -66,7 +68,10 @@ async fn report_lag(whole: watch::Receiver<Instant>, late: Duration) {
         telemetry::shipping_lag(lag);
         crate::vitals::note_backup(lag, lag > late);
         if lag > late && !was_late {
-            tracing::warn!(seconds = lag.as_secs(), "the archive is behind: check backup.target");
+            tracing::warn!(
+                seconds = lag.as_secs(),
+                "the backup archive is lagging: check backup.target"
+            );
         }
         was_late = lag > late;
         tokio::time::sleep(LAG_EVERY).await;
@@ -99,7 +104,7 @@ impl Shipper {
                 tokio::time::sleep(self.config.every).await;
             }
             let shipped = match &place {
-                Ok(place) => self.turn(place, LIMITS).await,
+                Ok(place) => self.ship_once(place, LIMITS).await,
                 Err(error) if error.is::<Stopped>() => return,
                 Err(error) => Err(anyhow::anyhow!("{error:#}")),
             };
@@ -107,7 +112,7 @@ impl Shipper {
             match shipped {
                 Ok(Shipped::All(index)) if failing => {
                     failing = false;
-                    tracing::info!(index, "the log is shipped again");
+                    tracing::info!(index, "log shipping resumed");
                 }
                 Ok(_) => {}
                 Err(error) if error.is::<Stopped>() => return,
@@ -115,7 +120,7 @@ impl Shipper {
                     telemetry::shipping_failed();
                     if !std::mem::replace(&mut failing, true) {
                         let target = &self.config.target;
-                        tracing::error!(%target, "log or tables are not shipped: {error:#}");
+                        tracing::error!(%target, "cannot ship the log or a snapshot to the backup archive: {error:#}");
                     }
                 }
             }
@@ -131,8 +136,8 @@ impl Shipper {
         Place::open(&self.config.target, &cluster, node.0, sealing)
     }
 
-    /// Brings the archive towards what is applied here.
-    async fn turn(&self, place: &Place, limits: Limits) -> Result<Shipped> {
+    /// Ships the next part of the applied log to the archive.
+    async fn ship_once(&self, place: &Place, limits: Limits) -> Result<Shipped> {
         self.find_end(place).await?;
         let shipped = self.follow(place, limits).await?;
         let age = self.tables.get().map(|(_, made)| made.elapsed().unwrap_or_default());
@@ -148,7 +153,7 @@ impl Shipper {
         self.follow(place, limits).await
     }
 
-    /// What is remembered holds as long as the tables that it begins with are there.
+    /// The cached end position is valid as long as the tables on which it builds exist.
     async fn find_end(&self, place: &Place) -> Result<()> {
         if let Some((index, _)) = self.tables.get()
             && place.has_tables(index).await?
@@ -162,7 +167,7 @@ impl Shipper {
         Ok(())
     }
 
-    /// Ships the log behind what is there. A part whose answer got lost is sent again, perhaps
+    /// Ships the log entries that the archive lacks. A part whose response was lost is sent again, perhaps
     /// longer: a restore skips the entries that it has.
     async fn follow(&self, place: &Place, limits: Limits) -> Result<Shipped> {
         let Some((tables, _)) = self.tables.get() else { return Ok(Shipped::Gap(0)) };
@@ -193,7 +198,7 @@ impl Shipper {
         loop {
             tokio::time::sleep(self.config.every).await;
             if self.follow(place, limits).await.is_err() {
-                // If it lasts, the end of the turn says why.
+                // If the failure persists, it is logged at the end of this round.
                 telemetry::shipping_failed();
             }
         }
@@ -206,7 +211,9 @@ impl Shipper {
         }
         let spool = self.driver.spool().await??;
         if let Err(error) = place.sweep().await {
-            tracing::warn!("what an interrupted backup left stays in the archive: {error:#}");
+            tracing::warn!(
+                "cannot remove the files of an interrupted backup from the archive: {error:#}"
+            );
         }
         // The answer to an earlier try may have got lost.
         if !place.has_tables(spool.at.index).await? {

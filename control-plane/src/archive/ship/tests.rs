@@ -33,8 +33,8 @@ impl Node {
         Self { alone, shipper, place }
     }
 
-    async fn turn(&self, limits: Limits) -> Shipped {
-        self.shipper.turn(&self.place, limits).await.unwrap()
+    async fn ship_once(&self, limits: Limits) -> Shipped {
+        self.shipper.ship_once(&self.place, limits).await.unwrap()
     }
 
     fn archive(&self) -> PathBuf {
@@ -54,11 +54,11 @@ impl std::ops::Deref for Node {
 #[tokio::test(flavor = "multi_thread")]
 async fn more_than_a_turn_takes_is_said_to_be_more() {
     let node = Node::start(10_000, DAY).await;
-    node.turn(LIMITS).await;
+    node.ship_once(LIMITS).await;
     node.write(0..20).await;
     let mut turns = 0;
     let end = loop {
-        match node.turn(SMALL).await {
+        match node.ship_once(SMALL).await {
             Shipped::More(index) => assert!(index < node.applied().await),
             Shipped::All(index) => break index,
             other => panic!("{other:?}"),
@@ -76,15 +76,15 @@ async fn more_than_a_turn_takes_is_said_to_be_more() {
 async fn after_a_gap_new_tables_come_before_it_is_said_to_be_whole() {
     let node = Node::start(20, DAY).await;
     node.settle().await;
-    assert!(matches!(node.turn(LIMITS).await, Shipped::All(_)));
+    assert!(matches!(node.ship_once(LIMITS).await, Shipped::All(_)));
     let before = node.applied().await;
     node.write(0..60).await;
     let log = node.driver.query(move |replica| replica.applied_after(before, 1)).await.unwrap();
     assert_eq!(log, None, "the log goes back to there no more");
     // Tables that do not stand behind the gap yet leave one, and it is said.
-    let first = node.turn(LIMITS).await;
+    let first = node.ship_once(LIMITS).await;
     node.settle().await;
-    let second = node.turn(LIMITS).await;
+    let second = node.ship_once(LIMITS).await;
     for shipped in [first, second] {
         match shipped {
             Shipped::Gap(index) => assert!(index < before + 60, "{index}"),
@@ -104,22 +104,22 @@ async fn after_a_gap_new_tables_come_before_it_is_said_to_be_whole() {
 async fn an_idle_node_writes_no_tables_again() {
     let node = Node::start(10_000, Duration::ZERO).await;
     node.settle().await;
-    node.turn(LIMITS).await;
+    node.ship_once(LIMITS).await;
     // Spools are numbered directories: a file in their place lets none be made.
     let outgoing = node.home.path().join("data/outgoing");
     fs::remove_dir_all(&outgoing).unwrap();
     fs::write(&outgoing, "no spool").unwrap();
-    node.turn(LIMITS).await;
+    node.ship_once(LIMITS).await;
     node.write(0..1).await;
     node.settle().await;
-    let failed = node.shipper.turn(&node.place, LIMITS).await.unwrap_err();
+    let failed = node.shipper.ship_once(&node.place, LIMITS).await.unwrap_err();
     assert!(format!("{failed:#}").contains("outgoing"), "{failed:#}");
     let found = restore::find(&node.archive(), None, None).unwrap();
     assert_eq!(found.state.trunks().count(), 1, "tables that fail do not hold up the log");
     fs::remove_file(&outgoing).unwrap();
     let half = node.archive().join("tables-0000000000000002.partial");
     fs::create_dir(&half).unwrap();
-    node.turn(LIMITS).await;
+    node.ship_once(LIMITS).await;
     assert!(!half.exists());
     assert_eq!(Contents::of(&node.archive()).unwrap().tables.len(), 2);
     node.alone.stop().await;
@@ -129,9 +129,9 @@ async fn an_idle_node_writes_no_tables_again() {
 async fn an_archive_that_somebody_removed_begins_anew() {
     let node = Node::start(10_000, DAY).await;
     node.write(0..3).await;
-    node.turn(LIMITS).await;
+    node.ship_once(LIMITS).await;
     fs::remove_dir_all(node.archive()).unwrap();
-    node.turn(LIMITS).await;
+    node.ship_once(LIMITS).await;
     assert_eq!(restore::find(&node.archive(), None, None).unwrap().state.trunks().count(), 3);
     node.alone.stop().await;
 }
@@ -141,7 +141,7 @@ async fn an_archive_that_somebody_removed_begins_anew() {
 async fn an_archive_that_hangs_holds_nobody_up() {
     let node = Node::start(10_000, DAY).await;
     node.settle().await;
-    node.turn(LIMITS).await;
+    node.ship_once(LIMITS).await;
     // This is more than a pipe holds.
     node.write_long(0..9, 30_000).await;
     let there = Contents::of(&node.archive()).unwrap();

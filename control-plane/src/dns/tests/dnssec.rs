@@ -185,7 +185,7 @@ fn a_file_without_such_a_key_is_named() {
     assert!(error().contains("holds no private key"), "{}", error());
     let other = rcgen::KeyPair::generate_for(&rcgen::PKCS_ED25519).unwrap();
     std::fs::write(&path, other.serialize_pem()).unwrap();
-    assert!(error().contains("holds no key of this kind"), "{}", error());
+    assert!(error().contains("holds no key of the required type"), "{}", error());
     assert!(signer::create("--out", &path).unwrap_err().to_string().contains("exists"));
 }
 

@@ -306,14 +306,14 @@ fn what_does_not_fit_is_asked_for_by_tcp() {
     let (outcome, reply) = ask(&zone, &located(small, "192.0.2.0/24"));
     assert_eq!((outcome, reply.answers.len()), (Outcome::Answered, 12));
     // All have their turn.
-    let turn = |id: u16| {
+    let rotation = |id: u16| {
         let mut message = query(UDP, RecordType::SRV);
         message.metadata.id = id;
         let bytes = message.to_vec().unwrap();
         let (_, reply) = answer(&zone, &bytes, by(Transport::Tcp));
         answers(&Message::from_vec(&reply.unwrap()).unwrap())
     };
-    let named: std::collections::BTreeSet<String> = (0..200).flat_map(turn).collect();
+    let named: std::collections::BTreeSet<String> = (0..200).flat_map(rotation).collect();
     assert_eq!(named.len(), 200);
 }
 

@@ -1,7 +1,7 @@
-//! Proof of what is not there (RFC 4035 §3.1.3): NSEC records between the zone's own names.
+//! Authenticated denial of existence (RFC 4035 §3.1.3): NSEC records between the zone's own names.
 //!
-//! The records are not made up for each query (RFC 4470), so a flood of names that do not exist needs no new
-//! signature. The names are no secret, for SRV tells them to everybody.
+//! The records are not synthesized per query (RFC 4470), so a flood of nonexistent names needs no new
+//! signature. The names are not secret, since the SRV records list them.
 
 use std::ops::Bound::{Excluded, Unbounded};
 
@@ -27,11 +27,10 @@ impl Zone {
         proof
     }
 
-    /// Returns the NSEC record of this name, or of the last one before it: its types, and the name that
-    /// follows.
+    /// Returns the NSEC record of this name, or of the last one before it: its types, and the next name.
     ///
-    /// `absent` is what is denied. Addresses of the apex depend on who asks, so one client may be
-    /// denied what another one gets.
+    /// `absent` is the type being denied. The apex's addresses depend on the client, so one client may be
+    /// denied a type that another gets.
     pub(super) fn nsec(&self, name: &Name, absent: Option<RecordType>) -> Record {
         let zone = &self.settings.zone;
         let owner = self.names.range(..=name).next_back().map_or(zone, |(name, _)| name);

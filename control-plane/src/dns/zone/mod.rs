@@ -26,7 +26,7 @@ const NEAR: u16 = 10;
 const FAR: u16 = 20;
 /// A POP has this weight if none is configured.
 const WEIGHT: u16 = 100;
-/// Nobody uses these times of the SOA, because there are no zone transfers.
+/// These SOA timers are unused, because there are no zone transfers.
 const REFRESH: i32 = 3_600;
 const EXPIRE: i32 = 86_400;
 /// Resolvers keep the zone's key for this many seconds. Without it, callers wait for one more look-up.
@@ -90,11 +90,11 @@ pub struct Lookup {
     pub exists: bool,
 }
 
-/// The targets of a client's region come first; `turn` rotates the others.
+/// The targets of a client's region come first; `rotation` rotates the others.
 #[derive(Clone, Copy)]
 struct Client<'a> {
     region: Option<&'a str>,
-    turn: u16,
+    rotation: u16,
 }
 
 impl Zone {
@@ -161,7 +161,7 @@ impl Zone {
             .with_phones(pops)
     }
 
-    /// With a key, answers are signed for those who want that.
+    /// With a signer, answers are signed for clients that request DNSSEC.
     pub fn with_signer(self, signer: Option<Arc<Signer>>) -> Self {
         Self { signer, ..self }
     }
@@ -179,9 +179,15 @@ impl Zone {
         self.targets.len()
     }
 
-    /// Returns what there is, for a client in this region. `turn` decides who is left out, and who comes
-    /// first, of many.
-    pub fn find(&self, name: &Name, kind: RecordType, region: Option<&str>, turn: u16) -> Lookup {
+    /// Returns the records for a client in this region. `rotation` rotates their order, and which are omitted if
+    /// there are too many.
+    pub fn find(
+        &self,
+        name: &Name,
+        kind: RecordType,
+        region: Option<&str>,
+        rotation: u16,
+    ) -> Lookup {
         let name = &name.to_lowercase();
         let mut found = Lookup { exists: self.names.contains_key(name), ..Lookup::default() };
         let is_signed = self.signer.is_some();
@@ -196,15 +202,15 @@ impl Zone {
         } else if let Some(phones) =
             self.phones_with(name).filter(|_| phones::STEERING.contains(&kind))
         {
-            return phones.find(name, kind, region, turn);
+            return phones.find(name, kind, region, rotation);
         } else if *name == self.settings.zone {
-            self.apex(kind, region, turn, &mut found);
+            self.apex(kind, region, rotation, &mut found);
         } else if *name == self.udp {
-            self.services(name, Transport::Udp, kind, Client { region, turn }, &mut found);
+            self.services(name, Transport::Udp, kind, Client { region, rotation }, &mut found);
         } else if *name == self.tcp {
-            self.services(name, Transport::Tcp, kind, Client { region, turn }, &mut found);
+            self.services(name, Transport::Tcp, kind, Client { region, rotation }, &mut found);
         } else if *name == self.tls {
-            self.services(name, Transport::Tls, kind, Client { region, turn }, &mut found);
+            self.services(name, Transport::Tls, kind, Client { region, rotation }, &mut found);
         } else if let Some(addresses) = self.names.get(name) {
             found.answers = self.addresses(name, addresses, kind);
         }
@@ -221,7 +227,7 @@ impl Zone {
         self.record(zone, RData::SOA(soa))
     }
 
-    fn apex(&self, kind: RecordType, region: Option<&str>, turn: u16, found: &mut Lookup) {
+    fn apex(&self, kind: RecordType, region: Option<&str>, rotation: u16, found: &mut Lookup) {
         let zone = &self.settings.zone;
         match kind {
             RecordType::SOA => found.answers.push(self.soa()),
@@ -254,7 +260,7 @@ impl Zone {
             }
             RecordType::A | RecordType::AAAA => {
                 // Clients that know no SRV try these as they come, so they get only the best.
-                let best = self.chosen(|_| true, Client { region, turn });
+                let best = self.chosen(|_| true, Client { region, rotation });
                 let first = best.first().map(|(priority, _)| *priority);
                 let best = best.iter().filter(|(priority, _)| Some(*priority) == first);
                 let mut addresses: Vec<IpAddr> = Vec::new();
@@ -296,7 +302,7 @@ impl Zone {
     fn chosen(
         &self,
         is_wanted: impl Fn(&Target) -> bool,
-        Client { region, turn }: Client<'_>,
+        Client { region, rotation }: Client<'_>,
     ) -> Vec<(u16, &Target)> {
         let is_near = |target: &Target| region.is_none_or(|region| region == target.region);
         let wanted = || self.targets.iter().filter(|target| is_wanted(target));
@@ -304,7 +310,7 @@ impl Zone {
         let far: Vec<_> = wanted().filter(|target| !is_near(target)).map(|t| (FAR, t)).collect();
         let mut chosen = Vec::new();
         for mut group in [near, far] {
-            let by = usize::from(turn) % group.len().max(1);
+            let by = usize::from(rotation) % group.len().max(1);
             group.rotate_left(by);
             chosen.extend(group);
         }

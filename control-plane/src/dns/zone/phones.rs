@@ -14,7 +14,7 @@ pub(super) const STEERING: [RecordType; 4] =
 impl Zone {
     /// A POP that is called `phones` keeps its name.
     pub(super) fn with_phones(mut self, pops: &[Pop]) -> Self {
-        let as_seen_by_phones = |pop: &Pop| Pop {
+        let with_phone_addresses = |pop: &Pop| Pop {
             sip_addresses: pop.phone_addresses.clone(),
             phone_addresses: Vec::new(),
             ..pop.clone()
@@ -22,7 +22,7 @@ impl Zone {
         let pops: Vec<Pop> = pops
             .iter()
             .filter(|pop| !pop.phone_addresses.is_empty())
-            .map(as_seen_by_phones)
+            .map(with_phone_addresses)
             .collect();
         if let Ok(zone) = self.settings.zone.prepend_label(LABEL)
             && !pops.is_empty()

@@ -17,7 +17,7 @@ pub struct JobId(pub u32);
 pub enum Job {
     /// Asks for a document.
     Fetch(Request),
-    /// Tells the app something. Only a failure is reported.
+    /// Sends the app a notification. Only a failure is reported.
     Notify(Request),
     /// Like `Notify`, but carries a voice message.
     Deliver(Request, Sound),

@@ -8,7 +8,7 @@ use crate::sound::RATE;
 
 /// The shell stops reading a socket while this much [`FromBot::cost`] is held: 60 s of sound.
 pub const HELD_MAX: usize = 60 * RATE;
-/// No message costs more, and what was played is released in such pieces.
+/// The most audio that one message holds; played audio is released in chunks of this size.
 pub(crate) const PIECE: usize = RATE;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

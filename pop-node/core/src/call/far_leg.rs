@@ -117,7 +117,7 @@ fn read(bytes: &[u8], received: Instant) -> Option<QualityReport> {
     let time = Duration::from_micros;
     let codec = call::Codec::try_from(report.codec).ok();
     let worst = report.worst.map(|point| read_point(point, received));
-    let mut summary = Summary::told(worst, report.mos_median);
+    let mut summary = Summary::from_remote(worst, report.mos_median);
     if let Some(cause) = read_cause(report.last_silence) {
         summary.add_silence(time(report.silent_us), cause);
     }
@@ -145,7 +145,7 @@ fn read(bytes: &[u8], received: Instant) -> Option<QualityReport> {
         summary,
         stream: None,
         heard: report.heard.map(read_heard),
-        said: Some(received),
+        reported_at: Some(received),
         trouble: None,
     })
 }
@@ -249,7 +249,7 @@ mod tests {
         let level = Some(Level { rms_dbov: -23.5, peak_dbov: -9.0, clipped: 0.0 });
         let delay = Duration::from_millis(120);
         let loss = 0.02;
-        let mut summary = Summary::told(Some(point(5, 2.1)), Some(4.4));
+        let mut summary = Summary::from_remote(Some(point(5, 2.1)), Some(4.4));
         summary.add_silence(Duration::from_secs(12), SilenceCause::NoPackets);
         let report = QualityReport {
             codec: Some(Codec::Opus),
@@ -262,7 +262,7 @@ mod tests {
             point: Some(Point { silence: Some(SilenceCause::Muted), level, ..point(10, 4.4) }),
             summary,
             heard: Some(EndToEndReport { loss, delay, r_factor: 80.0, mos: 4.0 }),
-            said: Some(now),
+            reported_at: Some(now),
             ..QualityReport::default()
         };
         assert_eq!(read(&write(&report, now), now), Some(report));
@@ -273,7 +273,7 @@ mod tests {
     fn a_leg_is_told_of_when_it_is_worse_and_now_and_then() {
         let mut sent_report = None;
         let mut is_reported = |second: u64, mos: f64| {
-            let summary = Summary::told(Some(point(second, mos)), None);
+            let summary = Summary::from_remote(Some(point(second, mos)), None);
             let report = QualityReport { summary, ..QualityReport::default() };
             let next = SentReport::next(sent_report, &report, Instant::from_millis(second * 1_000));
             sent_report = next.or(sent_report);

@@ -11,7 +11,7 @@ use proto::time::{Duration, Instant};
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a POP must be healthy before its withdrawn routes return.
 const HOLD_DOWN: Duration = Duration::from_secs(5);
-/// A drained POP is empty when it has no call for so long.
+/// A drained POP counts as empty after this long without a call.
 const EMPTY_AFTER: Duration = Duration::from_secs(3);
 
 macro_rules! standings {
@@ -68,7 +68,7 @@ pub struct Announcer {
 impl Announcer {
     /// Takes the POP's status and number of calls, if it reported any. Returns the state that the
     /// routes should have, or `None` to leave them as they are.
-    pub fn look(
+    pub fn update(
         &mut self,
         status: Option<(ServiceState, u64)>,
         now: Instant,
@@ -122,7 +122,7 @@ mod tests {
         let mut runs: Vec<(u32, Announcement)> = Vec::new();
         for (seconds, status) in reports {
             for _ in 0..*seconds {
-                let is = announcer.look(*status, now);
+                let is = announcer.update(*status, now);
                 now += Duration::from_secs(1);
                 let Some(is) = is else { continue };
                 match runs.last_mut() {

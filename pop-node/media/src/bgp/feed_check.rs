@@ -19,7 +19,7 @@ const ALL_OF_TEN: usize = 9;
 /// Why the routes of a neighbor are distrusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Distrust {
-    /// A message cannot be read, so what it said is missing.
+    /// A message cannot be parsed, so its routes are missing.
     Malformed,
     OnlyWithdraws,
     /// The AS paths of all routes became longer or shorter at once.
@@ -41,8 +41,8 @@ impl Distrust {
 
     pub const fn sentence(self) -> &'static str {
         match self {
-            Self::Malformed => "a message that cannot be read: what it said is missing",
-            Self::OnlyWithdraws => "withdrawals only, more than there can be",
+            Self::Malformed => "a message could not be parsed, so its routes are missing",
+            Self::OnlyWithdraws => "an implausible number of withdrawals without announcements",
             Self::LengthsChanged => {
                 "the AS paths of all routes changed their length within a minute"
             }
@@ -132,7 +132,7 @@ impl FeedCheck {
             lengths += usize::from(before.length != after.length);
             origins += usize::from(before.origin != after.origin);
         }
-        // Whoever changes one route all the time does not have all of them compared each time.
+        // Avoids comparing all routes each time that a single route flaps.
         self.next_check = self.changes + all / 16 + 1;
         let most = |some: usize| all >= ROUTES_MIN && some * 10 >= all * ALL_OF_TEN;
         match (most(origins), most(lengths)) {

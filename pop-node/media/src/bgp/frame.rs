@@ -20,7 +20,7 @@ pub enum FrameError {
     #[error("a message of {0} bytes")]
     Length(u32),
     /// It ends within the per-peer header.
-    #[error("a message that ends in its per-peer header")]
+    #[error("a message with a truncated per-peer header")]
     NoPeer,
 }
 

@@ -84,14 +84,14 @@ impl Reason {
                 "the upstream announces a graceful shutdown (65535:0)".to_owned()
             }
             Self::Drain(community) => {
-                format!("its route carries {community}, which means drain")
+                format!("its route carries {community}, a drain community")
             }
             Self::Cost(community, cost) => {
-                format!("its route carries {community}, which costs {cost} of R")
+                format!("its route carries {community}, which lowers its R by {cost}")
             }
             Self::Changed(at) => {
                 format!(
-                    "BGP changed its route {} s ago, what was measured before does not count",
+                    "BGP changed its route {} s ago, so earlier measurements are ignored",
                     (now - *at).as_secs()
                 )
             }
@@ -99,8 +99,8 @@ impl Reason {
                 format!("BGP withdrew its route {times} times in 10 min")
             }
             Self::RpkiInvalid(origin, prefix) => {
-                let origin = origin.map_or("a set of ASes".to_owned(), |asn| format!("AS{asn}"));
-                format!("its route to {prefix} is from {origin}, which RPKI does not allow")
+                let origin = origin.map_or("AS_SET".to_owned(), |asn| format!("AS{asn}"));
+                format!("its route to {prefix} has origin {origin}, which is RPKI-invalid")
             }
         }
     }

@@ -29,7 +29,7 @@ impl fmt::Display for Community {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("neither two numbers of 16 bits nor three of 32, with colons between")]
+#[error("not a BGP community (two 16-bit or three 32-bit numbers, separated by colons)")]
 pub struct NotACommunity;
 
 impl std::str::FromStr for Community {

@@ -62,7 +62,7 @@ impl fmt::Debug for Prefix {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("not an address, a slash and a length")]
+#[error("not a prefix in the form ADDRESS/LENGTH")]
 pub struct NotAPrefix;
 
 impl std::str::FromStr for Prefix {

@@ -159,7 +159,7 @@ impl Reachability {
                 self.prefix = None;
             }
             RouteStatus::Withdrawn { since } => self.gone = Some(*since),
-            // Until all is told, what is there may be half of it.
+            // Until the dump is complete, the table may be partial.
             RouteStatus::Routed { settled: false, path, place, .. } => {
                 if self.path.is_none() {
                     self.path = Some(path.clone());

@@ -84,7 +84,7 @@ pub struct ReachabilityReport {
     pub next_hop: Option<IpAddr>,
     /// The list is sorted.
     pub communities: Vec<Community>,
-    /// RPKI says this of the route's origin.
+    /// The RPKI validation state of the route's origin.
     pub validity: Validity,
     pub hint: Hint,
 }

@@ -52,7 +52,7 @@ ignored! {
     Distrusted = "distrusted",
     /// The routes are the router's choice among all neighbors (RFC 9069).
     LocRib = "loc_rib",
-    /// A message cannot be read, so what it says is unknown.
+    /// A message cannot be parsed.
     Malformed = "malformed",
     /// There is no room for a route to an address of interest.
     NoRoom = "no_room",
@@ -375,7 +375,7 @@ impl Router {
         let distrusted = neighbor.distrust;
         match event {
             NeighborEvent::Up(own_asn) => {
-                // Everything comes anew, even twice in a row.
+                // A full dump follows, even twice in a row.
                 neighbor.tables_mut().into_iter().for_each(Table::begin);
                 neighbor.since = now;
                 neighbor.distrust = None;
@@ -454,7 +454,7 @@ impl Router {
         });
     }
 
-    /// Removes what covers no address of interest any more, and what is gone for long.
+    /// Removes routes that no longer cover a watched address, and those withdrawn long ago.
     pub(super) fn clean(&mut self, interest: &Interest, now: Instant, dirty: &mut Dirty) {
         let wanted = |prefix: &Prefix| interest.range(prefix.range()).next().is_some();
         for neighbor in self.neighbors.values_mut() {

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::prefix::Prefix;
 
-/// A Validated ROA Payload (RFC 6811 §2) says that this AS may originate the prefix, and longer ones up to so
-/// many bits.
+/// A Validated ROA Payload (RFC 6811 §2): this AS may originate the prefix, and more specific ones up to the
+/// maximum length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Vrp {
     pub prefix: Prefix,
@@ -16,7 +16,7 @@ pub struct Vrp {
     pub asn: u32,
 }
 
-/// RPKI says one of these of a route's origin (RFC 6811 §2).
+/// The origin validation state of a route (RFC 6811 §2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Validity {
     #[default]

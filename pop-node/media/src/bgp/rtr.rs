@@ -17,11 +17,11 @@ use super::rpki::{Vrp, Vrps};
 const VRPS_MAX: usize = 65_536;
 /// A cache that owes a response, or the rest of one, is dropped after this much silence.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
-/// An answer that is not over after so long never will be.
+/// The timeout for a complete response.
 const ANSWER_MAX: Duration = Duration::from_secs(600);
 /// The least time between two Reset Queries for new addresses.
 const RESET_QUERY_INTERVAL_MIN: Duration = Duration::from_secs(10);
-/// A cache that knew version 0 only may have been replaced after so long.
+/// How long to stay on version 0; the cache may have been upgraded by then.
 const VERSION_0_FOR: Duration = Duration::from_secs(24 * 3_600);
 /// The cache does not know our version (RFC 8210 §12).
 const UNSUPPORTED_VERSION: u16 = 4;
@@ -36,7 +36,7 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// Takes seconds, as far as the cache says, and brings them into the bounds of RFC 8210 §6.
+    /// Takes the intervals that the cache sent, in seconds, and clamps them to the bounds of RFC 8210 §6.
     pub fn new(refresh: Option<u32>, expire: Option<u32>) -> Self {
         let seconds = |value: Option<u32>, default: u32, least: u32, most: u32| {
             Duration::from_secs(value.unwrap_or(default).clamp(least, most).into())
@@ -50,9 +50,9 @@ impl Timing {
 /// The parts of a cache's PDU that we use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pdu {
-    /// Serial Notify says that there is news.
+    /// Serial Notify: the cache has new data.
     Notify(State),
-    /// Cache Response says that what was asked for follows.
+    /// Cache Response: the requested records follow.
     Response {
         session: u16,
     },
@@ -64,7 +64,7 @@ pub enum Pdu {
         state: State,
         timing: Timing,
     },
-    /// Cache Reset says that it cannot tell what changed since.
+    /// Cache Reset: the cache cannot provide an incremental update.
     Reset,
     Error(u16),
     /// Router keys end up here.
@@ -90,24 +90,24 @@ pub enum Query {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RtrCloseReason {
     /// The other end closed it, or it broke.
-    #[error("closed by the cache, or broken")]
+    #[error("the connection was lost or closed by the cache")]
     Closed,
     #[error("the cache reports error {0} (RFC 8210 §12)")]
     Error(u16),
-    #[error("what it says cannot be read as RTR (RFC 8210 §5)")]
+    #[error("malformed RTR message (RFC 8210 §5)")]
     Malformed,
     /// It owes an answer.
-    #[error("no answer, or no end of it")]
+    #[error("the response timed out")]
     Silent,
-    #[error("more than 65536 records for addresses of interest")]
+    #[error("more than 65536 records for watched addresses")]
     TooMany,
     #[error("cannot be reached")]
     Unreachable,
-    /// A PDU came that nothing asked for, or of another session or version.
-    #[error("a PDU that does not belong there (RFC 8210 §8)")]
+    /// An unsolicited PDU, or one of another session or version.
+    #[error("unexpected PDU (RFC 8210 §8)")]
     Unexpected,
-    /// It speaks version 0 only: so do we, next time.
-    #[error("it knows an older version only: again with that")]
+    /// The cache supports only version 0, which the next connection uses.
+    #[error("the cache supports only RTR version 0: reconnecting with that version")]
     Version,
 }
 
@@ -161,7 +161,7 @@ pub struct RtrReport {
     pub cache: Option<usize>,
     pub version: u8,
     /// The state of the last complete response, and when it came.
-    pub told: Option<(State, Instant)>,
+    pub last_update: Option<(State, Instant)>,
     pub records: usize,
     /// When the records expire, unless they are refreshed.
     pub expires: Option<Instant>,
@@ -177,7 +177,7 @@ pub struct Rtr {
     /// The index of the current or last cache, and its protocol version.
     cache: usize,
     version: u8,
-    /// What is known has been out of date since then.
+    /// Since when the records have been stale.
     old: Option<Instant>,
     /// It answered in that version.
     agreed: bool,
@@ -244,7 +244,7 @@ impl Rtr {
         self.send_query(query, now);
     }
 
-    /// The connection is gone, for that reason. What is known stays until it expires.
+    /// Handles a lost connection. The records stay until they expire.
     pub fn disconnect(&mut self, why: RtrCloseReason) {
         self.phase = Phase::Disconnected;
         self.query = None;
@@ -262,13 +262,13 @@ impl Rtr {
         if query == Query::All {
             self.last_reset_query = Some(now);
         }
-        // What is told of from now on is newer than the answer, or in it.
+        // Later notifications are newer than the response, or covered by it.
         self.notified = None;
         self.phase = Phase::Querying { query, since: now };
         self.query = Some(query);
     }
 
-    /// Asks for what is missing, if nothing is owed and it is time.
+    /// Sends a query if one is due and none is outstanding.
     fn catch_up(&mut self, now: Instant) {
         if !matches!(self.phase, Phase::Idle) {
             return;
@@ -408,7 +408,7 @@ impl Rtr {
         RtrReport {
             cache: (!matches!(self.phase, Phase::Disconnected)).then_some(self.cache),
             version: self.version,
-            told: self.state.zip(self.fresh),
+            last_update: self.state.zip(self.fresh),
             records: self.vrps.len(),
             expires: self.expires(),
         }

@@ -38,7 +38,7 @@ pub struct Neighbor {
 pub struct Policy {
     /// Routes with one of these are to be left.
     pub drain: Vec<Community>,
-    /// Routes with one of these cost so much R.
+    /// The R penalty of routes with each of these communities.
     pub cost: Vec<(Community, f64)>,
 }
 
@@ -59,13 +59,13 @@ pub enum BmpCloseReason {
     #[error(transparent)]
     Frame(#[from] FrameError),
     /// There are new watched addresses, so the router must send everything again.
-    #[error("new addresses of interest: everything is wanted again")]
+    #[error("new addresses are watched: closed to get a full table dump")]
     Resync,
     /// The feed is implausible, so the router must send everything again.
-    #[error("what it told of a neighbor is not believed: everything is wanted again")]
+    #[error("a neighbor's routes are implausible: closed to get a full table dump")]
     Distrusted,
     /// The other end closed it, or it broke.
-    #[error("closed by the router, or broken")]
+    #[error("the connection was lost or closed by the router")]
     Closed,
     #[error("a message before Initiation (RFC 7854 §4.3)")]
     NotIntroduced,
@@ -74,7 +74,7 @@ pub enum BmpCloseReason {
     Replaced,
     #[error("terminated by the router")]
     Terminated,
-    #[error("not a router of [bgp] routers")]
+    #[error("not listed in [bgp] routers")]
     Unknown,
 }
 

@@ -123,7 +123,7 @@ pub(super) enum Learned {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Dump {
     Awaited,
-    /// The dump has run since `begun`, and so many `routes` came since `window`.
+    /// The dump has run since `begun`; `routes` counts those received since `window`.
     Running {
         begun: Instant,
         window: Instant,
@@ -229,7 +229,7 @@ impl Table {
 
     /// Returns why the table is no longer plausible, although the session goes on.
     pub(super) fn distrust(&mut self, now: Instant) -> Option<Distrust> {
-        // What a session begins with has nothing to be compared with.
+        // The initial dump has no baseline to compare with.
         if self.dump != Dump::Over {
             return None;
         }
@@ -275,7 +275,7 @@ impl Table {
         Some(forgotten)
     }
 
-    /// Is everything known, as far as one can tell?
+    /// Returns whether the dump appears to be complete.
     pub(super) fn is_settled(&self) -> bool {
         !matches!(self.dump, Dump::Running { .. }) && !self.has_stale()
     }

@@ -1,7 +1,7 @@
-//! How much CPU Opus may cost: less the busier the media thread is.
+//! Opus encoder complexity, lowered as the media thread gets busier.
 //!
-//! The shell says how busy it is. The choice moves one step at a time, and up only where the load that it
-//! adds leaves room, so that it does not swing.
+//! The shell reports the load. The choice moves one step at a time, and up only if there is room for the
+//! added load, so that it does not oscillate.
 
 /// The best step comes first. Each has a libopus complexity and the load above which it is too much. Encoding
 /// 20 ms at 8 kHz costs about 60, 46, 30 and 18 µs.

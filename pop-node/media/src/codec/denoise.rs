@@ -60,8 +60,8 @@ impl NoiseSuppressor {
         })
     }
 
-    /// Returns how many milliseconds later what is heard leaves: a frame to fill, one that the network is
-    /// behind, and both filters.
+    /// Returns the added delay in milliseconds: one frame of buffering, one frame of the neural network's
+    /// latency, and both filters.
     pub const fn delay_ms(&self) -> u32 {
         match self.factor {
             1 => 20,
@@ -149,7 +149,7 @@ pub(crate) mod test_noise {
         noise.iter().map(|s| s / rms * level).collect()
     }
 
-    /// Returns speech with so much noise that its SNR is `decibels`.
+    /// Returns speech with noise added at an SNR of `decibels`.
     pub(crate) fn noisy(pcm: &[i16], decibels: f64) -> Vec<i16> {
         let noise = noise(pcm.len(), rms(pcm) / 10.0_f64.powf(decibels / 20.0));
         pcm.iter().zip(noise).map(|(&s, n)| (f64::from(s) + n) as i16).collect()

@@ -125,7 +125,7 @@ impl Codec {
         }
     }
 
-    /// Returns the milliseconds per packet when nobody says otherwise (RFC 3551 §4.2, RFC 7587 §6.1).
+    /// Returns the default milliseconds per packet (RFC 3551 §4.2, RFC 7587 §6.1).
     pub const fn default_ptime_ms(self) -> u32 {
         20
     }

@@ -5,9 +5,9 @@
 
 /// The payload type is static (RFC 3551 §6), at 8 kHz.
 pub const COMFORT_NOISE: u8 = 13;
-/// When no level is said, that of a quiet room is used.
+/// The level of a quiet room, used if the payload has none.
 const DEFAULT_DBOV: u8 = 70;
-/// Louder than this is no background noise; a peer that says so means something else.
+/// Anything louder is not background noise, so the peer must mean something else.
 const LOUDEST_DBOV: u8 = 40;
 
 #[derive(Debug, Clone)]
@@ -25,8 +25,8 @@ impl Default for ComfortNoise {
 }
 
 impl ComfortNoise {
-    /// Makes the noise a payload describes (RFC 3389 §3.1: its first byte is the level in −dBov); whatever is
-    /// said, it is not louder than −40 dBov.
+    /// Generates the noise that a payload describes (RFC 3389 §3.1: its first byte is the level in −dBov),
+    /// capped at −40 dBov.
     pub fn new(payload: &[u8]) -> Self {
         let mut noise = Self { amplitude: 0.0, state: 0x1234_5678, before: 0.0 };
         noise.update(payload);

@@ -35,8 +35,8 @@ impl Default for EncoderConfig {
 }
 
 impl EncoderConfig {
-    /// Returns the default within what the peer's `a=fmtp` says it wants (RFC 7587 §6.1). What does not parse
-    /// counts as not said.
+    /// Returns the default, limited by the peer's `a=fmtp` (RFC 7587 §6.1). Parameters that do not parse are
+    /// ignored.
     pub fn for_fmtp(fmtp: Option<&str>) -> Self {
         let mut config = Self::default();
         for (name, value) in
@@ -48,20 +48,24 @@ impl EncoderConfig {
         config
     }
 
-    /// Returns what of it is not the default, as `a=fmtp` says it.
+    /// Formats the non-default parameters for `a=fmtp`.
     pub fn to_fmtp(self) -> String {
         let default = Self::default();
         let mut parameters = Vec::new();
-        let mut say = |name: &str, value: u32, is_present: bool| {
+        let mut add_parameter = |name: &str, value: u32, is_present: bool| {
             if is_present {
                 parameters.push(format!("{name}={value}"));
             }
         };
-        say("maxaveragebitrate", self.bitrate, self.bitrate != default.bitrate);
-        say("maxplaybackrate", self.playback_rate, self.playback_rate != default.playback_rate);
-        say("useinbandfec", 1, self.fec);
-        say("usedtx", 1, self.dtx);
-        say("cbr", 1, self.cbr);
+        add_parameter("maxaveragebitrate", self.bitrate, self.bitrate != default.bitrate);
+        add_parameter(
+            "maxplaybackrate",
+            self.playback_rate,
+            self.playback_rate != default.playback_rate,
+        );
+        add_parameter("useinbandfec", 1, self.fec);
+        add_parameter("usedtx", 1, self.dtx);
+        add_parameter("cbr", 1, self.cbr);
         parameters.join(";")
     }
 
@@ -111,8 +115,8 @@ pub fn opus_has_fec(packet: &[u8]) -> bool {
     silk_header(packet).is_some_and(|(first, frames)| first >> (7 - frames) & 1 == 1)
 }
 
-/// Does an Opus packet say that nobody speaks? Then more of the same may follow unsent (DTX,
-/// RFC 7587 §3.1.3), which the decoder makes up from it. Only SILK tells; CELT has no such bit.
+/// Returns whether an Opus packet signals no voice activity. Further such packets may then be omitted (DTX,
+/// RFC 7587 §3.1.3), and the decoder synthesizes them. Only SILK has this flag; CELT does not.
 pub fn opus_is_pause(packet: &[u8]) -> bool {
     packet.len() <= OPUS_PAUSE_BYTES
         || silk_header(packet).is_some_and(|(first, frames)| first >> (8 - frames) == 0)
@@ -139,7 +143,7 @@ fn silk_header(packet: &[u8]) -> Option<(u8, u32)> {
     frame.map(|&first| (first, silk_frames))
 }
 
-/// Opus says "nothing to say" with at most two bytes: such a packet need not be sent.
+/// An Opus packet of at most two bytes is a DTX frame and need not be sent.
 pub(crate) const OPUS_PAUSE_BYTES: usize = 2;
 
 #[cfg(test)]

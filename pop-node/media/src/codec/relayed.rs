@@ -58,7 +58,7 @@ impl Relayed {
         fmtp.len() <= FMTP_BYTES_MAX && fmtp.bytes().all(|b| b == b' ' || b.is_ascii_graphic())
     }
 
-    /// Returns what `a=fmtp` must say where no peer has said anything.
+    /// Returns the `a=fmtp` to use if no peer has given one.
     pub const fn default_fmtp(self) -> Option<&'static str> {
         match self {
             Self::AmrAligned | Self::AmrWbAligned => Some("octet-align=1"),

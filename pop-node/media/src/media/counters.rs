@@ -55,15 +55,15 @@ reasons! {
     PlayoutFull = "playout_full",
     /// Its time to be played was over.
     PlayoutLate = "playout_late",
-    /// More RTCP came than any peer has to say.
+    /// RTCP exceeded the rate limit.
     RtcpFlood = "rtcp_flood",
-    /// The SRTCP packet came before, or is too old to know.
+    /// The SRTCP packet is a replay, or older than the replay window.
     SrtcpReplayed = "srtcp_replayed",
     /// SRTCP was not protected with the key agreed on, or changed on the way.
     SrtcpTag = "srtcp_tag",
     /// The key of an SRTP leg protected as many packets as it may.
     SrtpKeyUsedUp = "srtp_key_used_up",
-    /// The SRTP packet came before, or is too old to know.
+    /// The SRTP packet is a replay, or older than the replay window.
     SrtpReplayed = "srtp_replayed",
     /// It would have used a packet index of an SRTP leg twice, and with it a key stream.
     SrtpReused = "srtp_reused",
@@ -158,7 +158,7 @@ impl Counters {
         self.changes.get(change as usize).copied().unwrap_or(0)
     }
 
-    /// Returns how many silences of a cause were told.
+    /// Returns how many silences with this cause were reported.
     pub fn silences(&self, cause: SilenceCause) -> u64 {
         self.silences.get(cause as usize).copied().unwrap_or(0)
     }

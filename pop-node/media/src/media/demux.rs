@@ -143,7 +143,7 @@ pub(super) struct Demux {
     legs: Map<LegId, LegSources>,
     streams: Map<StreamKey, Owner>,
     ssrcs: LegIndex<u32>,
-    /// Legs were heard at these addresses, or SDP named them and they are trusted.
+    /// Legs by the address from which they received packets, or by a trusted address in their SDP.
     at: LegIndex<SocketAddr>,
     /// Legs have merely named these addresses.
     claims: LegIndex<SocketAddr>,
@@ -171,7 +171,7 @@ impl Demux {
         }
     }
 
-    /// Takes what offer and answer say of a leg's peer.
+    /// Registers a leg's peer as negotiated in offer and answer.
     pub(super) fn expect(&mut self, leg: LegId, params: &LegParams) {
         let before = self.legs.get(&leg).copied();
         let moved = before.is_none_or(|before| before.rtp != params.remote_rtp);
@@ -181,7 +181,7 @@ impl Demux {
             trusted: rtp.is_some_and(|at| params.trusted.iter().any(|b| b.contains(at.ip()))),
             rtcp: params.remote_rtcp,
             ssrc: params.remote_ssrc,
-            // The latch begins anew, too.
+            // The latch is reset, too.
             received: before.and_then(|before| before.received).filter(|_| !moved),
         };
         if before == Some(now) {
@@ -200,7 +200,7 @@ impl Demux {
         self.place(leg, LegSources { received: Some((source, ssrc)), ..known });
     }
 
-    /// The leg was not heard for a while: its peer may be elsewhere. Its stream is still its own.
+    /// The leg has received nothing for a while, so its peer may have moved. It keeps its stream.
     pub(super) fn wait_again(&mut self, leg: LegId) {
         let received = self.legs.get(&leg).and_then(|known| known.received);
         if let Some(owner) = received.and_then(|stream| self.streams.get_mut(&stream))
@@ -230,7 +230,7 @@ impl Demux {
         {
             self.quarantine.pop_front();
             match self.quarantined.get(&stream) {
-                // It was still heard.
+                // Its packets were still arriving.
                 Some(&later) if later > until && self.quarantine.len() < QUARANTINED_MAX => {
                     self.quarantine.push_back((later, stream));
                 }
@@ -280,7 +280,7 @@ impl Demux {
         }
     }
 
-    /// Returns the leg of a stream that was heard or announced before.
+    /// Returns the leg of a stream that was received or signaled before.
     pub(super) fn known(&self, source: SocketAddr, ssrc: u32) -> Option<Owner> {
         self.streams.get(&(source, ssrc)).copied()
     }

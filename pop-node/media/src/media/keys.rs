@@ -1,5 +1,5 @@
-//! DTMF interworking. Keys that came by INFO are played to a leg as telephone events (RFC 4733),
-//! and events for a leg that does not accept them are reported to its call, which sends INFO.
+//! DTMF interworking. Keys received by INFO are played to a leg as telephone events (RFC 4733), and events
+//! for a leg that does not accept them are reported to its call, which sends INFO.
 
 use std::collections::VecDeque;
 
@@ -25,10 +25,10 @@ const DURATION_MS_MAX: u16 = 5_000;
 const VOLUME: u8 = 10;
 /// At most this many keys may wait to be played: a card number, its date and a PIN fit.
 const WAITING_MAX: usize = 32;
-/// At most this many keys are told to the call in a second. Each packet may be one, and all calls share the
-/// way there.
-const TOLD_PER_SECOND_MAX: u32 = 32;
-/// An event is over when nothing came of it for so long.
+/// Limit on the keys reported to the call per second. Every packet could be a key, and all calls share the
+/// event queue.
+const REPORTS_PER_SECOND_MAX: u32 = 32;
+/// An event ends after this long without a packet.
 const EVENT_LIVES: Duration = Duration::from_millis(500);
 
 /// DTMF keys on their way to the peer of one leg.
@@ -94,7 +94,7 @@ impl Collector {
         self.second.take_if(|(end, _)| *end <= now);
         let (_, count) = self.second.get_or_insert((now + Duration::from_secs(1), 0));
         *count = count.saturating_add(1);
-        *count <= TOLD_PER_SECOND_MAX
+        *count <= REPORTS_PER_SECOND_MAX
     }
 
     /// Takes a packet; gives the keys that are over with it.

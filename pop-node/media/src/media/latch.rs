@@ -13,7 +13,7 @@ use proto::time::{Duration, Instant};
 
 use crate::cidr::Block;
 
-/// A peer silent for so long may have moved.
+/// After this long without a packet, the peer may have moved.
 pub(super) const SILENCE: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +33,8 @@ pub(super) struct Latch {
 }
 
 impl Latch {
-    /// SDP names an address. The unspecified one or port 0 is none. `trusted` says who may send besides.
+    /// Sets the address from the SDP. The unspecified address or port 0 means none. `trusted` lists the other
+    /// hosts that may send.
     pub(super) fn signal(&mut self, address: Option<SocketAddr>, trusted: &[Block]) {
         self.trusted = trusted.to_vec();
         let address = address.filter(|a| !a.ip().is_unspecified() && a.port() != 0);

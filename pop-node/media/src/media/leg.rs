@@ -57,7 +57,7 @@ pub(super) struct StreamEnd {
     pub(super) format: Format,
     pub(super) outgoing: Outgoing,
     pub(super) reception: Reception,
-    /// At this time the last frame came, or the leg's peer was first to hear any.
+    /// When the last frame arrived, or when the leg's peer was first due to receive one.
     pub(super) last_packet: Instant,
     pub(super) monitor: Monitor,
     /// The loss of our stream that the far POP reports, and the loss that we last reported to it,
@@ -84,7 +84,7 @@ pub(super) struct Feedback {
     pub(super) fraction: Option<(u8, Instant)>,
     pub(super) jitter: Option<Duration>,
     pub(super) round_trip: Option<Duration>,
-    /// The peer says this of our voice (RFC 3611).
+    /// The peer's RTCP XR report on our audio (RFC 3611).
     pub(super) voip: Option<VoipMetrics>,
     /// The start of the current second, and the packets accepted in it.
     second: Option<(Instant, u32)>,
@@ -134,7 +134,7 @@ pub(super) struct Leg {
     pub(super) reported_packets: u64,
     /// The next report is due then.
     pub(super) report: Instant,
-    /// At this time the shared port asks whether the peer is still heard.
+    /// When the shared port next checks whether the peer is still sending.
     pub(super) silence_check: Option<Instant>,
 }
 
@@ -249,7 +249,7 @@ impl Leg {
         })
     }
 
-    /// Checks and counts a packet from the peer. Says what it is, and what of its stream changes.
+    /// Checks and counts a packet from the peer. Returns its kind and any change in its stream.
     pub(super) fn receive(
         &mut self,
         id: LegId,
@@ -260,7 +260,7 @@ impl Leg {
     ) -> Result<(Kind, Option<StreamChange>), DropReason> {
         let params = self.params.as_ref().ok_or(DropReason::NotConnected)?;
         let Some((kind, codec)) = self.kind(packet) else {
-            // What a stranger sends says nothing of the peer's codec.
+            // A packet from an unknown source must not change the peer's codec.
             if !self.latch.may_be_at(source.ip()) {
                 self.monitor.refuse(MediaFault::UntrustedSource(source.ip()), now);
                 return Err(DropReason::WrongSource);
@@ -329,7 +329,7 @@ impl Leg {
         now: Instant,
     ) -> Result<usize, DropReason> {
         let Some(secure) = self.secure.get() else { return Ok(packet.len()) };
-        // Strangers shall not cost us a tag each.
+        // Do not spend a tag check on packets from unknown sources.
         if !self.latch.may_be_at(source.ip()) {
             self.monitor.refuse(MediaFault::UntrustedSource(source.ip()), now);
             return Err(DropReason::WrongSource);
@@ -378,13 +378,13 @@ impl Leg {
         Some((self.feedback.address.or(signaled).unwrap_or(next), false))
     }
 
-    /// Returns since when and why nothing is heard from the peer, if for long.
+    /// Returns since when and why the peer's audio is missing, if that has lasted long.
     pub(super) fn silence(&self, now: Instant) -> Option<Silence> {
         let receives = self.params.as_ref().is_some_and(|p| p.direction.receives());
         self.monitor.silence(self.last_packet.filter(|_| receives && !self.is_fax())?, now)
     }
 
-    /// Returns since when another POP sends nothing that the peer could hear, if for long.
+    /// Returns since when another POP has sent no audio for the peer, if that has lasted long.
     pub(super) fn stream_silence(&self, now: Instant) -> Option<Silence> {
         let Some(FarEnd::Stream(end)) = &self.far else { return None };
         let sends = self.params.as_ref().is_some_and(|p| p.direction.sends());
@@ -392,7 +392,7 @@ impl Leg {
             .then_some((end.last_packet, SilenceCause::NoStream))
     }
 
-    /// Returns what of both was not told yet.
+    /// Returns the silences of either kind that have not been reported yet.
     pub(super) fn new_silences(&mut self, now: Instant) -> [Option<Silence>; 2] {
         let peer = self.silence(now);
         let stream = self.stream_silence(now);
@@ -403,7 +403,7 @@ impl Leg {
         [self.monitor.unreported_silence(peer), stream]
     }
 
-    /// Returns what the rating of what the leg receives depends on.
+    /// Returns the parameters for rating the leg's received audio.
     pub(super) fn rating_context(&self) -> RatingContext {
         let codec = self.codec().unwrap_or(Codec::Pcmu);
         let transcoder = self.inward.transcoder.as_ref();
@@ -415,7 +415,7 @@ impl Leg {
         }
     }
 
-    /// Returns how what the leg received rates, from the beginning.
+    /// Returns the quality of the leg's received audio since its start.
     pub(super) fn path(&self) -> PathQuality {
         let totals = self.reception.totals();
         let jitter = self.reception.jitter();
@@ -454,13 +454,13 @@ impl Leg {
             summary: self.monitor.summary.clone(),
             stream: None,
             heard: None,
-            said: None,
+            reported_at: None,
         }
     }
 }
 
-/// Is a packet whose tag does not fit plain audio? G.711 and G.722 come in whole 10 ms, so in
-/// multiples of 80 bytes: with a tag they would not. Of Opus nobody can tell.
+/// Returns whether a packet that fails authentication is unencrypted audio. G.711 and G.722 come in multiples
+/// of 10 ms (80 bytes), which a tag would break. For Opus this cannot be determined.
 fn is_plain(params: &LegParams, packet: &[u8]) -> bool {
     let Ok(Packet { header, payload }) = Packet::parse(packet) else { return false };
     let codec = params.audio(|format| format.payload_type == header.payload_type);

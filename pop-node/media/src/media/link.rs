@@ -42,7 +42,7 @@ pub(super) enum PathRole {
 pub(super) enum DatagramKind {
     /// Its frames are new.
     Fresh,
-    /// They came by another path before.
+    /// They already arrived on another path.
     Copy,
     /// The datagram is sent again on the same path.
     Twice,
@@ -137,7 +137,7 @@ impl Link {
         self.deferred = None;
         self.flushed = Some(now);
         self.busy = self.packing.full() >= BUSY;
-        // What the second hop takes of what another POP passes on, only that POP knows.
+        // Only the relaying POP knows the datagram size of the second hop.
         let mut hops = std::iter::once(&self.route.primary).chain(&self.route.copy);
         let is_direct = hops.all(|hop| hop.via.is_none());
         let lost = self.packing.close(self.room.filter(|_| is_direct));
@@ -145,7 +145,7 @@ impl Link {
             self.lane_sequence = self.lane_sequence.wrapping_add(1);
             let header = self.header(PathRole::Primary, self.lane_sequence, now);
             let datagram = builder.finish(&header);
-            self.packing.give_back(builder);
+            self.packing.recycle(builder);
             self.copy(&datagram, now, leave);
             leave.push((PathRole::Primary, datagram));
         }
@@ -204,7 +204,7 @@ impl Link {
             *sequence = sequence.wrapping_add(1);
             return *sequence;
         }
-        // As for the lane, counting does not begin at zero, so that a process that starts anew is told apart.
+        // As for the lane, counting does not start at zero, so that a restarted process can be detected.
         self.sequences.push((path, self.lane_sequence));
         self.lane_sequence
     }

@@ -1,7 +1,7 @@
-//! Maps for the packet path: a look-up in one step, and never in an order that matters.
+//! Maps for the packet path: single-step lookup, with no dependence on iteration order.
 //!
-//! The hash is seeded, so that whoever may choose keys (SSRCs, ports) cannot aim at one bucket
-//! from what the code says; it is no cryptographic one.
+//! The hash is seeded, so that a sender that chooses keys (SSRCs, ports) cannot target one bucket by reading
+//! the code. It is not cryptographic.
 
 #![allow(clippy::disallowed_types, reason = "nothing here can be walked through")]
 

@@ -11,7 +11,7 @@ pub enum SilenceCause {
     NoPackets,
     /// Packets come, but from an address that may not send.
     WrongSource,
-    /// Packets come with payload types nobody agreed on.
+    /// Packets arrive with payload types that were not negotiated.
     CodecMismatch,
     /// Packets come plain where SRTP was agreed on.
     NotEncrypted,
@@ -55,7 +55,7 @@ pub enum StreamChange {
     /// The SSRC changes: a new source at the same address, or one that had the SSRC of another
     /// (RFC 3550 §8.2).
     Ssrc,
-    /// The sequence number jumps: the source began anew.
+    /// The sequence number jumps: the source restarted.
     Sequence,
     /// Packets became longer or shorter.
     PacketTime,
@@ -141,7 +141,7 @@ impl Rating {
     }
 }
 
-/// A point says what a stream was like for a while: 5 s, or more where points were merged.
+/// The measurements of a stream over 5 s, or longer if points were merged.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Point {
     pub end: Instant,
@@ -218,7 +218,7 @@ impl Default for Summary {
 
 impl Summary {
     /// Builds the summary of a leg at another POP.
-    pub fn told(worst: Option<Point>, median_mos: Option<f64>) -> Self {
+    pub fn from_remote(worst: Option<Point>, median_mos: Option<f64>) -> Self {
         let mut summary = Self { worst: worst.map(PackedPoint::from), ..Self::default() };
         // One point in the middle stands for all.
         if let Some(mos) = median_mos {
@@ -256,12 +256,12 @@ impl Summary {
         self.last_silence = Some(cause);
     }
 
-    /// Returns for how long nothing was heard in all, in silences of 10 s and more.
+    /// Returns the total time without audio, counting silences of 10 s or more.
     pub const fn silent(&self) -> Duration {
         self.silent
     }
 
-    /// Returns why nothing was heard the last time, also if that is over.
+    /// Returns the cause of the last silence, even if it has ended.
     pub const fn last_silence(&self) -> Option<SilenceCause> {
         self.last_silence
     }

@@ -114,7 +114,7 @@ enum Timer {
     /// The next packet of a test call is due.
     Probe,
     Report,
-    /// The shared port asks whether the leg is still heard.
+    /// The shared port checks whether the leg still receives packets.
     Silence,
 }
 
@@ -175,7 +175,7 @@ impl Media {
         }
     }
 
-    /// All legs share one port: whose a packet is, its source says. This must be called before the first leg.
+    /// Makes all legs share one port, demultiplexed by source. This must be called before the first leg.
     #[must_use]
     pub fn with_shared_port(self) -> Self {
         Self { shares_port: true, ..self }
@@ -211,10 +211,10 @@ impl Media {
 
     fn open(&mut self, id: LegId, now: Instant) {
         if self.legs.contains_key(&id) {
-            // The leg is at another port from now on; what is sent and heard goes on.
+            // The leg moves to another port; its streams continue.
             return self.events.push(MediaEvent::Opened { leg: id });
         }
-        // The clock rate is SetLeg's to say.
+        // `SetLeg` sets the clock rate.
         let outgoing = Outgoing::new(8_000, || self.random.next());
         let report = self.next_report(now);
         self.timers.insert((report, id, Timer::Report));

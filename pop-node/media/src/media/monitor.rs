@@ -13,12 +13,12 @@ use crate::rtp::{Reception, Totals};
 
 /// A silence is reported once it has lasted this long.
 pub(super) const SILENCE_REPORT_AFTER: Duration = Duration::from_secs(10);
-/// Packets that are dropped so long after the last good one are more than strays.
+/// Drops this long after the last good packet are no longer mere strays.
 const STRAY_WINDOW: Duration = Duration::from_secs(2);
 /// Speech of a packet is spoken before it is sent, and a codec looks ahead.
 const PACKET: Duration = Duration::from_millis(20);
 
-/// Nothing has been heard since this instant, for this cause.
+/// The start and cause of a silence.
 pub(super) type Silence = (Instant, SilenceCause);
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -46,8 +46,8 @@ impl RatingContext {
         self.round_trip.unwrap_or_default() / 2 + PACKET + self.playout
     }
 
-    /// Returns how losses and delay rate, as if heard here. Where packets are relayed, whoever plays them is
-    /// taken to wait two jitters.
+    /// Rates loss and delay as if the audio were played here. For relayed packets, the receiver's buffer is
+    /// assumed to be twice the jitter.
     pub(super) fn rate(&self, loss: f64, burst_ratio: f64, jitter: Duration) -> PathQuality {
         let playout = if self.playout.is_zero() { jitter * 2 } else { Duration::ZERO };
         let path = PathQuality::of(self.codec, self.band, self.delay() + playout, loss);
@@ -82,7 +82,7 @@ pub(super) struct Monitor {
     before: (Totals, u64, Frames),
 }
 
-/// Returns the share of what was expected that was not there to be played.
+/// Returns the fraction of expected packets that were missing at playout.
 #[allow(clippy::cast_precision_loss, reason = "a ratio")]
 pub(super) fn loss(totals: Totals, late: u64, recovered: u64) -> f64 {
     ((totals.lost() + late).saturating_sub(recovered) as f64 / totals.expected.max(1) as f64)
@@ -122,8 +122,8 @@ impl Monitor {
         self.meter.add(meter);
     }
 
-    /// Returns since when and why nothing is heard, if for long. `last_packet` is when the last packet came, or
-    /// when the peer was first allowed to send.
+    /// Returns since when and why audio is missing, if that has lasted long. `last_packet` is when the last
+    /// packet arrived, or when the peer was first allowed to send.
     pub(super) fn silence(&self, last_packet: Instant, now: Instant) -> Option<Silence> {
         if now - last_packet < SILENCE_REPORT_AFTER {
             let quiet = self.quiet.filter(|&quiet| now - quiet >= SILENCE_REPORT_AFTER)?;
@@ -178,7 +178,7 @@ impl Monitor {
         self.summary.add_silence(now.since(from), cause);
     }
 
-    /// Ends a point. `silence` says since when and why nothing is heard.
+    /// Completes a point. `silence` is the start and cause of a current silence.
     pub(super) fn end_point(
         &mut self,
         reception: &mut Reception,

@@ -98,7 +98,7 @@ impl Outgoing {
         }
     }
 
-    /// Goes on with an SSRC that the receiver knows nothing of.
+    /// Continues with a new SSRC.
     pub(super) fn renew(&mut self) {
         self.ssrc = self.ssrc.wrapping_add(1);
         // The sequence stays far from the first wrap, as at the beginning.

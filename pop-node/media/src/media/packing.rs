@@ -54,8 +54,8 @@ impl Packing {
         self.waiting.0
     }
 
-    /// A burst begins, on a path that takes so many bytes now (`None`: the least). Says how many frames
-    /// fit no datagram any more.
+    /// Starts a burst on a path whose datagrams now hold `room` bytes (`None`: the minimum). Returns how many
+    /// frames no longer fit a datagram.
     pub(super) fn close(&mut self, room: Option<usize>) -> u64 {
         self.room = room.unwrap_or(self.least);
         self.waiting = (0, 0);
@@ -78,7 +78,7 @@ impl Packing {
         self.full.pop_front()
     }
 
-    pub(super) fn give_back(&mut self, datagram: Builder) {
+    pub(super) fn recycle(&mut self, datagram: Builder) {
         self.spare.push(datagram);
     }
 

@@ -1,4 +1,4 @@
-//! What is agreed on for a leg, and who is on its far side.
+//! The negotiated parameters of a leg, and its far side.
 
 use std::net::SocketAddr;
 
@@ -11,8 +11,8 @@ use crate::srtp::SrtpKeys;
 /// A leg's id has these bits beside its lane; no process lives to use them up.
 const NUMBER_BITS: u32 = 48;
 
-/// A lane is what one media thread of each POP sends and reads of a call: a number of a thread where the call
-/// came in. All legs of a call are on the same lane; a leg's id says on which.
+/// The part of the overlay that one media thread of each POP handles, numbered by the thread at the call's
+/// ingress POP. All legs of a call use the same lane, which is encoded in a leg's id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Lane(pub u8);
 
@@ -27,7 +27,7 @@ impl Lane {
         LegId((self.0 as u64) << NUMBER_BITS | number)
     }
 
-    /// Returns which of so many threads has this lane.
+    /// Returns the index of the thread that handles this lane.
     pub fn thread(self, threads: usize) -> usize {
         usize::from(self.0) % threads.max(1)
     }
@@ -101,7 +101,7 @@ pub struct LegParams {
     pub other_events: Vec<TelephoneEvent>,
     /// The payload type our offer gave the audio format is understood too.
     pub offered_codec: Option<u8>,
-    /// Telephone events are not sent to the peer, but told to the call.
+    /// Telephone events are reported to the call instead of being sent to the peer.
     pub keys_by_info: bool,
     /// The payload type of comfort noise (RFC 3389), if the peer accepts it. We always accept it
     /// from the peer.
@@ -127,8 +127,8 @@ impl LegParams {
         formats.find(|format| fits(format)).map(|format| format.codec)
     }
 
-    /// Returns the format in which audio of a codec leaves: its own where the peer takes that, else it is
-    /// encoded anew. A link that carries little gets nothing but what was chosen for it.
+    /// Returns the format in which audio of a codec is sent: unchanged if the peer supports it, otherwise
+    /// transcoded. A low-bandwidth link gets only the format chosen for it.
     pub(super) fn sent(&self, codec: Codec) -> &Format {
         let own = self.others.iter().find(|format| format.codec == codec);
         own.filter(|_| !self.copies).unwrap_or(&self.codec)

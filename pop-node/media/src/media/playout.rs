@@ -104,8 +104,8 @@ impl Playout {
         self.insert(timestamp, payload, false, 0, now)
     }
 
-    /// Takes a copy of a lost packet, which a later one brought: that it comes as late as is waited
-    /// for such (see [`Self::wait_longer`]) says nothing of the network.
+    /// Inserts a redundant copy of a lost packet. Its lateness is expected (see [`Self::wait_longer`]) and
+    /// does not count as network jitter.
     pub(super) fn push_copy(
         &mut self,
         timestamp: u32,
@@ -189,7 +189,7 @@ impl Playout {
         target.min(*TARGET_MS.end())
     }
 
-    /// Waits so much longer than jitter asks for: what repairs a loss comes after it.
+    /// Adds `ms` to the delay that jitter requires, because the packet that repairs a loss arrives after it.
     pub(super) fn wait_longer(&mut self, ms: u32) {
         self.longer_ms = ms.min(*TARGET_MS.end());
     }
@@ -211,7 +211,7 @@ impl Playout {
         self.base = Base::default();
     }
 
-    /// Returns how many milliseconds after its earliest arrival what is next would be fetched now.
+    /// Returns how many milliseconds after its earliest arrival the next packet would be fetched now.
     pub(super) fn slack_ms(&self, now: Instant) -> i64 {
         match (self.next, self.base.minimum) {
             (Some(next), Some(base)) => (self.units(now) - next - base) / self.ms(1).max(1),
@@ -242,7 +242,7 @@ impl Playout {
         self.drop_overtaken();
     }
 
-    /// What was missing is given up: `units` of the clock.
+    /// Skips `units` of the RTP clock of missing audio.
     pub(super) fn note_skipped(&mut self, units: u32) {
         self.next = self.next.map(|next| next + i64::from(units));
         self.drop_overtaken();
@@ -260,7 +260,7 @@ impl Playout {
         }
     }
 
-    /// Gives up packets that are more than `ms` behind schedule; says how many.
+    /// Drops packets that are more than `ms` behind schedule, and returns how many.
     pub(super) fn catch_up(&mut self, ms: u32, now: Instant) -> u64 {
         let excess = self.slack_ms(now) - i64::from(self.target_ms() + ms);
         let Some(next) = self.next.filter(|_| excess > 0) else { return 0 };

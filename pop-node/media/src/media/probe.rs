@@ -24,9 +24,9 @@ const BEEP_MS: u32 = 240;
 const PERIOD_MS: u32 = 600;
 /// −18 dBov, about as loud as a voice.
 const AMPLITUDE: f64 = 5_800.0;
-/// A packet is a beep if so much of its power is at that pitch.
+/// A packet is a beep if this fraction of its power is at that pitch.
 const PURE: f64 = 0.7;
-/// So many different beeps have to come back for an echo.
+/// The number of different beeps that must return to count as an echo.
 const ECHOES_MIN: usize = 3;
 
 /// What a test call received from its peer.
@@ -36,7 +36,7 @@ pub struct ProbeResult {
     /// The duration of audio that was not digital silence.
     pub sound: Duration,
     pub level: Option<Level>,
-    /// Our beeps came back, after this.
+    /// The delay with which our beeps returned.
     pub echo: Option<Duration>,
     /// Why the last dropped packet was dropped, and its sender.
     pub dropped: Option<(DropReason, SocketAddr)>,

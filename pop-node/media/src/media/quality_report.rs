@@ -55,8 +55,8 @@ pub struct QualityReport {
     pub stream: Option<Box<StreamReport>>,
     /// The quality that the leg's peer receives, if it reports its loss by RTCP.
     pub heard: Option<EndToEndReport>,
-    /// The leg is at another POP, which said this then; its last seconds may be missing.
-    pub said: Option<Instant>,
+    /// When the leg's POP reported this, if the leg is remote; its last seconds may be missing.
+    pub reported_at: Option<Instant>,
     pub trouble: Option<MediaFault>,
 }
 

@@ -30,8 +30,8 @@ pub(super) struct PreviousPacket {
 }
 
 impl PreviousPacket {
-    /// Returns the packet as it leaves: with a copy of the one right before it. What begins a talkspurt has
-    /// none, and what is no audio (a telephone event) stays as it is.
+    /// Returns the outgoing packet with a redundant copy of the previous one. The first packet of a talkspurt
+    /// has none, and non-audio packets (telephone events) are unchanged.
     pub(super) fn join<'a>(
         &'a mut self,
         params: &LegParams,
@@ -51,8 +51,7 @@ impl PreviousPacket {
         let copy = copy.filter(|(_, copy)| follows && is_cheap && !copy.is_empty());
         let header = Header { payload_type: redundant, ..header };
         self.joined.clear();
-        // The format is used also without a copy: who plays it knows from the first packet that copies will
-        // come.
+        // Use the format even without a copy, so that the receiver expects redundancy from the first packet.
         red::write(&mut self.joined, format.payload_type, copy.into_iter(), payload);
         self.sequence = header.sequence;
         self.timestamp = header.timestamp;
@@ -98,7 +97,7 @@ impl Media {
                     ..arrival
                 };
                 self.tap_block(id, arrival, audio, now);
-                // The newest is heard all the same.
+                // The newest block is played regardless.
                 match self.recover(id, arrival, audio, now) {
                     Ok(()) => self.count_repair(id),
                     Err(reason) => self.counters.drop(reason),

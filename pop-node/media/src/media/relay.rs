@@ -23,7 +23,7 @@ use crate::srtp::TRAILER_BYTES_MAX;
 /// What fits an Ethernet frame over IPv6 and UDP. A longer packet may have been truncated on receipt.
 pub(super) const PACKET_BYTES_MAX: usize = 1_452;
 
-/// Of so many relayed packets the level of one is read.
+/// The level is measured on one of this many relayed packets.
 const METERED: u16 = 64;
 
 #[derive(Debug, Clone, Copy)]

@@ -59,7 +59,7 @@ impl Media {
         if signaled != Some(source) && peer != Some(source.ip()) {
             return Err(DropReason::WrongSource);
         }
-        // Strangers do not use up what the peer may say.
+        // Packets from unknown sources do not count against the peer's rate limit.
         if !leg.feedback.allows(now) {
             return Err(DropReason::RtcpFlood);
         }
@@ -101,7 +101,7 @@ impl Media {
         Ok(())
     }
 
-    /// Tells who encodes for a leg that its peer loses so much, in 1/256.
+    /// Passes the peer's loss fraction, in 1/256, to the encoder for this leg.
     fn expect_loss(&mut self, id: LegId, fraction: u8) {
         let percent = u8::try_from((u32::from(fraction) * 100).div_ceil(256)).unwrap_or(100);
         let Some(leg) = self.legs.get_mut(&id) else { return };
@@ -121,8 +121,8 @@ impl Media {
         }
     }
 
-    /// Tells the POP that a relayed stream comes from what is lost of it: on the hop, and of it what
-    /// the peer of the leg says it lost. Whoever encodes there makes copies accordingly.
+    /// Reports the loss of a relayed stream to the POP that sends it: the loss on the hop plus the loss that
+    /// the leg's peer reports. The encoder there adapts its redundancy.
     pub(super) fn report_loss(&mut self, id: LegId, now: Instant) {
         let Some(leg) = self.legs.get_mut(&id) else { return };
         let Some(FarEnd::Stream(end)) = &mut leg.far else { return };
@@ -150,7 +150,7 @@ impl Media {
         }
     }
 
-    /// Ends the 5 s of a leg and of its stream, and says what all came to so far.
+    /// Completes the 5 s interval of a leg and its stream, and reports the totals so far.
     pub(super) fn end_point(&mut self, id: LegId, now: Instant) -> Option<Box<QualityReport>> {
         let leg = self.legs.get_mut(&id)?;
         for (since, cause) in leg.new_silences(now).into_iter().flatten() {
@@ -187,8 +187,8 @@ impl Media {
         Some(Box::new(report))
     }
 
-    /// Returns what the peer of a leg hears: what the leg's far side received and we sent on, less what the
-    /// peer says it lost of it.
+    /// Returns the end-to-end quality at a leg's peer: what the far side received and we forwarded, minus the
+    /// loss that the peer reports.
     pub(super) fn heard(&self, id: LegId) -> Option<EndToEndReport> {
         let leg = self.legs.get(&id)?;
         let remote_lost = leg.feedback.lost?;
@@ -300,7 +300,7 @@ fn end_stream_point(
     })
 }
 
-/// Takes what the peer says of what we send.
+/// Handles the peer's reception report on our stream.
 fn feedback(leg: &mut Leg, block: &ReportBlock, now: Instant) {
     leg.feedback.lost = Some(u64::try_from(block.cumulative_lost).unwrap_or(0));
     let rate = u64::from(leg.outgoing.clock_rate().max(1));
@@ -318,7 +318,7 @@ fn feedback(leg: &mut Leg, block: &ReportBlock, now: Instant) {
     }
 }
 
-/// Returns what we say of the peer's voice.
+/// Returns our metrics of the peer's audio.
 #[allow(
     clippy::cast_possible_truncation,
     clippy::cast_sign_loss,

@@ -1,8 +1,8 @@
 //! Maps telephone events (RFC 4733) to the clock of an outgoing stream.
 //!
-//! All packets of an event have one timestamp (§2.2). Its duration has 16 bits, which are 1.37 s at
-//! 48 kHz, so a longer one comes in segments (§2.5.1.3): they are joined, and cut anew for the clock it
-//! leaves by. One packet leaves for each that comes.
+//! All packets of an event have one timestamp (§2.2). Its duration has 16 bits, which is 1.37 s at 48 kHz, so
+//! a longer event is segmented (§2.5.1.3). Segments are joined and split again for the outgoing clock. One
+//! packet is sent for each one received.
 
 use crate::rtp::telephone_event::Event;
 

@@ -7,7 +7,7 @@ use super::DropReason;
 use super::relay::PACKET_BYTES_MAX;
 use crate::srtp::{Inbound, MasterKey, Outbound, Profile, SrtpError, SrtpKeys, TRAILER_BYTES_MAX};
 
-/// Packets of the peer's key before this one are opened so long: those that were on their way.
+/// How long the peer's previous key is still accepted, for packets in flight.
 const OLD_KEY_LIVES: Duration = Duration::from_secs(2);
 
 /// An answer may bring back this many keys of ours: one offer has no more (each fork takes one).
@@ -27,8 +27,8 @@ pub(super) struct Secure {
     inbound: Inbound,
     outbound: Outbound,
     old: Option<Box<PreviousKey>>,
-    /// We sent with these keys, the last one first. One that returns goes on where it was: from the
-    /// beginning, it would use its packet indices again.
+    /// Our earlier send keys, newest first. A key that is used again resumes at its packet index, so that no
+    /// index is reused.
     retired: Vec<(MasterKey, Outbound)>,
 }
 
@@ -39,7 +39,7 @@ impl Secure {
         Self { keys: keys.clone(), inbound, outbound, old: None, retired: Vec::new() }
     }
 
-    /// Takes what was agreed on now. A direction whose key stayed goes on: its packet indices do too.
+    /// Applies newly negotiated keys. A direction whose key is unchanged keeps its packet indices.
     fn rekey(&mut self, keys: &SrtpKeys, now: Instant) {
         if self.keys.receive != keys.receive {
             let old = self.old.take().filter(|old| old.key == keys.receive);
@@ -131,7 +131,7 @@ pub(super) struct Security {
 }
 
 impl Security {
-    /// Takes what was agreed on now; `None` means that media is plain.
+    /// Applies the negotiated keys; `None` means unencrypted media.
     pub(super) fn agree(&mut self, keys: Option<&SrtpKeys>, now: Instant) {
         let Some(keys) = keys else {
             self.parked = self.current.take().or(self.parked.take());

@@ -71,7 +71,7 @@ impl Media {
         }
     }
 
-    /// A leg that is silent for so long that its peer may have moved waits for a stream again.
+    /// Makes a leg wait for a stream again if it has been silent long enough for its peer to have moved.
     pub(super) fn check_silence(&mut self, id: LegId, now: Instant) {
         let Some(leg) = self.legs.get_mut(&id) else { return };
         leg.silence_check = leg.silent_at().filter(|at| *at > now);

@@ -24,12 +24,12 @@ use crate::rtp::Header;
 const SECOND: i64 = 8_000;
 const TICK_NANOS: u64 = 125_000;
 const PACKET: i64 = SECOND / 50;
-/// A sender's clock is compared with ours by the quickest packet of so long a time.
+/// The sender's clock offset is estimated from the fastest packet in this window.
 const WINDOW: i64 = 5 * SECOND;
 /// A clock that runs ahead is set back by so little at a time, because that much audio is lost.
 const SET_BACK: i64 = SECOND / 200;
-/// Copies for recorders gather so long: a burst costs far more than a frame in it.
-const GATHER: Duration = Duration::from_millis(20);
+/// Copies for recorders are batched for this long, because a burst costs far more than a frame in it.
+const BATCH_DELAY: Duration = Duration::from_millis(20);
 /// At most this many copies wait for a node to fetch them; more are dropped.
 const RECEIVED_MAX: usize = 4_096;
 
@@ -48,7 +48,7 @@ pub struct Tap {
     pub stream: StreamId,
     pub inbound: bool,
     pub outbound: bool,
-    /// Somebody listens as it happens, so copies do not wait for others.
+    /// The consumer is live, so copies are not batched.
     pub is_live: bool,
     pub age: Age,
     /// What was said before is not copied, even if it arrives later: it may belong to a pause.
@@ -125,7 +125,7 @@ impl Clock {
         let mut at = then + i64::from(units) * SECOND / i64::from(clock_rate);
         let is_newer = header.sequence.wrapping_sub(newest.sequence).cast_signed() > 0;
         let is_same_source = is_same_clock && header.ssrc == newest.ssrc;
-        // A straggler keeps its time, however late it is: it may have been said in a pause.
+        // A late packet keeps its timestamp, because it may belong to a pause.
         let behind = newest.sequence.wrapping_sub(header.sequence);
         if is_same_source && behind <= 100 && units <= 0 {
             return at;
@@ -233,7 +233,7 @@ impl Taps {
                 };
                 let pushed = match tap.is_live {
                     true => link.push(&frame, now).map(|_| ()),
-                    false => link.push_deferred(&frame, now + GATHER, now),
+                    false => link.push_deferred(&frame, now + BATCH_DELAY, now),
                 };
                 match pushed {
                     Ok(()) => counters.frames_sent += 1,

@@ -7,8 +7,8 @@ use proto::time::{Duration, Instant};
 use super::measure::{Point, SilenceCause};
 use super::meter::Level;
 
-/// A [`Point`] is kept in a third of the room. What is too large for its field is the largest there is; the
-/// greatest or least value of a field stands for "not known".
+/// A [`Point`] in a third of the space. Values saturate, and the greatest or least value of a field means
+/// unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct PackedPoint {
     end: Instant,
@@ -125,7 +125,7 @@ const POINTS_MAX: usize = 120;
 /// A closed leg keeps this many: five minutes, or more.
 const KEPT_MAX: usize = 60;
 
-/// The newest points of a call are kept as they came; the older they are, the coarser.
+/// The points of a call: recent ones at full resolution, older ones increasingly merged.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Timeline(VecDeque<PackedPoint>);
 

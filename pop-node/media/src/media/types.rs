@@ -37,7 +37,7 @@ pub enum MediaCommand {
     /// Joins a leg with its far side. With `Far::Leg` both legs are joined, so one command is
     /// enough (a second, mirrored one changes nothing).
     Connect { leg: LegId, to: Far },
-    /// So much of what we encode for the leg's far side is lost on its way to the far peer's ear.
+    /// The loss of the audio that we encode for the leg's far side, measured up to the far peer.
     ExpectLoss { leg: LegId, percent: u8 },
     /// Plays a key to the peer of a leg as a telephone event.
     PlayKey { leg: LegId, key: Key },
@@ -161,7 +161,7 @@ pub enum MediaEvent {
     FirstPacket { leg: LegId },
     /// A telephone event for a leg with `keys_by_info` is over.
     Key {
-        /// The peer of this leg is to hear of it.
+        /// The leg whose peer should receive it.
         leg: LegId,
         key: Key,
     },
@@ -176,11 +176,11 @@ pub enum MediaEvent {
         /// The leg is closed.
         last: bool,
     },
-    /// What is lost between the POP whose stream we send on to the leg's peer, and its ear, has
-    /// changed; at most once per report of the leg.
+    /// The loss between the POP whose stream we forward and the leg's peer has changed; at most once per
+    /// report of the leg.
     Lossy { leg: LegId, percent: u8 },
-    /// Nothing was heard for 10 s though the peer may send, or of another POP though the peer
-    /// should hear it; told once per silence and cause.
+    /// No audio for 10 s from a peer that may send, or from another POP although the peer should receive it.
+    /// Reported once per silence and cause.
     Silent {
         leg: LegId,
         /// At this time the last packet came, the leg could first receive, or the audio fell silent.

@@ -3,7 +3,7 @@
 use proto::time::{Duration, Instant};
 
 use super::choice::Candidate;
-use super::explain::{Change, PathReport, PeerReport, Why};
+use super::explain::{Change, ChangeReason, PathReport, PeerReport};
 use super::health::{DOWN_AFTER, Health};
 use super::route::{Hop, Route};
 use crate::bgp::{Drain, Reason};
@@ -37,15 +37,15 @@ impl PeerReport {
     }
 
     fn lead(&self, route: &Route, now: Instant) -> String {
-        let mut line = format!("Media for {} has gone by {}", self.peer, name(&route.primary));
+        let mut line = format!("Media for {} has used {}", self.peer, name(&route.primary));
         if let Some(moved) = &self.moved {
-            line += &format!(" for {}, as {}", span(now - moved.at), moved_because(moved));
+            line += &format!(" for {}, because {}", span(now - moved.at), moved_because(moved));
         }
         let Some((why, since)) = self.repaired.filter(|_| is_repaired(route)) else {
             return line + ".";
         };
         let because = repaired_because(why, &route.primary);
-        format!("{line}. For {} {}, as {because}.", span(now - since), repairs(route))
+        format!("{line}. For {} {}, because {because}.", span(now - since), repairs(route))
     }
 
     fn fallback(&self, route: &Route, now: Instant) -> String {
@@ -53,17 +53,17 @@ impl PeerReport {
         let health = primary.map(|path| path.sending.health);
         match (&self.next, health) {
             (None, _) => format!(
-                "No other path to {0} works now: if this one fails, too, calls to {0} are silent until one does.",
+                "No other path to {0} works now: if this one fails, calls to {0} have no audio until a path recovers.",
                 self.peer
             ),
             (Some(next), Some(Health::Suspect(since))) => format!(
-                "Next is {}: media moves there in {} if {} stays silent.",
+                "The standby is {}: media moves there in {} unless {} responds.",
                 name(next),
                 span((since + DOWN_AFTER) - now),
                 name(&route.primary),
             ),
             (Some(next), _) if route.copy.as_ref() == Some(next) => format!(
-                "Next is {}: media moves there when {} has been silent for {}.",
+                "The standby is {}: media moves there if {} does not respond for {}.",
                 name(next),
                 name(&route.primary),
                 span(DOWN_AFTER),
@@ -72,29 +72,35 @@ impl PeerReport {
                 let primary = name(&route.primary);
                 let silence = span(DOWN_AFTER);
                 let begins = |copies: &Hop| {
-                    format!("If {primary} does not answer in time, copies go by {}", name(copies))
+                    format!(
+                        "If {primary} does not respond in time, packets are duplicated on {}",
+                        name(copies)
+                    )
                 };
                 match &self.beside {
                     Some(copies) if copies != next => format!(
-                        "{}; after {silence} of silence media moves to the best path that still answers, \
-                         now {}.",
+                        "{}; after {silence} without a response, media moves to the best \
+                         working path, currently {}.",
                         begins(copies),
                         name(next),
                     ),
-                    _ => format!("{}; after {silence} of silence media moves there.", begins(next)),
+                    _ => format!(
+                        "{}; after {silence} without a response, media moves there.",
+                        begins(next)
+                    ),
                 }
             }
         }
     }
 
-    /// Says what moves media though the path in use works.
+    /// Describes what would move media although the primary works.
     fn outlook(&self, route: &Route, now: Instant) -> String {
         if let Some((hop, at)) = &self.contender {
             let returns = route.primary.via.is_some() && hop.via.is_none();
             let how = if returns { "direct and no worse" } else { "better" };
             let hop = capital(&name(hop));
             let wait = span(*at - now);
-            return format!("{hop} is {how}: media moves there in {wait} if it stays so.");
+            return format!("{hop} is {how}: media moves there in {wait} if that lasts.");
         }
         let direct = match route.primary.via {
             Some(_) => ", and to a direct one that is no worse",
@@ -109,11 +115,12 @@ impl PeerReport {
     fn legend(&self) -> String {
         let [lower, higher] = &self.ends;
         let relayed = self.paths.iter().any(|path| path.sending.hop.via.is_some());
-        let via = if relayed { "; via X: POP X passes it on" } else { "" };
+        let via = if relayed { "; via X: relayed by POP X" } else { "" };
         format!(
-            "Path A-B: upstream A of {lower} and upstream B of {higher}, counted from 0{via}. Copies: each packet \
-             is sent twice, by a second path or later by the same one. R rates a call over the path by delay, \
-             jitter and loss (ITU-T G.107): 80 and more is good, below 60 is poor."
+            "Path A-B: upstream A of {lower} and upstream B of {higher}, counted from 0{via}. \
+             Duplication sends each packet twice, on a second path or later on the same one. R \
+             is the call quality rating from delay, jitter and loss (ITU-T G.107): 80 or more is \
+             good, below 60 is poor."
         )
     }
 }
@@ -123,7 +130,7 @@ fn describe(path: &PathReport, route: &Route, now: Instant) -> String {
     let role = if *hop == route.primary {
         " (in use)"
     } else if route.copy.as_ref() == Some(hop) {
-        " (copies)"
+        " (duplicates)"
     } else {
         ""
     };
@@ -138,18 +145,18 @@ fn state(path: &PathReport, now: Instant) -> String {
         Health::Down(since) => {
             let why = match (connected, heard) {
                 (false, _) => "disconnected",
-                (true, false) => "silent",
-                (true, true) => "answers again, and may be used after 3 s of that",
+                (true, false) => "not responding",
+                (true, true) => "responding again, usable after 3 s",
             };
             return format!("down for {}, {why}", span(now - *since));
         }
         Health::Suspect(since) if *heard => {
-            return format!("answers again after a silence {} ago", span(now - *since));
+            return format!("responding again after an interruption {} ago", span(now - *since));
         }
-        Health::Suspect(since) => return format!("silent for {}", span(now - *since)),
+        Health::Suspect(since) => return format!("no response for {}", span(now - *since)),
         Health::Unmeasured => "not measured yet",
         Health::Good if path.against.iter().any(|why| matches!(why, Reason::Withdrawn(_))) => {
-            "still answers"
+            "still responding"
         }
         // The limits are those of the legend.
         Health::Good if path.sending.r_factor() >= 80.0 => "good",
@@ -158,11 +165,11 @@ fn state(path: &PathReport, now: Instant) -> String {
     };
     let figures = figures(&path.sending);
     match (*drain > Drain::No, against.is_empty()) {
-        (true, _) => format!("used only if there is no other, as {against}; {works}, {figures}"),
+        (true, _) => format!("used only as a last resort, because {against}; {works}, {figures}"),
         (false, true) => format!("{works}, {figures}"),
         (false, false) if *risk > 0.0 => {
             let counted = path.sending.r_factor() - risk;
-            format!("{works}, {figures}, taken as {counted:.0}: {against}")
+            format!("{works}, {figures}, counted as {counted:.0}: {against}")
         }
         (false, false) => format!("{works}, {figures}; {against}"),
     }
@@ -186,18 +193,18 @@ fn describe_change(change: &Change) -> String {
     let copied = change.before.as_ref().is_some_and(is_repaired);
     let moved = || {
         let from = from.unwrap_or_default();
-        let ended = if copied && !is_repaired(route) { ", and copies ended" } else { "" };
-        format!("media moved{from} to {}{ended}, as {}", name(primary), moved_because(change))
+        let ended = if copied && !is_repaired(route) { " and duplication stopped" } else { "" };
+        format!("media moved{from} to {}{ended}, because {}", name(primary), moved_because(change))
     };
     let because = repaired_because(change.repaired, primary);
     match (change.moves(), &route.copy, route.again) {
-        (true, Some(copy), _) if change.repaired == Why::Both => {
-            format!("{}; {} carried copies for a moment", moved(), name(copy))
+        (true, Some(copy), _) if change.repaired == ChangeReason::Both => {
+            format!("{}; {} briefly carried duplicates", moved(), name(copy))
         }
         (true, None, None) => moved(),
-        (true, ..) => format!("{}; {}, as {because}", moved(), repairs_began(route)),
-        (false, None, None) => format!("copies ended, as {because}"),
-        (false, ..) => format!("{}, as {because}", repairs_began(route)),
+        (true, ..) => format!("{}; {}, because {because}", moved(), repairs_began(route)),
+        (false, None, None) => format!("duplication stopped, because {because}"),
+        (false, ..) => format!("{}, because {because}", repairs_began(route)),
     }
 }
 
@@ -205,7 +212,7 @@ fn describe_change(change: &Change) -> String {
 fn moved_because(change: &Change) -> String {
     let to = &change.route.primary;
     let Some(from) = change.before.as_ref().map(|before| &before.primary) else {
-        return "that was the first to answer".to_owned();
+        return "it was the first to respond".to_owned();
     };
     let find = |hop: &Hop| change.candidates.iter().find(|candidate| candidate.hop == *hop);
     let left = find(from);
@@ -213,25 +220,27 @@ fn moved_because(change: &Change) -> String {
     let from = name(from);
     let percent = left.map_or(0.0, |left| left.loss * 100.0);
     match change.why {
-        Why::First => format!("{from} had not answered yet"),
-        Why::Gone => format!("{from} is no longer there"),
-        Why::Down if left.is_some_and(|left| !left.connected) => format!("{from} was disconnected"),
-        Why::Down => format!("{from} fell silent"),
-        Why::Drained => match left.map(|left| left.drain) {
+        ChangeReason::First => format!("{from} had not responded yet"),
+        ChangeReason::Gone => format!("{from} no longer exists"),
+        ChangeReason::Down if left.is_some_and(|left| !left.connected) => {
+            format!("{from} was disconnected")
+        }
+        ChangeReason::Down => format!("{from} stopped responding"),
+        ChangeReason::Drained => match left.map(|left| left.drain) {
             Some(Drain::Withdrawn) => format!("BGP withdrew the route of {from}"),
-            Some(Drain::Invalid) => format!("RPKI does not allow the route of {from}"),
-            _ => format!("{from} was to be drained"),
+            Some(Drain::Invalid) => format!("the route of {from} is RPKI-invalid"),
+            _ => format!("{from} was being drained"),
         },
-        Why::Lossy => format!("{from} lost {percent:.0} % of the packets"),
+        ChangeReason::Lossy => format!("{from} lost {percent:.0} % of the packets"),
         _ if change.before.as_ref().is_some_and(|b| b.primary.via.is_some())
             && to.via.is_none() =>
         {
-            format!("that is direct and no worse than {from}")
+            format!("it is direct and no worse than {from}")
         }
         _ => {
             let r = |path: Option<&Candidate>| path.map_or(0.0, Candidate::r_factor);
             let (new, old) = (r(taken), r(left));
-            format!("that was better than {from} for 5 s (R {new:.0}, not {old:.0})")
+            format!("it was better than {from} for 5 s (R {new:.0}, not {old:.0})")
         }
     }
 }
@@ -240,19 +249,19 @@ fn is_repaired(route: &Route) -> bool {
     route.copy.is_some() || route.again.is_some()
 }
 
-/// Says what is sent twice, after "for 3 s".
+/// Describes the current duplication, as a clause that follows "For 3 s".
 fn repairs(route: &Route) -> String {
     match (&route.copy, route.again) {
-        (Some(copy), _) => format!("each packet has also gone by {}", name(copy)),
-        (None, Some(again)) => format!("each packet has been sent again {}", after(again)),
+        (Some(copy), _) => format!("packets have been duplicated on {}", name(copy)),
+        (None, Some(again)) => format!("each packet has been resent {}", after(again)),
         (None, None) => String::new(),
     }
 }
 
 fn repairs_began(route: &Route) -> String {
     match (&route.copy, route.again) {
-        (Some(copy), _) => format!("copies began on {}", name(copy)),
-        (None, Some(again)) => format!("copies began on the same path, {}", after(again)),
+        (Some(copy), _) => format!("duplication started on {}", name(copy)),
+        (None, Some(again)) => format!("duplication started on the same path, {}", after(again)),
         (None, None) => String::new(),
     }
 }
@@ -261,16 +270,16 @@ fn after(again: Duration) -> String {
     format!("{} ms later", again.as_millis())
 }
 
-/// Says why things are sent twice, or no longer.
-fn repaired_because(why: Why, primary: &Hop) -> String {
+/// Describes why duplication started or stopped.
+fn repaired_because(why: ChangeReason, primary: &Hop) -> String {
     let primary = name(primary);
     match why {
-        Why::Both => "media had just moved".to_owned(),
-        Why::First => format!("{primary} was not measured yet"),
-        Why::Suspect => format!("{primary} did not answer in time"),
-        Why::SomeLoss => format!("{primary} lost a few packets"),
-        Why::Loss => format!("{primary} lost packets"),
-        Why::Shaky => format!("BGP changed the route of {primary}"),
+        ChangeReason::Both => "media had just moved".to_owned(),
+        ChangeReason::First => format!("{primary} was not measured yet"),
+        ChangeReason::Suspect => format!("{primary} did not respond in time"),
+        ChangeReason::SomeLoss => format!("{primary} lost a few packets"),
+        ChangeReason::Loss => format!("{primary} lost packets"),
+        ChangeReason::Shaky => format!("BGP changed the route of {primary}"),
         _ => format!("{primary} was good"),
     }
 }

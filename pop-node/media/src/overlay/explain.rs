@@ -1,4 +1,4 @@
-//! What is known of the paths to a POP, and why they are used as they are.
+//! The state of the paths to a POP, and the reasons for their use.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use super::route::{Hop, Route};
 use crate::bgp::Reason;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Why {
+pub enum ChangeReason {
     First,
     Gone,
     /// The path was silent for too long, or its connection broke.
@@ -35,7 +35,7 @@ pub enum Why {
     Clean,
 }
 
-impl Why {
+impl ChangeReason {
     /// Metrics use this name as a label.
     pub const fn name(self) -> &'static str {
         match self {
@@ -60,9 +60,9 @@ pub struct Change {
     pub at: Instant,
     pub before: Option<Route>,
     pub route: Route,
-    pub why: Why,
+    pub why: ChangeReason,
     /// The reason for the redundancy from then on, or for having none.
-    pub repaired: Why,
+    pub repaired: ChangeReason,
     /// The state of each path at that time.
     pub candidates: Vec<Candidate>,
 }
@@ -101,11 +101,11 @@ pub struct PeerReport {
     pub ends: [PopId; 2],
     pub route: Option<Route>,
     /// The reason and time of the route's last change.
-    pub why: Option<(Why, Instant)>,
+    pub why: Option<(ChangeReason, Instant)>,
     /// The change that selected the current primary path.
     pub moved: Option<Change>,
     /// The reason for the current redundancy, or for having none, and since when.
-    pub repaired: Option<(Why, Instant)>,
+    pub repaired: Option<(ChangeReason, Instant)>,
     /// Media goes here when the path in use falls silent, and the others do not.
     pub next: Option<Hop>,
     /// Copies go here as soon as the path in use does not answer in time.
@@ -116,7 +116,7 @@ pub struct PeerReport {
     /// The oldest change comes first.
     pub changes: Vec<Change>,
     /// The number of changes by reason.
-    pub totals: Vec<(Why, u64)>,
+    pub totals: Vec<(ChangeReason, u64)>,
 }
 
 /// The totals of what was received from a POP.
@@ -124,7 +124,7 @@ pub struct PeerReport {
 pub struct Reception {
     pub peer: PopId,
     pub is_seen: bool,
-    /// For so long its probes were overdue on all paths at once.
+    /// How long its probes were overdue on all paths at once.
     pub paused: Duration,
     /// Its direct paths.
     pub paths: BTreeMap<PathId, super::LinkStats>,

@@ -2,11 +2,11 @@
 
 use proto::time::{Duration, Instant};
 
-/// A suspect that stays silent so long is down.
+/// A suspect path that stays silent for this long is down.
 pub(super) const DOWN_AFTER: Duration = Duration::from_millis(800);
-/// A suspect that is heard so long is good again.
+/// A suspect path that responds for this long is good again.
 const CLEARED_AFTER: Duration = Duration::from_secs(1);
-/// One that was down must be heard so long.
+/// A path that was down must respond for this long.
 pub(super) const TRUSTED_AFTER: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,12 +48,12 @@ impl HealthTracker {
         self.health
     }
 
-    /// Is there nothing that speaks against the path at this moment? It may not be trusted yet.
+    /// Returns whether the path currently shows no problem. It may not be trusted yet.
     pub(super) const fn is_clear(&self) -> bool {
         self.clear_since.is_some()
     }
 
-    /// The connection, or a session with our own router, is gone: no doubt.
+    /// Marks the path down at once, because the connection or a session with our own router was lost.
     pub(super) fn note_loss(&mut self, now: Instant) {
         if !matches!(self.health, Health::Down(_)) {
             self.health = Health::Down(now);
@@ -61,9 +61,10 @@ impl HealthTracker {
         self.clear_since = None;
     }
 
-    /// `measured`: both directions were heard since it is up; `silent`: one is not heard now.
+    /// `measured`: probes have arrived in both directions since the path came up; `silent`: one direction is
+    /// silent now.
     pub(super) fn observe(&mut self, measured: bool, silent: bool, now: Instant) {
-        let heard_between = self.clear_since.is_some();
+        let responded_since = self.clear_since.is_some();
         let clear = (!silent).then(|| self.clear_since.unwrap_or(now));
         self.clear_since = clear;
         let clear_for = clear.map_or(Duration::ZERO, |since| now - since);
@@ -71,7 +72,7 @@ impl HealthTracker {
             Health::Unmeasured if measured && !silent => Health::Good,
             Health::Good if silent => Health::Suspect(now),
             // This is a silence of its own: it is down after that one is long enough.
-            Health::Suspect(_) if silent && heard_between => Health::Suspect(now),
+            Health::Suspect(_) if silent && responded_since => Health::Suspect(now),
             Health::Suspect(since) if silent && now - since >= DOWN_AFTER => Health::Down(now),
             Health::Suspect(_) if clear_for >= CLEARED_AFTER => Health::Good,
             Health::Down(_) if measured && clear_for >= TRUSTED_AFTER => Health::Good,

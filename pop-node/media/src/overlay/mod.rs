@@ -19,7 +19,7 @@ mod stats;
 #[cfg(test)]
 mod tests;
 
-pub use explain::{Change, PathReport, PeerReport, Reception, Why};
+pub use explain::{Change, ChangeReason, PathReport, PeerReport, Reception};
 pub use health::Health;
 pub use history::{PathSample, PathsSnapshot};
 pub use lane::LaneWindow;

@@ -28,7 +28,7 @@ const ENOUGH: u32 = 100;
 const PROBE_TIMEOUT_FACTOR: f64 = 1.4;
 const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(25);
 /// A report this much younger than our own suspicion refutes it.
-const REFUTES: Duration = Duration::from_millis(150);
+const REFUTE_MARGIN: Duration = Duration::from_millis(150);
 /// A path that received something this recently is alive. While one path is suspect, all are probed
 /// several times as often, and the suspect is given up after twice this time. A path that is not
 /// fresh by then failed with it.
@@ -219,7 +219,8 @@ impl Path {
         if report.is_some_and(|report| report.heard.silent) {
             return true;
         }
-        self.silent.is_some_and(|since| report.is_none_or(|report| report.at < since + REFUTES))
+        self.silent
+            .is_some_and(|since| report.is_none_or(|report| report.at < since + REFUTE_MARGIN))
     }
 
     pub(super) fn observe(&mut self, now: Instant) {
@@ -236,8 +237,8 @@ impl Path {
         }
     }
 
-    /// What was lost while it was down says nothing about what it loses now. The last report is
-    /// what the next ones are compared with.
+    /// Discards the loss from an outage, which does not reflect current quality. The last report becomes the
+    /// baseline.
     fn forget_outage(&mut self, now: Instant) {
         let old = self.reports.iter().take_while(|report| now - report.at >= TRUSTED_AFTER).count();
         // The first report since then may have come before the gap was counted.
@@ -258,7 +259,7 @@ impl Path {
         }
         let oldest = self.reports.iter().find(|report| now - report.at <= Duration::from_secs(10));
         let bursts = oldest.map_or(0, |report| last.heard.burst.wrapping_sub(report.heard.burst));
-        // A far end that began anew counts from zero.
+        // A restarted peer counts from zero.
         (loss, u32::from(if bursts > u16::MAX / 2 { 0 } else { bursts }))
     }
 

@@ -38,8 +38,8 @@ pub struct Route {
     pub primary: Hop,
     /// A copy of every datagram goes here, too.
     pub copy: Option<Hop>,
-    /// Every datagram goes on the primary again, so much later.
+    /// Every datagram is resent on the primary after this delay.
     pub again: Option<Duration>,
-    /// What we pass on for others takes one hop more at most, so it goes on this, the best direct path.
+    /// The best direct path, used for datagrams that we relay for others, which may take only one more hop.
     pub direct: Option<PathId>,
 }

@@ -9,8 +9,8 @@ use proto::time::{Duration, Instant};
 const REORDER_MAX: u16 = 1_000;
 /// A path sequence further ahead than this is a restarted peer, not loss.
 const DROPOUT_MAX: u16 = 30_000;
-/// Nothing was sent, or came, for so long: what is missing was lost in an outage, or when media left
-/// the path for one, and says nothing about the path now. Idle paths are probed each second.
+/// A gap this long in sending or receiving is an outage, or media having left the path, so its loss does not
+/// reflect current quality. Idle paths are probed each second.
 const OUTAGE_US: u32 = 5_000_000;
 /// The shortest delay is forgotten after one to two of these: clocks drift, routes change.
 const SHORTEST_WINDOW: Duration = Duration::from_secs(30);
@@ -73,7 +73,7 @@ struct Position {
 }
 
 impl PathStats {
-    /// The sender began anew; totals go on.
+    /// Handles a restart of the sender; the totals are kept.
     pub fn restart(&mut self) {
         *self = Self { totals: self.totals, ..Self::default() };
     }
@@ -128,7 +128,7 @@ impl PathStats {
             return false;
         }
         if bit != 0 {
-            // What was taken for a burst may be none now that this one came.
+            // This late packet may dissolve a burst that was already counted.
             let (before, after) = bursts_around(position.seen, u32::from(behind));
             self.totals.bursts = (self.totals.bursts + after).saturating_sub(before);
         }
@@ -149,8 +149,8 @@ impl PathStats {
     }
 }
 
-/// Returns how many bursts the missing one that is so far behind, less than 64, is in or between: without it,
-/// and once it came.
+/// Returns the number of loss bursts at or around the packet that is `behind` (less than 64) the newest:
+/// without that packet, and with it.
 fn bursts_around(seen: u64, behind: u32) -> (u64, u64) {
     let older = seen.checked_shr(behind + 1).unwrap_or(0).trailing_zeros();
     let newer = seen.checked_shl(u64::BITS - behind).unwrap_or(0).leading_zeros().min(behind);

@@ -35,7 +35,7 @@ pub struct ReportBlock {
     pub delay_since_last_sr: u32,
 }
 
-/// A sender tells this of itself (RFC 3550 §6.4.1).
+/// The sender information of a sender report (RFC 3550 §6.4.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct SenderInfo {
     /// The timestamp has 32.32 bits.

@@ -27,7 +27,7 @@ impl Interval {
     }
 }
 
-/// Totals say what was received, and how what was not came in runs: from the beginning, or between two times.
+/// Counts of received packets and loss runs, since the start or between two times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Totals {
     pub received: u64,
@@ -39,7 +39,7 @@ pub struct Totals {
 }
 
 impl Totals {
-    /// Returns what came after `earlier`. A packet that came late may have filled a gap of before.
+    /// Returns the difference from `earlier`. A late packet may have filled an earlier gap.
     pub const fn since(self, earlier: Self) -> Self {
         Self {
             received: self.received.saturating_sub(earlier.received),
@@ -108,8 +108,8 @@ impl Source {
 }
 
 impl Reception {
-    /// Is a packet to be believed? One that is far from the rest of its source is a stray, unless it
-    /// follows another such: then the source has restarted (RFC 3550 A.1).
+    /// Returns whether a packet is valid. One far from the rest of its source is a stray, unless it follows
+    /// another such packet, in which case the source has restarted (RFC 3550 A.1).
     pub fn admit(&mut self, ssrc: u32, sequence: u16) -> bool {
         let jump = MAX_DROPOUT..=u16::MAX - MAX_MISORDER;
         let jumps = self.source.is_some_and(|source| {
@@ -198,9 +198,9 @@ impl Reception {
         self.least = Some(if is_less { transit } else { least });
     }
 
-    /// Returns how much longer the way takes than in the source's first interval, in µs, by the fastest
-    /// packet of each: what a route or a queue added. The drift of the sender's clock is in it. Ends the
-    /// interval; `None` when nothing came in it.
+    /// Returns the increase in transit time since the source's first interval, in µs, comparing the fastest
+    /// packet of each: the delay added by a route or queue, including the sender's clock drift. Ends the
+    /// interval; `None` if it had no packets.
     pub fn delay_change(&mut self) -> Option<i64> {
         let least = self.least.take()?;
         let first = *self.first.get_or_insert(least);

@@ -11,7 +11,7 @@ const VOIP_WORDS: u16 = 8;
 /// The value that means "unavailable" (§4.7.3, §4.7.5).
 const UNAVAILABLE: u8 = 127;
 
-/// A receiver says this of the voice it hears (§4.7).
+/// The VoIP metrics that a receiver reports (§4.7).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct VoipMetrics {
     /// The report is about this source.

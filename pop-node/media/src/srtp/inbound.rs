@@ -1,4 +1,4 @@
-//! Checks and opens what a leg receives.
+//! Authenticates and decrypts the packets that a leg receives.
 
 use super::cipher::{Cipher, PacketIndex, Suffix};
 use super::outbound::rollover;
@@ -14,7 +14,7 @@ const STREAMS_MAX: usize = 8;
 /// threads would have to report it all the time, and it would be wrong after a loss. A day of 20 ms
 /// packets is 66.
 const ROLLOVERS_MAX: u32 = 96;
-/// So many of them are tried with one packet.
+/// How many of them are tried on one packet.
 const TRIES: u32 = 8;
 /// A longer packet is opened as the first of its stream, or not at all.
 const TRIED_BYTES_MAX: usize = 2_048;
@@ -28,7 +28,7 @@ struct Stream {
     window: Window,
 }
 
-/// Streams are kept by SSRC, the one heard last first.
+/// Streams by SSRC, most recently received first.
 #[derive(Debug, Default)]
 struct Streams(Vec<Stream>);
 
@@ -141,8 +141,9 @@ impl Inbound {
         Ok(length)
     }
 
-    /// Returns the index of the first packet of a stream that is heard: of its first period, unless it began
-    /// before we had this key (RFC 3711 §3.3.1 wants that told; RFC 4568 has no way to).
+    /// Returns the index of the first packet received on a stream. Its rollover counter is 0 unless the
+    /// stream began before we had this key (RFC 3711 §3.3.1 expects the counter to be signaled, which RFC
+    /// 4568 cannot do).
     fn find(
         &mut self,
         ssrc: u32,
@@ -151,7 +152,7 @@ impl Inbound {
         body: &[u8],
         tag: &[u8],
     ) -> Result<u64, SrtpError> {
-        // Opening destroys what it cannot open.
+        // A failed decryption destroys the packet, so work on a copy.
         let mut copy = [0; TRIED_BYTES_MAX];
         let Some(copy) = copy.get_mut(..body.len()) else { return Ok(sequence.into()) };
         let later = (0..TRIES).map(|step| 1 + (self.rollover - 1 + step) % ROLLOVERS_MAX);
@@ -181,7 +182,7 @@ impl Inbound {
         }
         .ok_or(SrtpError::Malformed)?;
         let index = u32::from_be_bytes(*word);
-        // What is not encrypted was not agreed on.
+        // Unencrypted SRTCP was not negotiated.
         if index & ENCRYPTED == 0 {
             return Err(SrtpError::Tag);
         }

@@ -124,9 +124,9 @@ pub struct SrtpKeys {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SrtpError {
     /// Its tag is wrong: another key, or changed on the way.
-    #[error("the authentication tag does not fit")]
+    #[error("the authentication tag does not match")]
     Tag,
-    /// It came before, or is so old that nobody knows.
+    /// The packet is a replay, or older than the replay window.
     #[error("the packet index was seen already or is too old")]
     Replayed,
     /// It is not RTP or RTCP, or too short for its tag.
@@ -139,6 +139,6 @@ pub enum SrtpError {
     #[error("the packet index was used already")]
     Reused,
     /// The key protected as much as it may (RFC 3711 §9.2).
-    #[error("the key is used up")]
+    #[error("the key's packet limit is reached")]
     KeyUsedUp,
 }

@@ -3,7 +3,7 @@
 /// How many indices below the highest are remembered.
 const SIZE: u64 = 128;
 
-/// The window holds the 48-bit index of a stream: the highest, and which of the `SIZE` before it came.
+/// The replay window of a stream: its highest 48-bit index, and which of the `SIZE` before it were received.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Window {
     highest: u64,

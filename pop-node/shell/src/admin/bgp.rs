@@ -25,8 +25,8 @@ fn rpki(caches: &Caches, now: Instant) -> Value {
         "caches": caches.addresses.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "connected_to": cache.map(ToString::to_string),
         "version": report.version,
-        "serial": report.told.map(|(state, _)| state.serial),
-        "told_seconds": report.told.map(|(_, at)| seconds(now - at)),
+        "serial": report.last_update.map(|(state, _)| state.serial),
+        "told_seconds": report.last_update.map(|(_, at)| seconds(now - at)),
         "expires_in_seconds": report.expires.map(|at| seconds(at - now)),
         "records": report.records,
     })

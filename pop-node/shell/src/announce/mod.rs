@@ -117,7 +117,7 @@ pub async fn run(options: Options) -> Result<()> {
             }
             Err(_) => None,
         };
-        let Some(wanted) = announcer.look(reported, clock.now()) else { continue };
+        let Some(wanted) = announcer.update(reported, clock.now()) else { continue };
         for group in &mut groups {
             group.announce(group.wanted(wanted, &inherited), &options.router, clock).await?;
         }

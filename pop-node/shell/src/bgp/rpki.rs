@@ -106,11 +106,11 @@ impl Client {
     /// Runs one RTR session until it ends.
     async fn run_session(&mut self, cache: usize, address: SocketAddr) {
         loop {
-            let before = self.rtr.report().told.map(|(_, at)| at);
+            let before = self.rtr.report().last_update.map(|(_, at)| at);
             let why = self.session(cache, address).await;
             self.rtr.disconnect(why);
             self.publish().await;
-            let got_update = self.rtr.report().told.map(|(_, at)| at) > before;
+            let got_update = self.rtr.report().last_update.map(|(_, at)| at) > before;
             self.log(cache, address, why, got_update);
             if why != RtrCloseReason::Version {
                 return;

@@ -184,7 +184,7 @@ pub(crate) struct Recording {
     pub(crate) callback: Option<Hook>,
     /// The callback also wants to know that it has begun.
     #[prost(bool, tag = "4")]
-    pub(crate) tells_start: bool,
+    pub(crate) reports_start: bool,
     /// Assigned when the verb runs, as are the fields below.
     #[prost(uint32, tag = "5")]
     pub(crate) number: u32,

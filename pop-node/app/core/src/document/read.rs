@@ -62,7 +62,7 @@ impl Reader<'_> {
         for mut child in take(&mut parent.children) {
             all.push(read(self, &mut child)?);
             if let Some(inner) = child.children.first() {
-                return Err(inner.refuse(&format!("cannot stand in <{}>", child.name)));
+                return Err(inner.refuse(&format!("is not allowed in <{}>", child.name)));
             }
             for (name, value) in &child.attributes {
                 let off = value.is_empty() || value.eq_ignore_ascii_case("false");
@@ -163,7 +163,9 @@ impl Reader<'_> {
                 (None, text) if !text.is_empty() => self.locate_prompt(verb, &text)?,
                 _ => return Err(verb.refuse("needs either a URL or digits")),
             },
-            _ => return Err(verb.refuse("cannot stand in <Gather>: only Say, Play and Pause can")),
+            _ => {
+                return Err(verb.refuse("is not allowed in <Gather>: only Say, Play and Pause are"));
+            }
         };
         Ok(Output::Prompt { prompt, times: if times == 0 { TIMES_MAX } else { times } })
     }
@@ -171,9 +173,8 @@ impl Reader<'_> {
     fn locate_prompt(&self, verb: &Element, text: &str) -> Result<Prompt, Fault> {
         match text.strip_prefix("file:") {
             Some(path) if path.split('/').any(|part| part.is_empty() || part.starts_with('.')) => {
-                Err(verb.refuse(
-                    "must name a file below the directory of prompts, as in file:de/hello.wav",
-                ))
+                Err(verb
+                    .refuse("must name a file in the prompts directory, as in file:de/hello.wav"))
             }
             Some(path) => Ok(Prompt::File(path.to_owned())),
             None => self.resolve(verb, text).map(Prompt::Url),
@@ -268,7 +269,7 @@ impl Reader<'_> {
                 "recordingStatusCallback",
                 "recordingStatusCallbackMethod",
             )?,
-            tells_start: events.contains("in-progress"),
+            reports_start: events.contains("in-progress"),
             ..Recording::default()
         })
     }
@@ -360,9 +361,7 @@ fn parse_number(element: &Element, text: &str) -> Result<String, Fault> {
         text.chars().filter(|c| !c.is_whitespace() && !"-.()/".contains(*c)).collect();
     let digits = number.strip_prefix('+').unwrap_or(&number);
     if !(1..=20).contains(&digits.len()) || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(
-            element.refuse("has something else than a telephone number: write it as +4930123456")
-        );
+        return Err(element.refuse("does not contain a telephone number: write it as +4930123456"));
     }
     Ok(number)
 }

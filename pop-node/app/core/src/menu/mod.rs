@@ -115,8 +115,8 @@ impl<'a> Visit<'a> {
         Ok(self.write_step(step))
     }
 
-    /// Returns the fewest keys that can complete what was typed. Asking for no more than these spares who
-    /// presses 1 the wait for the rest of an extension.
+    /// Returns the fewest keys that can complete the input. Gathering only these means that a caller who
+    /// presses 1 need not wait for the rest of an extension.
     fn count_missing_keys(&self, step: &MenuStep) -> Option<usize> {
         step.keys.iter().filter_map(|key| key.digits.strip_prefix(&self.typed)).map(str::len).min()
     }

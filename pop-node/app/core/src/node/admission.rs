@@ -57,7 +57,7 @@ impl Node {
         let saved = program.kept.as_ref().map(|saved| SavedCall::decode(saved.state.as_slice()));
         let saved = saved.transpose().map_err(|_| "bad_message")?;
         if let Some(half) = self.calls.get(&call).and_then(|key| self.halves.get(key)) {
-            // What runs here is at least as new as what this process told the owner.
+            // The running program is at least as new as the state that this process sent to the owner.
             let is_ours =
                 saved.as_ref().is_none_or(|saved| saved.writer == half.record.saved.writer);
             let key = half.key;

@@ -119,7 +119,7 @@ impl Leg {
         }
     }
 
-    /// Lets the time of so many frames pass without a packet.
+    /// Advances by `frames` without sending a packet.
     pub(super) fn skip(&mut self, frames: u32) {
         self.header.timestamp =
             self.header.timestamp.wrapping_add(frames.wrapping_mul(FRAME as u32));
@@ -147,7 +147,7 @@ impl Leg {
 
     /// Returns the digit of a key, unless it has just come in the other way: some phones use both.
     pub(super) fn admit(&mut self, key: Key, source: DtmfSource, now: Instant) -> Option<char> {
-        // An INFO may be sent when the key goes down, but an event is told when it is over.
+        // An INFO may be sent when the key goes down, but an event is reported when it ends.
         let held = Duration::from_millis(if source == DtmfSource::Event {
             key.duration_ms.into()
         } else {

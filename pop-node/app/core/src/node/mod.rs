@@ -47,7 +47,7 @@ use crate::sound::Track;
 const GRID_MS: u64 = 5;
 /// A half that is further behind skips its frames, because the caller could not play them any more.
 const BEHIND_MAX: Duration = Duration::from_millis(200);
-/// What is not urgent is looked at this often.
+/// The interval of non-urgent checks.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
@@ -63,7 +63,7 @@ pub struct Node {
     /// There is at most one for each half and each connection of the calls API.
     fan_outs: BTreeMap<u64, FanOut>,
     ended_calls: EndedCalls,
-    look: Instant,
+    next_housekeeping: Instant,
 }
 
 impl Node {
@@ -78,7 +78,7 @@ impl Node {
             ended_taps: VecDeque::new(),
             fan_outs: BTreeMap::new(),
             ended_calls: EndedCalls::default(),
-            look: now,
+            next_housekeeping: now,
         }
     }
 
@@ -165,7 +165,7 @@ impl Node {
         }
     }
 
-    /// Handles what came of a job.
+    /// Handles the result of a job.
     pub fn handle_report(&mut self, program: u64, job: JobId, report: Report, now: Instant) {
         self.change(program, now, |half, _| half.feed(Input::Report(job, report), now));
     }
@@ -224,8 +224,8 @@ impl Node {
         if self.recorders.poll_timeout().is_some_and(|due| due <= now) {
             self.recorders.handle_timeout(now);
         }
-        if self.look <= now {
-            self.look = now + HOUSEKEEPING_INTERVAL;
+        if self.next_housekeeping <= now {
+            self.next_housekeeping = now + HOUSEKEEPING_INTERVAL;
             self.poll_fan_outs(now);
             self.forget_taps(now);
             self.ended_calls.forget(now);
@@ -236,7 +236,7 @@ impl Node {
     pub fn poll_timeout(&self) -> Instant {
         let tick = self.ticks.first().map(|(due, _)| *due);
         let others = [tick, self.shared.media.poll_timeout(), self.recorders.poll_timeout()];
-        others.into_iter().flatten().fold(self.look, Instant::min)
+        others.into_iter().flatten().fold(self.next_housekeeping, Instant::min)
     }
 
     pub fn poll_command(&mut self) -> Option<Command> {

@@ -51,7 +51,7 @@ impl Status {
     }
 }
 
-/// What is known of a call, also for a while after its end.
+/// The record of a call, kept for a while after it ends.
 #[derive(Debug, Clone)]
 pub(super) struct Record {
     pub(super) call: CallId,

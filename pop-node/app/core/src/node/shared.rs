@@ -63,7 +63,7 @@ impl Shared {
         self.numbers
     }
 
-    /// They begin at random, because POPs may still send what the process before this one asked for.
+    /// Ids start at a random value, because POPs may still send streams that the previous process requested.
     pub(super) fn new_stream_id(&mut self) -> StreamId {
         let number = self.config.media.seed % (1 << 20) + self.new_number();
         StreamId((number % u64::from(u32::MAX)) as u32 + 1)
@@ -88,8 +88,8 @@ impl Shared {
         self.commands.push_back(Command::Send(stream.clone(), CallMessage { kind: Some(kind) }));
     }
 
-    pub(super) fn send_program_message(&mut self, stream: &CallStream, word: ProgramKind) {
-        self.send(stream, Kind::Program(Box::new(ProgramMessage { kind: Some(word) })));
+    pub(super) fn send_program_message(&mut self, stream: &CallStream, kind: ProgramKind) {
+        self.send(stream, Kind::Program(Box::new(ProgramMessage { kind: Some(kind) })));
     }
 
     pub(super) fn close(&mut self, stream: CallStream) {

@@ -101,7 +101,7 @@ impl Node {
         });
     }
 
-    /// A recording of so many milliseconds is in its store, or did not get there in time.
+    /// Handles the result of storing a recording: stored, or timed out.
     pub fn handle_stored(
         &mut self,
         awaited: &PendingRecording,

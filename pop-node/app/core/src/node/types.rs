@@ -32,7 +32,7 @@ pub struct NodeConfig {
     pub max_calls: usize,
     /// Programs fetch recordings here. It has no slash at the end.
     pub api_url: String,
-    /// Its seed must differ for each process, because it also tells who wrote a state.
+    /// Its seed must differ for each process, because it also identifies the writer of a saved state.
     pub media: MediaConfig,
 }
 

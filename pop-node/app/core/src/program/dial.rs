@@ -8,7 +8,7 @@ use crate::document;
 use crate::job::Fault;
 use crate::sound::{FRAMES_A_SECOND, Frame, SILENCE, ringback};
 
-/// The owner ends the ringing. If it has not said so this much later, the program goes on anyway.
+/// The owner ends the ringing. If it has not reported that this much later, the program continues anyway.
 const GRACE_S: u32 = 5;
 
 impl Program {

@@ -93,7 +93,7 @@ impl Program {
         }
         gathering.waited += 1;
         if gathering.voice.has_spoken && gathering.waited > JOB_TIMEOUT_FRAMES {
-            return Err(Reason::Speech.because("no transcript came within 30 s"));
+            return Err(Reason::Speech.because("no transcript arrived within 30 s"));
         }
         if !gathering.voice.has_spoken && gathering.waited > gathering.verb.timeout_frames {
             self.finish_gather("", None);
@@ -107,7 +107,7 @@ impl Program {
         if !gathering.verb.takes_keys {
             return;
         }
-        // What is typed in a pause of the recording is a secret, and no capsule may have it.
+        // Digits typed while recording is paused are secret and must not enter a checkpoint.
         if self.recordings_paused && !replace(&mut self.state.private, true) {
             self.state.digits.clear();
             self.unsaved = true;

@@ -41,7 +41,7 @@ pub const STATE_BYTES_MAX: usize = 24 << 10;
 pub const TICK: Duration = Duration::from_millis(20);
 /// A job may take this long. The shell gives up sooner, and knows better why.
 const JOB_TIMEOUT_FRAMES: u32 = 30 * FRAMES_A_SECOND;
-/// A call that has ended waits this long to tell the app of its recordings.
+/// How long an ended call waits to notify the app of its recordings.
 const LINGER_FRAMES: u32 = 120 * FRAMES_A_SECOND;
 const TYPED_AHEAD_MAX: usize = 32;
 
@@ -76,7 +76,7 @@ pub struct Program {
 
 #[derive(Debug)]
 enum Stage {
-    /// What the state says is still to begin. No event leaves the program here.
+    /// The verb in the state has not started yet. The program never rests here after an event.
     Next,
     Fetching(JobId),
     Playing(Player),
@@ -115,7 +115,7 @@ impl Program {
         program
     }
 
-    /// Goes on where another node stood. A state that cannot be read plays the fallback.
+    /// Resumes from another node's saved state. If the state cannot be read, the fallback is played.
     pub fn resume(context: Context, state: &[u8], now: Instant) -> Self {
         let mut program = Self::new(context, now);
         if let Err(fault) = program.restore(state) {
@@ -243,7 +243,7 @@ impl Program {
         }
     }
 
-    /// Returns whether the call has ended, and nothing is left to tell the app.
+    /// Returns whether the call has ended and all notifications have been sent.
     pub fn is_finished(&self) -> bool {
         let awaits = self.state.recordings.iter().any(|recording| recording.callback.is_some());
         self.has_ended()
@@ -263,7 +263,7 @@ impl Program {
         self.context.unix_ms + self.now.since(self.began).as_millis() as u64
     }
 
-    /// Follows every event: runs verbs until one has to wait, and says what has changed.
+    /// Runs after every event: executes verbs until one has to wait, and reports the changes.
     fn settle(&mut self) {
         while matches!(self.stage, Stage::Next) {
             self.frames = 0;
@@ -460,7 +460,7 @@ impl Program {
         }
     }
 
-    /// Ends what the running verb has begun; its action is not asked.
+    /// Stops the running verb without requesting its action URL.
     fn interrupt(&mut self) {
         match replace(&mut self.stage, Stage::Next) {
             Stage::Dialling(_) => {
@@ -485,7 +485,7 @@ impl Program {
 
     fn end(&mut self, status: &str) {
         status.clone_into(&mut self.state.ended_as);
-        // These verbs tell their action even so.
+        // These verbs still request their action URL.
         match self.stage {
             Stage::Dialling(_) => self.abandon_dial(DialStatus::Canceled),
             Stage::Streaming(_) => self.finish_connect(),

@@ -55,7 +55,7 @@ pub(super) fn name(recording: &Recording) -> [(&str, &str); 2] {
 }
 
 impl Program {
-    /// A node that goes on with it beeps again, since the sound for `sendTo` begins again.
+    /// A node that resumes it beeps again, because the audio for `sendTo` restarts.
     pub(super) fn begin_record(&mut self, verb: Record) -> Result<(), Fault> {
         self.start_recording_of_verb(Some(verb.recording.clone()))?;
         self.stage = Stage::Recording(Box::new(Message {
@@ -173,7 +173,7 @@ impl Program {
         recording.sid = sid;
         recording.url = url;
         self.unsaved = true;
-        if recording.tells_start {
+        if recording.reports_start {
             let recording = recording.clone();
             self.notify_recording(&recording, "in-progress", 0);
         }
@@ -191,7 +191,8 @@ impl Program {
         };
         self.notify_recording(&recording, "failed", 0);
         match &self.stage {
-            // Calls go on without their recording, but nobody is left to speak a message to nothing.
+            // A call continues without its recording, but a caller must not keep dictating a message that is
+            // not recorded.
             Stage::Recording(message) if self.state.recording_of_verb == Some(number) => {
                 if message.verb.send_to.is_none() {
                     self.fail(fault);

@@ -78,7 +78,7 @@ impl Program {
 
     pub(super) fn await_document(&mut self) -> Result<Frame, Fault> {
         if self.frames > JOB_TIMEOUT_FRAMES {
-            return Err(Reason::Timeout.because("no document came within 30 s"));
+            return Err(Reason::Timeout.because("no document arrived within 30 s"));
         }
         match self.frames.checked_sub(SLOW_FRAMES) {
             // Later in the call, ringing would sound like a transfer.
@@ -146,7 +146,7 @@ impl Program {
         tone(hz, self.frames)
     }
 
-    /// Keeps a fault for the app and tells the node. What fails in the wake of another does not hide it.
+    /// Saves a fault for the app and reports it to the node. A follow-up fault does not replace the first.
     pub(super) fn note(&mut self, fault: Fault) {
         if self.state.failures == 0 {
             let url = self.state.request.as_ref().map_or(&self.state.url, |hook| &hook.url);

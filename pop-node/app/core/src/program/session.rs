@@ -25,11 +25,11 @@ struct Mark {
 #[derive(Debug)]
 pub(super) struct Session {
     pub(super) stream: Stream,
-    /// The bot speaks, too.
+    /// The bot also sends audio.
     pub(super) two_way: bool,
     /// The bot has left. What it sent is still played.
     pub(super) closed: bool,
-    /// Only the first unreadable message is told of.
+    /// Only the first unreadable message is reported.
     pub(super) complained: bool,
     /// Jobs for the socket; the program drains them after each event.
     pub(super) jobs: Vec<Job>,

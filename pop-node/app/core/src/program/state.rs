@@ -116,7 +116,7 @@ impl State {
     pub(super) fn check_size(&self, more: usize) -> Result<(), Fault> {
         if self.encoded_len() + more + RESERVE > STATE_BYTES_MAX {
             return Err(Reason::TooLarge.because(
-                "the document, streams and recordings of the call have more than 20 KiB together",
+                "the document, streams and recordings of the call exceed 20 KiB in total",
             ));
         }
         Ok(())

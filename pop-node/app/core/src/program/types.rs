@@ -7,7 +7,7 @@ use crate::document::Target;
 use crate::job::{Fault, Job, JobId, Method, Report};
 use crate::sound::Tracks;
 
-/// What the node knows of the call and its app.
+/// Information about the call and its app.
 #[derive(Debug, Clone)]
 pub struct Context {
     pub call: CallId,
@@ -84,7 +84,7 @@ pub enum Input {
     Suspended,
     /// Another POP has the caller: the prompt begins again, and the state is saved again.
     Rejoined,
-    /// The call is over. Go on ticking until `is_finished`: the app is still being told.
+    /// The call has ended. Keep ticking until `is_finished`, because the app is still being notified.
     Ended,
 }
 
@@ -105,8 +105,8 @@ pub enum Effect {
     Hangup,
     /// Sends a key to the caller. The program leaves 200 ms for each.
     SendDigit(char),
-    /// A resumed or rejoined program repeats it with the same attempt. The owner then rings nobody
-    /// again and tells how that attempt stands.
+    /// A resumed or rejoined program repeats it with the same attempt. The owner then does not dial again,
+    /// but reports that attempt's status.
     Dial(Dial),
     /// Ends the ringing or the talk of this attempt, and brings the caller back.
     CancelDial {
@@ -126,9 +126,9 @@ pub enum Effect {
     PauseRecordings(bool),
     /// The node passes this to the shell's jobs unread.
     Job(JobId, Job),
-    /// The node logs it, counts it by `reason.label()` and shows it. The program tells the app itself.
+    /// The node logs it, counts it by `reason.label()` and shows it. The program notifies the app itself.
     Fault(Fault),
-    /// A document had so many harmless attributes that mean nothing here.
+    /// The number of harmless, unsupported attributes in a document.
     Ignored(u32),
 }
 

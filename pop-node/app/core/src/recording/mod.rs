@@ -28,13 +28,13 @@ use recorder::Recorder;
 /// One node makes at most this many recordings at once.
 const RECORDERS_MAX: usize = 2_000;
 /// The interval between two pieces of a recording.
-const PIECE: Duration = Duration::from_secs(1);
+const PIECE_INTERVAL: Duration = Duration::from_secs(1);
 /// All recordings are polled this often.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The last packets may come after the word that ends their tap.
 const LINGER: Duration = Duration::from_millis(100);
 /// Another POP may take this long to go on with a call.
-const TAKEOVER: Duration = Duration::from_secs(60);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The purpose of a tap that is to be recorded.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -125,7 +125,7 @@ impl Recorders {
         let call = CallId::from_slice(&open.call_id).filter(|call| id.is_of(*call));
         let call = call.ok_or("bad_message")?;
         let stage = Stage::Fed(stream);
-        let due = now + PIECE;
+        let due = now + PIECE_INTERVAL;
         if let Some(running) = self.running.get_mut(&id) {
             running.recorder.resume(tap.paused, clamp(open.age_ms), now);
             running.stage = stage;
@@ -165,7 +165,7 @@ impl Recorders {
         }
     }
 
-    /// The POP says that the tap is over.
+    /// Ends a tap at the POP's request.
     pub fn end(&mut self, stream: StreamId, now: Instant) {
         if let Some(running) = self.find_fed(stream) {
             running.stage = Stage::Over;
@@ -190,12 +190,12 @@ impl Recorders {
             match running.stage {
                 Stage::Fed(_) => {
                     self.pieces.extend(running.recorder.take_settled(now));
-                    running.due = now + PIECE;
+                    running.due = now + PIECE_INTERVAL;
                 }
                 Stage::Lost => {
                     self.pieces.push_back(running.recorder.take_all());
                     running.stage = Stage::Waiting;
-                    running.due = now + TAKEOVER;
+                    running.due = now + TAKEOVER_TIMEOUT;
                 }
                 Stage::Waiting | Stage::Over => ended.push(*id),
             }
@@ -204,7 +204,7 @@ impl Recorders {
         self.round = (!self.running.is_empty()).then(|| now + POLL_INTERVAL);
     }
 
-    /// The node stops: all that it has heard comes out.
+    /// Flushes all recorded audio, because the node is stopping.
     pub fn stop(&mut self) {
         let all: Vec<RecordingId> = self.running.keys().copied().collect();
         self.finish(&all);

@@ -17,7 +17,7 @@ const DISORDER_MS: u32 = 1_500;
 /// While no packet comes, silence is written so far behind the clock. Packets that wait for a busy
 /// node still find their place then.
 const SILENCE_LAG_MS: u32 = 10_000;
-/// A time further ahead is not believed: it would have to be filled with silence.
+/// A timestamp further ahead is rejected, because the gap would have to be filled with silence.
 const LEAP_MS_MAX: u32 = 30_000;
 /// Less than this without packets beside a pause, or before the end, is no gap.
 const EDGE_MS: u32 = 200;
@@ -62,12 +62,12 @@ impl Recorder {
 
     /// Sets the clock by a time that the POP names, unless that cannot be right.
     fn sync_clock(&mut self, ms: u32, now: Instant) -> bool {
-        let is_believed = ms <= (self.age_ms(now) + LEAP_MS_MAX).min(LENGTH_MS_MAX);
-        if is_believed && ms > self.newest_ms {
+        let is_plausible = ms <= (self.age_ms(now) + LEAP_MS_MAX).min(LENGTH_MS_MAX);
+        if is_plausible && ms > self.newest_ms {
             self.age = Age { was: Duration::from_millis(ms.into()), then: now };
             self.newest_ms = ms;
         }
-        is_believed
+        is_plausible
     }
 
     pub(super) fn handle_state(&mut self, paused: bool, age_ms: u32, now: Instant) {
@@ -125,7 +125,7 @@ impl Recorder {
         self.take(self.newest_ms)
     }
 
-    /// `is_over` means that the POP said so. Otherwise the call may go on without this recorder.
+    /// `is_over` means that the POP ended the tap. Otherwise the call may continue without this recorder.
     pub(super) fn finish(mut self, is_over: bool) -> Piece {
         self.end_pause(self.newest_ms.max(self.written_ms));
         let mut piece = self.take_all();

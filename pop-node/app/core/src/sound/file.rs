@@ -89,7 +89,7 @@ fn read_wav(mut chunks: &[u8]) -> Option<Mono> {
 
 fn read_mp3(file: &[u8]) -> Result<Mono, &'static str> {
     let mut reader = nanomp3::SliceReader::<i16>::new(file);
-    let channels = usize::from(reader.channels().ok_or("this MP3 holds no sound")?.num());
+    let channels = usize::from(reader.channels().ok_or("this MP3 contains no audio")?.num());
     let mut mono = Mono { rate: reader.sample_rate() as usize, samples: Vec::new() };
     let mix = |block: &[i16]| block.iter().map(|sample| sample / channels as i16).sum::<i16>();
     while let Some(frame) = reader.read_frame().map_err(|_| "this MP3 changes its format midway")? {

@@ -140,7 +140,7 @@ fn tell(world: &mut World, words: &[&str]) -> Option<()> {
         ("rates", [mos, received]) => {
             let point = Point { end: now, ..point(0, mos.parse().ok()?) };
             let received = received.parse().ok()?;
-            let summary = Summary::told(Some(point), None);
+            let summary = Summary::from_remote(Some(point), None);
             let point = Some(point);
             let report = QualityReport { received, point, summary, ..QualityReport::default() };
             MediaEvent::LegQuality { leg, report: report.into(), last: false }

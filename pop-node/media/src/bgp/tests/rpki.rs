@@ -39,7 +39,7 @@ fn a_stolen_route_is_left_for_an_upstream_that_has_another() {
     assert_eq!(hint.drain, Drain::Invalid);
     let words: Vec<String> = hint.reasons.iter().map(|why| why.sentence(world.now)).collect();
     assert!(words.contains(
-        &"its route to 233.252.0.0/25 is from AS64666, which RPKI does not allow".to_owned()
+        &"its route to 233.252.0.0/25 has origin AS64666, which is RPKI-invalid".to_owned()
     ));
     assert_eq!(world.hint(1).drain, Drain::No);
     world.withdraw(FIRST, Rib::AdjInPre, "233.252.0.0/25");

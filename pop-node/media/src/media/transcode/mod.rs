@@ -237,9 +237,9 @@ impl Transcoder {
         std::mem::take(&mut self.stats)
     }
 
-    /// Returns the delay now aimed at: the playout buffer's target, and what a packet that leaves waits for
-    /// the packets it is made of. (With 40 ms in and 60 ms out the second of each pair of packets comes 40 ms
-    /// after the first is due: out − gcd(in, out).)
+    /// Returns the current target delay: the playout buffer's target, plus the time that an outgoing packet
+    /// waits for its input packets. (With 40 ms in and 60 ms out the second of each pair of packets comes 40
+    /// ms after the first is due: out − gcd(in, out).)
     pub(super) fn delay(&self) -> Duration {
         let suppression_ms = self.suppressor.as_ref().map_or(0, |(s, _)| s.delay_ms());
         self.wait() + Duration::from_millis(suppression_ms.into())
@@ -266,7 +266,7 @@ impl Transcoder {
         self.frame as u32 * 1_000 / self.decoder.rate()
     }
 
-    /// The source of the packets is another: timestamps begin anew.
+    /// Resets the timestamps, because the source changed.
     pub(super) fn restart(&mut self) {
         self.stop();
     }
@@ -374,8 +374,8 @@ impl Transcoder {
 
     /// Adds what is due to `ready`; false if the sender fell silent.
     fn produce(&mut self, now: Instant) -> bool {
-        let given_up = self.playout.catch_up(BEHIND_MS, now);
-        self.stats.late += given_up;
+        let dropped_late = self.playout.catch_up(BEHIND_MS, now);
+        self.stats.late += dropped_late;
         let slack_ms = self.playout.slack_ms(now);
         let target_ms = i64::from(self.playout.target_ms());
         self.decoded.clear();

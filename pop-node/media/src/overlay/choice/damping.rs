@@ -10,7 +10,7 @@ use crate::overlay::Hop;
 const DWELL_MIN: Duration = Duration::from_secs(15);
 const DWELL_MAX: Duration = Duration::from_secs(300);
 /// Going back to a path within this is a flap.
-const FLAP: Duration = Duration::from_secs(600);
+const FLAP_WINDOW: Duration = Duration::from_secs(600);
 const PENALTY: f64 = 1_000.0;
 const HALF_LIFE: Duration = Duration::from_secs(60);
 const SUPPRESS: f64 = 3_000.0;
@@ -68,7 +68,7 @@ impl Damping {
     /// Records a switch of paths, by `choice` or forced.
     pub(super) fn note_switch(&mut self, from: &Hop, to: &Hop, choice: bool, now: Instant) {
         self.switched = Some(now);
-        let back = self.records.get(to).is_some_and(|record| now - record.left < FLAP);
+        let back = self.records.get(to).is_some_and(|record| now - record.left < FLAP_WINDOW);
         if choice {
             self.dwell = if back { (self.dwell * 2).min(DWELL_MAX) } else { DWELL_MIN };
         }

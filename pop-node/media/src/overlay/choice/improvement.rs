@@ -20,7 +20,7 @@ const JOINT_LOSS_MAX: f64 = 0.10;
 /// Such loss counts once it has lasted this long.
 pub(super) const UNREPAIRABLE_FOR: Duration = Duration::from_secs(1);
 
-/// Each path has its own time: when the best of them changes, the wait does not begin anew.
+/// Each path has its own timer, so a change of the best candidate does not restart the wait.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Better(BTreeMap<Hop, Instant>);
 
@@ -56,7 +56,7 @@ impl Candidate {
         let much = self.score() - than.score() >= BETTER_R;
         let shorter = self.delay() + BETTER_DELAY <= than.delay();
         let cleaner = than.loss >= 0.005 && self.loss <= than.loss / 2.0;
-        // What the operator or BGP holds against a path is a reason of its own.
+        // A penalty from the operator or BGP is a reason in itself.
         let safer = than.risk - self.risk >= BETTER_R;
         much && (shorter || cleaner || safer) || self.spares_relay(than)
     }

@@ -23,7 +23,7 @@ use proto::overlay::PathId;
 use proto::time::{Duration, Instant};
 use repair::{Repair, Step};
 
-use super::explain::Why;
+use super::explain::ChangeReason;
 use super::health::Health;
 use super::route::{Hop, Route};
 use crate::bgp::Drain;
@@ -66,7 +66,7 @@ pub struct Candidate {
     pub bursts: u32,
     /// BGP, cost and the operator hold this much R against it.
     pub risk: f64,
-    /// Something happened to its route lately, so it is worth a copy.
+    /// Its BGP route changed recently, so duplication is worthwhile.
     pub shaky: bool,
     /// The operator or the upstream wants it empty, or its route is gone.
     pub drain: Drain,
@@ -132,7 +132,7 @@ pub struct Choice {
     /// The path left last carries copies until then.
     both: Option<(Hop, Instant)>,
     /// The reason for the current redundancy, or for having none.
-    repaired: Option<Why>,
+    repaired: Option<ChangeReason>,
 }
 
 impl Choice {
@@ -141,7 +141,7 @@ impl Choice {
     }
 
     /// Returns why things are sent twice now, or why not.
-    pub const fn repaired(&self) -> Option<Why> {
+    pub const fn repaired(&self) -> Option<ChangeReason> {
         self.repaired
     }
 
@@ -160,8 +160,8 @@ impl Choice {
         self.better.forget(hop, primary);
     }
 
-    /// Decides anew. Returns `Some` if the route changed, with the reason.
-    pub fn decide(&mut self, candidates: &[Candidate], now: Instant) -> Option<Why> {
+    /// Reevaluates the route. Returns the reason if it changed.
+    pub fn decide(&mut self, candidates: &[Candidate], now: Instant) -> Option<ChangeReason> {
         let switched = self.primary(candidates, now);
         let primary = self.route.as_ref()?.primary.clone();
         let (copy, again, why) = self.redundancy(candidates, &primary, now);
@@ -173,30 +173,32 @@ impl Choice {
         switched.or(changed.then_some(why))
     }
 
-    fn primary(&mut self, candidates: &[Candidate], now: Instant) -> Option<Why> {
+    fn primary(&mut self, candidates: &[Candidate], now: Instant) -> Option<ChangeReason> {
         let Some(route) = &self.route else {
             let first = best(candidates.iter()).or_else(|| candidates.first())?;
             self.route = Some(Route { primary: first.hop.clone(), ..Route::default() });
-            return Some(Why::First);
+            return Some(ChangeReason::First);
         };
         let current = candidates.iter().find(|c| c.hop == route.primary);
         let primary = route.primary.clone();
         let others = || candidates.iter().filter(|c| c.hop != primary);
         let (to, why) = match current {
-            None => (best(others()).or_else(|| last_resort(others()))?, Why::Gone),
+            None => (best(others()).or_else(|| last_resort(others()))?, ChangeReason::Gone),
             Some(current) if matches!(current.health, Health::Down(_)) => {
-                // What was not heard since the primary went silent may have died with it.
+                // A path that has received nothing since the primary went silent may have failed with it.
                 let heard = || others().filter(|other| other.fresh && other.carries());
                 let copied = heard().find(|other| route.copy.as_ref() == Some(&other.hop));
-                // Any path that is less in doubt will do.
+                // Any less suspect path will do.
                 let less = |other: &&Candidate| other.last_resort() > current.last_resort();
                 let any = || last_resort(others()).filter(less);
                 let to = successor(copied, best(heard())).or_else(|| best(others()));
-                (to.or_else(any)?, Why::Down)
+                (to.or_else(any)?, ChangeReason::Down)
             }
-            Some(current) if current.health == Health::Unmeasured => (best(others())?, Why::First),
+            Some(current) if current.health == Health::Unmeasured => {
+                (best(others())?, ChangeReason::First)
+            }
             Some(current) => match drain_target(current, others()) {
-                Some(drain_target) => (drain_target, Why::Drained),
+                Some(drain_target) => (drain_target, ChangeReason::Drained),
                 None => self.improvement(current, others(), now)?,
             },
         };
@@ -211,8 +213,8 @@ impl Choice {
         current: &Candidate,
         others: impl Iterator<Item = &'a Candidate>,
         now: Instant,
-    ) -> Option<(&'a Candidate, Why)> {
-        // What is said against a path counts less than what is lost on this one.
+    ) -> Option<(&'a Candidate, ChangeReason)> {
+        // A path's penalties weigh less than the loss on this one.
         let of_use = |other: &&Candidate| {
             other.carries() || other.health == Health::Good && other.saves_from(current)
         };
@@ -224,20 +226,21 @@ impl Choice {
         let saving =
             saving.filter(|other| better.is_ripe(other, improvement::UNREPAIRABLE_FOR, now));
         if let Some(saving) = best(saving.clone()).or_else(|| last_resort(saving)) {
-            return Some((saving, Why::Lossy));
+            return Some((saving, ChangeReason::Lossy));
         }
         let ripe = others.into_iter();
         let ripe = ripe.filter(|other| better.is_ripe(other, improvement::BETTER_FOR, now));
         let free = ripe.filter(|other| damping.allows(&other.hop, now));
-        Some((best(free)?, Why::Better))
+        Some((best(free)?, ChangeReason::Better))
     }
 
-    fn switch(&mut self, to: Hop, why: Why, now: Instant) {
+    fn switch(&mut self, to: Hop, why: ChangeReason, now: Instant) {
         let Some(route) = &mut self.route else { return };
         let from = std::mem::replace(&mut route.primary, to.clone());
-        let planned = matches!(why, Why::Better | Why::Drained | Why::Lossy);
+        let planned =
+            matches!(why, ChangeReason::Better | ChangeReason::Drained | ChangeReason::Lossy);
         self.both = planned.then(|| (from.clone(), now + BOTH_FOR));
-        self.damping.note_switch(&from, &to, why == Why::Better, now);
+        self.damping.note_switch(&from, &to, why == ChangeReason::Better, now);
         self.better.clear();
         self.repair = Repair::default();
     }
@@ -260,29 +263,33 @@ impl Choice {
         candidates: &[Candidate],
         primary: &Hop,
         now: Instant,
-    ) -> (Option<Hop>, Option<Duration>, Why) {
+    ) -> (Option<Hop>, Option<Duration>, ChangeReason) {
         if let Some((old, until)) = &self.both {
             if now < *until {
-                return (Some(old.clone()), None, Why::Both);
+                return (Some(old.clone()), None, ChangeReason::Both);
             }
             self.both = None;
         }
         let current = candidates.iter().find(|c| c.hop == *primary);
-        let Some(current) = current else { return (None, None, Why::Gone) };
+        let Some(current) = current else { return (None, None, ChangeReason::Gone) };
         let standby = standby(candidates, primary);
         let copy = || standby.map(|standby| standby.hop.clone());
         if !matches!(current.health, Health::Good) {
             let copy = copy_path_when_silent(candidates, current);
-            let why = if current.health == Health::Unmeasured { Why::First } else { Why::Suspect };
+            let why = if current.health == Health::Unmeasured {
+                ChangeReason::First
+            } else {
+                ChangeReason::Suspect
+            };
             return (copy.map(|copy| copy.hop.clone()), None, why);
         }
         match self.repair.step(current, now) {
-            Step::Nothing => (None, None, Why::Clean),
-            Step::Again => (None, Some(AGAIN_AFTER), Why::SomeLoss),
-            Step::Copy if current.shaky => (copy(), None, Why::Shaky),
+            Step::Nothing => (None, None, ChangeReason::Clean),
+            Step::Again => (None, Some(AGAIN_AFTER), ChangeReason::SomeLoss),
+            Step::Copy if current.shaky => (copy(), None, ChangeReason::Shaky),
             // Alone there is only the same path, later.
-            Step::Copy if standby.is_none() => (None, Some(AGAIN_AFTER), Why::SomeLoss),
-            Step::Copy => (copy(), None, Why::Loss),
+            Step::Copy if standby.is_none() => (None, Some(AGAIN_AFTER), ChangeReason::SomeLoss),
+            Step::Copy => (copy(), None, ChangeReason::Loss),
         }
     }
 }
@@ -370,7 +377,7 @@ fn copy_path_when_silent<'a>(
 pub(super) fn beside(candidates: &[Candidate], primary: &Hop) -> Option<Hop> {
     let current = candidates.iter().find(|candidate| candidate.hop == *primary)?;
     let others = || candidates.iter().filter(|c| c.hop != *primary);
-    // Which of them was heard last is chance as long as nothing is silent.
+    // While no path is silent, which one received last is arbitrary.
     let copy =
         most_disjoint(others(), current).or_else(|| last_resort(others().filter(|c| c.heard)));
     copy.map(|copy| copy.hop.clone())

@@ -10,8 +10,8 @@ const AGAIN: f64 = 0.005;
 const COPY: f64 = 0.02;
 /// Repeats would not survive this many bursts in the last 10 s.
 const BURSTS: u32 = 2;
-/// Less is taken only after so long below half of the limit.
-const QUIET: Duration = Duration::from_secs(10);
+/// Repair is reduced only after this long below half of the limit.
+const STEP_DOWN_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(super) enum Step {
@@ -34,9 +34,9 @@ impl Repair {
         if wanted >= self.step {
             self.step = wanted;
             self.needed = now;
-        } else if wanted_to_keep(path) >= self.step {
+        } else if step_to_keep(path) >= self.step {
             self.needed = now;
-        } else if now - self.needed >= QUIET {
+        } else if now - self.needed >= STEP_DOWN_AFTER {
             self.step = wanted;
             self.needed = now;
         }
@@ -55,6 +55,6 @@ fn wanted(path: &Candidate, scale: f64) -> Step {
     }
 }
 
-fn wanted_to_keep(path: &Candidate) -> Step {
+fn step_to_keep(path: &Candidate) -> Step {
     wanted(path, 0.5)
 }

@@ -25,13 +25,13 @@ use super::stats::LinkStats;
 use crate::bgp::Hint;
 
 /// The longest time between two decisions, for peers with calls and without.
-const DECIDE: Duration = Duration::from_millis(100);
-const DECIDE_IDLE: Duration = Duration::from_secs(1);
+const DECIDE_INTERVAL: Duration = Duration::from_millis(100);
+const DECIDE_INTERVAL_IDLE: Duration = Duration::from_secs(1);
 /// Being called later than asked for by this means that this process was not running.
-const OVERSLEPT: Duration = Duration::from_millis(15);
+const STALL_MIN: Duration = Duration::from_millis(15);
 /// A pair is tried through at most this many other POPs.
 const RELAYS_MAX: usize = 3;
-/// One that the peer chose is kept for so long after its last probe.
+/// A relay that the peer chose is kept for this long after its last probe.
 const RELAY_FORGOTTEN: Duration = Duration::from_secs(10);
 pub(super) const PATHS_MAX: usize = 32;
 const COMMANDS_MAX: usize = 4_096;
@@ -197,8 +197,7 @@ impl Paths {
         }
     }
 
-    /// Takes a probe: `from` is who made it, `via` the POP that passed it on. Returns false if nobody known
-    /// made it.
+    /// Handles a probe from `from`, relayed by `via`. Returns false if the sender is unknown.
     pub fn handle_probe(
         &mut self,
         from: &PopId,
@@ -227,7 +226,7 @@ impl Paths {
             }
         }
         let peer_reports_silence = is_newest && probe.heard.iter().any(|heard| heard.silent);
-        // What is late beside a path that is heard is silent.
+        // A path that is overdue while another one receives probes is silent.
         let alarmed = self.mark_silent_paths(from, now);
         if peer_reports_silence || alarmed {
             self.decide(from, now);
@@ -241,7 +240,8 @@ impl Paths {
     fn decide(&mut self, peer: &PopId, now: Instant) {
         let busy = self.busy;
         let Some(state) = self.peers.get_mut(peer) else { return };
-        state.decide = now + if state.has_calls(now) { DECIDE } else { DECIDE_IDLE };
+        state.decide =
+            now + if state.has_calls(now) { DECIDE_INTERVAL } else { DECIDE_INTERVAL_IDLE };
         for path in state.paths.values_mut() {
             path.observe(now);
             let deadline = path.health.deadline().filter(|at| *at > now);
@@ -274,7 +274,7 @@ impl Paths {
 
     /// Runs first after a pause of this process, so that the pause is not blamed on the paths.
     fn wake(&mut self, now: Instant) {
-        let Some(planned) = self.planned.filter(|planned| now - *planned > OVERSLEPT) else {
+        let Some(planned) = self.planned.filter(|planned| now - *planned > STALL_MIN) else {
             return;
         };
         self.planned = None;

@@ -7,13 +7,13 @@ use proto::time::{Duration, Instant, earlier};
 
 use super::PATHS_MAX;
 use crate::overlay::choice::Choice;
-use crate::overlay::explain::{Change, Why};
+use crate::overlay::explain::{Change, ChangeReason};
 use crate::overlay::history::History;
 use crate::overlay::peer::Path;
 
-/// Media was sent or received so lately: there are calls.
+/// Media within this time means that there are calls.
 const CALLS_WITHIN: Duration = Duration::from_secs(2);
-/// A probe may be overtaken on other paths by so much.
+/// The maximum reordering of probes across paths.
 const OVERTAKEN_MAX_US: u32 = 5_000_000;
 /// The limit applies to each peer.
 const CHANGES_MAX: usize = 64;
@@ -27,14 +27,14 @@ const PAUSE_MIN: Duration = Duration::from_millis(150);
 pub(super) struct Peer {
     pub(super) paths: BTreeMap<PathId, Path>,
     pub(super) choice: Choice,
-    pub(super) why: Option<(Why, Instant)>,
+    pub(super) why: Option<(ChangeReason, Instant)>,
     /// The last change of the primary path.
     pub(super) moved: Option<Change>,
     /// When the redundancy last changed.
     pub(super) repaired: Instant,
     pub(super) changes: VecDeque<Change>,
     pub(super) history: History,
-    pub(super) totals: BTreeMap<Why, u64>,
+    pub(super) totals: BTreeMap<ChangeReason, u64>,
     /// The last count of media datagrams sent, and when that or the count received last grew.
     pub(super) sent: u64,
     pub(super) calls_at: Option<Instant>,
@@ -45,9 +45,9 @@ pub(super) struct Peer {
     pub(super) listened: Instant,
     /// The send time of the newest probe received, in µs of the peer's clock.
     pub(super) newest_report: Option<u32>,
-    /// A probe came from this process, whenever that was.
+    /// A probe has been received from this process at some time.
     pub(super) reached: bool,
-    /// For so long its probes were overdue on all paths at once.
+    /// How long its probes were overdue on all paths at once.
     pub(super) paused: Duration,
 }
 
@@ -95,7 +95,7 @@ impl Peer {
     /// overtake it.
     pub(super) fn is_newest_report(&mut self, sent_us: u32) -> bool {
         let older = self.newest_report.map(|newest| newest.wrapping_sub(sent_us));
-        // Older by more than can be: the peer's clock began anew.
+        // Implausibly old: the peer's clock restarted.
         let is_newest = older.is_none_or(|older| older == 0 || older > OVERTAKEN_MAX_US);
         if is_newest {
             self.newest_report = Some(sent_us);

@@ -1,4 +1,4 @@
-//! Probes: how often on which path, what they say, and what their silence means.
+//! Probes: their schedule per path, their contents, and the detection of silent paths.
 
 use proto::id::PopId;
 use proto::overlay::{Header, PathId, PopTag, Probe, ReceptionReport, Relayed};
@@ -21,11 +21,12 @@ const IDLE: Duration = Duration::from_millis(250);
 const SLOW: Duration = Duration::from_secs(1);
 /// From this many peers with calls on, fast probes become rarer, so that they cost no more together.
 const FAST_PEERS: u32 = 30;
-/// All paths are reported at this interval; in between probes speak of those in use.
+/// All paths are reported at this interval; in between, probes report only those in use.
 const FULL_REPORT: Duration = Duration::from_millis(250);
 
 impl Paths {
-    /// Marks the paths that fell silent while another one is heard. Returns true if there are new ones.
+    /// Marks the paths that went silent while another one still receives probes. Returns true if there are
+    /// new ones.
     pub(super) fn mark_silent_paths(&mut self, peer: &PopId, now: Instant) -> bool {
         let Some(state) = self.peers.get_mut(peer) else { return false };
         state.listened = now;
@@ -33,7 +34,7 @@ impl Paths {
         let mut alarmed = false;
         for path in state.paths.values_mut().filter(|path| path.up && path.silent.is_none()) {
             let late = path.due().is_some_and(|due| due <= now);
-            // When nothing is heard at all, the peer is gone, or we are: no path is to blame.
+            // If no path receives anything, the peer or this POP is cut off, and no single path is at fault.
             if late && newest > path.received_at {
                 path.silent = Some(now);
                 alarmed = true;
@@ -46,8 +47,8 @@ impl Paths {
         let Some(state) = self.peers.get_mut(peer) else { return };
         let full = alarmed || now >= state.full_report;
         let is_due = |path: &&Path| {
-            let tell = alarmed && path.is_usable() && path.silent.is_none();
-            path.up && (tell || path.next_probe <= now)
+            let must_notify = alarmed && path.is_usable() && path.silent.is_none();
+            path.up && (must_notify || path.next_probe <= now)
         };
         let due = state.paths.values().filter(is_due);
         let due: Vec<(PathId, Duration)> = due.map(|p| (p.hop.path, p.interval)).collect();
@@ -121,7 +122,7 @@ pub(super) fn set_intervals(peer: &mut Peer, candidates: &[Candidate], busy: u32
     let watched = route.map(|route| watched(candidates, &route.primary)).unwrap_or_default();
     // Before the primary is given up it must be known where to go.
     let primary = route.and_then(|route| candidates.iter().find(|c| c.hop == route.primary));
-    let doubt = primary.is_some_and(|path| matches!(path.health, Health::Suspect(_)));
+    let is_suspect = primary.is_some_and(|path| matches!(path.health, Health::Suspect(_)));
     for path in peer.paths.values_mut() {
         let used = route.is_some_and(|route| route.primary == path.hop)
             || route.is_some_and(|route| route.copy.as_ref() == Some(&path.hop))
@@ -129,24 +130,24 @@ pub(super) fn set_intervals(peer: &mut Peer, candidates: &[Candidate], busy: u32
         path.interval = match (calls, path.is_usable()) {
             (true, true) if used => FAST * crowd,
             (true, true) if watched.iter().flatten().any(|hop| *hop == path.hop) => {
-                if doubt {
+                if is_suspect {
                     (STANDBY * crowd).min(SUSPECT)
                 } else {
                     STANDBY * crowd
                 }
             }
             (_, false) if matches!(path.health.health(), Health::Suspect(_)) => SUSPECT,
-            (true, true) if doubt => SUSPECT,
+            (true, true) if is_suspect => SUSPECT,
             (true, false) => IDLE,
             (false, true) if used => IDLE,
             (false, false) | (_, true) => SLOW,
         };
-        // One that was planned when nobody cared is due earlier now.
+        // A probe that was scheduled at the idle rate is now due earlier.
         path.next_probe = path.next_probe.min(now + path.interval);
     }
 }
 
-/// Returns what the peer is told of its paths.
+/// Returns the reception reports for the peer.
 fn reports(peer: &Peer, full: bool) -> Vec<ReceptionReport> {
     let route = peer.choice.route();
     let used = |path: &Path| route.is_some_and(|route| route.primary == path.hop);

@@ -23,7 +23,8 @@ impl Paths {
         })
     }
 
-    /// Returns POPs that a path led to and none does now, by what came and by connections that broke.
+    /// Returns the POPs that were reachable and now have no working path, judging by probes and lost
+    /// connections.
     pub fn unseen(&self, now: Instant) -> impl Iterator<Item = &PopId> {
         self.peers.iter().filter(move |(_, peer)| peer.is_unseen(now)).map(|(id, _)| id)
     }

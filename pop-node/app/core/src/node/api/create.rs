@@ -54,12 +54,12 @@ impl Node {
             .find_candidates(&target, request.fresh, now)
             .filter(|candidates| !candidates.is_empty());
         let candidates = candidates
-            .ok_or_else(|| invalid("To: no trunk leads there; see meshctl routes explain"))?;
+            .ok_or_else(|| invalid("To: no route to this number; see meshctl routes explain"))?;
         if self.is_full() {
             self.shared.count_refusal("overload");
             return Err(Reply::error(
                 429,
-                "this node has as many calls as it may; try again, or another node",
+                "this node is at its call limit; try again, or another node",
             ));
         }
         let events = request.params.iter().filter(|(name, _)| name == "StatusCallbackEvent");

@@ -18,7 +18,7 @@ use crate::node::types::{Command, Reply};
 
 const FAN_OUT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A message of a call stream has at most 64 KiB.
-const QUESTION_BYTES_MAX: usize = 60 << 10;
+const QUERY_BYTES_MAX: usize = 60 << 10;
 /// A program waits this long for an owner.
 const ORPHAN_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -40,7 +40,7 @@ enum Origin {
 
 impl FanOut {
     fn consider(&mut self, reply: Reply) {
-        // "No such call" holds only if all say so.
+        // Answer "no such call" only if every node does.
         if self.best.status == 404 || reply.status < 404 {
             self.best = reply;
         }
@@ -48,7 +48,7 @@ impl FanOut {
 }
 
 impl Node {
-    pub(super) fn ask_for_request(&mut self, request: u64, question: &CallQuery, now: Instant) {
+    pub(super) fn query_other_nodes(&mut self, request: u64, question: &CallQuery, now: Instant) {
         match self.answer(question, now) {
             Answer { reply, is_final: true } => {
                 self.shared.commands.push_back(Command::Reply { request, reply })
@@ -63,7 +63,7 @@ impl Node {
         let mut fan_out =
             FanOut { origin, waiting: Vec::new(), best, until: now + FAN_OUT_TIMEOUT };
         let bytes = serde_json::to_vec(question).unwrap_or_default();
-        if bytes.len() > QUESTION_BYTES_MAX {
+        if bytes.len() > QUERY_BYTES_MAX {
             return self
                 .conclude(FanOut { best: invalid("the parameters are too long"), ..fan_out }, now);
         }
@@ -101,7 +101,7 @@ impl Node {
         self.shared.close(stream);
     }
 
-    /// Handles what a node answered, or with `None` that it did not.
+    /// Handles a node's reply; `None` means that there was none.
     pub(crate) fn handle_fan_out_reply(
         &mut self,
         stream: CallStream,

@@ -70,10 +70,14 @@ impl Node {
     fn route_request(&mut self, number: u64, request: &Request, now: Instant) -> Result<(), Reply> {
         let view = &self.shared.view;
         if view.cluster_id().is_empty() {
-            return Err(Reply::error(503, "this node has not heard from the control plane yet"));
+            return Err(Reply::error(
+                503,
+                "this node has not received its configuration from the control plane yet",
+            ));
         }
-        let unknown =
-            || Reply::error(401, "the password is no token; see meshctl apps tokens create");
+        let unknown = || {
+            Reply::error(401, "the password is not a valid token; see meshctl apps tokens create")
+        };
         let token = view.app_token(&request.token).ok_or_else(unknown)?;
         let app = view.app(&token.app_id).ok_or_else(unknown)?;
         let (may, verb) =
@@ -113,7 +117,7 @@ impl Node {
         };
         let call = sid.strip_prefix("CA").and_then(CallId::parse).ok_or_else(no_call)?.0;
         let change = request.is_post.then(|| request.params.clone());
-        self.ask_for_request(number, &CallQuery { tenant, call, about, change }, now);
+        self.query_other_nodes(number, &CallQuery { tenant, call, about, change }, now);
         Ok(())
     }
 

@@ -56,7 +56,7 @@ impl Half {
         })
     }
 
-    /// Tells the program the latest that the owner said of an attempt.
+    /// Passes the owner's latest outcome of an attempt to the program.
     pub(super) fn pass_outcome(&mut self, shared: &Shared, now: Instant) {
         let Some(outcome) = self.outcome else { return };
         let attempt = outcome.attempt;

@@ -45,12 +45,12 @@ pub(crate) struct Half {
     pub(super) owner: Option<CallStream>,
     /// When the owning POP was lost or became unreachable.
     pub(super) suspended: Option<Instant>,
-    /// The program goes on at another node.
+    /// The program continues on another node.
     pub(super) has_moved: bool,
     app: Arc<App>,
     /// The owner is to carry this out. Its state is filled in when it is sent.
     orders: CallProgram,
-    /// The owner has yet to hear of a change.
+    /// A change has not been sent to the owner yet.
     is_changed: bool,
     outcome: Option<CallOutcome>,
     placing: Option<Placing>,
@@ -96,7 +96,7 @@ impl Half {
                 && self.program.as_ref().is_none_or(Program::is_finished))
     }
 
-    /// Begins the program, or goes on where the kept state stands.
+    /// Starts the program, or resumes it from the saved state.
     fn run(&mut self, shared: &mut Shared, now: Instant) {
         let saved = &self.record.saved;
         let placed = saved.placed.clone().unwrap_or_default();
@@ -283,7 +283,7 @@ impl Half {
         self.end(end, shared, now);
     }
 
-    /// The call is over. The half stays until the program has told its app.
+    /// Ends the call. The half stays until the program has notified its app.
     pub(super) fn end(&mut self, status: Status, shared: &mut Shared, now: Instant) {
         if self.record.status.is_over() {
             return;

@@ -95,8 +95,8 @@ impl Half {
         }
     }
 
-    pub(crate) fn press(&mut self, key: Key, way: DtmfSource, now: Instant) {
-        if let Some(digit) = self.leg.admit(key, way, now) {
+    pub(crate) fn press(&mut self, key: Key, source: DtmfSource, now: Instant) {
+        if let Some(digit) = self.leg.admit(key, source, now) {
             self.feed(Input::Digit(digit), now);
         }
     }
@@ -109,12 +109,12 @@ impl Half {
         } else if self.record.status == Status::Queued {
             self.try_next(Status::Failed, shared, now);
         } else {
-            // Nobody guards a call that is not answered.
+            // An unanswered call has no standby.
             self.end(Status::Failed, shared, now);
         }
     }
 
-    /// A caller whose POP is out of sight hears nothing, so the program waits.
+    /// Suspends the program while the caller's POP is unreachable, since the caller would hear nothing.
     pub(crate) fn check_owner(&mut self, shared: &Shared, now: Instant) {
         match self.owner.as_ref().filter(|_| self.is_answered()) {
             Some(owner) if shared.unseen.contains(&owner.peer) => self.suspend(now),

@@ -14,7 +14,7 @@ use super::Half;
 use crate::node::record::{Status, account};
 use crate::node::shared::{Shared, User};
 
-/// A POP says within this that it has the call.
+/// The timeout for a POP to acknowledge the call.
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
 
 #[derive(Debug)]
@@ -138,8 +138,8 @@ impl Half {
         }
     }
 
-    /// Sends the status callback, for the end and for events that were asked for. From the answer on it is
-    /// the program that tells.
+    /// Sends the status callback for the end of the call and for requested events. After the answer, the
+    /// program sends it instead.
     pub(super) fn report_status(&mut self, event: &str, shared: &mut Shared) {
         let record = &self.record;
         let (Some(placing), Some(placed)) = (&mut self.placing, &record.saved.placed) else {

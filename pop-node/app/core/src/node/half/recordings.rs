@@ -97,17 +97,17 @@ impl Half {
 
     pub(crate) fn record_for_api(
         &mut self,
-        wish: Recording,
+        requested: Recording,
         shared: &Shared,
         now: Instant,
     ) -> Result<RecordingId, &'static str> {
-        self.start_recording(API_NUMBERS | self.record.saved.last_tap, wish, shared, now)
+        self.start_recording(API_NUMBERS | self.record.saved.last_tap, requested, shared, now)
     }
 
     pub(super) fn record_from_answer(&mut self, shared: &mut Shared, now: Instant) {
-        if let Some(wish) =
+        if let Some(requested) =
             self.record.saved.placed.as_mut().and_then(|placed| placed.record.take())
-            && let Err(why) = self.record_for_api(wish, shared, now)
+            && let Err(why) = self.record_for_api(requested, shared, now)
         {
             self.note_fault(Reason::Recording.because(why), shared);
         }
@@ -116,7 +116,7 @@ impl Half {
     fn start_recording(
         &mut self,
         number: u32,
-        wish: Recording,
+        requested: Recording,
         shared: &Shared,
         now: Instant,
     ) -> Result<RecordingId, &'static str> {
@@ -129,7 +129,7 @@ impl Half {
         }
         let all = &mut self.record.saved.recordings;
         if all.iter().filter(|one| !one.is_stopped).count() >= RUNNING_MAX {
-            return Err("three recordings of this call are running already");
+            return Err("this call already has three active recordings");
         }
         if let Some(oldest) =
             all.iter().position(|one| one.is_stopped && all.len() >= RECORDINGS_MAX)
@@ -140,12 +140,12 @@ impl Half {
         let order =
             Order { id, tenant: self.app.tenant.clone(), domain: self.app.domain_id.clone() };
         let tap = CallTap {
-            inbound: wish.inbound,
-            outbound: wish.outbound,
+            inbound: requested.inbound,
+            outbound: requested.outbound,
             purpose: order.encode().to_vec(),
             ..CallTap::default()
         };
-        all.push(Recording { sid: id.to_string(), ..wish });
+        all.push(Recording { sid: id.to_string(), ..requested });
         for node in nodes.iter().take(RECORDERS) {
             self.add_tap(node, tap.clone());
         }
@@ -201,7 +201,7 @@ impl Half {
         }
     }
 
-    /// What a paused recording must not have, no stream gets either.
+    /// Mutes the streams while a recording is paused.
     pub(super) fn mute_streams(&mut self, now: Instant) {
         let is_paused =
             self.record.saved.recordings.iter().any(|one| one.is_paused && !one.is_stopped);
