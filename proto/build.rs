@@ -6,19 +6,14 @@ mod settings;
 use prost::Message as _;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let files = [
-        "schema/voxmesh/control/v1/access.proto",
-        "schema/voxmesh/control/v1/apps.proto",
-        "schema/voxmesh/control/v1/caps.proto",
-        "schema/voxmesh/control/v1/cluster.proto",
-        "schema/voxmesh/control/v1/compliance.proto",
-        "schema/voxmesh/control/v1/control.proto",
-        "schema/voxmesh/control/v1/numbers.proto",
-        "schema/voxmesh/control/v1/porting.proto",
-        "schema/voxmesh/control/v1/tenants.proto",
-        "schema/voxmesh/call/v1/call.proto",
-        "schema/voxmesh/raft/v1/raft.proto",
-    ];
+    let mut files = Vec::new();
+    for package in ["control", "call", "raft"] {
+        for entry in std::fs::read_dir(format!("schema/voxmesh/{package}/v1"))? {
+            files.push(entry?.path());
+        }
+    }
+    files.retain(|path| path.extension().is_some_and(|extension| extension == "proto"));
+    files.sort();
     println!("cargo:rerun-if-changed=schema");
     let descriptors = protox::compile(files, ["schema"])?;
     let out = std::path::PathBuf::from(std::env::var("OUT_DIR")?);
@@ -26,6 +21,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("settings.rs"), settings::generate(&descriptors)?)?;
     let grpc = std::env::var_os("CARGO_FEATURE_GRPC").is_some();
     tonic_prost_build::configure()
+        // Replicas must encode a message to the same bytes.
+        .btree_map(".")
         // Few of a million routes have one.
         .boxed(".voxmesh.control.v1.Route.policy")
         .boxed(".voxmesh.call.v1.CallSetup.caller")

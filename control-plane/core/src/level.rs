@@ -1,6 +1,9 @@
 //! Feature levels keep a command out of the log until every member can apply it.
 
+use proto::control::ObjectKey;
 use proto::raft::command::Kind;
+
+use crate::object;
 
 /// The oldest and the newest feature level that this version knows.
 ///
@@ -15,6 +18,10 @@ use proto::raft::command::Kind;
 /// of tenants. Level 9 adds caps and their shares, and the destinations that are closed to a tenant.
 /// At that level POPs are also found sick, and phones register.
 pub const LEVELS: (u32, u32) = (1, 9);
+
+/// The level that adds the commands for objects of any kind. [`LEVELS`] reaches it with the first kind that
+/// needs them, because a cluster cannot return to an older version once its level has risen.
+pub const OBJECTS: u32 = 10;
 
 /// The level that adds caps and closed destinations.
 pub const CAPS: u32 = 9;
@@ -119,6 +126,7 @@ fn command_level(kind: &Kind) -> u32 {
         Kind::PutCap(_) | Kind::DeleteCap(_) | Kind::LeaseCaps(_) | Kind::EditDestinations(_) => {
             CAPS
         }
+        Kind::PutObject(_) | Kind::DeleteObject(_) => OBJECTS,
     }
 }
 
@@ -126,7 +134,12 @@ fn command_level(kind: &Kind) -> u32 {
 /// The arms of one command go from the highest level to the lowest.
 fn fields_level(kind: &Kind) -> u32 {
     let is_first_codec = |codec: &String| FIRST_CODECS.contains(&codec.as_str());
+    let level_of_kind = |key: &Option<ObjectKey>| {
+        key.as_ref().and_then(|key| object::collection(&key.collection)).map_or(1, |c| c.level)
+    };
     match kind {
+        Kind::PutObject(put) => level_of_kind(&put.key),
+        Kind::DeleteObject(delete) => level_of_kind(&delete.key),
         Kind::RecordPops(record) if !record.diagnosed.is_empty() => SICKNESS,
         Kind::RegisterPop(pop) if pop.sickness.is_some() => SICKNESS,
         Kind::RegisterPop(pop) if !pop.phone_addresses.is_empty() => PHONES,
@@ -185,6 +198,7 @@ mod tests {
              PutDomain DeleteDomain",
         ),
         (9, "PutCap DeleteCap LeaseCaps EditDestinations"),
+        (10, "PutObject DeleteObject"),
     ];
 
     /// Decodes the command with this protobuf field number and no content, if the schema has one.
@@ -207,8 +221,18 @@ mod tests {
             let debug = format!("{kind:?}");
             let (name, _) = debug.split_once('(').expect("a variant with content");
             assert_eq!(Some(level_of(&kind)), listed.remove(name), "{name}");
-            assert!(level_of(&kind) <= LEVELS.1, "{name}");
+            // The next test covers these two.
+            let is_generic = matches!(kind, Kind::PutObject(_) | Kind::DeleteObject(_));
+            assert!(is_generic || level_of(&kind) <= LEVELS.1, "{name}");
         }
         assert!(listed.is_empty(), "not in the schema: {listed:?}");
+    }
+
+    #[test]
+    fn every_kind_of_object_has_a_level_that_this_version_reaches() {
+        for kind in object::COLLECTIONS {
+            assert!(kind.level <= LEVELS.1, "{}: raise LEVELS", kind.name);
+            assert!(kind.level >= OBJECTS || kind.released.is_some(), "{}", kind.name);
+        }
     }
 }

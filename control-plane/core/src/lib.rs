@@ -6,10 +6,12 @@
 //! [`replica::ReplicaCommand`]s come out.
 
 pub mod access;
+mod check;
 pub mod command;
 pub mod group;
 pub mod level;
 pub mod liveness;
+pub mod object;
 pub mod replica;
 pub mod secrets;
 pub mod state;

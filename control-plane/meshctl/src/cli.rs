@@ -5,6 +5,8 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
+use control_core::object::Object as _;
+use proto::control::Domain;
 
 pub(crate) use crate::values::{Pages, Read};
 
@@ -123,9 +125,10 @@ pub(crate) enum Command {
     /// Manage IVR menus: greetings, opening hours, options and voicemail
     #[command(subcommand, alias = "menu")]
     Menus(crate::apps::menus::Menus),
-    /// Manage recording stores and their encryption keys
-    #[command(subcommand, alias = "domain")]
+    #[command(subcommand, alias = "domain", about = Domain::ABOUT)]
     Domains(crate::apps::domains::Domains),
+    #[command(flatten)]
+    Objects(crate::objects::Objects),
     /// Manage the inventory of phone numbers (DIDs)
     #[command(subcommand, alias = "number")]
     Numbers(crate::numbers::Numbers),

@@ -22,6 +22,14 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Security", &["caps", "destinations", "bans", "roles", "tokens", "pki", "audit", "erase"]),
 ];
 
+/// Returns [`GROUPS`], with the generated nouns among the application commands.
+fn groups() -> [(&'static str, Vec<&'static str>); 7] {
+    GROUPS.map(|(heading, names)| {
+        let generated = crate::objects::nouns().filter(|_| heading == "Application");
+        (heading, names.iter().copied().chain(generated.map(|noun| noun.name)).collect())
+    })
+}
+
 pub(crate) fn parse(args: Vec<OsString>) -> Result<Cli, clap::Error> {
     Cli::from_arg_matches(&matches(args)?)
 }
@@ -39,7 +47,7 @@ fn with_grouped_help(root: Command) -> Command {
     let header = root.get_styles().get_header();
     let literal = root.get_styles().get_literal();
     let mut template = String::from("{about-with-newline}\n{usage-heading} {usage}\n\n");
-    for (heading, names) in GROUPS {
+    for (heading, names) in groups() {
         template += &format!("{header}{heading} commands:{header:#}\n");
         for name in names {
             let about = root.find_subcommand(name).and_then(Command::get_about);
@@ -143,7 +151,7 @@ mod tests {
         let root = Cli::command();
         let names = visible(&root, "").into_iter().map(|(name, _)| name);
         let names: BTreeSet<_> = names.filter(|name| !name.contains(' ')).collect();
-        let mut grouped = GROUPS.map(|(_, names)| names).concat();
+        let mut grouped = groups().map(|(_, names)| names).concat();
         grouped.sort_unstable();
         assert_eq!(grouped, Vec::from_iter(names));
     }

@@ -23,6 +23,7 @@ mod erase;
 mod grammar;
 mod init;
 mod numbers;
+mod objects;
 mod paths;
 mod phones;
 mod pki;
@@ -178,6 +179,7 @@ async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow:
         Command::Apps(command) => apps::run(command, mesh, printer).await?,
         Command::Menus(command) => apps::menus::run(command, mesh, printer).await?,
         Command::Domains(command) => apps::domains::run(command, mesh, printer).await?,
+        Command::Objects(command) => objects::run(command, mesh, printer).await?,
         Command::Tokens(command) => tokens::run(command, mesh, printer).await?,
         Command::Audit(command) => audit::run(command, mesh, printer).await?,
         Command::Erase(args) => return erase::run(args, mesh, printer).await,

@@ -1,7 +1,7 @@
 //! `Apps`: apps and menus, their tokens, and the domains of their recordings.
 
+use control_core::object::{Object as _, put_command};
 use control_core::replica::Replica;
-use mesh_storage::seal::PublicKey;
 use proto::control::apps_server::Apps;
 use proto::control::{
     App, AppToken, CreateAppTokenRequest, DeleteAppRequest, DeleteDomainRequest, GetAppRequest,
@@ -11,6 +11,7 @@ use proto::control::{
 use proto::raft::command::Kind;
 use tonic::Request;
 
+use super::objects::normalise;
 use super::read::{Reads, given, page, paged};
 use super::{Answer, Api, Failure, answer, authorise};
 use crate::access::Gate;
@@ -94,12 +95,10 @@ impl Apps for Api {
     async fn put_domain(&self, request: Request<PutDomainRequest>) -> Answer<WriteResponse> {
         answer("Apps.PutDomain", async {
             let (caller, r) = authorise(request)?;
-            let mut domain = r.domain.ok_or_else(|| Failure::invalid("domain is missing"))?;
-            let key = PublicKey::from_pem(&domain.public_key_pem);
-            let key = key.map_err(|why| Failure::invalid(format!("public_key_pem: {why:#}")))?;
-            // Whatever else the file held, such as the private half, stays out of the log.
-            domain.public_key_pem = key.to_pem();
-            self.write(&caller, r.options, Kind::PutDomain(domain)).await
+            let domain = r.domain.ok_or_else(|| Failure::invalid("domain is missing"))?;
+            let (command, _) =
+                put_command(normalise(domain.to_any())?).map_err(Failure::invalid)?;
+            self.write(&caller, r.options, command).await
         })
         .await
     }
@@ -115,7 +114,7 @@ impl Apps for Api {
     async fn list_domains(&self, request: Request<ListRequest>) -> Answer<ListDomainsResponse> {
         answer("Apps.ListDomains", async {
             let (_, r) = authorise(request)?;
-            let inspect = |replica: &Replica| replica.state().domains().collect::<Vec<_>>();
+            let inspect = |replica: &Replica| replica.state().objects_of().collect::<Vec<_>>();
             let (domains, header) = self.0.cluster.read(r.freshness()?, inspect).await?;
             Ok(ListDomainsResponse { header: Some(header), domains })
         })

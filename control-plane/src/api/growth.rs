@@ -47,6 +47,7 @@ fn grows(kind: &Kind) -> bool {
             | Kind::DeleteApp(_)
             | Kind::RevokeAppToken(_)
             | Kind::DeleteDomain(_)
+            | Kind::DeleteObject(_)
             // A full disk must keep nobody from stopping a fraud.
             | Kind::PutCap(_)
             | Kind::DeleteCap(_)

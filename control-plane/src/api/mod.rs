@@ -19,6 +19,7 @@ mod growth;
 mod history;
 mod members;
 mod numbers;
+mod objects;
 mod peer;
 mod pops;
 mod porting;

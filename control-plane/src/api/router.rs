@@ -13,6 +13,7 @@ use proto::control::cluster_server::{ClusterServer, SERVICE_NAME as CLUSTER};
 use proto::control::compliance_server::{ComplianceServer, SERVICE_NAME as COMPLIANCE};
 use proto::control::enrollment_server::{EnrollmentServer, SERVICE_NAME as ENROLLMENT};
 use proto::control::numbers_server::{NumbersServer, SERVICE_NAME as NUMBERS};
+use proto::control::objects_server::{ObjectsServer, SERVICE_NAME as OBJECTS};
 use proto::control::pops_server::{PopsServer, SERVICE_NAME as POPS};
 use proto::control::porting_server::{PortingServer, SERVICE_NAME as PORTING};
 use proto::control::routing_server::{RoutingServer, SERVICE_NAME as ROUTING};
@@ -41,6 +42,7 @@ pub(super) struct Router {
     cluster: ClusterServer<Api>,
     compliance: ComplianceServer<Api>,
     numbers: NumbersServer<Api>,
+    objects: ObjectsServer<Api>,
     peer: PeerServer<Api>,
     pops: PopsServer<Api>,
     porting: PortingServer<Api>,
@@ -65,6 +67,7 @@ impl Router {
             cluster: ClusterServer::new(api.clone()).max_decoding_message_size(bytes),
             compliance: ComplianceServer::new(api.clone()).max_decoding_message_size(bytes),
             numbers: NumbersServer::new(api.clone()).max_decoding_message_size(bytes),
+            objects: ObjectsServer::new(api.clone()).max_decoding_message_size(bytes),
             peer: PeerServer::new(api.clone()).max_decoding_message_size(peer_bytes),
             pops: PopsServer::new(api.clone()).max_decoding_message_size(bytes),
             porting: PortingServer::new(api.clone()).max_decoding_message_size(bytes),
@@ -122,6 +125,7 @@ impl Service<http::Request<Body>> for Router {
             CLUSTER => self.cluster.call(request),
             COMPLIANCE => self.compliance.call(request),
             NUMBERS => self.numbers.call(request),
+            OBJECTS => self.objects.call(request),
             PEER => self.peer.call(request),
             ACCESS => self.access.call(request),
             AUDIT => self.audit.call(request),

@@ -277,7 +277,7 @@ async fn a_pop_that_died_is_given_up_and_one_that_others_see_only_expires() {
         let received = |key| refused.metadata().get(key).and_then(|value| value.to_str().ok());
         assert_eq!(received("voxmesh-reason"), Some("FENCED"), "{refused:?}");
         assert_eq!(received("voxmesh-verdict"), Some("fenced"));
-        assert!(refused.message().contains("register anew"), "{refused:?}");
+        assert!(refused.message().contains("register again"), "{refused:?}");
     }
     let again = register_as(&cluster, "fra1", "again").await;
     let pop = changed(&mut watch, "fra1").await;

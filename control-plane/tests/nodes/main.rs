@@ -20,6 +20,7 @@ mod identities;
 mod imports;
 mod liveness;
 mod members;
+mod objects;
 mod profiles;
 mod prometheus;
 mod renewal;

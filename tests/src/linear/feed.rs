@@ -138,6 +138,7 @@ fn key_of(resource: &Resource) -> ResourceKey {
         Some(resource::Kind::Trunk(trunk)) => Some(Key::TrunkId(trunk.trunk_id.clone())),
         Some(resource::Kind::Route(route)) => Some(Key::RouteId(route.route_id.clone())),
         Some(resource::Kind::Revocation(_)) => None,
+        Some(resource::Kind::Object(object)) => object.key.clone().map(Key::Object),
         Some(resource::Kind::App(app)) => Some(Key::AppId(app.app_id.clone())),
         Some(resource::Kind::AppToken(token)) => Some(Key::AppTokenId(token.token_id.clone())),
         Some(resource::Kind::Domain(domain)) => Some(Key::DomainId(domain.domain_id.clone())),

@@ -1,10 +1,10 @@
-//! Validation of apps, their tokens, domains, and tenant grants.
+//! Validation of apps, their tokens, and tenant grants.
 
-use proto::control::{App, AppToken, Domain, TenantGrants};
+use proto::control::{App, AppToken, TenantGrants};
 
 use super::menu::check_menu;
 use super::routing::cidr;
-use super::{Check, bounded, host, label, text, web_address};
+use super::{Check, bounded, host, label, web_address};
 
 const DESTINATIONS_MAX: usize = 1_000;
 
@@ -46,19 +46,6 @@ pub(super) fn check_token(token: &AppToken) -> Check {
         return Err("secret_sha256 needs 32 bytes".into());
     }
     Ok(())
-}
-
-/// Only the shell can tell whether the key is valid.
-pub(super) fn check_domain(domain: &Domain) -> Check {
-    label("domain_id", &domain.domain_id)?;
-    bounded("regions", domain.regions.len())?;
-    domain.regions.iter().try_for_each(|region| label("region", region))?;
-    text("place", &domain.place, 512)?;
-    match domain.place.strip_prefix("s3://") {
-        Some(path) => host("place: bucket", path.split('/').next().unwrap_or_default()),
-        None if domain.place.starts_with('/') => Ok(()),
-        None => Err("place must be s3://BUCKET/PREFIX or a directory that begins with /".into()),
-    }
 }
 
 pub(super) fn check_grants(grants: &TenantGrants) -> Check {

@@ -15,7 +15,6 @@ mod routing;
 mod rules;
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 pub use menu::check_menu;
 pub use numbers::{check_block, check_blocks};
@@ -26,15 +25,14 @@ use proto::id::PopId;
 use proto::raft::command::Kind;
 use proto::raft::{Command, Reason, Rejected};
 
+pub use crate::check::LIST_MAX;
+use crate::check::{Check, bounded, host, label, text};
+use crate::object::{self, Object as _};
+
 /// The limit applies to the encoded command.
 pub const COMMAND_BYTES_MAX: usize = 1024 * 1024;
 
 pub const IMPORT_MAX: usize = 10_000;
-
-/// Limit on the candidates of a route or number, and on the POPs, sources and codecs of a trunk.
-pub const LIST_MAX: usize = 64;
-
-type Check = Result<(), String>;
 
 /// Checks a command of a client. `Rejected` says what is wrong and what would be right.
 pub fn validate(command: &Command) -> Result<(), Rejected> {
@@ -67,8 +65,10 @@ fn check(command: &Command) -> Check {
         Some(Kind::DeleteApp(id)) => label("app_id", id),
         Some(Kind::CreateAppToken(token)) => apps::check_token(token),
         Some(Kind::RevokeAppToken(id)) => label("token_id", id),
-        Some(Kind::PutDomain(domain)) => apps::check_domain(domain),
+        Some(Kind::PutDomain(domain)) => domain.check(),
         Some(Kind::DeleteDomain(id)) => label("domain_id", id),
+        Some(Kind::PutObject(put)) => object::check_put(put).map(drop),
+        Some(Kind::DeleteObject(delete)) => object::check_delete(delete).map(drop),
         Some(Kind::PutCap(cap)) => caps::check_cap(cap),
         Some(Kind::DeleteCap(id)) => label("cap_id", id),
         Some(Kind::LeaseCaps(report)) => caps::check_report(report),
@@ -130,26 +130,6 @@ fn number(e164: &str) -> Check {
     E164::parse(e164).map(|_| ()).map_err(|e| format!("{} {e}", redact(e164, 4)))
 }
 
-fn label(name: &str, value: &str) -> Check {
-    // The alphabet of ids applies, because regions, pools and tenants appear in keys, file names and DNS.
-    PopId::new(value).map(|_| ()).map_err(|e| format!("{name} {value:?} {e}"))
-}
-
-fn text(name: &str, value: &str, most: usize) -> Check {
-    if value.len() > most || value.chars().any(char::is_control) {
-        return Err(format!("{name} is longer than {most} bytes or has control characters"));
-    }
-    Ok(())
-}
-
-fn bounded(name: &str, count: usize) -> Check {
-    if count > LIST_MAX {
-        Err(format!("{name} has {count} entries: at most {LIST_MAX}"))
-    } else {
-        Ok(())
-    }
-}
-
 fn unique<'a>(name: &str, mut values: impl Iterator<Item = &'a String>) -> Check {
     let mut seen = BTreeSet::new();
     values
@@ -195,24 +175,6 @@ fn web_address(name: &str, value: &str) -> Check {
         ));
     }
     text(name, value, 1024)
-}
-
-/// Accepts an IP address or a DNS name (RFC 1123 §2.1).
-fn host(name: &str, value: &str) -> Check {
-    if value.parse::<IpAddr>().is_ok() {
-        return Ok(());
-    }
-    let label_ok = |label: &str| {
-        (1..=63).contains(&label.len())
-            && !label.starts_with('-')
-            && !label.ends_with('-')
-            && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_')
-    };
-    if value.len() <= 253 && value.split('.').all(label_ok) {
-        Ok(())
-    } else {
-        Err(format!("{name} {value:?} is neither an IP address nor a DNS name"))
-    }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Apps, their tokens, and the domains of their recordings.
+//! Apps and their tokens.
 //!
 //! The tables are small and rarely written, so they are scanned and have no index. The rights of a
 //! token are never stored: they follow from built-in roles, which may differ between versions.
@@ -6,16 +6,16 @@
 use proto::apps::{APP_PREFIX, token_id};
 use proto::control::resource::Kind;
 use proto::control::resource_key::Kind as Key;
-use proto::control::{App, AppToken, Domain, Resource};
+use proto::control::{App, AppToken, Domain, ObjectKey, Resource};
 use proto::raft::{Done, Reason, Rejected, outcome};
 
 use super::tables::Record;
 use super::{Answer, State, Step, Store, refuse, rejected};
 use crate::access::Policy;
+use crate::object::{Object as _, Reference};
 
 const APPS_MAX: usize = 10_000;
 const TOKENS_MAX: usize = 10_000;
-const DOMAINS_MAX: usize = 1_000;
 
 impl Record for App {
     const TABLE: u8 = b'a';
@@ -28,13 +28,6 @@ impl Record for AppToken {
     const TABLE: u8 = b'k';
     fn name(&self) -> String {
         self.token_id.clone()
-    }
-}
-
-impl Record for Domain {
-    const TABLE: u8 = b'D';
-    fn name(&self) -> String {
-        self.domain_id.clone()
     }
 }
 
@@ -62,14 +55,9 @@ impl<S: Store> State<S> {
         self.tables.scan(None).map(|token| with_rights(token, self.policy()))
     }
 
-    /// Returns all domains, by id.
-    pub fn domains(&self) -> impl Iterator<Item = Domain> + '_ {
-        self.tables.scan(None)
-    }
-
     pub(super) fn program_resources(&self) -> impl Iterator<Item = Kind> + '_ {
         let apps = self.apps(None).map(Kind::App).chain(self.app_tokens().map(Kind::AppToken));
-        apps.chain(self.domains().map(Kind::Domain)).chain(self.tables.scan(None).map(Kind::Grants))
+        apps.chain(self.tables.scan(None).map(Kind::Grants))
     }
 
     fn check_table_size<R: Record>(
@@ -92,11 +80,8 @@ impl<S: Store> State<S> {
         if old.as_ref().is_some_and(|old| old.tenant != app.tenant) {
             return refuse(Reason::Invalid, "tenant cannot be changed: make another app");
         }
-        if !app.domain_id.is_empty() && !self.tables.contains::<Domain>(&app.domain_id) {
-            return refuse(
-                Reason::NotFound,
-                format!("there is no domain {}: create it first", app.domain_id),
-            );
+        if !app.domain_id.is_empty() {
+            self.check_exists(&Reference::Object(Domain::key("", &app.domain_id)))?;
         }
         self.check_table_size(app, APPS_MAX, "apps")?;
         let mut app = App { etag: self.next_etag(), ..app.clone() };
@@ -119,6 +104,7 @@ impl<S: Store> State<S> {
                 format!("{uses} routes and numbers lead to app {app_id}: change them first"),
             );
         }
+        self.check_unreferenced(&Reference::App(app_id.into()))?;
         let tokens = self.tables.scan::<AppToken>(None).filter(|token| token.app_id == app_id);
         for token in tokens.collect::<Vec<_>>() {
             self.revoke_app_token(&token.token_id, step)?;
@@ -160,25 +146,14 @@ impl<S: Store> State<S> {
         }
     }
 
-    pub(super) fn put_domain(&mut self, domain: &Domain, step: &mut Step) -> Answer {
-        self.check_table_size(domain, DOMAINS_MAX, "domains")?;
-        self.tables.put(domain);
-        step.put(Resource { kind: Some(Kind::Domain(domain.clone())) });
-        Ok(outcome::Kind::Done(Done {}))
-    }
-
-    pub(super) fn delete_domain(&mut self, domain_id: &str, step: &mut Step) -> Answer {
-        if !self.tables.contains::<Domain>(domain_id) {
-            return refuse(Reason::NotFound, format!("there is no domain {domain_id}"));
+    /// Apps are not objects, so their references have no rows.
+    pub(super) fn check_unused_by_apps(&self, key: &ObjectKey) -> Result<(), Rejected> {
+        if key.collection == Domain::COLLECTION
+            && let Some(app) = self.apps(None).find(|app| app.domain_id == key.id)
+        {
+            let message = format!("app {} records in domain {}", app.app_id, key.id);
+            return Err(rejected(Reason::InUse, message));
         }
-        if let Some(App { app_id, .. }) = self.apps(None).find(|app| app.domain_id == domain_id) {
-            return refuse(
-                Reason::InUse,
-                format!("app {app_id} records in domain {domain_id}: change it first"),
-            );
-        }
-        self.tables.delete::<Domain>(domain_id);
-        step.delete(Key::DomainId(domain_id.into()));
-        Ok(outcome::Kind::Done(Done {}))
+        Ok(())
     }
 }

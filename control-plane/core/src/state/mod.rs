@@ -24,6 +24,7 @@ mod headline;
 pub mod limits;
 mod members;
 pub(crate) mod numbers;
+mod objects;
 mod pops;
 mod porting;
 mod prices;
@@ -74,6 +75,7 @@ use tenants::TenantRecord;
 pub use trunks::{hide_passwords, keep_passwords};
 
 use crate::access::Policy;
+use crate::object::Object as _;
 
 /// One command carries out at most this many expiries. More wait for the next command.
 const EXPIRIES_PER_COMMAND: usize = 1_000;
@@ -291,8 +293,12 @@ impl<S: Store> State<S> {
             Some(Kind::DeleteApp(app_id)) => self.delete_app(app_id, step),
             Some(Kind::CreateAppToken(token)) => self.create_app_token(token, step),
             Some(Kind::RevokeAppToken(token_id)) => self.revoke_app_token(token_id, step),
-            Some(Kind::PutDomain(domain)) => self.put_domain(domain, step),
-            Some(Kind::DeleteDomain(domain_id)) => self.delete_domain(domain_id, step),
+            Some(Kind::PutDomain(domain)) => self.put_object(&domain.to_any(), step),
+            Some(Kind::DeleteDomain(id)) => self.delete_object(&Domain::key("", id), "", step),
+            Some(Kind::PutObject(put)) => self.put_object(put, step),
+            Some(Kind::DeleteObject(delete)) => {
+                self.delete_object(&delete.key.clone().unwrap_or_default(), &delete.etag, step)
+            }
             Some(Kind::PutCap(cap)) => self.put_cap(cap, step),
             Some(Kind::DeleteCap(cap_id)) => self.delete_cap(cap_id, step),
             Some(Kind::LeaseCaps(report)) => self.lease_caps(report, now_ms, step),
@@ -426,14 +432,13 @@ impl Index {
     fn load_entry(&mut self, key: &[u8], value: &[u8], due: &mut Vec<(u64, Expiry)>) -> Option<()> {
         let (table, name) = key.split_first()?;
         match *table {
-            META_TABLE => {}
+            META_TABLE | objects::REFERENCE_TABLE => {}
             AUDIT_TABLE => self.load_audit(AuditRow::decode(value).ok()?),
             // See `load_numbers`.
             BlockRecord::BYTE | NumberRecord::BYTE | ShelfRecord::BYTE | TenantRecord::BYTE => {}
             ComplianceRecord::TABLE => self.add_compliance_record(&record(name, value)?),
             App::TABLE => drop(record::<App>(name, value)?),
             AppToken::TABLE => drop(record::<AppToken>(name, value)?),
-            Domain::TABLE => drop(record::<Domain>(name, value)?),
             TenantGrants::TABLE => drop(record::<TenantGrants>(name, value)?),
             Cap::TABLE => drop(record::<Cap>(name, value)?),
             CapLedger::TABLE => drop(record::<CapLedger>(name, value)?),
@@ -479,6 +484,7 @@ impl Index {
                 self.conflicts.add_trunk(&record::<Trunk>(name, value)?);
                 self.trunks += 1;
             }
+            _ if objects::is_object(key, value) => {}
             _ => return None,
         }
         Some(())

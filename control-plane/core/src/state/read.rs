@@ -64,8 +64,8 @@ impl<S: Store> State<S> {
         self.tables.scan(None)
     }
 
-    /// Returns every resource that watchers see: POPs, trunks, routes, prices, programs, numbers that take
-    /// calls.
+    /// Returns every resource that watchers see: POPs, trunks, routes, prices, programs, objects, and numbers
+    /// that take calls.
     pub fn resources(&self) -> impl Iterator<Item = Resource> + '_ {
         let pops = self.pops_and_app_nodes().map(super::pops::shown);
         let pops = pops.chain(self.revocations().map(resource::Kind::Revocation));
@@ -73,6 +73,7 @@ impl<S: Store> State<S> {
         let routes = self.routes().map(resource::Kind::Route);
         let routes = routes.chain(self.tables.scan(None).map(resource::Kind::PriceList));
         let routes = routes.chain(self.program_resources()).chain(self.cap_resources());
+        let routes = routes.chain(self.object_resources());
         let numbers = self.touched_in(1, HIGHEST);
         let numbers = numbers.filter(|(_, record)| takes_calls(record.state()));
         let numbers = numbers.filter_map(|(number, record)| {

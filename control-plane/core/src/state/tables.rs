@@ -32,6 +32,7 @@ pub struct TableError {
 }
 
 /// A table holds one kind of record. A new kind needs a byte never used before, and a line in `Index::load`.
+/// Prefer a [`crate::object::Object`], which needs neither.
 pub(crate) trait Record: Message + Default {
     const TABLE: u8;
     /// The name is unique in its table.
@@ -230,6 +231,23 @@ impl<S: Store> Tables<S> {
         (!crossed).then(|| self.store.range(from, to)).into_iter().flatten()
     }
 
+    /// Reads a key, which includes the byte of its table.
+    pub(crate) fn get_raw(&self, key: &[u8]) -> Option<S::Bytes<'_>> {
+        self.store.get(key)
+    }
+
+    /// Returns the entries whose keys begin with `prefix` and are greater than `after`.
+    pub(crate) fn with_prefix<'a>(
+        &'a self,
+        prefix: Vec<u8>,
+        after: Option<Vec<u8>>,
+    ) -> impl Iterator<Item = (S::Bytes<'a>, S::Bytes<'a>)> + use<'a, S> {
+        let after = after.as_deref().filter(|after| *after >= prefix.as_slice());
+        let from = after.map_or(Bound::Included(prefix.as_slice()), Bound::Excluded);
+        let entries = self.store.range(from, Bound::Unbounded);
+        entries.take_while(move |(key, _)| key.as_ref().starts_with(&prefix))
+    }
+
     pub(crate) fn put<R: Record>(&mut self, record: &R) {
         self.put_at(record.name(), record);
     }
@@ -262,7 +280,8 @@ impl<S: Store> Tables<S> {
         self.put_meta(meta, value.to_le_bytes().to_vec());
     }
 
-    fn write(&mut self, key: Vec<u8>, value: Option<Bytes>) {
+    /// Sets or deletes a key, which includes the byte of its table.
+    pub(crate) fn write(&mut self, key: Vec<u8>, value: Option<Bytes>) {
         let audited = key.first().is_some_and(|t| ![META_TABLE, RequestRecord::BYTE].contains(t));
         let old = match &value {
             Some(bytes) => {

@@ -9,6 +9,7 @@ use proto::raft::{DeleteTenant, Done, PutTenant, Reason, Rejected, outcome};
 use super::numbers::allocate::sorted;
 use super::tables::Row;
 use super::{Answer, State, Step, Store, refuse, rejected};
+use crate::object::Reference;
 
 /// The limit counts every tenant that was ever made.
 pub(crate) const TENANTS_MAX: usize = 1_000_000;
@@ -171,6 +172,7 @@ impl<S: Store> State<S> {
                 format!("tenant {name} has app {}: delete it first", app.app_id),
             );
         }
+        self.check_unreferenced(&Reference::Tenant(name.clone()))?;
         self.put_grants(name, &<_>::default(), step)?;
         self.delete_destinations(&format!("tenant/{name}"), step);
         self.tables.put_at(name, &TenantRecord { id: record.id, ..TenantRecord::default() });

@@ -8,6 +8,7 @@ use proto::profile::phone::is_phone;
 use proto::raft::{Done, Reason, Rejected, UpdateTrunk, outcome};
 
 use super::{Answer, State, Step, Store, refuse, rejected};
+use crate::object::Reference;
 
 pub(crate) const TRUNKS_MAX: usize = 100_000;
 
@@ -87,6 +88,7 @@ impl<S: Store> State<S> {
             );
             return refuse(Reason::InUse, message);
         }
+        self.check_unreferenced(&Reference::Trunk(trunk_id.into()))?;
         self.index.trunks = self.index.trunks.saturating_sub(1);
         self.index.conflicts.remove_trunk(&old);
         self.price_lists_of(trunk_id).iter().for_each(|list| self.remove_prices(list, step));

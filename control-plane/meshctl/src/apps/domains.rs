@@ -1,9 +1,10 @@
-//! `meshctl domains`
+//! `meshctl domains`. The released commands keep their output, and their RPCs, which older nodes also have.
 
 use std::path::PathBuf;
 
 use anyhow::Result;
 use clap::Subcommand;
+use control_core::object::Object as _;
 use mesh_storage::seal::PublicKey;
 use proto::control::apps_client::AppsClient;
 use proto::control::{DeleteDomainRequest, Domain, ListRequest, PutDomainRequest};
@@ -12,33 +13,45 @@ use serde_json::{Value, json};
 use super::store::print_deleted;
 use crate::cli::{Read, Write};
 use crate::connect::{Mesh, options};
+use crate::objects;
 use crate::table::Printer;
 
 #[derive(Subcommand)]
 pub(crate) enum Domains {
-    /// Create or replace one
+    /// Create or replace a recording store, from flags or a file
     #[command(after_help = "Example:
   meshctl domains put eu --place s3://recordings/eu --public-key eu.pub --regions eu")]
     Put {
-        /// Its name
-        name: String,
-        /// s3://BUCKET/PREFIX, or a directory on the application nodes
-        #[arg(long)]
-        place: String,
-        /// The RSA key that seals its recordings; keep the private half elsewhere
-        #[arg(long, value_name = "FILE")]
-        public_key: PathBuf,
-        /// Only nodes of these regions record [default: of any]
+        /// Domain name (omit with --file)
+        #[arg(required_unless_present = "file")]
+        name: Option<String>,
+        /// TOML or JSON file in the format of `domains get --output json`
+        #[arg(long, value_name = "FILE", conflicts_with_all = ["name", "place", "public_key", "regions"])]
+        file: Option<PathBuf>,
+        /// s3://BUCKET/PREFIX, or a directory on the app nodes
+        #[arg(long, required_unless_present = "file")]
+        place: Option<String>,
+        /// RSA public key that encrypts its recordings; keep the private key elsewhere
+        #[arg(long, value_name = "FILE", required_unless_present = "file")]
+        public_key: Option<PathBuf>,
+        /// Record only on nodes in these regions [default: any region]
         #[arg(long, value_delimiter = ',', value_name = "REGION,…")]
         regions: Vec<String>,
         #[command(flatten)]
         write: Write,
     },
-    /// List
+    /// Print a recording store; its JSON output is what `domains put --file` accepts
+    Get {
+        /// Domain name
+        name: String,
+        #[command(flatten)]
+        read: Read,
+    },
+    /// List recording stores
     List(Read),
-    /// Delete one that no app names; its recordings stay
+    /// Delete a recording store that no app uses; its recordings are kept
     Delete {
-        /// Its name
+        /// Domain name
         name: String,
         #[command(flatten)]
         write: Write,
@@ -47,8 +60,16 @@ pub(crate) enum Domains {
 
 pub(crate) async fn run(command: Domains, mesh: &Mesh, printer: &Printer) -> Result<()> {
     match command {
-        Domains::Put { name, place, public_key, regions, write } => {
-            let public_key_pem = PublicKey::read(&public_key)?.to_pem();
+        Domains::Put { file: Some(file), write, .. } => {
+            objects::put(Domain::COLLECTION, &file, String::new(), &write, mesh, printer).await
+        }
+        Domains::Get { name, read } => {
+            objects::get(Domain::key("", &name), read, mesh, printer).await
+        }
+        Domains::Put { name, place, public_key, regions, write, file: None } => {
+            let name = name.unwrap_or_default();
+            let place = place.unwrap_or_default();
+            let public_key_pem = PublicKey::read(&public_key.unwrap_or_default())?.to_pem();
             let domain = Domain { domain_id: name.clone(), regions, place, public_key_pem };
             let request =
                 PutDomainRequest { options: options(&write), domain: Some(domain.clone()) };
@@ -58,7 +79,9 @@ pub(crate) async fn run(command: Domains, mesh: &Mesh, printer: &Printer) -> Res
             printer.done(&json!({ "domain": document(&domain), "revision": revision }), &sentence)
         }
         Domains::List(read) => {
-            let domains = fetch(read, mesh).await?;
+            let request = ListRequest { read: read.options(), ..<_>::default() };
+            let ask = async |channel, request| AppsClient::new(channel).list_domains(request).await;
+            let domains = mesh.call(request, ask).await?.domains;
             let documents: Vec<_> = domains.iter().map(document).collect();
             let rows: Vec<_> = domains.iter().map(row).collect();
             printer.list(&documents, &["DOMAIN", "REGIONS", "PLACE", "KEY"], &rows)
@@ -70,12 +93,6 @@ pub(crate) async fn run(command: Domains, mesh: &Mesh, printer: &Printer) -> Res
             print_deleted("domain", &name, mesh.call(request, ask).await?, printer)
         }
     }
-}
-
-pub(crate) async fn fetch(read: Read, mesh: &Mesh) -> Result<Vec<Domain>> {
-    let request = ListRequest { read: read.options(), ..<_>::default() };
-    let ask = async |channel, request| AppsClient::new(channel).list_domains(request).await;
-    Ok(mesh.call(request, ask).await?.domains)
 }
 
 fn key_id(domain: &Domain) -> String {

@@ -4,12 +4,13 @@ mod resources;
 
 use std::any::Any;
 
+use control_core::object::collection_resource;
 use proto::control as c;
 use proto::control::allocate_number_request::Which;
 
 use self::resources::{
-    app, app_token, binding, blocks, countries, in_country, number, of_tenant, pick, pool, record,
-    reservation, reviewed, rules, shelf, tenant, with_tenant,
+    app, app_token, binding, blocks, countries, in_country, number, object, of_tenant, pick, pool,
+    record, reservation, reviewed, rules, shelf, tenant, with_tenant,
 };
 use super::Needs::{self, ControlNode, Fixed, Named, Nothing, Own};
 
@@ -382,6 +383,28 @@ static TABLE: &[Row] = &[
         Named(
             "allocate",
             of!(c::UpdateNumberRequest, |m| { vec![tenant(&m.tenant), number(&m.e164)] }),
+        ),
+    ),
+    line(
+        "control.v1.Objects/Delete",
+        Named("delete", of!(c::DeleteObjectRequest, |m| object(m.key.as_ref()))),
+    ),
+    line(
+        "control.v1.Objects/Get",
+        Named("read", of!(c::GetObjectRequest, |m| object(m.key.as_ref()))),
+    ),
+    line(
+        "control.v1.Objects/List",
+        Named(
+            "read",
+            of!(c::ListObjectsRequest, |m| vec![collection_resource(&m.collection, &m.tenant)]),
+        ),
+    ),
+    line(
+        "control.v1.Objects/Put",
+        Named(
+            "write",
+            of!(c::PutObjectRequest, |m| object(m.object.as_ref().and_then(|o| o.key.as_ref()))),
         ),
     ),
     line(

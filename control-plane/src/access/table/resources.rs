@@ -33,6 +33,10 @@ pub(super) fn of_tenant(id: &str, what: &str) -> String {
     if id.is_empty() { what.into() } else { format!("tenants/{id}/{what}") }
 }
 
+pub(super) fn object(key: Option<&c::ObjectKey>) -> Vec<String> {
+    key.map(control_core::object::resource).into_iter().collect()
+}
+
 pub(super) fn pool(name: &str) -> String {
     format!("pools/{name}")
 }

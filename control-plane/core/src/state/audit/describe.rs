@@ -3,14 +3,31 @@
 //! Both are in the chain: for a command that is in a log they never change. Each command has one line, and a
 //! new command does not compile without it.
 
-use proto::control::NumberPick;
+use proto::control::{Domain, NumberPick, ObjectKey};
 use proto::raft::command::Kind;
 use proto::raft::{Outcome, RecordPops, allocate_number, outcome};
 
 use super::super::tokens::token_id;
+use crate::object::{self, Object as _};
 
 /// Returns the action and resource of a command; the outcome tells which number it came to.
-pub(super) fn described(kind: &Kind, outcome: &Outcome) -> (&'static str, String) {
+pub(super) fn described(kind: &Kind, outcome: &Outcome) -> (String, String) {
+    let of_object = |verb: &str, key: ObjectKey| {
+        (format!("{verb}_{}", object::noun(&key)), object::resource(&key))
+    };
+    match kind {
+        Kind::PutObject(put) => of_object("put", put.key.clone().unwrap_or_default()),
+        Kind::DeleteObject(delete) => of_object("delete", delete.key.clone().unwrap_or_default()),
+        Kind::PutDomain(domain) => of_object("put", Domain::key("", &domain.domain_id)),
+        Kind::DeleteDomain(id) => of_object("delete", Domain::key("", id)),
+        _ => {
+            let (action, resource) = with_fixed_action(kind, outcome);
+            (action.into(), resource)
+        }
+    }
+}
+
+fn with_fixed_action(kind: &Kind, outcome: &Outcome) -> (&'static str, String) {
     match kind {
         Kind::RegisterPop(_)
         | Kind::RecordPops(_)
@@ -29,8 +46,6 @@ pub(super) fn described(kind: &Kind, outcome: &Outcome) -> (&'static str, String
             ("create_app_token", format!("apps/{} tokens/{id} {}", token.app_id, token.principal))
         }
         Kind::RevokeAppToken(id) => ("revoke_app_token", format!("tokens/{id}")),
-        Kind::PutDomain(domain) => ("put_domain", format!("domains/{}", domain.domain_id)),
-        Kind::DeleteDomain(id) => ("delete_domain", format!("domains/{id}")),
         Kind::PutCap(cap) => ("put_cap", format!("caps/{}", cap.cap_id)),
         Kind::DeleteCap(id) => ("delete_cap", format!("caps/{id}")),
         Kind::LeaseCaps(report) => ("lease_caps", format!("pops/{}", report.pop_id)),
@@ -293,7 +308,7 @@ mod tests {
                 assert_eq!(action, "put_trunk");
                 continue;
             }
-            assert!(found.insert(action), "{action} names two commands");
+            assert!(found.insert(action.clone()), "{action} names two commands");
         }
         assert!(found.len() > 30, "{found:?}");
     }

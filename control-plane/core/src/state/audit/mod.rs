@@ -122,7 +122,7 @@ impl<S: Store> State<S> {
         self.append(AuditRow {
             revision: outcome.revision,
             principal: command.principal.clone(),
-            action: action.into(),
+            action,
             resource,
             request_id: command.request_id.clone(),
             reason: reason.into(),

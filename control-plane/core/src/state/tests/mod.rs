@@ -16,6 +16,7 @@ use super::*;
 mod amend;
 mod apps;
 mod model;
+mod objects;
 mod reads;
 mod reference;
 mod rules;

@@ -1,0 +1,48 @@
+//! Checks of single fields, shared by commands and objects. A message begins with the name of its field.
+
+use std::net::IpAddr;
+
+use proto::id::PopId;
+
+/// Limit on the candidates of a route or number, and on the POPs, sources and codecs of a trunk.
+pub const LIST_MAX: usize = 64;
+
+pub(crate) type Check = Result<(), String>;
+
+pub(crate) fn label(name: &str, value: &str) -> Check {
+    // The alphabet of ids applies, because regions, pools and tenants appear in keys, file names and DNS.
+    PopId::new(value).map(|_| ()).map_err(|e| format!("{name} {value:?} {e}"))
+}
+
+pub(crate) fn text(name: &str, value: &str, most: usize) -> Check {
+    if value.len() > most || value.chars().any(char::is_control) {
+        return Err(format!("{name} is longer than {most} bytes or has control characters"));
+    }
+    Ok(())
+}
+
+pub(crate) fn bounded(name: &str, count: usize) -> Check {
+    if count > LIST_MAX {
+        Err(format!("{name} has {count} entries: at most {LIST_MAX}"))
+    } else {
+        Ok(())
+    }
+}
+
+/// Accepts an IP address or a DNS name (RFC 1123 §2.1).
+pub(crate) fn host(name: &str, value: &str) -> Check {
+    if value.parse::<IpAddr>().is_ok() {
+        return Ok(());
+    }
+    let label_ok = |label: &str| {
+        (1..=63).contains(&label.len())
+            && !label.starts_with('-')
+            && !label.ends_with('-')
+            && label.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_')
+    };
+    if value.len() <= 253 && value.split('.').all(label_ok) {
+        Ok(())
+    } else {
+        Err(format!("{name} {value:?} is neither an IP address nor a DNS name"))
+    }
+}

@@ -1,0 +1,131 @@
+//! A kind of object without its type, and the validation of writes that name it.
+
+use proto::control::{AnyObject, ObjectKey, resource, resource_key};
+use proto::raft::{DeleteObject, command};
+
+use super::{BYTES_MAX, Object, Reference, Scope, collection, collections};
+use crate::check::{Check, label, text};
+
+/// The constants and methods of one [`Object`] impl.
+#[derive(Clone, Copy)]
+pub struct Collection {
+    pub name: &'static str,
+    pub noun: &'static str,
+    pub message: &'static str,
+    pub about: &'static str,
+    pub level: u32,
+    pub count_max: usize,
+    pub scope: Scope,
+    pub released: Option<Released>,
+    parse: fn(&[u8]) -> Option<Parsed>,
+    check: fn(&[u8]) -> Check,
+}
+
+/// The formats that older control nodes and POPs expect of a kind. The functions take a body or an id.
+#[derive(Clone, Copy)]
+pub struct Released {
+    pub(crate) table: u8,
+    pub(crate) put: fn(&[u8]) -> Option<command::Kind>,
+    pub(crate) delete: fn(String) -> command::Kind,
+    pub(crate) resource: fn(&[u8]) -> Option<resource::Kind>,
+    pub(crate) resource_key: fn(String) -> resource_key::Kind,
+}
+
+pub struct Parsed {
+    pub key: ObjectKey,
+    /// The body encoded again, without unknown fields.
+    pub body: Vec<u8>,
+    pub references: Vec<Reference>,
+}
+
+impl Collection {
+    pub(super) const fn of<T: Object>() -> Self {
+        Self {
+            name: T::COLLECTION,
+            noun: T::NOUN,
+            message: T::MESSAGE,
+            about: T::ABOUT,
+            level: T::LEVEL,
+            count_max: T::COUNT_MAX,
+            scope: T::SCOPE,
+            released: T::RELEASED,
+            parse: |body| {
+                let object = T::decode(body).ok()?;
+                let key = T::key(object.tenant(), object.id());
+                Some(Parsed { key, body: object.encode_to_vec(), references: object.references() })
+            },
+            check: |body| T::decode(body).map_err(|error| format!("body: {error}"))?.check(),
+        }
+    }
+
+    pub fn has_tenants(&self) -> bool {
+        self.scope != Scope::Mesh
+    }
+
+    /// Returns `None` if the body is not a message of this kind.
+    pub fn parse(&self, body: &[u8]) -> Option<Parsed> {
+        (self.parse)(body)
+    }
+
+    /// Returns the collection that a request names, if a tenant that it also names fits the scope.
+    pub fn find(name: &str, tenant: &str) -> Result<&'static Self, String> {
+        let collection = collection(name).ok_or_else(|| {
+            let names: Vec<_> = collections().map(|collection| collection.name).collect();
+            format!("collection {name:?} is unknown: use one of {}", names.join(", "))
+        })?;
+        if tenant.is_empty() {
+            return Ok(collection);
+        }
+        if !collection.has_tenants() {
+            return Err(format!("tenant must be empty: {name} belong to the whole mesh"));
+        }
+        label("tenant", tenant).map(|()| collection)
+    }
+}
+
+pub fn check_key(key: &ObjectKey) -> Result<&'static Collection, String> {
+    let collection = Collection::find(&key.collection, &key.tenant)?;
+    if collection.has_tenants() && key.tenant.is_empty() {
+        return Err(format!("tenant is missing: each {} belongs to a tenant", collection.noun));
+    }
+    label("id", &key.id).map(|()| collection)
+}
+
+pub(crate) fn check_put(object: &AnyObject) -> Result<(&'static Collection, Parsed), String> {
+    let key = object.key.as_ref().ok_or("key is missing")?;
+    let collection = Collection::find(&key.collection, &key.tenant)?;
+    if object.body.len() > BYTES_MAX {
+        return Err(format!("body has {} bytes: at most {BYTES_MAX}", object.body.len()));
+    }
+    (collection.check)(&object.body)?;
+    check_key(key)?;
+    text("etag", &object.etag, 64)?;
+    // Access is checked against the key alone.
+    let parsed = collection.parse(&object.body).filter(|parsed| parsed.key == *key);
+    Ok((collection, parsed.ok_or("key does not match the tenant and id in the body")?))
+}
+
+pub(crate) fn check_delete(delete: &DeleteObject) -> Result<&'static Collection, String> {
+    text("etag", &delete.etag, 64)?;
+    check_key(delete.key.as_ref().ok_or("key is missing")?)
+}
+
+/// Validates a put and returns its command: the released one where possible, which older replicas can apply.
+pub fn put_command(object: AnyObject) -> Result<(command::Kind, Parsed), String> {
+    let (collection, parsed) = check_put(&object)?;
+    let released = collection.released.filter(|_| object.etag.is_empty());
+    let command = released.and_then(|released| (released.put)(&parsed.body)).unwrap_or_else(|| {
+        command::Kind::PutObject(AnyObject { body: parsed.body.clone(), ..object })
+    });
+    Ok((command, parsed))
+}
+
+/// Works like [`put_command`].
+pub fn delete_command(key: ObjectKey, etag: String) -> Result<command::Kind, String> {
+    let id = key.id.clone();
+    let delete = DeleteObject { key: Some(key), etag };
+    Ok(match check_delete(&delete)?.released {
+        Some(released) if delete.etag.is_empty() => (released.delete)(id),
+        _ => command::Kind::DeleteObject(delete),
+    })
+}

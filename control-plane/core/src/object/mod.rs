@@ -1,0 +1,150 @@
+//! Replicated objects: the kinds of configuration that share one implementation.
+//!
+//! A kind is a protobuf message, an [`Object`] impl and an entry in [`COLLECTIONS`]. The log, the state, the
+//! API and `meshctl` handle it as an [`AnyObject`] and look its [`Collection`] up by name.
+//!
+//! Deliberately left out: secrets. Every watcher receives every object, and an etag is a hash of the content.
+
+mod collection;
+mod domain;
+#[cfg(test)]
+pub(crate) mod fixtures;
+
+pub use collection::{Collection, Parsed, Released, check_key, delete_command, put_command};
+pub(crate) use collection::{check_delete, check_put};
+use prost::Message;
+use proto::control::{AnyObject, ObjectKey};
+use sha2::{Digest, Sha256};
+
+use crate::check::Check;
+
+/// Every kind of object.
+pub const COLLECTIONS: &[Collection] = &[Collection::of::<proto::control::Domain>()];
+
+/// The limit on an encoded object.
+pub const BYTES_MAX: usize = 64 * 1024;
+
+/// The etag that a write names to require that the object does not exist.
+pub const ABSENT: &str = "0";
+
+/// A kind of replicated object. Everything but `ABOUT` and `check` affects the replicated state, so it
+/// must not change for objects that a released version accepts.
+pub trait Object: Message + Default {
+    /// The plural, as in roles, the audit log and `meshctl`.
+    const COLLECTION: &'static str;
+    /// The singular, as in messages and in the audit actions `put_NOUN` and `delete_NOUN`.
+    const NOUN: &'static str;
+    /// The name of the message in the package `voxmesh.control.v1`.
+    const MESSAGE: &'static str;
+    /// The line in `meshctl --help`.
+    const ABOUT: &'static str;
+    /// The feature level that adds the kind.
+    const LEVEL: u32;
+    /// The limit for the whole mesh.
+    const COUNT_MAX: usize;
+    const SCOPE: Scope;
+    /// Only for a kind that was released with its own commands and table.
+    const RELEASED: Option<Released> = None;
+
+    fn id(&self) -> &str;
+
+    /// Returns the owner, if the scope is [`Scope::Tenant`].
+    fn tenant(&self) -> &str {
+        ""
+    }
+
+    /// Validates the fields before a write is proposed; never called in `apply`. The id, the tenant and the
+    /// size are checked for all kinds.
+    fn check(&self) -> Check;
+
+    /// Returns what must exist for as long as this object does, apart from its tenant.
+    fn references(&self) -> Vec<Reference> {
+        Vec::new()
+    }
+
+    fn key(tenant: &str, id: &str) -> ObjectKey {
+        ObjectKey { collection: Self::COLLECTION.into(), tenant: tenant.into(), id: id.into() }
+    }
+
+    /// Wraps the object for an unconditional write.
+    fn to_any(&self) -> AnyObject {
+        let key = Some(Self::key(self.tenant(), self.id()));
+        AnyObject { key, body: self.encode_to_vec(), etag: String::new() }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    Mesh,
+    /// Each object belongs to a tenant, and ids are unique only within it.
+    Tenant {
+        /// The limit for one tenant.
+        count_max: usize,
+    },
+}
+
+/// The target of a reference. It cannot be deleted while an object refers to it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Reference {
+    App(String),
+    Object(ObjectKey),
+    Tenant(String),
+    Trunk(String),
+}
+
+impl Reference {
+    /// Returns the target's name in roles.
+    pub fn resource(&self) -> String {
+        match self {
+            Self::App(id) => format!("apps/{id}"),
+            Self::Object(key) => resource(key),
+            Self::Tenant(id) => format!("tenants/{id}"),
+            Self::Trunk(id) => format!("trunks/{id}"),
+        }
+    }
+}
+
+pub(crate) fn collections() -> impl Iterator<Item = &'static Collection> {
+    let all = COLLECTIONS.iter();
+    #[cfg(test)]
+    let all = all.chain(fixtures::COLLECTIONS);
+    all
+}
+
+pub fn collection(name: &str) -> Option<&'static Collection> {
+    collections().find(|collection| collection.name == name)
+}
+
+/// Returns the name of a collection in roles. Without a tenant it stands for the objects of all tenants.
+pub fn collection_resource(name: &str, tenant: &str) -> String {
+    let is_scoped = collection(name).is_some_and(Collection::has_tenants);
+    match tenant {
+        "" if is_scoped => format!("tenants/*/{name}"),
+        "" => name.to_owned(),
+        tenant => format!("tenants/{tenant}/{name}"),
+    }
+}
+
+/// Returns the name of an object in roles and in the audit log.
+pub fn resource(key: &ObjectKey) -> String {
+    format!("{}/{}", collection_resource(&key.collection, &key.tenant), key.id)
+}
+
+/// Returns the singular for a key's kind.
+pub fn noun(key: &ObjectKey) -> &'static str {
+    collection(&key.collection).map_or("object", |collection| collection.noun)
+}
+
+/// Returns `ID` or `TENANT/ID`, by which a collection is sorted and paged.
+pub fn name(key: &ObjectKey) -> String {
+    if key.tenant.is_empty() { key.id.clone() } else { format!("{}/{}", key.tenant, key.id) }
+}
+
+/// Names an object in a message: "domain eu".
+pub fn describe(key: &ObjectKey) -> String {
+    format!("{} {}", noun(key), name(key))
+}
+
+pub fn etag(body: &[u8]) -> String {
+    Sha256::digest(body).iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+}

@@ -1,0 +1,206 @@
+//! The tables of replicated objects and of their references.
+//!
+//! All kinds share one table, keyed by `COLLECTION/NAME`, except those that were released with their own.
+//! Each reference is a row keyed by target and referrer, so a delete finds what uses its target without
+//! decoding any object.
+
+use proto::control::{AnyObject, App, ObjectKey, Resource, Trunk, resource, resource_key};
+use proto::raft::{Done, Reason, Rejected, outcome};
+
+use super::tenants::TenantRecord;
+use super::{Answer, State, Step, Store, refuse, rejected};
+use crate::object::{self, ABSENT, Collection, Object, Parsed, Reference, Scope};
+
+const OBJECT_TABLE: u8 = b'O';
+pub(super) const REFERENCE_TABLE: u8 = b'F';
+
+/// Returns the table key of a name in a collection, or the prefix of all names that begin with it.
+fn table_key(collection: &Collection, name: &str) -> Vec<u8> {
+    match collection.released {
+        Some(released) => [&[released.table], name.as_bytes()].concat(),
+        None => [&[OBJECT_TABLE], collection.name.as_bytes(), b"/", name.as_bytes()].concat(),
+    }
+}
+
+/// Returns the prefix of a tenant's objects, or of all objects if the tenant is empty.
+fn tenant_prefix(collection: &Collection, tenant: &str) -> Vec<u8> {
+    let separator = if tenant.is_empty() { "" } else { "/" };
+    table_key(collection, &format!("{tenant}{separator}"))
+}
+
+/// An empty referrer gives the prefix of all references to the target.
+fn reference_key(target: &Reference, referrer: &str) -> Vec<u8> {
+    [&[REFERENCE_TABLE], target.resource().as_bytes(), b" ", referrer.as_bytes()].concat()
+}
+
+/// Returns an object's references, including the one to its tenant.
+fn references(parsed: &Parsed) -> impl Iterator<Item = Reference> + '_ {
+    let tenant = Some(parsed.key.tenant.clone()).filter(|tenant| !tenant.is_empty());
+    tenant.map(Reference::Tenant).into_iter().chain(parsed.references.iter().cloned())
+}
+
+fn describe(target: &Reference) -> String {
+    match target {
+        Reference::App(id) => format!("app {id}"),
+        Reference::Object(key) => object::describe(key),
+        Reference::Tenant(id) => format!("tenant {id}"),
+        Reference::Trunk(id) => format!("trunk {id}"),
+    }
+}
+
+fn wrap(key: ObjectKey, body: &[u8]) -> AnyObject {
+    AnyObject { key: Some(key), body: body.to_vec(), etag: object::etag(body) }
+}
+
+fn watched(collection: &Collection, object: AnyObject) -> resource::Kind {
+    let released = collection.released.and_then(|released| (released.resource)(&object.body));
+    released.unwrap_or(resource::Kind::Object(object))
+}
+
+fn check_etag(key: &ObjectKey, expected: &str, stored: Option<&AnyObject>) -> Result<(), Rejected> {
+    let stored = stored.map_or(ABSENT, |stored| &stored.etag);
+    if expected.is_empty() || expected == stored {
+        return Ok(());
+    }
+    let what = match (expected, stored) {
+        (ABSENT, _) => "already exists",
+        (_, ABSENT) => "no longer exists",
+        _ => "has changed since it was read",
+    };
+    Err(rejected(Reason::Conflict, format!("{} {what}", object::describe(key))))
+}
+
+/// Returns whether a stored entry is an object of a known kind, under its own name.
+pub(super) fn is_object(key: &[u8], value: &[u8]) -> bool {
+    object::collections().any(|collection| {
+        let is_named = |parsed: Parsed| table_key(collection, &object::name(&parsed.key)) == key;
+        key.starts_with(&table_key(collection, "")) && collection.parse(value).is_some_and(is_named)
+    })
+}
+
+impl<S: Store> State<S> {
+    pub fn object(&self, key: &ObjectKey) -> Option<AnyObject> {
+        let collection = object::collection(&key.collection)?;
+        let body = self.tables.get_raw(&table_key(collection, &object::name(key)))?;
+        Some(wrap(key.clone(), body.as_ref()))
+    }
+
+    /// Returns the objects of one tenant, or all if it is empty, in the order of [`object::name`].
+    pub fn objects<'a>(
+        &'a self,
+        collection: &'static Collection,
+        tenant: &str,
+        after: Option<&str>,
+    ) -> impl Iterator<Item = AnyObject> + use<'a, S> {
+        let after = after.map(|name| table_key(collection, name));
+        let entries = self.tables.with_prefix(tenant_prefix(collection, tenant), after);
+        entries.filter_map(move |(_, body)| {
+            Some(wrap(collection.parse(body.as_ref())?.key, body.as_ref()))
+        })
+    }
+
+    /// Returns all objects of a kind, decoded.
+    pub fn objects_of<T: Object>(&self) -> impl Iterator<Item = T> {
+        let objects = object::collection(T::COLLECTION).map(|kind| self.objects(kind, "", None));
+        objects.into_iter().flatten().filter_map(|object| T::decode(object.body.as_slice()).ok())
+    }
+
+    pub(super) fn object_resources(&self) -> impl Iterator<Item = resource::Kind> + '_ {
+        object::collections().flat_map(move |collection| {
+            self.objects(collection, "", None).map(move |object| watched(collection, object))
+        })
+    }
+
+    pub(super) fn put_object(&mut self, put: &AnyObject, step: &mut Step) -> Answer {
+        let parsed = put.key.as_ref().and_then(|key| {
+            let collection = object::collection(&key.collection)?;
+            Some((collection, collection.parse(&put.body).filter(|parsed| parsed.key == *key)?))
+        });
+        let Some((collection, parsed)) = parsed else {
+            return refuse(Reason::Invalid, "body is not the object that the key names");
+        };
+        let key = &parsed.key;
+        let old = self.object(key);
+        check_etag(key, &put.etag, old.as_ref())?;
+        references(&parsed).try_for_each(|target| self.check_exists(&target))?;
+        match &old {
+            Some(old) => self.delete_references(collection, old),
+            None => self.check_count(collection, &key.tenant)?,
+        }
+        let referrer = object::resource(key);
+        for target in references(&parsed) {
+            self.tables.write(reference_key(&target, &referrer), Some(referrer.clone().into()));
+        }
+        self.tables.write(table_key(collection, &object::name(key)), Some(put.body.clone().into()));
+        step.put(Resource { kind: Some(watched(collection, wrap(key.clone(), &put.body))) });
+        Ok(outcome::Kind::Done(Done {}))
+    }
+
+    pub(super) fn delete_object(&mut self, key: &ObjectKey, etag: &str, step: &mut Step) -> Answer {
+        let Some((collection, old)) = object::collection(&key.collection).zip(self.object(key))
+        else {
+            return refuse(Reason::NotFound, format!("there is no {}", object::describe(key)));
+        };
+        check_etag(key, etag, Some(&old))?;
+        self.check_unused_by_apps(key)?;
+        self.check_unreferenced(&Reference::Object(key.clone()))?;
+        self.delete_references(collection, &old);
+        self.tables.write(table_key(collection, &object::name(key)), None);
+        step.delete(match collection.released {
+            Some(released) => (released.resource_key)(key.id.clone()),
+            None => resource_key::Kind::Object(key.clone()),
+        });
+        Ok(outcome::Kind::Done(Done {}))
+    }
+
+    pub(super) fn check_exists(&self, target: &Reference) -> Result<(), Rejected> {
+        let exists = match target {
+            Reference::App(id) => self.tables.contains::<App>(id),
+            Reference::Object(key) => self.object(key).is_some(),
+            Reference::Tenant(id) => {
+                self.tables.get::<TenantRecord>(id).is_some_and(|tenant| !tenant.etag.is_empty())
+            }
+            Reference::Trunk(id) => self.tables.contains::<Trunk>(id),
+        };
+        if exists {
+            return Ok(());
+        }
+        Err(rejected(
+            Reason::NotFound,
+            format!("there is no {}: create it first", describe(target)),
+        ))
+    }
+
+    pub(super) fn check_unreferenced(&self, target: &Reference) -> Result<(), Rejected> {
+        let Some((_, referrer)) = self.tables.with_prefix(reference_key(target, ""), None).next()
+        else {
+            return Ok(());
+        };
+        let referrer = String::from_utf8_lossy(referrer.as_ref());
+        Err(rejected(Reason::InUse, format!("{} is used by {referrer}", describe(target))))
+    }
+
+    fn check_count(&self, collection: &Collection, tenant: &str) -> Result<(), Rejected> {
+        let count =
+            |tenant: &str| self.tables.with_prefix(tenant_prefix(collection, tenant), None).count();
+        let name = collection.name;
+        let message = match collection.scope {
+            Scope::Tenant { count_max } if count(tenant) >= count_max => {
+                format!("tenant {tenant} has {count_max} {name} already")
+            }
+            _ if count("") >= collection.count_max => {
+                format!("there are {} {name} already", collection.count_max)
+            }
+            _ => return Ok(()),
+        };
+        Err(rejected(Reason::Limit, message))
+    }
+
+    fn delete_references(&mut self, collection: &Collection, object: &AnyObject) {
+        let Some(parsed) = collection.parse(&object.body) else { return };
+        let referrer = object::resource(&parsed.key);
+        for target in references(&parsed) {
+            self.tables.write(reference_key(&target, &referrer), None);
+        }
+    }
+}

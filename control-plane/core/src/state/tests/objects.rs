@@ -1,0 +1,226 @@
+use proto::control::{AnyObject, ObjectKey, Tenant, resource};
+use proto::raft::{DeleteObject, DeleteTenant, PutTenant};
+
+use super::*;
+use crate::level::{OBJECTS, PROGRAMS, level_of};
+use crate::object::fixtures::Widget;
+use crate::object::{self, ABSENT, Object, delete_command, put_command};
+
+fn widget(tenant: &str, id: &str) -> Widget {
+    Widget { tenant: tenant.into(), id: id.into(), ..Widget::default() }
+}
+
+fn domain(id: &str) -> Domain {
+    Domain { domain_id: id.into(), place: "/srv".into(), ..Domain::default() }
+}
+
+fn put(object: &impl Object, etag: &str) -> Kind {
+    put_command(AnyObject { etag: etag.into(), ..object.to_any() }).unwrap().0
+}
+
+fn delete(key: ObjectKey, etag: &str) -> Kind {
+    delete_command(key, etag.into()).unwrap()
+}
+
+fn with_tenants(names: &[&str]) -> Run {
+    let mut run = Run::new();
+    for name in names {
+        let tenant = Some(Tenant { tenant: (*name).into(), ..Tenant::default() });
+        run.apply(Kind::PutTenant(PutTenant { tenant, expect: None }));
+    }
+    run
+}
+
+fn reloaded(state: &State) -> State {
+    State::from_tables(state.entries().map(|(key, value)| (key.to_vec(), value.to_vec().into())))
+        .unwrap()
+}
+
+/// Applies each command after a reload from the tables, and checks that a dry run predicts its outcome.
+fn play(run: &mut Run, script: impl IntoIterator<Item = (Kind, Option<Reason>)>) {
+    for (kind, expected) in script {
+        run.state = reloaded(&run.state);
+        let dry = Command { request_id: "dry".into(), kind: Some(kind.clone()), ..<_>::default() };
+        assert_eq!(reason(&run.state.dry_run(run.now, &dry)), expected, "dry run of {kind:?}");
+        assert_eq!(reason(&run.apply(kind.clone())), expected, "{kind:?}");
+    }
+}
+
+#[test]
+fn an_object_is_stored_watched_audited_and_deleted() {
+    let mut run = with_tenants(&["acme"]);
+    let before = run.state.resources().count();
+    let key = Widget::key("acme", "a");
+    let created = run.request("put", put(&widget("acme", "a"), ""));
+    let stored = run.state.object(&key).unwrap();
+    assert_eq!(stored.body, widget("acme", "a").encode_to_vec());
+    let resource = Resource { kind: Some(resource::Kind::Object(stored)) };
+    let change = Change { kind: Some(change::Kind::Put(resource.clone())) };
+    assert_eq!(created.event.unwrap().changes, [change]);
+    assert!(reloaded(&run.state).resources().any(|shown| shown == resource));
+
+    let deleted = run.request("delete", delete(key.clone(), ""));
+    let gone = ResourceKey { kind: Some(resource_key::Kind::Object(key.clone())) };
+    assert_eq!(deleted.event.unwrap().changes, [Change { kind: Some(change::Kind::Delete(gone)) }]);
+    assert_eq!(run.state.resources().count(), before);
+    assert_eq!(reason(&run.apply(delete(key, ""))), Some(Reason::NotFound));
+
+    let rows: Vec<_> = run.state.audit_rows(1).collect();
+    let actions: Vec<_> = rows.iter().map(|row| row.action.as_str()).collect();
+    assert_eq!(actions, ["put_widget", "delete_widget", "delete_widget"]);
+    assert!(rows.iter().all(|row| row.resource == "tenants/acme/widgets/a"));
+    assert_eq!(rows[1].before, rows[0].after, "the delete leaves no row behind");
+}
+
+#[test]
+fn a_write_with_a_stale_etag_is_refused() {
+    let mut run = with_tenants(&["acme"]);
+    let key = Widget::key("acme", "a");
+    let [red, blue] = ["red", "blue"].map(|c| Widget { color: c.into(), ..widget("acme", "a") });
+    let [of_red, of_blue] = [&red, &blue].map(|widget| object::etag(&widget.encode_to_vec()));
+    let conflict = Some(Reason::Conflict);
+    let script = [
+        (put(&red, &of_red), conflict),
+        (put(&red, ABSENT), None),
+        (put(&blue, ABSENT), conflict),
+        (put(&blue, &of_red), None),
+        (put(&red, &of_red), conflict),
+        (delete(key.clone(), &of_red), conflict),
+        (delete(key, &of_blue), None),
+        (put(&domain("eu"), ABSENT), None),
+        (put(&domain("eu"), ABSENT), conflict),
+    ];
+    play(&mut run, script);
+}
+
+#[test]
+fn what_an_object_refers_to_must_exist_and_cannot_be_deleted() {
+    let app = App { app_id: "x".into(), secrets: vec!["s".into()], ..App::default() };
+    let plain = widget("acme", "a");
+    let x = || Some("x".to_owned());
+    let [missing, in_use] = [Reason::NotFound, Reason::InUse].map(Some);
+    for (referrer, create, remove) in [
+        (Widget { trunk: x(), ..plain.clone() }, trunk("x"), Kind::DeleteTrunk("x".into())),
+        (Widget { app: x(), ..plain.clone() }, Kind::PutApp(app), Kind::DeleteApp("x".into())),
+        (
+            Widget { domain: x(), ..plain.clone() },
+            put(&domain("x"), ""),
+            Kind::DeleteDomain("x".into()),
+        ),
+    ] {
+        let tenant = Kind::DeleteTenant(DeleteTenant { tenant: "acme".into(), expect: None });
+        let script = [
+            (put(&referrer, ""), missing),
+            (create, None),
+            (put(&referrer, ""), None),
+            (remove.clone(), in_use),
+            (put(&plain, ""), None),
+            (remove, None),
+            (tenant.clone(), in_use),
+            (delete(Widget::key("acme", "a"), ""), None),
+            (tenant, None),
+            (put(&plain, ""), missing),
+        ];
+        play(&mut with_tenants(&["acme"]), script);
+    }
+}
+
+#[test]
+fn objects_are_counted_and_listed_by_tenant() {
+    let mut run = with_tenants(&["acme", "acme2"]);
+    let limit = Some(Reason::Limit);
+    let script = [
+        ("acme", "a", None),
+        ("acme", "b", None),
+        ("acme", "c", limit),
+        ("acme2", "a", None),
+        ("acme2", "b", limit),
+        ("acme", "b", None),
+    ];
+    play(&mut run, script.map(|(tenant, id, reason)| (put(&widget(tenant, id), ""), reason)));
+    let names = |tenant, after| {
+        let objects = run.state.objects(object::collection("widgets").unwrap(), tenant, after);
+        Vec::from_iter(objects.map(|stored| object::name(&stored.key.unwrap())))
+    };
+    assert_eq!(names("", None), ["acme/a", "acme/b", "acme2/a"]);
+    assert_eq!(names("acme", None), ["acme/a", "acme/b"]);
+    assert_eq!(names("acme", Some("acme/a")), ["acme/b"]);
+    assert_eq!(names("acme2", Some("acme/a")), ["acme2/a"], "a token does not leave the tenant");
+}
+
+#[test]
+fn a_domain_keeps_its_released_commands_table_and_events() {
+    let eu = domain("eu");
+    assert_eq!(put(&eu, ""), Kind::PutDomain(eu.clone()));
+    assert_eq!(delete(Domain::key("", "eu"), ""), Kind::DeleteDomain("eu".into()));
+    let conditional = [put(&eu, ABSENT), delete(Domain::key("", "eu"), "1")];
+    assert_eq!(conditional.map(|kind| level_of(&kind)), [OBJECTS; 2]);
+    assert_eq!(level_of(&put(&eu, "")), PROGRAMS);
+    assert_eq!(level_of(&put(&widget("acme", "a"), "")), Widget::LEVEL);
+
+    let applied = Run::new().request("put", put(&eu, ""));
+    let row = TableChange { key: b"Deu".to_vec(), value: Some(eu.encode_to_vec().into()) };
+    assert!(applied.changes.contains(&row));
+    let shown = change::Kind::Put(Resource { kind: Some(resource::Kind::Domain(eu)) });
+    assert_eq!(applied.event.unwrap().changes, [Change { kind: Some(shown) }]);
+}
+
+#[test]
+fn a_malformed_object_is_refused_before_and_in_the_log() {
+    let good = widget("acme", "a").to_any();
+    let keyed = |key| AnyObject { key: Some(key), ..good.clone() };
+    let unknown = ObjectKey { collection: "gadgets".into(), ..Widget::key("acme", "a") };
+    let mut run = with_tenants(&["acme", "rival"]);
+    for (object, words, is_undecodable) in [
+        (AnyObject::default(), "key is missing", true),
+        (keyed(unknown), "collection \"gadgets\" is unknown", true),
+        (keyed(Widget::key("rival", "a")), "key does not match", true),
+        (keyed(Domain::key("acme", "a")), "tenant must be empty", true),
+        (AnyObject { body: vec![0xff], ..good.clone() }, "body: ", true),
+        (AnyObject { body: vec![0; object::BYTES_MAX + 1], ..good.clone() }, "body has", true),
+        (widget("", "a").to_any(), "tenant is missing", false),
+        (widget("acme", "a/b").to_any(), "id \"a/b\"", false),
+        (Widget { color: "ultraviolet".into(), ..widget("acme", "a") }.to_any(), "color", false),
+    ] {
+        let kind = Kind::PutObject(object);
+        let command =
+            Command { request_id: "r".into(), principal: "p".into(), kind: Some(kind.clone()) };
+        let message = crate::command::validate(&command).unwrap_err().message;
+        assert!(message.starts_with(words), "{message}");
+        if is_undecodable {
+            assert_eq!(reason(&run.apply(kind)), Some(Reason::Invalid), "{words}");
+        }
+    }
+    let empty = Kind::DeleteObject(DeleteObject::default());
+    assert_eq!(reason(&run.apply(empty)), Some(Reason::NotFound));
+}
+
+#[test]
+fn built_in_roles_cover_the_objects_of_tenants() {
+    let mut run = Run::new();
+    for (name, role, tenant) in
+        [("portal", "tenant-service", "acme"), ("ops", "operator", ""), ("board", "viewer", "")]
+    {
+        run.apply(Kind::Bind(proto::control::Binding {
+            principal: format!("service/{name}"),
+            role_id: role.into(),
+            tenant: tenant.into(),
+            built_in: false,
+        }));
+    }
+    let [own, foreign] = ["acme", "rival"].map(|of| object::resource(&Widget::key(of, "a")));
+    let [own_list, all] = ["acme", ""].map(|of| object::collection_resource("widgets", of));
+    for (name, verb, resource, is_allowed) in [
+        ("portal", "read", &own, true),
+        ("portal", "read", &own_list, true),
+        ("portal", "read", &foreign, false),
+        ("portal", "read", &all, false),
+        ("portal", "write", &own, false),
+        ("ops", "write", &foreign, true),
+        ("board", "read", &all, true),
+        ("board", "delete", &own, false),
+    ] {
+        let allowed = run.state.policy().check(&format!("service/{name}"), verb, resource);
+        assert_eq!(allowed.is_some(), is_allowed, "{name} {verb} {resource}");
+    }
+}

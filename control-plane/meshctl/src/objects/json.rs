@@ -1,0 +1,193 @@
+//! Protobuf messages as JSON, converted by their descriptors.
+//!
+//! This differs from protobuf's own JSON mapping, to match the rest of `meshctl`: fields keep their names
+//! from the schema, 64-bit integers are numbers, enum values are short and lowercase (`udp`), and bytes are
+//! hexadecimal. Unknown fields are errors.
+
+use std::sync::LazyLock;
+
+use anyhow::{Context, Result, bail};
+use prost_reflect::{
+    DescriptorPool, DynamicMessage, EnumDescriptor, EnumValueDescriptor, FieldDescriptor, Kind,
+    MapKey, MessageDescriptor, ReflectMessage as _, Value as Field,
+};
+use serde_json::{Map, Value};
+
+static POOL: LazyLock<DescriptorPool> =
+    LazyLock::new(|| DescriptorPool::decode(proto::schema::DESCRIPTORS).unwrap_or_default());
+
+/// Returns a message of the package `voxmesh.control.v1`.
+pub(super) fn descriptor(name: &str) -> Result<MessageDescriptor> {
+    let descriptor = POOL.get_message_by_name(&format!("voxmesh.control.v1.{name}"));
+    descriptor.with_context(|| format!("the schema has no message {name}"))
+}
+
+/// Returns all fields, except optional ones that are absent.
+pub(super) fn from_message(message: &DynamicMessage) -> Map<String, Value> {
+    let descriptor = message.descriptor();
+    let fields = descriptor.fields().filter(|f| !f.supports_presence() || message.has_field(f));
+    fields.map(|f| (f.name().to_owned(), from_field(&message.get_field(&f), &f.kind()))).collect()
+}
+
+fn from_field(field: &Field, kind: &Kind) -> Value {
+    match field {
+        Field::Bool(value) => (*value).into(),
+        Field::I32(value) => (*value).into(),
+        Field::I64(value) => (*value).into(),
+        Field::U32(value) => (*value).into(),
+        Field::U64(value) => (*value).into(),
+        Field::F32(value) => (*value).into(),
+        Field::F64(value) => (*value).into(),
+        Field::String(value) => value.clone().into(),
+        Field::Bytes(bytes) => bytes.iter().map(|b| format!("{b:02x}")).collect::<String>().into(),
+        Field::EnumNumber(number) => {
+            let value = kind.as_enum().and_then(|values| values.get_value(*number));
+            value.map_or_else(|| (*number).into(), |value| short_name(&value).into())
+        }
+        Field::Message(message) => from_message(message).into(),
+        Field::List(items) => items.iter().map(|item| from_field(item, kind)).collect(),
+        Field::Map(entries) => {
+            let kind = kind.as_message().map_or(Kind::String, |e| e.map_entry_value_field().kind());
+            let mut entries: Vec<_> = entries.iter().collect();
+            entries.sort_by_key(|(key, _)| *key);
+            let entry = |(key, value): (&MapKey, &Field)| {
+                (key.as_str().unwrap_or_default().to_owned(), from_field(value, &kind))
+            };
+            Value::Object(entries.into_iter().map(entry).collect())
+        }
+    }
+}
+
+/// Turns `END_USER_TYPE_BUSINESS` of the enum `EndUserType` into `business`.
+fn short_name(value: &EnumValueDescriptor) -> String {
+    let mut prefix = String::new();
+    for letter in value.parent_enum().name().chars() {
+        if letter.is_ascii_uppercase() && !prefix.is_empty() {
+            prefix.push('_');
+        }
+        prefix.push(letter.to_ascii_uppercase());
+    }
+    prefix.push('_');
+    value.name().strip_prefix(&prefix).unwrap_or(value.name()).to_ascii_lowercase()
+}
+
+pub(super) fn to_message(
+    descriptor: MessageDescriptor,
+    fields: &Map<String, Value>,
+) -> Result<DynamicMessage> {
+    let mut message = DynamicMessage::new(descriptor.clone());
+    for (name, value) in fields {
+        let Some(field) = descriptor.get_field_by_name(name) else {
+            let names: Vec<_> = descriptor.fields().map(|field| field.name().to_owned()).collect();
+            bail!("unknown field {name:?}: the fields are {}", names.join(", "));
+        };
+        if value.is_null() {
+            continue;
+        }
+        let oneof = field.containing_oneof();
+        if let Some(other) = oneof.and_then(|oneof| oneof.fields().find(|f| message.has_field(f))) {
+            bail!("{} and {name} cannot both be given", other.name());
+        }
+        message.try_set_field(&field, to_field(&field, value).with_context(|| name.clone())?)?;
+    }
+    Ok(message)
+}
+
+fn to_field(field: &FieldDescriptor, value: &Value) -> Result<Field> {
+    let kind = field.kind();
+    if let Some(entry) = kind.as_message().filter(|_| field.is_map()) {
+        let kind = entry.map_entry_value_field().kind();
+        let entries = value.as_object().context("must be a table")?.iter().map(|(key, value)| {
+            let value = to_single(&kind, value).with_context(|| key.clone())?;
+            Ok((MapKey::String(key.clone()), value))
+        });
+        return entries.collect::<Result<_>>().map(Field::Map);
+    }
+    if field.is_list() {
+        let items = value.as_array().context("must be a list")?;
+        return items
+            .iter()
+            .map(|item| to_single(&kind, item))
+            .collect::<Result<_>>()
+            .map(Field::List);
+    }
+    to_single(&kind, value)
+}
+
+fn to_single(kind: &Kind, value: &Value) -> Result<Field> {
+    let value = value.clone();
+    Ok(match kind {
+        Kind::Bool => Field::Bool(serde_json::from_value(value)?),
+        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => Field::I32(serde_json::from_value(value)?),
+        Kind::Int64 | Kind::Sint64 | Kind::Sfixed64 => Field::I64(serde_json::from_value(value)?),
+        Kind::Uint32 | Kind::Fixed32 => Field::U32(serde_json::from_value(value)?),
+        Kind::Uint64 | Kind::Fixed64 => Field::U64(serde_json::from_value(value)?),
+        Kind::Float => Field::F32(serde_json::from_value(value)?),
+        Kind::Double => Field::F64(serde_json::from_value(value)?),
+        Kind::String => Field::String(serde_json::from_value(value)?),
+        Kind::Bytes => {
+            Field::Bytes(value.as_str().and_then(from_hex).context("must be hexadecimal")?.into())
+        }
+        Kind::Enum(values) => Field::EnumNumber(to_enum(values, &value)?),
+        Kind::Message(descriptor) => {
+            let fields = value.as_object().context("must be a table")?;
+            Field::Message(to_message(descriptor.clone(), fields)?)
+        }
+    })
+}
+
+fn to_enum(values: &EnumDescriptor, given: &Value) -> Result<i32> {
+    let value = values.values().find(|value| given.as_str() == Some(&short_name(value)));
+    value.map(|value| value.number()).with_context(|| {
+        let names: Vec<_> = values.values().map(|value| short_name(&value)).collect();
+        format!("{given} is not one of {}", names.join(", "))
+    })
+}
+
+fn from_hex(text: &str) -> Option<Vec<u8>> {
+    let byte = |at: usize| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
+    (0..text.len()).step_by(2).map(byte).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::control::{EndUserType, Tenant};
+    use serde_json::json;
+
+    use super::*;
+
+    fn parse(message: &str, value: &Value) -> Result<DynamicMessage> {
+        to_message(descriptor(message)?, value.as_object().context("a table")?)
+    }
+
+    #[test]
+    fn json_has_schema_names_numbers_and_short_enum_values() {
+        let tenant = json!({
+            "tenant": "acme", "end_user_type": "business", "max_numbers": u64::MAX,
+            "max_reserved": 0, "numbers": 0, "reserved": 0, "etag": "",
+            "tags": [{ "key": "vip", "value": "" }],
+        });
+        let message = parse("Tenant", &tenant).unwrap();
+        let typed: Tenant = message.transcode_to().unwrap();
+        assert_eq!((typed.end_user_type(), typed.max_numbers), (EndUserType::Business, u64::MAX));
+        assert_eq!(Value::Object(from_message(&message)), tenant);
+        let token = parse("AppToken", &json!({ "secret_sha256": "00ff" })).unwrap();
+        assert_eq!(from_message(&token).get("secret_sha256"), Some(&json!("00ff")));
+    }
+
+    #[test]
+    fn a_json_error_names_its_field() {
+        for (message, value, words) in [
+            ("Tenant", json!({ "tenent": "a" }), "unknown field \"tenent\""),
+            ("Tenant", json!({ "max_numbers": -1 }), "max_numbers: invalid value"),
+            ("Tenant", json!({ "tags": [{ "key": 1 }] }), "tags: key: invalid type"),
+            ("Tenant", json!({ "tags": "vip" }), "tags: must be a list"),
+            ("Tenant", json!({ "end_user_type": "x" }), "unspecified, individual, business"),
+            ("AppToken", json!({ "secret_sha256": "0" }), "must be hexadecimal"),
+            ("ResourceKey", json!({ "pop_id": "a", "trunk_id": "b" }), "cannot both be given"),
+        ] {
+            let error = format!("{:#}", parse(message, &value).unwrap_err());
+            assert!(error.contains(words), "{error}");
+        }
+    }
+}
