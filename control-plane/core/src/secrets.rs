@@ -14,7 +14,7 @@ fn is_carried_by(trunk: &Trunk, pop: &str) -> bool {
 }
 
 /// Takes out what this POP does not need. The password that callers must know becomes `decoy`, which
-/// nobody must be able to guess: with an empty one, or none, the POP would let strangers in.
+/// nobody must be able to guess: with an empty one, or none, the POP would accept any caller.
 pub fn withhold(trunk: &mut Trunk, pop: &str, decoy: &str) {
     // Only the POPs of a trunk begin calls to it.
     if !trunk.pop_ids.iter().any(|id| id == pop) {

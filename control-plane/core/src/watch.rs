@@ -16,7 +16,7 @@ const READY_BYTES: usize = 1 << 20;
 
 /// The events after this revision are no longer here: begin with a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("events after revision {requested} are gone; the oldest here follows {oldest}")]
+#[error("events after revision {requested} were compacted; the oldest event follows {oldest}")]
 pub struct Compacted {
     pub requested: Revision,
     /// Events after this one are here.

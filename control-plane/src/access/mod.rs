@@ -15,7 +15,6 @@ use std::sync::Arc;
 
 use control_core::access::Policy;
 use proto::identity::{Identity, Kind};
-
 pub use table::{Row, row};
 
 pub enum Needs {
@@ -60,7 +59,7 @@ impl Gate {
         Self { row, policy }
     }
 
-    /// Checks what can be said before the message is read.
+    /// Checks what can be decided before the message is read.
     pub fn admit(&self, caller: &Identity) -> Result<(), Denied> {
         match self.row.needs {
             Needs::Nothing | Needs::Identity | Needs::Named(..) => Ok(()),

@@ -63,7 +63,7 @@ impl Caps for Api {
             let options = Some(WriteOptions { request_id, validate_only: false });
             match self.0.cluster.write(&caller, options, Kind::LeaseCaps(report)).await? {
                 (outcome::Kind::CapGrants(grants), _) => Ok(grants),
-                _ => Err(Failure::internal("a lease came to something else")),
+                _ => Err(Failure::internal("unexpected outcome of a lease")),
             }
         })
         .await

@@ -111,7 +111,7 @@ impl Cluster {
         match outcome.kind {
             Some(outcome::Kind::Rejected(rejected)) => Err(rejected.into()),
             Some(kind) => Ok((kind, header)),
-            None => Err(Failure::internal("an outcome says nothing")),
+            None => Err(Failure::internal("the outcome of a write is empty")),
         }
     }
 
@@ -241,7 +241,7 @@ impl Cluster {
         }
     }
 
-    /// Returns when this node's state is fresh enough; false when only the majority can say.
+    /// Returns when this node's state is fresh enough; false if a quorum read is needed.
     async fn fresh(&self, freshness: Freshness, deadline: Instant) -> Result<bool, Failure> {
         match freshness {
             Freshness::Local => Ok(true),
@@ -336,7 +336,7 @@ impl Cluster {
         match tokio::time::timeout_at(deadline, reached).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(driver::Stopped.into()),
-            Err(_) => Err(Failure::unavailable("BEHIND", "this node lags behind: ask another one")),
+            Err(_) => Err(Failure::unavailable("BEHIND", "this node lags behind: use another one")),
         }
     }
 
@@ -350,8 +350,8 @@ impl Cluster {
 const OUTCOME_UNKNOWN: &str = "OUTCOME_UNKNOWN";
 /// The request id of a dry run.
 const DRY_RUN_ID: &str = "rehearsal";
-const DRY_RUN_WITH_ID: &str = "options.request_id must be empty with options.validate_only: a \
-    node that knows no rehearsals refuses that, and would carry out a write with an id";
+const DRY_RUN_WITH_ID: &str = "options.request_id must be empty with options.validate_only: \
+                               an older node without dry runs would perform a write that has an id";
 /// A node that was taken for the leader answers with this reason.
 pub(super) const NOT_LEADER: &str = "NOT_LEADER";
 
@@ -364,7 +364,7 @@ fn after(status: &tonic::Status) -> Retry {
         Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Unknown => {
             Retry::Soon(outcome_unknown())
         }
-        // A node always says why: this comes from the transport, with a reset stream maybe.
+        // A node always gives a reason, so this comes from the transport, such as a reset stream.
         _ if failure.reason == NO_REASON => Retry::Soon(outcome_unknown()),
         _ => Retry::No(failure),
     }
@@ -380,7 +380,7 @@ fn no_leader() -> Failure {
 }
 
 fn busy() -> Failure {
-    Failure::unavailable("BUSY", "this node had no time for the read: ask another one")
+    Failure::unavailable("BUSY", "this node is too busy for the read: use another one")
 }
 
 fn no_quorum() -> Failure {
@@ -388,7 +388,7 @@ fn no_quorum() -> Failure {
 }
 
 fn disk_stalled() -> Failure {
-    Failure::unavailable("DISK_STALLED", "this node waits for its disk: ask another one")
+    Failure::unavailable("DISK_STALLED", "the disk of this node is stalled: use another node")
 }
 
 #[cfg(test)]

@@ -37,7 +37,8 @@ impl Api {
         let candidates: Vec<_> =
             kind.candidates().iter().take(control_core::command::LIST_MAX).cloned().collect();
         let inspect = move |replica: &Replica| {
-            let foreign = candidates.iter().find(|way| !replica.state().is_given(&tenant, way));
+            let foreign =
+                candidates.iter().find(|candidate| !replica.state().is_given(&tenant, candidate));
             // Until an upgrade is complete, no tenant can be given anything.
             let target = foreign.filter(|_| replica.feature_level() >= PROGRAMS)?.target();
             Some(format!(

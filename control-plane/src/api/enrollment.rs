@@ -1,6 +1,6 @@
 //! `Enrollment`: a join token becomes a certificate, a certificate the next one.
 //!
-//! A wrong token costs a read, and only its count is audited: strangers must not fill the log.
+//! A wrong token costs a read, and only its count is audited: unauthenticated callers must not fill the log.
 
 use control_core::replica::Replica;
 use control_core::state::tokens::token_id;
@@ -42,7 +42,7 @@ impl Enrollment for Api {
 
     async fn renew(&self, request: Request<RenewRequest>) -> Answer<CertificateResponse> {
         answer("Enrollment.Renew", async {
-            // So a revocation that this node has yet to hear of ends the new certificate too.
+            // So a revocation that this node has not applied yet ends the new certificate too.
             let first_issued_ms = holder(request.extensions())?.first_issued_ms;
             let (caller, request) = authorise(request)?;
             VerifiedCsr::read(&request.csr)?;
@@ -66,10 +66,10 @@ impl Api {
             refused("TOKEN_UNKNOWN", "this token is unknown here: it was revoked, has long expired, or is of another mesh")
         })?;
         if header.log_time_ms >= token.expires_ms {
-            return Err(refused("TOKEN_EXPIRED", "this token expired: have a new one made"));
+            return Err(refused("TOKEN_EXPIRED", "this token expired"));
         }
         if token.used_ms > 0 && token.key_sha256 != key {
-            return Err(refused("TOKEN_USED", "this token was used already: have a new one made"));
+            return Err(refused("TOKEN_USED", "this token was used already"));
         }
         self.check_name_is_free(&token).await
     }
@@ -82,7 +82,7 @@ impl Api {
         let options = Some(WriteOptions { request_id, ..<_>::default() });
         match self.0.cluster.write_as(principal, options, kind).await? {
             (outcome::Kind::Token(token), _) => Ok(token),
-            _ => Err(Failure::internal("a token came to something else")),
+            _ => Err(Failure::internal("unexpected outcome of redeeming a token")),
         }
     }
 

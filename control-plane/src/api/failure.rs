@@ -18,50 +18,50 @@ use tonic_types::{ErrorDetails, StatusExt as _};
 use crate::access::Denied;
 use crate::driver::Stopped;
 
-/// ErrorInfo.domain says whose reasons these are.
+/// The value of ErrorInfo.domain.
 pub(super) const DOMAIN: &str = "voxmesh";
 
 /// What the caller can do, by reason. A reason that is not listed has its fix in the message only.
 const FIXES: &[(&str, &str)] = &[
-    ("ALREADY_EXISTS", "choose another id, or change the one that is there"),
-    ("BEHIND", "ask another control node"),
-    ("BUSY", "ask another control node"),
+    ("ALREADY_EXISTS", "choose another id, or update the existing one"),
+    ("BEHIND", "use another control node"),
+    ("BUSY", "use another control node"),
     ("CHANGE_IN_PROGRESS", "retry with the same request_id: one change of members at a time"),
-    ("DISK_STALLED", "ask another control node; look at the disk of this one"),
-    ("ETAG_MISMATCH", "read it again, apply your change to what is there now, and retry"),
+    ("DISK_STALLED", "use another control node, and check the disk of this one"),
+    ("ETAG_MISMATCH", "read it again, reapply your change, and retry"),
     ("FEATURE_LEVEL", "upgrade all control nodes first (meshctl status)"),
     ("FENCED", "stop this process, or register again for a new epoch"),
     ("IDEMPOTENCY_KEY_REUSED", "use a new request_id for a different request"),
     ("ILLEGAL_TRANSITION", "read the resource: its state does not allow this"),
     ("INVALID", "correct the field that the message names"),
-    ("IN_USE", "change what uses it first"),
+    ("IN_USE", "change or delete what uses it first"),
     ("LIMIT", "delete what is not needed, or wait"),
     ("NOT_CAUGHT_UP", "wait until the learner has caught up, and retry"),
-    ("NOT_FOUND", "create it first, or correct its name"),
-    ("NOT_HEARD", "start the node, and look at its address"),
+    ("NOT_FOUND", "check the name"),
+    ("NOT_HEARD", "start the node, and check its address"),
     ("NOT_OWNER", "name the owner, or have it transferred"),
-    ("NO_CANDIDATE", "see that another voter runs and has caught up"),
-    ("NO_CLUSTER", "ask another control node"),
-    ("NO_IDENTITY", "come with a certificate of this mesh (meshctl pki issue)"),
-    ("NO_QUORUM", "retry with the same request_id; see that a majority of the members runs"),
+    ("NO_CANDIDATE", "check that another voter is running and has caught up"),
+    ("NO_CLUSTER", "use another control node"),
+    ("NO_IDENTITY", "connect with a certificate of this mesh (meshctl pki issue)"),
+    ("NO_QUORUM", "retry with the same request_id; check that a majority of the voters is running"),
     ("NUMBER_ALLOCATED", "choose another number"),
-    ("NO_AUTHORITY", "ask a node with [ca] in its configuration"),
+    ("NO_AUTHORITY", "use a node with [ca] in its configuration"),
     ("OUTCOME_UNKNOWN", "retry with the same request_id: it takes effect once"),
-    ("OVERLOADED", "wait as long as RetryInfo says, then retry with the same request_id"),
+    ("OVERLOADED", "wait for the delay in RetryInfo, then retry with the same request_id"),
     ("PERMISSION_DENIED", "ask an administrator for a role (meshctl roles explain)"),
     ("POOL_EXHAUSTED", "import more numbers, or choose another pool"),
     ("POP_ALIVE", "choose another name, or make the token with --replace"),
     ("QUOTA_EXCEEDED", "release what is not needed, or have the quota raised"),
     ("REQUIREMENTS_UNMET", "submit what the message names, then activate it"),
-    ("REVISION_COMPACTED", "begin anew without from_revision: a snapshot comes first"),
+    ("REVISION_COMPACTED", "watch again without from_revision to get a snapshot"),
     ("REVOKED", "have a new one issued (meshctl pki issue), or join with a new token"),
-    ("STOPPING", "ask another control node"),
-    ("STORAGE_LOW", "free disk space on the control nodes; reads and releases go on"),
-    ("TOKEN_EXPIRED", "have a new token made: meshctl tokens create"),
-    ("TOKEN_UNKNOWN", "have a token of this mesh made: meshctl tokens create"),
-    ("TOKEN_USED", "have a new token made: meshctl tokens create"),
-    ("WOULD_LOSE_QUORUM", "start the voters that are silent, or remove those first"),
-    ("WRONG_GROUP", "ask a control node of the group that keeps it"),
+    ("STOPPING", "use another control node"),
+    ("STORAGE_LOW", "free disk space on the control nodes; reads and releases still work"),
+    ("TOKEN_EXPIRED", "create a new token: meshctl tokens create"),
+    ("TOKEN_UNKNOWN", "create a token in this mesh: meshctl tokens create"),
+    ("TOKEN_USED", "create a new token: meshctl tokens create"),
+    ("WOULD_LOSE_QUORUM", "start the unreachable voters, or remove those first"),
+    ("WRONG_GROUP", "use a control node of the group that stores it"),
 ];
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -122,7 +122,7 @@ impl Failure {
 
     pub(super) fn overloaded() -> Self {
         let retry_after = Some(Duration::from_millis(500));
-        let message = "too much waits for this node already: retry later";
+        let message = "this node has too many pending requests: retry later";
         Self { retry_after, ..Self::new(Code::ResourceExhausted, "OVERLOADED", message) }
     }
 
@@ -210,7 +210,7 @@ impl From<Rejected> for Failure {
 
 impl From<Denied> for Failure {
     fn from(denied: Denied) -> Self {
-        let message = format!("{denied}: no role of it grants that");
+        let message = format!("{denied}: none of its roles grants that");
         Self::forbidden(message)
             .with("principal", denied.principal)
             .with("verb", denied.verb)
@@ -220,7 +220,7 @@ impl From<Denied> for Failure {
 
 impl From<Stopped> for Failure {
     fn from(_: Stopped) -> Self {
-        Self::unavailable("STOPPING", "this node is stopping: ask another one")
+        Self::unavailable("STOPPING", "this node is stopping: use another one")
     }
 }
 

@@ -141,7 +141,8 @@ async fn transfer(driver: &Driver, to: Option<NodeId>) -> Result<NodeId, Failure
         Ok(Ok(progress)) => Ok(progress.leader.unwrap_or(chosen)),
         Ok(Err(_)) => Err(crate::driver::Stopped.into()),
         Err(_) => {
-            let message = format!("node {chosen} did not take over in time: this node leads on");
+            let message =
+                format!("node {chosen} did not take over in time: this node is still the leader");
             Err(Failure::unavailable("NOT_TAKEN", message))
         }
     }

@@ -129,7 +129,7 @@ fn from_a_client(command: &Command) -> Result<(), Failure> {
         )
     );
     if internal || command.request_id.is_empty() || command.principal.is_empty() {
-        return Err(Failure::invalid("this is no command of a client"));
+        return Err(Failure::invalid("this command cannot come from a client"));
     }
     Ok(control_core::command::validate(command)?)
 }

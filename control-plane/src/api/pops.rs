@@ -28,7 +28,7 @@ use crate::telemetry;
 
 /// POPs expire by the log from this feature level on.
 const EXPIRING_LEVEL: u32 = 3;
-/// Below it, a POP is alive that was heard within this.
+/// Below that level, a POP is alive if its last heartbeat is at most this old.
 const HEARD: Duration = Duration::from_secs(3);
 
 type Beats = Pin<Box<dyn Stream<Item = Result<HeartbeatResponse, Status>> + Send>>;
@@ -49,7 +49,7 @@ impl Pops for Api {
             let kind = command::Kind::RegisterPop(pop);
             let (outcome, header) = self.0.cluster.write(&caller, request.options, kind).await?;
             let outcome::Kind::Pop(pop) = outcome else {
-                return Err(Failure::internal("a registration came to something else"));
+                return Err(Failure::internal("unexpected outcome of a registration"));
             };
             Ok(RegisterPopResponse { header: Some(header), pop: Some(pop) })
         })
@@ -115,7 +115,7 @@ impl Pops for Api {
             let (caller, AskPopRequest { pop_id, question }) = authorise(request)?;
             let about = question.and_then(|question| question.about);
             let about = about
-                .ok_or_else(|| Failure::invalid("question is missing: say what is asked about"))?;
+                .ok_or_else(|| Failure::invalid("question is missing"))?;
             // Who may read may not do that.
             if matches!(about, About::AbortTakeover(_)) {
                 return Err(Failure::invalid(
@@ -148,7 +148,7 @@ impl Pops for Api {
         answer("Pops.LiftBan", async {
             let (caller, LiftBanRequest { pop_id, address }) = authorise(request)?;
             if address.parse::<std::net::IpAddr>().is_err() {
-                let problem = format!("address {address:?} is none: write one like 192.0.2.7");
+                let problem = format!("address {address:?} is not an IP address like 192.0.2.7");
                 return Err(Failure::invalid(problem));
             }
             let lift = LiftBan { address, principal: caller.principal() };
@@ -189,7 +189,7 @@ impl Api {
         let kind = command::Kind::SteerPop(SteerPop { pop_id, cordoned, draining });
         let (outcome, header) = self.0.cluster.write(&caller, options, kind).await?;
         let outcome::Kind::Pop(pop) = outcome else {
-            return Err(Failure::internal("a change of a POP came to something else"));
+            return Err(Failure::internal("unexpected outcome of a POP update"));
         };
         Ok(SteerPopResponse { header: Some(header), pop: Some(pop) })
     }
@@ -203,18 +203,20 @@ impl Api {
         let answer = self.0.questions.ask(&pop_id, question).map_err(|why| match why {
             NotAsked::NotHeard => unavailable(
                 "POP_NOT_HEARD",
-                format!("this node hears no POP \"{pop_id}\": see `meshctl pops`"),
+                format!(
+                    "this node receives no heartbeats from POP \"{pop_id}\": see `meshctl pops`"
+                ),
             ),
             NotAsked::Busy => unavailable(
                 "POP_BUSY",
-                format!("POP \"{pop_id}\" has too many questions to answer: ask again"),
+                format!("POP \"{pop_id}\" has too many pending queries: retry"),
             ),
         })?;
         let answer = tokio::time::timeout(ANSWER, answer).await;
         let answer = answer.ok().and_then(Result::ok).ok_or_else(|| {
             let message = format!(
-                "POP \"{pop_id}\" did not answer within 3 s: it is cut off, or of a version \
-                 that cannot be asked"
+                "POP \"{pop_id}\" did not answer within 3 s: it is unreachable, or too old to \
+                 support queries"
             );
             unavailable("POP_SILENT", message)
         })?;
@@ -228,7 +230,7 @@ impl Api {
         let beat = self.0.liveness.last(&pop.pop_id);
         let silent = beat.as_ref().map(|beat| beat.silent(now).as_millis());
         Entry {
-            // Before POPs expire by the log, what this node hears has to do.
+            // Below the level at which POPs expire in the log, this node's own heartbeats decide.
             alive: match level >= EXPIRING_LEVEL {
                 true => !pop.expired,
                 false => beat.as_ref().is_some_and(|beat| beat.silent(now) <= HEARD),
@@ -242,8 +244,8 @@ impl Api {
     }
 }
 
-async fn next(asked: &mut Option<(u64, mpsc::Receiver<PopQuestion>)>) -> Option<PopQuestion> {
-    match asked {
+async fn next(questions: &mut Option<(u64, mpsc::Receiver<PopQuestion>)>) -> Option<PopQuestion> {
+    match questions {
         Some((_, questions)) => questions.recv().await,
         None => std::future::pending().await,
     }
@@ -269,13 +271,13 @@ struct HeartStream {
 impl HeartStream {
     async fn run(mut self, beats: Streaming<HeartbeatRequest>) {
         // Only the process of the newest epoch is asked: its first beat says that it is.
-        let mut asked = None;
+        let mut questions = None;
         let mut begun = None;
-        let end = self.beats(beats, &mut asked, &mut begun).await;
+        let end = self.beats(beats, &mut questions, &mut begun).await;
         if let (Some(stream), StreamEnd::Broke) = (&begun, end) {
             self.api.0.liveness.broke(stream, Instant::now());
         }
-        if let Some((number, _)) = asked {
+        if let Some((number, _)) = questions {
             self.api.0.questions.end(&self.pop_id, number);
         }
     }
@@ -283,7 +285,7 @@ impl HeartStream {
     async fn beats(
         &mut self,
         mut beats: Streaming<HeartbeatRequest>,
-        asked: &mut Option<(u64, mpsc::Receiver<PopQuestion>)>,
+        questions: &mut Option<(u64, mpsc::Receiver<PopQuestion>)>,
         begun: &mut Option<HeartStreamId>,
     ) -> StreamEnd {
         let mut stop = self.api.0.stop.clone();
@@ -291,7 +293,7 @@ impl HeartStream {
         loop {
             let turn = tokio::select! {
                 beat = beats.message() => Ok(beat),
-                Some(question) = next(asked) => Err(question),
+                Some(question) = next(questions) => Err(question),
                 _ = stop.wait_for(|stop| *stop) => return StreamEnd::Ours,
                 // The connection broke, or the POP gave this stream up: it comes back, or not.
                 () = self.answers.closed() => return StreamEnd::Broke,
@@ -299,9 +301,9 @@ impl HeartStream {
             let beat = match turn {
                 Ok(beat) => beat,
                 Err(question) => {
-                    let asked =
+                    let response =
                         HeartbeatResponse { revision, questions: vec![question], unix_ms: 0 };
-                    if self.answers.send(Ok(asked)).await.is_err() {
+                    if self.answers.send(Ok(response)).await.is_err() {
                         return StreamEnd::Broke;
                     }
                     continue;
@@ -320,10 +322,10 @@ impl HeartStream {
                 self.is_child = true;
             }
             let answers = std::mem::take(&mut beat.answers);
-            let answer = self.heard(&beat).await;
+            let answer = self.handle_heartbeat(&beat).await;
             if let Ok(answer) = &answer {
                 revision = answer.revision;
-                asked.get_or_insert_with(|| self.api.0.questions.begin(&self.pop_id));
+                questions.get_or_insert_with(|| self.api.0.questions.begin(&self.pop_id));
                 let liveness = &self.api.0.liveness;
                 begun.get_or_insert_with(|| liveness.begun(&self.pop_id, beat.epoch));
                 answers.into_iter().for_each(|a| self.api.0.questions.answered(&self.pop_id, a));
@@ -339,9 +341,13 @@ impl HeartStream {
         }
     }
 
-    async fn heard(&self, beat: &HeartbeatRequest) -> Result<HeartbeatResponse, Failure> {
+    async fn handle_heartbeat(
+        &self,
+        beat: &HeartbeatRequest,
+    ) -> Result<HeartbeatResponse, Failure> {
         if beat.pop_id != self.pop_id {
-            let message = format!("this certificate beats for POP \"{}\" only", self.pop_id);
+            let message =
+                format!("this certificate may send heartbeats for POP \"{}\" only", self.pop_id);
             return Err(Failure::forbidden(message));
         }
         let cluster = &self.api.0.cluster;
@@ -372,7 +378,7 @@ impl HeartStream {
         }
         if !self.api.0.liveness.examine(beat, Instant::now()) {
             let message = format!(
-                "POP \"{}\" stutters and does not hand its calls over: it is to be fenced",
+                "POP \"{}\" is unhealthy and has not handed its calls over: it will be fenced",
                 self.pop_id
             );
             return Err(Failure::unavailable("POP_SILENT", message));
@@ -386,8 +392,8 @@ impl HeartStream {
     /// Neither a majority of the control nodes nor the other POPs saw it for a while.
     fn given_up(&self, epoch: u64) -> Failure {
         let message = format!(
-            "POP \"{}\" was given up with epoch {epoch}: the mesh took its calls over; it must end \
-             them without a word to their peers and register anew",
+            "POP \"{}\" was fenced at epoch {epoch} and its calls have failed over: it must drop \
+             them without signaling their peers and register again",
             self.pop_id
         );
         Failure::new(Code::FailedPrecondition, "FENCED", message)

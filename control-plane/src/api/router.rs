@@ -86,7 +86,7 @@ impl Router {
     /// Runs before the body is read, so that nobody sends megabytes only to be refused.
     fn admit(&self, request: &mut http::Request<Body>) -> Result<(), Failure> {
         let row = access::row(request.uri().path()).ok_or_else(|| {
-            let message = "this node has no such method: it may be older than you";
+            let message = "this node has no such method: it may be older than the client";
             Failure::new(Code::Unimplemented, "UNKNOWN_METHOD", message)
         })?;
         if matches!(row.needs, Needs::Nothing) {
@@ -172,7 +172,7 @@ impl Service<http::Request<Body>> for JoinRouter {
         if request.uri().path() == JOIN {
             return self.0.call(request);
         }
-        let message = "this address only lets new machines in: the API has another port";
+        let message = "this address only accepts join requests: the API has another port";
         refuse(Failure::new(Code::Unauthenticated, "NO_IDENTITY", message))
     }
 }

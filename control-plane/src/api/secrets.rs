@@ -23,7 +23,9 @@ impl Audience {
         }
         let mut bytes = [0; 16];
         let random = rustls::crypto::aws_lc_rs::default_provider().secure_random;
-        random.fill(&mut bytes).map_err(|_| Failure::internal("there are no random bytes"))?;
+        random
+            .fill(&mut bytes)
+            .map_err(|_| Failure::internal("the random number generator failed"))?;
         let decoy = format!("withheld-{:x}", u128::from_be_bytes(bytes));
         Ok(Some(Self { pop: caller.name.clone(), decoy }))
     }

@@ -29,7 +29,7 @@ impl Tokens for Api {
             let kind = command::Kind::CreateToken(create);
             let (outcome, header) = self.0.cluster.write(&caller, options, kind).await?;
             let outcome::Kind::Token(token) = outcome else {
-                return Err(Failure::internal("a new token came to something else"));
+                return Err(Failure::internal("unexpected outcome of creating a token"));
             };
             Ok(CreateTokenResponse {
                 header: Some(header),
@@ -83,7 +83,7 @@ impl Api {
             return Ok(());
         }
         let name = token.name.clone();
-        // Below that level nobody could say that it is meant.
+        // Below that level a token cannot be marked as replacing.
         let is_taken = move |replica: &Replica| {
             let is_alive = replica.state().pop(&name).is_some_and(|pop| !pop.expired);
             is_alive && replica.feature_level() >= REVOKING

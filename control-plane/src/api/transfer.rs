@@ -30,7 +30,7 @@ pub(super) const HAVES: usize = 2 * WINDOW;
 pub(super) const BACKUPS_MAX: usize = 2;
 /// Pieces of a backup that may wait to be sent.
 pub(super) const PIECES: usize = 2;
-/// The sender hears so often that the file is being read.
+/// The interval of progress messages to the sender while the file is read.
 const STILL_HERE: Duration = Duration::from_secs(2);
 /// Tables follow the log at a distance of seconds; a disk that needs longer is full or broken.
 const TABLES_FOLLOW: Duration = Duration::from_secs(20);
@@ -92,17 +92,17 @@ impl Api {
         self.check_frame(from, head.from, head.to, &head.incarnation).await?;
         let SnapshotHead { index, bytes, .. } = head;
         let (ticket, have) = self.blocking(move |inbox| inbox.begin(&head)).await?;
-        tracing::info!(%from, index, bytes, have = have.bytes, "the leader sends its tables");
+        tracing::info!(%from, index, bytes, have = have.bytes, "receiving a snapshot from the leader");
         let mut complete = have.bytes == bytes;
         haves.send(Ok(have)).await.map_err(|_| broken())?;
         loop {
             if complete {
                 if let Some(arrival) = self.finish(ticket, bytes, haves).await? {
-                    tracing::info!(%from, index, "all of the leader's tables are here");
+                    tracing::info!(%from, index, "received the leader's snapshot");
                     self.0.cluster.driver().snapshot(from, arrival).await?;
                     return Ok(());
                 }
-                tracing::warn!(%from, index, "the leader's tables came damaged: once more");
+                tracing::warn!(%from, index, "the leader's snapshot is corrupt: requesting it again");
                 let anew = SnapshotHave { damaged: true, ..<_>::default() };
                 haves.send(Ok(anew)).await.map_err(|_| broken())?;
             }
@@ -116,7 +116,7 @@ impl Api {
         }
     }
 
-    /// Reading all of it can take a while: the sender hears that it goes on.
+    /// Reading all of it can take a while: the sender gets progress messages.
     async fn finish(
         &self,
         ticket: Ticket,

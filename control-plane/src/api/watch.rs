@@ -4,7 +4,7 @@
 //! in time: it waits, then tells it to ask another node. A node without a cluster sends nothing,
 //! because an empty snapshot would empty the client's view. A node without a leader for longer
 //! than an election sends its clients on. A slow client is not waited for: its
-//! place in the history is lost, it is told so and begins anew.
+//! place in the history is lost, so it gets an error and starts with a snapshot.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ impl Watch for Api {
             super::cluster::check_group(request.group)?;
             let cluster_id = self.0.cluster.driver().progress().borrow().cluster_id.clone();
             if cluster_id.is_empty() {
-                let message = "this node has not met its cluster yet: ask another one";
+                let message = "this node has not joined its cluster yet: use another one";
                 return Err(Failure::unavailable("NO_CLUSTER", message));
             }
             let (changes, receiver) = mpsc::channel(WAITING);
@@ -87,7 +87,7 @@ impl Leaderless {
     fn mark(&mut self, leader: Option<NodeId>) -> Result<(), Failure> {
         self.0 = if leader.is_some() { 0 } else { self.0 + 1 };
         if self.0 > LEADERLESS_MAX {
-            let message = "this node hears no leader: ask another one";
+            let message = "this node has no leader: use another one";
             return Err(Failure::unavailable("NO_QUORUM", message));
         }
         Ok(())
@@ -97,7 +97,7 @@ impl Leaderless {
 enum End {
     /// The client is gone, or this node stops.
     Gone,
-    /// The client has to hear it.
+    /// The client is sent this failure.
     Failed(Failure),
 }
 
@@ -114,14 +114,14 @@ impl Watcher {
         let end = tokio::select! {
             Err(end) = self.serve(request) => end,
             _ = stop.wait_for(|stop| *stop) => {
-                let message = "this node is stopping: ask another one";
+                let message = "this node is stopping: use another one";
                 Failure::unavailable("STOPPING", message).into()
             }
         };
         if let End::Failed(failure) = end {
             let reason = if failure.code == Code::OutOfRange { "compacted" } else { "unavailable" };
             telemetry::watcher_cut(reason);
-            // A client that does not even take this is cut without a word.
+            // If the client's queue is full, the stream ends without a status.
             let _ = self.changes.try_send(Err(failure.into()));
         }
         telemetry::watchers(-1.0);
@@ -178,7 +178,7 @@ impl Watcher {
             Ok(Ok(_)) => Ok(from),
             Ok(Err(_)) => Err(End::Gone),
             Err(_) => {
-                let message = "this node knows less than you: ask another one";
+                let message = "this node is behind the client's revision: use another one";
                 Err(Failure::unavailable("BEHIND", message).into())
             }
         }
@@ -223,7 +223,7 @@ impl Watcher {
 
 /// The failure names the revision after which events are still here, if that would help.
 fn compacted(from: Revision, why: &str, oldest: Option<Revision>) -> Failure {
-    let message = format!("cannot go on after revision {from} ({why}): begin anew");
+    let message = format!("cannot resume after revision {from} ({why}): start with a snapshot");
     let failure = Failure::new(Code::OutOfRange, "REVISION_COMPACTED", message);
     match oldest {
         Some(oldest) => failure.with("compact_revision", oldest),

@@ -21,7 +21,7 @@ impl Api {
         self.confine(caller, &mut kind).await?;
         let (outcome, header) = self.0.cluster.write(caller, options, kind).await?;
         let taken = take(outcome);
-        let taken = taken.ok_or_else(|| Failure::internal("a write came to something else"))?;
+        let taken = taken.ok_or_else(|| Failure::internal("unexpected outcome of a write"))?;
         Ok((header, taken))
     }
 

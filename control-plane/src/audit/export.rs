@@ -213,7 +213,7 @@ mod tests {
         refused("changed after it was signed");
         for signed in [rows[9].clone(), AuditRow { hash: vec![7; 32], ..rows[7].clone() }] {
             head::write(&dir, &signed, &node).unwrap();
-            refused("cut off or made anew");
+            refused("truncated or rewritten");
         }
         head::write(&dir, &rows[7], &member(home.path(), "operator/anna")).unwrap();
         refused("no control node");

@@ -43,7 +43,7 @@ fn place(config: &Config, cluster: &str) -> Option<Export> {
     })
 }
 
-/// Runs beside the export, so that it speaks while that fails or hangs.
+/// Runs beside the export, so that it still reports while that fails or hangs.
 async fn watch(driver: Driver, exported: Arc<AtomicU64>) {
     let mut was_short = false;
     loop {
@@ -86,7 +86,7 @@ async fn follow(
 ) -> Result<Stopped> {
     let opened = export.clone();
     let mut files = spawn_blocking(move || Files::open(opened)).await??;
-    // The last row is fetched again: only what the state confirms is signed, never a file's word.
+    // The last row is fetched again: only what the state confirms is signed, never the file's content alone.
     let mut after = files.last().saturating_sub(1);
     loop {
         let inspect = move |replica: &Replica| {
@@ -114,7 +114,7 @@ async fn follow(
             exported.store(after, Ordering::Relaxed);
         }
         if missing > 0 {
-            tracing::error!(missing, "audit rows left the state before they were exported");
+            tracing::error!(missing, "audit rows were overwritten before they were exported");
         }
         telemetry::audit_exported(files.last(), newest, missing);
         if !full {

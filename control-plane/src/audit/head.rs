@@ -68,7 +68,7 @@ pub fn verify(dir: &Path, trust: &Trust) -> Result<Signed> {
     }
     ensure!(
         is_there,
-        "row {sequence} is not as {by} signed it: the chain was cut off or made anew"
+        "row {sequence} is not as {by} signed it: the chain was truncated or rewritten"
     );
     // A row cannot be checked without the hash of the one before it.
     let first = if first == 1 { 1 } else { first.saturating_add(1) };

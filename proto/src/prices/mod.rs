@@ -124,7 +124,7 @@ impl PriceList {
             return Err(format!("decimals is above {DECIMALS}: round the amounts"));
         }
         if rates == 0 {
-            return Err("groups has no rates: to be rid of prices, delete them".into());
+            return Err("groups has no rates: to remove a price list, delete it".into());
         }
         if bytes > LIST_BYTES_MAX as u64 {
             return Err(format!(

@@ -82,7 +82,7 @@ pub(super) fn check_revocation(revocation: &Revocation) -> Check {
     let certified = proto::identity::certified_name(name);
     if kind == "pop" && certified != name {
         return Err(format!(
-            "principal {principal:?} shows its POP's certificate: name pop/{certified}"
+            "principal {principal:?} uses its POP's certificate: name pop/{certified}"
         ));
     }
     text("reason", reason, 256)

@@ -13,7 +13,7 @@ pub(super) fn check_app(app: &App) -> Check {
     let ids = [("tenant", &app.tenant), ("domain_id", &app.domain_id)];
     ids.iter().filter(|(_, id)| !id.is_empty()).try_for_each(|(name, id)| label(name, id))?;
     if app.url.is_empty() == app.menu.is_none() {
-        return Err("url or menu is needed, and only one of them".into());
+        return Err("url or menu is required, but not both".into());
     }
     let urls =
         [("url", &app.url), ("fallback_url", &app.fallback_url), ("status_url", &app.status_url)];

@@ -25,7 +25,7 @@ pub(super) fn check(change: &ChangeMembers) -> Check {
                 | member_change::Kind::Demote(id)
                 | member_change::Kind::Remove(id),
             ) => *id,
-            None => return Err("a change names nothing to do".into()),
+            None => return Err("a membership change is empty".into()),
         };
         if id == 0 || seen.contains(&id) {
             return Err(format!("node_id {id} is 0 or named twice"));
@@ -47,7 +47,9 @@ fn check_member(member: &ClusterMember) -> Result<u64, String> {
 pub(super) fn check_level(level: u32) -> Check {
     let (_, newest) = LEVELS;
     if level == 0 || level > newest {
-        return Err(format!("feature_level {level} is not one this node knows: 1 to {newest}"));
+        return Err(format!(
+            "feature_level {level} is not supported by this node: use 1 to {newest}"
+        ));
     }
     Ok(())
 }

@@ -99,7 +99,7 @@ fn check_keys(step: &MenuStep) -> Check {
         (1..=16).contains(&key.len()) && key.chars().all(|c| "0123456789*#".contains(c))
     };
     if let Some(key) = keys.iter().find(|key| !is_key(key)) {
-        return Err(format!("key {key:?} is on no phone: write 1 to 16 of 0-9, * and #"));
+        return Err(format!("key {key:?} cannot be dialled: write 1 to 16 of 0-9, * and #"));
     }
     keys.sort_unstable();
     match keys.iter().zip(keys.iter().skip(1)).find(|(short, long)| long.starts_with(**short)) {

@@ -92,7 +92,7 @@ fn check(command: &Command) -> Check {
             Kind::AdvanceClock(_) | Kind::HashCheck(_) | Kind::InitCluster(_) | Kind::RecordPops(_),
         ) => Err("this command is internal".into()),
         Some(kind) => numbers::check(kind),
-        None => Err("the request names nothing to do".into()),
+        None => Err("the request has no command".into()),
     }
 }
 
@@ -171,7 +171,7 @@ fn web_address(name: &str, value: &str) -> Check {
         address(name, authority).or_else(|_| address(name, &format!("{authority}:80"))).is_ok();
     if !has_host || value.contains(' ') {
         return Err(format!(
-            "{name} must be like https://example.com/voice, without blanks or a password"
+            "{name} must be like https://example.com/voice, without spaces or a password"
         ));
     }
     text(name, value, 1024)

@@ -95,7 +95,7 @@ fn run(e164: &str, count: u32) -> Check {
 
 fn check_reason(reason: &str) -> Check {
     if reason.is_empty() {
-        return Err("reason is empty: say why".into());
+        return Err("reason is empty: give one".into());
     }
     text("reason", reason, 128)
 }
@@ -196,11 +196,11 @@ fn check_pick(pick: Option<&NumberPick>) -> Check {
     let Some(pick) = pick else { return Ok(()) };
     let most = limits::PICK_MAX;
     if pick.e164.len() > most || usize::try_from(pick.count).is_ok_and(|count| count > most) {
-        return Err(format!("pick asks for more than {most} numbers: ask several times"));
+        return Err(format!("pick has more than {most} numbers: split the request"));
     }
     if !pick.e164.is_empty() && (pick.count > 0 || pick.shelf.is_some() || !pick.prefix.is_empty())
     {
-        return Err("pick names numbers and describes others: do one of them".into());
+        return Err("pick has both numbers and a filter: give only one".into());
     }
     if pick.prefix.len() > 15 || !pick.prefix.bytes().all(|b| b.is_ascii_digit()) {
         return Err("pick.prefix needs 0 to 15 digits, without \"+\"".into());
@@ -227,7 +227,7 @@ fn check_allocate_many(allocate: &AllocateNumbers) -> Check {
         label("reservation_id", &allocate.reservation_id)?;
         let pick = allocate.pick.as_ref();
         if pick.is_some_and(|pick| pick.e164.is_empty() && *pick != NumberPick::default()) {
-            return Err("of a reservation, pick can name numbers only".into());
+            return Err("with a reservation, pick may only list numbers".into());
         }
     }
     check_pick(allocate.pick.as_ref())?;
@@ -249,13 +249,14 @@ fn check_port(create: &CreatePortOrder) -> Check {
     match direction {
         PortDirection::Unspecified => Err("direction is neither IN nor OUT".into()),
         PortDirection::In => {
-            let shelf = create.shelf.as_ref().ok_or("shelf is missing: where do they go")?;
+            let shelf =
+                create.shelf.as_ref().ok_or("shelf is missing: give the pool for the numbers")?;
             label("shelf.pool", &shelf.pool)?;
             check_shelf(shelf)?;
             check_candidates(&create.candidates)
         }
         PortDirection::Out if create.shelf.is_some() || !create.candidates.is_empty() => {
-            Err("shelf and candidates are for numbers that come in".into())
+            Err("shelf and candidates apply only to port-in orders".into())
         }
         PortDirection::Out => Ok(()),
     }
@@ -266,7 +267,7 @@ fn check_port_event(event: &RecordPortEvent) -> Check {
     text("reason", &event.reason, 256)?;
     match PortEvent::try_from(event.event) {
         Ok(PortEvent::FocConfirmed) if event.foc_ms == 0 => {
-            Err("foc_ms is missing: which date was agreed".into())
+            Err("foc_ms is missing: give the agreed porting date".into())
         }
         Ok(PortEvent::Unspecified) | Err(_) => Err(format!("event {} is unknown", event.event)),
         Ok(_) => Ok(()),

@@ -78,7 +78,9 @@ fn credentials(name: &str, credentials: Option<&DigestCredentials>) -> Check {
     // Quotes and controls would have to be escaped in every header they appear in.
     for value in [&given.username, &given.password, &given.realm] {
         if value.len() > 256 || value.chars().any(|c| c.is_control() || c == '"' || c == '\\') {
-            return Err(format!("{name} has a field that is too long, or quotes, or controls"));
+            return Err(format!(
+                "{name} has a field that is too long or contains quotes or control characters"
+            ));
         }
     }
     if let Some(other) = given.algorithms.iter().find(|a| !["SHA-256", "MD5"].contains(&a.as_str()))
@@ -107,7 +109,7 @@ pub(super) fn check_candidates(candidates: &[RouteCandidate]) -> Check {
     candidates.iter().try_for_each(|c| match (c.trunk_id.as_str(), c.app_id.as_str()) {
         (trunk_id, "") => check_trunk_id(trunk_id),
         ("", app_id) => label("app_id", app_id),
-        _ => Err("candidates has one with both trunk_id and app_id: make two of it".into()),
+        _ => Err("candidates has one with both trunk_id and app_id: split it into two".into()),
     })
 }
 

@@ -45,7 +45,7 @@ pub(super) fn check_country(name: &str, value: &str) -> Check {
 
 fn country(name: &str, value: &str) -> Check {
     if value.is_empty() {
-        return Err(format!("{name} is empty: which country is it about"));
+        return Err(format!("{name} is empty: give a country code"));
     }
     check_country(name, value)
 }

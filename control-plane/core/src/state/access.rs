@@ -63,8 +63,7 @@ impl<S: Store> State<S> {
 
     pub(super) fn put_role(&mut self, role: &Role, step: &mut Step) -> Answer {
         if is_built_in(&role.role_id) {
-            let message =
-                format!("role {} comes with the software: choose another id", role.role_id);
+            let message = format!("role {} is built in: choose another id", role.role_id);
             return refuse(Reason::AlreadyExists, message);
         }
         let (roles, _) = self.index.policy.sizes();
@@ -80,7 +79,7 @@ impl<S: Store> State<S> {
 
     pub(super) fn delete_role(&mut self, role_id: &str, step: &mut Step) -> Answer {
         if is_built_in(role_id) {
-            return refuse(Reason::InUse, format!("role {role_id} comes with the software"));
+            return refuse(Reason::InUse, format!("role {role_id} is built in"));
         }
         if !self.index.policy.has_role(role_id) {
             return refuse(Reason::NotFound, format!("there is no role {role_id}"));
@@ -99,7 +98,7 @@ impl<S: Store> State<S> {
     pub(super) fn bind(&mut self, binding: &Binding, step: &mut Step) -> Answer {
         let policy = &self.index.policy;
         if !policy.has_role(&binding.role_id) {
-            let message = format!("there is no role {}: create it first", binding.role_id);
+            let message = format!("there is no role {}", binding.role_id);
             return refuse(Reason::NotFound, message);
         }
         let (_, bindings) = policy.sizes();
@@ -121,8 +120,8 @@ impl<S: Store> State<S> {
             return refuse(Reason::NotFound, message);
         }
         if binding.role_id == ADMIN && policy.bindings_of(ADMIN) == 1 {
-            let message = "this is the last binding to role admin, nobody could give rights any \
-                           more: bind another principal to it first";
+            let message = "this is the last binding to role admin, without which nobody could \
+                           grant roles: bind another principal to it first";
             return refuse(Reason::InUse, message);
         }
         let binding = Binding { built_in: false, ..binding.clone() };

@@ -193,7 +193,7 @@ impl<S: Store> State<S> {
             let record = self.tables.get::<ComplianceRecord>(id);
             let Some(record) = record.filter(|record| record.kind() == kind) else {
                 let kind = kind.as_str_name().replace("COMPLIANCE_KIND_", "");
-                let message = format!("there is no {kind} {id}: put the record first");
+                let message = format!("there is no {kind} {id}");
                 return Err(rejected(Reason::NotFound, message));
             };
             if self.tenant_id(&record.tenant) != tenant {

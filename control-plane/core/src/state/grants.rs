@@ -30,10 +30,7 @@ impl<S: Store> State<S> {
         step: &mut Step,
     ) -> Result<(), Rejected> {
         if let Some(id) = grants.trunk_ids.iter().find(|id| !self.tables.contains::<Trunk>(id)) {
-            return Err(rejected(
-                Reason::NotFound,
-                format!("there is no trunk {id}: create it first"),
-            ));
+            return Err(rejected(Reason::NotFound, format!("there is no trunk {id}")));
         }
         self.write_grants(TenantGrants { tenant: tenant.to_owned(), ..grants.clone() }, step);
         Ok(())

@@ -22,7 +22,7 @@ pub struct TableSummary {
 }
 
 impl TableSummary {
-    /// Takes note of a row; most say nothing.
+    /// Reads one row; most are irrelevant.
     pub fn note(&mut self, key: &[u8], value: &[u8]) {
         let number = || value.try_into().map_or(0, u64::from_le_bytes);
         if key == Meta::Cluster.key() {

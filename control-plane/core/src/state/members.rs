@@ -161,7 +161,7 @@ impl<S: Store> State<S> {
             }
         }
         if conf.is_joint() && changes_conf(change) {
-            return Err(rejected(Reason::Conflict, "another change of members is half done"));
+            return Err(rejected(Reason::Conflict, "another membership change is in progress"));
         }
         if voters.is_empty() {
             return Err(rejected(Reason::IllegalTransition, "the last voter must stay"));
@@ -201,7 +201,7 @@ impl<S: Store> State<S> {
             Some(member_change::Kind::Update(member)) => {
                 needs(member.node_id, conf.contains(member.node_id), "a member")
             }
-            None => Err(rejected(Reason::Invalid, "a change names nothing to do")),
+            None => Err(rejected(Reason::Invalid, "a membership change is empty")),
         }
     }
 }

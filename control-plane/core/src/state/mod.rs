@@ -2,7 +2,7 @@
 //!
 //! [`State::apply`] is total and deterministic: any command at any state gives an outcome, the same on every
 //! node. A user error is an outcome. It uses no clock (log time is an argument), RNG, hash order or float.
-//! What an outcome says in words is not stored, or a better wording in the next version would make replicas
+//! The message of an outcome is not stored, or a better wording in the next version would make replicas
 //! differ; limits and rules here change only behind a feature level.
 //!
 //! Invariants: each number has one record; `generation` never falls; each (principal, request id) has one
@@ -386,7 +386,7 @@ impl<S: Store> State<S> {
         }
     }
 
-    /// Ends one thing; says how many records it touched.
+    /// Carries out one expiry and returns how many records it touched.
     fn end(&mut self, expiry: &Expiry, now_ms: u64, step: &mut Step) -> usize {
         match expiry {
             Expiry::Number(number) => self.end_number(*number, step),
@@ -508,7 +508,7 @@ fn refuse(reason: Reason, message: impl Into<String>) -> Answer {
     Err(rejected(reason, message))
 }
 
-/// Outcomes are stored without their words.
+/// Outcomes are stored without their messages.
 fn without_message(outcome: &Outcome) -> Outcome {
     let mut outcome = outcome.clone();
     if let Some(outcome::Kind::Rejected(rejected)) = &mut outcome.kind {
@@ -517,13 +517,13 @@ fn without_message(outcome: &Outcome) -> Outcome {
     outcome
 }
 
-/// Gives a stored outcome words for people.
+/// Adds a message to a stored outcome.
 fn with_message(mut outcome: Outcome) -> Outcome {
     if let Some(outcome::Kind::Rejected(rejected)) = &mut outcome.kind {
         let reason = rejected.reason().as_str_name();
         let reason = reason.strip_prefix("REASON_").unwrap_or(reason);
         rejected.message =
-            format!("this request_id was answered before with {reason}: choose a new one");
+            format!("this request_id was already used and failed with {reason}: choose a new one");
     }
     outcome
 }

@@ -165,10 +165,7 @@ impl<S: Store> State<S> {
         if exists {
             return Ok(());
         }
-        Err(rejected(
-            Reason::NotFound,
-            format!("there is no {}: create it first", describe(target)),
-        ))
+        Err(rejected(Reason::NotFound, format!("there is no {}", describe(target))))
     }
 
     pub(super) fn check_unreferenced(&self, target: &Reference) -> Result<(), Rejected> {

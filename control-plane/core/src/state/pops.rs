@@ -9,7 +9,7 @@ pub(crate) const POPS_MAX: usize = 10_000;
 
 /// Returns the POP as watchers see it. Older POPs do not know the kind of application nodes, and pass them
 /// over.
-pub(super) fn shown(pop: Pop) -> resource::Kind {
+pub(super) fn watched(pop: Pop) -> resource::Kind {
     if pop.runs_apps { resource::Kind::AppNode(pop) } else { resource::Kind::Pop(pop) }
 }
 
@@ -32,13 +32,13 @@ impl<S: Store> State<S> {
                 self.last_epoch(&pop.pop_id).saturating_add(1)
             }
         };
-        // What operators said of it stays; a new epoch is a new life.
+        // A cordon survives a new registration; the rest of the old epoch's state does not.
         let (cordoned, draining) = known.map_or((false, false), |pop| (pop.cordoned, pop.draining));
         let expired = false;
         let fenced = false;
         let pop = Pop { epoch, expired, fenced, cordoned, draining, sickness: None, ..pop.clone() };
         self.tables.put(&pop);
-        step.put(Resource { kind: Some(shown(pop.clone())) });
+        step.put(Resource { kind: Some(watched(pop.clone())) });
         Ok(outcome::Kind::Pop(pop))
     }
 
@@ -51,12 +51,12 @@ impl<S: Store> State<S> {
         let pop = Pop { cordoned: steer.cordoned || draining, draining, ..known.clone() };
         if pop != known {
             self.tables.put(&pop);
-            step.put(Resource { kind: Some(shown(pop.clone())) });
+            step.put(Resource { kind: Some(watched(pop.clone())) });
         }
         Ok(outcome::Kind::Pop(pop))
     }
 
-    /// Records what a leader found. A POP that registered anew meanwhile is not meant; an epoch that is
+    /// Records what a leader found. A POP that has registered again is skipped; an epoch that is
     /// fenced neither returns nor is fenced again.
     pub(super) fn record_pops(&mut self, record: &RecordPops, step: &mut Step) -> Answer {
         let mut changed: Vec<Pop> = Vec::new();
@@ -84,7 +84,7 @@ impl<S: Store> State<S> {
             changed.push(pop);
         }
         for pop in changed {
-            step.put(Resource { kind: Some(shown(pop)) });
+            step.put(Resource { kind: Some(watched(pop)) });
         }
         Ok(outcome::Kind::Done(Done {}))
     }
@@ -100,7 +100,7 @@ mod tests {
     use crate::state::Applied;
 
     fn register(state: &mut State, request: &str) -> u64 {
-        // What a client says of it counts for nothing.
+        // The client's value is ignored.
         let registered = Pop {
             expired: true,
             fenced: true,
@@ -223,7 +223,7 @@ mod tests {
             let pop = state.pop("fra1").unwrap();
             (pop.cordoned, pop.draining)
         };
-        for (at, (asked, wanted)) in [
+        for (at, (requested, wanted)) in [
             ((true, false), (true, false)),
             ((true, true), (true, true)),
             ((false, true), (true, true)),
@@ -235,7 +235,7 @@ mod tests {
         .enumerate()
         {
             let before = wants(&state);
-            let done = steer(&mut state, &format!("s{}", at + 1), asked.0, asked.1);
+            let done = steer(&mut state, &format!("s{}", at + 1), requested.0, requested.1);
             assert!(matches!(done.outcome.kind, Some(outcome::Kind::Pop(_))));
             assert_eq!((wants(&state), done.event.is_some()), (wanted, wanted != before));
         }

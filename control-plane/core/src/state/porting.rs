@@ -303,8 +303,8 @@ impl<S: Store> State<S> {
             let found = self.look_up(*number).filter(|found| found.record.order == seq);
             let Some(found) = found else {
                 let message = format!(
-                    "{} is not in the hands of port order port-{seq} any more",
-                    key::shown(*number)
+                    "{} no longer belongs to port order port-{seq}",
+                    key::redacted(*number)
                 );
                 return Err(rejected(Reason::IllegalTransition, message));
             };

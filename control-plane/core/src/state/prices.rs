@@ -53,7 +53,7 @@ impl<S: Store> State<S> {
     pub(super) fn put_prices(&mut self, list: &PriceList, now_ms: u64, step: &mut Step) -> Answer {
         let id = &list.trunk_id;
         if !self.tables.contains::<Trunk>(id) {
-            return refuse(Reason::NotFound, format!("there is no trunk {id}: create it first"));
+            return refuse(Reason::NotFound, format!("there is no trunk {id}"));
         }
         let list = PriceList {
             number: self.revision().0.saturating_add(1),

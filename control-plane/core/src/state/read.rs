@@ -67,7 +67,7 @@ impl<S: Store> State<S> {
     /// Returns every resource that watchers see: POPs, trunks, routes, prices, programs, objects, and numbers
     /// that take calls.
     pub fn resources(&self) -> impl Iterator<Item = Resource> + '_ {
-        let pops = self.pops_and_app_nodes().map(super::pops::shown);
+        let pops = self.pops_and_app_nodes().map(super::pops::watched);
         let pops = pops.chain(self.revocations().map(resource::Kind::Revocation));
         let trunks = self.trunks().map(resource::Kind::Trunk);
         let routes = self.routes().map(resource::Kind::Route);

@@ -156,7 +156,7 @@ impl<S: Store> State<S> {
         let (_, record) = self.live_reservation(id, tenant, now_ms)?;
         let numbers = if named.is_empty() { record.numbers.clone() } else { parse_all(named)? };
         if let Some(other) = numbers.iter().find(|n| record.numbers.binary_search(n).is_err()) {
-            let message = format!("{} is not held by reservation {id}", key::shown(*other));
+            let message = format!("{} is not held by reservation {id}", key::redacted(*other));
             return Err(rejected(Reason::IllegalTransition, message));
         }
         Ok(numbers.into_iter().filter_map(|number| self.look_up(number)).collect())

@@ -1,6 +1,6 @@
 //! The end of an identity: revocations, and POPs that are removed.
 //!
-//! A revocation does not fence a POP, which may still hold a lease. Nobody hears the POP any more,
+//! A revocation does not fence a POP, which may still hold a lease. No node accepts its heartbeats any more,
 //! and the usual verdict follows.
 
 use std::sync::Arc;
@@ -71,7 +71,8 @@ impl<S: Store> State<S> {
             trunk.pop_ids.iter().chain(&trunk.accepted_pop_ids).any(|id| id == pop_id)
         };
         if let Some(Trunk { trunk_id, .. }) = self.trunks().find(names_it) {
-            let message = format!("trunk {trunk_id} names POP {pop_id}: take it out there first");
+            let message =
+                format!("trunk {trunk_id} names POP {pop_id}: remove it from the trunk first");
             return refuse(Reason::InUse, message);
         }
         let child = self.pop(&format!("{pop_id}{CHILD_SUFFIX}"));

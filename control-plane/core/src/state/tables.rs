@@ -39,7 +39,7 @@ pub(crate) trait Record: Message + Default {
     fn name(&self) -> String;
 }
 
-/// A row is a record that does not contain its name: millions of them would say everything twice.
+/// A row is a record that does not contain its name: millions of names would be stored twice.
 pub(crate) trait Row: Message + Default {
     const BYTE: u8;
 }

@@ -93,7 +93,7 @@ impl<S: Store> State<S> {
         }
     }
 
-    /// Makes sure of what [`Self::tenant_slot`] said.
+    /// Assigns the id that [`Self::tenant_slot`] returned.
     pub(super) fn enter_tenant(&mut self, name: &str, id: u32) {
         if let Entry::Vacant(place) = self.index.numbers.tenants.entry(id) {
             place.insert(name.to_owned());
@@ -155,7 +155,10 @@ impl<S: Store> State<S> {
             return refuse(Reason::NotFound, format!("there is no tenant {name}"));
         };
         if record.etag.is_empty() {
-            return refuse(Reason::NotFound, format!("tenant {name} was not entered"));
+            return refuse(
+                Reason::NotFound,
+                format!("tenant {name} was never created with `tenants put`"),
+            );
         }
         self.must_match_etag(delete.expect.as_ref(), Some(&record.etag))?;
         let index = &self.index.numbers;
@@ -185,7 +188,7 @@ impl<S: Store> State<S> {
         self.revision().0.saturating_add(1).to_string()
     }
 
-    /// Refuses what is not what the caller believes.
+    /// Refuses the command if the caller's expectation does not match.
     pub(super) fn must_match_etag(
         &self,
         expect: Option<&Expect>,

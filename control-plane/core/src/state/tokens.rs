@@ -10,7 +10,7 @@ use super::tables::Record;
 use super::{Answer, Expiry, State, Step, Store, refuse};
 
 pub(crate) const TOKENS_MAX: usize = 10_000;
-/// A token is remembered this long after it expired, so that its late user hears why.
+/// A token is remembered this long after it expired, so that a late user gets the reason.
 const REMEMBERED_MS: u64 = 7 * 24 * 3_600_000;
 
 impl Record for Token {
@@ -84,10 +84,10 @@ impl<S: Store> State<S> {
             );
         };
         if now_ms >= token.expires_ms {
-            return refuse(Reason::Fenced, "this token expired: have a new one made");
+            return refuse(Reason::Fenced, "this token expired");
         }
         if token.used_ms > 0 && token.key_sha256 != redeem.key_sha256 {
-            return refuse(Reason::Fenced, "this token was used already: have a new one made");
+            return refuse(Reason::Fenced, "this token was used already");
         }
         if token.replace && token.used_ms == 0 {
             let principal = format!("{}/{}", token.kind, token.name);

@@ -110,10 +110,7 @@ impl<S: Store> State<S> {
                 false => ("app", app_id, self.tables.contains::<App>(app_id)),
             };
             if !exists {
-                return Err(rejected(
-                    Reason::NotFound,
-                    format!("there is no {kind} {id}: create it first"),
-                ));
+                return Err(rejected(Reason::NotFound, format!("there is no {kind} {id}")));
             }
         }
         Ok(())

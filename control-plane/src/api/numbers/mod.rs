@@ -401,7 +401,7 @@ async fn checked(blocks: Vec<Block>) -> Result<Vec<Block>, Failure> {
     done.map_err(|_| Failure::internal("the blocks were not read"))?
 }
 
-/// Returns the command that says least: nodes of the version before know the first one.
+/// Returns the oldest command that fits, because older nodes know only that one.
 fn allocation(r: AllocateNumberRequest) -> Result<command::Kind, Failure> {
     let AllocateNumberRequest { tenant, which, candidates, tags, compliance, expect, .. } = r;
     let which = which.ok_or_else(|| {

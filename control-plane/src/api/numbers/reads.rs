@@ -90,7 +90,7 @@ impl Api {
         page_token: &str,
     ) -> Result<CheckImportResponse, Failure> {
         let from = given(page_token).map_or(Ok(0), str::parse::<u64>);
-        let from = from.map_err(|_| Failure::invalid("page_token is not that of a page before"))?;
+        let from = from.map_err(|_| Failure::invalid("page_token is not from a previous page"))?;
         let now_ms = wall_ms();
         let inspect = move |replica: &Replica| {
             let state = replica.state();
@@ -119,7 +119,7 @@ impl Api {
         let freshness = r.freshness()?;
         let pick = r.pick.unwrap_or_default();
         if !pick.e164.is_empty() {
-            return Err(Failure::invalid("pick.e164 names numbers: ask Get about those"));
+            return Err(Failure::invalid("pick.e164 names numbers: use Get for those"));
         }
         if pick.count > AVAILABLE_MAX {
             let message = format!("pick.count {} is more than {AVAILABLE_MAX}", pick.count);

@@ -20,8 +20,8 @@ impl Api {
         if request.caller.len() > 64 {
             return Err(Failure::invalid("caller has more than 64 characters: send the number"));
         }
-        let asked = request.clone();
-        let inspect = move |replica: &Replica| choose(replica.state(), &asked);
+        let query = request.clone();
+        let inspect = move |replica: &Replica| choose(replica.state(), &query);
         let (pop_id, header) = self.0.cluster.read(Freshness::Linearizable, inspect).await?;
         let answer = self.ask_pop(pop_id?, About::Route(request)).await?;
         Ok(ExplainRouteResponse { header: Some(header), answer: Some(answer) })
@@ -45,7 +45,7 @@ fn choose(state: &State, request: &ExplainRouteRequest) -> Result<String, Failur
         (place.is_none(), pop.cordoned, place)
     });
     best.map(|pop| pop.pop_id).ok_or_else(|| {
-        let message = "no POP is alive to be asked: start one, see `meshctl pops`";
+        let message = "no POP is available to answer: start one, see `meshctl pops`";
         Failure::new(Code::FailedPrecondition, "POP_NOT_HEARD", message)
     })
 }

@@ -261,7 +261,7 @@ fn check_not_redirected(new: &Trunk, old: &Trunk) -> Result<(), Failure> {
     let Some(field) = secrets::redirecting_field(new, old) else { return Ok(()) };
     Err(Failure::forbidden(format!(
         "{field} decides who gets the stored passwords and header values, which you may not \
-         reveal: give them anew with this change"
+         reveal: include them in this change"
     )))
 }
 

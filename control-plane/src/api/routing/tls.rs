@@ -50,7 +50,7 @@ pub(super) fn warnings<S: Store>(trunk: &Trunk, state: &State<S>) -> Vec<Warning
     let is_plain = |id: &&String| state.pop(id).is_some_and(|pop| !tls::is_spoken_by(&pop));
     for pop in trunk.pop_ids.iter().take(ENTRIES_MAX).filter(is_plain) {
         let fix = "add \"tls:ADDRESS:5061\" to its [sip] listen, and a [[sip.certificate]]";
-        found.push(warning("transport", format!("POP {pop} does not speak TLS"), fix));
+        found.push(warning("transport", format!("POP {pop} has no TLS listener"), fix));
     }
     if tls::names(trunk).next().is_none() {
         let message = "without a host, the peer's certificate must have its address";

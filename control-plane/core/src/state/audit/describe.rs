@@ -10,7 +10,7 @@ use proto::raft::{Outcome, RecordPops, allocate_number, outcome};
 use super::super::tokens::token_id;
 use crate::object::{self, Object as _};
 
-/// Returns the action and resource of a command; the outcome tells which number it came to.
+/// Returns the action and resource of a command; the outcome names the number that was picked.
 pub(super) fn described(kind: &Kind, outcome: &Outcome) -> (String, String) {
     let of_object = |verb: &str, key: ObjectKey| {
         (format!("{verb}_{}", object::noun(&key)), object::resource(&key))

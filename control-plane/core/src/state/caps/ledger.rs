@@ -1,6 +1,6 @@
 //! What one report does to the ledger of one cap.
 //!
-//! A POP's limit grows only by what nobody holds, and what it holds shrinks only by its own word. So a lost
+//! A POP's limit grows only by what nobody holds, and what it holds shrinks only by its own report. So a lost
 //! report or answer wastes a share for a while, and never gives it out twice.
 //!
 //! Calls outlive their POP. The share of a lost POP, and of each call that has moved, is therefore parked
@@ -78,7 +78,7 @@ impl Lease<'_> {
             ledger.parked_calls = ledger.parked_calls.saturating_add(held(&share, CALLS));
             ledger.parked_setups = ledger.parked_setups.saturating_add(held(&share, SETUPS));
             ledger.parked_ms = self.now_ms;
-            // Nobody will ever say how many of its seconds it has used.
+            // Its used seconds will never be reported.
             ledger.spent_seconds =
                 ledger.spent_seconds.saturating_add(held(&share, SECONDS).into());
         }

@@ -86,7 +86,7 @@ impl<S: Store> State<S> {
         } else {
             return Ok(());
         };
-        Err(rejected(Reason::NotFound, format!("there is no {missing}: create it first")))
+        Err(rejected(Reason::NotFound, format!("there is no {missing}")))
     }
 
     pub(super) fn delete_cap(&mut self, cap_id: &str, step: &mut Step) -> Answer {
@@ -117,7 +117,7 @@ impl<S: Store> State<S> {
     ) -> Answer {
         let CapReport { epoch, sequence, .. } = *report;
         if self.pop(&report.pop_id).is_none_or(|pop| pop.epoch != epoch || pop.fenced) {
-            return refuse(Reason::Fenced, "this registration of the POP is over");
+            return refuse(Reason::Fenced, "this registration of the POP has ended");
         }
         let last = self.tables.get::<CapReport>(&report.pop_id);
         if last.is_some_and(|last| last.epoch == epoch && last.sequence >= sequence) {

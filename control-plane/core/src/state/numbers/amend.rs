@@ -8,7 +8,7 @@ use proto::control::{self, KnownNumbers, NumberState, Shelf};
 use proto::raft::{MoveBlocks, Reason, Rejected, UnimportBlocks, outcome};
 
 use super::import::{Run, sorted};
-use super::key::{self, shown};
+use super::key::{self, redacted};
 use super::record::{Block, BlockRecord, NumberRecord, ShelfKey};
 use super::store::found;
 use super::{PICK_MAX, RUN_MAX};
@@ -127,7 +127,7 @@ impl<S: Store> State<S> {
             if record.state() != NumberState::Available {
                 self.index.unset_free(number, shelf);
             }
-            // Its etag changes, and watchers hear of the new pool.
+            // Its etag changes, and watchers are sent the new pool.
             self.write_number(&found(number, &moved.record, Some(record.clone())), record, step);
         }
     }
@@ -176,7 +176,7 @@ impl<S: Store> State<S> {
             }
             if next <= run.last {
                 let message =
-                    format!("{} is not in pool {} as described", shown(next), run.shelf.pool);
+                    format!("{} is not in pool {} as described", redacted(next), run.shelf.pool);
                 return Err(rejected(Reason::NotFound, message));
             }
         }

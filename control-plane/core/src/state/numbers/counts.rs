@@ -62,7 +62,10 @@ impl<S: Store> State<S> {
         for (name, record) in blocks {
             let block = Block::read(&name, record).ok_or("a block has no end")?;
             if block.first < next || block.last > key::HIGHEST {
-                return Err(format!("the block at {} overlaps another", key::shown(block.first)));
+                return Err(format!(
+                    "the block at {} overlaps another",
+                    key::redacted(block.first)
+                ));
             }
             next = block.last + 1;
             inventory += block.record.count;
@@ -71,10 +74,10 @@ impl<S: Store> State<S> {
         let mut sums: BTreeMap<(u32, usize), u64> = BTreeMap::new();
         for (name, record) in records {
             let number = key::from_bytes(&name).ok_or("a number has no name")?;
-            let shown = key::shown(number);
-            let found = self.look_up(number).ok_or_else(|| format!("{shown} is in no block"))?;
+            let redacted = key::redacted(number);
+            let found = self.look_up(number).ok_or_else(|| format!("{redacted} is in no block"))?;
             if found.state() == NumberState::Unspecified || found.state() != record.state() {
-                return Err(format!("{shown} is in no state"));
+                return Err(format!("{redacted} is in no state"));
             }
             if super::record::owned(record.state()) != (record.owner() != 0) {
                 return Err(format!("{} without an owner", found.describe()));
@@ -109,8 +112,8 @@ impl<S: Store> State<S> {
         let should = format!("{again:?}");
         let differ = is.bytes().zip(should.bytes()).take_while(|(a, b)| a == b).count();
         let part = |text: &str| {
-            let shown = text.get(differ.saturating_sub(80)..).unwrap_or_default();
-            shown.chars().take(240).collect::<String>()
+            let excerpt = text.get(differ.saturating_sub(80)..).unwrap_or_default();
+            excerpt.chars().take(240).collect::<String>()
         };
         Err(format!("an index is {:?} but should be {:?}", part(&is), part(&should)))
     }

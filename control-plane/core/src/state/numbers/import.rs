@@ -4,7 +4,7 @@ use proto::control::{self, NumberState, Shelf, Tag};
 use proto::raft::{ImportBlocks, ImportNumbers, Reason, Rejected, outcome};
 
 use super::RUN_MAX;
-use super::key::{self, shown};
+use super::key::{self, redacted};
 use super::record::{Block, BlockRecord, NumberRecord};
 use super::store::{NumberEntry, parse, parse_all};
 use crate::state::tables::Meta;
@@ -186,7 +186,7 @@ pub(super) fn sorted<'a>(
     runs.sort_unstable_by_key(|run| run.first);
     let twice = runs.iter().zip(runs.iter().skip(1)).find(|(a, b)| a.last >= b.first);
     if let Some((_, run)) = twice {
-        let message = format!("{} is in two blocks of this request", shown(run.first));
+        let message = format!("{} is in two blocks of this request", redacted(run.first));
         return Err(rejected(Reason::Invalid, message));
     }
     Ok(runs)

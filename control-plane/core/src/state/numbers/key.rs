@@ -20,7 +20,7 @@ pub(crate) fn text(number: u64) -> String {
 }
 
 /// Redacts the number for use in messages.
-pub(crate) fn shown(number: u64) -> String {
+pub(crate) fn redacted(number: u64) -> String {
     redact(&text(number), 4)
 }
 

@@ -13,7 +13,7 @@ use crate::state::compliance::Check;
 use crate::state::{Answer, State, Step, Store, rejected};
 
 impl<S: Store> State<S> {
-    /// Returns the number, if it is as the caller believes, in one of these states.
+    /// Returns the number, if it matches `expect` and is in one of these states.
     pub(crate) fn find_expected(
         &mut self,
         e164: &str,

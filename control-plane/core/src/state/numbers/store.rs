@@ -6,7 +6,7 @@ use std::ops::Bound;
 use proto::control::{Expect, Number, NumberState, Resource, Shelf, resource, resource_key};
 use proto::raft::{Reason, Rejected};
 
-use super::key::{self, shown};
+use super::key::{self, redacted};
 use super::record::{Block, BlockRecord, NumberRecord, ShelfKey, ShelfRecord, takes_calls};
 use super::{BLOCKS_MAX, INVENTORY_MAX, SHELVES_MAX, TOUCHED_MAX};
 use crate::state::reservations::ReservationRecord;
@@ -39,7 +39,7 @@ impl NumberEntry {
     pub(crate) fn describe(&self) -> String {
         let name = self.state().as_str_name();
         let name = name.strip_prefix("NUMBER_STATE_").unwrap_or(name);
-        format!("{} is {name} (generation {})", shown(self.number), self.record.generation)
+        format!("{} is {name} (generation {})", redacted(self.number), self.record.generation)
     }
 
     pub(crate) fn must_be(&self, states: &[NumberState], so: &str) -> Result<(), Rejected> {
@@ -52,7 +52,7 @@ impl NumberEntry {
         Err(rejected(Reason::IllegalTransition, message))
     }
 
-    /// Refuses what is not what the caller believes.
+    /// Refuses the command if the caller's expectation does not match.
     pub(crate) fn must_match(&self, expect: Option<&Expect>) -> Result<(), Rejected> {
         let Some(expect) = expect else { return Ok(()) };
         let generation = expect.generation;
@@ -79,7 +79,8 @@ pub(crate) fn parse_all(e164: &[String]) -> Result<Vec<u64>, Rejected> {
     for (at, text) in e164.iter().enumerate() {
         let number = parse(text)?;
         if !seen.insert(number) {
-            let message = format!("number {} ({}) is twice in this request", at + 1, shown(number));
+            let message =
+                format!("number {} ({}) is twice in this request", at + 1, redacted(number));
             return Err(rejected(Reason::Invalid, message));
         }
         numbers.push(number);
@@ -135,8 +136,10 @@ impl<S: Store> State<S> {
             self.end(&expiry, now_ms, step);
         }
         self.look_up(number).ok_or_else(|| {
-            let message =
-                format!("{} is ABSENT: it is not in the inventory, import it first", shown(number));
+            let message = format!(
+                "{} is ABSENT: it is not in the inventory, import it first",
+                redacted(number)
+            );
             rejected(Reason::NotFound, message)
         })
     }
