@@ -215,7 +215,7 @@ impl Liveness {
         let mut inner = self.lock();
         let (asked, urgent) = if leads { inner.core.question(now) } else { <_>::default() };
         let decision =
-            if leads { inner.core.judge(voters, now) } else { ExpiryDecision::default() };
+            if leads { inner.core.detect_changes(voters, now) } else { ExpiryDecision::default() };
         drop(inner);
         self.question.send_if_modified(|question| {
             *question = Arc::new(asked);

@@ -24,9 +24,9 @@ struct Inner {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NotAsked {
+pub enum QueryError {
     /// The POP has no heartbeat stream to this node.
-    NotHeard,
+    Unreachable,
     /// Too many questions are open.
     Busy,
 }
@@ -60,20 +60,20 @@ impl Questions {
         &self,
         pop_id: &str,
         mut question: PopQuestion,
-    ) -> Result<oneshot::Receiver<PopAnswer>, NotAsked> {
+    ) -> Result<oneshot::Receiver<PopAnswer>, QueryError> {
         let mut inner = self.lock();
         // Drop queries whose callers have timed out.
         inner.open.retain(|_, (_, waiting)| !waiting.is_closed());
         if inner.open.len() >= OPEN_MAX {
-            return Err(NotAsked::Busy);
+            return Err(QueryError::Busy);
         }
         inner.next += 1;
         question.number = inner.next;
         let number = question.number;
-        let (_, stream) = inner.streams.get(pop_id).ok_or(NotAsked::NotHeard)?;
+        let (_, stream) = inner.streams.get(pop_id).ok_or(QueryError::Unreachable)?;
         stream.try_send(question).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => NotAsked::Busy,
-            mpsc::error::TrySendError::Closed(_) => NotAsked::NotHeard,
+            mpsc::error::TrySendError::Full(_) => QueryError::Busy,
+            mpsc::error::TrySendError::Closed(_) => QueryError::Unreachable,
         })?;
         let (waiting, answer) = oneshot::channel();
         inner.open.insert(number, (pop_id.to_owned(), waiting));
@@ -103,7 +103,10 @@ mod tests {
     #[tokio::test]
     async fn only_the_pop_that_was_asked_answers() {
         let questions = Questions::default();
-        assert_eq!(questions.ask("fra1", PopQuestion::default()).unwrap_err(), NotAsked::NotHeard);
+        assert_eq!(
+            questions.ask("fra1", PopQuestion::default()).unwrap_err(),
+            QueryError::Unreachable
+        );
         let (_, mut asked) = questions.begin("fra1");
         let pending = questions.ask("fra1", PopQuestion::default()).unwrap();
         let number = asked.recv().await.unwrap().number;
@@ -122,11 +125,14 @@ mod tests {
         let waiting: Vec<_> = (0..WAITING_MAX)
             .map(|_| questions.ask("fra1", PopQuestion::default()).unwrap())
             .collect();
-        assert_eq!(questions.ask("fra1", PopQuestion::default()).unwrap_err(), NotAsked::Busy);
+        assert_eq!(questions.ask("fra1", PopQuestion::default()).unwrap_err(), QueryError::Busy);
         assert_eq!(questions.lock().open.len(), WAITING_MAX);
         drop(waiting);
         questions.end("fra1", new);
-        assert_eq!(questions.ask("fra1", PopQuestion::default()).unwrap_err(), NotAsked::NotHeard);
+        assert_eq!(
+            questions.ask("fra1", PopQuestion::default()).unwrap_err(),
+            QueryError::Unreachable
+        );
         assert!(questions.lock().open.is_empty());
     }
 }

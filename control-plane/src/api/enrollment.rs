@@ -15,7 +15,7 @@ use tonic::{Code, Request};
 
 use super::read::Freshness;
 use super::{Answer, Api, Failure, answer, authorise, holder};
-use crate::pki::signer::Order;
+use crate::pki::signer::SigningRequest;
 use crate::pki::{SignError, VerifiedCsr};
 
 #[tonic::async_trait]
@@ -93,8 +93,12 @@ impl Api {
         first_issued_ms: u64,
     ) -> Result<CertificateResponse, Failure> {
         let issuing = self.issuing()?;
-        let order =
-            Order { identity: identity.to_uri(), csr, days: issuing.config.days, first_issued_ms };
+        let order = SigningRequest {
+            identity: identity.to_uri(),
+            csr,
+            days: issuing.config.days,
+            first_issued_ms,
+        };
         let certificate_pem = issuing.signer.sign(&order).await.map_err(|error| {
             tracing::error!("no certificate was issued: {error:#}");
             Failure::unavailable("NO_SIGNER", format!("{error:#}"))

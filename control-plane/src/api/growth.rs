@@ -94,7 +94,7 @@ mod tests {
         let put = Kind::PutTrunk(<_>::default());
         let release = Kind::ReleaseNumber(<_>::default());
         assert_eq!(check(NodeId(2), &health, Some(&put)), Ok(()));
-        health.look();
+        health.measure_space();
         let refused = check(NodeId(2), &health, Some(&put)).unwrap_err();
         assert_eq!(
             (refused.code, refused.reason.as_str()),

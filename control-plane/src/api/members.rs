@@ -171,7 +171,7 @@ impl From<MembersError> for Failure {
             MembersError::FeatureLevel { .. } | MembersError::Unsupported { .. } => "FEATURE_LEVEL",
             MembersError::NoQuorum { .. } => "WOULD_LOSE_QUORUM",
             MembersError::NoSuccessor => "NO_CANDIDATE",
-            MembersError::NotHeard { .. } => "NOT_HEARD",
+            MembersError::Unreachable { .. } => "NOT_HEARD",
         };
         Self::new(Code::FailedPrecondition, reason, error.to_string())
     }

@@ -23,7 +23,7 @@ use tonic::{Code, Request, Status, Streaming};
 use super::read::Reads;
 use super::{Answer, Api, Failure, answer, authorise, caller};
 use crate::liveness::HeartStreamId;
-use crate::questions::NotAsked;
+use crate::questions::QueryError;
 use crate::telemetry;
 
 /// POPs expire by the log from this feature level on.
@@ -201,13 +201,13 @@ impl Api {
             failure.with("subject", format!("pops/{pop_id}"))
         };
         let answer = self.0.questions.ask(&pop_id, question).map_err(|why| match why {
-            NotAsked::NotHeard => unavailable(
+            QueryError::Unreachable => unavailable(
                 "POP_NOT_HEARD",
                 format!(
                     "this node receives no heartbeats from POP \"{pop_id}\": see `meshctl pops`"
                 ),
             ),
-            NotAsked::Busy => unavailable(
+            QueryError::Busy => unavailable(
                 "POP_BUSY",
                 format!("POP \"{pop_id}\" has too many pending queries: retry"),
             ),

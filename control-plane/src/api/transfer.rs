@@ -223,11 +223,11 @@ pub(super) async fn send_backup(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::driver::alone::Alone;
+    use crate::driver::alone::TestNode;
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_backup_waits_for_the_tables_as_long_as_they_may_take() {
-        let node = Alone::start(10_000).await;
+        let node = TestNode::start(10_000).await;
         node.write(0..3).await;
         let acknowledged = node.driver.query(Replica::changed).await.unwrap();
         // They are asked for: by themselves they would come after two seconds.

@@ -21,14 +21,14 @@ use crate::pace::Pace;
 use crate::peer::Outboxes;
 use crate::wal::{Options, Owner, Wal};
 
-pub(crate) struct Alone {
+pub(crate) struct TestNode {
     /// The directory is removed with the node.
     pub(crate) home: tempfile::TempDir,
     pub(crate) driver: Driver,
     ended: oneshot::Receiver<Result<(), DriverError>>,
 }
 
-impl Alone {
+impl TestNode {
     /// Starts a node that keeps at most `log_entries` entries.
     pub(crate) async fn start(log_entries: usize) -> Self {
         let home = tempfile::tempdir().unwrap();

@@ -1,6 +1,6 @@
 //! Keeps the CA key in a separate process without network access.
 //!
-//! A control node sends one [`Order`] per connection, as JSON over a Unix socket. An intruder on the node can
+//! A control node sends one [`SigningRequest`] per connection, as JSON over a Unix socket. An intruder on the node can
 //! request certificates, each of which the signer logs, but cannot steal the key.
 
 use std::io::{self, Read as _};
@@ -25,7 +25,7 @@ const SIGNER_TIMEOUT: Duration = Duration::from_secs(5);
 const DAYS_MAX: u32 = 825;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct Order {
+pub struct SigningRequest {
     /// The identity is a URI.
     pub identity: String,
     /// The request is PKCS #10 in DER.
@@ -43,7 +43,7 @@ pub enum Signer {
 
 impl Signer {
     /// Returns the certificate, as PEM.
-    pub async fn sign(&self, order: &Order) -> anyhow::Result<String> {
+    pub async fn sign(&self, order: &SigningRequest) -> anyhow::Result<String> {
         match self {
             Self::Here(authority) => fulfil(authority, order),
             Self::At(socket) => {
@@ -57,7 +57,7 @@ impl Signer {
     }
 }
 
-async fn send_request(socket: &Path, order: &Order) -> io::Result<Result<String, String>> {
+async fn send_request(socket: &Path, order: &SigningRequest) -> io::Result<Result<String, String>> {
     let mut stream = tokio::net::UnixStream::connect(socket).await?;
     stream.write_all(&serde_json::to_vec(order)?).await?;
     stream.shutdown().await?;
@@ -66,8 +66,8 @@ async fn send_request(socket: &Path, order: &Order) -> io::Result<Result<String,
     Ok(serde_json::from_slice(&answer)?)
 }
 
-fn fulfil(authority: &Authority, order: &Order) -> anyhow::Result<String> {
-    let Order { identity, csr, days, first_issued_ms } = order;
+fn fulfil(authority: &Authority, order: &SigningRequest) -> anyhow::Result<String> {
+    let SigningRequest { identity, csr, days, first_issued_ms } = order;
     let identity = Identity::parse_uri(identity)?;
     ensure!(identity.mesh == authority.mesh(), "its key belongs to mesh {}", authority.mesh());
     ensure!(*days <= DAYS_MAX, "certificates can be valid for at most {DAYS_MAX} days");
@@ -105,7 +105,7 @@ fn answer(authority: &Authority, stream: &UnixStream) -> io::Result<()> {
     stream.set_write_timeout(Some(SIGNER_TIMEOUT))?;
     let mut bytes = Vec::new();
     stream.take(MESSAGE_BYTES_MAX).read_to_end(&mut bytes)?;
-    let order: Order = serde_json::from_slice(&bytes)?;
+    let order: SigningRequest = serde_json::from_slice(&bytes)?;
     let signed =
         fulfil(authority, &order).map_err(|why| format!("the signer rejected the request: {why}"));
     tracing::info!(

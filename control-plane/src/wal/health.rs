@@ -167,7 +167,7 @@ impl Health {
     }
 
     /// Measures the free space, and creates the reserve file if there is room.
-    pub fn look(&self) {
+    pub fn measure_space(&self) {
         let Some((_, free)) = self.space() else { return };
         self.free.store(free, Ordering::Relaxed);
         let free = self.unclaimed_bytes();
@@ -243,11 +243,11 @@ mod tests {
     fn low_space_is_noticed_and_the_reserve_given_up_once() {
         let dir = tempfile::tempdir().unwrap();
         let low = Health::new(dir.path(), Some(u64::MAX / 16));
-        low.look();
+        low.measure_space();
         assert!(low.is_low() && !dir.path().join("reserve").exists());
         let mut health = Health::new(dir.path(), Some(0));
         health.marks.reserve_bytes = 4096;
-        health.look();
+        health.measure_space();
         assert!(!health.is_low() && health.free_bytes() > 0);
         assert_eq!(dir.path().join("reserve").metadata().unwrap().len(), 4096);
         assert!(health.release_reserve() && health.is_low());

@@ -177,7 +177,7 @@ impl Wal {
         let Place { dir, owner_file, options, place, lock, peers } = begin;
         let health = Arc::new(Health::new(dir, options.low_bytes));
         remove_leftovers(dir)?;
-        health.look();
+        health.measure_space();
         let segment_bytes = options.segment_bytes.unwrap_or_else(|| segment_bytes(&health));
         let Verdict { restored, repair, reset, rewrite_log, .. } = verdict;
         let entries = if rewrite_log { &[] } else { restored.entries.as_slice() };
@@ -270,7 +270,7 @@ impl Wal {
     fn check_space(&mut self) {
         let flushing = if self.tables.applied() < self.flushing { self.flushing_bytes } else { 0 };
         self.health.note_unwritten(self.pending_bytes + flushing);
-        self.health.look();
+        self.health.measure_space();
         self.bytes_since_check = 0;
     }
 

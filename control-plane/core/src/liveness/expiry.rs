@@ -65,7 +65,7 @@ impl Verdict {
 impl Liveness {
     /// Returns the state changes that this leader detects, given the current `voters`. It returns none unless
     /// it reaches a quorum of them, because a proposal made in isolation might be committed much later.
-    pub fn judge(&mut self, voters: &[u64], now: Instant) -> ExpiryDecision {
+    pub fn detect_changes(&mut self, voters: &[u64], now: Instant) -> ExpiryDecision {
         let fresh = |id: &&u64| **id == self.own || self.is_fresh(**id, now);
         if voters.iter().filter(fresh).count() * 2 <= voters.len() {
             return ExpiryDecision::default();

@@ -5,7 +5,7 @@
 //! nodes it reaches agrees, and those nodes are a quorum. A node that has just started, or resumed after a
 //! pause, gives no opinion until it has listened for as long: time in which it did not run is not silence. If
 //! many POPs go silent at once while some node still receives their heartbeats, their expiry is held back
-//! (see `judge`).
+//! (see `detect_changes`).
 //!
 //! A broken heartbeat stream is evidence too, because the kernel closes the connections of a process that
 //! died. The POP is silent if no heartbeat follows within [`Liveness::set_reconnect_timeout`].

@@ -68,7 +68,7 @@ impl Nodes {
             let peer_report = self.nodes[other].answer(&asked, now);
             self.nodes[leader].handle_answer(VOTERS[other], &peer_report, now);
         }
-        let ExpiryDecision { record, held } = self.nodes[leader].judge(&VOTERS, now);
+        let ExpiryDecision { record, held } = self.nodes[leader].detect_changes(&VOTERS, now);
         self.held = held;
         for over in &record.fenced {
             let (pop, _) = self.expired.iter().find(|(id, _)| **id == over.pop_id).unwrap();
@@ -187,7 +187,7 @@ fn without_a_quorum_nothing_is_found_and_without_answers_nothing_is_believed() {
     // A node that answers, but not about this POP, has not agreed.
     let now = nodes.now;
     nodes.nodes[0].handle_answer(2, &[], now);
-    assert_eq!(nodes.nodes[0].judge(&VOTERS, now), ExpiryDecision::default());
+    assert_eq!(nodes.nodes[0].detect_changes(&VOTERS, now), ExpiryDecision::default());
 }
 
 #[test]

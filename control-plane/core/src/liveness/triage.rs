@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The invariant is that sickness never closes more POPs than stay open. Nothing here ends an epoch: a POP that
-//! does not answer is no longer listened to, and `judge` fences it once its lease is over.
+//! does not answer is no longer listened to, and `detect_changes` fences it once its lease is over.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

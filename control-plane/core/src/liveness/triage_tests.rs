@@ -34,7 +34,7 @@ impl Mesh {
                     leader.handle_beat(&pop.pop_id, 1, now);
                 }
             }
-            let record = leader.judge(&[1], now).record;
+            let record = leader.detect_changes(&[1], now).record;
             let diagnosed = leader.triage(now);
             for pop in &mut self.pops {
                 pop.fenced |= record.fenced.iter().any(|over| over.pop_id == pop.pop_id);

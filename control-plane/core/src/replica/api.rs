@@ -46,7 +46,7 @@ pub struct Limits {
     /// Hashes are compared after this many log entries, which is never 0.
     pub hash_every: u64,
     /// A planted bug, to test the tests.
-    pub reads_ask_nobody: bool,
+    pub reads_skip_quorum: bool,
 }
 
 impl Default for Limits {
@@ -56,7 +56,7 @@ impl Default for Limits {
             log_entries_kept: 50_000,
             log_bytes_max: 256 * 1024 * 1024,
             hash_every: 4_096,
-            reads_ask_nobody: false,
+            reads_skip_quorum: false,
         }
     }
 }
@@ -283,7 +283,7 @@ pub enum MembersError {
     #[error("no remaining voter can take over from this leader: wait until one has caught up")]
     NoSuccessor,
     #[error("node {node} has not responded recently: start it and check its address")]
-    NotHeard { node: NodeId },
+    Unreachable { node: NodeId },
     /// Not all members know it.
     #[error("not all members support feature level {level}, only {able}: upgrade them first")]
     Unsupported { level: u32, able: u32 },

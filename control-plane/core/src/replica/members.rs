@@ -199,7 +199,7 @@ impl Replica {
     fn check_caught_up(&self, id: u64) -> Result<(), ProposeError> {
         let node = NodeId(id);
         if !self.is_recently_active(id) {
-            return Err(MembersError::NotHeard { node }.into());
+            return Err(MembersError::Unreachable { node }.into());
         }
         let last = self.raw.raft.raft_log.last_index();
         let matched = self.raw.raft.prs().get(id).map_or(0, |progress| progress.matched);

@@ -238,7 +238,7 @@ impl Replica {
         if self.reads.len() >= reads::READS_MAX {
             return Err(ReadError::Overloaded);
         }
-        if self.limits.reads_ask_nobody {
+        if self.limits.reads_skip_quorum {
             self.commands.push_back(ReplicaCommand::ReadReady { read });
             return Ok(());
         }

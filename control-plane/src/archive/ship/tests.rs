@@ -8,14 +8,14 @@ use tokio::sync::oneshot;
 
 use super::*;
 use crate::archive::{Contents, Target, restore};
-use crate::driver::alone::Alone;
+use crate::driver::alone::TestNode;
 
 /// Entries of these tests are about 100 bytes.
 const SMALL: Limits = Limits { part_bytes: 300, parts: 2 };
 const DAY: Duration = Duration::from_secs(86_400);
 
 struct Node {
-    alone: Alone,
+    alone: TestNode,
     shipper: Shipper,
     place: Place,
 }
@@ -23,7 +23,7 @@ struct Node {
 impl Node {
     /// Starts a node with a log of at most so many entries.
     async fn start(log_entries: usize, tables_every: Duration) -> Self {
-        let alone = Alone::start(log_entries).await;
+        let alone = TestNode::start(log_entries).await;
         let target = Target::Directory(alone.home.path().join("archive"));
         let every = Duration::from_millis(100);
         let config = BackupConfig { target, every, tables_every, keep: 2, seal_with: None };
@@ -45,8 +45,8 @@ impl Node {
 }
 
 impl std::ops::Deref for Node {
-    type Target = Alone;
-    fn deref(&self) -> &Alone {
+    type Target = TestNode;
+    fn deref(&self) -> &TestNode {
         &self.alone
     }
 }

@@ -102,7 +102,7 @@ impl Node {
             log_entries_max: 20,
             log_entries_kept: 5,
             hash_every: if plan.blind { u64::MAX } else { 8 },
-            reads_ask_nobody: self.mutant == Some(Mutant::ReadsAskNobody),
+            reads_skip_quorum: self.mutant == Some(Mutant::ReadsAskNobody),
             ..Limits::default()
         });
         self.watch = WatchLog::new(WATCH_EVENTS, replica.state().revision());

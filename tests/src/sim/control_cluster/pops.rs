@@ -162,7 +162,7 @@ impl World {
         let (Some(replica), Some(liveness)) = (&mut place.replica, &mut place.liveness) else {
             return;
         };
-        let record = liveness.judge(&replica.voters(), now).record;
+        let record = liveness.detect_changes(&replica.voters(), now).record;
         replica.propose_pops(record.clone());
         record.found.iter().for_each(|found| self.check_finding(node, found));
         record.fenced.iter().for_each(|fenced| self.fenced(node, fenced));

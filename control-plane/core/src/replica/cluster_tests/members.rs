@@ -178,7 +178,7 @@ fn changes_that_would_harm_are_refused_with_the_reason() {
     let mut sim = started(CALM);
     done(&mut sim, add(4)); // It was never started.
     let why = refused(&mut sim, change(&[member_change::Kind::Promote(4)]));
-    assert_eq!(why, MembersError::NotHeard { node: NodeId(4) });
+    assert_eq!(why, MembersError::Unreachable { node: NodeId(4) });
     let leader = sim.leader().unwrap();
     let others: Vec<u64> = sim.ids().into_iter().filter(|id| *id != leader).collect();
     sim.crash(others[0]);

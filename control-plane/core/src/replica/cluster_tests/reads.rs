@@ -59,7 +59,7 @@ fn reads_that_ask_nobody_are_caught() {
     let mut stale = 0;
     for seed in 0..6 {
         let mut sim = Sim::new(seed, STORM);
-        sim.reads_ask_nobody = true;
+        sim.reads_skip_quorum = true;
         sim.restart_all();
         load(&mut sim, 600);
         stale += sim.stale_reads;

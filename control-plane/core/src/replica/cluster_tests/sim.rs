@@ -132,7 +132,7 @@ pub(in super::super) struct Sim {
     /// The nodes know feature levels up to this one.
     pub(in super::super) level: u32,
     /// The planted bug.
-    pub(in super::super) reads_ask_nobody: bool,
+    pub(in super::super) reads_skip_quorum: bool,
     /// The limit applies from the next start of a node on.
     pub(in super::super) log_bytes_max: usize,
     /// Tables take so many ticks longer than messages.
@@ -163,7 +163,7 @@ impl Sim {
             trace: Sha256::new(),
             members_change: false,
             level: LEVELS.1,
-            reads_ask_nobody: false,
+            reads_skip_quorum: false,
             log_bytes_max: Limits::default().log_bytes_max,
             slow_tables: 0,
             leaders: BTreeMap::new(),
@@ -186,7 +186,7 @@ impl Sim {
             log_entries_max: 60,
             log_entries_kept: 20,
             hash_every: 16,
-            reads_ask_nobody: self.reads_ask_nobody,
+            reads_skip_quorum: self.reads_skip_quorum,
             log_bytes_max: self.log_bytes_max,
         });
         if let Some(lost) = node.lost {
