@@ -247,7 +247,9 @@ pub(crate) fn ca_file(given: &Connection) -> Result<PathBuf> {
 fn path(what: &str, flag: Option<PathBuf>, file: Option<PathBuf>) -> Result<PathBuf> {
     let name = format!("VOXMESH_{}", what.to_uppercase());
     let found = flag.or_else(|| variable(&name).map(PathBuf::from)).or(file);
-    found.with_context(|| format!("{what} is not given: use --{what}, {name} or --config"))
+    found.with_context(|| {
+        format!("{what} is not given: use --{what}, {name} or --config. `meshctl init` sets up a new mesh")
+    })
 }
 
 fn variable(name: &str) -> Option<String> {

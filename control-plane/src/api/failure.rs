@@ -44,7 +44,7 @@ const FIXES: &[(&str, &str)] = &[
     ("NO_CLUSTER", "use another control node"),
     ("NO_IDENTITY", "connect with a certificate of this mesh (meshctl pki issue)"),
     ("NO_QUORUM", "retry with the same request_id; check that a majority of the voters is running"),
-    ("NUMBER_ALLOCATED", "choose another number"),
+    ("NUMBER_ALLOCATED", "choose another number, or change this one with meshctl numbers set"),
     ("NO_AUTHORITY", "use a node with [ca] in its configuration"),
     ("OUTCOME_UNKNOWN", "retry with the same request_id: it takes effect once"),
     ("OVERLOADED", "wait for the delay in RetryInfo, then retry with the same request_id"),
