@@ -57,7 +57,7 @@ const SLIP_MAX: usize = 100;
 
 /// How well a sound was recognised.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub struct Likeness {
+pub struct SoundMatch {
     /// Correlation of loudness over time at the best alignment, 0.0 to 1.0: mean of windows of
     /// 2 s in which the voice speaks.
     pub correlation: f64,
@@ -71,11 +71,11 @@ pub struct Likeness {
 ///
 /// 0 for silence and for less than 1.5 s; above 0.9 for the same speech through any codec of ours;
 /// well under 0.7 for another.
-pub fn likeness(sound: &[i16], reference: &[i16]) -> Likeness {
+pub fn likeness(sound: &[i16], reference: &[i16]) -> SoundMatch {
     let heard = envelope(sound);
     let reference = envelope(reference);
     if heard.len() < STEPS_MIN || reference.is_empty() || flat(&heard) {
-        return Likeness::default();
+        return SoundMatch::default();
     }
     let whole = best(&heard, &reference, 0, reference.len());
     let mut found = Vec::new();
@@ -98,7 +98,7 @@ pub fn likeness(sound: &[i16], reference: &[i16]) -> Likeness {
     let slip = shifts().max().unwrap_or(0) - shifts().min().unwrap_or(0);
     let sum: f64 = found.iter().map(|f| f.correlation.max(0.0)).sum();
     let mean = if found.is_empty() { whole.correlation } else { sum / found.len() as f64 };
-    Likeness {
+    SoundMatch {
         correlation: mean.clamp(0.0, 1.0),
         offset_ms: whole.shift as u64 * 10,
         slip_ms: slip as u64 * 10,

@@ -41,11 +41,11 @@ fn main() -> anyhow::Result<()> {
         for name in ["bare append", "own"] {
             let home = tempfile::tempdir_in(&dir)?;
             let mut storage: Box<dyn Storage> = match name {
-                "own" => Box::new(Own::open(home.path())?),
-                _ => Box::new(Bare::open(home.path())?),
+                "own" => Box::new(WalWriter::open(home.path())?),
+                _ => Box::new(RawFileWriter::open(home.path())?),
             };
             let measured = measure(storage.as_mut(), batch, time)?;
-            let Measured { writes_per_s, p50_us, p99_us, cpu_us } = measured;
+            let BenchmarkResult { writes_per_s, p50_us, p99_us, cpu_us } = measured;
             writeln!(
                 out,
                 "| {name} | {batch} | {writes_per_s:.0} | {p50_us:.0} | {p99_us:.0} | {cpu_us:.1} |"
@@ -55,14 +55,18 @@ fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-struct Measured {
+struct BenchmarkResult {
     writes_per_s: f64,
     p50_us: f64,
     p99_us: f64,
     cpu_us: f64,
 }
 
-fn measure(storage: &mut dyn Storage, batch: u64, time: Duration) -> anyhow::Result<Measured> {
+fn measure(
+    storage: &mut dyn Storage,
+    batch: u64,
+    time: Duration,
+) -> anyhow::Result<BenchmarkResult> {
     let mut next = 2u64;
     let mut syncs = Vec::new();
     let cpu = cpu_seconds()?;
@@ -84,7 +88,7 @@ fn measure(storage: &mut dyn Storage, batch: u64, time: Duration) -> anyhow::Res
         syncs.get(index).map_or(0.0, |d| d.as_secs_f64() * 1e6)
     };
     let (p50_us, p99_us) = (at(50), at(99));
-    Ok(Measured { writes_per_s: writes / wall, p50_us, p99_us, cpu_us: cpu * 1e6 / writes })
+    Ok(BenchmarkResult { writes_per_s: writes / wall, p50_us, p99_us, cpu_us: cpu * 1e6 / writes })
 }
 
 /// What a replica asks for: these entries, and the effects of those before them.
@@ -128,10 +132,10 @@ fn cpu_seconds() -> anyhow::Result<f64> {
     Ok(ticks.sum::<Result<f64, _>>()? / 100.0)
 }
 
-/// What a control node does.
-struct Own(Wal);
+/// Writes through the WAL, as a control node does.
+struct WalWriter(Wal);
 
-impl Own {
+impl WalWriter {
     fn open(dir: &Path) -> anyhow::Result<Self> {
         let owner = Owner { mesh: "bench".into(), node: NodeId(1) };
         let mut wal = Wal::open(dir, &owner, "bench", Options::default(), &|_| Ok(()))?.wal;
@@ -143,7 +147,7 @@ impl Own {
     }
 }
 
-impl Storage for Own {
+impl Storage for WalWriter {
     fn persist(&mut self, persist: &Persist) -> anyhow::Result<()> {
         let mut persist = persist.clone();
         let last = persist.entries.last().map_or(0, |entry| entry.index);
@@ -157,13 +161,13 @@ impl Storage for Own {
     }
 }
 
-/// The floor: one write and one fdatasync.
-struct Bare {
+/// The baseline: one write and one fdatasync.
+struct RawFileWriter {
     file: File,
     at: u64,
 }
 
-impl Bare {
+impl RawFileWriter {
     fn open(dir: &Path) -> anyhow::Result<Self> {
         let file = File::create(dir.join("bare"))?;
         // Written, not only reserved: the file system then has nothing to note at a sync.
@@ -173,7 +177,7 @@ impl Bare {
     }
 }
 
-impl Storage for Bare {
+impl Storage for RawFileWriter {
     fn persist(&mut self, persist: &Persist) -> anyhow::Result<()> {
         let bytes: Vec<u8> = persist.entries.iter().flat_map(|e| e.bytes.to_vec()).collect();
         if self.at + bytes.len() as u64 > 64 * 1024 * 1024 {

@@ -17,7 +17,7 @@ use crate::dns::signer::Signer;
 use crate::dns::{self, DnsConfig};
 use crate::pki::{self, Authority};
 use crate::problem::Problem;
-use crate::rescue::Sealing;
+use crate::rescue::SealOptions;
 use crate::tls::Credentials;
 
 /// Returns everything that keeps this node from starting.
@@ -75,13 +75,13 @@ pub fn authority(config: &Config) -> Result<Option<pki::signer::Signer>, Problem
 }
 
 /// Returns the archive's encryption settings, if configured.
-pub fn sealing(config: &Config) -> Result<Option<Sealing>, Problem> {
+pub fn sealing(config: &Config) -> Result<Option<SealOptions>, Problem> {
     let path = config.backup.as_ref().and_then(|backup| backup.seal_with.as_deref());
     let key = path.map(PublicKey::read).transpose().map_err(|error| {
         let fix = "use the .pub file that `meshctl control keygen` wrote";
         Problem::new("backup.seal_with", format!("cannot be used ({error:#})"), fix)
     })?;
-    Ok(key.map(|key| Sealing { key, signer: config.tls.clone() }))
+    Ok(key.map(|key| SealOptions { key, signer: config.tls.clone() }))
 }
 
 /// Creates the directory and checks that it is writable. A full disk is not a configuration error: a node

@@ -28,7 +28,7 @@ const ROSTER_EVERY: Duration = Duration::from_secs(5);
 const ROSTER_SOON: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Beat {
+pub struct LastHeartbeat {
     pub at: Instant,
     pub epoch: u64,
     pub calls: u32,
@@ -37,7 +37,7 @@ pub struct Beat {
     pub signs: Option<Signs>,
 }
 
-impl Beat {
+impl LastHeartbeat {
     pub fn silent(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.at)
     }
@@ -50,7 +50,7 @@ pub struct Liveness {
 }
 
 struct Inner {
-    beats: BTreeMap<String, Beat>,
+    beats: BTreeMap<String, LastHeartbeat>,
     /// The last heartbeat stream of each POP.
     streams: BTreeMap<String, u64>,
     begun: u64,
@@ -102,7 +102,10 @@ impl Liveness {
         }
         let &HeartbeatRequest { epoch, calls, view_revision, .. } = beat;
         let signs = beat.checkup.as_ref().and_then(|checkup| checkup.signs);
-        beats.insert(beat.pop_id.clone(), Beat { at: now, epoch, calls, view_revision, signs });
+        beats.insert(
+            beat.pop_id.clone(),
+            LastHeartbeat { at: now, epoch, calls, view_revision, signs },
+        );
     }
 
     /// A stream brings the heartbeats of a process from now on.
@@ -130,7 +133,7 @@ impl Liveness {
         }
     }
 
-    pub fn last(&self, pop_id: &str) -> Option<Beat> {
+    pub fn last(&self, pop_id: &str) -> Option<LastHeartbeat> {
         self.lock().beats.get(pop_id).cloned()
     }
 

@@ -21,7 +21,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::accept::{self, ClientAuth};
 use crate::admin;
-use crate::api::{self, Api, Cluster, Issuing};
+use crate::api::{self, Api, CertificateIssuer, Cluster};
 use crate::archive;
 use crate::audit;
 use crate::check;
@@ -289,7 +289,7 @@ fn issuing(
     config: &Config,
     authority: Option<Signer>,
     credentials: &Credentials,
-) -> Option<Issuing> {
+) -> Option<CertificateIssuer> {
     let (signer, config) = authority.zip(config.ca.clone())?;
     let authority = match &signer {
         Signer::Here(authority) => {
@@ -300,7 +300,7 @@ fn issuing(
         }
         Signer::At(_) => credentials.issuer()?,
     };
-    Some(Issuing { signer, authority, config, ca_pem: credentials.ca_pem() })
+    Some(CertificateIssuer { signer, authority, config, ca_pem: credentials.ca_pem() })
 }
 
 async fn shut_down(

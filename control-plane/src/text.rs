@@ -9,7 +9,7 @@ use std::path::Path;
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 
-pub struct Decoded {
+pub struct DecodedText {
     /// The text has no byte order mark.
     pub text: String,
     /// The first line that is not UTF-8, if Windows-1252 had to be assumed.
@@ -21,7 +21,7 @@ pub fn read(path: &Path) -> io::Result<String> {
     Ok(decode(&std::fs::read(path)?, None)?.text)
 }
 
-pub fn decode(bytes: &[u8], named: Option<&'static Encoding>) -> io::Result<Decoded> {
+pub fn decode(bytes: &[u8], named: Option<&'static Encoding>) -> io::Result<DecodedText> {
     let invalid = |what: String| Err(io::Error::new(io::ErrorKind::InvalidData, what));
     if bytes.starts_with(b"PK\x03\x04") || bytes.starts_with(b"\xd0\xcf\x11\xe0") {
         return invalid("it is a workbook or an archive, not text: save it as CSV".into());
@@ -39,7 +39,7 @@ pub fn decode(bytes: &[u8], named: Option<&'static Encoding>) -> io::Result<Deco
     }
     let guessed = named.is_none() && encoding == WINDOWS_1252;
     let guessed_at = guessed.then(|| line_with(|c| !c.is_ascii()));
-    Ok(Decoded { text, guessed_at })
+    Ok(DecodedText { text, guessed_at })
 }
 
 fn sniff(bytes: &[u8]) -> &'static Encoding {

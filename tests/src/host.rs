@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use chaos::lab::bin_dir;
-use chaos::lab::process::Recipe;
+use chaos::lab::process::ProcessSpec;
 use tempfile::TempDir;
 
 /// Makes the mounts, then keeps the namespaces until its standard input ends.
@@ -143,11 +143,11 @@ impl Host {
     }
 
     /// How to start a program that stays; the process id is the program's.
-    pub fn recipe(&self, name: &str, command: &[&str]) -> Recipe {
+    pub fn recipe(&self, name: &str, command: &[&str]) -> ProcessSpec {
         let mut args = self.entrance();
         args.extend(command.iter().map(|word| (*word).to_owned()));
         let log = self.dir.path().join(format!("{name}.log"));
-        Recipe { name: name.to_owned(), program: "nsenter".into(), args, env: Vec::new(), log }
+        ProcessSpec { name: name.to_owned(), program: "nsenter".into(), args, env: Vec::new(), log }
     }
 }
 

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use chaos::lab::process::{Process, Recipe};
+use chaos::lab::process::{Process, ProcessSpec};
 use chaos::lab::{Mesh, Node};
 use rustix::process::{Resource, getrlimit};
 
@@ -113,14 +113,14 @@ impl Unit {
              chown -R voxmesh: /etc/voxmesh /var/lib/voxmesh"
         ))?;
         let recipe = mesh.recipe_mut(node)?;
-        *recipe = Recipe { log: recipe.log.clone(), ..self.recipe(&host)? };
+        *recipe = ProcessSpec { log: recipe.log.clone(), ..self.recipe(&host)? };
         if was_running {
             mesh.restart(node)?;
         }
         Ok(host)
     }
 
-    fn recipe(&self, host: &Host) -> Result<Recipe> {
+    fn recipe(&self, host: &Host) -> Result<ProcessSpec> {
         let drop_ins =
             format!("cat /etc/systemd/system/{}.service.d/* 2>/dev/null || :", self.name);
         let script = self.clone().amended(&host.run(&drop_ins)?).script()?;

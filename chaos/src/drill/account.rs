@@ -22,9 +22,9 @@ use crate::wan::Profile;
 /// Seconds drawn from before the fault.
 pub(super) const BEFORE: u32 = 3;
 
-/// All that was seen of a run.
+/// Everything that was observed during a run.
 #[derive(Clone, Copy)]
-pub(super) struct Observed<'a> {
+pub(super) struct RunObservations<'a> {
     pub(super) drill: &'a Drill,
     pub(super) agents: &'a Agents,
     pub(super) reports: &'a [Report],
@@ -34,7 +34,7 @@ pub(super) struct Observed<'a> {
     pub(super) end: Instant,
 }
 
-impl Observed<'_> {
+impl RunObservations<'_> {
     fn fault(&self) -> Instant {
         self.faults.first().copied().unwrap_or(self.end)
     }
@@ -62,7 +62,7 @@ impl Observed<'_> {
 
 /// The accounts of all calls; records, events and logs come after.
 pub(super) fn run(
-    observed: &Observed<'_>,
+    observed: &RunObservations<'_>,
     flows: &[Flow],
     short_calls: &[PlacedCall],
 ) -> Result<Run> {
@@ -114,7 +114,11 @@ pub(super) fn run(
 }
 
 /// How each side ended, if not as the drill wanted it.
-fn ends(caller: Option<&Report>, callee: Option<&Report>, observed: &Observed<'_>) -> Vec<String> {
+fn ends(
+    caller: Option<&Report>,
+    callee: Option<&Report>,
+    observed: &RunObservations<'_>,
+) -> Vec<String> {
     [("caller", caller), ("callee", callee)]
         .into_iter()
         .filter_map(|(who, report)| {
@@ -184,7 +188,7 @@ fn bye_error(
 
 /// Complaints about records of calls that were answered.
 pub(super) fn records(
-    observed: &Observed<'_>,
+    observed: &RunObservations<'_>,
     flows: &[Flow],
     short_calls: &[PlacedCall],
     data: &Path,
@@ -203,7 +207,7 @@ pub(super) fn records(
 }
 
 /// Puts what happened, and re-INVITEs, on the clock of the fault.
-pub(super) fn events(run: &mut Run, observed: &Observed<'_>, notes: Vec<TimelineEntry>) {
+pub(super) fn events(run: &mut Run, observed: &RunObservations<'_>, notes: Vec<TimelineEntry>) {
     let fault = observed.fault();
     let note = |h: TimelineEntry| Event { at_ms: since(h.at, fault), who: h.who, what: h.what };
     run.events = notes.into_iter().map(note).collect();

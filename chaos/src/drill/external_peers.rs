@@ -12,7 +12,7 @@ use pop_media::codec::Codec;
 use proto::control::{Route, RouteCandidate, Transport, Trunk};
 use proto::time::Instant;
 
-use super::account::Observed;
+use super::account::RunObservations;
 use super::agents::Agents;
 use super::figures::{self, Arrivals, Lost};
 use super::file::{Drill, Flow, Kind, Load};
@@ -117,7 +117,7 @@ pub(super) fn are_heard(external_peers: &[ExternalPeer]) -> bool {
 /// Hangs all up; what became of them.
 pub(super) async fn hang_up(
     external_peers: Vec<ExternalPeer>,
-    observed: &Observed<'_>,
+    observed: &RunObservations<'_>,
 ) -> Result<Vec<PeerResult>> {
     external_peers.iter().for_each(|peer| peer.caller.hang_up(peer.number));
     let deadline = endpoint::now() + CALL_TIMEOUT;
@@ -171,7 +171,11 @@ impl ExternalPeer {
         Ok(Self { flow: flow.clone(), from, to, caller, number, far })
     }
 
-    async fn hang_up(self, observed: &Observed<'_>, deadline: Instant) -> Result<PeerResult> {
+    async fn hang_up(
+        self,
+        observed: &RunObservations<'_>,
+        deadline: Instant,
+    ) -> Result<PeerResult> {
         // A slow peer uses up the shared deadline, but what has already arrived is always read.
         let left = || (deadline - endpoint::now()).max(CALL_TIMEOUT / 20);
         let report = self.report(left()).await?;

@@ -12,7 +12,7 @@ use serde::Deserialize;
 
 use super::carriers::{Carriers, RawCarrier};
 use super::fault::{Fault, Target, Verb};
-use super::sick::{RawWhole, Whole};
+use super::sick::{RawWhole, RecoveryTarget};
 use super::units::{duration, percent};
 use crate::wan::Profile;
 
@@ -211,7 +211,7 @@ pub struct Targets {
     /// Longest time between two packets of either side.
     pub gap: Limits,
     /// Until both sides hear without pauses and holes again.
-    pub whole: Option<Whole>,
+    pub whole: Option<RecoveryTarget>,
     /// How long both sides must then be heard.
     pub two_way: Duration,
     /// Share of new calls that are answered and heard, in percent.

@@ -11,7 +11,7 @@ use proto::time::Instant;
 use serde_json::Value;
 use tokio::task::JoinHandle;
 
-use super::account::{self, Observed};
+use super::account::{self, RunObservations};
 use super::agents::{self, Agents, is_standing};
 use super::external_peers::{self, ExternalPeer};
 use super::fault::{Fault, Target, Verb};
@@ -447,7 +447,7 @@ impl<'a> Runner<'a> {
     ) -> Result<Run> {
         let external_peers = std::mem::take(&mut self.external_peers);
         let reports = self.agents.reports()?.clone();
-        let observed = Observed {
+        let observed = RunObservations {
             drill: self.drill,
             agents: &self.agents,
             reports: &reports,
@@ -457,7 +457,7 @@ impl<'a> Runner<'a> {
             end,
         };
         let external_peers = external_peers::hang_up(external_peers, &observed).await?;
-        let observed = Observed { external_peers: &external_peers, ..observed };
+        let observed = RunObservations { external_peers: &external_peers, ..observed };
         let mut run = account::run(&observed, flows, short_calls)?;
         let pops: Vec<String> = self.mesh.sites().iter().map(|s| s.id.clone()).collect();
         let data = self.mesh.dir().join("data");

@@ -17,15 +17,15 @@ use crate::endpoint::Report;
 use crate::lab::host_fault::HostFault;
 use crate::lab::{Mesh, Node, Topology};
 
-/// The start of the name of the row for [`Whole`].
+/// The start of the name of the row for [`RecoveryTarget`].
 pub const WHOLE: &str = "calls are whole again";
 const MOVED_TWICE: &str = "sides that were moved more than once";
 const MISDATED: &str = "records dated in the future";
 const DAY_MS: u128 = 86_400_000;
 
-/// So many percent of the calls that the fault touches must be whole again after this time.
+/// The percentage of affected calls that must have recovered after this time.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Whole {
+pub struct RecoveryTarget {
     pub calls: f64,
     pub after: Duration,
 }
@@ -38,9 +38,9 @@ pub(super) struct RawWhole {
 }
 
 impl RawWhole {
-    pub(super) fn checked(self) -> Result<Whole> {
+    pub(super) fn checked(self) -> Result<RecoveryTarget> {
         let calls = percent(&self.calls).context("whole.calls")?;
-        Ok(Whole { calls, after: duration(&self.after).context("whole.after")? })
+        Ok(RecoveryTarget { calls, after: duration(&self.after).context("whole.after")? })
     }
 }
 
@@ -67,7 +67,7 @@ pub(super) fn flaws(reports: &[Report], index: &RecordIndex) -> Vec<Defect> {
         .collect()
 }
 
-pub(super) fn rows(runs: &[Run], whole: Whole) -> [Row; 3] {
+pub(super) fn rows(runs: &[Run], whole: RecoveryTarget) -> [Row; 3] {
     let touched = runs.iter().flat_map(|run| &run.calls).filter(|call| call.touched);
     let mut times: Vec<Duration> = touched.map(|call| call.audio_result.whole).collect();
     times.sort_unstable();

@@ -18,10 +18,10 @@ use super::call::{Call, Media, State};
 use super::listener::{Listener, Packet};
 use super::register::Line;
 use super::report::{End, Side};
+use super::rtp_sender::RtpSender;
 use super::secure::Secure;
 use super::session::{LocalSession, NegotiatedSession};
 use super::sound::Sound;
-use super::talker::Talker;
 use super::tls::{LISTENER, Tls};
 use super::{Config, Dial, SharedState, tape};
 use crate::rng::Rng;
@@ -305,7 +305,7 @@ impl Shell {
         let tape = tape::frames(voice, agreed.codec)
             .inspect_err(|e| tracing::error!(error = %e, "cannot encode the speech sample"))
             .ok()?;
-        let mut talker = Talker::new(&agreed, tape, &mut self.rng, now);
+        let mut talker = RtpSender::new(&agreed, tape, &mut self.rng, now);
         talker.dial(digits);
         if self.config.packet_log {
             talker.scatter(&mut self.rng);

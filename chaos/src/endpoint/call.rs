@@ -9,10 +9,12 @@ use pop_sip::sip::{ClientTx, Dialog, HeaderName, Request, Response, ServerTx, St
 use proto::time::Instant;
 
 use super::listener::{Listener, Statistics};
-use super::report::{Bye, End, Finished, Hold, Live, Move, ReceiveStatistics, Report, Side, Stale};
+use super::report::{
+    Bye, End, FinishedCall, Hold, Live, Move, ReceiveStatistics, Report, Side, Stale,
+};
+use super::rtp_sender::RtpSender;
 use super::secure::Secure;
 use super::session::{LocalSession, NegotiatedSession};
-use super::talker::Talker;
 use crate::speech::Voice;
 
 /// RFC 3261 names where it has them.
@@ -45,7 +47,7 @@ pub(super) struct Ringing {
 #[derive(Debug)]
 pub(super) struct Media {
     pub(super) agreed: NegotiatedSession,
-    pub(super) talker: Talker,
+    pub(super) talker: RtpSender,
     pub(super) listener: Listener,
     /// `None`: it is plain.
     pub(super) secure: Option<Secure>,
@@ -162,7 +164,7 @@ impl Call {
     }
 
     /// The account of a call that is over.
-    pub(super) fn finish(&mut self, end: End, now: Instant) -> Finished {
+    pub(super) fn finish(&mut self, end: End, now: Instant) -> FinishedCall {
         self.freeze(now);
         self.state = State::Over;
         let mut heard = ReceiveStatistics::default();
@@ -205,7 +207,7 @@ impl Call {
             hold: self.hold,
             packet_log,
         };
-        Finished { report, payloads, expect: self.expect }
+        FinishedCall { report, payloads, expect: self.expect }
     }
 }
 

@@ -109,12 +109,12 @@ pub(super) struct Listener {
     /// Received payloads by (source number, extended sequence number).
     kept: BTreeMap<(u32, i64), Bytes>,
     sources: u32,
-    packet_log: Option<Writing>,
+    packet_log: Option<PacketLogWriter>,
 }
 
 /// A packet log that is being written.
 #[derive(Debug)]
-struct Writing {
+struct PacketLogWriter {
     index: Arc<Index>,
     entries: Vec<Entry>,
     /// In place of entries.
@@ -152,7 +152,8 @@ impl Listener {
 
     /// Writes down each packet from now on; `sound`: of a call that is transcoded.
     pub(super) fn start_packet_log(&mut self, index: Arc<Index>, sound: Option<Sound>) {
-        self.packet_log = Some(Writing { index, entries: Vec::new(), sound, last_voice: None });
+        self.packet_log =
+            Some(PacketLogWriter { index, entries: Vec::new(), sound, last_voice: None });
     }
 
     /// The packet log so far; the far side's voice is the one of its index.

@@ -16,11 +16,11 @@ pub mod packet_log;
 pub mod prompts;
 pub mod register;
 mod report;
+mod rtp_sender;
 mod secure;
 mod session;
 mod signaling;
 pub mod sound;
-mod talker;
 pub mod tape;
 #[cfg(test)]
 mod tests;
@@ -39,7 +39,7 @@ use anyhow::{Context, Result};
 use mio::Waker;
 use pop_media::codec::Codec;
 use pop_sip::sip::{Flow, Transport};
-use report::Finished;
+use report::FinishedCall;
 pub use report::{Bye, End, Hold, Live, MOVES_MAX, Move, ReceiveStatistics, Report, Side, Stale};
 
 use crate::speech::Voice;
@@ -174,7 +174,7 @@ pub struct Agent {
 #[derive(Debug, Default)]
 struct SharedState {
     live: Vec<Live>,
-    finished: Vec<Finished>,
+    finished: Vec<FinishedCall>,
     /// Calls ordered and not finished.
     open: u64,
 }
@@ -264,7 +264,7 @@ impl Agent {
     /// a few milliseconds for each.
     pub fn reports(&self) -> Result<Vec<Report>> {
         let finished = std::mem::take(&mut self.lock().finished);
-        finished.into_iter().map(Finished::report).collect()
+        finished.into_iter().map(FinishedCall::report).collect()
     }
 
     fn send(&self, command: Command) {

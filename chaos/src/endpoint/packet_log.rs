@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use proto::time::Instant;
 
+use super::rtp_sender::PTIME;
 use super::sound::Sound;
-use super::talker::PTIME;
 use super::tape::Index;
 
 /// One packet.

@@ -10,7 +10,7 @@ use proto::time::Instant;
 
 use super::packet_log::PacketLog;
 use super::tape;
-use crate::speech::{self, Likeness, Voice};
+use crate::speech::{self, SoundMatch, Voice};
 
 /// Which side of the call this report is of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -138,7 +138,7 @@ pub struct ReceiveStatistics {
     /// The sound, 8 kHz mono, as it would be played: lost packets concealed.
     pub sound: Vec<i16>,
     /// How much it is the voice the other side speaks with.
-    pub likeness: Likeness,
+    pub likeness: SoundMatch,
 }
 
 /// A call that goes on.
@@ -169,15 +169,15 @@ pub struct Live {
     pub holding: bool,
 }
 
-/// A call that is over, its sound not yet looked at.
+/// A call that has ended and whose audio is not yet analysed.
 #[derive(Debug)]
-pub(super) struct Finished {
+pub(super) struct FinishedCall {
     pub(super) report: Report,
     pub(super) payloads: Vec<Option<Bytes>>,
     pub(super) expect: Voice,
 }
 
-impl Finished {
+impl FinishedCall {
     pub(super) fn report(self) -> Result<Report> {
         let mut report = self.report;
         if report.packet_log.is_some() {

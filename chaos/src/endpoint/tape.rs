@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Result;
 use bytes::Bytes;
-use pop_media::codec::resample::Down;
+use pop_media::codec::resample::Downsampler;
 use pop_media::codec::{Codec, Decoder, Encoder, EncoderConfig};
 
 use crate::speech::{self, Voice};
@@ -125,7 +125,7 @@ pub fn play(codec: Codec, payloads: &[Option<Bytes>]) -> Result<Vec<i16>> {
         return Ok(sound);
     }
     let mut halved = Vec::with_capacity(sound.len() / 2);
-    Down::default().process(&sound, &mut halved);
+    Downsampler::default().process(&sound, &mut halved);
     Ok(halved)
 }
 

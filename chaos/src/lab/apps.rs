@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use super::address::Block;
 use super::{ADMIN_PORT, Mesh, Node, OVERLAY_PORT, Site, Topology, admin};
-use crate::wan::Front;
+use crate::wan::UpstreamProxy;
 
 /// A child's ports are so far above those of its POP.
 const ABOVE: u16 = 100;
@@ -68,9 +68,9 @@ impl AppSite {
         self.id.ends_with(CHILD_SUFFIX)
     }
 
-    pub(super) fn front(&self) -> Front {
+    pub(super) fn front(&self) -> UpstreamProxy {
         let listen = SocketAddr::new(self.overlay.ip(), self.overlay.port() + ABOVE);
-        Front { pop: self.id.clone(), listen, target: self.overlay }
+        UpstreamProxy { pop: self.id.clone(), listen, target: self.overlay }
     }
 
     /// `[apps]`, and on a host of its own the tables with its other addresses.

@@ -31,7 +31,7 @@ pub use address::{
 use anyhow::{Context, Result, bail};
 pub use apps::{AppSite, Apps};
 use plan::Plan;
-use process::{Process, Recipe};
+use process::{Process, ProcessSpec};
 use proto::identity::{Identity, Kind};
 use provision::Client;
 use tempfile::TempDir;
@@ -217,7 +217,7 @@ struct Member {
     node: Node,
     admin: SocketAddr,
     process: Option<Process>,
-    recipe: Recipe,
+    recipe: ProcessSpec,
 }
 
 /// A running mesh.
@@ -459,7 +459,7 @@ impl Mesh {
     }
 
     /// How a node is started the next time.
-    pub fn recipe_mut(&mut self, node: &Node) -> Result<&mut Recipe> {
+    pub fn recipe_mut(&mut self, node: &Node) -> Result<&mut ProcessSpec> {
         Ok(&mut self.member(node)?.recipe)
     }
 

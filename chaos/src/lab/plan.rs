@@ -7,9 +7,9 @@ use anyhow::{Context, Result};
 use proto::identity::{Identity, Kind};
 
 use super::address::{ADMIN_PORT, API_PORT, Block, OVERLAY_PORT, SIP_PORT};
-use super::process::Recipe;
+use super::process::ProcessSpec;
 use super::{AppSite, Member, Node, Site, Topology, config, pki};
-use crate::wan::Front;
+use crate::wan::UpstreamProxy;
 
 /// Everything `prepare` derives from the topology.
 pub(super) struct Plan<'a> {
@@ -18,7 +18,7 @@ pub(super) struct Plan<'a> {
     pub(super) sites: Vec<Site>,
     pub(super) apps: Vec<AppSite>,
     pub(super) api: Vec<SocketAddr>,
-    pub(super) fronts: Vec<Front>,
+    pub(super) fronts: Vec<UpstreamProxy>,
 }
 
 impl<'a> Plan<'a> {
@@ -37,7 +37,7 @@ impl<'a> Plan<'a> {
             })
             .collect();
         let fronts = sites.iter().enumerate().flat_map(|(i, site)| {
-            (0..topology.upstreams.max(1)).map(move |upstream| Front {
+            (0..topology.upstreams.max(1)).map(move |upstream| UpstreamProxy {
                 pop: upstream_name(&site.id, upstream),
                 listen: SocketAddr::new(block.front(i), OVERLAY_PORT + u16::from(upstream)),
                 target: upstream_of(site.overlay, upstream),
@@ -86,11 +86,11 @@ impl<'a> Plan<'a> {
         authority: &pki::Authority,
         for_sip: &pki::Authority,
     ) -> Result<Vec<Member>> {
-        let reached_at = |front: &Front| match self.topology.wan {
+        let reached_at = |front: &UpstreamProxy| match self.topology.wan {
             Some(_) => front.listen,
             None => front.target,
         };
-        let pop = |(site, fronts): (&Site, &[Front])| {
+        let pop = |(site, fronts): (&Site, &[UpstreamProxy])| {
             let node = Node::pop(&site.id);
             let tls = self.issue(authority, &node, &site.region, site.sip.ip())?;
             let path = self.dir.join(format!("{node}.toml"));
@@ -191,7 +191,7 @@ impl<'a> Plan<'a> {
 
     fn member(&self, node: Node, admin: SocketAddr, program: &str, config: &Path) -> Member {
         let switch = |is_on| if is_on { "on" } else { "off" }.to_owned();
-        let recipe = Recipe {
+        let recipe = ProcessSpec {
             name: node.to_string(),
             program: self.topology.bin_dir.join(program),
             args: vec!["--config".into(), config.display().to_string()],

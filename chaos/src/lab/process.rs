@@ -17,9 +17,9 @@ use rustix::process::{Pid, kill_process};
 /// Process ids of all running children.
 static CHILD_PIDS: Mutex<BTreeSet<i32>> = Mutex::new(BTreeSet::new());
 
-/// How to start a child, again and again.
+/// The command line, environment and log file of a child process, kept for restarts.
 #[derive(Debug, Clone)]
-pub struct Recipe {
+pub struct ProcessSpec {
     /// For people.
     pub name: String,
     /// The executable.
@@ -35,13 +35,13 @@ pub struct Recipe {
 /// A running (or ended) child.
 #[derive(Debug)]
 pub struct Process {
-    recipe: Recipe,
+    recipe: ProcessSpec,
     child: Child,
     ended: Option<ExitStatus>,
 }
 
 impl Process {
-    pub fn start(recipe: Recipe) -> Result<Self> {
+    pub fn start(recipe: ProcessSpec) -> Result<Self> {
         let log = OpenOptions::new()
             .create(true)
             .append(true)
@@ -208,7 +208,7 @@ pub fn start_in(dir: &Path, name: &str, program: &str, args: Vec<String>) -> Res
     // `env -C` becomes the program: its process id, its working directory.
     let mut all = vec!["-C".into(), dir.display().to_string(), program.to_owned()];
     all.extend(args);
-    let recipe = Recipe {
+    let recipe = ProcessSpec {
         name: name.to_owned(),
         program: "/usr/bin/env".into(),
         args: all,
@@ -223,8 +223,8 @@ pub fn start_in(dir: &Path, name: &str, program: &str, args: Vec<String>) -> Res
 mod tests {
     use super::*;
 
-    fn recipe(dir: &Path, script: &str) -> Recipe {
-        Recipe {
+    fn recipe(dir: &Path, script: &str) -> ProcessSpec {
+        ProcessSpec {
             name: "child".into(),
             program: "/bin/sh".into(),
             args: vec!["-c".into(), script.into()],

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
-use super::process::{Process, Recipe, start_in};
+use super::process::{Process, ProcessSpec, start_in};
 
 /// BGP without rights; FRR dials there, GoBGP listens.
 const PORT: u16 = 1790;
@@ -174,7 +174,7 @@ impl Edge {
         let mut args = vec!["-u".to_owned(), address(upstream + 1).to_string()];
         args.extend(["-p".to_owned(), API_PORT.to_string()]);
         args.extend(words.iter().map(|word| (*word).to_owned()));
-        let recipe = Recipe {
+        let recipe = ProcessSpec {
             name: "gobgp".into(),
             program: "gobgp".into(),
             args,

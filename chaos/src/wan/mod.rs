@@ -12,4 +12,4 @@ mod socket;
 
 pub use link::{Counters, DropReason, Link, Profile};
 pub use net::{Net, Site};
-pub use socket::{Front, Wan};
+pub use socket::{UpstreamProxy, Wan};

@@ -17,9 +17,9 @@ use proto::time::{Duration, Instant};
 use super::{Counters, Link, Profile};
 use crate::rng::Rng;
 
-/// What stands before one upstream of a POP.
+/// The proxy in front of one upstream of a POP.
 #[derive(Debug, Clone)]
-pub struct Front {
+pub struct UpstreamProxy {
     /// The POP: `fra1`; its further upstreams are `fra1/1`, `fra1/2`, …
     pub pop: String,
     /// Where other POPs dial.
@@ -87,7 +87,7 @@ impl Shared {
 
 impl Wan {
     /// Binds all fronts and starts the thread. Every link begins with `profile`.
-    pub fn start(fronts: &[Front], profile: Profile, seed: u64) -> Result<Self> {
+    pub fn start(fronts: &[UpstreamProxy], profile: Profile, seed: u64) -> Result<Self> {
         let poll = Poll::new().context("cannot create the WAN's epoll instance")?;
         let waker = Waker::new(poll.registry(), WAKE).context("cannot create the WAN's waker")?;
         let state =
@@ -181,7 +181,7 @@ struct Shell {
 }
 
 impl Shell {
-    fn new(poll: Poll, fronts: &[Front], shared: Arc<Shared>) -> Result<Self> {
+    fn new(poll: Poll, fronts: &[UpstreamProxy], shared: Arc<Shared>) -> Result<Self> {
         let mut shell = Self {
             poll,
             ports: BTreeMap::new(),
@@ -358,12 +358,12 @@ mod tests {
         let (a, b) = (socket("127.0.201.1"), socket("127.0.202.1"));
         let front_port = socket("127.0.202.9").local_addr().unwrap();
         let fronts = [
-            Front {
+            UpstreamProxy {
                 pop: "a".into(),
                 listen: "127.0.201.9:0".parse().unwrap(),
                 target: a.local_addr().unwrap(),
             },
-            Front { pop: "b".into(), listen: front_port, target: b.local_addr().unwrap() },
+            UpstreamProxy { pop: "b".into(), listen: front_port, target: b.local_addr().unwrap() },
         ];
         let wan = Wan::start(&fronts, Profile::delayed(Duration::from_millis(30)), 1).unwrap();
         let start = std::time::Instant::now();
@@ -390,7 +390,7 @@ mod tests {
     fn strangers_are_refused() {
         let (a, stranger) = (socket("127.0.203.1"), socket("127.0.204.1"));
         let listen = socket("127.0.203.9").local_addr().unwrap();
-        let front = Front { pop: "a".into(), listen, target: a.local_addr().unwrap() };
+        let front = UpstreamProxy { pop: "a".into(), listen, target: a.local_addr().unwrap() };
         let wan = Wan::start(&[front], Profile::default(), 1).unwrap();
         stranger.send_to(b"hello", listen).unwrap();
         a.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
@@ -403,12 +403,12 @@ mod tests {
         let (a, b) = (socket("127.0.205.1"), socket("127.0.206.1"));
         let listen = socket("127.0.206.9").local_addr().unwrap();
         let fronts = [
-            Front {
+            UpstreamProxy {
                 pop: "a".into(),
                 listen: "127.0.205.9:0".parse().unwrap(),
                 target: a.local_addr().unwrap(),
             },
-            Front { pop: "b".into(), listen, target: b.local_addr().unwrap() },
+            UpstreamProxy { pop: "b".into(), listen, target: b.local_addr().unwrap() },
         ];
         let wan = Wan::start(&fronts, Profile::default(), 1).unwrap();
         let start = std::time::Instant::now();

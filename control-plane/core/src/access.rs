@@ -163,13 +163,13 @@ impl Default for Policy {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Allowed<'a> {
+pub struct AccessGrant<'a> {
     pub principal: &'a str,
     pub role_id: &'a str,
     pub pattern: &'a str,
 }
 
-impl fmt::Display for Allowed<'_> {
+impl fmt::Display for AccessGrant<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { principal, role_id, pattern } = self;
         write!(
@@ -265,12 +265,12 @@ impl Policy {
             && self.check(principal, verb, "tenants/*").is_none()
     }
 
-    pub fn check(&self, principal: &str, verb: &str, resource: &str) -> Option<Allowed<'_>> {
+    pub fn check(&self, principal: &str, verb: &str, resource: &str) -> Option<AccessGrant<'_>> {
         let name = principal.rsplit('/').next().unwrap_or_default();
         let found = self
             .granted(principal, verb)
             .find(|(_, _, pattern, tenant)| matches(pattern, resource, name, tenant));
-        found.map(|(principal, role_id, pattern, _)| Allowed { principal, role_id, pattern })
+        found.map(|(principal, role_id, pattern, _)| AccessGrant { principal, role_id, pattern })
     }
 
     /// Yields (principal pattern, role, resource pattern, tenant) for each grant of this verb.

@@ -91,7 +91,7 @@ pub(crate) fn verify_signed(
 
 fn verdict(
     verifier: &Verifier,
-    signed: Option<&head::Signed>,
+    signed: Option<&head::SignedHead>,
     expected: Option<&str>,
     printer: &Printer,
 ) -> Result<()> {
@@ -101,7 +101,7 @@ fn verdict(
         ensure!(last == expected, "the last row is {last}, not {expected}: rows are missing");
     }
     let mut sentence = format!("the chain holds; last row {last}");
-    let signed = signed.map(|head::Signed { by, rows, .. }| {
+    let signed = signed.map(|head::SignedHead { by, rows, .. }| {
         sentence += &format!("\n{by} signed rows {} to {}", rows.start(), rows.end());
         json!({ "by": by, "from": rows.start(), "to": rows.end() })
     });

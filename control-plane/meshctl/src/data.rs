@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use control_plane::archive::store::Store;
 use control_plane::archive::{Target, fetch};
 use control_plane::config::{Config, TlsFiles};
-use control_plane::rescue::{self, Opening, Sealing};
+use control_plane::rescue::{self, SealOptions, UnsealOptions};
 use control_plane::signature::Trust;
 use control_plane::wal::Owner;
 use mesh_storage::seal::{PrivateKey, PublicKey};
@@ -119,13 +119,13 @@ pub(crate) struct PendingBackup {
     pub(crate) dir: PathBuf,
     to: Target,
     store: Option<Store>,
-    sealing: Option<Sealing>,
+    sealing: Option<SealOptions>,
     /// Removed at the end.
     scratch: Option<PathBuf>,
 }
 
 impl PendingBackup {
-    pub(crate) async fn begin(to: &str, sealing: Option<Sealing>) -> Result<Self> {
+    pub(crate) async fn begin(to: &str, sealing: Option<SealOptions>) -> Result<Self> {
         let to = target("--to", to)?;
         let store = match &to {
             Target::Directory(dir) if sealing.is_none() => {
@@ -172,8 +172,8 @@ impl Drop for PendingBackup {
     }
 }
 
-pub(crate) fn sealing(key: &Path, signer: TlsFiles) -> Result<Sealing> {
-    Ok(Sealing { key: PublicKey::read(key)?, signer })
+pub(crate) fn sealing(key: &Path, signer: TlsFiles) -> Result<SealOptions> {
+    Ok(SealOptions { key: PublicKey::read(key)?, signer })
 }
 
 fn wait<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
@@ -265,7 +265,7 @@ fn run_restore(restore: &Restore, given: &Connection, printer: &Printer) -> Resu
             Some(config) if given.ca.is_none() => config.tls.ca.clone(),
             _ => connect::ca_file(given)?,
         };
-        anyhow::Ok(Opening {
+        anyhow::Ok(UnsealOptions {
             key: PrivateKey::read(key)?,
             trust: Trust::read(&ca)?,
             signed_by: restore.signed_by.clone(),

@@ -9,8 +9,8 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, Subcommand};
-use mesh_storage::recordings::{Listed, Opened, Store};
-use mesh_storage::seal::{Broken, PrivateKey};
+use mesh_storage::recordings::{Opened, RecordingEntry, Store};
+use mesh_storage::seal::{PrivateKey, UnsealError};
 use proto::control::apps_client::AppsClient;
 use proto::control::{Domain, ListRequest};
 use proto::id::CallId;
@@ -181,7 +181,7 @@ impl RecordingArgs {
         bail!("{} was not found; a recording is stored when it has ended{unread}", self.id)
     }
 
-    async fn find(&self, place: &str) -> Result<Option<Listed>> {
+    async fn find(&self, place: &str) -> Result<Option<RecordingEntry>> {
         let store = Store::open(place)?;
         match &self.scope.tenant {
             Some(tenant) => store.find(tenant, self.id).await,
@@ -194,10 +194,10 @@ fn seconds(ms: u32) -> String {
     format!("{:.2} s", f64::from(ms) / 1_000.0)
 }
 
-fn print_list(all: &[Listed], printer: &Printer) -> Result<()> {
+fn print_list(all: &[RecordingEntry], printer: &Printer) -> Result<()> {
     let mut documents = Vec::new();
     let mut rows = Vec::new();
-    for Listed { id, tenant, call, length_ms, parts, .. } in all {
+    for RecordingEntry { id, tenant, call, length_ms, parts, .. } in all {
         let mut nodes: Vec<&str> = parts.iter().map(|part| part.node.as_str()).collect();
         nodes.dedup();
         let began = id.began().to_string();
@@ -218,16 +218,16 @@ fn print_list(all: &[Listed], printer: &Printer) -> Result<()> {
 }
 
 struct Download {
-    listed: Listed,
+    listed: RecordingEntry,
     opened: Opened,
 }
 
-fn state(fault: Option<Broken>) -> &'static str {
+fn state(fault: Option<UnsealError>) -> &'static str {
     match fault {
         None => "intact",
-        Some(Broken::Cut) => "cut",
-        Some(Broken::OtherKey(_)) => "other_key",
-        Some(Broken::Changed | Broken::NotSealed) => "changed",
+        Some(UnsealError::Cut) => "cut",
+        Some(UnsealError::OtherKey(_)) => "other_key",
+        Some(UnsealError::Changed | UnsealError::NotSealed) => "changed",
     }
 }
 
@@ -251,7 +251,7 @@ impl Download {
     fn complaints(&self) -> Vec<String> {
         let mut complaints = Vec::new();
         for (part, fault) in self.listed.parts.iter().zip(&self.opened.faults) {
-            let fault = fault.filter(|fault| *fault != Broken::Cut);
+            let fault = fault.filter(|fault| *fault != UnsealError::Cut);
             complaints.extend(fault.map(|fault| format!("{}: {fault}", part.name)));
         }
         if !self.opened.merged.has_end {

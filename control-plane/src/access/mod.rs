@@ -17,7 +17,7 @@ use control_core::access::Policy;
 use proto::identity::{Identity, Kind};
 pub use table::{Row, row};
 
-pub enum Needs {
+pub enum AccessRequirement {
     /// No certificate is needed, because the message proves itself.
     Nothing,
     /// Any certificate of this mesh will do.
@@ -62,11 +62,13 @@ impl Gate {
     /// Checks what can be decided before the message is read.
     pub fn admit(&self, caller: &Identity) -> Result<(), Denied> {
         match self.row.needs {
-            Needs::Nothing | Needs::Identity | Needs::Named(..) => Ok(()),
-            Needs::ControlNode if caller.kind == Kind::Control => Ok(()),
-            Needs::ControlNode => Err(Denied::new(caller, "replicate", "cluster")),
-            Needs::Fixed(verb, resource) => self.check(caller, verb, resource),
-            Needs::Own(verb, prefix) => {
+            AccessRequirement::Nothing
+            | AccessRequirement::Identity
+            | AccessRequirement::Named(..) => Ok(()),
+            AccessRequirement::ControlNode if caller.kind == Kind::Control => Ok(()),
+            AccessRequirement::ControlNode => Err(Denied::new(caller, "replicate", "cluster")),
+            AccessRequirement::Fixed(verb, resource) => self.check(caller, verb, resource),
+            AccessRequirement::Own(verb, prefix) => {
                 self.check(caller, verb, &format!("{prefix}/{}", caller.name))
             }
         }
@@ -74,7 +76,7 @@ impl Gate {
 
     /// Checks what the message decides.
     pub fn admit_message(&self, caller: &Identity, message: &dyn Any) -> Result<(), Denied> {
-        let Needs::Named(verb, resources) = self.row.needs else { return Ok(()) };
+        let AccessRequirement::Named(verb, resources) = self.row.needs else { return Ok(()) };
         if self.policy.is_unlimited(&caller.principal(), verb) {
             return Ok(());
         }

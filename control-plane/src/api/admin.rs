@@ -28,7 +28,7 @@ impl Admin for Api {
                     priority: member.priority,
                 }
             });
-            let facts = crate::vitals::facts(driver.health(), self.0.issuing.is_some());
+            let facts = crate::health_metrics::facts(driver.health(), self.0.issuing.is_some());
             Ok(StatusResponse {
                 facts: serde_json::to_string(&facts).unwrap_or_default(),
                 header: Some(header),

@@ -16,9 +16,9 @@ use crate::access;
 type Response = http::Response<Body>;
 
 #[derive(Clone)]
-pub(super) struct Audited<S>(pub(super) Api, pub(super) S);
+pub(super) struct AuditedService<S>(pub(super) Api, pub(super) S);
 
-impl<S> Service<http::Request<Body>> for Audited<S>
+impl<S> Service<http::Request<Body>> for AuditedService<S>
 where
     S: Service<http::Request<Body>, Error = Infallible, Future = BoxFuture<Response, Infallible>>,
 {

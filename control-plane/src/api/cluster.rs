@@ -22,7 +22,7 @@ use tonic::Code;
 use super::failure::NO_REASON;
 use super::read::{Freshness, recent};
 use super::{Failure, growth};
-use crate::driver::{self, Driver, LeaderTerm, Progress, Proposed, ReadFailure, wall_ms};
+use crate::driver::{self, Driver, LeaderTerm, Progress, ProposalOutcome, ReadFailure, wall_ms};
 use crate::peer::{Peers, jittered};
 use crate::telemetry;
 use crate::wal::Health;
@@ -174,17 +174,19 @@ impl Cluster {
             }
         };
         match proposed.map_err(Retry::No)? {
-            Proposed::Applied(applied) => Ok(*applied),
-            Proposed::Lost => Err(Retry::Soon(outcome_unknown())),
-            Proposed::Refused(ProposeError::Overloaded) => Err(Retry::No(Failure::overloaded())),
-            Proposed::Refused(ProposeError::Members(MembersError::InProgress)) => {
+            ProposalOutcome::Applied(applied) => Ok(*applied),
+            ProposalOutcome::Lost => Err(Retry::Soon(outcome_unknown())),
+            ProposalOutcome::Refused(ProposeError::Overloaded) => {
+                Err(Retry::No(Failure::overloaded()))
+            }
+            ProposalOutcome::Refused(ProposeError::Members(MembersError::InProgress)) => {
                 Err(Retry::Soon(MembersError::InProgress.into()))
             }
-            Proposed::Refused(ProposeError::Members(error)) => Err(Retry::No(error.into())),
-            Proposed::Refused(error @ ProposeError::TooLarge) => {
+            ProposalOutcome::Refused(ProposeError::Members(error)) => Err(Retry::No(error.into())),
+            ProposalOutcome::Refused(error @ ProposeError::TooLarge) => {
                 Err(Retry::No(Failure::invalid(error.to_string())))
             }
-            Proposed::Refused(ProposeError::NotLeader { leader }) => {
+            ProposalOutcome::Refused(ProposeError::NotLeader { leader }) => {
                 let leader = self.other(leader)?;
                 tokio::select! {
                     answer = self.forward(leader, command, deadline) => answer,
@@ -216,7 +218,7 @@ impl Cluster {
     }
 
     /// Proposes on this node only.
-    pub(super) async fn propose(&self, command: Command) -> Result<Proposed, Failure> {
+    pub(super) async fn propose(&self, command: Command) -> Result<ProposalOutcome, Failure> {
         let node = self.driver.progress().borrow().node;
         growth::check(node, &self.health, command.kind.as_ref())?;
         Ok(self.driver.propose(command).await?)

@@ -79,9 +79,9 @@ struct Shared {
     cluster: Cluster,
     hub: Arc<Hub>,
     liveness: Arc<Liveness>,
-    questions: crate::questions::Questions,
+    questions: crate::pop_queries::PopQueries,
     mesh: String,
-    issuing: Option<Issuing>,
+    issuing: Option<CertificateIssuer>,
     reads: reads::Reads,
     /// Other nodes came with these data directories.
     incarnations: Mutex<BTreeMap<NodeId, String>>,
@@ -91,7 +91,7 @@ struct Shared {
     stop: signal::Receiver<bool>,
 }
 
-pub struct Issuing {
+pub struct CertificateIssuer {
     pub signer: Signer,
     /// Join tokens name this authority.
     pub authority: rustls_pki_types::CertificateDer<'static>,
@@ -106,7 +106,7 @@ pub struct Parts {
     pub liveness: Arc<Liveness>,
     pub mesh: String,
     /// Only nodes that let new machines in have this.
-    pub issuing: Option<Issuing>,
+    pub issuing: Option<CertificateIssuer>,
     /// Other nodes are known to have these data directories.
     pub incarnations: BTreeMap<NodeId, String>,
     pub inbox: Inbox,
@@ -125,7 +125,7 @@ impl Api {
             cluster,
             hub,
             liveness,
-            questions: crate::questions::Questions::default(),
+            questions: crate::pop_queries::PopQueries::default(),
             mesh,
             issuing,
             reads,
@@ -142,7 +142,7 @@ impl Api {
         connections: mpsc::Receiver<io::Result<Connection>>,
     ) -> Result<(), tonic::transport::Error> {
         let mut stop = self.0.stop.clone();
-        let router = audited::Audited(self.clone(), router::JoinRouter::new(&self));
+        let router = audited::AuditedService(self.clone(), router::JoinRouter::new(&self));
         tonic::transport::Server::builder()
             .timeout(JOIN_TIMEOUT)
             .concurrency_limit_per_connection(1)
@@ -162,7 +162,7 @@ impl Api {
         connections: mpsc::Receiver<io::Result<Connection>>,
     ) -> Result<(), tonic::transport::Error> {
         let mut stop = self.0.stop.clone();
-        let router = audited::Audited(self.clone(), router::Router::new(&self));
+        let router = audited::AuditedService(self.clone(), router::Router::new(&self));
         let connections = ReceiverStream::new(connections);
         tonic::transport::Server::builder()
             .http2_keepalive_interval(Some(KEEP_ALIVE))

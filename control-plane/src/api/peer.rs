@@ -22,7 +22,7 @@ use tonic::{Code, Extensions, Request, Status, Streaming};
 use super::cluster::NOT_LEADER;
 use super::transfer::{HAVES, Haves};
 use super::{Answer, Api, Failure, answer, caller};
-use crate::driver::{Proposed, wall_ms};
+use crate::driver::{ProposalOutcome, wall_ms};
 use crate::telemetry::{self, PeerDrop};
 
 /// Answers that may wait for a member.
@@ -69,17 +69,17 @@ impl Peer for Api {
             let command = command.unwrap_or_default();
             from_a_client(&command)?;
             match self.0.cluster.propose(command).await? {
-                Proposed::Applied(applied) => {
+                ProposalOutcome::Applied(applied) => {
                     let (outcome, header) = *applied;
                     Ok(ProposeResponse { outcome: Some(outcome), header: Some(header) })
                 }
-                Proposed::Lost => {
+                ProposalOutcome::Lost => {
                     Err(Failure::unavailable("OUTCOME_UNKNOWN", "leadership was lost meanwhile"))
                 }
-                Proposed::Refused(ProposeError::NotLeader { .. }) => Err(not_leader()),
-                Proposed::Refused(ProposeError::Members(error)) => Err(error.into()),
-                Proposed::Refused(ProposeError::Overloaded) => Err(Failure::overloaded()),
-                Proposed::Refused(error @ ProposeError::TooLarge) => {
+                ProposalOutcome::Refused(ProposeError::NotLeader { .. }) => Err(not_leader()),
+                ProposalOutcome::Refused(ProposeError::Members(error)) => Err(error.into()),
+                ProposalOutcome::Refused(ProposeError::Overloaded) => Err(Failure::overloaded()),
+                ProposalOutcome::Refused(error @ ProposeError::TooLarge) => {
                     Err(Failure::invalid(error.to_string()))
                 }
             }

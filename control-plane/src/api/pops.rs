@@ -23,7 +23,7 @@ use tonic::{Code, Request, Status, Streaming};
 use super::read::Reads;
 use super::{Answer, Api, Failure, answer, authorise, caller};
 use crate::liveness::HeartStreamId;
-use crate::questions::QueryError;
+use crate::pop_queries::QueryError;
 use crate::telemetry;
 
 /// POPs expire by the log from this feature level on.

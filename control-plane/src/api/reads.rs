@@ -73,10 +73,10 @@ impl Tally {
 
 /// What happened since the last write.
 #[derive(Default)]
-pub(super) struct Reads(Mutex<Waiting>);
+pub(super) struct Reads(Mutex<PendingReads>);
 
 #[derive(Default)]
-struct Waiting {
+struct PendingReads {
     reads: Tally,
     renewals: Tally,
     denials: Tally,
@@ -85,7 +85,7 @@ struct Waiting {
 }
 
 impl Reads {
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
+    fn lock(&self) -> MutexGuard<'_, PendingReads> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

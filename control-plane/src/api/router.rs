@@ -27,7 +27,7 @@ use tonic::codegen::{BoxFuture, Service, http};
 use tonic::{Code, Status};
 
 use super::{Api, Failure, caller, holder};
-use crate::access::{self, Gate, Needs};
+use crate::access::{self, AccessRequirement, Gate};
 use crate::driver::Progress;
 
 /// A client's request may hold 10,000 numbers with room to spare.
@@ -89,7 +89,7 @@ impl Router {
             let message = "this node has no such method: it may be older than the client";
             Failure::new(Code::Unimplemented, "UNKNOWN_METHOD", message)
         })?;
-        if matches!(row.needs, Needs::Nothing) {
+        if matches!(row.needs, AccessRequirement::Nothing) {
             return Ok(());
         }
         let caller = caller(request.extensions())?;

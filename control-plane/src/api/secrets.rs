@@ -7,15 +7,15 @@ use proto::identity::{Identity, Kind};
 
 use super::Failure;
 
-/// The audience is a POP that watches.
-pub(super) struct Audience {
+/// A POP that receives secrets through a watch.
+pub(super) struct SecretRecipient {
     /// The name comes from the POP's certificate.
     pop: String,
     /// Placeholder for a password that callers must know.
     decoy: String,
 }
 
-impl Audience {
+impl SecretRecipient {
     /// Returns `None` for a caller who is no POP, whose right to watch includes all secrets.
     pub(super) fn of(caller: &Identity) -> Result<Option<Self>, Failure> {
         if caller.kind != Kind::Pop {

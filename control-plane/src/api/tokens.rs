@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 use tonic::{Code, Request};
 
 use super::read::{Freshness, Reads as _};
-use super::{Answer, Api, Failure, Issuing, answer, authorise};
+use super::{Answer, Api, CertificateIssuer, Failure, answer, authorise};
 
 #[tonic::async_trait]
 impl Tokens for Api {
@@ -66,7 +66,7 @@ impl Tokens for Api {
 }
 
 impl Api {
-    pub(super) fn issuing(&self) -> Result<&Issuing, Failure> {
+    pub(super) fn issuing(&self) -> Result<&CertificateIssuer, Failure> {
         self.0.issuing.as_ref().ok_or_else(|| {
             let message =
                 "this node issues no certificates: ask one with [ca] in its configuration";

@@ -17,7 +17,7 @@ use tonic::{Code, Status, Streaming};
 use super::read::Freshness;
 use super::{Api, Failure};
 use crate::driver::Driver;
-use crate::snapshot::inbox::{Arrival, Refused, Ticket};
+use crate::snapshot::inbox::{Arrival, Refused, TransferId};
 use crate::snapshot::{WINDOW, chunk};
 use crate::wal::WalError;
 use crate::wal::spool::Spool;
@@ -119,7 +119,7 @@ impl Api {
     /// Reading all of it can take a while: the sender gets progress messages.
     async fn finish(
         &self,
-        ticket: Ticket,
+        ticket: TransferId,
         bytes: u64,
         haves: &mpsc::Sender<Result<SnapshotHave, Status>>,
     ) -> Result<Option<Arrival>, Failure> {

@@ -22,7 +22,7 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status};
 
-use super::secrets::Audience;
+use super::secrets::SecretRecipient;
 use super::{Answer, Api, Failure, answer, authorise};
 use crate::hub::Snapshot;
 use crate::telemetry;
@@ -59,7 +59,7 @@ impl Watch for Api {
             let (changes, receiver) = mpsc::channel(WAITING);
             let watcher = Watcher {
                 api: self.clone(),
-                audience: Audience::of(&caller)?,
+                audience: SecretRecipient::of(&caller)?,
                 cluster_id,
                 changes,
             };
@@ -73,7 +73,7 @@ impl Watch for Api {
 
 struct Watcher {
     api: Api,
-    audience: Option<Audience>,
+    audience: Option<SecretRecipient>,
     cluster_id: Arc<str>,
     changes: mpsc::Sender<Result<WatchResponse, Status>>,
 }
@@ -81,9 +81,9 @@ struct Watcher {
 /// Consecutive marks without a leader. A node that is cut off learns of no more changes, and would keep its
 /// clients from nodes that do.
 #[derive(Default)]
-struct Leaderless(u32);
+struct LeaderlessCount(u32);
 
-impl Leaderless {
+impl LeaderlessCount {
     fn mark(&mut self, leader: Option<NodeId>) -> Result<(), Failure> {
         self.0 = if leader.is_some() { 0 } else { self.0 + 1 };
         if self.0 > LEADERLESS_MAX {
@@ -156,7 +156,7 @@ impl Watcher {
 
     /// Waits until something happens, and sends marks meanwhile.
     async fn idle(&self, at: Revision, new: &mut signal::Receiver<Revision>) -> Result<(), End> {
-        let mut leaderless = Leaderless::default();
+        let mut leaderless = LeaderlessCount::default();
         let progress = self.api.0.cluster.driver().progress();
         loop {
             tokio::select! {
@@ -276,7 +276,7 @@ mod tests {
 
     #[test]
     fn clients_are_sent_on_after_more_than_an_election_without_a_leader() {
-        let mut leaderless = Leaderless::default();
+        let mut leaderless = LeaderlessCount::default();
         (0..LEADERLESS_MAX).for_each(|_| leaderless.mark(None).unwrap());
         leaderless.mark(Some(NodeId(1))).unwrap();
         (0..LEADERLESS_MAX).for_each(|_| leaderless.mark(None).unwrap());

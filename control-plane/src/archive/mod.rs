@@ -21,7 +21,7 @@ use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use control_core::replica::LogEntry;
 
-use crate::rescue::Opening;
+use crate::rescue::UnsealOptions;
 
 const MAGIC: &[u8; 8] = b"VXMSHP01";
 /// No entry is longer: a length beyond is damage.
@@ -145,7 +145,7 @@ struct Entries<'a> {
 }
 
 impl<'a> Entries<'a> {
-    fn of(segment: &'a Segment, cluster: &str, opening: Option<&Opening>) -> Result<Self> {
+    fn of(segment: &'a Segment, cluster: &str, opening: Option<&UnsealOptions>) -> Result<Self> {
         let context = || segment.path.display().to_string();
         let mut bytes = Vec::new();
         match opening {

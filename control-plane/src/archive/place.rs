@@ -9,14 +9,14 @@ use control_core::replica::LogEntry;
 
 use super::store::Store;
 use super::{Contents, Segment, Target, encode, tables_name, write_segment};
-use crate::rescue::{self, MANIFEST, Manifest, Sealing};
+use crate::rescue::{self, MANIFEST, Manifest, SealOptions};
 use crate::wal::spool::{Spool, file_name};
 
 #[derive(Debug)]
 pub(super) struct Place {
     site: Site,
     cluster: String,
-    sealing: Option<Sealing>,
+    sealing: Option<SealOptions>,
 }
 
 #[derive(Debug)]
@@ -31,7 +31,7 @@ impl Place {
         target: &Target,
         cluster: &str,
         node: u64,
-        sealing: Option<Sealing>,
+        sealing: Option<SealOptions>,
     ) -> Result<Self> {
         let name = match &sealing {
             Some(sealing) => format!("node-{node}-{}", sealing.key.id()),

@@ -24,7 +24,7 @@ struct Head {
 }
 
 #[derive(Debug)]
-pub struct Signed {
+pub struct SignedHead {
     /// The principal of the control node.
     pub by: String,
     /// Rows that cannot have been changed.
@@ -47,7 +47,7 @@ pub(super) fn write(dir: &Path, row: &AuditRow, signer: &TlsFiles) -> Result<()>
 }
 
 /// Verifies the export in `dir` against its head.
-pub fn verify(dir: &Path, trust: &Trust) -> Result<Signed> {
+pub fn verify(dir: &Path, trust: &Trust) -> Result<SignedHead> {
     let path = dir.join(FILE);
     let text = std::fs::read(&path).with_context(|| {
         format!("{} has no signed head: name the directory of a node's export", dir.display())
@@ -72,5 +72,5 @@ pub fn verify(dir: &Path, trust: &Trust) -> Result<Signed> {
     );
     // A row cannot be checked without the hash of the one before it.
     let first = if first == 1 { 1 } else { first.saturating_add(1) };
-    Ok(Signed { by, rows: first..=sequence, chain })
+    Ok(SignedHead { by, rows: first..=sequence, chain })
 }

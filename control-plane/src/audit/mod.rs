@@ -13,12 +13,12 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 
-use control_core::state::audit::{Broken, Verifier};
+use control_core::state::audit::{AuditChainError, Verifier};
+pub use follow::start;
 use proto::control::AuditRow;
+pub use row::Row;
 
 pub use crate::hex::hex;
-pub use follow::start;
-pub use row::Row;
 
 /// Files of an export are called so, with the number of their first row between.
 const PREFIX: &str = "audit-";
@@ -45,7 +45,7 @@ pub enum LineError {
     Form(String),
     /// The chain does not hold.
     #[error(transparent)]
-    Broken(#[from] Broken),
+    Broken(#[from] AuditChainError),
 }
 
 impl ExportError {

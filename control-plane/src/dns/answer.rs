@@ -8,7 +8,7 @@ use hickory_proto::op::{Edns, Message, MessageType, OpCode, Query, ResponseCode}
 use hickory_proto::rr::rdata::opt::{ClientSubnet, EdnsCode, EdnsOption};
 use hickory_proto::rr::{DNSClass, RecordType};
 
-use super::regions::{Located, width};
+use super::regions::{RegionMatch, width};
 use super::zone::Zone;
 
 /// The sizes a datagram may have on any path (DNS flag day 2020), and without EDNS.
@@ -147,7 +147,7 @@ fn reply(zone: &Zone, query: &Message, arrival: Arrival) -> (Outcome, Message) {
     let named = query.edns.as_ref().and_then(|edns| edns.option(EdnsCode::Unknown(REGION)));
     let located = match named {
         Some(EdnsOption::Unknown(_, name)) => {
-            Located { region: std::str::from_utf8(name).ok(), scope: 0 }
+            RegionMatch { region: std::str::from_utf8(name).ok(), scope: 0 }
         }
         _ => locate(zone, subnet, arrival.source),
     };
@@ -208,10 +208,10 @@ fn subnet(query: &Message) -> Result<Option<ClientSubnet>, ()> {
 }
 
 /// Locates the client by its subnet, otherwise by the query's source. A client that opts out is not located.
-fn locate(zone: &Zone, subnet: Option<ClientSubnet>, source: IpAddr) -> Located<'_> {
+fn locate(zone: &Zone, subnet: Option<ClientSubnet>, source: IpAddr) -> RegionMatch<'_> {
     let regions = &zone.settings().regions;
     match subnet {
-        Some(subnet) if subnet.source_prefix() == 0 => Located { region: None, scope: 0 },
+        Some(subnet) if subnet.source_prefix() == 0 => RegionMatch { region: None, scope: 0 },
         Some(subnet) => regions.locate(subnet.addr(), subnet.source_prefix()),
         None => regions.locate(source, u8::MAX),
     }

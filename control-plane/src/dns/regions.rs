@@ -15,7 +15,7 @@ struct Prefix {
 pub struct Regions(Vec<Prefix>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Located<'a> {
+pub struct RegionMatch<'a> {
     /// `None` for an address in no prefix.
     pub region: Option<&'a str>,
     /// The prefix length for which the result is valid (RFC 7871 §7.2.1).
@@ -40,7 +40,7 @@ impl Regions {
 
     /// Locates an address of which the first `known` bits are known. Where those do not suffice, it is the
     /// first address with them, and the scope says so.
-    pub fn locate(&self, address: IpAddr, known: u8) -> Located<'_> {
+    pub fn locate(&self, address: IpAddr, known: u8) -> RegionMatch<'_> {
         let (v6, address) = bits(address);
         let known = known.min(width(v6));
         let address = first(address, known);
@@ -57,7 +57,7 @@ impl Regions {
         while scope < width(v6) && is_mixed(scope) {
             scope += 1;
         }
-        Located { region: found.map(|prefix| prefix.region.as_str()), scope }
+        RegionMatch { region: found.map(|prefix| prefix.region.as_str()), scope }
     }
 }
 

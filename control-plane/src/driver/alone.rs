@@ -14,7 +14,7 @@ use proto::raft::Command;
 use proto::raft::command::Kind;
 use tokio::sync::oneshot;
 
-use super::{Driver, DriverError, Parts, Progress, Proposed, start};
+use super::{Driver, DriverError, Parts, Progress, ProposalOutcome, start};
 use crate::config::Timers;
 use crate::hub::Hub;
 use crate::pace::Pace;
@@ -86,7 +86,7 @@ impl TestNode {
                 kind: Some(Kind::PutTrunk(trunk)),
             };
             let done = self.driver.propose(command).await.unwrap();
-            assert!(matches!(done, Proposed::Applied(_)), "{done:?}");
+            assert!(matches!(done, ProposalOutcome::Applied(_)), "{done:?}");
         }
     }
 

@@ -6,7 +6,7 @@
 
 use tokio::sync::{mpsc, oneshot};
 
-use super::Proposed;
+use super::ProposalOutcome;
 
 /// A callback that notifies a waiting caller.
 pub(super) type Delivery = Box<dyn FnOnce() + Send>;
@@ -17,7 +17,7 @@ const TURNS: usize = 64;
 const FEW: usize = 2;
 
 pub(super) enum Answer {
-    Proposed(oneshot::Sender<Proposed>, Proposed),
+    Proposed(oneshot::Sender<ProposalOutcome>, ProposalOutcome),
     Other(Delivery),
 }
 
@@ -71,9 +71,9 @@ impl Answers {
 mod tests {
     use super::*;
 
-    fn lost(answers: &mut Answers) -> oneshot::Receiver<Proposed> {
+    fn lost(answers: &mut Answers) -> oneshot::Receiver<ProposalOutcome> {
         let (reply, answer) = oneshot::channel();
-        answers.push(Answer::Proposed(reply, Proposed::Lost));
+        answers.push(Answer::Proposed(reply, ProposalOutcome::Lost));
         answer
     }
 
@@ -84,7 +84,7 @@ mod tests {
             let waiting: Vec<_> = (0..count).map(|_| lost(&mut answers)).collect();
             answers.hand_over();
             for answer in waiting {
-                assert_eq!(answer.await, Ok(Proposed::Lost));
+                assert_eq!(answer.await, Ok(ProposalOutcome::Lost));
             }
         }
     }
@@ -101,7 +101,7 @@ mod tests {
             })
             .collect();
         for answer in waiting {
-            assert_eq!(answer.await, Ok(Proposed::Lost));
+            assert_eq!(answer.await, Ok(ProposalOutcome::Lost));
         }
     }
 }

@@ -12,7 +12,7 @@ use proto::raft::{Command, RecordPops};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::answers::Delivery;
-use super::{ApiInput, Members, PeerInput, Proposed, ReadFailure};
+use super::{ApiInput, Members, PeerInput, ProposalOutcome, ReadFailure};
 use crate::snapshot::inbox::Arrival;
 use crate::wal::spool::Spool;
 use crate::wal::{Health, Tables, WalError};
@@ -122,12 +122,12 @@ impl Driver {
     }
 
     /// Proposes a command on this node and waits for its outcome.
-    pub async fn propose(&self, command: Command) -> Result<Proposed, Stopped> {
+    pub async fn propose(&self, command: Command) -> Result<ProposalOutcome, Stopped> {
         let (reply, answer) = oneshot::channel();
         match self.api.try_send(ApiInput::Propose(Box::new(command), reply)) {
             Ok(()) => answer.await.map_err(|_| Stopped),
             Err(mpsc::error::TrySendError::Full(_)) => {
-                Ok(Proposed::Refused(ProposeError::Overloaded))
+                Ok(ProposalOutcome::Refused(ProposeError::Overloaded))
             }
             Err(mpsc::error::TrySendError::Closed(_)) => Err(Stopped),
         }

@@ -33,7 +33,7 @@ use proto::control::{ClusterMember, ResponseHeader};
 use proto::id::NodeId;
 use proto::raft::{Command, Outcome, RecordPops};
 use snapshots::Snapshots;
-use stall::Writing;
+use stall::WriteTimer;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::hub::Hub;
@@ -62,7 +62,7 @@ pub enum DriverError {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum Proposed {
+pub enum ProposalOutcome {
     /// It was applied; the header describes the state after it.
     Applied(Box<(Outcome, ResponseHeader)>),
     /// A new leader may or may not have it.
@@ -84,7 +84,7 @@ type Query = Box<dyn FnOnce(&Replica) -> Delivery + Send>;
 type Reader = Box<dyn FnOnce(Result<&Replica, ReadFailure>) -> Delivery + Send>;
 
 enum ApiInput {
-    Propose(Box<Command>, oneshot::Sender<Proposed>),
+    Propose(Box<Command>, oneshot::Sender<ProposalOutcome>),
     /// Tables are to stand here on disk, soon.
     CatchUp(u64),
     Query(Query),
@@ -147,8 +147,8 @@ pub(crate) fn members(replica: &Replica, founders: &[ClusterMember]) -> Members 
     Arc::new(current.cloned().collect())
 }
 
-struct Waiting {
-    reply: oneshot::Sender<Proposed>,
+struct PendingReply {
+    reply: oneshot::Sender<ProposalOutcome>,
     since: Instant,
 }
 
@@ -159,7 +159,7 @@ struct Loop {
     outboxes: Outboxes,
     progress: watch::Sender<Progress>,
     led: watch::Sender<LeaderTerm>,
-    proposals: BTreeMap<u64, Waiting>,
+    proposals: BTreeMap<u64, PendingReply>,
     reads: BTreeMap<u64, Vec<Reader>>,
     /// The readers of this turn share one round.
     new_reads: Vec<Reader>,
@@ -169,7 +169,7 @@ struct Loop {
     founders: Vec<ClusterMember>,
     members: watch::Sender<Members>,
     log_end: Arc<Mutex<Position>>,
-    writing: Arc<Writing>,
+    writing: Arc<WriteTimer>,
     snapshots: Snapshots,
     next: u64,
     gauges_at: Instant,
@@ -194,7 +194,7 @@ pub fn start(
     let health = wal.health();
     let (members, members_receiver) = watch::channel(members(&replica, &founders));
     let log_end = Arc::new(Mutex::new(replica.log_end()));
-    let writing = Writing::new();
+    let writing = WriteTimer::new();
     tokio::spawn(stall::watch(Arc::downgrade(&writing), pace.clone(), stalls));
     let mut driver = Loop {
         replica,
@@ -364,14 +364,14 @@ impl Loop {
         self.read();
     }
 
-    fn propose(&mut self, command: Command, reply: oneshot::Sender<Proposed>, wall_ms: u64) {
+    fn propose(&mut self, command: Command, reply: oneshot::Sender<ProposalOutcome>, wall_ms: u64) {
         if reply.is_closed() {
             return; // It waited for a disk, or too long: its client has gone elsewhere.
         }
         self.next += 1;
         match self.replica.propose(self.next, command, wall_ms) {
             Ok(()) => {
-                self.proposals.insert(self.next, Waiting { reply, since: Instant::now() });
+                self.proposals.insert(self.next, PendingReply { reply, since: Instant::now() });
             }
             Err(error) => {
                 telemetry::proposal(match error {
@@ -380,7 +380,7 @@ impl Loop {
                     ProposeError::Overloaded => "overloaded",
                     ProposeError::TooLarge => "too_large",
                 });
-                self.answers.push(Answer::Proposed(reply, Proposed::Refused(error)));
+                self.answers.push(Answer::Proposed(reply, ProposalOutcome::Refused(error)));
             }
         }
     }
@@ -438,7 +438,7 @@ impl Loop {
                 ReplicaCommand::ProposalLost { proposal } => {
                     telemetry::proposal("lost");
                     if let Some(waiting) = self.proposals.remove(&proposal) {
-                        self.answers.push(Answer::Proposed(waiting.reply, Proposed::Lost));
+                        self.answers.push(Answer::Proposed(waiting.reply, ProposalOutcome::Lost));
                     }
                 }
                 ReplicaCommand::ReadLost { read } => {
@@ -487,9 +487,9 @@ impl Loop {
     fn answer_proposal(&mut self, proposal: u64, outcome: Outcome) {
         let rejected = matches!(outcome.kind, Some(proto::raft::outcome::Kind::Rejected(_)));
         telemetry::proposal(if rejected { "rejected" } else { "applied" });
-        if let Some(Waiting { reply, since }) = self.proposals.remove(&proposal) {
+        if let Some(PendingReply { reply, since }) = self.proposals.remove(&proposal) {
             telemetry::committed(self.committed_at.saturating_duration_since(since));
-            let applied = Proposed::Applied(Box::new((outcome, header(&self.replica))));
+            let applied = ProposalOutcome::Applied(Box::new((outcome, header(&self.replica))));
             self.answers.push(Answer::Proposed(reply, applied));
         }
     }

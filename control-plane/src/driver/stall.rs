@@ -15,13 +15,13 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(25);
 
 /// The start time of the write in progress.
 #[derive(Debug)]
-pub(super) struct Writing {
+pub(super) struct WriteTimer {
     start: Instant,
     /// The milliseconds after `start` plus one, or 0 when no write is under way.
     since: AtomicU64,
 }
 
-impl Writing {
+impl WriteTimer {
     pub(super) fn new() -> Arc<Self> {
         Arc::new(Self { start: Instant::now(), since: AtomicU64::new(0) })
     }
@@ -44,13 +44,13 @@ impl Writing {
 }
 
 /// Reports writes that exceed the election timeout, until the driver stops.
-pub(super) async fn watch(writing: Weak<Writing>, pace: Pace, stalled: watch::Sender<bool>) {
+pub(super) async fn watch(writing: Weak<WriteTimer>, pace: Pace, stalled: watch::Sender<bool>) {
     loop {
         tokio::time::sleep(CHECK_INTERVAL).await;
         let Some(writing) = writing.upgrade() else { return };
         let takes = writing.takes();
         telemetry::disk_write_age(takes);
-        crate::vitals::note_election_timeout(pace.election());
+        crate::health_metrics::note_election_timeout(pace.election());
         let now = takes > pace.election();
         if stalled.send_if_modified(|before| std::mem::replace(before, now) != now) {
             if now {
@@ -75,7 +75,7 @@ mod tests {
     async fn a_write_that_hangs_is_noticed_and_forgiven() {
         let tick = Duration::from_millis(5);
         let timers = Timers { tick, election: tick * 10, fixed: true, ..Timers::default() };
-        let writing = Writing::new();
+        let writing = WriteTimer::new();
         let (stalled, mut seen) = watch::channel(false);
         tokio::spawn(watch(Arc::downgrade(&writing), Pace::new(timers), stalled));
         assert_eq!(writing.takes(), Duration::ZERO);

@@ -52,7 +52,7 @@ impl Default for Request {
 }
 
 #[derive(Debug, Clone)]
-pub struct Issued {
+pub struct IssuedCertificate {
     pub identity: Identity,
     pub cert: PathBuf,
     pub key: PathBuf,
@@ -83,7 +83,7 @@ pub fn init(mesh: &str, dir: &Path) -> Result<PathBuf, Problem> {
 }
 
 /// Issues a certificate from the authority in `ca`, into `out`, with a copy of `ca.pem`.
-pub fn issue(ca: &Path, request: &Request, out: &Path) -> Result<Issued, Problem> {
+pub fn issue(ca: &Path, request: &Request, out: &Path) -> Result<IssuedCertificate, Problem> {
     let (ca_pem, issuer) = authority(ca)?;
     let der = CertificateDer::from_pem_slice(ca_pem.as_bytes()).unwrap_or(Vec::new().into());
     let mesh = mesh_of(&der)?;
@@ -124,7 +124,7 @@ pub fn issue(ca: &Path, request: &Request, out: &Path) -> Result<Issued, Problem
     if !ca_copy.exists() {
         write(&ca_copy, ca_pem.as_bytes(), 0o644)?;
     }
-    Ok(Issued { identity, cert: cert_path, key: key_path })
+    Ok(IssuedCertificate { identity, cert: cert_path, key: key_path })
 }
 
 /// Returns a new key and its certificate from the authority in `ca`, in one text, as renewal keeps them.

@@ -19,13 +19,13 @@ use control_core::state::State;
 use mesh_host::durable;
 use proto::id::NodeId;
 pub use recover::{Plan, Uncertain, apply_plan, end_of, plan, save_plan};
-pub use sealed::{Opening, Sealing};
+pub use sealed::{SealOptions, UnsealOptions};
 use serde::{Deserialize, Serialize};
 pub use voters::{Voters, check_members, id_list};
 
 use crate::hex::hex;
 use crate::wal::Owner;
-use crate::wal::offline::{self, Inspected};
+use crate::wal::offline::{self, WalInspection};
 
 /// A restored cluster's revisions begin so far behind the old ones: no watcher of the old cluster
 /// can go on in the new one by chance.
@@ -67,13 +67,13 @@ pub fn verify(dir: &Path) -> Result<Report> {
     Ok(report(&inspected, &examined))
 }
 
-fn read(dir: &Path) -> Result<(Inspected, CheckedData)> {
+fn read(dir: &Path) -> Result<(WalInspection, CheckedData)> {
     let inspected = offline::inspect(dir)?;
     let examined = examine(&inspected.restored).with_context(|| dir.display().to_string())?;
     Ok((inspected, examined))
 }
 
-fn report(inspected: &Inspected, examined: &CheckedData) -> Report {
+fn report(inspected: &WalInspection, examined: &CheckedData) -> Report {
     let Restored { hard_state, entries, tables, applied, .. } = &inspected.restored;
     Report {
         mesh: inspected.owner.mesh.clone(),
@@ -178,7 +178,7 @@ pub fn manifest(backup: &Path) -> Result<Manifest> {
 pub fn load(
     backup: &Path,
     manifest: &Manifest,
-    opening: Option<&Opening>,
+    opening: Option<&UnsealOptions>,
 ) -> Result<(State, Position)> {
     let (applied, rows) = if let Some(opening) = opening {
         offline::read_copy(&opening.open_tables(backup, manifest)?.0)?
@@ -200,7 +200,7 @@ pub fn restore(
     owner: &Owner,
     voters: Voters<'_>,
     revision: Option<u64>,
-    opening: Option<&Opening>,
+    opening: Option<&UnsealOptions>,
 ) -> Result<Manifest> {
     ensure!(!dir.exists(), "{} already exists: move it aside", dir.display());
     let (mut state, at) = if from.join(MANIFEST).exists() {

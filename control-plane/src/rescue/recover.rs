@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::{
     FORMAT, Report, free_name, made, new_name, read, read_json, rename, report, rows_of, write_json,
 };
-use crate::wal::offline::{self, Inspected};
+use crate::wal::offline::{self, WalInspection};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -107,7 +107,7 @@ pub fn apply_plan(file: &Path, dir: &Path) -> Result<PathBuf> {
         "{} has changed since the plan was made: stop the node and plan again",
         dir.display()
     );
-    let Inspected { owner, restored, .. } = inspected;
+    let WalInspection { owner, restored, .. } = inspected;
     // There is no vote in the new term. The log's tail stays, and the single voter commits it.
     let HardState { term, commit, .. } = restored.hard_state;
     let hard_state = HardState { term: term + 1, vote: 0, commit };

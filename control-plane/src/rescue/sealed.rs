@@ -22,14 +22,14 @@ use crate::wal::spool::file_name;
 const SIGNATURE_BYTES_MAX: u64 = 64 * 1024;
 
 #[derive(Debug)]
-pub struct Sealing {
+pub struct SealOptions {
     /// The public key, which cannot decrypt.
     pub key: PublicKey,
     /// The files are signed with these credentials.
     pub signer: TlsFiles,
 }
 
-impl Sealing {
+impl SealOptions {
     /// Makes the backup `to` of the tables in the directory `from`.
     pub fn backup(&self, from: &Path, manifest: &Manifest, to: &Path) -> Result<()> {
         let beside = super::begin(to)?;
@@ -75,7 +75,7 @@ impl Sealing {
 
 /// Reading refuses a file that is not sealed, which anybody could have put there.
 #[derive(Debug)]
-pub struct Opening {
+pub struct UnsealOptions {
     pub key: PrivateKey,
     pub trust: Trust,
     /// The principal that must have signed. `None` accepts any control node.
@@ -94,7 +94,7 @@ impl Drop for Opened {
     }
 }
 
-impl Opening {
+impl UnsealOptions {
     pub(super) fn open_tables(&self, backup: &Path, manifest: &Manifest) -> Result<Opened> {
         ensure!(!self.scratch.exists(), "{} already exists: remove it", self.scratch.display());
         let opened = Opened(super::made(&self.scratch)?);

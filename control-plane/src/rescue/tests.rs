@@ -267,7 +267,7 @@ fn nobody_is_a_member_of_what_begins_anew_but_its_voters() {
 }
 
 /// Returns a plan that goes on with this node, as if others had voted with it.
-fn planned(dir: &Path, inspected: Inspected) -> Plan {
+fn planned(dir: &Path, inspected: WalInspection) -> Plan {
     let commit = inspected.restored.entries.last().unwrap().index;
     let hard_state = HardState { commit, ..inspected.restored.hard_state };
     let restored = Restored { hard_state, ..inspected.restored };

@@ -30,9 +30,9 @@ pub enum Refused {
     Superseded,
 }
 
-/// A ticket names one sender's turn.
+/// Identifies one sender's snapshot transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ticket(u64);
+pub struct TransferId(u64);
 
 #[derive(Debug)]
 pub struct Arrival {
@@ -58,7 +58,7 @@ struct InboxState {
 
 #[derive(Debug)]
 struct Part {
-    ticket: Ticket,
+    ticket: TransferId,
     head: SnapshotHead,
     path: PathBuf,
     file: File,
@@ -78,13 +78,13 @@ impl Inbox {
     }
 
     /// Starts or resumes a transfer. Returns how much of the file is already here.
-    pub fn begin(&self, head: &SnapshotHead) -> Result<(Ticket, SnapshotHave), Refused> {
+    pub fn begin(&self, head: &SnapshotHead) -> Result<(TransferId, SnapshotHave), Refused> {
         if head.index == 0 || head.bytes == 0 {
             return Err(Refused::Head);
         }
         let mut now = self.lock();
         now.tickets += 1;
-        let ticket = Ticket(now.tickets);
+        let ticket = TransferId(now.tickets);
         let name = name(head);
         let path = self.dir.join(format!("{name}.part"));
         now.part = None;
@@ -103,7 +103,7 @@ impl Inbox {
     }
 
     /// Takes a piece, and returns how much is here now.
-    pub fn chunk(&self, ticket: Ticket, chunk: &FileChunk) -> Result<SnapshotHave, Refused> {
+    pub fn chunk(&self, ticket: TransferId, chunk: &FileChunk) -> Result<SnapshotHave, Refused> {
         let mut now = self.lock();
         let part = part_of(&mut now, ticket)?;
         let have = |damaged, bytes| SnapshotHave { bytes, damaged, taken: false };
@@ -125,7 +125,7 @@ impl Inbox {
     }
 
     /// Returns the file once it is complete and verified. A corrupt file is received again from the start.
-    pub fn finish(&self, ticket: Ticket) -> Result<Option<Arrival>, Refused> {
+    pub fn finish(&self, ticket: TransferId) -> Result<Option<Arrival>, Refused> {
         let mut now = self.lock();
         let part = part_of(&mut now, ticket)?;
         if part.have < part.head.bytes {
@@ -164,7 +164,7 @@ impl Inbox {
     }
 
     fn failed(&self, source: std::io::Error) -> Refused {
-        use crate::wal::Named as _;
+        use crate::wal::IoContext as _;
         let named: Result<(), WalError> = Err(source).named(&self.dir, "written");
         named.err().map_or(Refused::Head, Refused::Disk)
     }
@@ -174,7 +174,7 @@ impl Inbox {
     }
 }
 
-fn part_of(now: &mut InboxState, ticket: Ticket) -> Result<&mut Part, Refused> {
+fn part_of(now: &mut InboxState, ticket: TransferId) -> Result<&mut Part, Refused> {
     now.part.as_mut().filter(|part| part.ticket == ticket).ok_or(Refused::Superseded)
 }
 

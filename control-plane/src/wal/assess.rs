@@ -15,7 +15,7 @@ use control_core::replica::{HardState, Position, Repair, Restored};
 
 use super::error::{WalError, damaged};
 use super::log::vote_path;
-use super::scan::Scanned;
+use super::scan::WalScan;
 use super::slots::SlotValues;
 
 pub(super) struct Image {
@@ -24,7 +24,7 @@ pub(super) struct Image {
 }
 
 pub(super) struct Evidence {
-    pub(super) log: Scanned,
+    pub(super) log: WalScan,
     /// An error says what is damaged.
     pub(super) tables: Result<Image, WalError>,
     pub(super) vote: SlotValues,
@@ -145,7 +145,7 @@ struct RetainedLog {
     is_whole: bool,
 }
 
-fn keep(log: Scanned, applied: Position) -> RetainedLog {
+fn keep(log: WalScan, applied: Position) -> RetainedLog {
     let tail_lost = log.tail_lost;
     let fits = |base: Position, entries: &std::collections::VecDeque<_>| {
         term_at(base, entries, applied.index) == Some(applied.term)

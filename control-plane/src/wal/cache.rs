@@ -12,7 +12,7 @@ use std::path::Path;
 
 use rustix::fs::{Advice, FallocateFlags, fadvise, fallocate};
 
-use super::error::{Named as _, WalError};
+use super::error::{IoContext as _, WalError};
 use super::log::{acked_path, log_dir, vote_path};
 use super::runs::state_dir;
 use super::{files, scan};

@@ -63,11 +63,11 @@ pub enum WalError {
 }
 
 /// Adds the file and the action to an I/O error.
-pub(crate) trait Named<T> {
+pub(crate) trait IoContext<T> {
     fn named(self, file: &Path, action: &'static str) -> Result<T, WalError>;
 }
 
-impl<T> Named<T> for io::Result<T> {
+impl<T> IoContext<T> for io::Result<T> {
     fn named(self, file: &Path, action: &'static str) -> Result<T, WalError> {
         self.map_err(|source| match source.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 
-use super::error::{Named as _, WalError};
+use super::error::{IoContext as _, WalError};
 
 /// Makes a change of names in `dir` durable.
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {

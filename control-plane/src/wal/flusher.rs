@@ -14,7 +14,7 @@ use control_core::replica::Position;
 use control_core::state::TableChange;
 use tokio::sync::watch;
 
-use super::error::{Named as _, WalError};
+use super::error::{IoContext as _, WalError};
 use super::health::Health;
 use super::runs::{self, Merge, Run, Writer};
 use crate::telemetry;

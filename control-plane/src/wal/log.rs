@@ -13,11 +13,11 @@ use std::time::Instant;
 
 use control_core::replica::{HardState, LogEntry, Position};
 
-use super::error::{Named as _, WalError};
+use super::error::{IoContext as _, WalError};
 use super::files;
 use super::frame::{self, Frame};
 use super::health::Health;
-use super::scan::{self, SEGMENT_HEAD_BYTES, Scanned, Segment, segment_path};
+use super::scan::{self, SEGMENT_HEAD_BYTES, Segment, WalScan, segment_path};
 use super::slots::{self, Slots};
 use crate::telemetry;
 
@@ -46,7 +46,7 @@ pub(super) struct Append<'a> {
 /// Where to continue a log that was read.
 pub(super) struct ResumePoint<'a> {
     /// The segments and the sequence.
-    pub(super) place: &'a Scanned,
+    pub(super) place: &'a WalScan,
     /// The position before the entries.
     pub(super) base: Position,
     pub(super) entries: &'a [LogEntry],
@@ -213,7 +213,7 @@ impl Log {
             file.write_all_at(&buffer, self.at).named(&path, "written")?;
             file.sync_data().named(&path, "synced")?;
             telemetry::synced(began.elapsed());
-            crate::vitals::note_sync(began.elapsed());
+            crate::health_metrics::note_sync(began.elapsed());
         }
         self.at += buffer.len() as u64;
         if buffer.capacity() <= 1 << 20 {

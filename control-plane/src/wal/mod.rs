@@ -37,7 +37,7 @@ use control_core::replica::{
     HardState, InstallSnapshot, Persist, Position, Repair, RestoreError, Restored,
 };
 use control_core::state::TableChange;
-pub(crate) use error::Named;
+pub(crate) use error::IoContext;
 pub use error::WalError;
 use error::damaged;
 pub use flusher::Tables;
@@ -48,7 +48,7 @@ pub use owner::Owner;
 use owner::OwnerFile;
 use proto::id::NodeId;
 use runs::{Merge, state_dir};
-use scan::Scanned;
+use scan::WalScan;
 
 use crate::telemetry;
 
@@ -125,7 +125,7 @@ struct Place<'a> {
     owner_file: OwnerFile,
     options: Options,
     /// Where the log continues.
-    place: Scanned,
+    place: WalScan,
     lock: File,
     peers: BTreeMap<NodeId, String>,
 }
@@ -167,7 +167,7 @@ impl Wal {
             tracing::error!(dir = %dir.display(), %what, "found damaged data and moved it aside");
         }
         if verdict.rewrite_log {
-            place = Scanned { sequence: place.sequence.max(acked), ..Scanned::default() };
+            place = WalScan { sequence: place.sequence.max(acked), ..WalScan::default() };
             set_aside(dir, verdict.discard_tables)?;
         }
         Self::begin(Place { dir, owner_file, options, place, lock, peers }, verdict)
@@ -485,7 +485,7 @@ fn evidence(dir: &Path, owner_file: &OwnerFile, alone: bool) -> Result<Evidence,
     let log = if log_dir(dir).exists() {
         scan::scan(&log_dir(dir), &owner_file.incarnation, sequence)?
     } else {
-        Scanned { damage: vec![format!("{} is missing", log_dir(dir).display())], ..<_>::default() }
+        WalScan { damage: vec![format!("{} is missing", log_dir(dir).display())], ..<_>::default() }
     };
     let tables = match read_tables(&state_dir(dir)) {
         Err(error @ (WalError::Damaged { .. } | WalError::Io { .. })) => Err(error),
@@ -511,12 +511,12 @@ fn read_tables(dir: &Path) -> Result<Image, WalError> {
 }
 
 /// Returns the write position, without the scanned contents.
-fn place_of(log: &Scanned) -> Scanned {
-    Scanned {
+fn place_of(log: &WalScan) -> WalScan {
+    WalScan {
         sequence: log.sequence,
         segments: log.segments.clone(),
         end: log.end,
-        ..Scanned::default()
+        ..WalScan::default()
     }
 }
 

@@ -11,11 +11,11 @@ use super::health::Health;
 use super::log::{Append, Log, ResumePoint};
 use super::owner::{self, Owner};
 use super::runs::{self, Merge, Run, Writer, state_dir};
-use super::scan::Scanned;
+use super::scan::WalScan;
 use super::{Tables, evidence, flusher, init_dir};
 
 #[derive(Debug)]
-pub struct Inspected {
+pub struct WalInspection {
     pub owner: Owner,
     pub incarnation: String,
     /// A start would see this.
@@ -29,7 +29,7 @@ pub struct Inspected {
 }
 
 /// Reads and checks every byte; any damage is an error. Changes nothing.
-pub fn inspect(dir: &Path) -> Result<Inspected, WalError> {
+pub fn inspect(dir: &Path) -> Result<WalInspection, WalError> {
     let Some(owner_file) = owner::read(dir)? else {
         return Err(damaged(&dir.join("owner"), "the owner file (it is missing)"));
     };
@@ -42,7 +42,7 @@ pub fn inspect(dir: &Path) -> Result<Inspected, WalError> {
     let repair = verdict.repair;
     let owner = owner_file.owner;
     let incarnation = owner_file.incarnation;
-    Ok(Inspected { owner, incarnation, restored, repair, segments, frames, torn })
+    Ok(WalInspection { owner, incarnation, restored, repair, segments, frames, torn })
 }
 
 /// Makes `dir` a data directory with this in it.
@@ -61,7 +61,7 @@ pub fn write_new(
     let applied = Position { index: restored.applied, term };
     let tables = Tables::new(Vec::new());
     flusher::replace_all(&state_dir(dir), &tables, applied, &restored.tables)?;
-    let place = Scanned::default();
+    let place = WalScan::default();
     let at = ResumePoint { place: &place, base: restored.base, entries: &[] };
     let health = Arc::new(Health::new(dir, Some(0)));
     let mut log = Log::open(dir, &owner_file.incarnation, super::SEGMENT_BYTES_MIN, &at, health)?;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use proto::id::NodeId;
 
-use super::error::{Named as _, WalError, damaged};
+use super::error::{IoContext as _, WalError, damaged};
 use super::files;
 
 /// The layout of the directory that this version reads and writes. Format 1 was one redb file.

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use control_core::replica::Position;
 
-use super::error::{Named as _, WalError, damaged};
+use super::error::{IoContext as _, WalError, damaged};
 use super::files;
 use super::health::Health;
 

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use control_core::replica::{HardState, LogEntry, Position};
 
-use super::error::{Named as _, WalError};
+use super::error::{IoContext as _, WalError};
 use super::frame::{self, At, Frame, Seed};
 
 /// A segment begins with this, its number and the first sequence in it; then frames.
@@ -25,7 +25,7 @@ pub(super) struct Segment {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Scanned {
+pub(super) struct WalScan {
     /// The position before the first entry.
     pub(super) base: Position,
     pub(super) entries: VecDeque<LogEntry>,
@@ -48,7 +48,7 @@ pub(super) struct Scanned {
     pub(super) before_damage: Option<(Position, VecDeque<LogEntry>)>,
 }
 
-impl Scanned {
+impl WalScan {
     pub(super) fn last(&self) -> Position {
         let entry = self.entries.back();
         entry.map_or(self.base, |entry| Position { index: entry.index, term: entry.term })
@@ -87,8 +87,8 @@ pub(super) fn numbers(dir: &Path) -> Result<Vec<u64>, WalError> {
 }
 
 /// Reads all segments. `acked` is the sequence in the acknowledgement marker.
-pub(super) fn scan(dir: &Path, incarnation: &str, acked: u64) -> Result<Scanned, WalError> {
-    let mut scan = Scan { out: Scanned::default(), first: true, suspect: None, acked };
+pub(super) fn scan(dir: &Path, incarnation: &str, acked: u64) -> Result<WalScan, WalError> {
+    let mut scan = Scan { out: WalScan::default(), first: true, suspect: None, acked };
     let numbers = numbers(dir)?;
     for (at, number) in numbers.iter().enumerate() {
         let path = segment_path(dir, *number);
@@ -104,7 +104,7 @@ pub(super) fn scan(dir: &Path, incarnation: &str, acked: u64) -> Result<Scanned,
 }
 
 struct Scan {
-    out: Scanned,
+    out: WalScan,
     /// No frame was read yet.
     first: bool,
     /// An unreadable place with nothing readable after it so far.

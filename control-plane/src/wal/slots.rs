@@ -5,7 +5,7 @@ use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use super::error::{Named as _, WalError};
+use super::error::{IoContext as _, WalError};
 
 const SLOT_BYTES: usize = 32;
 const SLOT_AT: [u64; 2] = [0, 4096];

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use control_core::replica::Position;
 use control_core::state::{State, TableSummary};
 
-use super::error::{Named as _, WalError, damaged};
+use super::error::{IoContext as _, WalError, damaged};
 use super::health::Health;
 use super::runs::{Merge, Run, Writer};
 use super::{Tables, files};

@@ -14,7 +14,7 @@ use pop_shell::control;
 use pop_shell::drops::{Drops, Reason};
 use pop_shell::link;
 use pop_shell::link::stream::Outbox;
-use pop_shell::media::{Order, Portless};
+use pop_shell::media::{MediaQueues, Order};
 use proto::control::App;
 use proto::id::PopId;
 use proto::overlay::PathId;
@@ -71,7 +71,7 @@ struct Peer {
 pub(super) struct Driver {
     node: Node,
     clock: Clock,
-    media: Portless,
+    media: MediaQueues,
     inputs: Inputs,
     outputs: Outputs,
     peers: BTreeMap<PopId, Peer>,
@@ -87,7 +87,7 @@ impl Driver {
     pub(super) fn new(
         node: Node,
         clock: Clock,
-        media: Portless,
+        media: MediaQueues,
         inputs: Inputs,
         outputs: Outputs,
     ) -> Self {

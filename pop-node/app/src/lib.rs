@@ -26,7 +26,7 @@ use pop_shell::control;
 use pop_shell::drops::Drops;
 use pop_shell::erase::Eraser;
 use pop_shell::link::Links;
-use pop_shell::media::Portless;
+use pop_shell::media::MediaQueues;
 use pop_shell::reload;
 use pop_shell::run::{
     EVENTS_MAX, control_settings, link_settings, media_config, start_outbox, stop_signal,
@@ -72,7 +72,7 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
     let outbox = start_outbox(&own)?;
     let node = make_node(config, &apps, &credentials, clock);
 
-    let (media, handle) = Portless::new(drops.clone());
+    let (media, handle) = MediaQueues::new(drops.clone());
     let (peers, peers_in) = watch::channel(Vec::new());
     let (settings, link) = link_settings(config, &handle, &drops, clock);
     let links = Links::start(credentials.clone(), overlay, settings, peers_in)?;

@@ -77,7 +77,7 @@ struct Series {
 }
 
 #[derive(Debug, Default)]
-struct Notes {
+struct SymptomCounters {
     calls: Tally,
     ended: u64,
     series: BTreeMap<Symptom, Series>,
@@ -85,7 +85,7 @@ struct Notes {
 
 #[derive(Debug, Default)]
 pub(crate) struct Symptoms {
-    trunks: BTreeMap<TrunkId, Notes>,
+    trunks: BTreeMap<TrunkId, SymptomCounters>,
     /// No room is looked for before this time.
     full_until: Instant,
 }
@@ -147,14 +147,14 @@ impl Symptoms {
         series.ended_before = notes.ended;
     }
 
-    fn notes(&mut self, trunk: &TrunkId, now: Instant) -> Option<&mut Notes> {
+    fn notes(&mut self, trunk: &TrunkId, now: Instant) -> Option<&mut SymptomCounters> {
         if !self.trunks.contains_key(trunk) {
             if self.trunks.len() >= TRUNKS_MAX && now >= self.full_until {
                 self.full_until = now + STEP;
                 self.trunks.retain(|_, notes| notes.calls.last() >= Some(now.before(MEMORY)));
             }
             if self.trunks.len() < TRUNKS_MAX {
-                self.trunks.insert(trunk.clone(), Notes::default());
+                self.trunks.insert(trunk.clone(), SymptomCounters::default());
             }
         }
         self.trunks.get_mut(trunk)

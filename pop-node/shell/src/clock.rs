@@ -48,16 +48,16 @@ impl Clock {
         SystemTime::now().checked_sub(self.now().since(at)).unwrap_or(UNIX_EPOCH)
     }
 
-    pub fn read_wall(&self) -> Wall {
-        Wall(self.wall(Instant::ZERO).duration_since(UNIX_EPOCH).unwrap_or_default())
+    pub fn read_wall(&self) -> WallClockReading {
+        WallClockReading(self.wall(Instant::ZERO).duration_since(UNIX_EPOCH).unwrap_or_default())
     }
 }
 
 /// One reading of the wall clock. Moments that it converts keep their order and distance.
 #[derive(Debug, Clone, Copy)]
-pub struct Wall(Duration);
+pub struct WallClockReading(Duration);
 
-impl Wall {
+impl WallClockReading {
     pub fn to_unix_ns(self, at: Instant) -> u64 {
         u64::try_from((self.0 + at.since(Instant::ZERO)).as_nanos()).unwrap_or(u64::MAX)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use pop_media::codec::Codec;
 use pop_media::media::{
-    Direction, Far, Format, Lane, LegParams, MediaCommand, MediaConfig, MediaEvent,
+    Direction, Format, Lane, LegParams, MediaCommand, MediaConfig, MediaEvent, MediaPeer,
 };
 use pop_shell::clock::Clock;
 use pop_shell::drops::{Drops, Reason};
@@ -126,7 +126,7 @@ async fn two_legs_hear_each_other_and_ports_are_closed_after() {
     let (media, mut events, _drops) = start();
     let anna = Phone::new(&media, 1, ip(1)).await;
     let ben = Phone::new(&media, 2, ip(2)).await;
-    order(&media, MediaCommand::Connect { leg: anna.leg, to: Far::Leg(ben.leg) });
+    order(&media, MediaCommand::Connect { leg: anna.leg, to: MediaPeer::Leg(ben.leg) });
     assert_eq!(media.status().await.unwrap().legs, 2);
     for sequence in 0..200 {
         anna.send_audio(sequence);
@@ -158,7 +158,7 @@ async fn two_calls_on_one_port(at: IpAddr) {
         phones.push(Phone::at(&media, leg, pop).await);
     }
     for (leg, far) in [(1, 2), (3, 4)] {
-        order(&media, MediaCommand::Connect { leg: LegId(leg), to: Far::Leg(LegId(far)) });
+        order(&media, MediaCommand::Connect { leg: LegId(leg), to: MediaPeer::Leg(LegId(far)) });
     }
     media.status().await.unwrap();
     // More than a batch at once, then each hears all of its call, in order.
@@ -201,7 +201,7 @@ async fn a_call_lives_on_one_thread() {
         let at = SocketAddr::new(first.ip(), port);
         let anna = Phone::at(&media, lane.leg(1).0, at).await;
         let ben = Phone::at(&media, lane.leg(2).0, at).await;
-        order(&media, MediaCommand::Connect { leg: anna.leg, to: Far::Leg(ben.leg) });
+        order(&media, MediaCommand::Connect { leg: anna.leg, to: MediaPeer::Leg(ben.leg) });
         media.status().await.unwrap();
         for sequence in 0..50 {
             anna.send_audio(sequence);
@@ -227,7 +227,7 @@ async fn calls_over_ipv6_are_relayed_on_one_port_or_on_many() {
     let (media, _events, _drops) = start();
     let anna = Phone::new(&media, 1, here).await;
     let ben = Phone::new(&media, 2, here).await;
-    order(&media, MediaCommand::Connect { leg: anna.leg, to: Far::Leg(ben.leg) });
+    order(&media, MediaCommand::Connect { leg: anna.leg, to: MediaPeer::Leg(ben.leg) });
     media.status().await.unwrap();
     for sequence in 0..20 {
         anna.send_audio(sequence);
@@ -260,7 +260,7 @@ async fn a_burst_is_not_lost_between_socket_and_core() {
     let (media, _events, _drops) = start();
     let anna = Phone::new(&media, 1, ip(3)).await;
     let ben = Phone::new(&media, 2, ip(4)).await;
-    order(&media, MediaCommand::Connect { leg: anna.leg, to: Far::Leg(ben.leg) });
+    order(&media, MediaCommand::Connect { leg: anna.leg, to: MediaPeer::Leg(ben.leg) });
     media.status().await.unwrap();
     // More than one turn reads from a socket; epoll tells of it only once.
     (0..100).for_each(|sequence| anna.send_audio(sequence));

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use app_core::recording::{Piece, Subject};
 use app_shell::recording::Spool;
-use mesh_storage::recordings::{Listed, Opened, SOUND, Store};
-use mesh_storage::seal::{Broken, PrivateKey};
+use mesh_storage::recordings::{Opened, RecordingEntry, SOUND, Store};
+use mesh_storage::seal::{PrivateKey, UnsealError};
 use proto::id::CallId;
 use proto::recording::{Cause, Encoding, Format, Gap, Mark, RecordingId};
 
@@ -92,7 +92,7 @@ impl Site {
         Store::open(&self.subject.store).unwrap()
     }
 
-    async fn listed(&self) -> Listed {
+    async fn listed(&self) -> RecordingEntry {
         self.store().find(TENANT, self.subject.id).await.unwrap().unwrap()
     }
 
@@ -139,10 +139,10 @@ async fn tink_opens_a_recording_only_with_its_key_and_a_flipped_bit_is_found() {
     fs::write(&object, &bytes).unwrap();
     assert!(!site.open_with_tink("key", &object).status.success());
     let Opened { merged, faults } = site.read().await;
-    assert_eq!((faults[0], merged.gaps[1].to_ms), (Some(Broken::Changed), 4_000));
+    assert_eq!((faults[0], merged.gaps[1].to_ms), (Some(UnsealError::Changed), 4_000));
     // Shortened by whole segments, it does not pass for the work of a recorder that died.
     fs::write(&object, &bytes[..18 + 256 + 2 * 4_096]).unwrap();
-    assert_eq!(site.read().await.faults, [Some(Broken::Changed)]);
+    assert_eq!(site.read().await.faults, [Some(UnsealError::Changed)]);
 
     site.store().delete(&listed).await.unwrap();
     assert!(files(&site.path("store")).is_empty());
@@ -182,6 +182,6 @@ async fn what_a_dying_node_leaves_on_its_disk_is_sealed_and_is_uploaded_at_its_n
     let _spool = site.record("n2", &[]);
     site.await_upload("n2").await;
     let Opened { merged, faults } = site.read().await;
-    assert_eq!((faults, merged.gaps), (vec![Some(Broken::Cut)], vec![GAP]));
+    assert_eq!((faults, merged.gaps), (vec![Some(UnsealError::Cut)], vec![GAP]));
     assert!(!merged.has_end && merged.length_ms > 1_700);
 }

@@ -44,8 +44,8 @@ pub enum JoinError {
     Key(#[from] rcgen::Error),
 }
 
-/// What a machine has afterwards.
-pub struct Joined {
+/// A machine's credentials and the cluster members, after it has joined.
+pub struct JoinResult {
     /// The identity that was issued.
     pub identity: Identity,
     /// Key and certificate in one PEM text: they change together.
@@ -65,7 +65,7 @@ pub(crate) fn request_of(key: &KeyPair) -> Result<Vec<u8>, rcgen::Error> {
 }
 
 /// Asks the token's nodes in turn.
-pub async fn join(token: &Token, key_pem: &str) -> Result<Joined, JoinError> {
+pub async fn join(token: &Token, key_pem: &str) -> Result<JoinResult, JoinError> {
     let key = KeyPair::from_pem(key_pem)?;
     let request = JoinRequest { secret: token.secret().to_vec(), csr: request_of(&key)? };
     let mut failures = Vec::new();
@@ -123,7 +123,7 @@ fn cause(status: &Status) -> String {
 }
 
 /// Checks an answer to a request with this key.
-pub(crate) fn take(answer: CertificateResponse, key: &KeyPair) -> Result<Joined, JoinError> {
+pub(crate) fn take(answer: CertificateResponse, key: &KeyPair) -> Result<JoinResult, JoinError> {
     let leaf = CertificateDer::from_pem_slice(answer.certificate_pem.as_bytes());
     let leaf = leaf.map_err(|_| JoinError::Answer("it holds no certificate"))?;
     let chain = vec![leaf.into_owned()];
@@ -137,7 +137,7 @@ pub(crate) fn take(answer: CertificateResponse, key: &KeyPair) -> Result<Joined,
     let identity = Identity::parse_uri(&answer.identity)
         .map_err(|_| JoinError::Answer("it names no identity"))?;
     let pem = format!("{}{}", key.serialize_pem(), answer.certificate_pem);
-    Ok(Joined { identity, pem, ca_pem: answer.ca_pem, members: answer.members })
+    Ok(JoinResult { identity, pem, ca_pem: answer.ca_pem, members: answer.members })
 }
 
 fn provider() -> Arc<CryptoProvider> {

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::join::{JoinError, Joined, request_of, take};
+use crate::join::{JoinError, JoinResult, request_of, take};
 
 /// When a certificate is valid, in seconds since the Unix epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub enum RenewError {
 }
 
 /// Asks one node, over a connection with the present certificate.
-pub async fn renew(channel: Channel) -> Result<Joined, RenewError> {
+pub async fn renew(channel: Channel) -> Result<JoinResult, RenewError> {
     let key = KeyPair::generate().map_err(JoinError::from)?;
     let csr = request_of(&key).map_err(JoinError::from)?;
     let answer = EnrollmentClient::new(channel).renew(RenewRequest { csr }).await?;

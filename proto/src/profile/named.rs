@@ -8,24 +8,24 @@ use super::{Invalid, set};
 use crate::control::Trunk;
 
 /// The profile of one kind of peer.
-pub struct Named {
+pub struct NamedProfile {
     /// What `--like` takes.
     pub name: &'static str,
     pub(super) text: &'static str,
 }
 
 /// All of them.
-pub static ALL: &[Named] = &[
-    Named { name: "plain", text: include_str!("../../data/profiles/plain.txt") },
-    Named { name: "asterisk", text: include_str!("../../data/profiles/asterisk.txt") },
-    Named { name: "cucm", text: include_str!("../../data/profiles/cucm.txt") },
-    Named { name: "freeswitch", text: include_str!("../../data/profiles/freeswitch.txt") },
-    Named { name: "teams", text: include_str!("../../data/profiles/teams.txt") },
-    Named { name: "telnyx", text: include_str!("../../data/profiles/telnyx.txt") },
-    Named { name: "twilio", text: include_str!("../../data/profiles/twilio.txt") },
+pub static ALL: &[NamedProfile] = &[
+    NamedProfile { name: "plain", text: include_str!("../../data/profiles/plain.txt") },
+    NamedProfile { name: "asterisk", text: include_str!("../../data/profiles/asterisk.txt") },
+    NamedProfile { name: "cucm", text: include_str!("../../data/profiles/cucm.txt") },
+    NamedProfile { name: "freeswitch", text: include_str!("../../data/profiles/freeswitch.txt") },
+    NamedProfile { name: "teams", text: include_str!("../../data/profiles/teams.txt") },
+    NamedProfile { name: "telnyx", text: include_str!("../../data/profiles/telnyx.txt") },
+    NamedProfile { name: "twilio", text: include_str!("../../data/profiles/twilio.txt") },
 ];
 
-impl Named {
+impl NamedProfile {
     /// Which peer it is, and what is left to the operator.
     pub fn describe(&self) -> String {
         let lines: Vec<_> = self.text.lines().map_while(|line| line.strip_prefix("# ")).collect();

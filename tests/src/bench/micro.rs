@@ -9,7 +9,7 @@ use chaos::endpoint::tape;
 use chaos::speech::Voice;
 use pop_media::codec::{Codec, Decoder, Encoder, EncoderConfig, NoiseSuppressor, ulaw_decode};
 use pop_media::media::{
-    Age, Direction, Far, Format, Lane, LegParams, Media, MediaCommand, MediaConfig, Received,
+    Age, Direction, Format, Lane, LegParams, Media, MediaCommand, MediaConfig, MediaPeer, Received,
     Stream, Tap, Verdict,
 };
 use pop_media::rtp::Header;
@@ -133,7 +133,7 @@ fn relay(table: &mut Table, name: &str, calls: u64, keys: Option<SrtpKeys>) -> R
         open(&mut media, call * 2 + 1, Codec::Pcmu, None);
         open(&mut media, call * 2 + 2, Codec::Pcmu, keys.clone());
         let leg = LegId(call * 2 + 1);
-        let to = Far::Leg(LegId(call * 2 + 2));
+        let to = MediaPeer::Leg(LegId(call * 2 + 2));
         media.handle_command(&MediaCommand::Connect { leg, to }, Instant::ZERO);
     }
     let (mut n, mut call) = (0_u32, 0);
@@ -168,7 +168,7 @@ fn overlay(table: &mut Table, calls: u64, recorders: &[&str]) -> Result<()> {
             fmtp: None,
         };
         let leg = LegId(call + 1);
-        let to = Far::Stream(stream);
+        let to = MediaPeer::Stream(stream);
         media.handle_command(&MediaCommand::Connect { leg, to }, Instant::ZERO);
         let mut taps = Vec::new();
         let since = Instant::ZERO;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use chaos::lab::pki::{Authority, Files};
-use chaos::lab::process::{Process, Recipe, Signal, check_executable};
+use chaos::lab::process::{Process, ProcessSpec, Signal, check_executable};
 use chaos::lab::{ADMIN_PORT, API_PORT, config};
 use proto::control::StatusRequest;
 use proto::control::admin_client::AdminClient;
@@ -26,7 +26,7 @@ pub(super) const ATTEMPT: Duration = Duration::from_millis(1_500);
 pub(super) struct Nodes {
     // Processes end before their directory goes.
     running: Vec<Option<Process>>,
-    recipes: Vec<Recipe>,
+    recipes: Vec<ProcessSpec>,
     operator: Files,
     /// What fills a node's disk.
     fillers: Vec<Option<PathBuf>>,
@@ -48,7 +48,7 @@ impl Nodes {
             // `ip netns exec` becomes the program: the process id stays.
             let namespace = network.namespace(node);
             let args = ["netns", "exec", &namespace, &program, "--config", &config];
-            recipes.push(Recipe {
+            recipes.push(ProcessSpec {
                 name: format!("control node {}", node + 1),
                 program: "ip".into(),
                 args: args.map(str::to_owned).into(),

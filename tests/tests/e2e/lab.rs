@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use chaos::lab::process::{Process, Recipe};
+use chaos::lab::process::{Process, ProcessSpec};
 use chaos::lab::{admin, bin_dir};
 use serde_json::Value;
 use tests::peers::eventually;
@@ -33,7 +33,7 @@ impl Lab {
         let dir = tempfile::tempdir()?;
         let socket = dir.path().join("lab.sock");
         let args = ["lab", "up", &file.display().to_string(), "--socket"].map(str::to_owned);
-        let recipe = Recipe {
+        let recipe = ProcessSpec {
             name: "chaos".into(),
             program: bin_dir()?.join("chaos"),
             args: [args.as_slice(), &[socket.display().to_string()]].concat(),

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
-use mesh_storage::recordings::{Listed, Store};
+use mesh_storage::recordings::{RecordingEntry, Store};
 use mesh_storage::seal::PrivateKey;
 use proto::control::{App, Domain, Route, RouteCandidate};
 use proto::time::Instant;
@@ -244,7 +244,7 @@ impl<'a> Runner<'a> {
     }
 
     /// The recordings, once they and the call records are all stored or the wait has timed out.
-    async fn await_stored(&mut self) -> Result<Vec<Listed>> {
+    async fn await_stored(&mut self) -> Result<Vec<RecordingEntry>> {
         let pops: Vec<_> = self.mesh.sites().iter().map(|site| site.id.clone()).collect();
         let numbers: Vec<_> =
             self.callers.iter().map(|caller| caller.script.calling_number()).collect();

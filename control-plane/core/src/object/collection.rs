@@ -17,7 +17,7 @@ pub struct Collection {
     pub count_max: usize,
     pub scope: Scope,
     pub released: Option<Released>,
-    parse: fn(&[u8]) -> Option<Parsed>,
+    parse: fn(&[u8]) -> Option<ParsedObject>,
     check: fn(&[u8]) -> Check,
 }
 
@@ -31,7 +31,7 @@ pub struct Released {
     pub(crate) resource_key: fn(String) -> resource_key::Kind,
 }
 
-pub struct Parsed {
+pub struct ParsedObject {
     pub key: ObjectKey,
     /// The body encoded again, without unknown fields.
     pub body: Vec<u8>,
@@ -52,7 +52,11 @@ impl Collection {
             parse: |body| {
                 let object = T::decode(body).ok()?;
                 let key = T::key(object.tenant(), object.id());
-                Some(Parsed { key, body: object.encode_to_vec(), references: object.references() })
+                Some(ParsedObject {
+                    key,
+                    body: object.encode_to_vec(),
+                    references: object.references(),
+                })
             },
             check: |body| T::decode(body).map_err(|error| format!("body: {error}"))?.check(),
         }
@@ -63,7 +67,7 @@ impl Collection {
     }
 
     /// Returns `None` if the body is not a message of this kind.
-    pub fn parse(&self, body: &[u8]) -> Option<Parsed> {
+    pub fn parse(&self, body: &[u8]) -> Option<ParsedObject> {
         (self.parse)(body)
     }
 
@@ -91,7 +95,7 @@ pub fn check_key(key: &ObjectKey) -> Result<&'static Collection, String> {
     label("id", &key.id).map(|()| collection)
 }
 
-pub(crate) fn check_put(object: &AnyObject) -> Result<(&'static Collection, Parsed), String> {
+pub(crate) fn check_put(object: &AnyObject) -> Result<(&'static Collection, ParsedObject), String> {
     let key = object.key.as_ref().ok_or("key is missing")?;
     let collection = Collection::find(&key.collection, &key.tenant)?;
     if object.body.len() > BYTES_MAX {
@@ -111,7 +115,7 @@ pub(crate) fn check_delete(delete: &DeleteObject) -> Result<&'static Collection,
 }
 
 /// Validates a put and returns its command: the released one where possible, which older replicas can apply.
-pub fn put_command(object: AnyObject) -> Result<(command::Kind, Parsed), String> {
+pub fn put_command(object: AnyObject) -> Result<(command::Kind, ParsedObject), String> {
     let (collection, parsed) = check_put(&object)?;
     let released = collection.released.filter(|_| object.etag.is_empty());
     let command = released.and_then(|released| (released.put)(&parsed.body)).unwrap_or_else(|| {

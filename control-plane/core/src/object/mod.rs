@@ -10,7 +10,7 @@ mod domain;
 #[cfg(test)]
 pub(crate) mod fixtures;
 
-pub use collection::{Collection, Parsed, Released, check_key, delete_command, put_command};
+pub use collection::{Collection, ParsedObject, Released, check_key, delete_command, put_command};
 pub(crate) use collection::{check_delete, check_put};
 use prost::Message;
 use proto::control::{AnyObject, ObjectKey};

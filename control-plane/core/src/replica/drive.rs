@@ -27,8 +27,8 @@ const FLUSH_TICKS: u64 = 4;
 /// Nor are they kept waiting when there are many.
 const FLUSH_CHANGES: usize = 10_000;
 
-/// The shell is working on this [`Persist`].
-pub(super) struct Outstanding {
+/// The [`Persist`] that the shell is working on.
+pub(super) struct PendingPersist {
     pub(super) number: u64,
     /// Raft knows the write by this number.
     ready: Option<u64>,
@@ -40,7 +40,7 @@ pub(super) struct Outstanding {
     pub(super) is_log: bool,
 }
 
-impl Outstanding {
+impl PendingPersist {
     pub(super) fn is_snapshot(&self) -> bool {
         self.snapshot.is_some()
     }
@@ -142,7 +142,7 @@ impl Replica {
         let dirty = std::mem::take(&mut self.dirty);
         self.dirty_since = None;
         let raft = self.raw.raft.hard_state();
-        self.outstanding = Some(Outstanding {
+        self.outstanding = Some(PendingPersist {
             number: self.persists,
             ready: write.ready,
             messages: write.messages,
@@ -171,7 +171,7 @@ impl Replica {
         }
     }
 
-    pub(super) fn finish_persist(&mut self, done: Outstanding) {
+    pub(super) fn finish_persist(&mut self, done: PendingPersist) {
         if let Some(number) = done.ready {
             self.raw.on_persist_ready(number);
         }

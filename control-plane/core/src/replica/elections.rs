@@ -8,7 +8,7 @@ use raft::StateRole;
 
 use super::Replica;
 use super::api::TransferError;
-use super::drive::Outstanding;
+use super::drive::PendingPersist;
 
 /// A round of pre-votes and votes fits between two tries.
 const AGAIN_TICKS: u64 = 4;
@@ -68,7 +68,7 @@ impl Replica {
                 Some(EarlyElection { at: self.tick + AGAIN_TICKS, left: TRIES_MAX });
         }
         // Raft cannot read the log while a snapshot is being written.
-        if self.outstanding.as_ref().is_some_and(Outstanding::is_snapshot) {
+        if self.outstanding.as_ref().is_some_and(PendingPersist::is_snapshot) {
             return;
         }
         let Some(early_election) =

@@ -44,7 +44,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 pub use api::*;
 use bytes::Bytes;
-use drive::Outstanding;
+use drive::PendingPersist;
 use elections::EarlyElection;
 pub use examine::{CheckedData, check_start, examine};
 use log::Log;
@@ -78,7 +78,7 @@ pub struct Replica {
     /// No [`Persist`] has carried these table changes yet; `dirty_since` says since which tick.
     dirty: BTreeMap<Vec<u8>, Option<Bytes>>,
     dirty_since: Option<u64>,
-    outstanding: Option<Outstanding>,
+    outstanding: Option<PendingPersist>,
     persists: u64,
     commands: VecDeque<ReplicaCommand>,
     proposals: Proposals,
@@ -132,7 +132,8 @@ impl Replica {
         self.wall_ms = wall_ms;
         // An election cannot read the log while a snapshot is being written. And a node that lost entries
         // might win without them.
-        if !self.outstanding.as_ref().is_some_and(Outstanding::is_snapshot) && !self.is_repairing()
+        if !self.outstanding.as_ref().is_some_and(PendingPersist::is_snapshot)
+            && !self.is_repairing()
         {
             self.raw.tick();
             self.campaign_if_due();

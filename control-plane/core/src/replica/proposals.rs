@@ -51,7 +51,7 @@ pub(super) fn entry(log_time_ms: u64, proposer: u64, proposal: u64, command: Com
     members::entry(&LogRecord { log_time_ms, proposal, proposer, command: Some(command) })
 }
 
-struct Waiting {
+struct UncommittedProposal {
     term: u64,
     proposal: u64,
 }
@@ -65,7 +65,7 @@ pub(super) enum Resolution {
 
 #[derive(Default)]
 pub(super) struct Proposals {
-    by_index: BTreeMap<u64, Waiting>,
+    by_index: BTreeMap<u64, UncommittedProposal>,
     /// Deadlines are in ticks. Both they and the positions rise in order of arrival.
     deadlines: VecDeque<(u64, Position)>,
     /// Those of older terms are given up at this tick: the leader that took them is gone.
@@ -81,7 +81,7 @@ impl Proposals {
     #[must_use]
     pub(super) fn insert(&mut self, at: Position, proposal: u64, deadline: u64) -> Option<u64> {
         self.deadlines.push_back((deadline, at));
-        let waiting = Waiting { term: at.term, proposal };
+        let waiting = UncommittedProposal { term: at.term, proposal };
         self.by_index.insert(at.index, waiting).map(|old| old.proposal)
     }
 

@@ -6,7 +6,7 @@ use raft::prelude::Message;
 
 use super::Replica;
 use super::api::{PEER_MESSAGE_BYTES_MAX, Position};
-use super::drive::Outstanding;
+use super::drive::PendingPersist;
 use super::validate::{PeerMisbehaved, Validator};
 use crate::state::State;
 
@@ -66,7 +66,7 @@ impl Replica {
         let Some(message) = self.repairing(message) else { return Ok(()) };
         self.validator().check(from, &message)?;
         self.handle_lost_entries(from, &message);
-        if self.outstanding.as_ref().is_some_and(Outstanding::is_snapshot) {
+        if self.outstanding.as_ref().is_some_and(PendingPersist::is_snapshot) {
             self.counters.peer_dropped += 1;
             return Ok(());
         }

@@ -50,12 +50,12 @@ pub(super) struct Check<'a> {
     pub now_ms: u64,
 }
 
-pub(super) struct Unmet {
+pub(super) struct UnmetRequirements {
     pub missing: String,
     pub deadline_ms: u64,
 }
 
-impl Unmet {
+impl UnmetRequirements {
     pub(super) fn refusal(&self, found: &NumberEntry) -> Rejected {
         let message = format!("{} and needs {}", found.describe(), self.missing);
         rejected(Reason::RequirementsUnmet, message)
@@ -205,7 +205,7 @@ impl<S: Store> State<S> {
     }
 
     /// Returns what a number needs and does not have; `None` when nothing.
-    pub(super) fn unmet(&self, check: &Check<'_>) -> Option<Unmet> {
+    pub(super) fn unmet(&self, check: &Check<'_>) -> Option<UnmetRequirements> {
         let shelf = self.index.numbers.shelf(check.shelf)?;
         let end_user_type = self.tenant_record(check.tenant).map_or(0, |t| t.end_user_type);
         let rule = self.requirement(shelf, end_user_type)?;
@@ -245,7 +245,7 @@ impl<S: Store> State<S> {
             return None;
         }
         let deadline_ms = if rule.deadline_ms == 0 { DEADLINE_MS } else { rule.deadline_ms };
-        Some(Unmet { missing: missing.join(", "), deadline_ms })
+        Some(UnmetRequirements { missing: missing.join(", "), deadline_ms })
     }
 
     /// Returns the most exact requirement of a country; type counts more than end user type.

@@ -9,7 +9,7 @@ use proto::raft::{Done, Reason, Rejected, outcome};
 
 use super::tenants::TenantRecord;
 use super::{Answer, State, Step, Store, refuse, rejected};
-use crate::object::{self, ABSENT, Collection, Object, Parsed, Reference, Scope};
+use crate::object::{self, ABSENT, Collection, Object, ParsedObject, Reference, Scope};
 
 const OBJECT_TABLE: u8 = b'O';
 pub(super) const REFERENCE_TABLE: u8 = b'F';
@@ -34,7 +34,7 @@ fn reference_key(target: &Reference, referrer: &str) -> Vec<u8> {
 }
 
 /// Returns an object's references, including the one to its tenant.
-fn references(parsed: &Parsed) -> impl Iterator<Item = Reference> + '_ {
+fn references(parsed: &ParsedObject) -> impl Iterator<Item = Reference> + '_ {
     let tenant = Some(parsed.key.tenant.clone()).filter(|tenant| !tenant.is_empty());
     tenant.map(Reference::Tenant).into_iter().chain(parsed.references.iter().cloned())
 }
@@ -73,7 +73,8 @@ fn check_etag(key: &ObjectKey, expected: &str, stored: Option<&AnyObject>) -> Re
 /// Returns whether a stored entry is an object of a known kind, under its own name.
 pub(super) fn is_object(key: &[u8], value: &[u8]) -> bool {
     object::collections().any(|collection| {
-        let is_named = |parsed: Parsed| table_key(collection, &object::name(&parsed.key)) == key;
+        let is_named =
+            |parsed: ParsedObject| table_key(collection, &object::name(&parsed.key)) == key;
         key.starts_with(&table_key(collection, "")) && collection.parse(value).is_some_and(is_named)
     })
 }

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use clap::builder::PossibleValuesParser;
 use proto::control::Trunk;
-use proto::profile::named::{self, Named};
+use proto::profile::named::{self, NamedProfile};
 use proto::profile::settings::{self, Setting, Slot};
 use serde::Serialize;
 
@@ -41,7 +41,7 @@ impl Entry {
         Self { key: setting.key.to_owned(), values, help }
     }
 
-    fn of_profile(named: &Named) -> Self {
+    fn of_profile(named: &NamedProfile) -> Self {
         let values = named.assignments().collect::<Vec<_>>().join(" ");
         Self { key: format!("--like {}", named.name), values, help: named.describe() }
     }

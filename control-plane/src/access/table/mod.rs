@@ -12,12 +12,12 @@ use self::resources::{
     app, app_token, binding, blocks, countries, in_country, number, object, of_tenant, pick, pool,
     record, reservation, reviewed, rules, shelf, tenant, with_tenant,
 };
-use super::Needs::{self, ControlNode, Fixed, Named, Nothing, Own};
+use super::AccessRequirement::{self, ControlNode, Fixed, Named, Nothing, Own};
 
 pub struct Row {
     /// gRPC's `:path` without the leading "/voxmesh.".
     pub rpc: &'static str,
-    pub needs: Needs,
+    pub needs: AccessRequirement,
 }
 
 /// Returns the resources a message of this type names.
@@ -34,7 +34,7 @@ pub fn row(path: &str) -> Option<&'static Row> {
     TABLE.get(at)
 }
 
-const fn line(rpc: &'static str, needs: Needs) -> Row {
+const fn line(rpc: &'static str, needs: AccessRequirement) -> Row {
     Row { rpc, needs }
 }
 
@@ -207,7 +207,7 @@ static TABLE: &[Row] = &[
         ),
     ),
     line("control.v1.Enrollment/Join", Nothing),
-    line("control.v1.Enrollment/Renew", Needs::Identity),
+    line("control.v1.Enrollment/Renew", AccessRequirement::Identity),
     line(
         "control.v1.Numbers/Activate",
         Named(

@@ -7,7 +7,7 @@ use control_core::replica::{LogEntry, Position, replay};
 use control_core::state::State;
 
 use super::{Contents, Entries, Segment};
-use crate::rescue::{self, Manifest, Opening};
+use crate::rescue::{self, Manifest, UnsealOptions};
 
 pub struct RestoredTables {
     pub state: State,
@@ -20,7 +20,7 @@ pub struct RestoredTables {
 pub fn find(
     archive: &Path,
     revision: Option<u64>,
-    opening: Option<&Opening>,
+    opening: Option<&UnsealOptions>,
 ) -> Result<RestoredTables> {
     let dir = the_archive(archive)?;
     let contents = Contents::of(&dir)?;
@@ -81,7 +81,7 @@ struct LogReplay<'a> {
     found: RestoredTables,
     segments: std::slice::Iter<'a, Segment>,
     entries: Option<Entries<'a>>,
-    opening: Option<&'a Opening>,
+    opening: Option<&'a UnsealOptions>,
 }
 
 impl<'a> LogReplay<'a> {
@@ -90,7 +90,7 @@ impl<'a> LogReplay<'a> {
         path: &Path,
         manifest: Manifest,
         contents: &'a Contents,
-        opening: Option<&'a Opening>,
+        opening: Option<&'a UnsealOptions>,
     ) -> Result<Self> {
         let (state, at) = rescue::load(path, &manifest, opening)?;
         let found = RestoredTables { state, at, manifest };

@@ -13,7 +13,7 @@ use proto::raft::command::Kind;
 
 use super::super::{encode, tables_name, write_segment};
 use super::*;
-use crate::rescue::Sealing;
+use crate::rescue::SealOptions;
 use crate::signature::{Trust, member};
 use crate::wal::Tables;
 
@@ -132,7 +132,7 @@ fn a_sealed_archive_refuses_what_was_changed_forged_or_removed() {
     let path = |name: &str| home.path().join(name);
     let (index, first) = archive(&path("plain"));
     let key = PrivateKey::generate().unwrap();
-    let by = |mesh: &str, who: &str| Sealing {
+    let by = |mesh: &str, who: &str| SealOptions {
         key: key.public().clone(),
         signer: member(&path(mesh), who),
     };
@@ -147,7 +147,8 @@ fn a_sealed_archive_refuses_what_was_changed_forged_or_removed() {
     (0..3).for_each(|n| fs::write(file(n), node.seal(&label(n), &text(n)).unwrap()).unwrap());
 
     let trust = Trust::read(&node.signer.ca).unwrap();
-    let opening = Opening { key: key.clone(), trust, signed_by: None, scratch: path("scratch") };
+    let opening =
+        UnsealOptions { key: key.clone(), trust, signed_by: None, scratch: path("scratch") };
     let trunks = |revision| find(&dir, revision, Some(&opening)).unwrap().state.trunks().count();
     let refused = |why: &str| {
         let error = format!("{:#}", find(&dir, None, Some(&opening)).err().unwrap());

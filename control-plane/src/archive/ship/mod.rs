@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use super::place::Place;
 use crate::config::BackupConfig;
 use crate::driver::{Driver, Stopped};
-use crate::rescue::Sealing;
+use crate::rescue::SealOptions;
 use crate::telemetry;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -33,7 +33,7 @@ const LAG_EVERY: Duration = Duration::from_secs(1);
 const LATE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Shipped {
+enum ShipOutcome {
     /// All that is applied here is in the archive, up to this index.
     All(u64),
     /// More is to be shipped behind this index; there is some now.
@@ -45,7 +45,7 @@ enum Shipped {
 /// Ships until the node stops, on a thread of its own: disks may hang, the API must not.
 pub fn start(
     config: BackupConfig,
-    sealing: Option<Sealing>,
+    sealing: Option<SealOptions>,
     driver: Driver,
 ) -> std::io::Result<()> {
     if sealing.is_none() {
@@ -66,7 +66,7 @@ async fn report_lag(whole: watch::Receiver<Instant>, late: Duration) {
     loop {
         let lag = whole.borrow().elapsed();
         telemetry::shipping_lag(lag);
-        crate::vitals::note_backup(lag, lag > late);
+        crate::health_metrics::note_backup(lag, lag > late);
         if lag > late && !was_late {
             tracing::warn!(
                 seconds = lag.as_secs(),
@@ -95,7 +95,7 @@ impl Shipper {
     }
 
     /// What fails is tried again at the next turn.
-    async fn run(self, sealing: Option<Sealing>) {
+    async fn run(self, sealing: Option<SealOptions>) {
         let place = self.open(sealing).await;
         let mut failing = false;
         let mut more = false;
@@ -108,9 +108,9 @@ impl Shipper {
                 Err(error) if error.is::<Stopped>() => return,
                 Err(error) => Err(anyhow::anyhow!("{error:#}")),
             };
-            more = matches!(shipped, Ok(Shipped::More(_)));
+            more = matches!(shipped, Ok(ShipOutcome::More(_)));
             match shipped {
-                Ok(Shipped::All(index)) if failing => {
+                Ok(ShipOutcome::All(index)) if failing => {
                     failing = false;
                     tracing::info!(index, "log shipping resumed");
                 }
@@ -128,7 +128,7 @@ impl Shipper {
     }
 
     /// Waits until the cluster has a name.
-    async fn open(&self, sealing: Option<Sealing>) -> Result<Place> {
+    async fn open(&self, sealing: Option<SealOptions>) -> Result<Place> {
         let mut progress = self.driver.progress();
         let named = progress.wait_for(|progress| !progress.cluster_id.is_empty()).await;
         let named = named.map(|progress| (progress.cluster_id.clone(), progress.node));
@@ -137,13 +137,13 @@ impl Shipper {
     }
 
     /// Ships the next part of the applied log to the archive.
-    async fn ship_once(&self, place: &Place, limits: Limits) -> Result<Shipped> {
+    async fn ship_once(&self, place: &Place, limits: Limits) -> Result<ShipOutcome> {
         self.find_end(place).await?;
         let shipped = self.follow(place, limits).await?;
         let age = self.tables.get().map(|(_, made)| made.elapsed().unwrap_or_default());
         let due = age.is_none_or(|age| age >= self.config.tables_every);
         // After a gap the node was away for long, or a snapshot replaced its log.
-        if !due && !matches!(shipped, Shipped::Gap(_)) {
+        if !due && !matches!(shipped, ShipOutcome::Gap(_)) {
             return Ok(shipped);
         }
         tokio::select! {
@@ -169,8 +169,8 @@ impl Shipper {
 
     /// Ships the log entries that the archive lacks. A part whose response was lost is sent again, perhaps
     /// longer: a restore skips the entries that it has.
-    async fn follow(&self, place: &Place, limits: Limits) -> Result<Shipped> {
-        let Some((tables, _)) = self.tables.get() else { return Ok(Shipped::Gap(0)) };
+    async fn follow(&self, place: &Place, limits: Limits) -> Result<ShipOutcome> {
+        let Some((tables, _)) = self.tables.get() else { return Ok(ShipOutcome::Gap(0)) };
         for _ in 0..limits.parts {
             let end = self.end.get();
             let asked = Instant::now();
@@ -181,17 +181,17 @@ impl Shipper {
             let end = match entries {
                 Some(entries) => place.put_log(&entries).await?.map_or(end, |part| part.last),
                 None if end < tables => tables,
-                None => return Ok(Shipped::Gap(end)),
+                None => return Ok(ShipOutcome::Gap(end)),
             };
             self.end.set(end);
             if end >= applied {
                 self.whole.send_replace(asked);
                 telemetry::shipped(end);
-                return Ok(Shipped::All(end));
+                return Ok(ShipOutcome::All(end));
             }
             telemetry::shipping(end);
         }
-        Ok(Shipped::More(self.end.get()))
+        Ok(ShipOutcome::More(self.end.get()))
     }
 
     async fn keep_following(&self, place: &Place, limits: Limits) -> Infallible {

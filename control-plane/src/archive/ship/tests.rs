@@ -33,7 +33,7 @@ impl Node {
         Self { alone, shipper, place }
     }
 
-    async fn ship_once(&self, limits: Limits) -> Shipped {
+    async fn ship_once(&self, limits: Limits) -> ShipOutcome {
         self.shipper.ship_once(&self.place, limits).await.unwrap()
     }
 
@@ -59,8 +59,8 @@ async fn more_than_a_turn_takes_is_said_to_be_more() {
     let mut turns = 0;
     let end = loop {
         match node.ship_once(SMALL).await {
-            Shipped::More(index) => assert!(index < node.applied().await),
-            Shipped::All(index) => break index,
+            ShipOutcome::More(index) => assert!(index < node.applied().await),
+            ShipOutcome::All(index) => break index,
             other => panic!("{other:?}"),
         }
         turns += 1;
@@ -76,7 +76,7 @@ async fn more_than_a_turn_takes_is_said_to_be_more() {
 async fn after_a_gap_new_tables_come_before_it_is_said_to_be_whole() {
     let node = Node::start(20, DAY).await;
     node.settle().await;
-    assert!(matches!(node.ship_once(LIMITS).await, Shipped::All(_)));
+    assert!(matches!(node.ship_once(LIMITS).await, ShipOutcome::All(_)));
     let before = node.applied().await;
     node.write(0..60).await;
     let log = node.driver.query(move |replica| replica.applied_after(before, 1)).await.unwrap();
@@ -87,8 +87,8 @@ async fn after_a_gap_new_tables_come_before_it_is_said_to_be_whole() {
     let second = node.ship_once(LIMITS).await;
     for shipped in [first, second] {
         match shipped {
-            Shipped::Gap(index) => assert!(index < before + 60, "{index}"),
-            Shipped::All(index) => {
+            ShipOutcome::Gap(index) => assert!(index < before + 60, "{index}"),
+            ShipOutcome::All(index) => {
                 assert_eq!(index, node.applied().await);
                 let found = restore::find(&node.archive(), None, None).unwrap();
                 assert_eq!((found.at.index, found.state.trunks().count()), (index, 60));
@@ -96,7 +96,7 @@ async fn after_a_gap_new_tables_come_before_it_is_said_to_be_whole() {
             other => panic!("{other:?}"),
         }
     }
-    assert!(matches!(second, Shipped::All(_)), "{second:?}");
+    assert!(matches!(second, ShipOutcome::All(_)), "{second:?}");
     node.alone.stop().await;
 }
 

@@ -41,7 +41,7 @@ pub(super) struct Socket {
 }
 
 /// The task's end of a WebSocket.
-pub(super) struct Pump {
+pub(super) struct SocketTaskEnd {
     queue: mpsc::Receiver<String>,
     flow: Arc<Flow>,
 }
@@ -53,10 +53,10 @@ struct Flow {
 }
 
 impl Socket {
-    pub(super) fn new() -> (Self, Pump) {
+    pub(super) fn new() -> (Self, SocketTaskEnd) {
         let (sender, queue) = mpsc::channel(QUEUED_MAX);
         let flow = Arc::new(Flow { room: Semaphore::new(HELD_MAX), overflowed: Notify::new() });
-        (Self { queue: sender, flow: flow.clone() }, Pump { queue, flow })
+        (Self { queue: sender, flow: flow.clone() }, SocketTaskEnd { queue, flow })
     }
 
     pub(super) fn send(&self, text: String) {
@@ -74,7 +74,7 @@ fn broken(why: impl std::fmt::Display) -> Fault {
     Reason::Stream.because(why)
 }
 
-impl Pump {
+impl SocketTaskEnd {
     pub(super) async fn run(mut self, task: &Task, url: &Url) -> Result<(), Fault> {
         let opened = timeout(SOCKET_TIMEOUT, Box::pin(open(task, url))).await;
         let opened =

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use app_core::recording::{Piece, Subject};
 use mesh_storage::recordings::{self, name_part};
-use mesh_storage::seal::{Broken, PublicKey, Sealer, whole_segments};
+use mesh_storage::seal::{PublicKey, Sealer, UnsealError, whole_segments};
 use proto::id::PopId;
 use proto::recording::{Format, Mark};
 
@@ -108,7 +108,7 @@ pub(super) fn salvage(dir: &Path) -> io::Result<()> {
         file.set_len(whole)
     };
     let is_unbegun = |error: &io::Error| {
-        error.kind() == io::ErrorKind::NotFound || Broken::of(error) == Some(Broken::Cut)
+        error.kind() == io::ErrorKind::NotFound || UnsealError::of(error) == Some(UnsealError::Cut)
     };
     match shorten(SOUND) {
         Err(error) if is_unbegun(&error) => return fs::remove_dir_all(dir),

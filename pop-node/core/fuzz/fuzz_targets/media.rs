@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use libfuzzer_sys::fuzz_target;
 use pop_media::codec::Codec;
 use pop_media::media::{
-    Direction, Far, Format, Lane, LegParams, Media, MediaCommand, MediaConfig, Stream,
+    Direction, Format, Lane, LegParams, Media, MediaCommand, MediaConfig, MediaPeer, Stream,
     TelephoneEvent,
 };
 use pop_media::rtp::telephone_event::Key;
@@ -58,7 +58,7 @@ fn step(media: &mut Media, peer: &PopId, what: u8, which: u8, bytes: &[u8], now:
             media.handle_command(&MediaCommand::SetLeg { leg, params }, now);
         }
         1 => {
-            let to = Far::Leg(LegId(u64::from(which >> 2) % LEGS));
+            let to = MediaPeer::Leg(LegId(u64::from(which >> 2) % LEGS));
             media.handle_command(&MediaCommand::Connect { leg, to }, now);
         }
         2 => {
@@ -71,7 +71,8 @@ fn step(media: &mut Media, peer: &PopId, what: u8, which: u8, bytes: &[u8], now:
                 ptime_ms: u32::from(which),
                 fmtp: (which & 2 == 0).then(|| "usedtx=1;useinbandfec=1".into()),
             };
-            media.handle_command(&MediaCommand::Connect { leg, to: Far::Stream(stream) }, now);
+            media
+                .handle_command(&MediaCommand::Connect { leg, to: MediaPeer::Stream(stream) }, now);
         }
         3 if which & 1 == 0 => {
             let percent = which;

@@ -3,7 +3,7 @@
 //! Time zero is the local midnight at which a Monday begins. The office is a new tenant with the defaults,
 //! and with what docs/guides/overload-and-fraud.md advises.
 
-use super::{DAY, Dice, HOUR, MINUTE, SECOND};
+use super::{DAY, HOUR, MINUTE, SECOND, SeededRng};
 
 /// The day that is judged begins here. It is a Tuesday.
 pub(crate) const JUDGED_FROM_MS: u64 = 22 * DAY;
@@ -70,7 +70,7 @@ const HONEST: [(&str, &[Run]); 5] = [
 ];
 
 impl Run {
-    fn play(&self, day_ms: u64, is_abuse: bool, dice: &mut Dice) -> Vec<Attempt> {
+    fn play(&self, day_ms: u64, is_abuse: bool, dice: &mut SeededRng) -> Vec<Attempt> {
         let mut at_ms = day_ms + self.hour * HOUR + dice.between(0, 30 * MINUTE);
         let attempt = |_| {
             at_ms += dice.between(self.pace_ms / 2, self.pace_ms * 3 / 2);
@@ -83,7 +83,7 @@ impl Run {
 }
 
 pub(crate) fn patterns(seed: u64) -> Vec<Pattern> {
-    let mut dice = Dice(seed);
+    let mut dice = SeededRng(seed);
     let workdays = (0..=JUDGED_FROM_MS / DAY).filter(|day| day % 7 < 5);
     let usual: Vec<_> =
         workdays.flat_map(|day| WORKDAY.play(day * DAY, false, &mut dice)).collect();

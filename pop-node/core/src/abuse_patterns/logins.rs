@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::{Dice, HOUR, MINUTE, SECOND};
+use super::{HOUR, MINUTE, SECOND, SeededRng};
 
 /// How the sender answers the challenge.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub(crate) struct Pattern {
 }
 
 struct Script {
-    dice: Dice,
+    dice: SeededRng,
     source: IpAddr,
     logins: Vec<Login>,
 }
@@ -102,7 +102,7 @@ const HONEST: [Story; 5] = [
 pub(crate) fn patterns(seed: u64) -> Vec<Pattern> {
     let stories = ABUSE.iter().map(|s| (s, true)).chain(HONEST.iter().map(|s| (s, false)));
     let source = [198, 51, 100, 1 + (seed % 250) as u8].into();
-    let mut script = Script { dice: Dice(seed), source, logins: Vec::new() };
+    let mut script = Script { dice: SeededRng(seed), source, logins: Vec::new() };
     let mut patterns = Vec::new();
     for (&(name, tell), is_abuse) in stories {
         tell(&mut script);

@@ -13,9 +13,9 @@ const MINUTE: u64 = 60 * SECOND;
 const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
 
-struct Dice(u64);
+struct SeededRng(u64);
 
-impl Dice {
+impl SeededRng {
     fn between(&mut self, least: u64, most: u64) -> u64 {
         self.0 = splitmix(self.0);
         least + self.0 % (most - least + 1)

@@ -32,14 +32,14 @@ pub(crate) use sick::turn_ping_away;
 use self::matching::Caller;
 use self::routing::{find_refusal, needs_transcoding, why_unread};
 use crate::call::{
-    Call, Early, Half, HalfParams, Hunt, Leg, Offer, Opening, Reliable, Side, TakeoverHooks,
-    security, timer, too_short, trunk_codecs,
+    Call, EarlyNegotiation, Half, HalfParams, Hunt, Leg, LegSetup, Offer, Reliable, Side,
+    TakeoverHooks, security, timer, too_short, trunk_codecs,
 };
-use crate::caller::{Identified, emergency, identify};
+use crate::caller::{CallerIdentification, emergency, identify};
 use crate::dialplan::DialPlan;
 use crate::history::{Direction, End, LegHistory};
 use crate::resources::{
-    AuthRequest, Called, Cdr, CdrRole, Demand, Details, EndCause, Handle, Record, Refusal,
+    AuthRequest, CalledParty, Cdr, CdrRole, Demand, Details, EndCause, Handle, Record, Refusal,
     Resources,
 };
 use crate::route::{Candidate, Query};
@@ -54,11 +54,11 @@ struct Arrival {
     from: Option<E164>,
     caller: Box<proto::call::Caller>,
     needs_unknown_part: bool,
-    to: Called,
+    to: CalledParty,
 }
 
 /// The validated parts of an INVITE that may become a call.
-struct Admitted {
+struct AdmittedInvite {
     trunk_id: TrunkId,
     offer: Option<Offer>,
     to: E164,
@@ -80,14 +80,15 @@ pub(crate) fn admit(
         Flow { trunk: trunk_id.as_ref().map_or(flow.trunk, pop_sip::sip::TrunkTag::of), ..flow };
     let trunk =
         trunk_id.as_ref().and_then(|id| resources.view.trunk(id)).cloned().unwrap_or_default();
-    let Identified { number: from, caller, needs_unknown_part } = identify(&mut request, &trunk);
+    let CallerIdentification { number: from, caller, needs_unknown_part } =
+        identify(&mut request, &trunk);
     let plan = DialPlan::of(&trunk);
     let dialled = plan.find_called(&request);
     let to = match request.uri.is_sos() {
         true => emergency::sos_number(&resources.view, &trunk, from.as_ref()),
         false => plan.resolve(&dialled, &resources.view, trunk_id.as_ref(), from.as_ref()),
     };
-    let to = to.map_or_else(|| Called::unread(&dialled.text), Called::Number);
+    let to = to.map_or_else(|| CalledParty::unread(&dialled.text), CalledParty::Number);
     let arrival =
         Arrival { tx, flow, request, trunk_id, trunk, from, caller, needs_unknown_part, to };
     match check(resources, &arrival, now) {
@@ -152,7 +153,7 @@ fn check(
     resources: &mut Resources,
     arrival: &Arrival,
     now: Instant,
-) -> Result<Admitted, (Response, Refusal)> {
+) -> Result<AdmittedInvite, (Response, Refusal)> {
     let Arrival { request, trunk, .. } = arrival;
     let Some(trunk_id) = arrival.trunk_id.clone() else {
         let why = find_trunk(resources, &arrival.flow, request).err();
@@ -165,8 +166,7 @@ fn check(
     {
         return Err((busy(request), refusal));
     }
-    let is_emergency =
-        matches!(&arrival.to, Called::Number(to) if emergency::is_emergency(&arrival.caller, to));
+    let is_emergency = matches!(&arrival.to, CalledParty::Number(to) if emergency::is_emergency(&arrival.caller, to));
     authenticate(resources, trunk, &arrival.flow, request, is_emergency, now)?;
     if !accepts_sdp(request) {
         return Err((plain(request, Status::NOT_ACCEPTABLE), Refusal::BadOffer));
@@ -176,7 +176,7 @@ fn check(
     }
     let offer = Offer::of(request, &trunk_codecs(trunk), security(trunk) == Policy::Require)
         .map_err(|status| (plain(request, status), Refusal::BadOffer))?;
-    let Called::Number(to) = arrival.to.clone() else {
+    let CalledParty::Number(to) = arrival.to.clone() else {
         return Err((plain(request, Status::NOT_FOUND), why_unread(&arrival.to, trunk)));
     };
     if arrival.needs_unknown_part && !emergency::is_emergency(&arrival.caller, &to) {
@@ -208,13 +208,13 @@ fn check(
         }
         Some(refusal) => return Err((busy(request), refusal)),
     };
-    Ok(Admitted { trunk_id, offer, to, candidates, is_transcoded })
+    Ok(AdmittedInvite { trunk_id, offer, to, candidates, is_transcoded })
 }
 
 fn call(
     resources: &mut Resources,
     arrival: Arrival,
-    Admitted { trunk_id, offer, to, candidates, is_transcoded }: Admitted,
+    AdmittedInvite { trunk_id, offer, to, candidates, is_transcoded }: AdmittedInvite,
     hooks: &mut dyn TakeoverHooks,
     now: Instant,
 ) -> Option<Call> {
@@ -226,7 +226,7 @@ fn call(
     let flow = resources.at_home(arrival.flow);
     let media = offer.as_ref().and_then(|offer| offer.remote.rtp);
     // Without Call-ID or Contact there can be no dialog (RFC 3261 §12.1.1).
-    let opening = Opening {
+    let opening = LegSetup {
         id,
         trunk: trunk_id,
         flow,
@@ -268,7 +268,7 @@ fn call(
         waiting: false,
         hunt_progress: crate::call::failover::HuntProgress::default(),
         silence_limit: None,
-        early: Early::Undescribed,
+        early: EarlyNegotiation::Undescribed,
         failure: (EndCause::Unreachable, Status::SERVICE_UNAVAILABLE),
     };
     Some(Call::ingress(half, hunt, resources, hooks, now))

@@ -24,7 +24,7 @@ const FIRST_OFFERS: u64 = 20;
 const HALF_LIFE: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
-pub(crate) struct Waiting {
+pub(crate) struct QueuedInvite {
     pub(crate) flow: Flow,
     pub(crate) bytes: Bytes,
     pub(crate) fingerprint: u64,
@@ -40,8 +40,8 @@ struct Tally {
 
 #[derive(Debug, Default)]
 pub(crate) struct AdmissionQueue {
-    first: VecDeque<Waiting>,
-    second: VecDeque<Waiting>,
+    first: VecDeque<QueuedInvite>,
+    second: VecDeque<QueuedInvite>,
     /// Phones, whose addresses are of no trunk, share the entry `None`.
     tallies: BTreeMap<Option<TrunkId>, Tally>,
     halved: Instant,
@@ -75,22 +75,22 @@ impl AdmissionQueue {
         }
     }
 
-    pub(crate) fn push(&mut self, call: Waiting, goes_first: bool) {
+    pub(crate) fn push(&mut self, call: QueuedInvite, goes_first: bool) {
         if goes_first { &mut self.first } else { &mut self.second }.push_back(call);
     }
 
-    pub(crate) fn take_next(&mut self) -> Option<Waiting> {
+    pub(crate) fn take_next(&mut self) -> Option<QueuedInvite> {
         self.first.pop_front().or_else(|| self.second.pop_front())
     }
 
-    pub(crate) fn take(&mut self, fingerprint: u64) -> Option<Waiting> {
+    pub(crate) fn take(&mut self, fingerprint: u64) -> Option<QueuedInvite> {
         [&mut self.first, &mut self.second].into_iter().find_map(|rank| {
             rank.remove(rank.iter().position(|call| call.fingerprint == fingerprint)?)
         })
     }
 
     /// Returns a call that has waited too long, or has too many behind it.
-    pub(crate) fn take_overdue(&mut self, now: Instant) -> Option<Waiting> {
+    pub(crate) fn take_overdue(&mut self, now: Instant) -> Option<QueuedInvite> {
         [&mut self.first, &mut self.second].into_iter().find_map(|rank| {
             let is_overdue = rank.front()?.since + WAIT_MAX <= now || rank.len() > WAITING_MAX;
             is_overdue.then(|| rank.pop_front())?
@@ -99,7 +99,7 @@ impl AdmissionQueue {
 
     /// Returns when the next call is overdue; `None` if none waits.
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        let of = |rank: &VecDeque<Waiting>| rank.front().map(|call| call.since + WAIT_MAX);
+        let of = |rank: &VecDeque<QueuedInvite>| rank.front().map(|call| call.since + WAIT_MAX);
         earlier(of(&self.first), of(&self.second))
     }
 

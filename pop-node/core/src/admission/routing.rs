@@ -7,10 +7,10 @@ use proto::time::Instant;
 
 use crate::call::{Offer, trunk_codecs};
 use crate::caller::emergency::is_emergency;
-use crate::dialplan::{DialPlan, Dialled};
+use crate::dialplan::{DialPlan, DialledNumber};
 use crate::health::{TrunkHealth, TrunkState};
 use crate::random::splitmix;
-use crate::resources::{Called, Demand, Refusal, Resources};
+use crate::resources::{CalledParty, Demand, Refusal, Resources};
 use crate::route::{Candidate, LeftOut, Plan, Query, Rule};
 
 /// A hypothetical call, to be routed but not placed.
@@ -31,7 +31,7 @@ pub struct RouteAnswer {
     pub revision: Revision,
     pub unix_ms: u64,
     /// The dialled text, parsed.
-    pub to: Called,
+    pub to: CalledParty,
     /// Why admission would refuse the call.
     pub refusal: Option<Refusal>,
     /// The call takes this route. It is also `None` for a number of ours with trunks of its own.
@@ -59,7 +59,7 @@ pub struct CandidateReport {
 }
 
 /// Returns why what a trunk dialled is no number.
-pub(crate) fn why_unread(dialled: &Called, trunk: &Trunk) -> Refusal {
+pub(crate) fn why_unread(dialled: &CalledParty, trunk: &Trunk) -> Refusal {
     let is_national = dialled.as_str().starts_with(|c: char| c.is_ascii_digit());
     let lacks_region = is_national && trunk.default_region.is_empty();
     if lacks_region { Refusal::NoRegion } else { Refusal::BadNumber }
@@ -111,7 +111,8 @@ pub(crate) fn explain_route(
     let trunk = id.and_then(|id| resources.view.trunk(id)).cloned().unwrap_or_default();
     let numbers = DialPlan::of(&trunk);
     let from = numbers.read_caller(&Uri::sip_host(Some(&question.caller), "invalid", None));
-    let to = numbers.resolve(&Dialled::new(&question.dialled), &resources.view, id, from.as_ref());
+    let to =
+        numbers.resolve(&DialledNumber::new(&question.dialled), &resources.view, id, from.as_ref());
     let never_calls = id.is_some()
         && trunk.sources.is_empty()
         && !proto::profile::phone::is_phone(&trunk)
@@ -120,7 +121,7 @@ pub(crate) fn explain_route(
         pop: resources.config.id.clone(),
         revision: resources.view.revision(),
         unix_ms: question.unix_ms.unwrap_or_else(|| resources.router.unix_ms(now)),
-        to: to.clone().map_or_else(|| Called::unread(&question.dialled), Called::Number),
+        to: to.clone().map_or_else(|| CalledParty::unread(&question.dialled), CalledParty::Number),
         refusal: never_calls.then_some(Refusal::NotACaller).or(resources.refusal_of_new_calls()),
         route: None,
         plan: Plan::default(),

@@ -18,7 +18,7 @@ use crate::resources::Refusal;
 const RETRY_AFTER_S: u32 = 2;
 
 /// An offer of the peer, and our answer to it.
-pub(super) struct Exchanged {
+pub(super) struct OfferAnswerPair {
     pub(super) offer: Offer,
     pub(super) answer: Bytes,
 }
@@ -29,7 +29,7 @@ pub(super) fn answer_offer(
     request: &Request,
     wish: Direction,
     turn: &mut Turn<'_>,
-) -> Result<Exchanged, Status> {
+) -> Result<OfferAnswerPair, Status> {
     let agreed = turn.half.leg.media.agreed.ok_or(Status::SERVER_INTERNAL_ERROR)?;
     let offer =
         Offer::of(request, &turn.half.leg.media.allowed, turn.half.leg.media.insists_on_srtp())
@@ -47,7 +47,7 @@ pub(super) fn answer_offer(
     }
     let answer =
         turn.half.leg.answer(&offer.description, offer.remote.clone(), what, turn.resources);
-    Ok(Exchanged { offer, answer })
+    Ok(OfferAnswerPair { offer, answer })
 }
 
 /// Returns the response to an offer that is not taken.

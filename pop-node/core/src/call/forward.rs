@@ -12,7 +12,7 @@ use proto::id::TrunkId;
 use proto::profile::transfer::may_forward;
 
 use super::{Side, Turn};
-use crate::dialplan::{DialPlan, Dialled};
+use crate::dialplan::{DialPlan, DialledNumber};
 use crate::resources::Record;
 use crate::route::{Candidate, Query};
 use crate::view::View;
@@ -99,5 +99,5 @@ pub(super) fn read_number(uri: &Uri, turn: &Turn<'_>) -> Option<E164> {
     let trunk = turn.half.peer_trunk();
     let record = &turn.half.record;
     let own = if turn.half.side == Side::Ingress { record.from.as_ref() } else { Some(&record.to) };
-    DialPlan::of(view.trunk(trunk)?).resolve(&Dialled::of(uri), view, Some(trunk), own)
+    DialPlan::of(view.trunk(trunk)?).resolve(&DialledNumber::of(uri), view, Some(trunk), own)
 }

@@ -16,7 +16,7 @@ use pop_sip::sip::{
 use proto::time::{Duration, Instant, earlier};
 
 use super::moving::rescue::RescueAttempt;
-use super::timer::{Terms, TimerRequest};
+use super::timer::{SessionTimerParams, TimerRequest};
 use super::{Half, State, Turn};
 use crate::resources::EndCause;
 
@@ -48,7 +48,7 @@ pub(super) struct Probe {
 
 #[derive(Debug)]
 pub(crate) struct Liveness {
-    terms: Option<Terms>,
+    terms: Option<SessionTimerParams>,
     timer_request: TimerRequest,
     /// The peer takes UPDATE (RFC 3311 §4).
     updates: bool,
@@ -63,7 +63,7 @@ pub(crate) struct Liveness {
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RestoredTimer {
-    pub(crate) terms: Option<Terms>,
+    pub(crate) terms: Option<SessionTimerParams>,
     /// The peer takes no shorter interval.
     pub(crate) min_se_s: u32,
     /// The peer takes UPDATE.
@@ -90,7 +90,7 @@ pub(super) enum LivenessAction {
 impl Liveness {
     /// Begins to watch a leg that was just answered; `peer` is its INVITE or 2xx.
     pub(crate) fn new(
-        terms: Option<Terms>,
+        terms: Option<SessionTimerParams>,
         timer_request: TimerRequest,
         peer: &Headers,
         turn: &Turn<'_>,
@@ -136,16 +136,16 @@ impl Liveness {
     }
 
     /// Returns the terms, the shortest interval in seconds, whether the peer takes UPDATE.
-    pub(super) const fn agreed(&self) -> (Option<Terms>, u32, bool) {
+    pub(super) const fn agreed(&self) -> (Option<SessionTimerParams>, u32, bool) {
         (self.terms, self.timer_request.min_se, self.updates)
     }
 
     /// A refresh came to these terms, or to none.
-    pub(super) fn agree(&mut self, terms: Option<Terms>, turn: &Turn<'_>) {
+    pub(super) fn agree(&mut self, terms: Option<SessionTimerParams>, turn: &Turn<'_>) {
         self.terms = terms;
         self.refresh_at = None;
         self.expires_at = None;
-        if let Some(Terms { interval, ours }) = terms {
+        if let Some(SessionTimerParams { interval, ours }) = terms {
             self.expires_at = Some(turn.now + (interval - EXPIRY_MARGIN.min(interval / 3)));
             // We refresh at half the interval or a little before, so that calls that began together drift
             // apart.
@@ -158,7 +158,7 @@ impl Liveness {
     /// The terms are those of another POP, which may have been about to refresh: the peer waits no
     /// longer than it would have (RFC 4028 §10).
     pub(super) fn refresh_soon(&mut self, turn: &Turn<'_>) {
-        if let Some(Terms { interval, ours: true }) = self.terms {
+        if let Some(SessionTimerParams { interval, ours: true }) = self.terms {
             self.refresh_at = Some(turn.now + turn.spread(interval / 8));
         }
     }
@@ -170,7 +170,9 @@ impl Liveness {
             return;
         }
         self.agree(self.terms, &turn.at(at));
-        if let Some(Terms { interval, ours: true }) = self.terms.filter(|_| self.updates) {
+        if let Some(SessionTimerParams { interval, ours: true }) =
+            self.terms.filter(|_| self.updates)
+        {
             let soon = turn.now + turn.spread(interval / 8);
             if soon < at {
                 self.refresh_at = Some(soon);
@@ -246,7 +248,7 @@ impl Liveness {
 
     /// Adds the session timer, as an INVITE or UPDATE of ours must repeat it (RFC 4028 §7.4).
     pub(super) fn put(&self, headers: &mut Headers) {
-        let Some(Terms { interval, ours }) = self.terms else { return };
+        let Some(SessionTimerParams { interval, ours }) = self.terms else { return };
         let seconds =
             u32::try_from(interval.as_secs()).unwrap_or(u32::MAX).max(self.timer_request.min_se);
         let refresher = Some(if ours { Refresher::Uac } else { Refresher::Uas });
@@ -360,7 +362,7 @@ impl super::session::Session {
             }
             status if status.is_success() && refresh => {
                 self.dialog.update_from_response(response);
-                let terms = Terms::as_client(&response.headers);
+                let terms = SessionTimerParams::as_client(&response.headers);
                 self.liveness.agree(terms, turn);
             }
             status if super::asks_for_retry(status) && retries < RETRIES_MAX => {

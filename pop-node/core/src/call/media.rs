@@ -5,7 +5,7 @@
 
 use pop_media::codec::{Codec, EncoderConfig, Relayed};
 use pop_media::media::{Direction, Format};
-use pop_sip::sdp::offer_answer::{Description, Negotiated, Policy, RemoteMedia};
+use pop_sip::sdp::offer_answer::{Description, NegotiatedCodec, Policy, RemoteMedia};
 use proto::call::call_message::Kind;
 use proto::call::{self, Fmtp, Media, OpusWish};
 use proto::control::{DtmfMode, MediaEncryption, Trunk};
@@ -137,7 +137,7 @@ impl MediaOptions {
 
     /// Returns how to encode for the peer: as it wants, within what the link carries.
     pub(crate) fn format(self, remote: &RemoteMedia, codec: Codec) -> Option<Format> {
-        let Negotiated { payload_type, fmtp, .. } = remote.format(codec)?;
+        let NegotiatedCodec { payload_type, fmtp, .. } = remote.format(codec)?;
         let mut ptime_ms = remote.ptime_ms.unwrap_or(PTIME_MS);
         let mut fmtp = fmtp.clone();
         if self.low_bandwidth && codec == Codec::Opus {

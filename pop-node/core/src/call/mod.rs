@@ -48,9 +48,9 @@ mod transfer;
 mod turn;
 
 pub(crate) use half::{Half, HalfParams};
-pub(crate) use ingress::{Early, Hunt, Offer};
+pub(crate) use ingress::{EarlyNegotiation, Hunt, Offer};
 pub(crate) use input::{Input, LinkInput, MediaInput, SipInput, TakeoverInput};
-pub(crate) use leg::{Leg, Opening, SDP, authorize, credentials};
+pub(crate) use leg::{Leg, LegSetup, SDP, authorize, credentials};
 pub(crate) use media::{security, trunk_codecs};
 pub(crate) use moving::capsule::{Name, Place, RestoredHalf};
 pub(crate) use moving::rescue::RESCUE_TIMEOUT;
@@ -71,7 +71,7 @@ pub use self::failover::is_route_failure;
 pub use self::info::read as read_key;
 pub use self::program::ProgramSummary;
 use crate::resources::{Begin, Refusal, Resources, Timing};
-pub use crate::resources::{Called, Cdr, CdrRole, Details, EndCause};
+pub use crate::resources::{CalledParty, Cdr, CdrRole, Details, EndCause};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {

@@ -20,7 +20,7 @@ pub(crate) struct TimerRequest {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Terms {
+pub(crate) struct SessionTimerParams {
     pub(crate) interval: Duration,
     /// We refresh; else the peer must.
     pub(crate) ours: bool,
@@ -92,7 +92,7 @@ pub(crate) fn put_answer(answer: Option<SessionExpires>, headers: &mut Headers) 
     headers.push(HeaderName::SessionExpires, &answer);
 }
 
-impl Terms {
+impl SessionTimerParams {
     /// Reads the terms from our own answer.
     pub(crate) fn as_server(answer: SessionExpires) -> Self {
         let ours = answer.refresher != Some(Refresher::Uac);
@@ -144,13 +144,16 @@ mod tests {
 
     #[test]
     fn terms_are_seen_from_our_side() {
-        let terms = |value: &str| Terms::as_client(&headers(&[("Session-Expires", value)]));
+        let terms =
+            |value: &str| SessionTimerParams::as_client(&headers(&[("Session-Expires", value)]));
         let interval = Duration::from_secs(300);
-        assert_eq!(terms("300;refresher=uac"), Some(Terms { interval, ours: true }));
-        assert_eq!(terms("300;refresher=uas"), Some(Terms { interval, ours: false }));
+        assert_eq!(terms("300;refresher=uac"), Some(SessionTimerParams { interval, ours: true }));
+        assert_eq!(terms("300;refresher=uas"), Some(SessionTimerParams { interval, ours: false }));
         assert_eq!(terms("0").unwrap().interval, Duration::from_secs(90), "no refresh storm");
-        assert_eq!(Terms::as_client(&Headers::new()), None);
-        let ours = |refresher| Terms::as_server(SessionExpires { seconds: 300, refresher }).ours;
+        assert_eq!(SessionTimerParams::as_client(&Headers::new()), None);
+        let ours = |refresher| {
+            SessionTimerParams::as_server(SessionExpires { seconds: 300, refresher }).ours
+        };
         assert!(ours(Some(Refresher::Uas)) && !ours(Some(Refresher::Uac)));
     }
 

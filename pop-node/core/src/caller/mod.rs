@@ -18,7 +18,7 @@ use pop_sip::sip::{Header, HeaderName, Headers, NameAddr};
 use proto::call::SipHeader;
 use proto::control::{HeaderOptions, IdentityOptions, Trunk};
 
-pub use self::read::{Identified, identify};
+pub use self::read::{CallerIdentification, identify};
 pub use self::write::CallerPresentation;
 
 const REMOTE_PARTY_ID: &str = "Remote-Party-ID";

@@ -16,7 +16,7 @@ use crate::dialplan::DialPlan;
 /// Maximum number of addresses tried in one header. RFC 3325 §9.1 allows two.
 const ADDRESSES_MAX: usize = 4;
 
-pub struct Identified {
+pub struct CallerIdentification {
     /// The number is here even if it is withheld.
     pub number: Option<E164>,
     /// The identity passed to the egress half.
@@ -32,7 +32,7 @@ struct Party {
 
 /// Reads the INVITE that begins a call. It is left as the trunk's header rules want it, with only its
 /// session description as the body.
-pub fn identify(request: &mut Request, trunk: &Trunk) -> Identified {
+pub fn identify(request: &mut Request, trunk: &Trunk) -> CallerIdentification {
     let from = request.headers.from();
     let mut caller = Box::<Caller>::default();
     // This is asked before and after the rules: they can withhold a caller, but not reveal one.
@@ -54,7 +54,7 @@ pub fn identify(request: &mut Request, trunk: &Trunk) -> Identified {
     }
     let is_screened = !options.allowed_callers.is_empty() && !is_forwarded_by_own;
     let number = choose(&request.headers, from, trunk, is_screened, &mut caller);
-    Identified {
+    CallerIdentification {
         number,
         caller,
         needs_unknown_part: parts.iter().any(Part::is_required_and_unknown),

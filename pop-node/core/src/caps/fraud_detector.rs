@@ -15,7 +15,7 @@ use proto::time::{Duration, Instant};
 
 use super::alarms::{Alarm, AlarmKind, Alarms};
 use super::talk_time::TalkTime;
-use super::{Denial, Moment};
+use super::{CapsContext, Denial};
 
 /// An hour's talk with one destination is a surge above so many times the usual.
 const SURGE_FACTOR: u32 = 10;
@@ -104,7 +104,7 @@ impl FraudDetector {
         rules: &DestinationRules,
         to: &Destination,
         alarms: &mut Alarms,
-        at: Moment<'_>,
+        at: CapsContext<'_>,
     ) -> Result<(), Denial> {
         let name = to.name();
         if is_closed(rules, to) {
@@ -130,7 +130,12 @@ impl FraudDetector {
         if is_held { Err(Denial::Held) } else { Ok(()) }
     }
 
-    fn is_surge_unanswered(&self, rules: &DestinationRules, name: &str, at: Moment<'_>) -> bool {
+    fn is_surge_unanswered(
+        &self,
+        rules: &DestinationRules,
+        name: &str,
+        at: CapsContext<'_>,
+    ) -> bool {
         let surge = to_change(rules, name, true);
         match rules.find_change(&surge, at.unix_ms) {
             Some(change) => change.is_unanswered(),
@@ -139,7 +144,12 @@ impl FraudDetector {
     }
 
     /// Returns whether nobody has noticed the change before.
-    fn notice(&mut self, rules: &DestinationRules, change: SuddenChange, at: Moment<'_>) -> bool {
+    fn notice(
+        &mut self,
+        rules: &DestinationRules,
+        change: SuddenChange,
+        at: CapsContext<'_>,
+    ) -> bool {
         let is_news = rules.find_change(&change, at.unix_ms).is_none()
             && !self.noticed.iter().any(|noticed| noticed.change == change);
         if is_news && self.noticed.len() < CAPS_MAX {
@@ -155,7 +165,7 @@ impl FraudDetector {
     }
 
     /// Counts the talk so far, and raises an alarm for each new surge.
-    pub(super) fn find_surges(&mut self, alarms: &mut Alarms, at: Moment<'_>) {
+    pub(super) fn find_surges(&mut self, alarms: &mut Alarms, at: CapsContext<'_>) {
         let mut surging = Vec::new();
         for (relation, tally) in &mut self.tallies {
             let total = tally.talk_time.total(at.now).as_secs();
@@ -178,7 +188,7 @@ impl FraudDetector {
     }
 
     /// Talk is reported once: it is better missed than counted twice.
-    pub(super) fn fill(&mut self, report: &mut CapReport, at: Moment<'_>) {
+    pub(super) fn fill(&mut self, report: &mut CapReport, at: CapsContext<'_>) {
         self.tallies.retain(|relation, tally| {
             let seconds = tally.talk_time.total(at.now).as_secs().saturating_sub(tally.reported);
             let portion = if tally.talk_time.calls == 0 { 1 } else { PORTION_SECONDS };

@@ -8,7 +8,7 @@ use proto::control::{CapGrants, CapReport};
 use proto::id::{Epoch, PopId};
 use proto::time::{Duration, Instant};
 
-use super::{Caps, Moment};
+use super::{Caps, CapsContext};
 
 /// Interval between reports. Only their responses show that other POPs need a share.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ pub(super) struct Lease {
 impl Lease {
     /// Returns since when this POP may have been fenced without knowing: no majority of the control nodes
     /// receives its heartbeats, and another POP could report it unreachable. Only the control plane can settle that.
-    pub(super) fn find_cut(&mut self, at: Moment<'_>) -> Option<Instant> {
+    pub(super) fn find_cut(&mut self, at: CapsContext<'_>) -> Option<Instant> {
         let is_unfenced = |id: &PopId| at.view.pop(id).is_some_and(|pop| !pop.fenced);
         if self.safe_until + LEASE_GRACE <= at.now && self.unseen.iter().any(is_unfenced) {
             self.cut_off_since.get_or_insert(at.now);
@@ -51,7 +51,7 @@ impl Lease {
 
 impl Caps {
     /// A registration begins without shares.
-    pub(crate) fn set_epoch(&mut self, epoch: Epoch, at: Moment<'_>) {
+    pub(crate) fn set_epoch(&mut self, epoch: Epoch, at: CapsContext<'_>) {
         if self.lease.epoch != epoch.0 {
             self.lease.epoch = epoch.0;
             self.lease.awaited = None;
@@ -68,12 +68,12 @@ impl Caps {
         }
     }
 
-    pub(crate) fn handle_unseen(&mut self, unseen: &BTreeSet<PopId>, at: Moment<'_>) {
+    pub(crate) fn handle_unseen(&mut self, unseen: &BTreeSet<PopId>, at: CapsContext<'_>) {
         self.lease.find_cut(at);
         self.lease.unseen.clone_from(unseen);
     }
 
-    pub(crate) fn poll_report(&mut self, pop: &PopId, at: Moment<'_>) -> Option<CapReport> {
+    pub(crate) fn poll_report(&mut self, pop: &PopId, at: CapsContext<'_>) -> Option<CapReport> {
         let lease = &mut self.lease;
         // A POP with the heartbeats' lease takes calls over as soon as its view has the verdict.
         if at.now < lease.safe_until && at.view.revision().0 >= lease.answered_revision {

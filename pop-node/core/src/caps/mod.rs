@@ -50,7 +50,7 @@ pub(crate) enum Denial {
 }
 
 #[derive(Clone, Copy)]
-pub(crate) struct Moment<'a> {
+pub(crate) struct CapsContext<'a> {
     pub(crate) view: &'a View,
     pub(crate) now: Instant,
     pub(crate) unix_ms: u64,
@@ -120,7 +120,7 @@ impl Ticket {
 
 /// A call that could not be taken over, and may continue at its fenced POP if that is only cut off.
 #[derive(Debug)]
-struct Stranded {
+struct StrandedCall {
     key: u64,
     pop: PopId,
     until: Instant,
@@ -132,7 +132,7 @@ pub(crate) struct Caps {
     shares: BTreeMap<u64, Share>,
     /// The keys are those of the halves, so newer calls come later.
     tickets: BTreeMap<u64, Ticket>,
-    stranded: Vec<Stranded>,
+    stranded: Vec<StrandedCall>,
     fraud_detector: FraudDetector,
     lease: Lease,
     alarms: Alarms,
@@ -146,7 +146,7 @@ impl Caps {
         &mut self,
         key: u64,
         mut ticket: Ticket,
-        at: Moment<'_>,
+        at: CapsContext<'_>,
     ) -> Result<(), Denial> {
         for rules in ticket.find_rules(at.view) {
             self.fraud_detector.check(&rules, ticket.destination(), &mut self.alarms, at)?;
@@ -171,7 +171,7 @@ impl Caps {
     }
 
     /// Counts an answered call that comes from another POP.
-    pub(crate) fn adopt(&mut self, key: u64, mut ticket: Ticket, at: Moment<'_>) {
+    pub(crate) fn adopt(&mut self, key: u64, mut ticket: Ticket, at: CapsContext<'_>) {
         self.classify(&mut ticket, at.view);
         ticket.answered = Some(at.now);
         self.lease.is_urgent = true;
@@ -240,12 +240,12 @@ impl Caps {
     pub(crate) fn note_stranded(&mut self, key: u64, pop: PopId, now: Instant) {
         if let Some(ticket) = self.release(key, now).filter(|ticket| !ticket.shares.is_empty()) {
             self.enter(key, Ticket { answered: None, ..ticket }, now);
-            self.stranded.push(Stranded { key, pop, until: now + STRANDED_MAX });
+            self.stranded.push(StrandedCall { key, pop, until: now + STRANDED_MAX });
         }
     }
 
     /// Takes changed caps and rules, which count for calls in progress too.
-    pub(crate) fn follow_view(&mut self, at: Moment<'_>) {
+    pub(crate) fn follow_view(&mut self, at: CapsContext<'_>) {
         let mut old = std::mem::take(&mut self.shares);
         let mut is_any_new = false;
         for cap in at.view.caps() {
@@ -273,7 +273,7 @@ impl Caps {
     }
 
     /// Returns the calls that must end now, and why. Their tickets are released.
-    pub(crate) fn handle_timeout(&mut self, at: Moment<'_>) -> Vec<(u64, Denial)> {
+    pub(crate) fn handle_timeout(&mut self, at: CapsContext<'_>) -> Vec<(u64, Denial)> {
         if self.next_review.is_none_or(|due| at.now < due) {
             return Vec::new();
         }
@@ -302,7 +302,7 @@ impl Caps {
         ended
     }
 
-    fn review(&mut self, key: u64, at: Moment<'_>) -> Option<Denial> {
+    fn review(&mut self, key: u64, at: CapsContext<'_>) -> Option<Denial> {
         let ticket = self.tickets.get(&key)?;
         if self.have_rules_changed
             && ticket.find_rules(at.view).iter().any(|rules| is_closed(rules, ticket.destination()))

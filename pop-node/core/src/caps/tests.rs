@@ -27,8 +27,8 @@ struct Office {
     talked_ms: BTreeMap<u64, u64>,
 }
 
-fn moment(view: &View, now_ms: u64) -> Moment<'_> {
-    Moment { view, now: Instant::from_millis(now_ms), unix_ms: ORIGIN_MS + now_ms }
+fn moment(view: &View, now_ms: u64) -> CapsContext<'_> {
+    CapsContext { view, now: Instant::from_millis(now_ms), unix_ms: ORIGIN_MS + now_ms }
 }
 
 impl Office {

@@ -11,7 +11,7 @@ mod write;
 use std::sync::LazyLock;
 
 use proto::control::{NumberFormat, NumberOptions, Trunk};
-pub use read::Dialled;
+pub use read::DialledNumber;
 
 #[derive(Clone, Copy, Debug)]
 pub struct DialPlan<'a> {

@@ -19,14 +19,14 @@ const LOCAL_DIGITS: usize = 6;
 const FOREIGN_DIGITS: usize = 11;
 
 #[derive(Clone, Default)]
-pub struct Dialled {
+pub struct DialledNumber {
     /// The text has no escapes or parameters.
     pub text: String,
     /// The digits of a `phone-context` that is a prefix. A domain says nothing that we could use.
     context: Option<String>,
 }
 
-impl Dialled {
+impl DialledNumber {
     pub fn new(text: &str) -> Self {
         Self { text: text.to_owned(), context: None }
     }
@@ -48,21 +48,21 @@ fn compact(text: &str) -> String {
 
 impl DialPlan<'_> {
     /// Finds the called number of an INVITE.
-    pub fn find_called(self, request: &Request) -> Dialled {
+    pub fn find_called(self, request: &Request) -> DialledNumber {
         let name = Some(&self.options.called_header_in).filter(|name| !name.is_empty());
         let value = name.and_then(|name| request.headers.get(&HeaderName::new(name)));
-        let Some(value) = value else { return Dialled::of(&request.uri) };
+        let Some(value) = value else { return DialledNumber::of(&request.uri) };
         match NameAddr::parse(value) {
-            Ok(address) => Dialled::of(&address.uri),
+            Ok(address) => DialledNumber::of(&address.uri),
             // Headers of a vendor's own often have the bare number.
-            Err(_) => Dialled::new(&String::from_utf8_lossy(value)),
+            Err(_) => DialledNumber::new(&String::from_utf8_lossy(value)),
         }
     }
 
     /// Returns the number that `from` reaches by dialling this at the trunk of that id.
     pub fn resolve(
         self,
-        dialled: &Dialled,
+        dialled: &DialledNumber,
         view: &View,
         trunk: Option<&TrunkId>,
         from: Option<&E164>,
@@ -78,7 +78,7 @@ impl DialPlan<'_> {
     }
 
     /// Returns what was dialled, without separators and tech prefix. 911 keeps its 9.
-    fn strip(self, dialled: &Dialled) -> String {
+    fn strip(self, dialled: &DialledNumber) -> String {
         let text = compact(&dialled.text);
         match text.strip_prefix(self.options.strip_prefix.as_str()) {
             Some(rest) if !EMERGENCY_CODES.contains(&text.as_str()) => rest.to_owned(),
@@ -89,7 +89,7 @@ impl DialPlan<'_> {
     /// Reads a called number. No tech prefix or extension hides a short code that `is_routed`.
     pub(super) fn read_called(
         self,
-        dialled: &Dialled,
+        dialled: &DialledNumber,
         is_routed: impl Fn(&E164) -> bool,
     ) -> Option<E164> {
         let text = self.strip(dialled);
@@ -103,7 +103,7 @@ impl DialPlan<'_> {
 
     /// Reads the number of a caller. An extension is not a number, unless the trunk defines how to complete it.
     pub fn read_caller(self, uri: &Uri) -> Option<E164> {
-        let dialled = Dialled::of(uri);
+        let dialled = DialledNumber::of(uri);
         let text = compact(&dialled.text);
         // The library would make a stranger's number of an account such as "4711001t0".
         if !text.starts_with('+') && text.contains(char::is_alphabetic) {

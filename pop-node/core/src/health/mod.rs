@@ -29,7 +29,7 @@ const RECHECK_LIMIT: Duration = Duration::from_secs(86_400);
 const SLOT_MS: u64 = 250;
 
 #[derive(Debug)]
-struct Watched {
+struct MonitoredTarget {
     host: String,
     port: u32,
     transport: i32,
@@ -40,7 +40,7 @@ struct Watched {
     called: Instant,
 }
 
-impl Watched {
+impl MonitoredTarget {
     fn is_of(&self, trunk: &Trunk, rules: Rules) -> bool {
         (&self.host, self.port, self.transport, self.rules)
             == (&trunk.host, trunk.port, trunk.transport, rules)
@@ -68,7 +68,7 @@ impl Watched {
 /// The health of all trunks that this POP calls.
 #[derive(Debug, Default)]
 pub(crate) struct Health {
-    trunks: BTreeMap<TrunkId, Watched>,
+    trunks: BTreeMap<TrunkId, MonitoredTarget>,
     rounds: BTreeSet<(Instant, TrunkId)>,
     /// Drained before the POP returns to its shell.
     changes: VecDeque<Change>,
@@ -93,7 +93,7 @@ impl Health {
             let options = trunk.profile.as_ref().and_then(|profile| profile.health);
             let Some(rules) = Rules::of(&options.unwrap_or_default()) else { continue };
             let kept = before.remove(id).filter(|watched| watched.is_of(trunk, rules));
-            let watched = kept.unwrap_or_else(|| Watched {
+            let watched = kept.unwrap_or_else(|| MonitoredTarget {
                 host: trunk.host.clone(),
                 port: trunk.port,
                 transport: trunk.transport,

@@ -20,13 +20,13 @@ use pop_sip::sip::Flow;
 use proto::e164::E164;
 use proto::id::{CallId, TrunkId};
 use proto::time::{Duration, Instant};
-pub use sources::{Nearest, UnknownSource};
+pub use sources::{NearestTrunk, UnknownSource};
 pub use step::Step;
 pub use trace::{TraceOrder, TracePage, TracedMessage};
 
 use self::figures::Tallies;
 use self::sources::Sources;
-use self::trace::{Passing, Traces};
+use self::trace::{MessageToTrace, Traces};
 use crate::view::View;
 
 /// The default limit of ended legs: enough for 20,000 calls with both legs here.
@@ -162,7 +162,7 @@ impl History {
             }
         }
         let leg = leg.map(|leg| &**leg);
-        self.traces.note(&Passing { flow, step, sip_call_id, text: &text, leg }, view);
+        self.traces.note(&MessageToTrace { flow, step, sip_call_id, text: &text, leg }, view);
     }
 
     /// Begins a trace or keeps it alive, and returns what follows the cursor; `None` if too many run.

@@ -22,12 +22,12 @@ pub struct UnknownSource {
     /// The number of INVITEs among them, including retransmissions.
     pub invites: u64,
     pub last: Instant,
-    pub nearest: Option<Nearest>,
+    pub nearest: Option<NearestTrunk>,
 }
 
 /// The trunk with the closest address, within the same /16 (IPv4) or /32 (IPv6).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Nearest {
+pub struct NearestTrunk {
     pub trunk: TrunkId,
     /// The source or host, as the trunk lists it.
     pub source: String,
@@ -71,7 +71,7 @@ impl Sources {
                     let best = source.nearest.as_ref().map_or(0, |nearest| nearest.shared_bits);
                     let shared_bits = count_shared_bits(source.address, address);
                     if shared_bits > best {
-                        source.nearest = Some(Nearest {
+                        source.nearest = Some(NearestTrunk {
                             trunk: id.clone(),
                             source: listed.clone(),
                             shared_bits,

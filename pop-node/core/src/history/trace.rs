@@ -64,7 +64,7 @@ pub struct TracePage {
     pub is_new: bool,
 }
 
-pub(super) struct Passing<'a> {
+pub(super) struct MessageToTrace<'a> {
     pub(super) flow: &'a Flow,
     pub(super) step: Step,
     pub(super) sip_call_id: &'a str,
@@ -87,7 +87,7 @@ struct Trace {
 }
 
 impl Trace {
-    fn wants(&mut self, passing: &Passing<'_>, view: &View) -> bool {
+    fn wants(&mut self, passing: &MessageToTrace<'_>, view: &View) -> bool {
         let Some(trunk) = &self.order.trunk else { return true };
         if let Some(of_leg) = passing.leg.and_then(|leg| leg.trunk.as_ref()) {
             return of_leg == trunk;
@@ -125,12 +125,12 @@ pub(crate) struct Traces {
 }
 
 impl Traces {
-    pub(super) fn note(&mut self, passing: &Passing<'_>, view: &View) {
+    pub(super) fn note(&mut self, passing: &MessageToTrace<'_>, view: &View) {
         for trace in &mut self.traces {
             if !trace.wants(passing, view) {
                 continue;
             }
-            let Passing { flow, step, sip_call_id, text, leg } = *passing;
+            let MessageToTrace { flow, step, sip_call_id, text, leg } = *passing;
             let shown = if trace.order.is_whole { text } else { "" };
             if OVERHEAD_BYTES + sip_call_id.len() + shown.len() > trace.room {
                 trace.dropped += 1;

@@ -26,7 +26,7 @@ use self::presence::PresenceTable;
 use self::relay::MessageRelay;
 use self::subscriptions::Subscriptions;
 use crate::call::Calls;
-use crate::dialplan::{DialPlan, Dialled};
+use crate::dialplan::{DialPlan, DialledNumber};
 use crate::resources::phones::{own_number, tenant_of};
 use crate::resources::{Link, Refusal, Resolved, Resources};
 use crate::route::Rule;
@@ -207,7 +207,7 @@ fn is_desk_phone(trunk: &Trunk) -> bool {
 /// as those who do not exist.
 fn find_addressee(uri: &Uri, from: &TrunkId, view: &View) -> Option<Addressee> {
     let sender = view.trunk(from)?;
-    let dialled = Dialled::of(uri);
+    let dialled = DialledNumber::of(uri);
     let find =
         |name: &str| view.trunk(&TrunkId::new(name).ok()?).filter(|trunk| takes_messages(trunk));
     let (number, trunk) = match DialPlan::of(sender).resolve(&dialled, view, Some(from), None) {

@@ -52,7 +52,7 @@ pub use crate::resources::{
 };
 use crate::resources::{CallKey, Handle, Link, LocalMessage, Resources};
 use crate::takeover::TakeoverState;
-pub use crate::takeover::{Accepted, Backlog, Guardian, Obstacle};
+pub use crate::takeover::{Accepted, Backlog, DrainBlocker, Guardian};
 use crate::view::{Gap, View, ViewUpdate};
 
 /// A POP: SIP, routing, calls and their records, without IO.

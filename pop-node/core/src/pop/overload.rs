@@ -14,7 +14,7 @@ use proto::time::{Duration, Instant};
 
 use super::{Pop, PopCommand, Refusal};
 use crate::admission::is_behind_nat;
-use crate::admission::queue::Waiting;
+use crate::admission::queue::QueuedInvite;
 use crate::bans::Ban;
 
 /// The length of one packet: callers notice any longer delay.
@@ -38,7 +38,7 @@ impl Pop {
             let goes_first = self.admission_queue.note_offer(trunk, now);
             let fingerprint = invite.fingerprint();
             let ticket = invite.ticket();
-            let call = Waiting { flow, bytes: bytes.clone(), fingerprint, ticket, since: now };
+            let call = QueuedInvite { flow, bytes: bytes.clone(), fingerprint, ticket, since: now };
             let is_free =
                 self.admission_queue.deadline().is_none() && self.resources.pace.next_turn() <= now;
             match is_free && backlog < BACKLOG {
@@ -121,7 +121,7 @@ impl Pop {
             && !self.resources.endpoint.serves_call(invite.call_id)
     }
 
-    fn admit_waiting(&mut self, call: &Waiting, now: Instant) {
+    fn admit_waiting(&mut self, call: &QueuedInvite, now: Instant) {
         if self.admission_queue.has_refused(call.fingerprint) {
             return self.shed(call, now);
         }
@@ -136,7 +136,7 @@ impl Pop {
         }
     }
 
-    fn shed(&mut self, call: &Waiting, now: Instant) {
+    fn shed(&mut self, call: &QueuedInvite, now: Instant) {
         let resources = &self.resources;
         let host = call.flow.remote.ip();
         let is_of_phone = resources.is_phone_flow(&call.flow);

@@ -7,7 +7,7 @@ use super::Pop;
 use crate::call::{Call, Phase, ProgramSummary};
 use crate::health::TrunkHealth;
 use crate::resources::{CallTimeline, CdrRole};
-use crate::takeover::{Guardian, Obstacle};
+use crate::takeover::{DrainBlocker, Guardian};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct CallSummary {
@@ -40,7 +40,7 @@ pub struct CallGuard {
     /// Its other half is out of reach.
     pub orphan: bool,
     /// Why it is still here, if this POP is drained.
-    pub obstacle: Option<Obstacle>,
+    pub obstacle: Option<DrainBlocker>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use pop_sip::sip::{
-    Advertised, Dialog, Flow, HeaderName, NameAddr, Request, Scheme, Transport, TrunkTag, Uri,
+    AdvertisedHosts, Dialog, Flow, HeaderName, NameAddr, Request, Scheme, Transport, TrunkTag, Uri,
 };
 use proto::id::TrunkId;
 use proto::profile::advertise::{Host, hosts_at};
@@ -16,10 +16,10 @@ impl Resources {
     /// Reads the advertised addresses of all trunks, once for all their calls.
     pub(crate) fn index_addresses(&mut self) {
         let config = &self.config;
-        let begin = |own, usual: &[Host]| Advertised {
+        let begin = |own, usual: &[Host]| AdvertisedHosts {
             own,
             usual: usual.to_vec(),
-            ..Advertised::default()
+            ..AdvertisedHosts::default()
         };
         let mut sip =
             begin(config.sip.iter().map(|(_, at)| at.ip()).collect(), &config.advertise.sip);

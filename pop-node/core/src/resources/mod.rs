@@ -43,7 +43,9 @@ use pop_sip::sip::{self, ClientTx, Endpoint, Flow, Request, Response, ServerTx, 
 use proto::e164::E164;
 use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
-pub use records::{CallTimeline, Called, Cdr, CdrRole, Details, EndCause, LegSide, LegTimeline};
+pub use records::{
+    CallTimeline, CalledParty, Cdr, CdrRole, Details, EndCause, LegSide, LegTimeline,
+};
 pub(crate) use records::{Record, sip_side};
 pub use tls::TlsPeer;
 
@@ -56,7 +58,7 @@ use self::records::Records;
 use self::taps::Taps;
 use self::tls::Handshakes;
 use crate::bans::Bans;
-use crate::caps::{Caps, Moment};
+use crate::caps::{Caps, CapsContext};
 use crate::health::Health;
 use crate::history::History;
 use crate::random::splitmix;
@@ -82,7 +84,7 @@ pub(crate) struct Resources {
     pub(crate) endpoint: Endpoint,
     pub(crate) view: View,
     pub(crate) router: Router,
-    advertised_media: sip::Advertised,
+    advertised_media: sip::AdvertisedHosts,
     pub(crate) tls: Handshakes,
     pub(crate) ids: Ids,
     pub(crate) nonces: Nonces,
@@ -145,7 +147,7 @@ impl Resources {
             endpoint: Endpoint::new(endpoint, now),
             view: View::default(),
             router: Router::default(),
-            advertised_media: sip::Advertised::default(),
+            advertised_media: sip::AdvertisedHosts::default(),
             tls: Handshakes::default(),
             ports: ports(&config),
             peers: Peers::default(),
@@ -180,8 +182,8 @@ impl Resources {
     }
 
     /// Returns the caps with what they judge by.
-    pub(crate) fn caps_at(&mut self, now: Instant) -> (&mut Caps, Moment<'_>) {
-        (&mut self.caps, Moment { view: &self.view, now, unix_ms: self.router.unix_ms(now) })
+    pub(crate) fn caps_at(&mut self, now: Instant) -> (&mut Caps, CapsContext<'_>) {
+        (&mut self.caps, CapsContext { view: &self.view, now, unix_ms: self.router.unix_ms(now) })
     }
 
     #[cfg(test)]

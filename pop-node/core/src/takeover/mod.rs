@@ -43,7 +43,7 @@ pub use abort::Backlog;
 pub(crate) use abort::backlogs;
 use bytes::Bytes;
 pub(crate) use entry::Takeover;
-pub use movability::{Accepted, Guardian, Obstacle};
+pub use movability::{Accepted, DrainBlocker, Guardian};
 use prost::Message as _;
 use proto::call::Capsule;
 use proto::id::{Epoch, PopId, TrunkId};

@@ -70,7 +70,7 @@ pub struct Guardian {
 
 /// Why a call is still at a POP that is drained.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Obstacle {
+pub enum DrainBlocker {
     /// Only answered calls move.
     NotAnswered,
     /// No POP that could take it has its capsule.
@@ -87,7 +87,7 @@ pub enum Obstacle {
     Queued,
 }
 
-impl fmt::Display for Obstacle {
+impl fmt::Display for DrainBlocker {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotAnswered => write!(f, "not answered yet, and only answered calls move"),
@@ -144,13 +144,13 @@ impl super::TakeoverState {
         calls: &Calls,
         resources: &Resources,
         guardians: &[Guardian],
-    ) -> Option<Obstacle> {
+    ) -> Option<DrainBlocker> {
         let name = Name::of(&call.half);
         if !self.is_draining(resources) {
             return None;
         }
         match call.phase() {
-            Phase::SettingUp => return Some(Obstacle::NotAnswered),
+            Phase::SettingUp => return Some(DrainBlocker::NotAnswered),
             Phase::Ending => return None,
             Phase::Answered => {}
         }
@@ -160,13 +160,13 @@ impl super::TakeoverState {
         let refused =
             next.filter(|pop| Accepted::by_all(&resources.view, &trunks, pop) == Accepted::No);
         Some(match (refused, &call.half.failed_move, self.handing.get(&name)) {
-            (Some(pop), ..) => Obstacle::NotAccepted(pop.clone()),
-            (_, Some((pop, status)), _) => Obstacle::Failed(pop.clone(), *status),
-            (.., Some(HandoverState::Offered(_, pop))) => Obstacle::Pending(pop.clone()),
+            (Some(pop), ..) => DrainBlocker::NotAccepted(pop.clone()),
+            (_, Some((pop, status)), _) => DrainBlocker::Failed(pop.clone(), *status),
+            (.., Some(HandoverState::Offered(_, pop))) => DrainBlocker::Pending(pop.clone()),
             _ => match &taker {
-                None => Obstacle::NoGuardian,
-                Some(pop) if is_spared(resources, pop) => Obstacle::Spared(pop.clone()),
-                Some(_) => Obstacle::Queued,
+                None => DrainBlocker::NoGuardian,
+                Some(pop) if is_spared(resources, pop) => DrainBlocker::Spared(pop.clone()),
+                Some(_) => DrainBlocker::Queued,
             },
         })
     }

@@ -18,7 +18,7 @@ const ALL_OF_TEN: usize = 9;
 
 /// Why the routes of a neighbor are distrusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Distrust {
+pub enum DistrustReason {
     /// A message cannot be parsed, so its routes are missing.
     Malformed,
     OnlyWithdraws,
@@ -28,7 +28,7 @@ pub enum Distrust {
     OriginsChanged,
 }
 
-impl Distrust {
+impl DistrustReason {
     /// Metrics use this name as a label.
     pub const fn name(self) -> &'static str {
         match self {
@@ -125,7 +125,7 @@ impl FeedCheck {
     pub(super) fn check(
         &mut self,
         routes: impl Iterator<Item = (RouteAttribute, RouteAttribute)>,
-    ) -> Option<Distrust> {
+    ) -> Option<DistrustReason> {
         let (mut all, mut lengths, mut origins) = (0, 0, 0);
         for (before, after) in routes {
             all += 1;
@@ -136,8 +136,8 @@ impl FeedCheck {
         self.next_check = self.changes + all / 16 + 1;
         let most = |some: usize| all >= ROUTES_MIN && some * 10 >= all * ALL_OF_TEN;
         match (most(origins), most(lengths)) {
-            (true, _) => Some(Distrust::OriginsChanged),
-            (_, true) => Some(Distrust::LengthsChanged),
+            (true, _) => Some(DistrustReason::OriginsChanged),
+            (_, true) => Some(DistrustReason::LengthsChanged),
             _ => None,
         }
     }

@@ -4,7 +4,7 @@
 //! parses the BGP messages in them, and [`Bgp`] keeps the routes that cover a watched address.
 //! Output is a [`Hint`] for each upstream and address: risk in R, copies, drain and transit ASes.
 //! BGP only supplements measurement (43 % of path failures do not show in it). So missing data
-//! never counts against a path, and a feed that is lost or implausible ([`Distrust`]) is forgotten.
+//! never counts against a path, and a feed that is lost or implausible ([`DistrustReason`]) is forgotten.
 //!
 //! Routes for a newly watched address were not kept, so the station closes its sessions, and the
 //! routers reconnect and send everything again. Until then the earlier routes are held ([`table`]).
@@ -37,7 +37,7 @@ mod table;
 mod tests;
 
 pub use announce::{Announcement, Announcer, ServiceState};
-pub use feed_check::Distrust;
+pub use feed_check::DistrustReason;
 pub use frame::{Frame, FrameError, Kind, MESSAGE_BYTES_MAX, PeerHeader, PeerKey, Reassembly, Rib};
 pub use hint::{Drain, Hint, Reason};
 pub use message::{Attributes, Community, Message, Nlri, Update};

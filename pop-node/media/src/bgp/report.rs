@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use proto::time::Instant;
 
-use super::feed_check::Distrust;
+use super::feed_check::DistrustReason;
 use super::hint::Hint;
 use super::message::Community;
 use super::prefix::Prefix;
@@ -52,7 +52,7 @@ pub struct NeighborReport {
     /// The router sends only withdrawals, which mean nothing.
     pub made_up: bool,
     /// Why its routes are distrusted, and since when.
-    pub distrust: Option<(Distrust, Instant)>,
+    pub distrust: Option<(DistrustReason, Instant)>,
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -64,7 +64,7 @@ pub struct RouterReport {
     pub since: Instant,
     pub messages: u64,
     /// How often a neighbor's routes became distrusted, by reason.
-    pub distrusts: BTreeMap<Distrust, u64>,
+    pub distrusts: BTreeMap<DistrustReason, u64>,
     pub ignored: BTreeMap<Ignored, u64>,
     /// Neighbors that belong to no upstream.
     pub unmapped: Vec<IpAddr>,

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use proto::time::{Duration, Instant};
 
-use super::feed_check::Distrust;
+use super::feed_check::DistrustReason;
 use super::frame::{PeerHeader, PeerKey, Rib};
 use super::message::{Message, Update};
 use super::prefix::Prefix;
 use super::station::{BmpCloseReason, Neighbor, Session};
-use super::table::{Learned, RoutePath, Table};
+use super::table::{LearnOutcome, RoutePath, Table};
 
 /// At most this many neighbors of upstreams are kept for one router.
 const NEIGHBORS_MAX: usize = 64;
@@ -76,7 +76,7 @@ pub(super) struct NeighborState {
     unconfirmed: Option<Instant>,
     pub(super) downs: u64,
     /// Why and since when it is distrusted, until everything is sent again.
-    pub(super) distrust: Option<(Distrust, Instant)>,
+    pub(super) distrust: Option<(DistrustReason, Instant)>,
     pre: Table,
     post: Table,
 }
@@ -118,7 +118,7 @@ impl NeighborState {
     }
 
     /// Discards all routes of the neighbor.
-    fn distrust(&mut self, why: Distrust, dirty: &mut Dirty, now: Instant) {
+    fn distrust(&mut self, why: DistrustReason, dirty: &mut DirtyPrefixes, now: Instant) {
         self.distrust = Some((why, now));
         let upstream = self.upstream;
         for table in self.tables_mut() {
@@ -148,13 +148,13 @@ pub(super) type Interest = BTreeMap<IpAddr, Instant>;
 /// What must be evaluated again. Kept as prefixes, because a short prefix covers all addresses at
 /// each update.
 #[derive(Debug, Default)]
-pub(super) struct Dirty {
+pub(super) struct DirtyPrefixes {
     touched: BTreeSet<Prefix>,
     /// Forgotten prefixes by upstream. The next route to one of them does not count as a change.
     forgotten: BTreeMap<u8, BTreeSet<Prefix>>,
 }
 
-impl Dirty {
+impl DirtyPrefixes {
     fn touch<'a>(&mut self, prefixes: impl IntoIterator<Item = &'a Prefix>) {
         self.touched.extend(prefixes);
     }
@@ -216,9 +216,9 @@ pub(super) struct Router {
     pub(super) neighbors: BTreeMap<PeerKey, NeighborState>,
     pub(super) messages: u64,
     pub(super) ignored: BTreeMap<Ignored, u64>,
-    pub(super) distrusts: BTreeMap<Distrust, u64>,
+    pub(super) distrusts: BTreeMap<DistrustReason, u64>,
     /// Alarms that are not reported yet: the neighbor and the reason.
-    alarms: Vec<(IpAddr, Distrust)>,
+    alarms: Vec<(IpAddr, DistrustReason)>,
     /// When the router is to send everything again, and why.
     resync: Option<(Instant, BmpCloseReason)>,
     last_resync: Option<Instant>,
@@ -269,7 +269,7 @@ impl Router {
     }
 
     /// Returns the neighbors that became distrusted since the last call.
-    pub(super) fn take_alarms(&mut self) -> Vec<(IpAddr, Distrust)> {
+    pub(super) fn take_alarms(&mut self) -> Vec<(IpAddr, DistrustReason)> {
         std::mem::take(&mut self.alarms)
     }
 
@@ -299,7 +299,7 @@ impl Router {
         &mut self,
         message: Message,
         context: Context<'_>,
-        dirty: &mut Dirty,
+        dirty: &mut DirtyPrefixes,
     ) -> Result<(), BmpCloseReason> {
         self.messages += 1;
         let (peer, event) = match message {
@@ -368,7 +368,7 @@ impl Router {
         peer: PeerHeader,
         event: NeighborEvent,
         Context { interest, now, .. }: Context<'_>,
-        dirty: &mut Dirty,
+        dirty: &mut DirtyPrefixes,
     ) {
         let new = || NeighborState::new(upstream, peer.asn, now);
         let neighbor = self.neighbors.entry(peer.key).or_insert_with(new);
@@ -390,7 +390,7 @@ impl Router {
             }
             NeighborEvent::Malformed => {
                 neighbor.mentioned = true;
-                neighbor.distrust(Distrust::Malformed, dirty, now);
+                neighbor.distrust(DistrustReason::Malformed, dirty, now);
             }
             NeighborEvent::Routes(update) => match neighbor.own_asn {
                 _ if distrusted.is_some() => self.ignore(Ignored::Distrusted),
@@ -418,7 +418,7 @@ impl Router {
         }
     }
 
-    pub(super) fn settle(&mut self, now: Instant, dirty: &mut Dirty) {
+    pub(super) fn settle(&mut self, now: Instant, dirty: &mut DirtyPrefixes) {
         let connected = self.session.is_some();
         for neighbor in self.neighbors.values_mut() {
             // The wait does not count from the start of the session: one that comes and goes would confirm
@@ -455,7 +455,7 @@ impl Router {
     }
 
     /// Removes routes that no longer cover a watched address, and those withdrawn long ago.
-    pub(super) fn clean(&mut self, interest: &Interest, now: Instant, dirty: &mut Dirty) {
+    pub(super) fn clean(&mut self, interest: &Interest, now: Instant, dirty: &mut DirtyPrefixes) {
         let wanted = |prefix: &Prefix| interest.range(prefix.range()).next().is_some();
         for neighbor in self.neighbors.values_mut() {
             let upstream = neighbor.upstream;
@@ -481,7 +481,7 @@ fn learn(
     own: u32,
     interest: &Interest,
     now: Instant,
-    dirty: &mut Dirty,
+    dirty: &mut DirtyPrefixes,
 ) -> usize {
     let Update { withdrawn, announced, attributes, withdrawn_total, announced_total } = update;
     table.count(announced_total, withdrawn_total, now);
@@ -499,9 +499,9 @@ fn learn(
     let mut refused = 0;
     for nlri in announced {
         match table.announce(*nlri, &path, now) {
-            Learned::Same => {}
-            Learned::Changed => dirty.touch([&nlri.prefix]),
-            Learned::NoRoom => refused += 1,
+            LearnOutcome::Same => {}
+            LearnOutcome::Changed => dirty.touch([&nlri.prefix]),
+            LearnOutcome::NoRoom => refused += 1,
         }
     }
     refused

@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use proto::time::{Duration, Instant};
 
-use super::feed_check::Distrust;
+use super::feed_check::DistrustReason;
 use super::frame::FrameError;
 use super::hint::Hint;
 use super::message::{Community, Message};
 use super::prefix::Prefix;
 use super::reachability::{OtherUpstreams, Reachability, RouteStatus};
 use super::report::{FeedState, NeighborReport, Report, RouterReport};
-use super::router::{Context, Dirty, Interest, RESYNC_DELAY, Router};
+use super::router::{Context, DirtyPrefixes, Interest, RESYNC_DELAY, Router};
 use super::rpki::{Validity, Vrps};
 
 /// Further addresses of interest are not looked at.
@@ -110,7 +110,7 @@ pub enum Event {
     /// Close this session; it is over for the station already.
     Close(Session, BmpCloseReason),
     /// An alarm: this neighbor's routes are distrusted until the router has sent them all again.
-    Distrusted { router: IpAddr, neighbor: IpAddr, why: Distrust },
+    Distrusted { router: IpAddr, neighbor: IpAddr, why: DistrustReason },
     /// The new hint for sending to `address` through `upstream`.
     Hint {
         /// Upstreams are counted from zero.
@@ -240,7 +240,7 @@ impl Bgp {
         let mut routers = self.routers.iter_mut();
         let found = routers.find(|(_, router)| router.session == Some(session));
         let Some((address, router)) = found else { return Err(BmpCloseReason::Replaced) };
-        let mut dirty = Dirty::default();
+        let mut dirty = DirtyPrefixes::default();
         let context = Context {
             router: *address,
             upstreams: &self.config.upstreams,
@@ -264,7 +264,7 @@ impl Bgp {
             return self.evaluate_some(now);
         }
         self.tick = now + TICK;
-        let mut dirty = Dirty::default();
+        let mut dirty = DirtyPrefixes::default();
         for router in self.routers.values_mut() {
             router.settle(now, &mut dirty);
         }
@@ -279,7 +279,7 @@ impl Bgp {
 
     fn clean(&mut self, now: Instant) {
         self.cleaned = now;
-        let mut dirty = Dirty::default();
+        let mut dirty = DirtyPrefixes::default();
         for router in self.routers.values_mut() {
             router.clean(&self.interest, now, &mut dirty);
         }
@@ -303,7 +303,7 @@ impl Bgp {
         Some(Event::Hint { upstream, address, hint: hint.unwrap_or_default() })
     }
 
-    fn evaluate_all(&mut self, dirty: &Dirty, now: Instant) {
+    fn evaluate_all(&mut self, dirty: &DirtyPrefixes, now: Instant) {
         for way in dirty.forgotten(&self.interest) {
             if let Some(way) = self.ways.get_mut(&way) {
                 way.forget();

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use proto::time::{Duration, Instant};
 
-use super::feed_check::{Distrust, FeedCheck, RouteAttribute};
+use super::feed_check::{DistrustReason, FeedCheck, RouteAttribute};
 use super::message::{Attributes, Community, Nlri};
 use super::prefix::Prefix;
 
@@ -112,7 +112,7 @@ impl Route {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Learned {
+pub(super) enum LearnOutcome {
     /// Nothing changed: routers repeat themselves.
     Same,
     /// The route is new, back or different.
@@ -182,7 +182,12 @@ impl Table {
         }
     }
 
-    pub(super) fn announce(&mut self, nlri: Nlri, path: &Arc<RoutePath>, now: Instant) -> Learned {
+    pub(super) fn announce(
+        &mut self,
+        nlri: Nlri,
+        path: &Arc<RoutePath>,
+        now: Instant,
+    ) -> LearnOutcome {
         if let Some(route) = self.routes.get_mut(&nlri) {
             let moved = route.path.hash != path.hash;
             let same = route.present && !moved;
@@ -197,17 +202,17 @@ impl Table {
             if moved && self.dump == Dump::Over {
                 self.feed_check.note_change();
             }
-            return if same { Learned::Same } else { Learned::Changed };
+            return if same { LearnOutcome::Same } else { LearnOutcome::Changed };
         }
         if self.routes.len() >= ROUTES_MAX || self.to(nlri.prefix).count() >= PATHS_MAX {
-            return Learned::NoRoom;
+            return LearnOutcome::NoRoom;
         }
         let before = RouteAttribute::of(&path.as_path);
         let path = path.clone();
         let route = Route { path, present: true, stale: false, since: now, withdrawals: 0, before };
         self.routes.insert(nlri, route);
         *self.lengths.entry((nlri.prefix.is_ipv6(), nlri.prefix.length())).or_default() += 1;
-        Learned::Changed
+        LearnOutcome::Changed
     }
 
     /// Returns true if there was such a route. One that was never announced cannot go, nor can any from a
@@ -228,13 +233,13 @@ impl Table {
     }
 
     /// Returns why the table is no longer plausible, although the session goes on.
-    pub(super) fn distrust(&mut self, now: Instant) -> Option<Distrust> {
+    pub(super) fn distrust(&mut self, now: Instant) -> Option<DistrustReason> {
         // The initial dump has no baseline to compare with.
         if self.dump != Dump::Over {
             return None;
         }
         if self.feed_check.only_withdraws(now) {
-            return Some(Distrust::OnlyWithdraws);
+            return Some(DistrustReason::OnlyWithdraws);
         }
         if !self.feed_check.is_check_due(self.routes.len()) {
             return None;

@@ -76,15 +76,15 @@ fn to_sample(value: f32) -> i16 {
 
 /// An upsampler by a factor of two.
 #[derive(Debug, Clone)]
-pub struct Up(Filter);
+pub struct Upsampler(Filter);
 
-impl Default for Up {
+impl Default for Upsampler {
     fn default() -> Self {
         Self(Filter::new(low_pass(2, TAPS)))
     }
 }
 
-impl Up {
+impl Upsampler {
     /// Appends two samples for each of `input`.
     pub fn process(&mut self, input: &[i16], out: &mut Vec<i16>) {
         for &sample in input {
@@ -98,18 +98,18 @@ impl Up {
 
 /// A downsampler by a factor of two.
 #[derive(Debug, Clone)]
-pub struct Down {
+pub struct Downsampler {
     filter: Filter,
     odd: bool,
 }
 
-impl Default for Down {
+impl Default for Downsampler {
     fn default() -> Self {
         Self { filter: Filter::new(low_pass(2, TAPS)), odd: false }
     }
 }
 
-impl Down {
+impl Downsampler {
     /// Appends one sample for every two of `input`; an odd one is kept for the next call.
     pub fn process(&mut self, input: &[i16], out: &mut Vec<i16>) {
         for &sample in input {
@@ -142,13 +142,13 @@ mod tests {
         for hz in [100.0, 1_000.0, 3_000.0, 3_400.0] {
             let mut up = Vec::new();
             let mut down = Vec::new();
-            Up::default().process(&tone(hz, 8_000.0, 4_000), &mut up);
+            Upsampler::default().process(&tone(hz, 8_000.0, 4_000), &mut up);
             assert!(level_db(&up[200..]).abs() < 0.2, "{hz} up {}", level_db(&up[200..]));
-            Down::default().process(&up, &mut down);
+            Downsampler::default().process(&up, &mut down);
             assert!(level_db(&down[200..]).abs() < 0.3, "{hz} down {}", level_db(&down[200..]));
         }
         let mut down = Vec::new();
-        Down::default().process(&tone(5_000.0, 16_000.0, 4_000), &mut down);
+        Downsampler::default().process(&tone(5_000.0, 16_000.0, 4_000), &mut down);
         assert!(level_db(&down[200..]) < -50.0, "{}", level_db(&down[200..]));
     }
 }

@@ -1,7 +1,7 @@
 //! What the media plane counts, and why it drops.
 
-use super::histogram::{Histogram, Measured};
-use super::measure::{Point, Rated, Rating, SilenceCause, StreamChange};
+use super::histogram::{Histogram, HistogramMetric};
+use super::measure::{Point, Rating, RatingScope, SilenceCause, StreamChange};
 use crate::srtp::SrtpError;
 
 macro_rules! reasons {
@@ -143,7 +143,7 @@ pub struct Counters {
     pub lost: u64,
     pub(super) changes: [u64; StreamChange::ALL.len()],
     pub(super) silences: [u64; SilenceCause::ALL.len()],
-    pub(super) ratings: [[u64; Rating::ALL.len()]; Rated::ALL.len()],
+    pub(super) ratings: [[u64; Rating::ALL.len()]; RatingScope::ALL.len()],
     /// One is for legs, and one for streams from other POPs.
     spread: [Histogram; 2],
     dropped: Drops,
@@ -164,24 +164,28 @@ impl Counters {
     }
 
     /// Returns how many periods of 5 s had this rating.
-    pub fn ratings(&self, of: Rated, rating: Rating) -> u64 {
+    pub fn ratings(&self, of: RatingScope, rating: Rating) -> u64 {
         let row = self.ratings.get(of as usize);
         row.and_then(|row| row.get(rating as usize)).copied().unwrap_or(0)
     }
 
     /// Returns how the 5 s of legs, or of streams from other POPs, are spread: bounds, and how many were up
     /// to each. Nothing is measured of calls as a whole.
-    pub fn spread(&self, of: Rated, what: Measured) -> impl Iterator<Item = (f64, u64)> {
+    pub fn spread(
+        &self,
+        of: RatingScope,
+        what: HistogramMetric,
+    ) -> impl Iterator<Item = (f64, u64)> {
         self.spread.get(of as usize).into_iter().flat_map(move |spread| spread.up_to(what))
     }
 
     /// Returns the sum of the values that [`Self::spread`] counts.
-    pub fn spread_sum(&self, of: Rated, what: Measured) -> f64 {
+    pub fn spread_sum(&self, of: RatingScope, what: HistogramMetric) -> f64 {
         self.spread.get(of as usize).map_or(0.0, |spread| spread.sum(what))
     }
 
     /// Rates 5 s of a leg, or of a stream from another POP.
-    pub(super) fn measure(&mut self, of: Rated, point: &Point) {
+    pub(super) fn measure(&mut self, of: RatingScope, point: &Point) {
         if let Some(spread) = self.spread.get_mut(of as usize) {
             spread.count(point);
         }
@@ -190,7 +194,7 @@ impl Counters {
         }
     }
 
-    pub(super) fn rate(&mut self, of: Rated, mos: f64) {
+    pub(super) fn rate(&mut self, of: RatingScope, mos: f64) {
         let row = self.ratings.get_mut(of as usize);
         if let Some(count) = row.and_then(|row| row.get_mut(Rating::of(mos) as usize)) {
             *count += 1;

@@ -4,7 +4,7 @@ use super::measure::Point;
 
 /// What is measured every 5 s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Measured {
+pub enum HistogramMetric {
     /// Interarrival jitter is in seconds.
     Jitter,
     /// The round trip to the peer, by RTCP, is in seconds.
@@ -19,7 +19,7 @@ pub enum Measured {
 
 const BOUNDS: usize = 8;
 
-impl Measured {
+impl HistogramMetric {
     /// They are in the order of their counters.
     pub const ALL: [Self; 5] =
         [Self::Jitter, Self::RoundTrip, Self::DelayChange, Self::BurstRatio, Self::Concealed];
@@ -51,16 +51,16 @@ impl Measured {
 /// Points are counted by what was measured of them.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Histogram {
-    classes: [[u64; BOUNDS + 1]; Measured::ALL.len()],
+    classes: [[u64; BOUNDS + 1]; HistogramMetric::ALL.len()],
     /// The sums of the values are in millionths. A way that became shorter adds nothing: to Prometheus a sum
     /// that falls is a restart.
-    sums: [u64; Measured::ALL.len()],
+    sums: [u64; HistogramMetric::ALL.len()],
 }
 
 impl Histogram {
     pub(super) fn count(&mut self, point: &Point) {
         let rows = self.classes.iter_mut().zip(&mut self.sums);
-        for (what, (classes, sum)) in Measured::ALL.into_iter().zip(rows) {
+        for (what, (classes, sum)) in HistogramMetric::ALL.into_iter().zip(rows) {
             let Some(value) = what.of(point) else { continue };
             *sum = sum.saturating_add((value.max(0.0) * 1e6).round() as u64);
             let class = what.bounds().iter().take_while(|bound| value > **bound).count();
@@ -75,12 +75,12 @@ impl Histogram {
         sums.for_each(|(sum, more)| *sum = sum.saturating_add(more));
     }
 
-    pub(super) fn sum(&self, what: Measured) -> f64 {
+    pub(super) fn sum(&self, what: HistogramMetric) -> f64 {
         self.sums.get(what as usize).map_or(0.0, |sum| *sum as f64 / 1e6)
     }
 
     /// Returns the bounds, and how many were up to each; the last one is infinite.
-    pub(super) fn up_to(&self, what: Measured) -> impl Iterator<Item = (f64, u64)> {
+    pub(super) fn up_to(&self, what: HistogramMetric) -> impl Iterator<Item = (f64, u64)> {
         let classes = self.classes.get(what as usize).copied().unwrap_or_default();
         let bounds = what.bounds().into_iter().chain([f64::INFINITY]);
         bounds.zip(classes).scan(0, |sum, (bound, count)| {
@@ -106,9 +106,9 @@ mod tests {
         let mut both = spread.clone();
         both.add(&spread);
         let counts = |what| both.up_to(what).map(|(_, count)| count).collect::<Vec<_>>();
-        assert_eq!(counts(Measured::Jitter), [2, 2, 6, 6, 6, 6, 6, 6, 8]);
-        assert_eq!(both.sum(Measured::Jitter), 1.018);
-        assert_eq!(counts(Measured::RoundTrip), [0; 9], "nobody answered");
-        assert_eq!(both.up_to(Measured::Jitter).last(), Some((f64::INFINITY, 8)));
+        assert_eq!(counts(HistogramMetric::Jitter), [2, 2, 6, 6, 6, 6, 6, 6, 8]);
+        assert_eq!(both.sum(HistogramMetric::Jitter), 1.018);
+        assert_eq!(counts(HistogramMetric::RoundTrip), [0; 9], "nobody answered");
+        assert_eq!(both.up_to(HistogramMetric::Jitter).last(), Some((f64::INFINITY, 8)));
     }
 }

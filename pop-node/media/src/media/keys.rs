@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use proto::id::LegId;
 use proto::time::{Duration, Instant, earlier};
 
-use super::retime::{Retimer, Timed};
+use super::retime::{Retimer, TimedEvent};
 use super::{DropReason, Media, MediaEvent, Timer};
 use crate::rtp::Header;
 use crate::rtp::telephone_event::{Event, Key};
@@ -56,7 +56,7 @@ struct Player {
 
 impl Player {
     /// Returns the next packet, if it is time.
-    fn play(&mut self, now: Instant) -> Option<Timed> {
+    fn play(&mut self, now: Instant) -> Option<TimedEvent> {
         self.due.take_if(|due| *due <= now)?;
         let key = *self.waiting.front()?;
         let length = u16::try_from(key.duration_ms).unwrap_or(u16::MAX);
@@ -64,7 +64,7 @@ impl Player {
         self.played_ms += PACKET_MS;
         let duration = self.played_ms.min(length);
         let event = Event { code: key.code, end: duration == length, volume: VOLUME, duration };
-        let packet = Timed { event, timestamp: self.count, clock_rate: CLOCK_RATE };
+        let packet = TimedEvent { event, timestamp: self.count, clock_rate: CLOCK_RATE };
         self.due = Some(now + Duration::from_millis(PACKET_MS.into()));
         if self.played_ms >= length + END_REPEATS * PACKET_MS {
             self.waiting.pop_front();
@@ -98,9 +98,9 @@ impl Collector {
     }
 
     /// Takes a packet; gives the keys that are over with it.
-    fn collect(&mut self, packet: Timed, now: Instant) -> [Option<Key>; 2] {
+    fn collect(&mut self, packet: TimedEvent, now: Instant) -> [Option<Key>; 2] {
         let next = self.newest.map_or(0, |newest| newest.wrapping_add(1));
-        let Timed { event, timestamp, .. } = self.retimer.retime(packet, CLOCK_RATE, next);
+        let TimedEvent { event, timestamp, .. } = self.retimer.retime(packet, CLOCK_RATE, next);
         let is_new = timestamp.wrapping_sub(next).cast_signed() >= 0;
         let goes_on = self.newest == Some(timestamp) && self.held.is_some();
         if !is_new && !goes_on {
@@ -135,7 +135,7 @@ impl Media {
     pub(super) fn divert_event(
         &mut self,
         id: LegId,
-        packet: Timed,
+        packet: TimedEvent,
         now: Instant,
     ) -> Result<bool, DropReason> {
         let leg = self.legs.get_mut(&id).ok_or(DropReason::NotConnected)?;
@@ -188,7 +188,12 @@ impl Media {
         }
     }
 
-    fn send_event(&mut self, id: LegId, packet: Timed, now: Instant) -> Result<(), DropReason> {
+    fn send_event(
+        &mut self,
+        id: LegId,
+        packet: TimedEvent,
+        now: Instant,
+    ) -> Result<(), DropReason> {
         let leg = self.legs.get_mut(&id).ok_or(DropReason::UnknownLeg)?;
         let (params, outgoing, dst) = leg.sending()?;
         let format = params.telephone_event.ok_or(DropReason::NoTelephoneEvent)?;

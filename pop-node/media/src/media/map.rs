@@ -56,21 +56,21 @@ impl<K: Eq + Hash, V> Map<K, V> {
 pub struct Seed(u64);
 
 impl BuildHasher for Seed {
-    type Hasher = Folded;
+    type Hasher = FoldHasher;
 
-    fn build_hasher(&self) -> Folded {
-        Folded(self.0)
+    fn build_hasher(&self) -> FoldHasher {
+        FoldHasher(self.0)
     }
 }
 
 /// The golden ratio's digits are odd and have no pattern.
 const MIX: u64 = 0x9e37_79b9_7f4a_7c15;
 
-/// The hasher folds the 128-bit product of each word: both halves depend on all bits.
+/// A hasher that folds the 128-bit product of each word: both halves depend on all bits.
 #[derive(Debug, Clone, Copy)]
-pub struct Folded(u64);
+pub struct FoldHasher(u64);
 
-impl Folded {
+impl FoldHasher {
     #[allow(clippy::cast_possible_truncation, reason = "the two halves of a product")]
     fn fold(&mut self, word: u64) {
         let product = u128::from(self.0 ^ word ^ MIX) * u128::from(MIX);
@@ -78,7 +78,7 @@ impl Folded {
     }
 }
 
-impl Hasher for Folded {
+impl Hasher for FoldHasher {
     fn finish(&self) -> u64 {
         self.0
     }

@@ -77,7 +77,7 @@ impl StreamChange {
 
 /// What is rated every 5 s.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Rated {
+pub enum RatingScope {
     /// What a leg receives from its peer.
     Leg,
     /// What a leg's stream brings from another POP.
@@ -86,7 +86,7 @@ pub enum Rated {
     Call,
 }
 
-impl Rated {
+impl RatingScope {
     /// They are in the order of their counters.
     pub const ALL: [Self; 3] = [Self::Leg, Self::Stream, Self::Call];
 

@@ -50,19 +50,19 @@ mod types;
 
 pub use counters::{Counters, DropReason};
 use demux::Demux;
-pub use histogram::Measured;
+pub use histogram::HistogramMetric;
 use leg::{FarEnd, Leg, StreamEnd};
 use link::Link;
 use map::Map;
-pub use measure::{Point, Rated, Rating, SilenceCause, StreamChange, Summary};
+pub use measure::{Point, Rating, RatingScope, SilenceCause, StreamChange, Summary};
 pub use meter::Level;
 use monitor::Monitor;
 use outgoing::Outgoing;
 pub use overlay::PathCounts;
-pub use params::{Direction, Far, Format, Lane, LegParams, Stream, TelephoneEvent};
+pub use params::{Direction, Format, Lane, LegParams, MediaPeer, Stream, TelephoneEvent};
 pub use probe::ProbeResult;
 pub use quality_report::{EndToEndReport, MediaFault, QualityReport, StreamReport};
-pub use tap::{Age, Tap, Tapped, Track};
+pub use tap::{Age, Tap, TapAudio, Track};
 pub use timeline::Timeline;
 pub use types::{MediaCommand, MediaConfig, MediaEvent, MediaTransmit, Received, Verdict};
 
@@ -222,12 +222,12 @@ impl Media {
         self.events.push(MediaEvent::Opened { leg: id });
     }
 
-    fn connect(&mut self, id: LegId, to: &Far, now: Instant) {
+    fn connect(&mut self, id: LegId, to: &MediaPeer, now: Instant) {
         if !self.legs.contains_key(&id) {
             return;
         }
         match to {
-            Far::Leg(other) => {
+            MediaPeer::Leg(other) => {
                 if !self.is_joined(id, *other) {
                     self.disconnect(id);
                     self.disconnect(*other);
@@ -235,7 +235,7 @@ impl Media {
                     self.join(*other, FarEnd::Leg(id));
                 }
             }
-            Far::Stream(stream) => self.connect_stream(id, stream, now),
+            MediaPeer::Stream(stream) => self.connect_stream(id, stream, now),
         }
     }
 

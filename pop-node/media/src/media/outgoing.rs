@@ -4,7 +4,7 @@
 
 use proto::time::Instant;
 
-use super::retime::{Retimer, Timed};
+use super::retime::{Retimer, TimedEvent};
 use crate::rtp::telephone_event::Event;
 
 /// Each SSRC of a stream is one above the last, as SRTP needs it: the first leaves room for them.
@@ -17,7 +17,7 @@ const MAX_DROPOUT: u16 = 3_000;
 const MAX_MISORDER: u16 = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Placed {
+pub(super) struct RtpPosition {
     pub(super) sequence: u16,
     pub(super) timestamp: u32,
     /// The packet is the first of its source: a break the receiver should know of (marker).
@@ -128,7 +128,7 @@ impl Outgoing {
         sequence: u16,
         timestamp: u32,
         now: Instant,
-    ) -> Placed {
+    ) -> RtpPosition {
         let (placed, newest) = self.map(feed, sequence, timestamp, now);
         if newest {
             self.timestamp = placed.timestamp;
@@ -142,20 +142,26 @@ impl Outgoing {
         &mut self,
         feed: Feed,
         sequence: u16,
-        packet: Timed,
+        packet: TimedEvent,
         clock_rate: u32,
         now: Instant,
-    ) -> (Placed, Event) {
+    ) -> (RtpPosition, Event) {
         let (placed, _) = self.map(feed, sequence, packet.timestamp, now);
         if packet.clock_rate == clock_rate {
             self.sent_at.get_or_insert(now);
             return (placed, packet.event);
         }
-        let Timed { event, timestamp, .. } = self.retime(packet, clock_rate, now);
-        (Placed { timestamp, ..placed }, event)
+        let TimedEvent { event, timestamp, .. } = self.retime(packet, clock_rate, now);
+        (RtpPosition { timestamp, ..placed }, event)
     }
 
-    fn map(&mut self, feed: Feed, sequence: u16, timestamp: u32, now: Instant) -> (Placed, bool) {
+    fn map(
+        &mut self,
+        feed: Feed,
+        sequence: u16,
+        timestamp: u32,
+        now: Instant,
+    ) -> (RtpPosition, bool) {
         let known = self.source.filter(|source| {
             let ahead = sequence.wrapping_sub(source.highest);
             let jump = MAX_DROPOUT..=u16::MAX - MAX_MISORDER;
@@ -171,7 +177,7 @@ impl Outgoing {
             source.highest = sequence;
         }
         self.source = Some(source);
-        let placed = Placed {
+        let placed = RtpPosition {
             sequence: sequence.wrapping_add(source.sequence_offset),
             timestamp: timestamp.wrapping_add(source.timestamp_offset),
             fresh: known.is_none(),
@@ -184,7 +190,7 @@ impl Outgoing {
     }
 
     /// Places a packet made here that lasts `units`; `first` after a pause.
-    pub(super) fn generate(&mut self, units: u32, first: bool, now: Instant) -> Placed {
+    pub(super) fn generate(&mut self, units: u32, first: bool, now: Instant) -> RtpPosition {
         let fresh = first || self.source.take().is_some() || self.sent_at.is_none();
         let timestamp =
             if fresh { self.time(now) } else { self.timestamp.wrapping_add(self.units) };
@@ -192,25 +198,25 @@ impl Outgoing {
         self.timestamp = timestamp;
         self.units = units;
         self.sent_at = Some(now);
-        Placed { sequence: self.sequence, timestamp, fresh }
+        RtpPosition { sequence: self.sequence, timestamp, fresh }
     }
 
     /// Places a telephone event packet that has no place among relayed ones: those make room for it.
     pub(super) fn generate_event(
         &mut self,
-        packet: Timed,
+        packet: TimedEvent,
         clock_rate: u32,
         now: Instant,
-    ) -> (Placed, Event) {
+    ) -> (RtpPosition, Event) {
         self.sequence = self.sequence.wrapping_add(1);
         if let Some(source) = &mut self.source {
             source.sequence_offset = source.sequence_offset.wrapping_add(1);
         }
-        let Timed { event, timestamp, .. } = self.retime(packet, clock_rate, now);
-        (Placed { sequence: self.sequence, timestamp, fresh: false }, event)
+        let TimedEvent { event, timestamp, .. } = self.retime(packet, clock_rate, now);
+        (RtpPosition { sequence: self.sequence, timestamp, fresh: false }, event)
     }
 
-    fn retime(&mut self, packet: Timed, clock_rate: u32, now: Instant) -> Timed {
+    fn retime(&mut self, packet: TimedEvent, clock_rate: u32, now: Instant) -> TimedEvent {
         let time = self.time(now);
         // The clock runs from the first packet on, even if that is no audio.
         self.sent_at.get_or_insert(now);
@@ -277,7 +283,7 @@ mod tests {
     fn events_share_one_timestamp_and_the_sequence() {
         let mut out = outgoing();
         let event = Event { code: 1, end: false, volume: 10, duration: 160 };
-        let key = |timestamp| Timed { event, timestamp, clock_rate: 8_000 };
+        let key = |timestamp| TimedEvent { event, timestamp, clock_rate: 8_000 };
         let audio = out.generate(160, true, at(0));
         let event = out.generate_event(key(5_555), 8_000, at(30)).0;
         assert_eq!(event.sequence, audio.sequence.wrapping_add(1));

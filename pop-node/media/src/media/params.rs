@@ -146,7 +146,7 @@ impl LegParams {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Far {
+pub enum MediaPeer {
     Leg(LegId),
     Stream(Stream),
 }

@@ -12,7 +12,7 @@ use proto::time::{Duration, Instant};
 use super::leg::Kind;
 use super::meter::{Level, Meter};
 use super::relay::Arrival;
-use super::transcode::Encoded;
+use super::transcode::EncodedFrame;
 use super::{DropReason, Format, Media, MediaEvent, Timer, Verdict};
 use crate::codec::{Codec, CodecError, Decoder, Encoder, EncoderConfig};
 
@@ -157,9 +157,11 @@ impl Media {
         }
         let units = format.codec.clock_rate() / 1_000 * ms;
         let sent = match probe.play(format, ms, now) {
-            Ok(payload) => {
-                self.generated_to_leg(id, Encoded { payload: &payload, units, first: false }, now)
-            }
+            Ok(payload) => self.generated_to_leg(
+                id,
+                EncodedFrame { payload: &payload, units, first: false },
+                now,
+            ),
             Err(_) => Err(DropReason::CodecFailed),
         };
         if let Err(reason) = sent {

@@ -7,10 +7,10 @@ use proto::overlay::{Frame, FrameKind};
 use proto::time::Instant;
 
 use super::leg::{Bridge, FarEnd, Kind, Leg};
-use super::outgoing::{Feed, Outgoing, Placed};
-use super::retime::Timed;
+use super::outgoing::{Feed, Outgoing, RtpPosition};
+use super::retime::TimedEvent;
 use super::tap::TappedPacket;
-use super::transcode::{Effort, Encoded, Transcoder};
+use super::transcode::{CpuBudget, EncodedFrame, Transcoder};
 use super::{
     ARENA_BYTES, DropReason, Format, LegParams, Media, MediaTransmit, Received, Side, Timer,
     Verdict,
@@ -43,9 +43,9 @@ pub(super) struct Arrival {
 }
 
 impl Arrival {
-    fn event(&self) -> Option<Timed> {
+    fn event(&self) -> Option<TimedEvent> {
         let Kind::Event(event, clock_rate) = self.kind else { return None };
-        Some(Timed { event, timestamp: self.timestamp, clock_rate })
+        Some(TimedEvent { event, timestamp: self.timestamp, clock_rate })
     }
 }
 
@@ -57,7 +57,7 @@ pub(super) struct InPlace<'a> {
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Departure {
-    pub(super) placed: Placed,
+    pub(super) placed: RtpPosition,
     pub(super) marker: bool,
     /// The payload of a telephone event, if it had to change.
     event: Option<[u8; 4]>,
@@ -473,7 +473,7 @@ impl Media {
     fn generated_inward(
         &mut self,
         id: LegId,
-        encoded: Encoded<'_>,
+        encoded: EncodedFrame<'_>,
         now: Instant,
     ) -> Result<(), DropReason> {
         let leg = self.legs.get_mut(&id).ok_or(DropReason::UnknownLeg)?;
@@ -508,7 +508,7 @@ impl Media {
     pub(super) fn generated_to_leg(
         &mut self,
         id: LegId,
-        encoded: Encoded<'_>,
+        encoded: EncodedFrame<'_>,
         now: Instant,
     ) -> Result<(), DropReason> {
         let leg = self.legs.get_mut(&id).ok_or(DropReason::NotConnected)?;
@@ -589,7 +589,7 @@ fn bridge_push(
     bridge: &mut Option<Box<Transcoder>>,
     arrival: Arrival,
     to: &Format,
-    effort: Effort,
+    effort: CpuBudget,
     payload: &[u8],
     now: Instant,
 ) -> Result<(), DropReason> {

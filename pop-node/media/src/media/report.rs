@@ -10,7 +10,7 @@ use super::leg::{FarEnd, Leg, StreamEnd};
 use super::monitor::{self, RatingContext};
 use super::{
     DropReason, EndToEndReport, Media, MediaEvent, MediaTransmit, Point, QualityReport,
-    REPORT_INTERVAL, Rated, StreamReport,
+    REPORT_INTERVAL, RatingScope, StreamReport,
 };
 use crate::codec::Codec;
 use crate::quality::{Band, PathQuality, SCALE_WIDE};
@@ -172,8 +172,8 @@ impl Media {
             point.heard = report.heard.map(|heard| heard.mos);
         }
         let points = [
-            (Rated::Leg, report.point),
-            (Rated::Stream, report.stream.as_ref().and_then(|s| s.point)),
+            (RatingScope::Leg, report.point),
+            (RatingScope::Stream, report.stream.as_ref().and_then(|s| s.point)),
         ];
         for (of, point) in points {
             if let Some(point) = point {
@@ -182,7 +182,7 @@ impl Media {
         }
         self.counters.lost += report.point.map_or(0, |point| point.lost);
         if let Some(heard) = report.heard.filter(|_| report.point.is_some_and(|p| p.received > 0)) {
-            self.counters.rate(Rated::Call, heard.mos);
+            self.counters.rate(RatingScope::Call, heard.mos);
         }
         Some(Box::new(report))
     }

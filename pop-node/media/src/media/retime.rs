@@ -15,7 +15,7 @@ const AHEAD_SECONDS_MAX: u32 = 10;
 
 /// A packet of an event, with the timestamp and clock of its stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Timed {
+pub(super) struct TimedEvent {
     pub(super) event: Event,
     pub(super) timestamp: u32,
     pub(super) clock_rate: u32,
@@ -52,7 +52,7 @@ pub(super) struct Retimer {
 
 impl Retimer {
     /// Returns the packet in a stream with this clock, whose timestamp is `time` now.
-    pub(super) fn retime(&mut self, packet: Timed, clock_rate: u32, time: u32) -> Timed {
+    pub(super) fn retime(&mut self, packet: TimedEvent, clock_rate: u32, time: u32) -> TimedEvent {
         let mut known = self.current.iter_mut().chain(&mut self.previous);
         if let Some(passing) = known.find(|passing| passing.has(packet)) {
             return passing.pass(packet, clock_rate);
@@ -73,7 +73,7 @@ impl Retimer {
 }
 
 impl ActiveEvent {
-    fn has(&self, packet: Timed) -> bool {
+    fn has(&self, packet: TimedEvent) -> bool {
         self.incoming.timestamp == packet.timestamp && self.last.code == packet.event.code
     }
 
@@ -83,14 +83,14 @@ impl ActiveEvent {
     }
 
     /// Returns the same event in its next segment, if the packet begins that.
-    fn continued(mut self, packet: Timed) -> Option<Self> {
+    fn continued(mut self, packet: TimedEvent) -> Option<Self> {
         let units = packet.timestamp.wrapping_sub(self.incoming.timestamp);
         self.incoming.advance(units);
         let follows = (SEGMENT_MIN..=SEGMENT + 1).contains(&units);
         (follows && !self.last.end && self.has(packet)).then_some(self)
     }
 
-    fn pass(&mut self, packet: Timed, clock_rate: u32) -> Timed {
+    fn pass(&mut self, packet: TimedEvent, clock_rate: u32) -> TimedEvent {
         let whole = self.incoming.before + u64::from(packet.event.duration);
         let whole = whole.saturating_mul(clock_rate.into()) / u64::from(packet.clock_rate.max(1));
         let units = whole.saturating_sub(self.outgoing.before);
@@ -99,6 +99,6 @@ impl ActiveEvent {
         if units > u64::from(SEGMENT) && !packet.event.end {
             self.outgoing.advance(SEGMENT);
         }
-        Timed { event: self.last, timestamp, clock_rate }
+        TimedEvent { event: self.last, timestamp, clock_rate }
     }
 }

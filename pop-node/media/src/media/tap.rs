@@ -68,9 +68,9 @@ impl Age {
     }
 }
 
-/// The node gets a copy in this form.
+/// A copy of a tapped packet, as the node receives it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Tapped {
+pub struct TapAudio {
     pub stream: StreamId,
     pub track: Track,
     /// The run changes when another POP has the call.
@@ -156,7 +156,7 @@ impl Clock {
 }
 
 #[derive(Debug)]
-struct Outlet {
+struct TapDestination {
     tap: Tap,
     link: LinkKey,
     /// The tap began then, by our clock.
@@ -169,7 +169,7 @@ struct TappedLeg {
     run: u16,
     inbound: Clock,
     outbound: Clock,
-    outlets: Vec<Outlet>,
+    outlets: Vec<TapDestination>,
 }
 
 #[derive(Debug)]
@@ -178,7 +178,7 @@ pub(super) struct Taps {
     /// A reused buffer for the payload that is being sent.
     payload: Vec<u8>,
     listened: Map<StreamId, PopId>,
-    received: VecDeque<Tapped>,
+    received: VecDeque<TapAudio>,
 }
 
 impl Taps {
@@ -216,7 +216,7 @@ impl Taps {
         self.payload.extend_from_slice(&clock.packets.to_be_bytes());
         self.payload.extend_from_slice(passing.payload);
         clock.packets = clock.packets.wrapping_add(1);
-        for Outlet { tap, link, origin } in &leg.outlets {
+        for TapDestination { tap, link, origin } in &leg.outlets {
             let is_wanted = if is_outbound { tap.outbound } else { tap.inbound };
             if is_wanted
                 && at >= ticks(tap.since)
@@ -256,9 +256,9 @@ impl Taps {
     }
 }
 
-fn read(frame: &Frame<'_>) -> Option<Tapped> {
+fn read(frame: &Frame<'_>) -> Option<TapAudio> {
     let (&[codec, number @ ..], payload) = frame.payload.split_first_chunk::<5>()?;
-    Some(Tapped {
+    Some(TapAudio {
         stream: frame.stream,
         track: if frame.marker { Track::Outbound } else { Track::Inbound },
         run: frame.sequence,
@@ -285,7 +285,7 @@ impl Media {
             let link = (tap.node.clone(), Lane::of(leg));
             self.lane(&link);
             let origin = ticks(tap.age.then) - ticks(Instant::from_nanos(0) + tap.age.was);
-            Outlet { tap: tap.clone(), link, origin }
+            TapDestination { tap: tap.clone(), link, origin }
         };
         let outlets = taps.iter().map(outlet).collect();
         let run = u16::try_from(self.random.next() >> 48).unwrap_or(0);
@@ -302,7 +302,7 @@ impl Media {
         self.taps.listened.remove(&stream);
     }
 
-    pub fn poll_tapped(&mut self) -> Option<Tapped> {
+    pub fn poll_tapped(&mut self) -> Option<TapAudio> {
         self.taps.received.pop_front()
     }
 }

@@ -27,20 +27,20 @@ pub(super) struct PackedPoint {
     heard: Thousandths,
     rms_dbov: Hundredths,
     peak_dbov: Hundredths,
-    clipped: Fixed<10_000>,
+    clipped: FixedPoint<10_000>,
     silence: Option<SilenceCause>,
 }
 
 /// An optional value between -327 and 327.
-type Hundredths = Fixed<100>;
+type Hundredths = FixedPoint<100>;
 /// An optional value between -32 and 32.
-type Thousandths = Fixed<1_000>;
+type Thousandths = FixedPoint<1_000>;
 
 /// An optional fixed-point value, in units of 1/`PARTS`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Fixed<const PARTS: i16>(i16);
+struct FixedPoint<const PARTS: i16>(i16);
 
-impl<const PARTS: i16> From<Option<f64>> for Fixed<PARTS> {
+impl<const PARTS: i16> From<Option<f64>> for FixedPoint<PARTS> {
     #[allow(clippy::cast_possible_truncation, reason = "clamped; what is no number becomes 0")]
     fn from(value: Option<f64>) -> Self {
         let most = f64::from(i16::MAX);
@@ -49,7 +49,7 @@ impl<const PARTS: i16> From<Option<f64>> for Fixed<PARTS> {
     }
 }
 
-impl<const PARTS: i16> Fixed<PARTS> {
+impl<const PARTS: i16> FixedPoint<PARTS> {
     fn value(self) -> Option<f64> {
         (self.0 != i16::MIN).then(|| f64::from(self.0) / f64::from(PARTS))
     }

@@ -8,7 +8,7 @@ use proto::overlay::{PathId, PopTag};
 use proto::time::{Duration, Instant};
 
 use super::measure::SilenceCause;
-use super::{DropReason, Far, LegParams, ProbeResult, QualityReport, Tap};
+use super::{DropReason, LegParams, MediaPeer, ProbeResult, QualityReport, Tap};
 use crate::rtp::telephone_event::Key;
 
 #[derive(Debug, Clone, PartialEq)]
@@ -34,9 +34,9 @@ pub enum MediaCommand {
     OpenLeg { leg: LegId, local: SocketAddr },
     /// Sets what offer and answer agreed on. Sent again after each re-INVITE.
     SetLeg { leg: LegId, params: LegParams },
-    /// Joins a leg with its far side. With `Far::Leg` both legs are joined, so one command is
+    /// Joins a leg with its far side. With `MediaPeer::Leg` both legs are joined, so one command is
     /// enough (a second, mirrored one changes nothing).
-    Connect { leg: LegId, to: Far },
+    Connect { leg: LegId, to: MediaPeer },
     /// The loss of the audio that we encode for the leg's far side, measured up to the far peer.
     ExpectLoss { leg: LegId, percent: u8 },
     /// Plays a key to the peer of a leg as a telephone event.

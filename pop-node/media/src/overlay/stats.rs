@@ -61,7 +61,7 @@ pub struct PathStats {
     /// The unit is µs times 16 (RFC 3550 A.8).
     jitter: u32,
     transit: Option<u32>,
-    shortest: Shortest,
+    shortest: MinTransit,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -119,7 +119,7 @@ impl PathStats {
         if behind > REORDER_MAX {
             *position = Position { highest: sequence, sent_us, seen: 1 };
             self.transit = None;
-            self.shortest = Shortest::default();
+            self.shortest = MinTransit::default();
             return true;
         }
         // One that is older than the window remembers is taken for late, which is the rarer harm.
@@ -158,9 +158,9 @@ fn bursts_around(seen: u64, behind: u32) -> (u64, u64) {
     (burst(older + 1 + newer), burst(older) + burst(newer))
 }
 
-/// The shortest of late wrapping transit times is the minimum of this and the previous window.
+/// The minimum of the wrapping transit times in the current and the previous window.
 #[derive(Debug, Clone, Copy, Default)]
-struct Shortest {
+struct MinTransit {
     window: Option<(Instant, u32)>,
     previous: Option<u32>,
 }
@@ -169,7 +169,7 @@ fn shorter(a: u32, b: u32) -> u32 {
     if a.wrapping_sub(b).cast_signed() < 0 { a } else { b }
 }
 
-impl Shortest {
+impl MinTransit {
     /// Returns how much `transit` is above the shortest.
     fn above(&mut self, transit: u32, now: Instant) -> u32 {
         let (since, minimum) = self.window.unwrap_or((now, transit));

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use super::ask::inspect;
 use crate::cdr;
-use crate::clock::{Clock, Wall};
+use crate::clock::{Clock, WallClockReading};
 use crate::erase::Eraser;
 use crate::signaling::StatusRequest;
 
@@ -149,7 +149,7 @@ pub(super) async fn on_legs(
     tokio::task::spawn_blocking(describe).await.map_err(|error| error.to_string())
 }
 
-fn describe_leg(leg: &LegHistory, pop: &PopId, with_steps: bool, wall: Wall) -> Value {
+fn describe_leg(leg: &LegHistory, pop: &PopId, with_steps: bool, wall: WallClockReading) -> Value {
     let steps = leg.steps.iter().filter(|_| with_steps);
     json!({
         "pop": pop.as_str(),
@@ -171,7 +171,7 @@ fn describe_leg(leg: &LegHistory, pop: &PopId, with_steps: bool, wall: Wall) -> 
     })
 }
 
-fn describe_step(step: &Step, peer: Option<std::net::SocketAddr>, wall: Wall) -> Value {
+fn describe_step(step: &Step, peer: Option<std::net::SocketAddr>, wall: WallClockReading) -> Value {
     json!({
         "unix_ns": wall.to_unix_ns(step.at),
         "sent": step.is_sent,

@@ -34,7 +34,7 @@ use mesh_host::http::{self, Limits, PROMETHEUS, json, plain};
 use metrics_exporter_prometheus::PrometheusHandle;
 use pop_core::pop::{Accepted, CallSummary, Guardian, Phase, Refusal};
 use pop_media::bgp::ServiceState;
-use pop_media::media::{DropReason, Rated, Rating, SilenceCause, StreamChange};
+use pop_media::media::{DropReason, Rating, RatingScope, SilenceCause, StreamChange};
 use pop_sip::sdp::offer_answer::NegotiationError;
 use proto::id::{CallId, PopId, TrunkId};
 use proto::time::Instant;
@@ -386,7 +386,7 @@ fn media_metrics(media: &media::Status) {
     for cause in SilenceCause::ALL {
         t::SILENCES.total_of("cause", cause.name(), counters.silences(cause));
     }
-    for of in Rated::ALL {
+    for of in RatingScope::ALL {
         for rating in Rating::ALL {
             let labels = [("of", of.name()), ("rating", rating.name())];
             metrics::counter!(t::RATINGS.name, &labels).absolute(counters.ratings(of, rating));

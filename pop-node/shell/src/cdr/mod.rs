@@ -244,7 +244,7 @@ pub const fn role(role: CdrRole) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use pop_core::call::{Called, EndCause};
+    use pop_core::call::{CalledParty, EndCause};
     use pop_media::media::QualityReport;
     use proto::id::CallId;
     use proto::time::Instant;
@@ -257,7 +257,7 @@ mod tests {
             pop: PopId::new("fra1").unwrap(),
             role: CdrRole::Ingress,
             from: None,
-            to: Called::Number(E164::parse("+4930123456").unwrap()),
+            to: CalledParty::Number(E164::parse("+4930123456").unwrap()),
             trunk_in: Some(TrunkId::new("pbx").unwrap()),
             trunk_out: None,
             peer: Some(PopId::new("sin1").unwrap()),

@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 use tonic::transport::Channel;
 
-use super::roster::{Member, NodeIds, Roster};
+use super::known_members::{KnownMembers, Member, NodeIds};
 use super::{Event, Node, Nodes, REQUEST_TIMEOUT, Settings, Shared, heartbeat};
 use crate::tls::Credentials;
 
@@ -29,7 +29,7 @@ pub(super) struct Members {
     pop_id: String,
     events: mpsc::Sender<Event>,
     endpoints: Vec<String>,
-    roster: Roster,
+    roster: KnownMembers,
     file: PathBuf,
     /// The nodes in use and their heartbeat tasks, by address.
     open: BTreeMap<String, (Arc<Node>, AbortHandle)>,
@@ -180,12 +180,13 @@ async fn list(channel: Channel, consistency: ReadConsistency) -> Option<(u64, Ve
     Some((answer.header?.node_id, Member::present(answer.members)))
 }
 
-fn load(file: &Path) -> Roster {
-    let read = std::fs::read(file).and_then(|bytes| Ok(serde_json::from_slice::<Roster>(&bytes)?));
+fn load(file: &Path) -> KnownMembers {
+    let read =
+        std::fs::read(file).and_then(|bytes| Ok(serde_json::from_slice::<KnownMembers>(&bytes)?));
     read.unwrap_or_else(|error| {
         if error.kind() != io::ErrorKind::NotFound {
             tracing::error!(path = %file.display(), %error, "cannot read the saved control nodes; using [control] endpoints");
         }
-        Roster::default()
+        KnownMembers::default()
     })
 }

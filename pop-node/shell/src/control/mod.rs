@@ -7,8 +7,8 @@
 
 mod disk;
 mod heartbeat;
+mod known_members;
 mod members;
-mod roster;
 mod shares;
 mod watch;
 

@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 
 use super::count;
 use crate::admin::ask::inspect;
-use crate::clock::{Clock, Wall};
+use crate::clock::{Clock, WallClockReading};
 use crate::signaling::StatusRequest;
 
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -64,7 +64,7 @@ pub(super) async fn run(
 }
 
 /// A packet whose length does not fit its field fits no datagram either, and is refused by the socket.
-fn encode(message: &TracedMessage, pop: &PopId, wall: Wall) -> Vec<u8> {
+fn encode(message: &TracedMessage, pop: &PopId, wall: WallClockReading) -> Vec<u8> {
     let length = |bytes: &[u8]| u16::try_from(HEAD_BYTES + bytes.len()).unwrap_or(0).to_be_bytes();
     let mut chunks = Vec::new();
     let mut add = |kind: u16, value: &[u8]| {

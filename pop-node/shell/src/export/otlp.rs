@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 
 use super::count;
 use crate::admin::ask::inspect;
-use crate::clock::{Clock, Wall};
+use crate::clock::{Clock, WallClockReading};
 use crate::signaling::StatusRequest;
 
 /// A leg also waits this long for the last messages after its end.
@@ -79,7 +79,7 @@ fn attribute(key: &str, value: &str) -> Value {
     json!({ "key": key, "value": { "stringValue": value } })
 }
 
-fn encode(legs: &[LegHistory], pop: &PopId, wall: Wall) -> String {
+fn encode(legs: &[LegHistory], pop: &PopId, wall: WallClockReading) -> String {
     let spans: Value = legs.iter().filter_map(|leg| to_span(leg, wall)).collect();
     let service =
         [attribute("service.name", "voxmesh"), attribute("service.instance.id", pop.as_str())];
@@ -88,7 +88,7 @@ fn encode(legs: &[LegHistory], pop: &PopId, wall: Wall) -> String {
     json!({ "resourceSpans": [spans] }).to_string()
 }
 
-fn to_span(leg: &LegHistory, wall: Wall) -> Option<Value> {
+fn to_span(leg: &LegHistory, wall: WallClockReading) -> Option<Value> {
     let call = leg.call_id?.to_string();
     let end = leg.end?;
     let time = |at| wall.to_unix_ns(at).to_string();

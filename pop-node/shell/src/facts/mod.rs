@@ -15,7 +15,7 @@ use mesh_host::diagnosis::facts::{CONNTRACK_DROPS, Counted, PopFacts, RATED, RAT
 use pop_core::pop::Refusal;
 use pop_core::symptoms::Tally;
 use pop_media::bgp::FeedState;
-use pop_media::media::{Rated, Rating};
+use pop_media::media::{Rating, RatingScope};
 use proto::control::{FactsQuestion, PopAnswer};
 use proto::id::CallId;
 use proto::symptom::MEMORY;
@@ -119,8 +119,8 @@ impl FactCollector {
         self.note(CONNTRACK_DROPS, host::conntrack_drops());
         if let Some(media) = self.page.media.status().await {
             let rated = |rating| {
-                media.counters.ratings(Rated::Leg, rating)
-                    + media.counters.ratings(Rated::Stream, rating)
+                media.counters.ratings(RatingScope::Leg, rating)
+                    + media.counters.ratings(RatingScope::Stream, rating)
             };
             self.note(RATED, Rating::ALL.into_iter().map(rated).sum());
             self.note(RATED_BAD, rated(Rating::Bad) + rated(Rating::Unusable));

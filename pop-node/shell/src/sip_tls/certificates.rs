@@ -36,11 +36,11 @@ pub struct CertificateError {
 pub struct Certificates {
     files: Vec<CertificateFiles>,
     pub(super) provider: Arc<CryptoProvider>,
-    loaded: Mutex<Arc<Loaded>>,
+    loaded: Mutex<Arc<LoadedCertificates>>,
 }
 
 #[derive(Debug)]
-struct Loaded {
+struct LoadedCertificates {
     /// They stand in the order of their files.
     own: Vec<OwnCertificate>,
     system_roots: Arc<RootCertStore>,
@@ -117,7 +117,7 @@ impl Certificates {
         expiring.map(describe).collect()
     }
 
-    fn loaded(&self) -> Arc<Loaded> {
+    fn loaded(&self) -> Arc<LoadedCertificates> {
         self.loaded.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
@@ -144,14 +144,14 @@ impl ResolvesServerCert for Certificates {
 fn read_all(
     files: &[CertificateFiles],
     provider: &CryptoProvider,
-) -> Result<Arc<Loaded>, CertificateError> {
+) -> Result<Arc<LoadedCertificates>, CertificateError> {
     let own = files.iter().map(|files| read(files, provider)).collect::<Result<_, _>>()?;
     let mut roots = RootCertStore::empty();
     if !files.is_empty() {
         // If they cannot be read, the handshake that needs them says so.
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
     }
-    Ok(Arc::new(Loaded { own, system_roots: Arc::new(roots) }))
+    Ok(Arc::new(LoadedCertificates { own, system_roots: Arc::new(roots) }))
 }
 
 fn read(

@@ -9,14 +9,14 @@ use super::{Flow, TrunkTag, Uri};
 
 /// The hosts advertised in place of our addresses. Ports stay as they are.
 #[derive(Debug, Default)]
-pub struct Advertised {
+pub struct AdvertisedHosts {
     /// The hosts stand for these addresses. Those inherited from another POP are not among them.
     pub own: Vec<IpAddr>,
     pub usual: Vec<Host>,
     pub by_trunk: BTreeMap<TrunkTag, Vec<Host>>,
 }
 
-impl Advertised {
+impl AdvertisedHosts {
     fn host(&self, trunk: TrunkTag, local: IpAddr) -> Option<&Host> {
         let special = self.by_trunk.get(&trunk).and_then(|hosts| choose(hosts, local));
         special.or_else(|| choose(&self.usual, local)).filter(|_| self.own.contains(&local))

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use proto::time::{Duration, Instant};
 
 use super::uri::parse_ip;
-use super::{Advertised, Flow, Text, TrunkTag, Via};
+use super::{AdvertisedHosts, Flow, Text, TrunkTag, Via};
 
 const TRUNKS_MAX: usize = 1_024;
 /// Of the responses within this time only the first is read.
@@ -29,7 +29,13 @@ pub struct Echo {
 pub struct Echoes(BTreeMap<TrunkTag, Echo>);
 
 impl Echoes {
-    pub(super) fn note(&mut self, flow: Flow, via: &Via, advertised: &Advertised, now: Instant) {
+    pub(super) fn note(
+        &mut self,
+        flow: Flow,
+        via: &Via,
+        advertised: &AdvertisedHosts,
+        now: Instant,
+    ) {
         match self.0.get(&flow.trunk) {
             Some(last) if now < last.at + PAUSE => return,
             None if self.0.len() >= TRUNKS_MAX => drop(self.0.pop_first()),

@@ -33,7 +33,7 @@ mod transaction;
 mod uri;
 mod value;
 
-pub use advertised::Advertised;
+pub use advertised::AdvertisedHosts;
 pub use counters::{Counters, Reason};
 pub use dialog::{Dialog, DialogError, DialogId, DialogState};
 pub use endpoint::{

@@ -16,7 +16,7 @@ mod store;
 
 pub use store::Store;
 
-use crate::seal::{Broken, Opener, PrivateKey};
+use crate::seal::{Opener, PrivateKey, UnsealError};
 
 pub const SOUND: &str = ".wav.sealed";
 pub const MARKS: &str = ".marks.sealed";
@@ -66,7 +66,7 @@ pub fn name_part(
 
 /// A recording, as far as the names of its objects describe it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listed {
+pub struct RecordingEntry {
     pub id: RecordingId,
     pub tenant: String,
     pub call: CallId,
@@ -85,13 +85,13 @@ pub struct StoredPart {
 }
 
 /// Adds an object to its recording. Whatever else lies in the store is passed over.
-fn enter(path: &str, all: &mut BTreeMap<String, Listed>) -> Option<()> {
+fn enter(path: &str, all: &mut BTreeMap<String, RecordingEntry>) -> Option<()> {
     let steps: Vec<&str> = path.split('/').collect();
     let &[tenant, day, id, file] = steps.last_chunk::<4>()?;
     let (stem, ending) = file.split_at(file.find('.')?);
     let &[call, node, from_ms, _] = stem.split('_').collect::<Vec<_>>().first_chunk::<4>()?;
     let folder = format!("{tenant}/{day}/{id}");
-    let new = Listed {
+    let new = RecordingEntry {
         id: id.parse().ok()?,
         tenant: unescape(tenant)?,
         call: CallId::parse(call)?,
@@ -118,29 +118,29 @@ fn enter(path: &str, all: &mut BTreeMap<String, Listed>) -> Option<()> {
 #[derive(Debug)]
 pub struct Opened {
     pub merged: Merged,
-    /// For each of [`Listed::parts`]. [`Broken::Cut`] is what a recorder leaves that dies.
-    pub faults: Vec<Option<Broken>>,
+    /// For each of [`RecordingEntry::parts`]. [`UnsealError::Cut`] is what a recorder leaves that dies.
+    pub faults: Vec<Option<UnsealError>>,
 }
 
 impl Store {
-    async fn list_folder(&self, folder: &str) -> Result<Vec<Listed>> {
+    async fn list_folder(&self, folder: &str) -> Result<Vec<RecordingEntry>> {
         let mut paths = self.paths(folder).await?;
         let mut all = BTreeMap::new();
         paths.sort();
         for path in paths {
             enter(&path, &mut all);
         }
-        let mut all: Vec<Listed> = all.into_values().collect();
+        let mut all: Vec<RecordingEntry> = all.into_values().collect();
         all.sort_by_key(|listed| listed.id);
         Ok(all)
     }
 
     /// The oldest first.
-    pub async fn list(&self, tenant: Option<&str>) -> Result<Vec<Listed>> {
+    pub async fn list(&self, tenant: Option<&str>) -> Result<Vec<RecordingEntry>> {
         self.list_folder(&tenant.map(escape).unwrap_or_default()).await
     }
 
-    pub async fn find(&self, tenant: &str, id: RecordingId) -> Result<Option<Listed>> {
+    pub async fn find(&self, tenant: &str, id: RecordingId) -> Result<Option<RecordingEntry>> {
         Ok(self.list_folder(&folder(tenant, id)).await?.pop())
     }
 
@@ -150,7 +150,7 @@ impl Store {
         for attempt in 1..=24 {
             tokio::time::sleep(Duration::from_millis(200) * attempt).await;
             found = self.find(tenant, id).await;
-            if let Ok(Some(Listed { length_ms: Some(length_ms), .. })) = found {
+            if let Ok(Some(RecordingEntry { length_ms: Some(length_ms), .. })) = found {
                 return Ok(length_ms);
             }
         }
@@ -158,7 +158,7 @@ impl Store {
         bail!("no recorder has stored {id} within a minute: see the logs of the domain's nodes")
     }
 
-    pub async fn read(&self, listed: &Listed, keys: &[PrivateKey]) -> Result<Opened> {
+    pub async fn read(&self, listed: &RecordingEntry, keys: &[PrivateKey]) -> Result<Opened> {
         let mut parts = Vec::new();
         let mut faults = Vec::new();
         for stored in &listed.parts {
@@ -166,8 +166,8 @@ impl Store {
             let marks = self.unseal(listed, stored.name.clone() + MARKS, keys).await?;
             faults.push(match (sound.fault, marks.fault) {
                 // A recorder finishes the sound first, so it has not died.
-                (Some(Broken::Cut), None) => Some(Broken::Changed),
-                (None | Some(Broken::Cut), fault) | (fault, _) => fault,
+                (Some(UnsealError::Cut), None) => Some(UnsealError::Changed),
+                (None | Some(UnsealError::Cut), fault) | (fault, _) => fault,
             });
             let lines = String::from_utf8_lossy(&marks.content);
             let (whole_lines, _) = lines.rsplit_once('\n').unwrap_or_default();
@@ -184,24 +184,29 @@ impl Store {
         Ok(Opened { merged: merged.with_context(failed)?, faults })
     }
 
-    async fn unseal(&self, listed: &Listed, name: String, keys: &[PrivateKey]) -> Result<Unsealed> {
+    async fn unseal(
+        &self,
+        listed: &RecordingEntry,
+        name: String,
+        keys: &[PrivateKey],
+    ) -> Result<UnsealedContent> {
         let mut content = Vec::new();
         // Marks are stored before their sound, so somebody has removed them.
         if !listed.objects.contains(&name) {
-            return Ok(Unsealed { content, fault: Some(Broken::Changed) });
+            return Ok(UnsealedContent { content, fault: Some(UnsealError::Changed) });
         }
         let sealed = self.get(&name).await?;
         let keys = keys.to_vec();
         let open = move || {
             let opener = Opener::new(&keys, name.as_bytes(), sealed.as_slice());
             let error = opener.and_then(|mut opener| opener.read_to_end(&mut content)).err();
-            let fault = error.map(|error| Broken::of(&error).unwrap_or(Broken::Changed));
-            Unsealed { content, fault }
+            let fault = error.map(|error| UnsealError::of(&error).unwrap_or(UnsealError::Changed));
+            UnsealedContent { content, fault }
         };
         Ok(tokio::task::spawn_blocking(open).await?)
     }
 
-    pub async fn delete(&self, listed: &Listed) -> Result<()> {
+    pub async fn delete(&self, listed: &RecordingEntry) -> Result<()> {
         for name in &listed.objects {
             self.remove(name).await?;
         }
@@ -210,7 +215,7 @@ impl Store {
 }
 
 /// The content of an object up to its first fault.
-struct Unsealed {
+struct UnsealedContent {
     content: Vec<u8>,
-    fault: Option<Broken>,
+    fault: Option<UnsealError>,
 }

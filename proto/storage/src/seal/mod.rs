@@ -24,9 +24,9 @@ pub use stream::{Opener, Sealer, whole_segments};
 
 const MAGIC: &[u8; 8] = b"VXSEAL01";
 
-/// Why a file does not open. It comes inside an [`io::Error`]: see [`Broken::of`].
+/// Why a file does not open. It comes inside an [`io::Error`]: see [`UnsealError::of`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Broken {
+pub enum UnsealError {
     #[error("it is not a sealed file")]
     NotSealed,
     #[error("it was sealed with the key {0}: give the private half of that key")]
@@ -38,15 +38,15 @@ pub enum Broken {
     Cut,
 }
 
-impl Broken {
+impl UnsealError {
     /// `None` if the error is one of the disk or the network.
     pub fn of(error: &io::Error) -> Option<Self> {
         error.get_ref()?.downcast_ref().copied()
     }
 }
 
-impl From<Broken> for io::Error {
-    fn from(broken: Broken) -> Self {
+impl From<UnsealError> for io::Error {
+    fn from(broken: UnsealError) -> Self {
         Self::new(io::ErrorKind::InvalidData, broken)
     }
 }

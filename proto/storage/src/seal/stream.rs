@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 
-use super::{Broken, KeyId, MAGIC, PrivateKey, PublicKey};
+use super::{KeyId, MAGIC, PrivateKey, PublicKey, UnsealError};
 
 /// With its tag; the first one also with Tink's header.
 const SEGMENT_BYTES: usize = 4_096;
@@ -87,7 +87,7 @@ impl<W: Write> Sealer<W> {
         &mut self.sink
     }
 
-    /// Writes the end. Without it the file opens up to [`Broken::Cut`].
+    /// Writes the end. Without it the file opens up to [`UnsealError::Cut`].
     pub fn finish(mut self) -> io::Result<W> {
         self.pass_on(true)?;
         self.sink.flush()?;
@@ -134,17 +134,18 @@ pub struct Opener<R> {
     /// What was read beyond the segment before.
     sealed: Vec<u8>,
     content: io::Cursor<Vec<u8>>,
-    end: Option<Result<(), Broken>>,
+    end: Option<Result<(), UnsealError>>,
 }
 
 impl<R: Read> Opener<R> {
     pub fn new(keys: &[PrivateKey], context: &[u8], mut source: R) -> io::Result<Self> {
         let (id, wrapped) = read_head(&mut source)?;
-        let key = keys.iter().find(|key| key.public().id() == id).ok_or(Broken::OtherKey(id))?;
-        let keyset = key.decrypt(&wrapped).ok_or(Broken::Changed)?;
+        let key =
+            keys.iter().find(|key| key.public().id() == id).ok_or(UnsealError::OtherKey(id))?;
+        let keyset = key.decrypt(&wrapped).ok_or(UnsealError::Changed)?;
         let secret = keyset.strip_prefix(KEYSET_START).and_then(|key| key.strip_suffix(KEYSET_END));
         let (Some(secret), [HEADER_BYTES]) = (secret, take::<1>(&mut source)?) else {
-            return Err(Broken::Changed.into());
+            return Err(UnsealError::Changed.into());
         };
         let segments = Segments::new(secret, &take(&mut source)?, take(&mut source)?, context)?;
         Ok(Self { source, segments, sealed: Vec::new(), content: io::Cursor::default(), end: None })
@@ -159,10 +160,10 @@ impl<R: Read> Opener<R> {
         let sealed = self.sealed.get(..size).unwrap_or(&self.sealed);
         let (content, end) = match self.segments.open(sealed, is_last) {
             Some(content) => (content, is_last.then_some(Ok(()))),
-            None if sealed.is_empty() => (Vec::new(), Some(Err(Broken::Cut))),
+            None if sealed.is_empty() => (Vec::new(), Some(Err(UnsealError::Cut))),
             None => match self.segments.open(sealed, false) {
-                Some(content) => (content, Some(Err(Broken::Cut))),
-                None => (Vec::new(), Some(Err(Broken::Changed))),
+                Some(content) => (content, Some(Err(UnsealError::Cut))),
+                None => (Vec::new(), Some(Err(UnsealError::Changed))),
             },
         };
         let used = sealed.len();
@@ -196,7 +197,7 @@ pub fn whole_segments(file: &mut dyn Read, length: u64) -> io::Result<u64> {
 
 fn read_head(source: &mut dyn Read) -> io::Result<(KeyId, Vec<u8>)> {
     if take::<8>(source)? != *MAGIC {
-        return Err(Broken::NotSealed.into());
+        return Err(UnsealError::NotSealed.into());
     }
     let id = KeyId(take(source)?);
     let mut wrapped = vec![0; usize::from(u16::from_be_bytes(take(source)?))];
@@ -211,7 +212,7 @@ fn take<const N: usize>(source: &mut dyn Read) -> io::Result<[u8; N]> {
 
 fn fill(source: &mut dyn Read, bytes: &mut [u8]) -> io::Result<()> {
     source.read_exact(bytes).map_err(|error| match error.kind() {
-        io::ErrorKind::UnexpectedEof => Broken::Cut.into(),
+        io::ErrorKind::UnexpectedEof => UnsealError::Cut.into(),
         _ => error,
     })
 }

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use chaos::lab::pki::{Authority, Files};
-use chaos::lab::process::{Process, Recipe};
+use chaos::lab::process::{Process, ProcessSpec};
 use proto::identity::{Identity, Kind};
 use tempfile::TempDir;
 use tonic::transport::{Channel, Endpoint};
@@ -127,7 +127,7 @@ impl Testbed {
         let env = env.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
         let log = self.path().join(format!("node-{}.log", index + 1));
         let name = format!("{program_text} {}", index + 1);
-        self.processes.push(Process::start(Recipe { name, program, args, env, log })?);
+        self.processes.push(Process::start(ProcessSpec { name, program, args, env, log })?);
         Ok(())
     }
 

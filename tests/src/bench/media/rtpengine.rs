@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use chaos::lab::process::{Process, Recipe};
+use chaos::lab::process::{Process, ProcessSpec};
 
 use super::super::sip;
 use super::cpu;
@@ -34,7 +34,7 @@ impl Rtpengine {
              --listen-ng={HERE}:{CONTROL} --port-min=2400 --port-max=25900 --num-threads=1 \
              --timeout=3600 --silent-timeout=3600 --delete-delay=0"
         );
-        let process = Process::start(Recipe {
+        let process = Process::start(ProcessSpec {
             name: "rtpengine".into(),
             program: "/usr/bin/rtpengine".into(),
             args: args.split_whitespace().map(str::to_owned).collect(),

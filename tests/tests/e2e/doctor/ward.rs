@@ -10,7 +10,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use chaos::lab::process::{Process, Recipe, Signal};
+use chaos::lab::process::{Process, ProcessSpec, Signal};
 use chaos::lab::{Mesh, Node, Topology, bin_dir};
 use proto::control::{Route, RouteCandidate};
 
@@ -309,7 +309,7 @@ impl Ward {
         let args = format!("-f -p {pid} -e trace=fdatasync -e inject=fdatasync:delay_exit=200000");
         let args = args.split(' ').map(str::to_owned).collect();
         let log = self.mesh.dir().join("strace.log");
-        let recipe = Recipe {
+        let recipe = ProcessSpec {
             name: "strace".into(),
             program: "strace".into(),
             args,

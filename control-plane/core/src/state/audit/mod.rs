@@ -56,7 +56,7 @@ pub fn follows(previous: &[u8], row: &AuditRow) -> bool {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Broken {
+pub enum AuditChainError {
     /// A row was changed, or the one before it was.
     #[error("row {sequence} does not follow from the row before: one of the two was changed")]
     Changed { sequence: u64 },
@@ -72,18 +72,18 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    pub fn row(&mut self, row: &AuditRow) -> Result<(), Broken> {
+    pub fn row(&mut self, row: &AuditRow) -> Result<(), AuditChainError> {
         let sequence = row.sequence;
         let follows = match &self.last {
             None if sequence == 1 => follows(&[], row),
             None => true,
             Some((last, _)) if sequence != last + 1 => {
-                return Err(Broken::Order { wanted: last + 1, found: sequence });
+                return Err(AuditChainError::Order { wanted: last + 1, found: sequence });
             }
             Some((_, hash)) => follows(hash, row),
         };
         if !follows {
-            return Err(Broken::Changed { sequence });
+            return Err(AuditChainError::Changed { sequence });
         }
         self.last = Some((sequence, row.hash.clone()));
         Ok(())
@@ -197,7 +197,7 @@ mod tests {
         Command { kind: Some(Kind::DeleteTrunk(id.into())), ..put(id, n) }
     }
 
-    fn verify(rows: &[AuditRow]) -> Result<(), Broken> {
+    fn verify(rows: &[AuditRow]) -> Result<(), AuditChainError> {
         let mut verifier = Verifier::default();
         rows.iter().try_for_each(|row| verifier.row(row))
     }
@@ -246,13 +246,13 @@ mod tests {
         for at in 0..rows.len() {
             let mut changed = rows.clone();
             changed[at].principal = "operator/bob".into();
-            assert_eq!(verify(&changed), Err(Broken::Changed { sequence: at as u64 + 1 }));
+            assert_eq!(verify(&changed), Err(AuditChainError::Changed { sequence: at as u64 + 1 }));
         }
         let mut hash = rows.clone();
         hash[1].hash[0] ^= 1;
         assert!(verify(&hash).is_err());
         let missing = [rows[0].clone(), rows[2].clone()];
-        assert_eq!(verify(&missing), Err(Broken::Order { wanted: 2, found: 3 }));
+        assert_eq!(verify(&missing), Err(AuditChainError::Order { wanted: 2, found: 3 }));
         let moved = [rows[1].clone(), rows[0].clone(), rows[2].clone()];
         assert!(verify(&moved).is_err());
         assert_eq!(verify(&rows[1..]), Ok(()), "the oldest one kept is where trust begins");

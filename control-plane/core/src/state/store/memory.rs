@@ -6,17 +6,17 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::Store;
-use super::packed::Packed;
+use super::packed::PackedBytes;
 
 #[derive(Debug, Clone, Default)]
-pub struct Memory(BTreeMap<Packed, Packed>);
+pub struct Memory(BTreeMap<PackedBytes, PackedBytes>);
 
 impl Store for Memory {
     type Bytes<'a> = &'a [u8];
-    type Old = Packed;
+    type Old = PackedBytes;
 
     fn get(&self, key: &[u8]) -> Option<&[u8]> {
-        self.0.get(key).map(Packed::as_slice)
+        self.0.get(key).map(PackedBytes::as_slice)
     }
 
     fn range<'a>(
@@ -28,11 +28,11 @@ impl Store for Memory {
         found.map(|(key, value)| (key.as_slice(), value.as_slice()))
     }
 
-    fn put(&mut self, key: &[u8], value: &[u8]) -> Option<Packed> {
+    fn put(&mut self, key: &[u8], value: &[u8]) -> Option<PackedBytes> {
         self.0.insert(key.into(), value.into())
     }
 
-    fn delete(&mut self, key: &[u8]) -> Option<Packed> {
+    fn delete(&mut self, key: &[u8]) -> Option<PackedBytes> {
         self.0.remove(key)
     }
 
@@ -42,7 +42,8 @@ impl Store for Memory {
 
     fn load(&mut self, entries: impl IntoIterator<Item = (Vec<u8>, Bytes)>) {
         // In order of keys this builds full nodes.
-        let packed = |(key, value): (Vec<u8>, Bytes)| (Packed::from(&*key), Packed::from(&*value));
+        let packed =
+            |(key, value): (Vec<u8>, Bytes)| (PackedBytes::from(&*key), PackedBytes::from(&*value));
         self.0 = entries.into_iter().map(packed).collect();
     }
 }

@@ -62,8 +62,8 @@ impl<'s, S: Store> Store for Overlay<'s, S> {
         from: Bound<&[u8]>,
         to: Bound<&[u8]>,
     ) -> impl DoubleEndedIterator<Item = (Self::Bytes<'a>, Self::Bytes<'a>)> + use<'a, 's, S> {
-        let below = Ends::new(self.below.range(from, to));
-        let written = Ends::new(self.written.range::<[u8], _>((from, to)));
+        let below = PeekableEnds::new(self.below.range(from, to));
+        let written = PeekableEnds::new(self.written.range::<[u8], _>((from, to)));
         Merged { below, written }
     }
 
@@ -81,13 +81,13 @@ impl<'s, S: Store> Store for Overlay<'s, S> {
 }
 
 /// An iterator that can peek at both ends.
-struct Ends<I: Iterator> {
+struct PeekableEnds<I: Iterator> {
     between: I,
     first: Option<I::Item>,
     last: Option<I::Item>,
 }
 
-impl<I: DoubleEndedIterator> Ends<I> {
+impl<I: DoubleEndedIterator> PeekableEnds<I> {
     fn new(between: I) -> Self {
         Self { between, first: None, last: None }
     }
@@ -106,8 +106,8 @@ impl<I: DoubleEndedIterator> Ends<I> {
 
 /// An ordered merge of both; for the same key, the written value wins.
 struct Merged<A: Iterator, W: Iterator> {
-    below: Ends<A>,
-    written: Ends<W>,
+    below: PeekableEnds<A>,
+    written: PeekableEnds<W>,
 }
 
 impl<'a, B, A, W> Merged<A, W>

@@ -7,14 +7,14 @@ use std::fmt;
 /// Bytes that fit without an allocation.
 const INLINE: usize = 22;
 
-/// The value is immutable, takes 24 bytes and holds up to 22 inline. It is ordered as slices are.
+/// An immutable byte string that takes 24 bytes and holds up to 22 inline. Ordered as slices are.
 #[derive(Clone)]
-pub enum Packed {
+pub enum PackedBytes {
     Inline(u8, [u8; INLINE]),
     Heap(Box<[u8]>),
 }
 
-impl Packed {
+impl PackedBytes {
     pub(crate) fn as_slice(&self) -> &[u8] {
         match self {
             Self::Inline(len, bytes) => bytes.get(..usize::from(*len)).unwrap_or_default(),
@@ -23,7 +23,7 @@ impl Packed {
     }
 }
 
-impl From<&[u8]> for Packed {
+impl From<&[u8]> for PackedBytes {
     fn from(slice: &[u8]) -> Self {
         let mut bytes = [0; INLINE];
         match (bytes.get_mut(..slice.len()), u8::try_from(slice.len())) {
@@ -36,39 +36,39 @@ impl From<&[u8]> for Packed {
     }
 }
 
-impl AsRef<[u8]> for Packed {
+impl AsRef<[u8]> for PackedBytes {
     fn as_ref(&self) -> &[u8] {
         self.as_slice()
     }
 }
 
-impl Borrow<[u8]> for Packed {
+impl Borrow<[u8]> for PackedBytes {
     fn borrow(&self) -> &[u8] {
         self.as_slice()
     }
 }
 
-impl PartialEq for Packed {
+impl PartialEq for PackedBytes {
     fn eq(&self, other: &Self) -> bool {
         self.as_slice() == other.as_slice()
     }
 }
 
-impl Eq for Packed {}
+impl Eq for PackedBytes {}
 
-impl PartialOrd for Packed {
+impl PartialOrd for PackedBytes {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Packed {
+impl Ord for PackedBytes {
     fn cmp(&self, other: &Self) -> Ordering {
         self.as_slice().cmp(other.as_slice())
     }
 }
 
-impl fmt::Debug for Packed {
+impl fmt::Debug for PackedBytes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.as_slice().fmt(f)
     }
@@ -80,14 +80,14 @@ mod tests {
 
     #[test]
     fn short_and_long_keep_their_bytes_and_order() {
-        assert_eq!(size_of::<Packed>(), 24);
+        assert_eq!(size_of::<PackedBytes>(), 24);
         let texts: Vec<Vec<u8>> = (0..60).map(|n| vec![b'a'; n]).collect();
         for pair in texts.windows(2) {
-            let (short, long) = (Packed::from(&*pair[0]), Packed::from(&*pair[1]));
+            let (short, long) = (PackedBytes::from(&*pair[0]), PackedBytes::from(&*pair[1]));
             assert_eq!(short.as_slice(), pair[0]);
             assert!(short < long);
             assert_ne!(short, long);
         }
-        assert!(Packed::from(b"b".as_slice()) > Packed::from(texts[59].as_slice()));
+        assert!(PackedBytes::from(b"b".as_slice()) > PackedBytes::from(texts[59].as_slice()));
     }
 }

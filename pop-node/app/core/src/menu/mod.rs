@@ -29,7 +29,7 @@ pub fn render(
     let menu = Menu::decode(menu).map_err(|error| format!("the menu cannot be read: {error}"))?;
     let query: Vec<_> = url.query_pairs().into_owned().collect();
     let language = find(&query, "language").or(menu.languages.first().map(String::as_str));
-    let mut visit = Visit {
+    let mut visit = MenuSession {
         menu: &menu,
         unix_ms: unix_s.saturating_mul(1_000),
         language: language.unwrap_or_default(),
@@ -51,7 +51,7 @@ fn or_default(given: u32, default: u32) -> u32 {
     if given == 0 { default } else { given }
 }
 
-struct Visit<'a> {
+struct MenuSession<'a> {
     menu: &'a Menu,
     unix_ms: u64,
     language: &'a str,
@@ -61,7 +61,7 @@ struct Visit<'a> {
     typed: String,
 }
 
-impl<'a> Visit<'a> {
+impl<'a> MenuSession<'a> {
     fn find_step(&self, name: &str) -> Result<&'a MenuStep, String> {
         self.menu.step(name).ok_or_else(|| format!("the menu has no step {name}"))
     }

@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use pop_media::codec::{Codec, alaw_decode, alaw_encode, ulaw_decode, ulaw_encode};
 use pop_media::media::{
-    Direction, Far, Format, Lane, LegParams, Media, MediaCommand, Received, Stream,
+    Direction, Format, Lane, LegParams, Media, MediaCommand, MediaPeer, Received, Stream,
 };
 use pop_media::rtp::telephone_event::{Event, Key};
 use pop_media::rtp::{HEADER_BYTES, Header};
@@ -98,7 +98,7 @@ impl Leg {
         let leg = self.id;
         media.handle_command(&MediaCommand::OpenLeg { leg, local: PEER }, now);
         media.handle_command(&MediaCommand::SetLeg { leg, params: params(format) }, now);
-        media.handle_command(&MediaCommand::Connect { leg, to: Far::Stream(stream) }, now);
+        media.handle_command(&MediaCommand::Connect { leg, to: MediaPeer::Stream(stream) }, now);
         true
     }
 

@@ -1,7 +1,7 @@
 //! Taps that end at this node: for its recorders, or for the streams of one of its programs.
 
 use pop_core::pop::CallStream;
-use pop_media::media::{self, Tapped};
+use pop_media::media::{self, TapAudio};
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as ProgramKind;
 use proto::call::{TapOpen, TapReady};
@@ -84,7 +84,7 @@ impl Node {
         }
     }
 
-    pub(super) fn take_tapped(&mut self, tapped: Tapped, now: Instant) {
+    pub(super) fn take_tapped(&mut self, tapped: TapAudio, now: Instant) {
         let Some(listener) = self.listeners.get_mut(&tapped.stream) else {
             return self.recorders.handle_packet(tapped, now);
         };

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use pop_media::codec::{Codec, alaw_encode, ulaw_encode};
-use pop_media::media::{Tapped, Track};
+use pop_media::media::{TapAudio, Track};
 use proto::recording::{Cause, Encoding};
 
 use super::Decoding;
@@ -17,7 +17,7 @@ const WAITING_MAX: usize = 1_024;
 
 /// An interval whose audio is missing.
 #[derive(Debug)]
-pub(super) struct Hole {
+pub(super) struct AudioGap {
     pub(super) ms: Range<u32>,
     pub(super) cause: Cause,
 }
@@ -25,7 +25,7 @@ pub(super) struct Hole {
 #[derive(Debug)]
 pub(super) struct Channel {
     pub(super) track: Track,
-    waiting: BTreeMap<u32, Tapped>,
+    waiting: BTreeMap<u32, TapAudio>,
     /// Audio of the last packets that extends beyond the time already taken.
     rest: Vec<u8>,
     decoding: Option<Decoding>,
@@ -35,7 +35,7 @@ pub(super) struct Channel {
     pub(super) received_ms: u32,
     /// Packets came since then that could not be decoded.
     pub(super) is_undecoded: bool,
-    pub(super) holes: Vec<Hole>,
+    pub(super) holes: Vec<AudioGap>,
 }
 
 impl Channel {
@@ -53,7 +53,7 @@ impl Channel {
         }
     }
 
-    pub(super) fn push(&mut self, packet: Tapped) {
+    pub(super) fn push(&mut self, packet: TapAudio) {
         if self.waiting.len() < WAITING_MAX {
             self.waiting.insert(packet.at, packet);
         }
@@ -90,7 +90,7 @@ impl Channel {
     }
 
     /// Time between two packets is a hole unless the POP had nothing for it either.
-    fn advance_to(&mut self, packet: &Tapped) {
+    fn advance_to(&mut self, packet: &TapAudio) {
         let cause = if std::mem::take(&mut self.is_undecoded) {
             Some(Cause::Codec)
         } else if self.run.is_some_and(|run| run != packet.run) {
@@ -100,12 +100,12 @@ impl Channel {
         };
         let ms = self.received_ms..packet.at / TICKS_PER_MS;
         self.received_ms = ms.end;
-        self.holes.extend(cause.map(|cause| Hole { ms, cause }));
+        self.holes.extend(cause.map(|cause| AudioGap { ms, cause }));
         self.run = Some(packet.run);
         self.next_number = packet.number;
     }
 
-    fn convert(&mut self, packet: &Tapped, encoding: Encoding) -> Option<Bytes> {
+    fn convert(&mut self, packet: &TapAudio, encoding: Encoding) -> Option<Bytes> {
         if let (Codec::Pcmu, Encoding::Ulaw) | (Codec::Pcma, Encoding::Alaw) =
             (packet.codec, encoding)
         {

@@ -1,6 +1,6 @@
 //! Sound at one rate from packets of any codec.
 
-use pop_media::codec::resample::{Down, Up};
+use pop_media::codec::resample::{Downsampler, Upsampler};
 use pop_media::codec::{Codec, Decoder};
 
 /// Decodes one track, whose codec may change with any packet.
@@ -8,8 +8,8 @@ use pop_media::codec::{Codec, Decoder};
 pub struct Decoding {
     rate: u32,
     decoder: Option<Decoder>,
-    up: Option<Up>,
-    down: Option<Down>,
+    up: Option<Upsampler>,
+    down: Option<Downsampler>,
 }
 
 impl Decoding {

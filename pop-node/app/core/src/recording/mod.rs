@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use pop_core::view::View;
-use pop_media::media::Tapped;
+use pop_media::media::TapAudio;
 use proto::call::{TapOpen, TapState};
 use proto::id::{CallId, StreamId};
 use proto::recording::{Format, LENGTH_MS_MAX, Mark, RecordingId};
@@ -159,7 +159,7 @@ impl Recorders {
         }
     }
 
-    pub fn handle_packet(&mut self, packet: Tapped, now: Instant) {
+    pub fn handle_packet(&mut self, packet: TapAudio, now: Instant) {
         if let Some(running) = self.find(packet.stream) {
             running.recorder.handle_packet(packet, now);
         }

@@ -4,12 +4,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use pop_media::codec::Codec;
-use pop_media::media::{Age, Tapped, Track};
+use pop_media::media::{Age, TapAudio, Track};
 use proto::call::CallTap;
 use proto::recording::{Cause, Encoding, Format, Gap, LENGTH_MS_MAX, Mark};
 use proto::time::{Duration, Instant};
 
-use super::channel::{Channel, Hole, TICKS_PER_MS};
+use super::channel::{AudioGap, Channel, TICKS_PER_MS};
 use super::{Piece, Subject};
 
 /// A packet may come this long after a later one: the POP lets each track be a second off.
@@ -98,7 +98,7 @@ impl Recorder {
         self.pauses.push(from_ms..to_ms);
     }
 
-    pub(super) fn handle_packet(&mut self, packet: Tapped, now: Instant) {
+    pub(super) fn handle_packet(&mut self, packet: TapAudio, now: Instant) {
         let end_ms =
             packet.at / TICKS_PER_MS + packet.codec.packet_ms(&packet.payload).unwrap_or(0);
         if self.sync_clock(end_ms, now)
@@ -134,7 +134,7 @@ impl Recorder {
             self.channels.iter().all(|channel| channel.received_ms + EDGE_MS < length_ms);
         for channel in self.channels.iter_mut().filter(|c| is_quiet || c.is_undecoded) {
             let cause = if channel.is_undecoded { Cause::Codec } else { Cause::Unheard };
-            channel.holes.push(Hole { ms: channel.received_ms..length_ms, cause });
+            channel.holes.push(AudioGap { ms: channel.received_ms..length_ms, cause });
         }
         piece.marks.extend(self.take_marks());
         piece.marks.extend(is_over.then_some(Mark::End { length_ms }));
@@ -164,7 +164,7 @@ impl Recorder {
 
     fn take_marks(&mut self) -> Vec<Mark> {
         for (channel, own) in (0..).zip(&mut self.channels) {
-            for Hole { ms, cause } in own.holes.drain(..) {
+            for AudioGap { ms, cause } in own.holes.drain(..) {
                 let gap = |ms: Range<u32>| Gap { from_ms: ms.start, to_ms: ms.end, channel, cause };
                 self.marks.extend(outside(ms, &self.pauses).into_iter().map(gap).map(Mark::Gap));
             }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use pop_core::view::ViewUpdate;
 use pop_media::codec::{Codec, Encoder, EncoderConfig, Relayed, alaw_decode};
 use pop_media::media::{
-    Age, Direction, Far, Format as Payload, LegParams, Media, MediaCommand, MediaConfig,
+    Age, Direction, Format as Payload, LegParams, Media, MediaCommand, MediaConfig, MediaPeer,
     MediaTransmit, Tap, TelephoneEvent, Verdict,
 };
 use pop_media::rtp::{Header, red};
@@ -140,7 +140,7 @@ impl World {
     }
 
     fn join(&mut self, leg: u32, other: u32) {
-        let to = Far::Leg(LegId(other.into()));
+        let to = MediaPeer::Leg(LegId(other.into()));
         self.command(&MediaCommand::Connect { leg: LegId(leg.into()), to });
     }
 
@@ -519,7 +519,7 @@ fn a_time_that_cannot_be_right_writes_no_hours_of_silence() {
     let payload = Bytes::from_static(&[1; 160]);
     let recorders = &mut world.nodes[0].recorders;
     recorders.handle_packet(
-        Tapped { stream, track, run: 0, number: 0, at: u32::MAX, codec, payload },
+        TapAudio { stream, track, run: 0, number: 0, at: u32::MAX, codec, payload },
         now,
     );
     recorders.handle_state(stream, &TapState { paused: false, age_ms: u64::MAX }, now);

@@ -11,7 +11,7 @@ use pop_sip::sip::answers::plain;
 use pop_sip::sip::digest::RETRIES_MAX;
 use pop_sip::sip::{ClientTx, Dialog, HeaderName, Method, RAck, Request, Response, Status, Text};
 
-use crate::call::early::{self, Exchanged};
+use crate::call::early::{self, OfferAnswerPair};
 use crate::call::leg::{NegotiatedMedia, Negotiation, SDP};
 use crate::call::{Offer, Turn, fork};
 
@@ -201,7 +201,7 @@ impl Forks {
         let before = fork.update.as_ref().map_or(&**offered, |update| &update.negotiation);
         turn.half.leg.restore_negotiation(before.clone(), turn.resources);
         match early::answer_offer(request, wish, turn) {
-            Ok(Exchanged { offer, answer }) => {
+            Ok(OfferAnswerPair { offer, answer }) => {
                 fork.update = Some(Box::new(Update {
                     offer,
                     negotiation: turn.half.leg.media.save_negotiation(),

@@ -214,7 +214,7 @@ impl Inviting {
         let media = self.join(agreed, turn);
         turn.send_far(Kind::Answer(CallAnswer { media: Some(media) }));
         let wish = media::direction(&self.wanted.media);
-        let terms = Terms::as_client(&response.headers);
+        let terms = SessionTimerParams::as_client(&response.headers);
         let liveness = Liveness::new(terms, self.timer, &response.headers, turn);
         let exchange = Exchange::Idle;
         let infos = Infos::default();

@@ -37,9 +37,9 @@ use super::liveness::Liveness;
 use super::program::Program;
 use super::reinvite::Exchange;
 use super::session::Session;
-use super::timer::{Terms, TimerRequest};
+use super::timer::{SessionTimerParams, TimerRequest};
 use super::{
-    Half, HalfParams, Input, Leg, LinkInput, MediaInput, Opening, Side, SipInput, State, Turn,
+    Half, HalfParams, Input, Leg, LegSetup, LinkInput, MediaInput, Side, SipInput, State, Turn,
     media,
 };
 use crate::resources::{
@@ -123,7 +123,7 @@ pub(super) fn begin(
     // The remote address is set before anything is sent.
     let nowhere = SocketAddr::new(IpAddr::from([0, 0, 0, 0]), 0);
     let flow = Flow::new(transport, nowhere, nowhere);
-    let opening = Opening {
+    let opening = LegSetup {
         id: leg,
         trunk: wanted.trunk.clone(),
         flow,

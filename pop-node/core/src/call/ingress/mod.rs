@@ -20,7 +20,7 @@ use proto::call::call_message::Kind;
 use proto::call::{CallAnswer, CallCancel, CallProgress, CallSetup, Media};
 use proto::time::Instant;
 
-pub(crate) use self::ringing::Early;
+pub(crate) use self::ringing::EarlyNegotiation;
 use super::failover::{self, Attempt, HuntProgress};
 use super::info::Infos;
 use super::leg::{FarMedia, SDP};
@@ -28,7 +28,7 @@ use super::liveness::Liveness;
 use super::reinvite::{Exchange, full_offer};
 use super::reliable::{HeldResponse, Reliable};
 use super::session::Session;
-use super::timer::{self, Terms, TimerRequest};
+use super::timer::{self, SessionTimerParams, TimerRequest};
 use super::{
     Half, Input, LinkInput, MediaInput, SipInput, State, Turn, cause, early, is_of, media, status,
 };
@@ -92,7 +92,7 @@ pub(crate) struct Hunt {
     pub(crate) hunt_progress: HuntProgress,
     /// The candidate must give a first sign of life by then.
     pub(crate) silence_limit: Option<Instant>,
-    pub(crate) early: Early,
+    pub(crate) early: EarlyNegotiation,
     /// Only a caller that acknowledges provisional responses has this.
     pub(crate) reliable: Option<Reliable>,
     /// The cause for the record and the status for the caller, if no candidate is left.
@@ -261,7 +261,7 @@ impl Hunt {
             }
             Input::Timeout => self.timeout(turn),
             Input::Link(LinkInput::Up) if self.waiting => self.next(turn),
-            Input::Media(MediaInput::PortTaken) if self.early == Early::Undescribed => {
+            Input::Media(MediaInput::PortTaken) if self.early == EarlyNegotiation::Undescribed => {
                 if turn.half.leg.open_another(turn.resources, turn.now) {
                     return State::Hunting(self);
                 }
@@ -359,7 +359,8 @@ impl Hunt {
         turn.measure_trunk(Sample::Answered);
         let answered = self.answer(far, &media, turn);
         turn.connect(far);
-        let offered = matches!(self.early, Early::Undescribed | Early::Offered);
+        let offered =
+            matches!(self.early, EarlyNegotiation::Undescribed | EarlyNegotiation::Offered);
         let body = match offered {
             true => {
                 Some(turn.half.leg.media.offer(full_offer(turn.half, media::direction(&media))))
@@ -380,7 +381,7 @@ impl Hunt {
         self.dialog.confirm();
         let peer_direction = self.offer.as_ref().map(|offer| offer.remote.direction);
         let exchange = Exchange::AwaitingAck { tx: self.tx, first: true, offered, peer_direction };
-        let terms = agreed.map(Terms::as_server);
+        let terms = agreed.map(SessionTimerParams::as_server);
         let peer = &self.request.headers;
         let liveness = Liveness::new(terms, TimerRequest::new(&timing), peer, turn);
         let infos = Infos::default();

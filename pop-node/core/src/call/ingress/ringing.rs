@@ -17,7 +17,7 @@ use crate::call::{State, Turn, early, media};
 
 /// The progress of offer/answer with the caller.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Early {
+pub(crate) enum EarlyNegotiation {
     /// We have described nothing.
     Undescribed,
     /// Our answer, which later responses repeat (RFC 3261 §13.2.1).
@@ -47,12 +47,13 @@ impl Hunt {
             body = self.answer(far, &Media { direction, ..callee.clone() }, turn);
             turn.connect(far);
         }
-        if is_late && self.reliable.is_some() && self.early == Early::Undescribed {
+        if is_late && self.reliable.is_some() && self.early == EarlyNegotiation::Undescribed {
             body = Some(turn.half.leg.media.offer(full_offer(turn.half, Direction::SendRecv)));
-            self.early = Early::Offered;
+            self.early = EarlyNegotiation::Offered;
         }
-        let lacks_early_media =
-            status == Status::SESSION_PROGRESS && far.is_some() && self.early == Early::Undescribed;
+        let lacks_early_media = status == Status::SESSION_PROGRESS
+            && far.is_some()
+            && self.early == EarlyNegotiation::Undescribed;
         let mut response = self
             .dialog
             .respond(&self.request, if lacks_early_media { Status::RINGING } else { status });
@@ -74,16 +75,16 @@ impl Hunt {
         turn: &mut Turn<'_>,
     ) -> Option<Bytes> {
         match &self.early {
-            Early::Undescribed => {
+            EarlyNegotiation::Undescribed => {
                 let Offer { description, remote } = self.offer.as_ref()?;
                 let what = answer_description(remote, &turn.half.leg, far, media);
                 let answer =
                     turn.half.leg.answer(description, remote.clone(), what, turn.resources);
-                self.early = Early::Answered(answer.clone());
+                self.early = EarlyNegotiation::Answered(answer.clone());
                 Some(answer)
             }
-            Early::Answered(answer) => Some(answer.clone()),
-            Early::Offered | Early::Settled => None,
+            EarlyNegotiation::Answered(answer) => Some(answer.clone()),
+            EarlyNegotiation::Offered | EarlyNegotiation::Settled => None,
         }
     }
 
@@ -95,9 +96,9 @@ impl Hunt {
         }
         // This follows RFC 3311 §5.2.
         let exchanged = match self.early {
-            Early::Undescribed => Err(Status::SERVER_INTERNAL_ERROR),
-            Early::Offered => Err(Status::REQUEST_PENDING),
-            Early::Answered(_) | Early::Settled => {
+            EarlyNegotiation::Undescribed => Err(Status::SERVER_INTERNAL_ERROR),
+            EarlyNegotiation::Offered => Err(Status::REQUEST_PENDING),
+            EarlyNegotiation::Answered(_) | EarlyNegotiation::Settled => {
                 early::answer_offer(request, Direction::SendRecv, turn)
             }
         };
@@ -106,8 +107,11 @@ impl Hunt {
             Err(status) => return early::refuse_offer(request, status),
         };
         // Without a reliable 18x the 2xx still owes the INVITE an answer.
-        self.early =
-            if self.reliable.is_some() { Early::Settled } else { Early::Answered(answer.clone()) };
+        self.early = if self.reliable.is_some() {
+            EarlyNegotiation::Settled
+        } else {
+            EarlyNegotiation::Answered(answer.clone())
+        };
         response.set_body(SDP, answer);
         response
     }
@@ -126,10 +130,10 @@ impl Hunt {
             turn.respond(tx, plain(prack, Status::CALL_DOES_NOT_EXIST));
             return State::Hunting(self);
         };
-        let response = if self.early == Early::Offered {
+        let response = if self.early == EarlyNegotiation::Offered {
             // A caller that fails to answer here is asked again in the 2xx.
             if turn.half.leg.accept_answer(&prack.body, turn.resources).is_some() {
-                self.early = Early::Settled;
+                self.early = EarlyNegotiation::Settled;
             }
             self.dialog.respond(prack, Status::OK)
         } else {

@@ -13,7 +13,7 @@ pub(super) use peer::sip_options;
 pub(crate) use peer::{authorize, credentials};
 use pop_media::cidr::Block;
 use pop_media::codec::{Codec, EncoderConfig};
-use pop_media::media::{Direction, Far, Lane, MediaCommand, QualityReport, Stream, Timeline};
+use pop_media::media::{Direction, Lane, MediaCommand, MediaPeer, QualityReport, Stream, Timeline};
 use pop_sip::sdp::offer_answer::{Description, LocalSession, RemoteMedia, Security};
 use pop_sip::sip::{Dialog, Flow, Text, TrunkTag};
 use proto::call::Media;
@@ -88,7 +88,7 @@ pub(super) struct Negotiation {
 const PORT_TRIES: u32 = 8;
 
 #[derive(Debug)]
-pub(crate) struct Opening {
+pub(crate) struct LegSetup {
     pub(crate) id: LegId,
     pub(crate) trunk: TrunkId,
     pub(crate) flow: Flow,
@@ -106,11 +106,11 @@ impl Leg {
     /// before it is open: an offer with a port of another program cannot be taken back.
     pub(crate) fn open(
         key: CallKey,
-        opening: Opening,
+        opening: LegSetup,
         resources: &mut Resources,
         now: Instant,
     ) -> Option<Self> {
-        let Opening { id, trunk, flow, call_id, tag, media, peer } = opening;
+        let LegSetup { id, trunk, flow, call_id, tag, media, peer } = opening;
         let flow = Flow { trunk: TrunkTag::of(&trunk), ..flow };
         let config = resources.view.trunk(&trunk)?;
         let allowed = media::leg_codecs(config);
@@ -276,7 +276,7 @@ impl Leg {
     }
 
     /// Joins the leg with the other half.
-    pub(crate) fn connect(&mut self, far: Far, resources: &mut Resources) {
+    pub(crate) fn connect(&mut self, far: MediaPeer, resources: &mut Resources) {
         if self.media.connected.as_ref() != Some(&far) {
             self.media.connected = Some(far.clone());
             resources.media(MediaCommand::Connect { leg: self.id, to: far });
@@ -326,10 +326,10 @@ impl FarMedia {
         leg: LegId,
         receive: StreamId,
         peer_leg: Option<LegId>,
-    ) -> Option<Far> {
+    ) -> Option<MediaPeer> {
         match link {
-            Link::Local(_) => peer_leg.map(Far::Leg),
-            Link::Remote(stream) => Some(Far::Stream(Stream {
+            Link::Local(_) => peer_leg.map(MediaPeer::Leg),
+            Link::Remote(stream) => Some(MediaPeer::Stream(Stream {
                 peer: stream.peer.clone(),
                 lane: Lane::of(leg),
                 send: self.send,

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use pop_media::cidr::Block;
 use pop_media::codec::Codec;
-use pop_media::media::Far;
+use pop_media::media::MediaPeer;
 use pop_sip::sdp::SessionDescription;
 use pop_sip::sdp::offer_answer::{
     Description, LocalSession, NegotiationError, RemoteMedia, SessionSnapshot,
@@ -43,7 +43,7 @@ pub(crate) struct MediaSession {
     /// The codecs of the other party, by its last offer or answer.
     pub(super) far_codecs: Vec<Codec>,
     pub(super) lookup: Option<Box<Lookup>>,
-    pub(super) connected: Option<Far>,
+    pub(super) connected: Option<MediaPeer>,
     /// The trunk's sources: its media may come from there.
     pub(super) sources: Vec<Block>,
     /// The number of media ports found in use by another program.

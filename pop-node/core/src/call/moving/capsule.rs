@@ -27,7 +27,7 @@ use crate::call::liveness::{Liveness, RestoredTimer};
 use crate::call::phone::PhoneLeg;
 use crate::call::program::RestoredProgram;
 use crate::call::session::Session;
-use crate::call::timer::Terms;
+use crate::call::timer::SessionTimerParams;
 use crate::call::transfer::KeptLeg;
 use crate::call::{Half, Side, media};
 use crate::resources::{Details, Record};
@@ -279,7 +279,7 @@ impl RestoredHalf {
             far: FarMedia::of(&far, None)?,
             wish: media::direction(&wish),
             timer: RestoredTimer {
-                terms: (timer.interval_s != 0).then(|| Terms {
+                terms: (timer.interval_s != 0).then(|| SessionTimerParams {
                     interval: Duration::from_secs(timer.interval_s.into()),
                     ours: timer.ours,
                 }),

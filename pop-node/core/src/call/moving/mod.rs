@@ -28,7 +28,7 @@ use super::leg::SDP;
 use super::liveness::{Liveness, RestoredTimer};
 use super::reinvite::{Draft, Exchange, full_offer};
 use super::session::Session;
-use super::{Call, Half, HalfParams, Leg, Opening, Side, State, TakeoverHooks, Turn};
+use super::{Call, Half, HalfParams, Leg, LegSetup, Side, State, TakeoverHooks, Turn};
 use crate::resources::{CallKey, EndCause, Link, Resources};
 
 /// The POP before may have sent requests its capsule knows nothing of, and may send some yet: ours
@@ -145,7 +145,7 @@ impl Call {
         let advertised = restored.carried.sent.audio_at(restored.carried.section);
         let peer = advertised.map_or(flow.remote.ip(), |advertised| advertised.ip());
         let trunk = restored.trunk.clone();
-        let opening = Opening { id: leg, trunk, flow, call_id, tag, media, peer };
+        let opening = LegSetup { id: leg, trunk, flow, call_id, tag, media, peer };
         let mut leg = Leg::open(key, opening, resources, now)?;
         if let Some(phone) = restored.phone {
             resources.phones.changed.insert(phone.account.clone());

@@ -142,7 +142,7 @@ impl Session {
         let cseq = invite.draft.request.headers.cseq().map_or(self.dialog.local_cseq, |c| c.number);
         let flow = turn.dialog_flow(&self.dialog);
         turn.resources.endpoint.send_ack(invite.tx, self.dialog.ack(cseq), flow, turn.now);
-        self.liveness.agree(Terms::as_client(&response.headers), turn);
+        self.liveness.agree(SessionTimerParams::as_client(&response.headers), turn);
         let refreshes = invite.draft.media.is_none() && !invite.draft.moves_peer;
         if refreshes && response.body.is_empty() {
             // RFC 3264 §4 asks for an answer, but a refresh is to change nothing anyway.

@@ -24,7 +24,7 @@ use proto::time::{Duration, Instant};
 pub(super) use self::realign::Mismatch;
 use super::leg::{FarMedia, Leg, SDP};
 use super::session::Session;
-use super::timer::{self, Terms};
+use super::timer::{self, SessionTimerParams};
 use super::{Half, Offer, Side, State, Turn, media, too_short};
 use crate::resources::{EndCause, Handle, Refusal, Resources};
 

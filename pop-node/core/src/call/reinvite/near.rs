@@ -136,7 +136,7 @@ impl Session {
         response.headers.push(HeaderName::Allow, ALLOW);
         timer::put_answer(answer, &mut response.headers);
         turn.offer_transfers(&mut response.headers);
-        self.liveness.agree(answer.map(Terms::as_server), turn);
+        self.liveness.agree(answer.map(SessionTimerParams::as_server), turn);
         response
     }
 

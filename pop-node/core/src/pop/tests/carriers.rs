@@ -9,7 +9,7 @@ use super::numbers;
 use super::script::act;
 use super::world::World;
 use crate::pop::CallGuard;
-use crate::takeover::{Accepted, Obstacle};
+use crate::takeover::{Accepted, DrainBlocker};
 use crate::view::ViewUpdate;
 
 /// All POPs hear that Alice's trunk names another one.
@@ -149,10 +149,10 @@ fn a_drain_says_what_keeps_a_call() {
     accepts(&mut world, "fra1");
     assert_eq!(guard(&world).obstacle, None);
     tell(&mut world, "drains fra1\nwait 1s");
-    assert_eq!(guard(&world).obstacle, Some(Obstacle::NotAccepted(sin1.clone())));
+    assert_eq!(guard(&world).obstacle, Some(DrainBlocker::NotAccepted(sin1.clone())));
     assert!(!world.trace.contains("sin1 -> alice"), "{}", world.trace);
     accepts(&mut world, "sin1");
-    assert_eq!(guard(&world).obstacle, Some(Obstacle::Pending(sin1.clone())));
+    assert_eq!(guard(&world).obstacle, Some(DrainBlocker::Pending(sin1.clone())));
     tell(&mut world, "alice rejects 403\nwait 50ms\nalice answers pcmu\nwait 1s");
-    assert_eq!(guard(&world).obstacle, Some(Obstacle::Failed(sin1, 403)));
+    assert_eq!(guard(&world).obstacle, Some(DrainBlocker::Failed(sin1, 403)));
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use pop_media::codec::Codec;
 use pop_media::srtp::{Crypto, MasterKey};
 use pop_sip::sdp::SessionDescription;
-use pop_sip::sdp::offer_answer::{Negotiated, RemoteMedia};
+use pop_sip::sdp::offer_answer::{NegotiatedCodec, RemoteMedia};
 use pop_sip::sip::digest::{self, Credentials};
 use pop_sip::sip::{
     CSeq, Dialog, Flow, HeaderName, Headers, Message, Method, NameAddr, RAck, Request, Response,
@@ -378,7 +378,7 @@ pub(super) fn key(key: &MasterKey) -> String {
 }
 
 /// Names a codec with its `a=fmtp`, where that is passed on.
-fn codec_name(format: &Negotiated) -> String {
+fn codec_name(format: &NegotiatedCodec) -> String {
     let fmtp = format.fmtp.as_ref().filter(|_| format.codec.is_relayed());
     format!("{}{}", format.codec.name(), fmtp.map_or(String::new(), |fmtp| format!("[{fmtp}]")))
 }

@@ -10,7 +10,7 @@ use super::guarding::{after, talking};
 use super::script::act;
 use super::world::World;
 use crate::fixtures::point;
-use crate::pop::{Obstacle, Pop};
+use crate::pop::{DrainBlocker, Pop};
 use crate::sickness::Defences;
 
 const MOVES: &str = "sin1 -> alice: INVITE";
@@ -138,7 +138,7 @@ fn a_drain_waits_for_a_pop_that_cannot_keep_up_but_a_stop_does_not() {
         find(&mut world, "sin1", Stage::Held);
         assert!(!play(&mut world, "drains fra1\nwait 2s").contains(MOVES));
         let obstacle = fra1(&mut world).calls()[0].guard.obstacle.clone();
-        assert_eq!(obstacle, Some(Obstacle::Spared(PopId::new("sin1").unwrap())));
+        assert_eq!(obstacle, Some(DrainBlocker::Spared(PopId::new("sin1").unwrap())));
         if !stops {
             world.declare("sin1", |pop| pop.sickness = None);
         }

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
-use pop_media::media::{Far, MediaCommand, MediaEvent, QualityReport};
+use pop_media::media::{MediaCommand, MediaEvent, MediaPeer, QualityReport};
 use pop_sip::sip::{Flow, TimerValues, Transport};
 use prost::Message as _;
 use proto::call::LegReport;
@@ -39,7 +39,7 @@ pub(super) struct World {
     /// Phones that register from behind a router.
     pub(super) routers: BTreeMap<String, super::registrar::Router>,
     /// Whom each open leg hears.
-    pub(super) joined: BTreeMap<(PopId, proto::id::LegId), Far>,
+    pub(super) joined: BTreeMap<(PopId, proto::id::LegId), MediaPeer>,
     /// The leg that was set last at each POP.
     pub(super) legs: BTreeMap<PopId, (proto::id::LegId, pop_media::media::LegParams)>,
     /// Log lines are in the trace, too.
@@ -333,8 +333,10 @@ impl World {
                 let how = format!("{event}{opus}{ptime}{copies}{quiet}");
                 format!("set {leg}: {codec}{how} {:?} {remote}{keys}", params.direction)
             }
-            MediaCommand::Connect { leg, to: Far::Leg(other) } => format!("join {leg} and {other}"),
-            MediaCommand::Connect { leg, to: Far::Stream(stream) } => {
+            MediaCommand::Connect { leg, to: MediaPeer::Leg(other) } => {
+                format!("join {leg} and {other}")
+            }
+            MediaCommand::Connect { leg, to: MediaPeer::Stream(stream) } => {
                 let opus = stream.fmtp.map_or(String::new(), |fmtp| format!(" {fmtp}"));
                 let ptime = Some(stream.ptime_ms).filter(|ms| *ms != 20);
                 let ptime = ptime.map_or(String::new(), |ms| format!(" {ms}ms"));

@@ -40,7 +40,7 @@ const FIRST_PAUSE_IF_REFUSED: Duration = Duration::from_secs(60);
 const RETRY_AFTER_MAX: u32 = 3_600;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Awaited {
+pub(super) enum RegisterWait {
     Addresses(u64),
     Response(ClientTx),
 }
@@ -115,9 +115,9 @@ impl Client {
         }
     }
 
-    pub(super) fn awaited(&self) -> Option<Awaited> {
-        let response = self.round.sent.as_ref().map(|(tx, _)| Awaited::Response(*tx));
-        response.or(self.round.query.map(Awaited::Addresses))
+    pub(super) fn awaited(&self) -> Option<RegisterWait> {
+        let response = self.round.sent.as_ref().map(|(tx, _)| RegisterWait::Response(*tx));
+        response.or(self.round.query.map(RegisterWait::Addresses))
     }
 
     pub(super) fn is_over(&self) -> bool {

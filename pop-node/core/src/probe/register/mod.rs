@@ -18,7 +18,7 @@ use proto::id::TrunkId;
 use proto::profile::register::Account;
 use proto::time::{Duration, Instant};
 
-use self::client::{Awaited, Client};
+use self::client::{Client, RegisterWait};
 use crate::resources::{Resolved, Resources};
 
 /// Trunks that come to this POP together begin so far apart.
@@ -60,7 +60,7 @@ pub struct Registration {
 pub(crate) struct Registrations {
     clients: BTreeMap<u64, Client>,
     current: BTreeMap<TrunkId, u64>,
-    awaited: BTreeMap<Awaited, u64>,
+    awaited: BTreeMap<RegisterWait, u64>,
     deadlines: BTreeSet<(Instant, u64)>,
 }
 
@@ -123,7 +123,7 @@ impl Registrations {
         resources: &mut Resources,
         now: Instant,
     ) {
-        if let Some(key) = self.awaited.get(&Awaited::Addresses(query)).copied() {
+        if let Some(key) = self.awaited.get(&RegisterWait::Addresses(query)).copied() {
             let found = result.as_deref().unwrap_or_default();
             self.change(key, &mut |client| client.try_addresses(found, resources, now));
         }
@@ -139,7 +139,9 @@ impl Registrations {
         let (Event::Response { tx, .. } | Event::ClientFailed { tx, .. }) = event else {
             return false;
         };
-        let Some(key) = self.awaited.get(&Awaited::Response(*tx)).copied() else { return false };
+        let Some(key) = self.awaited.get(&RegisterWait::Response(*tx)).copied() else {
+            return false;
+        };
         self.change(key, &mut |client| client.handle_event(event, resources, now));
         true
     }

@@ -16,14 +16,14 @@ use crate::resources::{Details, Refusal};
 
 /// The called party. Redacted when printed.
 #[derive(Clone, PartialEq, Eq)]
-pub enum Called {
+pub enum CalledParty {
     /// A number, or a short code with its country.
     Number(E164),
     /// Dialled text that is neither; such a call is refused.
     Unread(String),
 }
 
-impl Called {
+impl CalledParty {
     /// The text is the caller's, so it is cut short and loses what no number or name has.
     pub(crate) fn unread(dialled: &str) -> Self {
         let plain =
@@ -47,7 +47,7 @@ impl Called {
     }
 }
 
-impl fmt::Debug for Called {
+impl fmt::Debug for CalledParty {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             // A short code is nobody's personal number.
@@ -191,7 +191,7 @@ pub struct Cdr {
     pub role: CdrRole,
     /// An anonymous caller has none.
     pub from: Option<E164>,
-    pub to: Called,
+    pub to: CalledParty,
     /// Set if the call came in here.
     pub trunk_in: Option<TrunkId>,
     /// The call left by this trunk, or tried it last.
@@ -266,7 +266,7 @@ impl Record {
             pop,
             role: CdrRole::Ingress,
             from,
-            to: Called::Number(to),
+            to: CalledParty::Number(to),
             trunk_in,
             trunk_out,
             peer,

@@ -9,7 +9,7 @@ use proto::id::CallId;
 use proto::time::Duration;
 
 use crate::dialplan::DialPlan;
-use crate::resources::{Called, Cdr, CdrRole, EndCause, Refusal, Resources};
+use crate::resources::{CalledParty, Cdr, CdrRole, EndCause, Refusal, Resources};
 use crate::route::Sample;
 
 /// Peers choose these texts, and they must fit into a capsule.
@@ -75,7 +75,7 @@ impl Cdr {
 
     /// Tells routing how the last attempt went.
     pub(crate) fn measure_trunk(&self, resources: &mut Resources) {
-        let (Called::Number(to), Some(trunk)) = (&self.to, &self.trunk_out) else { return };
+        let (CalledParty::Number(to), Some(trunk)) = (&self.to, &self.trunk_out) else { return };
         if self.role == CdrRole::Egress || self.details.side_out.is_none() {
             return;
         }

@@ -7,7 +7,7 @@ mod past;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use cdr::Record;
-pub use cdr::{Called, Cdr, CdrRole, EndCause};
+pub use cdr::{CalledParty, Cdr, CdrRole, EndCause};
 pub use details::Details;
 pub(crate) use details::sip_side;
 pub use past::{CallTimeline, LegTimeline};

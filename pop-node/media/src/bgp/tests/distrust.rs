@@ -18,11 +18,11 @@ fn what_cannot_be_read_makes_a_table_worthless_until_it_is_told_anew() {
     world.say(malformed.clone());
     assert_eq!(
         (world.against(0).as_str(), world.alarms.as_slice()),
-        ("0.0", &[Distrust::Malformed][..])
+        ("0.0", &[DistrustReason::Malformed][..])
     );
     assert_eq!(world.router().state, FeedState::Distrusted);
     let (why, since) = world.router().neighbors[0].distrust.unwrap();
-    assert_eq!((why, since), (Distrust::Malformed, world.now));
+    assert_eq!((why, since), (DistrustReason::Malformed, world.now));
     assert_eq!(
         (world.router().ignored[&Ignored::Malformed], world.router().distrusts[&why]),
         (5, 1)
@@ -79,8 +79,8 @@ fn many(path: &[u32]) -> World {
 fn routes_that_all_change_at_once_are_not_believed() {
     let path = [65_002, 64_500, 64_999];
     for (then, many_of, expected) in [
-        ([65_002, 64_500, 666].as_slice(), 20, Some(Distrust::OriginsChanged)),
-        (&[65_002, 64_500, 7, 8, 64_999], 20, Some(Distrust::LengthsChanged)),
+        ([65_002, 64_500, 666].as_slice(), 20, Some(DistrustReason::OriginsChanged)),
+        (&[65_002, 64_500, 7, 8, 64_999], 20, Some(DistrustReason::LengthsChanged)),
         // It happens that routes take another way of the same length, or that some of them change.
         (&[65_002, 64_501, 64_999], 20, None),
         (&[65_002, 64_500, 666], 12, None),
@@ -119,7 +119,7 @@ fn a_table_that_begins_to_do_nothing_but_withdraw_is_not_believed() {
     }
     assert_eq!((world.alarms.len(), world.against(0).as_str()), (0, "0.0 drained withdrawn"));
     world.routes(FIRST, Rib::AdjInPre, other.clone());
-    assert_eq!(world.alarms, [Distrust::OnlyWithdraws]);
+    assert_eq!(world.alarms, [DistrustReason::OnlyWithdraws]);
     assert_eq!(world.against(0), "0.0", "left to measurement");
     // A large table that loses its upstreams withdraws each route once: that is to be left.
     let full = Update { announced_total: 10_000, ..Update::default() };

@@ -44,7 +44,7 @@ struct World {
     now: Instant,
     session: Option<Session>,
     closed: Vec<BmpCloseReason>,
-    alarms: Vec<Distrust>,
+    alarms: Vec<DistrustReason>,
     hints: std::collections::BTreeMap<(u8, IpAddr), Hint>,
     events: usize,
 }

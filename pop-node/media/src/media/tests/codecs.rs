@@ -9,7 +9,7 @@ fn call(a: &[Codec], b: &[Codec]) -> (Media, LegId, LegId) {
     for (leg, params) in [(from, agreed(a, 10)), (to, agreed(b, 20))] {
         media.handle_command(&MediaCommand::SetLeg { leg, params }, at(0));
     }
-    connect(&mut media, from, Far::Leg(to));
+    connect(&mut media, from, MediaPeer::Leg(to));
     (media, from, to)
 }
 

@@ -51,7 +51,7 @@ fn fax_crosses_two_pops_untouched_and_no_sound_gets_into_it() {
 fn fax_passes_between_two_legs_once_both_have_changed() {
     let mut media = media(1);
     let (near, far) = (open(&mut media, 10, Codec::T38), open(&mut media, 20, Codec::Pcmu));
-    connect(&mut media, near, Far::Leg(far));
+    connect(&mut media, near, MediaPeer::Leg(far));
     let mut fax = vec![0, 0, 1, 2, 0, 0];
     assert_eq!(
         media.handle_rtp(near, address(10), &mut fax, at(0)),
@@ -108,7 +108,7 @@ proptest! {
         connect(&mut there, far, stream("a", 2, 1, Codec::T38));
         here.handle_shared_rtp(address(10), &mut packet(header(0, 0), &[0xff; 160]), at(0));
         change_to_fax(&mut here, near);
-        let to = if is_local { Far::Leg(beside) } else { stream("b", 1, 2, Codec::T38) };
+        let to = if is_local { MediaPeer::Leg(beside) } else { stream("b", 1, 2, Codec::T38) };
         connect(&mut here, near, to);
 
         let first = vec![0, 0, 1, 2, 0, 0];

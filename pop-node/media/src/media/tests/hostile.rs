@@ -230,8 +230,8 @@ fn give(
 fn suffer(case: &Case, shared: bool) {
     let mut media = media(3);
     let [a, b, c, d] = [10, 20, 30, 40].map(|n| open(&mut media, n, Codec::Pcmu));
-    connect(&mut media, a, Far::Leg(b));
-    connect(&mut media, c, Far::Leg(d));
+    connect(&mut media, a, MediaPeer::Leg(b));
+    connect(&mut media, c, MediaPeer::Leg(d));
     let params = LegParams { redundant: Some(121), ..params(Codec::Pcmu, 10) };
     media.handle_command(&MediaCommand::SetLeg { leg: a, params }, at(0));
     let mut other = Other { shared, leg: c, far: d, last: None, n: 0 };

@@ -33,7 +33,7 @@ impl Call {
                 connect(&mut media, A, stream("bbb1", 1, 2, b.codec.codec));
                 connect(&mut media, B, stream("aaa1", 2, 1, b.codec.codec));
             } else {
-                connect(&mut media, A, Far::Leg(B));
+                connect(&mut media, A, MediaPeer::Leg(B));
             }
             Self { media, ms: 0, sent: 0, left: Vec::new() }
         })

@@ -78,8 +78,8 @@ fn losses_are_told_when_they_change() {
 fn copies(expected: Option<u8>, fmtp: &str) -> usize {
     let mut media = media(42);
     let leg = open(&mut media, 10, Codec::Pcmu);
-    let Far::Stream(far) = stream("bbb1", 6, 5, Codec::Opus) else { unreachable!() };
-    connect(&mut media, leg, Far::Stream(Stream { fmtp: Some(fmtp.to_owned()), ..far }));
+    let MediaPeer::Stream(far) = stream("bbb1", 6, 5, Codec::Opus) else { unreachable!() };
+    connect(&mut media, leg, MediaPeer::Stream(Stream { fmtp: Some(fmtp.to_owned()), ..far }));
     if let Some(percent) = expected {
         media.handle_command(&MediaCommand::ExpectLoss { leg, percent }, at(0));
     }

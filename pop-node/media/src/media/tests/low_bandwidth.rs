@@ -26,7 +26,7 @@ fn pop(seed: u64, copies: bool) -> (Media, LegId, LegId) {
     let mut media = media(seed);
     let (phone, far) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Opus));
     media.handle_command(&MediaCommand::SetLeg { leg: far, params: trunk(20, copies) }, at(0));
-    connect(&mut media, phone, Far::Leg(far));
+    connect(&mut media, phone, MediaPeer::Leg(far));
     (media, phone, far)
 }
 
@@ -185,7 +185,7 @@ fn relayed_audio_gets_copies_while_it_is_small() {
     let mut media = media(24);
     let (a, b) = (open(&mut media, 10, Codec::Opus), open(&mut media, 20, Codec::Opus));
     media.handle_command(&MediaCommand::SetLeg { leg: b, params: trunk(20, true) }, at(0));
-    connect(&mut media, a, Far::Leg(b));
+    connect(&mut media, a, MediaPeer::Leg(b));
     let mut types = Vec::new();
     for (n, length) in [75, 75, 75, 200, 75, 75].into_iter().enumerate() {
         let n = n as u32;

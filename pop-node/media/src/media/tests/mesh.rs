@@ -182,9 +182,9 @@ fn what_the_far_peer_wants_is_encoded_at_the_first_pop() {
     let bytes = |ptime_ms, fmtp: Option<&str>| {
         let mut mesh = Mesh::new(Duration::from_millis(40));
         mesh.call(7, [Codec::Pcmu, Codec::Opus], Codec::Opus);
-        let Far::Stream(stream) = stream("bbb1", 7, 7, Codec::Opus) else { unreachable!() };
+        let MediaPeer::Stream(stream) = stream("bbb1", 7, 7, Codec::Opus) else { unreachable!() };
         let stream = Stream { ptime_ms, fmtp: fmtp.map(str::to_owned), ..stream };
-        connect(mesh.media(0), LegId(7), Far::Stream(stream));
+        connect(mesh.media(0), LegId(7), MediaPeer::Stream(stream));
         for (n, payload) in payloads(Codec::Pcmu, 4).iter().enumerate() {
             mesh.rtp(0, 7, rtp(Codec::Pcmu, n, payload), at(n as u64 * 20));
         }
@@ -355,10 +355,12 @@ fn a_stream_is_only_its_peers() {
 fn lanes_of_one_peer_count_by_themselves() {
     let (mut here, mut there) = (media(11), media(22));
     for lane in [0, 5] {
-        let Far::Stream(stream) = stream("bbb1", lane, lane, Codec::Pcmu) else { unreachable!() };
+        let MediaPeer::Stream(stream) = stream("bbb1", lane, lane, Codec::Pcmu) else {
+            unreachable!()
+        };
         let lane = Lane(lane as u8);
         let leg = open(&mut here, 10 + u64::from(lane.0), Codec::Pcmu);
-        connect(&mut here, leg, Far::Stream(Stream { lane, ..stream }));
+        connect(&mut here, leg, MediaPeer::Stream(Stream { lane, ..stream }));
     }
     let mut sequences: BTreeMap<u8, Vec<u16>> = BTreeMap::new();
     for n in 0..30 {

@@ -101,12 +101,12 @@ fn open(media: &mut Media, n: u64, codec: Codec) -> LegId {
     leg
 }
 
-fn connect(media: &mut Media, leg: LegId, to: Far) {
+fn connect(media: &mut Media, leg: LegId, to: MediaPeer) {
     media.handle_command(&MediaCommand::Connect { leg, to }, at(0));
 }
 
-fn stream(peer: &str, send: u32, receive: u32, codec: Codec) -> Far {
-    Far::Stream(Stream {
+fn stream(peer: &str, send: u32, receive: u32, codec: Codec) -> MediaPeer {
+    MediaPeer::Stream(Stream {
         lane: Lane(0),
         peer: pop(peer),
         send: StreamId(send),

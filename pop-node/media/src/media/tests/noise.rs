@@ -11,7 +11,7 @@ fn pair(suppress_noise: bool) -> (Media, LegId, LegId) {
     let (a, b) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Pcmu));
     let params = LegParams { suppress_noise, ..params(Codec::Pcmu, 10) };
     media.handle_command(&MediaCommand::SetLeg { leg: a, params }, at(0));
-    connect(&mut media, a, Far::Leg(b));
+    connect(&mut media, a, MediaPeer::Leg(b));
     (media, a, b)
 }
 

@@ -9,7 +9,7 @@ use crate::rtp::red;
 fn pair(codecs: [Codec; 2], comfort_noise: Option<u8>) -> (Media, LegId, LegId) {
     let mut media = media(12);
     let (a, b) = (open(&mut media, 10, codecs[0]), open(&mut media, 20, codecs[1]));
-    connect(&mut media, a, Far::Leg(b));
+    connect(&mut media, a, MediaPeer::Leg(b));
     let near = LegParams { redundant: Some(121), ..params(codecs[0], 10) };
     media.handle_command(&MediaCommand::SetLeg { leg: a, params: near }, at(0));
     let far = LegParams { comfort_noise, ..params(codecs[1], 20) };

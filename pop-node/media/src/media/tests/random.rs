@@ -44,7 +44,7 @@ fn apply(media: &mut Media, step: Step, now: Instant) {
             let params = agreed(&others[..1 + usize::from(c) % 3], n as u16);
             media.handle_command(&MediaCommand::SetLeg { leg, params }, now);
         }
-        Step::Connect(a, b) => connect(media, LegId(a), Far::Leg(LegId(b))),
+        Step::Connect(a, b) => connect(media, LegId(a), MediaPeer::Leg(LegId(b))),
         Step::Stream(a, id, c) => connect(media, LegId(a), stream("aaa1", id, id, codec(c))),
         Step::Disconnect(n) => {
             media.handle_command(&MediaCommand::Disconnect { leg: LegId(n) }, now);

@@ -7,8 +7,8 @@ use crate::rtp::telephone_event::Event;
 fn a_packet_is_relayed_in_place() {
     let mut media = media(1);
     let (a, b) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Pcmu));
-    connect(&mut media, a, Far::Leg(b));
-    connect(&mut media, b, Far::Leg(a));
+    connect(&mut media, a, MediaPeer::Leg(b));
+    connect(&mut media, b, MediaPeer::Leg(a));
     let mut before: Option<Header> = None;
     for n in 0..200 {
         let mut bytes = packet(header(0, n), &[n as u8; 160]);
@@ -38,7 +38,7 @@ fn keys_are_relayed_with_their_own_payload_type_and_clock() {
     let mut other = params(Codec::Opus, 20);
     other.telephone_event = Some(TelephoneEvent { payload_type: 96, clock_rate: 48_000 });
     media.handle_command(&MediaCommand::SetLeg { leg: b, params: other.clone() }, at(0));
-    connect(&mut media, a, Far::Leg(b));
+    connect(&mut media, a, MediaPeer::Leg(b));
     let mut audio = packet(header(111, 0), &[0xf8; 40]);
     let verdict = media.handle_rtp(a, address(10), &mut audio, at(0));
     let audio = forwarded(verdict, &audio).2;
@@ -66,7 +66,7 @@ fn keys_are_relayed_with_their_own_payload_type_and_clock() {
 fn keys_come_with_the_number_of_our_offer_too() {
     let mut media = media(3);
     let (a, b) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Pcmu));
-    connect(&mut media, a, Far::Leg(b));
+    connect(&mut media, a, MediaPeer::Leg(b));
     let mut answered = params(Codec::Pcmu, 10);
     answered.telephone_event = Some(TelephoneEvent { payload_type: 96, clock_rate: 8_000 });
     answered.other_events = vec![EVENT];
@@ -103,7 +103,7 @@ fn each_refusal_has_its_reason() {
     for (reason, expected) in reasons {
         assert_eq!(reason, Some(expected));
     }
-    connect(&mut media, a, Far::Leg(b));
+    connect(&mut media, a, MediaPeer::Leg(b));
     assert_eq!(drop(&mut media, a, 10, good.clone()), None);
     assert_eq!(drop(&mut media, a, 11, good.clone()), Some(DropReason::WrongSource));
     let hold = |direction| LegParams { direction, ..params(Codec::Pcmu, 20) };
@@ -129,7 +129,7 @@ fn each_refusal_has_its_reason() {
 fn rfc4961_the_address_moves_once_and_a_stranger_is_refused() {
     let mut media = media(4);
     let (a, b) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Pcmu));
-    connect(&mut media, a, Far::Leg(b));
+    connect(&mut media, a, MediaPeer::Leg(b));
     let send = |media: &mut Media, leg, port, n| {
         media.handle_rtp(leg, address(port), &mut packet(header(0, n), &[0; 160]), at(20))
     };
@@ -144,7 +144,7 @@ fn rfc4961_the_address_moves_once_and_a_stranger_is_refused() {
 fn a_codec_change_in_a_call_goes_on_in_the_same_stream() {
     let mut media = media(7);
     let (a, b) = (open(&mut media, 10, Codec::Pcma), open(&mut media, 20, Codec::Pcmu));
-    connect(&mut media, a, Far::Leg(b));
+    connect(&mut media, a, MediaPeer::Leg(b));
     let mut out: Vec<Header> = Vec::new();
     for n in 0..150_u32 {
         let now = at(u64::from(n) * 20);
@@ -195,7 +195,7 @@ fn only_the_peer_can_speak_the_wrong_codec() {
 fn rfc3550_one_stray_packet_is_no_restart_and_two_in_a_row_are() {
     let mut media = media(16);
     let (a, b) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Pcmu));
-    connect(&mut media, a, Far::Leg(b));
+    connect(&mut media, a, MediaPeer::Leg(b));
     let mut left = Vec::new();
     for (ms, n) in (0..).step_by(20).zip([1, 2, 20_000, 3, 4, 40_000, 40_001, 40_002]) {
         let mut bytes = packet(header(0, n), &[0; 160]);
@@ -218,7 +218,7 @@ fn rfc3389_comfort_noise_may_have_any_payload_type() {
         let params = LegParams { comfort_noise: Some(number), ..params(Codec::Pcmu, port) };
         media.handle_command(&MediaCommand::SetLeg { leg, params }, at(0));
     }
-    connect(&mut media, LegId(10), Far::Leg(LegId(20)));
+    connect(&mut media, LegId(10), MediaPeer::Leg(LegId(20)));
     for (n, number) in [(1, 105), (2, 13)] {
         let mut bytes = packet(header(number, n), &[60]);
         let verdict = media.handle_rtp(LegId(10), address(10), &mut bytes, at(20));

@@ -12,7 +12,7 @@ use crate::srtp::{Outbound, Profile};
 fn rtcp_ends_here_and_measures_the_round_trip() {
     let mut media = media(5);
     let (a, b) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Pcmu));
-    connect(&mut media, a, Far::Leg(b));
+    connect(&mut media, a, MediaPeer::Leg(b));
     for n in (0..400_u32).filter(|n| n % 10 != 3) {
         let now = at(u64::from(n) * 20);
         if media.poll_timeout().is_some_and(|due| due <= now) {
@@ -99,7 +99,7 @@ fn each_silence_has_its_cause() {
     for (n, (payload_type, payload, source, cause)) in cases.into_iter().enumerate() {
         let mut media = media(6);
         let (a, b) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Pcmu));
-        connect(&mut media, a, Far::Leg(b));
+        connect(&mut media, a, MediaPeer::Leg(b));
         let hold = LegParams { direction: Direction::SendOnly, ..params(Codec::Pcmu, 20) };
         media.handle_command(&MediaCommand::SetLeg { leg: b, params: hold.clone() }, at(0));
         if n == 4 {
@@ -130,7 +130,7 @@ fn each_silence_of_a_protected_leg_has_its_cause() {
     for (keys, source, cause) in cases {
         let mut media = media(6);
         let (a, b) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Pcmu));
-        connect(&mut media, a, Far::Leg(b));
+        connect(&mut media, a, MediaPeer::Leg(b));
         let hold = LegParams { direction: Direction::SendOnly, ..params(Codec::Pcmu, 20) };
         media.handle_command(&MediaCommand::SetLeg { leg: b, params: hold }, at(0));
         let params = secured(Codec::Pcmu, 10, Some(agreed.clone()));
@@ -187,7 +187,7 @@ fn a_peer_that_hears_nothing_of_another_pop_is_told_of() {
 fn silences_that_ended_are_in_the_last_report() {
     let mut media = media(6);
     let (a, b) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Pcmu));
-    connect(&mut media, a, Far::Leg(b));
+    connect(&mut media, a, MediaPeer::Leg(b));
     // Nothing comes for 12 s, then for 8 s, which is too short to count, then 15 s of a wrong payload type.
     let payload_type = |n: u32| match n {
         100..700 | 900..1_300 => None,
@@ -220,7 +220,7 @@ fn silences_that_ended_are_in_the_last_report() {
 fn time_on_hold_is_no_silence() {
     let mut media = media(6);
     let (a, b) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Pcmu));
-    connect(&mut media, a, Far::Leg(b));
+    connect(&mut media, a, MediaPeer::Leg(b));
     let listens = LegParams { direction: Direction::SendOnly, ..params(Codec::Pcmu, 20) };
     media.handle_command(&MediaCommand::SetLeg { leg: b, params: listens }, at(0));
     for n in 0..1_500_u32 {
@@ -261,7 +261,7 @@ fn speak(media: &mut Media, leg: LegId, numbers: impl Iterator<Item = u32>, late
 fn every_five_seconds_become_a_point_and_the_worst_is_remembered() {
     let mut media = media(7);
     let (a, b) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Pcmu));
-    connect(&mut media, a, Far::Leg(b));
+    connect(&mut media, a, MediaPeer::Leg(b));
     speak(&mut media, a, 0..500, 0);
     // Runs of four are much burstier than chance.
     speak(&mut media, a, (500..1_000).filter(|n| n % 40 >= 4), 0);
@@ -290,7 +290,7 @@ fn every_five_seconds_become_a_point_and_the_worst_is_remembered() {
     let least = report.summary.worst().unwrap();
     let median = report.summary.median_mos().unwrap();
     assert!(least.mos.unwrap() < 4.0 && (4.3..4.5).contains(&median), "{least:?} {median}");
-    assert_eq!(media.counters().ratings(Rated::Leg, Rating::Good), points.len() as u64 - 2);
+    assert_eq!(media.counters().ratings(RatingScope::Leg, Rating::Good), points.len() as u64 - 2);
     assert_eq!(media.counters().lost, 48);
 }
 
@@ -298,7 +298,7 @@ fn every_five_seconds_become_a_point_and_the_worst_is_remembered() {
 fn what_the_peer_hears_is_the_whole_way() {
     let mut media = media(8);
     let (a, b) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Pcmu));
-    connect(&mut media, a, Far::Leg(b));
+    connect(&mut media, a, MediaPeer::Leg(b));
     // A tenth is lost before us, and B says that it lost a fifth of the rest.
     speak(&mut media, a, (0..240).filter(|n| n % 10 != 5), 0);
     assert_eq!(media.quality(b).unwrap().heard, None);
@@ -325,7 +325,7 @@ fn what_the_peer_hears_is_the_whole_way() {
 fn rfc3611_who_offers_extended_reports_gets_them_and_is_heard() {
     let mut media = media(9);
     let (a, b) = (open(&mut media, 10, Codec::Pcmu), open(&mut media, 20, Codec::Pcmu));
-    connect(&mut media, a, Far::Leg(b));
+    connect(&mut media, a, MediaPeer::Leg(b));
     let params = LegParams { rtcp_xr: true, ..params(Codec::Pcmu, 10) };
     media.handle_command(&MediaCommand::SetLeg { leg: a, params }, at(0));
     for leg in [a, b] {

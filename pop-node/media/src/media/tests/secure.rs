@@ -20,7 +20,7 @@ fn pair(a: LegParams, b: LegParams) -> (Media, LegId, LegId) {
         media.handle_command(&MediaCommand::OpenLeg { leg, local: address(1) }, at(0));
         media.handle_command(&MediaCommand::SetLeg { leg, params }, at(0));
     }
-    media.handle_command(&MediaCommand::Connect { leg: first, to: Far::Leg(second) }, at(0));
+    media.handle_command(&MediaCommand::Connect { leg: first, to: MediaPeer::Leg(second) }, at(0));
     (media, first, second)
 }
 

@@ -26,8 +26,8 @@ fn set(media: &mut Media, leg: LegId, change: impl FnOnce(&mut LegParams)) {
 fn two_calls() -> (Media, [LegId; 4]) {
     let mut media = media(7);
     let legs = [10, 20, 30, 40].map(|n| open(&mut media, n, Codec::Pcmu));
-    connect(&mut media, legs[0], Far::Leg(legs[1]));
-    connect(&mut media, legs[2], Far::Leg(legs[3]));
+    connect(&mut media, legs[0], MediaPeer::Leg(legs[1]));
+    connect(&mut media, legs[2], MediaPeer::Leg(legs[3]));
     (media, legs)
 }
 
@@ -108,7 +108,7 @@ fn a_peer_behind_nat_is_found_when_only_one_can_be_meant() {
         behind_nat(p);
         p.remote_ssrc = Some(8);
     });
-    connect(&mut media, e, Far::Leg(c));
+    connect(&mut media, e, MediaPeer::Leg(c));
     assert_eq!(to(say(&mut media, host(50, 4_002), 8, 402)), c);
 }
 
@@ -199,7 +199,7 @@ fn a_peer_behind_nat_is_found_among_many_that_wait() {
         open(&mut media, n, Codec::Pcmu);
     }
     let (a, b) = (LegId(100), LegId(101));
-    connect(&mut media, a, Far::Leg(b));
+    connect(&mut media, a, MediaPeer::Leg(b));
     set(&mut media, a, behind_nat);
     assert_eq!(to(say(&mut media, host(50, 4_000), 1, 0)), b);
     let strangers = |media: &mut Media, n| {

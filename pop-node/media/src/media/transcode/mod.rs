@@ -21,7 +21,7 @@ use super::meter::Meter;
 use super::playout::{Due, Playout};
 use super::{DropReason, Format};
 use crate::codec::complexity::Complexity;
-use crate::codec::resample::{Down, Up};
+use crate::codec::resample::{Downsampler, Upsampler};
 use crate::codec::{
     Codec, CodecError, ComfortNoise, Decoder, Encoder, EncoderConfig, NoiseSuppressor,
     OPUS_PAUSE_BYTES, opus_has_fec, opus_is_pause,
@@ -57,7 +57,7 @@ pub(super) struct TranscodeStats {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Encoded<'a> {
+pub(super) struct EncodedFrame<'a> {
     pub(super) payload: &'a [u8],
     /// It lasts this many units of the output clock.
     pub(super) units: u32,
@@ -65,16 +65,16 @@ pub(super) struct Encoded<'a> {
     pub(super) first: bool,
 }
 
-/// The effort says how much CPU a transcoder may take.
+/// How much CPU a transcoder may use.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Effort {
+pub(super) struct CpuBudget {
     /// The complexity of Opus goes from 0 to 10.
     pub(super) complexity: u8,
     /// There is enough CPU to suppress noise.
     pub(super) affords_extras: bool,
 }
 
-impl From<Complexity> for Effort {
+impl From<Complexity> for CpuBudget {
     fn from(complexity: Complexity) -> Self {
         Self { complexity: complexity.now(), affords_extras: complexity.affords_extras() }
     }
@@ -83,8 +83,8 @@ impl From<Complexity> for Effort {
 #[derive(Debug)]
 enum Resampler {
     None,
-    Up(Up),
-    Down(Down),
+    Up(Upsampler),
+    Down(Downsampler),
 }
 
 /// A transcoder serves one direction of one call.
@@ -113,7 +113,7 @@ pub(super) struct Transcoder {
     /// Frames synthesized since the last packet. They count as concealed only if another packet comes.
     synthesized: u64,
     pause: Pause,
-    slack: Slack,
+    slack: SlackWindow,
     expected_loss: u8,
     /// The encoder may say that there is nothing to send.
     pauses: bool,
@@ -135,7 +135,7 @@ enum Pause {
 
 /// The least slack since the last correction.
 #[derive(Debug, Clone, Copy, Default)]
-struct Slack {
+struct SlackWindow {
     packets: u32,
     least_ms: i64,
 }
@@ -169,15 +169,15 @@ impl Transcoder {
     pub(super) fn new(
         from: Codec,
         to: &Format,
-        Effort { complexity, affords_extras }: Effort,
+        CpuBudget { complexity, affords_extras }: CpuBudget,
         suppress_noise: bool,
     ) -> Result<Self, CodecError> {
         let (input, output) = rates(from, to.codec);
         let ptime_ms = ptime_ms(to);
         let config = EncoderConfig { complexity, ..EncoderConfig::for_fmtp(to.fmtp.as_deref()) };
         let resampler = match (input, output) {
-            (input, output) if input < output => Resampler::Up(Up::default()),
-            (input, output) if input > output => Resampler::Down(Down::default()),
+            (input, output) if input < output => Resampler::Up(Upsampler::default()),
+            (input, output) if input > output => Resampler::Down(Downsampler::default()),
             _ => Resampler::None,
         };
         Ok(Self {
@@ -201,7 +201,7 @@ impl Transcoder {
             synthesized_ms: 0,
             synthesized: 0,
             pause: Pause::None,
-            slack: Slack::default(),
+            slack: SlackWindow::default(),
             expected_loss: config.expected_loss,
             pauses: to.codec == Codec::Opus && config.dtx,
             has_fec: false,
@@ -210,7 +210,7 @@ impl Transcoder {
         })
     }
 
-    pub(super) fn set_effort(&mut self, Effort { complexity, affords_extras }: Effort) {
+    pub(super) fn set_effort(&mut self, CpuBudget { complexity, affords_extras }: CpuBudget) {
         self.encoder.set_complexity(complexity);
         if let Some((_, is_skipped)) = &mut self.suppressor {
             *is_skipped = !affords_extras;
@@ -324,7 +324,7 @@ impl Transcoder {
     }
 
     /// Returns the next packet if it is time. Call until `None`.
-    pub(super) fn handle_timeout(&mut self, now: Instant) -> Option<Encoded<'_>> {
+    pub(super) fn handle_timeout(&mut self, now: Instant) -> Option<EncodedFrame<'_>> {
         let due = self.next.filter(|&due| due <= now)?;
         // When woken far too late, it goes on from here instead of sending a burst.
         let due = if now - due > Duration::from_millis(100) { now } else { due };
@@ -354,7 +354,7 @@ impl Transcoder {
         }
         let units = self.to.codec.clock_rate() / 1_000 * self.ptime.as_millis() as u32;
         let first = std::mem::replace(&mut self.first, false);
-        Some(Encoded { payload: &self.packet, units, first })
+        Some(EncodedFrame { payload: &self.packet, units, first })
     }
 
     fn stop(&mut self) {
@@ -364,7 +364,7 @@ impl Transcoder {
         self.synthesized_ms = 0;
         self.synthesized = 0;
         self.pause = Pause::None;
-        self.slack = Slack::default();
+        self.slack = SlackWindow::default();
     }
 
     /// Copies of lost packets come in later ones: waits for one packet more.
@@ -492,11 +492,11 @@ impl Transcoder {
         }
         let shorten = slack.least_ms > ABOVE_MS;
         if !shorten && slack.least_ms >= -BELOW_MS {
-            *slack = Slack::default();
+            *slack = SlackWindow::default();
             return;
         }
         if stretch(&mut self.decoded, self.decoder.rate(), shorten, urgent) {
-            *slack = Slack::default();
+            *slack = SlackWindow::default();
         }
     }
 }

@@ -22,9 +22,9 @@ pub(super) const UNREPAIRABLE_FOR: Duration = Duration::from_secs(1);
 
 /// Each path has its own timer, so a change of the best candidate does not restart the wait.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Better(BTreeMap<Hop, Instant>);
+pub(super) struct ImprovementTimers(BTreeMap<Hop, Instant>);
 
-impl Better {
+impl ImprovementTimers {
     pub(super) fn observe(&mut self, current: &Candidate, others: &[&Candidate], now: Instant) {
         let better = others.iter().filter(|other| other.is_better(current));
         let since = |hop: &Hop| self.0.get(hop).copied().unwrap_or(now);

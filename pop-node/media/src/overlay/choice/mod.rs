@@ -18,7 +18,7 @@ mod tests;
 use std::sync::Arc;
 
 use damping::Damping;
-use improvement::Better;
+use improvement::ImprovementTimers;
 use proto::overlay::PathId;
 use proto::time::{Duration, Instant};
 use repair::{Repair, Step};
@@ -128,7 +128,7 @@ pub struct Choice {
     route: Option<Route>,
     repair: Repair,
     damping: Damping,
-    better: Better,
+    better: ImprovementTimers,
     /// The path left last carries copies until then.
     both: Option<(Hop, Instant)>,
     /// The reason for the current redundancy, or for having none.

@@ -4,7 +4,7 @@
 
 use pop_media::codec::{Codec, Relayed};
 
-use super::Negotiated;
+use super::NegotiatedCodec;
 use crate::sdp::description::{Attribute, MediaDescription};
 
 const MAX_DATAGRAM: &str = "T38FaxMaxDatagram";
@@ -17,7 +17,7 @@ pub(super) fn is_fax(media: &MediaDescription) -> bool {
         && media.formats.iter().any(|format| format.eq_ignore_ascii_case("t38"))
 }
 
-pub(super) fn read(media: &MediaDescription) -> Negotiated {
+pub(super) fn read(media: &MediaDescription) -> NegotiatedCodec {
     let mut parameters = String::new();
     for Attribute { name, value } in &media.attributes {
         let is_too_large = |value: &str| {
@@ -41,7 +41,7 @@ pub(super) fn read(media: &MediaDescription) -> Negotiated {
             parameters = longer;
         }
     }
-    Negotiated { codec: Codec::T38, payload_type: 0, fmtp: Some(parameters) }
+    NegotiatedCodec { codec: Codec::T38, payload_type: 0, fmtp: Some(parameters) }
 }
 
 pub(super) fn write(port: u16, parameters: Option<&String>) -> MediaDescription {

@@ -12,7 +12,7 @@ mod security;
 
 pub use local::{Description, LocalSession, SessionSnapshot};
 use pop_media::media::Direction;
-pub use remote::{NamedHost, Negotiated, NegotiationError, RemoteMedia};
+pub use remote::{NamedHost, NegotiatedCodec, NegotiationError, RemoteMedia};
 pub use security::{Policy, Security};
 
 /// What the one sends the other receives (RFC 3264 §6.1).

@@ -11,7 +11,7 @@ use super::{direction, from_attribute};
 use crate::sdp::description::{Connection, MediaDescription, SessionDescription, value};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Negotiated {
+pub struct NegotiatedCodec {
     pub codec: Codec,
     pub payload_type: u8,
     pub fmtp: Option<String>,
@@ -19,7 +19,7 @@ pub struct Negotiated {
 
 /// A format of redundant audio (RFC 2198).
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Redundant {
+pub struct RedundantFormat {
     pub payload_type: u8,
     /// The clock is that of what it carries.
     pub clock_rate: u32,
@@ -42,13 +42,13 @@ pub struct RemoteMedia {
     /// The `m=` sections are counted from 0.
     pub section: usize,
     /// The codecs we carry, in the peer's order; never empty.
-    pub codecs: Vec<Negotiated>,
+    pub codecs: Vec<NegotiatedCodec>,
     /// Telephone-event formats (RFC 4733) are in the peer's order.
     pub telephone_events: Vec<TelephoneEvent>,
     /// The payload type of comfort noise (RFC 3389) at 8 kHz, if the peer takes it.
     pub comfort_noise: Option<u8>,
     /// Formats of redundant audio (RFC 2198) are in the peer's order.
-    pub redundant: Vec<Redundant>,
+    pub redundant: Vec<RedundantFormat>,
     /// The peer wants RTP here. `None` means nowhere (`0.0.0.0`, RFC 3264 §8.4), or at a name.
     pub rtp: Option<SocketAddr>,
     pub named: Option<Box<NamedHost>>,
@@ -226,7 +226,7 @@ impl RemoteMedia {
     /// Returns the payload type of redundant audio that carries nothing but a codec.
     pub fn redundant(&self, codec: Codec) -> Option<u8> {
         let format = self.format(codec)?.payload_type;
-        let fits = |red: &&Redundant| {
+        let fits = |red: &&RedundantFormat| {
             red.clock_rate == codec.clock_rate() && red.carries.iter().all(|&pt| pt == format)
         };
         self.redundant.iter().find(fits).map(|red| red.payload_type)
@@ -242,7 +242,7 @@ impl RemoteMedia {
                 .all(|(a, b)| a.codec == b.codec && (!a.codec.is_relayed() || a.fmtp == b.fmtp))
     }
 
-    pub fn format(&self, codec: Codec) -> Option<&Negotiated> {
+    pub fn format(&self, codec: Codec) -> Option<&NegotiatedCodec> {
         self.codecs.iter().find(|n| n.codec == codec)
     }
 }
@@ -309,10 +309,10 @@ fn peer_direction(
 
 #[derive(Default)]
 struct Formats {
-    codecs: Vec<Negotiated>,
+    codecs: Vec<NegotiatedCodec>,
     telephone_events: Vec<TelephoneEvent>,
     comfort_noise: Option<u8>,
-    redundant: Vec<Redundant>,
+    redundant: Vec<RedundantFormat>,
     payload_types: Vec<u8>,
 }
 
@@ -355,7 +355,7 @@ impl Formats {
                     let carries = fmtp.unwrap_or_default();
                     let carries = carries.split('/').filter_map(|pt| pt.trim().parse().ok());
                     let carries = carries.collect();
-                    self.redundant.push(Redundant { payload_type, clock_rate, carries });
+                    self.redundant.push(RedundantFormat { payload_type, clock_rate, carries });
                 }
                 let is_mono = parts.next().is_none_or(|channels| channels.trim() == "1");
                 let relayed = || Relayed::find(name, fmtp).filter(|_| is_mono).map(Codec::Relayed);
@@ -366,7 +366,7 @@ impl Formats {
         };
         if let Some(codec) = codec.filter(|c| self.codecs.iter().all(|n| n.codec != *c)) {
             let fmtp = fmtp.map(str::to_owned);
-            self.codecs.push(Negotiated { codec, payload_type, fmtp });
+            self.codecs.push(NegotiatedCodec { codec, payload_type, fmtp });
         }
     }
 }

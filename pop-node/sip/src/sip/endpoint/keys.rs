@@ -12,9 +12,9 @@ use crate::sip::value::Via;
 /// Text that is ordered by its hash first. A search among 100,000 transactions then reads the text
 /// of one key, and not that of each key on its way, which is a cache miss each.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Hashed(u64, Text);
+pub(super) struct HashedText(u64, Text);
 
-impl From<Text> for Hashed {
+impl From<Text> for HashedText {
     fn from(text: Text) -> Self {
         let mut hasher = DefaultHasher::new();
         hasher.write(text.as_ref());
@@ -23,12 +23,12 @@ impl From<Text> for Hashed {
 }
 
 /// A client transaction is found by our branch and the method, as a CANCEL shares its INVITE's branch.
-pub(super) type ClientKey = (Hashed, Method);
+pub(super) type ClientKey = (HashedText, Method);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum ServerKey {
     /// The branch has the magic cookie.
-    Branch { branch: Hashed, sent_by: String, method: Method },
+    Branch { branch: HashedText, sent_by: String, method: Method },
     /// RFC 2543 clients are matched by Request-URI, From tag, Call-ID, CSeq number, topmost Via and method.
     Legacy(Bytes),
 }
@@ -57,7 +57,7 @@ impl ServerKey {
 /// add: a proxy that rings two numbers behind us forks, and that is no loop.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct MergeKey {
-    call_id: Hashed,
+    call_id: HashedText,
     from_tag: Text,
     cseq: u32,
     method: Method,
@@ -95,7 +95,7 @@ impl MergeKey {
 /// The ACK to a 2xx has this in common with it (§13.2.2.4, §17.1.1.3).
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct AckKey {
-    call_id: Hashed,
+    call_id: HashedText,
     from_tag: Text,
     to_tag: Text,
     cseq: u32,

@@ -24,7 +24,7 @@ use self::tokens::Tokens;
 pub use self::types::{
     ClientTx, Config, Event, FailReason, Overloaded, SentInvite, ServerTx, Transmit,
 };
-use super::advertised::Advertised;
+use super::advertised::AdvertisedHosts;
 use super::counters::Counters;
 use super::digest::CREDENTIALS;
 use super::echo::Echoes;
@@ -102,7 +102,7 @@ impl Outbox {
 /// The user feeds the transaction layer messages and time, then drains events and transmits.
 #[derive(Debug)]
 pub struct Endpoint {
-    pub advertised: Advertised,
+    pub advertised: AdvertisedHosts,
     pub large: LargeRequests,
     pub echoes: Echoes,
     max_transactions: usize,
@@ -132,7 +132,7 @@ impl Endpoint {
         let TimerValues { t1, t2, t4 } = config.timers;
         let values = TimerValues { t1: t1.max(tick), t2: t2.max(tick), t4: t4.max(tick) };
         Self {
-            advertised: Advertised::default(),
+            advertised: AdvertisedHosts::default(),
             large: LargeRequests::default(),
             echoes: Echoes::default(),
             max_transactions: config.max_transactions,

@@ -8,8 +8,8 @@ use super::{request, udp};
 use crate::sip::echo::Echoes;
 use crate::sip::peek::{RequestPeek, may_be_emergency};
 use crate::sip::{
-    Advertised, Config, Endpoint, HeaderName, Message, Method, NameAddr, Request, Response, Status,
-    Text, Transport, Uri, Via, parse,
+    AdvertisedHosts, Config, Endpoint, HeaderName, Message, Method, NameAddr, Request, Response,
+    Status, Text, Transport, Uri, Via, parse,
 };
 
 const INVITE: &str = "INVITE sip:+4930123@192.0.2.9 SIP/2.0
@@ -175,7 +175,7 @@ fn glance_at(bytes: &[u8]) {
 fn hear_echo(via: &Via) {
     let mut echoes = Echoes::default();
     for ms in [0, 1, 2_000] {
-        echoes.note(udp(), via, &Advertised::default(), Instant::from_millis(ms));
+        echoes.note(udp(), via, &AdvertisedHosts::default(), Instant::from_millis(ms));
     }
     let heard: Vec<_> = echoes.all().map(|echo| echo.at).collect();
     assert_eq!(heard, [Instant::from_millis(2_000)]);

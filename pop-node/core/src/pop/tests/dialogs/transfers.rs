@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use pop_media::media::{Direction, Far, Lane};
+use pop_media::media::{Direction, Lane, MediaPeer};
 use pop_sip::sip::{HeaderName, Method};
 use proto::control::resource::Kind;
 use proto::time::Duration;
@@ -139,13 +139,13 @@ impl Office {
         let ((here, near, to), (there, far, back)) = (find(one), find(other));
         assert_eq!(Lane::of(near), Lane::of(far));
         match (to, back) {
-            (Far::Stream(to), Far::Stream(back)) => {
+            (MediaPeer::Stream(to), MediaPeer::Stream(back)) => {
                 assert_eq!(
                     (&to.peer, &back.peer, to.send, to.receive, to.codec),
                     (there, here, back.receive, back.send, back.codec)
                 );
             }
-            _ => assert_eq!((here, to, back), (there, &Far::Leg(far), &Far::Leg(near))),
+            _ => assert_eq!((here, to, back), (there, &MediaPeer::Leg(far), &MediaPeer::Leg(near))),
         }
     }
 

@@ -7,7 +7,7 @@ mod routing;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use pop_media::media::Far;
+use pop_media::media::MediaPeer;
 use pop_sip::sip::Method;
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as ProgramKind;
@@ -288,7 +288,7 @@ impl Story {
             world.phones["alice"].told.unwrap().ip(),
             world.pops[*pop].resources.config.media_addresses.first()
         );
-        if let Far::Stream(stream) = far
+        if let MediaPeer::Stream(stream) = far
             && stream.send.0 == STREAM
         {
             let offered =
@@ -297,8 +297,8 @@ impl Story {
             return stream.peer.to_string();
         }
         let other = legs.iter().find(|(_, at, other, back)| match (far, back) {
-            (Far::Leg(to), Far::Leg(from)) => at == pop && (to, from) == (other, leg),
-            (Far::Stream(to), Far::Stream(from)) => {
+            (MediaPeer::Leg(to), MediaPeer::Leg(from)) => at == pop && (to, from) == (other, leg),
+            (MediaPeer::Stream(to), MediaPeer::Stream(from)) => {
                 to.peer == **at && (to.send, to.receive) == (from.receive, from.send)
             }
             _ => false,

@@ -11,9 +11,9 @@ const WAITING_MAX: usize = 8;
 /// Limit on unanswered questions to all POPs together.
 const OPEN_MAX: usize = 1_024;
 
-/// Which POPs can be asked, and what they were asked.
+/// The POPs that can be queried, and the open queries.
 #[derive(Debug, Default)]
-pub struct Questions(Mutex<Inner>);
+pub struct PopQueries(Mutex<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
@@ -31,7 +31,7 @@ pub enum QueryError {
     Busy,
 }
 
-impl Questions {
+impl PopQueries {
     fn lock(&self) -> MutexGuard<'_, Inner> {
         // Nothing in here panics half way.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -102,7 +102,7 @@ mod tests {
 
     #[tokio::test]
     async fn only_the_pop_that_was_asked_answers() {
-        let questions = Questions::default();
+        let questions = PopQueries::default();
         assert_eq!(
             questions.ask("fra1", PopQuestion::default()).unwrap_err(),
             QueryError::Unreachable
@@ -118,7 +118,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_newer_stream_is_not_ended_by_the_older_one_and_queues_are_bounded() {
-        let questions = Questions::default();
+        let questions = PopQueries::default();
         let (old, _) = questions.begin("fra1");
         let (new, _asked) = questions.begin("fra1");
         questions.end("fra1", old);

@@ -21,14 +21,14 @@ use crate::drops::Drops;
 const PER_TURN: usize = 64;
 
 /// The queues, and the connections on which datagrams are sent.
-pub struct Portless {
+pub struct MediaQueues {
     inputs: Inputs,
     woken: Arc<Notify>,
     links: Links,
     drops: Drops,
 }
 
-impl Portless {
+impl MediaQueues {
     /// Also returns the handle for the links.
     pub fn new(drops: Drops) -> (Self, Handle) {
         let woken = Arc::new(Notify::new());

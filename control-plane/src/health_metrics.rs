@@ -13,15 +13,15 @@ use crate::wal::Health;
 const SYNCS_KEPT: usize = 5;
 const SYNCS_AGE_MAX: Duration = Duration::from_secs(600);
 
-struct Vitals {
+struct NodeHealthMetrics {
     syncs: VecDeque<(Instant, Duration)>,
     election: Duration,
     backup_lag: Option<Duration>,
     backup_is_late: bool,
 }
 
-fn vitals() -> MutexGuard<'static, Vitals> {
-    static VITALS: Mutex<Vitals> = Mutex::new(Vitals {
+fn vitals() -> MutexGuard<'static, NodeHealthMetrics> {
+    static VITALS: Mutex<NodeHealthMetrics> = Mutex::new(NodeHealthMetrics {
         syncs: VecDeque::new(),
         election: Duration::ZERO,
         backup_lag: None,

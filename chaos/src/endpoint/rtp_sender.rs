@@ -21,7 +21,7 @@ const EVENT_REPEATS: u16 = 2;
 
 /// The RTP sender of one call.
 #[derive(Debug)]
-pub(super) struct Talker {
+pub(super) struct RtpSender {
     tape: Arc<[Bytes]>,
     frame: usize,
     talk_start: TalkStart,
@@ -45,7 +45,7 @@ struct Event {
     packet: u16,
 }
 
-impl Talker {
+impl RtpSender {
     pub(super) fn new(
         agreed: &NegotiatedSession,
         tape: Arc<[Bytes]>,
@@ -186,7 +186,7 @@ mod tests {
             key: None,
         };
         let tape: Arc<[Bytes]> = (0..10u8).map(|n| Bytes::from(vec![n; 160])).collect();
-        let mut talker = Talker::new(&agreed, tape, &mut Rng::new(1), Instant::ZERO);
+        let mut talker = RtpSender::new(&agreed, tape, &mut Rng::new(1), Instant::ZERO);
         talker.dial("12#x");
         let mut ear = Listener::new(0, Some(101), 8_000, Instant::ZERO);
         let mut now = Instant::ZERO;

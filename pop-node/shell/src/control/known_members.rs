@@ -37,13 +37,13 @@ impl Member {
 
 /// The cluster members that a POP has learnt; empty until a cluster has named them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Roster {
+pub(super) struct KnownMembers {
     pub(super) members: Vec<Member>,
     /// Where each member answered last.
     reached: BTreeMap<u64, String>,
 }
 
-impl Roster {
+impl KnownMembers {
     /// Records which member responded at which address. One that did not respond keeps its address.
     pub(super) fn note(&mut self, endpoints: &[String], answered: &NodeIds) {
         let place = |member: &Member| {
@@ -105,24 +105,24 @@ impl Roster {
 mod tests {
     use super::*;
 
-    fn roster(members: &[(u64, &str, bool)]) -> Roster {
+    fn roster(members: &[(u64, &str, bool)]) -> KnownMembers {
         let member =
             |&(id, at, votes): &(u64, &str, bool)| Member { id, address: at.into(), votes };
-        Roster { members: members.iter().map(member).collect(), ..Roster::default() }
+        KnownMembers { members: members.iter().map(member).collect(), ..KnownMembers::default() }
     }
 
     fn answered(nodes: &[(&str, u64)]) -> NodeIds {
         nodes.iter().map(|(at, id)| ((*at).to_owned(), *id)).collect()
     }
 
-    fn addresses(roster: &Roster, endpoints: &[String]) -> Vec<String> {
+    fn addresses(roster: &KnownMembers, endpoints: &[String]) -> Vec<String> {
         roster.dialed(endpoints).into_iter().map(|(at, _)| at).collect()
     }
 
     #[test]
     fn an_endpoint_stands_for_the_member_that_answers_there() {
         let endpoints = ["near", "far", "gone"].map(String::from);
-        assert_eq!(addresses(&Roster::default(), &endpoints), endpoints);
+        assert_eq!(addresses(&KnownMembers::default(), &endpoints), endpoints);
         let mut roster = roster(&[(1, "a", true), (2, "b", true), (4, "d", true)]);
         let all = answered(&[("near", 2), ("far", 1), ("a", 1), ("gone", 3), ("d", 4)]);
         roster.note(&endpoints, &all);
