@@ -29,6 +29,7 @@ const IDLE_MAX: usize = 64;
 /// The kernel takes no more than this ahead of the link. With megabytes there, the end of a slow
 /// upload would look like silence.
 const UNSENT_BYTES_MAX: u32 = 64 * 1024;
+const DEBIAN_CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// Makes clients and their connections.
 #[derive(Debug, Clone, Copy)]
@@ -104,9 +105,10 @@ async fn connect(uri: &Uri) -> std::io::Result<Box<dyn Io>> {
 /// Returns a client configuration that trusts the CAs in `SSL_CERT_FILE`, or else the system's.
 pub fn tls() -> std::io::Result<ClientConfig> {
     let file = std::env::var_os("SSL_CERT_FILE");
-    let loaded = match &file {
-        // `load_native_certs` would also trust `SSL_CERT_DIR`, which many hosts set.
-        Some(file) => rustls_native_certs::load_certs_from_paths(Some(file.as_ref()), None),
+    // `load_native_certs` would let `SSL_CERT_DIR`, which many hosts set, replace the system's CAs.
+    let bundle = Some(std::path::Path::new(DEBIAN_CA_BUNDLE)).filter(|path| path.exists());
+    let loaded = match file.as_ref().map(AsRef::as_ref).or(bundle) {
+        Some(path) => rustls_native_certs::load_certs_from_paths(Some(path), None),
         None => rustls_native_certs::load_native_certs(),
     };
     // An empty file is valid, and trusts no server.
