@@ -90,7 +90,7 @@ fn values_out_of_range_name_the_field() {
         ("\"127.0.0.11:9090\"", "\"127.0.0.11:7000\"", "admin.listen and api.listen are both"),
         ("control-2.example.net:7000", "control-2", "members (id 2) address is \"control-2\""),
         ("id = 2", "id = 3", "[[members]] lists id 3 twice"),
-        ("\"50ms\"", "\"50\"", "timers.tick is \"50\", no duration"),
+        ("\"50ms\"", "\"50\"", "timers.tick is \"50\", which is not a duration"),
         ("\"50ms\"", "\"1ms\"", "timers.tick is 1ms"),
         ("tick = \"50ms\"", "election = \"300ms\"", "timers.election (300ms) is less than 8"),
         ("tick = \"50ms\"", "heartbeat = \"10ms\"", "timers.heartbeat (10ms) is shorter"),

@@ -122,7 +122,10 @@ async fn after_the_loss_of_a_majority_one_goes_on_with_all_that_was_acknowledged
     let (code, text) = control(&["recover", "--apply", plan, "--data-dir", dir]);
     assert_eq!(code, Some(0), "{text}");
     let (code, text) = control(&["recover", "--apply", plan, "--data-dir", dir]);
-    assert!(code == Some(1) && text.contains("has changed since the plan"), "a plan is good once: {text}");
+    assert!(
+        code == Some(1) && text.contains("has changed since the plan"),
+        "a plan is good once: {text}"
+    );
 
     cluster.go_on_alone(survivor);
     cluster.ready().await;

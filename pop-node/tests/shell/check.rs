@@ -85,7 +85,7 @@ fn a_clock_behind_the_authority_is_named() {
     let found = check(&config, long_ago).problems;
     assert_one(
         &format!("{}\n", found[0]),
-        &["clock says 1970-01-01T00:00:01.000Z", "set the clock"],
+        &["clock reads 1970-01-01T00:00:01.000Z", "set the clock"],
     );
 }
 

@@ -144,7 +144,7 @@ mod tests {
             ("1 = \"sales\"", "1 = \"\"", "step main: key 1 leads to \"\""),
             ("1 = \"sales\",", "", "step sales: nothing leads to it"),
             ("1 = \"sales\"", "21 = \"sales\"", "key 21 is never reached"),
-            ("1 = \"sales\"", "x = \"sales\"", "key \"x\" is on no phone"),
+            ("1 = \"sales\"", "x = \"sales\"", "key \"x\" cannot be dialled"),
             ("say.de = \"Bitte", "# ", "step message: it has no prompt in de"),
             ("say.de = \"Bitte", "say.fr = \"", "step message: it has a prompt in \"fr\""),
             ("say.de = \"Bitte", "play.de = \"file:../", "step message: play must name a file"),
