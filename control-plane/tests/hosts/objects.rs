@@ -106,10 +106,10 @@ async fn a_cluster_is_saved_in_a_bucket_and_comes_back() {
     .await;
     cluster.environment = server.environment();
     cluster.environment.retain(|(name, _)| name != "AWS_ALLOW_HTTP");
-    refused(&cluster, "s3://saves/x", "AWS_ENDPOINT_URL is without TLS");
+    refused(&cluster, "s3://saves/x", "AWS_ENDPOINT_URL does not use TLS");
     cluster.environment = server.environment();
     refused(&cluster, "s3://others/x", "s3://others/x cannot be listed: check the bucket");
-    refused(&cluster, "gs://saves/x", "--to gs://saves/x is of gs");
+    refused(&cluster, "gs://saves/x", "--to gs://saves/x uses the unsupported scheme gs");
 
     cluster.kill_all();
     cluster.start_all();

@@ -128,7 +128,7 @@ async fn story(kind: Kind) -> Result<()> {
     let withdrawn = stage.moved_from(first, &counts).await?;
     let words = stage.upstreams.page("/paths/sin1").await?;
     ensure!(words.contains("only as a last resort, because BGP withdrew its route"), "{words}");
-    ensure!(words.contains(", as BGP withdrew the route of path "), "{words}");
+    ensure!(words.contains(", because BGP withdrew the route of path "), "{words}");
     let drained = format!("pop_path_drained{{peer=\"sin1\",path=\"{first}-0\"}}");
     ensure!(stage.metric(&drained).await? == "1", "not drained");
     ensure!(stage.metric("pop_bgp_withdrawals_total").await? != "0", "not counted");
