@@ -1,5 +1,6 @@
 //! The rows of a table as spreadsheets save it, and what is wrong with them.
 
+use std::borrow::Cow;
 use std::fmt::Display;
 
 use anyhow::Result;
@@ -35,19 +36,20 @@ pub(crate) fn is_padded(names: &StringRecord) -> bool {
 }
 
 /// Yields each non-empty row below the header: its line, its cells, and its text in the file.
+/// Stops at the first error of `take`.
 pub(crate) fn read(
     text: &str,
     head_line: usize,
     separator: u8,
-    mut take: impl FnMut(u64, &StringRecord, &str),
+    mut take: impl FnMut(u64, &StringRecord, &str) -> Result<()>,
 ) -> Result<()> {
-    let mut lines = text.split_inclusive('\n').skip(head_line.saturating_sub(1));
-    let head = cells(lines.next().unwrap_or_default(), separator);
-    let mut body: String = lines.collect();
+    let above = text.split_inclusive('\n').take(head_line);
+    let head = cells(above.clone().last().unwrap_or_default(), separator);
+    let mut body = Cow::from(text.get(above.map(str::len).sum::<usize>()..).unwrap_or_default());
     if is_padded(&head) {
         // After a blank, a quote would not count as one.
         let separator = char::from(separator);
-        body = body.replace(&format!("{separator} \""), &format!("{separator}\""));
+        body = body.replace(&format!("{separator} \""), &format!("{separator}\"")).into();
     }
     let mut reader = reader(&body, separator);
     let mut row = StringRecord::new();
@@ -60,7 +62,7 @@ pub(crate) fn read(
         let line = begin.line() + (head_line + empty_lines) as u64;
         begin = end;
         if row.iter().any(|cell| !cell.trim().is_empty()) {
-            take(line, &row, raw);
+            take(line, &row, raw)?;
         }
     }
     Ok(())

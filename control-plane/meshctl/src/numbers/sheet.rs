@@ -78,6 +78,7 @@ pub(super) fn read(text: &str, defaults: &Defaults, entries: &mut Entries) -> Re
             first_wide.get_or_insert_with(|| (line, head.too_wide(row)));
         }
         entries.add(Some(line), block);
+        Ok(())
     })?;
     // A trailing separator on every row is harmless; on only some rows, it means that cells have shifted.
     if let Some((line, what)) = first_wide.filter(|_| !all_wide) {

@@ -10,16 +10,32 @@ const RANGE_MAX: u64 = 10_000;
 const CURRENCIES: &str = "AED AUD BRL CAD CHF CNY CZK DKK EUR GBP HKD HUF IDR ILS INR JPY KRW MXN \
                           NOK NZD PLN RON SEK SGD USD ZAR";
 
+/// The digits of prefixes, which can be counted before they are generated.
+type Digits = Box<dyn ExactSizeIterator<Item = String>>;
+
+fn unquoted(cell: &str) -> &str {
+    cell.trim_matches(['\'', '=', '"']).trim_end_matches(".0")
+}
+
+fn items(cell: &str, country: &str) -> impl Iterator<Item = Option<Digits>> {
+    let items = unquoted(cell).split([',', ';', '|', '\n', '+']).map(str::trim);
+    items.filter(|item| !item.is_empty()).map(|item| spell_out(item, !country.is_empty()))
+}
+
+/// Returns how many prefixes `prefixes` would generate at most, without expanding a range.
+pub(super) fn count_prefixes(cell: &str, country: &str) -> usize {
+    items(cell, country).map_while(|digits| Some(digits?.len())).sum()
+}
+
 /// The prefixes of a cell: lists and ranges. With a `country` code, they are what follows it.
 pub(super) fn prefixes(cell: &str, country: &str) -> Result<Vec<Prefix>, String> {
     let wrong = || format!("{cell:?} is not a prefix like 4930, \"4930, 4940\" or 4915-4917");
-    let plain = cell.trim_matches(['\'', '=', '"']).trim_end_matches(".0");
-    if country.is_empty() && has_thousands(plain) {
+    if country.is_empty() && has_thousands(unquoted(cell)) {
         return Err(wrong());
     }
     let mut all = Vec::new();
-    for item in plain.split([',', ';', '|', '\n', '+']).map(str::trim).filter(|i| !i.is_empty()) {
-        for digits in spell_out(item, !country.is_empty()).ok_or_else(wrong)? {
+    for item in items(cell, country) {
+        for digits in item.ok_or_else(wrong)? {
             let whole = format!("{country}{digits}");
             let whole = whole.strip_prefix("00").or(whole.strip_prefix("011")).unwrap_or(&whole);
             if whole.starts_with('0') {
@@ -39,21 +55,28 @@ fn has_thousands(cell: &str) -> bool {
 }
 
 /// The digits of each prefix that an item of a list names.
-fn spell_out(item: &str, is_area: bool) -> Option<Vec<String>> {
+fn spell_out(item: &str, is_area: bool) -> Option<Digits> {
     let parts: Vec<&str> = item.split([' ', '-']).filter(|part| !part.is_empty()).collect();
     let (first, rest) = parts.split_first().filter(|_| parts.iter().all(|part| is_digits(part)))?;
     // A country code that is separated from the remaining digits.
     let is_code = !is_area && first.trim_start_matches('0').len() <= 3;
+    let listed = |all: Vec<String>| -> Digits { Box::new(all.into_iter()) };
     match (rest, item.contains('-')) {
         ([], true) => None,
         ([last], true) if last.len() == first.len() && last > first => {
             let (low, high): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
-            let range = (low..=high).map(|n| format!("{n:0width$}", width = first.len()));
-            (!is_code && high - low < RANGE_MAX).then(|| range.collect())
+            if is_code || high - low >= RANGE_MAX {
+                return None;
+            }
+            let width = first.len();
+            let offsets = 0..u32::try_from(high - low + 1).ok()?;
+            Some(Box::new(offsets.map(move |n| format!("{:0width$}", low + u64::from(n)))))
         }
-        _ if is_code => (!rest.iter().any(|p| p.starts_with(first))).then(|| vec![parts.concat()]),
+        _ if is_code => {
+            (!rest.iter().any(|p| p.starts_with(first))).then(|| listed(vec![parts.concat()]))
+        }
         (_, false) if is_area || rest.iter().all(|part| part.get(..1) == first.get(..1)) => {
-            Some(parts.iter().map(|part| (*part).to_owned()).collect())
+            Some(listed(parts.iter().map(|part| (*part).to_owned()).collect()))
         }
         _ => None,
     }

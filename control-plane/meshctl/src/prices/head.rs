@@ -100,6 +100,8 @@ pub(super) struct HeaderRow {
     pub(super) line: usize,
     pub(super) separator: u8,
     pub(super) names: StringRecord,
+    /// Whether the prefixes are North American, with or without the 1.
+    pub(super) is_npa_nxx: bool,
     columns: Vec<Option<Column>>,
     /// The lines above it, as cells.
     preamble: Vec<StringRecord>,
@@ -115,6 +117,7 @@ impl HeaderRow {
             "no header row with columns for prefix and price was found: specify them, as in \
              --column prefix=Code --column price='Peak rate'",
         )?;
+        head.is_npa_nxx = word(&head.cell(&head.names, Column::Prefix)) == "npanxx";
         head.preamble =
             text.lines().take(head.line - 1).map(|l| cells(l, head.separator)).collect();
         if let Some(at) = head.preamble.iter().position(|row| head.has_rate(row)) {
@@ -152,7 +155,7 @@ impl HeaderRow {
             given.map(|named| named.column).or_else(|| Column::of(name).filter(is_free))
         };
         let columns = names.iter().map(column).collect();
-        Self { line, separator, names, columns, preamble: Vec::new() }
+        Self { line, separator, names, is_npa_nxx: false, columns, preamble: Vec::new() }
     }
 
     fn has_required_columns(&self) -> bool {
@@ -170,6 +173,23 @@ impl HeaderRow {
     /// Empty if there is no such column.
     pub(super) fn cell(&self, row: &StringRecord, column: Column) -> String {
         self.place(column).and_then(|at| row.get(at)).map(ascii).unwrap_or_default()
+    }
+
+    /// Returns the text that names a row's prefixes, and the country code to put before each.
+    pub(super) fn prefix_cell(&self, row: &StringRecord) -> (String, String) {
+        if self.is_npa_nxx {
+            let digits = self.cell(row, Column::Prefix).replace(['-', '+'], "");
+            let code = if digits.starts_with('1') { "" } else { "1" };
+            return (digits, code.into());
+        }
+        if self.has(Column::Prefix) {
+            return (self.cell(row, Column::Prefix), String::new());
+        }
+        let [country, area] = [Column::Country, Column::Area].map(|of| self.cell(row, of));
+        match country.trim_start_matches(['+', '0']) {
+            code if code.is_empty() || area.is_empty() => (country, String::new()),
+            code => (area, code.into()),
+        }
     }
 
     /// Whether its name, or the currency above the head, says that it counts hundredths.

@@ -4,6 +4,7 @@ mod cells;
 mod dates;
 mod head;
 mod sheet;
+mod survey;
 #[cfg(test)]
 mod tests;
 

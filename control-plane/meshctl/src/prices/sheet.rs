@@ -13,8 +13,9 @@ use tonic::Code;
 use super::cells::{self, Increment};
 use super::dates::{Calendar, DateOrder, Period};
 use super::head::{Column, ColumnMapping, HeaderRow, names_cents};
+use super::survey::Survey;
 use crate::numbers::typed::is_digits;
-use crate::rows::{self, RowErrors, word};
+use crate::rows::{self, RowErrors};
 use crate::table::note;
 
 /// A rate takes two bytes at least.
@@ -52,45 +53,34 @@ pub(super) struct ParseOptions {
     highest: bool,
 }
 
-struct Row {
-    line: u64,
-    cells: StringRecord,
-}
-
 /// Parses text with LF line endings into a deck that has no trunk yet.
 pub(super) fn read(text: &str, reading: &ParseOptions) -> Result<PriceList> {
     let head = HeaderRow::find(text, &reading.column)?;
-    let mut rows = Vec::new();
-    let mut remarks = Vec::new();
+    let survey = Survey::of(text, &head, RATES_MAX)?;
+    let sheet = Sheet::new(&head, &survey, reading)?;
     let mut faults = RowErrors::default();
-    rows::read(text, head.line, head.separator, |line, row, _| match head.check(row) {
-        Err(what) => faults.add(Some(line), what),
-        Ok(()) if head.is_remark(row) => remarks.push(line),
-        Ok(()) => rows.push(Row { line, cells: row.clone() }),
-    })?;
-    if let Some(first) = remarks.first() {
-        note(&format!("lines without a rate are left out: {}, from line {first}", remarks.len()));
-    }
-    let sheet = Sheet::survey(&head, &rows, reading)?;
     let mut found = BTreeMap::new();
-    for Row { line, cells } in &rows {
-        let rates = sheet.rates(cells).map_err(|what| faults.add(Some(*line), what));
+    rows::read(text, head.line, head.separator, |line, row, _| {
+        let rates = head
+            .check(row)
+            .and_then(|()| if head.is_remark(row) { Ok(Vec::new()) } else { sheet.rates(row) });
+        let rates = rates.map_err(|what| faults.add(Some(line), what));
         for rate in rates.unwrap_or_default() {
             let key = (rate.prefix, rate.terms.valid_from_ms);
-            let (first, known) = found.entry(key).or_insert((*line, rate));
+            let (first, known) = found.entry(key).or_insert((line, rate));
             if *known != rate && !reading.highest {
                 let what = format!("+{} has another rate in line {first}", rate.prefix);
-                faults.add(Some(*line), format_args!("{what}: remove one, or add --highest"));
+                faults.add(Some(line), format_args!("{what}: remove one, or add --highest"));
             } else if rate.per_minute > known.per_minute {
                 *known = rate;
             }
         }
-        ensure!(found.len() <= RATES_MAX, "line {line}: too many rates: split it, see --partial");
-    }
+        Ok(())
+    })?;
     faults.refuse(Code::InvalidArgument, "INVALID", "correct this and repeat the command")?;
     let earliest = found.keys().map(|(_, from_ms)| *from_ms).min().context("it has no rates")?;
     let list = PriceList {
-        currency: currency(&head, &rows, reading)?,
+        currency: currency(&head, survey.currencies, reading)?,
         valid_from_ms: sheet.valid_from_ms.max(earliest),
         ..PriceList::default()
     };
@@ -113,24 +103,16 @@ fn end_at_removal(rates: &mut [Rate]) {
     }
 }
 
-/// The different texts in these columns.
-fn texts(head: &HeaderRow, rows: &[Row], columns: &[Column]) -> BTreeSet<String> {
-    let columns = columns.iter().filter(|column| head.has(**column));
-    columns.flat_map(|column| rows.iter().map(move |row| head.cell(&row.cells, *column))).collect()
-}
-
 /// Returns the value if all are the same.
 fn unanimous<T: PartialEq>(mut votes: impl Iterator<Item = T>) -> Option<T> {
     votes.next().filter(|first| votes.all(|vote| vote == *first))
 }
 
-fn currency(head: &HeaderRow, rows: &[Row], reading: &ParseOptions) -> Result<String> {
-    let mut amounts = texts(head, rows, &[Column::Price, Column::Fee]);
-    amounts.insert(head.cell(&head.names, Column::Price));
-    let mut named = texts(head, rows, &[Column::Currency]);
-    named.extend(head.stated(Column::Currency).into_iter().chain(reading.currency.clone()));
-    let mut all: BTreeSet<String> = named.iter().flat_map(|text| cells::currency(text)).collect();
-    all.extend(amounts.iter().filter_map(|text| cells::currency_in(text)).map(str::to_owned));
+/// Returns the one currency that the rows (`all`), the header and the flags name.
+fn currency(head: &HeaderRow, mut all: BTreeSet<String>, reading: &ParseOptions) -> Result<String> {
+    let named = head.stated(Column::Currency).into_iter().chain(reading.currency.clone());
+    all.extend(named.flat_map(|text| cells::currency(&text)));
+    all.extend(cells::currency_in(&head.cell(&head.names, Column::Price)).map(str::to_owned));
     match Vec::from_iter(all).as_slice() {
         [] => bail!("it names no currency: add --currency, such as --currency EUR"),
         [one] => Ok(one.clone()),
@@ -151,20 +133,15 @@ struct Sheet<'a> {
     dates: BTreeMap<String, Result<Period, String>>,
     /// Columns that count hundredths.
     cents: Vec<Column>,
-    /// Its prefixes are North American, with or without the 1.
-    is_npa_nxx: bool,
 }
 
 impl<'a> Sheet<'a> {
-    fn survey(head: &'a HeaderRow, rows: &[Row], reading: &ParseOptions) -> Result<Self> {
+    fn new(head: &'a HeaderRow, survey: &Survey, reading: &ParseOptions) -> Result<Self> {
         let amounts = [Column::Price, Column::Fee];
-        let mark =
-            reading.decimal_mark.as_ref().and_then(|mark| mark.chars().next()).or_else(|| {
-                unanimous(texts(head, rows, &amounts).iter().filter_map(|t| cells::decimal_mark(t)))
-            });
+        let mark = reading.decimal_mark.as_ref().and_then(|mark| mark.chars().next());
+        let mark = mark.or(unanimous(survey.decimal_marks.iter().copied()));
         let begins = reading.valid_from.clone().or_else(|| head.stated(Column::From));
-        let dates = texts(head, rows, &[Column::From, Column::Until]);
-        let orders = dates.iter().chain(&begins).filter_map(|date| DateOrder::of(date));
+        let orders = survey.dates.keys().chain(&begins).filter_map(|date| DateOrder::of(date));
         let zone = reading.time_zone.clone().or_else(|| head.stated_zone());
         let calendar = Calendar {
             zone: or_flag(time_zone(zone.as_deref().unwrap_or("UTC")), "--time-zone")?,
@@ -174,17 +151,14 @@ impl<'a> Sheet<'a> {
             (Some(given), _) => given,
             (None, Some(stated)) => or_flag(cells::increment(&stated), "--increment")?,
             (None, None) => {
-                if rows.iter().any(|row| head.cell(&row.cells, Column::Increment).is_empty()) {
+                if survey.lacks_increment {
                     note("rates without an increment are billed 60/60: --increment changes that");
                 }
                 Increment { first: 60, next: 60 }
             }
         };
-        let repeats_country = |row: &Row| {
-            head.cell(&row.cells, Column::Area).starts_with(&head.cell(&row.cells, Column::Country))
-        };
         ensure!(
-            head.has(Column::Prefix) || rows.len() < 2 || !rows.iter().all(repeats_country),
+            head.has(Column::Prefix) || survey.rows < 2 || survey.has_bare_area,
             "its area codes begin with the country code: add --column prefix=NAME for them"
         );
         let begins = or_flag(calendar.read(&begins.unwrap_or_default()), "--valid-from")?;
@@ -193,9 +167,8 @@ impl<'a> Sheet<'a> {
             mark,
             increment,
             valid_from_ms: begins.begin_ms,
-            dates: dates.iter().map(|date| (date.clone(), calendar.read(date))).collect(),
+            dates: survey.dates.keys().map(|date| (date.clone(), calendar.read(date))).collect(),
             cents: amounts.into_iter().filter(|column| head.is_in_cents(*column)).collect(),
-            is_npa_nxx: word(&head.cell(&head.names, Column::Prefix)) == "npanxx",
         })
     }
 
@@ -244,20 +217,13 @@ impl<'a> Sheet<'a> {
     }
 
     fn prefixes(&self, row: &StringRecord) -> Result<Vec<Prefix>, String> {
-        let [prefix, country, area] =
-            [Column::Prefix, Column::Country, Column::Area].map(|of| self.head.cell(row, of));
+        let (prefix, implied_code) = self.head.prefix_cell(row);
+        let all = cells::prefixes(&prefix, &implied_code)?;
+        if !self.head.has(Column::Prefix) || self.head.is_npa_nxx {
+            return Ok(all);
+        }
+        let country = self.head.cell(row, Column::Country);
         let code = country.trim_start_matches(['+', '0']);
-        if !self.head.has(Column::Prefix) {
-            return match area.is_empty() || code.is_empty() {
-                true => cells::prefixes(&country, ""),
-                false => cells::prefixes(&area, code),
-            };
-        }
-        if self.is_npa_nxx {
-            let digits = prefix.replace(['-', '+'], "");
-            return cells::prefixes(&digits, if digits.starts_with('1') { "" } else { "1" });
-        }
-        let all = cells::prefixes(&prefix, "")?;
         if is_digits(code) && !all.iter().all(|one| one.to_string().starts_with(code)) {
             return Err(format!(
                 "{prefix:?} lacks the country code {code}: add --column area=NAME"

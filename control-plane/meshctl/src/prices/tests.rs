@@ -3,7 +3,9 @@
 use clap::Parser;
 use proto::prices::{Amount, Rate};
 
+use super::head::HeaderRow;
 use super::sheet::{ParseOptions, read};
+use super::survey::Survey;
 use crate::values::moment;
 
 #[derive(Parser)]
@@ -124,5 +126,34 @@ fn what_is_wrong_or_ambiguous_names_line_and_fix() {
     ] {
         let found = rates(text, "");
         assert!(found.contains(message), "{text}: {found}");
+    }
+}
+
+#[test]
+fn a_cell_of_wide_ranges_is_counted_and_not_expanded() {
+    let ranges: Vec<_> = (49_000..49_060).map(|n| format!("{n}0000-{n}9999")).collect();
+    let found = rates(&format!("code;rate\n44;1\n{};1\n", ranges.join(",")), "");
+    let expected = "line 3 names 600000 prefixes, but a rate deck holds at most 500000 rates";
+    assert!(found.starts_with(expected), "{found}");
+}
+
+#[test]
+fn a_deck_is_refused_at_the_row_that_passes_the_limit_however_many_follow() {
+    let refusal = |rows: u32, row: fn(u32) -> String| {
+        let text = format!("code,rate,effective\n{}", (0..rows).map(row).collect::<String>());
+        let head = HeaderRow::find(&text, &[]).unwrap();
+        Survey::of(&text, &head, 20).err().map(|error| error.to_string()).unwrap_or_default()
+    };
+    let prefixes: fn(u32) -> String = |n| format!("49{n},1,\n");
+    let dates: fn(u32) -> String = |n| format!("49,1,{}-01-31\n", 2027 + n);
+    let repeats: fn(u32) -> String = |_| "4910-4919,1,\n".into();
+    for (row, expected) in [
+        (prefixes, "line 22: a rate deck holds at most 20 rates"),
+        (dates, "line 22: a rate deck holds at most 20 rates"),
+        (repeats, "line 22: a rate deck names at most 200 prefixes"),
+    ] {
+        assert_eq!(refusal(20, row), "");
+        assert!(refusal(100, row).starts_with(expected), "{}", refusal(100, row));
+        assert_eq!(refusal(1_000, row), refusal(100, row));
     }
 }
