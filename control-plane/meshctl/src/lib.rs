@@ -4,6 +4,8 @@
 //! so that it takes effect once. Prints a table for people or JSON for programs. Exit codes: 0
 //! done, 1 refused, 2 wrong arguments, 3 not reached or not answered.
 
+#![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests read their own files"))]
+
 mod apps;
 mod audit;
 mod backup;

@@ -3,7 +3,6 @@
 //! The first hosts cannot join by token, because no mesh exists yet. Each gets a host file instead, with what
 //! a join would have provided.
 
-use std::fs;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
@@ -16,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::table::Printer;
+use crate::text;
 
 #[derive(Args)]
 pub(crate) struct Setup {
@@ -47,7 +47,7 @@ pub(crate) struct Node {
 
 pub(crate) fn run(setup: &Setup, printer: &Printer) -> Result<()> {
     let name = setup.file.display();
-    let text = crate::text::read(&setup.file)?;
+    let text = text::read(&setup.file)?;
     // The reader's own error would quote the text, which holds keys.
     let host = toml::from_str::<HostFile>(&text).ok().with_context(|| {
         format!("{name} is not a host file: specify a NAME.host file from `meshctl init`")
@@ -84,12 +84,13 @@ pub(crate) fn run(setup: &Setup, printer: &Printer) -> Result<()> {
 fn place(node: &Node, ca: &str) -> Result<()> {
     let layout = Layout::new(node.service, None);
     let pem = layout.identity(&Identity::parse_uri(&node.identity)?);
-    if pem.exists() && fs::read_to_string(layout.ca()).is_ok_and(|has| has.contains(ca)) {
+    if pem.exists() && text::read(&layout.ca()).is_ok_and(|has| has.contains(ca)) {
         return Ok(());
     }
     let config = layout.config();
     ensure!(
-        !layout.ca().exists() && !fs::read_to_string(&config).is_ok_and(|has| has != node.config),
+        !layout.ca().exists()
+            && !text::read_bytes(&config).is_ok_and(|has| has != node.config.as_bytes()),
         "this host already has another node: to start over, stop {} and remove {} and {}",
         node.service.program(),
         config.display(),

@@ -1,6 +1,8 @@
-//! Files that people give to meshctl, in whatever encoding: see `control_plane::text`.
+//! Files that people give to meshctl, within a size limit and in whatever encoding: see
+//! `control_plane::text`.
 
-use std::io::{self, Read as _};
+use std::fs::File;
+use std::io::{self, BufRead, ErrorKind, Read};
 use std::path::Path;
 
 use anyhow::{Context, Result};
@@ -9,16 +11,101 @@ use encoding_rs::Encoding;
 
 use crate::table::note;
 
-/// The text of a file; "-" is standard input.
-pub(crate) fn read(path: &Path) -> Result<String> {
-    read_as(path, None)
+const MIB: u64 = 1 << 20;
+
+/// The size limit of one kind of file.
+#[derive(Clone, Copy)]
+pub(crate) struct Limit {
+    pub(crate) file_mib: u64,
+    pub(crate) line_mib: u64,
+    /// What to do about a file that is larger.
+    pub(crate) fix: &'static str,
 }
 
-/// The same in an encoding that the caller may know.
-pub(crate) fn read_as(path: &Path, encoding: Option<&'static Encoding>) -> Result<String> {
+#[expect(clippy::disallowed_methods, reason = "this is the reader that checks the limit")]
+impl Limit {
+    /// Certificates, keys, configuration, and documents that become one request of about 1 MB at most.
+    pub(crate) const DOCUMENT: Self =
+        Self { file_mib: 8, line_mib: 8, fix: "check that it is the right file" };
+
+    /// Reads a whole file. A regular file that is too large is refused unread.
+    pub(crate) fn read(self, path: &Path) -> io::Result<Vec<u8>> {
+        let file = File::open(path)?;
+        self.check_size(file.metadata()?.len())?;
+        self.read_from(file)
+    }
+
+    /// Reads to the end, or to the first byte past a limit: pipes and devices have no size.
+    pub(crate) fn read_from(self, mut source: impl Read) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        let mut line_start = 0;
+        loop {
+            let end = (line_start + self.line_mib * MIB).min(self.file_mib * MIB) + 1;
+            let wanted = end - bytes.len() as u64;
+            let got = source.by_ref().take(wanted).read_to_end(&mut bytes)?;
+            if (got as u64) < wanted {
+                return Ok(bytes);
+            }
+            self.check_size(end)?;
+            let last_break = bytes.iter().rposition(|byte| matches!(byte, b'\n' | b'\r'));
+            line_start = last_break.map_or(0, |at| at as u64 + 1);
+            self.check_line(end - line_start)?;
+        }
+    }
+
+    /// Reads the next line of a stream of any length, with its line feed. It is empty at the end.
+    pub(crate) fn read_line(self, source: impl BufRead) -> io::Result<String> {
+        let mut line = Vec::new();
+        source.take(self.line_mib * MIB + 1).read_until(b'\n', &mut line)?;
+        self.check_line(line.strip_suffix(b"\n").unwrap_or(&line).len() as u64)?;
+        String::from_utf8(line).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
+    }
+
+    fn check_size(self, bytes: u64) -> io::Result<()> {
+        let Self { file_mib, fix, .. } = self;
+        if bytes <= file_mib * MIB {
+            return Ok(());
+        }
+        let what = format!("it is larger than the limit of {file_mib} MiB: {fix}");
+        Err(io::Error::new(ErrorKind::FileTooLarge, what))
+    }
+
+    fn check_line(self, bytes: u64) -> io::Result<()> {
+        let line_mib = self.line_mib;
+        if bytes <= line_mib * MIB {
+            return Ok(());
+        }
+        let what = format!(
+            "a line is longer than the limit of {line_mib} MiB: check that it is the right file"
+        );
+        Err(io::Error::new(ErrorKind::FileTooLarge, what))
+    }
+}
+
+/// Room for a full deck with rows of 250 characters in UTF-16.
+pub(crate) const RATE_DECK: Limit = Limit {
+    file_mib: 256,
+    line_mib: 1,
+    fix: "split it, and import all parts but the first with --partial",
+};
+
+/// Room for 20 million rows of 50 characters in UTF-16.
+pub(crate) const NUMBER_LIST: Limit =
+    Limit { file_mib: 2_048, line_mib: 1, fix: "split it, and import one part after the other" };
+
+/// The text of a document; "-" is standard input.
+pub(crate) fn read(path: &Path) -> Result<String> {
+    read_as(path, Limit::DOCUMENT, None)
+}
+
+/// The same for any kind of file, in an encoding that the caller may know.
+pub(crate) fn read_as(
+    path: &Path,
+    limit: Limit,
+    encoding: Option<&'static Encoding>,
+) -> Result<String> {
     let name = path.display();
-    let decoded = bytes(path).and_then(|bytes| decode(&bytes, encoding));
-    let decoded = decoded.with_context(|| format!("{name} cannot be read"))?;
+    let decoded = decode(&bytes(path, limit)?, encoding).with_context(|| unreadable(path))?;
     if let Some(line) = decoded.guessed_at {
         note(&format!(
             "{name}: line {line} is not UTF-8, so the file is read as Windows-1252 (Western \
@@ -28,17 +115,85 @@ pub(crate) fn read_as(path: &Path, encoding: Option<&'static Encoding>) -> Resul
     Ok(decoded.text)
 }
 
-fn bytes(path: &Path) -> io::Result<Vec<u8>> {
-    if path != Path::new("-") {
-        return std::fs::read(path);
-    }
-    let mut bytes = Vec::new();
-    io::stdin().read_to_end(&mut bytes)?;
-    Ok(bytes)
+/// The bytes of a document, not decoded.
+pub(crate) fn read_bytes(path: &Path) -> Result<Vec<u8>> {
+    bytes(path, Limit::DOCUMENT)
+}
+
+/// The next line of standard input; empty at its end.
+pub(crate) fn read_answer() -> Result<String> {
+    Limit::DOCUMENT.read_line(io::stdin().lock()).with_context(|| unreadable(Path::new("-")))
+}
+
+fn bytes(path: &Path, limit: Limit) -> Result<Vec<u8>> {
+    let bytes =
+        if path == Path::new("-") { limit.read_from(io::stdin()) } else { limit.read(path) };
+    bytes.with_context(|| unreadable(path))
+}
+
+fn unreadable(path: &Path) -> String {
+    let name = if path == Path::new("-") { Path::new("standard input") } else { path };
+    format!("{} cannot be read", name.display())
 }
 
 /// The value of `--encoding`.
 pub(crate) fn encoding(label: &str) -> Result<&'static Encoding, String> {
     Encoding::for_label_no_replacement(label.as_bytes())
         .ok_or_else(|| format!("{label:?} is not an encoding like windows-1250, shift_jis or gbk"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(path: &Path, limit: Limit) -> String {
+        format!("{:#}", read_as(path, limit, None).unwrap_err())
+    }
+
+    #[test]
+    fn a_file_past_its_limit_is_refused_with_name_limit_and_fix() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for limit in [Limit::DOCUMENT, RATE_DECK, NUMBER_LIST] {
+            let Limit { file_mib, fix, .. } = limit;
+            file.as_file().set_len((file_mib << 20) + 1).unwrap();
+            let name = file.path().display();
+            assert_eq!(
+                refusal(file.path(), limit),
+                format!(
+                    "{name} cannot be read: it is larger than the limit of {file_mib} MiB: {fix}"
+                )
+            );
+        }
+    }
+
+    #[test]
+    fn a_device_without_end_is_refused() {
+        let zero = Path::new("/dev/zero");
+        assert!(refusal(zero, Limit::DOCUMENT).contains("larger than the limit of 8 MiB"));
+        assert!(refusal(zero, NUMBER_LIST).contains("a line is longer than the limit of 1 MiB"));
+        let line = Limit::DOCUMENT.read_line(io::BufReader::new(io::repeat(0)));
+        assert!(line.unwrap_err().to_string().contains("a line is longer"));
+    }
+
+    #[test]
+    fn a_pipe_is_read_up_to_the_limit_and_one_byte_more() {
+        let limit = Limit { file_mib: 3, ..NUMBER_LIST };
+        let read = |length: u64| {
+            let mut pipe = io::repeat(b'\r').take(length);
+            let result = limit.read_from(&mut pipe).map(|bytes| bytes.len());
+            (result.ok(), length - pipe.limit())
+        };
+        assert_eq!(read(3 << 20), (Some(3 << 20), 3 << 20));
+        assert_eq!(read(4 << 20), (None, (3 << 20) + 1));
+        assert_eq!(read(40 << 20), (None, (3 << 20) + 1));
+    }
+
+    #[test]
+    fn a_line_may_be_as_long_as_the_limit() {
+        let fits = |length: usize| {
+            let text = format!("a\n{}\nb\n", "x".repeat(length));
+            NUMBER_LIST.read_from(text.as_bytes()).is_ok_and(|bytes| bytes == text.as_bytes())
+        };
+        assert!(fits(1 << 20) && !fits((1 << 20) + 1));
+    }
 }

@@ -107,8 +107,8 @@ pub(super) fn query_all() -> Result<Vec<Host>> {
 pub(super) fn prompt<T>(question: &str, read: impl Fn(&str) -> Result<T>) -> Result<T> {
     loop {
         write!(io::stderr(), "{question}: ")?;
-        let mut line = String::new();
-        let has_ended = io::stdin().read_line(&mut line)? == 0;
+        let line = crate::text::read_answer()?;
+        let has_ended = line.is_empty();
         match read(line.trim()) {
             Ok(answer) => return Ok(answer),
             Err(_) if has_ended => {

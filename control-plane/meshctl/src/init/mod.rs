@@ -2,7 +2,6 @@
 
 mod hosts;
 
-use std::fs;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -98,7 +97,7 @@ impl Plan {
     fn begin(mesh: String, out: PathBuf, admin: String, hosts: &[Host]) -> Result<Self> {
         // People run this inside a checkout, and keys must not be committed by accident.
         write(&out.join(".gitignore"), "*\n")?;
-        let ca = fs::read_to_string(pki::init(&mesh, &out)?)?;
+        let ca = crate::text::read(&pki::init(&mesh, &out)?)?;
         let voters = hosts.iter().filter(|host| host.runs(Service::Control));
         let issuers = voters.clone().take(ISSUERS).map(|host| host.address).collect();
         let members = voters.zip(1..).map(|(host, node_id)| Member {
@@ -137,7 +136,7 @@ impl Plan {
         let mut ca_key = None;
         if service == Service::Control && self.issuers.contains(&host.address) {
             config += &first::authority(host.address, &self.issuers);
-            ca_key = Some(fs::read_to_string(self.out.join("ca.key"))?);
+            ca_key = Some(crate::text::read(&self.out.join("ca.key"))?);
         }
         let pem = pki::issue_text(&self.out, &identity, CA_DAYS)?;
         Ok(Node { service, identity: identity.to_uri(), config, pem, ca_key })

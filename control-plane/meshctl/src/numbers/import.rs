@@ -29,8 +29,12 @@ pub(super) async fn run(import: Import, to: To<'_>) -> Result<()> {
     let defaults = Defaults { ignored: import.ignore_column, ..defaults(&import.how) };
     let mut entries = Entries::default();
     if let Some(path) = &import.csv {
-        sheet::read(&text::read_as(path, import.encoding)?, &defaults, &mut entries)
-            .with_context(|| format!("{} is not valid", path.display()))?;
+        sheet::read(
+            &text::read_as(path, text::NUMBER_LIST, import.encoding)?,
+            &defaults,
+            &mut entries,
+        )
+        .with_context(|| format!("{} is not valid", path.display()))?;
     } else {
         need_pool(&defaults)?;
     }
@@ -38,7 +42,7 @@ pub(super) async fn run(import: Import, to: To<'_>) -> Result<()> {
         entries.add(None, block(number, 1, &defaults));
     }
     if let Some(path) = &import.file {
-        let list = text::read_as(path, import.encoding)?;
+        let list = text::read_as(path, text::NUMBER_LIST, import.encoding)?;
         let numbers = list.lines().map(|line| line.trim().trim_end_matches([',', ';']));
         for (line, number) in (1..).zip(numbers).filter(|(_, number)| !number.is_empty()) {
             entries.add(Some(line), block(number, 1, &defaults));

@@ -73,7 +73,7 @@ pub(crate) struct File {
 
 impl File {
     fn read(&self) -> Result<PriceList> {
-        sheet::read(&text::read_as(&self.path, self.encoding)?, &self.reading)
+        sheet::read(&text::read_as(&self.path, text::RATE_DECK, self.encoding)?, &self.reading)
             .with_context(|| format!("{} is not valid", self.path.display()))
     }
 }

@@ -1,9 +1,8 @@
 //! `meshctl trunks headers`: header rules tried on a message, without a call.
 
-use std::io::Read as _;
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail};
 use clap::Args;
 use proto::call::SipHeader;
 use proto::control::HeaderOptions;
@@ -45,12 +44,7 @@ pub(crate) struct TryHeaders {
 }
 
 pub(super) async fn run(trial: &TryHeaders, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let mut bytes = Vec::new();
-    if trial.file.as_os_str() == "-" {
-        std::io::stdin().read_to_end(&mut bytes)?;
-    } else {
-        bytes = std::fs::read(&trial.file).with_context(|| trial.file.display().to_string())?;
-    }
+    let bytes = crate::text::read_bytes(&trial.file)?;
     let mut headers = read(&String::from_utf8_lossy(&bytes))?;
     let mut rows = Vec::new();
     let mut passed = Vec::new();
