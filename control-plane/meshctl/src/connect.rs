@@ -259,6 +259,7 @@ fn variable(name: &str) -> Option<String> {
 fn read(path: &Path) -> Result<File> {
     let text = crate::text::read(path)?;
     let file: File = toml::from_str(&text)
+        .map_err(|error| crate::excerpt::toml_error(&text, &error))
         .with_context(|| format!("{} is not valid: correct it", path.display()))?;
     let beside = |name: Option<PathBuf>| {
         name.map(|name| path.parent().map_or_else(|| name.clone(), |dir| dir.join(&name)))

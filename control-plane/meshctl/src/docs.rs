@@ -9,6 +9,7 @@ use proto::control::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::excerpt::{json_error, toml_error};
 use crate::trunks::ProfileDoc;
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
@@ -325,9 +326,9 @@ pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
     let json = text.trim_start().starts_with('{') || path.extension().is_some_and(|e| e == "json");
     let wrong = || format!("{} is not valid: correct it", path.display());
     if json {
-        serde_json::from_str(&text).with_context(wrong)
+        serde_json::from_str(&text).map_err(|error| json_error(&text, &error)).with_context(wrong)
     } else {
-        toml::from_str(&text).with_context(wrong)
+        toml::from_str(&text).map_err(|error| toml_error(&text, &error)).with_context(wrong)
     }
 }
 

@@ -22,6 +22,7 @@ mod dns;
 mod docs;
 mod doctor;
 mod erase;
+mod excerpt;
 mod grammar;
 mod init;
 mod numbers;
@@ -88,11 +89,11 @@ pub fn main() -> ExitCode {
 }
 
 fn format_error(error: &anyhow::Error, output: Output) -> String {
+    let message = excerpt::shorten(&format!("{error:#}"));
     match output {
-        Output::Table => format!("meshctl: {error:#}"),
+        Output::Table => format!("meshctl: {message}"),
         Output::Json => {
             let refusal = error.downcast_ref::<Refusal>();
-            let message = format!("{error:#}");
             refusal
                 .map_or_else(
                     || serde_json::json!({ "error": { "message": message } }),

@@ -7,6 +7,7 @@ use anyhow::Result;
 use csv::StringRecord;
 use tonic::Code;
 
+use crate::excerpt::shorten;
 use crate::numbers::typed::ascii;
 use crate::refusal::Refusal;
 
@@ -79,8 +80,8 @@ impl RowErrors {
     pub(crate) fn add(&mut self, line: Option<u64>, what: impl Display) {
         match line {
             _ if self.shown.len() >= FAULTS_SHOWN => self.more += 1,
-            Some(line) => self.shown.push(format!("line {line}: {what}")),
-            None => self.shown.push(what.to_string()),
+            Some(line) => self.shown.push(shorten(&format!("line {line}: {what}"))),
+            None => self.shown.push(shorten(&what.to_string())),
         }
     }
 
