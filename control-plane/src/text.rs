@@ -8,6 +8,7 @@ use std::io;
 use std::path::Path;
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
+use mesh_host::input::Limit;
 
 pub struct DecodedText {
     /// The text has no byte order mark.
@@ -18,7 +19,7 @@ pub struct DecodedText {
 
 /// Reads a file in which only ASCII matters, such as PEM.
 pub fn read(path: &Path) -> io::Result<String> {
-    Ok(decode(&std::fs::read(path)?, None)?.text)
+    Ok(decode(&Limit::DOCUMENT.read(path)?, None)?.text)
 }
 
 pub fn decode(bytes: &[u8], named: Option<&'static Encoding>) -> io::Result<DecodedText> {
@@ -27,7 +28,10 @@ pub fn decode(bytes: &[u8], named: Option<&'static Encoding>) -> io::Result<Deco
         return invalid("it is a workbook or an archive, not text: save it as CSV".into());
     }
     let (text, encoding, malformed) = named.unwrap_or_else(|| sniff(bytes)).decode(bytes);
-    let mut text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let mut text = text.replace("\r\n", "\n");
+    if text.contains('\r') {
+        text = text.replace('\r', "\n");
+    }
     if !text.ends_with('\n') {
         text.push('\n');
     }

@@ -1,86 +1,15 @@
 //! Files that people give to meshctl, within a size limit and in whatever encoding: see
 //! `control_plane::text`.
 
-use std::fs::File;
-use std::io::{self, BufRead, ErrorKind, Read};
+use std::io;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use control_plane::text::decode;
 use encoding_rs::Encoding;
+use mesh_host::input::Limit;
 
 use crate::table::note;
-
-const MIB: u64 = 1 << 20;
-
-/// The size limit of one kind of file.
-#[derive(Clone, Copy)]
-pub(crate) struct Limit {
-    pub(crate) file_mib: u64,
-    pub(crate) line_mib: u64,
-    /// What to do about a file that is larger.
-    pub(crate) fix: &'static str,
-}
-
-#[expect(clippy::disallowed_methods, reason = "this is the reader that checks the limit")]
-impl Limit {
-    /// Certificates, keys, configuration, and documents that become one request of about 1 MB at most.
-    pub(crate) const DOCUMENT: Self =
-        Self { file_mib: 8, line_mib: 8, fix: "check that it is the right file" };
-
-    /// Reads a whole file. A regular file that is too large is refused unread.
-    pub(crate) fn read(self, path: &Path) -> io::Result<Vec<u8>> {
-        let file = File::open(path)?;
-        self.check_size(file.metadata()?.len())?;
-        self.read_from(file)
-    }
-
-    /// Reads to the end, or to the first byte past a limit: pipes and devices have no size.
-    pub(crate) fn read_from(self, mut source: impl Read) -> io::Result<Vec<u8>> {
-        let mut bytes = Vec::new();
-        let mut line_start = 0;
-        loop {
-            let end = (line_start + self.line_mib * MIB).min(self.file_mib * MIB) + 1;
-            let wanted = end - bytes.len() as u64;
-            let got = source.by_ref().take(wanted).read_to_end(&mut bytes)?;
-            if (got as u64) < wanted {
-                return Ok(bytes);
-            }
-            self.check_size(end)?;
-            let last_break = bytes.iter().rposition(|byte| matches!(byte, b'\n' | b'\r'));
-            line_start = last_break.map_or(0, |at| at as u64 + 1);
-            self.check_line(end - line_start)?;
-        }
-    }
-
-    /// Reads the next line of a stream of any length, with its line feed. It is empty at the end.
-    pub(crate) fn read_line(self, source: impl BufRead) -> io::Result<String> {
-        let mut line = Vec::new();
-        source.take(self.line_mib * MIB + 1).read_until(b'\n', &mut line)?;
-        self.check_line(line.strip_suffix(b"\n").unwrap_or(&line).len() as u64)?;
-        String::from_utf8(line).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
-    }
-
-    fn check_size(self, bytes: u64) -> io::Result<()> {
-        let Self { file_mib, fix, .. } = self;
-        if bytes <= file_mib * MIB {
-            return Ok(());
-        }
-        let what = format!("it is larger than the limit of {file_mib} MiB: {fix}");
-        Err(io::Error::new(ErrorKind::FileTooLarge, what))
-    }
-
-    fn check_line(self, bytes: u64) -> io::Result<()> {
-        let line_mib = self.line_mib;
-        if bytes <= line_mib * MIB {
-            return Ok(());
-        }
-        let what = format!(
-            "a line is longer than the limit of {line_mib} MiB: check that it is the right file"
-        );
-        Err(io::Error::new(ErrorKind::FileTooLarge, what))
-    }
-}
 
 /// Room for a full deck with rows of 250 characters in UTF-16.
 pub(crate) const RATE_DECK: Limit = Limit {
@@ -144,6 +73,8 @@ pub(crate) fn encoding(label: &str) -> Result<&'static Encoding, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::Read as _;
+
     use super::*;
 
     fn refusal(path: &Path, limit: Limit) -> String {
@@ -173,6 +104,27 @@ mod tests {
         assert!(refusal(zero, NUMBER_LIST).contains("a line is longer than the limit of 1 MiB"));
         let line = Limit::DOCUMENT.read_line(io::BufReader::new(io::repeat(0)));
         assert!(line.unwrap_err().to_string().contains("a line is longer"));
+    }
+
+    #[test]
+    fn what_other_crates_read_has_a_limit_too() {
+        use control_plane::config::Config;
+        use control_plane::signature::Trust;
+        use mesh_storage::seal::{PrivateKey, PublicKey};
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(9 << 20).unwrap();
+        let path = file.path();
+        for error in [
+            Trust::read(path).err(),
+            PublicKey::read(path).err(),
+            PrivateKey::read(path).err(),
+            Config::load(path).err().map(Into::into),
+            control_plane::audit::verify(path).err().map(Into::into),
+        ] {
+            let message = format!("{:#}", error.unwrap());
+            assert!(message.contains("the limit of 8 MiB"), "{message:.200}");
+            assert!(message.contains(path.to_str().unwrap()), "{message}");
+        }
     }
 
     #[test]

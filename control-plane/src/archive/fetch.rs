@@ -24,7 +24,8 @@ pub async fn put_backup(store: &Store, dir: &Path) -> Result<()> {
         }
     }
     // With it the backup is whole.
-    let manifest = fs::read(dir.join(MANIFEST)).with_context(context)?;
+    let manifest = mesh_host::input::Limit::DOCUMENT.read(&dir.join(MANIFEST));
+    let manifest = manifest.with_context(context)?;
     store.put(MANIFEST, manifest).await
 }
 

@@ -20,6 +20,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use control_core::replica::LogEntry;
+use mesh_host::input::Limit;
 
 use crate::rescue::UnsealOptions;
 
@@ -147,10 +148,12 @@ struct Entries<'a> {
 impl<'a> Entries<'a> {
     fn of(segment: &'a Segment, cluster: &str, opening: Option<&UnsealOptions>) -> Result<Self> {
         let context = || segment.path.display().to_string();
+        let size = segment.path.metadata().with_context(context)?.len();
+        Limit::STORED.check_size(size).with_context(context)?;
         let mut bytes = Vec::new();
         match opening {
             Some(opening) => opening.open(&segment.path, &segment.label(cluster), &mut bytes)?,
-            None => bytes = fs::read(&segment.path).with_context(context)?,
+            None => bytes = Limit::STORED.read(&segment.path).with_context(context)?,
         }
         let Some(rest) = bytes.strip_prefix(MAGIC.as_slice()) else {
             bail!("{} is damaged: it has no valid log segment header", context());

@@ -157,6 +157,7 @@ impl Store {
     pub async fn get(&self, name: &str) -> Result<Bytes> {
         let failed = || self.failed(&format!("give {name}"));
         let got = self.store.get(&self.path(name)).await.with_context(failed)?;
+        mesh_host::input::Limit::STORED.check_size(got.meta.size).with_context(failed)?;
         got.bytes().await.with_context(failed)
     }
 

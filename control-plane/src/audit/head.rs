@@ -49,7 +49,7 @@ pub(super) fn write(dir: &Path, row: &AuditRow, signer: &TlsFiles) -> Result<()>
 /// Verifies the export in `dir` against its head.
 pub fn verify(dir: &Path, trust: &Trust) -> Result<SignedHead> {
     let path = dir.join(FILE);
-    let text = std::fs::read(&path).with_context(|| {
+    let text = mesh_host::input::Limit::DOCUMENT.read(&path).with_context(|| {
         format!("{} has no signed head: name the directory of a node's export", dir.display())
     })?;
     let refused = || format!("{} is refused", path.display());

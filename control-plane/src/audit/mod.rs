@@ -10,11 +10,12 @@ pub mod head;
 mod row;
 
 use std::fs::File;
-use std::io::{BufRead as _, BufReader};
+use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 use control_core::state::audit::{AuditChainError, Verifier};
 pub use follow::start;
+use mesh_host::input::Limit;
 use proto::control::AuditRow;
 pub use row::Row;
 
@@ -70,11 +71,12 @@ fn verify_file(
     verifier: &mut Verifier,
     see: &mut dyn FnMut(&AuditRow),
 ) -> Result<(), ExportError> {
-    let file = File::open(path).map_err(ExportError::io(path))?;
-    for (at, line) in BufReader::new(file).lines().enumerate() {
-        let line = line.map_err(ExportError::io(path))?;
-        let wrong = |error| ExportError::Line { path: path.to_owned(), line: at + 1, error };
-        let row = Row::read(&line).map_err(|e| wrong(LineError::Form(e)))?;
+    let mut file = BufReader::new(File::open(path).map_err(ExportError::io(path))?);
+    for line in 1.. {
+        let text = Limit::DOCUMENT.read_line(&mut file).map_err(ExportError::io(path))?;
+        let Some(text) = text.lines().next() else { break };
+        let wrong = |error| ExportError::Line { path: path.to_owned(), line, error };
+        let row = Row::read(text).map_err(|e| wrong(LineError::Form(e)))?;
         verifier.row(&row).map_err(|broken| wrong(broken.into()))?;
         see(&row);
     }

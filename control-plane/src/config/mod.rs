@@ -193,7 +193,7 @@ impl Config {
     /// stand in for the wrong ones: that is good for `check` to go on with, not for a start.
     pub fn examine(path: &Path) -> (Option<Self>, Vec<Problem>) {
         let name = path.display().to_string();
-        match std::fs::read_to_string(path) {
+        match mesh_host::input::Limit::DOCUMENT.read_to_string(path) {
             Ok(text) => Self::examine_text(&text, &name),
             Err(error) => {
                 let fix = "pass a readable TOML file to --config (an example is deploy/control-plane.toml)";

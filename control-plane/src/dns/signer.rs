@@ -49,7 +49,8 @@ impl Signer {
             let fix = "use the file that `meshctl dns keygen` wrote (PKCS#8 in PEM, ECDSA P-256)";
             Problem::new(field, format!("{} {what} ({error})", path.display()), fix)
         };
-        let pem = std::fs::read(path).map_err(|error| problem("cannot be read", &error))?;
+        let pem = mesh_host::input::Limit::DOCUMENT.read(path);
+        let pem = pem.map_err(|error| problem("cannot be read", &error))?;
         let der = PrivateKeyDer::from_pem_slice(&pem);
         let der = der.map_err(|error| problem("holds no private key", &error))?;
         Self::new(&der, zone).map_err(|error| problem("holds no key of the required type", &error))

@@ -50,7 +50,7 @@ impl Authority {
     /// Loads the certificate of `bundle` that belongs to `key`.
     pub fn load(bundle: &Path, key: &Path) -> Result<Self, Problem> {
         let read = |field: &str, path: &Path| {
-            std::fs::read_to_string(path).map_err(|error| {
+            mesh_host::input::Limit::DOCUMENT.read_to_string(path).map_err(|error| {
                 let what = format!("{} cannot be read ({error})", path.display());
                 Problem::new(field, what, "correct the path, or let this user read it")
             })

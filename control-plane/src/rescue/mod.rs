@@ -17,6 +17,7 @@ use bytes::Bytes;
 use control_core::replica::{CheckedData, HardState, Position, Restored, examine};
 use control_core::state::State;
 use mesh_host::durable;
+use mesh_host::input::Limit;
 use proto::id::NodeId;
 pub use recover::{Plan, Uncertain, apply_plan, end_of, plan, save_plan};
 pub use sealed::{SealOptions, UnsealOptions};
@@ -279,7 +280,10 @@ fn write_json(path: &Path, value: &impl Serialize) -> Result<()> {
 }
 
 fn read_json<T: for<'a> Deserialize<'a>>(path: &Path) -> Result<T> {
-    let text = crate::text::read(path).with_context(|| path.display().to_string())?;
+    // A recovery plan lists log entries, so it can be larger than other documents.
+    let bytes = Limit { file_mib: 256, ..Limit::DOCUMENT }.read(path);
+    let decoded = bytes.and_then(|bytes| crate::text::decode(&bytes, None));
+    let text = decoded.with_context(|| path.display().to_string())?.text;
     serde_json::from_str(&text).with_context(|| format!("{} cannot be read", path.display()))
 }
 

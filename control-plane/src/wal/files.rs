@@ -26,7 +26,7 @@ pub(super) fn replace(path: &Path, bytes: &[u8]) -> Result<(), WalError> {
 
 /// Returns the whole file, or `None` when there is none.
 pub(super) fn read(path: &Path) -> Result<Option<Vec<u8>>, WalError> {
-    match fs::read(path) {
+    match mesh_host::input::Limit::STORED.read(path) {
         Ok(bytes) => Ok(Some(bytes)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error).named(path, "read"),

@@ -92,7 +92,7 @@ pub(super) fn scan(dir: &Path, incarnation: &str, acked: u64) -> Result<WalScan,
     let numbers = numbers(dir)?;
     for (at, number) in numbers.iter().enumerate() {
         let path = segment_path(dir, *number);
-        let bytes = std::fs::read(&path).named(&path, "read")?;
+        let bytes = mesh_host::input::Limit::STORED.read(&path).named(&path, "read")?;
         let gap = at > 0 && numbers.get(at - 1).is_some_and(|before| before + 1 != *number);
         if gap {
             scan.suspect(format!("the segment before {}", path.display()));

@@ -7,6 +7,7 @@ pub mod diagnosis;
 pub mod durable;
 pub mod files;
 pub mod http;
+pub mod input;
 pub mod log;
 pub mod mistakes;
 pub mod notify;

@@ -6,6 +6,7 @@ use std::{fmt, fs};
 
 use anyhow::{Context as _, Result, ensure};
 use futures_util::StreamExt as _;
+use mesh_host::input::Limit;
 use object_store::aws::AmazonS3;
 use object_store::{ObjectStore as _, ObjectStoreExt as _, RetryConfig};
 use tokio::task::spawn_blocking;
@@ -64,9 +65,11 @@ impl Store {
         let path = self.path(name);
         let failed = || format!("cannot read {name} from {self}");
         let Some(bucket) = &self.bucket else {
-            return tokio::fs::read(path).await.with_context(failed);
+            let read = move || Limit::STORED.read(Path::new(&path));
+            return spawn_blocking(read).await?.with_context(failed);
         };
         let object = bucket.get(&path.into()).await.with_context(failed)?;
+        Limit::STORED.check_size(object.meta.size).with_context(failed)?;
         Ok(object.bytes().await.with_context(failed)?.into())
     }
 

@@ -14,6 +14,7 @@ use aws_lc_rs::rsa::{
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use mesh_host::input::Limit;
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{PrivatePkcs8KeyDer, SubjectPublicKeyInfoDer};
 use sha2::{Digest as _, Sha256};
@@ -54,7 +55,8 @@ impl PublicKey {
 
     pub fn read(path: &Path) -> Result<Self> {
         let name = || format!("public key {}", path.display());
-        Self::from_pem(&std::fs::read_to_string(path).with_context(name)?).with_context(name)
+        let pem = Limit::DOCUMENT.read_to_string(path).with_context(name)?;
+        Self::from_pem(&pem).with_context(name)
     }
 
     pub fn to_pem(&self) -> String {
@@ -116,7 +118,8 @@ impl PrivateKey {
 
     pub fn read(path: &Path) -> Result<Self> {
         let name = || format!("private key {}", path.display());
-        Self::from_pem(&std::fs::read_to_string(path).with_context(name)?).with_context(name)
+        let pem = Limit::DOCUMENT.read_to_string(path).with_context(name)?;
+        Self::from_pem(&pem).with_context(name)
     }
 
     pub fn to_pem(&self) -> Result<String> {
