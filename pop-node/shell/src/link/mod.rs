@@ -29,7 +29,7 @@ use proto::id::PopId;
 use proto::overlay::{PathId, PopTag};
 use proto::time::Instant;
 pub use registry::Instance;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 
 use crate::clock::Clock;
 use crate::drops::Drops;
@@ -92,6 +92,8 @@ pub(crate) struct Context {
     drops: Drops,
     /// Call streams of peers that may resume on another QUIC stream.
     resumable: Mutex<stream::Resumable>,
+    /// Room for closed call streams that wait for their peer to grant a QUIC stream.
+    backlog: Semaphore,
     /// The counter that numbers the streams peers open.
     accepted: AtomicU64,
 }
@@ -143,6 +145,7 @@ impl Links {
             media,
             drops,
             resumable: Mutex::default(),
+            backlog: Semaphore::new(stream::BACKLOG_MAX),
             accepted: AtomicU64::new(0),
         });
         tokio::spawn(paths.run());

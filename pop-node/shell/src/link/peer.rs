@@ -376,14 +376,14 @@ async fn serve(context: &Arc<Context>, linked: EstablishedLink) {
         return;
     }
     tokio::spawn(close_when_revoked(context.clone(), connection.clone()));
-    let streams = tokio::spawn(accept_streams(context.clone(), peer.clone(), connection.clone()));
+    // This ends after the connection, once it has taken the streams that had arrived.
+    tokio::spawn(accept_streams(context.clone(), peer.clone(), connection.clone()));
     let broken = loop {
         match connection.read_datagram().await {
             Ok(datagram) => context.sort(&peer, datagram),
             Err(error) => break error,
         }
     };
-    streams.abort();
     tracing::info!(%peer, path = %Hop::direct(path), %broken, "path down");
     down(context, &peer, path, &connection).await;
 }

@@ -4,7 +4,11 @@
 //! fails, the POP that opened it opens a QUIC stream on another path, both say how much they have,
 //! and what is missing is sent again. To the calls it looks as if nothing had happened. It fails
 //! when the other process is gone, or no direct path comes up in time: a third POP passes on media only.
+//!
+//! What was sent before the outbox was dropped reaches the peer's events, or the stream fails here. A failed
+//! write therefore ends nothing: what has arrived is still read, and reading tells how the QUIC stream ended.
 
+mod finish;
 mod resume;
 mod wire;
 
@@ -13,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::BytesMut;
+pub(super) use finish::BACKLOG_MAX;
 use pop_core::pop::{CallStream, StreamEvent};
 use proto::call::call_message::Kind;
 use proto::call::{CallMessage, StreamAck, StreamHello};
@@ -23,10 +28,7 @@ use resume::{HelloOutcome, Key, Resumed};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 pub use wire::MESSAGE_BYTES_MAX;
-use wire::{
-    Malformed, NoHello, StreamOutcome, is_path, next_message, read_failed, read_hello, write,
-    write_failed,
-};
+use wire::{Malformed, NoHello, StreamOutcome, next_message, read_failed, read_hello, write};
 
 use super::registry::{Connections, Instance};
 use super::{Context, Event};
@@ -51,7 +53,8 @@ const MOVED: VarInt = VarInt::from_u32(2);
 
 type Pair = (SendStream, RecvStream);
 
-/// Our messages of one call stream go here. Dropping it finishes the stream after them.
+/// Our messages of one call stream go here. Dropping it finishes the stream after them; `Failed` follows if
+/// the peer does not confirm them.
 #[derive(Debug, Clone)]
 pub struct Outbox(mpsc::Sender<CallMessage>);
 
@@ -192,28 +195,20 @@ impl StreamTask {
     }
 
     async fn initiate(mut self) -> StreamEnd {
-        let mut first = true;
-        let mut deadline = Instant::now() + PEER_TIMEOUT;
-        loop {
-            let Some((path, mut pair, buffer)) = self.connect(first, deadline).await else {
-                return self.failed(None).await;
-            };
-            if first {
-                self.send_event(StreamEvent::Opened).await;
-            }
-            first = false;
+        let mut connected = self.connect_first().await;
+        if connected.is_some() {
+            self.send_event(StreamEvent::Opened).await;
+        }
+        while let Some((path, mut pair, buffer)) = connected {
             match self.exchange_messages(&mut pair, buffer, Some(path), None).await {
-                StreamOutcome::Lost => give_up(&mut pair, MOVED),
-                StreamOutcome::Handed(_) => {}
-                StreamOutcome::Ours => match self.finished(&mut pair.0, Some(path), None).await {
-                    Finish::Done => return StreamEnd(Some(pair), true),
-                    Finish::Again | Finish::Handed(_) => give_up(&mut pair, MOVED),
-                },
+                StreamOutcome::Lost | StreamOutcome::Handed(_) => give_up(&mut pair, MOVED),
+                StreamOutcome::Ours => return StreamEnd(Some(pair), true),
                 StreamOutcome::Peers => return self.closed(pair).await,
                 StreamOutcome::Broken => return self.failed(Some(pair)).await,
             }
-            deadline = Instant::now() + RESUME_TIMEOUT;
+            connected = self.connect(false, Instant::now() + RESUME_TIMEOUT).await;
         }
+        self.failed(None).await
     }
 
     async fn answer(
@@ -232,16 +227,12 @@ impl StreamTask {
                 },
             };
             let Resumed { mut pair, rest, hello } = resume::newest(resumed, resumptions);
-            let fits = self.forget_acked(hello.received);
-            if !fits
-                || self.greet(&mut pair.0).await.is_err()
-                || self.retransmit(&mut pair.0).await.is_err()
-            {
+            if !self.forget_acked(hello.received) {
                 abandon(&mut pair);
-                if fits {
-                    continue;
-                }
                 return self.failed(None).await;
+            }
+            if self.greet(&mut pair.0).await.is_ok() {
+                let _ = self.retransmit(&mut pair.0).await;
             }
             match self.exchange_messages(&mut pair, rest, None, Some(&mut *resumptions)).await {
                 StreamOutcome::Lost => give_up(&mut pair, MOVED),
@@ -249,16 +240,7 @@ impl StreamTask {
                     give_up(&mut pair, MOVED);
                     next = Some(*resumed);
                 }
-                StreamOutcome::Ours => {
-                    match self.finished(&mut pair.0, None, Some(&mut *resumptions)).await {
-                        Finish::Done => return StreamEnd(Some(pair), true),
-                        Finish::Again => give_up(&mut pair, MOVED),
-                        Finish::Handed(resumed) => {
-                            give_up(&mut pair, MOVED);
-                            next = Some(*resumed);
-                        }
-                    }
-                }
+                StreamOutcome::Ours => return StreamEnd(Some(pair), true),
                 StreamOutcome::Peers => return self.closed(pair).await,
                 StreamOutcome::Broken => return self.failed(Some(pair)).await,
             }
@@ -393,18 +375,19 @@ impl StreamTask {
     /// writing is never cancelled.
     async fn exchange_messages(
         &mut self,
-        (send, receive): &mut Pair,
+        pair: &mut Pair,
         mut buffer: BytesMut,
         path: Option<PathId>,
         mut resumptions: Option<&mut mpsc::Receiver<Resumed>>,
     ) -> StreamOutcome {
+        let (send, receive) = &mut *pair;
         // This takes what came with the hello.
         if let Err(step) = self.take_messages(&mut buffer, send).await {
             return step;
         }
         loop {
             if self.ending {
-                return StreamOutcome::Ours;
+                return self.finish(pair, buffer, path, resumptions).await;
             }
             tokio::select! {
                 message = self.messages.recv() => {
@@ -417,9 +400,7 @@ impl StreamTask {
                         return StreamOutcome::Broken;
                     }
                     self.unacked.push_back(message.clone());
-                    if let Err(error) = write(send, &message).await {
-                        return write_failed(&error);
-                    }
+                    let _ = write(send, &message).await;
                 }
                 chunk = receive.read_chunk(MESSAGE_BYTES_MAX as usize, true) => match chunk {
                     Ok(Some(chunk)) => {
@@ -433,17 +414,22 @@ impl StreamTask {
                     Err(error) => return read_failed(&error),
                 },
                 changed = self.connections.changed(), if path.is_some() => {
-                    let preferred = self.connections.borrow().preferred().map(|(path, _)| path);
-                    if changed.is_err() || self.is_gone() {
-                        return StreamOutcome::Broken;
-                    }
-                    if preferred.is_some() && preferred != path {
-                        return StreamOutcome::Lost;
+                    if let Some(outcome) = self.check_path(changed.is_ok(), path) {
+                        return outcome;
                     }
                 }
                 Some(resumed) = next(&mut resumptions) => return StreamOutcome::Handed(Box::new(resumed)),
             }
         }
+    }
+
+    /// Returns why the QUIC stream on `path` must be left, after the connections have changed.
+    fn check_path(&self, is_running: bool, path: Option<PathId>) -> Option<StreamOutcome> {
+        if !is_running || self.is_gone() {
+            return Some(StreamOutcome::Broken);
+        }
+        let preferred = self.connections.borrow().preferred().map(|(path, _)| path);
+        (preferred.is_some() && preferred != path).then_some(StreamOutcome::Lost)
     }
 
     /// Tells every whole message and confirms them.
@@ -474,7 +460,6 @@ impl StreamTask {
                 Ok(None) => {
                     let ack = StreamAck { received: self.received };
                     let ack = CallMessage { kind: Some(Kind::Ack(ack)) };
-                    // A peer that finished reads no more: its final messages count.
                     let _ = write(send, &ack).await;
                     return Ok(());
                 }
@@ -486,45 +471,6 @@ impl StreamTask {
     fn malformed(&self) -> StreamOutcome {
         self.context.drops.count(Reason::CallStreamMalformed);
         StreamOutcome::Broken
-    }
-
-    /// Runs after our final messages, which may have to be sent again on another path.
-    async fn finished(
-        &mut self,
-        send: &mut SendStream,
-        path: Option<PathId>,
-        mut resumptions: Option<&mut mpsc::Receiver<Resumed>>,
-    ) -> Finish {
-        // This fails only if the peer stopped it.
-        let _ = send.finish();
-        let is_acked = self.unacked.is_empty();
-        let retry_if = |needed: bool| if needed { Finish::Again } else { Finish::Done };
-        let stopped = send.stopped();
-        tokio::pin!(stopped);
-        let deadline = Instant::now() + RESUME_TIMEOUT;
-        loop {
-            tokio::select! {
-                stopped = &mut stopped => return match stopped {
-                    Err(quinn::StoppedError::ConnectionLost(error)) => {
-                        retry_if(!is_acked && is_path(&error))
-                    }
-                    // The peer continues on another path, and receives the rest there.
-                    Ok(Some(MOVED)) => retry_if(!is_acked),
-                    Ok(_) | Err(_) => Finish::Done,
-                },
-                Some(resumed) = next(&mut resumptions) => return Finish::Handed(Box::new(resumed)),
-                changed = self.connections.changed(), if path.is_some() => {
-                    let preferred = self.connections.borrow().preferred().map(|(path, _)| path);
-                    if changed.is_err() || self.is_gone() {
-                        return Finish::Done;
-                    }
-                    if preferred.is_some() && preferred != path {
-                        return retry_if(!is_acked);
-                    }
-                }
-                () = tokio::time::sleep_until(deadline) => return Finish::Done,
-            }
-        }
     }
 
     async fn failed(self, pair: Option<Pair>) -> StreamEnd {
@@ -560,16 +506,6 @@ impl Drop for Attempt {
             give_up(pair, MOVED);
         }
     }
-}
-
-/// The outcome of sending our final messages.
-enum Finish {
-    /// The peer has them, or nobody needs them.
-    Done,
-    /// Their path failed.
-    Again,
-    /// The peer goes on with this one.
-    Handed(Box<Resumed>),
 }
 
 async fn next(resumptions: &mut Option<&mut mpsc::Receiver<Resumed>>) -> Option<Resumed> {

@@ -15,7 +15,7 @@ pub const MESSAGE_BYTES_MAX: u32 = 64 << 10;
 
 /// How a QUIC stream of a call stream ended.
 pub(super) enum StreamOutcome {
-    /// We dropped the outbox: everything was sent.
+    /// We dropped the outbox: the peer has everything that it needs.
     Ours,
     /// The peer finished.
     Peers,
@@ -40,14 +40,6 @@ pub(super) fn is_path(error: &ConnectionError) -> bool {
         | ConnectionError::TransportError(_)
         | ConnectionError::ConnectionClosed(_)
         | ConnectionError::CidsExhausted => false,
-    }
-}
-
-pub(super) fn write_failed(error: &WriteError) -> StreamOutcome {
-    match error {
-        WriteError::ConnectionLost(error) if is_path(error) => StreamOutcome::Lost,
-        WriteError::Stopped(MOVED) => StreamOutcome::Lost,
-        _ => StreamOutcome::Broken,
     }
 }
 

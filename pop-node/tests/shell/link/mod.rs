@@ -1,5 +1,7 @@
 //! Two links in one process: call streams, datagrams, and whom they refuse.
 
+mod closing;
+
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
