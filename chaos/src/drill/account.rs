@@ -74,7 +74,9 @@ pub(super) fn run(
         let touched = observed.touches(flow);
         let [caller, callee] = sides;
         let heard = match (caller, callee) {
-            (Some(caller), Some(callee)) => heard(caller, callee),
+            (Some(caller), Some(callee)) => {
+                heard(caller, callee, observed.drill.load.packet_stride)
+            }
             _ => [Arrivals::new(), Arrivals::new()],
         };
         let ended = sides.iter().any(|side| side.is_none_or(|r| r.ended < observed.end));
@@ -131,12 +133,12 @@ fn ends(
 }
 
 /// What each side heard of the other.
-fn heard(caller: &Report, callee: &Report) -> [Arrivals; 2] {
+fn heard(caller: &Report, callee: &Report, stride: u8) -> [Arrivals; 2] {
     let (Some(a), Some(b)) = (&caller.packet_log, &callee.packet_log) else {
         return [Arrivals::new(), Arrivals::new()];
     };
-    let at_caller = a.voice(b.talk_start);
-    let at_callee = b.voice(a.talk_start);
+    let at_caller = figures::fill(&a.voice(b.talk_start), stride);
+    let at_callee = figures::fill(&b.voice(a.talk_start), stride);
     [on_hold(&at_caller, &at_callee, caller.hold), on_hold(&at_callee, &at_caller, callee.hold)]
 }
 

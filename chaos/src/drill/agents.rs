@@ -85,7 +85,8 @@ impl Agents {
             let config = Config { seed, packet_log: true, transcoded, ..Config::new(address) };
             let reinvites = stubborn(load, position);
             let replies = replies(load, position);
-            Agent::start(Config { reinvites, replies, tls, accounts, ..config })
+            let packet_stride = load.packet_stride;
+            Agent::start(Config { reinvites, replies, tls, accounts, packet_stride, ..config })
         };
         Ok(Self {
             agents: mesh.sites().iter().enumerate().map(agent).collect::<Result<_>>()?,

@@ -72,6 +72,14 @@ pub struct WatchPeriod {
     pub two_way: Duration,
 }
 
+/// Adds to each arrival those of the packets that the sender left out after it, if it sent one in `stride`.
+pub(super) fn fill(sent: &Arrivals, stride: u8) -> Arrivals {
+    let frames = |at: Instant| (0..u32::from(stride)).map(move |frame| at + PTIME * frame);
+    let mut all: Arrivals = sent.iter().copied().flat_map(frames).collect();
+    all.sort_unstable();
+    all
+}
+
 /// Judges a call by what its two sides heard; `ended`: a side ended before the drill hung up.
 pub fn audio_result(ears: [&Arrivals; 2], ended: bool, watch: WatchPeriod) -> AudioResult {
     let gap =

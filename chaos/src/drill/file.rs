@@ -12,6 +12,7 @@ use serde::Deserialize;
 
 use super::carriers::{Carriers, RawCarrier};
 use super::fault::{Fault, Target, Verb};
+pub use super::kinds::{Kind, Shares};
 use super::sick::{RawWhole, RecoveryTarget};
 use super::units::{duration, percent};
 use crate::wan::Profile;
@@ -22,6 +23,8 @@ const POPS_MAX: usize = 9;
 const CALLS_MAX: u32 = 1_500;
 /// Calls to sipp, and to baresip: each is a process.
 const EXTERNAL_PEERS_MAX: u8 = 20;
+/// With `sparse_audio`, one in this many packets is sent: five a second.
+const SPARSE_STRIDE: u8 = 10;
 /// Stands in a flow for the menu that the drill itself serves.
 pub const MENU: &str = "app/menu";
 
@@ -104,74 +107,35 @@ pub struct Load {
     pub phones: Option<String>,
     /// Calls that come and go all the time.
     pub new: Option<NewCalls>,
+    /// The POP that has no media ports beyond those of its own calls.
+    pub full: Option<String>,
+    /// Carriers send one in this many voice packets.
+    pub packet_stride: u8,
 }
 
-/// What is special about a call.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Kind {
-    /// Nothing.
-    Plain,
-    /// One side has the other on hold when the fault comes, and takes it back afterwards.
-    Held,
-    /// Media between the caller and its POP is encrypted, with a sequence number that began anew.
-    Srtp,
-    /// Both sides refuse the first re-INVITE, with 491 or with 503 and Retry-After.
-    Stubborn,
-    /// One side speaks PCMU, the other PCMA.
-    Transcoded,
-    /// The callee is sipp.
-    Sipp,
-    /// The callee is baresip.
-    Baresip,
-}
-
-impl Kind {
-    pub const fn words(self) -> &'static str {
-        match self {
-            Self::Plain => "plain",
-            Self::Held => "held",
-            Self::Srtp => "SRTP",
-            Self::Stubborn => "stubborn",
-            Self::Transcoded => "transcoded",
-            Self::Sipp => "sipp",
-            Self::Baresip => "baresip",
-        }
-    }
-}
-
-/// Percent of the calls that stay.
-#[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub struct Shares {
-    /// On hold.
-    pub held: f64,
-    /// Encrypted.
-    pub srtp: f64,
-    /// With sides that refuse to move at first.
-    pub stubborn: f64,
-    /// Whose sides have no codec in common.
-    pub transcoded: f64,
-}
-
-impl Shares {
-    /// What is special about a call, by its number: spread evenly over all flows.
-    pub fn kind(&self, call: u32) -> Kind {
-        // 61 and 100 have no common divisor, so a hundred calls take each place once.
-        let place = f64::from(call % 100 * 61 % 100);
-        if place < self.held {
-            Kind::Held
-        } else if place < self.held + self.srtp {
-            Kind::Srtp
-        } else if place < self.held + self.srtp + self.stubborn {
-            Kind::Stubborn
-        } else if place < self.sum() {
-            Kind::Transcoded
-        } else {
-            Kind::Plain
-        }
+impl Load {
+    /// Returns the full POP and the number of its calls.
+    pub(super) fn full_pop(&self) -> Option<(String, u32)> {
+        let pop = self.full.clone()?;
+        let flows = (0..self.calls).zip(self.flows.iter().cycle());
+        let calls = flows.map(|(_, flow)| u32::from(flow.from == pop)).sum::<u32>();
+        Some((pop, calls.max(1)))
     }
 
-    const fn sum(&self) -> f64 {
-        self.held + self.srtp + self.stubborn + self.transcoded
+    fn check_full_and_sparse(&self) -> Result<()> {
+        if let Some(pop) = &self.full {
+            let mut flows = self.flows.iter().filter(|f| f.from == *pop || f.to == *pop).peekable();
+            ensure!(
+                flows.peek().is_some() && flows.all(|flow| flow.from == flow.to),
+                "full: {pop} needs the flow \"{pop} > {pop}\" and no other"
+            );
+        }
+        let is_plain = self.shares == Shares::default()
+            && self.sipp + self.baresip == 0
+            && self.new.is_none()
+            && self.flows.iter().all(|flow| flow.to != MENU);
+        ensure!(self.packet_stride == 1 || is_plain, "sparse_audio: remove other kinds of calls");
+        Ok(())
     }
 }
 
@@ -285,6 +249,9 @@ struct RawLoad {
     baresip: u8,
     phones: Option<String>,
     new: Option<RawNew>,
+    full: Option<String>,
+    #[serde(default)]
+    sparse_audio: bool,
 }
 
 #[derive(Deserialize)]
@@ -387,6 +354,7 @@ impl RawDrill {
         let pops: BTreeSet<&str> =
             mesh.regions.iter().flat_map(|r| &r.pops).map(String::as_str).collect();
         let load = self.load.checked(&pops).context("[load]")?;
+        load.check_full_and_sparse().context("[load]")?;
         let has_external_peers = load.sipp + load.baresip > 0;
         if let Some(pop) = &load.phones {
             ensure!(
@@ -531,6 +499,8 @@ impl RawLoad {
             baresip: self.baresip,
             phones: self.phones,
             new: new.transpose()?,
+            full: self.full,
+            packet_stride: if self.sparse_audio { SPARSE_STRIDE } else { 1 },
         })
     }
 }

@@ -21,6 +21,7 @@ pub mod fault;
 pub mod figures;
 pub mod file;
 mod injector;
+mod kinds;
 mod menus;
 mod phones;
 mod records;
@@ -52,7 +53,7 @@ use crate::lab::{self, Topology};
 use crate::screen::Screen;
 
 /// The drills that are compiled in: name, text.
-const BUILT_IN: [(&str, &str); 23] = [
+const BUILT_IN: [(&str, &str); 24] = [
     ("app-host-kill", include_str!("../../drills/app-host-kill.toml")),
     ("app-kill", include_str!("../../drills/app-kill.toml")),
     ("app-pop-kill", include_str!("../../drills/app-pop-kill.toml")),
@@ -61,6 +62,7 @@ const BUILT_IN: [(&str, &str); 23] = [
     ("control-plane-gone", include_str!("../../drills/control-plane-gone.toml")),
     ("disk-slow", include_str!("../../drills/disk-slow.toml")),
     ("drain", include_str!("../../drills/drain.toml")),
+    ("guardian-full", include_str!("../../drills/guardian-full.toml")),
     ("link-flaps", include_str!("../../drills/link-flaps.toml")),
     ("phones-pop-kill", include_str!("../../drills/phones-pop-kill.toml")),
     ("pop-kill", include_str!("../../drills/pop-kill.toml")),
@@ -307,6 +309,7 @@ async fn lane(
         topology.sickness = drill.sickness;
         topology.shedding = drill.shedding;
         topology.phones = drill.load.phones.is_some();
+        topology.full = drill.load.full_pop();
         topology.sip_tls |= topology.phones;
         let context =
             runner::RunContext { topology: &topology, seed, bin_dir: &settings.bin_dir, label };
@@ -405,6 +408,8 @@ mod tests {
             ("srtp = \"5 %\"", "srtp = \"96 %\"", "100 % at most"),
             ("[load]", "carrier = [{ pop = 'mars' }]\n[load]", "no POP \"mars\""),
             ("[load]", "carrier = [{ pop = 'fra1', like = 'x' }]\n[load]", "carrier of fra1: like"),
+            ("sipp = 2", "full = 'fra1'", "needs the flow \"fra1 > fra1\""),
+            ("sipp = 2", "sparse_audio = true", "sparse_audio: remove other kinds"),
             ("sipp = 2", "sipp = 200", "0 to 20"),
             ("codec = \"PCMU\"", "codec = \"opus\"", "transcoded: only with"),
         ] {

@@ -307,6 +307,7 @@ impl Shell {
             .ok()?;
         let mut talker = RtpSender::new(&agreed, tape, &mut self.rng, now);
         talker.dial(digits);
+        talker.set_stride(self.config.packet_stride);
         if self.config.packet_log {
             talker.scatter(&mut self.rng);
         }

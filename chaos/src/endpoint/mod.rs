@@ -103,6 +103,8 @@ pub struct Config {
     pub reinvites: BTreeMap<String, Reinvite>,
     /// Write down when each packet was heard, in place of the sound.
     pub packet_log: bool,
+    /// It sends one in this many voice packets, as if the others were silence.
+    pub packet_stride: u8,
     /// Calls in which it has one of these numbers are transcoded: the packet log compares their sound. One side
     /// speaks PCMU, the other PCMA.
     pub transcoded: BTreeSet<String>,
@@ -126,6 +128,7 @@ impl Config {
             reinvite: Reinvite::Follow,
             reinvites: BTreeMap::new(),
             packet_log: false,
+            packet_stride: 1,
             transcoded: BTreeSet::new(),
             echoed: false,
             tls: None,

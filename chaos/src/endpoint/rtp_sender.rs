@@ -31,6 +31,7 @@ pub(super) struct RtpSender {
     sequence: u16,
     timestamp: u32,
     step: u32,
+    stride: u8,
     due: Instant,
     sent: u64,
     digits: VecDeque<u8>,
@@ -63,6 +64,7 @@ impl RtpSender {
             sequence: u16::from_be_bytes([e, f]),
             timestamp: u32::from_be_bytes([g, h, a, b]),
             step: agreed.codec.clock_rate() / 50,
+            stride: 1,
             due: now,
             sent: 0,
             digits: VecDeque::new(),
@@ -77,6 +79,11 @@ impl RtpSender {
         if self.event_type.is_some() {
             self.digits.extend(digits.chars().filter_map(code));
         }
+    }
+
+    /// Sends one in `stride` frames. Sequence numbers have no gaps, as with silence suppression.
+    pub(super) fn set_stride(&mut self, stride: u8) {
+        self.stride = stride.max(1);
     }
 
     pub(super) const fn due(&self) -> Instant {
@@ -115,12 +122,12 @@ impl RtpSender {
         if now < self.due {
             return None;
         }
-        self.due += PTIME;
+        self.due += PTIME * u32::from(self.stride);
         let packet = self.event_packet().unwrap_or_else(|| self.audio_packet());
         self.sequence = self.sequence.wrapping_add(1);
-        self.timestamp = self.timestamp.wrapping_add(self.step);
+        self.timestamp = self.timestamp.wrapping_add(self.step * u32::from(self.stride));
         // The voice goes on under an event, so that what is heard keeps its rhythm.
-        self.frame = (self.frame + 1) % self.tape.len().max(1);
+        self.frame = (self.frame + usize::from(self.stride)) % self.tape.len().max(1);
         self.sent += 1;
         Some(packet)
     }

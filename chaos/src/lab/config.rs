@@ -101,6 +101,7 @@ pub(super) struct Pop<'a> {
     pub(super) admin: SocketAddr,
     pub(super) tls: &'a Files,
     pub(super) max_calls: u32,
+    pub(super) media_ports: u32,
     pub(super) opus_complexity: Option<u8>,
     pub(super) shared_media: bool,
     pub(super) media_threads: Option<u8>,
@@ -148,7 +149,7 @@ struct Media {
     #[serde(skip_serializing_if = "Option::is_none")]
     opus_complexity: Option<u8>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    ports: Option<&'static str>,
+    ports: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     shared_port: Option<u16>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -170,7 +171,7 @@ impl Pop<'_> {
         Media {
             address: self.media,
             opus_complexity: self.opus_complexity,
-            ports: (!self.shared_media).then_some("20000-29999"),
+            ports: (!self.shared_media).then(|| format!("20000-{}", 19_999 + self.media_ports)),
             shared_port: self.shared_media.then_some(20_000),
             threads: self.media_threads,
         }

@@ -55,6 +55,8 @@ pub struct Topology {
     pub seed: u64,
     /// Calls a POP accepts at once.
     pub max_calls: u32,
+    /// A POP with a limit of calls of its own, and only the media ports that so many local calls need.
+    pub full: Option<(String, u32)>,
     /// libopus complexity of the POPs; `None`: by load.
     pub opus_complexity: Option<u8>,
     /// POPs have one media port for all calls instead of a range.
@@ -95,6 +97,7 @@ impl Topology {
             upstreams: 1,
             seed: 1,
             max_calls: 1_000,
+            full: None,
             opus_complexity: None,
             shared_media: false,
             media_threads: None,

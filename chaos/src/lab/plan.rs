@@ -97,6 +97,7 @@ impl<'a> Plan<'a> {
             let address = site.sip.ip().to_string();
             let name = format!("{}.sip.test", site.id);
             let certify = || for_sip.issue_for_hosts(&site.id, &[&address, &name]);
+            let full = self.topology.full.as_ref().filter(|(pop, _)| *pop == site.id);
             config::Pop {
                 id: &site.id,
                 region: &site.region,
@@ -111,7 +112,9 @@ impl<'a> Plan<'a> {
                 control: &self.api,
                 admin: site.admin,
                 tls: &tls,
-                max_calls: self.topology.max_calls,
+                max_calls: full.map_or(self.topology.max_calls, |(_, calls)| *calls),
+                // A local call has two legs, each with a port for RTP and one for RTCP.
+                media_ports: full.map_or(10_000, |(_, calls)| 4 * calls),
                 opus_complexity: self.topology.opus_complexity,
                 shared_media: self.topology.shared_media,
                 media_threads: self.topology.media_threads,

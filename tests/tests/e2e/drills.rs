@@ -89,6 +89,34 @@ fn a_killed_pop_costs_no_call() {
     });
 }
 
+/// 400 declines at once are more than the next guardian's queue of events holds.
+#[test]
+fn hundreds_of_legs_pass_a_full_guardian() {
+    the_next_guardian_saves(400);
+}
+
+#[test]
+fn a_thousand_legs_pass_a_full_guardian() {
+    the_next_guardian_saves(1_000);
+}
+
+fn the_next_guardian_saves(legs: u32) {
+    run(async {
+        let mut drill = small("guardian-full")?;
+        // Every fifth call fills the first guardian.
+        drill.load.calls = legs / 4 * 5;
+        drill.load.per_second = 100;
+        // On a busy machine, calls would be refused while they are placed.
+        drill.shedding = false;
+        let outcome = drill::perform(drill, &once()?, &mut Screen::stdout()).await?;
+        assert_holds(&outcome);
+        let events = &outcome.runs[0].events;
+        let all_by_one_pop = format!("last of {legs} re-INVITEs from ");
+        assert!(events.iter().any(|event| event.what.starts_with(&all_by_one_pop)), "{events:?}");
+        Ok(())
+    });
+}
+
 /// The lab's carriers with TLS speak nothing else, and demand a certificate of whoever calls them over.
 #[test]
 fn calls_by_tls_and_with_profiles_survive_their_pop() {
