@@ -31,6 +31,8 @@ use crate::speech::Voice;
 const BATCH_DATAGRAMS: usize = 64;
 /// How often the handle sees news.
 const SHOW_EVERY: Duration = Duration::from_millis(250);
+/// The pause between two turns if only some voice packets are sent.
+const SPARSE_PAUSE: Duration = Duration::from_millis(15);
 /// RTP ports: below the kernel's ephemeral ones.
 const FIRST_PORT: u16 = 10_000;
 const PORT_PAIRS: u64 = 10_000;
@@ -149,6 +151,11 @@ impl Shell {
             self.advance(now);
             self.drain(now);
             self.show(now);
+            // Each turn visits all calls, so sparse audio saves little unless a turn serves many packets.
+            let is_behind = !ready.is_empty() || events.iter().count() == events.capacity();
+            if self.config.packet_stride > 1 && !is_behind {
+                std::thread::sleep(SPARSE_PAUSE);
+            }
         }
     }
 
