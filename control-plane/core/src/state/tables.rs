@@ -150,7 +150,9 @@ impl<S: Store> Tables<S> {
     /// Loads from storage or a snapshot into an empty store; nothing counts as changed. Of one key, the last
     /// value counts.
     pub(crate) fn load(mut store: S, entries: impl IntoIterator<Item = (Vec<u8>, Bytes)>) -> Self {
-        store.load(entries);
+        for (key, value) in entries {
+            store.put(&key, &value);
+        }
         let mut hash = TableHash::default();
         store
             .range(Bound::Unbounded, Bound::Unbounded)

@@ -17,12 +17,8 @@ impl Index {
         tables: &Tables<S>,
         due: &mut Vec<(u64, Expiry)>,
     ) -> Result<(), TableError> {
-        for (at, (name, value)) in tables.raw::<ShelfRecord>().enumerate() {
-            self.load_shelf(&name, value.as_ref()).ok_or(damaged::<ShelfRecord>(at))?;
-        }
-        for (at, (name, value)) in tables.raw::<TenantRecord>().enumerate() {
-            self.load_tenant(&name, value.as_ref()).ok_or(damaged::<TenantRecord>(at))?;
-        }
+        self.load_shelves(tables)?;
+        self.load_tenants(tables)?;
         let mut numbers = tables.raw::<NumberRecord>().enumerate().peekable();
         for (at, (name, value)) in tables.raw::<BlockRecord>().enumerate() {
             let block = BlockRecord::decode(value.as_ref()).ok();
@@ -53,6 +49,20 @@ impl Index {
             Some((at, _)) => Err(damaged::<NumberRecord>(at)),
             None => Ok(()),
         }
+    }
+
+    pub(crate) fn load_shelves<S: Store>(&mut self, tables: &Tables<S>) -> Result<(), TableError> {
+        for (at, (name, value)) in tables.raw::<ShelfRecord>().enumerate() {
+            self.load_shelf(&name, value.as_ref()).ok_or(damaged::<ShelfRecord>(at))?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn load_tenants<S: Store>(&mut self, tables: &Tables<S>) -> Result<(), TableError> {
+        for (at, (name, value)) in tables.raw::<TenantRecord>().enumerate() {
+            self.load_tenant(&name, value.as_ref()).ok_or(damaged::<TenantRecord>(at))?;
+        }
+        Ok(())
     }
 
     fn load_shelf(&mut self, name: &[u8], value: &[u8]) -> Option<()> {

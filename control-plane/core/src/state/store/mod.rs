@@ -8,9 +8,10 @@ mod packed;
 
 use std::ops::Bound;
 
-use bytes::Bytes;
 pub use memory::Memory;
 pub(crate) use overlay::Overlay;
+#[cfg(test)]
+pub(crate) use packed::visits_of;
 
 /// A store is an ordered map from keys to values, both bytes; keys sort in the order of their bytes.
 ///
@@ -43,12 +44,5 @@ pub trait Store {
 
     fn is_empty(&self) -> bool {
         self.len() == 0
-    }
-
-    /// Fills an empty store, usually in the order of keys. Of one key, the last value counts.
-    fn load(&mut self, entries: impl IntoIterator<Item = (Vec<u8>, Bytes)>) {
-        for (key, value) in entries {
-            self.put(&key, &value);
-        }
     }
 }

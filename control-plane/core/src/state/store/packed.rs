@@ -3,15 +3,40 @@
 use std::borrow::Borrow;
 use std::cmp::Ordering;
 use std::fmt;
+use std::sync::Arc;
 
 /// Bytes that fit without an allocation.
 const INLINE: usize = 22;
 
 /// An immutable byte string that takes 24 bytes and holds up to 22 inline. Ordered as slices are.
-#[derive(Clone)]
 pub enum PackedBytes {
     Inline(u8, [u8; INLINE]),
-    Heap(Box<[u8]>),
+    Heap(Arc<[u8]>),
+}
+
+#[cfg(test)]
+thread_local!(static VISITS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) });
+
+/// Lets tests count the entries that are scanned and the keys and values that are copied.
+pub(super) fn count_visit() {
+    #[cfg(test)]
+    VISITS.set(VISITS.get() + 1);
+}
+
+#[cfg(test)]
+pub(crate) fn visits_of<T>(work: impl FnOnce() -> T) -> (T, usize) {
+    let before = VISITS.get();
+    (work(), VISITS.get() - before)
+}
+
+impl Clone for PackedBytes {
+    fn clone(&self) -> Self {
+        count_visit();
+        match self {
+            Self::Inline(len, bytes) => Self::Inline(*len, *bytes),
+            Self::Heap(bytes) => Self::Heap(Arc::clone(bytes)),
+        }
+    }
 }
 
 impl PackedBytes {

@@ -15,6 +15,7 @@ use super::*;
 
 mod amend;
 mod apps;
+mod copies;
 mod model;
 mod objects;
 mod reads;
