@@ -5,10 +5,9 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
-use std::time::{Duration, Instant};
 
 use control_core::watch::{Compacted, WatchLog};
-use proto::control::{Event, SnapshotPart};
+use proto::control::Event;
 use proto::id::Revision;
 use tokio::sync::watch;
 
@@ -18,20 +17,9 @@ use crate::telemetry;
 const EVENTS_MAX: usize = 65_536;
 /// A watch takes this many events at once.
 const BATCH: usize = 256;
-/// After a restart all POPs come at once: they share a snapshot of about this age.
-const SNAPSHOT_AGE: Duration = Duration::from_secs(2);
-
-/// A snapshot holds everything that is watched, at one revision.
-#[derive(Debug)]
-pub struct Snapshot {
-    pub revision: Revision,
-    /// The last part is marked.
-    pub parts: Vec<SnapshotPart>,
-}
 
 pub struct Hub {
     log: Mutex<WatchLog>,
-    snapshot: Mutex<Option<(Instant, Arc<Snapshot>)>>,
     revision: watch::Sender<Revision>,
     /// Each open watch has a position here, which goes with it.
     places: Mutex<Vec<Weak<AtomicU64>>>,
@@ -42,7 +30,6 @@ impl Hub {
     pub fn new(revision: Revision) -> Self {
         Self {
             log: Mutex::new(WatchLog::new(EVENTS_MAX, revision)),
-            snapshot: Mutex::new(None),
             revision: watch::Sender::new(revision),
             places: Mutex::default(),
         }
@@ -57,7 +44,6 @@ impl Hub {
     /// The state jumped: events are missing.
     pub fn reset(&self, revision: Revision) {
         lock(&self.log).reset(revision);
-        *lock(&self.snapshot) = None;
         self.revision.send_replace(revision);
     }
 
@@ -93,26 +79,6 @@ impl Hub {
         let log = lock(&self.log);
         Ok(log.since(revision)?.take(BATCH).collect())
     }
-
-    /// Returns a recent snapshot from which watching can go on.
-    pub fn recent_snapshot(&self, now: Instant) -> Option<Arc<Snapshot>> {
-        let (at, snapshot) = lock(&self.snapshot).clone()?;
-        let young = now.saturating_duration_since(at) <= SNAPSHOT_AGE;
-        (young && self.since(snapshot.revision).is_ok()).then_some(snapshot)
-    }
-
-    /// Caches a snapshot for later watches.
-    pub fn share_snapshot(&self, snapshot: &Arc<Snapshot>, now: Instant) {
-        *lock(&self.snapshot) = Some((now, snapshot.clone()));
-    }
-
-    /// Frees a cached snapshot that is too old to be reused.
-    pub fn forget_old_snapshot(&self, now: Instant) {
-        let mut snapshot = lock(&self.snapshot);
-        if snapshot.as_ref().is_some_and(|(at, _)| now.duration_since(*at) > SNAPSHOT_AGE) {
-            *snapshot = None;
-        }
-    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -128,17 +94,11 @@ mod tests {
     }
 
     #[test]
-    fn a_shared_snapshot_is_young_and_can_be_continued() {
+    fn no_watch_continues_across_a_jump_of_the_state() {
         let hub = Hub::new(Revision(3));
-        let now = Instant::now();
-        let snapshot = Arc::new(Snapshot { revision: Revision(3), parts: Vec::new() });
-        assert!(hub.recent_snapshot(now).is_none());
-        hub.share_snapshot(&snapshot, now);
         hub.push(event(4));
-        assert!(hub.recent_snapshot(now).is_some());
-        assert!(hub.recent_snapshot(now + SNAPSHOT_AGE * 2).is_none());
+        assert!(hub.since(Revision(3)).is_ok());
         hub.reset(Revision(9));
-        assert!(hub.recent_snapshot(now).is_none());
         assert!(hub.since(Revision(4)).is_err());
     }
 

@@ -88,6 +88,8 @@ struct Shared {
     inbox: Arc<Inbox>,
     /// Limits how many backups run at once.
     backups: Arc<Semaphore>,
+    /// Limits how many watches are sent a snapshot at once.
+    snapshots: Arc<Semaphore>,
     stop: signal::Receiver<bool>,
 }
 
@@ -132,6 +134,7 @@ impl Api {
             incarnations,
             inbox,
             backups,
+            snapshots: Arc::new(Semaphore::new(watch::SNAPSHOTS_MAX)),
             stop,
         }))
     }

@@ -5,26 +5,27 @@
 //! because an empty snapshot would empty the client's view. A node without a leader for longer
 //! than an election sends its clients on. A slow client is not waited for: its
 //! place in the history is lost, so it gets an error and starts with a snapshot.
+//!
+//! A snapshot is read from a copy of the state, on another thread and only as fast as its client takes it.
 
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use control_core::replica::Replica;
+use control_core::state::StateCopy;
 use prost::Message as _;
 use proto::control::watch_response::Kind as Item;
 use proto::control::watch_server::Watch;
 use proto::control::{Progress, Resource, SnapshotPart, WatchRequest, WatchResponse};
 use proto::id::{NodeId, Revision};
-use tokio::sync::{mpsc, watch as signal};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, watch as signal};
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status};
 
 use super::secrets::SecretRecipient;
 use super::{Answer, Api, Failure, answer, authorise};
-use crate::hub::Snapshot;
 use crate::telemetry;
 
 /// A progress mark is sent this often when nothing happens.
@@ -37,6 +38,10 @@ const PART: usize = 500;
 const PART_BYTES: usize = 512 * 1024;
 /// Messages that may wait for a client before the watch pauses.
 const WAITING: usize = 4;
+/// Each snapshot takes a thread and keeps old records alive. More watches wait for their turn.
+pub(super) const SNAPSHOTS_MAX: usize = 64;
+/// A client that takes no part of its snapshot for this long is cut off.
+const PART_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Clients are sent away after this many marks in a row without a leader, which outlasts any election.
 const LEADERLESS_MAX: u32 = 5;
@@ -185,31 +190,13 @@ impl Watcher {
     }
 
     async fn snapshot(&self) -> Result<Revision, End> {
-        let snapshot = self.take_snapshot().await?;
-        for part in &snapshot.parts {
-            self.send(Item::Snapshot(part.clone())).await?;
-        }
-        Ok(snapshot.revision)
-    }
-
-    async fn take_snapshot(&self) -> Result<Arc<Snapshot>, Failure> {
-        let hub = self.api.0.hub.clone();
-        if let Some(snapshot) = hub.recent_snapshot(Instant::now()) {
-            return Ok(snapshot);
-        }
-        // The snapshot is looked for again when it is our turn: of all that came at once, the first one takes
-        // it.
-        let inspect = move |replica: &Replica| {
-            hub.recent_snapshot(Instant::now()).unwrap_or_else(|| {
-                let state = replica.state();
-                let revision = replica.state().revision();
-                let parts = parts(revision, state.resources());
-                let snapshot = Arc::new(Snapshot { revision, parts });
-                hub.share_snapshot(&snapshot, Instant::now());
-                snapshot
-            })
+        let permit = tokio::select! {
+            Ok(permit) = self.api.0.snapshots.clone().acquire_owned() => permit,
+            () = self.changes.closed() => return Err(End::Gone),
         };
-        Ok(self.api.0.cluster.driver().query(inspect).await?)
+        let copy = self.api.0.cluster.driver().query(|replica| replica.state().copy()).await;
+        let copy = copy.map_err(Failure::from)?;
+        send_snapshot(copy, permit, PART_TIMEOUT, |part| self.send(Item::Snapshot(part))).await
     }
 
     async fn send(&self, mut item: Item) -> Result<(), End> {
@@ -231,33 +218,112 @@ fn compacted(from: Revision, why: &str, oldest: Option<Revision>) -> Failure {
     }
 }
 
-/// Returns at least one part and marks the last one.
-fn parts(revision: Revision, resources: impl Iterator<Item = Resource>) -> Vec<SnapshotPart> {
+/// Returns the revision of the snapshot. The permit is held for as long as the copy lives.
+async fn send_snapshot<F: Future<Output = Result<(), End>>>(
+    mut copy: StateCopy,
+    permit: OwnedSemaphorePermit,
+    part_timeout: Duration,
+    send: impl Fn(SnapshotPart) -> F,
+) -> Result<Revision, End> {
+    let revision = copy.revision();
+    let (sender, mut built) = mpsc::channel(1);
+    tokio::task::spawn_blocking(move || {
+        // This fails when the watch has ended.
+        let _ = parts(revision, copy.resources()).try_for_each(|part| sender.blocking_send(part));
+        drop((copy, permit));
+    });
+    while let Some(part) = built.recv().await {
+        let is_last = part.last;
+        tokio::time::timeout(part_timeout, send(part)).await.map_err(|_| {
+            let message = format!("the client read nothing for {part_timeout:?}: watch again");
+            Failure::unavailable("BEHIND", message)
+        })??;
+        if is_last {
+            return Ok(revision);
+        }
+    }
+    Err(Failure::internal("the snapshot could not be read").into())
+}
+
+/// Yields at least one part and marks the last one.
+fn parts(
+    revision: Revision,
+    resources: impl Iterator<Item = Resource>,
+) -> impl Iterator<Item = SnapshotPart> {
     let mut resources = resources.peekable();
-    let mut parts = Vec::new();
-    loop {
+    let mut last = false;
+    std::iter::from_fn(move || {
+        if last {
+            return None;
+        }
         let mut part = Vec::new();
         let mut bytes = 0;
         while let Some(resource) = resources.next_if(|_| part.len() < PART && bytes < PART_BYTES) {
             bytes += resource.encoded_len();
             part.push(resource);
         }
-        let last = resources.peek().is_none();
-        parts.push(SnapshotPart { revision: revision.0, resources: part, last });
-        if last {
-            return parts;
-        }
-    }
+        last = resources.peek().is_none();
+        Some(SnapshotPart { revision: revision.0, resources: part, last })
+    })
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::sync::Semaphore;
+
     use super::*;
+    use crate::driver::alone::TestNode;
+
+    /// Returns a node whose snapshot has four parts, and a copy of its state.
+    async fn node_and_copy() -> (TestNode, StateCopy) {
+        let node = TestNode::start(1_000).await;
+        node.write_long(10..22, PART_BYTES / 3).await;
+        let copy = node.driver.query(|replica| replica.state().copy()).await.unwrap();
+        (node, copy)
+    }
+
+    #[tokio::test]
+    async fn writes_between_the_parts_of_a_snapshot_are_applied_and_not_part_of_it() {
+        let (node, copy) = node_and_copy().await;
+        let before = node.driver.query(|replica| replica.state().resources().collect::<Vec<_>>());
+        let before = before.await.unwrap();
+        let revision = copy.revision();
+        let permit = Arc::new(Semaphore::new(1)).acquire_owned().await.unwrap();
+        let received = std::sync::Mutex::new(Vec::new());
+        let send = |part: SnapshotPart| {
+            assert_eq!(part.revision, revision.0);
+            let mut received = received.lock().unwrap();
+            received.extend(part.resources);
+            let next = 30 + received.len() as u64;
+            let write = node.write(next..next + 1);
+            async {
+                write.await;
+                Ok(())
+            }
+        };
+        assert_eq!(send_snapshot(copy, permit, PART_TIMEOUT, send).await.ok(), Some(revision));
+        assert!(*received.lock().unwrap() == before);
+        let now = node.driver.query(|replica| replica.state().revision()).await.unwrap();
+        assert_eq!(now.0, revision.0 + 4);
+        node.stop().await;
+    }
+
+    #[tokio::test]
+    async fn a_client_that_stops_reading_is_cut_off_and_its_snapshot_is_freed() {
+        let (node, copy) = node_and_copy().await;
+        let snapshots = Arc::new(Semaphore::new(1));
+        let permit = snapshots.clone().acquire_owned().await.unwrap();
+        let end = send_snapshot(copy, permit, Duration::ZERO, |_| std::future::pending()).await;
+        assert!(matches!(end, Err(End::Failed(failure)) if failure.code == Code::Unavailable));
+        drop(snapshots.acquire().await.unwrap());
+        node.stop().await;
+    }
 
     #[test]
     fn a_snapshot_has_a_last_part_even_when_empty() {
         let sizes = |count| {
             let parts = parts(Revision(7), std::iter::repeat_n(Resource::default(), count));
+            let parts: Vec<_> = parts.collect();
             assert!(parts.iter().rev().skip(1).all(|part| !part.last));
             assert!(parts.last().unwrap().last);
             parts.iter().map(|part| part.resources.len()).collect::<Vec<_>>()
@@ -271,7 +337,7 @@ mod tests {
     fn large_price_lists_go_into_parts_of_their_own() {
         let list = proto::control::PriceList { currency: "x".repeat(PART_BYTES), ..<_>::default() };
         let list = Resource { kind: Some(proto::control::resource::Kind::PriceList(list)) };
-        assert_eq!(parts(Revision(7), std::iter::repeat_n(list, 3)).len(), 3);
+        assert_eq!(parts(Revision(7), std::iter::repeat_n(list, 3)).count(), 3);
     }
 
     #[test]
