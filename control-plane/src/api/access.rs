@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use control_core::access::{Policy, VERBS};
 use control_core::replica::Replica;
+use control_core::state::StateCopy;
 use proto::control::access_server::Access;
 use proto::control::{
     BindRequest, DeleteRoleRequest, ExplainRequest, ExplainResponse, ListAccessRequest,
@@ -83,22 +84,15 @@ impl Access for Api {
     async fn list(&self, request: Request<ListAccessRequest>) -> Answer<ListAccessResponse> {
         answer("Access.List", async {
             let (_, request) = authorise(request)?;
-            let inspect = |replica: &Replica| {
-                (
-                    replica.state().policy().clone(),
-                    replica.state().revocations().collect::<Vec<_>>(),
-                )
-            };
-            let ((policy, revocations), header) =
-                self.0.cluster.read(request.freshness()?, inspect).await?;
-            let policy: Arc<Policy> = policy;
-            Ok(ListAccessResponse {
-                header: Some(header),
-                revocations,
-                roles: policy.roles().collect(),
-                bindings: policy.bindings().collect(),
+            let inspect = |state: StateCopy| ListAccessResponse {
+                header: None,
+                revocations: state.revocations().collect(),
+                roles: state.policy().roles().collect(),
+                bindings: state.policy().bindings().collect(),
                 verbs: VERBS.iter().map(|(verb, what)| format!("{verb}: {what}")).collect(),
-            })
+            };
+            let (list, header) = self.scan(request.freshness()?, inspect).await?;
+            Ok(ListAccessResponse { header: Some(header), ..list })
         })
         .await
     }

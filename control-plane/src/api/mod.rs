@@ -90,6 +90,8 @@ struct Shared {
     backups: Arc<Semaphore>,
     /// Limits how many watches are sent a snapshot at once.
     snapshots: Arc<Semaphore>,
+    /// Limits how many long lists are read at once.
+    scans: Arc<Semaphore>,
     stop: signal::Receiver<bool>,
 }
 
@@ -135,6 +137,7 @@ impl Api {
             inbox,
             backups,
             snapshots: Arc::new(Semaphore::new(watch::SNAPSHOTS_MAX)),
+            scans: Arc::new(Semaphore::new(read::SCANS_MAX)),
             stop,
         }))
     }

@@ -7,23 +7,45 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use control_core::state::StateCopy;
 use proto::control::{
     GetAppRequest, GetComplianceRecordRequest, GetNumberRequest, GetPortOrderRequest,
     GetReservationRequest, GetTenantRequest, ListAccessRequest, ListAuditRequest,
     ListAvailableRequest, ListBlocksRequest, ListComplianceRecordsRequest, ListComplianceRequest,
     ListMembersRequest, ListNumbersRequest, ListPoolsRequest, ListPopsRequest,
     ListPortOrdersRequest, ListRequest, ListReservationsRequest, ListTenantsRequest,
-    ListTokensRequest, ReadConsistency, ReadOptions, SelectCallerIdRequest,
+    ListTokensRequest, ReadConsistency, ReadOptions, ResponseHeader, SelectCallerIdRequest,
 };
 use proto::id::Revision;
 
-use super::Failure;
+use super::{Api, Failure};
 
 /// A bound above this is a mistake of units.
 const STALENESS_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// One page looks at no more entries than this, because it runs on the thread that drives the replica.
 const WORK_MAX: usize = 10_000;
+
+/// More scans wait for their turn, because each may take a core and collect a whole table.
+pub(super) const SCANS_MAX: usize = 2;
+
+impl Api {
+    /// Runs a read whose work grows with the state on a copy, so that the driver's thread does not wait for it.
+    pub(super) async fn scan<T: Send + 'static>(
+        &self,
+        freshness: Freshness,
+        inspect: impl FnOnce(StateCopy) -> T + Send + 'static,
+    ) -> Result<(T, ResponseHeader), Failure> {
+        let (copy, header) =
+            self.0.cluster.read(freshness, |replica| replica.state().copy()).await?;
+        let permit = self.0.scans.clone().acquire_owned().await;
+        let found = tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            inspect(copy)
+        });
+        Ok((found.await.map_err(|_| Failure::internal("the list could not be read"))?, header))
+    }
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Freshness {

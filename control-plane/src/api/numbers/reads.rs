@@ -1,7 +1,7 @@
 //! Reading the inventory.
 
 use control_core::replica::Replica;
-use control_core::state::{CallerIdQuery, NumberCounts, NumberQuery};
+use control_core::state::{CallerIdQuery, NumberCounts, NumberQuery, StateCopy};
 use proto::control::{
     Block, CheckImportResponse, GetNumberRequest, GetNumberResponse, GetReservationRequest,
     ListAvailableRequest, ListAvailableResponse, ListBlocksRequest, ListBlocksResponse,
@@ -75,12 +75,12 @@ impl Api {
     ) -> Result<ListBlocksResponse, Failure> {
         let freshness = r.freshness()?;
         let limit = page(r.page_size, PAGE, PAGE_MAX)?;
-        let inspect = move |replica: &Replica| {
+        let inspect = move |mut state: StateCopy| {
             let filter = r.filter.unwrap_or_default();
-            let blocks = replica.state().blocks(&filter, given(&r.page_token));
+            let blocks = state.blocks(&filter, given(&r.page_token));
             paged(blocks, |_| true, limit, |block| block.first.clone())
         };
-        let ((blocks, next_page_token), header) = self.0.cluster.read(freshness, inspect).await?;
+        let ((blocks, next_page_token), header) = self.scan(freshness, inspect).await?;
         Ok(ListBlocksResponse { header: Some(header), blocks, next_page_token })
     }
 

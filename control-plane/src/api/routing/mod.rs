@@ -8,7 +8,7 @@ mod tls;
 
 use control_core::replica::Replica;
 use control_core::secrets;
-use control_core::state::{hide_passwords, keep_passwords};
+use control_core::state::{StateCopy, hide_passwords, keep_passwords};
 use prost::Message as _;
 use proto::control::review_request::Subject;
 use proto::control::routing_server::Routing;
@@ -22,7 +22,7 @@ use proto::control::{
 use proto::raft::{UpdateTrunk, command};
 use tonic::Request;
 
-use super::read::{Freshness, Reads, page};
+use super::read::{Freshness, Reads, given, page};
 use super::{Answer, Api, Failure, answer, authorise};
 use crate::access::Gate;
 
@@ -67,11 +67,11 @@ impl Routing for Api {
             let (caller, request) = authorise(request)?;
             let freshness = request.freshness()?;
             let requested = Page::of(request)?;
-            let inspect = move |replica: &Replica| {
-                requested.cut(replica.state().trunks(), |trunk: &Trunk| &trunk.trunk_id)
+            let inspect = move |state: StateCopy| {
+                requested
+                    .cut(state.trunks(given(&requested.after)), |trunk: &Trunk| &trunk.trunk_id)
             };
-            let ((mut trunks, next_page_token), header) =
-                self.0.cluster.read(freshness, inspect).await?;
+            let ((mut trunks, next_page_token), header) = self.scan(freshness, inspect).await?;
             if !revealed {
                 trunks.iter_mut().for_each(hide_passwords);
                 trunks.iter_mut().for_each(secrets::hide_values);
@@ -107,11 +107,11 @@ impl Routing for Api {
             let (_, request) = authorise(request)?;
             let freshness = request.freshness()?;
             let requested = Page::of(request)?;
-            let inspect = move |replica: &Replica| {
-                requested.cut(replica.state().routes(), |route: &Route| &route.route_id)
+            let inspect = move |state: StateCopy| {
+                requested
+                    .cut(state.routes(given(&requested.after)), |route: &Route| &route.route_id)
             };
-            let ((routes, next_page_token), header) =
-                self.0.cluster.read(freshness, inspect).await?;
+            let ((routes, next_page_token), header) = self.scan(freshness, inspect).await?;
             Ok(ListRoutesResponse { header: Some(header), routes, next_page_token })
         })
         .await
@@ -285,8 +285,11 @@ impl Page {
     }
 
     /// Returns the entries of the page and where the next one begins, which is empty after the last page.
-    fn cut<T>(&self, all: impl Iterator<Item = T>, id: impl Fn(&T) -> &String) -> (Vec<T>, String) {
-        let mut rest = all.skip_while(|entry| !self.after.is_empty() && *id(entry) <= self.after);
+    fn cut<T>(
+        &self,
+        mut rest: impl Iterator<Item = T>,
+        id: impl Fn(&T) -> &String,
+    ) -> (Vec<T>, String) {
         let entries: Vec<T> = rest.by_ref().take(self.limit).collect();
         let more = rest.next().and(entries.last());
         let next = more.map(|last| id(last).clone()).unwrap_or_default();
@@ -303,9 +306,10 @@ mod tests {
         let mut pages = Vec::new();
         let mut page_token = String::new();
         loop {
+            let rest: Vec<_> = all.iter().filter(|id| **id > page_token).cloned().collect();
             let request = ListRequest { page_size, page_token, ..<_>::default() };
             let (entries, next) =
-                Page::of(request).unwrap().cut(all.iter().cloned(), |entry: &String| entry);
+                Page::of(request).unwrap().cut(rest.into_iter(), |entry: &String| entry);
             pages.push(entries);
             if next.is_empty() {
                 assert_eq!(pages.concat(), all, "all of them, once, in order");
