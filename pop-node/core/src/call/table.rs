@@ -14,6 +14,12 @@ pub(crate) struct Calls {
     /// They are boxed because the nodes of a map are half empty.
     calls: BTreeMap<CallKey, Box<Call>>,
     deadlines: BTreeSet<(Instant, CallKey)>,
+    /// The number of stored halves that are [`is_active`].
+    active: usize,
+}
+
+fn is_active(call: &Call) -> bool {
+    call.half.counts() && call.phase() != Phase::Ending
 }
 
 impl Calls {
@@ -65,6 +71,7 @@ impl Calls {
     /// Takes a half out for a change that may move its deadline; [`keep`](Self::keep) puts it back.
     pub(crate) fn take(&mut self, key: CallKey) -> Option<Box<Call>> {
         let call = self.calls.remove(&key)?;
+        self.active = self.active.saturating_sub(usize::from(is_active(&call)));
         if let Some(at) = call.deadline() {
             self.deadlines.remove(&(at, key));
         }
@@ -88,6 +95,7 @@ impl Calls {
         if let Some(at) = call.deadline() {
             self.deadlines.insert((at, key));
         }
+        self.active += usize::from(is_active(&call));
         self.calls.insert(key, call);
     }
 
@@ -124,10 +132,10 @@ impl Calls {
 
     /// Counts the calls that are not yet over for their users.
     pub(crate) fn active(&self) -> usize {
-        self.distinct().filter(|call| call.phase() != Phase::Ending).count()
+        self.active
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.calls.is_empty() && self.deadlines.is_empty()
+        self.calls.is_empty() && self.deadlines.is_empty() && self.active == 0
     }
 }
