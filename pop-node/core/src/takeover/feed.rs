@@ -153,25 +153,23 @@ impl Takeover<'_> {
             self.guard.own.extend(before.map(|own| (name, own)));
             return;
         }
+        let unchanged = before.as_ref().filter(|own| own.hash == hash);
+        let unchanged = unchanged.map(|own| (own.version, list(&own.guardians)));
         let (had, offered_to) =
             before.map(|own| (own.guardians, own.offered_to)).unwrap_or_default();
         // Both halves of a call chose at one time: their trunks may name other POPs by now.
         let guardians = if stay { had } else { self.guardians(name, &basis, &trunks, had) };
-        for guardian in &guardians {
+        let unchanged = unchanged.filter(|(_, before)| *before == list(&guardians));
+        self.guard.version += 1;
+        let version = unchanged.map_or(self.guard.version, |(version, _)| version);
+        // A guardian that had no room for an unchanged capsule is offered it again.
+        for guardian in guardians.iter().filter(|guardian| !guardian.is_fresh(version)) {
             let feed = self.guard.feeds.entry(guardian.pop.clone()).or_default();
             feed.gone.remove(&(name, None));
             feed.pending.insert(name);
             self.guard.pump.insert(guardian.pop.clone());
         }
-        self.guard.version += 1;
-        let own = OwnHalf {
-            key,
-            hash,
-            version: self.guard.version,
-            chosen: basis,
-            offered_to,
-            guardians,
-        };
+        let own = OwnHalf { key, hash, version, chosen: basis, offered_to, guardians };
         self.guard.own.insert(name, own);
         changed.insert(key, Box::new(capsule));
     }
@@ -262,11 +260,7 @@ impl Takeover<'_> {
             Some(capsule) => Capsule::clone(capsule),
             None => self.calls.get(&own.key)?.capsule()?,
         };
-        let guardian = |state: &GuardianState| Guardian {
-            pop_id: state.pop.as_str().to_owned(),
-            epoch: state.epoch.0,
-        };
-        capsule.guardians = own.guardians.iter().map(guardian).collect();
+        capsule.guardians = list(&own.guardians);
         capsule.version = own.version;
         capsule.now_ms = now.as_millis();
         Some(capsule)
@@ -376,6 +370,15 @@ pub(super) fn trunks(calls: &Calls, key: CallKey) -> Vec<TrunkId> {
         Some(Link::Remote(_)) | None => None,
     });
     half.into_iter().chain(other).map(|half| half.leg.trunk.clone()).collect()
+}
+
+/// Returns the guardians as a capsule names them.
+fn list(guardians: &[GuardianState]) -> Vec<Guardian> {
+    let guardian = |state: &GuardianState| Guardian {
+        pop_id: state.pop.as_str().to_owned(),
+        epoch: state.epoch.0,
+    };
+    guardians.iter().map(guardian).collect()
 }
 
 /// Returns a guardian as it is chosen now; it has what it had, if it is the same process.
