@@ -21,6 +21,8 @@ const ROUND: Duration = Duration::from_millis(20);
 /// A sick POP runs seldom and has little time to spare, so it offers more halves less often.
 const AT_ONCE_SICK: usize = 96;
 const ROUND_SICK: Duration = Duration::from_millis(100);
+/// Maximum number of halves that one round visits, because most may be unable to move.
+const VISITS_PER_ROUND: usize = 1_024;
 /// After this time without a response, the guardian counts as not having taken the half.
 const HANDOVER_TIMEOUT: Duration = Duration::from_secs(100);
 /// A half that could not be handed over is offered again after this.
@@ -49,6 +51,7 @@ impl Takeover<'_> {
                 !matches!(handing, HandoverState::Refused(_)) && own.contains_key(name)
             });
             self.guard.drain_at = None;
+            self.guard.drain_queue.clear();
             return;
         }
         if self.guard.drain_at.is_some_and(|at| at > now) {
@@ -75,23 +78,28 @@ impl Takeover<'_> {
 
     /// Returns the halves to offer now; both of a call that has both here. What no guardian can take yet
     /// holds up none of the others.
-    fn movable(&self, room: usize) -> Vec<Name> {
-        let own = &self.guard.own;
+    fn movable(&mut self, room: usize) -> Vec<Name> {
+        if room > 0 && self.guard.drain_queue.is_empty() {
+            let mut all: Vec<Name> = self.guard.own.keys().copied().collect();
+            if is_leaving(self.resources) {
+                all.sort_by_cached_key(|name| self.rank(*name));
+            }
+            self.guard.drain_queue = all.into();
+        }
+        let mut queue = std::mem::take(&mut self.guard.drain_queue);
         let is_free = |name: &Name| {
+            #[cfg(test)]
+            self.guard.visits.update(|visits| visits + 1);
             self.may_leave(*name, false)
                 && self.guard.taker(*name, false).is_some_and(|to| !is_spared(self.resources, &to))
         };
-        let free = own.keys().copied().filter(is_free);
-        let chosen: Vec<Name> = if room > 0 && is_leaving(self.resources) {
-            let mut all: Vec<Name> = free.collect();
-            all.sort_by_cached_key(|name| self.rank(*name));
-            all
-        } else {
-            free.take(room).collect()
-        };
+        let visited = std::iter::from_fn(|| queue.pop_front()).take(VISITS_PER_ROUND);
+        let pairs = visited.filter(is_free).take(room).flat_map(|name| [name, name.other()]);
         let mut seen = BTreeSet::new();
-        let pairs = chosen.into_iter().take(room).flat_map(|name| [name, name.other()]);
-        pairs.filter(|name| own.contains_key(name) && seen.insert(*name)).collect()
+        let chosen =
+            pairs.filter(|name| self.guard.own.contains_key(name) && seen.insert(*name)).collect();
+        self.guard.drain_queue = queue;
+        chosen
     }
 
     /// Calls to short codes rank lowest, then those that sound worst.

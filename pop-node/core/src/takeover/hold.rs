@@ -200,8 +200,15 @@ impl super::TakeoverState {
 
     /// A half of `from` is here now, for good.
     pub(super) fn remember(&mut self, name: Name, from: &PopId, now: Instant) {
-        self.came.retain(|_, (_, at)| now.since(*at) < HANDOVER_MEMORY);
-        if self.came.len() < self.held_max {
+        while let Some((at, old)) =
+            self.came_order.pop_front_if(|(at, _)| now.since(*at) >= HANDOVER_MEMORY)
+        {
+            if self.came.get(&old).is_some_and(|(_, latest)| *latest == at) {
+                self.came.remove(&old);
+            }
+        }
+        if self.came_order.len() < self.held_max {
+            self.came_order.push_back((now, name));
             self.came.insert(name, (from.clone(), now));
         }
     }

@@ -8,7 +8,6 @@
 
 use std::collections::BTreeMap;
 
-use pop_sip::sip::Flow;
 use proto::id::PopId;
 use proto::time::Instant;
 
@@ -63,13 +62,14 @@ impl Takeover<'_> {
 
     /// Returns the calls at the addresses of this POP, and those that are leaving them.
     fn calls_at_addresses(&self, pop: &PopId) -> Vec<CallKey> {
+        let calls = self.calls.iter().filter(|(_, call)| self.is_at_addresses(call, pop));
+        calls.map(|(key, _)| *key).collect()
+    }
+
+    fn is_at_addresses(&self, call: &Call, pop: &PopId) -> bool {
         let heritage = self.resources.config.inherit.iter().find(|heritage| heritage.pop == *pop);
-        let is_there = |flow: &Flow| heritage.is_some_and(|heritage| heritage.has(flow));
-        let leaves =
-            |call: &Call| call.is_moving() && call.half.record.moved_from.as_ref() == Some(pop);
-        let is_guest = |call: &Call| is_there(&call.half.leg.sip.flow) || leaves(call);
-        let guests = self.calls.iter().filter(|(_, call)| is_guest(call));
-        guests.map(|(key, _)| *key).collect()
+        heritage.is_some_and(|heritage| heritage.has(&call.half.leg.sip.flow))
+            || call.is_moving() && call.half.record.moved_from.as_ref() == Some(pop)
     }
 
     fn leave_addresses(&mut self, pop: &PopId, now: Instant) {
@@ -81,17 +81,26 @@ impl Takeover<'_> {
         }
     }
 
-    /// Gives back what the last call has left.
+    /// Gives back what the last call has left. It runs after every event, so it stops at the first call that
+    /// is still there, and searches all calls only when it knows of none.
     pub(super) fn release_addresses(&mut self) {
         let is_left = |(_, hold): &(&PopId, &InheritState)| **hold == InheritState::Returning;
         let returning: Vec<PopId> =
             self.guard.inherited.iter().filter(is_left).map(|(pop, _)| pop.clone()).collect();
-        for pop in returning
-            .iter()
-            .filter(|pop| self.calls_at_addresses(pop).is_empty())
-            .collect::<Vec<_>>()
-        {
-            self.disinherit(pop);
+        for pop in returning {
+            let mut keys = self.guard.at_inherited.remove(&pop).unwrap_or_default();
+            let is_there = |key: &CallKey| {
+                self.calls.get(key).is_some_and(|call| self.is_at_addresses(call, &pop))
+            };
+            while keys.pop_if(|key| !is_there(key)).is_some() {}
+            if keys.is_empty() {
+                keys = self.calls_at_addresses(&pop);
+            }
+            if keys.is_empty() {
+                self.disinherit(&pop);
+            } else {
+                self.guard.at_inherited.insert(pop, keys);
+            }
         }
     }
 

@@ -36,7 +36,7 @@ mod shares;
 mod stop;
 
 use std::collections::hash_map::DefaultHasher;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{Hash as _, Hasher as _};
 
 pub use abort::Backlog;
@@ -151,6 +151,8 @@ pub(crate) struct TakeoverState {
     /// The halves that were offered to guardians because this POP is drained, or does not reach their peers.
     handing: BTreeMap<Name, HandoverState>,
     drain_at: Option<Instant>,
+    /// The halves that the current pass of a drain has yet to visit.
+    drain_queue: VecDeque<Name>,
     /// The progress of a graceful stop, and when to check it again.
     stop: Option<stop::Stop>,
     stop_at: Option<Instant>,
@@ -162,6 +164,8 @@ pub(crate) struct TakeoverState {
     waiting: BTreeMap<Name, PopId>,
     /// POPs gave us these halves at these times, and may have missed our confirmation.
     came: BTreeMap<Name, (PopId, Instant)>,
+    /// The entries of `came`, oldest first.
+    came_order: VecDeque<(Instant, Name)>,
     /// The halves that were to come with another one that did not: they go back.
     to_return: BTreeSet<Name>,
     held_max: usize,
@@ -171,10 +175,15 @@ pub(crate) struct TakeoverState {
     /// It was logged that halves are guarded outside the region, since the POPs last changed.
     noticed_abroad: bool,
     inherited: InheritStates,
+    /// Calls that were at the addresses that a POP wants back, when all calls were last searched.
+    at_inherited: BTreeMap<PopId, Vec<CallKey>>,
     /// Halves whose peers have followed, or have not, wait here until the POP returns to its shell.
     arrivals: Vec<Arrival>,
     /// Halves whose peers answer nothing wait here for as long.
     unanswered: Vec<CallKey>,
+    /// Counts the halves that takeovers and drains have visited.
+    #[cfg(test)]
+    pub(crate) visits: std::cell::Cell<usize>,
 }
 
 impl TakeoverState {
