@@ -121,6 +121,8 @@ table! {
     CAPSULES_SENT = Counter "pop_capsules_sent_total" Count "Checkpoints sent to standby POPs";
     HALVES_ABROAD = Counter "pop_halves_guarded_abroad_total" Count
         "Call legs whose checkpoints had to be stored in another region";
+    HALVES_DECLINED = Counter "pop_halves_declined_total" Count
+        "Legs of failed POPs that were passed to the next standby for lack of room";
     HALVES_TAKEN = Counter "pop_halves_taken_total" Count
         "Call legs of failed or draining POPs that this POP began to take over";
     TAKEOVERS = Counter "pop_takeovers_total" Count

@@ -97,6 +97,10 @@ impl Half {
         self.side == Side::Ingress || self.peer_leg.is_none()
     }
 
+    pub(crate) const fn is_transcoding(&self) -> bool {
+        self.transcodes
+    }
+
     pub(crate) fn set_transcoding(&mut self, transcodes: bool, resources: &mut Resources) {
         if std::mem::replace(&mut self.transcodes, transcodes) != transcodes {
             resources.count_transcoding(transcodes);

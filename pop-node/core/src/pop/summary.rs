@@ -6,7 +6,7 @@ use proto::time::Instant;
 use super::Pop;
 use crate::call::{Call, Phase, ProgramSummary};
 use crate::health::TrunkHealth;
-use crate::resources::{CallTimeline, CdrRole};
+use crate::resources::{CallTimeline, CdrRole, call_cost};
 use crate::takeover::{DrainBlocker, Guardian};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -23,6 +23,8 @@ pub struct CallSummary {
     pub answered: Option<Instant>,
     /// The MOS of what the half's leg received in its last 5 s.
     pub mos: Option<f64>,
+    /// What it counts toward `max_cost`.
+    pub cost: usize,
     /// Whether it would outlive this POP.
     pub guard: CallGuard,
     pub program: Option<ProgramSummary>,
@@ -51,6 +53,12 @@ pub struct GuardFigures {
     pub held_bytes: usize,
     /// The number of answered halves here of which no other POP has a current capsule.
     pub unguarded: usize,
+    /// How many more calls this POP would take over.
+    pub free_calls: usize,
+    /// What those calls may cost.
+    pub free_cost: usize,
+    /// How many more legs can have a media port; `None` if they share one.
+    pub free_ports: Option<usize>,
 }
 
 impl Pop {
@@ -72,7 +80,10 @@ impl Pop {
 
     pub fn guarding(&self) -> GuardFigures {
         let (held, held_bytes) = self.guard.count_held();
-        GuardFigures { held, held_bytes, unguarded: self.guard.unguarded() }
+        let (free_calls, free_cost) = self.resources.takeover_room();
+        let free_ports = self.ports_limit().map(|all| all.saturating_sub(self.ports_used()));
+        let unguarded = self.guard.unguarded();
+        GuardFigures { held, held_bytes, unguarded, free_calls, free_cost, free_ports }
     }
 
     /// Returns what this POP knows of a trunk's addresses.
@@ -104,6 +115,7 @@ fn summary(pop: &Pop, call: &Call) -> CallSummary {
         role: call.half.role(),
         program: call.half.describe_program(),
         phase: call.phase(),
+        cost: call_cost(call.half.is_transcoding()),
         trunk_in: record.trunk_in.clone(),
         trunk_out: record.trunk_out.clone(),
         peer: record.peer.clone(),

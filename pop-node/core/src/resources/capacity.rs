@@ -8,6 +8,13 @@ use super::{Refusal, Resources};
 const TRANSCODED_COST: usize = 10;
 /// Emergency calls may exceed `max_calls` by a tenth, and by so many calls at least.
 const EMERGENCY_CALLS_MIN: usize = 10;
+/// Calls of other POPs may exceed `max_calls` and `max_cost` by a quarter, and by so many calls at least.
+const TAKEOVER_MARGIN_MIN: usize = 10;
+
+/// Returns what a call costs, counted in relayed ones.
+pub(crate) const fn call_cost(is_transcoded: bool) -> usize {
+    if is_transcoded { TRANSCODED_COST } else { 1 }
+}
 
 /// The capacity that a new call needs.
 #[derive(Debug, Clone, Copy, Default)]
@@ -40,8 +47,23 @@ impl Resources {
             let reserve = (limits.max_calls / 10).max(EMERGENCY_CALLS_MIN);
             return self.live_calls >= limits.max_calls.saturating_add(reserve);
         }
-        let cost = if demand.is_transcoded { TRANSCODED_COST } else { 1 };
+        let cost = call_cost(demand.is_transcoded);
         self.live_calls >= limits.max_calls || self.cost() + cost > limits.max_cost
+    }
+
+    /// Returns how many more calls may be taken over, and what they may cost. Beyond that, the calls that are
+    /// here already would suffer.
+    pub(crate) fn takeover_room(&self) -> (usize, usize) {
+        let room = |limit: usize, used: usize| {
+            limit.saturating_add((limit / 4).max(TAKEOVER_MARGIN_MIN)).saturating_sub(used)
+        };
+        let limits = &self.config.limits;
+        (room(limits.max_calls, self.live_calls), room(limits.max_cost, self.cost()))
+    }
+
+    pub(crate) fn can_take_over(&self, calls: usize, is_transcoded: bool) -> bool {
+        let (free_calls, free_cost) = self.takeover_room();
+        calls <= free_calls && calls + call_cost(is_transcoded) - 1 <= free_cost
     }
 
     /// Returns what all calls cost, counted in relayed ones.

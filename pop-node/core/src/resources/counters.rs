@@ -146,6 +146,8 @@ pub struct PopCounters {
     pub halves_taken: u64,
     /// Halves taken over whose peers followed.
     pub halves_arrived: u64,
+    /// Halves of lost POPs that were passed to the next guardian.
+    pub halves_declined: u64,
     /// Halves of lost POPs that could not be saved.
     pub halves_lost: u64,
     /// The longest time from taking over to the peer's answer, in ms.

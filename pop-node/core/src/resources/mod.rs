@@ -24,7 +24,7 @@ mod tls;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-pub(crate) use capacity::Demand;
+pub(crate) use capacity::{Demand, call_cost};
 pub(crate) use commands::Resolved;
 pub use commands::{
     CallStream, Initiator, LinkState, Notice, PopCommand, ResolveError, StreamEvent,

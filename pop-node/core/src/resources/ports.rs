@@ -89,6 +89,13 @@ impl Ports {
         Some(port)
     }
 
+    /// Returns whether [`take`](Self::take) would give so many ports.
+    pub(crate) fn can_take(&self, count: usize, now: Instant) -> bool {
+        let soon = now + self.quarantine.saturating_sub(REST_MIN);
+        let rested = self.resting.iter().take(count).take_while(|(until, _)| *until <= soon);
+        self.shared.is_some() || self.free.len() + rested.count() >= count
+    }
+
     pub(crate) fn give_back(&mut self, lane: Lane, port: u16, now: Instant) {
         if let Some(used) = self.used_by(lane) {
             *used = used.saturating_sub(1);

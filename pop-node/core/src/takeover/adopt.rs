@@ -1,12 +1,10 @@
 //! Takes over the halves of a lost POP.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pop_media::media::Lane;
 use pop_sip::sip::Status;
-use prost::Message as _;
-use proto::call::Capsule;
-use proto::id::{CallId, Epoch, LegId, PopId};
+use proto::id::{CallId, LegId, PopId};
 use proto::time::{Duration, Instant};
 
 use super::{Owner, Takeover, successor};
@@ -67,10 +65,14 @@ fn add(halves: &mut Vec<DueHalf>, due: DueHalf) {
 impl Takeover<'_> {
     /// Finds halves that lost their POP, and takes those that are ours to take.
     pub(crate) fn take_over(&mut self, now: Instant) {
-        if !self.guard.stale || self.guard.lease.is_none_or(|until| until <= now) {
+        if self.guard.lease.is_none_or(|until| until <= now) {
             return;
         }
-        self.guard.stale = false;
+        let passed_on = std::mem::take(&mut self.guard.passed_on);
+        if !std::mem::take(&mut self.guard.stale) {
+            let lost = self.find_lost_of(passed_on);
+            return self.take_due(lost, now);
+        }
         let keys: Vec<CallKey> = self.guard.names.keys().copied().collect();
         self.guard.dirty.extend(keys);
         if self.resources.is_fenced() {
@@ -78,8 +80,30 @@ impl Takeover<'_> {
         }
         self.inherit(now);
         self.take_back(now);
+        let lost = self.find_lost(now);
+        self.take_due(lost, now);
+        let guard = &mut self.guard;
+        let view = &self.resources.view;
+        guard
+            .feeds
+            .retain(|id, feed| feed.is_open() || view.pop(id).is_some_and(|pop| !pop.fenced));
+        self.leave_lost(now);
+    }
+
+    /// Returns the halves of lost POPs that belong to the same calls as `names`.
+    fn find_lost_of(&self, names: BTreeSet<Name>) -> Vec<Owner> {
+        let owners = |name: Name| {
+            let capsules = self.guard.capsules(name);
+            capsules.map(move |((pop, epoch), _)| Owner { name, pop: pop.clone(), epoch: *epoch })
+        };
+        let halves = names.into_iter().flat_map(|name| [name, name.other()]).flat_map(owners);
+        halves.filter(|owner| is_lost(&self.resources.view, &owner.pop, owner.epoch)).collect()
+    }
+
+    /// Takes those of the lost halves that are ours to take.
+    fn take_due(&mut self, lost: Vec<Owner>, now: Instant) {
         let mut calls: BTreeMap<CallId, Vec<DueHalf>> = BTreeMap::new();
-        for owner in self.find_lost(now) {
+        for owner in lost {
             if self.is_false_owner(&owner) {
                 self.resources.counters.refuse(Refusal::FalseClaim);
                 self.guard.release(owner.name, &owner.pop);
@@ -95,14 +119,37 @@ impl Takeover<'_> {
         });
         self.notice_takeover(calls.iter().flatten().map(|due| &due.owner));
         for halves in calls {
-            self.take_call(halves, now);
+            if self.has_room_for(&halves, now) {
+                self.take_call(halves, now);
+            } else {
+                halves.into_iter().for_each(|due| self.decline(due.owner, due.restored, now));
+            }
         }
-        let guard = &mut self.guard;
-        let view = &self.resources.view;
-        guard
-            .feeds
-            .retain(|id, feed| feed.is_open() || view.pop(id).is_some_and(|pop| !pop.fenced));
-        self.leave_lost(now);
+    }
+
+    /// Returns whether the halves of one call fit here. A call that is only to be ended needs no room.
+    fn has_room_for(&self, halves: &[DueHalf], now: Instant) -> bool {
+        let Some(DueHalf { owner, restored, .. }) = halves.first() else { return true };
+        let is_here = |name: Name| self.half(name).is_some();
+        let is_whole = halves.len() == 2
+            || is_here(owner.name.other())
+            || restored.program.is_some()
+            || self.far_of(restored).is_some();
+        if !is_whole || halves.iter().any(|due| due.over.is_some() || is_here(due.owner.name)) {
+            return true;
+        }
+        let needs_port = |due: &&DueHalf| self.place(&due.owner.pop, &due.restored).is_none();
+        self.resources.ports.can_take(halves.iter().filter(needs_port).count(), now)
+            && halves.iter().all(|due| self.is_within_margin(&due.restored))
+    }
+
+    /// Returns whether taking a half keeps this POP within [`Resources::takeover_room`]. It adds no call if the
+    /// other half is here.
+    ///
+    /// [`Resources::takeover_room`]: crate::resources::Resources::takeover_room
+    pub(super) fn is_within_margin(&self, restored: &RestoredHalf) -> bool {
+        let calls = usize::from(self.half(restored.name.other()).is_none());
+        is_urgent(&restored.record) || self.resources.can_take_over(calls, restored.is_transcoded())
     }
 
     /// Calls that wait for a lost POP to set them up, or that nobody guards, need not wait.
@@ -159,11 +206,19 @@ impl Takeover<'_> {
     /// A half is ours to take if all guardians before us are lost.
     fn is_due(&self, owner: Owner) -> Option<DueHalf> {
         let held = self.guard.find_held(&owner)?;
-        let restored = RestoredHalf::read(Capsule::decode(held.bytes.clone()).ok()?, held.at)?;
-        let declined = |(id, _): &(PopId, Epoch)| held.declined.as_ref() == Some(id);
-        let left: Vec<_> =
-            restored.guardians.iter().filter(|one| !declined(one)).cloned().collect();
-        let first = successor(&self.resources.view, &left, restored.peer.as_ref());
+        let restored = self.guard.restore(&owner)?;
+        let view = &self.resources.view;
+        let mut guardians = restored.guardians.iter();
+        let declined = guardians.position(|(id, _)| held.declined.as_ref() == Some(id));
+        let (passed, left) = restored.guardians.split_at(declined.map_or(0, |at| at + 1));
+        // The halves of a local call are declined one by one, and taken together.
+        let other = self.guard.find_held(&Owner { name: owner.name.other(), ..owner.clone() });
+        if other.is_some_and(|other| other.declined != held.declined)
+            && passed.last().is_some_and(|(id, epoch)| !is_lost(view, id, *epoch))
+        {
+            return None;
+        }
+        let first = successor(view, left, restored.peer.as_ref());
         let ours = first.is_some_and(|(id, epoch)| {
             *id == self.resources.config.id && *epoch == self.resources.config.epoch
         });
@@ -178,11 +233,11 @@ impl Takeover<'_> {
         let mut over = None;
         let mut due = Vec::new();
         for half in halves {
-            self.guard.held.remove(&half.owner.name);
             over = over.or(half.over);
             match self.half(half.owner.name) {
                 // Its POP asked for it while it lived: now it is ours.
                 Some(taken) => {
+                    self.guard.held.remove(&taken.name);
                     self.keep_requested(taken.key);
                     self.guard.stays(taken.name);
                     here.push(taken);
@@ -204,9 +259,7 @@ impl Takeover<'_> {
         for DueHalf { owner, restored, over, .. } in due {
             // A program goes on without the other half.
             if !whole && restored.program.is_none() {
-                let own = self.resources.config.id.clone();
-                self.guard.announce_taken(owner.name, &owner.pop, &restored.guardians, &own);
-                self.hang_up(owner, restored, over.unwrap_or(EndCause::LinkLost), now);
+                self.hang_up(&owner, restored, over.unwrap_or(EndCause::LinkLost), now);
                 continue;
             }
             let place = self.place(&owner.pop, &restored);
@@ -222,8 +275,14 @@ impl Takeover<'_> {
                 far: far.clone(),
                 place,
             };
-            let taken = self.take(owner, restored, options, now);
-            here.extend(taken);
+            match self.take(owner.clone(), restored.clone(), options, now) {
+                Some(taken) => {
+                    self.guard.held.remove(&taken.name);
+                    here.push(taken);
+                }
+                None if far.is_some() => self.decline(owner, restored, now),
+                None => self.hang_up(&owner, restored, EndCause::NotMoved, now),
+            }
         }
         match here.as_slice() {
             [one] if far.is_some() => {
@@ -263,12 +322,13 @@ impl Takeover<'_> {
         let key = self.resources.ids.new_key();
         let leg = self.resources.ids.new_leg(lane);
         let from = owner.pop;
-        let peer = far.clone();
         let taking =
             AdoptParams { key, leg, from: from.clone(), at, is_requested, until, far, place };
         self.resources.counters.halves_taken += 1;
         match Call::adopt(restored.clone(), taking, self.resources, self.guard, now) {
-            Some(call) => {
+            Some(mut call) => {
+                // The cost counts from now, because many halves are taken before any peer answers.
+                call.half.set_transcoding(restored.is_transcoded(), self.resources);
                 self.keep(Box::new(call));
                 Some(LocalHalf { name: restored.name, key, leg })
             }
@@ -291,26 +351,25 @@ impl Takeover<'_> {
                 None
             }
             None => {
-                let next = |peer: &PopId| restored.guardians.iter().any(|(id, _)| id == peer);
-                let goes_on = peer.as_ref().is_some_and(next);
-                if let Some(peer) = peer {
-                    self.refuse_other(key, restored.name, &from, peer, goes_on);
-                }
                 self.resources.index.forget(key);
-                if goes_on {
-                    return None;
-                }
-                self.resources.counters.halves_lost += 1;
-                end_lost_half(restored, from, EndCause::NotMoved, self.resources, now);
                 None
             }
         }
     }
 
-    /// Sends BYE to the peer of a half that cannot continue, and writes its CDR.
-    fn hang_up(&mut self, owner: Owner, restored: RestoredHalf, cause: EndCause, now: Instant) {
+    /// Sends BYE to the peer of a half that cannot continue, writes its CDR, and tells its other guardians.
+    pub(super) fn hang_up(
+        &mut self,
+        owner: &Owner,
+        restored: RestoredHalf,
+        cause: EndCause,
+        now: Instant,
+    ) {
+        self.guard.held.remove(&owner.name);
+        let own = &self.resources.config.id;
+        self.guard.announce_taken(owner.name, &owner.pop, &restored.guardians, own);
         self.resources.counters.halves_lost += 1;
-        end_lost_half(restored, owner.pop, cause, self.resources, now);
+        end_lost_half(restored, owner.pop.clone(), cause, self.resources, now);
     }
 
     pub(super) fn join(&mut self, one: LocalHalf, other: LocalHalf, now: Instant) {
@@ -366,7 +425,7 @@ impl Takeover<'_> {
     }
 
     /// Returns the POP of the other half, which has it still: it is another one, and not lost.
-    fn far_of(&self, restored: &RestoredHalf) -> Option<PopId> {
+    pub(super) fn far_of(&self, restored: &RestoredHalf) -> Option<PopId> {
         let peer = restored.peer.as_ref().filter(|peer| **peer != self.resources.config.id)?;
         let (_, epoch) = restored.guardians.iter().find(|(id, _)| id == peer)?;
         (!is_lost(&self.resources.view, peer, *epoch)).then(|| peer.clone())

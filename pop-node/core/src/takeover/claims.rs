@@ -57,6 +57,10 @@ impl Claims {
 }
 
 impl HeldCapsule {
+    fn names(&self, guardian: &PopId) -> bool {
+        self.guardians().iter().any(|one| one.pop_id == guardian.as_str())
+    }
+
     /// Returns whether `pop` guards this half and would take it over before `own`.
     pub(super) fn puts_first(&self, pop: &PopId, own: &PopId) -> bool {
         let guardians = self.guardians();
@@ -77,8 +81,10 @@ impl Takeover<'_> {
 
     pub(super) fn verify_claim(&self, name: Name, sender: &PopId, rejoin: &CallRejoin) -> Proof {
         let from = self.known_owner(name).filter(|from| from.as_str() == rejoin.taken_from);
+        let own = &self.resources.config.id;
         let capsule = self.guard.capsules(name).find(|((pop, _), held)| {
-            Some(pop) == from && held.puts_first(sender, &self.resources.config.id)
+            let is_passed_to = || held.declined.as_ref() == Some(own) && held.names(sender);
+            Some(pop) == from && (held.puts_first(sender, own) || is_passed_to())
         });
         match capsule {
             Some(((pop, epoch), _)) if is_lost(&self.resources.view, pop, *epoch) => Proof::Proven,
@@ -181,8 +187,7 @@ impl Takeover<'_> {
         // `from` can speak for itself.
         let is_credible = self.guard.capsules(name).any(|((pop, epoch), held)| {
             let is_silent = || is_lost(view, pop, *epoch) || self.guard.incoming_of(pop).is_none();
-            let is_named = || held.guardians().iter().any(|one| one.pop_id == sender.as_str());
-            pop == from && (held.puts_first(sender, own) || is_silent() && is_named())
+            pop == from && (held.puts_first(sender, own) || is_silent() && held.names(sender))
         });
         if is_credible {
             self.guard.release(name, from);

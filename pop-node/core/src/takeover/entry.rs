@@ -41,6 +41,7 @@ impl<'a> Takeover<'a> {
 
     /// Runs last for each event, when no half has anything left to send.
     pub(crate) fn finish_event(&mut self, now: Instant) {
+        self.send_declines(now);
         self.release_addresses();
         self.notice_takeovers_done();
         self.notice_drain();
@@ -90,7 +91,8 @@ impl<'a> Takeover<'a> {
     ) -> bool {
         let fed = self.guard.guardian_on(stream);
         if fed.is_none() && !self.guard.is_incoming(stream) {
-            return self.defer_event(stream, event);
+            return self.handle_decline_stream(stream, event, now)
+                || self.defer_event(stream, event);
         }
         match (event, fed) {
             (StreamEvent::Message(message), _) => match &message.kind {
@@ -136,6 +138,7 @@ impl<'a> Takeover<'a> {
         (guard.own, guard.names) = Default::default();
         (guard.handing, guard.waiting, guard.to_return) = Default::default();
         guard.came.clear();
+        guard.passed_on.clear();
     }
 
     fn close_feeds(&mut self) {

@@ -491,6 +491,7 @@ impl super::TakeoverState {
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let streams =
             earlier(self.reopens_at(), earlier(self.claims.deadline(), self.ended.deadline()));
+        let streams = earlier(streams, self.declines.deadline());
         earlier(earlier(streams, self.drain_at), earlier(self.review_half, self.stop_at))
     }
 

@@ -2,10 +2,9 @@
 
 use pop_media::media::Lane;
 use pop_sip::sip::Status;
-use prost::Message as _;
 use proto::call::call_message::Kind;
 use proto::call::guard_message::Kind as GuardKind;
-use proto::call::{CallBye, Capsule, HandoverResult};
+use proto::call::{CallBye, HandoverResult};
 use proto::id::PopId;
 use proto::time::Instant;
 
@@ -20,10 +19,7 @@ impl Takeover<'_> {
     /// A POP asks us to take a half while it still has it; `until`: it does not reach the peer, and ends
     /// the call then.
     pub(super) fn take_requested(&mut self, owner: Owner, until: Option<Instant>, now: Instant) {
-        let held = self.guard.find_held(&owner);
-        let restored = held.and_then(|held| {
-            RestoredHalf::read(Capsule::decode(held.bytes.clone()).ok()?, held.at)
-        });
+        let restored = self.guard.restore(&owner);
         let name = owner.name;
         let from = owner.pop.clone();
         if self.guard.has_come(name, &from) {
@@ -49,6 +45,7 @@ impl Takeover<'_> {
             Some(until) => self.can_rescue(restored, until, now),
             None => with_other || !self.has_to_wait(restored, now),
         };
+        let restored = restored.filter(|restored| with_other || self.is_within_margin(restored));
         let Some(restored) =
             restored.filter(|restored| self.resources.closed().is_none() && may(restored))
         else {

@@ -218,25 +218,6 @@ impl super::TakeoverState {
         self.came.get(&name).is_some_and(|(pop, _)| pop == from)
     }
 
-    /// A guardian of a lost POP's half has no room for it: the next one takes it. Says whether it is here.
-    pub(super) fn decline(
-        &mut self,
-        name: Name,
-        pop: &PopId,
-        guardian: &PopId,
-        own: &PopId,
-    ) -> bool {
-        let mut capsules =
-            self.held.get_mut(&name).into_iter().flat_map(|capsules| &mut capsules.0);
-        let Some((_, held)) = capsules.find(|((of, _), _)| of == pop) else { return false };
-        if !held.puts_first(guardian, own) {
-            return false;
-        }
-        held.declined = Some(guardian.clone());
-        self.stale = true;
-        true
-    }
-
     /// Forgets a half of `pop`; gives who else guards it.
     pub(super) fn release(&mut self, name: Name, pop: &PopId) -> Vec<Vec<(PopId, Epoch)>> {
         let Some(capsules) = self.held.get_mut(&name) else { return Vec::new() };

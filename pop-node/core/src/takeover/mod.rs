@@ -12,7 +12,7 @@
 //! registered. Then the first guardian of a half that is not lost itself takes it; nobody asks and
 //! nobody answers, so two cannot take one, as long as each acts only while it is sure not to be lost
 //! itself (`Pop::handle_lease`). A POP may name an heir, which has its
-//! addresses then, too (`inherit.rs`).
+//! addresses then, too (`inherit.rs`). A guardian without room passes the half on (`decline.rs`).
 //!
 //! The bounds are [`WINDOW`] capsules under way to a guardian, [`CAPSULE_BYTES_MAX`] for each, and the room
 //! that `shares.rs` gives out.
@@ -21,6 +21,7 @@ mod abort;
 mod adopt;
 mod choose;
 mod claims;
+mod decline;
 mod drain;
 mod ended;
 mod entry;
@@ -53,7 +54,7 @@ use self::drain::HandoverState;
 use self::feed::{Feed, OwnHalf};
 use self::hold::Incoming;
 use self::inherit::InheritStates;
-use crate::call::{Arrival, Name};
+use crate::call::{Arrival, Name, RestoredHalf};
 use crate::resources::{CallKey, CallStream, EndCause, Limits, is_lost};
 use crate::view::View;
 
@@ -90,7 +91,7 @@ pub(crate) struct HeldCapsule {
     over: Option<EndCause>,
     /// Its POP is lost: since when, as far as is known here.
     lost: Option<Instant>,
-    /// The guardian that should have taken it over, but has no room.
+    /// The guardian that should have taken it over, but has no room; nor have those before it.
     declined: Option<PopId>,
     slot: shares::Slot,
 }
@@ -171,6 +172,9 @@ pub(crate) struct TakeoverState {
     held_max: usize,
     shares: shares::Shares,
     claims: claims::Claims,
+    declines: decline::Declines,
+    /// Held halves that another guardian has declined since the last turn.
+    passed_on: BTreeSet<Name>,
     ended: ended::Ended,
     /// It was logged that halves are guarded outside the region, since the POPs last changed.
     noticed_abroad: bool,
@@ -198,6 +202,18 @@ impl TakeoverState {
     fn find_held(&self, owner: &Owner) -> Option<&HeldCapsule> {
         let mut capsules = self.capsules(owner.name);
         capsules.find(|(of, _)| (&of.0, of.1) == (&owner.pop, owner.epoch)).map(|(_, held)| held)
+    }
+
+    fn find_held_mut(&mut self, name: Name, pop: &PopId) -> Option<&mut HeldCapsule> {
+        let mut capsules = self.held.get_mut(&name)?.0.iter_mut();
+        capsules.find(|((of, _), _)| of == pop).map(|(_, held)| held)
+    }
+
+    fn restore(&self, owner: &Owner) -> Option<RestoredHalf> {
+        #[cfg(test)]
+        self.visits.update(|visits| visits + 1);
+        let held = self.find_held(owner)?;
+        RestoredHalf::read(Capsule::decode(held.bytes.clone()).ok()?, held.at)
     }
 
     fn put(&mut self, owner: Owner, held: HeldCapsule) {

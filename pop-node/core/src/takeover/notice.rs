@@ -70,7 +70,11 @@ impl Takeover<'_> {
             by_pop.entry(owner.pop.clone()).or_default().push(owner.name);
         }
         for (from, names) in by_pop {
-            self.resources.notice(Notice::TakingOver { from: from.clone(), halves: names.len() });
+            // Declined halves come one by one, and join the takeover that is under way.
+            if !self.guard.noticed.takeovers.contains_key(&from) {
+                let halves = names.len();
+                self.resources.notice(Notice::TakingOver { from: from.clone(), halves });
+            }
             self.guard.noticed.takeovers.entry(from).or_default().awaited.extend(names);
         }
     }

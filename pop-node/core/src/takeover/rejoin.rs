@@ -11,7 +11,7 @@ use proto::time::{Duration, Instant};
 use super::Takeover;
 use super::claims::Proof;
 use crate::call::{Call, Half, Input, Name, Side};
-use crate::resources::{CallKey, CallStream, EndCause, Handle, Link, Refusal, is_lost};
+use crate::resources::{CallKey, CallStream, Handle, Link, Refusal, is_lost};
 
 /// So long after a restart, other POPs may not have acted on the new epoch yet.
 const RESTART: Duration = Duration::from_secs(60);
@@ -59,11 +59,8 @@ impl Takeover<'_> {
             return;
         }
         let taken_from = PopId::new(&rejoin.taken_from).ok();
-        if let (true, Some(theirs), Some(from)) = (rejoin.declined, theirs, &taken_from)
-            && self.guard.decline(theirs, from, &stream.peer, &self.resources.config.id)
-        {
-            self.resources.close_stream(stream);
-            return;
+        if let (true, Some(theirs), Some(from)) = (rejoin.declined, theirs, &taken_from) {
+            return self.handle_decline(stream, theirs, from);
         }
         let proof = theirs.map(|theirs| self.verify_claim(theirs, &stream.peer, rejoin));
         if let (Some(theirs), Some(Proof::AwaitsVerdict)) = (theirs, proof) {
@@ -122,33 +119,6 @@ impl Takeover<'_> {
         let ended_here =
             name.is_some_and(|name| self.resources.records.past.get(name.call_id).is_some());
         self.guard.registered && (!is_new || ended_here)
-    }
-
-    /// A half that was at `from` cannot go on here. `declined`: the POP of the other one, `peer`, guards it, too,
-    /// and takes it; else that one need not wait for it.
-    pub(super) fn refuse_other(
-        &mut self,
-        key: CallKey,
-        name: Name,
-        from: &PopId,
-        peer: PopId,
-        declined: bool,
-    ) {
-        let link = self.resources.open_stream(key, peer);
-        let rejoin = CallRejoin {
-            call_id: name.call_id.0.to_vec(),
-            epoch: self.resources.config.epoch.0,
-            egress: name.side == Side::Egress,
-            stream: 0,
-            taken_from: from.as_str().to_owned(),
-            declined,
-        };
-        self.resources.send(&link, Kind::Rejoin(rejoin));
-        let reason = EndCause::NotMoved.name().to_owned();
-        let bye =
-            CallBye { status: Status::SERVICE_UNAVAILABLE.into(), reason, ..CallBye::default() };
-        self.resources.send(&link, Kind::Bye(bye));
-        self.resources.close_link(link);
     }
 }
 

@@ -110,7 +110,11 @@ async fn on_calls(
     signaling: &mpsc::Sender<StatusRequest>,
     clock: &Clock,
 ) -> Result<PopAnswer, String> {
-    let mut calls = ask(signaling, StatusRequest::Figures).await?.calls;
+    let status = ask(signaling, StatusRequest::Figures).await?;
+    let guard = status.guard;
+    let room =
+        json!({ "calls": guard.free_calls, "cost": guard.free_cost, "ports": guard.free_ports });
+    let mut calls = status.calls;
     let is_meant = |id: CallId| about.call_id.is_empty() || id.to_string() == about.call_id;
     calls.retain(|(call, _)| {
         is_meant(call.call_id) || call.program.as_ref().is_some_and(|own| is_meant(own.call_id))
@@ -121,7 +125,9 @@ async fn on_calls(
         Some(id) => sound(id, signaling, clock).await?,
         None => Value::Null,
     };
-    let document = json!({ "calls": calls, "sound": sound, "next_page_token": next }).to_string();
+    let document =
+        json!({ "calls": calls, "sound": sound, "next_page_token": next, "takeover_room": room })
+            .to_string();
     Ok(PopAnswer { document, ..PopAnswer::default() })
 }
 

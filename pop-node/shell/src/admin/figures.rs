@@ -179,6 +179,7 @@ pub(super) fn set_call_totals(counters: &PopCounters) {
     t::CAPSULES_SENT.total(counters.capsules_sent);
     t::HALVES_ABROAD.total(counters.halves_guarded_abroad);
     t::HALVES_TAKEN.total(counters.halves_taken);
+    t::HALVES_DECLINED.total(counters.halves_declined);
     t::PORTS_TAKEN.total(counters.ports_taken);
     t::SIP_GLARE.total(counters.glare);
     t::SIP_INFOS_DROPPED.total(counters.infos_dropped);

@@ -444,6 +444,7 @@ fn call((call, age): &(CallSummary, Duration)) -> Value {
         "peer": call.peer.as_ref().map(PopId::as_str),
         "age_seconds": seconds(*age),
         "mos": call.mos,
+        "cost": call.cost,
         "program": call.program.as_ref().map(|program| json!({
             "call_id": program.call_id.to_string(),
             "app": program.app,

@@ -227,6 +227,10 @@ pub(in crate::call) fn record(record: &Record) -> RecordState {
 }
 
 impl RestoredHalf {
+    pub(crate) fn is_transcoded(&self) -> bool {
+        self.codec != self.far.codec
+    }
+
     /// Reads a capsule that came in at `at`; `None` if anything of it is of no use.
     pub(crate) fn read(capsule: Capsule, at: Instant) -> Option<Self> {
         let session = capsule.session?;

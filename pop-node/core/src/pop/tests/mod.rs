@@ -4,6 +4,7 @@
 //! writes the lower part anew. After each script nothing may be left in any POP.
 
 mod callers;
+mod capacity;
 mod carriers;
 mod dialogs;
 mod distrust;

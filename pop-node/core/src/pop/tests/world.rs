@@ -102,10 +102,16 @@ fn begin(config: PopConfig, now: Instant) -> Pop {
 
 impl World {
     pub(super) fn new() -> Self {
+        Self::configured(|_| {})
+    }
+
+    pub(super) fn configured(change: impl Fn(&mut PopConfig)) -> Self {
         let now = Instant::ZERO;
         let mut pops = BTreeMap::new();
         for ((id, _), (address, seed)) in POPS.into_iter().zip(ADDRESSES) {
-            pops.insert(PopId::new(id).unwrap(), begin(config(id, address, seed), now));
+            let mut config = config(id, address, seed);
+            change(&mut config);
+            pops.insert(PopId::new(id).unwrap(), begin(config, now));
         }
         Self {
             now,

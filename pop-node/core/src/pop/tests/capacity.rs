@@ -1,0 +1,161 @@
+//! Takeovers and drains of many calls, and guardians that have no room for them.
+
+use std::collections::BTreeSet;
+
+use pop_sip::sip::Method;
+use proto::control::resource::Kind;
+use proto::id::{PopId, TrunkId};
+
+use super::script::act;
+use super::world::World;
+use crate::pop::Pop;
+use crate::resources::PopConfig;
+
+const LOCAL: &str = "alice calls +4930901820 pcmu, bob answers pcmu, alice acks";
+const REMOTE: &str =
+    "alice calls +6561234567 pcmu, wait 20ms, carol answers pcmu, wait 20ms, alice acks";
+
+fn play(world: &mut World, script: &str) {
+    for line in script.split(", ") {
+        act(world, &line.split(' ').collect::<Vec<_>>()).unwrap();
+    }
+}
+
+fn pop<'a>(world: &'a mut World, id: &str) -> &'a mut Pop {
+    world.pop(&PopId::new(id).unwrap())
+}
+
+/// iad1 is the first guardian of all `calls` of fra1, and sin1 the second.
+fn mesh(call: &str, calls: usize, change: impl Fn(&str, &mut PopConfig)) -> World {
+    let mut world = World::configured(|config| {
+        config.limits.max_calls = 1_000;
+        config.media_ports = 20_000..=23_999;
+        config.heir = PopId::new("iad1").ok().filter(|_| config.id.as_str() == "fra1");
+        change(config.id.clone().as_str(), config);
+    });
+    (0..calls).for_each(|_| play(&mut world, call));
+    play(&mut world, "wait 1s");
+    world
+}
+
+/// Counts the calls in which Alice got such a request after they were answered.
+fn alice_got(world: &World, method: &Method) -> usize {
+    let requests = world.phones["alice"].requests.iter().filter(|one| one.method == *method);
+    requests.map(|one| one.headers.call_id().unwrap().to_string()).collect::<BTreeSet<_>>().len()
+}
+
+fn one_port_at(full: &'static str) -> impl Fn(&str, &mut PopConfig) {
+    move |id, config| {
+        if id == full {
+            config.media_ports = 20_000..=20_001;
+        }
+    }
+}
+
+#[test]
+fn the_next_guardian_saves_all_that_the_first_has_no_port_for_at_linear_cost() {
+    for (call, fit) in [(REMOTE, 1), (LOCAL, 0)] {
+        let visits = [15, 150].map(|calls| {
+            let mut world = mesh(call, calls, one_port_at("iad1"));
+            play(&mut world, "dies fra1, lost fra1, wait 2s");
+            assert_eq!(pop(&mut world, "iad1").active_calls(), fit);
+            assert_eq!(alice_got(&world, &Method::Invite), calls);
+            assert_eq!(alice_got(&world, &Method::Bye), 0);
+            pop(&mut world, "sin1").guard.visits.get()
+        });
+        assert!(visits[1] <= 12 * visits[0], "{visits:?}");
+    }
+}
+
+#[test]
+fn a_decline_that_is_lost_is_sent_again() {
+    let mut world = mesh(LOCAL, 2, one_port_at("iad1"));
+    play(&mut world, "mute iad1, dies fra1, lost fra1, wait 1s");
+    world.mute.clear();
+    play(&mut world, "wait 5s");
+    assert_eq!((alice_got(&world, &Method::Invite), alice_got(&world, &Method::Bye)), (2, 0));
+}
+
+#[test]
+fn a_declined_call_ends_if_the_next_guardian_does_not_take_it() {
+    for is_reached in [true, false] {
+        let mut world = mesh(LOCAL, 2, one_port_at("iad1"));
+        pop(&mut world, "sin1").guard.held.clear();
+        if !is_reached {
+            play(&mut world, "dies sin1");
+        }
+        play(&mut world, "dies fra1, lost fra1, wait 70s");
+        assert_eq!((alice_got(&world, &Method::Bye), world.cdrs.len()), (2, 2));
+    }
+}
+
+#[test]
+fn the_pop_of_the_other_half_passes_a_half_on_if_it_has_no_port() {
+    let mut world = mesh(REMOTE, 1, |id, config| {
+        config.heir = None;
+        one_port_at("sin1")(id, config);
+    });
+    play(&mut world, "dies fra1, lost fra1, wait 100ms, alice answers pcmu, wait 70s");
+    assert!(world.trace.contains("iad1 -> alice: ACK"), "{}", world.trace);
+    assert!(!world.trace.contains("BYE"), "{}", world.trace);
+}
+
+#[test]
+fn guardians_fill_up_to_their_margin_and_the_rest_ends_with_a_bye_and_a_record() {
+    for limits_cost in [false, true] {
+        let mut world = mesh(LOCAL, 130, |_, _| {});
+        for (id, limit) in [("iad1", 50), ("sin1", 48)] {
+            let limits = &mut pop(&mut world, id).resources.config.limits;
+            *(if limits_cost { &mut limits.max_cost } else { &mut limits.max_calls }) = limit;
+        }
+        play(&mut world, "dies fra1, lost fra1, wait 2s");
+        assert_eq!(["iad1", "sin1"].map(|id| pop(&mut world, id).active_calls()), [62, 60]);
+        assert_eq!((alice_got(&world, &Method::Bye), world.cdrs.len()), (8, 8));
+    }
+}
+
+#[test]
+fn a_drain_keeps_the_calls_that_exceed_the_margin_of_their_guardian() {
+    let mut world = mesh(LOCAL, 14, |_, _| {});
+    pop(&mut world, "iad1").resources.config.limits.max_calls = 1;
+    play(&mut world, "drains fra1, wait 2s");
+    assert_eq!((pop(&mut world, "iad1").active_calls(), world.cdrs.len()), (11, 0));
+}
+
+#[test]
+fn only_capsules_whose_guardians_change_are_sent_again() {
+    let mut world = mesh(REMOTE, 5, |_, _| {});
+    let sent = |world: &mut World| {
+        play(world, "wait 1s");
+        pop(world, "fra1").counters().capsules_sent
+    };
+    let before = sent(&mut world);
+    let dave = TrunkId::new("dave").unwrap();
+    let mut trunk = pop(&mut world, "fra1").view().trunk(&dave).unwrap().clone();
+    trunk.accepted_pop_ids = vec!["iad1".into()];
+    world.publish(Kind::Trunk(trunk));
+    play(&mut world, "cordon sin1");
+    assert_eq!(sent(&mut world), before);
+    assert_eq!(pop(&mut world, "fra1").guarding().unguarded, 0);
+    play(&mut world, "dies iad1, lost iad1");
+    assert_eq!(sent(&mut world), before + 5);
+}
+
+#[test]
+fn a_drain_visits_halves_at_linear_cost() {
+    let visits = [32, 320].map(|calls| {
+        let mut world = mesh(LOCAL, calls, |_, _| {});
+        play(&mut world, "cordon fra1, wait 1s");
+        // Without their capsules, iad1 refuses all halves.
+        pop(&mut world, "iad1").guard.held.clear();
+        play(&mut world, "drains fra1");
+        for _ in 0..calls {
+            if pop(&mut world, "fra1").counters().halves_kept < 2 * calls as u64 {
+                play(&mut world, "wait 20ms");
+            }
+        }
+        assert_eq!(pop(&mut world, "fra1").counters().halves_kept, 2 * calls as u64);
+        pop(&mut world, "fra1").guard.visits.get()
+    });
+    assert!(visits[1] <= 15 * visits[0], "{visits:?}");
+}
