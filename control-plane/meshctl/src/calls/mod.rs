@@ -4,6 +4,7 @@ mod find;
 mod ladder;
 mod programs;
 mod quality;
+mod room;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,6 +18,7 @@ use serde_json::json;
 
 use self::programs::{Loss, Program, Programs, live_nodes};
 use self::quality::CallQuality;
+use self::room::{Room, Rooms};
 use crate::connect::Mesh;
 use crate::survey::{self, pops};
 use crate::table::{Printer, or_dash};
@@ -85,6 +87,8 @@ struct Half {
     moved_from: Option<String>,
     age_seconds: f64,
     mos: Option<f64>,
+    /// What it counts toward `max_cost`; older POPs do not report it.
+    cost: Option<u64>,
     guardians: Vec<Guardian>,
     /// Why the call is still on a draining POP.
     obstacle: Option<String>,
@@ -124,6 +128,8 @@ struct Calls {
     /// Present only when one call was requested; older POPs do not report it.
     sound: Option<CallQuality>,
     next_page_token: Option<String>,
+    /// Older POPs do not report it, and take over without a limit.
+    takeover_room: Option<Room>,
 }
 
 /// The calls reported by the POPs that answered.
@@ -132,6 +138,7 @@ struct CallSurvey {
     halves: Vec<Half>,
     sounds: Vec<CallQuality>,
     missing: Vec<Missing>,
+    rooms: BTreeMap<String, Room>,
 }
 
 /// A POP that did not answer.
@@ -221,7 +228,9 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
     if lost.is_empty() {
         bail!("there is no live POP in {what}: see `meshctl pops list`");
     }
-    let CallSurvey { halves, missing, .. } = all(mesh, &pops, "").await;
+    let CallSurvey { mut halves, missing, rooms, .. } = all(mesh, &pops, "").await;
+    let mut rooms = Rooms::new(rooms);
+    rooms.remove_full_standbys(&mut halves, &lost);
     let nodes = live_nodes(mesh).await?;
     let loss = Loss::new(lost.iter().map(String::as_str).collect(), region.as_deref(), &nodes);
     let calls = by_call(&halves);
@@ -248,11 +257,11 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
         "only_if_accepted": conditions.collect::<Vec<_>>(),
         "lost_calls": (!tally.lost.is_empty()).then_some(&tally.lost),
         "unknown": tally.unknown, "missing": missing, "programs": programs,
-        "voters": voters, "majority_left": stuck.is_none(),
+        "voters": voters, "majority_left": stuck.is_none(), "no_room": rooms.declined,
     });
     let mut words =
         vec![format!("If {what} were lost now: of {} calls {}", calls.len(), tally.words())];
-    words.extend(programs.words().into_iter().chain(stuck));
+    words.extend(rooms.words().chain(programs.words()).chain(stuck));
     words.extend(missing.iter().map(Missing::words));
     printer.done(&document, &words.join(" "))?;
     // Unreported calls must not look safe to a script.
@@ -316,6 +325,7 @@ async fn fetch_calls(mesh: &Mesh, pop: &str, call: &str) -> Result<CallSurvey> {
         // An older control node drops the page token, so all calls are returned again.
         known.halves.extend(reply.calls.into_iter().filter(|half| half.call_id > after));
         known.sounds.extend(reply.sound);
+        known.rooms.extend(reply.takeover_room.map(|room| (pop.to_owned(), room)));
         next = reply.next_page_token.filter(|token| *token > after);
     }
     known.halves.sort_by(|a, b| b.age_seconds.total_cmp(&a.age_seconds));
@@ -331,6 +341,7 @@ async fn all(mesh: &Mesh, pops: &[(String, String)], call: &str) -> CallSurvey {
             Ok(reply) => {
                 known.halves.extend(reply.halves);
                 known.sounds.extend(reply.sounds);
+                known.rooms.extend(reply.rooms);
             }
             Err(error) => known.missing.push(Missing { pop, error: format!("{error:#}") }),
         }
@@ -421,7 +432,7 @@ async fn find(mesh: &Mesh, pops: &[(String, String)], call: &str) -> CallSurvey 
 
 async fn show(call: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let pops = pops(mesh).await?;
-    let CallSurvey { halves, sounds, missing } = find(mesh, &pops, call).await;
+    let CallSurvey { halves, sounds, missing, .. } = find(mesh, &pops, call).await;
     let gaps: Vec<String> = missing.iter().map(Missing::words).collect();
     if halves.is_empty() && sounds.is_empty() {
         if !gaps.is_empty() {
@@ -506,6 +517,7 @@ mod tests {
             moved_from: None,
             age_seconds: 1.0,
             mos: None,
+            cost: None,
             obstacle: None,
             program: None,
             guardians: guardians
