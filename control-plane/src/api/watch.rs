@@ -190,9 +190,14 @@ impl Watcher {
     }
 
     async fn snapshot(&self) -> Result<Revision, End> {
-        let permit = tokio::select! {
-            Ok(permit) = self.api.0.snapshots.clone().acquire_owned() => permit,
-            () = self.changes.closed() => return Err(End::Gone),
+        let mut turn = std::pin::pin!(self.api.0.snapshots.clone().acquire_owned());
+        let permit = loop {
+            if let Ok(permit) = tokio::time::timeout(PROGRESS, &mut turn).await {
+                break permit.map_err(|_| End::Gone)?;
+            }
+            // A POP leaves a silent node, and would take a progress mark to mean that it is up to date.
+            let empty = WatchResponse { kind: None, cluster_id: self.cluster_id.to_string() };
+            self.changes.send(Ok(empty)).await.map_err(|_| End::Gone)?;
         };
         let copy = self.api.0.cluster.driver().query(|replica| replica.state().copy()).await;
         let copy = copy.map_err(Failure::from)?;
@@ -227,11 +232,13 @@ async fn send_snapshot<F: Future<Output = Result<(), End>>>(
 ) -> Result<Revision, End> {
     let revision = copy.revision();
     let (sender, mut built) = mpsc::channel(1);
-    tokio::task::spawn_blocking(move || {
+    // The thread waits for the client, so it cannot be one of the blocking pool, which Raft needs.
+    let builder = std::thread::Builder::new().name("snapshot".into()).spawn(move || {
         // This fails when the watch has ended.
         let _ = parts(revision, copy.resources()).try_for_each(|part| sender.blocking_send(part));
         drop((copy, permit));
     });
+    builder.map_err(|_| Failure::internal("no thread could be started for the snapshot"))?;
     while let Some(part) = built.recv().await {
         let is_last = part.last;
         tokio::time::timeout(part_timeout, send(part)).await.map_err(|_| {
@@ -317,6 +324,18 @@ mod tests {
         assert!(matches!(end, Err(End::Failed(failure)) if failure.code == Code::Unavailable));
         drop(snapshots.acquire().await.unwrap());
         node.stop().await;
+    }
+
+    #[test]
+    fn a_snapshot_that_waits_for_its_client_leaves_the_blocking_pool_free() {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        runtime.enable_all().max_blocking_threads(1).build().unwrap().block_on(async {
+            let (node, copy) = node_and_copy().await;
+            let permit = Arc::new(Semaphore::new(1)).acquire_owned().await.unwrap();
+            let send = |_| async { tokio::task::spawn_blocking(|| ()).await.or(Err(End::Gone)) };
+            assert!(send_snapshot(copy, permit, PART_TIMEOUT, send).await.is_ok());
+            node.stop().await;
+        });
     }
 
     #[test]

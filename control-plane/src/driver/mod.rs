@@ -255,28 +255,28 @@ impl Loop {
         loop {
             let began;
             tokio::select! {
-                           biased;
-                           _ = stop.wait_for(|stop| *stop) => break,
-                           () = tick.as_mut() => {
-                               began = Instant::now();
-                               self.tick()?;
-                               // Schedule the next tick from now, so that ticks missed during a pause of the process do
-                               // not trigger an election.
-                               tick.as_mut().reset(tokio::time::Instant::now() + self.pace.tick());
-                           }
-                           Some(input) = peer.recv() => {
-                               began = Instant::now();
-                               self.drain_peer_inputs(input, &mut peer)?;
-                               // Peers come first, and however busy they are, the API has its turn.
-                               if let Ok(input) = api.try_recv() {
-                                   self.drain_api_inputs(input, &mut api);
-                               }
-                           }
-                           Some(input) = api.recv() => {
-            began = Instant::now();
-            self.drain_api_inputs(input, &mut api);
+                biased;
+                _ = stop.wait_for(|stop| *stop) => break,
+                () = tick.as_mut() => {
+                    began = Instant::now();
+                    self.tick()?;
+                    // Schedule the next tick from now, so that ticks missed during a pause of the process do
+                    // not trigger an election.
+                    tick.as_mut().reset(tokio::time::Instant::now() + self.pace.tick());
+                }
+                Some(input) = peer.recv() => {
+                    began = Instant::now();
+                    self.drain_peer_inputs(input, &mut peer)?;
+                    // Peers come first, and however busy they are, the API has its turn.
+                    if let Ok(input) = api.try_recv() {
+                        self.drain_api_inputs(input, &mut api);
+                    }
+                }
+                Some(input) = api.recv() => {
+                    began = Instant::now();
+                    self.drain_api_inputs(input, &mut api);
+                }
             }
-                       }
             self.execute()?;
             telemetry::turned(began.elapsed());
             self.publish();
