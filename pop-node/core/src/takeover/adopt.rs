@@ -12,6 +12,7 @@ use crate::call::{
     AdoptParams, Arrival, Call, Input, LinkInput, Name, Place, RestoredHalf, TakeoverHooks as _,
     TakeoverInput, end_lost_half,
 };
+use crate::caller::emergency::sos_number;
 use crate::resources::{CallKey, EndCause, Record, Refusal, is_lost};
 
 /// A lost POP's half that another guardian should have taken is forgotten after this, and after what it
@@ -139,8 +140,9 @@ impl Takeover<'_> {
             return true;
         }
         let needs_port = |due: &&DueHalf| self.place(&due.owner.pop, &due.restored).is_none();
+        let cannot_pass_on = halves.len() == 2 && self.is_next_guardian_old(restored);
         self.resources.ports.can_take(halves.iter().filter(needs_port).count(), now)
-            && halves.iter().all(|due| self.is_within_margin(&due.restored))
+            && (cannot_pass_on || halves.iter().all(|due| self.is_within_margin(&due.restored)))
     }
 
     /// Returns whether taking a half keeps this POP within [`Resources::takeover_room`]. It adds no call if the
@@ -149,7 +151,17 @@ impl Takeover<'_> {
     /// [`Resources::takeover_room`]: crate::resources::Resources::takeover_room
     pub(super) fn is_within_margin(&self, restored: &RestoredHalf) -> bool {
         let calls = usize::from(self.half(restored.name.other()).is_none());
-        is_urgent(&restored.record) || self.resources.can_take_over(calls, restored.is_transcoded())
+        self.resources.can_take_over(calls, restored.is_transcoded())
+            || is_urgent(&restored.record)
+            || self.calls_sos_number(&restored.record)
+    }
+
+    /// A trunk may map urn:service:sos to a full number.
+    fn calls_sos_number(&self, record: &Record) -> bool {
+        let view = &self.resources.view;
+        let trunk = record.trunk_in.as_ref().and_then(|id| view.trunk(id));
+        let number = trunk.and_then(|trunk| sos_number(view, trunk, record.from.as_ref()));
+        number.is_some_and(|number| number == record.to)
     }
 
     /// Calls that wait for a lost POP to set them up, or that nobody guards, need not wait.
@@ -218,7 +230,8 @@ impl Takeover<'_> {
         {
             return None;
         }
-        let first = successor(view, left, restored.peer.as_ref());
+        // If all that it was passed to are lost, the last one that declined takes it or ends it.
+        let first = successor(view, left, restored.peer.as_ref()).or(passed.last());
         let ours = first.is_some_and(|(id, epoch)| {
             *id == self.resources.config.id && *epoch == self.resources.config.epoch
         });

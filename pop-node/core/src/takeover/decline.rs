@@ -28,6 +28,7 @@ const DECLINE_TIMEOUT: Duration = Duration::from_secs(60);
 struct Decline {
     owner: Owner,
     since: Instant,
+    is_repeated: bool,
 }
 
 /// The declines for one guardian.
@@ -53,7 +54,8 @@ impl Takeover<'_> {
     /// Passes a half on, or ends it if no guardian is left.
     pub(super) fn decline(&mut self, owner: Owner, restored: RestoredHalf, now: Instant) {
         let later = self.later_guardians(&restored);
-        if later.is_empty() {
+        let is_second = self.guard.find_held(&owner).is_some_and(|held| held.declined.is_some());
+        if later.is_empty() || is_second && self.is_next_guardian_old(&restored) {
             return self.end_declined(&owner, restored, now);
         }
         self.resources.counters.halves_declined += 1;
@@ -63,19 +65,45 @@ impl Takeover<'_> {
         // All are told, because the next one may be lost before it has taken the half.
         for guardian in later {
             let queue = self.guard.declines.queues.entry(guardian).or_default();
-            queue.waiting.push_back(Decline { owner: owner.clone(), since: now });
+            queue.waiting.push_back(Decline {
+                owner: owner.clone(),
+                since: now,
+                is_repeated: false,
+            });
         }
     }
 
-    /// Lists the live guardians after this POP. If the POP of the other half is lost too, they may hold only
-    /// one half of the call, so there are none.
+    /// Lists the guardians that a half can be passed to. If the POP of the other half is lost too, they may
+    /// hold only one half of the call, so there are none.
     fn later_guardians(&self, restored: &RestoredHalf) -> Vec<PopId> {
-        let lives = |(id, epoch): &&(PopId, Epoch)| !is_lost(&self.resources.view, id, *epoch);
-        let guardians = || restored.guardians.iter().filter(lives).map(|(id, _)| id);
-        if restored.peer.as_ref().is_some_and(|peer| guardians().all(|id| id != peer)) {
+        if restored
+            .peer
+            .as_ref()
+            .is_some_and(|peer| self.live_guardians(restored).all(|id| id != peer))
+        {
             return Vec::new();
         }
-        guardians().skip_while(|id| **id != self.resources.config.id).skip(1).cloned().collect()
+        self.guardians_after_us(restored).cloned().collect()
+    }
+
+    fn live_guardians<'a>(&'a self, restored: &'a RestoredHalf) -> impl Iterator<Item = &'a PopId> {
+        let lives = |(id, epoch): &&(PopId, Epoch)| !is_lost(&self.resources.view, id, *epoch);
+        restored.guardians.iter().filter(lives).map(|(id, _)| id)
+    }
+
+    fn guardians_after_us<'a>(
+        &'a self,
+        restored: &'a RestoredHalf,
+    ) -> impl Iterator<Item = &'a PopId> {
+        self.live_guardians(restored).skip_while(|id| **id != self.resources.config.id).skip(1)
+    }
+
+    /// Returns whether the next guardian runs 0.1 or 0.2. These remember only one decline of a half, and end a
+    /// local call when its first half is declined.
+    pub(super) fn is_next_guardian_old(&self, restored: &RestoredHalf) -> bool {
+        let next =
+            self.guardians_after_us(restored).next().and_then(|id| self.resources.view.pop(id));
+        next.is_some_and(|pop| pop.version.starts_with("0.1.") || pop.version.starts_with("0.2."))
     }
 
     /// Ends a half that no guardian has room for, and the other half of its call.
@@ -93,7 +121,7 @@ impl Takeover<'_> {
     fn handle_failed_decline(&mut self, owner: &Owner, guardian: &PopId, now: Instant) {
         // The capsule is gone if a guardian has reported that it took the half.
         let Some(restored) = self.guard.restore(owner) else { return };
-        if self.later_guardians(&restored).first().is_none_or(|next| next == guardian) {
+        if self.guardians_after_us(&restored).next().is_none_or(|next| next == guardian) {
             self.end_declined(owner, restored, now);
         }
     }
@@ -109,7 +137,7 @@ impl Takeover<'_> {
                 };
                 for (stream, (decline, _)) in queue.sent.extract_if(.., is_old) {
                     self.resources.close_stream(stream);
-                    queue.waiting.push_front(decline);
+                    queue.waiting.push_front(Decline { is_repeated: true, ..decline });
                 }
             }
             while queue.sent.len() < DECLINES_AT_ONCE
@@ -143,14 +171,20 @@ impl Takeover<'_> {
         let Some(queue) = queue.filter(|queue| queue.sent.contains_key(stream)) else {
             return false;
         };
-        let is_refused = match event {
+        let bye = match event {
             StreamEvent::Opened | StreamEvent::Failed => return true,
-            StreamEvent::Message(message) => matches!(message.kind, Some(Kind::Bye(_))),
-            StreamEvent::Closed => false,
+            StreamEvent::Message(message) => match &message.kind {
+                Some(Kind::Bye(bye)) => Some(bye),
+                _ => None,
+            },
+            StreamEvent::Closed => None,
         };
         let sent = queue.sent.remove(stream);
         self.resources.close_stream(stream.clone());
-        if let Some((decline, _)) = sent.filter(|_| is_refused) {
+        // 0.2.0 also answers with a BYE when it has taken the half because of the first decline.
+        if let Some(((decline, _), bye)) = sent.zip(bye)
+            && (!decline.is_repeated || bye.reason == EndCause::NotMoved.name())
+        {
             self.handle_failed_decline(&decline.owner, &stream.peer, now);
         }
         true

@@ -115,6 +115,35 @@ fn guardians_fill_up_to_their_margin_and_the_rest_ends_with_a_bye_and_a_record()
 }
 
 #[test]
+fn a_call_that_was_passed_on_still_ends_if_the_next_guardian_is_lost() {
+    let mut world = mesh(LOCAL, 2, one_port_at("iad1"));
+    play(&mut world, "dies fra1, lost fra1, wait 1s, dies sin1, lost sin1, wait 1s");
+    assert_eq!((alice_got(&world, &Method::Bye), world.cdrs.len()), (2, 2));
+}
+
+#[test]
+fn a_guardian_exceeds_its_margin_rather_than_pass_a_local_call_to_0_2_0() {
+    let mut world = mesh(LOCAL, 14, |_, _| {});
+    pop(&mut world, "iad1").resources.config.limits.max_calls = 1;
+    world.declare("sin1", |pop| pop.version = "0.2.0".into());
+    play(&mut world, "dies fra1, lost fra1, wait 2s");
+    assert_eq!((pop(&mut world, "iad1").active_calls(), world.cdrs.len()), (14, 0));
+}
+
+#[test]
+fn calls_to_the_emergency_number_of_a_trunk_ignore_the_margin() {
+    let mut world = mesh(LOCAL, 14, |_, _| {});
+    pop(&mut world, "iad1").resources.config.limits.max_calls = 1;
+    let alice = TrunkId::new("alice").unwrap();
+    let mut trunk = pop(&mut world, "fra1").view().trunk(&alice).unwrap().clone();
+    let identity = trunk.profile.get_or_insert_default().identity.get_or_insert_default();
+    identity.sos_number = "+4930901820".into();
+    world.publish(Kind::Trunk(trunk));
+    play(&mut world, "dies fra1, lost fra1, wait 2s");
+    assert_eq!(pop(&mut world, "iad1").active_calls(), 14);
+}
+
+#[test]
 fn a_drain_keeps_the_calls_that_exceed_the_margin_of_their_guardian() {
     let mut world = mesh(LOCAL, 14, |_, _| {});
     pop(&mut world, "iad1").resources.config.limits.max_calls = 1;

@@ -32,13 +32,20 @@ impl StreamTask {
         if connected.is_some() || !is_closed || !self.is_linked() {
             return connected;
         }
+        self.unacked.extend(std::iter::from_fn(|| self.messages.try_recv().ok()));
+        // A call that was given up must not ring later.
+        if matches!(self.unacked.front(), Some(CallMessage { kind: Some(Kind::Setup(_)) })) {
+            return None;
+        }
         let context = self.context.clone();
-        let connected = match context.backlog.try_acquire() {
+        let mut connected = match context.backlog.try_acquire() {
             Ok(_permit) => self.connect(true, Instant::now() + DELIVERY_TIMEOUT).await,
             Err(_) => None,
         };
-        if connected.is_none() && self.is_linked() {
-            context.drops.count(Reason::CallStreamFull);
+        match &mut connected {
+            Some((_, (send, _), _)) => _ = self.retransmit(send).await,
+            None if self.is_linked() => context.drops.count(Reason::CallStreamFull),
+            None => {}
         }
         connected
     }
