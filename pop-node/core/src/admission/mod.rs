@@ -362,6 +362,7 @@ fn authenticate(
 fn details(arrival: &Arrival) -> Details {
     let mut details = Details::of_caller(&arrival.request, &arrival.trunk);
     details.withheld = arrival.caller.withheld;
+    details.is_sos = !arrival.caller.service.is_empty();
     details
 }
 

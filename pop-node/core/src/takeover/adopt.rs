@@ -12,7 +12,6 @@ use crate::call::{
     AdoptParams, Arrival, Call, Input, LinkInput, Name, Place, RestoredHalf, TakeoverHooks as _,
     TakeoverInput, end_lost_half,
 };
-use crate::caller::emergency::sos_number;
 use crate::resources::{CallKey, EndCause, Record, Refusal, is_lost};
 
 /// A lost POP's half that another guardian should have taken is forgotten after this, and after what it
@@ -29,7 +28,7 @@ struct DueHalf {
 
 /// Somebody called an emergency number, or another short code: those are few.
 pub(super) fn is_urgent(record: &Record) -> bool {
-    record.to.short_code().is_some()
+    record.to.short_code().is_some() || record.details.is_sos
 }
 
 /// An answered half at this POP.
@@ -151,17 +150,7 @@ impl Takeover<'_> {
     /// [`Resources::takeover_room`]: crate::resources::Resources::takeover_room
     pub(super) fn is_within_margin(&self, restored: &RestoredHalf) -> bool {
         let calls = usize::from(self.half(restored.name.other()).is_none());
-        self.resources.can_take_over(calls, restored.is_transcoded())
-            || is_urgent(&restored.record)
-            || self.calls_sos_number(&restored.record)
-    }
-
-    /// A trunk may map urn:service:sos to a full number.
-    fn calls_sos_number(&self, record: &Record) -> bool {
-        let view = &self.resources.view;
-        let trunk = record.trunk_in.as_ref().and_then(|id| view.trunk(id));
-        let number = trunk.and_then(|trunk| sos_number(view, trunk, record.from.as_ref()));
-        number.is_some_and(|number| number == record.to)
+        self.resources.can_take_over(calls, restored.is_transcoded()) || is_urgent(&restored.record)
     }
 
     /// Calls that wait for a lost POP to set them up, or that nobody guards, need not wait.

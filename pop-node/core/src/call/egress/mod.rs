@@ -159,7 +159,11 @@ pub(super) fn begin(
         attempts: 1,
         moved_from: None,
         other_from: None,
-        details: Details { withheld: wanted.caller.withheld, ..<_>::default() },
+        details: Details {
+            withheld: wanted.caller.withheld,
+            is_sos: !wanted.caller.service.is_empty(),
+            ..<_>::default()
+        },
     };
     let params = HalfParams { key, call_id, side: Side::Egress, link: Some(back), peer_leg };
     let mut half = Half::new(params, leg, record, resources);

@@ -217,6 +217,7 @@ pub(in crate::call) fn record(record: &Record) -> RecordState {
         side_out: record.details.side_out.clone(),
         rate: record.details.rate.clone(),
         withheld: record.details.withheld,
+        sos: record.details.is_sos,
         diverted_by: trunk(&record.details.diverted_by),
         transferred_from: record
             .details
@@ -370,6 +371,7 @@ pub(in crate::call) fn read_record(
             app: None,
             parent: None,
             withheld: record.withheld,
+            is_sos: record.sos,
             diverted_by: trunk(&record.diverted_by)?,
             transferred_from: CallId::from_slice(&record.transferred_from),
         },

@@ -6,7 +6,7 @@ use pop_sip::sip::Method;
 use proto::control::resource::Kind;
 use proto::id::{PopId, TrunkId};
 
-use super::script::act;
+use super::script::{act, phone};
 use super::world::World;
 use crate::pop::Pop;
 use crate::resources::PopConfig;
@@ -131,15 +131,22 @@ fn a_guardian_exceeds_its_margin_rather_than_pass_a_local_call_to_0_2_0() {
 }
 
 #[test]
-fn calls_to_the_emergency_number_of_a_trunk_ignore_the_margin() {
-    let mut world = mesh(LOCAL, 14, |_, _| {});
+fn emergency_calls_to_a_full_number_ignore_the_margin() {
+    let mut world = mesh(LOCAL, 0, |_, _| {});
     pop(&mut world, "iad1").resources.config.limits.max_calls = 1;
     let alice = TrunkId::new("alice").unwrap();
     let mut trunk = pop(&mut world, "fra1").view().trunk(&alice).unwrap().clone();
     let identity = trunk.profile.get_or_insert_default().identity.get_or_insert_default();
     identity.sos_number = "+4930901820".into();
     world.publish(Kind::Trunk(trunk));
-    play(&mut world, "dies fra1, lost fra1, wait 2s");
+    for _ in 0..14 {
+        let invite = phone(&mut world, "alice", &["calls", "112", "pcmu"]).unwrap();
+        let invite = String::from_utf8_lossy(&invite);
+        let (_, rest) = invite.split_once("\r\n").unwrap();
+        world.phone_sends("alice", &format!("INVITE urn:service:sos SIP/2.0\r\n{rest}").into());
+        play(&mut world, "bob answers pcmu, alice acks");
+    }
+    play(&mut world, "wait 1s, dies fra1, lost fra1, wait 2s");
     assert_eq!(pop(&mut world, "iad1").active_calls(), 14);
 }
 

@@ -33,6 +33,8 @@ pub struct Details {
     pub q850: Option<u8>,
     /// The caller asked not to be shown.
     pub withheld: bool,
+    /// The caller dialled urn:service:sos, which a trunk may map to a full number.
+    pub is_sos: bool,
     /// The app that answered or placed the call.
     pub app: Option<String>,
     /// The call whose program dialled this one.
