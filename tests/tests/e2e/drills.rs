@@ -105,9 +105,6 @@ fn the_next_guardian_saves(legs: u32) {
         let mut drill = small("guardian-full")?;
         // Every fifth call fills the first guardian.
         drill.load.calls = legs / 4 * 5;
-        drill.load.per_second = 100;
-        // On a busy machine, calls would be refused while they are placed.
-        drill.shedding = false;
         let outcome = drill::perform(drill, &once()?, &mut Screen::stdout()).await?;
         assert_holds(&outcome);
         let events = &outcome.runs[0].events;
