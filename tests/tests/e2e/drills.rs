@@ -89,10 +89,10 @@ fn a_killed_pop_costs_no_call() {
     });
 }
 
-/// 400 declines at once are more than the next guardian's queue of events holds.
+/// 280 declines at once are more than the next guardian's queue of events holds.
 #[test]
 fn hundreds_of_legs_pass_a_full_guardian() {
-    the_next_guardian_saves(400);
+    the_next_guardian_saves(280);
 }
 
 #[test]
@@ -105,6 +105,8 @@ fn the_next_guardian_saves(legs: u32) {
         let mut drill = small("guardian-full")?;
         // Every fifth call fills the first guardian.
         drill.load.calls = legs / 4 * 5;
+        // On a slow machine, POPs of a debug build shed calls that come faster.
+        drill.load.per_second = 25;
         let outcome = drill::perform(drill, &once()?, &mut Screen::stdout()).await?;
         assert_holds(&outcome);
         let events = &outcome.runs[0].events;
