@@ -1,4 +1,7 @@
 //! A cluster of real processes on loopback, gone with its value.
+//!
+//! Use it on a multi-threaded runtime. Tests block to run `meshctl` or generate a key, and a node
+//! closes a connection that leaves its pings unanswered for two seconds.
 #![allow(dead_code, clippy::indexing_slicing, reason = "each test uses its part, and may panic")]
 
 mod front;

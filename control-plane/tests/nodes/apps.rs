@@ -19,7 +19,7 @@ fn play(cluster: &Cluster, who: &str, script: &str) {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn tenants_keep_to_their_own_numbers_trunks_and_apps() {
     let cluster = Cluster::start().await;
     a_service_rejects_only_its_own_numbers(&cluster);

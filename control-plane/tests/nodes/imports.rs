@@ -41,7 +41,7 @@ fn pools(cluster: &Cluster) -> Vec<String> {
     json(cluster, "numbers pools").as_array().unwrap().iter().map(pool).collect()
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn files_are_read_as_people_save_them() {
     let cluster = &Cluster::start().await;
     save(cluster, "a.csv", "number,pool,count\n+496990008000,a,1\n+496990009000,a,1,000\n");
@@ -63,7 +63,7 @@ async fn files_are_read_as_people_save_them() {
     json(cluster, "trunks put --file t.json");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn the_same_import_goes_on_after_a_refusal_and_counts_what_is_new() {
     let cluster = &Cluster::start().await;
     let import = "numbers import --csv a.csv --pool a --batch 1";
@@ -84,7 +84,7 @@ async fn the_same_import_goes_on_after_a_refusal_and_counts_what_is_new() {
     refused(cluster, import, "line 2: +496990009001: decommissioned");
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_mistaken_import_is_undone_or_moved() {
     let cluster = &Cluster::start().await;
     let import = "numbers import-block +496990000000 --pool a --count";
@@ -106,7 +106,7 @@ async fn a_mistaken_import_is_undone_or_moved() {
     assert_eq!([&number["pool"], &number["tenant"], &number["state"]], ["b", "acme", "active"]);
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn lists_say_where_they_stop_and_stream() {
     let cluster = &Cluster::start().await;
     assert_eq!(run(cluster, "--output json numbers list", 0).0, "[]\n");

@@ -66,7 +66,7 @@ async fn next_change(watch: &mut Streaming<c::WatchResponse>) -> change::Kind {
     tokio::time::timeout(Duration::from_secs(30), next).await.unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn one_service_puts_gets_lists_and_deletes_objects() {
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;

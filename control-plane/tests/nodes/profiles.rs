@@ -27,7 +27,7 @@ fn options(request_id: &str) -> Option<WriteOptions> {
     Some(WriteOptions { request_id: request_id.into(), ..<_>::default() })
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn options_are_set_shown_and_never_lost_unnoticed() {
     let cluster = Cluster::start().await;
     let put = "trunks put b --pop fra1 --host pbx --like teams --srtp offered \

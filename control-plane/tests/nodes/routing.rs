@@ -22,7 +22,7 @@ pub(crate) fn json(cluster: &Cluster, who: &str, line: &str) -> Value {
     serde_json::from_str(&out).unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn what_can_never_be_right_is_refused_with_its_fix() {
     let cluster = Cluster::start().await;
     json(&cluster, "anna", "trunks put a --pop fra1 --host 192.0.2.1");
@@ -47,7 +47,7 @@ async fn what_can_never_be_right_is_refused_with_its_fix() {
     cluster.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn what_is_doubtful_is_stored_with_a_warning() {
     let cluster = Cluster::start().await;
     for (line, words) in [
@@ -91,7 +91,7 @@ async fn what_is_doubtful_is_stored_with_a_warning() {
     cluster.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_trunk_read_without_its_passwords_and_written_back_keeps_them() {
     let cluster = Cluster::start().await;
     cluster.issue("ca", Kind::Service, "editor", "eu");
@@ -122,7 +122,7 @@ async fn a_trunk_read_without_its_passwords_and_written_back_keeps_them() {
     cluster.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn header_rules_are_tried_on_a_message() {
     let cluster = Cluster::start().await;
     let write = |name: &str, text: &str| std::fs::write(cluster.path().join(name), text).unwrap();

@@ -60,7 +60,7 @@ async fn call(channel: Channel, path: &'static str) -> Status {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn nobody_gets_in_without_a_role() {
     let cluster = Cluster::start().await;
     cluster.issue("ca", Kind::Service, "nobody", "eu");
@@ -107,7 +107,7 @@ async fn nobody_gets_in_without_a_role() {
     cluster.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn the_audit_log_tells_who_did_what_and_cannot_be_changed() {
     let cluster = Cluster::start().await;
     let auth = "trunks put telco --pop fra1 --host 192.0.2.9 --inbound-auth user:secret";
@@ -163,7 +163,7 @@ fn join(token: &str, dir: &Path) -> (Option<i32>, String) {
     run(env!("CARGO_BIN_EXE_control-plane"), &arguments)
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_join_token_lets_one_machine_in_once() {
     let cluster = Cluster::start().await;
     let made = meshctl(&cluster, "token create --control 3 --region ap --ttl 10m");
@@ -233,7 +233,7 @@ async fn status(cluster: &Cluster, who: &str) -> Result<(), Status> {
     Ok(())
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn the_authority_is_replaced_while_everything_runs() {
     let cluster = Cluster::start().await;
     let node = cluster.alive().next().unwrap();
@@ -291,7 +291,7 @@ async fn the_authority_is_replaced_while_everything_runs() {
     cluster.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn no_number_is_in_the_logs() {
     let cluster = Cluster::start().await;
     meshctl(&cluster, "numbers import --pool berlin +493023125042");

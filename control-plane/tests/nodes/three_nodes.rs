@@ -67,7 +67,7 @@ async fn owned(
     active.map(|number| (number.e164, number.tenant)).collect()
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn nothing_acknowledged_is_lost() {
     let mut cluster = Cluster::start().await;
     import(&cluster, 60).await;
@@ -108,7 +108,7 @@ async fn nothing_acknowledged_is_lost() {
     cluster.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_paused_leader_is_replaced_and_never_answers_from_the_past() {
     let mut cluster = Cluster::start().await;
     import(&cluster, 3).await;
@@ -122,7 +122,7 @@ async fn a_paused_leader_is_replaced_and_never_answers_from_the_past() {
     cluster.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_pop_registers_beats_and_watches() {
     let cluster = Cluster::start().await;
     let pop = Pop { pop_id: "fra1".into(), region: "eu".into(), ..<_>::default() };
@@ -207,7 +207,7 @@ async fn heartbeats(cluster: &Cluster, node: &Node, epoch: u64) {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn strangers_and_bad_requests_are_refused() {
     let cluster = Cluster::start().await;
     let node = cluster.alive().next().unwrap();
@@ -243,7 +243,7 @@ async fn strangers_and_bad_requests_are_refused() {
     cluster.stop().await;
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_node_may_not_vote() {
     let mut cluster = Cluster::start().await;
     import(&cluster, 1).await;
@@ -263,7 +263,7 @@ async fn a_wiped_node_may_not_vote() {
     cluster.kill_all();
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn the_operators_command_does_it_all() {
     let cluster = Cluster::start().await;
     let meshctl = |arguments: &str| {

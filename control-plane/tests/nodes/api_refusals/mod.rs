@@ -574,7 +574,7 @@ fn every_rpc_has_a_row() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn every_rpc_refuses_what_it_must() {
     let cluster = Cluster::start().await;
     let leader = cluster.leader().await;
