@@ -9,10 +9,11 @@ pub(crate) mod tools;
 
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use control_plane::config::TlsFiles;
@@ -28,6 +29,19 @@ use tonic::{Code, Request, Response, Status};
 
 /// Generous: the machine may be busy.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Never returns an address twice, although the kernel may offer a released port again.
+pub(crate) fn free_address(host: IpAddr) -> SocketAddr {
+    static RETURNED: Mutex<Vec<SocketAddr>> = Mutex::new(Vec::new());
+    let mut returned = RETURNED.lock().unwrap();
+    loop {
+        let address = TcpListener::bind((host, 0)).unwrap().local_addr().unwrap();
+        if !returned.contains(&address) {
+            returned.push(address);
+            return address;
+        }
+    }
+}
 
 pub(crate) struct Node {
     pub(crate) id: u64,
@@ -117,10 +131,7 @@ impl Cluster {
         let block = dir.path().metadata().unwrap().ino();
         let host = |id: u64| format!("127.{}.{}.{id}", 64 + block / 256 % 128, block % 256);
         let nodes = (1..=3).map(|id| {
-            let free = || {
-                let listener = TcpListener::bind(format!("{}:0", host(id))).unwrap();
-                listener.local_addr().unwrap()
-            };
+            let free = || free_address(host(id).parse().unwrap());
             let api = free();
             let admin = free();
             let join = free();
@@ -208,7 +219,7 @@ impl Cluster {
         };
         pki::issue(&self.path().join("ca"), &request, self.path()).unwrap();
         let host = self.nodes.first().unwrap().api.ip();
-        let free = || TcpListener::bind((host, 0)).unwrap().local_addr().unwrap();
+        let free = || free_address(host);
         let api = free();
         let admin = free();
         let own = free();
@@ -271,7 +282,7 @@ impl Cluster {
         for node in &mut self.nodes {
             assert!(node.child.is_none(), "stopped before");
             let host = node.api.ip();
-            let free = || TcpListener::bind((host, 0)).unwrap().local_addr().unwrap();
+            let free = || free_address(host);
             node.api = free();
             node.admin = free();
             node.join = free();

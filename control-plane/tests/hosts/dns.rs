@@ -1,7 +1,7 @@
 //! DNS steers new calls: `dig` asks a control node for the POPs that live, `delv` validates what it
 //! says, `meshctl dns` shows it.
 
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::cluster::{Cluster, Node, eventually, metrics};
+use crate::cluster::{Cluster, Node, eventually, free_address, metrics};
 
 /// As POPs do.
 const BEAT: Duration = Duration::from_millis(500);
@@ -67,7 +67,7 @@ fn beats(cluster: &Cluster, pop_id: &'static str, epoch: u64) -> JoinSet<()> {
 /// A port that is free for both.
 fn free(node: &Node) -> u16 {
     loop {
-        let tcp = TcpListener::bind((node.api.ip(), 0)).unwrap().local_addr().unwrap();
+        let tcp = free_address(node.api.ip());
         if UdpSocket::bind(tcp).is_ok() {
             return tcp.port();
         }
