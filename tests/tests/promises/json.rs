@@ -47,7 +47,11 @@ fn fields(path: &str, value: &Value) -> BTreeSet<(String, &'static str)> {
             "list"
         }
         Value::Object(named) => {
-            all.extend(named.iter().flat_map(|(name, of)| fields(&format!("{path}.{name}"), of)));
+            for (name, of) in named {
+                // These keys are data: the paths that were known at that moment.
+                let name = if path.ends_with(".r_factors") { "*" } else { name.as_str() };
+                all.extend(fields(&format!("{path}.{name}"), of));
+            }
             "object"
         }
     };
