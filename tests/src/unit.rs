@@ -88,6 +88,12 @@ impl Unit {
         Self { environment: days_later(day), ..self }
     }
 
+    /// As in the lab: on a shared machine, other tests would make a POP unhealthy.
+    pub fn on_shared_machine(mut self) -> Self {
+        self.environment += " VOXMESH_SICKNESS=off VOXMESH_SHED=off";
+        self
+    }
+
     /// `systemctl start`, on a host that `make install` has run on.
     pub fn start(&self, host: &Host) -> Result<Process> {
         Process::start(self.recipe(host)?)

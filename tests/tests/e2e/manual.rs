@@ -21,7 +21,8 @@ meshctl init --mesh acme --host fra1,eu,127.0.0.1
 meshctl setup acme/fra1.host
 printf '[phones]\nlisten = ["udp:127.0.0.1:5070"]\n[apps]\n' >> /etc/voxmesh/pop-node.toml
 systemctl restart pop-node
-timeout 60 sh -c 'until meshctl apps nodes | grep fra1--apps && meshctl pops | grep serving; do sleep 0.3; done'"#;
+timeout 60 sh -c 'until meshctl apps nodes | grep fra1--apps && meshctl pops | grep serving &&
+  meshctl erase +4930000000 --dry-run; do sleep 0.3; done'"#;
 
 struct Reader {
     units: BTreeMap<String, Process>,
@@ -83,7 +84,7 @@ impl Reader {
         if !["start", "stop", "restart"].contains(&verb) {
             bail!("this test cannot run `systemctl {arguments}`");
         }
-        let unit = Unit::shipped(name)?;
+        let unit = Unit::shipped(name)?.on_shared_machine();
         if verb != "start" {
             let mut running = self.units.remove(name).context("the unit is not running")?;
             running.stop(unit.stop_timeout()?);
