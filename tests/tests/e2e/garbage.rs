@@ -90,8 +90,6 @@ async fn a_call_works(scene: &Scene) -> Result<()> {
 fn sip_gets_the_answer_it_is_due() {
     run(async {
         let scene = Scene::start().await?;
-        let from = (scene.carrier("fra1")?, 6061).into();
-        let socket = connected(from, scene.sip("fra1")?)?;
         type Changes<'a> = &'a [(&'a str, &'a str)];
         let rows: &[(&str, Changes<'_>, u16)] = &[
             ("a number nobody has", &[(IAD, "+81312345678")], 404),
@@ -115,6 +113,10 @@ fn sip_gets_the_answer_it_is_due() {
         ];
         let mut wrong = Vec::new();
         for (index, (what, changes, due)) in rows.iter().enumerate() {
+            // A refusal is retransmitted, so on a shared socket it could answer a later row.
+            let from = (scene.carrier("fra1")?, 6061 + u16::try_from(index)?).into();
+            let socket = connected(from, scene.sip("fra1")?)?;
+            socket.set_read_timeout(Some(SOON))?;
             let mut message = invite(IAD, from, &format!("bad{index}"));
             for (good, bad) in *changes {
                 ensure!(message.contains(good), "{what}: no '{good}' to change");

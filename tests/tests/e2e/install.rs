@@ -73,7 +73,7 @@ impl Reader {
             println!("{host}# {command}\n{printed}");
             for host in self.hosts.values() {
                 for unit in host.run("cat /run/to-start; : > /run/to-start")?.lines() {
-                    self.services.push(Unit::shipped(unit)?.start(host)?);
+                    self.services.push(Unit::shipped(unit)?.on_shared_machine().start(host)?);
                 }
             }
         }

@@ -42,7 +42,7 @@ impl Story {
         let path = scene.mesh.config(&fra1());
         let config = std::fs::read_to_string(&path)?;
         std::fs::write(path, config.replace("[limits]", &format!("[limits]\n{limit}")))?;
-        let unit = Unit::shipped("pop-node")?;
+        let unit = Unit::shipped("pop-node")?.on_shared_machine();
         let host = unit.adopt(&mut scene.mesh, &fra1())?;
         let agent = |pop: &str| {
             let reinvites = [(STUBBORN.to_owned(), Reinvite::RefuseOnce(403))].into();

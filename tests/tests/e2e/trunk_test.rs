@@ -21,7 +21,10 @@ async fn scene() -> Result<Scene> {
     plan.control.truncate(1);
     plan.pops.truncate(1);
     plan.sip_tls = true;
-    Ok(Scene { mesh: Mesh::start(&plan).await?, revision: 0 })
+    let mesh = Mesh::start(&plan).await?;
+    // A POP may have a view before it has registered and sent a heartbeat.
+    mesh.in_view(1, 6 * SOON).await?;
+    Ok(Scene { mesh, revision: 0 })
 }
 
 /// A carrier that listens at this port.
