@@ -121,7 +121,8 @@ impl Scene {
         let path = self.mesh.dir().join("data").join(pop).join("view");
         crate::peers::eventually("the view is on disk", SOON, async || {
             let bytes = std::fs::read(&path).unwrap_or_default();
-            let view = View::decode(&bytes).ok();
+            let journal = std::fs::read(path.with_extension("journal")).unwrap_or_default();
+            let view = View::read_from(std::io::Cursor::new(bytes), journal.as_slice()).ok();
             Ok(view.filter(|view| view.revision() >= Revision(self.revision)).map(drop))
         })
         .await

@@ -8,7 +8,7 @@ use pop_core::view::View;
 use prost::Message as _;
 use proto::control::{
     DigestCredentials, Number, Pop, Resource, Route, RouteCandidate, Trunk, WatchResponse,
-    watch_response,
+    resource, watch_response,
 };
 use serde_json::{Value, json};
 
@@ -61,13 +61,13 @@ fn route(route: &Route) -> Value {
     json!({ "id": route.route_id, "prefix": route.prefix, "candidates": candidates })
 }
 
-fn number(number: &Number) -> Value {
-    let tags: Value = number.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect();
+/// The fields of a number that calls depend on. A POP keeps no others.
+const NUMBER_FIELDS: [&str; 4] = ["e164", "state", "tenant", "candidates"];
+
+fn number(view: &View, e164: &str) -> Value {
+    let number = view.number(e164).unwrap();
     json!({
-        "e164": number.e164, "state": word(number.state()), "tenant": number.tenant,
-        "pool": number.pool, "country": number.country, "area": number.area,
-        "type": word(number.r#type()), "carrier": number.carrier, "tags": tags,
-        "generation": number.generation, "etag": number.etag,
+        "e164": e164, "state": word(number.state()), "tenant": number.tenant,
         "candidates": candidates(&number.candidates),
     })
 }
@@ -96,11 +96,15 @@ fn a_pops_copy_opens_whole() {
             ("pop list", view.pops().map(|(_, one)| pop(one)).collect()),
             ("trunks list", view.trunks().map(|(_, one)| trunk(one)).collect()),
             ("routes list", view.routes().map(|(_, one)| route(one)).collect()),
-            ("numbers get +493023125000", number(view.number("+493023125000").unwrap())),
+            ("numbers get +493023125000", number(&view, "+493023125000")),
         ];
         let lost = now.iter().flat_map(|(query, now)| {
             let (_, then) = then.iter().find(|(question, _)| question == query).unwrap();
-            values_lost(&format!("{query}: "), &without_profile_and_policy(then), now)
+            let mut then = without_profile_and_policy(then);
+            if let Some(number) = then.as_object_mut() {
+                number.retain(|name, _| NUMBER_FIELDS.contains(&name.as_str()));
+            }
+            values_lost(&format!("{query}: "), &then, now)
         });
         lost.collect()
     });
@@ -115,13 +119,22 @@ fn resources(copy: &[u8]) -> Vec<Resource> {
     }
 }
 
+fn as_a_pop_keeps_it(mut resource: Resource) -> Resource {
+    if let Some(resource::Kind::Number(number)) = &mut resource.kind {
+        let Number { e164, state, tenant, candidates, .. } = std::mem::take(number);
+        *number = Number { e164, state, tenant, candidates, ..Number::default() };
+    }
+    resource
+}
+
 /// Of every kind: also price lists, apps, tokens, domains, caps and destination rules.
 #[test]
 fn a_pops_copy_keeps_every_resource() {
     hold(|release| {
         let copy = written_copy(release);
         let kept = resources(&View::decode(&copy).unwrap().encode());
-        let lost = resources(&copy).into_iter().filter(|resource| !kept.contains(resource));
+        let written = resources(&copy).into_iter().map(as_a_pop_keeps_it);
+        let lost = written.filter(|resource| !kept.contains(resource));
         lost.map(|resource| format!("{resource:?} is changed or gone")).collect()
     });
 }

@@ -8,8 +8,11 @@
 //! Deliberately absent: any notion of how fresh the copy is. An old view still routes calls.
 
 mod acl;
+mod chunked;
 mod disk;
 mod fraud;
+mod journal;
+mod numbers;
 mod policy;
 mod prices;
 mod programs;
@@ -17,14 +20,15 @@ mod programs;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use acl::Acl;
-pub use disk::DiskError;
+pub use disk::{CopyChecksum, DiskError};
+pub use numbers::Assignment;
 pub(crate) use policy::Policy;
 use pop_sip::sip::TrunkTag;
 pub use prices::{Prices, Quote};
 use proto::control::change::Kind as ChangeKind;
 use proto::control::resource::Kind as ResourceKind;
 use proto::control::resource_key::Kind as KeyKind;
-use proto::control::{Event, Number, Pop, Resource, Route, Trunk};
+use proto::control::{Event, Pop, Resource, Route, Trunk};
 use proto::id::{PopId, Revision, RouteId, TrunkId};
 use proto::revoked::Revoked;
 
@@ -59,7 +63,7 @@ pub struct View {
     /// The keys are the routes that have a policy.
     policies: BTreeMap<String, Policy>,
     prices: Prices,
-    numbers: BTreeMap<String, Number>,
+    numbers: numbers::Numbers,
     programs: programs::Programs,
     fraud: fraud::Fraud,
     acl: Acl,
@@ -75,11 +79,16 @@ impl View {
         match update {
             ViewUpdate::Snapshot { cluster_id, revision, resources } => {
                 *self = Self { cluster_id, revision, skipped: self.skipped, ..Self::default() };
-                resources.into_iter().for_each(|resource| self.put(resource));
+                self.extend_snapshot(resources);
             }
             ViewUpdate::Event(event) => self.event(event)?,
         }
         Ok(self.revision)
+    }
+
+    /// Adds a further part to the snapshot that was just applied.
+    pub fn extend_snapshot(&mut self, resources: Vec<Resource>) {
+        resources.into_iter().for_each(|resource| self.put(resource));
     }
 
     fn event(&mut self, event: Event) -> Result<(), Gap> {
@@ -150,7 +159,7 @@ impl View {
                 self.fraud.rules.insert(rules.subject.clone(), rules);
             }
             Some(ResourceKind::Number(number)) => {
-                self.numbers.insert(number.e164.clone(), number);
+                self.skipped += u64::from(!self.numbers.put(number))
             }
             None => self.skipped += 1,
         }
@@ -177,7 +186,7 @@ impl View {
                 true
             }
             Some(KeyKind::E164(e164)) => {
-                self.numbers.remove(&e164);
+                self.numbers.delete(&e164);
                 true
             }
             None => false,
@@ -278,7 +287,7 @@ impl View {
     }
 
     /// Returns a number of the inventory, by `+` and digits.
-    pub fn number(&self, e164: &str) -> Option<&Number> {
+    pub fn number(&self, e164: &str) -> Option<&Assignment> {
         self.numbers.get(e164)
     }
 

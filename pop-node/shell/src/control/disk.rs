@@ -1,49 +1,110 @@
-//! The view's copy on disk, replaced as a whole: a crash leaves the old one or the new one.
+//! The view on disk: a copy that is replaced as a whole, and a journal of the events since.
+//!
+//! Releases up to 0.2.0 read only the copy.
 
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, BufReader, BufWriter, Read, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use pop_core::view::View;
+use mesh_host::durable;
+use pop_core::view::{CopyChecksum, View};
 
-/// The file `view` in the data directory.
+/// Both files hold the passwords of trunks.
+const MODE: u32 = 0o600;
+/// A journal may grow to this size even if its copy is smaller.
+const JOURNAL_BYTES_MIN: u64 = 64 << 10;
+
+/// The files `view` and `view.journal` in the data directory.
 #[derive(Debug, Clone)]
 pub struct ViewFile {
     path: PathBuf,
+    journal: PathBuf,
+}
+
+/// The state of the files after a successful write.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Stored {
+    checksum: CopyChecksum,
+    copy_bytes: u64,
+    journal_bytes: u64,
+}
+
+impl Stored {
+    /// A journal grows to the size of its copy, so that each of its bytes pays for a fixed share of the next.
+    pub(super) fn has_room(&self, bytes: usize) -> bool {
+        self.journal_bytes + bytes as u64 <= self.copy_bytes.max(JOURNAL_BYTES_MIN)
+    }
 }
 
 impl ViewFile {
     pub fn new(data_dir: &Path) -> Self {
-        Self { path: data_dir.join("view") }
+        Self { path: data_dir.join("view"), journal: data_dir.join("view.journal") }
     }
 
-    /// Returns the copy, or an empty view when there is none of use; the log says why.
+    /// Returns the stored view, or an empty view when there is none of use; the log says why.
     pub fn load(&self) -> View {
-        let bytes = match fs::read(&self.path) {
-            Ok(bytes) => bytes,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return View::default(),
-            Err(error) => {
-                tracing::error!(path = %self.path.display(), %error, "cannot read the configuration cache");
-                return View::default();
-            }
+        let Some(copy) = open(&self.path) else { return View::default() };
+        let journal: Box<dyn Read> = match open(&self.journal) {
+            Some(journal) => Box::new(journal),
+            None => Box::new(io::empty()),
         };
-        View::decode(&bytes).unwrap_or_else(|error| {
+        View::read_from(copy, journal).unwrap_or_else(|error| {
             tracing::error!(path = %self.path.display(), %error, "starting without the configuration cache");
             View::default()
         })
     }
 
-    /// Writes beside, syncs, renames over, syncs the directory.
-    pub fn save(&self, view: &View) -> io::Result<()> {
+    pub(super) fn has_journal(&self) -> bool {
+        self.journal.exists()
+    }
+
+    /// Replaces the copy and drops its journal. A crash leaves the old view or the new one.
+    pub(super) fn save(&self, view: &View) -> io::Result<Stored> {
         let beside = self.path.with_extension("new");
-        let mut file = File::create(&beside)?;
-        file.write_all(&view.encode())?;
+        // A file that was left behind may have another mode.
+        remove(&beside)?;
+        let file = OpenOptions::new().write(true).create_new(true).mode(MODE).open(&beside)?;
+        let checksum = view.write_to(&file)?;
         file.sync_all()?;
         fs::rename(&beside, &self.path)?;
-        match self.path.parent() {
-            Some(directory) => File::open(directory)?.sync_all(),
-            None => Ok(()),
+        durable::sync_name(&self.path)?;
+        remove(&self.journal)?;
+        Ok(Stored { checksum, copy_bytes: file.metadata()?.len(), journal_bytes: 0 })
+    }
+
+    /// Adds encoded events to the journal. After a failure only [`Self::save`] may follow.
+    pub(super) fn append(&self, stored: Stored, events: &[Vec<u8>]) -> io::Result<Stored> {
+        // The journal is of no use if somebody has deleted the copy, or the records before these.
+        fs::metadata(&self.path)?;
+        let is_new = stored.journal_bytes == 0;
+        let file = OpenOptions::new().append(true).create(is_new).mode(MODE).open(&self.journal)?;
+        let mut writer = BufWriter::new(&file);
+        for event in events {
+            writer.write_all(&stored.checksum.journal_record(event))?;
         }
+        writer.flush()?;
+        file.sync_data()?;
+        if is_new {
+            durable::sync_name(&self.journal)?;
+        }
+        Ok(Stored { journal_bytes: file.metadata()?.len(), ..stored })
+    }
+}
+
+fn open(path: &Path) -> Option<BufReader<File>> {
+    let file = File::open(path).inspect_err(|error| {
+        if error.kind() != io::ErrorKind::NotFound {
+            tracing::error!(path = %path.display(), %error, "cannot read the configuration cache");
+        }
+    });
+    file.ok().map(BufReader::new)
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
     }
 }
 

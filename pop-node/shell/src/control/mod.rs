@@ -9,6 +9,7 @@ mod disk;
 mod heartbeat;
 mod known_members;
 mod members;
+mod saver;
 mod shares;
 mod watch;
 

@@ -1,7 +1,6 @@
 //! The watch stream: resumes by revision, detects gaps, restarts from a snapshot when needed, and
 //! updates the disk copy.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -9,12 +8,14 @@ use std::time::Duration;
 use pop_core::view::{View, ViewUpdate};
 use proto::control::watch_client::WatchClient;
 use proto::control::watch_response::Kind;
-use proto::control::{Resource, SnapshotPart, WatchRequest, WatchResponse};
+use proto::control::{
+    Change, SnapshotPart, WatchRequest, WatchResponse, change, resource, resource_key,
+};
 use proto::id::Revision;
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::task::JoinHandle;
 use tonic::{Code, Status};
 
+use super::saver::Saver;
 use super::{Event, REQUEST_TIMEOUT, Shared, ViewFile};
 use crate::backoff::Backoff;
 use crate::link::Peer;
@@ -23,8 +24,6 @@ use crate::link::Peer;
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How often the watch checks whether the node answers heartbeats.
 const LIVENESS_INTERVAL: Duration = Duration::from_millis(100);
-/// The disk copy follows the view at this distance.
-const SAVE_AFTER: Duration = Duration::from_secs(1);
 /// A part of a snapshot is smaller.
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
 
@@ -52,19 +51,14 @@ enum WatchEnd {
 pub(super) struct Watch {
     shared: Arc<Shared>,
     own: String,
-    /// The view is shared with the thread that writes the copy, while it does.
-    view: Arc<View>,
+    view: View,
     events: mpsc::Sender<Event>,
     peers: watch::Sender<Vec<Peer>>,
-    copy: ViewFile,
-    /// The copy must be written at this time; `None` means that it is fresh.
-    save_at: Option<tokio::time::Instant>,
-    /// At most one copy is being written; the next one is of the latest view.
-    saving: Option<JoinHandle<io::Result<()>>>,
+    saver: Saver,
     /// The watch asks for a snapshot although we hold a view.
     needs_snapshot: bool,
-    /// The parts of a snapshot received so far.
-    parts: Vec<Resource>,
+    /// The view from the parts of a snapshot received so far.
+    partial: Option<View>,
 }
 
 impl Watch {
@@ -80,13 +74,11 @@ impl Watch {
             shared,
             own,
             needs_snapshot: view.is_from_other_release(),
-            view: Arc::new(view),
+            view,
             events,
             peers,
-            copy,
-            save_at: None,
-            saving: None,
-            parts: Vec::new(),
+            saver: Saver::new(copy),
+            partial: None,
         };
         this.publish_peers();
         this
@@ -98,13 +90,7 @@ impl Watch {
             () = self.follow_all(seed) => {}
             () = stop.notified() => {}
         }
-        let saved = written(&mut self.saving).await;
-        self.finish_save(saved);
-        if self.save_at.is_some() {
-            self.save();
-            let saved = written(&mut self.saving).await;
-            self.finish_save(saved);
-        }
+        self.saver.finish(&self.view).await;
     }
 
     async fn follow_all(&mut self, seed: u64) {
@@ -122,7 +108,7 @@ impl Watch {
                 Err(left) => left,
             };
             shared.live.store(false, Ordering::Relaxed);
-            self.parts = Vec::new();
+            self.partial = None;
             match &left {
                 WatchEnd::Closed => return,
                 WatchEnd::Gap(_) | WatchEnd::Behind { .. } => self.needs_snapshot = true,
@@ -163,7 +149,6 @@ impl Watch {
         let mut liveness_checks = tokio::time::interval(LIVENESS_INTERVAL);
         let mut silent_at = tokio::time::Instant::now() + SILENCE_TIMEOUT;
         loop {
-            let save_at = self.save_at.unwrap_or_else(far_future);
             tokio::select! {
                 message = tokio::time::timeout_at(silent_at, stream.message()) => {
                     silent_at = tokio::time::Instant::now() + SILENCE_TIMEOUT;
@@ -183,8 +168,7 @@ impl Watch {
                         return WatchEnd::CutOff;
                     }
                 }
-                () = tokio::time::sleep_until(save_at) => self.save(),
-                saved = written(&mut self.saving), if self.saving.is_some() => self.finish_save(saved),
+                () = self.saver.step(&self.view) => {}
             }
         }
     }
@@ -192,7 +176,7 @@ impl Watch {
     async fn take(&mut self, message: WatchResponse) -> Result<(), WatchEnd> {
         match message.kind {
             Some(Kind::Snapshot(part)) => self.snapshot(message.cluster_id, part).await,
-            Some(Kind::Event(event)) => self.apply(ViewUpdate::Event(event)).await,
+            Some(Kind::Event(event)) => self.apply(event).await,
             Some(Kind::Progress(progress)) => {
                 let ours = self.view.revision();
                 let theirs = Revision(progress.revision);
@@ -208,35 +192,50 @@ impl Watch {
     }
 
     async fn snapshot(&mut self, cluster_id: String, part: SnapshotPart) -> Result<(), WatchEnd> {
-        self.parts.extend(part.resources);
-        if !part.last {
-            return Ok(());
-        }
+        let view = match self.partial.take() {
+            Some(mut view) => {
+                view.extend_snapshot(part.resources);
+                view
+            }
+            None => {
+                let revision = Revision(part.revision);
+                let mut view = View::default();
+                view.apply(ViewUpdate::Snapshot {
+                    cluster_id,
+                    revision,
+                    resources: part.resources,
+                })?;
+                view
+            }
+        };
         let ours = self.view.revision();
-        let theirs = Revision(part.revision);
-        if cluster_id == self.view.cluster_id() && theirs < ours {
+        let theirs = view.revision();
+        if view.cluster_id() == self.view.cluster_id() && theirs < ours {
             return Err(WatchEnd::Older { ours, theirs });
         }
-        let resources = std::mem::take(&mut self.parts);
+        if !part.last {
+            self.partial = Some(view);
+            return Ok(());
+        }
         self.needs_snapshot = false;
-        let mut view = View::default();
-        view.apply(ViewUpdate::Snapshot { cluster_id, revision: theirs, resources })?;
-        // The view is built here, twice: the calls must not wait for that.
-        let theirs = Box::new(view.clone());
-        self.view = Arc::new(view);
-        self.pass_on(Event::Snapshot(theirs)).await
+        // The view is built and cloned here: the calls must not wait for that.
+        self.view = view.clone();
+        self.saver.note_snapshot();
+        self.publish_peers();
+        self.pass_on(Event::Snapshot(Box::new(view))).await
     }
 
-    async fn apply(&mut self, update: ViewUpdate) -> Result<(), WatchEnd> {
-        // The view is copied only while the one before is being written.
-        Arc::make_mut(&mut self.view).apply(update.clone())?;
-        self.pass_on(Event::View(update)).await
+    async fn apply(&mut self, event: proto::control::Event) -> Result<(), WatchEnd> {
+        self.view.apply(ViewUpdate::Event(event.clone()))?;
+        self.saver.note_event(&event);
+        if event.changes.iter().any(concerns_peers) {
+            self.publish_peers();
+        }
+        self.pass_on(Event::View(ViewUpdate::Event(event))).await
     }
 
     async fn pass_on(&mut self, event: Event) -> Result<(), WatchEnd> {
         self.shared.live.store(true, Ordering::Relaxed);
-        self.save_at.get_or_insert_with(|| tokio::time::Instant::now() + SAVE_AFTER);
-        self.publish_peers();
         self.events.send(event).await.map_err(|_| WatchEnd::Closed)
     }
 
@@ -256,40 +255,18 @@ impl Watch {
     /// Waits before the next node; the copy is written meanwhile if it is time.
     async fn pause(&mut self, delay: Duration) {
         let end = tokio::time::Instant::now() + delay;
-        if self.save_at.is_some_and(|at| at < end) {
-            self.save();
-        }
-        tokio::time::sleep_until(end).await;
-    }
-
-    /// Has the latest view written, or that put off while another one is.
-    fn save(&mut self) {
-        if self.saving.as_ref().is_some_and(|saving| !saving.is_finished()) {
-            self.save_at = Some(tokio::time::Instant::now() + SAVE_AFTER);
-            return;
-        }
-        self.save_at = None;
-        let copy = self.copy.clone();
-        let view = self.view.clone();
-        self.saving = Some(tokio::task::spawn_blocking(move || copy.save(&view)));
-    }
-
-    fn finish_save(&mut self, saved: io::Result<()>) {
-        if let Err(error) = saved {
-            tracing::error!(%error, "cannot write the configuration cache; retrying");
-            self.save_at = Some(tokio::time::Instant::now() + SAVE_AFTER * 10);
-        }
+        while tokio::time::timeout_at(end, self.saver.step(&self.view)).await.is_ok() {}
     }
 }
 
-/// Returns when the copy is written; at once if none is being written.
-async fn written(saving: &mut Option<JoinHandle<io::Result<()>>>) -> io::Result<()> {
-    let Some(task) = saving else { return Ok(()) };
-    let saved = task.await;
-    *saving = None;
-    saved.unwrap_or_else(|ended| Err(io::Error::other(ended)))
-}
-
-fn far_future() -> tokio::time::Instant {
-    tokio::time::Instant::now() + Duration::from_secs(86_400)
+/// Returns whether the members or the revocations may be others afterwards.
+fn concerns_peers(change: &Change) -> bool {
+    use resource::Kind::{AppNode, Pop, Revocation};
+    match &change.kind {
+        Some(change::Kind::Put(put)) => {
+            matches!(put.kind, Some(Pop(_) | AppNode(_) | Revocation(_)))
+        }
+        Some(change::Kind::Delete(key)) => matches!(key.kind, Some(resource_key::Kind::PopId(_))),
+        None => false,
+    }
 }

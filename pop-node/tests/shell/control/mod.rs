@@ -1,6 +1,8 @@
 //! The control plane's client against scripted control nodes.
 
-use std::collections::{BTreeSet, VecDeque};
+mod numbers;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
@@ -35,6 +37,8 @@ type Script = VecDeque<Result<Vec<wire::WatchResponse>, Status>>;
 #[derive(Clone)]
 struct Node {
     script: Arc<Mutex<Script>>,
+    /// What it says after the script to each watch from a revision, however often one is retried.
+    history: Arc<Mutex<BTreeMap<u64, Vec<wire::WatchResponse>>>>,
     /// `(from_revision, cluster_id)` of every watch.
     asked: Arc<Mutex<Vec<(u64, String)>>>,
     registered: Arc<Mutex<Vec<wire::RegisterPopRequest>>>,
@@ -52,8 +56,10 @@ impl Watch for Node {
         let request = request.into_inner();
         self.asked.lock().unwrap().push((request.from_revision, request.cluster_id));
         let next = self.script.lock().unwrap().pop_front();
+        let next = next
+            .or_else(|| self.history.lock().unwrap().get(&request.from_revision).cloned().map(Ok));
         let messages = next.unwrap_or_else(|| Err(Status::unavailable("the script is over")))?;
-        let (sender, stream) = mpsc::channel(64);
+        let (sender, stream) = mpsc::channel(messages.len() + 1);
         for message in messages {
             sender.send(Ok(message)).await.unwrap();
         }
@@ -189,6 +195,7 @@ async fn serve(mesh: &Authority, number: &str, script: impl Into<Script>) -> (So
         .client_ca_root(Certificate::from_pem(read("ca.pem".into())));
     let node = Node {
         script: Arc::new(Mutex::new(script.into())),
+        history: Arc::default(),
         asked: Arc::default(),
         registered: Arc::default(),
         beats: Arc::default(),
@@ -309,6 +316,27 @@ async fn a_gap_leads_to_a_snapshot_and_the_copy_is_written() {
     );
     follower.client.shutdown().await;
     assert_eq!(ViewFile::new(mesh.directory.path()).load(), follower.view);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_links_learn_of_members_that_come_and_go_by_events() {
+    let node = wire::Pop { pop_id: "apps1".to_owned(), ..wire::Pop::default() };
+    let node = wire::Resource { kind: Some(resource::Kind::AppNode(node)) };
+    let key = wire::ResourceKey { kind: Some(wire::resource_key::Kind::PopId("iad1".to_owned())) };
+    for (change, expected) in [
+        (change::Kind::Put(pop("sin1")), &["iad1", "sin1"][..]),
+        (change::Kind::Put(node), &["iad1", "apps1"]),
+        (change::Kind::Delete(key), &[]),
+    ] {
+        let mesh = Authority::new("demo");
+        let changes = vec![wire::Change { kind: Some(change) }];
+        let event = say(Kind::Event(wire::Event { prev_revision: 1, revision: 2, changes }));
+        let (address, _) = serve(&mesh, "1", [Ok(vec![part(1, &["iad1"], true), event])]).await;
+        let mut follower = Follower::start(&mesh, &[address], View::default());
+        follower.until(2).await;
+        let peers = follower.peers.borrow().clone();
+        assert_eq!(peers.iter().map(|peer| peer.id.as_str()).collect::<Vec<_>>(), expected);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
