@@ -33,6 +33,7 @@ mod ingress;
 mod input;
 mod leg;
 mod liveness;
+mod lookup;
 mod media;
 mod moving;
 mod pending_bye;

@@ -16,6 +16,7 @@ pub(crate) struct Calls {
     deadlines: BTreeSet<(Instant, CallKey)>,
     /// The number of stored halves that are [`is_active`].
     active: usize,
+    pub(crate) lookup: super::lookup::Lookup,
 }
 
 fn is_active(call: &Call) -> bool {
@@ -71,6 +72,7 @@ impl Calls {
     /// Takes a half out for a change that may move its deadline; [`keep`](Self::keep) puts it back.
     pub(crate) fn take(&mut self, key: CallKey) -> Option<Box<Call>> {
         let call = self.calls.remove(&key)?;
+        self.lookup.remove(&call);
         self.active = self.active.saturating_sub(usize::from(is_active(&call)));
         if let Some(at) = call.deadline() {
             self.deadlines.remove(&(at, key));
@@ -96,6 +98,7 @@ impl Calls {
             self.deadlines.insert((at, key));
         }
         self.active += usize::from(is_active(&call));
+        self.lookup.insert(&call);
         self.calls.insert(key, call);
     }
 
@@ -110,6 +113,8 @@ impl Calls {
     }
 
     pub(crate) fn get(&self, key: &CallKey) -> Option<&Call> {
+        #[cfg(test)]
+        self.lookup.reads.update(|reads| reads + 1);
         self.calls.get(key).map(|call| &**call)
     }
 
@@ -118,10 +123,14 @@ impl Calls {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&CallKey, &Call)> {
+        #[cfg(test)]
+        self.lookup.reads.update(|reads| reads + self.calls.len());
         self.calls.iter().map(|(key, call)| (key, &**call))
     }
 
     pub(crate) fn values(&self) -> impl Iterator<Item = &Call> {
+        #[cfg(test)]
+        self.lookup.reads.update(|reads| reads + self.calls.len());
         self.calls.values().map(|call| &**call)
     }
 

@@ -57,6 +57,7 @@ impl Caps {
             self.lease.awaited = None;
             self.shares.clear();
             self.tickets.values_mut().for_each(|ticket| ticket.shares.clear());
+            self.watched = self.tickets.values().filter(|ticket| ticket.is_watched()).count();
             self.follow_view(at);
         }
     }

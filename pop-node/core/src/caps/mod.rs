@@ -16,7 +16,7 @@ mod tests;
 
 use std::borrow::Cow;
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use alarms::{Alarm, AlarmKind};
 pub use lease::REPORT_TIMEOUT;
@@ -132,12 +132,20 @@ pub(crate) struct Caps {
     shares: BTreeMap<u64, Share>,
     /// The keys are those of the halves, so newer calls come later.
     tickets: BTreeMap<u64, Ticket>,
+    /// The number of tickets that are [`Ticket::is_watched`].
+    watched: usize,
+    /// The tickets that have entered since the last review without being admitted here.
+    unreviewed: BTreeSet<u64>,
+    /// At the last review: since when this POP was cut off, and whether for [`CUT_OFF_MAX`].
+    cut: Option<(Instant, bool)>,
     stranded: Vec<StrandedCall>,
     fraud_detector: FraudDetector,
     lease: Lease,
     alarms: Alarms,
     next_review: Option<Instant>,
     have_rules_changed: bool,
+    #[cfg(test)]
+    reviews: usize,
 }
 
 impl Caps {
@@ -176,7 +184,7 @@ impl Caps {
         ticket.answered = Some(at.now);
         self.lease.is_urgent = true;
         // Its destination may have been closed while it had no POP.
-        self.have_rules_changed = true;
+        self.unreviewed.insert(key);
         self.enter(key, ticket, at.now);
     }
 
@@ -196,8 +204,15 @@ impl Caps {
         }
     }
 
-    fn count(&mut self, ticket: &Ticket, calls: i32, now: Instant) {
-        self.change_shares(ticket, |share| share.calls = share.calls.saturating_add_signed(calls));
+    fn count(&mut self, key: u64, ticket: &Ticket, calls: i32, now: Instant) {
+        let watched = usize::from(ticket.is_watched());
+        if calls > 0 {
+            self.watched += watched;
+            self.change_shares(ticket, |share| _ = share.keys.insert(key));
+        } else {
+            self.watched = self.watched.saturating_sub(watched);
+            self.change_shares(ticket, |share| _ = share.keys.remove(&key));
+        }
         if ticket.answered.is_some() {
             self.change_shares(ticket, |share| share.talk_time.add_calls(calls, now));
             ticket
@@ -208,7 +223,7 @@ impl Caps {
     }
 
     fn enter(&mut self, key: u64, ticket: Ticket, now: Instant) {
-        self.count(&ticket, 1, now);
+        self.count(key, &ticket, 1, now);
         if ticket.is_watched() {
             self.next_review.get_or_insert(now + REVIEW);
         }
@@ -217,7 +232,8 @@ impl Caps {
 
     pub(crate) fn release(&mut self, key: u64, now: Instant) -> Option<Ticket> {
         let ticket = self.tickets.remove(&key)?;
-        self.count(&ticket, -1, now);
+        self.unreviewed.remove(&key);
+        self.count(key, &ticket, -1, now);
         Some(ticket)
     }
 
@@ -240,6 +256,7 @@ impl Caps {
     pub(crate) fn note_stranded(&mut self, key: u64, pop: PopId, now: Instant) {
         if let Some(ticket) = self.release(key, now).filter(|ticket| !ticket.shares.is_empty()) {
             self.enter(key, Ticket { answered: None, ..ticket }, now);
+            self.unreviewed.insert(key);
             self.stranded.push(StrandedCall { key, pop, until: now + STRANDED_MAX });
         }
     }
@@ -256,7 +273,7 @@ impl Caps {
         }
         if is_any_new {
             for (key, mut ticket) in std::mem::take(&mut self.tickets) {
-                self.count(&ticket, -1, at.now);
+                self.count(key, &ticket, -1, at.now);
                 self.classify(&mut ticket, at.view);
                 self.enter(key, ticket, at.now);
             }
@@ -285,34 +302,53 @@ impl Caps {
                 self.release(call.key, at.now);
             }
         }
-        let mut ended = Vec::new();
-        if self.have_rules_changed
-            || self.lease.find_cut(at).is_some()
-            || self.shares.values().any(|share| share.is_spent(at.now))
-        {
-            for key in self.tickets.keys().rev().copied().collect::<Vec<_>>() {
-                if let Some(denial) = self.review(key, at) {
-                    self.release(key, at.now);
-                    ended.push((key, denial));
-                }
-            }
-        }
+        let ended = self.review_calls(at);
         self.have_rules_changed = false;
-        self.next_review = self.tickets.values().any(Ticket::is_watched).then(|| at.now + REVIEW);
+        self.unreviewed.clear();
+        self.next_review = (self.watched > 0).then(|| at.now + REVIEW);
         ended
     }
 
+    /// Reviews the calls whose verdict may have changed, newest first. Each call that ends leaves more
+    /// seconds to the older calls of its shares.
+    fn review_calls(&mut self, at: CapsContext<'_>) -> Vec<(u64, Denial)> {
+        let cut = self.lease.find_cut(at).map(|since| (since, since + CUT_OFF_MAX <= at.now));
+        let is_new_cut = std::mem::replace(&mut self.cut, cut) != cut && cut.is_some();
+        let due = match self.have_rules_changed || is_new_cut {
+            true => self.tickets.keys().copied().collect(),
+            false => self.unreviewed.clone(),
+        };
+        let spent = self.shares.iter().filter(|(_, share)| share.is_spent(at.now));
+        let spent: Vec<u64> = spent.map(|(id, _)| *id).collect();
+        let mut ended = Vec::new();
+        let mut before = u64::MAX;
+        loop {
+            let shares = spent.iter().filter_map(|id| self.shares.get(id));
+            let sets = shares.filter(|share| share.is_spent(at.now)).map(|share| &share.keys);
+            let newest = sets.chain([&due]).filter_map(|keys| keys.range(..before).next_back());
+            let Some(&key) = newest.max() else { return ended };
+            before = key;
+            if let Some(denial) = self.review(key, at) {
+                self.release(key, at.now);
+                ended.push((key, denial));
+            }
+        }
+    }
+
     fn review(&mut self, key: u64, at: CapsContext<'_>) -> Option<Denial> {
+        #[cfg(test)]
+        {
+            self.reviews += 1;
+        }
         let ticket = self.tickets.get(&key)?;
-        if self.have_rules_changed
+        if (self.have_rules_changed || self.unreviewed.contains(&key))
             && ticket.find_rules(at.view).iter().any(|rules| is_closed(rules, ticket.destination()))
         {
             return Some(Denial::Closed);
         }
         // If this POP was fenced, only the calls that guardians know are still counted.
-        let is_uncounted = self.lease.find_cut(at).is_some_and(|since| {
-            since + CUT_OFF_MAX <= at.now
-                || ticket.answered.is_none_or(|answered| since < answered + UNGUARDED)
+        let is_uncounted = self.cut.is_some_and(|(since, is_too_long)| {
+            is_too_long || ticket.answered.is_none_or(|answered| since < answered + UNGUARDED)
         });
         let mut shares = ticket.shares.iter().filter_map(|id| self.shares.get(id));
         let share = shares

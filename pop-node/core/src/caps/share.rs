@@ -1,6 +1,6 @@
 //! One POP's share of a cap: its allowance, usage and demand.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use proto::caps::{CALLS, SECONDS, SETUPS};
 use proto::control::{Cap, CapMeter, CapUse};
@@ -18,7 +18,8 @@ const SECONDS_TO_BEGIN: u32 = 3;
 #[derive(Debug, Default)]
 pub(super) struct Share {
     pub(super) cap: Cap,
-    pub(super) calls: u32,
+    /// The keys of its calls.
+    pub(super) keys: BTreeSet<u64>,
     pub(super) talk_time: TalkTime,
     /// The set-ups of the last second, never more than their limit.
     setups: VecDeque<Instant>,
@@ -45,6 +46,10 @@ impl Share {
     /// Others get these limits when this POP is fenced, whereas its minutes are written off.
     pub(super) fn is_lost_with_pop(&self) -> bool {
         self.cap.calls.is_some() || self.cap.setups_per_second.is_some()
+    }
+
+    fn calls(&self) -> u32 {
+        u32::try_from(self.keys.len()).unwrap_or(u32::MAX)
     }
 
     fn spent_seconds(&self, now: Instant) -> u64 {
@@ -78,9 +83,9 @@ impl Share {
         self.forget_past(now);
         let [calls, setups, seconds] = self.cap.limits().map(|limit| limit.is_some());
         let lacking = [
-            calls && self.calls >= self.calls_limit,
+            calls && self.calls() >= self.calls_limit,
             setups && self.recent_setups() >= self.setups_limit,
-            seconds && self.seconds_left(now) / SECONDS_TO_BEGIN <= self.calls,
+            seconds && self.seconds_left(now) / SECONDS_TO_BEGIN <= self.calls(),
         ];
         for (refused, lacks) in self.refused[0].iter_mut().zip(lacking) {
             *refused = refused.saturating_add(lacks.into());
@@ -104,7 +109,7 @@ impl Share {
 
     /// Returns whether the calls cannot all talk for another second.
     pub(super) fn is_spent(&self, now: Instant) -> bool {
-        self.seconds_limit.is_some() && self.seconds_left(now) < self.calls
+        self.seconds_limit.is_some() && self.seconds_left(now) < self.calls()
     }
 
     pub(super) fn report(&mut self, now: Instant) -> CapUse {
@@ -113,7 +118,7 @@ impl Share {
             let refused = self.refused.iter().filter_map(|second| second.get(meter)).max();
             used.saturating_add(refused.copied().unwrap_or(0))
         };
-        let calls = self.calls;
+        let calls = self.calls();
         let setups = self.recent_setups();
         let seconds = want(SECONDS, calls).saturating_mul(SECONDS_AHEAD);
         let meters = [

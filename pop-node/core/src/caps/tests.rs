@@ -1,8 +1,6 @@
 //! The rules against patterns of abuse and of honest use, at one POP. Its reports are answered at once, with
 //! the functions that the control plane uses.
 
-use std::collections::BTreeSet;
-
 use proto::control::resource::Kind;
 use proto::control::{CallingHabit, CapGrants, OnChange, Resource};
 use proto::id::{Epoch, Revision};
@@ -78,6 +76,7 @@ impl Office {
                 self.caps.release(key, Instant::from_millis(end_ms));
             }
             assert!(self.caps.handle_timeout(moment(&self.view, self.now_ms)).is_empty());
+            assert_counts(&self.caps);
             self.report();
         }
         self.now_ms = until_ms;
@@ -152,5 +151,103 @@ fn the_narrowest_name_decides_and_a_country_does_not_open_its_premium_numbers() 
             "{number} {:?}",
             rules.open
         );
+    }
+}
+
+/// A POP whose caps have the revisions 1, 2 and so on.
+struct Capped {
+    caps: Caps,
+    view: View,
+}
+
+impl Capped {
+    fn new(caps: Vec<Cap>) -> Self {
+        let caps = (1..).zip(caps).map(|(revision, cap)| {
+            let cap_id = format!("cap{revision}");
+            Kind::Cap(Cap { cap_id, revision, first_revision: revision, ..cap })
+        });
+        let peer = proto::control::Pop { pop_id: "sin1".into(), epoch: 1, ..<_>::default() };
+        let lost = proto::control::Pop { pop_id: "iad1".into(), fenced: true, ..peer.clone() };
+        let kinds = caps.chain([peer, lost].map(Kind::Pop));
+        let resources = kinds.map(|kind| Resource { kind: Some(kind) }).collect();
+        let mut view = View::default();
+        let revision = Revision(9);
+        view.apply(ViewUpdate::Snapshot { cluster_id: "c".into(), revision, resources }).unwrap();
+        let mut caps = Caps::default();
+        caps.set_epoch(Epoch(1), moment(&view, 0));
+        Self { caps, view }
+    }
+
+    fn adopt(&mut self, key: u64, trunk: &str, now_ms: u64) {
+        let ticket = Ticket::new(CallCharge::default(), TrunkId::new(trunk).unwrap());
+        self.caps.adopt(key, ticket, moment(&self.view, now_ms));
+    }
+
+    fn grant_seconds(&mut self, revision: u64, seconds: u32) {
+        self.caps.shares.get_mut(&revision).unwrap().accept(&<_>::default(), &[0, 0, seconds]);
+    }
+
+    /// Returns the calls that end, and how many were reviewed.
+    fn review(&mut self, now_ms: u64) -> (Vec<u64>, usize) {
+        let ended = self.caps.handle_timeout(moment(&self.view, now_ms));
+        assert_counts(&self.caps);
+        (ended.into_iter().map(|(key, _)| key).collect(), std::mem::take(&mut self.caps.reviews))
+    }
+}
+
+fn assert_counts(caps: &Caps) {
+    assert_eq!(caps.watched, caps.tickets.values().filter(|ticket| ticket.is_watched()).count());
+    for (id, share) in &caps.shares {
+        let under = caps.tickets.iter().filter(|(_, ticket)| ticket.shares.contains(id));
+        assert!(under.map(|(key, _)| key).eq(&share.keys));
+    }
+}
+
+#[test]
+fn a_spent_share_ends_its_newest_calls_and_reviews_no_others() {
+    for others in [20, 200] {
+        let minutes = |trunk: &str| Cap {
+            trunk_id: trunk.into(),
+            minutes_per_day: Some(1),
+            ..Cap::default()
+        };
+        let mut pop = Capped::new(vec![minutes("dear"), minutes("rare")]);
+        (0..6).for_each(|key| pop.adopt(key, if key % 2 == 0 { "dear" } else { "rare" }, 0));
+        (6..others).for_each(|key| pop.adopt(key, "telco", 0));
+        assert!(pop.review(500).0.is_empty());
+        pop.grant_seconds(1, 4);
+        pop.grant_seconds(2, 5);
+        assert_eq!(pop.review(1_000), (vec![5, 4, 2], 3));
+        pop.caps.set_epoch(Epoch(2), moment(&pop.view, 1_000));
+        assert!(pop.review(1_500).0.is_empty());
+    }
+}
+
+#[test]
+fn a_call_that_moves_in_is_reviewed_alone() {
+    for calls in [20, 200] {
+        let mut pop = Capped::new(vec![Cap { calls: Some(999), ..Cap::default() }]);
+        (0..calls).for_each(|key| pop.adopt(key, "telco", 0));
+        pop.review(500);
+        pop.adopt(calls, "telco", 600);
+        assert_eq!(pop.review(1_000), (vec![], 1));
+    }
+}
+
+#[test]
+fn a_pop_that_is_cut_off_reviews_all_calls_only_at_first_and_when_their_time_is_up() {
+    for calls in [20, 200] {
+        let mut pop = Capped::new(vec![Cap { calls: Some(999), ..Cap::default() }]);
+        (0..calls).for_each(|key| pop.adopt(key, "telco", 0));
+        pop.adopt(calls, "telco", 9_000);
+        pop.review(9_500);
+        let unseen = BTreeSet::from([PopId::new("sin1").unwrap()]);
+        pop.caps.handle_unseen(&unseen, moment(&pop.view, 9_500));
+        assert_eq!(pop.review(10_000).0, [calls]);
+        assert_eq!(pop.review(10_500), (vec![], 0));
+        pop.caps.note_stranded(0, PopId::new("iad1").unwrap(), Instant::from_millis(10_500));
+        pop.adopt(calls + 1, "telco", 10_500);
+        assert_eq!(pop.review(11_000), (vec![calls + 1, 0], 2));
+        assert!(pop.review(10_000 + 30 * 60_000).0.into_iter().eq((1..calls).rev()));
     }
 }

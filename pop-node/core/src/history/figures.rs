@@ -7,6 +7,7 @@ use proto::id::TrunkId;
 use proto::profile::phone::is_phone;
 use proto::time::Duration;
 
+use super::History;
 use super::leg::{Direction, End, LegHistory};
 use crate::view::View;
 
@@ -150,14 +151,37 @@ impl Tallies {
         self.0.retain(|trunk, _| trunk.as_ref().is_none_or(|id| view.trunk(id).is_some()));
     }
 
-    pub(super) fn report<'a>(
+    /// Counts the legs in progress. Free places go to the trunks with the oldest ones.
+    fn count_live(&mut self, history: &History) {
+        let live = &history.by_trunk;
+        // With two directions, these are of enough trunks to fill all places.
+        for leg in live.oldest(2 * TRUNKS_MAX).iter().filter_map(|key| history.get(key)) {
+            self.count(leg, |_, _| {});
+        }
+        let mut inbound = live.total(Direction::In);
+        let mut outbound = live.total(Direction::Out);
+        for (id, tally) in &mut self.0 {
+            let Some(id) = id else { continue };
+            tally.inbound.calls = live.count(id, Direction::In);
+            tally.outbound.calls = live.count(id, Direction::Out);
+            inbound -= tally.inbound.calls;
+            outbound -= tally.outbound.calls;
+        }
+        if inbound + outbound > 0 {
+            let others = self.0.entry(None).or_default();
+            others.inbound.calls = inbound;
+            others.outbound.calls = outbound;
+        }
+    }
+
+    pub(super) fn report(
         &self,
-        live: impl Iterator<Item = &'a LegHistory>,
+        history: &History,
         view: &View,
         pop: &str,
     ) -> BTreeMap<Option<TrunkId>, TrunkTally> {
         let mut report = self.clone();
-        live.for_each(|leg| report.count(leg, |tally, _| tally.calls += 1));
+        report.count_live(history);
         // A rate misses the first call of a trunk whose counters did not begin at 0.
         let own = view.trunks().filter(|(_, trunk)| trunk.pop_ids.iter().any(|id| id == pop));
         for (id, _) in own.filter(|(_, trunk)| !is_phone(trunk)).take(TRUNKS_MAX) {

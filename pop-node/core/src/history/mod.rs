@@ -6,6 +6,7 @@
 
 mod figures;
 mod leg;
+mod live;
 mod mask;
 mod sources;
 mod step;
@@ -25,6 +26,7 @@ pub use step::Step;
 pub use trace::{TraceOrder, TracePage, TracedMessage};
 
 use self::figures::Tallies;
+use self::live::LiveLegs;
 use self::sources::Sources;
 use self::trace::{MessageToTrace, Traces};
 use crate::view::View;
@@ -45,6 +47,7 @@ pub struct History {
     /// The hash of a Call-ID leads to the newest leg that has it.
     dialogs: BTreeMap<u64, u64>,
     live: BTreeSet<u64>,
+    by_trunk: LiveLegs,
     ended: VecDeque<u64>,
     /// Replaces [`ENDED_MAX`].
     ended_max: Option<usize>,
@@ -60,6 +63,8 @@ pub struct History {
     traces: Traces,
     /// The times from taking a half over to its peer's answer.
     pub takeovers: Histogram,
+    #[cfg(test)]
+    reads: std::cell::Cell<usize>,
 }
 
 fn hash(sip_call_id: &str) -> u64 {
@@ -74,6 +79,7 @@ impl History {
 
     pub fn begin(&mut self, key: u64, leg: LegHistory) {
         self.live.insert(key);
+        self.by_trunk.set(key, &leg, true);
         self.insert(key, leg);
     }
 
@@ -119,6 +125,7 @@ impl History {
 
     pub fn end(&mut self, key: u64, end: End) {
         let Some(leg) = self.legs.get_mut(&key).filter(|_| self.live.remove(&key)) else { return };
+        self.by_trunk.set(key, leg, false);
         leg.end = Some(end);
         if leg.answered.is_none() {
             leg.outcome = Some(Outcome::of(end));
@@ -227,6 +234,8 @@ impl History {
     }
 
     fn get(&self, key: &u64) -> Option<&LegHistory> {
+        #[cfg(test)]
+        self.reads.update(|reads| reads + 1);
         self.legs.get(key).map(|leg| &**leg)
     }
 
@@ -249,12 +258,17 @@ impl History {
 
     /// Returns the totals since the start, by trunk. `None` stands for those that found no place.
     pub fn totals(&self, view: &View, pop: &str) -> BTreeMap<Option<TrunkId>, TrunkTally> {
-        self.tallies.report(self.live(), view, pop)
+        self.tallies.report(self, view, pop)
+    }
+
+    pub fn count_live(&self, trunk: &TrunkId, direction: Direction) -> u64 {
+        self.by_trunk.count(trunk, direction)
     }
 
     /// Returns the legs of a trunk that began after a moment.
     pub fn begun_after(&self, trunk: &TrunkId, moment: Instant) -> Vec<&LegHistory> {
-        let legs = self.live().chain(self.ended_after(moment));
+        let live = self.by_trunk.keys(trunk).filter_map(|key| self.get(key));
+        let legs = live.chain(self.ended_after(moment));
         legs.filter(|leg| leg.started > moment && leg.trunk.as_ref() == Some(trunk)).collect()
     }
 }

@@ -5,6 +5,7 @@
 //! and again, because calls move. Storing messages for later, and PUBLISH, are deliberately absent.
 
 mod documents;
+pub(crate) mod lines;
 mod presence;
 mod relay;
 mod subscriptions;
@@ -32,7 +33,7 @@ use crate::resources::{Link, Refusal, Resolved, Resources};
 use crate::route::Rule;
 use crate::view::View;
 
-/// Calls are looked at so often while anybody watches, which costs their set-up nothing and paces NOTIFY.
+/// Changed calls are read this often while anybody watches, which paces NOTIFY.
 const TICK: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
@@ -145,7 +146,7 @@ impl Messaging {
 
     pub(crate) fn handle_timeout(
         &mut self,
-        calls: &Calls,
+        calls: &mut Calls,
         resources: &mut Resources,
         now: Instant,
     ) {

@@ -10,8 +10,8 @@ use proto::id::{PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::Context;
-use super::documents::LineState;
-use crate::call::{Calls, Phase, Side};
+use super::lines::Lines;
+use crate::call::Calls;
 use crate::resources::{Refusal, Resources};
 
 const RENEWAL: Duration = Duration::from_secs(30);
@@ -37,8 +37,8 @@ fn is_mailbox_of_account(subject: &str, resources: &Resources) -> bool {
 pub(super) struct PresenceTable {
     /// The POPs to notify of changes here, each with its expiry.
     watchers: BTreeMap<String, BTreeMap<PopId, Instant>>,
-    /// Watched lines that have calls here.
-    lines: BTreeMap<String, u64>,
+    /// Empty while nobody watches.
+    lines: Lines,
     /// There is at most one for each account.
     mailboxes: BTreeMap<String, SubjectState>,
     /// The subjects of our own subscriptions, and the state that each POP has reported.
@@ -122,39 +122,17 @@ impl PresenceTable {
     }
 
     /// Tells the watchers of lines whose calls here have changed.
-    pub(super) fn publish(&mut self, calls: &Calls, context: &mut Context<'_>) {
-        let mut lines = BTreeMap::<String, u64>::new();
-        for call in calls.values() {
-            let half = &call.half;
-            let is_caller = call.half.side == Side::Ingress;
-            let line = match call.phase() {
-                Phase::SettingUp if is_caller => LineState::Calling,
-                Phase::SettingUp => LineState::Ringing,
-                Phase::Answered => LineState::Talking,
-                Phase::Ending => continue,
-            };
-            let number = if is_caller { half.record.from.as_ref() } else { Some(&half.record.to) };
-            // While several accounts ring, the peer of the half is only the one that spoke last.
-            let ringing = match line {
-                LineState::Ringing => context.resources.ring_group(&half.leg.trunk),
-                LineState::Calling | LineState::Talking => Vec::new(),
-            };
-            let own = [half.peer_trunk().as_str(), number.map_or("", |number| number.as_str())];
-            for subject in own.into_iter().chain(ringing.iter().map(TrunkId::as_str)) {
-                if self.watchers.contains_key(subject) {
-                    let rank = lines.entry(subject.to_owned()).or_default();
-                    *rank = (*rank).max(line as u64);
-                }
-            }
+    pub(super) fn publish(&mut self, calls: &mut Calls, context: &mut Context<'_>) {
+        if self.watchers.is_empty() {
+            return self.lines.clear(calls);
         }
-        let before = std::mem::replace(&mut self.lines, lines);
-        let subjects = before.keys().chain(self.lines.keys());
-        let changed = subjects.filter(|subject| before.get(*subject) != self.lines.get(*subject));
-        self.notify_watchers(&changed.collect(), context);
+        let is_watched = |subject: &str| self.watchers.contains_key(subject);
+        let changed = self.lines.update(calls, context.resources, is_watched);
+        self.notify_watchers(&changed.iter().collect(), context);
     }
 
     fn own_state(&self, subject: &str) -> SubjectState {
-        let rank = self.lines.get(subject).copied().unwrap_or(0);
+        let rank = self.lines.rank(subject);
         let line = || SubjectState { subject: subject.to_owned(), rank, body: Vec::new() };
         self.mailboxes.get(subject).cloned().unwrap_or_else(line)
     }

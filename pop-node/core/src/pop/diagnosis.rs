@@ -31,7 +31,11 @@ impl Pop {
         now: Instant,
     ) -> BTreeMap<TrunkId, TrunkSymptoms> {
         let mut report = self.resources.symptoms.report(from, only);
-        for call in self.calls.values() {
+        let halves: Vec<_> = match only {
+            Some(id) => self.halves_of(id).collect(),
+            None => self.calls.values().collect(),
+        };
+        for call in halves {
             let half = &call.half;
             if call.phase() == Phase::Ending || only.is_some_and(|id| !half.is_of_call(id)) {
                 continue;

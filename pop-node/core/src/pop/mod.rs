@@ -32,7 +32,7 @@ use pop_sip::sip::{self, Event, Flow, Method, Request, ServerTx};
 use proto::control::{Change, Resource, ResourceKey, change, resource, resource_key};
 use proto::id::{PopId, Revision, TrunkId};
 use proto::time::{Instant, earlier};
-pub use summary::{CallGuard, CallSummary, GuardFigures};
+pub use summary::{CallGuard, CallSummary, CallsPage, CallsQuery, GuardFigures};
 
 use crate::admission;
 pub use crate::admission::{CandidateReport, RouteAnswer, RouteQuery};
@@ -301,7 +301,7 @@ impl Pop {
         self.end_denied_calls(now);
         self.tests.handle_timeout(&mut self.resources, now);
         self.prober().ping_due(now);
-        self.messaging.handle_timeout(&self.calls, &mut self.resources, now);
+        self.messaging.handle_timeout(&mut self.calls, &mut self.resources, now);
         self.registrations.handle_timeout(&mut self.resources, now);
         while let Some(key) = self.calls.poll_due(now) {
             self.deliver(key, Input::Timeout, now);

@@ -1,12 +1,14 @@
 //! What operators are shown of the calls at this POP.
 
+use std::collections::BTreeSet;
+
 use proto::id::{CallId, PopId, TrunkId};
 use proto::time::Instant;
 
 use super::Pop;
 use crate::call::{Call, Phase, ProgramSummary};
 use crate::health::TrunkHealth;
-use crate::resources::{CallTimeline, CdrRole, call_cost};
+use crate::resources::{CallKey, CallTimeline, CdrRole, call_cost};
 use crate::takeover::{DrainBlocker, Guardian};
 
 #[derive(Debug, Clone, PartialEq)]
@@ -28,6 +30,23 @@ pub struct CallSummary {
     /// Whether it would outlive this POP.
     pub guard: CallGuard,
     pub program: Option<ProgramSummary>,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub struct CallsQuery {
+    /// Only this call, or those in which its program runs.
+    pub only: Option<CallId>,
+    /// The `next` of the page before.
+    pub after: Option<CallId>,
+    pub size: usize,
+}
+
+#[derive(Debug, Default)]
+pub struct CallsPage {
+    /// Oldest first.
+    pub calls: Vec<CallSummary>,
+    /// The highest id of this page, if the page could not hold all calls.
+    pub next: Option<CallId>,
 }
 
 /// What becomes of a call when this POP is lost.
@@ -67,12 +86,42 @@ impl Pop {
         self.calls.distinct().map(|call| summary(self, call)).collect()
     }
 
+    /// Lists one page of calls. Pages go by id, so calls that begin or end in between shift no others.
+    pub fn list_calls(&self, query: CallsQuery) -> CallsPage {
+        let CallsQuery { only, after, size } = query;
+        let Some(id) = only else {
+            return self.fill_page(self.calls.lookup.calls_after(after), size);
+        };
+        let halves = self.halves_of(id).map(|call| &call.half).filter(|half| {
+            let runs_program = || half.describe_program().is_some_and(|own| own.call_id == id);
+            half.counts() && Some(half.call_id) > after && (half.call_id == id || runs_program())
+        });
+        let found: BTreeSet<_> = halves.map(|half| (half.call_id, half.key)).collect();
+        self.fill_page(found.into_iter(), size)
+    }
+
+    fn fill_page(&self, by_id: impl Iterator<Item = (CallId, CallKey)>, size: usize) -> CallsPage {
+        let mut by_id = by_id.peekable();
+        let mut page: Vec<_> = by_id.by_ref().take(size).collect();
+        let next = page.last().map(|(id, _)| *id).filter(|_| by_id.peek().is_some());
+        // The next page begins after this id, so all its halves must be in this one.
+        page.extend(by_id.take_while(|(id, _)| Some(*id) == next));
+        page.sort_unstable_by_key(|(_, key)| *key);
+        let calls = page.iter().filter_map(|(_, key)| self.calls.get(key));
+        CallsPage { calls: calls.map(|call| summary(self, call)).collect(), next }
+    }
+
+    /// Returns the halves of a call and of the calls that it is the parent of, oldest first.
+    pub(super) fn halves_of(&self, id: CallId) -> impl Iterator<Item = &Call> {
+        self.calls.lookup.halves_of(id).into_iter().filter_map(|key| self.calls.get(&key))
+    }
+
     /// Returns what the legs of a call at this POP received over time, also if it ended lately.
     pub fn timeline(&self, call: CallId) -> Option<CallTimeline> {
         if let Some(past) = self.resources.records.past.get(call) {
             return Some(past.clone());
         }
-        let halves = self.calls.values().filter(|half| half.half.is_of_call(call));
+        let halves = self.halves_of(call).filter(|half| half.half.is_of_call(call));
         let mut legs: Vec<_> = halves.map(|call| call.half.timeline()).collect();
         legs.sort_by_key(|leg| leg.which);
         (!legs.is_empty()).then_some(CallTimeline { ended: None, legs })

@@ -47,6 +47,8 @@ pub(super) struct OwnHalf {
     /// Only these guardians may say that they have taken it.
     offered_to: BTreeSet<PopId>,
     pub(super) guardians: Vec<GuardianState>,
+    /// 1 while it [`is_safe`](Self::is_safe).
+    safe: super::gauge::Term,
 }
 
 #[derive(Debug)]
@@ -169,7 +171,9 @@ impl Takeover<'_> {
             feed.pending.insert(name);
             self.guard.pump.insert(guardian.pop.clone());
         }
-        let own = OwnHalf { key, hash, version, chosen: basis, offered_to, guardians };
+        let safe = self.guard.safe.add(0);
+        let mut own = OwnHalf { key, hash, version, chosen: basis, offered_to, guardians, safe };
+        own.recount();
         self.guard.own.insert(name, own);
         changed.insert(key, Box::new(capsule));
     }
@@ -280,6 +284,7 @@ impl Takeover<'_> {
         if let Some(state) = own.guardians.iter_mut().find(|state| state.pop == *guardian) {
             state.has = Some((ack.version, now));
             state.kept = true;
+            own.recount();
         }
     }
 
@@ -320,6 +325,7 @@ impl Takeover<'_> {
             for state in own.guardians.iter_mut().filter(|state| state.pop == *guardian) {
                 state.has = None;
             }
+            own.recount();
         }
     }
 
@@ -420,6 +426,11 @@ impl OwnHalf {
         self.guardians.iter().any(|state| state.pop == *guardian)
     }
 
+    /// Must follow each change of its version or of what its guardians have.
+    fn recount(&mut self) {
+        self.safe.set(self.is_safe().into());
+    }
+
     /// Some guardian has it as it is.
     pub(super) fn is_safe(&self) -> bool {
         self.guardians.iter().any(|state| state.is_fresh(self.version))
@@ -513,8 +524,7 @@ impl super::TakeoverState {
 
     /// Counts the halves of ours that nobody has as they are.
     pub(crate) fn unguarded(&self) -> usize {
-        let safe = self.own.values().filter(|own| own.is_safe()).count();
-        self.halves.len().saturating_sub(safe)
+        self.halves.len().saturating_sub(self.safe.sum())
     }
 
     /// A guardian that takes it over has this half of ours, or had it at its last message.
@@ -533,6 +543,7 @@ impl super::TakeoverState {
         let feeds = std::mem::take(&mut self.feeds);
         for own in self.own.values_mut() {
             own.guardians.clear();
+            own.recount();
             // They are to be chosen anew, though the POPs are the same.
             own.chosen = ChoiceInputs::default();
         }

@@ -159,9 +159,10 @@ impl Takeover<'_> {
             return self.acknowledge(stream, half, 0);
         }
         let over = before.and_then(|held| held.over);
+        let _size = guard.held_bytes.add(bytes.len());
         guard.put(
             owner,
-            HeldCapsule { bytes, version, at: now, over, lost: None, declined: None, slot },
+            HeldCapsule { bytes, version, at: now, over, lost: None, declined: None, slot, _size },
         );
         self.acknowledge(stream, half, version);
     }

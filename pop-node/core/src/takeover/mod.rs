@@ -26,6 +26,7 @@ mod drain;
 mod ended;
 mod entry;
 mod feed;
+mod gauge;
 mod handover;
 mod hold;
 mod inherit;
@@ -94,6 +95,7 @@ pub(crate) struct HeldCapsule {
     /// The guardian that should have taken it over, but has no room; nor have those before it.
     declined: Option<PopId>,
     slot: shares::Slot,
+    _size: gauge::Term,
 }
 
 impl HeldCapsule {
@@ -170,6 +172,10 @@ pub(crate) struct TakeoverState {
     /// The halves that were to come with another one that did not: they go back.
     to_return: BTreeSet<Name>,
     held_max: usize,
+    /// One term for each capsule in `held`.
+    held_bytes: gauge::Gauge,
+    /// The number of halves in `own` that are safe.
+    safe: gauge::Gauge,
     shares: shares::Shares,
     claims: claims::Claims,
     declines: decline::Declines,
@@ -261,8 +267,7 @@ impl TakeoverState {
 
     /// Counts the halves of others kept here, and their bytes.
     pub(crate) fn count_held(&self) -> (usize, usize) {
-        let capsules = || self.held.values().flat_map(|capsules| &capsules.0);
-        (capsules().count(), capsules().map(|(_, held)| held.bytes.len()).sum())
+        (self.held_bytes.terms(), self.held_bytes.sum())
     }
 
     /// Nothing is under way; capsules of others may be here.

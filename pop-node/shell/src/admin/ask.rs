@@ -4,7 +4,7 @@
 //! They come with the answers to heartbeats, which every control node has: any of them can ask, also without a leader,
 //! and operators need not reach the POP.
 
-use pop_core::pop::CallSummary;
+use pop_core::pop::{CallsPage, CallsQuery};
 use proto::control::pop_question::About;
 use proto::control::{CallsQuestion, PathsQuestion, PopAnswer};
 use proto::id::CallId;
@@ -25,6 +25,9 @@ pub(crate) const DOCUMENT_BYTES_MAX: usize = 1 << 20;
 
 /// A page has at most this many calls; they fit also with the longest names.
 const PAGE_MAX: usize = 500;
+
+/// A call takes more than 200 bytes, so an answer with this many is refused as too long anyway.
+const UNPAGED_MAX: usize = DOCUMENT_BYTES_MAX / 200;
 
 const QUESTIONS_MAX: usize = 32;
 
@@ -110,18 +113,18 @@ async fn on_calls(
     signaling: &mpsc::Sender<StatusRequest>,
     clock: &Clock,
 ) -> Result<PopAnswer, String> {
-    let status = ask(signaling, StatusRequest::Figures).await?;
-    let guard = status.guard;
+    let query = read_calls_query(about)?;
+    let is_known_form = query.only.map(|id| id.to_string()).unwrap_or_default() == about.call_id;
+    let (page, guard, now) = inspect(signaling, move |pop, now| {
+        let page = if is_known_form { pop.list_calls(query) } else { CallsPage::default() };
+        (page, pop.guarding(), now)
+    })
+    .await?;
     let room =
         json!({ "calls": guard.free_calls, "cost": guard.free_cost, "ports": guard.free_ports });
-    let mut calls = status.calls;
-    let is_meant = |id: CallId| about.call_id.is_empty() || id.to_string() == about.call_id;
-    calls.retain(|(call, _)| {
-        is_meant(call.call_id) || call.program.as_ref().is_some_and(|own| is_meant(own.call_id))
-    });
-    let next = keep_page(&mut calls, about)?.map(|id| id.to_string());
-    let calls: Vec<_> = calls.iter().map(super::call).collect();
-    let sound = match CallId::parse(&about.call_id) {
+    let next = page.next.map(|id| id.to_string());
+    let calls: Vec<_> = page.calls.iter().map(|call| super::call(call, now)).collect();
+    let sound = match query.only {
         Some(id) => sound(id, signaling, clock).await?,
         None => Value::Null,
     };
@@ -131,25 +134,16 @@ async fn on_calls(
     Ok(PopAnswer { document, ..PopAnswer::default() })
 }
 
-/// Keeps the page that is asked for, and gives its last call if more follow. Pages go by id, so calls
-/// that begin or end in between shift no others.
-fn keep_page(
-    calls: &mut Vec<(CallSummary, Duration)>,
-    about: &CallsQuestion,
-) -> Result<Option<CallId>, String> {
-    if !about.page_token.is_empty() {
-        let after = CallId::parse(&about.page_token)
-            .ok_or("page_token is not the next_page_token of an earlier response")?;
-        calls.retain(|(call, _)| call.call_id > after);
+fn read_calls_query(about: &CallsQuestion) -> Result<CallsQuery, String> {
+    let after = CallId::parse(&about.page_token);
+    if after.is_none() && !about.page_token.is_empty() {
+        return Err("page_token is not the next_page_token of an earlier response".to_owned());
     }
-    let size = (about.page_size as usize).min(PAGE_MAX);
-    if size == 0 || calls.len() <= size {
-        return Ok(None);
-    }
-    let (_, (last, _), _) = calls.select_nth_unstable_by_key(size - 1, |(call, _)| call.call_id);
-    let last = last.call_id;
-    calls.retain(|(call, _)| call.call_id <= last);
-    Ok(Some(last))
+    let size = match about.page_size as usize {
+        0 => UNPAGED_MAX,
+        size => size.min(PAGE_MAX),
+    };
+    Ok(CallsQuery { only: CallId::parse(&about.call_id), after, size })
 }
 
 /// Returns how one call sounds, or sounded; null if it is not known here.

@@ -72,12 +72,11 @@ fn describe_trunk(pop: &Pop, trunk: &TrunkId, window: Duration, now: Instant) ->
         delays.sort_unstable();
         let delay =
             |percent: usize| delays.get(delays.len() * percent / 100).map(Duration::as_secs_f64);
-        let live = history.live().filter(|leg| leg.direction == direction);
         let outcomes =
             tally.outcomes.iter().map(|(outcome, n)| (outcome.name().to_owned(), json!(n)));
         json!({
             "direction": direction.name(),
-            "calls": live.filter(|leg| leg.trunk.as_ref() == Some(trunk)).count(),
+            "calls": history.count_live(trunk, direction),
             "outcomes": outcomes.collect::<Map<_, _>>(),
             "statuses": tally.statuses,
             "causes": tally.causes,

@@ -25,14 +25,13 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use axum::Router;
-use axum::extract::{FromRequestParts, State};
-use axum::http::request::Parts;
+use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use axum::routing::get;
 use mesh_host::http::{self, Limits, PROMETHEUS, json, plain};
 use metrics_exporter_prometheus::PrometheusHandle;
-use pop_core::pop::{Accepted, CallSummary, Guardian, Phase, Refusal};
+use pop_core::pop::{Accepted, CallSummary, Guardian, Phase, Pop, Refusal};
 use pop_media::bgp::ServiceState;
 use pop_media::media::{DropReason, Rating, RatingScope, SilenceCause, StreamChange};
 use pop_sip::sdp::offer_answer::NegotiationError;
@@ -75,6 +74,45 @@ struct Figures {
     media: media::Status,
 }
 
+/// What `/healthz` and `/standing` read. They are polled often, so nothing here grows with calls or trunks.
+struct Readiness {
+    has_view: bool,
+    is_cordoned: bool,
+    is_draining: bool,
+    active_calls: usize,
+    /// Lost POPs whose addresses are in use here.
+    inherited: Vec<PopId>,
+}
+
+impl Readiness {
+    fn of(pop: &Pop) -> Self {
+        let own = pop.view().pop(pop.id());
+        Self {
+            has_view: !pop.view().cluster_id().is_empty(),
+            is_cordoned: own.is_some_and(|own| own.cordoned),
+            is_draining: pop.is_stopping() || own.is_some_and(|own| own.draining),
+            active_calls: pop.active_calls(),
+            inherited: pop.inherited(),
+        }
+    }
+}
+
+/// What only `/status` reads, because it takes a visit of all calls, trunks and routes.
+struct Inventory {
+    calls: Vec<CallSummary>,
+    at: Instant,
+    /// The numbers of trunks, routes and phone numbers in the view.
+    resources: (usize, usize, usize),
+}
+
+impl Inventory {
+    fn of(pop: &Pop, at: Instant) -> Self {
+        let view = pop.view();
+        let resources = (view.trunks().count(), view.routes().count(), view.numbers());
+        Self { calls: pop.calls(), at, resources }
+    }
+}
+
 /// Serves until the process ends.
 pub async fn serve(listener: TcpListener, page: Arc<Page>) {
     let usage =
@@ -95,27 +133,16 @@ pub async fn serve(listener: TcpListener, page: Arc<Page>) {
     http::serve(listener, None, Limits::ADMIN, http::get_only(router, "text/plain")).await;
 }
 
-impl FromRequestParts<Arc<Page>> for Figures {
-    type Rejection = Response;
-
-    async fn from_request_parts(_: &mut Parts, page: &Arc<Page>) -> Result<Self, Response> {
-        let (answer, status) = oneshot::channel();
-        let query = async {
-            page.signaling.send(StatusRequest::Figures(answer)).await.ok()?;
-            let status = status.await.ok()?;
-            Some(Self { status, media: page.media.status().await? })
-        };
-        let figures = tokio::time::timeout(STATUS_TIMEOUT, query).await.ok().flatten();
-        figures
-            .ok_or_else(|| unavailable("the signaling loop or the media thread does not answer\n"))
-    }
+fn no_answer() -> Response {
+    unavailable("the signaling loop or the media thread does not answer\n")
 }
 
 fn unavailable(text: &'static str) -> Response {
     plain(StatusCode::SERVICE_UNAVAILABLE, text)
 }
 
-async fn get_metrics(State(page): State<Arc<Page>>, figures: Figures) -> Response {
+async fn get_metrics(State(page): State<Arc<Page>>) -> Response {
+    let Some((figures, ())) = page.read_figures(|_, _| ()).await else { return no_answer() };
     page.count_socket_drops().await;
     page.set_metrics(&figures);
     let more = page.render_figures().await.unwrap_or_default();
@@ -132,24 +159,29 @@ async fn get_metrics(State(page): State<Arc<Page>>, figures: Figures) -> Respons
     http::respond(StatusCode::OK, PROMETHEUS, text)
 }
 
-async fn get_health(State(page): State<Arc<Page>>, figures: Figures) -> Response {
+async fn get_health(State(page): State<Arc<Page>>) -> Response {
+    let Some(readiness) = page.read_readiness().await else { return no_answer() };
     if page.control.is_fenced() {
         unavailable("fenced: a newer process registered as this POP; stop this one\n")
-    } else if figures.status.cluster_id.is_empty() {
+    } else if !readiness.has_view {
         unavailable("no view yet: no control node answered, and there is no copy on disk\n")
     } else {
         plain(StatusCode::OK, "ok\n")
     }
 }
 
-async fn get_standing(State(page): State<Arc<Page>>, Figures { status, .. }: Figures) -> Response {
-    let standing = page.standing(&status).name();
-    let inherited: Vec<&str> = status.inherited.iter().map(PopId::as_str).collect();
-    json(&json!({ "standing": standing, "calls": status.active_calls, "inherited": inherited }))
+async fn get_standing(State(page): State<Arc<Page>>) -> Response {
+    let Some(readiness) = page.read_readiness().await else { return no_answer() };
+    let standing = page.standing(&readiness).name();
+    let inherited: Vec<&str> = readiness.inherited.iter().map(PopId::as_str).collect();
+    json(&json!({ "standing": standing, "calls": readiness.active_calls, "inherited": inherited }))
 }
 
-async fn get_status(State(page): State<Arc<Page>>, figures: Figures) -> Response {
-    json(&page.status(&figures))
+async fn get_status(State(page): State<Arc<Page>>) -> Response {
+    match page.read_figures(Inventory::of).await {
+        Some((figures, inventory)) => json(&page.status(&figures, &inventory)),
+        None => no_answer(),
+    }
 }
 
 async fn get_bgp(State(page): State<Arc<Page>>) -> Response {
@@ -196,6 +228,34 @@ async fn get_call(State(page): State<Arc<Page>>, uri: Uri) -> Response {
 }
 
 impl Page {
+    /// Awaits a query of the signaling loop, and then the media threads; `None` if either is too late.
+    async fn query_loops<T>(
+        &self,
+        signaling: impl Future<Output = Result<T, String>>,
+    ) -> Option<(T, media::Status)> {
+        let query = async { Some((signaling.await.ok()?, self.media.status().await?)) };
+        tokio::time::timeout(STATUS_TIMEOUT, query).await.ok()?
+    }
+
+    async fn read_readiness(&self) -> Option<Readiness> {
+        let query = ask::inspect(&self.signaling, |pop, _| Readiness::of(pop));
+        Some(self.query_loops(query).await?.0)
+    }
+
+    /// Reads the figures, and `more` in the same turn of the signaling loop.
+    async fn read_figures<T: Send + 'static>(
+        &self,
+        more: fn(&Pop, Instant) -> T,
+    ) -> Option<(Figures, T)> {
+        let query = ask::ask(&self.signaling, |answer| {
+            StatusRequest::Figures(Box::new(move |status, pop, now| {
+                drop(answer.send((status, more(pop, now))));
+            }))
+        });
+        let ((status, more), media) = self.query_loops(query).await?;
+        Some((Figures { status, media }, more))
+    }
+
     async fn render_figures(&self) -> Option<String> {
         let snapshot =
             ask::inspect(&self.signaling, |pop, _| figures::Snapshot::of(pop)).await.ok()?;
@@ -203,19 +263,19 @@ impl Page {
         tokio::task::spawn_blocking(move || snapshot.render(&peers)).await.ok()
     }
 
-    fn standing(&self, status: &Status) -> ServiceState {
-        match status.leaving {
+    fn standing(&self, readiness: &Readiness) -> ServiceState {
+        match readiness {
             _ if self.control.is_fenced() => ServiceState::Fenced,
-            _ if status.cluster_id.is_empty() => ServiceState::NoView,
-            (_, true) => ServiceState::Draining,
-            (true, false) => ServiceState::Cordoned,
-            (false, false) => ServiceState::Serving,
+            Readiness { has_view: false, .. } => ServiceState::NoView,
+            Readiness { is_draining: true, .. } => ServiceState::Draining,
+            Readiness { is_cordoned: true, .. } => ServiceState::Cordoned,
+            _ => ServiceState::Serving,
         }
     }
 
-    fn status(&self, figures: &Figures) -> Value {
+    fn status(&self, figures: &Figures, inventory: &Inventory) -> Value {
         let Figures { status, media } = figures;
-        let (trunks, routes, numbers) = status.resources;
+        let (trunks, routes, numbers) = inventory.resources;
         let nodes = self.control.nodes().into_iter().map(
             |node| json!({ "endpoint": node.endpoint, "heard": node.is_connected.load(Ordering::Relaxed) }),
         );
@@ -239,7 +299,7 @@ impl Page {
             "active_calls": status.active_calls,
             "media_legs": media.legs,
             "media_threads": media.threads.iter().map(thread).collect::<Vec<_>>(),
-            "calls": status.calls.iter().map(call).collect::<Vec<_>>(),
+            "calls": inventory.calls.iter().map(|one| call(one, inventory.at)).collect::<Vec<_>>(),
             "links": self.links(figures),
             "trunks": health::page(&status.trunks),
             "registrations": registrations::page(&status.registrations),
@@ -429,8 +489,7 @@ fn thread(figures: &media::ThreadFigures) -> Value {
     json!({ "legs": figures.legs, "rtp_received": figures.rtp_received })
 }
 
-fn call((call, age): &(CallSummary, Duration)) -> Value {
-    let now = call.started + *age;
+fn call(call: &CallSummary, now: Instant) -> Value {
     json!({
         "call_id": call.call_id.to_string(),
         "role": role(call.role),
@@ -442,7 +501,7 @@ fn call((call, age): &(CallSummary, Duration)) -> Value {
         "trunk_in": call.trunk_in.as_ref().map(TrunkId::as_str),
         "trunk_out": call.trunk_out.as_ref().map(TrunkId::as_str),
         "peer": call.peer.as_ref().map(PopId::as_str),
-        "age_seconds": seconds(*age),
+        "age_seconds": seconds(now.since(call.started)),
         "mos": call.mos,
         "cost": call.cost,
         "program": call.program.as_ref().map(|program| json!({

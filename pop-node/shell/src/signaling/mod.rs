@@ -24,8 +24,8 @@ use std::time::Duration;
 use bytes::Bytes;
 pub use phones::PhoneSockets;
 use pop_core::pop::{
-    Backlog, CallStream, CallSummary, CallTimeline, GuardFigures, LinkState, Pop, PopCounters,
-    RouteAnswer, RouteQuery, StreamEvent, TestOrder, TestRefusal, TestState,
+    Backlog, CallStream, CallTimeline, GuardFigures, LinkState, Pop, PopCounters, RouteAnswer,
+    RouteQuery, StreamEvent, TestOrder, TestRefusal, TestState,
 };
 use pop_media::media::MediaEvent;
 use pop_sip::sip::{Counters as SipCounters, Flow};
@@ -84,9 +84,12 @@ pub enum SipEvent {
 /// Runs in the signaling loop, so it must be short.
 pub type Inspection = Box<dyn FnOnce(&mut Pop, Instant) + Send>;
 
+/// Takes the figures in the turn in which they were read.
+pub type FiguresReader = Box<dyn FnOnce(Status, &Pop, Instant) + Send>;
+
 /// A query from the admin page.
 pub enum StatusRequest {
-    Figures(oneshot::Sender<Status>),
+    Figures(FiguresReader),
     Phones(pop_core::pop::PhonesQuestion, oneshot::Sender<pop_core::pop::PhonesPage>),
     Inspect(Inspection),
     /// Queries what the legs of a call received; the answer is `None` if the call is neither active
@@ -117,22 +120,15 @@ pub struct Status {
     pub revision: Revision,
     /// The view's cluster; empty while there is no view yet.
     pub cluster_id: String,
-    /// The numbers of trunks, routes and phone numbers in the view.
-    pub resources: (usize, usize, usize),
-    pub calls: Vec<(CallSummary, Duration)>,
     /// The number of calls that have not ended.
     pub active_calls: usize,
     /// They use this share of `[limits] max_cost`.
     pub cost_ratio: f64,
     pub bans: usize,
-    /// The operator wants it to take no new calls; wants it empty.
-    pub leaving: (bool, bool),
     pub counters: PopCounters,
     pub sip: SipCounters,
     /// Figures about calls that outlive their POP.
     pub guard: GuardFigures,
-    /// Lost POPs whose addresses are in use here.
-    pub inherited: Vec<PopId>,
     /// The trunks that this POP watches.
     pub trunks: Vec<(TrunkId, pop_core::health::TrunkHealth)>,
     pub registrations: Vec<(TrunkId, pop_core::pop::Registration)>,
@@ -354,8 +350,8 @@ impl Signaling {
                 self.pop.handle_resolved(answer.number, answer.result, now);
             }
             Event::Status(StatusRequest::Inspect(inspect)) => inspect(&mut self.pop, now),
+            Event::Status(StatusRequest::Figures(read)) => read(self.status(now), &self.pop, now),
             // It is fine if nobody waits any more.
-            Event::Status(StatusRequest::Figures(answer)) => drop(answer.send(self.status(now))),
             Event::Status(StatusRequest::Call(call, answer)) => {
                 drop(answer.send(self.pop.timeline(call)));
             }
@@ -528,7 +524,7 @@ impl Signaling {
         }
     }
 
-    /// Updates what heartbeats report. Calls are counted one by one, so not after each event.
+    /// Updates what heartbeats report.
     fn publish(&mut self) {
         let now = self.clock.now();
         if now < *self.publish.get_or_insert(now + PUBLISH_DELAY) {
@@ -569,27 +565,15 @@ impl Signaling {
 
     fn status(&self, now: Instant) -> Status {
         let view = self.pop.view();
-        let calls = self.pop.calls();
-        let age = |call: CallSummary| {
-            let age = now.since(call.started);
-            (call, age)
-        };
         Status {
             revision: view.revision(),
             cluster_id: view.cluster_id().to_owned(),
-            resources: (view.trunks().count(), view.routes().count(), view.numbers()),
-            calls: calls.into_iter().map(age).collect(),
             active_calls: self.pop.active_calls(),
             cost_ratio: self.pop.cost_ratio(),
             bans: self.pop.bans(now).count(),
-            leaving: match view.pop(self.pop.id()) {
-                _ if self.pop.is_stopping() => (true, true),
-                own => own.map_or((false, false), |own| (own.cordoned, own.draining)),
-            },
             counters: self.pop.counters().clone(),
             sip: self.pop.sip_counters().clone(),
             guard: self.pop.guarding(),
-            inherited: self.pop.inherited(),
             trunks: self.pop.watched_trunks(self.clock.now()),
             registrations: self.pop.registrations(self.clock.now()),
             tcp_connections: self.outputs.tcp.connections(),

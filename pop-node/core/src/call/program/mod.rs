@@ -162,7 +162,7 @@ impl Program {
         self.kept.parent.is_some()
     }
 
-    fn call_id(&self, half: &Half) -> CallId {
+    pub(super) fn call_id(&self, half: &Half) -> CallId {
         self.kept.parent.as_ref().map_or(half.call_id, |parent| parent.name.call_id)
     }
 

@@ -25,6 +25,7 @@ mod registering;
 mod registrar;
 mod rescuing;
 mod residency;
+mod scans;
 mod script;
 mod setups;
 mod shares;

@@ -94,11 +94,14 @@ const ACTS: &[&str] = &[
 fn live(seed: u64) -> World {
     let mut world = World::new();
     let mut random = seed;
+    let mut lines = BTreeMap::new();
     for _ in 0..120 {
         random = splitmix(random);
         let pick = usize::try_from(random % ACTS.len() as u64).unwrap();
         // Phones refuse what they cannot do now.
         let _ = act(&mut world, &ACTS[pick].split(' ').collect::<Vec<_>>());
+        super::scans::assert_counts(&world);
+        super::scans::assert_lines(&mut world, &mut lines);
     }
     world.wait(Duration::from_secs(300));
     for name in ["alice", "bob", "carol"] {

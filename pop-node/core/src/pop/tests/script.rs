@@ -21,6 +21,7 @@ pub(super) fn play(name: &str, script: &str) -> String {
             let words: Vec<&str> = line.split_whitespace().collect();
             let done = act(&mut world, &words);
             assert!(done.is_some(), "{name}:{}: {line}?\n{}", number + 1, world.trace);
+            super::scans::assert_counts(&world);
         }
     }
     world.wait(LONG);

@@ -206,6 +206,7 @@ impl Story {
     /// Plays lines of a script. While time passes, the phones answer all requests in their dialogs.
     fn play(&mut self, script: &str) {
         for line in script.split(';') {
+            super::scans::assert_counts(&self.world);
             let words: Vec<&str> = line.split_whitespace().collect();
             match words.as_slice() {
                 ["wait", time] if time.ends_with("ms") => {
