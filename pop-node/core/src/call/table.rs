@@ -17,6 +17,8 @@ pub(crate) struct Calls {
     /// The number of stored halves that are [`is_active`].
     active: usize,
     pub(crate) lookup: super::lookup::Lookup,
+    /// The stored halves that wait for their other half.
+    orphans: BTreeSet<CallKey>,
 }
 
 fn is_active(call: &Call) -> bool {
@@ -73,6 +75,7 @@ impl Calls {
     pub(crate) fn take(&mut self, key: CallKey) -> Option<Box<Call>> {
         let call = self.calls.remove(&key)?;
         self.lookup.remove(&call);
+        self.orphans.remove(&key);
         self.active = self.active.saturating_sub(usize::from(is_active(&call)));
         if let Some(at) = call.deadline() {
             self.deadlines.remove(&(at, key));
@@ -96,6 +99,9 @@ impl Calls {
         }
         if let Some(at) = call.deadline() {
             self.deadlines.insert((at, key));
+        }
+        if call.is_orphan() {
+            self.orphans.insert(key);
         }
         self.active += usize::from(is_active(&call));
         self.lookup.insert(&call);
@@ -132,6 +138,11 @@ impl Calls {
         #[cfg(test)]
         self.lookup.reads.update(|reads| reads + self.calls.len());
         self.calls.values().map(|call| &**call)
+    }
+
+    /// Returns the halves whose other half is out of reach.
+    pub(crate) fn orphans(&self) -> impl Iterator<Item = (&CallKey, &Call)> {
+        self.orphans.iter().filter_map(|key| Some((key, self.get(key)?)))
     }
 
     /// Returns one half of each call.

@@ -75,7 +75,7 @@ impl Pop {
 
     /// Returns the halves of lost POPs whose peers have yet to follow, by trunk.
     pub fn takeovers(&self) -> BTreeMap<TrunkId, Backlog> {
-        backlogs(&self.calls, self.id())
+        backlogs(&self.guard, &self.calls, self.id())
     }
 
     /// Gives up the halves from lost POPs whose peers are still to be re-INVITEd, of one trunk or of all:

@@ -472,6 +472,7 @@ impl Pop {
         }
         let dialog =
             tag.map(|tag| Handle::Dialog(request.headers.call_id().unwrap_or_default(), tag));
+        self.takeover().adopt_dialog(dialog.as_ref(), now);
         match dialog.and_then(|dialog| self.resources.index.find(&dialog)) {
             Some(key) => {
                 self.deliver(key, Input::Sip(SipInput::Request { tx, flow, request }), now)

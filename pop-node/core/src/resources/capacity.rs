@@ -6,7 +6,7 @@ use super::{Refusal, Resources};
 
 /// A call that is transcoded costs as much as so many that are relayed.
 const TRANSCODED_COST: usize = 10;
-/// Emergency calls may exceed `max_calls` by a tenth, and by so many calls at least.
+/// Emergency calls may exceed the limit of takeovers by a tenth of `max_calls`, and by so many calls at least.
 const EMERGENCY_CALLS_MIN: usize = 10;
 /// Calls of other POPs may exceed `max_calls` and `max_cost` by a quarter, and by so many calls at least.
 const TAKEOVER_MARGIN_MIN: usize = 10;
@@ -14,6 +14,11 @@ const TAKEOVER_MARGIN_MIN: usize = 10;
 /// Returns what a call costs, counted in relayed ones.
 pub(crate) const fn call_cost(is_transcoded: bool) -> usize {
     if is_transcoded { TRANSCODED_COST } else { 1 }
+}
+
+/// Returns how far takeovers may fill a POP that has this limit.
+fn takeover_limit(limit: usize) -> usize {
+    limit.saturating_add((limit / 4).max(TAKEOVER_MARGIN_MIN))
 }
 
 /// The capacity that a new call needs.
@@ -45,7 +50,7 @@ impl Resources {
         let limits = &self.config.limits;
         if demand.is_emergency {
             let reserve = (limits.max_calls / 10).max(EMERGENCY_CALLS_MIN);
-            return self.live_calls >= limits.max_calls.saturating_add(reserve);
+            return self.live_calls >= takeover_limit(limits.max_calls).saturating_add(reserve);
         }
         let cost = call_cost(demand.is_transcoded);
         self.live_calls >= limits.max_calls || self.cost() + cost > limits.max_cost
@@ -54,9 +59,7 @@ impl Resources {
     /// Returns how many more calls may be taken over, and what they may cost. Beyond that, the calls that are
     /// here already would suffer.
     pub(crate) fn takeover_room(&self) -> (usize, usize) {
-        let room = |limit: usize, used: usize| {
-            limit.saturating_add((limit / 4).max(TAKEOVER_MARGIN_MIN)).saturating_sub(used)
-        };
+        let room = |limit: usize, used: usize| takeover_limit(limit).saturating_sub(used);
         let limits = &self.config.limits;
         (room(limits.max_calls, self.live_calls), room(limits.max_cost, self.cost()))
     }

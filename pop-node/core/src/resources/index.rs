@@ -1,10 +1,12 @@
 //! Maps external identifiers to calls.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use pop_sip::sip::{ClientTx, ServerTx, Text};
 use proto::id::{LegId, PopId, TrunkId};
 
+use super::links::streams_with;
 use super::{CallKey, CallStream};
 
 /// An external identifier that belongs to one call.
@@ -33,6 +35,9 @@ pub(crate) struct Index {
     owners: BTreeMap<Handle, CallKey>,
     /// Each call has only a few.
     handles: BTreeMap<CallKey, Vec<Handle>>,
+    /// Counts the handles that searches have visited.
+    #[cfg(test)]
+    pub(crate) visits: std::cell::Cell<usize>,
 }
 
 impl Index {
@@ -66,8 +71,10 @@ impl Index {
 
     /// Returns calls with a stream to this POP.
     pub(crate) fn with_peer(&self, peer: &PopId) -> Vec<(CallKey, CallStream)> {
-        let streams = self.owners.iter().filter_map(|(handle, key)| match handle {
-            Handle::Stream(stream) if stream.peer == *peer => Some((*key, stream.clone())),
+        let (first, last) = streams_with(peer).into_inner();
+        let handles = self.range(Handle::Stream(first)..=Handle::Stream(last));
+        let streams = handles.filter_map(|(handle, key)| match handle {
+            Handle::Stream(stream) => Some((key, stream.clone())),
             _ => None,
         });
         streams.collect()
@@ -75,24 +82,31 @@ impl Index {
 
     /// Returns calls that wait for the link to this POP.
     pub(crate) fn awaiting(&self, peer: &PopId) -> Vec<CallKey> {
-        let waiting = self.owners.iter().filter_map(|(handle, key)| match handle {
-            Handle::Awaited(pop, _) if pop == peer => Some(*key),
-            _ => None,
-        });
-        waiting.collect()
+        let handle = |key| Handle::Awaited(peer.clone(), CallKey(key));
+        self.range(handle(0)..=handle(u64::MAX)).map(|(_, key)| key).collect()
     }
 
     pub(crate) fn with_phone(&self, account: &TrunkId) -> impl Iterator<Item = CallKey> {
         let handle = |key| Handle::Phone(account.clone(), CallKey(key));
-        self.owners.range(handle(0)..=handle(u64::MAX)).map(|(_, key)| *key)
+        self.range(handle(0)..=handle(u64::MAX)).map(|(_, key)| key)
     }
 
     pub(crate) fn phone_accounts(&self) -> BTreeSet<TrunkId> {
-        let accounts = self.owners.keys().filter_map(|handle| match handle {
+        // Handles sort by variant, and these are the two around `Phone`.
+        let handles = self.range(Handle::Leg(LegId(u64::MAX))..=Handle::Query(0));
+        let accounts = handles.filter_map(|(handle, _)| match handle {
             Handle::Phone(account, _) => Some(account.clone()),
             _ => None,
         });
         accounts.collect()
+    }
+
+    fn range(&self, handles: RangeInclusive<Handle>) -> impl Iterator<Item = (&Handle, CallKey)> {
+        self.owners.range(handles).map(move |(handle, key)| {
+            #[cfg(test)]
+            self.visits.update(|visits| visits + 1);
+            (handle, *key)
+        })
     }
 
     pub(crate) fn is_empty(&self) -> bool {

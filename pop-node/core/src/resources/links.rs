@@ -1,6 +1,7 @@
 //! Links between halves: a local queue within this POP, and streams between POPs.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 
 use pop_sip::sip::Status;
 use proto::call::call_message::Kind;
@@ -24,6 +25,12 @@ impl Link {
             Self::Remote(stream) => Some(&stream.peer),
         }
     }
+}
+
+/// Returns the range of all streams with a POP or node.
+pub(super) fn streams_with(peer: &PopId) -> RangeInclusive<CallStream> {
+    let stream = |number, initiator| CallStream { peer: peer.clone(), number, initiator };
+    stream(0, Initiator::Local)..=stream(u64::MAX, Initiator::Remote)
 }
 
 /// The other half asks for a leg here.

@@ -3,7 +3,7 @@
 //! A half only says which taps its leg is to have. They go on while its application half is
 //! replaced, and one whose stream fails is opened again until it is no longer wanted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pop_media::media::{Age, Lane, MediaCommand, Tap};
 use proto::call::call_message::Kind;
@@ -12,6 +12,7 @@ use proto::call::{CallBye, CallTap, ProgramMessage, TapOpen, TapState};
 use proto::id::{CallId, LegId, PopId, StreamId};
 use proto::time::{Duration, Instant};
 
+use super::links::streams_with;
 use super::{CallStream, Initiator, Link, PopCommand, Refusal, Resources, StreamEvent};
 
 /// One leg has at most this many taps.
@@ -51,6 +52,8 @@ pub(crate) struct Taps {
     legs: BTreeMap<LegId, Vec<OrderedTap>>,
     streams: BTreeMap<CallStream, LegId>,
     retry: Option<Instant>,
+    /// The legs that had a tap without a stream since the last retry.
+    retry_legs: BTreeSet<LegId>,
 }
 
 impl Taps {
@@ -66,6 +69,11 @@ impl Taps {
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         self.retry
+    }
+
+    fn retry_later(&mut self, leg: LegId, now: Instant) {
+        self.retry_legs.insert(leg);
+        self.retry.get_or_insert(now + RETRY);
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -156,7 +164,7 @@ impl Resources {
             tap.media = media;
             if media.is_none() {
                 self.close_tap(tap);
-                self.taps.retry.get_or_insert(now + RETRY);
+                self.taps.retry_later(leg, now);
             }
         }
         self.keep_taps(leg, taps, &flowed);
@@ -164,7 +172,7 @@ impl Resources {
 
     /// All streams to a node are gone.
     pub(crate) fn lose_taps(&mut self, node: &PopId, now: Instant) {
-        let lost = self.taps.streams.keys().filter(|stream| stream.peer == *node);
+        let lost = self.taps.streams.range(streams_with(node)).map(|(stream, _)| stream);
         for stream in lost.cloned().collect::<Vec<_>>() {
             self.handle_tap_stream(&stream, StreamEvent::Failed, now);
         }
@@ -174,13 +182,13 @@ impl Resources {
         if self.taps.retry.take_if(|due| *due <= now).is_none() {
             return;
         }
-        let mut legs = std::mem::take(&mut self.taps.legs);
-        for (leg, taps) in &mut legs {
+        for leg in std::mem::take(&mut self.taps.retry_legs) {
+            let Some(mut taps) = self.taps.legs.remove(&leg) else { continue };
             for tap in taps.iter_mut().filter(|tap| tap.stream.is_none()) {
-                self.open_tap(*leg, tap, now);
+                self.open_tap(leg, tap, now);
             }
+            self.taps.legs.insert(leg, taps);
         }
-        self.taps.legs = legs;
     }
 
     fn keep_taps(&mut self, leg: LegId, taps: Vec<OrderedTap>, flowed: &[Tap]) {
@@ -195,8 +203,7 @@ impl Resources {
 
     fn open_tap(&mut self, leg: LegId, tap: &mut OrderedTap, now: Instant) {
         if self.view.app_node(&tap.node).is_none() || !self.reaches(&tap.node) {
-            self.taps.retry.get_or_insert(now + RETRY);
-            return;
+            return self.taps.retry_later(leg, now);
         }
         let peer = tap.node.clone();
         let number = self.ids.number();

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
 
-use super::Takeover;
 use super::adopt::is_urgent;
+use super::{Takeover, TakeoverState};
 use crate::call::{Call, Calls, Input, TakeoverInput};
 use crate::resources::CallKey;
 
@@ -23,6 +23,7 @@ pub struct Backlog {
 
 impl Takeover<'_> {
     pub(crate) fn abort_takeover(&mut self, trunk: Option<&TrunkId>, now: Instant) -> usize {
+        self.adopt_all(now);
         let is_meant = |call: &Call| {
             let of_trunk = trunk.is_none_or(|trunk| call.half.leg.trunk == *trunk);
             of_trunk
@@ -59,13 +60,22 @@ impl Takeover<'_> {
 }
 
 /// Returns what is left to do, by trunk.
-pub(crate) fn backlogs(calls: &Calls, own: &PopId) -> BTreeMap<TrunkId, Backlog> {
+pub(crate) fn backlogs(
+    state: &TakeoverState,
+    calls: &Calls,
+    own: &PopId,
+) -> BTreeMap<TrunkId, Backlog> {
     let mut found: BTreeMap<TrunkId, Backlog> = BTreeMap::new();
     let taken = calls.values().filter(|call| call.is_taken_over(own));
     for call in taken {
         let backlog = found.entry(call.half.leg.trunk.clone()).or_default();
         backlog.halves += 1;
         backlog.until = backlog.until.max(call.reinvite_at());
+    }
+    for trunk in state.queue.trunks() {
+        let backlog = found.entry(trunk.clone()).or_default();
+        backlog.halves += 1;
+        backlog.until = backlog.until.max(state.queue.deadline());
     }
     found
 }

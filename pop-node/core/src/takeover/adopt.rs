@@ -1,16 +1,17 @@
 //! Takes over the halves of a lost POP.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use pop_media::media::Lane;
 use pop_sip::sip::Status;
 use proto::id::{CallId, LegId, PopId};
 use proto::time::{Duration, Instant};
 
+use super::queue::Priority;
 use super::{Owner, Takeover, successor};
 use crate::call::{
-    AdoptParams, Arrival, Call, Input, LinkInput, Name, Place, RestoredHalf, TakeoverHooks as _,
-    TakeoverInput, end_lost_half,
+    AdoptParams, Arrival, Call, Input, LinkInput, Name, Place, RestoredHalf, Side,
+    TakeoverHooks as _, TakeoverInput, end_lost_half,
 };
 use crate::resources::{CallKey, EndCause, Record, Refusal, is_lost};
 
@@ -62,11 +63,17 @@ fn add(halves: &mut Vec<DueHalf>, due: DueHalf) {
     }
 }
 
+/// Emergencies come first, then those who talk longest: they would miss most.
+fn priority(halves: &[DueHalf]) -> Priority {
+    let started = halves.iter().map(|due| due.restored.record.started).min();
+    (!halves.iter().any(|due| is_urgent(&due.restored.record)), started)
+}
+
 impl Takeover<'_> {
     /// Finds halves that lost their POP, and takes those that are ours to take.
     pub(crate) fn take_over(&mut self, now: Instant) {
         if self.guard.lease.is_none_or(|until| until <= now) {
-            return;
+            return self.guard.queue.await_lease();
         }
         let passed_on = std::mem::take(&mut self.guard.passed_on);
         if !std::mem::take(&mut self.guard.stale) {
@@ -91,7 +98,7 @@ impl Takeover<'_> {
     }
 
     /// Returns the halves of lost POPs that belong to the same calls as `names`.
-    fn find_lost_of(&self, names: BTreeSet<Name>) -> Vec<Owner> {
+    fn find_lost_of(&self, names: impl IntoIterator<Item = Name>) -> Vec<Owner> {
         let owners = |name: Name| {
             let capsules = self.guard.capsules(name);
             capsules.map(move |((pop, epoch), _)| Owner { name, pop: pop.clone(), epoch: *epoch })
@@ -100,8 +107,8 @@ impl Takeover<'_> {
         halves.filter(|owner| is_lost(&self.resources.view, &owner.pop, owner.epoch)).collect()
     }
 
-    /// Takes those of the lost halves that are ours to take.
-    fn take_due(&mut self, lost: Vec<Owner>, now: Instant) {
+    /// Returns those of the lost halves that are ours to take, by call.
+    fn find_due(&mut self, lost: Vec<Owner>) -> Vec<Vec<DueHalf>> {
         let mut calls: BTreeMap<CallId, Vec<DueHalf>> = BTreeMap::new();
         for owner in lost {
             if self.is_false_owner(&owner) {
@@ -111,14 +118,32 @@ impl Takeover<'_> {
                 add(calls.entry(due.owner.name.call_id).or_default(), due);
             }
         }
-        let mut calls: Vec<Vec<DueHalf>> = calls.into_values().collect();
-        // Emergencies come first, then those who talk longest: they would miss most.
-        calls.sort_by_key(|halves| {
-            let started = halves.iter().map(|due| due.restored.record.started).min();
-            (!halves.iter().any(|due| is_urgent(&due.restored.record)), started)
-        });
+        calls.into_values().collect()
+    }
+
+    /// Queues those of the lost halves that are ours to take, and adopts a slice of the queue.
+    fn take_due(&mut self, mut lost: Vec<Owner>, now: Instant) {
+        lost.retain(|owner| !self.guard.queue.contains(owner.name));
+        let mut calls = self.find_due(lost);
+        calls.sort_by_key(|halves| priority(halves));
         self.notice_takeover(calls.iter().flatten().map(|due| &due.owner));
+        let names = calls.iter().flatten().map(|due| due.owner.name);
+        let handed_over: Vec<Name> = names.filter(|name| self.half(*name).is_some()).collect();
         for halves in calls {
+            let priority = priority(&halves);
+            halves.into_iter().for_each(|due| self.guard.queue.push(priority, due.restored));
+        }
+        self.adopt_slice(now);
+        // These cannot wait: if their move failed meanwhile, they would be left to the lost POP.
+        for name in handed_over {
+            self.adopt_call(name.call_id, now);
+        }
+    }
+
+    /// Takes or declines the lost halves of a call, if they are still ours to take.
+    pub(super) fn take_if_due(&mut self, call_id: CallId, now: Instant) {
+        let lost = self.find_lost_of([Name { call_id, side: Side::Egress }]);
+        for halves in self.find_due(lost) {
             if self.has_room_for(&halves, now) {
                 self.take_call(halves, now);
             } else {
@@ -166,15 +191,18 @@ impl Takeover<'_> {
     /// Leaves the halves of which we are the heir, and whose other half is lost before it learned that: others
     /// guard both.
     fn leave_unjoined(&mut self, peer: &PopId, now: Instant) {
-        let view = &self.resources.view;
-        let own = &self.resources.config.id;
-        let is_others = |call: &Call| {
-            let (_, guardians) = call.unjoined().filter(|(of, _)| *of == peer)?;
-            Some(successor(view, guardians, Some(peer)).is_some_and(|(id, _)| id != own))
-        };
-        let unjoined: Vec<(CallKey, bool)> =
-            self.calls.iter().filter_map(|(key, call)| Some((*key, is_others(call)?))).collect();
-        for (key, is_others) in unjoined {
+        let is_unjoined = |call: &Call| call.unjoined().is_some_and(|(of, _)| of == peer);
+        let unjoined = self.calls.iter().filter(|(_, call)| is_unjoined(call));
+        let unjoined: Vec<(CallKey, CallId)> =
+            unjoined.map(|(key, call)| (*key, call.half.call_id)).collect();
+        for (key, call_id) in unjoined {
+            // If the other half is ours to take, this joins the two.
+            self.adopt_call(call_id, now);
+            let Some((_, guardians)) = self.calls.get(&key).and_then(Call::unjoined) else {
+                continue;
+            };
+            let is_others = successor(&self.resources.view, guardians, Some(peer))
+                .is_some_and(|(id, _)| *id != self.resources.config.id);
             self.deliver(
                 key,
                 if is_others {

@@ -1,7 +1,7 @@
 //! A POP that is drained, or sick, hands its halves to their guardians, a few at a time. Until a guardian says
 //! that the peer followed, the half is ours and goes on; if the peer did not, we re-INVITE it back.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use pop_sip::sip::Status;
 use proto::id::PopId;
@@ -37,8 +37,15 @@ pub(super) enum HandoverState {
     Offered(Instant, PopId),
     /// It was offered to this POP because its peer answers nothing here; the peer has to follow by then.
     Last(Instant, PopId),
-    /// It stays here until then.
-    Refused(Instant),
+}
+
+/// Handovers that are over. They are apart from those under way, which each round of a drain visits.
+#[derive(Debug, Default)]
+pub(super) struct PastHandovers {
+    /// These halves stay here until then. Each pass of a drain removes the expired entries.
+    pub(super) refused: BTreeMap<Name, Instant>,
+    /// These halves ended or left while they were offered. Their result may still come.
+    pub(super) gone: Vec<Name>,
 }
 
 impl Takeover<'_> {
@@ -46,10 +53,8 @@ impl Takeover<'_> {
     pub(super) fn drain(&mut self, now: Instant) {
         if !self.guard.is_draining(self.resources) {
             // What is under way may come to something yet, unless its half is over.
-            let own = &self.guard.own;
-            self.guard.handing.retain(|name, handing| {
-                !matches!(handing, HandoverState::Refused(_)) && own.contains_key(name)
-            });
+            self.guard.forget_gone_handovers();
+            self.guard.past_handovers.refused.clear();
             self.guard.drain_at = None;
             self.guard.drain_queue.clear();
             return;
@@ -60,16 +65,16 @@ impl Takeover<'_> {
         let hurries = is_leaving(self.resources) && !self.guard.feeds.values().any(Feed::is_narrow);
         let (at_once, round) = if hurries { (AT_ONCE_SICK, ROUND_SICK) } else { (AT_ONCE, ROUND) };
         self.guard.drain_at = (!self.guard.own.is_empty()).then(|| now + round);
-        let own = &self.guard.own;
-        self.guard.handing.retain(|name, handing| match handing {
-            _ if !own.contains_key(name) => false,
+        self.guard.forget_gone_handovers();
+        #[cfg(test)]
+        self.guard.visits.update(|visits| visits + self.guard.handing.len());
+        self.guard.handing.retain(|_, handing| match handing {
             HandoverState::Offered(at, _) => now.since(*at) < HANDOVER_TIMEOUT,
             HandoverState::Last(..) => true,
-            HandoverState::Refused(until) => *until > now,
         });
         let offered = |handing: &&HandoverState| matches!(handing, HandoverState::Offered(..));
         let room = at_once.saturating_sub(self.guard.handing.values().filter(offered).count());
-        for name in self.movable(room) {
+        for name in self.movable(room, now) {
             if let Some(guardian) = self.hand_over(name, None, now) {
                 self.guard.handing.insert(name, HandoverState::Offered(now, guardian));
             }
@@ -78,8 +83,11 @@ impl Takeover<'_> {
 
     /// Returns the halves to offer now; both of a call that has both here. What no guardian can take yet
     /// holds up none of the others.
-    fn movable(&mut self, room: usize) -> Vec<Name> {
+    fn movable(&mut self, room: usize, now: Instant) -> Vec<Name> {
         if room > 0 && self.guard.drain_queue.is_empty() {
+            let own = &self.guard.own;
+            let refused = &mut self.guard.past_handovers.refused;
+            refused.retain(|name, until| *until > now && own.contains_key(name));
             let mut all: Vec<Name> = self.guard.own.keys().copied().collect();
             if is_leaving(self.resources) {
                 all.sort_by_cached_key(|name| self.rank(*name));
@@ -90,7 +98,7 @@ impl Takeover<'_> {
         let is_free = |name: &Name| {
             #[cfg(test)]
             self.guard.visits.update(|visits| visits + 1);
-            self.may_leave(*name, false)
+            self.may_leave(*name, false, now)
                 && self.guard.taker(*name, false).is_some_and(|to| !is_spared(self.resources, &to))
         };
         let visited = std::iter::from_fn(|| queue.pop_front()).take(VISITS_PER_ROUND);
@@ -114,7 +122,7 @@ impl Takeover<'_> {
 
     /// A guardian could take this half now, and the other one of its call if that is here, too. With `older`,
     /// an earlier capsule of it will do.
-    pub(super) fn may_leave(&self, name: Name, older: bool) -> bool {
+    pub(super) fn may_leave(&self, name: Name, older: bool, now: Instant) -> bool {
         let guard = &self.guard;
         let settled = |key: CallKey| {
             self.calls.get(&key).is_some_and(|call| {
@@ -124,6 +132,7 @@ impl Takeover<'_> {
         let is_free = |name: Name| {
             guard.own.get(&name).is_some_and(|own| settled(own.key()))
                 && !guard.handing.contains_key(&name)
+                && guard.past_handovers.refused.get(&name).is_none_or(|until| *until <= now)
                 && self.guard.taker(name, older).is_some()
         };
         is_free(name) && (!guard.own.contains_key(&name.other()) || is_free(name.other()))
@@ -136,9 +145,7 @@ impl Takeover<'_> {
         let is_lost = |pop: &PopId| view.pop(pop).is_none_or(|known| known.fenced);
         let offered = |(name, handing): (&Name, &HandoverState)| match handing {
             HandoverState::Offered(_, to) if is_lost(to) => Some(*name),
-            HandoverState::Offered(..) | HandoverState::Last(..) | HandoverState::Refused(_) => {
-                None
-            }
+            HandoverState::Offered(..) | HandoverState::Last(..) => None,
         };
         for name in guard.handing.iter().filter_map(offered).collect::<Vec<_>>() {
             self.finish_handover(name, Status::SERVICE_UNAVAILABLE.into(), now);
@@ -149,7 +156,8 @@ impl Takeover<'_> {
     pub(super) fn finish_handover(&mut self, name: Name, code: u32, now: Instant) {
         let status = Status::from_u32(code);
         let handing = self.guard.handing.remove(&name);
-        let offered = matches!(handing, Some(HandoverState::Offered(..) | HandoverState::Last(..)));
+        let offered = handing.is_some();
+        self.guard.past_handovers.refused.remove(&name);
         let Some(key) = self.guard.own.get(&name).map(OwnHalf::key) else {
             // It has already left, on a message from the other half.
             self.resources.counters.halves_handed_over +=
@@ -173,7 +181,8 @@ impl Takeover<'_> {
             self.deliver(key, Input::Takeover(TakeoverInput::PeerUnreachable), now);
             if self.is_moving(key) {
                 // The peer has become reachable again, and is re-INVITEd back.
-                self.guard.handing.insert(name, HandoverState::Refused(now + REOFFER_DELAY));
+                self.guard.handing.remove(&name);
+                self.guard.past_handovers.refused.insert(name, now + REOFFER_DELAY);
             }
             return;
         }
@@ -182,7 +191,7 @@ impl Takeover<'_> {
         } else {
             REOFFER_DELAY
         };
-        self.guard.handing.insert(name, HandoverState::Refused(now + again));
+        self.guard.past_handovers.refused.insert(name, now + again);
         self.resources.counters.halves_kept += u64::from(offered);
         // 404: it was never tried. Else the peer may have followed, also when a repeated request had the half
         // taken a second time.
@@ -193,15 +202,21 @@ impl Takeover<'_> {
 }
 
 impl super::TakeoverState {
+    fn forget_gone_handovers(&mut self) {
+        for name in self.past_handovers.gone.drain(..) {
+            if !self.own.contains_key(&name) {
+                self.handing.remove(&name);
+            }
+        }
+    }
+
     /// Returns the halves that this guardian was asked to take, and for which it reported no result; with
     /// the moment by which their peers have to follow, if there is one.
     pub(super) fn offered_to(&self, guardian: &PopId) -> Vec<(Name, Option<Instant>)> {
         let theirs = |(name, handing): (&Name, &HandoverState)| match handing {
             HandoverState::Offered(_, to) if to == guardian => Some((*name, None)),
             HandoverState::Last(until, to) if to == guardian => Some((*name, Some(*until))),
-            HandoverState::Offered(..) | HandoverState::Last(..) | HandoverState::Refused(_) => {
-                None
-            }
+            HandoverState::Offered(..) | HandoverState::Last(..) => None,
         };
         self.handing.iter().filter_map(theirs).collect()
     }

@@ -5,7 +5,7 @@ use proto::id::{CallId, Epoch, PopId, TrunkId};
 use proto::time::Instant;
 
 use super::TakeoverState;
-use super::drain::HandoverState;
+use super::queue::AdoptionQueue;
 use crate::call::{Arrival, Call, Calls, Input, Name, Phase, TakeoverHooks, TakeoverInput};
 use crate::resources::{CallKey, CallStream, EndCause, Limits, Refusal, Resources, StreamEvent};
 
@@ -135,10 +135,11 @@ impl<'a> Takeover<'a> {
         }
         self.close_feeds();
         let guard = &mut self.guard;
-        (guard.own, guard.names) = Default::default();
+        (guard.own, guard.names, guard.past_handovers) = Default::default();
         (guard.handing, guard.waiting, guard.to_return) = Default::default();
         guard.came.clear();
         guard.passed_on.clear();
+        guard.queue = AdoptionQueue::default();
     }
 
     fn close_feeds(&mut self) {
@@ -153,6 +154,23 @@ impl<'a> Takeover<'a> {
 
     pub(super) fn keep(&mut self, call: Box<Call>) {
         self.calls.keep(call, self.resources, self.guard);
+    }
+}
+
+impl TakeoverState {
+    /// Returns when there is something to do.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        let deadlines = [
+            self.reopens_at(),
+            self.claims.deadline(),
+            self.ended.deadline(),
+            self.declines.deadline(),
+            self.queue.deadline(),
+            self.drain_at,
+            self.review_half,
+            self.stop_at,
+        ];
+        deadlines.into_iter().flatten().min()
     }
 }
 
@@ -187,10 +205,7 @@ impl TakeoverHooks for TakeoverState {
     }
 
     fn is_offered(&self, name: Name) -> bool {
-        matches!(
-            self.handing.get(&name),
-            Some(HandoverState::Offered(..) | HandoverState::Last(..))
-        )
+        self.handing.contains_key(&name)
     }
 
     fn pace(&mut self, trunk: TrunkId, limits: &Limits, now: Instant) -> Instant {

@@ -11,7 +11,7 @@ use proto::call::{
     Capsule, CapsuleAck, CapsuleEnd, GuardMessage, GuardOpen, GuardSynced, Guardian, Handover,
 };
 use proto::id::{Epoch, PopId, TrunkId};
-use proto::time::{Duration, Instant, earlier};
+use proto::time::{Duration, Instant};
 
 use super::{Accepted, FIRST_WINDOW, Takeover, WINDOW, bytes_max, choose};
 use crate::call::{Call, Calls, Name};
@@ -183,6 +183,9 @@ impl Takeover<'_> {
         let guard = &mut self.guard;
         let Some(name) = guard.names.remove(&key) else { return };
         let Some(own) = guard.own.remove(&name) else { return };
+        if guard.handing.contains_key(&name) {
+            guard.past_handovers.gone.push(name);
+        }
         for guardian in own.guardians {
             if !guard.ended.put_off(key, &guardian.pop, name) {
                 guard.forget_at(&guardian.pop, name);
@@ -494,16 +497,8 @@ impl super::TakeoverState {
     }
 
     /// Returns when a broken stream is opened again.
-    fn reopens_at(&self) -> Option<Instant> {
+    pub(super) fn reopens_at(&self) -> Option<Instant> {
         self.feeds.values().filter_map(|feed| feed.reopen_at).min()
-    }
-
-    /// Returns when there is something to do.
-    pub(crate) fn deadline(&self) -> Option<Instant> {
-        let streams =
-            earlier(self.reopens_at(), earlier(self.claims.deadline(), self.ended.deadline()));
-        let streams = earlier(streams, self.declines.deadline());
-        earlier(earlier(streams, self.drain_at), earlier(self.review_half, self.stop_at))
     }
 
     /// Lists the guardians of a half of ours for operators.

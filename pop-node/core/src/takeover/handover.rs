@@ -19,6 +19,7 @@ impl Takeover<'_> {
     /// A POP asks us to take a half while it still has it; `until`: it does not reach the peer, and ends
     /// the call then.
     pub(super) fn take_requested(&mut self, owner: Owner, until: Option<Instant>, now: Instant) {
+        self.adopt_call(owner.name.call_id, now);
         let restored = self.guard.restore(&owner);
         let name = owner.name;
         let from = owner.pop.clone();

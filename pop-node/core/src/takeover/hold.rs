@@ -243,6 +243,15 @@ impl super::TakeoverState {
     fn sweep(&mut self, stream: &CallStream) {
         let Some(incoming) = self.incoming.get_mut(stream) else { return };
         let (epoch, Some(announced)) = (incoming.epoch, incoming.announced.take()) else { return };
+        let is_held = |name: &&Name| {
+            self.find_held(&Owner { name: **name, pop: stream.peer.clone(), epoch }).is_some()
+        };
+        // Usually none has, and the capsules of all other POPs need not be searched.
+        if announced.iter().filter(is_held).count() == self.shares.used_by(&stream.peer) {
+            return;
+        }
+        #[cfg(test)]
+        self.visits.update(|visits| visits + self.held.len());
         self.retain(|owner, _| {
             owner.pop != stream.peer || owner.epoch != epoch || announced.contains(&owner.name)
         });

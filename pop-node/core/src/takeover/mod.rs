@@ -32,6 +32,7 @@ mod hold;
 mod inherit;
 mod movability;
 mod notice;
+mod queue;
 mod rejoin;
 mod rescue;
 mod shares;
@@ -153,6 +154,7 @@ pub(crate) struct TakeoverState {
     pace: BTreeMap<TrunkId, Instant>,
     /// The halves that were offered to guardians because this POP is drained, or does not reach their peers.
     handing: BTreeMap<Name, HandoverState>,
+    past_handovers: drain::PastHandovers,
     drain_at: Option<Instant>,
     /// The halves that the current pass of a drain has yet to visit.
     drain_queue: VecDeque<Name>,
@@ -179,6 +181,7 @@ pub(crate) struct TakeoverState {
     shares: shares::Shares,
     claims: claims::Claims,
     declines: decline::Declines,
+    queue: queue::AdoptionQueue,
     /// Held halves that another guardian has declined since the last turn.
     passed_on: BTreeSet<Name>,
     ended: ended::Ended,

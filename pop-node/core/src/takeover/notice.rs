@@ -50,6 +50,7 @@ impl Takeover<'_> {
             while let Some(name) = tally.awaited.last() {
                 match self.guard.halves.get(name) {
                     Some(key) if self.is_moving(*key) => return true,
+                    None if self.guard.queue.contains(*name) => return true,
                     Some(_) => tally.saved += 1,
                     None => tally.gone += 1,
                 }

@@ -20,14 +20,15 @@ impl Takeover<'_> {
     /// There is a link again.
     pub(super) fn rejoin(&mut self, peer: &PopId) {
         let waits = |call: &Call| {
+            #[cfg(test)]
+            self.guard.visits.update(|visits| visits + 1);
             let half = &call.half;
             // Only the heir knows where the two halves are, until the other one has been notified.
             (half.side == Side::Ingress || half.unjoined().is_some())
-                && call.is_orphan()
                 && half.record.peer.as_ref() == Some(peer)
         };
         let keys: Vec<CallKey> =
-            self.calls.iter().filter(|(_, call)| waits(call)).map(|(key, _)| *key).collect();
+            self.calls.orphans().filter(|(_, call)| waits(call)).map(|(key, _)| *key).collect();
         for key in keys {
             self.open_stream_to_other_half(key, peer);
         }
@@ -57,6 +58,9 @@ impl Takeover<'_> {
             self.resources.send(&Link::Remote(stream.clone()), Kind::Moved(CallMoved {}));
             self.resources.close_stream(stream);
             return;
+        }
+        if let Some(theirs) = theirs {
+            self.adopt_call(theirs.call_id, now);
         }
         let taken_from = PopId::new(&rejoin.taken_from).ok();
         if let (true, Some(theirs), Some(from)) = (rejoin.declined, theirs, &taken_from) {

@@ -27,7 +27,7 @@ impl Takeover<'_> {
             // It was offered with the other half of its call, or because we are drained.
             return;
         }
-        if !self.may_leave(name, true) || !self.has_fit_taker(name) {
+        if !self.may_leave(name, true, now) || !self.has_fit_taker(name) {
             return self.deliver(key, Input::Takeover(TakeoverInput::PeerUnreachable), now);
         }
         let until = now + RESCUE_TIMEOUT.saturating_sub(ROUND_TRIP_MAX);

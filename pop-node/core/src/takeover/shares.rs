@@ -14,10 +14,18 @@ pub(super) type Slot = Arc<()>;
 #[derive(Debug, Default)]
 pub(super) struct Shares(BTreeMap<PopId, Slot>);
 
+fn used(slot: &Slot) -> usize {
+    Arc::strong_count(slot) - 1
+}
+
 impl Shares {
+    /// Counts the held capsules of `pop`.
+    pub(super) fn used_by(&self, pop: &PopId) -> usize {
+        self.0.get(pop).map_or(0, used)
+    }
+
     /// Takes room for a capsule of `pop`, which is one of `pops` that share `room`.
     pub(super) fn take(&mut self, pop: &PopId, room: usize, pops: usize) -> Option<Slot> {
-        let used = |slot: &Slot| Arc::strong_count(slot) - 1;
         if !self.0.contains_key(pop) {
             self.0.retain(|_, slot| used(slot) > 0);
             self.0.insert(pop.clone(), Slot::default());

@@ -16,7 +16,6 @@ use proto::call::guard_message::Kind as GuardKind;
 use proto::id::{Epoch, PopId};
 use proto::time::{Duration, Instant};
 
-use super::drain::HandoverState;
 use super::feed::send_guard_message;
 use super::{Accepted, Takeover};
 use crate::call::{Call, Input, Name, Phase};
@@ -58,7 +57,7 @@ impl Takeover<'_> {
         guard.stop = Some(Stop::Draining { until: now + limit });
         guard.stop_at = Some(now);
         // A peer that did not follow in an earlier drain gets a last chance.
-        guard.handing.retain(|_, handing| !matches!(handing, HandoverState::Refused(_)));
+        guard.past_handovers.refused.clear();
         let streams: Vec<CallStream> = guard.incoming.keys().cloned().collect();
         for stream in &streams {
             self.announce_stopping(stream);
@@ -70,6 +69,8 @@ impl Takeover<'_> {
     pub(crate) fn begin_stop_round(&mut self, now: Instant) -> Option<StopRound> {
         self.guard.stop_at.filter(|at| *at <= now)?;
         self.guard.stop_at = Some(now + ROUND);
+        // Only adopted halves are moved on, or get their BYE and record.
+        self.adopt_all(now);
         let round = match self.guard.stop? {
             Stop::Draining { until } if until <= now || !self.is_worth_waiting(now) => {
                 self.guard.stop = Some(Stop::Ending { until: now + ENDING });

@@ -1,8 +1,10 @@
 //! Streams that are closed right after their last message, and a receiver that is behind.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use pop_core::pop::StreamEvent;
+use pop_shell::drops::Reason;
 use pop_shell::link::Event;
 use prost::Message as _;
 use proto::call::call_message::Kind;
@@ -136,6 +138,23 @@ async fn thousands_of_closed_streams_wait_for_a_receiver_that_grants_no_more() {
         () = expect_all(&mut sin, STREAMS) => {}
         () = sender => {}
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_setup_that_was_given_up_does_not_wait_for_a_receiver_that_grants_no_more() {
+    let mesh = Authority::new("demo");
+    let (mut fra, sin, connection) = pair(&mesh).await;
+    // The receiver never learns of streams without data, so it grants none in their place.
+    let mut granted = Vec::new();
+    while let Ok(stream) = tokio::time::timeout(Duration::ZERO, connection.open_bi()).await {
+        granted.push(stream.unwrap());
+    }
+    let ours = local(&sin.id, 1);
+    let setup = CallMessage { kind: Some(Kind::Setup(Box::default())) };
+    assert!(fra.links.open(ours.clone()).send(setup));
+    assert_eq!(fra.call().await, (ours, StreamEvent::Failed));
+    // Other messages wait for their grant, and are counted if it never comes.
+    assert_eq!(fra.drops.get(Reason::CallStreamFull), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]

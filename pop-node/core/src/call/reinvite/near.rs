@@ -13,15 +13,19 @@ impl Session {
         request: &Request,
         turn: &mut Turn<'_>,
     ) -> State {
+        // An heir has no media to compare an offer with until its port is open.
+        let is_resuming =
+            self.moving.as_ref().is_some_and(|it| it.in_place.is_some() && !it.opened);
         let refusal = match &self.exchange {
-            Exchange::Idle => None,
+            Exchange::Idle if !is_resuming => None,
             Exchange::AwaitingFar { then: AfterAnswer::Answer(_), .. } => {
                 let wait = u32::try_from(turn.resources.ids.random() % 11).unwrap_or(0);
                 let mut response = plain(request, Status::SERVER_INTERNAL_ERROR);
                 response.headers.push(HeaderName::RetryAfter, wait);
                 Some(response)
             }
-            Exchange::AwaitingAck { .. }
+            Exchange::Idle
+            | Exchange::AwaitingAck { .. }
             | Exchange::AwaitingFar { .. }
             | Exchange::Inviting { .. } => {
                 turn.resources.counters.glare += 1;

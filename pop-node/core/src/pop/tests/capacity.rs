@@ -3,30 +3,33 @@
 use std::collections::BTreeSet;
 
 use pop_sip::sip::Method;
+use proto::call::guard_message::Kind as GuardKind;
+use proto::call::{GuardOpen, GuardSynced};
 use proto::control::resource::Kind;
 use proto::id::{PopId, TrunkId};
 
+use super::guarding::hears;
 use super::script::{act, phone};
 use super::world::World;
 use crate::pop::Pop;
-use crate::resources::PopConfig;
+use crate::resources::{CallStream, Initiator, LinkState, PopConfig};
 
-const LOCAL: &str = "alice calls +4930901820 pcmu, bob answers pcmu, alice acks";
-const REMOTE: &str =
+pub(super) const LOCAL: &str = "alice calls +4930901820 pcmu, bob answers pcmu, alice acks";
+pub(super) const REMOTE: &str =
     "alice calls +6561234567 pcmu, wait 20ms, carol answers pcmu, wait 20ms, alice acks";
 
-fn play(world: &mut World, script: &str) {
+pub(super) fn play(world: &mut World, script: &str) {
     for line in script.split(", ") {
         act(world, &line.split(' ').collect::<Vec<_>>()).unwrap();
     }
 }
 
-fn pop<'a>(world: &'a mut World, id: &str) -> &'a mut Pop {
+pub(super) fn pop<'a>(world: &'a mut World, id: &str) -> &'a mut Pop {
     world.pop(&PopId::new(id).unwrap())
 }
 
 /// iad1 is the first guardian of all `calls` of fra1, and sin1 the second.
-fn mesh(call: &str, calls: usize, change: impl Fn(&str, &mut PopConfig)) -> World {
+pub(super) fn mesh(call: &str, calls: usize, change: impl Fn(&str, &mut PopConfig)) -> World {
     let mut world = World::configured(|config| {
         config.limits.max_calls = 1_000;
         config.media_ports = 20_000..=23_999;
@@ -39,8 +42,12 @@ fn mesh(call: &str, calls: usize, change: impl Fn(&str, &mut PopConfig)) -> Worl
 }
 
 /// Counts the calls in which Alice got such a request after they were answered.
-fn alice_got(world: &World, method: &Method) -> usize {
-    let requests = world.phones["alice"].requests.iter().filter(|one| one.method == *method);
+pub(super) fn alice_got(world: &World, method: &Method) -> usize {
+    got(world, "alice", method)
+}
+
+pub(super) fn got(world: &World, phone: &str, method: &Method) -> usize {
+    let requests = world.phones[phone].requests.iter().filter(|one| one.method == *method);
     requests.map(|one| one.headers.call_id().unwrap().to_string()).collect::<BTreeSet<_>>().len()
 }
 
@@ -151,6 +158,16 @@ fn emergency_calls_to_a_full_number_ignore_the_margin() {
 }
 
 #[test]
+fn a_pop_that_is_as_full_as_takeovers_make_it_still_takes_some_emergency_calls() {
+    let mut world = mesh(LOCAL, 50, |_, _| {});
+    let fra1 = pop(&mut world, "fra1");
+    fra1.resources.config.limits.max_calls = 40;
+    assert_eq!(fra1.guarding().free_calls, 0);
+    (0..11).for_each(|_| play(&mut world, "alice calls 112 pcmu"));
+    assert_eq!(pop(&mut world, "fra1").active_calls(), 60);
+}
+
+#[test]
 fn a_drain_keeps_the_calls_that_exceed_the_margin_of_their_guardian() {
     let mut world = mesh(LOCAL, 14, |_, _| {});
     pop(&mut world, "iad1").resources.config.limits.max_calls = 1;
@@ -175,6 +192,25 @@ fn only_capsules_whose_guardians_change_are_sent_again() {
     assert_eq!(pop(&mut world, "fra1").guarding().unguarded, 0);
     play(&mut world, "dies iad1, lost iad1");
     assert_eq!(sent(&mut world), before + 5);
+}
+
+#[test]
+fn a_link_that_comes_and_goes_visits_no_calls_of_other_pops() {
+    let visits = [3, 30].map(|calls| {
+        let mut world = mesh(REMOTE, calls, |_, _| {});
+        let count = |pop: &mut Pop| pop.guard.visits.get() + pop.resources.index.visits.get();
+        let before = count(pop(&mut world, "sin1"));
+        let now = world.now;
+        let peer = PopId::new("iad1").unwrap();
+        for state in [LinkState::Down, LinkState::Up] {
+            pop(&mut world, "sin1").handle_link(peer.clone(), state, now);
+        }
+        let feed = CallStream { peer, number: 9_000, initiator: Initiator::Remote };
+        hears(&mut world, &feed, GuardKind::Open(GuardOpen { epoch: 1 }));
+        hears(&mut world, &feed, GuardKind::Synced(GuardSynced {}));
+        count(pop(&mut world, "sin1")) - before
+    });
+    assert_eq!(visits[0], visits[1]);
 }
 
 #[test]

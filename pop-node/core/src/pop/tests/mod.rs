@@ -3,9 +3,11 @@
 //! A script in `testdata/call` is what people do, `----`, then all that happened; `REWRITE=1`
 //! writes the lower part anew. After each script nothing may be left in any POP.
 
+mod adoption;
 mod callers;
 mod capacity;
 mod carriers;
+mod declines;
 mod dialogs;
 mod distrust;
 mod failover;

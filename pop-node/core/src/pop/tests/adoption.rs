@@ -1,0 +1,150 @@
+//! A takeover of more halves than one turn adopts, and what happens while the rest is queued.
+
+use pop_sip::sip::Method;
+use proto::call::call_message::Kind;
+use proto::call::{CallMessage, CallRejoin};
+use proto::id::PopId;
+use proto::time::{Duration, Instant};
+
+use super::capacity::{LOCAL, REMOTE, alice_got, got, mesh, play, pop};
+use super::world::World;
+use crate::resources::{CallStream, Initiator, StreamEvent};
+
+const SLICE: u64 = 128;
+
+/// Places calls one after the other. The last is adopted last, and is the one that Alice acts in.
+fn place(world: &mut World, call: &str, calls: usize) {
+    (0..calls).for_each(|_| play(world, &format!("{call}, wait 1ms")));
+    play(world, "wait 1s");
+}
+
+fn talking(call: &str, calls: usize) -> World {
+    let mut world = mesh(call, 0, |_, _| {});
+    place(&mut world, call, calls);
+    world
+}
+
+fn taken(world: &mut World, id: &str) -> u64 {
+    pop(world, id).counters().halves_taken
+}
+
+#[test]
+fn a_takeover_adopts_a_slice_a_turn_and_emergency_calls_first() {
+    let mut world = talking(LOCAL, 149);
+    place(&mut world, "alice calls 112 pcmu, bob answers pcmu, alice acks", 1);
+    play(&mut world, "show log, dies fra1, lost fra1");
+    assert_eq!(taken(&mut world, "iad1"), SLICE);
+    assert!(
+        pop(&mut world, "iad1").calls.values().any(|one| one.half.record.to.short_code().is_some())
+    );
+    // However long the slice took, the shell has time to read SIP before the next one.
+    world.now += Duration::from_millis(100);
+    play(&mut world, "wait 1ms");
+    assert_eq!(taken(&mut world, "iad1"), SLICE);
+    play(&mut world, "wait 5ms");
+    assert_eq!(taken(&mut world, "iad1"), 2 * SLICE);
+    play(&mut world, "wait 2s");
+    assert_eq!((alice_got(&world, &Method::Invite), alice_got(&world, &Method::Bye)), (150, 0));
+    assert_eq!(world.trace.matches("iad1 logs TakingOver").count(), 1);
+}
+
+#[test]
+fn an_heir_answers_the_peer_of_a_queued_half() {
+    for (request, response) in
+        [("alice hangs up", "200 to BYE"), ("alice reinvites pcmu", "491 to INVITE")]
+    {
+        let mut world = mesh(LOCAL, 0, |_, _| {});
+        play(&mut world, "heir of fra1 iad1");
+        place(&mut world, LOCAL, 70);
+        play(&mut world, "dies fra1, lost fra1");
+        world.trace.clear();
+        play(&mut world, request);
+        assert!(world.trace.contains(&format!("iad1 -> alice: {response}")), "{}", world.trace);
+        assert_eq!(taken(&mut world, "iad1"), SLICE + 2);
+    }
+}
+
+#[test]
+fn a_queued_half_gets_a_bye_if_the_other_half_hangs_up() {
+    let mut world = talking(REMOTE, 130);
+    play(&mut world, "dies sin1, lost sin1");
+    assert_eq!(taken(&mut world, "fra1"), SLICE);
+    play(&mut world, "alice hangs up, wait 2s");
+    assert_eq!([Method::Invite, Method::Bye].map(|it| got(&world, "carol", &it)), [130, 1]);
+    assert_eq!(taken(&mut world, "fra1"), 129);
+    assert_eq!(pop(&mut world, "fra1").active_calls(), 129);
+}
+
+#[test]
+fn a_queued_half_is_there_when_the_other_half_asks_for_it() {
+    let mut world = talking(REMOTE, 130);
+    play(&mut world, "dies fra1, lost fra1");
+    let call_id = pop(&mut world, "sin1").calls().last().unwrap().call_id.0.to_vec();
+    let rejoin = CallRejoin { call_id, epoch: 1, egress: true, ..CallRejoin::default() };
+    let event = StreamEvent::Message(CallMessage { kind: Some(Kind::Rejoin(rejoin)) });
+    let peer = PopId::new("sin1").unwrap();
+    let stream = CallStream { peer, number: 9_000, initiator: Initiator::Remote };
+    let now = world.now;
+    pop(&mut world, "iad1").handle_call_stream(stream, event, now);
+    world.drain();
+    assert_eq!(taken(&mut world, "iad1"), SLICE + 1);
+    assert!(!world.trace.contains("iad1 => sin1: bye"));
+}
+
+#[test]
+fn a_second_verdict_joins_adopted_and_queued_halves_with_their_other_halves() {
+    let mut world = talking(REMOTE, 140);
+    play(&mut world, "dies fra1, dies sin1, lost fra1");
+    assert_eq!(taken(&mut world, "iad1"), SLICE);
+    play(&mut world, "lost sin1, wait 2s");
+    assert_eq!(taken(&mut world, "iad1"), 280);
+    assert_eq!((pop(&mut world, "iad1").active_calls(), world.cdrs.len()), (140, 0));
+}
+
+#[test]
+fn queued_halves_wait_for_a_lease() {
+    let mut world = talking(LOCAL, 70);
+    play(&mut world, "dies fra1, lost fra1, unheard iad1, wait 1s");
+    assert_eq!(taken(&mut world, "iad1"), SLICE);
+    let now = world.now;
+    pop(&mut world, "iad1").handle_lease(Instant::from_nanos(u64::MAX), now);
+    assert_eq!(taken(&mut world, "iad1"), 140);
+}
+
+#[test]
+fn the_next_guardian_takes_all_calls_if_the_first_is_fenced_between_slices() {
+    let mut world = talking(LOCAL, 70);
+    play(&mut world, "dies fra1, lost fra1, retires iad1, lost iad1, wait 2s");
+    assert_eq!(["iad1", "sin1"].map(|id| taken(&mut world, id)), [SLICE, 140]);
+    assert_eq!((alice_got(&world, &Method::Bye), world.cdrs.len()), (0, 0));
+}
+
+#[test]
+fn a_guardian_that_stops_writes_the_records_of_queued_calls() {
+    let mut world = talking(LOCAL, 70);
+    play(&mut world, "dies fra1, lost fra1, shutdown iad1");
+    assert_eq!(world.cdrs.len(), 70);
+}
+
+#[test]
+fn an_operator_sees_and_aborts_queued_halves() {
+    let mut world = talking(LOCAL, 70);
+    play(&mut world, "dies fra1, lost fra1");
+    let now = world.now;
+    let iad1 = pop(&mut world, "iad1");
+    assert_eq!(iad1.takeovers().values().map(|backlog| backlog.halves).sum::<usize>(), 140);
+    iad1.abort_takeover(None, now);
+    play(&mut world, "wait 2s");
+    // The re-INVITEs of the first call were already out.
+    assert_eq!((alice_got(&world, &Method::Invite), alice_got(&world, &Method::Bye)), (1, 69));
+}
+
+#[test]
+fn halves_that_a_lost_pop_was_handing_over_are_kept_at_once() {
+    let mut world = talking(LOCAL, 150);
+    play(&mut world, "drains fra1, wait 100ms");
+    assert!(taken(&mut world, "iad1") > 0);
+    play(&mut world, "dies fra1, lost fra1");
+    let iad1 = pop(&mut world, "iad1");
+    assert!(iad1.calls.values().all(|call| call.is_taken_over(iad1.id())));
+}

@@ -1,0 +1,74 @@
+//! Declines that are repeated, passed on twice, or overtaken by a verdict.
+
+use pop_media::media::Lane;
+use pop_sip::sip::Method;
+use proto::call::call_message::Kind;
+use proto::call::{CallBye, CallMessage};
+use proto::time::Duration;
+
+use super::capacity::{LOCAL, REMOTE, alice_got, mesh, play, pop};
+use super::world::World;
+use crate::resources::{PopCommand, StreamEvent};
+
+fn use_up_ports(world: &mut World, id: &str) {
+    let now = world.now;
+    while pop(world, id).resources.ports.take(Lane(0), now).is_some() {}
+}
+
+/// Alice's half at fra1 has the guardians fra2, which is full, then sin1 and iad1.
+fn three_guardians() -> World {
+    let mut world = World::new();
+    play(&mut world, &format!("opens fra2, heir of fra1 fra2, {REMOTE}, wait 1s"));
+    pop(&mut world, "fra2").resources.config.inherit.clear();
+    use_up_ports(&mut world, "fra2");
+    world
+}
+
+/// 0.2.0 answers `link_lost` to the decline of a half that it has already taken.
+#[test]
+fn only_not_moved_in_answer_to_a_repeated_decline_ends_the_call() {
+    for (reason, byes) in [("link_lost", 0), ("not_moved", 1)] {
+        let mut world = mesh(LOCAL, 1, |_, _| {});
+        use_up_ports(&mut world, "iad1");
+        play(&mut world, "dies sin1, dies fra1, lost fra1");
+        world.now += Duration::from_secs(2);
+        let now = world.now;
+        let iad1 = pop(&mut world, "iad1");
+        iad1.handle_timeout(now);
+        let repeated = std::iter::from_fn(|| iad1.poll_command()).filter_map(|it| match it {
+            PopCommand::OpenStream { stream } => Some(stream),
+            _ => None,
+        });
+        let repeated: Vec<_> = repeated.collect();
+        assert_eq!(repeated.len(), 2);
+        for stream in repeated {
+            let bye = CallBye { status: 481, reason: reason.to_owned(), ..CallBye::default() };
+            let event = StreamEvent::Message(CallMessage { kind: Some(Kind::Bye(bye)) });
+            iad1.handle_call_stream(stream, event, now);
+        }
+        play(&mut world, "wait 70s");
+        assert_eq!(alice_got(&world, &Method::Bye), byes, "{reason}");
+    }
+}
+
+/// 0.2.0 remembers only one decline, so it might wait for ever for a guardian before it.
+#[test]
+fn a_half_that_is_declined_twice_ends_rather_than_pass_to_0_2_0() {
+    for (version, expected) in [("0.3.0", [1, 0]), ("0.2.0", [0, 1])] {
+        let mut world = three_guardians();
+        use_up_ports(&mut world, "sin1");
+        world.declare("iad1", |pop| pop.version = version.into());
+        play(&mut world, "dies fra1, lost fra1, wait 1s");
+        let got = [Method::Invite, Method::Bye].map(|method| alice_got(&world, &method));
+        assert_eq!(got, expected, "{}", world.trace);
+    }
+}
+
+#[test]
+fn a_decliner_leaves_the_call_to_the_last_guardian_if_the_other_pop_is_fenced_meanwhile() {
+    let mut world = three_guardians();
+    play(&mut world, "dies fra1, dies sin1, lost fra1, wait 1s, lost sin1, wait 5s");
+    assert_eq!(pop(&mut world, "fra2").counters().halves_declined, 1);
+    assert_eq!(pop(&mut world, "iad1").active_calls(), 1);
+    assert_eq!((alice_got(&world, &Method::Bye), world.cdrs.len()), (0, 0), "{}", world.trace);
+}

@@ -1,0 +1,132 @@
+//! Spreads a large takeover over many turns, so that SIP is read meanwhile.
+//!
+//! A queued call is only a name. Its capsules stay held, and whether it is still ours to take is decided when
+//! its turn comes, so later verdicts, claims and hang-ups count. Whatever needs the half itself adopts it
+//! first, with [`Takeover::adopt_call`]. Each call has a held capsule, which bounds the queue.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use proto::id::{CallId, TrunkId};
+use proto::time::{Duration, Instant};
+
+use super::Takeover;
+use crate::call::{Name, RestoredHalf};
+use crate::resources::Handle;
+
+/// A half takes about 0.2 ms.
+const HALVES_PER_TURN: usize = 128;
+/// The time between two slices. Timers rank above SIP in the shell, so without it no SIP would be read.
+const PAUSE: Duration = Duration::from_millis(5);
+/// A turn that begins this long after a slice began is a later one.
+const NEXT_TURN: Duration = Duration::from_millis(1);
+
+/// Whether a call is not urgent, and when it began. The lowest is adopted first.
+pub(super) type Priority = (bool, Option<Instant>);
+
+#[derive(Debug)]
+struct QueuedHalf {
+    name: Name,
+    trunk: TrunkId,
+    dialog: Option<Handle>,
+}
+
+/// Only the turn after a slice knows when that slice ended, so the pause is counted from there.
+#[derive(Debug, Clone, Copy)]
+enum Pause {
+    Begins(Instant),
+    Ends(Instant),
+}
+
+/// The calls of lost POPs that wait to be adopted.
+#[derive(Debug, Default)]
+pub(super) struct AdoptionQueue {
+    order: BTreeSet<(Priority, CallId)>,
+    calls: BTreeMap<CallId, (Priority, Vec<QueuedHalf>)>,
+    dialogs: BTreeMap<Handle, CallId>,
+    pause: Option<Pause>,
+}
+
+impl AdoptionQueue {
+    /// Queues a half. If the other half of its call is queued, it shares that one's place.
+    pub(super) fn push(&mut self, priority: Priority, restored: RestoredHalf) {
+        let RestoredHalf { name, trunk, dialog, .. } = restored;
+        let dialog = dialog.local.tag().map(|tag| Handle::Dialog(dialog.call_id, tag));
+        self.dialogs.extend(dialog.clone().map(|dialog| (dialog, name.call_id)));
+        let (priority, halves) = self.calls.entry(name.call_id).or_insert((priority, Vec::new()));
+        halves.push(QueuedHalf { name, trunk, dialog });
+        self.order.insert((*priority, name.call_id));
+    }
+
+    /// Returns how many halves of the call were queued.
+    fn remove(&mut self, call: CallId) -> usize {
+        let Some((priority, halves)) = self.calls.remove(&call) else { return 0 };
+        self.order.remove(&(priority, call));
+        for dialog in halves.iter().filter_map(|half| half.dialog.as_ref()) {
+            self.dialogs.remove(dialog);
+        }
+        halves.len()
+    }
+
+    pub(super) fn contains(&self, name: Name) -> bool {
+        let call = self.calls.get(&name.call_id);
+        call.is_some_and(|(_, halves)| halves.iter().any(|half| half.name == name))
+    }
+
+    /// Returns the trunk of each queued half.
+    pub(super) fn trunks(&self) -> impl Iterator<Item = &TrunkId> {
+        self.calls.values().flat_map(|(_, halves)| halves).map(|half| &half.trunk)
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.pause.map(|(Pause::Begins(at) | Pause::Ends(at))| at)
+    }
+
+    /// Stops the timer: the next slice follows the next lease.
+    pub(super) fn await_lease(&mut self) {
+        self.pause = None;
+    }
+}
+
+impl Takeover<'_> {
+    /// Adopts the next slice of the queue, if it is due.
+    pub(super) fn adopt_slice(&mut self, now: Instant) {
+        let pause = &mut self.guard.queue.pause;
+        match *pause {
+            Some(Pause::Begins(at) | Pause::Ends(at)) if now < at => {}
+            Some(Pause::Begins(_)) => *pause = Some(Pause::Ends(now + PAUSE)),
+            Some(Pause::Ends(_)) | None => self.adopt_up_to(HALVES_PER_TURN, now),
+        }
+    }
+
+    pub(super) fn adopt_all(&mut self, now: Instant) {
+        self.adopt_up_to(usize::MAX, now);
+    }
+
+    fn adopt_up_to(&mut self, halves: usize, now: Instant) {
+        let mut adopted = 0;
+        while adopted < halves
+            && let Some((_, call)) = self.guard.queue.order.pop_first()
+        {
+            adopted += self.adopt_call(call, now);
+        }
+        let queue = &mut self.guard.queue;
+        queue.pause = (!queue.order.is_empty()).then(|| Pause::Begins(now + NEXT_TURN));
+    }
+
+    /// Adopts the call now if it is queued, and returns how many halves of it were.
+    pub(super) fn adopt_call(&mut self, call: CallId, now: Instant) -> usize {
+        let halves = self.guard.queue.remove(call);
+        if halves > 0 {
+            self.take_if_due(call, now);
+        }
+        halves
+    }
+
+    /// Adopts the queued call that has this dialog. An heir gets its requests from the verdict on, and a 481
+    /// would end it.
+    pub(crate) fn adopt_dialog(&mut self, dialog: Option<&Handle>, now: Instant) {
+        if let Some(&call) = dialog.and_then(|dialog| self.guard.queue.dialogs.get(dialog)) {
+            self.adopt_call(call, now);
+        }
+    }
+}
