@@ -70,8 +70,10 @@ impl Registrar<'_> {
     fn screen(&mut self, flow: Flow, mut request: Request, bytes: &[u8]) {
         let call_id = request.headers.call_id().unwrap_or_default();
         let dialog = request.headers.to_tag().map(|tag| Handle::Dialog(call_id, tag));
-        let is_of_call =
-            dialog.as_ref().is_some_and(|dialog| self.resources.index.find(dialog).is_some());
+        let is_of_call = dialog.as_ref().is_some_and(|dialog| {
+            self.resources.index.find(dialog).is_some()
+                || self.resources.queued.dialogs.contains_key(dialog)
+        });
         if is_of_call || self.resources.endpoint.has_transaction_of(&request) {
             return self.resources.endpoint.receive_parsed(
                 flow,

@@ -1,8 +1,10 @@
 //! Whether this POP takes calls, and how many it and its trunks have.
 
-use proto::id::TrunkId;
+use std::collections::BTreeMap;
 
-use super::{Refusal, Resources};
+use proto::id::{CallId, TrunkId};
+
+use super::{Handle, Refusal, Resources};
 
 /// A call that is transcoded costs as much as so many that are relayed.
 const TRANSCODED_COST: usize = 10;
@@ -26,6 +28,13 @@ fn takeover_limit(limit: usize) -> usize {
 pub(crate) struct Demand {
     pub(crate) is_transcoded: bool,
     pub(crate) is_emergency: bool,
+}
+
+/// The calls of lost POPs that wait to be adopted. New calls leave them room.
+#[derive(Debug, Default)]
+pub(crate) struct QueuedCalls {
+    pub(crate) calls: usize,
+    pub(crate) dialogs: BTreeMap<Handle, CallId>,
 }
 
 impl Resources {
@@ -53,7 +62,9 @@ impl Resources {
             return self.live_calls >= takeover_limit(limits.max_calls).saturating_add(reserve);
         }
         let cost = call_cost(demand.is_transcoded);
-        self.live_calls >= limits.max_calls || self.cost() + cost > limits.max_cost
+        let queued = self.queued.calls;
+        self.live_calls + queued >= limits.max_calls
+            || self.cost() + queued + cost > limits.max_cost
     }
 
     /// Returns how many more calls may be taken over, and what they may cost. Beyond that, the calls that are

@@ -112,6 +112,7 @@ pub(crate) struct Resources {
     trunk_calls: BTreeMap<TrunkId, u32>,
     /// The number of unfinished calls; a local call counts once.
     live_calls: usize,
+    pub(crate) queued: capacity::QueuedCalls,
     /// The number of halves that transcode, or are expected to.
     transcoding: usize,
     pub(crate) pace: Pace,
@@ -171,6 +172,7 @@ impl Resources {
             local_messages: VecDeque::new(),
             trunk_calls: BTreeMap::new(),
             live_calls: 0,
+            queued: <_>::default(),
             transcoding: 0,
             pace: Pace::default(),
             closing: false,

@@ -73,7 +73,8 @@ impl Takeover<'_> {
     /// Finds halves that lost their POP, and takes those that are ours to take.
     pub(crate) fn take_over(&mut self, now: Instant) {
         if self.guard.lease.is_none_or(|until| until <= now) {
-            return self.guard.queue.await_lease();
+            // What is queued was found under a lease.
+            return self.adopt_slice(now);
         }
         let passed_on = std::mem::take(&mut self.guard.passed_on);
         if !std::mem::take(&mut self.guard.stale) {
@@ -98,7 +99,7 @@ impl Takeover<'_> {
     }
 
     /// Returns the halves of lost POPs that belong to the same calls as `names`.
-    fn find_lost_of(&self, names: impl IntoIterator<Item = Name>) -> Vec<Owner> {
+    pub(super) fn find_lost_of(&self, names: impl IntoIterator<Item = Name>) -> Vec<Owner> {
         let owners = |name: Name| {
             let capsules = self.guard.capsules(name);
             capsules.map(move |((pop, epoch), _)| Owner { name, pop: pop.clone(), epoch: *epoch })
@@ -131,7 +132,7 @@ impl Takeover<'_> {
         let handed_over: Vec<Name> = names.filter(|name| self.half(*name).is_some()).collect();
         for halves in calls {
             let priority = priority(&halves);
-            halves.into_iter().for_each(|due| self.guard.queue.push(priority, due.restored));
+            halves.into_iter().for_each(|due| self.enqueue(priority, due.restored));
         }
         self.adopt_slice(now);
         // These cannot wait: if their move failed meanwhile, they would be left to the lost POP.

@@ -5,7 +5,6 @@ use proto::id::{CallId, Epoch, PopId, TrunkId};
 use proto::time::Instant;
 
 use super::TakeoverState;
-use super::queue::AdoptionQueue;
 use crate::call::{Arrival, Call, Calls, Input, Name, Phase, TakeoverHooks, TakeoverInput};
 use crate::resources::{CallKey, CallStream, EndCause, Limits, Refusal, Resources, StreamEvent};
 
@@ -115,6 +114,7 @@ impl<'a> Takeover<'a> {
     pub(crate) fn leave_calls(&mut self, all: bool, now: Instant) {
         self.resources.set_fenced(true);
         self.disinherit_all();
+        self.abandon_queue(now);
         self.guard.registered = false;
         let guard = &self.guard;
         let own = &self.resources.config.id;
@@ -139,7 +139,6 @@ impl<'a> Takeover<'a> {
         (guard.handing, guard.waiting, guard.to_return) = Default::default();
         guard.came.clear();
         guard.passed_on.clear();
-        guard.queue = AdoptionQueue::default();
     }
 
     fn close_feeds(&mut self) {

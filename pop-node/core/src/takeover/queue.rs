@@ -11,7 +11,7 @@ use proto::time::{Duration, Instant};
 
 use super::Takeover;
 use crate::call::{Name, RestoredHalf};
-use crate::resources::Handle;
+use crate::resources::{EndCause, Handle};
 
 /// A half takes about 0.2 ms.
 const HALVES_PER_TURN: usize = 128;
@@ -42,31 +42,10 @@ enum Pause {
 pub(super) struct AdoptionQueue {
     order: BTreeSet<(Priority, CallId)>,
     calls: BTreeMap<CallId, (Priority, Vec<QueuedHalf>)>,
-    dialogs: BTreeMap<Handle, CallId>,
     pause: Option<Pause>,
 }
 
 impl AdoptionQueue {
-    /// Queues a half. If the other half of its call is queued, it shares that one's place.
-    pub(super) fn push(&mut self, priority: Priority, restored: RestoredHalf) {
-        let RestoredHalf { name, trunk, dialog, .. } = restored;
-        let dialog = dialog.local.tag().map(|tag| Handle::Dialog(dialog.call_id, tag));
-        self.dialogs.extend(dialog.clone().map(|dialog| (dialog, name.call_id)));
-        let (priority, halves) = self.calls.entry(name.call_id).or_insert((priority, Vec::new()));
-        halves.push(QueuedHalf { name, trunk, dialog });
-        self.order.insert((*priority, name.call_id));
-    }
-
-    /// Returns how many halves of the call were queued.
-    fn remove(&mut self, call: CallId) -> usize {
-        let Some((priority, halves)) = self.calls.remove(&call) else { return 0 };
-        self.order.remove(&(priority, call));
-        for dialog in halves.iter().filter_map(|half| half.dialog.as_ref()) {
-            self.dialogs.remove(dialog);
-        }
-        halves.len()
-    }
-
     pub(super) fn contains(&self, name: Name) -> bool {
         let call = self.calls.get(&name.call_id);
         call.is_some_and(|(_, halves)| halves.iter().any(|half| half.name == name))
@@ -80,14 +59,48 @@ impl AdoptionQueue {
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.pause.map(|(Pause::Begins(at) | Pause::Ends(at))| at)
     }
-
-    /// Stops the timer: the next slice follows the next lease.
-    pub(super) fn await_lease(&mut self) {
-        self.pause = None;
-    }
 }
 
 impl Takeover<'_> {
+    /// Queues a half. If the other half of its call is queued, it shares that one's place.
+    pub(super) fn enqueue(&mut self, priority: Priority, restored: RestoredHalf) {
+        let RestoredHalf { name, trunk, dialog, .. } = restored;
+        let dialog = dialog.local.tag().map(|tag| Handle::Dialog(dialog.call_id, tag));
+        self.resources.queued.dialogs.extend(dialog.clone().map(|dialog| (dialog, name.call_id)));
+        let queue = &mut self.guard.queue;
+        let (priority, halves) = queue.calls.entry(name.call_id).or_insert((priority, Vec::new()));
+        halves.push(QueuedHalf { name, trunk, dialog });
+        queue.order.insert((*priority, name.call_id));
+        self.resources.queued.calls = queue.calls.len();
+    }
+
+    /// Returns the halves of the call that were queued.
+    fn dequeue(&mut self, call: CallId) -> Vec<QueuedHalf> {
+        let queue = &mut self.guard.queue;
+        let Some((priority, halves)) = queue.calls.remove(&call) else { return Vec::new() };
+        queue.order.remove(&(priority, call));
+        for dialog in halves.iter().filter_map(|half| half.dialog.as_ref()) {
+            self.resources.queued.dialogs.remove(dialog);
+        }
+        self.resources.queued.calls = queue.calls.len();
+        halves
+    }
+
+    /// Empties the queue of a POP that is fenced. Halves that no other POP guards end with BYE and a record.
+    pub(super) fn abandon_queue(&mut self, now: Instant) {
+        let mut names = Vec::new();
+        while let Some((_, call)) = self.guard.queue.order.pop_first() {
+            names.extend(self.dequeue(call).into_iter().map(|half| half.name));
+        }
+        self.guard.queue.pause = None;
+        for owner in self.find_lost_of(names) {
+            let Some(restored) = self.guard.restore(&owner) else { continue };
+            if restored.guardians.iter().all(|(id, _)| *id == self.resources.config.id) {
+                self.hang_up(&owner, restored, EndCause::NotMoved, now);
+            }
+        }
+    }
+
     /// Adopts the next slice of the queue, if it is due.
     pub(super) fn adopt_slice(&mut self, now: Instant) {
         let pause = &mut self.guard.queue.pause;
@@ -115,7 +128,7 @@ impl Takeover<'_> {
 
     /// Adopts the call now if it is queued, and returns how many halves of it were.
     pub(super) fn adopt_call(&mut self, call: CallId, now: Instant) -> usize {
-        let halves = self.guard.queue.remove(call);
+        let halves = self.dequeue(call).len();
         if halves > 0 {
             self.take_if_due(call, now);
         }
@@ -125,7 +138,7 @@ impl Takeover<'_> {
     /// Adopts the queued call that has this dialog. An heir gets its requests from the verdict on, and a 481
     /// would end it.
     pub(crate) fn adopt_dialog(&mut self, dialog: Option<&Handle>, now: Instant) {
-        if let Some(&call) = dialog.and_then(|dialog| self.guard.queue.dialogs.get(dialog)) {
+        if let Some(&call) = dialog.and_then(|dialog| self.resources.queued.dialogs.get(dialog)) {
             self.adopt_call(call, now);
         }
     }

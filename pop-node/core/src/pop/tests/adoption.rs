@@ -4,7 +4,7 @@ use pop_sip::sip::Method;
 use proto::call::call_message::Kind;
 use proto::call::{CallMessage, CallRejoin};
 use proto::id::PopId;
-use proto::time::{Duration, Instant};
+use proto::time::Duration;
 
 use super::capacity::{LOCAL, REMOTE, alice_got, got, mesh, play, pop};
 use super::world::World;
@@ -102,13 +102,28 @@ fn a_second_verdict_joins_adopted_and_queued_halves_with_their_other_halves() {
 }
 
 #[test]
-fn queued_halves_wait_for_a_lease() {
+fn a_takeover_goes_on_when_the_lease_ends_between_slices() {
     let mut world = talking(LOCAL, 70);
     play(&mut world, "dies fra1, lost fra1, unheard iad1, wait 1s");
-    assert_eq!(taken(&mut world, "iad1"), SLICE);
-    let now = world.now;
-    pop(&mut world, "iad1").handle_lease(Instant::from_nanos(u64::MAX), now);
     assert_eq!(taken(&mut world, "iad1"), 140);
+}
+
+#[test]
+fn new_calls_leave_room_for_queued_ones() {
+    let mut world = mesh(LOCAL, 70, |_, config| config.limits.max_calls = 70);
+    play(&mut world, "dies fra1, lost fra1");
+    let iad1 = pop(&mut world, "iad1");
+    assert_eq!(iad1.active_calls(), 64);
+    assert!(iad1.resources.is_overloaded(<_>::default()));
+}
+
+#[test]
+fn the_only_guardian_ends_its_queued_calls_when_it_is_fenced() {
+    let mut world = mesh(LOCAL, 0, |_, _| {});
+    play(&mut world, "dies sin1, lost sin1");
+    place(&mut world, LOCAL, 70);
+    play(&mut world, "dies fra1, lost fra1, retires iad1");
+    assert_eq!((alice_got(&world, &Method::Bye), world.cdrs.len()), (70, 70));
 }
 
 #[test]

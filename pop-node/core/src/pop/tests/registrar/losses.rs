@@ -164,3 +164,18 @@ fn the_phones_of_a_lost_pop_are_shared_out_without_a_storm() {
         .map(|pop| office.pop(pop).list_phones(&PhonesQuestion::default(), now).phones.len());
     assert!(shares[0] + shares[1] == 100 && shares[0].abs_diff(shares[1]) < 40, "{shares:?}");
 }
+
+#[test]
+fn a_phone_hangs_up_at_a_standby_that_has_not_adopted_its_half_yet() {
+    let mut office = Office::new();
+    office.0.pops.values_mut().for_each(|pop| pop.resources.config.limits.max_calls = 1_000);
+    office.account("desk", &["max_calls=1000"]);
+    office.set_up("desk", "desk", "sin1");
+    (0..130).for_each(|_| office.play(CALL));
+    office.play("wait 3s; dies sin1; lost sin1");
+    assert_eq!(office.pop("iad1").counters().halves_taken, 128);
+    office.phone("desk").pop = listener("iad1");
+    office.0.trace.clear();
+    office.play("desk hangs up");
+    assert!(office.0.trace.contains("iad1 -> desk: 200 to BYE"), "{}", office.0.trace);
+}
