@@ -503,7 +503,6 @@ pub fn replica(replica: &control_core::replica::Replica) {
     let status = replica.status();
     let leads = status.role == control_core::replica::Role::Leader;
     let entries = (status.last_index + 1).saturating_sub(status.first_index);
-    let counts = replica.state().number_counts();
     raft(replica, &status);
     gauge!(RAFT_APPLIED).set(status.applied as f64);
     gauge!(RAFT_COMMIT).set(status.commit as f64);
@@ -511,11 +510,16 @@ pub fn replica(replica: &control_core::replica::Replica) {
     gauge!(RAFT_LOG).set(entries as f64);
     gauge!(RAFT_TERM).set(status.term as f64);
     gauge!(REVISION).set(replica.state().revision().0 as f64);
+}
+
+/// Sets the gauges of the inventory, once a second. It visits every shelf.
+pub fn numbers(copy: &control_core::state::StateCopy) {
+    let counts = copy.number_counts();
     for (state, name) in NUMBER_STATES {
         gauge!(NUMBERS, "state" => name).set(counts.of(state) as f64);
     }
     // A gauge of a pool stays for ever: pools are few, and they stay too.
-    for (pool, counts) in replica.state().pool_counts().into_iter().take(POOLS_MAX) {
+    for (pool, counts) in copy.pool_counts().into_iter().take(POOLS_MAX) {
         for (state, name) in NUMBER_STATES {
             let labels = [("pool", pool.clone()), ("state", name.to_owned())];
             gauge!(POOL_NUMBERS, &labels).set(counts.of(state) as f64);

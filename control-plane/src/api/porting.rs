@@ -1,6 +1,7 @@
 //! `Porting`: numbers that come from or go to other carriers.
 
 use control_core::replica::Replica;
+use control_core::state::StateCopy;
 use proto::control::porting_server::Porting;
 use proto::control::{
     CreatePortOrderRequest, GetPortOrderRequest, ListPortOrdersRequest, ListPortOrdersResponse,
@@ -67,16 +68,15 @@ impl Porting for Api {
             let limit = page(r.page_size, 100, 1_000)?;
             let state = PortState::try_from(r.state)
                 .map_err(|_| Failure::invalid(format!("state {} is unknown", r.state)))?;
-            let inspect = move |replica: &Replica| {
-                let orders = replica.state().port_orders(given(&r.page_token));
+            let inspect = move |copy: StateCopy| {
+                let orders = copy.port_orders(given(&r.page_token));
                 let wanted = |order: &PortOrder| {
                     (r.tenant.is_empty() || order.tenant == r.tenant)
                         && (state == PortState::Unspecified || order.state() == state)
                 };
                 paged(orders, wanted, limit, |order| order.port_order_id.clone())
             };
-            let ((orders, next_page_token), header) =
-                self.0.cluster.read(freshness, inspect).await?;
+            let ((orders, next_page_token), header) = self.scan(freshness, inspect).await?;
             Ok(ListPortOrdersResponse { header: Some(header), orders, next_page_token })
         })
         .await

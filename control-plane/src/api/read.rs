@@ -23,7 +23,7 @@ use super::{Api, Failure};
 /// A bound above this is a mistake of units.
 const STALENESS_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// One page looks at no more entries than this, because it runs on the thread that drives the replica.
+/// One page looks at no more entries than this, because some are read on the thread that drives the replica.
 const WORK_MAX: usize = 10_000;
 
 /// More scans wait for their turn, because each may take a core and collect a whole table.

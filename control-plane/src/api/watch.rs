@@ -225,7 +225,7 @@ fn compacted(from: Revision, why: &str, oldest: Option<Revision>) -> Failure {
 
 /// Returns the revision of the snapshot. The permit is held for as long as the copy lives.
 async fn send_snapshot<F: Future<Output = Result<(), End>>>(
-    mut copy: StateCopy,
+    copy: StateCopy,
     permit: OwnedSemaphorePermit,
     part_timeout: Duration,
     send: impl Fn(SnapshotPart) -> F,

@@ -35,6 +35,7 @@ use proto::raft::{Command, Outcome, RecordPops};
 use snapshots::Snapshots;
 use stall::WriteTimer;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::{JoinHandle, spawn_blocking};
 
 use crate::hub::Hub;
 use crate::pace::Pace;
@@ -173,6 +174,8 @@ struct Loop {
     snapshots: Snapshots,
     next: u64,
     gauges_at: Instant,
+    /// The task that sets the gauges of the inventory.
+    counting: Option<JoinHandle<()>>,
     /// When the last applied entry was known to be committed.
     committed_at: Instant,
     leader: Option<NodeId>,
@@ -216,6 +219,7 @@ pub fn start(
         snapshots: Snapshots::new(peer.clone()),
         next: 0,
         gauges_at: Instant::now(),
+        counting: None,
         committed_at: Instant::now(),
         leader: None,
     };
@@ -293,6 +297,10 @@ impl Loop {
         if now >= self.gauges_at {
             self.gauges_at = now + GAUGES_EVERY;
             telemetry::replica(&self.replica);
+            if self.counting.as_ref().is_none_or(JoinHandle::is_finished) {
+                let copy = self.replica.state().copy();
+                self.counting = Some(spawn_blocking(move || telemetry::numbers(&copy)));
+            }
             self.hub.measure();
             self.expire_snapshots(now);
         }

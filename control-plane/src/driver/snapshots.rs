@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use control_core::replica::Position;
+use control_core::state::StateCopy;
 use proto::id::NodeId;
 use tokio::sync::mpsc;
 
@@ -29,6 +30,8 @@ pub(super) struct Snapshots {
     spool: Option<(Arc<Spool>, Instant)>,
     /// Tables go to these nodes.
     shipped: BTreeSet<NodeId>,
+    /// Keeps the state that a snapshot replaces, so that another thread frees its records.
+    replaced: Option<StateCopy>,
 }
 
 impl Snapshots {
@@ -36,7 +39,15 @@ impl Snapshots {
     pub(super) fn new(own: mpsc::Sender<PeerInput>) -> Self {
         let making = false;
         let no_room = false;
-        Self { own, wanted: None, making, no_room, spool: None, shipped: BTreeSet::new() }
+        Self {
+            own,
+            wanted: None,
+            making,
+            no_room,
+            spool: None,
+            shipped: BTreeSet::new(),
+            replaced: None,
+        }
     }
 }
 
@@ -119,7 +130,10 @@ impl Loop {
     pub(super) fn handle_received_snapshot(&mut self, from: NodeId, arrival: Arrival) {
         let Arrival { at, message, file, state } = arrival;
         match self.replica.handle_snapshot(from, &message, at, state) {
-            Ok(true) => return self.wal.stage(at, file),
+            Ok(true) => {
+                self.snapshots.replaced = Some(self.replica.state().copy());
+                return self.wal.stage(at, file);
+            }
             Ok(false) => {}
             Err(error) => {
                 telemetry::frame_dropped(PeerDrop::Misbehaved);
@@ -130,8 +144,11 @@ impl Loop {
         let _ = std::fs::remove_file(file);
     }
 
-    /// Drops unused snapshots and transfers.
+    /// Drops unused snapshots, transfers and the replaced state.
     pub(super) fn expire_snapshots(&mut self, now: Instant) {
+        if let Some(replaced) = self.snapshots.replaced.take() {
+            tokio::task::spawn_blocking(move || drop(replaced));
+        }
         let replica = &self.replica;
         let outboxes = &self.outboxes;
         self.snapshots.shipped.retain(|to| {

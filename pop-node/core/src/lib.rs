@@ -16,6 +16,7 @@ mod fixtures;
 pub mod health;
 pub mod history;
 mod messaging;
+pub mod node_hint;
 pub mod pop;
 mod probe;
 mod random;

@@ -10,3 +10,4 @@ pub mod overlay;
 pub mod quality;
 pub mod rtp;
 pub mod srtp;
+mod visits;

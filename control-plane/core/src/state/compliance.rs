@@ -23,7 +23,7 @@ pub(crate) const DEADLINE_MS: u64 = 30 * 24 * 3_600_000;
 pub(crate) const RECORDS_MAX: u64 = 5_000_000;
 
 /// One approval makes at most this many numbers ACTIVE.
-pub(crate) const APPROVE_MAX: usize = 10_000;
+const APPROVE_MAX: usize = 10_000;
 
 impl Record for Requirement {
     const TABLE: u8 = b'y';
@@ -260,7 +260,7 @@ impl<S: Store> State<S> {
 impl Index {
     pub(super) fn add_compliance_record(&mut self, record: &ComplianceRecord) {
         self.compliance_records += 1;
-        *self.compliance_owners.entry(record.tenant.clone()).or_default() += 1;
+        self.compliance_owners.update(record.tenant.clone(), |count| *count += 1);
     }
 
     fn remove_compliance_record(&mut self, record: &ComplianceRecord) {

@@ -1,22 +1,27 @@
 //! The state at one revision, for reads that take too long for the thread that applies commands.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use proto::control::{Block, Resource, Revocation, Route, Shelf, Trunk};
+use proto::control::{
+    Block, KnownNumbers, Number, PortOrder, Reservation, Resource, Revocation, Route, Shelf, Trunk,
+};
 use proto::id::Revision;
+use proto::raft::Rejected;
 
-use super::{Index, State};
+use super::{Index, NumberCounts, NumberPage, NumberQuery, State};
 
 /// A copy shares its records with the state, so it costs memory only for what is changed while it lives.
 ///
-/// The indices are not copied, because they grow with the state. A read rebuilds those that it needs.
+/// Of the indices, it has only those of the numbers and the policy, so it offers only the reads that need no other.
 #[derive(Debug)]
 pub struct StateCopy(State);
 
 impl State {
     /// Takes the same time at any size of the state.
     pub fn copy(&self) -> StateCopy {
-        let index = Index { policy: Arc::clone(&self.index.policy), ..Index::default() };
+        let numbers = self.index.numbers.clone();
+        let index = Index { numbers, policy: Arc::clone(&self.index.policy), ..Index::default() };
         StateCopy(Self { tables: self.tables.clone(), index })
     }
 }
@@ -27,21 +32,55 @@ impl StateCopy {
     }
 
     /// See [`State::resources`].
-    pub fn resources(&mut self) -> impl Iterator<Item = Resource> + '_ {
-        let State { tables, index } = &mut self.0;
-        // Every record was decoded once when it was loaded, or was encoded here.
-        let _ = index.load_shelves(tables).and(index.load_tenants(tables));
+    pub fn resources(&self) -> impl Iterator<Item = Resource> + '_ {
         self.0.resources()
     }
 
     /// See [`State::blocks`].
     pub fn blocks<'a>(
-        &'a mut self,
+        &'a self,
         filter: &'a Shelf,
         after: Option<&'a str>,
     ) -> impl Iterator<Item = Block> + 'a {
-        let _ = self.0.index.load_shelves(&self.0.tables);
         self.0.blocks(filter, after)
+    }
+
+    /// See [`State::numbers`].
+    pub fn numbers(&self, query: NumberQuery<'_>) -> NumberPage {
+        self.0.numbers(query)
+    }
+
+    /// See [`State::available`].
+    pub fn available(&self, filter: &Shelf, prefix: &str, count: usize) -> Vec<Number> {
+        self.0.available(filter, prefix, count)
+    }
+
+    /// See [`State::known_numbers`]. The log time counts if it is later than `now_ms`.
+    pub fn known_numbers(
+        &self,
+        blocks: &[Block],
+        from: u64,
+        now_ms: u64,
+    ) -> Result<(Vec<KnownNumbers>, Option<u64>), Rejected> {
+        self.0.known_numbers(blocks, from, now_ms.max(self.0.log_time_ms()))
+    }
+
+    pub fn number_counts(&self) -> NumberCounts {
+        self.0.number_counts()
+    }
+
+    pub fn pool_counts(&self) -> BTreeMap<String, NumberCounts> {
+        self.0.pool_counts()
+    }
+
+    /// See [`State::reservations`].
+    pub fn reservations(&self, after: Option<&str>) -> impl Iterator<Item = Reservation> {
+        self.0.reservations(after)
+    }
+
+    /// See [`State::port_orders`].
+    pub fn port_orders(&self, after: Option<&str>) -> impl Iterator<Item = PortOrder> {
+        self.0.port_orders(after)
     }
 
     /// Returns the trunks by id, after `after`.

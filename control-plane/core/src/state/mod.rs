@@ -70,7 +70,7 @@ use proto::raft::command::Kind;
 use proto::raft::{Command, Done, Outcome, Reason, Rejected, outcome};
 use requests::{RequestMatch, RequestName, RequestRecord};
 use reservations::ReservationRecord;
-use store::{Memory, Store};
+use store::{CowMap, Memory, Store};
 use tables::{AUDIT_TABLE, Digests, META_TABLE, Meta, Record, Row, Tables};
 pub use tables::{TableChange, TableError};
 use tenants::TenantRecord;
@@ -106,11 +106,11 @@ pub(crate) struct Index {
     /// Entries sort by log time.
     expiries: BTreeSet<(u64, Expiry)>,
     /// Counts the request ids that are remembered of each principal.
-    requests: BTreeMap<String, u64>,
+    requests: CowMap<String, u64>,
     /// Counts the routes and numbers that lead to each trunk or `app/NAME`.
-    trunk_uses: BTreeMap<String, u64>,
+    trunk_uses: CowMap<String, u64>,
     /// Counts the compliance records of each tenant.
-    compliance_owners: BTreeMap<String, u64>,
+    compliance_owners: CowMap<String, u64>,
     compliance_records: u64,
     port_orders: u64,
     pops: usize,

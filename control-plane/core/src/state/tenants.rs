@@ -1,7 +1,5 @@
 //! Tenants: a small id for each name, quotas, and what counts against them.
 
-use std::collections::btree_map::Entry;
-
 use prost::Message;
 use proto::control::{EndUserType, Expect, Tag, Tenant};
 use proto::raft::{DeleteTenant, Done, PutTenant, Reason, Rejected, outcome};
@@ -95,8 +93,8 @@ impl<S: Store> State<S> {
 
     /// Assigns the id that [`Self::tenant_slot`] returned.
     pub(super) fn enter_tenant(&mut self, name: &str, id: u32) {
-        if let Entry::Vacant(place) = self.index.numbers.tenants.entry(id) {
-            place.insert(name.to_owned());
+        if self.index.numbers.tenants.get(&id).is_none() {
+            self.index.numbers.tenants.insert(id, name.to_owned());
             self.tables.put_at(name, &TenantRecord { id, ..TenantRecord::default() });
         }
     }
@@ -162,8 +160,8 @@ impl<S: Store> State<S> {
         }
         self.must_match_etag(delete.expect.as_ref(), Some(&record.etag))?;
         let index = &self.index.numbers;
-        let has_records = self.index.compliance_owners.contains_key(name);
-        if index.usage.contains_key(&record.id) || has_records {
+        let has_records = self.index.compliance_owners.get(name).is_some();
+        if index.usage.get(&record.id).is_some() || has_records {
             let message = format!(
                 "tenant {name} has numbers or compliance records: release and delete them first"
             );

@@ -120,7 +120,7 @@ impl<S: Store> State<S> {
 impl super::Index {
     pub(super) fn use_trunks(&mut self, candidates: &[RouteCandidate]) {
         for candidate in candidates {
-            *self.trunk_uses.entry(candidate.target().into_owned()).or_default() += 1;
+            self.trunk_uses.update(candidate.target().into_owned(), |uses| *uses += 1);
         }
     }
 

@@ -47,7 +47,7 @@ impl Api {
         let state = state(r.state)?;
         let kind = kind("type", r.r#type)?;
         check_prefix("prefix", &r.prefix)?;
-        let inspect = move |replica: &Replica| {
+        let inspect = move |copy: StateCopy| {
             let query = NumberQuery {
                 pool: given(&r.pool),
                 country: given(&r.country),
@@ -61,9 +61,9 @@ impl Api {
                 after: given(&r.page_token),
                 limit,
             };
-            replica.state().numbers(query)
+            copy.numbers(query)
         };
-        let (found, header) = self.0.cluster.read(freshness, inspect).await?;
+        let (found, header) = self.scan(freshness, inspect).await?;
         let numbers = found.numbers;
         let next_page_token = found.next.unwrap_or_default();
         Ok(ListNumbersResponse { header: Some(header), numbers, next_page_token })
@@ -75,7 +75,7 @@ impl Api {
     ) -> Result<ListBlocksResponse, Failure> {
         let freshness = r.freshness()?;
         let limit = page(r.page_size, PAGE, PAGE_MAX)?;
-        let inspect = move |mut state: StateCopy| {
+        let inspect = move |state: StateCopy| {
             let filter = r.filter.unwrap_or_default();
             let blocks = state.blocks(&filter, given(&r.page_token));
             paged(blocks, |_| true, limit, |block| block.first.clone())
@@ -92,11 +92,8 @@ impl Api {
         let from = given(page_token).map_or(Ok(0), str::parse::<u64>);
         let from = from.map_err(|_| Failure::invalid("page_token is not from a previous page"))?;
         let now_ms = wall_ms();
-        let inspect = move |replica: &Replica| {
-            let state = replica.state();
-            state.known_numbers(&blocks, from, now_ms.max(state.log_time_ms()))
-        };
-        let (found, header) = self.0.cluster.read(Freshness::Linearizable, inspect).await?;
+        let inspect = move |state: StateCopy| state.known_numbers(&blocks, from, now_ms);
+        let (found, header) = self.scan(Freshness::Linearizable, inspect).await?;
         let (known, next) = found?;
         let next_page_token = next.map(|next| next.to_string()).unwrap_or_default();
         Ok(CheckImportResponse { header: Some(header), known, next_page_token })
@@ -106,8 +103,8 @@ impl Api {
         &self,
         r: ListPoolsRequest,
     ) -> Result<ListPoolsResponse, Failure> {
-        let inspect = |replica: &Replica| replica.state().pool_counts();
-        let (counts, header) = self.0.cluster.read(r.freshness()?, inspect).await?;
+        let inspect = |state: StateCopy| state.pool_counts();
+        let (counts, header) = self.scan(r.freshness()?, inspect).await?;
         let pools = counts.into_iter().map(|(pool, counts)| pool_of(pool, &counts)).collect();
         Ok(ListPoolsResponse { header: Some(header), pools })
     }
@@ -126,11 +123,11 @@ impl Api {
             return Err(Failure::invalid(message));
         }
         check_prefix("pick.prefix", &pick.prefix)?;
-        let inspect = move |replica: &Replica| {
+        let inspect = move |state: StateCopy| {
             let shelf = pick.shelf.unwrap_or_default();
-            replica.state().available(&shelf, &pick.prefix, pick.count.max(1) as usize)
+            state.available(&shelf, &pick.prefix, pick.count.max(1) as usize)
         };
-        let (numbers, header) = self.0.cluster.read(freshness, inspect).await?;
+        let (numbers, header) = self.scan(freshness, inspect).await?;
         Ok(ListAvailableResponse { header: Some(header), numbers })
     }
 
@@ -155,13 +152,12 @@ impl Api {
     ) -> Result<ListReservationsResponse, Failure> {
         let freshness = r.freshness()?;
         let limit = page(r.page_size, 100, 1_000)?;
-        let inspect = move |replica: &Replica| {
-            let all = replica.state().reservations(given(&r.page_token));
+        let inspect = move |state: StateCopy| {
+            let all = state.reservations(given(&r.page_token));
             let wanted = |one: &Reservation| r.tenant.is_empty() || one.tenant == r.tenant;
             paged(all, wanted, limit, |one| one.reservation_id.clone())
         };
-        let ((reservations, next_page_token), header) =
-            self.0.cluster.read(freshness, inspect).await?;
+        let ((reservations, next_page_token), header) = self.scan(freshness, inspect).await?;
         Ok(ListReservationsResponse { header: Some(header), reservations, next_page_token })
     }
 

@@ -38,6 +38,7 @@ use crate::call::{
 use crate::caller::{CallerIdentification, emergency, identify};
 use crate::dialplan::DialPlan;
 use crate::history::{Direction, End, LegHistory};
+use crate::node_hint::with_first_node_hint;
 use crate::resources::{
     AuthRequest, CalledParty, Cdr, CdrRole, Demand, Details, EndCause, Handle, Record, Refusal,
     Resources,
@@ -251,7 +252,7 @@ fn call(
     let mut dialog = Dialog::uas(&request, &leg.sip.tag, resources.contact(&flow)).ok()?;
     dialog.contact = resources.contact_in(&dialog, Some(&request.uri), &flow);
     resources.index.add(Handle::Server(tx), key);
-    let call_id = resources.ids.new_call_id();
+    let call_id = with_first_node_hint(resources.ids.new_call_id(), &candidates);
     let params = HalfParams { key, call_id, side: Side::Ingress, link: None, peer_leg: None };
     let mut half = Half::new(params, leg, record, resources);
     half.set_transcoding(is_transcoded, resources);

@@ -63,7 +63,7 @@ impl Media {
                     kind: FrameKind::Fax,
                     payload: packet,
                 };
-                if self.lanes.get_mut(&key).ok_or(DropReason::NotConnected)?.push(&frame, now)? {
+                if self.lanes.push(&key, &frame, now)? {
                     self.send_burst(&key, now);
                 }
                 self.counters.frames_sent += 1;

@@ -18,6 +18,7 @@ use proto::time::{Duration, Instant, earlier};
 use super::DropReason;
 use super::packing::Packing;
 use crate::overlay::{Hop, LaneWindow, LinkStats, PathStats, RelayKeys, Route};
+use crate::visits::count_visit;
 
 /// A burst has this many datagrams; when more wait, they leave before the time. They are two full sends of
 /// the kernel with segmentation offload. As in [`BUSY`], they are counted as if they were of the least size.
@@ -210,6 +211,7 @@ impl Link {
     }
 
     pub(super) fn due(&self) -> Option<Instant> {
+        count_visit();
         earlier(earlier(self.due, self.deferred), self.again.front().map(|(due, _)| *due))
     }
 

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::{Bytes, BytesMut};
 use proto::id::{LegId, PopId, StreamId};
+use proto::overlay::PopTag;
 use proto::time::{Duration, Instant, earlier};
 
 mod counters;
@@ -21,6 +22,7 @@ mod demux;
 mod fax;
 mod histogram;
 mod keys;
+mod lanes;
 mod latch;
 mod leg;
 mod link;
@@ -51,6 +53,7 @@ mod types;
 pub use counters::{Counters, DropReason};
 use demux::Demux;
 pub use histogram::HistogramMetric;
+use lanes::Lanes;
 use leg::{FarEnd, Leg, StreamEnd};
 use link::Link;
 use map::Map;
@@ -136,8 +139,9 @@ pub struct Media {
     shares_port: bool,
     /// A link holds the routes of a peer, and what comes from it.
     links: BTreeMap<PopId, Link>,
-    /// The outgoing link of each peer and lane.
-    lanes: BTreeMap<LinkKey, Link>,
+    /// The peers of `links` by tag. Of two with the same tag, the lower id counts.
+    tags: BTreeMap<PopTag, PopId>,
+    lanes: Lanes,
     timers: BTreeSet<(Instant, LegId, Timer)>,
     connections: u64,
     transmits: VecDeque<MediaTransmit>,
@@ -164,7 +168,8 @@ impl Media {
             shares_port: false,
             config,
             links: BTreeMap::new(),
-            lanes: BTreeMap::new(),
+            tags: BTreeMap::new(),
+            lanes: Lanes::default(),
             timers: BTreeSet::new(),
             connections: 0,
             transmits: VecDeque::new(),
@@ -336,9 +341,7 @@ impl Media {
     }
 
     pub fn handle_timeout(&mut self, now: Instant) {
-        let is_due = |link: &Link| link.due().is_some_and(|due| due <= now);
-        let due = self.lanes.iter().filter(|(_, link)| is_due(link)).map(|(key, _)| key);
-        for key in due.cloned().collect::<Vec<_>>() {
+        for key in self.lanes.due(now) {
             self.send_burst(&key, now);
         }
         while let Some(&(due, leg, timer)) = self.timers.first()
@@ -388,8 +391,7 @@ impl Media {
     }
 
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let flush = self.lanes.values().filter_map(Link::due).min();
-        earlier(flush, self.timers.first().map(|&(due, ..)| due))
+        earlier(self.lanes.next_burst(), self.timers.first().map(|&(due, ..)| due))
     }
 
     pub fn poll_transmit(&mut self) -> Option<MediaTransmit> {

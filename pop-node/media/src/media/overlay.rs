@@ -1,7 +1,5 @@
 //! Overlay datagrams: sent by their routes, received and unpacked, or forwarded.
 
-use std::ops::RangeInclusive;
-
 use bytes::Bytes;
 use proto::id::PopId;
 use proto::overlay::{Datagram, PathId, PopTag, Relayed};
@@ -22,16 +20,11 @@ pub struct PathCounts {
     pub received: Vec<(PathId, LinkStats)>,
 }
 
-/// Returns the keys of everything that goes to a peer.
-fn all_lanes(peer: &PopId) -> RangeInclusive<LinkKey> {
-    (peer.clone(), Lane(0))..=(peer.clone(), Lane(u8::MAX))
-}
-
 impl Media {
     /// Sets the route of media to a POP.
     pub fn handle_route(&mut self, peer: &PopId, route: &Route) {
         self.link(peer);
-        let lanes = self.lanes.range_mut(all_lanes(peer)).map(|(_, lane)| lane);
+        let lanes = self.lanes.of_peer_mut(peer);
         for link in self.links.get_mut(peer).into_iter().chain(lanes) {
             link.route.clone_from(route);
         }
@@ -48,7 +41,7 @@ impl Media {
     /// Sets the datagram size that every connection with a POP supports.
     pub fn handle_room(&mut self, peer: &PopId, bytes: usize) {
         self.link(peer);
-        let lanes = self.lanes.range_mut(all_lanes(peer)).map(|(_, lane)| lane);
+        let lanes = self.lanes.of_peer_mut(peer);
         for link in self.links.get_mut(peer).into_iter().chain(lanes) {
             link.room = Some(bytes.min(DATAGRAM_BYTES_MAX));
         }
@@ -56,7 +49,7 @@ impl Media {
 
     /// Resets the sequence state of a POP that has restarted.
     pub fn handle_restart(&mut self, peer: &PopId) {
-        let lanes = self.lanes.range_mut(all_lanes(peer)).map(|(_, lane)| lane);
+        let lanes = self.lanes.of_peer_mut(peer);
         for link in self.links.get_mut(peer).into_iter().chain(lanes) {
             link.restart();
         }
@@ -81,6 +74,9 @@ impl Media {
         if !self.links.contains_key(peer) {
             let link = self.new_link(peer, Lane::default());
             self.links.insert(peer.clone(), link);
+            if self.tagged(PopTag::of(peer)).is_none_or(|other| *peer < other) {
+                self.tags.insert(PopTag::of(peer), peer.clone());
+            }
         }
     }
 
@@ -88,7 +84,7 @@ impl Media {
     pub(super) fn lane(&mut self, key: &LinkKey) {
         let (peer, lane) = key;
         self.link(peer);
-        if !self.lanes.contains_key(key) {
+        if self.lanes.get(key).is_none() {
             let mut link = self.new_link(peer, *lane);
             if let Some(known) = self.links.get(peer) {
                 link.route.clone_from(&known.route);
@@ -106,9 +102,8 @@ impl Media {
 
     /// All that waits for a POP leaves now.
     pub(super) fn send_burst(&mut self, key: &LinkKey, now: Instant) {
-        let Some(link) = self.lanes.get_mut(key) else { return };
         let mut leaving = std::mem::take(&mut self.leaving);
-        let lost = link.burst(now, &mut leaving);
+        let lost = self.lanes.update(key, |link| link.burst(now, &mut leaving)).unwrap_or(0);
         self.counters.drop_many(DropReason::TooLarge, lost);
         let [primary, copy] =
             [PathRole::Primary, PathRole::Copy].map(|by| self.connection(key, by));
@@ -202,7 +197,7 @@ impl Media {
     }
 
     fn tagged(&self, tag: PopTag) -> Option<PopId> {
-        self.links.keys().find(|pop| PopTag::of(pop) == tag).cloned()
+        self.tags.get(&tag).cloned()
     }
 
     /// Passes a datagram on for one hop and no more: only what its own sender gave us, and only on a direct
@@ -237,7 +232,7 @@ impl Media {
 
     /// Returns the datagrams to a peer, on all lanes.
     fn sent(&self, peer: &PopId) -> u64 {
-        self.lanes.range(all_lanes(peer)).map(|(_, lane)| lane.stats().sent).sum()
+        self.lanes.of_peer(peer).map(|lane| lane.stats().sent).sum()
     }
 
     pub fn path_counts(&self) -> Vec<PathCounts> {

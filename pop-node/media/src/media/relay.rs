@@ -261,8 +261,7 @@ impl Media {
             },
             payload: departure.payload(payload),
         };
-        let link = self.lanes.get_mut(&end.link).ok_or(DropReason::NotConnected)?;
-        let due = link.push(&frame, now)?;
+        let due = self.lanes.push(&end.link, &frame, now)?;
         self.counters.frames_sent += 1;
         if due {
             let key = end.link.clone();
@@ -494,8 +493,7 @@ impl Media {
                     payload: encoded.payload,
                 };
                 let key = end.link.clone();
-                let link = self.lanes.get_mut(&key).ok_or(DropReason::NotConnected)?;
-                let due = link.push(&frame, now)?;
+                let due = self.lanes.push(&key, &frame, now)?;
                 self.counters.frames_sent += 1;
                 if due {
                     self.send_burst(&key, now);

@@ -7,14 +7,14 @@
 //! A copy is an overlay frame of audio: the marker is its track, the sequence number its run, the
 //! timestamp its time. Its payload begins with a byte for the codec and four for its number.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use proto::id::{LegId, PopId, StreamId};
 use proto::overlay::{Frame, FrameKind};
 use proto::time::{Duration, Instant};
 
-use super::link::Link;
+use super::lanes::Lanes;
 use super::map::Map;
 use super::{Counters, DropReason, Lane, LinkKey, Media};
 use crate::codec::Codec;
@@ -203,7 +203,7 @@ impl Taps {
     pub(super) fn copy(
         &mut self,
         passing: TappedPacket<'_>,
-        lanes: &mut BTreeMap<LinkKey, Link>,
+        lanes: &mut Lanes,
         counters: &mut Counters,
         now: Instant,
     ) {
@@ -221,7 +221,6 @@ impl Taps {
             if is_wanted
                 && at >= ticks(tap.since)
                 && let Ok(timestamp) = u32::try_from(at - origin)
-                && let Some(link) = lanes.get_mut(link)
             {
                 let frame = Frame {
                     stream: tap.stream,
@@ -231,13 +230,14 @@ impl Taps {
                     kind: FrameKind::Audio,
                     payload: &self.payload,
                 };
-                let pushed = match tap.is_live {
+                let pushed = lanes.update(link, |link| match tap.is_live {
                     true => link.push(&frame, now).map(|_| ()),
                     false => link.push_deferred(&frame, now + BATCH_DELAY, now),
-                };
+                });
                 match pushed {
-                    Ok(()) => counters.frames_sent += 1,
-                    Err(reason) => counters.drop(reason),
+                    Some(Ok(())) => counters.frames_sent += 1,
+                    Some(Err(reason)) => counters.drop(reason),
+                    None => {}
                 }
             }
         }

@@ -15,6 +15,7 @@ mod quic;
 mod registry;
 mod secret;
 pub mod stream;
+mod stream_limit;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -83,6 +84,7 @@ pub(crate) struct Context {
     /// The current settings; they change with the certificates.
     client: watch::Sender<quinn::ClientConfig>,
     max_calls: u32,
+    stream_limits: stream_limit::StreamLimits,
     /// There is one for each upstream.
     endpoints: Vec<quinn::Endpoint>,
     registry: Arc<registry::Registry>,
@@ -138,6 +140,7 @@ impl Links {
             credentials,
             client: watch::Sender::new(client),
             max_calls,
+            stream_limits: stream_limit::StreamLimits::new(max_calls),
             endpoints,
             registry,
             path_task,

@@ -70,7 +70,7 @@ pub(super) struct PathTask {
     inputs: mpsc::Receiver<Input>,
     peers: BTreeMap<PopTag, PopId>,
     /// The POPs of the view.
-    known: Vec<PopId>,
+    known: BTreeSet<PopId>,
     /// The connections the paths know of.
     connected: BTreeMap<PopId, (Instance, BTreeMap<PathId, usize>)>,
     own_id: PopId,
@@ -124,7 +124,7 @@ impl PathTask {
             drops,
             inputs,
             peers: BTreeMap::new(),
-            known: Vec::new(),
+            known: BTreeSet::new(),
             connected: BTreeMap::new(),
             held: BTreeMap::new(),
             keys: BTreeMap::new(),
@@ -237,8 +237,8 @@ impl PathTask {
     }
 
     fn set_pops(&mut self, known: Vec<PopId>, now: Instant) {
-        let before = std::mem::replace(&mut self.known, known);
-        for peer in before.iter().filter(|peer| !self.known.contains(peer)) {
+        let before = std::mem::replace(&mut self.known, known.into_iter().collect());
+        for peer in before.difference(&self.known) {
             tracing::info!(%peer, "the peer left the mesh: removing its paths");
             self.peers.remove(&PopTag::of(peer));
             self.keys.remove(&PopTag::of(peer));
@@ -249,7 +249,7 @@ impl PathTask {
         }
         self.publish_remotes();
         // One that is back may have been connected all the time.
-        let back = self.known.iter().filter(|peer| !before.contains(peer)).cloned();
+        let back = self.known.difference(&before).cloned();
         for peer in back.collect::<Vec<_>>() {
             self.compare(&peer, now);
         }
@@ -266,8 +266,13 @@ impl PathTask {
         // An empty hint is sent too, to clear a penalty that applied to another address.
         let hint = self.hints.get(&endpoint).cloned().unwrap_or_default();
         self.paths.handle_hint(&peer, path, hint, self.clock.now());
-        self.endpoints.insert((peer, path), endpoint);
-        self.publish_remotes();
+        match self.endpoints.insert((peer, path), endpoint) {
+            // Other paths may still lead to the old address.
+            Some(old) if old != endpoint => self.publish_remotes(),
+            _ => {
+                self.remotes.send_if_modified(|known| known.insert(endpoint.1));
+            }
+        }
     }
 
     fn publish_remotes(&self) {

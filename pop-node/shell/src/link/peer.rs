@@ -419,9 +419,10 @@ async fn down(context: &Context, peer: &PopId, path: PathId, connection: &Connec
 }
 
 async fn accept_streams(context: Arc<Context>, peer: PopId, connection: Connection) {
-    while let Ok(pair) = connection.accept_bi().await {
+    let mut acceptor = context.stream_limits.acceptor(&peer, connection);
+    while let Some((pair, open)) = acceptor.accept().await {
         let number = context.accepted.fetch_add(1, Ordering::Relaxed);
         let stream = CallStream { peer: peer.clone(), number, initiator: Initiator::Remote };
-        tokio::spawn(stream::accept(context.clone(), stream, pair));
+        tokio::spawn(stream::accept(context.clone(), stream, pair, open));
     }
 }

@@ -12,9 +12,9 @@ use quinn::{
     TransportConfig, VarInt,
 };
 
-use super::StartError;
 use super::secret::Secret;
 use super::stream::MESSAGE_BYTES_MAX;
+use super::{StartError, stream_limit};
 use crate::tls::Credentials;
 
 /// The idle timeout of a connection. Calls go on over another one, or wait for one.
@@ -33,8 +33,6 @@ const RTT_MAX_MS: u64 = 500;
 /// Nobody sends voice again, so one acknowledgement for this many packets is enough, or one in 25
 /// ms (draft-ietf-quic-ack-frequency). By default every second packet has one.
 const PACKETS_PER_ACK: u32 = 20;
-/// Streams in addition to one per call, for calls that just ended.
-const SPARE_STREAMS: u32 = 256;
 
 /// The window is as wide as admission lets it be filled. Voice does not slow down when a packet is lost;
 /// admission and path choice answer congestion, not a shrinking window.
@@ -71,7 +69,7 @@ impl ControllerFactory for PassThrough {
     }
 }
 
-fn transport(max_calls: u32) -> TransportConfig {
+pub(super) fn transport(max_calls: u32) -> TransportConfig {
     let in_flight = u64::from(max_calls) * CALL_BYTES_PER_SECOND * RTT_MAX_MS / 1000;
     let window = in_flight.clamp(256 << 10, 16 << 20);
     let mut acknowledgements = AckFrequencyConfig::default();
@@ -80,9 +78,7 @@ fn transport(max_calls: u32) -> TransportConfig {
     transport
         .max_idle_timeout(IdleTimeout::try_from(IDLE_TIMEOUT).ok())
         .keep_alive_interval(Some(KEEP_ALIVE))
-        .max_concurrent_bidi_streams(VarInt::from_u32(
-            max_calls.saturating_mul(2).saturating_add(SPARE_STREAMS),
-        ))
+        .max_concurrent_bidi_streams(VarInt::from_u32(stream_limit::initial(max_calls)))
         // These carry the greeting, and then batches of copied call records.
         .max_concurrent_uni_streams(VarInt::from_u32(4))
         .stream_receive_window(VarInt::from_u32(MESSAGE_BYTES_MAX * 2))

@@ -27,9 +27,10 @@ impl Status {
     pub(super) fn add(&mut self, other: Self) {
         self.counters.add(&other.counters);
         for (peer, stats) in other.links {
-            match self.links.iter_mut().find(|(known, _)| *known == peer) {
+            let at = self.links.partition_point(|(known, _)| *known < peer);
+            match self.links.get_mut(at).filter(|(known, _)| *known == peer) {
                 Some((_, known)) => *known = known.with(stats),
-                None => self.links.push((peer, stats)),
+                None => self.links.insert(at, (peer, stats)),
             }
         }
         self.legs += other.legs;
@@ -40,11 +41,12 @@ impl Status {
     }
 }
 
-/// Adds what another thread counted on the paths.
+/// Adds what another thread counted on the paths. `sum` stays sorted by peer.
 pub(super) fn add_paths(sum: &mut Vec<PathCounts>, other: Vec<PathCounts>) {
     for counts in other {
-        let Some(known) = sum.iter_mut().find(|known| known.peer == counts.peer) else {
-            sum.push(counts);
+        let at = sum.partition_point(|known| known.peer < counts.peer);
+        let Some(known) = sum.get_mut(at).filter(|known| known.peer == counts.peer) else {
+            sum.insert(at, counts);
             continue;
         };
         known.sent += counts.sent;

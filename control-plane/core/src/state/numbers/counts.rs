@@ -46,7 +46,7 @@ impl<S: Store> State<S> {
 
     pub fn pool_counts(&self) -> BTreeMap<String, NumberCounts> {
         let mut pools: BTreeMap<String, NumberCounts> = BTreeMap::new();
-        for (shelf, counts) in &self.index.numbers.counts {
+        for (shelf, counts) in self.index.numbers.counts.iter() {
             let pool = self.index.numbers.shelf(*shelf).map(|shelf| shelf.pool.as_str());
             pools.entry(pool.unwrap_or_default().to_owned()).or_default().add(counts);
         }
@@ -88,7 +88,7 @@ impl<S: Store> State<S> {
         if inventory != counted || inventory != self.index.numbers.inventory {
             return Err(format!("{inventory} numbers in blocks, {counted} counted"));
         }
-        for (shelf, counts) in &self.index.numbers.counts {
+        for (shelf, counts) in self.index.numbers.counts.iter() {
             for place in 1..STATES {
                 let sum = sums.remove(&(*shelf, place)).unwrap_or_default();
                 if counts.get(place) != Some(&sum) {

@@ -1,6 +1,5 @@
 //! What is derived from blocks and number records, for speed.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use proto::control::{NumberState, Shelf};
@@ -8,6 +7,7 @@ use proto::control::{NumberState, Shelf};
 use super::owners::Owners;
 use super::ranges::Ranges;
 use super::record::{NumberRecord, ShelfKey, in_use, owned};
+use crate::state::store::CowMap;
 use crate::state::{Expiry, Index};
 
 /// Numbers are counted by state, at the place of the state's tag. The place of ABSENT counts untouched ones.
@@ -16,21 +16,22 @@ pub(crate) type Counts = [u64; STATES];
 /// `NumberState` has this many values.
 pub(crate) const STATES: usize = 12;
 
+/// All parts are copy-on-write, because every dry run and every copy of the state clones them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct NumberIndex {
-    pub shelves: BTreeMap<ShelfKey, u32>,
-    pub shelf_keys: BTreeMap<u32, ShelfKey>,
-    pub tenants: BTreeMap<u32, String>,
-    /// Maps each shelf to its AVAILABLE numbers, touched or not.
-    pub free: BTreeMap<u32, Ranges>,
+    pub shelves: CowMap<ShelfKey, u32>,
+    pub shelf_keys: CowMap<u32, ShelfKey>,
+    pub tenants: CowMap<u32, String>,
+    /// The AVAILABLE numbers, touched or not, grouped by shelf.
+    pub free: Ranges,
     /// Counts the numbers of each shelf by state.
-    pub counts: BTreeMap<u32, Counts>,
+    pub counts: CowMap<u32, Counts>,
     /// Numbers that have an owner or a last owner.
     pub owners: Owners,
     /// Counts the numbers that each tenant uses and has reserved.
-    pub usage: BTreeMap<u32, Usage>,
+    pub usage: CowMap<u32, Usage>,
     /// Counts the numbers that refer to each compliance record.
-    pub compliance_uses: BTreeMap<String, u64>,
+    pub compliance_uses: CowMap<String, u64>,
     pub blocks: u64,
     /// Count of the numbers in blocks.
     pub inventory: u64,
@@ -105,12 +106,14 @@ impl NumberIndex {
     }
 
     pub(crate) fn count(&mut self, shelf: u32, place: usize, change: impl FnOnce(u64) -> u64) {
-        let counts = self.counts.entry(shelf).or_default();
+        let mut counts = self.counts.get(&shelf).copied().unwrap_or_default();
         if let Some(count) = counts.get_mut(place) {
             *count = change(*count);
         }
         if counts.iter().all(|count| *count == 0) {
             self.counts.remove(&shelf);
+        } else {
+            self.counts.insert(shelf, counts);
         }
     }
 }
@@ -147,16 +150,17 @@ impl Index {
     pub(crate) fn add_number_uses(&mut self, record: &NumberRecord) {
         let state = record.state();
         if owned(state) {
-            let usage = self.numbers.usage.entry(record.tenant).or_default();
-            if in_use(state) {
-                usage.numbers += 1;
-            } else {
-                usage.reserved += 1;
-            }
+            self.numbers.usage.update(record.tenant, |usage| {
+                if in_use(state) {
+                    usage.numbers += 1;
+                } else {
+                    usage.reserved += 1;
+                }
+            });
         }
         self.use_trunks(&record.candidates);
         for id in compliance_ids(record) {
-            *self.numbers.compliance_uses.entry(id.clone()).or_default() += 1;
+            self.numbers.compliance_uses.update(id.clone(), |uses| *uses += 1);
         }
     }
 
@@ -194,7 +198,7 @@ impl Index {
     }
 
     pub(crate) fn set_free(&mut self, number: u64, shelf: u32) {
-        self.numbers.free.entry(shelf).or_default().insert(number, number);
+        self.numbers.free.insert(shelf.into(), number, number);
     }
 
     pub(crate) fn unset_free(&mut self, number: u64, shelf: u32) {
@@ -202,12 +206,7 @@ impl Index {
     }
 
     pub(crate) fn unset_all_free(&mut self, first: u64, last: u64, shelf: u32) {
-        if let Some(free) = self.numbers.free.get_mut(&shelf) {
-            free.remove(first, last);
-            if free.is_empty() {
-                self.numbers.free.remove(&shelf);
-            }
-        }
+        self.numbers.free.remove(shelf.into(), first, last);
     }
 }
 

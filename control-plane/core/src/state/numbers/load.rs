@@ -51,14 +51,14 @@ impl Index {
         }
     }
 
-    pub(crate) fn load_shelves<S: Store>(&mut self, tables: &Tables<S>) -> Result<(), TableError> {
+    fn load_shelves<S: Store>(&mut self, tables: &Tables<S>) -> Result<(), TableError> {
         for (at, (name, value)) in tables.raw::<ShelfRecord>().enumerate() {
             self.load_shelf(&name, value.as_ref()).ok_or(damaged::<ShelfRecord>(at))?;
         }
         Ok(())
     }
 
-    pub(crate) fn load_tenants<S: Store>(&mut self, tables: &Tables<S>) -> Result<(), TableError> {
+    fn load_tenants<S: Store>(&mut self, tables: &Tables<S>) -> Result<(), TableError> {
         for (at, (name, value)) in tables.raw::<TenantRecord>().enumerate() {
             self.load_tenant(&name, value.as_ref()).ok_or(damaged::<TenantRecord>(at))?;
         }
@@ -80,9 +80,7 @@ impl Index {
     }
 
     fn load_free(&mut self, shelf: u32, first: u64, last: u64) {
-        if first <= last {
-            self.numbers.free.entry(shelf).or_default().insert(first, last);
-        }
+        self.numbers.free.insert(shelf.into(), first, last);
     }
 
     fn load_number(

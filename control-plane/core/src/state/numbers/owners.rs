@@ -4,28 +4,22 @@
 //! out and as `any` gives them: kept as ranges they cost next to nothing, alone as much as in a
 //! set.
 
-use std::collections::BTreeMap;
 use std::ops::{Bound, RangeInclusive};
 
 use super::index::OwnerKey;
 use super::ranges::Ranges;
 
-/// Maps the first part of the key to the numbers.
+/// The numbers, grouped by the first part of the key.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Owners(BTreeMap<u64, Ranges>);
+pub(crate) struct Owners(Ranges);
 
 impl Owners {
     pub(crate) fn insert(&mut self, OwnerKey(head, number): OwnerKey) {
-        self.0.entry(head).or_default().insert(number, number);
+        self.0.insert(head, number, number);
     }
 
     pub(crate) fn remove(&mut self, OwnerKey(head, number): OwnerKey) {
-        if let Some(numbers) = self.0.get_mut(&head) {
-            numbers.remove(number, number);
-            if numbers.is_empty() {
-                self.0.remove(&head);
-            }
-        }
+        self.0.remove(head, number, number);
     }
 
     /// Returns the keys from here to there, in order.
@@ -39,22 +33,19 @@ impl Owners {
             Bound::Included(key) => (key, None),
             Bound::Excluded(key) => (key, Some(key)),
         };
-        let heads = (first.0 <= to.0).then(|| self.0.range(first.0..=to.0));
-        let keys = heads.into_iter().flatten().flat_map(move |(head, numbers)| {
-            let low = if *head == first.0 { first.1 } else { 0 };
-            let high = if *head == to.0 { to.1 } else { u64::MAX };
-            numbers.within(low..=high).flatten().map(|number| OwnerKey(*head, number))
-        });
+        let ranges = self.0.between((first.0, first.1), (to.0, to.1));
+        let keys =
+            ranges.flat_map(|(head, numbers)| numbers.map(move |number| OwnerKey(head, number)));
         keys.skip_while(move |key| Some(*key) == skipped)
     }
 
     /// Returns the highest number of a kind in a window.
     pub(crate) fn highest(&self, head: u64, window: RangeInclusive<u64>) -> Option<u64> {
-        self.0.get(&head)?.within(window).next_back().map(|range| *range.end())
+        self.0.within(head, window).next_back().map(|range| *range.end())
     }
 
     pub(crate) fn lowest(&self, head: u64, window: RangeInclusive<u64>) -> Option<u64> {
-        self.0.get(&head)?.within(window).next().map(|range| *range.start())
+        self.0.within(head, window).next().map(|range| *range.start())
     }
 }
 
@@ -95,8 +86,9 @@ mod tests {
             let mut within = set.iter().filter(within).map(|key| key.1);
             prop_assert_eq!(owners.lowest(from.0, low..=high), within.clone().next());
             prop_assert_eq!(owners.highest(from.0, low..=high), within.next_back());
-            let heads: BTreeSet<u64> = set.iter().map(|key| key.0).collect();
-            prop_assert_eq!(owners.0.len(), heads.len());
+            let mut again = Owners::default();
+            set.iter().for_each(|key| again.insert(*key));
+            prop_assert_eq!(owners, again, "nothing is left of what was removed");
         }
     }
 }

@@ -24,7 +24,7 @@ impl<S: Store> State<S> {
             area: String::new(),
             carrier: String::new(),
         };
-        let later = self.index.numbers.shelves.range((Bound::Included(from), Bound::Unbounded));
+        let later = self.index.numbers.shelves.range(Bound::Included(&from), Bound::Unbounded);
         let near = later.take_while(|(key, _)| filter.pool.is_empty() || key.pool == filter.pool);
         near.filter(|(key, _)| key.fits(filter)).map(|(key, id)| (key, *id))
     }
@@ -32,10 +32,12 @@ impl<S: Store> State<S> {
     /// Returns the lowest free numbers of the first shelves that fit: `count`, or all there are.
     pub(crate) fn free_numbers(&self, filter: &Shelf, prefix: &str, count: usize) -> Vec<u64> {
         let windows = key::windows(prefix);
-        let free = self.shelves(filter).filter_map(|(_, id)| self.index.numbers.free.get(&id));
-        let found = free.flat_map(|free| {
-            let ranges = windows.iter().flat_map(|window| free.within(window.clone()));
-            ranges.flatten()
+        let free = &self.index.numbers.free;
+        let shelves = self.shelves(filter).map(|(_, id)| u64::from(id));
+        let shelves = shelves.filter_map(|shelf| Some((shelf, free.span(shelf)?)));
+        let found = shelves.flat_map(|(shelf, (lowest, highest))| {
+            let near = windows.iter().filter(move |w| *w.start() <= highest && lowest <= *w.end());
+            near.flat_map(move |window| free.within(shelf, window.clone())).flatten()
         });
         found.take(count).collect()
     }

@@ -191,9 +191,8 @@ impl<S: Store> State<S> {
             page.work += 1;
             // Numbers in use can be many in a row: go to the next free one.
             if page.query.state.is_some() {
-                let free = self.index.numbers.free.get(&block.record.shelf);
-                let range = free.and_then(|free| free.within(next..=last).next());
-                next = *range?.start();
+                let free = &self.index.numbers.free;
+                next = *free.within(block.record.shelf.into(), next..=last).next()?.start();
             }
             let record = self.tables.get::<NumberRecord>(key::bytes(next));
             let found = super::store::found(next, &block.record, record);

@@ -295,8 +295,7 @@ impl<S: Store> State<S> {
     pub(crate) fn put_block(&mut self, block: &Block) {
         self.index.numbers.blocks += 1;
         self.index.numbers.grow(block.record.shelf, block.record.count);
-        let free = self.index.numbers.free.entry(block.record.shelf).or_default();
-        free.insert(block.first, block.last);
+        self.index.numbers.free.insert(block.record.shelf.into(), block.first, block.last);
         self.tables.put_at(key::bytes(block.first), &block.record);
     }
 

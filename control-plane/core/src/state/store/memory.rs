@@ -1,40 +1,19 @@
 //! The state in memory. On disk it is what follows the log (`control-plane/src/wal/runs.rs`).
-//!
-//! The map is copy-on-write, so a clone visits no entry. While a clone lives, the first write copies the list
-//! of chunks, and each write copies the chunk that it changes if that is still shared.
 
-use std::collections::BTreeMap;
 use std::ops::Bound;
-use std::sync::Arc;
 
-use super::Store;
 use super::packed::{PackedBytes, count_visit};
-
-/// A chunk is split in half at this many entries. Larger chunks make a shorter list, and slower writes.
-const CHUNK_ENTRIES: usize = 512;
-
-type Entry = (PackedBytes, PackedBytes);
+use super::{CowMap, Store};
 
 #[derive(Debug, Clone, Default)]
-pub struct Memory {
-    /// A chunk is sorted, and holds the keys from its own key up to that of the next chunk.
-    chunks: Arc<BTreeMap<PackedBytes, Arc<Vec<Entry>>>>,
-    len: usize,
-}
-
-impl Memory {
-    fn chunk_of(&self, key: &[u8]) -> Option<(&PackedBytes, &Arc<Vec<Entry>>)> {
-        self.chunks.range::<[u8], _>(up_to(key)).next_back()
-    }
-}
+pub struct Memory(CowMap<PackedBytes, PackedBytes>);
 
 impl Store for Memory {
     type Bytes<'a> = &'a [u8];
     type Old = PackedBytes;
 
     fn get(&self, key: &[u8]) -> Option<&[u8]> {
-        let (_, chunk) = self.chunk_of(key)?;
-        chunk.get(search(chunk, key).ok()?).map(|(_, value)| value.as_slice())
+        self.0.get(key).map(PackedBytes::as_slice)
     }
 
     fn range<'a>(
@@ -42,92 +21,32 @@ impl Store for Memory {
         from: Bound<&[u8]>,
         to: Bound<&[u8]>,
     ) -> impl DoubleEndedIterator<Item = (&'a [u8], &'a [u8])> + use<'a> {
-        let first = match from {
-            Bound::Included(key) | Bound::Excluded(key) => self.chunk_of(key),
-            Bound::Unbounded => None,
-        };
-        let first = first.map_or(Bound::Unbounded, |(key, _)| Bound::Included(key.as_slice()));
-        let chunks = self.chunks.range::<[u8], _>((first, to));
-        let from = from.map(PackedBytes::from);
-        let to = to.map(PackedBytes::from);
-        chunks.flat_map(move |(_, chunk)| between(chunk, &from, &to)).map(|(key, value)| {
+        self.0.range(from, to).map(|(key, value)| {
             count_visit();
             (key.as_slice(), value.as_slice())
         })
     }
 
     fn put(&mut self, key: &[u8], value: &[u8]) -> Option<PackedBytes> {
-        let chunks = Arc::make_mut(&mut self.chunks);
-        let chunk = match chunks.range_mut::<[u8], _>(up_to(key)).next_back() {
-            Some((_, chunk)) => chunk,
-            None => chunks.entry(PackedBytes::from([].as_slice())).or_default(),
-        };
-        let chunk = Arc::make_mut(chunk);
-        match search(chunk, key) {
-            Ok(at) => return Some(std::mem::replace(&mut chunk.get_mut(at)?.1, value.into())),
-            Err(at) => chunk.insert(at, (key.into(), value.into())),
-        }
-        self.len += 1;
-        if chunk.len() >= CHUNK_ENTRIES {
-            let upper = chunk.split_off(CHUNK_ENTRIES / 2);
-            // Keys that come in order never fill the lower half again.
-            chunk.shrink_to_fit();
-            chunks.insert(upper.first()?.0.clone(), Arc::new(upper));
-        }
-        None
+        self.0.insert(key.into(), value.into())
     }
 
     fn delete(&mut self, key: &[u8]) -> Option<PackedBytes> {
-        let chunks = Arc::make_mut(&mut self.chunks);
-        let (first, chunk) = chunks.range_mut::<[u8], _>(up_to(key)).next_back()?;
-        let at = search(chunk, key).ok()?;
-        let chunk = Arc::make_mut(chunk);
-        let (_, old) = chunk.remove(at);
-        self.len -= 1;
-        if chunk.is_empty() {
-            let first = first.clone();
-            chunks.remove(&first);
-        } else if chunk.len() < chunk.capacity() / 4 {
-            chunk.shrink_to_fit();
-        }
-        Some(old)
+        self.0.remove(key)
     }
 
     fn len(&self) -> usize {
-        self.len
+        self.0.len()
     }
-}
-
-fn up_to(key: &[u8]) -> (Bound<&[u8]>, Bound<&[u8]>) {
-    (Bound::Unbounded, Bound::Included(key))
-}
-
-fn search(chunk: &[Entry], key: &[u8]) -> Result<usize, usize> {
-    chunk.binary_search_by(|(stored, _)| stored.as_slice().cmp(key))
-}
-
-fn between<'a>(
-    chunk: &'a [Entry],
-    from: &Bound<PackedBytes>,
-    to: &Bound<PackedBytes>,
-) -> &'a [Entry] {
-    let start = match from {
-        Bound::Included(from) => chunk.partition_point(|(key, _)| key < from),
-        Bound::Excluded(from) => chunk.partition_point(|(key, _)| key <= from),
-        Bound::Unbounded => 0,
-    };
-    let end = match to {
-        Bound::Included(to) => chunk.partition_point(|(key, _)| key <= to),
-        Bound::Excluded(to) => chunk.partition_point(|(key, _)| key < to),
-        Bound::Unbounded => chunk.len(),
-    };
-    chunk.get(start..end).unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use proptest::prelude::*;
 
+    use super::super::cow_map::CHUNK_ENTRIES;
     use super::*;
 
     const KEYS: u16 = 4 * CHUNK_ENTRIES as u16;
@@ -161,7 +80,7 @@ mod tests {
             }
             for (store, map) in &versions {
                 prop_assert_eq!(store.len(), map.len());
-                let edges = store.chunks.values().map(|chunk| chunk[0].0.as_slice());
+                let edges = store.0.first_keys_of_chunks().map(PackedBytes::as_slice);
                 let edges = edges.map(|key| u16::from_be_bytes([key[0], key[1]]));
                 let edges = edges.flat_map(|key| [(key, 1, 1, 0), (key.max(1) - 1, 1, 0, 1)]);
                 for (first, count, from_kind, to_kind) in ranges.iter().copied().chain(edges) {

@@ -2,12 +2,14 @@
 //!
 //! [`Memory`] holds the state of a control node. An `Overlay` on top of it takes the writes of a dry run.
 
+mod cow_map;
 mod memory;
 mod overlay;
 mod packed;
 
 use std::ops::Bound;
 
+pub(crate) use cow_map::CowMap;
 pub use memory::Memory;
 pub(crate) use overlay::Overlay;
 #[cfg(test)]

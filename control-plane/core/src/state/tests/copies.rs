@@ -28,7 +28,7 @@ fn with_active_numbers(thousands: u64) -> Run {
 fn a_snapshot_costs_the_driver_no_more_with_ten_times_the_numbers() {
     let [small, large] = [2, 20].map(|thousands| {
         let mut run = with_active_numbers(thousands);
-        let (mut copy, taking) = visits_of(|| run.state.copy());
+        let (copy, taking) = visits_of(|| run.state.copy());
         let (_, next_write) = visits_of(|| run.apply(release("acme", &e164(1_000))));
         assert_eq!(copy.resources().count() as u64, thousands * 1_000);
         (taking, next_write)
@@ -43,7 +43,7 @@ fn a_snapshot_stays_at_its_revision_while_the_state_is_written() {
     run.apply(trunk("old"));
     let revision = run.state.revision();
     let expected: Vec<_> = run.state.resources().collect();
-    let mut copy = run.state.copy();
+    let copy = run.state.copy();
     let mut found = Vec::new();
     for (step, resource) in (0..).zip(copy.resources()) {
         found.push(resource);
@@ -65,10 +65,53 @@ fn a_page_of_a_copy_visits_nothing_before_it() {
     for n in 100..200 {
         run.apply(trunk(&format!("t{n}")));
     }
-    let mut copy = run.state.copy();
+    let copy = run.state.copy();
     let (page, visits) =
         visits_of(|| copy.trunks(Some("t197")).map(|t| t.trunk_id).collect::<Vec<_>>());
     assert_eq!((page, visits), (vec!["t198".to_owned(), "t199".to_owned()], 2));
     let mobile = Shelf { pool: "mobile".into(), ..Shelf::default() };
     assert_eq!(copy.blocks(&mobile, None).count(), 1);
+}
+
+/// Allocates every second number, so that each is a range of its own among the free and the owned ones.
+fn with_scattered_numbers(thousands: u64) -> Run {
+    let mut run = with_active_numbers(0);
+    for thousand in 0..thousands {
+        let e164 = (0..1_000).map(|n| e164(2 * (1_000 * thousand + n))).collect();
+        let pick = Some(NumberPick { e164, ..NumberPick::default() });
+        let allocate = AllocateNumbers { tenant: "acme".into(), pick, ..<_>::default() };
+        assert_eq!(reason(&run.apply(Kind::AllocateNumbers(allocate))), None);
+    }
+    run
+}
+
+#[test]
+fn a_dry_run_costs_the_driver_no_more_with_ten_times_the_numbers() {
+    let [small, large] = [2, 20].map(|thousands| {
+        let mut run = with_scattered_numbers(thousands);
+        let kind = Some(allocate_any("bob", "mobile"));
+        let command = Command { request_id: "dry".into(), principal: "operator/anna".into(), kind };
+        let (predicted, visits) = visits_of(|| run.state.dry_run(run.now, &command));
+        assert_eq!(allocated(&predicted), e164(1));
+        assert_eq!(run.state.check_invariants(), Ok(()));
+        assert_eq!(run.state.apply(run.now, &command).outcome, predicted);
+        visits
+    });
+    assert!(large <= 2 * small, "a dry run visits {small} and {large} entries");
+}
+
+#[test]
+fn a_copy_lists_and_counts_the_numbers_of_its_revision() {
+    let mut run = with_scattered_numbers(2);
+    let query = NumberQuery { tenant: Some("acme"), limit: 5_000, ..NumberQuery::default() };
+    let anywhere = Shelf::default();
+    let state = &run.state;
+    let expected =
+        (state.numbers(query), state.available(&anywhere, "4915", 3), state.pool_counts());
+    assert_eq!((expected.0.numbers.len(), expected.1.len()), (2_000, 3));
+    let copy = run.state.copy();
+    run.apply(allocate_any("acme", "mobile"));
+    run.apply(release("acme", &e164(0)));
+    let found = (copy.numbers(query), copy.available(&anywhere, "4915", 3), copy.pool_counts());
+    assert!(found == expected);
 }

@@ -193,7 +193,7 @@ fn requests_are_forgotten_after_seven_days_of_log_time() {
     run.now = made + REQUEST_KEPT_MS;
     assert_eq!(allocated(&run.request("same", allocate_any("acme", "p")).outcome), "+2");
     run.clock(made + 3 * REQUEST_KEPT_MS);
-    assert!(run.state.index.requests.is_empty());
+    assert_eq!(run.state.index.requests, CowMap::default());
     let requests = run.state.tables.scan::<RequestRecord>(None).count();
     assert_eq!((requests, run.state.next_expiry_ms()), (0, None));
 }
@@ -225,7 +225,7 @@ fn trunks_in_use_stay() {
     run.apply(Kind::DeleteRoute("r".into()));
     assert_eq!(reason(&run.apply(Kind::DeleteTrunk("u".into()))), None);
     assert_eq!(reason(&run.apply(Kind::DeleteTrunk("u".into()))), Some(Reason::NotFound));
-    assert_eq!(run.state.index.trunk_uses, BTreeMap::new());
+    assert_eq!(run.state.index.trunk_uses, CowMap::default());
 }
 
 #[test]

@@ -43,7 +43,7 @@ fn media(seed: u64) -> Media {
     let cname = "voice@test".into();
     Media::new(
         MediaConfig {
-            own: proto::overlay::PopTag(1),
+            own: PopTag(1),
             seed,
             flush_delay,
             datagram_bytes: 1_160,

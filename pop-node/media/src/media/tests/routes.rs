@@ -158,3 +158,23 @@ fn the_pop_between_can_neither_forge_nor_change_what_it_passes_on() {
     sin.handle_datagram(&pop("iad1"), &signed, at(3));
     assert_eq!((packets(&mut sin), sin.counters().dropped(DropReason::MalformedDatagram)), (1, 0));
 }
+
+#[test]
+fn a_turn_costs_the_same_with_ten_times_the_peers() {
+    let [small, large] = [20, 200].map(|peers| {
+        let mut media = at_pop("fra1", 1);
+        for n in 7..7 + peers {
+            let leg = open(&mut media, n.into(), Codec::Pcmu);
+            connect(&mut media, leg, stream(&format!("pop{n}"), n, n, Codec::Pcmu));
+        }
+        crate::visits::visits_of(|| {
+            speak(&mut media, 1, at(0));
+            speak(&mut media, 2, at(1));
+            assert_eq!(media.poll_timeout(), Some(at(2)), "the second frame waits for a burst");
+            media.handle_timeout(at(2));
+            assert_eq!(datagrams(&mut media).len(), 2);
+            assert!(media.poll_timeout() > Some(at(1_000)));
+        })
+    });
+    assert_eq!(small, large);
+}

@@ -7,7 +7,11 @@
 
 mod peer;
 mod probing;
+mod relays;
 mod report;
+#[cfg(test)]
+mod tests;
+mod timers;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,6 +22,7 @@ use proto::time::{Duration, Instant, earlier};
 
 use self::peer::Peer;
 use self::probing::set_intervals;
+use self::timers::Timers;
 use super::explain::Change;
 use super::peer::Path;
 use super::route::{Hop, Route};
@@ -29,10 +34,6 @@ const DECIDE_INTERVAL: Duration = Duration::from_millis(100);
 const DECIDE_INTERVAL_IDLE: Duration = Duration::from_secs(1);
 /// Being called later than asked for by this means that this process was not running.
 const STALL_MIN: Duration = Duration::from_millis(15);
-/// A pair is tried through at most this many other POPs.
-const RELAYS_MAX: usize = 3;
-/// A relay that the peer chose is kept for this long after its last probe.
-const RELAY_FORGOTTEN: Duration = Duration::from_secs(10);
 pub(super) const PATHS_MAX: usize = 32;
 const COMMANDS_MAX: usize = 4_096;
 
@@ -61,20 +62,33 @@ pub enum PathCommand {
 pub struct Paths {
     config: PathsConfig,
     peers: BTreeMap<PopId, Peer>,
+    timers: Timers,
     commands: VecDeque<PathCommand>,
     random: u64,
     planned: Option<Instant>,
     oversleeps: u64,
     /// The number of peers that have calls.
     busy: u32,
+    /// Links have changed since the relays were chosen.
+    relays_requested: bool,
+    relays_chosen_at: Instant,
 }
 
 impl Paths {
     pub fn new(config: PathsConfig) -> Self {
         let random = config.seed | 1;
-        let peers = BTreeMap::new();
-        let commands = VecDeque::new();
-        Self { config, peers, commands, random, planned: None, oversleeps: 0, busy: 0 }
+        Self {
+            config,
+            peers: BTreeMap::new(),
+            timers: Timers::default(),
+            commands: VecDeque::new(),
+            random,
+            planned: None,
+            oversleeps: 0,
+            busy: 0,
+            relays_requested: false,
+            relays_chosen_at: Instant::ZERO,
+        }
     }
 
     /// A connection to a POP came up or went down.
@@ -99,58 +113,27 @@ impl Paths {
             }
             None => return,
         }
-        self.choose_relays(now);
+        self.request_relays(now);
         self.decide(peer, now);
+        self.schedule(peer);
     }
 
     /// Discards the measurements of a POP that has restarted.
     pub fn handle_restart(&mut self, peer: &PopId, now: Instant) {
         self.wake(now);
         if let Some(state) = self.peers.get_mut(peer) {
+            self.timers.remove(peer, state);
             let Peer { changes, history, totals, .. } = std::mem::take(state);
             *state = Peer { changes, history, totals, ..Peer::default() };
         }
     }
 
-    /// Each pair is also tried through a few POPs that have a path of their own.
-    fn choose_relays(&mut self, now: Instant) {
-        let direct = |peer: &Peer| {
-            let up = peer.paths.values().filter(|path| path.up && !path.hop.path.is_relayed());
-            up.map(|path| path.candidate(now).rtt.unwrap_or(Duration::MAX)).min()
-        };
-        let linked = self.peers.iter().filter_map(|(id, peer)| Some((direct(peer)?, id.clone())));
-        let mut linked: Vec<(Duration, PopId)> = linked.collect();
-        // The child of a POP has no way that its POP does not have.
-        linked.retain(|(_, id)| !id.as_str().ends_with(proto::identity::CHILD_SUFFIX));
-        linked.sort();
-        for (id, peer) in &mut self.peers {
-            let wanted: Vec<&PopId> = linked
-                .iter()
-                .map(|(_, id)| id)
-                .filter(|relay| *relay != id)
-                .take(RELAYS_MAX)
-                .collect();
-            for path in peer.paths.values_mut().filter(|path| path.hop.path.is_relayed()) {
-                path.chosen = path.hop.via.as_ref().is_some_and(|via| wanted.contains(&via));
-                // Or the peer chose it: then both ends measure it.
-                let heard = path.received_at.is_some_and(|at| now - at < RELAY_FORGOTTEN);
-                path.up = path.chosen || heard;
-            }
-            for relay in wanted {
-                let hop = Hop::via(relay.clone());
-                let room = peer.paths.len() < PATHS_MAX;
-                if room || peer.paths.contains_key(&hop.path) {
-                    let path = peer.paths.entry(hop.path).or_insert_with(|| Path::new(hop, now));
-                    path.chosen = true;
-                }
-            }
-        }
-    }
-
     /// A POP is no longer of this mesh.
     pub fn forget(&mut self, peer: &PopId, now: Instant) {
-        self.peers.remove(peer);
-        self.choose_relays(now);
+        if let Some(state) = self.peers.remove(peer) {
+            self.timers.remove(peer, &state);
+        }
+        self.request_relays(now);
     }
 
     /// Sets or clears the reasons against a path that do not come from measurement. The decision
@@ -163,6 +146,7 @@ impl Paths {
                 state.choice.forget(&known.hop);
             }
             state.decide = now;
+            self.timers.schedule(peer, state);
         }
     }
 
@@ -194,6 +178,7 @@ impl Paths {
                 }
                 self.decide(peer, now);
             }
+            self.schedule(peer);
         }
     }
 
@@ -234,7 +219,14 @@ impl Paths {
         if alarmed {
             self.probe(from, alarmed, now);
         }
+        self.schedule(from);
         true
+    }
+
+    fn schedule(&mut self, peer: &PopId) {
+        if let Some(state) = self.peers.get_mut(peer) {
+            self.timers.schedule(peer, state);
+        }
     }
 
     fn decide(&mut self, peer: &PopId, now: Instant) {
@@ -279,32 +271,30 @@ impl Paths {
         };
         self.planned = None;
         self.oversleeps += 1;
-        let paths = self.peers.values_mut().flat_map(|peer| peer.paths.values_mut());
-        paths.for_each(|path| path.extend_deadlines(now - planned, now));
+        for (id, peer) in &mut self.peers {
+            peer.paths.values_mut().for_each(|path| path.extend_deadlines(now - planned, now));
+            self.timers.schedule(id, peer);
+        }
     }
 
     pub fn handle_timeout(&mut self, now: Instant) {
         self.wake(now);
         self.planned = None;
-        let busy = self.peers.values().filter(|peer| peer.has_calls(now)).count();
-        self.busy = u32::try_from(busy).unwrap_or(u32::MAX);
-        let due = self.peers.iter().filter(|(_, peer)| peer.next().is_some_and(|at| at <= now));
-        for peer in due.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
+        self.busy = u32::try_from(self.timers.count_peers_with_calls(now)).unwrap_or(u32::MAX);
+        self.choose_relays_if_due(now);
+        for peer in self.timers.due(now) {
             let alarmed = self.mark_silent_paths(&peer, now);
             if alarmed || self.peers.get(&peer).is_some_and(|state| now >= state.decide) {
                 self.decide(&peer, now);
             }
             self.probe(&peer, alarmed, now);
+            self.schedule(&peer);
         }
     }
 
     pub fn poll_timeout(&mut self) -> Option<Instant> {
-        let mut next = None;
-        for peer in self.peers.values() {
-            next = earlier(next, peer.next());
-        }
-        self.planned = next;
-        next
+        self.planned = earlier(self.timers.next(), self.relays_due());
+        self.planned
     }
 
     pub fn poll_command(&mut self) -> Option<PathCommand> {

@@ -6,10 +6,12 @@ use proto::overlay::PathId;
 use proto::time::{Duration, Instant, earlier};
 
 use super::PATHS_MAX;
+use super::timers::Scheduled;
 use crate::overlay::choice::Choice;
 use crate::overlay::explain::{Change, ChangeReason};
 use crate::overlay::history::History;
 use crate::overlay::peer::Path;
+use crate::visits::count_visit;
 
 /// Media within this time means that there are calls.
 const CALLS_WITHIN: Duration = Duration::from_secs(2);
@@ -49,6 +51,7 @@ pub(super) struct Peer {
     pub(super) reached: bool,
     /// How long its probes were overdue on all paths at once.
     pub(super) paused: Duration,
+    pub(super) scheduled: Scheduled,
 }
 
 impl Peer {
@@ -71,7 +74,11 @@ impl Peer {
     }
 
     pub(super) fn has_calls(&self, now: Instant) -> bool {
-        self.calls_at.is_some_and(|at| now - at < CALLS_WITHIN)
+        self.calls_until().is_some_and(|until| now < until)
+    }
+
+    pub(super) fn calls_until(&self) -> Option<Instant> {
+        self.calls_at.map(|at| at + CALLS_WITHIN)
     }
 
     /// Makes room for a direct path by removing an unused relayed one.
@@ -119,6 +126,7 @@ impl Peer {
     }
 
     pub(super) fn next(&self) -> Option<Instant> {
+        count_visit();
         let mut next = (!self.paths.is_empty()).then_some(self.decide);
         for path in self.paths.values().filter(|path| path.up) {
             next = earlier(next, Some(path.next_probe));

@@ -31,6 +31,7 @@ pub use wire::MESSAGE_BYTES_MAX;
 use wire::{Malformed, NoHello, StreamOutcome, next_message, read_failed, read_hello, write};
 
 use super::registry::{Connections, Instance};
+use super::stream_limit::OpenStream;
 use super::{Context, Event};
 use crate::drops::Reason;
 
@@ -79,7 +80,12 @@ pub(super) fn open(context: Arc<Context>, stream: CallStream) -> Outbox {
 
 /// Takes a QUIC stream the peer opened: a new call stream (`Accepted` follows as an event), or one
 /// that goes on.
-pub(super) async fn accept(context: Arc<Context>, stream: CallStream, mut pair: Pair) {
+pub(super) async fn accept(
+    context: Arc<Context>,
+    stream: CallStream,
+    mut pair: Pair,
+    _open: OpenStream,
+) {
     let mut buffer = BytesMut::new();
     let greeting = timeout(PEER_TIMEOUT, read_hello(&mut pair.1, &mut buffer)).await;
     let session = |hello: &StreamHello| {

@@ -1,5 +1,6 @@
 //! Placing a call: parses the request, checks the tenant's permissions, and selects routes.
 
+use pop_core::node_hint::with_node_hint;
 use pop_core::route::trunk_candidates;
 use proto::call::ConnectTarget;
 use proto::control::App;
@@ -73,7 +74,8 @@ impl Node {
             placed: Some(placed),
             ..SavedCall::default()
         };
-        let mut half = Half::new(request.fresh, app, saved, &mut self.shared);
+        let call = with_node_hint(request.fresh, &self.shared.config.id);
+        let mut half = Half::new(call, app, saved, &mut self.shared);
         half.place(Placing::new(candidates, now + ring, events.collect()), &mut self.shared, now);
         let body = half.record.describe();
         self.add(half, now);

@@ -1,22 +1,26 @@
-//! Fan-out of API requests: any node can answer for any call by querying all the others. The node
-//! that runs the program acts on the request.
+//! Fan-out of API requests: any node can answer for any call by querying the others. The node that
+//! runs the program acts on the request.
 //!
-//! There is no directory of calls, so none can be stale after the loss of a node.
+//! The node that the call's id names is asked first, and the rest only if that does not settle it. There
+//! is no directory of calls, so none can be stale after the loss of a node.
 
+use pop_core::node_hint::has_node_hint;
 use pop_core::pop::CallStream;
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as ProgramKind;
-use proto::id::PopId;
+use proto::id::{CallId, PopId};
 use proto::time::{Duration, Instant};
 
 use super::form::invalid;
 use super::{Answer, CallQuery, QueryTarget, moving, no_call};
 use crate::node::Node;
 use crate::node::record::Status;
-use crate::node::shared::User;
+use crate::node::shared::{Shared, User};
 use crate::node::types::{Command, Reply};
 
 const FAN_OUT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The other nodes are asked at the first housekeeping after the likeliest one has been silent for this long.
+const LIKELIEST_TIMEOUT: Duration = Duration::from_millis(150);
 /// A message of a call stream has at most 64 KiB.
 const QUERY_BYTES_MAX: usize = 60 << 10;
 /// A program waits this long for an owner.
@@ -26,8 +30,17 @@ const ORPHAN_TIMEOUT: Duration = Duration::from_secs(60);
 pub(crate) struct FanOut {
     origin: Origin,
     waiting: Vec<CallStream>,
+    rest: Option<Rest>,
     best: Reply,
     until: Instant,
+}
+
+/// The question for the nodes that have not been asked yet.
+#[derive(Debug)]
+struct Rest {
+    question: Vec<u8>,
+    asked: Option<PopId>,
+    at: Instant,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -39,6 +52,28 @@ enum Origin {
 }
 
 impl FanOut {
+    fn ask(&mut self, node: PopId, number: u64, question: Vec<u8>, shared: &mut Shared) {
+        let stream = shared.open(node, User::FanOut(number));
+        shared.send_program_message(&stream, ProgramKind::Question(question));
+        self.waiting.push(stream);
+    }
+
+    fn ask_rest(&mut self, number: u64, shared: &mut Shared) {
+        let Some(Rest { question, asked, .. }) = self.rest.take() else { return };
+        let others = shared.view.app_nodes();
+        let others =
+            others.filter(|(id, _)| **id != shared.config.id && Some(*id) != asked.as_ref());
+        let others: Vec<(PopId, bool)> =
+            others.map(|(id, node)| (id.clone(), node.expired)).collect();
+        for (node, is_expired) in others {
+            if shared.is_reachable(&node) {
+                self.ask(node, number, question.clone(), shared);
+            } else if !is_expired {
+                self.consider(moving());
+            }
+        }
+    }
+
     fn consider(&mut self, reply: Reply) {
         // Answer "no such call" only if every node does.
         if self.best.status == 404 || reply.status < 404 {
@@ -60,8 +95,8 @@ impl Node {
     }
 
     fn start_fan_out(&mut self, origin: Origin, question: &CallQuery, best: Reply, now: Instant) {
-        let mut fan_out =
-            FanOut { origin, waiting: Vec::new(), best, until: now + FAN_OUT_TIMEOUT };
+        let until = now + FAN_OUT_TIMEOUT;
+        let mut fan_out = FanOut { origin, waiting: Vec::new(), rest: None, best, until };
         let bytes = serde_json::to_vec(question).unwrap_or_default();
         if bytes.len() > QUERY_BYTES_MAX {
             return self
@@ -69,18 +104,16 @@ impl Node {
         }
         let shared = &mut self.shared;
         let number = shared.new_number();
-        let others = shared.view.app_nodes().filter(|(id, _)| **id != shared.config.id);
-        let others: Vec<(PopId, bool)> =
-            others.map(|(id, node)| (id.clone(), node.expired)).collect();
-        for (node, is_expired) in others {
-            if shared.is_reachable(&node) {
-                let stream = shared.open(node, User::FanOut(number));
-                shared.send_program_message(&stream, ProgramKind::Question(bytes.clone()));
-                fan_out.waiting.push(stream);
-            } else if !is_expired {
-                fan_out.consider(moving());
-            }
+        let is_likeliest = |id: &&PopId| {
+            has_node_hint(CallId(question.call), id)
+                && **id != shared.config.id
+                && shared.is_reachable(id)
+        };
+        let asked = shared.view.app_nodes().map(|(id, _)| id).find(is_likeliest).cloned();
+        if let Some(node) = &asked {
+            fan_out.ask(node.clone(), number, bytes.clone(), shared);
         }
+        fan_out.rest = Some(Rest { question: bytes, asked, at: now + LIKELIEST_TIMEOUT });
         self.wait_or_conclude(number, fan_out, now);
     }
 
@@ -122,7 +155,10 @@ impl Node {
         self.wait_or_conclude(number, fan_out, now);
     }
 
-    fn wait_or_conclude(&mut self, number: u64, fan_out: FanOut, now: Instant) {
+    fn wait_or_conclude(&mut self, number: u64, mut fan_out: FanOut, now: Instant) {
+        if fan_out.waiting.is_empty() {
+            fan_out.ask_rest(number, &mut self.shared);
+        }
         if fan_out.waiting.is_empty() {
             return self.conclude(fan_out, now);
         }
@@ -146,14 +182,19 @@ impl Node {
         }
     }
 
-    /// Ends the fan-outs that timed out, and begins one for each half whose owner has not come
-    /// back.
+    /// Ends the fan-outs that timed out, widens those whose first node is silent, and begins one for
+    /// each half whose owner has not come back.
     pub(crate) fn poll_fan_outs(&mut self, now: Instant) {
         while let Some(late) = self.fan_outs.first_entry().filter(|first| first.get().until <= now)
         {
             let mut fan_out = late.remove();
             fan_out.consider(moving());
             self.conclude(fan_out, now);
+        }
+        for (number, fan_out) in &mut self.fan_outs {
+            if fan_out.rest.as_ref().is_some_and(|rest| rest.at <= now) {
+                fan_out.ask_rest(*number, &mut self.shared);
+            }
         }
         let mut orphans = Vec::new();
         for half in self

@@ -1,5 +1,6 @@
 //! The calls API, always asked at the last node.
 
+use pop_core::node_hint::with_node_hint;
 use proto::call::{CallAnswer, CallReject};
 
 use super::*;
@@ -8,12 +9,15 @@ const QUERIED: usize = 2;
 const PLACE: &str = "From=%2B4930901820&To=%2B493012345678";
 
 impl World {
-    /// Sends a GET, or with a form a POST. `CA` in the path stands for the call.
+    /// Sends a GET, or with a form a POST. `CA` in the path stands for the call, and `PLACED` for one that
+    /// the API placed.
     fn ask(&mut self, token: &str, path: &str, form: &str) -> Reply {
+        let placed = format!("CA{}", with_node_hint(CALL, &id(NODES[QUERIED])));
+        let path = path.replace("CA", &format!("CA{CALL}")).replace("PLACED", &placed);
         let request = Request {
             token: token.into(),
             is_post: !form.is_empty(),
-            path: format!("{ACCOUNTS}AC/{}.json", path.replace("CA", &format!("CA{CALL}"))),
+            path: format!("{ACCOUNTS}AC/{path}.json"),
             params: url::form_urlencoded::parse(form.as_bytes()).into_owned().collect(),
             fresh: CALL,
         };
@@ -98,7 +102,7 @@ fn a_placed_call_that_is_not_taken_ends_with_its_reason() {
         }
         world.wait(2_100);
         assert_eq!(world.posted("/status", "CallStatus"), [expected]);
-        assert_eq!(world.ask("acme", "Calls/CA", "").body["status"], expected);
+        assert_eq!(world.ask("acme", "Calls/PLACED", "").body["status"], expected);
         assert!(world.is_idle());
     }
 }

@@ -3,6 +3,7 @@
 mod caps;
 mod dialling;
 mod losses;
+mod node_hint;
 mod routing;
 
 use std::collections::{BTreeMap, BTreeSet};
