@@ -167,8 +167,7 @@ fn the_phones_of_a_lost_pop_are_shared_out_without_a_storm() {
 
 #[test]
 fn a_phone_hangs_up_at_a_standby_that_has_not_adopted_its_half_yet() {
-    let mut office = Office::new();
-    office.0.pops.values_mut().for_each(|pop| pop.resources.config.limits.max_calls = 1_000);
+    let mut office = Office::in_world(crate::pop::tests::capacity::mesh("", 0, |_, _| {}));
     office.account("desk", &["max_calls=1000"]);
     office.set_up("desk", "desk", "sin1");
     (0..130).for_each(|_| office.play(CALL));

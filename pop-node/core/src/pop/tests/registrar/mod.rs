@@ -93,7 +93,10 @@ fn listen(pop: &mut Pop) {
 impl Office {
     /// The account `desk` has +4930555021, and its homes are sin1 and iad1. Alice and Bob are at fra1.
     fn new() -> Self {
-        let mut world = World::new();
+        Self::in_world(World::new())
+    }
+
+    fn in_world(mut world: World) -> Self {
         world.pops.values_mut().for_each(listen);
         for (pop, _) in POPS {
             world.declare(pop, |known| {
