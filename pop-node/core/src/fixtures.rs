@@ -3,6 +3,21 @@
 use pop_media::media::Point;
 use proto::time::{Duration, Instant};
 
+thread_local! {
+    static TRUNK_VISITS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
+
+pub(crate) fn visit_trunk() {
+    TRUNK_VISITS.set(TRUNK_VISITS.get() + 1);
+}
+
+/// Returns how often `work` reads a trunk of any view.
+pub(crate) fn count_trunk_visits(work: impl FnOnce()) -> usize {
+    let before = TRUNK_VISITS.get();
+    work();
+    TRUNK_VISITS.get() - before
+}
+
 /// Returns a quality measurement that ends at `second`.
 pub(crate) fn point(second: u64, mos: f64) -> Point {
     Point {

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use pop_sip::sip::{Flow, TrunkTag};
+use pop_sip::sip::Flow;
 use proto::control::Trunk;
 use proto::id::TrunkId;
 
@@ -19,11 +19,13 @@ fn calls_from(view: &View, trunk: &TrunkId, source: IpAddr) -> bool {
 /// A carrier's cluster may respond from any address of the trunk that was asked. Its host counts too,
 /// because a request inside a call goes to the Contact, which may be another address of that machine.
 pub(crate) fn speaks_for(view: &View, source: IpAddr, dialog_flow: &Flow) -> bool {
-    let is_dialog_trunk = |trunk: &TrunkId| {
-        TrunkTag::of(trunk) == dialog_flow.trunk || calls_from(view, trunk, dialog_flow.remote.ip())
-    };
-    let host = view.tagged(dialog_flow.trunk).and_then(|trunk| trunk.host.parse::<IpAddr>().ok());
-    host == Some(source.to_canonical()) || view.acl().trunks(source).flatten().any(is_dialog_trunk)
+    let trunk = view.tagged(dialog_flow.trunk);
+    let host = trunk.and_then(|trunk| trunk.host.parse::<IpAddr>().ok());
+    let id = trunk.and_then(|trunk| TrunkId::new(&trunk.trunk_id).ok());
+    let of_dialog = || view.acl().trunks(dialog_flow.remote.ip());
+    host == Some(source.to_canonical())
+        || id.is_some_and(|id| calls_from(view, &id, source))
+        || view.acl().trunks(source).any(|ids| of_dialog().any(|others| !ids.is_disjoint(others)))
 }
 
 /// Who forges a trunk's address can place calls, but sees no answer and so acknowledges none. A

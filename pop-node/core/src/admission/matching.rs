@@ -9,15 +9,19 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use pop_sip::sip::peek::{RequestPeek, may_be_emergency, split_called};
 use pop_sip::sip::{Flow, NameAddr, Request, Transport, digest};
-use proto::control::{Nat, Trunk};
+use proto::control::Trunk;
 use proto::id::TrunkId;
-use proto::profile::register::Account;
 use proto::profile::{matching, tls};
 
-use crate::resources::registrars::{line_mark, mark_of};
+use crate::resources::callers::{CallerIndex, Key, Source};
+use crate::resources::registrars::mark_of;
 use crate::resources::{Refusal, Resources, TlsPeer};
 use crate::view::View;
+
+/// No prefix that a trunk can have is longer.
+const PREFIX_BYTES_MAX: usize = 64;
 
 /// An INVITE and the flow it arrived on.
 pub(crate) struct Caller<'a> {
@@ -29,22 +33,66 @@ pub(crate) struct Caller<'a> {
 impl Caller<'_> {
     /// Returns its trunk, or why it has none.
     pub(crate) fn find_trunk(&self, resources: &Resources) -> Result<TrunkId, Refusal> {
-        let view = &resources.view;
-        let source = self.flow.remote.ip();
-        let by_source = || view.acl().trunks(source).chain(resources.registrars.trunks_at(source));
-        let addressed: BTreeSet<TrunkId> = match resources.registrars.is_empty() {
-            true => BTreeSet::new(),
-            false => by_source()
-                .flatten()
-                .filter(|id| self.is_for_contact(id, resources))
-                .cloned()
-                .collect(),
-        };
+        let address = self.flow.remote.ip();
+        let registered = resources.registrars.trunks_at(address);
+        let registered = registered.map(|ids| (Source::Registrar(address.to_canonical()), ids));
+        let by_source = || blocks(&resources.view, address).chain(registered);
+        let contact = if resources.registrars.is_empty() { None } else { self.contact_key() };
+        let mut addressed = Vec::new();
+        if let Some(key) = &contact {
+            addressed
+                .extend(by_source().flat_map(|(source, _)| resources.callers.all(source, key)));
+        }
+        let others =
+            by_source().map(|(source, ids)| self.candidates(source, ids, &resources.callers));
+        self.choose(
+            Some(addressed).filter(|ids| !ids.is_empty()).into_iter().chain(others),
+            &resources.view,
+        )
+    }
+
+    /// Returns those of a source's trunks among which the best one is.
+    fn candidates<'a>(
+        &self,
+        source: Source,
+        ids: &'a BTreeSet<TrunkId>,
+        index: &'a CallerIndex,
+    ) -> Vec<&'a TrunkId> {
+        if ids.len() == 1 {
+            return ids.iter().collect();
+        }
+        let keys = self.keys();
+        let listed = keys.iter().flat_map(|key| index.first_of_each_class(source, key));
+        let certified = self.tls.into_iter().flat_map(|peer| &peer.certified);
+        listed.chain(certified.filter_map(|id| ids.get(id))).collect()
+    }
+
+    /// Returns all keys under which a trunk that fits may be listed.
+    fn keys(&self) -> Vec<Key> {
+        let headers = &self.request.headers;
+        let lower = |host: &str| bare_host(host).to_ascii_lowercase();
+        let mut keys = vec![Key::SourcePort(0), Key::SourcePort(self.flow.remote.port().into())];
+        if let Some(to) = headers.to() {
+            let user = to.uri.user_unescaped().unwrap_or_default();
+            keys.extend(prefixes(&user).map(|prefix| Key::ToPrefix(prefix.to_owned())));
+            keys.push(Key::ToDomain(lower(&to.uri.host)));
+        }
+        keys.extend(headers.from().map(|from| Key::FromDomain(lower(&from.uri.host))));
+        keys.push(Key::TlsName(lower(self.requested_name())));
+        keys.extend(digest::claimed_users(self.request).into_iter().map(Key::User));
+        keys
+    }
+
+    /// Returns the best trunk of the first group that has one that fits.
+    pub(crate) fn choose<'a>(
+        &self,
+        groups: impl Iterator<Item = Vec<&'a TrunkId>>,
+        view: &View,
+    ) -> Result<TrunkId, Refusal> {
         let users = digest::claimed_users(self.request);
         let mut refusal = Refusal::NotACaller;
-        for trunks in Some(&addressed).filter(|ids| !ids.is_empty()).into_iter().chain(by_source())
-        {
-            let ranked = trunks.iter().filter_map(|id| {
+        for trunks in groups {
+            let ranked = trunks.into_iter().filter_map(|id| {
                 let trunk = view.trunk(id)?;
                 let prefix = self.match_prefix(trunk).filter(|_| self.meets_conditions(trunk))?;
                 if !self.is_secure_enough(id, trunk) {
@@ -65,14 +113,17 @@ impl Caller<'_> {
         Err(refusal)
     }
 
-    /// Returns whether the request is for the Contact that a trunk registers. Some carriers drop its
+    /// Returns the key of the trunks whose registered Contact the request is for. Some carriers drop its
     /// parameters.
-    fn is_for_contact(&self, id: &TrunkId, resources: &Resources) -> bool {
-        let Some(account) = resources.view.trunk(id).and_then(Account::of) else { return false };
-        match mark_of(&self.request.uri) {
-            Some(mark) => mark == line_mark(&resources.config.mesh, id),
-            None => self.request.uri.user() == Some(account.contact_user),
-        }
+    fn contact_key(&self) -> Option<Key> {
+        Some(match mark_of(&self.request.uri) {
+            Some(mark) => Key::ContactMark(mark.to_owned()),
+            None => Key::ContactUser(self.request.uri.user()?.to_owned()),
+        })
+    }
+
+    fn requested_name(&self) -> &str {
+        self.tls.and_then(|peer| peer.server_name.as_deref()).unwrap_or_default()
     }
 
     /// Returns the length of the longest of a trunk's prefixes that To begins with, or 0 if it lists none.
@@ -91,13 +142,11 @@ impl Caller<'_> {
         let is_port = |wanted: u32, port: u16| wanted == 0 || wanted == u32::from(port);
         let is_at =
             |hosts, address: Option<NameAddr>| address.is_some_and(|a| lists(hosts, &a.uri.host));
-        let requested_name =
-            self.tls.and_then(|peer| peer.server_name.as_deref()).unwrap_or_default();
         is_port(wanted.port, self.flow.local.port())
             && is_port(wanted.source_port, self.flow.remote.port())
             && (wanted.to_domains.is_empty() || is_at(&wanted.to_domains, headers.to()))
             && (wanted.from_domains.is_empty() || is_at(&wanted.from_domains, headers.from()))
-            && (wanted.tls_names.is_empty() || lists(&wanted.tls_names, requested_name))
+            && (wanted.tls_names.is_empty() || lists(&wanted.tls_names, self.requested_name()))
     }
 
     fn is_secure_enough(&self, id: &TrunkId, trunk: &Trunk) -> bool {
@@ -112,20 +161,47 @@ impl Caller<'_> {
 
 /// Returns whether a trunk of this address has `sip.nat=always`. The address alone decides, because the first
 /// response leaves before a call has its trunk.
-pub(crate) fn is_behind_nat(view: &View, source: IpAddr) -> bool {
-    let has_nat_option = |trunk: &Trunk| {
-        let options = trunk.profile.as_ref().and_then(|profile| profile.sip);
-        options.is_some_and(|sip| sip.nat() == Nat::Always)
-    };
-    match view.acl().trunks(source).next() {
-        Some(ids) => ids.iter().filter_map(|id| view.trunk(id)).any(has_nat_option),
-        None => view
-            .trunks()
-            .any(|(_, trunk)| has_nat_option(trunk) && trunk.host.parse::<IpAddr>() == Ok(source)),
-    }
+pub(crate) fn is_behind_nat(view: &View, index: &CallerIndex, address: IpAddr) -> bool {
+    let source = blocks(view, address).next().map_or(Source::Host(address), |(block, _)| block);
+    index.has(source, &Key::BehindNat)
+}
+
+/// Returns whether the dial plan of any trunk of this address may read an INVITE as an emergency call.
+pub(crate) fn may_be_emergency_at(
+    resources: &Resources,
+    address: IpAddr,
+    invite: &RequestPeek<'_>,
+) -> bool {
+    let Resources { view, callers, .. } = resources;
+    blocks(view, address).any(|(source, _)| {
+        let trunks = callers.first_of_each_class(source, &Key::DialPlan);
+        let mut plans = trunks.filter_map(|id| view.trunk(id)?.profile.as_ref()?.numbers.as_ref());
+        plans.any(|plan| {
+            let header = &plan.called_header_in;
+            let called = invite.header(header).unwrap_or(invite.uri);
+            let is_stripped = |prefix: &str| {
+                let key = Key::StripPrefix { header: header.clone(), prefix: prefix.to_owned() };
+                callers.has(source, &key)
+            };
+            let (_, user) = split_called(called);
+            may_be_emergency(called, "")
+                || prefixes(&user).any(|it| is_stripped(it) && may_be_emergency(called, it))
+        })
+    })
+}
+
+fn blocks(view: &View, address: IpAddr) -> impl Iterator<Item = (Source, &BTreeSet<TrunkId>)> {
+    view.acl().blocks(address).map(|(length, network, ids)| (Source::Block(length, network), ids))
+}
+
+fn prefixes(text: &str) -> impl Iterator<Item = &str> {
+    (1..=text.len().min(PREFIX_BYTES_MAX)).filter_map(|length| text.get(..length))
+}
+
+fn bare_host(host: &str) -> &str {
+    host.trim_matches(['[', ']', '.'])
 }
 
 fn lists(hosts: &[String], host: &str) -> bool {
-    let host = host.trim_matches(['[', ']', '.']);
-    hosts.iter().any(|listed| listed.eq_ignore_ascii_case(host))
+    hosts.iter().any(|listed| listed.eq_ignore_ascii_case(bare_host(host)))
 }

@@ -13,7 +13,7 @@ mod symptoms;
 use std::collections::VecDeque;
 
 pub(crate) use forgery::speaks_for;
-pub(crate) use matching::is_behind_nat;
+pub(crate) use matching::{Caller, is_behind_nat, may_be_emergency_at};
 use pop_media::media::Lane;
 use pop_sip::sdp::offer_answer::Policy;
 use pop_sip::sip::answers::{busy, other_request, plain};
@@ -29,7 +29,6 @@ pub(crate) use routing::explain_route;
 pub use routing::{CandidateReport, RouteAnswer, RouteQuery};
 pub(crate) use sick::turn_ping_away;
 
-use self::matching::Caller;
 use self::routing::{find_refusal, needs_transcoding, why_unread};
 use crate::call::{
     Call, EarlyNegotiation, Half, HalfParams, Hunt, Leg, LegSetup, Offer, Reliable, Side,

@@ -81,30 +81,32 @@ impl Health {
         Self { phase: random, ..Self::default() }
     }
 
-    /// Watches these trunks from now on. One with another host or other rules begins anew.
-    pub(crate) fn follow<'a>(
-        &mut self,
-        trunks: impl Iterator<Item = (&'a TrunkId, &'a Trunk)>,
-        now: Instant,
-    ) {
-        let mut before = std::mem::take(&mut self.trunks);
-        self.rounds.clear();
-        for (id, trunk) in trunks {
+    /// Watches a trunk from now on, or with `None` no longer. With another host or other rules it begins anew.
+    pub(crate) fn follow(&mut self, id: &TrunkId, trunk: Option<&Trunk>, now: Instant) {
+        let wanted = trunk.and_then(|trunk| {
             let options = trunk.profile.as_ref().and_then(|profile| profile.health);
-            let Some(rules) = Rules::of(&options.unwrap_or_default()) else { continue };
-            let kept = before.remove(id).filter(|watched| watched.is_of(trunk, rules));
-            let watched = kept.unwrap_or_else(|| MonitoredTarget {
-                host: trunk.host.clone(),
-                port: trunk.port,
-                transport: trunk.transport,
-                rules,
-                addresses: None,
-                round: rules.interval.map(|interval| self.place_first_round(interval, now)),
-                called: now,
-            });
-            self.rounds.extend(watched.round.map(|at| (at, id.clone())));
-            self.trunks.insert(id.clone(), watched);
+            Some((trunk, Rules::of(&options.unwrap_or_default())?))
+        });
+        if let (Some(watched), Some((trunk, rules))) = (self.trunks.get(id), wanted)
+            && watched.is_of(trunk, rules)
+        {
+            return;
         }
+        if let Some(at) = self.trunks.remove(id).and_then(|old| old.round) {
+            self.rounds.remove(&(at, id.clone()));
+        }
+        let Some((trunk, rules)) = wanted else { return };
+        let watched = MonitoredTarget {
+            host: trunk.host.clone(),
+            port: trunk.port,
+            transport: trunk.transport,
+            rules,
+            addresses: None,
+            round: rules.interval.map(|interval| self.place_first_round(interval, now)),
+            called: now,
+        };
+        self.rounds.extend(watched.round.map(|at| (at, id.clone())));
+        self.trunks.insert(id.clone(), watched);
     }
 
     /// Steps of the golden ratio spread any number of trunks evenly over their interval.

@@ -162,8 +162,10 @@ impl Messaging {
         self.finish(context);
     }
 
-    pub(crate) fn follow_trunks(&mut self, resources: &Resources) {
-        self.presence.forget_mailboxes(resources);
+    pub(crate) fn follow_trunk(&mut self, id: &TrunkId, resources: &Resources) {
+        if resources.account(id).is_none() {
+            self.presence.forget_mailbox(id);
+        }
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {

@@ -74,13 +74,12 @@ impl PresenceTable {
             .max_by_key(|state| state.rank)
     }
 
-    /// Forgets the mailboxes of accounts that are gone, so that a new one of the same name inherits nothing.
-    pub(super) fn forget_mailboxes(&mut self, resources: &Resources) {
-        self.mailboxes.retain(|subject, _| is_mailbox_of_account(subject, resources));
-        for (subject, reports) in &mut self.remote_states {
-            if subject.starts_with(MAILBOX) && !is_mailbox_of_account(subject, resources) {
-                reports.clear();
-            }
+    /// Forgets the mailbox of an account that is gone, so that a new one of the same name inherits nothing.
+    pub(super) fn forget_mailbox(&mut self, account: &TrunkId) {
+        let subject = mailbox_of(account);
+        self.mailboxes.remove(&subject);
+        if let Some(reports) = self.remote_states.get_mut(&subject) {
+            reports.clear();
         }
     }
 

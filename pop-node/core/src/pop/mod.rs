@@ -10,6 +10,7 @@
 //! The scenario tests are in `pop/tests`.
 
 mod caps;
+mod changes;
 mod checkup;
 mod diagnosis;
 mod failover;
@@ -25,11 +26,11 @@ mod tests;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
+pub use changes::ViewChanges;
 pub use diagnosis::Reflection;
 pub use phones::{PhonesPage, PhonesQuestion, RegisteredPhone};
 use pop_media::media::{MediaEvent, SilenceCause};
 use pop_sip::sip::{self, Event, Flow, Method, Request, ServerTx};
-use proto::control::{Change, Resource, ResourceKey, change, resource, resource_key};
 use proto::id::{PopId, Revision, TrunkId};
 use proto::time::{Instant, earlier};
 pub use summary::{CallGuard, CallSummary, CallsPage, CallsQuery, GuardFigures};
@@ -91,11 +92,11 @@ impl Pop {
             self.settle(now);
             self.note_received(&flow, bytes);
         } else if self.knows(flow.remote.ip(), now) {
-            let Resources { endpoint, view, .. } = &mut self.resources;
+            let Resources { endpoint, view, callers, .. } = &mut self.resources;
             endpoint.receive(
                 flow,
                 bytes,
-                &|| admission::is_behind_nat(view, flow.remote.ip()),
+                &|| admission::is_behind_nat(view, callers, flow.remote.ip()),
                 &|dialog_flow| admission::speaks_for(view, flow.remote.ip(), dialog_flow),
                 now,
             );
@@ -147,18 +148,14 @@ impl Pop {
     /// Handles what the control plane sent. On a gap nothing changes: a snapshot is needed. Calls in progress
     /// keep what they were set up with.
     pub fn handle_view(&mut self, update: ViewUpdate, now: Instant) -> Result<Revision, Gap> {
-        let pops = touches_pops(&update);
+        let changes = ViewChanges::of(&update, &self.resources.view);
         let touches_caps = caps::touches_caps(&update);
         let revision = self.resources.view.apply(update)?;
         if touches_caps {
             self.follow_caps(now);
         }
-        if pops {
-            self.review_phones(now);
-            self.messaging.follow_trunks(&self.resources);
-            self.prober().watch_trunks(now);
-            self.resources.index_addresses();
-            self.guard.note_view(&self.resources.view, &self.resources.config.id);
+        if !changes.is_empty() {
+            self.follow_changes(&changes, now);
             self.settle(now);
         }
         Ok(revision)
@@ -169,12 +166,8 @@ impl Pop {
     pub fn restore_view(&mut self, view: View, now: Instant) -> View {
         let old = std::mem::replace(&mut self.resources.view, view);
         self.follow_caps(now);
-        self.prober().watch_trunks(now);
-        self.resources.index_addresses();
-        self.guard.note_view(&self.resources.view, &self.resources.config.id);
+        self.follow_changes(&ViewChanges::between(&old, &self.resources.view), now);
         self.guard.renew();
-        self.review_phones(now);
-        self.messaging.follow_trunks(&self.resources);
         self.settle(now);
         old
     }
@@ -542,23 +535,5 @@ impl Pop {
     fn prober(&mut self) -> Prober<'_> {
         let Self { pings, registrations, tests, calls, resources, guard, .. } = self;
         Prober { pings, registrations, tests, calls, resources, hooks: guard }
-    }
-}
-
-/// Returns whether POPs or trunks may be others afterwards.
-pub fn touches_pops(update: &ViewUpdate) -> bool {
-    let is_pop = |change: &Change| {
-        matches!(
-            &change.kind,
-            Some(change::Kind::Put(Resource {
-                kind: Some(resource::Kind::Pop(_) | resource::Kind::Trunk(_))
-            })) | Some(change::Kind::Delete(ResourceKey {
-                kind: Some(resource_key::Kind::PopId(_) | resource_key::Kind::TrunkId(_))
-            }))
-        )
-    };
-    match update {
-        ViewUpdate::Snapshot { .. } => true,
-        ViewUpdate::Event(event) => event.changes.iter().any(is_pop),
     }
 }

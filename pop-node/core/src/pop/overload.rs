@@ -13,8 +13,8 @@ use proto::control::Sign;
 use proto::time::{Duration, Instant};
 
 use super::{Pop, PopCommand, Refusal};
-use crate::admission::is_behind_nat;
 use crate::admission::queue::QueuedInvite;
+use crate::admission::{is_behind_nat, may_be_emergency_at};
 use crate::bans::Ban;
 
 /// The length of one packet: callers notice any longer delay.
@@ -109,15 +109,9 @@ impl Pop {
 
     /// A call that has a transaction was let in before: this is a retransmission.
     fn can_wait(&self, flow: &Flow, invite: &RequestPeek<'_>) -> bool {
-        let view = &self.resources.view;
-        let trunks = view.acl().trunks(flow.remote.ip()).flatten();
-        let mut plans = trunks.filter_map(|id| view.trunk(id)?.profile.as_ref()?.numbers.as_ref());
         invite.to_tag().is_none()
             && !may_be_emergency(invite.uri, "")
-            && !plans.any(|plan| {
-                let called = invite.header(&plan.called_header_in).unwrap_or(invite.uri);
-                may_be_emergency(called, &plan.strip_prefix)
-            })
+            && !may_be_emergency_at(&self.resources, flow.remote.ip(), invite)
             && !self.resources.endpoint.serves_call(invite.call_id)
     }
 
@@ -140,7 +134,7 @@ impl Pop {
         let resources = &self.resources;
         let host = call.flow.remote.ip();
         let is_of_phone = resources.is_phone_flow(&call.flow);
-        let is_hidden = || is_of_phone || is_behind_nat(&resources.view, host);
+        let is_hidden = || is_of_phone || is_behind_nat(&resources.view, &resources.callers, host);
         // A copy of it may have been let in meanwhile.
         let invite =
             RequestPeek::at(&call.bytes).filter(|it| !resources.endpoint.serves_call(it.call_id));

@@ -4,16 +4,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use pop_sip::sip::{Flow, Transport};
-use proto::id::{Epoch, PopId, TrunkId};
+use proto::id::{PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::Pop;
 use crate::call::{Input, TakeoverInput};
 use crate::registrar::Registrar;
 
-/// Changes of trunks come in bursts, and one scan of all accounts serves a whole burst. It waits so long for
-/// each thousand accounts.
-const REVIEW_DELAY: Duration = Duration::from_millis(100);
 /// A stream that failed is not opened again before.
 const RETRY: Duration = Duration::from_secs(1);
 /// A page ends with the account that fills it.
@@ -90,19 +87,7 @@ impl Pop {
     }
 
     pub(super) fn review_phones(&mut self, now: Instant) {
-        let resources = &mut self.resources;
-        let accounts = u32::try_from(resources.phones.table.accounts().len()).unwrap_or(u32::MAX);
-        if resources.config.phones.is_empty() && accounts == 0 {
-            return;
-        }
-        let in_reach = resources.view.pops().filter(|(id, _)| !resources.is_out_of_reach(id));
-        let in_reach: Vec<_> = in_reach.map(|(id, pop)| (id.clone(), Epoch(pop.epoch))).collect();
-        if in_reach == resources.phones.in_reach {
-            return resources.phones.review_by(now + REVIEW_DELAY * (1 + accounts / 1_000));
-        }
-        // The calls that rang at a lost POP are about to look for its phones here.
-        resources.phones.in_reach = in_reach;
-        self.registrar(now).review();
+        self.registrar(now).follow_pops();
     }
 
     pub(super) fn lose_phone_stream(&mut self, peer: &PopId, now: Instant) {

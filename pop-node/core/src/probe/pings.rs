@@ -71,14 +71,13 @@ impl Pings {
 }
 
 impl Prober<'_> {
-    /// Follows a view whose trunks may have changed.
-    pub(crate) fn watch_trunks(&mut self, now: Instant) {
+    /// Follows a trunk that was added, changed or deleted.
+    pub(crate) fn watch_trunk(&mut self, id: &TrunkId, now: Instant) {
         let Resources { view, health, config, .. } = &mut *self.resources;
-        let ours = view.trunks().filter(|(_, trunk)| {
+        let ours = view.trunk(id).filter(|trunk| {
             !trunk.host.is_empty() && trunk.pop_ids.iter().any(|pop| pop == config.id.as_str())
         });
-        health.follow(ours, now);
-        self.registrations.follow(self.resources, now);
+        health.follow(id, ours, now);
     }
 
     pub(crate) fn notice_health(&mut self, now: Instant) {

@@ -14,21 +14,16 @@ use crate::resources::phones::{Account, Binding, Holder, Origin, is_served_by};
 use crate::resources::{PopCommand, Refusal};
 
 /// News waits so long for company.
-const BATCHING: Duration = Duration::from_millis(20);
+pub(super) const BATCHING: Duration = Duration::from_millis(20);
 const WATCH: Duration = Duration::from_secs(60);
 /// A holder's view may be ahead of ours, so accounts that we do not know are kept, too, up to this many in all.
 const ACCOUNTS_MAX: usize = 100_000;
 
 impl Registrar<'_> {
-    pub(super) fn send_bindings(
-        &mut self,
-        name: &TrunkId,
-        account: &mut Account,
-        homes: Vec<PopId>,
-    ) {
+    pub(super) fn send_bindings(&mut self, name: &TrunkId, account: &mut Account) {
         let has_news = std::mem::take(&mut account.has_news);
         let concerns_homes = has_news || account.held().next().is_some();
-        let mut audience = if concerns_homes { homes } else { Vec::new() };
+        let mut audience = if concerns_homes { account.other_homes.clone() } else { Vec::new() };
         audience.extend(account.watchers.keys().cloned());
         audience
             .retain(|pop| *pop != self.resources.config.id && !self.resources.is_out_of_reach(pop));

@@ -14,12 +14,12 @@ mod adopt;
 mod homes;
 mod keep_alive;
 mod register;
+mod review;
 mod screen;
 
 use pop_sip::sip::{Flow, Transport};
 use proto::control::Trunk;
 use proto::id::TrunkId;
-use proto::profile::phone;
 use proto::time::Instant;
 
 use crate::random::splitmix;
@@ -49,7 +49,13 @@ fn terms_of(account: &Trunk) -> u64 {
 impl Registrar<'_> {
     pub(crate) fn handle_timeout(&mut self) {
         if self.resources.phones.review_at.take_if(|at| *at <= self.now).is_some() {
-            self.review();
+            self.resend_to_interrupted();
+        } else if self.resources.phones.review.continue_at.is_some_and(|at| at <= self.now) {
+            self.continue_passes();
+        }
+        for _ in 0..DUE_MAX {
+            let Some(name) = self.resources.phones.review.poll_renewal(self.now) else { break };
+            self.watch_if_wanted(&name);
         }
         for _ in 0..DUE_MAX {
             let Some(name) = self.resources.phones.table.next_due(self.now) else { break };
@@ -72,27 +78,6 @@ impl Registrar<'_> {
         }
     }
 
-    /// Looks at all accounts: what has ended, what is to be adopted, who has to be told, and which to watch.
-    pub(crate) fn review(&mut self) {
-        let interrupted = std::mem::take(&mut self.resources.phones.relay.interrupted);
-        let names: Vec<TrunkId> = self.resources.phones.table.accounts().keys().cloned().collect();
-        for name in names {
-            let mut account = self.take(&name);
-            account.synced.retain(|pop| !interrupted.contains(pop));
-            self.keep(&name, account);
-        }
-        let resources = &*self.resources;
-        let mut wanted = resources.index.phone_accounts();
-        for (name, trunk) in resources.view.trunks() {
-            if phone::of(trunk).is_some_and(|options| !options.also_ring.is_empty())
-                && resources.homes(name).contains(&resources.config.id)
-            {
-                wanted.extend(resources.ring_group(name));
-            }
-        }
-        wanted.iter().for_each(|name| self.resources.watch_account(name, self.now));
-    }
-
     /// Takes an account out of the table, without what has ended.
     fn take(&mut self, name: &TrunkId) -> Account {
         let mut account = self.resources.phones.table.take(name);
@@ -108,7 +93,9 @@ impl Registrar<'_> {
         let terms = self.resources.account(name).map(terms_of);
         self.adopt(name, &mut account, &homes);
         account.bindings.iter_mut().for_each(|binding| binding.terms = terms);
-        self.send_bindings(name, &mut account, homes);
+        account.other_homes = homes;
+        account.other_homes.retain(|home| *home != self.resources.config.id);
+        self.send_bindings(name, &mut account);
         self.resources.phones.table.keep(name, account);
         if self.resources.index.with_phone(name).next().is_some() {
             self.resources.phones.changed.insert(name.clone());

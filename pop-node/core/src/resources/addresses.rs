@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
-use pop_sip::sip::{
-    AdvertisedHosts, Dialog, Flow, HeaderName, NameAddr, Request, Scheme, Transport, TrunkTag, Uri,
-};
+use pop_sip::sip::{Dialog, Flow, HeaderName, NameAddr, Request, Scheme, Transport, TrunkTag, Uri};
 use proto::id::TrunkId;
 use proto::profile::advertise::{Host, hosts_at};
 use proto::profile::{matching, tls};
@@ -13,34 +11,30 @@ use proto::profile::{matching, tls};
 use super::Resources;
 
 impl Resources {
-    /// Reads the advertised addresses of all trunks, once for all their calls.
-    pub(crate) fn index_addresses(&mut self) {
-        let config = &self.config;
-        let begin = |own, usual: &[Host]| AdvertisedHosts {
-            own,
-            usual: usual.to_vec(),
-            ..AdvertisedHosts::default()
-        };
-        let mut sip =
-            begin(config.sip.iter().map(|(_, at)| at.ip()).collect(), &config.advertise.sip);
-        let mut media = begin(config.media_addresses.all().collect(), &config.advertise.media);
-        let mut udp_only = BTreeSet::new();
-        for (id, trunk) in self.view.trunks() {
-            let Some(profile) = &trunk.profile else { continue };
+    /// Reads the advertised addresses of this POP and of these trunks, once for all their calls.
+    pub(crate) fn index_addresses(&mut self, trunks: &BTreeSet<TrunkId>) {
+        let Self { config, view, endpoint, advertised_media: media, .. } = self;
+        let tcp = config.sip.iter().filter(|(transport, _)| *transport == Transport::Tcp);
+        endpoint.large.listeners = tcp.map(|(_, at)| *at).collect();
+        let sip = &mut endpoint.advertised;
+        sip.own = config.sip.iter().map(|(_, at)| at.ip()).collect();
+        sip.usual.clone_from(&config.advertise.sip);
+        media.own = config.media_addresses.all().collect();
+        media.usual.clone_from(&config.advertise.media);
+        for id in trunks {
+            let tag = TrunkTag::of(id);
+            sip.by_trunk.remove(&tag);
+            media.by_trunk.remove(&tag);
+            endpoint.large.udp_only.remove(&tag);
+            let Some(profile) = view.trunk(id).and_then(|it| it.profile.as_ref()) else { continue };
             if let Some(options) = &profile.advertise {
-                let tag = TrunkTag::of(id);
                 sip.by_trunk.insert(tag, hosts_at(&options.sip, &config.id));
                 media.by_trunk.insert(tag, hosts_at(&options.media, &config.id));
             }
             if profile.sip.as_ref().is_some_and(|sip| sip.udp_only) {
-                udp_only.insert(TrunkTag::of(id));
+                endpoint.large.udp_only.insert(tag);
             }
         }
-        let tcp = config.sip.iter().filter(|(transport, _)| *transport == Transport::Tcp);
-        self.endpoint.large.listeners = tcp.map(|(_, at)| *at).collect();
-        self.endpoint.large.udp_only = udp_only;
-        self.endpoint.advertised = sip;
-        self.advertised_media = media;
     }
 
     /// Returns the flow to an address of a trunk, or `None` if we have no socket of that transport and

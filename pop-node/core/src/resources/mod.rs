@@ -4,6 +4,7 @@
 //! counts and flags change through methods only.
 
 mod addresses;
+pub(crate) mod callers;
 mod capacity;
 mod commands;
 mod config;
@@ -85,6 +86,7 @@ pub(crate) struct Resources {
     pub(crate) view: View,
     pub(crate) router: Router,
     advertised_media: sip::AdvertisedHosts,
+    pub(crate) callers: callers::CallerIndex,
     pub(crate) tls: Handshakes,
     pub(crate) ids: Ids,
     pub(crate) nonces: Nonces,
@@ -149,6 +151,7 @@ impl Resources {
             view: View::default(),
             router: Router::default(),
             advertised_media: sip::AdvertisedHosts::default(),
+            callers: callers::CallerIndex::default(),
             tls: Handshakes::default(),
             ports: ports(&config),
             peers: Peers::default(),

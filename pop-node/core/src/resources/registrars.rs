@@ -7,6 +7,8 @@ use pop_sip::sip::Uri;
 use proto::id::TrunkId;
 use sha2::{Digest, Sha256};
 
+use super::Resources;
+
 /// The parameter of a registered Contact that names the trunk and the POP, as `MARK-POP`.
 pub(crate) const LINE: &str = "line";
 
@@ -49,8 +51,7 @@ impl Registrars {
         }
     }
 
-    /// Replaces the registrars of a trunk; with none, the trunk is forgotten.
-    pub(crate) fn set(&mut self, trunk: &TrunkId, addresses: Vec<SocketAddr>) {
+    fn set(&mut self, trunk: &TrunkId, addresses: Vec<SocketAddr>) {
         for old in self.addresses.remove(trunk).unwrap_or_default() {
             let trunks = self.trunks.entry(old.ip()).or_default();
             trunks.remove(trunk);
@@ -64,5 +65,13 @@ impl Registrars {
         if !addresses.is_empty() {
             self.addresses.insert(trunk.clone(), addresses);
         }
+    }
+}
+
+impl Resources {
+    /// Replaces the registrars of a trunk; with none, the trunk is forgotten.
+    pub(crate) fn set_registrars(&mut self, trunk: &TrunkId, addresses: Vec<SocketAddr>) {
+        self.registrars.set(trunk, addresses);
+        self.index_caller(trunk);
     }
 }

@@ -36,8 +36,15 @@ impl Handshakes {
         outcome: Option<Result<String, String>>,
         view: &View,
     ) {
-        self.outcomes.retain(|tag, _| *tag != trunk && view.tagged(*tag).is_some());
+        self.outcomes.remove(&trunk);
+        let outcome = outcome.filter(|_| view.tagged(trunk).is_some());
         self.outcomes.extend(outcome.map(|outcome| (trunk, outcome)));
+    }
+
+    pub(crate) fn follow_trunk(&mut self, trunk: &TrunkId, view: &View) {
+        if view.trunk(trunk).is_none() {
+            self.outcomes.remove(&TrunkTag::of(trunk));
+        }
     }
 
     pub(crate) fn peer(&self, flow: &Flow) -> Option<&TlsPeer> {

@@ -26,7 +26,7 @@ const REVIEWS_PER_TURN: usize = 128;
 /// The inputs from which a half's guardians were chosen. When they change, guardians are chosen again.
 #[derive(Debug, Default, PartialEq)]
 struct ChoiceInputs {
-    /// A hash of what the view says of the POPs.
+    /// The number of relevant changes of the view so far.
     pops: u64,
     /// The POP of the other half.
     peer: Option<PopId>,

@@ -57,7 +57,7 @@ use self::feed::{Feed, OwnHalf};
 use self::hold::Incoming;
 use self::inherit::InheritStates;
 use crate::call::{Arrival, Name, RestoredHalf};
-use crate::resources::{CallKey, CallStream, EndCause, Limits, is_lost};
+use crate::resources::{CallKey, CallStream, EndCause, Limits, Resources, is_lost};
 use crate::view::View;
 
 /// A capsule has about 1.2 KiB; a longer one is refused.
@@ -138,8 +138,12 @@ pub(crate) struct TakeoverState {
     pump: BTreeSet<PopId>,
     /// The POPs of the view changed: guardians may be others, owners lost.
     stale: bool,
-    /// A hash of the relevant parts of the view's POPs.
+    /// Counts the changes of POPs, and of those that trunks accept, after which guardians are chosen again.
     pops: u64,
+    /// A hash of the relevant parts of the view's POPs.
+    pops_hash: u64,
+    /// For each trunk that restricts its POPs, a hash of those that it names.
+    accepted: BTreeMap<TrunkId, u64>,
     /// Halves are left to be looked at, in a turn of their own.
     review_half: Option<Instant>,
     /// Nobody can have found us lost before.
@@ -256,11 +260,32 @@ impl TakeoverState {
 
     /// The view is another one; whether POPs came, went, or were found lost is seen here. Most news of
     /// a POP change nothing for those whose calls it guards.
-    pub(crate) fn note_view(&mut self, view: &View, own: &PopId) {
-        let pops = hash_of(view, own);
-        self.noticed_abroad &= self.pops == pops;
+    pub(crate) fn note_pops(&mut self, view: &View, own: &PopId) {
+        let hash = hash_of(view, own);
         self.claims.review_at_once();
-        self.stale |= std::mem::replace(&mut self.pops, pops) != pops;
+        if std::mem::replace(&mut self.pops_hash, hash) != hash {
+            self.choose_guardians_again();
+        }
+    }
+
+    /// A trunk was added, changed or deleted. Its calls may need other guardians if it accepts other POPs now.
+    pub(crate) fn note_trunk(&mut self, id: &TrunkId, resources: &Resources) {
+        let trunk = resources.view.trunk(id).filter(|trunk| !trunk.accepted_pop_ids.is_empty());
+        let accepted = trunk.map(|trunk| {
+            let mut hasher = DefaultHasher::new();
+            (&trunk.pop_ids, &trunk.accepted_pop_ids).hash(&mut hasher);
+            hasher.finish()
+        });
+        if self.accepted.remove(id) != accepted && resources.has_calls_of(id) {
+            self.choose_guardians_again();
+        }
+        self.accepted.extend(accepted.map(|hash| (id.clone(), hash)));
+    }
+
+    fn choose_guardians_again(&mut self) {
+        self.pops += 1;
+        self.noticed_abroad = false;
+        self.stale = true;
     }
 
     /// All is to be looked at anew.
@@ -285,7 +310,7 @@ impl TakeoverState {
     }
 }
 
-/// Hashes all that choosing guardians and finding lost POPs asks of a view.
+/// Hashes all that choosing guardians and finding lost POPs asks of the POPs of a view.
 fn hash_of(view: &View, own: &PopId) -> u64 {
     let mut hasher = DefaultHasher::new();
     for (id, pop) in view.pops() {
@@ -293,9 +318,6 @@ fn hash_of(view: &View, own: &PopId) -> u64 {
         (pop.expired, pop.fenced, pop.cordoned).hash(&mut hasher);
         // A POP that falls sick has no time to send all its capsules anew.
         (id != own && pop.is_unfit()).hash(&mut hasher);
-    }
-    for (id, trunk) in view.trunks().filter(|(_, trunk)| !trunk.accepted_pop_ids.is_empty()) {
-        (id.as_str(), &trunk.pop_ids, &trunk.accepted_pop_ids).hash(&mut hasher);
     }
     hasher.finish()
 }

@@ -56,6 +56,12 @@ impl Acl {
         }
     }
 
+    /// Follows a trunk that was added, changed or deleted.
+    pub fn replace(&mut self, id: &TrunkId, old: Option<&Trunk>, new: Option<&Trunk>) {
+        old.into_iter().for_each(|old| self.remove(id, old));
+        new.into_iter().for_each(|new| self.insert(id, new));
+    }
+
     /// Returns the first of the trunks that call from `source`.
     pub fn trunk(&self, source: IpAddr) -> Option<&TrunkId> {
         self.trunks(source).find_map(BTreeSet::first)
@@ -63,8 +69,17 @@ impl Acl {
 
     /// Returns the trunks of each block that has `source`, the longest block first.
     pub fn trunks(&self, source: IpAddr) -> impl Iterator<Item = &BTreeSet<TrunkId>> {
+        self.blocks(source).map(|(.., trunks)| trunks)
+    }
+
+    /// Returns the same, with the length and network of each block.
+    pub(crate) fn blocks(
+        &self,
+        source: IpAddr,
+    ) -> impl Iterator<Item = (u32, Network, &BTreeSet<TrunkId>)> {
         self.blocks.iter().filter_map(move |(Reverse(length), networks)| {
-            networks.get(&Block::network_of(source, *length))
+            let network = Block::network_of(source, *length);
+            Some((*length, network, networks.get(&network)?))
         })
     }
 

@@ -254,6 +254,8 @@ impl View {
     }
 
     pub fn trunk(&self, id: &TrunkId) -> Option<&Trunk> {
+        #[cfg(test)]
+        crate::fixtures::visit_trunk();
         self.trunks.get(id)
     }
 
@@ -262,6 +264,8 @@ impl View {
     }
 
     pub fn trunks(&self) -> impl Iterator<Item = (&TrunkId, &Trunk)> {
+        #[cfg(test)]
+        self.trunks.keys().for_each(|_| crate::fixtures::visit_trunk());
         self.trunks.iter()
     }
 

@@ -9,6 +9,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use pop_core::view::Acl;
+use proto::control::Trunk;
+use proto::id::TrunkId;
 
 /// An address is remembered until at least this many others were sent to.
 const PEERS_MAX: usize = 16_384;
@@ -36,6 +38,12 @@ impl Gate {
 
     pub(super) fn set_trunks(&self, trunks: Acl) {
         self.lock().trunks = Some(trunks);
+    }
+
+    pub(super) fn replace_trunk(&self, id: &TrunkId, old: Option<&Trunk>, new: Option<&Trunk>) {
+        if let Some(trunks) = &mut self.lock().trunks {
+            trunks.replace(id, old, new);
+        }
     }
 
     pub(super) fn add_peer(&self, peer: IpAddr) {
@@ -68,5 +76,27 @@ impl Gate {
         let left = known.unknown_budget;
         known.unknown_budget = left.map(|left| left.saturating_sub(1));
         left != Some(0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_gate_follows_a_trunk_that_is_added_moved_and_deleted() {
+        let gate = Gate::default();
+        gate.set_trunks(Acl::default());
+        let id = TrunkId::new("carrier").unwrap();
+        let sources = ["192.0.2.1", "192.0.2.2"];
+        let [first, second] =
+            sources.map(|source| Trunk { sources: vec![source.into()], ..Trunk::default() });
+        let admitted = || sources.map(|source| gate.admits(source.parse().unwrap(), true));
+        gate.replace_trunk(&id, None, Some(&first));
+        assert_eq!(admitted(), [true, false]);
+        gate.replace_trunk(&id, Some(&first), Some(&second));
+        assert_eq!(admitted(), [false, true]);
+        gate.replace_trunk(&id, Some(&second), None);
+        assert_eq!(admitted(), [false, false]);
     }
 }

@@ -15,6 +15,7 @@ mod refusals;
 mod sip;
 mod tcp;
 mod udp;
+mod view;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -183,6 +184,8 @@ enum Event {
     Sip(SipEvent),
     Phone(SipEvent),
     Leisure,
+    /// Nothing else waits, so the events of the control plane need not.
+    EndOfBreak,
 }
 
 pub struct Signaling {
@@ -210,6 +213,7 @@ pub struct Signaling {
     media_stalls: u64,
     refusals: refusals::RefusalLog,
     sheds: bool,
+    control_share: view::ControlShare,
     last_checkup: checkup::LastCheckup,
 }
 
@@ -233,6 +237,7 @@ impl Signaling {
             media_stalls: 0,
             refusals: refusals::RefusalLog::default(),
             sheds: false,
+            control_share: view::ControlShare::default(),
             last_checkup: checkup::LastCheckup::default(),
         }
     }
@@ -249,9 +254,14 @@ impl Signaling {
             let due = self.wake();
             let event = self.next().await;
             self.detect_pause(due);
+            let control_began = matches!(event, Event::Control(_)).then(|| self.clock.now());
             self.apply(event);
             if self.muted.is_none() {
                 self.execute();
+            }
+            if let Some(began) = control_began {
+                let has_backlog = !self.inputs.control.is_empty();
+                self.control_share.note_event(began, self.clock.now(), has_backlog);
             }
             self.publish();
             if self.pop.is_stopped() {
@@ -281,6 +291,7 @@ impl Signaling {
         let stopping = self.pop.is_stopping();
         let may_send = self.muted.is_none();
         let idle_at = self.pop.poll_idle().map(|at| self.clock.deadline(at));
+        let is_on_break = self.control_share.is_on_break(self.clock.now());
         let inputs = &mut self.inputs;
         tokio::select! {
             biased;
@@ -288,8 +299,9 @@ impl Signaling {
             limit = &mut inputs.stop, if !stopping => Event::Stop(limit.unwrap_or_default()),
             // Priority 2 is timers: late ones make everything later.
             () = sleep_until(wake) => Event::Timer,
-            // Priority 3 is routes and epochs, which come before the calls that need them.
-            Some(event) = inputs.control.recv() => Event::Control(event),
+            // Priority 3 is routes and epochs, which come before the calls that need them. A burst of
+            // them takes breaks.
+            Some(event) = inputs.control.recv(), if !is_on_break => Event::Control(event),
             // Priority 4 is calls of other POPs, which are already admitted there.
             Some(event) = inputs.link.recv(), if may_send => Event::Link(event),
             Ok(()) = inputs.unseen.changed(), if may_send => Event::Unseen,
@@ -305,6 +317,7 @@ impl Signaling {
             Some(event) = self.outputs.phones.events.recv(), if may_send => Event::Phone(event),
             // New calls that had to wait come last.
             () = overload::wait_for_idle(idle_at), if may_send => Event::Leisure,
+            () = tokio::task::yield_now(), if is_on_break => Event::EndOfBreak,
         }
     }
 
@@ -378,6 +391,7 @@ impl Signaling {
             Event::Status(StatusRequest::LiftBans(source, answer)) => {
                 let _ = answer.send(self.pop.lift_bans(source, now));
             }
+            Event::EndOfBreak => self.control_share.end_break(),
             Event::Leisure => self.pop.handle_idle(now),
             Event::Copied(calls) => self.pop.handle_records_copied(&calls, now),
             Event::Sip(event) => self.take_batch(event, now),
@@ -420,36 +434,6 @@ impl Signaling {
             }
             control::Event::CapGrants(grants) => self.pop.handle_cap_grants(grants),
             control::Event::View(update) => self.update_view(update, now),
-        }
-    }
-
-    fn update_view(&mut self, update: pop_core::view::ViewUpdate, now: Instant) {
-        let may_change_trunks = pop_core::pop::touches_pops(&update);
-        match self.pop.handle_view(update, now) {
-            Ok(revision) => tracing::debug!(%revision, "view"),
-            // The watch has checked the same update against the same view.
-            Err(gap) => {
-                tracing::error!(%gap, "cannot apply a validated update to the configuration cache")
-            }
-        }
-        self.follow_members(now);
-        if may_change_trunks {
-            self.outputs.udp.follow_trunks(self.pop.view());
-        }
-    }
-
-    /// A POP we never had a link to is not there yet: calls may wait a moment for it.
-    fn follow_members(&mut self, now: Instant) {
-        let own = self.pop.id().clone();
-        self.outputs.copies.follow(self.pop.view(), &own);
-        let is_unreported = |id: &&PopId| {
-            **id != own && !self.links.contains_key(*id) && !self.missing.contains(*id)
-        };
-        let unreported: Vec<PopId> =
-            self.pop.view().members().map(|(id, _)| id).filter(is_unreported).cloned().collect();
-        for peer in unreported {
-            self.missing.insert(peer.clone());
-            self.pop.handle_link(peer, LinkState::Down, now);
         }
     }
 

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use pop_core::view::View;
 use pop_sip::sip::{Flow, MAX_MESSAGE_BYTES};
+use proto::control::Trunk;
+use proto::id::TrunkId;
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
@@ -66,6 +68,10 @@ impl Udp {
 
     pub(super) fn follow_trunks(&self, view: &View) {
         self.gate.set_trunks(view.acl().clone());
+    }
+
+    pub(super) fn follow_trunk(&self, id: &TrunkId, old: Option<&Trunk>, new: Option<&Trunk>) {
+        self.gate.replace_trunk(id, old, new);
     }
 
     pub(super) fn tick(&self, is_shedding: bool) {

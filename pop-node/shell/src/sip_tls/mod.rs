@@ -35,6 +35,8 @@ const LOGGED_MAX: usize = 100;
 pub struct SipTls {
     certificates: Arc<Certificates>,
     policies: BTreeMap<TrunkTag, Arc<Policy>>,
+    /// The policies of deleted trunks are dropped when there are so many in all.
+    prune_at: usize,
     /// Peers are kept by the number of their connection.
     peers: BTreeMap<u64, Peer>,
     logged: BTreeSet<IpAddr>,
@@ -65,7 +67,8 @@ impl SipTls {
     pub fn new(certificates: Arc<Certificates>) -> Self {
         let policies = BTreeMap::new();
         let peers = BTreeMap::new();
-        Self { certificates, policies, peers, logged: BTreeSet::new(), logged_since: Instant::ZERO }
+        let logged = BTreeSet::new();
+        Self { certificates, policies, prune_at: 0, peers, logged, logged_since: Instant::ZERO }
     }
 
     /// Returns the handshake with a peer that connects.
@@ -93,9 +96,12 @@ impl SipTls {
         if let Some(trunk) = view.tagged(tag)
             && !self.policies.get(&tag).is_some_and(|policy| policy.is_of(trunk))
         {
-            // The calls of a deleted trunk go on for as long as its connections.
-            self.policies
-                .retain(|tag, kept| view.tagged(*tag).is_some() || Arc::strong_count(kept) > 1);
+            if self.policies.len() >= self.prune_at {
+                // The calls of a deleted trunk go on for as long as its connections.
+                self.policies
+                    .retain(|tag, kept| view.tagged(*tag).is_some() || Arc::strong_count(kept) > 1);
+                self.prune_at = 2 * self.policies.len();
+            }
             self.policies.insert(tag, Arc::new(Policy::new(trunk, self.certificates.clone())));
         }
         self.policies.get(&tag).cloned()

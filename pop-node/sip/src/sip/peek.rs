@@ -121,9 +121,8 @@ impl<'a> RequestPeek<'a> {
     }
 }
 
-/// Returns whether a URI, an address or a bare number may be that of an emergency call, at a trunk that
-/// strips `prefix`. It errs towards yes: only the dial plan knows, and that is too dear to ask.
-pub fn may_be_emergency(called: &str, prefix: &str) -> bool {
+/// Returns the scheme of a URI, an address or a bare number, and its user without visual separators.
+pub fn split_called(called: &str) -> (&str, String) {
     let uri = called.rsplit('<').next().unwrap_or(called);
     let (scheme, rest) = uri.split_once(':').unwrap_or(("", uri));
     let user = rest.split(['@', ';', '>']).next().unwrap_or(rest);
@@ -131,7 +130,13 @@ pub fn may_be_emergency(called: &str, prefix: &str) -> bool {
         .strip_prefix("%2B")
         .or(user.strip_prefix("%2b"))
         .map_or_else(|| user.to_owned(), |digits| format!("+{digits}"));
-    let user = user.replace(['-', '.', '(', ')', ' ', '/'], "");
+    (scheme, user.replace(['-', '.', '(', ')', ' ', '/'], ""))
+}
+
+/// Returns whether a URI, an address or a bare number may be that of an emergency call, at a trunk that
+/// strips `prefix`. It errs towards yes: only the dial plan knows, and that is too dear to ask.
+pub fn may_be_emergency(called: &str, prefix: &str) -> bool {
+    let (scheme, user) = split_called(called);
     let is_short = |number: &str| {
         // A code has three digits at most, and so has the country that may stand before it.
         let mut abroad =

@@ -34,8 +34,10 @@ mod shares;
 mod sick;
 mod taps;
 mod transports;
+mod trunk_costs;
 mod trunk_tests;
 mod turns;
+mod view_changes;
 mod world;
 
 use std::path::Path;

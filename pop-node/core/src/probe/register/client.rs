@@ -120,6 +120,11 @@ impl Client {
         response.or(self.round.query.map(RegisterWait::Addresses))
     }
 
+    /// Returns the POPs that the trunk named when it was last read.
+    pub(super) fn pops(&self) -> impl Iterator<Item = PopId> {
+        self.trunk.pop_ids.iter().filter_map(|id| PopId::new(id).ok())
+    }
+
     pub(super) fn is_over(&self) -> bool {
         self.is_retired && self.due.is_none()
     }
@@ -184,7 +189,7 @@ impl Client {
     pub(super) fn retire(&mut self, has_successor: bool, resources: &mut Resources, now: Instant) {
         self.is_retired = true;
         self.end_round(None, resources, now);
-        resources.registrars.set(&self.id, Vec::new());
+        resources.set_registrars(&self.id, Vec::new());
         if let Some(Binding { flow, contact, .. }) = self.binding.take().filter(|_| !has_successor)
         {
             self.send_register(RegisterAction::Remove(Box::new(contact)), flow, resources, now);
@@ -230,10 +235,10 @@ impl Client {
         resources: &mut Resources,
         now: Instant,
     ) {
-        let registrars = &mut resources.registrars;
         if !found.is_empty() {
-            registrars.set(&self.id, found.iter().copied().take(ADDRESSES_MAX).collect());
+            resources.set_registrars(&self.id, found.iter().copied().take(ADDRESSES_MAX).collect());
         }
+        let registrars = &mut resources.registrars;
         if let Some(binding) = &self.binding {
             registrars.prefer(&self.id, binding.flow.remote);
         }

@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 
 use pop_sip::sip::{Event, Flow};
 use proto::control::Trunk;
-use proto::id::TrunkId;
+use proto::id::{PopId, TrunkId};
 use proto::profile::register::Account;
 use proto::time::{Duration, Instant};
 
@@ -60,6 +60,8 @@ pub struct Registration {
 pub(crate) struct Registrations {
     clients: BTreeMap<u64, Client>,
     current: BTreeMap<TrunkId, u64>,
+    /// The current trunks by the POPs that they name. Which one registers depends on no others.
+    by_pop: BTreeMap<PopId, BTreeSet<TrunkId>>,
     awaited: BTreeMap<RegisterWait, u64>,
     deadlines: BTreeSet<(Instant, u64)>,
 }
@@ -77,34 +79,61 @@ impl Registrations {
         Some(self.clients.get(self.current.get(trunk)?)?.report(now))
     }
 
-    /// Follows a view whose trunks or POPs may have changed.
-    pub(crate) fn follow(&mut self, resources: &mut Resources, now: Instant) {
+    /// Follows a view in which these trunks and POPs have changed.
+    pub(crate) fn follow(
+        &mut self,
+        trunks: &BTreeSet<TrunkId>,
+        pops: &BTreeSet<PopId>,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
         let here = resources.config.id.clone();
         let is_here = |trunk: &Trunk| trunk.pop_ids.iter().any(|pop| pop == here.as_str());
+        let of_pops = pops.iter().filter_map(|pop| self.by_pop.get(pop)).flatten();
+        let concerned: BTreeSet<TrunkId> = trunks.iter().chain(of_pops).cloned().collect();
         let mut start = now;
-        for (id, key) in self.current.clone() {
+        for id in &concerned {
+            let Some(key) = self.current.get(id).copied() else { continue };
+            self.unlist(id, key);
             let is_same = |new: &&Trunk| self.clients.get(&key).is_some_and(|old| old.serves(new));
-            let trunk = resources.view.trunk(&id).filter(is_same);
+            let trunk = resources.view.trunk(id).filter(is_same);
             if trunk.is_some_and(is_here) {
                 self.change(key, &mut |client| client.follow(resources, &mut start, now));
-                continue;
+                self.list(id, key);
+            } else {
+                let has_successor = trunk.is_some();
+                self.change(key, &mut |client| client.retire(has_successor, resources, now));
             }
-            let has_successor = trunk.is_some();
-            self.current.remove(&id);
-            self.change(key, &mut |client| client.retire(has_successor, resources, now));
         }
-        let new = resources.view.trunks().filter(|(id, trunk)| {
-            Account::of(trunk).is_some() && is_here(trunk) && !self.current.contains_key(id)
-        });
-        let new: Vec<TrunkId> = new.map(|(id, _)| id.clone()).collect();
         if self.clients.len() > self.current.len() {
             start += UNBIND_TIMEOUT;
         }
-        for id in new {
-            let key = resources.ids.number();
-            self.clients.insert(key, Client::new(id.clone(), resources));
-            self.current.insert(id, key);
-            self.change(key, &mut |client| client.follow(resources, &mut start, now));
+        let registers = |trunk: &Trunk| Account::of(trunk).is_some() && is_here(trunk);
+        for id in trunks {
+            if !self.current.contains_key(id) && resources.view.trunk(id).is_some_and(registers) {
+                let key = resources.ids.number();
+                self.clients.insert(key, Client::new(id.clone(), resources));
+                self.change(key, &mut |client| client.follow(resources, &mut start, now));
+                self.list(id, key);
+            }
+        }
+    }
+
+    fn list(&mut self, id: &TrunkId, key: u64) {
+        self.current.insert(id.clone(), key);
+        for pop in self.clients.get(&key).into_iter().flat_map(Client::pops) {
+            self.by_pop.entry(pop).or_default().insert(id.clone());
+        }
+    }
+
+    fn unlist(&mut self, id: &TrunkId, key: u64) {
+        self.current.remove(id);
+        for pop in self.clients.get(&key).into_iter().flat_map(Client::pops) {
+            let trunks = self.by_pop.entry(pop.clone()).or_default();
+            trunks.remove(id);
+            if trunks.is_empty() {
+                self.by_pop.remove(&pop);
+            }
         }
     }
 

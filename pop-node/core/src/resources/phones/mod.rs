@@ -2,6 +2,7 @@
 
 mod relay;
 mod response_limiter;
+mod review;
 mod table;
 
 use std::cmp::Reverse;
@@ -14,6 +15,7 @@ use proto::id::{Epoch, PopId, TrunkId};
 use proto::profile::phone;
 use proto::time::{Duration, Instant, earlier};
 pub(crate) use relay::{NO_FLOW, POP_PARAM, is_relayed};
+pub(crate) use review::Selection;
 pub(crate) use table::{Account, Binding, Holder, Origin};
 
 use super::{PopCommand, Resources, is_lost};
@@ -30,7 +32,8 @@ pub(crate) struct Phones {
     pub(crate) response_limiter: response_limiter::ResponseLimiter,
     /// Accounts whose halves must check their flows again.
     pub(crate) changed: BTreeSet<TrunkId>,
-    /// All accounts are looked at then, because POPs, links or trunks have changed.
+    pub(crate) review: review::Review,
+    /// POPs that may have missed updates are sent everything again then.
     pub(crate) review_at: Option<Instant>,
     /// A change of these POPs is reviewed at once.
     pub(crate) in_reach: Vec<(PopId, Epoch)>,
@@ -42,7 +45,8 @@ impl Phones {
     }
 
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
-        earlier(earlier(self.review_at, self.relay.flush_at), self.table.deadline())
+        let review = earlier(self.review_at, self.review.deadline());
+        earlier(earlier(review, self.relay.flush_at), self.table.deadline())
     }
 }
 

@@ -13,7 +13,7 @@ use pop_sip::sip::{Flow, HeaderName, Message, Text, Transport, parse};
 use proto::call::call_message::Kind;
 use proto::call::{PhoneFlow, PhoneMessage, PhoneSip};
 use proto::id::{PopId, TrunkId};
-use proto::time::{Duration, Instant};
+use proto::time::Instant;
 
 use crate::resources::{CallStream, Link, Refusal, Resources};
 
@@ -27,8 +27,6 @@ const CONNECTION_MASK: u64 = (1 << CONNECTION_BITS) - 1;
 const BATCH_BYTES_MAX: usize = 48 << 10;
 /// No entry of a batch needs more than this beside its own bytes.
 const ENTRY_BYTES: usize = 160;
-/// A watch is renewed so often, and lasts three times as long.
-const WATCH_RENEWAL: Duration = Duration::from_secs(20);
 
 pub(crate) const fn is_relayed(flow: &Flow) -> bool {
     flow.connection > CONNECTION_MASK
@@ -150,7 +148,7 @@ impl Resources {
     }
 
     /// Has every POP where a phone may register tell us of an account, unless we are its home anyway.
-    pub(crate) fn watch_account(&mut self, name: &TrunkId, now: Instant) {
+    pub(crate) fn watch_account(&mut self, name: &TrunkId, due: Instant) {
         if self.homes(name).contains(&self.config.id) {
             return;
         }
@@ -158,9 +156,9 @@ impl Resources {
             **id != self.config.id && !pop.phone_addresses.is_empty() && !self.is_out_of_reach(id)
         });
         for pop in holders.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
-            self.phone_batch(&pop, 0, now).watched.push(name.to_string());
+            self.phone_batch(&pop, 0, due).watched.push(name.to_string());
         }
-        self.phones.review_by(now + WATCH_RENEWAL);
+        self.phones.review.note_watch(name, due);
     }
 
     /// Sends a message of ours on a flow that another POP holds.

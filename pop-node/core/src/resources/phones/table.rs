@@ -7,6 +7,8 @@ use pop_sip::sip::{Flow, NameAddr, Transport};
 use proto::id::{Epoch, PopId, TrunkId};
 use proto::time::{Instant, earlier};
 
+use super::Selection;
+
 /// Deadlines are rounded up to this many milliseconds, so that one wake-up serves many phones.
 const GRAIN_MS: u64 = 50;
 
@@ -73,6 +75,7 @@ impl Binding {
 pub(crate) struct Account {
     /// Each holder has at most `DEVICES_MAX`.
     pub(crate) bindings: Vec<Binding>,
+    pub(crate) other_homes: Vec<PopId>,
     /// POPs whose copies of our bindings are current.
     pub(crate) synced: Vec<PopId>,
     /// POPs that get the same updates as homes, each with its expiry.
@@ -105,6 +108,13 @@ impl Account {
         self.has_news = true;
     }
 
+    fn selections(&self) -> impl Iterator<Item = Selection> {
+        let holders =
+            self.bindings.iter().filter_map(|copy| Some(copy.holder.as_ref()?.pop.clone()));
+        let audience = self.other_homes.iter().chain(self.watchers.keys()).cloned();
+        holders.map(Selection::HeldBy).chain(audience.map(Selection::SentTo))
+    }
+
     fn deadline(&self) -> Option<Instant> {
         let of = |one: &Binding| {
             earlier(Some(one.expires), one.needs_keep_alive().then_some(one.keep_alive_at))
@@ -120,6 +130,8 @@ pub(crate) struct Table {
     accounts: BTreeMap<TrunkId, Account>,
     /// The addresses of the bindings that we hold. A PBX may register many accounts from one.
     sources: BTreeMap<SocketAddr, BTreeSet<TrunkId>>,
+    /// The accounts that a change of a POP concerns.
+    by_pop: BTreeMap<Selection, BTreeSet<TrunkId>>,
     deadlines: BTreeSet<(Instant, TrunkId)>,
     held: usize,
 }
@@ -141,12 +153,9 @@ impl Table {
         }
         for binding in account.held() {
             self.held = self.held.saturating_sub(1);
-            let Some(names) = self.sources.get_mut(&binding.flow.remote) else { continue };
-            names.remove(name);
-            if names.is_empty() {
-                self.sources.remove(&binding.flow.remote);
-            }
+            unlist(&mut self.sources, &binding.flow.remote, name);
         }
+        account.selections().for_each(|selection| unlist(&mut self.by_pop, &selection, name));
         account
     }
 
@@ -158,7 +167,15 @@ impl Table {
             self.held += 1;
             self.sources.entry(binding.flow.remote).or_default().insert(name.clone());
         }
+        for selection in account.selections() {
+            self.by_pop.entry(selection).or_default().insert(name.clone());
+        }
         self.accounts.insert(name.clone(), account);
+    }
+
+    /// Returns the accounts that are held by a POP or sent to it.
+    pub(crate) fn selected(&self, selection: &Selection) -> Option<&BTreeSet<TrunkId>> {
+        self.by_pop.get(selection)
     }
 
     pub(crate) fn count_held(&self) -> usize {
@@ -181,5 +198,13 @@ impl Table {
 
     pub(crate) fn next_due(&self, now: Instant) -> Option<TrunkId> {
         self.deadlines.first().filter(|(at, _)| *at <= now).map(|(_, name)| name.clone())
+    }
+}
+
+fn unlist<K: Ord>(index: &mut BTreeMap<K, BTreeSet<TrunkId>>, key: &K, name: &TrunkId) {
+    let Some(names) = index.get_mut(key) else { return };
+    names.remove(name);
+    if names.is_empty() {
+        index.remove(key);
     }
 }

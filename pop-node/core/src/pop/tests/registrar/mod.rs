@@ -2,6 +2,7 @@
 
 mod calls;
 mod caps;
+mod costs;
 mod losses;
 mod messaging;
 mod noise;
