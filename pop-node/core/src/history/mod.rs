@@ -182,6 +182,10 @@ impl History {
         self.traces.read(order, cursor, now)
     }
 
+    pub(crate) fn note_trunks_changed(&mut self) {
+        self.traces.secrets = None;
+    }
+
     /// Forgets what is too old, traces that nobody reads, and the figures of trunks that are gone.
     pub(crate) fn expire(&mut self, view: &View, now: Instant) {
         loop {

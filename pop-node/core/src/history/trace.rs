@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
 
 use pop_sip::sip::{Flow, TrunkTag};
-use proto::id::{CallId, Revision, TrunkId};
+use proto::id::{CallId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::mask::{mask, secret_headers};
@@ -119,9 +119,8 @@ impl Trace {
 #[derive(Debug, Default)]
 pub(crate) struct Traces {
     traces: Vec<Trace>,
-    /// The headers that trunks set, as of this revision.
-    secrets: BTreeSet<String>,
-    revision: Option<Revision>,
+    /// The headers that trunks set; `None` after a trunk has changed.
+    pub(super) secrets: Option<BTreeSet<String>>,
 }
 
 impl Traces {
@@ -136,16 +135,14 @@ impl Traces {
                 trace.dropped += 1;
                 continue;
             }
-            if self.revision.replace(view.revision()) != Some(view.revision()) {
-                self.secrets = secret_headers(view);
-            }
+            let secrets = self.secrets.get_or_insert_with(|| secret_headers(view));
             let traced = TracedMessage {
                 step,
                 flow: *flow,
                 call_id: leg.and_then(|leg| leg.call_id),
                 sip_call_id: sip_call_id.replace(char::is_control, "?"),
                 bytes: text.len(),
-                text: mask(shown, &self.secrets),
+                text: mask(shown, secrets),
             };
             trace.room = trace.room.saturating_sub(traced.cost());
             trace.waiting.push_back(traced);

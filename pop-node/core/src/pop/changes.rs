@@ -41,6 +41,7 @@ impl ViewChanges {
         let mut changes = Self::default();
         changes.add_all(old);
         changes.add_all(new);
+        changes.trunks.retain(|id| old.trunk(id) != new.trunk(id));
         changes
     }
 
@@ -74,6 +75,9 @@ impl Pop {
     pub(super) fn follow_changes(&mut self, changes: &ViewChanges, now: Instant) {
         let ViewChanges { trunks, pops } = changes;
         self.resources.index_addresses(trunks);
+        if !trunks.is_empty() {
+            self.resources.history.note_trunks_changed();
+        }
         for id in trunks {
             self.resources.index_caller(id);
             self.resources.tls.follow_trunk(id, &self.resources.view);

@@ -98,7 +98,7 @@ impl Registrar<'_> {
     pub(super) fn continue_passes(&mut self) {
         let mut visits = 0;
         while visits < DUE_MAX
-            && let Some((selection, from)) = self.resources.phones.review.passes.pop_first()
+            && let Some((selection, from)) = self.resources.phones.review.pop_pass()
         {
             let Some(name) = self.next_of(&selection, from) else { continue };
             match &selection {

@@ -12,6 +12,8 @@ const LINGER: Duration = Duration::from_secs(40);
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     addresses: BTreeMap<IpAddr, (u32, Instant)>,
+    /// Expired addresses are dropped when there are so many in all.
+    prune_at: usize,
 }
 
 impl Peers {
@@ -20,7 +22,10 @@ impl Peers {
     }
 
     pub(crate) fn release(&mut self, address: IpAddr, now: Instant) {
-        self.addresses.retain(|_, (calls, until)| *calls > 0 || *until > now);
+        if self.addresses.len() >= self.prune_at {
+            self.addresses.retain(|_, (calls, until)| *calls > 0 || *until > now);
+            self.prune_at = 2 * self.addresses.len();
+        }
         if let Some((calls, until)) = self.addresses.get_mut(&address.to_canonical()) {
             *calls = calls.saturating_sub(1);
             *until = now + LINGER;

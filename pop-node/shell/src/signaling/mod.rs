@@ -430,6 +430,7 @@ impl Signaling {
                 // A million numbers take their time to go.
                 drop(tokio::task::spawn_blocking(move || drop(old)));
                 self.outputs.udp.follow_trunks(self.pop.view());
+                self.outputs.tls.trunks_changed_at = Some(self.pop.view().revision());
                 self.follow_members(now);
             }
             control::Event::CapGrants(grants) => self.pop.handle_cap_grants(grants),

@@ -51,6 +51,7 @@ impl Signaling {
         }
         self.follow_members(now);
         for (id, old) in before {
+            self.outputs.tls.trunks_changed_at = Some(self.pop.view().revision());
             self.outputs.udp.follow_trunk(id, old.as_ref(), self.pop.view().trunk(id));
         }
     }

@@ -39,6 +39,8 @@ pub struct SipTls {
     prune_at: usize,
     /// Peers are kept by the number of their connection.
     peers: BTreeMap<u64, Peer>,
+    /// Peers are reviewed again after this revision. `None` stands for that of the view.
+    pub(crate) trunks_changed_at: Option<Revision>,
     logged: BTreeSet<IpAddr>,
     logged_since: Instant,
 }
@@ -46,7 +48,7 @@ pub struct SipTls {
 struct Peer {
     session: Session,
     reviewed: Option<Revision>,
-    /// Most revisions change no trunk, and many trunks of one carrier ask the same.
+    /// Most changes leave a policy as it was, and many trunks of one carrier ask the same.
     verdicts: Vec<Verdict>,
 }
 
@@ -68,7 +70,15 @@ impl SipTls {
         let policies = BTreeMap::new();
         let peers = BTreeMap::new();
         let logged = BTreeSet::new();
-        Self { certificates, policies, prune_at: 0, peers, logged, logged_since: Instant::ZERO }
+        Self {
+            certificates,
+            policies,
+            prune_at: 0,
+            peers,
+            trunks_changed_at: None,
+            logged,
+            logged_since: Instant::ZERO,
+        }
     }
 
     /// Returns the handshake with a peer that connects.
@@ -116,9 +126,10 @@ impl SipTls {
         self.peers.remove(&flow.connection);
     }
 
-    /// Judges the peer of a connection, unless that was done for this view.
+    /// Judges the peer of a connection, unless that was done for these trunks.
     pub(crate) fn review(&mut self, flow: &Flow, view: &View, now: Instant) -> Option<Review> {
-        if self.peers.get(&flow.connection)?.reviewed == Some(view.revision()) {
+        let reviewed = self.trunks_changed_at.or(Some(view.revision()));
+        if self.peers.get(&flow.connection)?.reviewed == reviewed {
             return None;
         }
         let Peer { session, verdicts: before, .. } = self.peers.remove(&flow.connection)?;
@@ -145,8 +156,7 @@ impl SipTls {
             is_tls13: session.is_tls13,
             certified,
         };
-        self.peers
-            .insert(flow.connection, Peer { session, reviewed: Some(view.revision()), verdicts });
+        self.peers.insert(flow.connection, Peer { session, reviewed, verdicts });
         Some(Review { peer, must_reconnect })
     }
 

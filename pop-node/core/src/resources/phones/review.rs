@@ -24,6 +24,7 @@ pub(crate) enum Selection {
 pub(crate) struct Review {
     /// Each pass under way, and where it goes on.
     pub(crate) passes: BTreeMap<Selection, Bound<TrunkId>>,
+    last_served: Option<Selection>,
     pub(crate) continue_at: Option<Instant>,
     /// The POPs that could be homes at the last review.
     pub(crate) possible_homes: Vec<PopId>,
@@ -36,6 +37,14 @@ pub(crate) struct Review {
 impl Review {
     pub(crate) fn begin(&mut self, selection: Selection) {
         self.passes.insert(selection, Bound::Unbounded);
+    }
+
+    /// Serves the passes in rotation, so that one that keeps restarting cannot starve the others.
+    pub(crate) fn pop_pass(&mut self) -> Option<(Selection, Bound<TrunkId>)> {
+        let after = self.last_served.take().map_or(Bound::Unbounded, Bound::Excluded);
+        let later = self.passes.range((after, Bound::Unbounded)).next();
+        let next = later.or_else(|| self.passes.first_key_value())?.0.clone();
+        self.passes.remove_entry(self.last_served.insert(next))
     }
 
     pub(super) fn note_watch(&mut self, name: &TrunkId, now: Instant) {
