@@ -4,6 +4,7 @@ mod control;
 mod earlier;
 mod edge;
 mod feed;
+mod growth;
 mod guard;
 mod guarding;
 mod latency;
@@ -21,15 +22,15 @@ mod setup;
 mod sip;
 mod survive;
 mod table;
+mod traffic;
 mod voice;
 mod withdrawn;
 
 use anyhow::Result;
-
 pub use table::{Figure, Table, Target};
 
 /// Name, and what it measures.
-pub const BENCHES: [(&str, &str); 12] = [
+pub const BENCHES: [(&str, &str); 13] = [
     (
         "control",
         "the control plane beside etcd (about 11 min, as root; [--quick] writes allocate reads watchers size leader region)",
@@ -37,6 +38,10 @@ pub const BENCHES: [(&str, &str); 12] = [
     (
         "edge",
         "set-ups of one POP on one core beside Asterisk and Kamailio, memory over 100,000 calls, OPTIONS to 1,000 trunks (under 5 min; [--quick] [cost earlier load options])",
+    ),
+    (
+        "growth",
+        "CPU and memory of a POP at n and 10n, a million numbers, call set-up during 25,000 trunk changes (about 7 min, as root; [--quick] has a tenth; [trunks accounts changes numbers calls takeovers drains])",
     ),
     (
         "guard",
@@ -82,6 +87,7 @@ pub async fn run(name: &str, arguments: &[String]) -> Option<Result<Table>> {
     match name {
         "control" => Some(control::control(arguments).await),
         "edge" => Some(edge::run(arguments).await),
+        "growth" => Some(growth::run(arguments).await),
         "guard" => Some(guard::run(arguments).await),
         "mesh" => Some(mesh().await),
         "operate" => Some(operate::run(arguments).await),

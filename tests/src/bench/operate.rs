@@ -171,13 +171,7 @@ async fn time_scrape(table: &mut Table, series: u32) -> Result<()> {
     });
     let revisions: Vec<u64> = puts.buffer_unordered(64).try_collect().await?;
     let _ = std::fs::remove_file(scene.mesh.dir().join("data").join(POP).join("view"));
-    // The POP is to get all trunks in one snapshot. One by one, each would cost it a look at all others,
-    // and a control node that has just served a snapshot sends that one again with the changes since.
-    scene.mesh.kill(&Node::Control(1))?;
-    scene.mesh.restart(&Node::Control(1))?;
-    scene.mesh.ready(TIMEOUT).await?;
     scene.mesh.restart(&node)?;
-    scene.mesh.ready(TIMEOUT).await?;
     scene.mesh.in_view(revisions.into_iter().max().unwrap_or(0), TIMEOUT).await?;
     let mut times = Vec::new();
     let mut text = String::new();

@@ -100,6 +100,19 @@ pub(super) fn media(message: &str) -> Result<SocketAddr> {
     Ok((ip, rest.split(' ').next().context("no port")?.parse()?).into())
 }
 
+/// Answers the next OPTIONS with 200 and the request's own headers, and returns its sender.
+pub(super) async fn answer_ping(socket: &UdpSocket) -> Result<SocketAddr> {
+    let mut bytes = Vec::with_capacity(2_048);
+    loop {
+        bytes.clear();
+        let (_, from) = socket.recv_buf_from(&mut bytes).await?;
+        let request = std::str::from_utf8(&bytes)?.strip_prefix("OPTIONS ");
+        let Some((_, headers)) = request.and_then(|rest| rest.split_once("\r\n")) else { continue };
+        socket.send_to(format!("SIP/2.0 200 OK\r\n{headers}").as_bytes(), from).await?;
+        return Ok(from);
+    }
+}
+
 impl Carriers {
     pub(super) async fn new(
         caller: SocketAddr,

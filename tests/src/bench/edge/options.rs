@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 use super::{PEER, POP, TIMEOUT, cpu_time, figure, isolate, pop, start_mesh};
 use crate::bench::Table;
 use crate::bench::Target::{AtLeast, AtMost, Informational};
+use crate::bench::sip::answer_ping;
 use crate::peers::config::Values;
 use crate::peers::kamailio::Kamailio;
 
@@ -88,15 +89,9 @@ async fn measure_share(pids: &[u32], window: Duration) -> Result<f64> {
     Ok(100.0 * (cpu_time(pids)? - before).div_duration_f64(began.elapsed()))
 }
 
-/// A gateway that answers each OPTIONS with 200 and the request's own headers.
 async fn answer(socket: UdpSocket, sender: mpsc::Sender<AnsweredPing>) -> Result<()> {
-    let mut bytes = Vec::with_capacity(2_048);
     loop {
-        bytes.clear();
-        let (_, from) = socket.recv_buf_from(&mut bytes).await?;
-        let request = std::str::from_utf8(&bytes)?.strip_prefix("OPTIONS ");
-        let Some((_, headers)) = request.and_then(|rest| rest.split_once("\r\n")) else { continue };
-        socket.send_to(format!("SIP/2.0 200 OK\r\n{headers}").as_bytes(), from).await?;
-        sender.send(AnsweredPing { by: from.ip(), gateway: socket.local_addr()? }).await?;
+        let by = answer_ping(&socket).await?.ip();
+        sender.send(AnsweredPing { by, gateway: socket.local_addr()? }).await?;
     }
 }

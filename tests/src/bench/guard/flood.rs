@@ -10,9 +10,9 @@ use tokio::task::spawn_blocking;
 
 use super::quota::Quota;
 use super::talk::{AudioFigures, Talk};
-use super::traffic::{Load, Outcome, offer};
 use crate::bench::Target::{AtLeast, AtMost, Informational};
 use crate::bench::media::cpu;
+use crate::bench::traffic::{Load, Outcome, offer};
 use crate::bench::{Figure, Table, percentile};
 use crate::scene::{SOON, Scene};
 

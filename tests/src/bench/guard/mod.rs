@@ -5,7 +5,6 @@ mod flood;
 mod quota;
 mod starved;
 mod talk;
-mod traffic;
 
 use anyhow::{Result, bail};
 

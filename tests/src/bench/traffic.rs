@@ -10,13 +10,13 @@ use anyhow::{Context, Result};
 use chaos::lab::SIP_PORT;
 use nix::sys::socket::{setsockopt, sockopt};
 
-use crate::bench::sip::{PCMU, body, header};
+use super::sip::{PCMU, body, header};
 use crate::scene::FRA;
 
 const T1: Duration = Duration::from_millis(500);
-const HOLD: Duration = Duration::from_millis(500);
+pub(super) const HOLD: Duration = Duration::from_millis(500);
 /// A request counts as served if its final response comes within this.
-const IN_TIME: Duration = Duration::from_secs(2);
+pub(super) const IN_TIME: Duration = Duration::from_secs(2);
 const EMERGENCY: &str = "+49112";
 const EMERGENCY_GAP: Duration = Duration::from_secs(1);
 
@@ -46,8 +46,10 @@ pub(super) struct Outcome {
     pub(super) byes: Share,
     /// Calls that got 503 with Retry-After in time.
     pub(super) refused: u32,
-    /// In ascending order.
+    /// In ascending order once [`offer`] returns.
     pub(super) setups_ms: Vec<f64>,
+    /// Call-IDs of the legs for which another POP has completed a re-INVITE.
+    pub(super) moved: BTreeSet<String>,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -67,17 +69,19 @@ struct Call {
     due: Instant,
 }
 
-struct Traffic {
+pub(super) struct Traffic {
     socket: UdpSocket,
     own: SocketAddr,
     pop: SocketAddr,
     /// A label that keeps the calls of two runs apart.
     name: &'static str,
     sdp: String,
+    hold: Duration,
     calls: Vec<Call>,
     timers: BTreeSet<(Instant, usize)>,
-    pending: usize,
-    outcome: Outcome,
+    /// Calls without a final response.
+    pub(super) pending: usize,
+    pub(super) outcome: Outcome,
 }
 
 /// Calls for so long, with an emergency call each second, and waits for the last responses.
@@ -88,32 +92,51 @@ pub(super) fn offer(
     load: Load,
     length: Duration,
 ) -> Result<Outcome> {
-    let own = SocketAddr::new(carrier, SIP_PORT);
-    let socket = UdpSocket::bind(own)?;
-    setsockopt(&socket, sockopt::RcvBufForce, &(8 << 20)).context("this needs root")?;
-    socket.set_read_timeout(Some(Duration::from_millis(1)))?;
-    let sdp = body(SocketAddr::new(carrier, 40_000).into(), PCMU, None);
-    let sdp =
-        format!("Content-Type: application/sdp\r\nContent-Length: {}\r\n\r\n{sdp}", sdp.len());
-    let (calls, timers, outcome) = Default::default();
-    let mut traffic = Traffic { socket, own, pop, name, sdp, calls, timers, pending: 0, outcome };
+    let mut traffic = Traffic::new(name, carrier, pop, HOLD)?;
     let began = Instant::now();
-    let mut buffer = [0; 4_096];
     while began.elapsed() < length + IN_TIME + HOLD {
         if began.elapsed() < length {
             traffic.place_due(load, began.elapsed())?;
         }
         // A BYE that is sent later could not be judged.
-        traffic.run_timers(began.elapsed() < length + HOLD)?;
-        if let Ok(size) = traffic.socket.recv(&mut buffer) {
-            traffic.receive(str::from_utf8(buffer.get(..size).unwrap_or_default())?)?;
-        }
+        traffic.poll(began.elapsed() < length + HOLD)?;
     }
     traffic.outcome.setups_ms.sort_by(f64::total_cmp);
     Ok(traffic.outcome)
 }
 
 impl Traffic {
+    /// Each call is hung up `hold` after its answer.
+    pub(super) fn new(
+        name: &'static str,
+        carrier: IpAddr,
+        pop: SocketAddr,
+        hold: Duration,
+    ) -> Result<Self> {
+        let own = SocketAddr::new(carrier, SIP_PORT);
+        let socket = UdpSocket::bind(own)?;
+        setsockopt(&socket, sockopt::RcvBufForce, &(8 << 20)).context("this needs root")?;
+        socket.set_read_timeout(Some(Duration::from_millis(1)))?;
+        let sdp = body(SocketAddr::new(carrier, 40_000).into(), PCMU, None);
+        let sdp =
+            format!("Content-Type: application/sdp\r\nContent-Length: {}\r\n\r\n{sdp}", sdp.len());
+        let (calls, timers, outcome) = Default::default();
+        Ok(Self { socket, own, pop, name, sdp, hold, calls, timers, pending: 0, outcome })
+    }
+
+    pub(super) fn call(&mut self) -> Result<()> {
+        self.outcome.calls.attempted += 1;
+        self.place(FRA)
+    }
+
+    /// Sends what is due and handles one message, for which it blocks a millisecond.
+    pub(super) fn poll(&mut self, is_judged: bool) -> Result<()> {
+        self.run_timers(is_judged)?;
+        let mut buffer = [0; 4_096];
+        let Ok((size, from)) = self.socket.recv_from(&mut buffer) else { return Ok(()) };
+        self.receive(str::from_utf8(buffer.get(..size).unwrap_or_default())?, from)
+    }
+
     fn place_due(&mut self, load: Load, passed: Duration) -> Result<()> {
         if passed > EMERGENCY_GAP * self.outcome.emergencies.attempted {
             self.outcome.emergencies.attempted += 1;
@@ -125,8 +148,7 @@ impl Traffic {
             }
             Load::AtOnce(most) => self.pending < most,
         } {
-            self.outcome.calls.attempted += 1;
-            self.place(FRA)?;
+            self.call()?;
         }
         Ok(())
     }
@@ -180,9 +202,9 @@ impl Traffic {
         Ok(self.socket.send_to(text.as_bytes(), self.pop).map(drop)?)
     }
 
-    fn receive(&mut self, text: &str) -> Result<()> {
+    fn receive(&mut self, text: &str, from: SocketAddr) -> Result<()> {
         let Some(status) = text.strip_prefix("SIP/2.0 ").and_then(|rest| rest.get(..3)) else {
-            return self.answer(text);
+            return self.answer(text, from);
         };
         let Some(number) = header(text, "Call-ID")?.strip_prefix(self.name) else { return Ok(()) };
         let (number, outcome): (usize, _) = (number.parse()?, &mut self.outcome);
@@ -206,7 +228,7 @@ impl Traffic {
             self.pending -= 1;
             call.to = header(text, "To")?.to_owned();
             call.stage = if is_ok { Stage::Talking } else { Stage::Over };
-            call.due = Instant::now() + HOLD;
+            call.due = Instant::now() + self.hold;
             self.timers.insert((call.due, number));
             if call.called == EMERGENCY {
                 outcome.emergencies.served += served;
@@ -220,8 +242,11 @@ impl Traffic {
         self.request(number, "ACK", if is_ok { "ACK" } else { "INVITE" })
     }
 
-    fn answer(&self, request: &str) -> Result<()> {
+    fn answer(&mut self, request: &str, from: SocketAddr) -> Result<()> {
         if request.starts_with("ACK") {
+            if from.ip() != self.pop.ip() {
+                self.outcome.moved.insert(header(request, "Call-ID")?.to_owned());
+            }
             return Ok(());
         }
         let mut text = format!("SIP/2.0 200 OK\r\nContact: <sip:{}>", self.own);
@@ -230,6 +255,6 @@ impl Traffic {
         }
         text += if header(request, "To")?.contains(";tag=") { "\r\n" } else { ";tag=2\r\n" };
         text += if request.starts_with("INVITE") { &self.sdp } else { "Content-Length: 0\r\n\r\n" };
-        Ok(self.socket.send_to(text.as_bytes(), self.pop).map(drop)?)
+        Ok(self.socket.send_to(text.as_bytes(), from).map(drop)?)
     }
 }
