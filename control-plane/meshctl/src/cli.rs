@@ -249,7 +249,7 @@ pub(crate) struct PutTrunk {
     /// Trunk id (omit with --file)
     #[arg(required_unless_present = "file")]
     pub(crate) id: Option<String>,
-    /// TOML or JSON file in the format of `trunks get --output json`
+    /// TOML or JSON file in the format of `trunks get` or `trunks list` with `--output json`
     #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "like", "pop", "accepts", "host", "port",
         "transport", "source", "codec", "srtp", "low_bandwidth", "noise_suppression", "max_calls", "default_region", "outbound_auth",
         "inbound_auth"])]
@@ -357,7 +357,7 @@ pub(crate) struct PutRoute {
     /// Route id (omit with --file)
     #[arg(required_unless_present = "file")]
     pub(crate) id: Option<String>,
-    /// TOML or JSON file in the format of `routes get --output json`
+    /// TOML or JSON file in the format of `routes get` or `routes list` with `--output json`
     #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "prefix", "to"])]
     pub(crate) file: Option<PathBuf>,
     /// E.164 prefix, as digits [default: none, which makes this the default route]

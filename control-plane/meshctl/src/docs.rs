@@ -322,13 +322,44 @@ impl From<proto::control::list_pops_response::Entry> for PopDoc {
 
 /// A document from a file: JSON if it begins like JSON or is named so, else TOML.
 pub(crate) fn read<T: DeserializeOwned>(path: &Path) -> Result<T> {
+    parse(path, &crate::text::read(path)?)
+}
+
+/// One document, or the JSON array that `list` prints. Each needs a write of its own.
+pub(crate) fn read_all<T: DeserializeOwned>(
+    path: &Path,
+    write: &crate::cli::Write,
+) -> Result<Vec<T>> {
     let text = crate::text::read(path)?;
-    let json = text.trim_start().starts_with('{') || path.extension().is_some_and(|e| e == "json");
+    if !is_json_array(&text) {
+        return Ok(vec![parse(path, &text)?]);
+    }
+    let all: Vec<T> = parse(path, &text)?;
+    anyhow::ensure!(!all.is_empty(), "{} is an empty list", path.display());
+    anyhow::ensure!(
+        all.len() == 1 || write.request_id.is_none(),
+        "--request-id identifies one request, but this list needs {}: omit it",
+        all.len()
+    );
+    Ok(all)
+}
+
+/// TOML may begin with a bracket, too.
+fn is_json_array(text: &str) -> bool {
+    text.trim_start()
+        .strip_prefix('[')
+        .is_some_and(|rest| rest.trim_start().starts_with(['{', ']']))
+}
+
+fn parse<T: DeserializeOwned>(path: &Path, text: &str) -> Result<T> {
+    let json = text.trim_start().starts_with('{')
+        || is_json_array(text)
+        || path.extension().is_some_and(|e| e == "json");
     let wrong = || format!("{} is not valid: correct it", path.display());
     if json {
-        serde_json::from_str(&text).map_err(|error| json_error(&text, &error)).with_context(wrong)
+        serde_json::from_str(text).map_err(|error| json_error(text, &error)).with_context(wrong)
     } else {
-        toml::from_str(&text).map_err(|error| toml_error(&text, &error)).with_context(wrong)
+        toml::from_str(text).map_err(|error| toml_error(text, &error)).with_context(wrong)
     }
 }
 
@@ -353,6 +384,21 @@ mod tests {
         std::fs::write(&toml, "id = 'telco'\nhosts = 'x'").unwrap();
         assert!(format!("{:#}", read::<TrunkDoc>(&toml).unwrap_err()).contains("hosts"));
         assert!(!format!("{doc:?}").contains("\"p\""));
+    }
+
+    #[test]
+    fn a_file_may_hold_what_list_prints() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let count = |text: &str, request_id: Option<&str>| {
+            std::fs::write(&file, text).unwrap();
+            let write =
+                crate::cli::Write { request_id: request_id.map(str::to_owned), dry_run: false };
+            read_all::<TrunkDoc>(file.path(), &write).ok().map(|all| all.len())
+        };
+        let list = r#"[ {"id": "a", "pops": ["fra1"]}, {"id": "b", "pops": ["fra1"]} ]"#;
+        assert_eq!(count(list, None), Some(2));
+        assert_eq!(count(list, Some("once")), None);
+        assert_eq!(count("id = 'a'\npops = ['fra1']", Some("once")), Some(1));
     }
 
     #[test]

@@ -175,6 +175,14 @@ async fn create(args: &CreateAccount, mesh: &Mesh, printer: &Printer) -> Result<
         or_dash(servers.join(" "))
     );
     let warnings = review::print_warnings(warnings, printer);
+    if let Some(number) = &args.number {
+        let shared = if args.pbx { args.extension_digits.unwrap_or(0) } else { 0 };
+        let prefix = number.get(..number.len().saturating_sub(shared.into())).unwrap_or_default();
+        printer.hint(&format!(
+            "calls to {number} reach this account only if a route or an allocated number leads to \
+             it: meshctl routes put {name} --prefix {prefix} --to {name}"
+        ));
+    }
     let document = json!({
         "user": name, "password": password, "servers": servers, "revision": revision, "warnings": warnings,
     });

@@ -86,6 +86,10 @@ fn pairs(flag: &str, texts: &[String]) -> Result<BTreeMap<String, String>> {
 }
 
 impl PolicyDoc {
+    pub(crate) fn check_hours(&self) -> Result<()> {
+        self.hours.values().try_for_each(|hours| crate::hours::check(hours))
+    }
+
     /// For a table.
     pub(crate) fn describe(&self) -> String {
         let Self { min_mos, min_answer_percent: answered, time_zone, .. } = self;

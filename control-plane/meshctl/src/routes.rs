@@ -76,15 +76,34 @@ fn row(route: &RouteDoc) -> Vec<String> {
 }
 
 async fn store(put: &PutRoute, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let mut doc: RouteDoc = match &put.file {
-        Some(path) => docs::read(path)?,
-        None => RouteDoc {
+    let docs = match &put.file {
+        Some(path) => docs::read_all(path, &put.write)?,
+        None => vec![RouteDoc {
             id: put.id.clone().unwrap_or_default(),
             prefix: put.prefix.trim_start_matches('+').to_owned(),
             candidates: put.to.iter().map(|to| CandidateDoc::parse(to)).collect::<Result<_>>()?,
             policy: put.policy.document()?,
-        },
+        }],
     };
+    docs.iter().flat_map(|doc| &doc.policy).try_for_each(|policy| policy.check_hours())?;
+    for doc in docs {
+        store_one(doc, put, mesh, printer).await?;
+    }
+    if put.file.is_none() && put.prefix.is_empty() {
+        printer.hint(
+            "warning: without --prefix this is the default route, for calls to every country\n  \
+             fix: if that is not meant, put it again with --prefix",
+        );
+    }
+    Ok(())
+}
+
+async fn store_one(
+    mut doc: RouteDoc,
+    put: &PutRoute,
+    mesh: &Mesh,
+    printer: &Printer,
+) -> Result<()> {
     // Separators alone must not become the default route.
     if doc.prefix.contains(|c: char| c.is_ascii_digit()) {
         doc.prefix = doc.prefix.trim_start_matches('+').replace(' ', "");
@@ -105,7 +124,11 @@ async fn store(put: &PutRoute, mesh: &Mesh, printer: &Printer) -> Result<()> {
     };
     let answer = mesh.call(request, ask).await?;
     let revision = answer.header.unwrap_or_default().revision;
-    let sentence = format!("route {} stored at revision {revision}", doc.id);
+    let prefix = match doc.prefix.as_str() {
+        "" => "all numbers".to_owned(),
+        prefix => format!("+{prefix}"),
+    };
+    let sentence = format!("route {} stored at revision {revision}, for {prefix}", doc.id);
     let warnings = review::print_warnings(warnings, printer);
     printer.done(&json!({ "route": doc, "revision": revision, "warnings": warnings }), &sentence)
 }

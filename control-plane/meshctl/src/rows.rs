@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use csv::StringRecord;
 use tonic::Code;
 
@@ -20,6 +20,22 @@ const FAULTS_SHOWN: usize = 20;
 /// The name of a column without case, blanks and punctuation.
 pub(crate) fn word(name: &str) -> String {
     ascii(name).to_lowercase().replace(|c: char| !c.is_alphanumeric(), "")
+}
+
+/// Returns the name by which messages and flags refer to a column, even if its header is empty.
+pub(crate) fn column_name(names: &StringRecord, at: usize) -> String {
+    let name = names.get(at).map(ascii).filter(|name| !word(name).is_empty());
+    name.unwrap_or_else(|| format!("column {}", at + 1))
+}
+
+/// Refuses a header row that goes on in the next line, where the rest of a name would be lost.
+pub(crate) fn check_header(text: &str, line: usize, separator: u8) -> Result<()> {
+    let header = text.split_inclusive('\n').nth(line - 1).unwrap_or_default();
+    ensure!(
+        !cells(header, separator).iter().any(|name| name.contains('\n')),
+        "line {line}: a column name has a line break or an unclosed quote: remove it"
+    );
+    Ok(())
 }
 
 fn reader(text: &str, separator: u8) -> csv::Reader<&[u8]> {

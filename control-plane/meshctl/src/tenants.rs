@@ -91,7 +91,21 @@ fn replace_tags(stored: Vec<Tag>, given: Vec<Tag>) -> Vec<Tag> {
 
 pub(crate) async fn run(command: Tenants, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let tenant = match command {
-        Tenants::Put(put) => store(put, Tenant::default(), mesh).await?,
+        Tenants::Put(put) => {
+            let old = look_up(&put.tenant, mesh, printer).await?;
+            let new = store(put, Tenant::default(), mesh).await?;
+            let lost = match (&old, &new) {
+                (Lookup::Found(old), Some(new)) => removed(old, new).join(", "),
+                _ => String::new(),
+            };
+            if !lost.is_empty() {
+                printer.hint(&format!(
+                    "warning: this put removed {lost}\n  fix: if that is not meant, restore it with \
+                     `meshctl tenants set`, which keeps the other settings"
+                ));
+            }
+            new
+        }
         Tenants::Set(mut set) => {
             let stored = get(set.tenant.clone(), Read::default(), mesh).await?.unwrap_or_default();
             // Fail rather than undo a concurrent change. A retry under the same request id must be
@@ -115,6 +129,68 @@ pub(crate) async fn run(command: Tenants, mesh: &Mesh, printer: &Printer) -> Res
     };
     let tenant = tenant.unwrap_or_default();
     printer.list(&document(&tenant), &HEAD, &[row(&tenant)])
+}
+
+enum Lookup {
+    Found(Box<Tenant>),
+    Absent,
+    /// Warnings are not printed, or the caller may not read the tenant.
+    Skipped,
+}
+
+/// Reads a tenant for a warning.
+async fn look_up(name: &str, mesh: &Mesh, printer: &Printer) -> Result<Lookup> {
+    if !printer.prints_hints() {
+        return Ok(Lookup::Skipped);
+    }
+    match get(name.to_owned(), Read::default(), mesh).await {
+        Ok(tenant) => Ok(Lookup::Found(tenant.unwrap_or_default().into())),
+        Err(error) => match error.downcast_ref::<Refusal>() {
+            Some(refusal) if refusal.has_reason("NOT_FOUND") => Ok(Lookup::Absent),
+            Some(_) => Ok(Lookup::Skipped),
+            None => Err(error),
+        },
+    }
+}
+
+/// Awaits a write that names a tenant, and warns if the tenant did not exist: it may be a typo.
+pub(crate) async fn warn_if_new<T>(
+    name: &str,
+    write: impl Future<Output = Result<T>>,
+    mesh: &Mesh,
+    printer: &Printer,
+) -> Result<T> {
+    let before = look_up(name, mesh, printer).await?;
+    let done = write.await?;
+    if matches!(before, Lookup::Absent) {
+        printer.hint(&format!(
+            "warning: tenant {name} is new and has no quota, trunks or destinations\n  fix: check \
+             the spelling, or set them with `meshctl tenants put {name}`"
+        ));
+    }
+    Ok(done)
+}
+
+/// Returns the settings that only the old tenant has, as flags.
+fn removed(old: &Tenant, new: &Tenant) -> Vec<String> {
+    let mut all = Vec::new();
+    for (flag, old, new) in [
+        ("--max-numbers", old.max_numbers, new.max_numbers),
+        ("--max-reserved", old.max_reserved, new.max_reserved),
+    ] {
+        all.extend((old > 0 && new == 0).then(|| format!("{flag} {old}")));
+    }
+    all.extend((old.end_user_type != 0 && new.end_user_type == 0).then(|| "--end-user".to_owned()));
+    let tags = old.tags.iter().filter(|tag| new.tags.iter().all(|kept| kept.key != tag.key));
+    all.extend(tags.map(|tag| format!("--tag {}={}", tag.key, tag.value)));
+    let [old, new] = [old, new].map(|tenant| tenant.grants.clone().unwrap_or_default());
+    for (flag, old, new) in [
+        ("--trunks", old.trunk_ids, new.trunk_ids),
+        ("--destinations", old.destinations, new.destinations),
+    ] {
+        all.extend(old.iter().filter(|one| !new.contains(one)).map(|one| format!("{flag} {one}")));
+    }
+    all
 }
 
 /// Writes the tenant, taking the settings that `put` omits from `base`.
@@ -225,5 +301,20 @@ mod tests {
             let Command::Tenants(Tenants::Set(set)) = cli.command else { panic!("{flag}") };
             assert_eq!(tags(&replace_tags(vec![tag("old").unwrap()], set.tag)), expected);
         }
+    }
+
+    #[test]
+    fn a_put_names_the_settings_that_it_removes() {
+        let tenant = |max_numbers, destination: &str| Tenant {
+            max_numbers,
+            grants: Some(TenantGrants { destinations: vec![destination.into()], ..<_>::default() }),
+            ..<_>::default()
+        };
+        let old = tenant(500, "+4930");
+        assert_eq!(
+            removed(&old, &tenant(0, "+1202")),
+            ["--max-numbers 500", "--destinations +4930"]
+        );
+        assert!(removed(&old, &tenant(9, "+4930")).is_empty());
     }
 }

@@ -10,6 +10,7 @@ use encoding_rs::Encoding;
 use mesh_host::input::Limit;
 
 use crate::table::note;
+use crate::workbook::{self, SheetOptions};
 
 /// Room for a full deck with rows of 250 characters in UTF-16.
 pub(crate) const RATE_DECK: Limit = Limit {
@@ -24,17 +25,34 @@ pub(crate) const NUMBER_LIST: Limit =
 
 /// The text of a document; "-" is standard input.
 pub(crate) fn read(path: &Path) -> Result<String> {
-    read_as(path, Limit::DOCUMENT, None)
+    to_text(path, &bytes(path, Limit::DOCUMENT)?, None)
 }
 
-/// The same for any kind of file, in an encoding that the caller may know.
-pub(crate) fn read_as(
+pub(crate) struct Table {
+    pub(crate) text: String,
+    pub(crate) is_workbook: bool,
+}
+
+/// Reads a text file, in an encoding that the caller may know, or one sheet of a workbook.
+pub(crate) fn read_table(
     path: &Path,
     limit: Limit,
     encoding: Option<&'static Encoding>,
-) -> Result<String> {
+    sheet: &SheetOptions,
+) -> Result<Table> {
+    let bytes = bytes(path, limit)?;
+    let is_workbook = workbook::is_workbook(&bytes);
+    let text = if is_workbook {
+        workbook::read(&bytes, limit, sheet).with_context(|| unreadable(path))?
+    } else {
+        to_text(path, &bytes, encoding)?
+    };
+    Ok(Table { text, is_workbook })
+}
+
+fn to_text(path: &Path, bytes: &[u8], encoding: Option<&'static Encoding>) -> Result<String> {
     let name = path.display();
-    let decoded = decode(&bytes(path, limit)?, encoding).with_context(|| unreadable(path))?;
+    let decoded = decode(bytes, encoding).with_context(|| unreadable(path))?;
     if let Some(line) = decoded.guessed_at {
         note(&format!(
             "{name}: line {line} is not UTF-8, so the file is read as Windows-1252 (Western \
@@ -78,7 +96,7 @@ mod tests {
     use super::*;
 
     fn refusal(path: &Path, limit: Limit) -> String {
-        format!("{:#}", read_as(path, limit, None).unwrap_err())
+        format!("{:#}", read_table(path, limit, None, &SheetOptions::default()).err().unwrap())
     }
 
     #[test]

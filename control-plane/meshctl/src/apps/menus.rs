@@ -82,6 +82,10 @@ pub(crate) fn check(file: &Path, printer: &Printer) -> Result<()> {
 fn read(file: &Path) -> Result<Menu> {
     let menu = Menu::from(crate::docs::read::<MenuFile>(file)?);
     control_core::command::check_menu(&menu).map_err(|why| anyhow!("{}: {why}", file.display()))?;
+    for step in &menu.steps {
+        crate::hours::check(&step.hours)
+            .with_context(|| format!("{}: step {}", file.display(), step.name))?;
+    }
     Ok(menu)
 }
 

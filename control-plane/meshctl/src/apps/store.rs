@@ -81,7 +81,11 @@ impl Settings {
         let name = &self.name;
         let document = document(&app);
         let is_new_program = app.etag == "0" && app.menu.is_none();
-        let revision = put(app, &self.write, mesh).await?;
+        let write = put(app, &self.write, mesh);
+        let revision = match self.tenant.as_deref() {
+            None | Some("") => write.await?,
+            Some(tenant) => crate::tenants::warn_if_new(tenant, write, mesh, printer).await?,
+        };
         if is_new_program {
             printer.hint(&format!(
                 "`meshctl apps secret {name}` prints the secret that signs its webhooks"

@@ -207,7 +207,7 @@ pub(crate) struct Import {
     /// File with one number per line; "-" for standard input
     #[arg(long, value_name = "FILE", conflicts_with = "csv")]
     pub(crate) file: Option<PathBuf>,
-    /// CSV file of numbers and ranges, with a header row; "-" for standard input
+    /// CSV or .xlsx file of numbers and ranges, with a header row; "-" for standard input
     #[arg(long, value_name = "FILE", conflicts_with = "numbers")]
     pub(crate) csv: Option<PathBuf>,
     /// File encoding, such as windows-1250 [default: UTF-8 or UTF-16, otherwise Windows-1252]
@@ -216,6 +216,10 @@ pub(crate) struct Import {
     /// Ignore this CSV column; repeatable
     #[arg(long, value_name = "NAME", requires = "csv")]
     pub(crate) ignore_column: Vec<String>,
+    #[command(flatten)]
+    pub(crate) ignored_lines: crate::remarks::IgnoredLines,
+    #[command(flatten)]
+    pub(crate) sheet: crate::workbook::SheetOptions,
     /// Lines or ranges per request
     #[arg(long, default_value_t = 10_000, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=10_000))]

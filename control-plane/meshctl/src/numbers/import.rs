@@ -26,15 +26,16 @@ use crate::table::note;
 use crate::text;
 
 pub(super) async fn run(import: Import, to: To<'_>) -> Result<()> {
-    let defaults = Defaults { ignored: import.ignore_column, ..defaults(&import.how) };
+    let defaults = Defaults {
+        ignored: import.ignore_column,
+        ignored_lines: import.ignored_lines,
+        ..defaults(&import.how)
+    };
+    let read = |path| text::read_table(path, text::NUMBER_LIST, import.encoding, &import.sheet);
     let mut entries = Entries::default();
     if let Some(path) = &import.csv {
-        sheet::read(
-            &text::read_as(path, text::NUMBER_LIST, import.encoding)?,
-            &defaults,
-            &mut entries,
-        )
-        .with_context(|| format!("{} is not valid", path.display()))?;
+        sheet::read(&read(path)?.text, &defaults, &mut entries)
+            .with_context(|| format!("{} is not valid", path.display()))?;
     } else {
         need_pool(&defaults)?;
     }
@@ -42,7 +43,7 @@ pub(super) async fn run(import: Import, to: To<'_>) -> Result<()> {
         entries.add(None, block(number, 1, &defaults));
     }
     if let Some(path) = &import.file {
-        let list = text::read_as(path, text::NUMBER_LIST, import.encoding)?;
+        let list = read(path)?.text;
         let numbers = list.lines().map(|line| line.trim().trim_end_matches([',', ';']));
         for (line, number) in (1..).zip(numbers).filter(|(_, number)| !number.is_empty()) {
             entries.add(Some(line), block(number, 1, &defaults));
@@ -75,7 +76,7 @@ fn defaults(how: &ImportArgs) -> Defaults {
     let mut shelf = how.shelf.shelf();
     let tags = how.tag.clone();
     shelf.country.make_ascii_uppercase();
-    Defaults { shelf, tags, without_plus: how.without_plus, ignored: Vec::new() }
+    Defaults { shelf, tags, without_plus: how.without_plus, ..Defaults::default() }
 }
 
 fn need_pool(defaults: &Defaults) -> Result<()> {

@@ -51,7 +51,10 @@ pub(crate) async fn run(command: Numbers, mesh: &Mesh, printer: &Printer) -> Res
         Numbers::Move(args) => amend::change_pool(args, to).await,
         Numbers::Blocks { filter, pages, read } => blocks(&filter, pages, read, to).await,
         Numbers::Pools(read) => pools(read, to).await,
-        Numbers::Allocate(args) => allocate(*args, to).await,
+        Numbers::Allocate(args) => {
+            let tenant = args.tenant.clone();
+            crate::tenants::warn_if_new(&tenant, allocate(*args, to), mesh, printer).await
+        }
         Numbers::Reclaim { number, tenant, to: trunks, write } => {
             let candidates = docs::candidates(&trunks)?;
             let options = options(&write);

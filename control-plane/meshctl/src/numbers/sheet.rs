@@ -1,22 +1,26 @@
 //! Number lists in CSV, as spreadsheets save them.
 //!
-//! The header row determines the separator. Anything skipped is reported, and a row whose cells may have
-//! shifted into other columns is rejected.
+//! The header row determines the separator. Columns and headings that may change which numbers are
+//! meant are rejected, and so is a row whose cells may have shifted into other columns.
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use csv::StringRecord;
 use icu_normalizer::ComposingNormalizerBorrowed;
 use proto::control::{Block, Shelf, Tag};
 
 use super::entries::{Entries, value};
 use super::typed::{self, NumberFormat, ascii, is_digits};
-use crate::rows::{self, SEPARATORS, cells, word};
+use crate::remarks::{self, IgnoredLines, is_among, names_withdrawal};
+use crate::rows::{self, SEPARATORS, cells, column_name, word};
 use crate::table::note;
 use crate::values::{Type, tag};
 
 /// How many lines are searched for the header row.
 const HEAD_WITHIN: usize = 20;
 const COLUMNS: &str = "number, count, last, pool, country, area, type, carrier, tags";
+/// The names of columns that only describe a number.
+const LABELS: &str =
+    "note notes remark remarks comment comments description name label customer city";
 
 /// Values from the command-line flags.
 #[derive(Default)]
@@ -25,6 +29,7 @@ pub(super) struct Defaults {
     pub(super) tags: Vec<Tag>,
     pub(super) without_plus: bool,
     pub(super) ignored: Vec<String>,
+    pub(super) ignored_lines: IgnoredLines,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -70,8 +75,21 @@ pub(super) fn read(text: &str, defaults: &Defaults, entries: &mut Entries) -> Re
     let head = HeaderRow::find(text, defaults)?;
     let mut first_wide = None;
     let mut all_wide = true;
+    // Each is reported once.
+    let mut unknown: Vec<usize> =
+        (0..head.width()).filter(|at| head.columns.get(*at) == Some(&Column::Unknown)).collect();
     rows::read(text, head.line, head.separator, |line, row, raw| {
-        let block = head.check(row, raw).and_then(|()| head.block(row, defaults));
+        let is_text = !row.iter().any(|cell| cell.contains(char::is_numeric));
+        if is_text && defaults.ignored_lines.contain(line) {
+            return Ok(());
+        }
+        let block = head.check(row, raw).and_then(|()| {
+            unknown.retain(|at| {
+                let doubt = head.doubt(*at, row.get(*at).unwrap_or_default());
+                doubt.map(|what| entries.add(Some(line), Err(what))).is_none()
+            });
+            head.block(row, defaults)
+        });
         if row.len() <= head.columns.len() {
             all_wide = false;
         } else if block.is_ok() {
@@ -109,6 +127,8 @@ impl HeaderRow {
                  ({COLUMNS}), or pass a plain list with --file"
             );
         };
+        rows::check_header(text, head.line, head.separator)?;
+        let mut is_first = true;
         for (text, line) in text.lines().zip(1..head.line) {
             if has_number(text, head.separator) {
                 bail!(
@@ -116,6 +136,15 @@ impl HeaderRow {
                     head.line
                 );
             }
+            let cells = remarks::filled(&cells(text, head.separator));
+            let text = cells.join(" ");
+            ensure!(
+                remarks::is_harmless(&cells, is_first)
+                    || defaults.ignored_lines.contain(line as u64),
+                "line {line}: {text:?} may affect the numbers: apply it to the rows if it does, and \
+                 add --ignore-lines {line}"
+            );
+            is_first &= text.is_empty() || remarks::is_separator_line(&text);
         }
         if head.line > 1 {
             note(&format!("line {} is the header row: the lines above it are ignored", head.line));
@@ -137,7 +166,8 @@ impl HeaderRow {
 
     fn of(text: &str, line: usize, separator: u8, ignored: &[String]) -> Self {
         let names = cells(text, separator);
-        let columns: Vec<Column> = names.iter().map(|name| Column::of(name, ignored)).collect();
+        let columns: Vec<Column> =
+            (0..names.len()).map(|at| Column::of(&column_name(&names, at), ignored)).collect();
         let is_international = names.iter().zip(&columns).any(|(name, column)| {
             *column == Column::Number && matches!(word(name).as_str(), "e164" | "msisdn")
         });
@@ -183,22 +213,31 @@ impl HeaderRow {
         if thousands == Some("000") {
             return Err("a comma splits the count: write 1000 for 1,000".into());
         }
-        if count.is_some() || self.has(Column::Last) {
-            return Ok(());
+        Ok(())
+    }
+
+    /// Returns why a cell of an unknown column may change which numbers its row names.
+    fn doubt(&self, at: usize, cell: &str) -> Option<String> {
+        let cell = ascii(cell);
+        if cell.is_empty() || cell == "-" {
+            return None;
         }
-        // Under a name that is not known here, a count would shrink a range to its first number.
-        let mut all = self.names.iter().zip(&self.columns).zip(row);
-        let figure = all.find(|((name, column), cell)| {
-            **column == Column::Unknown
-                && !name.trim().is_empty()
-                && is_digits(&ascii(cell).replace(['+', ' ', ',', '.'], ""))
-        });
-        figure.map_or(Ok(()), |((name, _), cell)| {
-            Err(format!(
-                "{cell:?} may be a count: name its column \"count\" or \"last\", or add \
-                 --ignore-column {name:?}"
-            ))
-        })
+        let name = column_name(&self.names, at);
+        let has_size = self.has(Column::Count) || self.has(Column::Last);
+        let is_first = at == 0 && self.names.get(0).is_some_and(|name| word(name).is_empty());
+        let fix = if is_first && is_digits(&cell) {
+            // The row numbers of an export.
+            return None;
+        } else if !has_size && is_digits(&cell.replace(['+', ' ', ',', '.'], "")) {
+            "may be a count: name its column \"count\" or \"last\", or add"
+        } else if !has_size && cell.contains(char::is_numeric) {
+            "may be a range: write it with a column \"count\" or \"last\", or add"
+        } else if !is_among(&word(&name), LABELS) || names_withdrawal(&cell) {
+            "is not understood: remove the rows that must not be imported, and add"
+        } else {
+            return None;
+        };
+        Some(format!("{cell:?} {fix} --ignore-column {name:?}"))
     }
 
     fn block(&self, row: &StringRecord, defaults: &Defaults) -> Result<Block, String> {
@@ -287,6 +326,37 @@ mod tests {
         }
         let other = parse("number,country,tags,Price\n(069) 90009000,de,a=b;vip,3\n").unwrap();
         assert_eq!((other[0].first.as_str(), other[0].tags.len()), ("+496990009000", 2));
+    }
+
+    #[test]
+    fn what_may_change_the_numbers_is_refused_until_a_flag_settles_it() {
+        #[derive(clap::Parser)]
+        struct Flags {
+            #[command(flatten)]
+            lines: IgnoredLines,
+        }
+        for (text, message) in [
+            ("number;x\n@;00-99\n", "line 2: \"00-99\" may be a range"),
+            ("number,count,x\n@,1,gekündigt\n", "--ignore-column \"x\""),
+            ("number,note\n@,ported out\n", "--ignore-column \"note\""),
+            ("number,,pool\n@,100,de\n", "--ignore-column \"column 2\""),
+            ("Blocks of 100\nnumber\n@\n", "--ignore-lines 1"),
+            ("number\n@\nEnd of list\n", "line 3: "),
+        ] {
+            let text = text.replace('@', "+496990009000");
+            let found = parse(&text).unwrap_err().to_string();
+            assert!(found.contains(message), "{text}: {found}");
+            let flags: Flags = clap::Parser::parse_from(["import", "--ignore-lines", "1-3"]);
+            let defaults = Defaults {
+                shelf: Shelf { pool: "de".into(), ..Shelf::default() },
+                ignored: ["x", "note", "column 2"].map(String::from).into(),
+                ignored_lines: flags.lines,
+                ..Defaults::default()
+            };
+            let mut entries = Entries::default();
+            read(&text, &defaults, &mut entries).unwrap();
+            assert_eq!(entries.finish().unwrap().len(), 1, "{text}");
+        }
     }
 
     #[test]

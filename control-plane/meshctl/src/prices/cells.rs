@@ -3,6 +3,7 @@
 use proto::prices::{Amount, INCREMENT_SECONDS_MAX, Prefix, is_currency};
 
 use crate::numbers::typed::is_digits;
+use crate::remarks::{is_among, names_cents, words};
 
 /// The maximum number of prefixes in a range.
 const RANGE_MAX: u64 = 10_000;
@@ -33,6 +34,11 @@ pub(super) fn prefixes(cell: &str, country: &str) -> Result<Vec<Prefix>, String>
     if country.is_empty() && has_thousands(unquoted(cell)) {
         return Err(wrong());
     }
+    if country.is_empty() && may_share_a_code(unquoted(cell)) {
+        return Err(format!(
+            "{cell:?} may name its country code only once: write each prefix in full, with \"+\""
+        ));
+    }
     let mut all = Vec::new();
     for item in items(cell, country) {
         for digits in item.ok_or_else(wrong)? {
@@ -45,6 +51,23 @@ pub(super) fn prefixes(cell: &str, country: &str) -> Result<Vec<Prefix>, String>
         }
     }
     if all.is_empty() { Err(wrong()) } else { Ok(all) }
+}
+
+/// Whether a list may go on with area codes, as `61 38, 39` and `6138, 39` do.
+fn may_share_a_code(cell: &str) -> bool {
+    let mut items =
+        cell.split([',', ';', '|', '\n']).map(str::trim).filter(|item| !item.is_empty());
+    let first = items.next().unwrap_or_default().trim_start_matches(['+', '0']);
+    let head = first.split([' ', '-']).next().unwrap_or_default();
+    let code = head.get(..if head.starts_with(['1', '7']) { 1 } else { 2 }).unwrap_or(head);
+    items.filter(|item| !item.starts_with('+') && !item.starts_with("00")).any(|item| {
+        let own = item.split([' ', '-']).next().unwrap_or_default();
+        if head.len() <= 3 {
+            head != first && (own != head || own == item)
+        } else {
+            own.len() < head.len() && !own.starts_with(code)
+        }
+    })
 }
 
 /// Whether a spreadsheet may have made `49,151` of one prefix.
@@ -71,6 +94,14 @@ fn spell_out(item: &str, is_area: bool) -> Option<Digits> {
             let width = first.len();
             let offsets = 0..u32::try_from(high - low + 1).ok()?;
             Some(Box::new(offsets.map(move |n| format!("{:0width$}", low + u64::from(n)))))
+        }
+        // Area codes after their country code, or one long prefix: "49 151-159", "49 151 152".
+        ([.., low, high], has_dash) if is_code => {
+            let is_range = has_dash && item.contains(' ');
+            let is_list =
+                low.len() == high.len() && low < high && first.trim_start_matches('0') != "1";
+            let repeats_code = rest.iter().any(|part| part.starts_with(first));
+            (!(is_range || is_list || repeats_code)).then(|| listed(vec![parts.concat()]))
         }
         _ if is_code => {
             (!rest.iter().any(|p| p.starts_with(first))).then(|| listed(vec![parts.concat()]))
@@ -99,6 +130,16 @@ pub(super) fn currency(text: &str) -> Result<String, String> {
     let code = Some(text.to_ascii_uppercase()).filter(|code| is_currency(code));
     let code = code.or_else(|| currency_in(text).map(str::to_owned));
     code.ok_or_else(|| format!("{text:?} is not a currency like EUR"))
+}
+
+/// Whether a text names a currency or its hundredth and nothing else, as `USD cents` and `$` do.
+pub(super) fn is_currency_text(text: &str) -> bool {
+    let is_known = |word: &String| {
+        currency_in(word).is_some()
+            || names_cents(word)
+            || is_among(word, "us dollar dollars euro euros per min minute")
+    };
+    text.is_empty() || is_currency(&text.to_ascii_uppercase()) || words(text).iter().all(is_known)
 }
 
 /// An amount without its currency.
@@ -137,9 +178,10 @@ pub(super) struct Increment {
     pub(super) next: u32,
 }
 
-/// `60/1`, or `6` for `6/6`.
+/// `60/1`, `6` for `6/6`, or `0/60/1` with no free seconds.
 pub(super) fn increment(text: &str) -> Result<Increment, String> {
-    let (first, next) = text.split_once(['/', '+', '-']).unwrap_or((text, text));
+    let paid = text.strip_prefix("0/").filter(|rest| rest.contains('/')).unwrap_or(text);
+    let (first, next) = paid.split_once(['/', '+', '-']).unwrap_or((paid, paid));
     let seconds = |text: &str| {
         let digits = text.trim().trim_end_matches(['s', ' ']).trim_end_matches(".0");
         digits.parse().ok().filter(|seconds: &u32| *seconds <= INCREMENT_SECONDS_MAX)

@@ -55,6 +55,11 @@ pub(super) struct Period {
     pub(super) end_ms: u64,
 }
 
+/// Whether a start date says that there is none.
+pub(super) fn is_immediate(cell: &str) -> bool {
+    ["asap", "now", "immediate", "immediately"].iter().any(|word| cell.eq_ignore_ascii_case(word))
+}
+
 /// How the dates of a file are read.
 pub(super) struct Calendar {
     pub(super) zone: TimeZone,

@@ -1,13 +1,14 @@
-//! The header of a rate deck: the meaning of its columns, and the settings in the lines above it.
+//! The header row of a rate deck, and the meaning of its columns.
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
 use csv::StringRecord;
 
 use super::cells::currency_in;
+use super::preamble::Preamble;
 use crate::numbers::typed::{ascii, is_digits};
-use crate::rows::{SEPARATORS, cells, word};
-use crate::table::note;
+use crate::remarks::{has_word, names_cents, words};
+use crate::rows::{self, SEPARATORS, cells, column_name, word};
 
 /// How many lines are searched for the header row.
 const HEAD_WITHIN: usize = 100;
@@ -59,26 +60,24 @@ const NAMES: [(Column, &str); 11] = [
     (Column::Status, "statu change changetype indicator"),
 ];
 const UNITS: [&str; 7] = ["per", "pro", "in", "min", "minute", "sec", "seconds"];
-const CENTS: [&str; 4] = ["ct", "cent", "cents", "pence"];
-
-fn words(name: &str) -> Vec<String> {
-    ascii(name).to_lowercase().split(|c: char| !c.is_alphanumeric()).map(str::to_owned).collect()
-}
-
-/// Whether a text mentions cents or another hundredth of a currency.
-pub(super) fn names_cents(text: &str) -> bool {
-    !text.is_empty() && words(text).iter().any(|word| CENTS.contains(&word.as_str()))
-}
 
 impl Column {
-    fn of(name: &str) -> Option<Self> {
-        let mut bare = words(name);
-        let is_per_second = bare.iter().any(|word| word.starts_with("sec"));
-        bare.retain(|w| !UNITS.iter().chain(&CENTS).any(|u| u == w) && currency_in(w).is_none());
-        let spellings = [word(name), bare.concat()];
+    pub(super) fn of(name: &str) -> Option<Self> {
+        let words = words(name);
+        let is_money = |word: &str| names_cents(word) || currency_in(word).is_some();
+        // At the beginning, "min" is a minimum and not a minute.
+        let is_unit = |at, word: &str| UNITS.contains(&word) && (at > 0 || word != "min");
+        let bare = words.iter().enumerate().filter(|(at, w)| !is_unit(*at, w) && !is_money(w));
+        let spellings = [word(name), bare.map(|(_, word)| word.as_str()).collect()];
         let is_match = |known: &str| spellings.iter().any(|s| s.trim_end_matches('s') == known);
         let (column, _) = NAMES.into_iter().find(|(_, names)| names.split(' ').any(is_match))?;
-        (column != Self::Price || !is_per_second).then_some(column)
+        let has_other_unit = match column {
+            Self::Price => has_word(name, "sec seconds"),
+            Self::Fee => has_word(name, "min minute sec seconds"),
+            Self::First | Self::Increment => is_money(name) || name.contains('$'),
+            _ => false,
+        };
+        (!has_other_unit).then_some(column)
     }
 }
 
@@ -103,8 +102,7 @@ pub(super) struct HeaderRow {
     /// Whether the prefixes are North American, with or without the 1.
     pub(super) is_npa_nxx: bool,
     columns: Vec<Option<Column>>,
-    /// The lines above it, as cells.
-    preamble: Vec<StringRecord>,
+    pub(super) preamble: Preamble,
 }
 
 impl HeaderRow {
@@ -118,9 +116,11 @@ impl HeaderRow {
              --column prefix=Code --column price='Peak rate'",
         )?;
         head.is_npa_nxx = word(&head.cell(&head.names, Column::Prefix)) == "npanxx";
-        head.preamble =
+        rows::check_header(text, head.line, head.separator)?;
+        let above: Vec<StringRecord> =
             text.lines().take(head.line - 1).map(|l| cells(l, head.separator)).collect();
-        if let Some(at) = head.preamble.iter().position(|row| head.has_rate(row)) {
+        head.preamble = Preamble::of(&above);
+        if let Some(at) = above.iter().position(|row| head.has_rate(row)) {
             bail!(
                 "line {}: there is a rate above the header row: move line {} up",
                 at + 1,
@@ -128,12 +128,12 @@ impl HeaderRow {
             );
         }
         for ColumnMapping { name, .. } in named {
-            let exists = head.names.iter().any(|known| word(known) == *name);
+            let exists =
+                (0..head.names.len()).any(|at| word(&column_name(&head.names, at)) == *name);
             ensure!(exists, "line {}: there is no column {name:?}: correct --column", head.line);
         }
         for (at, (name, column)) in head.names.iter().zip(&head.columns).enumerate() {
             match *column {
-                None if !name.trim().is_empty() => note(&format!("column {name:?} is ignored")),
                 Some(column) if column != Column::Ignore && head.place(column) != Some(at) => {
                     bail!(
                         "line {}: {:?} and {name:?} mean the same: add --column ignore=NAME for one",
@@ -149,13 +149,20 @@ impl HeaderRow {
 
     fn of(text: &str, line: usize, separator: u8, named: &[ColumnMapping]) -> Self {
         let names = cells(text, separator);
-        let column = |name: &str| {
-            let given = named.iter().find(|named| named.name == word(name));
-            let is_free = |column: &Column| named.iter().all(|named| named.column != *column);
-            given.map(|named| named.column).or_else(|| Column::of(name).filter(is_free))
+        let column = |at| {
+            let name = column_name(&names, at);
+            if let Some(given) = named.iter().find(|named| named.name == word(&name)) {
+                return Some(given.column);
+            }
+            match Column::of(&name)? {
+                column if named.iter().all(|named| named.column != column) => Some(column),
+                // The operator has chosen among several prices or prefixes.
+                Column::Price | Column::Prefix => Some(Column::Ignore),
+                _ => None,
+            }
         };
-        let columns = names.iter().map(column).collect();
-        Self { line, separator, names, is_npa_nxx: false, columns, preamble: Vec::new() }
+        let columns = (0..names.len()).map(column).collect();
+        Self { line, separator, names, is_npa_nxx: false, columns, preamble: Preamble::default() }
     }
 
     fn has_required_columns(&self) -> bool {
@@ -166,7 +173,15 @@ impl HeaderRow {
         self.place(column).is_some()
     }
 
-    fn place(&self, column: Column) -> Option<usize> {
+    /// Returns the columns that are neither read nor ignored on purpose.
+    pub(super) fn unread_columns(&self) -> impl Iterator<Item = usize> {
+        let is_unread = |column: Option<Column>| {
+            column.is_none_or(|column| column == Column::Area && self.has(Column::Prefix))
+        };
+        self.columns.iter().enumerate().filter(move |(_, c)| is_unread(**c)).map(|(at, _)| at)
+    }
+
+    pub(super) fn place(&self, column: Column) -> Option<usize> {
         self.columns.iter().position(|other| *other == Some(column))
     }
 
@@ -190,12 +205,6 @@ impl HeaderRow {
             code if code.is_empty() || area.is_empty() => (country, String::new()),
             code => (area, code.into()),
         }
-    }
-
-    /// Whether its name, or the currency above the head, says that it counts hundredths.
-    pub(super) fn is_in_cents(&self, column: Column) -> bool {
-        let currency = self.stated(Column::Currency).unwrap_or_default();
-        names_cents(&currency) || names_cents(&self.cell(&self.names, column))
     }
 
     fn has_rate(&self, row: &StringRecord) -> bool {
@@ -235,24 +244,5 @@ impl HeaderRow {
             return Err(format!("a cell is split in two: quote text that contains {by:?}"));
         }
         Ok(())
-    }
-
-    /// Returns a deck-wide setting from above the header row, such as `Currency: EUR`.
-    pub(super) fn stated(&self, column: Column) -> Option<String> {
-        self.statement(|name| Column::of(name) == Some(column))
-    }
-
-    /// The same for the time zone.
-    pub(super) fn stated_zone(&self) -> Option<String> {
-        self.statement(|name| matches!(word(name).as_str(), "timezone" | "zeitzone"))
-    }
-
-    fn statement(&self, is_match: impl Fn(&str) -> bool) -> Option<String> {
-        self.preamble.iter().find_map(|row| {
-            let line = ascii(&row.iter().collect::<Vec<_>>().join(","));
-            let (name, value) = line.trim_start_matches(',').split_once([':', ','])?;
-            let value = value.trim_matches([',', ' ']);
-            (is_match(name) && !value.is_empty()).then(|| value.to_owned())
-        })
     }
 }

@@ -2,8 +2,11 @@
 
 mod cells;
 mod dates;
+mod doubts;
 mod head;
+mod preamble;
 mod sheet;
+mod status;
 mod survey;
 #[cfg(test)]
 mod tests;
@@ -23,12 +26,13 @@ use crate::connect::{Mesh, options};
 use crate::table::Printer;
 use crate::text;
 use crate::values::moment;
+use crate::workbook::SheetOptions;
 
 #[derive(Subcommand)]
 pub(crate) enum Prices {
-    /// Parse a carrier's CSV rate deck offline and show the rates
+    /// Parse a carrier's rate deck offline and show the rates
     Check(Box<File>),
-    /// Import a carrier's CSV rate deck for a trunk, atomically
+    /// Import a carrier's rate deck for a trunk, atomically
     Import {
         /// Trunk id
         trunk: String,
@@ -61,19 +65,22 @@ pub(crate) enum Prices {
 
 #[derive(Args)]
 pub(crate) struct File {
-    /// CSV file; "-" for standard input
+    /// CSV or .xlsx file; "-" for standard input
     #[arg(value_name = "FILE")]
     path: PathBuf,
     /// File encoding, such as windows-1250 [default: detected]
     #[arg(long, value_parser = text::encoding)]
     encoding: Option<&'static Encoding>,
     #[command(flatten)]
+    sheet: SheetOptions,
+    #[command(flatten)]
     reading: sheet::ParseOptions,
 }
 
 impl File {
     fn read(&self) -> Result<PriceList> {
-        sheet::read(&text::read_as(&self.path, text::RATE_DECK, self.encoding)?, &self.reading)
+        let table = text::read_table(&self.path, text::RATE_DECK, self.encoding, &self.sheet)?;
+        sheet::read(&table, &self.reading)
             .with_context(|| format!("{} is not valid", self.path.display()))
     }
 }

@@ -6,7 +6,9 @@ use proto::prices::{Amount, Rate};
 use super::head::HeaderRow;
 use super::sheet::{ParseOptions, read};
 use super::survey::Survey;
+use crate::text::{self, Table};
 use crate::values::moment;
+use crate::workbook::tests::{sheet, workbook};
 
 #[derive(Parser)]
 struct Flags {
@@ -16,8 +18,12 @@ struct Flags {
 
 /// A line for each rate, or what is wrong.
 fn rates(text: &str, flags: &str) -> String {
+    rates_of(&Table { text: text.into(), is_workbook: false }, flags)
+}
+
+fn rates_of(table: &Table, flags: &str) -> String {
     let flags = Flags::parse_from(["import"].into_iter().chain(flags.split_whitespace()));
-    let list = match read(text, &flags.reading) {
+    let list = match read(table, &flags.reading) {
         Ok(list) => list,
         Err(error) => return format!("{error:#}"),
     };
@@ -127,6 +133,112 @@ fn what_is_wrong_or_ambiguous_names_line_and_fix() {
         let found = rates(text, "");
         assert!(found.contains(message), "{text}: {found}");
     }
+}
+
+#[test]
+fn what_may_affect_a_price_is_refused_until_a_flag_settles_it() {
+    for (text, refusal, flags, expected) in [
+        ("Prices in pence\ncode,rate\n44,1.2\n", "line 1: ", "--ignore-lines 1", "--price-unit"),
+        (
+            "All prices are in pence\ncode,rate\n44,1.2\n",
+            "--price-unit cents",
+            "--ignore-lines 1 --price-unit cents",
+            "44 0.012+",
+        ),
+        (
+            "Ceny w groszach\ncode,rate\n48,1\n",
+            "--ignore-lines 1",
+            "--ignore-lines 1-2",
+            "48 1.00+",
+        ),
+        ("Acme\nUnit,Paise\ncode,rate\n91,1\n", "line 2: ", "--ignore-lines 2", "91 1.00+"),
+        ("code,rate\n49,1\nCeased\n44,1\n", "line 3: ", "--ignore-lines 3", "44 1.00+"),
+        (
+            "Minimum: 30\nBilling: 1\ncode,rate\n49,1\n",
+            "--minimum",
+            "--ignore-lines 1 --minimum 30",
+            " 30/1 ",
+        ),
+        (
+            "code,rate\n49,1\nValid until 31 Jan 2027. Setup costs 0.02\n",
+            "--valid-until",
+            "--ignore-lines 3 --valid-until 2027-01-31 --connect-fee 0.02",
+            "1.00+0.02 USD 60/60 - 2027-02-01",
+        ),
+        ("code,rate,status\n49,0,Ceased\n", "--status", "--status blocked=ceased", "- blocked"),
+        ("code,rate,status\n49,1,D\n", "line 2: status \"D\"", "--status live=D", "- -\n"),
+        ("code,rate,Mindest\n49,1,30\n", "--column", "--column first=Mindest", " 30/60 "),
+        ("code,rate,Min. Price\n49,1,1\n", "--column", "--column ignore=MinPrice", "49 1.00+"),
+        ("code,rate,fee/min\n49,1,2\n", "--column", "--column ignore=fee/min", "1.00+0.00"),
+        ("code,rate,Price N\n49,1,1\n44,1,2\n", "line 3: ", "--column ignore=PriceN", "44 1.00+"),
+        ("code,,rate\n49,x,1\n", "\"column 2\"", "--column ignore=column2", "49 1.00+"),
+        (
+            "country,code,rate\n49,30,1\n",
+            "--column",
+            "--column country=country --column area=code",
+            "4930 ",
+        ),
+        ("code,area code,rate\n49,30,1\n", "--column", "--column country=code", "4930 "),
+        ("name,code,rate\nUK (closed),44,0\n", "--column", "--column ignore=name", "44 0.00+"),
+        (
+            "code,rate,currency\n44,1,p\n",
+            "--price-unit",
+            "--column ignore=currency --price-unit cents",
+            "44 0.01+",
+        ),
+        ("code,rate (p)\n44,1\n", "--column", "--column price=rate(p)", "--price-unit"),
+        ("code,rate ct,setup\n49,1,2\n", "--price-unit", "--price-unit main", "0.01+2.00"),
+        ("code,rate,billing (min)\n49,1,1\n", "seconds", "--column ignore=billingmin", " 60/60 "),
+    ] {
+        let found = rates(text, "--currency USD");
+        assert!(found.contains(refusal) && !found.contains(" USD "), "{text}: {found}");
+        let found = rates(text, &format!("--currency USD {flags}"));
+        assert!(found.contains(expected), "{text}: {found}");
+    }
+}
+
+#[test]
+fn units_dates_and_minimums_are_not_lost() {
+    for (text, expected) in [
+        ("code,Rate (¢/min),currency\n44,1.2,USD\n", "44 0.012+"),
+        ("code,rate,currency\n44,1.2,GBp\n", "44 0.012+0.00 GBP"),
+        ("Currency:,USD,,Effective Date:,2027-01-15\ncode,rate\n44,1\n", "USD 60/60 2027-01-15"),
+        ("Effective: 2027-01-15\nEffective: 2027-02-15\ncode,rate\n44,€1\n", "line 2: "),
+        ("code,rate,Min. Duration (sec),Increment (sec)\n55,€1,30,6\n", " 30/6 "),
+        ("code,rate,billing,effective\n49,€1,0/60/1,ASAP\n", " 60/1 - -"),
+        ("code,rate,billing\n49,€1,5/60/1\n", "is not an increment"),
+        ("sep=;\ncode;rate\n49;€1\ncode;rate\n44;€2\n", "44 2.00+"),
+        ("code,\"rate\n(p)\"\n44,£1\n", "line 1: a column name has a line break"),
+        ("code;rate\n61 38,39;€1\n", "country code only once"),
+        ("code;rate\n6138, 39;€1\n", "country code only once"),
+        ("code;rate\n+61 38, +39;€1\n", "39 1.00+"),
+        ("code;rate\n61 38, 61 39;€1\n", "6139 1.00+"),
+        ("code;rate\n49 151-159;€1\n", "is not a prefix"),
+        ("code;rate\n49 151 152;€1\n", "is not a prefix"),
+        ("code;rate\n1-201-555;€1\n", "1201555 1.00+"),
+    ] {
+        let found = rates(text, "");
+        assert!(found.contains(expected), "{text}: {found}");
+    }
+}
+
+#[test]
+fn a_workbook_gives_the_same_rates_as_its_csv() {
+    let read = |rows: &[&str]| {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, workbook("", &[&sheet(rows)])).unwrap();
+        rates_of(
+            &text::read_table(file.path(), text::RATE_DECK, None, &<_>::default()).unwrap(),
+            "",
+        )
+    };
+    let head = "Destination|Dial\ncode|Rate|Effective";
+    assert_eq!(
+        read(&["Acme, Inc.", head, "A, \"B\"|870@0|1.125@3|46418@1", "C|49\n44|1.25E-2@3"]),
+        rates("code,rate,effective\n870,£1.1250,2027-01-31\n49;44,0.0125,\n", "")
+    );
+    assert!(read(&[head, "A|44@0|1.2@4"]).contains("line 2: \"1.2p\" is not a price"));
+    assert!(read(&[head, "A|44@0|0.5@3", "B|870@0|1,250"]).contains("--decimal-mark"));
 }
 
 #[test]

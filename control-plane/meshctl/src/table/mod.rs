@@ -58,9 +58,13 @@ impl Printer {
         try_print((line + "\n").as_bytes())
     }
 
+    pub(crate) fn prints_hints(&self) -> bool {
+        matches!(self.0, Output::Table)
+    }
+
     /// Prints a hint on standard error, unless the output is JSON.
     pub(crate) fn hint(&self, remark: &str) {
-        if matches!(self.0, Output::Table) {
+        if self.prints_hints() {
             // A failed write to standard error does not affect the outcome.
             let _ = writeln!(io::stderr(), "meshctl: {remark}");
         }

@@ -117,11 +117,17 @@ fn row(trunk: &TrunkDoc) -> Vec<String> {
 }
 
 async fn store(put: &PutTrunk, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let doc = match &put.file {
-        Some(path) => docs::read(path)?,
-        None => from_flags(put)?,
+    let docs: Vec<TrunkDoc> = match &put.file {
+        Some(path) => docs::read_all(path, &put.write)?,
+        None => vec![from_flags(put)?],
     };
-    let mut trunk = Trunk::try_from(doc)?;
+    for trunk in docs.into_iter().map(Trunk::try_from).collect::<Result<Vec<_>, _>>()? {
+        store_one(trunk, put, mesh, printer).await?;
+    }
+    Ok(())
+}
+
+async fn store_one(mut trunk: Trunk, put: &PutTrunk, mesh: &Mesh, printer: &Printer) -> Result<()> {
     apply(&mut trunk, &normalize(&put.set)?)?;
     let has_options = trunk.profile.is_some();
     // An empty profile removes the stored one.

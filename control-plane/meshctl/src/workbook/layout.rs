@@ -1,0 +1,156 @@
+//! What calamine does not report about a sheet: hidden rows and columns, and formulas whose results
+//! are missing or out of date. Merged cells are collected in the same pass (ECMA-376 part 1, §18.3).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::BufReader;
+
+use anyhow::{Context, Result, ensure};
+use quick_xml::events::{BytesStart, Event};
+use quick_xml::{Reader, XmlVersion};
+
+use super::{Archive, COLUMNS_MAX, NO_WORKBOOK, Position, ROWS_MAX, cells};
+
+#[derive(Default)]
+pub(super) struct Layout {
+    hidden_rows: BTreeSet<u32>,
+    hidden_columns: BTreeSet<u32>,
+    /// The first cell of each merged range, and its last row.
+    pub(super) merged: BTreeMap<Position, u32>,
+}
+
+/// The cell that is being read.
+#[derive(Default)]
+struct Cell {
+    is_text: bool,
+    has_formula: bool,
+    in_value: bool,
+    has_value: bool,
+}
+
+impl Layout {
+    pub(super) fn of(archive: &mut Archive<'_>, sheet: &str) -> Result<Self> {
+        let (path, is_stale) = locate(archive, sheet)?;
+        let mut layout = Self::default();
+        let mut row = 0;
+        let mut next_column = 0;
+        let mut cell = Cell::default();
+        scan(archive, &path, |event| {
+            match event {
+                Event::Start(tag) => match tag.local_name().as_ref() {
+                    b"row" => {
+                        row = number(tag, "r").unwrap_or(row + 1);
+                        ensure!((1..=ROWS_MAX).contains(&row), NO_WORKBOOK);
+                        if is_hidden(tag, "ht") {
+                            layout.hidden_rows.insert(row - 1);
+                        }
+                    }
+                    b"col" if is_hidden(tag, "width") => {
+                        let [first, last] = ["min", "max"].map(|end| number(tag, end).unwrap_or(1));
+                        let first = first.saturating_sub(1).max(next_column);
+                        next_column = last.min(COLUMNS_MAX).max(next_column);
+                        layout.hidden_columns.extend(first..next_column);
+                    }
+                    b"mergeCell" => {
+                        let range = attribute(tag, "ref").unwrap_or_default();
+                        let mut ends = range.split(':').filter_map(cells::position);
+                        layout.merged.extend(ends.next().zip(ends.next().map(|(last, _)| last)));
+                    }
+                    b"c" => {
+                        let is_text = attribute(tag, "t").as_deref() == Some("str");
+                        cell = Cell { is_text, ..Cell::default() };
+                    }
+                    b"f" => cell.has_formula = true,
+                    b"v" | b"is" => cell.in_value = true,
+                    _ => {}
+                },
+                Event::Text(_) | Event::GeneralRef(_) => cell.has_value |= cell.in_value,
+                Event::End(tag) if tag.local_name().as_ref() == b"c" && cell.has_formula => {
+                    ensure!(
+                        !is_stale && (cell.has_value || (cell.is_text && cell.in_value)),
+                        "row {row} has a formula without a current result: recalculate the \
+                         workbook in a spreadsheet program, and save it"
+                    );
+                }
+                _ => {}
+            }
+            Ok(())
+        })?;
+        Ok(layout)
+    }
+
+    pub(super) fn is_hidden(&self, (row, column): Position) -> bool {
+        self.hidden_rows.contains(&row) || self.hidden_columns.contains(&column)
+    }
+}
+
+/// Returns the part that holds a sheet, and whether the saved results of formulas may be out of date.
+fn locate(archive: &mut Archive<'_>, sheet: &str) -> Result<(String, bool)> {
+    let mut id = None;
+    let mut is_stale = false;
+    scan(archive, "xl/workbook.xml", |event| {
+        let Event::Start(tag) = event else { return Ok(()) };
+        match tag.local_name().as_ref() {
+            b"sheet" if attribute(tag, "name").as_deref() == Some(sheet) => {
+                id = attribute(tag, "id")
+            }
+            // Programs that cannot calculate save 0 as the result, and ask for a calculation on load.
+            b"calcPr" => {
+                is_stale = is_true(tag, "fullCalcOnLoad")
+                    || (attribute(tag, "calcMode").as_deref() == Some("manual")
+                        && matches!(attribute(tag, "calcOnSave").as_deref(), Some("0" | "false")));
+            }
+            _ => {}
+        }
+        Ok(())
+    })?;
+    let mut target = None;
+    scan(archive, "xl/_rels/workbook.xml.rels", |event| {
+        if let Event::Start(tag) = event
+            && id.is_some()
+            && attribute(tag, "Id") == id
+        {
+            target = attribute(tag, "Target");
+        }
+        Ok(())
+    })?;
+    let target = target.context(NO_WORKBOOK)?;
+    Ok((target.strip_prefix('/').map_or_else(|| format!("xl/{target}"), str::to_owned), is_stale))
+}
+
+fn scan(
+    archive: &mut Archive<'_>,
+    path: &str,
+    mut take: impl FnMut(&Event<'_>) -> Result<()>,
+) -> Result<()> {
+    let mut reader =
+        Reader::from_reader(BufReader::new(archive.by_name(path).context(NO_WORKBOOK)?));
+    reader.config_mut().expand_empty_elements = true;
+    reader.config_mut().trim_text(true);
+    let mut buffer = Vec::new();
+    loop {
+        buffer.clear();
+        match reader.read_event_into(&mut buffer).context(NO_WORKBOOK)? {
+            Event::Eof => return Ok(()),
+            event => take(&event)?,
+        }
+    }
+}
+
+fn attribute(tag: &BytesStart<'_>, name: &str) -> Option<String> {
+    let mut all = tag.attributes();
+    let mut all = all.with_checks(false).map_while(Result::ok);
+    let found = all.find(|one| one.key.local_name().as_ref() == name.as_bytes())?;
+    Some(found.normalized_value(XmlVersion::Implicit1_0).ok()?.into_owned())
+}
+
+fn number(tag: &BytesStart<'_>, name: &str) -> Option<u32> {
+    attribute(tag, name)?.parse().ok()
+}
+
+fn is_true(tag: &BytesStart<'_>, name: &str) -> bool {
+    matches!(attribute(tag, name).as_deref(), Some("1" | "true"))
+}
+
+fn is_hidden(tag: &BytesStart<'_>, size: &str) -> bool {
+    is_true(tag, "hidden") || number(tag, size) == Some(0)
+}
