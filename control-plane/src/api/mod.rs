@@ -92,6 +92,8 @@ struct Shared {
     snapshots: Arc<Semaphore>,
     /// Limits how many long lists are read at once.
     scans: Arc<Semaphore>,
+    /// Limits how many copies of the state wait for a scan.
+    copies: Arc<Semaphore>,
     stop: signal::Receiver<bool>,
 }
 
@@ -138,6 +140,7 @@ impl Api {
             backups,
             snapshots: Arc::new(Semaphore::new(watch::SNAPSHOTS_MAX)),
             scans: Arc::new(Semaphore::new(read::SCANS_MAX)),
+            copies: Arc::new(Semaphore::new(read::COPIES_MAX)),
             stop,
         }))
     }

@@ -28,6 +28,8 @@ const WORK_MAX: usize = 10_000;
 
 /// More scans wait for their turn, because each may take a core and collect a whole table.
 pub(super) const SCANS_MAX: usize = 2;
+/// A scan that waits keeps old records alive, so further ones wait before they take their copy.
+pub(super) const COPIES_MAX: usize = 64;
 
 impl Api {
     /// Runs a read whose work grows with the state on a copy, so that the driver's thread does not wait for it.
@@ -36,11 +38,12 @@ impl Api {
         freshness: Freshness,
         inspect: impl FnOnce(StateCopy) -> T + Send + 'static,
     ) -> Result<(T, ResponseHeader), Failure> {
+        let place = self.0.copies.clone().acquire_owned().await;
         let (copy, header) =
             self.0.cluster.read(freshness, |replica| replica.state().copy()).await?;
         let permit = self.0.scans.clone().acquire_owned().await;
         let found = tokio::task::spawn_blocking(move || {
-            let _permit = permit;
+            let _permits = (permit, place);
             inspect(copy)
         });
         Ok((found.await.map_err(|_| Failure::internal("the list could not be read"))?, header))

@@ -314,25 +314,21 @@ impl Caps {
     fn review_calls(&mut self, at: CapsContext<'_>) -> Vec<(u64, Denial)> {
         let cut = self.lease.find_cut(at).map(|since| (since, since + CUT_OFF_MAX <= at.now));
         let is_new_cut = std::mem::replace(&mut self.cut, cut) != cut && cut.is_some();
-        let due = match self.have_rules_changed || is_new_cut {
+        let mut due = match self.have_rules_changed || is_new_cut {
             true => self.tickets.keys().copied().collect(),
             false => self.unreviewed.clone(),
         };
-        let spent = self.shares.iter().filter(|(_, share)| share.is_spent(at.now));
-        let spent: Vec<u64> = spent.map(|(id, _)| *id).collect();
+        for share in self.shares.values().filter(|share| share.is_spent(at.now)) {
+            due.extend(&share.keys);
+        }
         let mut ended = Vec::new();
-        let mut before = u64::MAX;
-        loop {
-            let shares = spent.iter().filter_map(|id| self.shares.get(id));
-            let sets = shares.filter(|share| share.is_spent(at.now)).map(|share| &share.keys);
-            let newest = sets.chain([&due]).filter_map(|keys| keys.range(..before).next_back());
-            let Some(&key) = newest.max() else { return ended };
-            before = key;
+        for key in due.into_iter().rev() {
             if let Some(denial) = self.review(key, at) {
                 self.release(key, at.now);
                 ended.push((key, denial));
             }
         }
+        ended
     }
 
     fn review(&mut self, key: u64, at: CapsContext<'_>) -> Option<Denial> {

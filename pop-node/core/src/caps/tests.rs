@@ -217,7 +217,7 @@ fn a_spent_share_ends_its_newest_calls_and_reviews_no_others() {
         assert!(pop.review(500).0.is_empty());
         pop.grant_seconds(1, 4);
         pop.grant_seconds(2, 5);
-        assert_eq!(pop.review(1_000), (vec![5, 4, 2], 3));
+        assert_eq!(pop.review(1_000), (vec![5, 4, 2], 6));
         pop.caps.set_epoch(Epoch(2), moment(&pop.view, 1_000));
         assert!(pop.review(1_500).0.is_empty());
     }

@@ -163,7 +163,7 @@ async fn a_sender_learns_that_its_receiver_ended_before_it_read_a_closed_stream(
     let (mut fra, sin, connection) = pair(&mesh).await;
     send_as_0_2_0(&connection).await;
     while sin.events.capacity() > 0 {
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
     send_once(&fra, &sin, BEHIND);
     let ours = local(&sin.id, BEHIND.into());

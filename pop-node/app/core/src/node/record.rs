@@ -60,6 +60,8 @@ pub(super) struct Record {
     pub(super) status: Status,
     pub(super) answered_unix_ms: Option<u64>,
     pub(super) ended_unix_ms: Option<u64>,
+    /// It ended here without its POP, and may go on at a node that was out of reach.
+    pub(super) may_have_moved: bool,
     pub(super) saved: SavedCall,
 }
 

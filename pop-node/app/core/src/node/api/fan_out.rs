@@ -104,8 +104,10 @@ impl Node {
         }
         let shared = &mut self.shared;
         let number = shared.new_number();
+        // A change goes to all nodes: one that was cut off may not know yet that its call has moved.
         let is_likeliest = |id: &&PopId| {
-            has_node_hint(CallId(question.call), id)
+            question.change.is_none()
+                && has_node_hint(CallId(question.call), id)
                 && **id != shared.config.id
                 && shared.is_reachable(id)
         };
@@ -175,7 +177,10 @@ impl Node {
             Origin::Orphan(key) => {
                 self.change(key, now, |half, shared| match half.suspended {
                     Some(_) if reply.status == 200 => half.has_moved = true,
-                    Some(_) => half.end(Status::Completed, shared, now),
+                    Some(_) => {
+                        half.record.may_have_moved = true;
+                        half.end(Status::Completed, shared, now);
+                    }
                     None => {}
                 });
             }

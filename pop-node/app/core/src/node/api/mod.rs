@@ -134,8 +134,8 @@ impl Node {
         }
         let running = half.filter(|_| !record.status.is_over()).map(|half| half.key);
         // A POP that gave this node up before the answer may have found another one.
-        let is_final =
-            running.is_some() || record.answered_unix_ms.is_some() || record.saved.placed.is_some();
+        let was_ours = record.answered_unix_ms.is_some() || record.saved.placed.is_some();
+        let is_final = running.is_some() || (was_ours && !record.may_have_moved);
         let about = &question.about;
         let reply = match (question.change.as_deref().map(Form), running) {
             (None, _) => read(record, about),

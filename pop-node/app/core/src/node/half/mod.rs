@@ -67,6 +67,7 @@ impl Half {
             status: Status::Ringing,
             answered_unix_ms: None,
             ended_unix_ms: None,
+            may_have_moved: false,
             saved: SavedCall { writer: shared.config.media.seed, ..saved },
         };
         Self {
