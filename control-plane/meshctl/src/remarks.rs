@@ -18,7 +18,8 @@ const TERMS: &str = "in en per pro par from until effective valid minimum second
                      block blocks range ranges january february march april may june july august \
                      september october november december";
 const WITHDRAWN: &str = "blocked barred gesperrt removed removal deleted closed terminated \
-                         discontinued ceased cancelled canceled expired inactive ported";
+                         discontinued ceased cancelled canceled expired inactive ported \
+                         withdrawn suspended disconnected";
 const CENTS: &str = "ct cts cent cents centimes pence penny";
 const TITLE_WORDS_MAX: usize = 5;
 

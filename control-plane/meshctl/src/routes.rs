@@ -128,7 +128,7 @@ async fn store_one(
         "" => "all numbers".to_owned(),
         prefix => format!("+{prefix}"),
     };
-    let sentence = format!("route {} stored at revision {revision}, for {prefix}", doc.id);
+    let sentence = format!("route {} for {prefix} stored at revision {revision}", doc.id);
     let warnings = review::print_warnings(warnings, printer);
     printer.done(&json!({ "route": doc, "revision": revision, "warnings": warnings }), &sentence)
 }

@@ -166,8 +166,12 @@ impl HeaderRow {
 
     fn of(text: &str, line: usize, separator: u8, ignored: &[String]) -> Self {
         let names = cells(text, separator);
-        let columns: Vec<Column> =
-            (0..names.len()).map(|at| Column::of(&column_name(&names, at), ignored)).collect();
+        let column =
+            |(at, name): (usize, &str)| match ignored.iter().any(|it| word(it) == word(name)) {
+                true if word(name).is_empty() => Column::of(name, ignored),
+                _ => Column::of(&column_name(&names, at), ignored),
+            };
+        let columns: Vec<Column> = names.iter().enumerate().map(column).collect();
         let is_international = names.iter().zip(&columns).any(|(name, column)| {
             *column == Column::Number && matches!(word(name).as_str(), "e164" | "msisdn")
         });
@@ -225,14 +229,17 @@ impl HeaderRow {
         let name = column_name(&self.names, at);
         let has_size = self.has(Column::Count) || self.has(Column::Last);
         let is_first = at == 0 && self.names.get(0).is_some_and(|name| word(name).is_empty());
+        let is_label = is_among(&word(&name), LABELS);
+        let digit_runs =
+            cell.split(|c: char| !c.is_numeric()).filter(|run| !run.is_empty()).count();
         let fix = if is_first && is_digits(&cell) {
             // The row numbers of an export.
             return None;
         } else if !has_size && is_digits(&cell.replace(['+', ' ', ',', '.'], "")) {
             "may be a count: name its column \"count\" or \"last\", or add"
-        } else if !has_size && cell.contains(char::is_numeric) {
+        } else if !has_size && digit_runs > usize::from(is_label) {
             "may be a range: write it with a column \"count\" or \"last\", or add"
-        } else if !is_among(&word(&name), LABELS) || names_withdrawal(&cell) {
+        } else if !is_label || names_withdrawal(&cell) {
             "is not understood: remove the rows that must not be imported, and add"
         } else {
             return None;

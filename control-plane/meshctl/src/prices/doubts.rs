@@ -156,7 +156,9 @@ fn is_harmless(
     if cell.is_empty() || cell == "-" {
         true
     } else if is_label {
-        cell.contains(char::is_alphabetic) && !names_withdrawal(cell)
+        cell.contains(char::is_alphabetic)
+            && !names_withdrawal(cell)
+            && !has_word(cell, "pence cents minimum effective")
     } else if head.place(Column::Area) == Some(at) {
         head.cell(row, Column::Prefix).ends_with(cell)
     } else {

@@ -105,6 +105,11 @@ pub(super) struct HeaderRow {
     pub(super) preamble: Preamble,
 }
 
+/// A column without a word in its heading, such as `€`, has that heading and its position as names.
+fn is_named(names: &StringRecord, at: usize, name: &str) -> bool {
+    word(&column_name(names, at)) == name || names.get(at).is_some_and(|it| word(it) == name)
+}
+
 impl HeaderRow {
     pub(super) fn find(text: &str, named: &[ColumnMapping]) -> Result<Self> {
         let found = text.lines().zip(1..=HEAD_WITHIN).find_map(|(text, line)| {
@@ -128,8 +133,7 @@ impl HeaderRow {
             );
         }
         for ColumnMapping { name, .. } in named {
-            let exists =
-                (0..head.names.len()).any(|at| word(&column_name(&head.names, at)) == *name);
+            let exists = (0..head.names.len()).any(|at| is_named(&head.names, at, name));
             ensure!(exists, "line {}: there is no column {name:?}: correct --column", head.line);
         }
         for (at, (name, column)) in head.names.iter().zip(&head.columns).enumerate() {
@@ -151,7 +155,7 @@ impl HeaderRow {
         let names = cells(text, separator);
         let column = |at| {
             let name = column_name(&names, at);
-            if let Some(given) = named.iter().find(|named| named.name == word(&name)) {
+            if let Some(given) = named.iter().find(|named| is_named(&names, at, &named.name)) {
                 return Some(given.column);
             }
             match Column::of(&name)? {

@@ -23,6 +23,9 @@ use crate::rows::{self, RowErrors};
 use crate::table::note;
 use crate::text::Table;
 
+/// Decks write 2099-12-31, or a later date, for a rate without an end.
+const NEVER_MS: u64 = 4_102_358_400_000;
+
 /// A rate takes two bytes at least.
 const RATES_MAX: usize = LIST_BYTES_MAX / 2;
 
@@ -226,8 +229,11 @@ impl<'a> Sheet<'a> {
 
     fn rates(&self, row: &StringRecord) -> Result<Vec<Rate>, String> {
         let cell = |column| self.head.cell(row, column);
-        let labels = [Column::Status, Column::Price]
-            .map(|column| Status::of(&cell(column), &self.reading.status));
+        let labels = [Column::Status, Column::Price].map(|column| {
+            // A price of 0 or 1 is no status, even if `--status` names these words.
+            let is_word = column == Column::Status || !cell(column).contains(char::is_numeric);
+            Status::of(&cell(column), &self.reading.status).filter(|_| is_word)
+        });
         let blocked = labels.contains(&Some(Status::Blocked));
         let removed = labels.contains(&Some(Status::Removed));
         let amount = |column| match cell(column).as_str() {
@@ -266,7 +272,7 @@ impl<'a> Sheet<'a> {
             Err(_) if blocked || removed => Amount(0),
             price => price?,
         };
-        if removed && terms.valid_until_ms == 0 {
+        if removed && (per_minute.0 == 0 || !(1..NEVER_MS).contains(&terms.valid_until_ms)) {
             // The rate ends when it starts: the previous deck applies until then, and no rate afterwards.
             terms.valid_until_ms = terms.valid_from_ms + 1;
         }

@@ -14,8 +14,8 @@ pub(super) enum Status {
 const WORDS: [(Status, &str); 3] = [
     (
         Status::Live,
-        "|-|=|active|current|new|new code|no change|unchanged|same|increase|increased|decrease|\
-         decreased",
+        "|-|=|active|live|open|current|new|new code|no change|unchanged|same|increase|increased|\
+         decrease|decreased",
     ),
     (Status::Blocked, "blocked|block|barred|gesperrt"),
     (Status::Removed, "removed|remove|deleted|delete|closed|terminated"),

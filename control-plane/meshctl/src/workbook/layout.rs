@@ -117,6 +117,18 @@ fn locate(archive: &mut Archive<'_>, sheet: &str) -> Result<(String, bool)> {
     Ok((target.strip_prefix('/').map_or_else(|| format!("xl/{target}"), str::to_owned), is_stale))
 }
 
+/// Each style gets a copy of its number format and font name, which spreadsheets limit to 255 characters.
+pub(super) fn check_styles(archive: &mut Archive<'_>, path: &str) -> Result<()> {
+    scan(archive, path, |event| {
+        if let Event::Start(tag) = event
+            && matches!(tag.local_name().as_ref(), b"numFmt" | b"name" | b"rFont")
+        {
+            ensure!(tag.len() <= 2_048, NO_WORKBOOK);
+        }
+        Ok(())
+    })
+}
+
 fn scan(
     archive: &mut Archive<'_>,
     path: &str,

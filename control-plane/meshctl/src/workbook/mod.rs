@@ -18,6 +18,8 @@ use zip::ZipArchive;
 
 use self::layout::Layout;
 
+/// A cell holds 32,767 characters at most.
+const CELL_BYTES_MAX: usize = 1 << 17;
 /// The size of a sheet in Excel.
 const ROWS_MAX: u32 = 1 << 20;
 const COLUMNS_MAX: u32 = 1 << 14;
@@ -66,7 +68,8 @@ fn check_unpacked_size(archive: &mut Archive<'_>, limit: Limit) -> Result<()> {
     let mut total = 0;
     for index in 0..archive.len() {
         let part = archive.by_index(index).context(NO_WORKBOOK)?;
-        let is_styles = part.name()?.to_ascii_lowercase().ends_with("styles.xml");
+        let name = part.name()?.to_string();
+        let is_styles = name.to_ascii_lowercase().ends_with("styles.xml");
         let room = (limit.file_mib << 20) - total;
         let size = io::copy(&mut part.take(room + 1), &mut io::sink()).context(NO_WORKBOOK)?;
         total += size;
@@ -75,6 +78,7 @@ fn check_unpacked_size(archive: &mut Archive<'_>, limit: Limit) -> Result<()> {
         if is_styles {
             let styles = Limit { fix: "save the sheet as CSV", ..Limit::DOCUMENT };
             styles.check_size(size).context("its list of styles")?;
+            layout::check_styles(archive, &name)?;
         }
     }
     Ok(())
@@ -126,7 +130,9 @@ fn to_text(
         previous = Some(at);
         let style = reader.styles().get(style);
         let value = cells::text(cell.get_value(), style);
-        if value.is_empty() {
+        ensure!(value.len() <= CELL_BYTES_MAX, NO_WORKBOOK);
+        // A merged cell may cover cells that still hold their old values.
+        if value.is_empty() || merged.get(&column).is_some_and(|(last, _)| row <= *last) {
             continue;
         }
         if row > text.end.0 {
