@@ -152,7 +152,7 @@ impl HeaderRow {
         for (name, column) in head.names.iter().zip(&head.columns) {
             match column {
                 Column::Unknown if !name.trim().is_empty() => {
-                    note(&format!("column {name:?} is ignored: the known columns are {COLUMNS}"));
+                    note(&format!("column {name:?} is not read: the known columns are {COLUMNS}"));
                 }
                 Column::Unknown | Column::Ignored => {}
                 _ if head.columns.iter().filter(|other| *other == column).count() > 1 => {

@@ -156,9 +156,10 @@ fn is_harmless(
     if cell.is_empty() || cell == "-" {
         true
     } else if is_label {
-        cell.contains(char::is_alphabetic)
-            && !names_withdrawal(cell)
-            && !has_word(cell, "pence cents minimum effective")
+        // A spreadsheet's row of totals sums the prefixes, too.
+        let is_total = is_among(&word(cell), "total totals grandtotal subtotal sum summe");
+        let names_terms = has_word(cell, "pence cents minimum effective");
+        cell.contains(char::is_alphabetic) && !names_withdrawal(cell) && !is_total && !names_terms
     } else if head.place(Column::Area) == Some(at) {
         head.cell(row, Column::Prefix).ends_with(cell)
     } else {

@@ -179,6 +179,7 @@ fn what_may_affect_a_price_is_refused_until_a_flag_settles_it() {
             "4930 ",
         ),
         ("code,area code,rate\n49,30,1\n", "--column", "--column country=code", "4930 "),
+        ("name,code,rate\nTotal,93,2\n", "--column", "--column ignore=name", "93 2.00+"),
         ("name,code,rate\nUK (closed),44,0\n", "--column", "--column ignore=name", "44 0.00+"),
         (
             "code,rate,currency\n44,1,p\n",
