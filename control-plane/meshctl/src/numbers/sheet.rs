@@ -167,7 +167,7 @@ impl HeaderRow {
     fn of(text: &str, line: usize, separator: u8, ignored: &[String]) -> Self {
         let names = cells(text, separator);
         let column =
-            |(at, name): (usize, &str)| match ignored.iter().any(|it| word(it) == word(name)) {
+            |(at, name): (usize, &str)| match ignored.iter().any(|it| it.trim() == name.trim()) {
                 true if word(name).is_empty() => Column::of(name, ignored),
                 _ => Column::of(&column_name(&names, at), ignored),
             };
@@ -230,6 +230,7 @@ impl HeaderRow {
         let has_size = self.has(Column::Count) || self.has(Column::Last);
         let is_first = at == 0 && self.names.get(0).is_some_and(|name| word(name).is_empty());
         let is_label = is_among(&word(&name), LABELS);
+        let is_name = is_among(&word(&name), "name customer city");
         let digit_runs =
             cell.split(|c: char| !c.is_numeric()).filter(|run| !run.is_empty()).count();
         let fix = if is_first && is_digits(&cell) {
@@ -237,7 +238,7 @@ impl HeaderRow {
             return None;
         } else if !has_size && is_digits(&cell.replace(['+', ' ', ',', '.'], "")) {
             "may be a count: name its column \"count\" or \"last\", or add"
-        } else if !has_size && digit_runs > usize::from(is_label) {
+        } else if !has_size && digit_runs > usize::from(is_name) {
             "may be a range: write it with a column \"count\" or \"last\", or add"
         } else if !is_label || names_withdrawal(&cell) {
             "is not understood: remove the rows that must not be imported, and add"
@@ -346,6 +347,9 @@ mod tests {
             ("number;x\n@;00-99\n", "line 2: \"00-99\" may be a range"),
             ("number,count,x\n@,1,gekündigt\n", "--ignore-column \"x\""),
             ("number,note\n@,ported out\n", "--ignore-column \"note\""),
+            ("number,note\n@,disconnected\n", "--ignore-column \"note\""),
+            ("number,note\n@,x100\n", "may be a range"),
+            ("number,note\n@,00-99\n", "line 2: \"00-99\" may be a range"),
             ("number,,pool\n@,100,de\n", "--ignore-column \"column 2\""),
             ("Blocks of 100\nnumber\n@\n", "--ignore-lines 1"),
             ("number\n@\nEnd of list\n", "line 3: "),
@@ -364,6 +368,23 @@ mod tests {
             read(&text, &defaults, &mut entries).unwrap();
             assert_eq!(entries.finish().unwrap().len(), 1, "{text}");
         }
+    }
+
+    #[test]
+    fn a_name_may_have_a_digit() {
+        let blocks = parse("number,customer\n+4930123456,3M\n").unwrap();
+        assert_eq!((blocks[0].first.as_str(), blocks[0].count), ("+4930123456", 1));
+    }
+
+    #[test]
+    fn a_column_without_a_word_is_ignored_by_its_sign() {
+        let text = "number,#\n+496990009000,7\n";
+        assert!(parse(text).unwrap_err().to_string().contains("may be a count"));
+        let shelf = Shelf { pool: "de".into(), ..Shelf::default() };
+        let defaults = Defaults { shelf, ignored: vec!["#".into()], ..Defaults::default() };
+        let mut entries = Entries::default();
+        read(text, &defaults, &mut entries).unwrap();
+        assert_eq!(entries.finish().unwrap().len(), 1);
     }
 
     #[test]

@@ -97,9 +97,9 @@ fn spell_out(item: &str, is_area: bool) -> Option<Digits> {
         }
         // Area codes after their country code, or one long prefix: "49 151-159", "49 151 152".
         ([.., low, high], has_dash) if is_code => {
-            let is_nanp = first.trim_start_matches('0') == "1";
-            let is_range = has_dash && item.contains(' ') && high.len() <= low.len() && !is_nanp;
-            let is_list = low.len() == high.len() && low < high && !is_nanp;
+            let is_range = has_dash && item.contains(' ');
+            let is_list =
+                low.len() == high.len() && low < high && first.trim_start_matches('0') != "1";
             let repeats_code = rest.iter().any(|part| part.starts_with(first));
             (!(is_range || is_list || repeats_code)).then(|| listed(vec![parts.concat()]))
         }

@@ -107,7 +107,8 @@ pub(super) struct HeaderRow {
 
 /// A column without a word in its heading, such as `€`, has that heading and its position as names.
 fn is_named(names: &StringRecord, at: usize, name: &str) -> bool {
-    word(&column_name(names, at)) == name || names.get(at).is_some_and(|it| word(it) == name)
+    word(&column_name(names, at)) == name
+        || names.get(at).is_some_and(|it| !it.trim().is_empty() && word(it) == name)
 }
 
 impl HeaderRow {

@@ -84,6 +84,12 @@ fn terms_are_read_and_doubts_are_settled_by_other_rows_or_flags() {
         ("code,rate,valid to\n49,1,9999-12-31\n", "", "- 9999-"),
         ("code,rate,status\n49900,,Blocked\n", "", "- - blocked"),
         ("code,rate,status,effective\n49,,Removed,2027-01-31\n", "", "Z 2027-01-31T00:00:00Z"),
+        ("code,rate,status\n49,1,Live\n", "", "49 1.00+"),
+        (
+            "code,rate,currency,status,effective\n1800,0,USD,1,2027-01-31\n",
+            "--status live=1 --status removed=0",
+            "1800 0.00+0.00 USD 60/60 2027-01-31T00:00:00Z -\n",
+        ),
         ("code;rate\n870;1,250\n49;0,01\n", "", "870 1.25+"),
         (
             "code,rate,status,effective\n49,1,,\n49,,Removed,2027-01-31\n",
@@ -99,6 +105,30 @@ fn terms_are_read_and_doubts_are_settled_by_other_rows_or_flags() {
     ] {
         let found = rates(text, &format!("--currency USD {flags}"));
         assert!(found.contains(message), "{text}: {found}");
+    }
+}
+
+#[test]
+fn a_removed_rate_ends_at_once_unless_it_has_a_price_and_a_real_end_date() {
+    for (price, until, end) in [
+        ("", "9999-12-31", "2027-01-31"),
+        ("", "2027-06-30", "2027-01-31"),
+        ("0.5", "2099-12-31", "2027-01-31"),
+        ("0.5", "2027-06-30", "2027-07-01"),
+    ] {
+        let text = format!(
+            "Prefix,Rate,Currency,Status,Effective Date,End Date\n\
+             49,{price},EUR,Removed,2027-01-31,{until}\n"
+        );
+        let found = rates(&text, "");
+        assert!(found.ends_with(&format!("Z {end}T00:00:00Z\n")), "{text}: {found}");
+    }
+}
+
+#[test]
+fn a_column_without_a_word_is_named_by_its_sign_or_its_position() {
+    for flags in ["--column price=€", "--column price=column2"] {
+        assert_eq!(rates("Prefix,€\n49,1\n", flags), "49 1.00+0.00 EUR 60/60 - -\n", "{flags}");
     }
 }
 
@@ -180,6 +210,18 @@ fn what_may_affect_a_price_is_refused_until_a_flag_settles_it() {
         ),
         ("code,area code,rate\n49,30,1\n", "--column", "--column country=code", "4930 "),
         ("name,code,rate\nTotal,93,2\n", "--column", "--column ignore=name", "93 2.00+"),
+        (
+            "description,code,rate\nGermany Premium (withdrawn),49900,0\n",
+            "--column",
+            "--column ignore=description",
+            "49900 0.00+",
+        ),
+        (
+            "description,code,rate\nUK Premium - pence per call,449,50\n",
+            "--column",
+            "--column ignore=description",
+            "449 50.00+",
+        ),
         ("name,code,rate\nUK (closed),44,0\n", "--column", "--column ignore=name", "44 0.00+"),
         (
             "code,rate,currency\n44,1,p\n",

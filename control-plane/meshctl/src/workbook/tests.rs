@@ -28,6 +28,10 @@ struct Flags {
 
 /// Returns a workbook with these settings and sheets, which are named S1, S2 and so on.
 pub(crate) fn workbook(settings: &str, sheets: &[&str]) -> Vec<u8> {
+    workbook_with_formats(&FORMATS, settings, sheets)
+}
+
+fn workbook_with_formats(codes: &[&str], settings: &str, sheets: &[&str]) -> Vec<u8> {
     let each =
         |count: usize, item: &dyn Fn(usize) -> String| (1..=count).map(item).collect::<String>();
     let relation = |id, kind, target: &str| {
@@ -36,10 +40,10 @@ pub(crate) fn workbook(settings: &str, sheets: &[&str]) -> Vec<u8> {
     let root = relation(0, "officeDocument", "xl/workbook.xml");
     let names = each(sheets.len(), &|n| format!("<sheet name='S{n}' sheetId='{n}' r:id='r{n}'/>"));
     let paths = each(sheets.len(), &|n| relation(n, "worksheet", &format!("worksheets/{n}.xml")));
-    let formats = each(FORMATS.len(), &|n| {
-        format!("<numFmt numFmtId='{}' formatCode='{}'/>", 200 + n, FORMATS[n - 1])
+    let formats = each(codes.len(), &|n| {
+        format!("<numFmt numFmtId='{}' formatCode='{}'/>", 200 + n, codes[n - 1])
     });
-    let styles = each(FORMATS.len(), &|n| format!("<xf numFmtId='{}'/>", 200 + n));
+    let styles = each(codes.len(), &|n| format!("<xf numFmtId='{}'/>", 200 + n));
     let mut parts = vec![
         ("_rels/.rels".to_owned(), format!("<Relationships>{root}</Relationships>")),
         (
@@ -123,6 +127,13 @@ fn lines_are_rows_and_a_merged_cell_counts_for_each_of_its_rows() {
 }
 
 #[test]
+fn a_merged_cell_replaces_the_old_value_that_it_covers() {
+    let sheet =
+        sheet(&["a|b", "old|c", "d|e"]) + "<mergeCells><mergeCell ref='A1:A2'/></mergeCells>";
+    assert_eq!(text(&workbook("", &[&sheet]), ""), "a|b\na|c\nd|e\n");
+}
+
+#[test]
 fn the_operator_decides_about_other_sheets_and_hidden_cells() {
     let [a, b, empty] = ["a", "b", ""].map(|cell| sheet(&[cell]));
     assert_eq!(text(&workbook("", &[&empty, &b]), ""), "b\n");
@@ -155,6 +166,7 @@ fn what_cannot_be_trusted_or_is_too_large_is_refused() {
         ),
         ("", sheet(&["a|1@8"]), "cell B1 is struck through"),
         ("", sheet(&["<c r='A2000000'><v>1</v></c>"]), "not a valid .xlsx"),
+        ("", sheet(&[&"x".repeat(CELL_BYTES_MAX + 1)]), "not a valid .xlsx"),
         ("", sheet(&[far, far]), "not a valid .xlsx"),
         (
             "",
@@ -169,4 +181,13 @@ fn what_cannot_be_trusted_or_is_too_large_is_refused() {
         assert!(found.contains(message), "{message}: {found:.200}");
     }
     assert!(text(b"PK\x03\x04 cut short", "").contains("not a valid .xlsx"));
+}
+
+#[test]
+fn a_number_format_longer_than_any_spreadsheet_writes_is_refused() {
+    let with_format = |length: usize| {
+        text(&workbook_with_formats(&[&"0".repeat(length)], "", &[&sheet(&["a"])]), "")
+    };
+    assert_eq!(with_format(255), "a\n");
+    assert!(with_format(100_000).contains("not a valid .xlsx"));
 }

@@ -42,3 +42,29 @@ impl Peers {
         addresses.is_some_and(|(calls, until)| *calls > 0 || *until > now)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn address(host: u8) -> IpAddr {
+        IpAddr::from([192, 0, 2, host])
+    }
+
+    #[test]
+    fn expired_addresses_are_dropped_only_when_the_table_has_doubled() {
+        let mut peers = Peers::default();
+        (0..4).for_each(|host| peers.add(address(host)));
+        peers.release(address(0), Instant::ZERO);
+
+        let later = Instant::ZERO + LINGER;
+        peers.release(address(1), later);
+        assert_eq!(peers.addresses.len(), 4);
+        assert!(!peers.knows(address(0), later));
+
+        (4..8).for_each(|host| peers.add(address(host)));
+        peers.release(address(2), later);
+        assert_eq!(peers.addresses.len(), 7);
+        assert!((1..8).all(|host| peers.knows(address(host), later)));
+    }
+}

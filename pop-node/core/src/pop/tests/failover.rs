@@ -79,7 +79,7 @@ impl Story {
     }
 
     /// Sends a message of a phone with one more header.
-    fn send_with(&mut self, phone: &str, words: &[&str], header: &str) -> &mut Self {
+    pub(super) fn send_with(&mut self, phone: &str, words: &[&str], header: &str) -> &mut Self {
         let bytes = script::phone(&mut self.0, phone, words).unwrap();
         let text =
             String::from_utf8_lossy(&bytes).replacen("\r\n", &format!("\r\n{header}\r\n"), 1);

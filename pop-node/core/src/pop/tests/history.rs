@@ -1,10 +1,13 @@
 //! What operators are told of calls afterwards.
 
+use proto::control::resource::Kind;
+use proto::control::{HeaderOptions, Resource, Trunk};
 use proto::e164::E164;
 use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
 
 use super::failover::{FAR, Story};
+use super::numbers;
 use crate::history::{LegHistory, Outcome, Search, TraceOrder};
 use crate::pop::Pop;
 
@@ -105,6 +108,35 @@ fn a_trace_has_one_trunk_no_secret_and_ends_when_nobody_reads() {
     story.play(&"erin calls +4930901820 pcmu |".repeat(200));
     assert!(read(&mut story, true, page.cursor).dropped > 0);
     assert!(read(story.play("wait 11s"), true, page.cursor).is_new);
+}
+
+#[test]
+fn a_running_trace_masks_the_secret_header_of_a_new_trunk() {
+    let mut story = Story::new("", "");
+    let last_invite = |story: &mut Story| {
+        let order =
+            TraceOrder { id: "a".into(), trunk: TrunkId::new("alice").ok(), is_whole: true };
+        let now = story.0.now;
+        let page = pop(story, "fra1").read_trace(&order, 0, now).unwrap();
+        page.messages
+            .into_iter()
+            .map(|message| message.text)
+            .rfind(|text| text.starts_with("INVITE"))
+    };
+    assert_eq!(last_invite(&mut story), None);
+    let mut trunk = Trunk { trunk_id: "new".into(), host: "192.0.2.99".into(), ..Trunk::default() };
+    let rules = vec!["out set X-Account: 4711".to_owned()];
+    trunk.profile.get_or_insert_default().headers = Some(HeaderOptions { rules });
+    let mut resources = numbers::resources();
+    resources.push(Resource { kind: Some(Kind::Trunk(trunk)) });
+    let call = |story: &mut Story| {
+        story.send_with("alice", &["calls", "+6561234567", "pcmu"], "X-Account: 4711");
+        last_invite(story.play("wait 50ms")).unwrap()
+    };
+    assert!(call(&mut story).contains("X-Account: 4711"));
+    story.view(&resources);
+    let invite = call(&mut story);
+    assert!(invite.contains("X-Account: xxxx"), "{invite}");
 }
 
 #[test]

@@ -97,3 +97,22 @@ impl RingGroups {
         self.members.insert(group.clone(), members);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pass_that_keeps_restarting_does_not_starve_the_others() {
+        let mut review = Review::default();
+        review.begin(Selection::WithBindings);
+        review.begin(Selection::RingGroups);
+        for expected in
+            [Selection::Watched, Selection::RingGroups, Selection::WithBindings, Selection::Watched]
+        {
+            review.begin(Selection::Watched);
+            assert_eq!(review.pop_pass(), Some((expected, Bound::Unbounded)));
+        }
+        assert_eq!(review.pop_pass(), None);
+    }
+}

@@ -95,6 +95,30 @@ fn a_named_node_that_is_unreachable_is_not_waited_for() {
 }
 
 #[test]
+fn a_change_goes_to_all_nodes_although_the_named_one_has_the_call() {
+    let mut world = World::new();
+    let call = with_node_hint(CALL, &id("n1"));
+    world.set_up("fra1", 1, CallSetup { call_id: call.0.to_vec(), ..setup(None) });
+    let hang_up = request(&format!("Calls/CA{call}"), &[("Status", "completed")]);
+    world.nodes[QUERIED].handle_request(1, &hang_up, world.now);
+    world.settle();
+    assert_eq!((world.asked(), world.statuses()), (vec!["n0", "n1"], vec![200]));
+}
+
+#[test]
+fn the_record_of_an_orphan_does_not_hide_the_call_that_goes_on_elsewhere() {
+    let mut world = World::new();
+    let line = world.call("<Pause length='100'/>");
+    world.nodes[0].handle_unseen([id("fra1"), id("n1")].into(), world.now);
+    world.set_up("fra1", 1, setup(Some(world.kept(&line))));
+    world.wait(61_000);
+    assert_eq!(world.posted("/status", "CallStatus"), ["completed"]);
+    world.nodes[QUERIED].handle_request(1, &request(&format!("Calls/CA{CALL}"), &[]), world.now);
+    world.settle();
+    assert_eq!(world.replies()[0].body["status"], "in-progress");
+}
+
+#[test]
 fn the_id_of_a_placed_call_names_its_node() {
     let mut world = World::new();
     world.nodes[1].handle_request(
