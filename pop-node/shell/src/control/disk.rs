@@ -12,8 +12,8 @@ use pop_core::view::{CopyChecksum, View};
 
 /// Both files hold the passwords of trunks.
 const MODE: u32 = 0o600;
-/// A journal may grow to this size even if its copy is smaller.
-const JOURNAL_BYTES_MIN: u64 = 64 << 10;
+/// A copy of up to this size has no journal: replacing it is cheap, and keeps it current for older releases.
+pub(super) const SMALL_COPY_BYTES: u64 = 128 << 10;
 
 /// The files `view` and `view.journal` in the data directory.
 #[derive(Debug, Clone)]
@@ -33,7 +33,7 @@ pub(super) struct Stored {
 impl Stored {
     /// A journal grows to the size of its copy, so that each of its bytes pays for a fixed share of the next.
     pub(super) fn has_room(&self, bytes: usize) -> bool {
-        self.journal_bytes + bytes as u64 <= self.copy_bytes.max(JOURNAL_BYTES_MIN)
+        self.copy_bytes > SMALL_COPY_BYTES && self.journal_bytes + bytes as u64 <= self.copy_bytes
     }
 }
 

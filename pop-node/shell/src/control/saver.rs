@@ -130,6 +130,7 @@ mod tests {
     use proto::control::{Change, Resource, Trunk, change, resource};
 
     use super::*;
+    use crate::control::disk::SMALL_COPY_BYTES;
 
     struct Node {
         directory: tempfile::TempDir,
@@ -143,12 +144,18 @@ mod tests {
     }
 
     impl Node {
-        /// Returns a node that has stored a snapshot.
+        /// Returns a node that has stored a snapshot that is large enough for a journal.
         async fn with_trunks(count: u64) -> Self {
+            let host = "h".repeat(usize::try_from(SMALL_COPY_BYTES).unwrap());
+            let large = Trunk { trunk_id: "large".into(), host, ..Trunk::default() };
+            let large = Resource { kind: Some(resource::Kind::Trunk(large)) };
+            Self::with_snapshot((0..count).map(trunk).chain([large]).collect()).await
+        }
+
+        async fn with_snapshot(resources: Vec<Resource>) -> Self {
             let directory = tempfile::tempdir().unwrap();
             let mut saver = Saver::new(ViewFile::new(directory.path()));
             let mut view = View::default();
-            let resources = (0..count).map(trunk).collect();
             let cluster_id = "c".to_owned();
             view.apply(ViewUpdate::Snapshot { cluster_id, revision: Revision(1), resources })
                 .unwrap();
@@ -197,6 +204,14 @@ mod tests {
                 assert_eq!(node.metadata(name).unwrap().mode() & 0o777, 0o600);
             }
         }
+    }
+
+    #[tokio::test]
+    async fn a_small_copy_is_replaced_whole() {
+        let mut node = Node::with_snapshot(vec![trunk(0)]).await;
+        node.save_trunks(1).await;
+        assert!(!node.saver.file.has_journal());
+        assert_eq!(node.saver.file.load(), node.view);
     }
 
     #[tokio::test]
