@@ -8,7 +8,8 @@ use pop_core::view::View;
 use prost::Message as _;
 use proto::control::Event;
 use proto::id::Revision;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::task::{JoinHandle, block_in_place, spawn_blocking};
 use tokio::time::Instant;
 
 use super::disk::{Stored, ViewFile};
@@ -19,6 +20,14 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 const BATCH_BYTES: usize = 1 << 20;
 /// If the disk falls further behind, the whole view is written in place of the events.
 const PENDING_BYTES_MAX: usize = 16 << 20;
+
+/// Cloning 20,000 trunks takes 100 ms. Meanwhile another thread runs this one's tasks, which read SIP.
+pub(super) fn clone_view(view: &View) -> View {
+    match Handle::current().runtime_flavor() {
+        RuntimeFlavor::MultiThread => block_in_place(|| view.clone()),
+        _ => view.clone(),
+    }
+}
 
 /// The encoded events since the last write began.
 #[derive(Default)]
@@ -100,7 +109,7 @@ impl Saver {
                 spawn_blocking(move || file.append(stored, &pending.events))
             }
             _ => {
-                let view = view.clone();
+                let view = clone_view(view);
                 spawn_blocking(move || file.save(&view))
             }
         });

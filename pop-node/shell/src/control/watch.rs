@@ -15,7 +15,7 @@ use proto::id::Revision;
 use tokio::sync::{Notify, mpsc, watch};
 use tonic::{Code, Status};
 
-use super::saver::Saver;
+use super::saver::{Saver, clone_view};
 use super::{Event, REQUEST_TIMEOUT, Shared, ViewFile};
 use crate::backoff::Backoff;
 use crate::link::Peer;
@@ -219,7 +219,7 @@ impl Watch {
         }
         self.needs_snapshot = false;
         // The view is built and cloned here: the calls must not wait for that.
-        self.view = view.clone();
+        self.view = clone_view(&view);
         self.saver.note_snapshot();
         self.publish_peers();
         self.pass_on(Event::Snapshot(Box::new(view))).await
