@@ -210,12 +210,7 @@ fn what_may_affect_a_price_is_refused_until_a_flag_settles_it() {
         ),
         ("code,area code,rate\n49,30,1\n", "--column", "--column country=code", "4930 "),
         ("name,code,rate\nTotal,93,2\n", "--column", "--column ignore=name", "93 2.00+"),
-        (
-            "description,code,rate\nGermany Premium (withdrawn),49900,0\n",
-            "--column",
-            "--column ignore=description",
-            "49900 0.00+",
-        ),
+        ("name,code,rate\nUK withdrawn,44,0\n", "--column", "--column ignore=name", "44 0.00+"),
         (
             "description,code,rate\nUK Premium - pence per call,449,50\n",
             "--column",
