@@ -30,9 +30,7 @@ pub(crate) fn fields_lost(path: &str, then: &Value, now: &Value) -> Vec<String> 
     let kept = |(path, was): &(String, &str)| {
         now.iter().any(|(at, is)| at == path && (is == was || [*is, *was].contains(&"null")))
     };
-    // `top` forgets a peer's response after a minute. The answer to `health` has the same fields.
-    let expires = |at: &str| at.starts_with("top ") && at.contains(".reflection.");
-    let lost = fields(path, then).into_iter().filter(|field| !kept(field) && !expires(&field.0));
+    let lost = fields(path, then).into_iter().filter(|field| !kept(field));
     lost.map(|(path, was)| format!("{path} ({was}) is gone or of another type")).collect()
 }
 
