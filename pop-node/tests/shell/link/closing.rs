@@ -162,7 +162,9 @@ async fn a_sender_learns_that_its_receiver_ended_before_it_read_a_closed_stream(
     let mesh = Authority::new("demo");
     let (mut fra, sin, connection) = pair(&mesh).await;
     send_as_0_2_0(&connection).await;
+    let deadline = tokio::time::Instant::now() + super::WAIT_TIMEOUT;
     while sin.events.capacity() > 0 {
+        assert!(tokio::time::Instant::now() < deadline, "the receiver's queue never filled");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     send_once(&fra, &sin, BEHIND);
