@@ -5,6 +5,7 @@
 
 pub mod apps;
 pub mod caps;
+pub mod centre;
 pub mod destination;
 pub mod dialling;
 pub mod e164;
@@ -24,6 +25,7 @@ pub mod short_codes;
 mod sickness;
 pub mod symptom;
 pub mod time;
+pub mod token_key;
 
 macro_rules! generated {
     ($(#[$doc:meta])* $name:ident, $package:literal) => {

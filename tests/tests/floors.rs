@@ -93,6 +93,7 @@ fn crates_depend_on_lower_layers_only() {
 
 /// What may be linked into every pure crate: proto and what it needs.
 const PROTO: &[(&str, &str)] = &[
+    ("base64", "public keys in trunk options, and keys in session descriptions"),
     ("bytes", "shared buffers"),
     ("jiff", "hours of routes; its clock is never asked"),
     ("jiff-core", "jiff"),
@@ -168,12 +169,21 @@ const CIPHERS: &[(&str, &str)] = &[
         "aws-lc-sys",
         "aws-lc-rs; its RNG is never asked: keys come from a secret given to `Pop::new`",
     ),
-    ("base64", "keys in session descriptions"),
     ("cipher", "aes"),
     ("cpubits", "aes: picks an implementation"),
     ("inout", "cipher"),
     ("sha1", "HMAC-SHA1"),
     ("zeroize", "aws-lc-rs: wipes keys"),
+];
+
+/// Login tokens of browsers.
+const TOKENS: &[(&str, &str)] = &[
+    ("jsonwebtoken", "only its signature check: it is never asked to compare times"),
+    ("rand_core", "signature: traits only"),
+    ("serde_json", "claims, documents, messages of sockets"),
+    ("signature", "jsonwebtoken: traits"),
+    ("untrusted", "aws-lc-rs"),
+    ("zmij", "serde_json: floats to text"),
 ];
 
 /// Programs bring these formats.
@@ -183,8 +193,9 @@ const PROGRAMS: &[(&str, &str)] = &[
     ("wide", "nanomp3: SIMD"),
     ("bytemuck", "casts of plain data"),
     ("quick-xml", "documents of programs"),
-    ("serde_json", "documents, messages of media streams"),
-    ("zmij", "serde_json: floats to text"),
+    ("icu_calendar", "Hijri dates"),
+    ("calendrical_calculations", "icu_calendar"),
+    ("core_maths", "icu_calendar"),
     ("url", "addresses in documents; its resolver is never asked"),
     ("form_urlencoded", "url"),
     ("idna", "url"),
@@ -266,13 +277,13 @@ fn pop_sip_is_pure() {
 #[test]
 fn pop_core_is_pure() {
     let ours = &[("pop-media", ""), ("pop-sip", ""), ("proto", "")];
-    assert_linked("pop-core", &[ours, PROTO, DIGESTS, CIPHERS, VOICE]);
+    assert_linked("pop-core", &[ours, PROTO, DIGESTS, CIPHERS, VOICE, TOKENS]);
 }
 
 #[test]
 fn app_core_is_pure() {
     let ours = &[("pop-core", ""), ("pop-media", ""), ("pop-sip", ""), ("proto", "")];
-    assert_linked("app-core", &[ours, PROTO, DIGESTS, CIPHERS, VOICE, PROGRAMS]);
+    assert_linked("app-core", &[ours, PROTO, DIGESTS, CIPHERS, VOICE, TOKENS, PROGRAMS]);
 }
 
 #[test]

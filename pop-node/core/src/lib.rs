@@ -26,4 +26,5 @@ pub mod route;
 pub mod sickness;
 pub mod symptoms;
 mod takeover;
+pub mod token;
 pub mod view;

@@ -13,3 +13,4 @@ pub mod place;
 pub mod renew;
 pub mod revocation;
 pub mod token;
+pub mod user_token;

@@ -20,6 +20,10 @@ pub fn is_phone(trunk: &Trunk) -> bool {
     of(trunk).is_some()
 }
 
+pub fn is_browser(trunk: &Trunk) -> bool {
+    of(trunk).is_some_and(|options| options.kind() == PhoneKind::Browser)
+}
+
 /// Whether calls can leave by a trunk: it has a host, or learns of one.
 pub fn is_callable(trunk: &Trunk) -> bool {
     !trunk.host.is_empty() || is_phone(trunk)

@@ -52,7 +52,12 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 impl From<MenuFile> for Menu {
     fn from(file: MenuFile) -> Self {
         let steps = file.steps.into_iter().map(|(name, step)| MenuStep { name, ..step.into() });
-        Self { languages: file.languages, time_zone: file.time_zone, steps: steps.collect() }
+        Self {
+            lookup: String::new(),
+            languages: file.languages,
+            time_zone: file.time_zone,
+            steps: steps.collect(),
+        }
     }
 }
 
@@ -76,6 +81,9 @@ impl From<Step> for MenuStep {
             ..<_>::default()
         });
         Self {
+            calendar: String::new(),
+            queue: String::new(),
+            wait: String::new(),
             name: String::new(),
             prompts: spoken.chain(played).collect(),
             keys: step.keys.into_iter().map(|(digits, step)| MenuKey { digits, step }).collect(),

@@ -43,7 +43,7 @@ impl PhoneLeg {
     }
 
     pub(super) fn carry(&self) -> PhoneDevice {
-        PhoneDevice { account: self.account.to_string(), device: self.device }
+        PhoneDevice { user: String::new(), account: self.account.to_string(), device: self.device }
     }
 
     pub(super) fn read(carried: PhoneDevice) -> Option<Box<Self>> {

@@ -160,7 +160,7 @@ impl View {
                 self.programs.domains.insert(domain.domain_id.clone(), domain);
             }
             // No kind in this envelope concerns a POP.
-            Some(ResourceKind::Object(_)) => {}
+            Some(ResourceKind::Object(object)) => self.programs.put_object(&object),
             Some(ResourceKind::Grants(grants)) => self.put_grants(grants),
             Some(ResourceKind::Cap(cap)) => _ = self.fraud.caps.insert(cap.cap_id.clone(), cap),
             Some(ResourceKind::Destinations(rules)) => {
@@ -180,7 +180,10 @@ impl View {
             Some(KeyKind::AppId(id)) => self.programs.apps.remove(&id).is_some(),
             Some(KeyKind::AppTokenId(id)) => self.programs.tokens.remove(&id).is_some(),
             Some(KeyKind::DomainId(id)) => self.programs.domains.remove(&id).is_some(),
-            Some(KeyKind::Object(_)) => true,
+            Some(KeyKind::Object(key)) => {
+                self.programs.remove_object(&key);
+                true
+            }
             Some(KeyKind::GrantsOf(tenant)) => self.delete_grants(&tenant),
             Some(KeyKind::CapId(id)) => self.fraud.caps.remove(&id).is_some(),
             Some(KeyKind::DestinationsOf(subject)) => self.fraud.rules.remove(&subject).is_some(),

@@ -3,9 +3,12 @@
 //! The empty tenant is the operator.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
+use prost::Message as _;
+use proto::centre;
 use proto::control::resource::Kind;
-use proto::control::{App, AppToken, Domain, Pop, TenantGrants};
+use proto::control::{AnyObject, App, AppToken, Centre, Domain, ObjectKey, Pop, TenantGrants};
 use proto::id::PopId;
 use sha2::{Digest as _, Sha256};
 
@@ -18,6 +21,7 @@ pub(super) struct Programs {
     pub(super) tokens: BTreeMap<String, AppToken>,
     pub(super) domains: BTreeMap<String, Domain>,
     pub(super) grants: BTreeMap<String, TenantGrants>,
+    centres: BTreeMap<String, Arc<Centre>>,
 }
 
 impl Programs {
@@ -27,7 +31,21 @@ impl Programs {
         let tokens = self.tokens.values().cloned().map(Kind::AppToken);
         let domains = self.domains.values().cloned().map(Kind::Domain);
         let grants = self.grants.values().cloned().map(Kind::Grants);
-        nodes.chain(apps).chain(tokens).chain(domains).chain(grants)
+        let centres = self.centres.values().map(|centre| Kind::Object(centre::to_any(centre)));
+        nodes.chain(apps).chain(tokens).chain(domains).chain(grants).chain(centres)
+    }
+
+    pub(super) fn put_object(&mut self, object: &AnyObject) {
+        let key = object.key.as_ref().filter(|key| key.collection == centre::COLLECTION);
+        if let Some((key, Ok(centre))) = key.map(|key| (key, Centre::decode(&*object.body))) {
+            self.centres.insert(key.tenant.clone(), Arc::new(centre));
+        }
+    }
+
+    pub(super) fn remove_object(&mut self, key: &ObjectKey) {
+        if key.collection == centre::COLLECTION {
+            self.centres.remove(&key.tenant);
+        }
     }
 }
 
@@ -59,6 +77,14 @@ impl View {
 
     pub fn count_apps(&self) -> usize {
         self.programs.apps.len()
+    }
+
+    pub fn centre(&self, tenant: &str) -> Option<&Arc<Centre>> {
+        self.programs.centres.get(tenant)
+    }
+
+    pub fn centres(&self) -> impl Iterator<Item = &Arc<Centre>> {
+        self.programs.centres.values()
     }
 
     /// Returns a domain of recordings.

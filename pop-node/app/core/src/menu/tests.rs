@@ -44,7 +44,8 @@ fn menu() -> Vec<u8> {
         step("bye", &[], ""),
     ];
     let languages = vec!["en".into(), "de".into()];
-    Menu { languages, time_zone: "Europe/Berlin".into(), steps }.encode_to_vec()
+    Menu { lookup: String::new(), languages, time_zone: "Europe/Berlin".into(), steps }
+        .encode_to_vec()
 }
 
 /// Returns the document after these results. The interpreter must take each one on the way.

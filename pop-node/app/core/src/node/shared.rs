@@ -15,6 +15,7 @@ use proto::id::{Epoch, PopId, StreamId};
 use proto::time::Instant;
 
 use super::types::{Command, Counters, NodeConfig};
+use crate::centre::ToRouter;
 use crate::job::{self, Job, JobId, Method};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +23,14 @@ pub(super) enum User {
     Half(u64),
     Tap(StreamId),
     FanOut(u64),
+}
+
+/// `Put`, `Remove` or `Release` of a half's ticket.
+#[derive(Debug)]
+pub(super) struct TicketUpdate {
+    pub(super) half: u64,
+    pub(super) tenant: String,
+    pub(super) message: ToRouter,
 }
 
 #[derive(Debug)]
@@ -34,6 +43,7 @@ pub(crate) struct Shared {
     pub(super) linked: BTreeSet<PopId>,
     pub(super) unseen: BTreeSet<PopId>,
     pub(super) commands: VecDeque<Command>,
+    pub(super) ticket_updates: VecDeque<TicketUpdate>,
     pub(super) counters: Counters,
     /// The Unix time in ms at `Instant::ZERO`.
     pub(super) origin_ms: u64,
@@ -51,6 +61,7 @@ impl Shared {
             linked: BTreeSet::new(),
             unseen: BTreeSet::new(),
             commands: VecDeque::new(),
+            ticket_updates: VecDeque::new(),
             counters: Counters::default(),
             origin_ms: 0,
             numbers: 0,

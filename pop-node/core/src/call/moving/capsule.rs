@@ -131,6 +131,7 @@ impl Session {
         let agreed = leg.media.agreed?;
         let remote = leg.media.remote.as_ref()?;
         let session = SessionState {
+            webrtc: None,
             sent: carried.sent.serialize().to_vec(),
             section: u32::try_from(carried.section).ok()?,
             described: Some(describe(&described)),

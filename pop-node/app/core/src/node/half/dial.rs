@@ -54,6 +54,7 @@ impl Half {
         }
         let is_caller = saved.placed.is_none() && shown == saved.from;
         let connect = CallConnect {
+            held: false,
             attempt: dial.attempt,
             targets,
             from: if is_caller { String::new() } else { shown },

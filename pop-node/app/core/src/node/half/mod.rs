@@ -7,6 +7,7 @@ mod callbacks;
 mod dial;
 mod owner;
 mod placing;
+mod queue;
 mod recordings;
 mod screening;
 

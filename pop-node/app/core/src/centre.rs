@@ -1,0 +1,202 @@
+//! Tickets, and the messages between a node and the router of a tenant.
+//!
+//! The router stores nothing. A call's ticket lives in its program's state, and each `Put` is whole, so
+//! repeating it changes nothing and a new router learns all from it. Times are Unix milliseconds.
+
+use pop_core::token::Claims;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+pub const DATA_BYTES_MAX: usize = 2 << 10;
+/// The header that names the ticket in the INVITE to an agent.
+pub const TICKET_HEADER: &str = "X-Voxmesh-Ticket";
+
+/// A request for an agent.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Ticket {
+    pub id: String,
+    pub queue: String,
+    pub channel: String,
+    pub entered_at: u64,
+    /// The head start over other tickets.
+    pub priority_s: u32,
+    pub language: Option<String>,
+    /// Skills that no step waives.
+    pub require: Vec<String>,
+    pub last_agent: Option<String>,
+    /// Only this agent may take it.
+    pub agent: Option<String>,
+    /// For the agent's screen.
+    pub data: Value,
+    pub call: Option<TicketCall>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TicketCall {
+    pub sid: String,
+    pub from: String,
+    pub to: String,
+}
+
+/// All that a program knows about its ticket.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct CallTicket {
+    pub ticket: Ticket,
+    pub state: CallState,
+    /// When the state began.
+    pub since: u64,
+    /// A router has admitted it, so it is not refused as closed or full again.
+    pub is_admitted: bool,
+    pub is_recording_paused: bool,
+    /// The latest offer that ended without an answer.
+    pub failed_offer: Option<FailedOffer>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "name", rename_all = "snake_case")]
+pub enum CallState {
+    Waiting,
+    /// Waiting, but the caller's POP is lost: the ticket keeps its place and gets no offers.
+    Suspended,
+    Offered {
+        agent: String,
+        offer: u64,
+    },
+    Active {
+        agent: String,
+    },
+    Held {
+        agent: String,
+    },
+    /// The agent's page or network was lost. The caller is on hold, and waits again at `until`.
+    Recovering {
+        agent: String,
+        until: u64,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedOffer {
+    pub offer: u64,
+    pub agent: String,
+    pub failure: OfferFailure,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OfferFailure {
+    /// The phone rang until the deadline, or the agent rejected the call.
+    Missed,
+    /// The phone is busy or not registered.
+    NoPhone,
+    /// Not the agent's doing: a POP was lost, the offer was withdrawn, or the ticket was not waiting.
+    Void,
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum ToRouter {
+    /// Sent after each change, in reply to each `Offer`, and to a new router.
+    Put {
+        ticket: Box<CallTicket>,
+    },
+    /// The ticket is over. An agent who had answered it begins wrap-up.
+    Remove {
+        ticket: String,
+    },
+    /// The program left this node without ending. Another node may `Put` the ticket within 30 s.
+    Release {
+        ticket: String,
+    },
+    /// A text message of a socket, as the client wrote it. `claims` are those of the `token` in a `hello` or
+    /// `token` message: the node has verified it, and replaced it by an empty string. A socket's first
+    /// message is a `hello`.
+    Socket {
+        socket: u64,
+        text: String,
+        claims: Option<Box<Claims>>,
+    },
+    SocketClosed {
+        socket: u64,
+    },
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum FromRouter {
+    Order {
+        ticket: String,
+        order: Order,
+    },
+    /// A text message for the client.
+    Socket {
+        socket: u64,
+        text: String,
+    },
+    CloseSocket {
+        socket: u64,
+        code: u16,
+        reason: String,
+    },
+}
+
+/// What a router asks of a program. One that does not fit the ticket's state does nothing.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "name", rename_all = "snake_case")]
+pub enum Order {
+    /// Admits the ticket, and later updates it. `position` counts from 1 within its queue.
+    Position {
+        position: u32,
+        estimate_s: Option<u32>,
+        waiting: u32,
+    },
+    /// The router has dropped the ticket.
+    Refuse {
+        reason: Refusal,
+    },
+    /// `offer` is never used twice. `phone` is the agent's claim; without it the browser rings.
+    Offer {
+        offer: u64,
+        agent: String,
+        phone: Option<String>,
+        ring_s: u32,
+    },
+    Withdraw {
+        offer: u64,
+    },
+    Hold {
+        on: bool,
+    },
+    Record {
+        on: bool,
+    },
+    /// Hangs up on the agent. The program goes on after its Enqueue.
+    End,
+    /// Ends this ticket, and makes a new one or dials.
+    Transfer {
+        to: TransferTarget,
+    },
+    /// Rings the same agent again, whose page has lost the call.
+    Recover {
+        phone: Option<String>,
+    },
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Refusal {
+    Closed,
+    Full,
+    Timeout,
+    UnknownQueue,
+}
+
+/// As the socket has it: `{"queue": "sales"}`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TransferTarget {
+    Queue(String),
+    Agent(String),
+    Number(String),
+}

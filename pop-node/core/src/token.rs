@@ -1,0 +1,116 @@
+//! Login tokens of browsers and agents: ES256 JWTs (RFC 7519) whose audience is a browser trunk.
+//!
+//! Deliberately left out: other algorithms, and revocation. A token lasts a day at most.
+
+use std::collections::BTreeMap;
+
+use jsonwebtoken::{Algorithm, DecodingKey};
+use proto::control::Trunk;
+use proto::profile::phone;
+use serde::{Deserialize, Serialize};
+
+pub const BYTES_MAX: usize = 4 << 10;
+const LIFETIME_MAX_S: u64 = 24 * 3_600;
+/// How far the issuer's clock may be ahead of ours.
+const CLOCK_SKEW_S: u64 = 60;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Claims {
+    /// The trunk.
+    pub aud: String,
+    /// The user.
+    pub sub: String,
+    pub exp: u64,
+    #[serde(default)]
+    pub nbf: u64,
+    /// Prefixes of the numbers that the user may call.
+    #[serde(default)]
+    pub dial: Vec<String>,
+    /// A web caller has none.
+    pub role: Option<Role>,
+    #[serde(default)]
+    pub skills: BTreeMap<String, u32>,
+    /// Items at once, by channel. Empty: one call.
+    #[serde(default)]
+    pub capacity: BTreeMap<String, u32>,
+    /// A number, or `sip:USER@TRUNK`, that rings in place of the browser.
+    pub phone: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    Agent,
+    Supervisor,
+    Service,
+}
+
+/// No message quotes the token.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
+pub enum TokenError {
+    #[error("the token is no JWT of at most 4 KiB with a string aud, a string sub and a whole exp")]
+    Malformed,
+    #[error("the token is not signed with ES256")]
+    Unsigned,
+    #[error("the token is not signed by a key of the browser trunk that its aud names")]
+    Foreign,
+    #[error("the token has expired")]
+    Expired,
+    #[error("the token's nbf is in the future, or its exp is more than 24 hours ahead")]
+    Lifetime,
+    #[error("the token's sub must be 1 to 64 letters, digits, dots, hyphens or underscores")]
+    Subject,
+}
+
+impl TokenError {
+    /// Returns the name in metrics and refusals.
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Malformed => "token_malformed",
+            Self::Unsigned => "token_unsigned",
+            Self::Foreign => "token_foreign",
+            Self::Expired => "token_expired",
+            Self::Lifetime => "token_lifetime",
+            Self::Subject => "token_subject",
+        }
+    }
+}
+
+/// Verifies a token with the keys of the trunk that it names.
+pub fn verify<'a>(
+    token: &str,
+    find_trunk: impl FnOnce(&str) -> Option<&'a Trunk>,
+    unix_s: u64,
+) -> Result<Claims, TokenError> {
+    if token.len() > BYTES_MAX {
+        return Err(TokenError::Malformed);
+    }
+    let claims: Claims = jsonwebtoken::dangerous::insecure_decode_claims(token)
+        .map_err(|_| TokenError::Malformed)?;
+    if !jsonwebtoken::decode_header(token).is_ok_and(|header| header.alg == Algorithm::ES256) {
+        return Err(TokenError::Unsigned);
+    }
+    let options =
+        find_trunk(&claims.aud).filter(|trunk| phone::is_browser(trunk)).and_then(phone::of);
+    if !options.is_some_and(|options| options.token_keys.iter().any(|key| is_signed(token, key))) {
+        return Err(TokenError::Foreign);
+    }
+    let issuer_s = unix_s.saturating_add(CLOCK_SKEW_S);
+    if claims.exp <= unix_s {
+        Err(TokenError::Expired)
+    } else if claims.nbf > issuer_s || claims.exp > issuer_s.saturating_add(LIFETIME_MAX_S) {
+        Err(TokenError::Lifetime)
+    } else if !proto::centre::is_user(&claims.sub) {
+        Err(TokenError::Subject)
+    } else {
+        Ok(claims)
+    }
+}
+
+fn is_signed(token: &str, key: &str) -> bool {
+    let Some((message, signature)) = token.rsplit_once('.') else { return false };
+    let Some(point) = proto::token_key::decode(key) else { return false };
+    let key = DecodingKey::from_ec_der(&point);
+    jsonwebtoken::crypto::verify(signature, message.as_bytes(), &key, Algorithm::ES256)
+        .unwrap_or(false)
+}
