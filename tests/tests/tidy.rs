@@ -52,7 +52,8 @@ fn walk(directory: &Path, extensions: &[&str], found: &mut Vec<Source>) {
     for entry in fs::read_dir(directory).expect("readable") {
         let path = entry.expect("readable").path();
         let name = path.file_name().expect("named").to_string_lossy().into_owned();
-        let skipped = ["target", ".git", "out", "corpus", "artifacts"].contains(&name.as_str());
+        let skipped = ["target", ".git", "out", "corpus", "artifacts", "node_modules"]
+            .contains(&name.as_str());
         if path.is_dir() && !skipped {
             walk(&path, extensions, found);
         } else if path.is_file() && extensions.iter().any(|e| name.ends_with(e)) {
@@ -78,7 +79,7 @@ fn lines_where(sources: &[Source], bad: impl Fn(&Source, &str) -> bool) -> Vec<S
 
 const TEXT: &[&str] = &[
     ".rs", ".toml", ".md", ".sh", ".py", ".yml", ".yaml", ".proto", ".service", "run", "bench",
-    "demo",
+    "demo", ".ts", ".mjs", ".html", ".css",
 ];
 
 #[test]

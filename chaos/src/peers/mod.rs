@@ -1,6 +1,7 @@
 //! Third-party phones and test tools, run as child processes to check interoperability.
 
 pub mod baresip;
+pub mod browser;
 pub mod sipp;
 
 use std::path::{Path, PathBuf};

@@ -9,6 +9,7 @@ mod announce;
 mod app_nodes;
 mod bfd;
 mod bgp;
+mod browser_harness;
 mod calls;
 mod check;
 mod dashboards;

@@ -1,0 +1,311 @@
+import { type Socket, UA } from "jssip";
+import type { RTCSessionEvent, UnRegisteredEvent } from "jssip/lib/UA";
+import { Call } from "./call";
+import { everyTick } from "./clock";
+import { Connection } from "./connection";
+import { VoxmeshError } from "./error";
+import { Login, type LoginOptions } from "./login";
+
+const PING_IN_CALL_MS = 500;
+const PING_IDLE_MS = 5_000;
+const PONG_TIMEOUT_MS = 2_000;
+const REGISTER_RETRY_MS = 30_000;
+/** Longer than any queue rings, so that the caller's side decides when a call is missed. */
+const RING_TIMEOUT_S = 660;
+/** JsSIP's BYE after ICE has failed. Without it the POP reports a lost call, not a hang-up. */
+const BYE_AFTER_ICE_FAILURE = /^BYE .*\r\nReason: [^\r]*"RTP Timeout"/s;
+
+export interface PhoneOptions extends LoginOptions {
+  /** WebSocket URLs of POPs, the nearest first. */
+  pops: string[];
+  iceServers?: RTCIceServer[];
+  iceTransportPolicy?: RTCIceTransportPolicy;
+  /** Opens the audio source in place of the default microphone. */
+  microphone?: () => Promise<MediaStream>;
+  /** The element that plays the other party. */
+  speaker?: HTMLAudioElement;
+}
+
+export type PhoneState = "starting" | "other_tab" | "connecting" | "ready" | "closed";
+
+/**
+ * A SIP phone for one call at a time. Fires `change` when it or its call changes.
+ *
+ * It does nothing when the page unloads: a BYE would end a call that a reload can recover.
+ */
+export class Phone extends EventTarget {
+  readonly login: Login;
+  state: PhoneState = "starting";
+  /** The current call, or the last one. */
+  call: Call | undefined;
+
+  readonly #options: PhoneOptions;
+  readonly #closing = new AbortController();
+  readonly #connection: Connection;
+  readonly #socket: Socket;
+  readonly #agent: UA;
+  readonly #speaker: HTMLAudioElement;
+  #microphone: MediaStream | undefined;
+  #openingMicrophone: Promise<void> | undefined;
+  /** The call's own copy of the microphone, which muting disables. */
+  #callAudio: MediaStream | undefined;
+  #microphoneError: VoxmeshError | undefined;
+  #connectionError: VoxmeshError | undefined;
+  #sincePingMs = 0;
+  #registerInMs = Infinity;
+  #isOpen = false;
+  /** Whether this POP has seen our token. A call follows even an expired one. */
+  #isKnown = false;
+  #hasLock = false;
+  #isStarted = false;
+
+  constructor(options: PhoneOptions) {
+    super();
+    if (!navigator.locks) {
+      throw new VoxmeshError("insecure_page", "A phone needs a page from https: or localhost.");
+    }
+    this.#options = options;
+    this.#speaker = options.speaker ?? new Audio();
+    this.#connection = new Connection("pops", options.pops, ["sip"], {
+      onOpen: () => {
+        this.#isOpen = true;
+        this.#socket.onconnect();
+      },
+      onMessage: (text) => this.#socket.ondata(text),
+      onClose: (error) => this.#handleClose(error),
+    });
+    this.login = new Login(options, this.#closing.signal);
+    this.#socket = this.#createSocket();
+    this.#agent = this.#createUserAgent();
+    this.login.addEventListener("change", () => {
+      this.#agent.set("authorization_jwt", `Bearer ${this.login.token}`);
+      this.#register();
+    });
+    // Fails only if the phone is closed while it waits.
+    this.#runWithLock().catch(() => {});
+  }
+
+  /** Why the phone cannot take calls. It keeps trying, except to open the microphone. */
+  get error(): VoxmeshError | undefined {
+    return this.#microphoneError ?? this.#connectionError;
+  }
+
+  /** The URL of the POP at which the phone is registered. */
+  get pop(): string | undefined {
+    return this.state === "ready" ? this.#connection.url : undefined;
+  }
+
+  /** Calls a number, or a user of the same trunk. */
+  dial(target: string): Call {
+    if (this.state !== "ready") throw new VoxmeshError("not_ready", "The phone is not connected.");
+    if (this.#liveCall()) throw new VoxmeshError("busy", "The phone is in a call.");
+    if (!/^[\w.+*#-]{1,64}$/.test(target)) {
+      throw new VoxmeshError("bad_target", "Dial a number such as +442079460142, or a user name.");
+    }
+    const uri = `sip:${target.replaceAll("#", "%23")}@${this.login.claims.aud}`;
+    this.#agent.call(uri, this.#mediaOptions());
+    return this.call as Call;
+  }
+
+  /** Opens the microphone unless it is open. The phone registers only once this has succeeded. */
+  openMicrophone(): Promise<void> {
+    this.#openingMicrophone ??= this.#openMicrophone().catch((cause) => {
+      this.#openingMicrophone = undefined;
+      const message =
+        cause?.name === "NotAllowedError"
+          ? "The microphone is blocked. Allow it in the browser's settings for this site."
+          : "No microphone works. Connect one, and close other programs that use it.";
+      this.#microphoneError = new VoxmeshError("no_microphone", message);
+      this.#changed();
+      throw this.#microphoneError;
+    });
+    return this.#openingMicrophone;
+  }
+
+  /** Hangs up, unregisters, and releases the microphone and the lock. */
+  close(): void {
+    this.#liveCall()?.hangUp();
+    this.state = "closed";
+    this.#agent.stop();
+    this.#closing.abort();
+    stopTracks(this.#microphone);
+    this.#changed();
+  }
+
+  /** JsSIP sees one socket and never picks a server or a delay itself. */
+  #createSocket(): Socket {
+    const { host, protocol } = new URL(this.#connection.url);
+    const socket: Partial<Socket> = {
+      url: this.#connection.url,
+      via_transport: protocol === "wss:" ? "WSS" : "WS",
+      sip_uri: `sip:${host};transport=ws`,
+      connect: () => {},
+      disconnect: () => {},
+      send: (text: string) => BYE_AFTER_ICE_FAILURE.test(text) || this.#connection.send(text),
+    };
+    return socket as Socket;
+  }
+
+  #createUserAgent(): UA {
+    const { sub, aud } = this.login.claims;
+    const agent = new UA({
+      sockets: this.#socket,
+      uri: `sip:${sub}@${aud}`,
+      authorization_jwt: `Bearer ${this.login.token}`,
+      no_answer_timeout: RING_TIMEOUT_S,
+      // A refresh that is in flight when the socket closes would end the call.
+      session_timers: false,
+    });
+    agent.on("registered", () => {
+      this.#isKnown = true;
+      this.#connection.confirm();
+      this.#connectionError = undefined;
+      this.#enter("ready");
+    });
+    agent.on("registrationFailed", (event) => this.#handleRefusal(event));
+    agent.on("newRTCSession", (event: RTCSessionEvent) => this.#handleSession(event));
+    return agent;
+  }
+
+  async #runWithLock(): Promise<void> {
+    const { signal } = this.#closing;
+    const name = `voxmesh:${this.login.claims.sub}@${this.login.claims.aud}`;
+    const run = async () => {
+      if (signal.aborted) return;
+      this.#hasLock = true;
+      this.#enter("starting");
+      this.openMicrophone().then(
+        () => this.#start(),
+        () => {},
+      );
+      await new Promise((release) => signal.addEventListener("abort", release));
+    };
+    await navigator.locks.request(name, { ifAvailable: true }, (lock) => lock && run());
+    if (signal.aborted) return;
+    this.#enter("other_tab");
+    await navigator.locks.request(name, { signal }, run);
+  }
+
+  async #openMicrophone(): Promise<void> {
+    const open =
+      this.#options.microphone ?? (() => navigator.mediaDevices.getUserMedia({ audio: true }));
+    const stream = await open();
+    if (this.state === "closed") return stopTracks(stream);
+    this.#microphone = stream;
+    this.#microphoneError = undefined;
+    // An unplugged headset is replaced by the next device, also in a call.
+    stream.getAudioTracks()[0]?.addEventListener("ended", () => {
+      this.#openingMicrophone = undefined;
+      this.openMicrophone().catch(() => {});
+    });
+    const sender = this.#liveCall()?.connection?.getSenders()[0];
+    if (sender?.track) {
+      const [track] = this.#mediaOptions().mediaStream.getAudioTracks();
+      if (track) track.enabled = sender.track.enabled;
+      await sender.replaceTrack(track ?? null);
+    }
+    this.#start();
+    this.#changed();
+  }
+
+  #start(): void {
+    if (this.#isStarted || !this.#hasLock || this.state === "closed") return;
+    this.#isStarted = true;
+    this.#agent.start();
+    this.#connection.start(this.#closing.signal);
+    everyTick(this.#closing.signal, (elapsedMs) => this.#handleTick(elapsedMs));
+    this.#enter("connecting");
+  }
+
+  #handleTick(elapsedMs: number): void {
+    const call = this.#liveCall();
+    call?.handleTick(elapsedMs);
+    this.#registerInMs -= elapsedMs;
+    if (this.#registerInMs <= 0) this.#register();
+    this.#sincePingMs += elapsedMs;
+    if (this.#sincePingMs < (call ? PING_IN_CALL_MS : PING_IDLE_MS)) return;
+    this.#sincePingMs = 0;
+    // RFC 5626, section 4.4.1.
+    if (this.#connection.send("\r\n\r\n")) this.#connection.expectMessage(PONG_TIMEOUT_MS);
+  }
+
+  #register(): void {
+    this.#registerInMs = Infinity;
+    if (this.#isOpen && this.state !== "closed") this.#agent.register();
+  }
+
+  #handleClose(error: VoxmeshError | undefined): void {
+    this.#connectionError = error ?? this.#connectionError;
+    if (this.#isOpen) {
+      this.#isOpen = this.#isKnown = false;
+      this.#socket.ondisconnect(true);
+      this.#liveCall()?.handleSocketClosed();
+    }
+    this.#enter("connecting");
+  }
+
+  #handleRefusal({ response }: UnRegisteredEvent): void {
+    if (!this.#isOpen) return;
+    const text = response ? `${response.status_code} ${response.reason_phrase}` : "no answer";
+    const code = /token_[a-z]+/.exec(`${text} ${response?.getHeader("WWW-Authenticate")}`)?.[0];
+    this.#connectionError = this.login.refused(code ?? "refused", text);
+    const hasCallHere = this.#isKnown && this.#liveCall();
+    this.#isKnown ||= code === "token_expired";
+    this.#registerInMs = code === "token_expired" ? Infinity : REGISTER_RETRY_MS;
+    this.#enter("connecting");
+    // Another POP would refuse the same token, but may not be draining or overloaded.
+    // JsSIP must first finish with the response.
+    if (!code && !hasCallHere) queueMicrotask(() => this.#connection.moveOn());
+  }
+
+  #handleSession({ session, request }: RTCSessionEvent): void {
+    const isIncoming = session.direction === "incoming";
+    const ticket = (isIncoming && request.getHeader("X-Voxmesh-Ticket")) || undefined;
+    // The same ticket rings again only if the mesh has given up the call that we still have.
+    if (ticket && this.#liveCall()?.ticket === ticket) this.call?.abandon();
+    if (this.#liveCall() || this.#microphoneError) {
+      session.terminate({ status_code: this.#liveCall() ? 486 : 480 });
+      return;
+    }
+    this.call = new Call(session, ticket, {
+      pop: () => (this.#isKnown ? this.#connection.url : undefined),
+      mediaOptions: () => this.#mediaOptions(),
+      changed: () => this.#changed(),
+    });
+    // JsSIP sends 180 after this handler, so listeners must not answer before.
+    queueMicrotask(() => this.#changed());
+  }
+
+  #mediaOptions(): { mediaStream: MediaStream; pcConfig: RTCConfiguration } {
+    if (!this.#microphone || this.#microphoneError) throw this.#microphoneError;
+    stopTracks(this.#callAudio);
+    this.#callAudio = this.#microphone.clone();
+    const { iceServers = [], iceTransportPolicy = "all" } = this.#options;
+    return { mediaStream: this.#callAudio, pcConfig: { iceServers, iceTransportPolicy } };
+  }
+
+  #liveCall(): Call | undefined {
+    return this.call?.state === "ended" ? undefined : this.call;
+  }
+
+  #enter(state: PhoneState): void {
+    if (this.state === "closed") return;
+    this.state = state;
+    this.#changed();
+  }
+
+  #changed(): void {
+    const stream = this.#liveCall()?.remoteStream ?? null;
+    if (this.#speaker.srcObject !== stream) {
+      this.#speaker.srcObject = stream;
+      // Browsers allow this without a click while the microphone is open.
+      if (stream) this.#speaker.play().catch(() => {});
+    }
+    if (this.call?.state === "ended") stopTracks(this.#callAudio);
+    this.dispatchEvent(new Event("change"));
+  }
+}
+
+function stopTracks(stream: MediaStream | undefined): void {
+  for (const track of stream?.getTracks() ?? []) track.stop();
+}

@@ -1,0 +1,48 @@
+// The page that chaos/src/peers/browser drives through the global `lab`.
+import { Agent, type Phone } from "voxmesh";
+import { Meter, tone } from "./audio";
+import { jssip, type Options, sipjs, type TestPhone, voxmesh } from "./phones";
+
+const LIBRARIES = { voxmesh, jssip, sipjs };
+
+const phones: Record<string, TestPhone & { phone?: Phone }> = {};
+const meters: Record<string, Meter> = {};
+const agents: Record<string, Agent> = {};
+
+function addPhone(library: keyof typeof LIBRARIES, options: Options): void {
+  const meter = new Meter();
+  meters[options.user] = meter;
+  phones[options.user] = LIBRARIES[library](options, meter);
+}
+
+function addAgent(user: string, nodes: string[], autoAnswer: boolean): void {
+  const phone = phones[user]?.phone;
+  if (!phone) throw new Error(`${user} has no phone of voxmesh.js`);
+  agents[user] = new Agent({ phone, nodes, autoAnswer });
+}
+
+/** Sends a tone, or the microphone, to the meter `name` within this page. Returns the track. */
+async function loop(name: string, hz?: number): Promise<MediaStreamTrack | undefined> {
+  const sender = new RTCPeerConnection();
+  const receiver = new RTCPeerConnection();
+  const meter = new Meter();
+  meters[name] = meter;
+  meter.listen(receiver);
+  sender.onicecandidate = ({ candidate }) => candidate && receiver.addIceCandidate(candidate);
+  receiver.onicecandidate = ({ candidate }) => candidate && sender.addIceCandidate(candidate);
+  const [track] = (hz ? tone(hz) : permission).getTracks();
+  if (track) sender.addTrack(track);
+  await sender.setLocalDescription();
+  await receiver.setRemoteDescription(sender.localDescription as RTCSessionDescription);
+  await receiver.setLocalDescription();
+  await sender.setRemoteDescription(receiver.localDescription as RTCSessionDescription);
+  return track;
+}
+
+// Browsers offer all their addresses only to a page that has the microphone.
+const permission = await navigator.mediaDevices.getUserMedia({
+  audio: { echoCancellation: false, noiseSuppression: false, autoGainControl: false },
+});
+Object.assign(globalThis, {
+  lab: { phones, meters, agents, addPhone, addAgent, loop, permission },
+});

@@ -1,0 +1,145 @@
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { Phone, type PhoneOptions } from "../src/phone";
+import { FakeSocket, microphone, pass, token } from "./fakes";
+
+const POPS = ["wss://a.example", "wss://b.example"];
+const PING = "\r\n\r\n";
+
+async function start(context: TestContext, options: Partial<PhoneOptions> = {}): Promise<Phone> {
+  await pass();
+  const phone = new Phone({ token: token("u1"), pops: POPS, microphone, ...options });
+  context.after(() => phone.close());
+  await pass();
+  return phone;
+}
+
+/** Answers the last REGISTER on the newest socket, and returns that request. */
+function answerRegister(status = "200 OK"): string {
+  const request = FakeSocket.last.take().findLast((text) => text.startsWith("REGISTER")) ?? "";
+  const headers = request.match(/^(Via|From|To|Call-ID|CSeq|Contact):.*/gm) ?? [];
+  FakeSocket.last.receive(`SIP/2.0 ${status}\r\n${headers.join("\r\n")}\r\n\r\n`);
+  return request;
+}
+
+function register(): string {
+  FakeSocket.last.open();
+  return answerRegister();
+}
+
+/** Rings the phone and returns the status of its last response. */
+function invite(id: string, ticket: string): string | undefined {
+  FakeSocket.last.receive(
+    `INVITE sip:u1@web SIP/2.0\r\nVia: SIP/2.0/WSS pop;branch=z9hG4bK${id}\r\n` +
+      `From: <sip:+4930123@pop>;tag=${id}\r\nTo: <sip:u1@web>\r\nCall-ID: ${id}\r\n` +
+      `CSeq: 1 INVITE\r\nContact: <sip:pop>\r\nX-Voxmesh-Ticket: ${ticket}\r\n\r\n`,
+  );
+  return FakeSocket.last.take().at(-1)?.split(" ")[1];
+}
+
+test("a closed socket moves the same contact to the next POP at once", async (context) => {
+  const phone = await start(context);
+  const contact = /^Contact:.*/m.exec(register())?.[0];
+  assert.equal(phone.pop, POPS[0]);
+  FakeSocket.last.close();
+  assert.equal(phone.state, "connecting");
+  assert.ok(contact && register().includes(contact));
+  assert.equal(phone.pop, POPS[1]);
+});
+
+test("a POP that does not answer a ping for 2 s is left", async (context) => {
+  const phone = await start(context);
+  register();
+  await pass(5_000);
+  assert.deepEqual(FakeSocket.last.take(), [PING]);
+  FakeSocket.last.receive("\r\n");
+  await pass(6_900);
+  assert.equal(phone.pop, POPS[0]);
+  await pass(100);
+  assert.equal(FakeSocket.last.url, POPS[1]);
+});
+
+test("unreachable POPs are named, and retried with a backoff", async (context) => {
+  const phone = await start(context);
+  const before = FakeSocket.all.length;
+  for (let ms = 0; ms < 60_000; ms += 100) {
+    FakeSocket.last.close();
+    await pass(100);
+  }
+  assert.match(phone.error?.message ?? "", /a\.example or wss:\/\/b\.example.*certificate/);
+  const attempts = FakeSocket.all.length - before;
+  assert.ok(attempts > 20 && attempts < 70, `${attempts} attempts`);
+  await pass(4_000);
+  register();
+  assert.equal(phone.error, undefined);
+});
+
+test("a second call gets 486, and a call pings twice a second", async (context) => {
+  const phone = await start(context);
+  register();
+  assert.equal(invite("one", "T-1"), "180");
+  assert.equal(invite("two", "T-2"), "486");
+  assert.deepEqual([phone.call?.ticket, phone.call?.peer], ["T-1", "+4930123"]);
+  await pass(1_000);
+  assert.deepEqual(FakeSocket.last.take(), [PING, PING]);
+});
+
+test("a call that rang at a lost POP does not block the next offer", async (context) => {
+  const phone = await start(context);
+  register();
+  invite("one", "T-1");
+  FakeSocket.last.close();
+  assert.equal(phone.call?.ended?.by, "lost");
+  register();
+  assert.equal(invite("two", "T-2"), "180");
+  assert.equal(invite("three", "T-2"), "180", "the same ticket replaces its call");
+});
+
+test("an expired token is named and renewed, and a draining POP is left", async (context) => {
+  const renewed = token("u1", 7_200);
+  const phone = await start(context, { renewToken: async () => renewed });
+  FakeSocket.last.open();
+  answerRegister("401 token_expired");
+  assert.equal(phone.error?.code, "token_expired");
+  await pass(1_000);
+  assert.ok(answerRegister("503 Service Unavailable").includes(`Bearer ${renewed}`));
+  await pass();
+  register();
+  assert.deepEqual([phone.pop, phone.error], [POPS[1], undefined]);
+});
+
+test("one tab is the phone, and another takes over when it closes", async (context) => {
+  const first = await start(context);
+  const sockets = FakeSocket.all.length;
+  const second = await start(context);
+  assert.deepEqual([second.state, FakeSocket.all.length], ["other_tab", sockets]);
+  first.close();
+  await pass();
+  register();
+  assert.equal(second.state, "ready");
+});
+
+test("a phone registers only once it has a microphone", async (context) => {
+  let open = (): Promise<MediaStream> => Promise.reject({ name: "NotAllowedError" });
+  const sockets = FakeSocket.all.length;
+  const phone = await start(context, { microphone: () => open() });
+  assert.deepEqual([phone.error?.code, FakeSocket.all.length], ["no_microphone", sockets]);
+  open = microphone;
+  await phone.openMicrophone();
+  register();
+  assert.deepEqual([phone.state, phone.error], ["ready", undefined]);
+});
+
+test("bad options and targets are refused by name", async (context) => {
+  for (const bad of ["", "a.b.c", `${token("u1")}\r\nX: y`, token("u1@evil")]) {
+    assert.throws(() => new Phone({ token: bad, pops: POPS }), { code: "token_malformed" });
+  }
+  for (const pops of [[], ["https://a.example"], ["wss://["]]) {
+    assert.throws(() => new Phone({ token: token("u1"), pops }), { code: "bad_url" });
+  }
+  const phone = await start(context);
+  assert.throws(() => phone.dial("100"), { code: "not_ready" });
+  register();
+  assert.throws(() => phone.dial("1>\r\nX: y"), { code: "bad_target" });
+  assert.throws(() => phone.login.setToken(token("u2")), { code: "token_subject" });
+});

@@ -1,0 +1,3 @@
+import "./fakes";
+import "./agent.test";
+import "./phone.test";
