@@ -22,6 +22,10 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         status_url: String::new(),
         sensitive: bytes.len() % 2 == 0,
         unix_ms: 0,
+        centre: Some(std::sync::Arc::new(proto::control::Centre {
+            queues: [("a".to_owned(), Default::default())].into_iter().collect(),
+            ..Default::default()
+        })),
     };
     let xml = String::from_utf8_lossy(bytes).into_owned();
     let mut now = Instant::ZERO;

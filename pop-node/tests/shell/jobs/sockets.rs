@@ -31,6 +31,7 @@ impl Call {
             status_url: String::new(),
             sensitive: false,
             unix_ms: 0,
+            centre: None,
         };
         let xml = format!("<Response><Connect><Stream url='{url}'/></Connect></Response>");
         let program = Program::start(context, Source::Xml(xml), Instant::ZERO);

@@ -8,7 +8,7 @@ use super::{Hook, Recording};
 use crate::ring_tone::RingTone;
 
 const DIGITS_MAX: usize = 128;
-const HEADERS_BYTES_MAX: usize = 1024;
+pub(super) const HEADERS_BYTES_MAX: usize = 1024;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Dial {
@@ -24,7 +24,7 @@ pub(crate) struct Dial {
     pub(crate) action: Option<Hook>,
 }
 
-/// A `Number` or a `Sip`.
+/// A `Number`, a `Sip` or a `Client`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Callee {
     pub(crate) target: Target,
@@ -42,6 +42,8 @@ pub enum Target {
     Number(String),
     /// It is written `sip:USER@TRUNK?NAME=VALUE`.
     Sip { user: String, trunk: String, headers: Vec<SipHeader> },
+    /// A user of the tenant's browser trunk.
+    Client { user: String, headers: Vec<SipHeader> },
 }
 
 /// The values of `statusCallbackEvent`, in the order in which they happen.
@@ -85,7 +87,26 @@ impl Callee {
     }
 }
 
+/// Returns the digits of a telephone number, with its plus if it has one.
+pub(super) fn read_number(text: &str) -> Result<String, &'static str> {
+    let number: String =
+        text.chars().filter(|c| !c.is_whitespace() && !"-.()/".contains(*c)).collect();
+    let digits = number.strip_prefix('+').unwrap_or(&number);
+    if !(1..=20).contains(&digits.len()) || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err("does not contain a telephone number: write it as +4930123456");
+    }
+    Ok(number)
+}
+
 impl Target {
+    /// Reads a number or a SIP address.
+    pub(crate) fn read_phone(text: &str) -> Result<Self, &'static str> {
+        match text.starts_with("sip:") {
+            true => Self::read_sip(text),
+            false => read_number(text).map(Self::Number),
+        }
+    }
+
     /// Parameters such as the transport are the trunk's to decide, and are left out.
     pub(crate) fn read_sip(text: &str) -> Result<Self, &'static str> {
         let (address, query) = text.split_once('?').unwrap_or((text, ""));

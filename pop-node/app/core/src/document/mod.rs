@@ -4,6 +4,7 @@
 //! What outlives its document (hooks, streams, recordings) is a protobuf message, for the state.
 
 mod dial;
+mod enqueue;
 mod read;
 mod read_dial;
 #[cfg(test)]
@@ -16,6 +17,7 @@ use url::Url;
 
 pub(crate) use self::dial::{CallEvent, Dial};
 pub use self::dial::{Callee, Target};
+pub(crate) use self::enqueue::Enqueue;
 use crate::job::{Fault, Prompt, Reason};
 use crate::sound::Tracks;
 
@@ -52,6 +54,9 @@ pub(crate) enum Verb {
         busy: bool,
     },
     Dial(Dial),
+    Enqueue(Box<Enqueue>),
+    /// Its hook replaces the action of the Enqueue.
+    Leave(Option<Hook>),
     Connect {
         stream: Stream,
         action: Option<Hook>,
@@ -75,6 +80,8 @@ impl Verb {
             Self::Hangup => "Hangup",
             Self::Reject { .. } => "Reject",
             Self::Dial(_) => "Dial",
+            Self::Enqueue(_) => "Enqueue",
+            Self::Leave(_) => "Leave",
             Self::Connect { .. } => "Connect",
             Self::StartStream(_) | Self::StartRecording(_) => "Start",
             Self::StopStream(_) | Self::StopRecording(_) => "Stop",

@@ -100,6 +100,8 @@ impl Reader<'_> {
                 Verb::Reject { busy: verb.take_keyword("reason", &["rejected", "busy"])? == "busy" }
             }
             "Dial" => Verb::Dial(self.read_dial(verb)?),
+            "Enqueue" => Verb::Enqueue(Box::new(self.read_enqueue(verb)?)),
+            "Leave" => Verb::Leave(self.take_hook(verb, "action", "method")?),
             "Record" => Verb::Record(self.read_record(verb)?),
             "Connect" => {
                 let stream = self.read_only_child(verb, Self::read_stream)?;
@@ -132,7 +134,7 @@ impl Reader<'_> {
             _ => {
                 return Err(verb.refuse(
                     "is not supported. The verbs are Say, Play, Pause, Gather, Redirect, Hangup, \
-                     Reject, Dial, Record, Connect, Start and Stop",
+                     Reject, Dial, Enqueue, Leave, Record, Connect, Start and Stop",
                 ));
             }
         })
@@ -281,11 +283,7 @@ impl Reader<'_> {
             .any(|scheme| text.starts_with(scheme))
             .then(|| text.replacen("ws", "http", 1));
         let url = self.resolve(noun, &http.unwrap_or(text))?.as_str().replacen("http", "ws", 1);
-        let parameters = self.read_children(noun, |_, parameter| {
-            let name = parameter.take("name").filter(|_| parameter.name == "Parameter");
-            let name = name.ok_or_else(|| parameter.refuse("must be a <Parameter> with a name"))?;
-            Ok((name, parameter.take_even_empty("value").unwrap_or_default()))
-        })?;
+        let parameters = self.read_children(noun, |_, parameter| read_parameter(parameter))?;
         let track =
             noun.take_keyword("track", &["inbound_track", "outbound_track", "both_tracks"])?;
         Ok(Stream {
@@ -333,6 +331,12 @@ impl Reader<'_> {
         }
         Ok(url)
     }
+}
+
+pub(super) fn read_parameter(parameter: &mut Element) -> Result<(String, String), Fault> {
+    let name = parameter.take("name").filter(|_| parameter.name == "Parameter");
+    let name = name.ok_or_else(|| parameter.refuse("must be a <Parameter> with a name"))?;
+    Ok((name, parameter.take_even_empty("value").unwrap_or_default()))
 }
 
 fn tracks_of(word: &str) -> Tracks {

@@ -1,6 +1,12 @@
 //! Reads a Dial and its nouns.
 
-use super::read::{DAY_S, Reader};
+use pop_core::call::is_custom_header;
+use proto::call::SipHeader;
+use proto::centre::is_user;
+
+use super::dial::{HEADERS_BYTES_MAX, read_number};
+use super::enqueue::USER_RULE;
+use super::read::{DAY_S, Reader, read_parameter};
 use super::xml::Element;
 use super::{CallEvent, Callee, Dial, Target};
 use crate::job::Fault;
@@ -45,12 +51,13 @@ impl Reader<'_> {
         })
     }
 
-    fn read_callee(&self, noun: &mut Element) -> Result<Callee, Fault> {
+    fn read_callee(&mut self, noun: &mut Element) -> Result<Callee, Fault> {
         let text = noun.own_text();
         let target = match noun.name.as_str() {
             "Number" => Target::Number(parse_number(noun, &text)?),
             "Sip" => Target::read_sip(&text).map_err(|why| noun.refuse(why))?,
-            _ => return Err(noun.refuse("cannot be dialled: write <Number> or <Sip>")),
+            "Client" => self.read_client(noun, text)?,
+            _ => return Err(noun.refuse("cannot be dialled: write <Number>, <Sip> or <Client>")),
         };
         let digits = Callee::read_digits(&noun.take("sendDigits").unwrap_or_default());
         Ok(Callee {
@@ -61,6 +68,28 @@ impl Reader<'_> {
             events: take_events(noun),
         })
     }
+
+    fn read_client(&mut self, noun: &mut Element, text: String) -> Result<Target, Fault> {
+        let identity = noun.children.extract_if(.., |child| child.name == "Identity").next();
+        let user = identity.map_or(text, |identity| identity.own_text());
+        if !is_user(&user) {
+            return Err(noun.refuse(&format!("needs {USER_RULE}")));
+        }
+        let headers = self.read_children(noun, |_, parameter| read_header(parameter))?;
+        let bytes = headers.iter().map(|header| header.name.len() + header.value.len());
+        if bytes.sum::<usize>() > HEADERS_BYTES_MAX {
+            return Err(noun.refuse("has more than 1024 bytes of parameters"));
+        }
+        Ok(Target::Client { user, headers })
+    }
+}
+
+fn read_header(parameter: &mut Element) -> Result<SipHeader, Fault> {
+    let (name, value) = read_parameter(parameter)?;
+    let header = SipHeader { name: format!("X-{name}"), value: value.into_bytes() };
+    Some(header).filter(is_custom_header).ok_or_else(|| {
+        parameter.refuse("needs a name of letters, digits and -_. and a value on one line")
+    })
 }
 
 fn take_caller_id(verb: &mut Element) -> Result<Option<String>, Fault> {
@@ -83,11 +112,5 @@ fn take_events(noun: &mut Element) -> Vec<CallEvent> {
 }
 
 fn parse_number(element: &Element, text: &str) -> Result<String, Fault> {
-    let number: String =
-        text.chars().filter(|c| !c.is_whitespace() && !"-.()/".contains(*c)).collect();
-    let digits = number.strip_prefix('+').unwrap_or(&number);
-    if !(1..=20).contains(&digits.len()) || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(element.refuse("does not contain a telephone number: write it as +4930123456"));
-    }
-    Ok(number)
+    read_number(text).map_err(|why| element.refuse(why))
 }

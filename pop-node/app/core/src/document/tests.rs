@@ -75,10 +75,7 @@ fn hints_without_effect_are_accepted() {
 #[test]
 fn a_mistake_is_named_with_its_place() {
     for (xml, expected) in [
-        (
-            "\n<Pause/>\n  <Enqueue>a</Enqueue>",
-            "bad_document: line 3, column 3: <Enqueue> is not supported",
-        ),
+        ("\n<Pause/>\n  <Sms>a</Sms>", "bad_document: line 3, column 3: <Sms> is not supported"),
         ("<Say>a", "bad_xml: line 1, column 17"),
         ("<Say>&nbsp;</Say>", "XML has no &nbsp;"),
         ("<Gather action='/a?b&c'/>", "<Gather> action: write & as &amp;"),
@@ -94,6 +91,9 @@ fn a_mistake_is_named_with_its_place() {
         ("<Dial><Sip>sip:a@pbx?X-A=b%0D%0AFrom:c</Sip></Dial>", "on one line"),
         ("<Dial><Sip>sip:a@pbx?Remote-Party-ID=b</Sip></Dial>", "only have the headers X-"),
         ("<Dial><Conference>a</Conference></Dial>", "cannot be dialled"),
+        ("<Dial><Client>a@b</Client></Dial>", "<Client> needs a user name"),
+        ("<Dial><Client>a<Parameter name='b: c'/></Client></Dial>", "needs a name of letters"),
+        ("<Dial><Client>a<Parameter name='b' value='&#10;'/></Client></Dial>", "on one line"),
         ("<Dial/>", "from 1 to 10"),
         ("<Dial callerId='1&#13;&#10;X: y'>1</Dial>", "telephone number"),
         ("<Play>file:../key</Play>", "in the prompts directory"),
@@ -118,5 +118,34 @@ fn a_mistake_is_named_with_its_place() {
         "<!DOCTYPE a [<!ENTITY b 'c'>]><Response/>",
     ] {
         assert_eq!(parse(xml).unwrap_err().reason, Reason::BadXml, "{xml}");
+    }
+}
+
+#[test]
+fn a_bad_task_is_refused_by_its_key() {
+    let large = format!(r#"{{"data":"{}"}}"#, "x".repeat(2047));
+    let deep = format!(r#"{{"data":{}{}}}"#, "[".repeat(33), "]".repeat(33));
+    for (json, expected) in [
+        ("{language: de}", "<Task> needs a JSON object: key must be a string"),
+        ("[]", "<Task> needs a JSON object"),
+        (r#"{"requires":["gdpr"]}"#, "unknown key \"requires\""),
+        (r#"{"require":"gdpr"}"#, "require must be a list"),
+        (r#"{"priority_s":-1}"#, "priority_s must be seconds"),
+        (r#"{"agent":"a@b"}"#, "agent must be a user name"),
+        (&large, "data must be at most 2 KiB"),
+        (&deep, "32 levels"),
+    ] {
+        let fault = verbs(&format!("<Enqueue>a<Task>{json}</Task></Enqueue>")).unwrap_err();
+        assert!(fault.detail.contains(expected), "{expected}: {fault}");
+    }
+    assert!(verbs("<Enqueue/>").unwrap_err().detail.contains("needs the name of a queue"));
+    let empty = r#"<Enqueue>a<Task>{"language":"","last_agent":null}</Task></Enqueue>"#;
+    assert_eq!(verbs(empty), verbs("<Enqueue>a</Enqueue>"));
+}
+
+proptest::proptest! {
+    #[test]
+    fn no_task_causes_a_panic(json in r#"\{("(data|require|agent|priority_s)":[\[\]{}"a-c0-9,:-]{0,9},?){0,3}\}"#) {
+        let _ = verbs(&format!("<Enqueue>a<Task>{json}</Task></Enqueue>"));
     }
 }

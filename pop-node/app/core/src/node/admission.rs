@@ -3,7 +3,6 @@
 
 use pop_core::pop::CallStream;
 use pop_sip::sip::Status as SipStatus;
-use prost::Message as _;
 use proto::call::call_message::Kind;
 use proto::call::{CallReject, CallSetup, Caller};
 use proto::control::App;
@@ -64,7 +63,7 @@ impl Node {
         if setup.epoch < owner.epoch || (setup.epoch == owner.epoch && owner.fenced) {
             return Err("stale_epoch");
         }
-        let saved = program.kept.as_ref().map(|saved| SavedCall::decode(saved.state.as_slice()));
+        let saved = program.kept.as_ref().map(|saved| SavedCall::read(&saved.state));
         let saved = saved.transpose().map_err(|_| "bad_message")?;
         if let Some(half) = self.calls.get(&call).and_then(|key| self.halves.get(key)) {
             // The running program is at least as new as the state that this process sent to the owner.

@@ -9,6 +9,7 @@ use pop_core::view::View;
 use proto::call::{ConnectTarget, SipAddress};
 use proto::control::Trunk;
 use proto::e164::E164;
+use proto::profile::phone;
 
 use crate::document::Target;
 
@@ -54,6 +55,11 @@ pub(super) fn check_target(
                 "this tenant may not call {to}; see meshctl tenants put --destinations"
             )),
         },
+        Target::Client { user, headers } => {
+            let trunk = find_browser_trunk(view, tenant)?;
+            let target = Target::Sip { user: user.clone(), trunk, headers: headers.clone() };
+            check_target(view, tenant, &target, own)
+        }
         Target::Sip { trunk, .. } if !view.may_use_trunk(tenant, trunk) => Err(format!(
             "this tenant may not use the trunk {trunk}; see meshctl tenants put --trunks"
         )),
@@ -74,5 +80,20 @@ pub(super) fn check_target(
             let trunk_id = trunk.clone();
             Ok(ConnectTarget { to, trunk_id, address: Some(address), screening: Vec::new() })
         }
+    }
+}
+
+/// Returns the trunk of the tenant's centre, or else the tenant's only browser trunk.
+fn find_browser_trunk(view: &View, tenant: &str) -> Result<String, String> {
+    if let Some(centre) = view.centre(tenant) {
+        return Ok(centre.trunk.clone());
+    }
+    let mut browsers = view
+        .trunks()
+        .filter(|(id, trunk)| phone::is_browser(trunk) && view.may_use_trunk(tenant, id.as_str()));
+    match (browsers.next(), browsers.next()) {
+        (Some((id, _)), None) => Ok(id.as_str().to_owned()),
+        (None, _) => Err("this tenant has no browser trunk; see meshctl phones add".to_owned()),
+        _ => Err("this tenant has several browser trunks: write <Sip>sip:USER@TRUNK</Sip>".into()),
     }
 }

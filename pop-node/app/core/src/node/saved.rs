@@ -2,8 +2,13 @@
 //! program. Nodes of other versions read it, so a tag never changes its meaning.
 
 use bytes::Bytes;
+use prost::Message as _;
 use proto::call::SipAddress;
 use proto::recording::RecordingId;
+
+/// The first byte of a state with a ticket. It is no valid tag, so a node of 0.2.0 refuses the call and the
+/// owner asks another node.
+const HAS_TICKET: u8 = 0;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct SavedCall {
@@ -26,7 +31,7 @@ pub(super) struct SavedCall {
     /// The number of the latest tap.
     #[prost(uint32, tag = "8")]
     pub(super) last_tap: u32,
-    /// Secret keys are being gathered, so all taps pause.
+    /// Secret keys are being gathered, or an agent has paused recording, so all taps pause.
     #[prost(bool, tag = "9")]
     pub(super) is_secret: bool,
     #[prost(uint32, tag = "10")]
@@ -38,6 +43,16 @@ pub(super) struct SavedCall {
     /// The number of status callbacks sent so far.
     #[prost(uint32, tag = "71")]
     pub(super) status_callbacks: u32,
+}
+
+impl SavedCall {
+    pub(super) fn read(state: &[u8]) -> Result<Self, prost::DecodeError> {
+        Self::decode(state.strip_prefix(&[HAS_TICKET]).unwrap_or(state))
+    }
+
+    pub(super) fn write(&self, has_ticket: bool) -> Vec<u8> {
+        has_ticket.then_some(HAS_TICKET).into_iter().chain(self.encode_to_vec()).collect()
+    }
 }
 
 /// The parameters with which the calls API placed the call. An empty URL means the app's own.

@@ -11,7 +11,7 @@ use crate::job::{Fault, Reason};
 use crate::sound::{FRAMES_A_SECOND, Frame, SILENCE, ringback};
 
 /// The owner ends the ringing. If it has not reported that this much later, the program continues anyway.
-const GRACE_S: u32 = 5;
+pub(super) const GRACE_S: u32 = 5;
 
 impl DialStatus {
     pub(super) const fn label(self) -> &'static str {
@@ -31,7 +31,7 @@ impl Program {
     }
 
     pub(super) fn is_bridged(&self) -> bool {
-        self.state.bridged_unix_ms.is_some()
+        self.state.bridged_unix_ms.is_some() || self.is_talking_with_agent()
     }
 
     pub(super) fn begin_dial(&mut self, verb: document::Dial) -> Result<(), Fault> {

@@ -145,7 +145,7 @@ impl Program {
                 ("Stability", "1.0"),
                 ("Language", &verb.language),
             ];
-            let key = format!("{}-partial", self.state.step);
+            let key = format!("{}-partial", self.step_key());
             self.notify(verb.partial_result.as_ref(), &key, &params);
         }
         let action = verb.action.filter(|_| chose || verb.action_on_empty);

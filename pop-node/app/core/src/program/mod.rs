@@ -9,8 +9,10 @@
 mod callee;
 mod dial;
 mod dialled;
+mod ending;
 mod gather;
 mod player;
+mod queue;
 mod record;
 mod replies;
 mod requests;
@@ -30,6 +32,8 @@ use proto::time::{Duration, Instant};
 pub use self::dialled::DialledCall;
 use self::gather::Gathering;
 use self::player::{Player, Prompts};
+use self::queue::Queueing;
+pub use self::queue::{AgentCall, AgentCallStage};
 use self::record::Message;
 use self::session::Session;
 use self::state::State;
@@ -60,6 +64,8 @@ pub struct Program {
     cookies: crate::webhook::CookieJar,
     document: Document,
     stage: Stage,
+    /// Set throughout an Enqueue, while `document` and `stage` are those of its wait document.
+    queueing: Option<Box<Queueing>>,
     /// Frames since the stage began.
     frames: u32,
     outbox: Outbox,
@@ -91,6 +97,8 @@ enum Stage {
     PlayingReply(crate::sound::Sound),
     Gathering(Box<Gathering>),
     Dialling(Box<crate::document::Dial>),
+    /// In an Enqueue, while no wait document runs.
+    Queued,
     Streaming(JobId),
     Recording(Box<Message>),
     /// Not even the apology could be spoken, so three rising tones play.
@@ -142,6 +150,7 @@ impl Program {
             cookies: Default::default(),
             document: Document::default(),
             stage: Stage::Next,
+            queueing: None,
             frames: 0,
             outbox: Outbox::default(),
             prompts: Prompts::default(),
@@ -189,6 +198,11 @@ impl Program {
             Input::DialForbidden { attempt, why } if self.dials(attempt) => {
                 self.fail(Reason::Forbidden.because(format_args!("<Dial>: {why}")));
             }
+            Input::DialForbidden { attempt, why } if self.calls_agent(attempt) => {
+                self.handle_forbidden(&why)
+            }
+            Input::Order { ticket, order } => self.follow_order(&ticket, order),
+            Input::AgentCall(call) => self.follow_agent_call(&call),
             Input::DialAnswered { .. } | Input::DialEnded { .. } | Input::DialForbidden { .. } => {}
             Input::Update(source) => {
                 self.interrupt();
@@ -198,7 +212,10 @@ impl Program {
                 self.idle_documents = 0;
                 self.load(source);
             }
-            Input::Suspended => self.suspended = true,
+            Input::Suspended => {
+                self.suspended = true;
+                self.repeat_ticket();
+            }
             Input::Rejoined => self.rejoin(),
             Input::Ended => self.end(if self.context.answered { "completed" } else { "canceled" }),
         }
@@ -251,6 +268,7 @@ impl Program {
     /// Names the verb for operators. It is `Webhook` while a document is awaited.
     pub fn verb(&self) -> &'static str {
         match self.stage {
+            _ if self.is_queued() => "Enqueue",
             Stage::Fetching(_) => "Webhook",
             Stage::PlayingReply(_) => "Play",
             Stage::Ended => "Hangup",
@@ -288,14 +306,10 @@ impl Program {
                 self.fail(fault);
             }
         }
+        self.send_ticket();
         if take(&mut self.unsaved) && !self.has_ended() {
             self.prefetch();
-            // With secret digits in the request, the Gather's state stands: they are typed again.
-            if !(self.state.private && self.state.request.is_some()) {
-                let save = Effect::Save { state: self.encode_state().into(), verb: self.verb() };
-                self.outbox.effects.retain(|effect| !matches!(effect, Effect::Save { .. }));
-                self.outbox.effects.push_front(save);
-            }
+            self.save();
         }
         self.flush_streams();
         let listening = self.is_bridged() && !self.sessions.is_empty();
@@ -315,6 +329,10 @@ impl Program {
         }
         if let Some(hook) = self.state.request.clone() {
             return self.fetch(&hook);
+        }
+        if self.is_queued() && self.current().is_none() {
+            self.stop_wait_document();
+            return Ok(());
         }
         let verb = self.current().cloned().unwrap_or(Verb::Hangup);
         let answers = match &verb {
@@ -345,6 +363,8 @@ impl Program {
             Verb::Hangup => self.hang_up(self.state.callee_busy),
             Verb::Reject { busy } => self.hang_up(busy),
             Verb::Dial(dial) => self.begin_dial(dial)?,
+            Verb::Enqueue(enqueue) => self.begin_enqueue(*enqueue)?,
+            Verb::Leave(action) => self.run_leave(action),
             Verb::Connect { stream, .. } => self.begin_connect(stream)?,
             Verb::StartStream(stream) => self.start_fork(stream)?,
             Verb::StopStream(name) => self.stop_forks(&name),
@@ -385,6 +405,7 @@ impl Program {
         if matches!(self.stage, Stage::Playing(_)) && self.now.since(self.began) >= RINGING_MAX {
             self.answer();
         }
+        self.watch_queue();
         let played = match &mut self.stage {
             Stage::Fetching(_) => self.await_document(),
             Stage::Playing(player) => {
@@ -401,12 +422,13 @@ impl Program {
             Stage::Streaming(_) => Ok(self.play_bot()),
             Stage::Recording(_) => Ok(self.play_record()),
             Stage::Failing => Ok(self.play_failure()),
-            Stage::Next | Stage::Ended => Ok(SILENCE),
+            Stage::Next | Stage::Queued | Stage::Ended => Ok(SILENCE),
         };
-        played.unwrap_or_else(|fault| {
+        let frame = played.unwrap_or_else(|fault| {
             self.fail(fault);
             SILENCE
-        })
+        });
+        self.fill_silence(frame)
     }
 
     fn prefetch(&mut self) {
@@ -463,6 +485,7 @@ impl Program {
         };
         match report {
             report if self.sessions.contains_key(&job) => self.take_stream_report(job, report),
+            report if self.awaits_music(job) => self.store_music(report),
             report if self.awaits_transcript(job) => self.finish_transcript(job, report),
             Report::Document { url, xml } if awaited => self.run(xml, Some(&url)),
             Report::Sound(sound) if awaited => self.begin_audio_reply(sound),
@@ -476,57 +499,5 @@ impl Program {
             Report::Failed(fault) => self.note(fault),
             _ => {}
         }
-    }
-
-    fn rejoin(&mut self) {
-        self.suspended = false;
-        self.unsaved = true;
-        match &mut self.stage {
-            Stage::Playing(player) => player.rewind(),
-            Stage::Gathering(gathering) => gathering.rewind(),
-            Stage::Dialling(_) => self.order_dial(),
-            _ => {}
-        }
-    }
-
-    /// Stops the running verb without requesting its action URL.
-    fn interrupt(&mut self) {
-        match replace(&mut self.stage, Stage::Next) {
-            Stage::Dialling(_) => self.cancel_dial(),
-            Stage::Playing(_) => self.state.send_digits.clear(),
-            Stage::Streaming(job) => self.close_stream(job, None),
-            Stage::Recording(message) => self.deliver(*message),
-            _ => {}
-        }
-        self.stop_recording_of_verb();
-    }
-
-    fn hang_up(&mut self, busy: bool) {
-        let (status, effect) = match (self.context.answered, busy) {
-            (true, _) if self.has_passed_screening() => ("completed", Effect::PassScreening),
-            (true, _) => ("completed", Effect::Hangup),
-            (false, true) => ("busy", Effect::Reject { busy }),
-            (false, false) => ("no-answer", Effect::Reject { busy }),
-        };
-        self.end(status);
-        self.outbox.push(effect);
-    }
-
-    fn end(&mut self, status: &str) {
-        status.clone_into(&mut self.state.ended_as);
-        // These verbs still request their action URL.
-        match self.stage {
-            Stage::Dialling(_) => self.abandon_dial(DialStatus::Canceled),
-            Stage::Streaming(_) => self.finish_connect(),
-            Stage::Recording(_) => self.finish_record("hangup"),
-            _ => {}
-        }
-        self.stop_forks("");
-        self.stop_recordings(|_| true);
-        self.notify_end();
-        self.prompts = Prompts::default();
-        self.stage = Stage::Ended;
-        self.frames = 0;
-        self.suspended = false;
     }
 }

@@ -125,8 +125,9 @@ impl Player {
 }
 
 /// Returns the frame of this number in a sound that repeats without a seam.
-fn cut_frame(sound: &[i16], number: usize, times: usize) -> Option<Frame> {
-    let left = (sound.len() * times).checked_sub(number * FRAME).filter(|left| *left > 0)?;
+pub(super) fn cut_frame(sound: &[i16], number: usize, times: usize) -> Option<Frame> {
+    let left =
+        sound.len().saturating_mul(times).checked_sub(number * FRAME).filter(|left| *left > 0)?;
     let rest = sound.get(number * FRAME % sound.len()..)?;
     let mut samples = rest.iter().chain(sound.iter().cycle()).take(left).copied();
     Some(

@@ -22,7 +22,7 @@ impl Program {
 
     /// Adds the cookies only if there is room, so that they never make a document too large.
     pub(super) fn encode_state(&self) -> Vec<u8> {
-        let mut state = self.state.encode_to_vec();
+        let mut state = self.state_at_enqueue().as_ref().unwrap_or(&self.state).encode_to_vec();
         if state.len() + self.cookies.encoded_len() <= STATE_BYTES_MAX {
             state.extend(self.cookies.encode_to_vec());
         }
@@ -40,7 +40,10 @@ impl Program {
     pub(super) fn play_audio_reply(&mut self) -> Frame {
         let Stage::PlayingReply(sound) = &self.stage else { return SILENCE };
         let Some(samples) = sound.chunks(FRAME).nth(self.frames.saturating_sub(1) as usize) else {
-            self.hang_up(false);
+            match self.is_queued() {
+                true => self.stop_wait_document(),
+                false => self.hang_up(false),
+            }
             return SILENCE;
         };
         std::array::from_fn(|at| samples.get(at).copied().unwrap_or(0))

@@ -1,6 +1,9 @@
 //! Webhook requests: fetching documents, sending status callbacks, and the fallback when a request
 //! fails.
 
+use std::sync::Arc;
+
+use proto::control::Centre;
 use url::Url;
 
 use super::{Effect, JOB_TIMEOUT_FRAMES, Program, Source, Stage};
@@ -59,9 +62,10 @@ impl Program {
             return Err(Reason::Loop
                 .because("20 documents in a row did nothing that the caller could hear"));
         }
-        let request = self.write_request(hook, &self.state.step.to_string(), &[]);
+        let request = self.write_request(hook, &self.step_key(), &[]);
         let mut request =
             request.ok_or_else(|| Reason::Unreachable.because("the app's URL is not valid"))?;
+        request.params.extend(self.wait_params());
         request.params.extend(self.state.params.clone());
         if request.url.scheme() == "menu" {
             let page = crate::menu::render(
@@ -99,7 +103,11 @@ impl Program {
         self.state.url = url.map(Url::to_string).unwrap_or_default();
         self.state.request = None;
         self.state.params.clear();
-        match Document::parse(&xml, url) {
+        let mut parsed = Document::parse(&xml, url);
+        if self.is_queued() {
+            parsed = parsed.and_then(Document::check_for_waiting);
+        }
+        match parsed {
             Ok(document) => {
                 if document.ignored > 0 {
                     self.outbox.push(Effect::Ignored(document.ignored));
@@ -113,9 +121,13 @@ impl Program {
         }
     }
 
-    /// Gives up the document and plays the fallback, else a spoken apology, else tones.
+    /// Gives up the document and plays the fallback, else a spoken apology, else tones. A caller in a
+    /// queue loses only the wait document.
     pub(super) fn fail(&mut self, fault: Fault) {
         self.note(fault);
+        if self.is_queued() {
+            return self.postpone_wait_document();
+        }
         self.interrupt();
         self.state.menu.clear();
         self.state.failures += 1;
@@ -189,6 +201,10 @@ impl Program {
 
     pub(crate) fn set_details(&mut self, details: CallDetails) {
         self.context.details = details;
+    }
+
+    pub(crate) fn set_centre(&mut self, centre: Option<&Arc<Centre>>) {
+        self.context.centre = centre.cloned();
     }
 
     /// Returns whether the caller has got the fallback or the apology, and has chosen nothing since.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::{Context, DialledCall, STATE_BYTES_MAX};
+use super::{Context, DialledCall, Effect, Program, STATE_BYTES_MAX};
 use crate::document::{Hook, Recording, Stream};
 use crate::job::{Fault, Reason};
 
@@ -92,6 +92,12 @@ pub(super) struct State {
     /// The latest fault, as parameters of a request.
     #[prost(btree_map = "string, string", tag = "26")]
     pub(super) error: BTreeMap<String, String>,
+    /// The ticket of the running Enqueue, as JSON. It is set only in a state that is saved or resumed.
+    #[prost(bytes = "bytes", tag = "120")]
+    pub(super) ticket: Bytes,
+    /// The number of tickets so far.
+    #[prost(uint32, tag = "121")]
+    pub(super) tickets: u32,
 }
 
 impl State {
@@ -123,6 +129,7 @@ impl State {
         self.bridged_unix_ms = None;
         self.recording_of_verb = None;
         self.digits.clear();
+        self.ticket.clear();
     }
 
     pub(super) fn check_size(&self, more: usize) -> Result<(), Fault> {
@@ -132,5 +139,19 @@ impl State {
             ));
         }
         Ok(())
+    }
+}
+
+impl Program {
+    pub(super) fn save(&mut self) {
+        // With secret digits in the request, the Gather's state stands: they are typed again.
+        if self.state.private && self.state.request.is_some() && !self.is_queued() {
+            return;
+        }
+        let state = self.encode_state().into();
+        if !self.is_state_repeated(&state) {
+            self.outbox.effects.retain(|effect| !matches!(effect, Effect::Save { .. }));
+            self.outbox.effects.push_front(Effect::Save { state, verb: self.verb() });
+        }
     }
 }

@@ -1,10 +1,15 @@
 //! The inputs of a program, and the effects that it requests from its node.
 
-use bytes::Bytes;
-use proto::id::CallId;
+use std::sync::Arc;
 
-use super::DialledCall;
+use bytes::Bytes;
+use proto::control::Centre;
+use proto::id::CallId;
+use serde_json::{Map, Value};
+
+use super::{AgentCall, DialledCall};
 use crate::call_params::CallDetails;
+use crate::centre::{Order, ToRouter};
 use crate::document::Callee;
 use crate::job::{Fault, Job, JobId, Method, Report};
 use crate::sound::Tracks;
@@ -31,6 +36,8 @@ pub struct Context {
     pub sensitive: bool,
     /// The wall clock at the moment the program is made, for opening hours.
     pub unix_ms: u64,
+    /// The tenant's centre, which the node keeps current.
+    pub centre: Option<Arc<Centre>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -69,6 +76,13 @@ pub enum Input {
         attempt: u32,
         why: String,
     },
+    /// What the router asks about the ticket of an Enqueue.
+    Order {
+        ticket: String,
+        order: Order,
+    },
+    /// Within an Enqueue, this takes the place of the progress, answer and end of [`Effect::Dial`].
+    AgentCall(AgentCall),
     /// The response to [`Effect::StartRecording`], with `RecordingSid` and `RecordingUrl`.
     RecordingStarted {
         number: u32,
@@ -122,6 +136,16 @@ pub enum Effect {
     CancelDial {
         attempt: u32,
     },
+    /// Whether the caller hears the program while the callee of the latest attempt stays.
+    Hold(bool),
+    /// `Put` or `Remove`, for the tenant's router.
+    Ticket(ToRouter),
+    /// An event for the outbox. `id` is the same if another node reports the same event.
+    TicketEvent {
+        kind: &'static str,
+        id: String,
+        data: Map<String, Value>,
+    },
     /// Whether streams need both tracks from a tap, because the caller talks with somebody else.
     Listen(bool),
     /// A resumed program repeats it with the same number for each recording that runs.
@@ -132,7 +156,7 @@ pub enum Effect {
     StopRecording {
         number: u32,
     },
-    /// A Gather of a sensitive app begins (true) or is over.
+    /// A Gather of a sensitive app or an agent's pause begins (true) or is over.
     PauseRecordings(bool),
     /// The node passes this to the shell's jobs unread.
     Job(JobId, Job),
@@ -151,7 +175,7 @@ pub struct Dial {
     /// `None` stands for the caller's own number.
     pub caller_id: Option<String>,
     pub ring_s: u32,
-    /// The program ends the talk after this long, by [`Effect::CancelDial`].
+    /// The program ends the talk after this long, by [`Effect::CancelDial`]. 0 means never.
     pub limit_s: u32,
 }
 

@@ -42,9 +42,15 @@ impl Half {
         }
     }
 
+    /// Returns the tenant's number in the call.
+    pub(super) fn own_number(&self) -> &str {
+        let saved = &self.record.saved;
+        if saved.placed.is_some() { &saved.from } else { &saved.to }
+    }
+
     fn check_dial(&self, dial: &Dial, view: &View) -> Result<CallConnect, String> {
         let saved = &self.record.saved;
-        let own = if saved.placed.is_some() { &saved.from } else { &saved.to };
+        let own = self.own_number();
         let shown = self.choose_caller(dial.caller_id.as_deref(), own, view)?;
         let mut targets = Vec::new();
         for callee in &dial.callees {
@@ -105,6 +111,9 @@ impl Half {
 
     /// Passes the owner's latest outcome of an attempt to the program.
     pub(super) fn pass_outcome(&mut self, shared: &Shared, now: Instant) {
+        if self.is_queued() {
+            return self.pass_agent_call(now);
+        }
         let Some(outcome) = self.outcome.clone() else { return };
         let attempt = outcome.attempt;
         let calls = outcome.calls.iter().filter_map(|call| self.describe_call(call)).collect();

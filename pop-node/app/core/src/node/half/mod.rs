@@ -124,10 +124,12 @@ impl Half {
             status_url: or(&placed.status_url, &self.app.status_url),
             sensitive: self.app.sensitive,
             unix_ms: shared.unix_ms(now),
+            centre: shared.view.centre(&self.record.tenant).cloned(),
         };
         if !saved.program.is_empty() {
             self.program = Some(Program::resume(context, &saved.program, now));
             self.record.is_resumed = true;
+            self.pass_agent_call(now);
             return self.mute_streams(now);
         }
         let source = source_of(&placed).unwrap_or_else(|| match &self.app.menu {
@@ -149,6 +151,7 @@ impl Half {
 
     /// The time of the next frame has come.
     pub(super) fn tick(&mut self, shared: &mut Shared, now: Instant) {
+        self.refresh_centre(shared);
         match self.program.as_mut().and_then(|program| program.tick(now)) {
             Some(frame) => self.leg.play(&frame, &mut shared.media, now),
             None => self.leg.skip(1),
@@ -180,7 +183,7 @@ impl Half {
     }
 
     fn write_orders(&self) -> CallProgram {
-        CallProgram { state: self.record.saved.encode_to_vec(), ..self.orders.clone() }
+        CallProgram { state: self.record.saved.write(self.is_queued()), ..self.orders.clone() }
     }
 
     fn carry_out(&mut self, effect: Effect, shared: &mut Shared, now: Instant) {
@@ -219,6 +222,9 @@ impl Half {
                 self.is_changed |=
                     self.orders.connect.take_if(|connect| connect.attempt == attempt).is_some();
             }
+            Effect::Hold(is_held) => self.hold(is_held),
+            Effect::Ticket(message) => self.update_ticket(message, shared),
+            Effect::TicketEvent { kind, id, data } => self.announce_ticket(kind, id, data, shared),
             Effect::Listen(wanted) => self.listen(wanted, shared),
             Effect::StartRecording { number, tracks } => {
                 self.record_for_program(number, tracks, shared, now)

@@ -45,6 +45,7 @@ impl Half {
         self.outcome = call_program.outcome;
         if self.program.is_some() {
             self.suspend(now);
+            self.pass_agent_call(now);
             return self.resume_program(now);
         }
         self.orders = CallProgram { state: Vec::new(), ..call_program.kept.unwrap_or_default() };

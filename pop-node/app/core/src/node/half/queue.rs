@@ -1,18 +1,123 @@
 //! Enqueue: passes the program's ticket to the router, and the router's orders to the program.
 
+use pop_core::view::View;
+use pop_sip::sip::Status as SipStatus;
+use proto::call::{CallOutcome, ConnectStage};
+use proto::centre::is_user;
+use proto::id::CallId;
 use proto::time::Instant;
+use serde_json::{Map, Value};
 
 use super::Half;
-use crate::centre::Order;
-use crate::node::shared::Shared;
+use crate::centre::{OfferFailure, Order, ToRouter, TransferTarget};
+use crate::document::Target;
+use crate::job::Reason;
+use crate::node::rights;
+use crate::node::shared::{Shared, TicketUpdate};
+use crate::node::types::Command;
+use crate::program::{AgentCall, AgentCallStage, Input, Program};
 
 impl Half {
     pub(in crate::node) fn handle_order(
         &mut self,
-        _ticket: &str,
-        _order: Order,
-        _shared: &mut Shared,
-        _now: Instant,
+        ticket: &str,
+        order: Order,
+        shared: &mut Shared,
+        now: Instant,
     ) {
+        if self.program.as_ref().and_then(Program::ticket_id) != Some(ticket) {
+            return;
+        }
+        // The agent keeps a call that cannot be transferred.
+        if let Order::Transfer { to } = &order
+            && let Err(why) = self.check_transfer(to, &shared.view)
+        {
+            let fault = Reason::Forbidden.because(format_args!("a transfer was refused: {why}"));
+            return self.note_fault(fault, shared);
+        }
+        self.refresh_centre(shared);
+        self.feed(Input::Order { ticket: ticket.to_owned(), order }, now);
     }
+
+    fn check_transfer(&self, to: &TransferTarget, view: &View) -> Result<(), String> {
+        let tenant = &self.record.tenant;
+        match to {
+            TransferTarget::Queue(queue) => match view.centre(tenant) {
+                Some(centre) if centre.queues.contains_key(queue) => Ok(()),
+                _ => Err(format!("the centre has no queue {queue}")),
+            },
+            TransferTarget::Agent(agent) if is_user(agent) => Ok(()),
+            TransferTarget::Agent(_) => Err("its agent is not a user name".to_owned()),
+            TransferTarget::Number(number) => {
+                let target = Target::read_phone(number).map_err(|why| format!("its target {why}"));
+                rights::check_target(view, tenant, &target?, self.own_number()).map(drop)
+            }
+        }
+    }
+
+    pub(super) fn refresh_centre(&mut self, shared: &Shared) {
+        if let Some(program) = &mut self.program {
+            program.set_centre(shared.view.centre(&self.record.tenant));
+        }
+    }
+
+    pub(super) fn is_queued(&self) -> bool {
+        self.program.as_ref().is_some_and(Program::is_queued)
+    }
+
+    pub(super) fn update_ticket(&self, message: ToRouter, shared: &mut Shared) {
+        let message = match message {
+            // The ticket must stay if a node that is out of reach has the call.
+            ToRouter::Remove { ticket } if self.record.may_have_moved => {
+                ToRouter::Release { ticket }
+            }
+            message => message,
+        };
+        let tenant = self.record.tenant.clone();
+        shared.ticket_updates.push_back(TicketUpdate { half: self.key, tenant, message });
+    }
+
+    pub(super) fn announce_ticket(
+        &self,
+        kind: &'static str,
+        id: String,
+        mut data: Map<String, Value>,
+        shared: &mut Shared,
+    ) {
+        data.insert("tenant".to_owned(), self.record.tenant.as_str().into());
+        data.insert("app".to_owned(), self.record.app.as_str().into());
+        shared.commands.push_back(Command::Event { kind, id, data: data.into() });
+    }
+
+    pub(super) fn hold(&mut self, is_held: bool) {
+        if let Some(connect) = &mut self.orders.connect {
+            connect.held = is_held;
+            self.is_changed = true;
+        }
+    }
+
+    /// Passes the owner's latest outcome to a program that is in an Enqueue.
+    pub(super) fn pass_agent_call(&mut self, now: Instant) {
+        if let Some(call) = self.outcome.as_ref().filter(|_| self.is_queued()).map(read_outcome) {
+            self.feed(Input::AgentCall(call), now);
+        }
+    }
+}
+
+fn read_outcome(outcome: &CallOutcome) -> AgentCall {
+    let is_lost = outcome.is_lost;
+    let stage = match (outcome.stage(), SipStatus::from_u32(outcome.status)) {
+        (ConnectStage::Ringing, _) => AgentCallStage::Ringing,
+        (ConnectStage::Answered, _) => AgentCallStage::Answered,
+        (ConnectStage::Ended, _) => AgentCallStage::Ended { seconds: outcome.seconds, is_lost },
+        _ if is_lost => AgentCallStage::Failed(OfferFailure::Void),
+        (_, Some(SipStatus::REQUEST_TERMINATED)) => AgentCallStage::Failed(OfferFailure::Void),
+        (_, Some(SipStatus::SERVICE_UNAVAILABLE)) => AgentCallStage::Unavailable,
+        (_, Some(SipStatus::REQUEST_TIMEOUT | SipStatus::DECLINE)) => {
+            AgentCallStage::Failed(OfferFailure::Missed)
+        }
+        _ => AgentCallStage::Failed(OfferFailure::NoPhone),
+    };
+    let call = outcome.calls.first().and_then(|call| CallId::from_slice(&call.call_id));
+    AgentCall { attempt: outcome.attempt, call, stage }
 }

@@ -4,6 +4,7 @@ mod api;
 mod dial;
 mod fan_out;
 mod owners;
+mod queue;
 mod stored;
 
 use pop_core::view::ViewUpdate;

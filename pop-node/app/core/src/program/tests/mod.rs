@@ -3,6 +3,7 @@
 mod details;
 mod losses;
 mod messages;
+mod queue;
 mod replies;
 mod streams;
 mod verbs;
@@ -34,6 +35,7 @@ fn context() -> Context {
         status_url: "http://app/status".into(),
         sensitive: false,
         unix_ms: 1_000_000,
+        centre: None,
     }
 }
 

@@ -1,0 +1,273 @@
+//! A call's ticket as the state keeps it, and its events.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::call_params::timestamp;
+use crate::centre::{CallState, CallTicket, Ticket, ToRouter, TransferTarget};
+use crate::job::{Fault, Reason};
+use crate::program::{Effect, Program};
+
+/// The event lists this many of the latest offers.
+const OFFERS_MAX: usize = 8;
+/// An agent who hangs up sooner has dropped the call, and has not served the caller.
+pub(super) const DROP_MS: u64 = 2_000;
+
+/// Saved as JSON, which nodes of other versions read: a new field needs a default.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct SavedTicket {
+    pub(super) current: CallTicket,
+    /// Later than `entered_at` for a caller who returns to an earlier place.
+    pub(super) queued_at: u64,
+    pub(super) previous: Option<String>,
+    pub(super) answered_at: Option<u64>,
+    /// The latest agent who answered.
+    pub(super) agent: Option<String>,
+    pub(super) talk_ms: u64,
+    pub(super) hold_ms: u64,
+    pub(super) offers: Vec<OfferRecord>,
+    pub(super) offer_count: u32,
+    pub(super) recoveries: u32,
+    /// Set while somebody is rung: when to give up if the owner reports nothing.
+    pub(super) ring_until: Option<u64>,
+    /// The ticket has ended with a transfer to a number, which rings or talks.
+    pub(super) is_forwarded: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct OfferRecord {
+    agent: String,
+    at: u64,
+    /// "canceled" until the offer ends in another way.
+    result: String,
+    pub(super) call_id: Option<String>,
+}
+
+/// Why a ticket ends.
+#[derive(Debug)]
+pub(super) enum Exit {
+    Agent,
+    Transfer(TransferTarget),
+    CallerHangup,
+    AppHangup,
+    Leave,
+    Redirect,
+    Closed,
+    Full,
+    Timeout,
+    Error,
+}
+
+impl Exit {
+    /// Returns the `result` of a ticket without an answer, and `ended_by`.
+    const fn labels(&self) -> (&'static str, &'static str) {
+        match self {
+            Self::Agent => ("answered", "agent"),
+            Self::Transfer(_) => ("answered", "transfer"),
+            Self::CallerHangup => ("abandoned", "caller"),
+            Self::AppHangup | Self::Leave => ("left", "app"),
+            Self::Redirect => ("redirected", "app"),
+            Self::Closed => ("closed", "queue"),
+            Self::Full => ("full", "queue"),
+            Self::Timeout => ("timeout", "queue"),
+            Self::Error => ("error", "queue"),
+        }
+    }
+}
+
+fn rfc3339(unix_ms: u64) -> String {
+    format!("{:.3}", timestamp(unix_ms))
+}
+
+impl SavedTicket {
+    pub(super) fn new(ticket: Ticket, now: u64) -> Self {
+        let current = CallTicket {
+            ticket,
+            state: CallState::Waiting,
+            since: now,
+            is_admitted: false,
+            is_recording_paused: false,
+            failed_offer: None,
+        };
+        Self {
+            current,
+            queued_at: now,
+            previous: None,
+            answered_at: None,
+            agent: None,
+            talk_ms: 0,
+            hold_ms: 0,
+            offers: Vec::new(),
+            offer_count: 0,
+            recoveries: 0,
+            ring_until: None,
+            is_forwarded: false,
+        }
+    }
+
+    pub(super) fn read(bytes: &[u8]) -> Result<Self, Fault> {
+        serde_json::from_slice(bytes).map_err(|_| {
+            Reason::BadDocument.because("the ticket was saved by a newer node: upgrade this one")
+        })
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        serde_json::to_vec(self).unwrap_or_default().into()
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.is_forwarded
+            && matches!(self.current.state, CallState::Waiting | CallState::Offered { .. })
+    }
+
+    pub(super) fn is_talking(&self) -> bool {
+        match self.is_forwarded {
+            true => self.ring_until.is_none(),
+            false => matches!(self.current.state, CallState::Active { .. }),
+        }
+    }
+
+    /// Returns whether the latest attempt rings or talks, on hold or not.
+    pub(super) fn has_call(&self) -> bool {
+        self.ring_until.is_some()
+            || self.is_forwarded
+            || matches!(self.current.state, CallState::Active { .. } | CallState::Held { .. })
+    }
+
+    pub(super) fn set_state(&mut self, state: CallState, now: u64) {
+        let elapsed = now.saturating_sub(self.current.since);
+        match self.current.state {
+            CallState::Active { .. } => self.talk_ms += elapsed,
+            CallState::Held { .. } | CallState::Recovering { .. } => self.hold_ms += elapsed,
+            _ => {}
+        }
+        self.current.state = state;
+        self.current.since = now;
+    }
+
+    pub(super) fn add_offer(&mut self, agent: String, at: u64) {
+        self.offer_count += 1;
+        self.offers.drain(..self.offers.len().saturating_sub(OFFERS_MAX - 1));
+        self.offers.push(OfferRecord { agent, at, result: "canceled".into(), call_id: None });
+    }
+
+    pub(super) fn end_offer(&mut self, result: &str) {
+        if let Some(offer) = self.offers.last_mut() {
+            result.clone_into(&mut offer.result);
+        }
+    }
+
+    /// Counts an answer that was dropped at once, and not recovered, as part of the wait.
+    pub(super) fn forget_dropped_answer(&mut self) {
+        if self.talk_ms < DROP_MS && self.answered_at.take().is_some() {
+            self.agent = None;
+            self.talk_ms = 0;
+            self.hold_ms = 0;
+            self.end_offer("dropped");
+        }
+    }
+
+    pub(super) fn wait_ms(&self, now: u64) -> u64 {
+        self.answered_at.unwrap_or(now).saturating_sub(self.queued_at)
+    }
+
+    pub(super) fn queue_result(&self, exit: &Exit) -> &'static str {
+        let is_bridged = self.answered_at.is_some() && !self.is_waiting();
+        match exit {
+            Exit::Agent | Exit::Transfer(_) => "bridged",
+            Exit::CallerHangup if is_bridged => "bridged",
+            Exit::CallerHangup | Exit::AppHangup => "hangup",
+            Exit::Leave => "leave",
+            Exit::Redirect if is_bridged => "redirected-from-bridged",
+            Exit::Redirect => "redirected",
+            Exit::Closed => "closed",
+            Exit::Full => "queue-full",
+            Exit::Timeout => "timeout",
+            Exit::Error => "error",
+        }
+    }
+
+    fn describe_end(&self, exit: &Exit, now: u64) -> Value {
+        let (unanswered, ended_by) = exit.labels();
+        let describe = |offer: &OfferRecord| {
+            let OfferRecord { agent, at, result, call_id } = offer;
+            json!({ "agent": agent, "at": rfc3339(*at), "result": result, "call_id": call_id })
+        };
+        let transfer = match exit {
+            // Erasure finds numbers under the keys "from" and "to".
+            Exit::Transfer(TransferTarget::Number(number)) => json!({ "to": number }),
+            Exit::Transfer(target) => json!(target),
+            _ => Value::Null,
+        };
+        json!({
+            "result": if self.answered_at.is_some() { "answered" } else { unanswered },
+            "ended_by": ended_by,
+            "answered_at": self.answered_at.map(rfc3339),
+            "ended_at": rfc3339(now),
+            "agent": self.agent,
+            "wait_ms": self.wait_ms(now),
+            "talk_ms": self.talk_ms,
+            "hold_ms": self.hold_ms,
+            "offer_count": self.offer_count,
+            "offers": self.offers.iter().map(describe).collect::<Vec<_>>(),
+            "recoveries": self.recoveries,
+            "transfer_to": transfer,
+        })
+    }
+}
+
+impl Program {
+    pub(super) fn announce_ticket(&mut self) {
+        self.push_event("ticket.queued", json!({}));
+    }
+
+    /// Ends the wait document, the call to the agent, and the ticket unless a transfer has done that.
+    pub(super) fn close_ticket(&mut self, exit: &Exit) {
+        let now = self.unix_ms();
+        self.drop_call();
+        let Some(saved) = self.queueing.as_mut().map(|queueing| &mut queueing.saved) else {
+            return;
+        };
+        saved.current.is_recording_paused = false;
+        if !saved.is_forwarded {
+            let state = saved.current.state.clone();
+            let is_recovering = matches!(state, CallState::Recovering { .. });
+            saved.set_state(state, now);
+            if is_recovering && matches!(exit, Exit::CallerHangup) {
+                saved.forget_dropped_answer();
+            }
+            let ticket = saved.current.ticket.id.clone();
+            let end = saved.describe_end(exit, now);
+            self.outbox.push(Effect::Ticket(ToRouter::Remove { ticket }));
+            self.push_event("ticket.ended", end);
+        }
+        self.stop_wait_document();
+    }
+
+    /// Leaves out the ticket's `data`, in which erasure would not find a person.
+    fn push_event(&mut self, kind: &'static str, more: Value) {
+        let Some(saved) = self.queueing.as_ref().map(|queueing| &queueing.saved) else { return };
+        let ticket = &saved.current.ticket;
+        let common = json!({
+            "ticket": ticket.id,
+            "queue": ticket.queue,
+            "channel": ticket.channel,
+            "sid": self.call_sid(),
+            "call_id": self.context.call.to_string(),
+            "from": self.state.from,
+            "to": self.state.to,
+            "entered_at": rfc3339(ticket.entered_at),
+            "queued_at": rfc3339(saved.queued_at),
+            "priority_s": ticket.priority_s,
+            "language": ticket.language,
+            "require": ticket.require,
+            "previous_ticket": saved.previous,
+            "target_s": self.find_queue().map(|queue| queue.target_seconds()),
+        });
+        let (Value::Object(mut data), Value::Object(more)) = (common, more) else { return };
+        data.extend(more);
+        let id = format!("{}-{}", ticket.id, kind.trim_start_matches("ticket."));
+        self.outbox.push(Effect::TicketEvent { kind, id, data });
+    }
+}
