@@ -58,6 +58,7 @@ impl App {
     /// to their hosts and ports.
     pub fn urls(&self) -> Vec<String> {
         let mut urls = vec![&self.url, &self.fallback_url, &self.status_url];
+        urls.extend(self.menu.iter().map(|menu| &menu.lookup));
         for step in self.menu.iter().flat_map(|menu| &menu.steps) {
             urls.push(&step.voicemail);
             urls.extend(step.prompts.iter().map(|prompt| &prompt.play));

@@ -8,6 +8,10 @@ use crate::hours::{Hours, time_zone};
 
 /// The step with which a call begins.
 pub const START: &str = "start";
+/// The caller's place in the queue, in the prompt of a wait step.
+pub const POSITION: &str = "{position}";
+/// The estimated wait, likewise.
+pub const MINUTES: &str = "{minutes}";
 
 impl Menu {
     /// The step of this name.

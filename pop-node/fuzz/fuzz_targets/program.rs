@@ -28,6 +28,7 @@ libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
         })),
     };
     let xml = String::from_utf8_lossy(bytes).into_owned();
+    let _ = app_core::menu::lookup::Lookup::parse(&xml, None);
     let mut now = Instant::ZERO;
     let mut program = Program::start(context.clone(), Source::Xml(xml.clone()), now);
     for key in "12#3*#45#6".chars() {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use prost::Message as _;
 use proto::control::{Menu, MenuPrompt, MenuStep};
 use proto::e164::E164;
-use proto::menu::START;
+use proto::menu::{MINUTES, POSITION, START};
 
 use super::{Check, label, unique, web_address};
 
@@ -13,6 +13,7 @@ use super::{Check, label, unique, web_address};
 const BYTES_MAX: usize = 12 << 10;
 const STEPS_MAX: usize = 200;
 const LANGUAGES_MAX: usize = 16;
+const NAME_BYTES_MAX: usize = 64;
 const SAY_BYTES_MAX: usize = 4096;
 
 /// Says the first mistake of a menu, with its step and what would be right.
@@ -30,6 +31,9 @@ pub fn check_menu(menu: &Menu) -> Result<(), String> {
     }
     unique("languages", menu.languages.iter())?;
     unique("steps", menu.steps.iter().map(|step| &step.name))?;
+    if !menu.lookup.is_empty() {
+        web_address("lookup", &menu.lookup)?;
+    }
     if menu.step(START).is_none() {
         return Err(format!("there is no step {START}: a call begins with it"));
     }
@@ -55,34 +59,102 @@ fn check_step(menu: &Menu, step: &MenuStep) -> Check {
     if !step.language.is_empty() && !menu.languages.contains(&step.language) {
         return Err(format!("language {:?} is not in languages: add it there", step.language));
     }
+    check_closed(step)?;
     step.is_open(&menu.time_zone, 0)?;
-    if step.closed.is_empty() != (step.hours.is_empty() && step.holidays.is_empty()) {
-        return Err(
-            "closed names the step for outside of hours and for holidays: give both or neither"
-                .into(),
-        );
-    }
     if count_waits(step) > 1 {
         return Err(
-            "it has more than one of keys, dial and voicemail: join two steps with next".into()
+            "it has more than one of keys, dial, queue and voicemail: join two steps with next"
+                .into(),
         );
     }
     if step.tries > 10 || step.seconds > 600 || step.dial.len() > 10 {
         return Err("tries may be 10 at most, seconds 600, and dial may have 10 numbers".into());
     }
     let keys = step.keys.iter().map(|key| (format!("key {}", key.digits), &key.step));
-    let others = [("next".to_owned(), &step.next), ("closed".to_owned(), &step.closed)];
+    let others = [("next", &step.next), ("closed", &step.closed), ("wait", &step.wait)];
+    let others = others.map(|(field, to)| (field.to_owned(), to));
     for (field, to) in keys.chain(others.into_iter().filter(|(_, to)| !to.is_empty())) {
         if menu.step(to).is_none() {
             return Err(format!("{field} leads to {to:?}, which is no step: add it"));
+        }
+        if field != "wait" && is_wait_step(menu, to) {
+            return Err(format!(
+                "{field} leads to {to:?}, a wait step: name the step with the queue"
+            ));
         }
     }
     if !step.voicemail.is_empty() {
         web_address("voicemail", &step.voicemail)?;
     }
     step.dial.iter().try_for_each(|target| check_target(target))?;
+    check_queue(step)?;
+    if is_wait_step(menu, &step.name) {
+        check_wait_step(step)?;
+    }
     check_keys(step)?;
     check_prompts(menu, step)
+}
+
+/// Checks the name of a queue or a calendar. The centre may be stored later, so it need not exist.
+fn check_name(field: &str, name: &str) -> Check {
+    let is_name = name.len() <= NAME_BYTES_MAX
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
+    match is_name {
+        true => Ok(()),
+        false => Err(format!(
+            "{field} {name:?} is no name: write up to {NAME_BYTES_MAX} letters, digits, '.', '_' and '-'"
+        )),
+    }
+}
+
+fn check_closed(step: &MenuStep) -> Check {
+    check_name("calendar", &step.calendar)?;
+    let has_hours = !step.hours.is_empty() || !step.holidays.is_empty();
+    if has_hours && !step.calendar.is_empty() {
+        return Err("calendar replaces hours and holidays: remove it, or them".into());
+    }
+    let closes = has_hours || !step.calendar.is_empty();
+    // A queue may have a calendar of its own.
+    if closes == step.closed.is_empty() && (closes || step.queue.is_empty()) {
+        return Err(
+            "closed names the step for outside of hours, holidays or calendar: give both or \
+            neither"
+                .into(),
+        );
+    }
+    Ok(())
+}
+
+fn check_queue(step: &MenuStep) -> Check {
+    if step.queue.is_empty() && !step.wait.is_empty() {
+        return Err("wait needs queue: add it, or remove wait".into());
+    }
+    if !step.queue.is_empty() && step.seconds != 0 {
+        return Err("seconds does not limit the wait: set the queue's max_wait_s instead".into());
+    }
+    check_name("queue", &step.queue)
+}
+
+fn is_wait_step(menu: &Menu, name: &str) -> bool {
+    menu.steps.iter().any(|step| !step.queue.is_empty() && step.wait == name)
+}
+
+fn check_wait_step(step: &MenuStep) -> Check {
+    let MenuStep { name, prompts, all_languages, keys, seconds, .. } = step.clone();
+    let allowed = MenuStep { name, prompts, all_languages, keys, seconds, ..MenuStep::default() };
+    if *step != allowed || step.name == START {
+        return Err(format!(
+            "a wait step may have only say, play, all_languages, keys and seconds, and cannot be {START}"
+        ));
+    }
+    let is_wrong =
+        |prompt: &&MenuPrompt| prompt.say.replace(POSITION, "").replace(MINUTES, "").contains('{');
+    match step.prompts.iter().find(is_wrong) {
+        Some(MenuPrompt { language, .. }) => {
+            Err(format!("say.{language} may use only {POSITION} and {MINUTES} in braces"))
+        }
+        None => Ok(()),
+    }
 }
 
 fn check_target(target: &str) -> Check {
@@ -146,15 +218,20 @@ fn check_prompts(menu: &Menu, step: &MenuStep) -> Check {
 }
 
 fn count_waits(step: &MenuStep) -> usize {
-    let absent = [step.keys.is_empty(), step.dial.is_empty(), step.voicemail.is_empty()];
+    let absent = [
+        step.keys.is_empty(),
+        step.dial.is_empty(),
+        step.queue.is_empty(),
+        step.voicemail.is_empty(),
+    ];
     absent.into_iter().filter(|absent| !absent).count()
 }
 
 fn all_exits(step: &MenuStep) -> Vec<&String> {
-    step.keys.iter().map(|key| &key.step).chain([&step.next, &step.closed]).collect()
+    step.keys.iter().map(|key| &key.step).chain([&step.next, &step.closed, &step.wait]).collect()
 }
 
-/// A dial that is refused takes no time either, so only keys end a round.
+/// A dial or a queue that is refused takes no time either, so only keys end a round.
 fn exits_without_waiting(step: &MenuStep) -> Vec<&String> {
     step.keys.is_empty().then_some(&step.next).into_iter().chain([&step.closed]).collect()
 }

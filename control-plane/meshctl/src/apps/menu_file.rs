@@ -11,6 +11,8 @@ pub(super) struct MenuFile {
     languages: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     time_zone: String,
+    #[serde(default, skip_serializing_if = "is_default")]
+    lookup: String,
     steps: BTreeMap<String, Step>,
 }
 
@@ -23,6 +25,8 @@ struct Step {
     hours: String,
     #[serde(skip_serializing_if = "is_default")]
     holidays: Vec<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    calendar: String,
     #[serde(skip_serializing_if = "is_default")]
     closed: String,
     #[serde(skip_serializing_if = "is_default")]
@@ -37,6 +41,10 @@ struct Step {
     tries: u32,
     #[serde(skip_serializing_if = "is_default")]
     dial: Vec<String>,
+    #[serde(skip_serializing_if = "is_default")]
+    queue: String,
+    #[serde(skip_serializing_if = "is_default")]
+    wait: String,
     #[serde(skip_serializing_if = "is_default")]
     voicemail: String,
     #[serde(skip_serializing_if = "is_default")]
@@ -53,7 +61,7 @@ impl From<MenuFile> for Menu {
     fn from(file: MenuFile) -> Self {
         let steps = file.steps.into_iter().map(|(name, step)| MenuStep { name, ..step.into() });
         Self {
-            lookup: String::new(),
+            lookup: file.lookup,
             languages: file.languages,
             time_zone: file.time_zone,
             steps: steps.collect(),
@@ -64,7 +72,12 @@ impl From<MenuFile> for Menu {
 impl From<Menu> for MenuFile {
     fn from(menu: Menu) -> Self {
         let steps = menu.steps.into_iter().map(|step| (step.name.clone(), step.into()));
-        Self { languages: menu.languages, time_zone: menu.time_zone, steps: steps.collect() }
+        Self {
+            languages: menu.languages,
+            time_zone: menu.time_zone,
+            lookup: menu.lookup,
+            steps: steps.collect(),
+        }
     }
 }
 
@@ -81,19 +94,19 @@ impl From<Step> for MenuStep {
             ..<_>::default()
         });
         Self {
-            calendar: String::new(),
-            queue: String::new(),
-            wait: String::new(),
             name: String::new(),
             prompts: spoken.chain(played).collect(),
             keys: step.keys.into_iter().map(|(digits, step)| MenuKey { digits, step }).collect(),
             language: step.language,
             hours: step.hours,
             holidays: step.holidays,
+            calendar: step.calendar,
             closed: step.closed,
             all_languages: step.all_languages,
             tries: step.tries,
             dial: step.dial,
+            queue: step.queue,
+            wait: step.wait,
             voicemail: step.voicemail,
             seconds: step.seconds,
             next: step.next,
@@ -112,10 +125,13 @@ impl From<MenuStep> for Step {
             language: step.language,
             hours: step.hours,
             holidays: step.holidays,
+            calendar: step.calendar,
             closed: step.closed,
             all_languages: step.all_languages,
             tries: step.tries,
             dial: step.dial,
+            queue: step.queue,
+            wait: step.wait,
             voicemail: step.voicemail,
             seconds: step.seconds,
             next: step.next,
@@ -129,9 +145,13 @@ mod tests {
 
     use super::*;
 
-    fn example() -> &'static str {
+    fn examples() -> impl Iterator<Item = &'static str> {
         let manual = include_str!("../../../../docs/guides/ivr.md");
-        manual.split("```").find_map(|block| block.strip_prefix("toml")).unwrap()
+        manual.split("```").filter_map(|block| block.strip_prefix("toml"))
+    }
+
+    fn example() -> &'static str {
+        examples().next().unwrap()
     }
 
     fn read(text: &str) -> Menu {
@@ -139,10 +159,41 @@ mod tests {
     }
 
     #[test]
-    fn the_menu_of_the_manual_is_valid_and_is_printed_as_it_is_read() {
-        let menu = read(example());
-        assert_eq!(check_menu(&menu), Ok(()));
-        assert_eq!(read(&toml::to_string(&MenuFile::from(menu.clone())).unwrap()), menu);
+    fn the_menus_of_the_manual_are_valid_and_are_printed_as_they_are_read() {
+        for menu in examples().map(read) {
+            assert_eq!(check_menu(&menu), Ok(()));
+            assert_eq!(read(&toml::to_string(&MenuFile::from(menu.clone())).unwrap()), menu);
+        }
+    }
+
+    #[test]
+    fn the_lookup_is_among_the_urls_of_the_app() {
+        let app = proto::control::App { menu: examples().nth(1).map(read), ..<_>::default() };
+        assert!(app.urls().contains(&"https://crm.example.com/caller".to_owned()));
+    }
+
+    #[test]
+    fn each_mistake_about_a_queue_is_named_with_its_field() {
+        for (right, wrong, words) in [
+            ("https://crm.example.com/caller", "crm", "lookup must be"),
+            ("queue = \"support\"", "queue = \"a b\"", "step start: queue \"a b\""),
+            ("queue = \"support\"", "", "step start: wait needs queue"),
+            ("queue = \"support\"", "queue = \"a\"\ndial = [\"+4930901820\"]", "more than one"),
+            ("queue = \"support\"", "queue = \"a\"\nseconds = 9", "step start: seconds does not"),
+            ("wait = \"waiting\"", "wait = \"wait\"", "step start: wait leads to \"wait\""),
+            ("wait = \"waiting\"", "", "step waiting: nothing leads to it"),
+            ("calendar = \"berlin\"", "calendar = \"<\"", "step start: calendar \"<\""),
+            ("calendar = \"berlin\"", "calendar = \"a\"\nholidays = [\"12-25\"]", "replaces hours"),
+            ("closed = \"message\"", "", "step start: closed names"),
+            ("next = \"message\"", "next = \"start\"", "step start: it leads back to itself"),
+            ("next = \"message\"", "next = \"waiting\"", "step start: next leads to \"waiting\""),
+            ("seconds = 45", "next = \"message\"", "step waiting: a wait step may have only"),
+            ("{minutes}", "{seconds}", "step waiting: say.en may use only {position}"),
+        ] {
+            let menu = read(&examples().nth(1).unwrap().replace(right, wrong));
+            let spoken = check_menu(&menu).expect_err(words);
+            assert!(spoken.contains(words), "{spoken}");
+        }
     }
 
     #[test]

@@ -36,6 +36,9 @@ pub(crate) struct Settings {
     /// Treat DTMF digits as secret: pause recordings while they are gathered
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     sensitive: Option<bool>,
+    /// Keep the caller's first codec, such as Opus, instead of G.711; costs transcoding while the app is heard
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    wideband: Option<bool>,
     /// Recording store for its recordings (see `meshctl domains`)
     #[arg(long)]
     domain: Option<String>,
@@ -67,6 +70,7 @@ impl Settings {
         app.status_url = self.status_url.clone().unwrap_or(app.status_url);
         app.domain_id = self.domain.clone().unwrap_or(app.domain_id);
         app.sensitive = self.sensitive.unwrap_or(app.sensitive);
+        app.wideband = self.wideband.unwrap_or(app.wideband);
         app.reach = self.reach.clone().unwrap_or(app.reach);
         app.reach.retain(|entry| !entry.is_empty());
         if let Some(file) = &self.secret_file {
@@ -180,6 +184,6 @@ pub(super) fn document(app: &App) -> Value {
     json!({
         "id": app.app_id, "tenant": app.tenant, "url": app.url, "menu": app.menu.is_some(),
         "fallback_url": app.fallback_url, "status_url": app.status_url, "reach": app.reach,
-        "sensitive": app.sensitive, "domain": app.domain_id,
+        "sensitive": app.sensitive, "domain": app.domain_id, "wideband": app.wideband,
     })
 }

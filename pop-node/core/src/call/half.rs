@@ -47,6 +47,8 @@ pub(crate) struct Half {
     /// A half that called its trunk counts against caps by this, except in an emergency.
     pub(super) charge: Option<proto::call::CallCharge>,
     pub(super) program: Option<Box<Program>>,
+    /// A program keeps its leg apart from that of the other half.
+    pub(super) is_held: bool,
     pub(super) transfer: Option<Box<super::transfer::Transfer>>,
     /// The POP that last failed to take it in a drain, and the status it reported.
     pub(crate) failed_move: Option<(PopId, u32)>,
@@ -80,6 +82,7 @@ impl Half {
             sent_report: None,
             record,
             program: None,
+            is_held: false,
             transfer: None,
             charge: None,
             failed_move: None,
@@ -314,7 +317,7 @@ impl Turn<'_> {
     /// Adopts the other half's media parameters, and joins the leg with them.
     pub(crate) fn connect(&mut self, far: FarMedia) {
         self.half.far = Some(far);
-        let link = self.half.link.as_ref().filter(|_| self.half.is_joined());
+        let link = self.half.link.as_ref().filter(|_| self.half.is_joined() && !self.half.is_held);
         let joined =
             link.and_then(|l| far.far(l, self.half.leg.id, self.half.receive, self.half.peer_leg));
         if let Some(to) = joined {

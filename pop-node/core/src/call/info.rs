@@ -12,7 +12,6 @@ use pop_sip::sip::answers::plain;
 use pop_sip::sip::digest::RETRIES_MAX;
 use pop_sip::sip::{ClientTx, HeaderName, Method, Request, Response, Status};
 use proto::call::CallInfo;
-use proto::call::call_message::Kind;
 use proto::control::DtmfMode;
 use proto::time::{Duration, Instant};
 
@@ -144,7 +143,7 @@ impl Session {
     pub(super) fn handle_info(&mut self, request: &Request, turn: &mut Turn<'_>) -> Response {
         let (response, info) = take(request);
         if let Some(info) = info {
-            turn.send_far(Kind::Info(info));
+            turn.send_key(info);
         }
         response
     }

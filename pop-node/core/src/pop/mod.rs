@@ -198,6 +198,9 @@ impl Pop {
         for node in self.resources.set_unseen(unseen) {
             self.calls.lose_peer(&node, &mut self.resources, &mut self.guard, now);
         }
+        for pop in unseen {
+            self.calls.lose_callees(pop, &mut self.resources, &mut self.guard, now);
+        }
         self.settle(now);
     }
 
@@ -503,13 +506,14 @@ impl Pop {
                     LinkInput::SecondaryLink { link: Link::Local(from), message: Some(message) };
                 self.deliver(to, Input::Link(secondary), now);
             }
-            LocalMessage::Pair { callee, owner, leg } => match self.calls.take(callee) {
-                Some(mut call) => {
-                    call.pair(owner, leg, &mut self.resources, &mut self.guard, now);
-                    self.keep(call);
-                }
-                None => self.deliver(owner, Input::Link(LinkInput::Lost), now),
-            },
+            LocalMessage::Pair { callee, owner, leg } => {
+                self.calls.copy_hold(owner, callee, &mut self.resources);
+                let Some(mut call) = self.calls.take(callee) else {
+                    return self.deliver(owner, Input::Link(LinkInput::Lost), now);
+                };
+                call.pair(owner, leg, &mut self.resources, &mut self.guard, now);
+                self.keep(call);
+            }
             LocalMessage::Message(key, kind) => self.deliver(key, Input::Far(kind), now),
         }
     }

@@ -405,6 +405,7 @@ impl Takeover<'_> {
 
     pub(super) fn join(&mut self, one: LocalHalf, other: LocalHalf, now: Instant) {
         for (half, far) in [(one, other), (other, one)] {
+            self.calls.copy_hold(far.key, half.key, self.resources);
             let Some(mut call) = self.calls.take(half.key) else { continue };
             call.pair(far.key, far.leg, self.resources, self.guard, now);
             self.keep(call);

@@ -177,6 +177,9 @@ impl Media {
         payload: &[u8],
         now: Instant,
     ) -> Result<Verdict, DropReason> {
+        if self.is_held(id) {
+            return Ok(Verdict::Consumed);
+        }
         let probe = self.probes.get_mut(&id).ok_or(DropReason::NotConnected)?;
         if arrival.kind == Kind::Audio {
             probe.receive(arrival.codec, payload, now).map_err(|_| DropReason::CodecFailed)?;

@@ -1,6 +1,7 @@
 //! The ringing tone of ITU-T E.180, for a peer that waits for a call in which it gets no 180.
 //!
 //! Audio from the leg's far side, such as music on hold, takes precedence. A codec that is only relayed gets no tone.
+//! A peer on hold gets silence in the same way, because many hang up when no RTP comes.
 
 use std::f64::consts::TAU;
 
@@ -21,6 +22,7 @@ const FAR_SILENCE: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
 pub(super) struct Ringback {
+    is_silent: bool,
     due: Instant,
     played_ms: u32,
     /// The leg's count of sent packets at the last turn. If it grows, the far side is sending.
@@ -34,7 +36,7 @@ impl Ringback {
         let rate = format.codec.sample_rate();
         let at_ms = self.played_ms % PERIOD_MS;
         self.played_ms = self.played_ms.wrapping_add(ms);
-        let pitch = if at_ms < TONE_MS { PITCH_HZ } else { 0.0 };
+        let pitch = if at_ms < TONE_MS && !self.is_silent { PITCH_HZ } else { 0.0 };
         let sample = |n| (AMPLITUDE * (TAU * pitch * f64::from(n) / f64::from(rate)).sin()) as i16;
         let pcm: Vec<i16> =
             (at_ms * rate / 1_000..(at_ms + ms) * rate / 1_000).map(sample).collect();
@@ -61,6 +63,17 @@ impl Media {
         }
     }
 
+    pub(super) fn set_hold(&mut self, id: LegId, is_on: bool, now: Instant) {
+        self.set_ringback(id, is_on, now);
+        if let Some(ringback) = self.ringbacks.get_mut(&id) {
+            ringback.is_silent = true;
+        }
+    }
+
+    pub(super) fn is_held(&self, id: LegId) -> bool {
+        self.ringbacks.get(&id).is_some_and(|ringback| ringback.is_silent)
+    }
+
     pub(super) fn play_ringback(&mut self, id: LegId, now: Instant) {
         let (Some(ringback), Some(leg)) = (self.ringbacks.get_mut(&id), self.legs.get_mut(&id))
         else {
@@ -70,7 +83,10 @@ impl Media {
             let is_free = outgoing.packets == ringback.packets;
             (is_free && !params.codec.codec.is_relayed()).then_some(&params.codec)
         });
-        let Some(format) = format else { return self.set_ringback(id, true, now) };
+        let Some(format) = format else {
+            let restart = if ringback.is_silent { Self::set_hold } else { Self::set_ringback };
+            return restart(self, id, true, now);
+        };
         let ms = if matches!(format.ptime_ms, 40 | 60) { format.ptime_ms } else { 20 };
         // A thread that stood still sends no burst of all that it missed.
         let packet = Duration::from_millis(ms.into());

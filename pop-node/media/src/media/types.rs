@@ -45,6 +45,8 @@ pub enum MediaCommand {
     Probe { leg: LegId },
     /// Starts or stops a ringing tone, which the peer of a leg hears while its far side sends nothing.
     Ringback { leg: LegId, is_on: bool },
+    /// Starts or stops silence for the peer of a leg that is not connected, and discards what that peer sends.
+    Hold { leg: LegId, is_on: bool },
     /// From now on the audio of a leg is copied to these taps and no others.
     Tap { leg: LegId, taps: Vec<Tap> },
     /// Undoes `Connect` for both sides.
@@ -63,6 +65,7 @@ impl MediaCommand {
             | Self::PlayKey { leg, .. }
             | Self::Probe { leg }
             | Self::Ringback { leg, .. }
+            | Self::Hold { leg, .. }
             | Self::Tap { leg, .. }
             | Self::Disconnect { leg }
             | Self::CloseLeg { leg } => *leg,

@@ -70,7 +70,7 @@ fn read_task(noun: &mut Element) -> Result<Ticket, Fault> {
 }
 
 /// Refuses unknown keys, because a misspelt `require` would send the caller to an unqualified agent.
-fn read_ticket(text: &str) -> Result<Ticket, String> {
+pub(crate) fn read_ticket(text: &str) -> Result<Ticket, String> {
     let json = serde_json::from_str(if text.is_empty() { "{}" } else { text });
     let fields = &mut json.map_err(|error| format!("needs a JSON object: {error}"))?;
     let is_name = |name: &String| is_user(name);

@@ -17,7 +17,7 @@ use url::Url;
 
 pub(crate) use self::dial::{CallEvent, Dial};
 pub use self::dial::{Callee, Target};
-pub(crate) use self::enqueue::Enqueue;
+pub(crate) use self::enqueue::{Enqueue, read_ticket};
 use crate::job::{Fault, Prompt, Reason};
 use crate::sound::Tracks;
 

@@ -1,17 +1,22 @@
 //! Turns a menu into documents, as a web server would.
 //!
 //! The caller's position is entirely in the URL, `menu:/STEP?language=de&tried=1&typed=20`, so a
-//! menu has no state beside the program's. Menus were checked when they were stored.
+//! menu has no state beside the program's and the answer to its lookup. Menus were checked when they were stored.
 
+pub mod lookup;
+mod queue;
 #[cfg(test)]
 mod tests;
 
 use prost::Message as _;
-use proto::control::{Menu, MenuStep};
+use proto::control::{Centre, Menu, MenuStep};
 use proto::menu::START;
 use quick_xml::escape::partial_escape;
 use url::Url;
 use url::form_urlencoded::Serializer;
+
+use self::lookup::Lookup;
+use crate::calendar::Calendar;
 
 const TRIES: u32 = 3;
 const KEY_S: u32 = 5;
@@ -19,26 +24,45 @@ const RING_S: u32 = 30;
 const MESSAGE_S: u32 = 120;
 const HANGUP: &str = "<Hangup/>";
 
+// The values of `at` in a URL. Without one, the request brings the result of the step.
+/// The step begins.
+const AT_START: &str = "start";
+/// The step's prompt has been played, and its queue follows.
+const AT_QUEUE: &str = "queue";
+/// The step is the wait step of a queue.
+const AT_WAIT: &str = "wait";
+
+/// What a menu's documents depend on besides the request.
+#[derive(Debug, Clone, Copy)]
+pub struct Environment<'a> {
+    pub unix_ms: u64,
+    pub centre: Option<&'a Centre>,
+    /// Empty until the answer has arrived.
+    pub lookup: &'a Lookup,
+}
+
 /// Returns the document for `menu:/`, or for the result of the step that the URL names.
 pub fn render(
     menu: &[u8],
     url: &Url,
     params: &[(String, String)],
-    unix_s: u64,
+    environment: Environment<'_>,
 ) -> Result<String, String> {
     let menu = Menu::decode(menu).map_err(|error| format!("the menu cannot be read: {error}"))?;
     let query: Vec<_> = url.query_pairs().into_owned().collect();
-    let language = find(&query, "language").or(menu.languages.first().map(String::as_str));
     let mut visit = MenuSession {
         menu: &menu,
-        unix_ms: unix_s.saturating_mul(1_000),
-        language: language.unwrap_or_default(),
+        environment,
+        chosen_language: find(&query, "language"),
         tried: find(&query, "tried").and_then(|tried| tried.parse().ok()).unwrap_or(0),
         typed: find(&query, "typed").unwrap_or_default().to_owned(),
     };
-    let verbs = match url.path().trim_start_matches('/') {
-        "" => visit.enter(START)?,
-        name => visit.leave(name, params)?,
+    let verbs = match (url.path().trim_start_matches('/'), find(&query, "at")) {
+        ("", _) => visit.enter(START)?,
+        (name, Some(AT_START)) => visit.enter(name)?,
+        (name, Some(AT_QUEUE)) => visit.write_enqueue(visit.find_step(name)?),
+        (name, Some(AT_WAIT)) => visit.wait(visit.find_step(name)?, params),
+        (name, _) => visit.leave(name, params)?,
     };
     Ok(format!("<Response>{verbs}</Response>"))
 }
@@ -53,8 +77,9 @@ fn or_default(given: u32, default: u32) -> u32 {
 
 struct MenuSession<'a> {
     menu: &'a Menu,
-    unix_ms: u64,
-    language: &'a str,
+    environment: Environment<'a>,
+    /// Set by a step with `language`.
+    chosen_language: Option<&'a str>,
     /// How often this step's prompt was played without a valid choice.
     tried: u32,
     /// The digits of an extension typed so far.
@@ -64,6 +89,22 @@ struct MenuSession<'a> {
 impl<'a> MenuSession<'a> {
     fn find_step(&self, name: &str) -> Result<&'a MenuStep, String> {
         self.menu.step(name).ok_or_else(|| format!("the menu has no step {name}"))
+    }
+
+    fn language(&self) -> &'a str {
+        self.chosen_language.or(self.menu.languages.first().map(String::as_str)).unwrap_or_default()
+    }
+
+    fn is_open(&self, step: &MenuStep) -> Result<bool, String> {
+        let Environment { unix_ms, centre, .. } = self.environment;
+        if step.calendar.is_empty() {
+            return step.is_open(&self.menu.time_zone, unix_ms);
+        }
+        let calendar = centre.and_then(|centre| centre.calendars.get(&step.calendar));
+        let calendar = calendar.ok_or_else(|| {
+            format!("step {}: the tenant's centre has no calendar {}", step.name, step.calendar)
+        })?;
+        Ok(Calendar::new(calendar)?.is_open(unix_ms))
     }
 
     /// Returns the verbs of the first step from this one on that does something.
@@ -76,10 +117,12 @@ impl<'a> MenuSession<'a> {
             }
             let step = self.find_step(name)?;
             if !step.language.is_empty() {
-                self.language = &step.language;
+                self.chosen_language = Some(&step.language);
             }
-            if !step.is_open(&self.menu.time_zone, self.unix_ms)? {
+            if !self.is_open(step)? {
                 name = &step.closed;
+            } else if step.prompts.is_empty() && !step.queue.is_empty() {
+                return Ok(self.write_enqueue(step));
             } else if step.prompts.is_empty() && step.dial.is_empty() && step.voicemail.is_empty() {
                 name = &step.next;
             } else {
@@ -96,6 +139,11 @@ impl<'a> MenuSession<'a> {
             && matches!(find(params, "DialCallStatus"), Some("completed" | "answered"))
         {
             return Ok(HANGUP.into());
+        }
+        match find(params, "QueueResult") {
+            Some("bridged") => return Ok(HANGUP.into()),
+            Some("closed") if !step.closed.is_empty() => return self.enter(&step.closed),
+            _ => {}
         }
         if step.keys.is_empty() {
             return self.enter(&step.next);
@@ -122,8 +170,13 @@ impl<'a> MenuSession<'a> {
     }
 
     fn write_step(&self, step: &MenuStep) -> String {
-        let prompt = if self.typed.is_empty() { self.write_prompt(step) } else { String::new() };
-        let action = self.write_url(step);
+        let prompt = if self.typed.is_empty() {
+            self.write_prompt(step, str::to_owned)
+        } else {
+            String::new()
+        };
+        // The ticket is written after the prompt, which gives the lookup time to arrive.
+        let action = self.write_url(&step.name, (!step.queue.is_empty()).then_some(AT_QUEUE));
         if let Some(keys) = self.count_missing_keys(step) {
             let seconds = or_default(step.seconds, KEY_S);
             format!(
@@ -147,25 +200,29 @@ impl<'a> MenuSession<'a> {
         }
     }
 
-    fn write_prompt(&self, step: &MenuStep) -> String {
+    fn write_prompt(&self, step: &MenuStep, fill: impl Fn(&str) -> String) -> String {
         let heard =
-            self.menu.languages.iter().filter(|tag| step.all_languages || *tag == self.language);
+            self.menu.languages.iter().filter(|tag| step.all_languages || *tag == self.language());
         let prompts =
             heard.filter_map(|tag| step.prompts.iter().find(|prompt| prompt.language == *tag));
         let verbs = prompts.map(|prompt| match prompt.play.as_str() {
-            "" => {
-                format!("<Say language='{}'>{}</Say>", prompt.language, partial_escape(&prompt.say))
-            }
+            "" => match fill(&prompt.say).trim() {
+                "" => String::new(),
+                text => {
+                    format!("<Say language='{}'>{}</Say>", prompt.language, partial_escape(text))
+                }
+            },
             sound => format!("<Play>{}</Play>", partial_escape(sound)),
         });
         verbs.collect()
     }
 
-    fn write_url(&self, step: &MenuStep) -> String {
+    fn write_url(&self, step: &str, at: Option<&str>) -> String {
         let mut query = Serializer::new(String::new());
-        query.append_pair("language", self.language);
+        query.extend_pairs(self.chosen_language.map(|language| ("language", language)));
+        query.extend_pairs(at.map(|at| ("at", at)));
         query.append_pair("tried", &self.tried.to_string()).append_pair("typed", &self.typed);
-        format!("menu:/{}?{}", step.name, partial_escape(query.finish()))
+        format!("menu:/{step}?{}", partial_escape(query.finish()))
     }
 }
 

@@ -55,7 +55,9 @@ fn walk(unix_s: u64, results: &[&str]) -> String {
         let next = xml[xml.find("menu:").unwrap()..].split(['\'', '<']).next().unwrap();
         let url = Url::parse(&next.replace("&amp;", "&")).unwrap();
         let name = if result.contains(char::is_alphabetic) { "DialCallStatus" } else { "Digits" };
-        xml = render(&menu(), &url, &[(name.into(), (*result).into())], unix_s).unwrap();
+        let environment =
+            Environment { unix_ms: unix_s * 1_000, centre: None, lookup: &Lookup::default() };
+        xml = render(&menu(), &url, &[(name.into(), (*result).into())], environment).unwrap();
         assert!(Document::parse(&xml, Some(&url)).is_ok(), "{xml}");
     }
     xml
@@ -88,5 +90,144 @@ fn after_hours_and_on_holidays_the_caller_gets_the_voicemail() {
     assert!(walk(OPEN + 6 * HOUR - 1, &["2"]).contains("main-de"));
     for closed in [OPEN + 6 * HOUR, OPEN + 24 * HOUR, OPEN - 24 * HOUR] {
         assert!(walk(closed, &["2"]).contains("message-de"), "{closed}");
+    }
+}
+
+/// Renders one request to a menu whose step `main` has a calendar and a queue.
+fn request(
+    url: &str,
+    params: &[(&str, &str)],
+    unix_s: u64,
+    lookup: &str,
+) -> Result<String, String> {
+    let mut waiting = step("waiting", &[("1", "message"), ("22", "bye")], "");
+    waiting.prompts[1].say = "You are {position}. About {minutes} minutes! Thanks.".into();
+    let steps = vec![
+        MenuStep {
+            prompts: Vec::new(),
+            calendar: "berlin".into(),
+            closed: "bye".into(),
+            ..step("start", &[], "main")
+        },
+        MenuStep {
+            queue: "support".into(),
+            wait: "waiting".into(),
+            closed: "bye".into(),
+            ..step("main", &[], "message")
+        },
+        MenuStep { prompts: Vec::new(), queue: "sales".into(), ..step("sales", &[], "message") },
+        MenuStep { calendar: "mars".into(), ..step("wrong", &[], "") },
+        waiting,
+        step("message", &[], ""),
+        step("bye", &[], ""),
+    ];
+    let menu = Menu { languages: vec!["en".into(), "de".into()], steps, ..<_>::default() };
+    let berlin = proto::control::Calendar {
+        time_zone: "Europe/Berlin".into(),
+        hours: "mon-fri 8-18".into(),
+        ..<_>::default()
+    };
+    let centre = Centre { calendars: [("berlin".into(), berlin)].into(), ..<_>::default() };
+    let lookup = Lookup::parse(lookup, None).map_err(|fault| fault.detail)?;
+    let environment =
+        Environment { unix_ms: unix_s * 1_000, centre: Some(&centre), lookup: &lookup };
+    let params: Vec<_> = params.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+    let url = Url::parse(url).map_err(|error| error.to_string())?;
+    render(&menu.encode_to_vec(), &url, &params, environment)
+}
+
+#[test]
+fn a_calendar_of_the_centre_opens_and_closes_a_step() {
+    assert!(request("menu:/", &[], OPEN, "{}").unwrap().contains("main-en"));
+    assert!(request("menu:/", &[], OPEN + 6 * HOUR, "{}").unwrap().contains("bye-en"));
+    let missing = request("menu:/wrong?at=start", &[], OPEN, "{}").unwrap_err();
+    assert_eq!(missing, "step wrong: the tenant's centre has no calendar mars");
+}
+
+#[test]
+fn results_and_keys_lead_into_and_out_of_a_queue() {
+    const WAIT: &str = "menu:/waiting?at=wait";
+    for (url, params, expected) in [
+        ("menu:/", &[][..], "</Say><Redirect>menu:/main?at=queue"),
+        (
+            "menu:/main?at=queue",
+            &[],
+            "waitUrl='menu:/waiting?at=wait&amp;tried=0&amp;typed='>support<",
+        ),
+        (
+            "menu:/sales?at=start",
+            &[],
+            "<Response><Enqueue action='menu:/sales?tried=0&amp;typed='>sales<",
+        ),
+        ("menu:/main", &[("QueueResult", "bridged")], HANGUP),
+        ("menu:/main", &[("QueueResult", "closed")], "bye-en"),
+        ("menu:/sales", &[("QueueResult", "closed")], "message-en"),
+        ("menu:/main", &[("QueueResult", "queue-full")], "message-en"),
+        ("menu:/main?language=de", &[("QueueResult", "timeout")], "message-de"),
+        (
+            WAIT,
+            &[("QueuePosition", "3"), ("EstimatedWait", "61")],
+            ">You are 3. About 2 minutes! Thanks.<",
+        ),
+        (WAIT, &[("QueuePosition", "3"), ("EstimatedWait", "0")], "About 1 minutes"),
+        (WAIT, &[("QueuePosition", "3"), ("EstimatedWait", "")], ">You are 3. Thanks.<"),
+        (WAIT, &[], "timeout='30' finishOnKey=''><Say language='en'>Thanks.<"),
+        (WAIT, &[("Digits", "9")], "Thanks"),
+        (WAIT, &[("Digits", "1")], "<Leave action='menu:/message?at=start"),
+        (WAIT, &[("Digits", "2")], "typed=2' numDigits='1' timeout='5' finishOnKey=''></Gather>"),
+        ("menu:/waiting?at=wait&typed=2", &[("Digits", "2")], "<Leave action='menu:/bye?at=start"),
+        ("menu:/message?at=wait", &[], "</Say><Pause length='30'/></Response>"),
+    ] {
+        let xml = request(url, params, OPEN, "{}").unwrap();
+        assert!(xml.contains(expected), "{url} {params:?}: {xml}");
+    }
+}
+
+#[test]
+fn the_ticket_has_the_chosen_language_or_else_that_of_the_lookup() {
+    for (query, lookup, task) in [
+        ("", "{}", r#"{"language":"en"}"#),
+        (
+            "",
+            r#"{"data": "</Task>&", "language": "FR-ch"}"#,
+            r#"{"data":"&lt;/Task&gt;&amp;","language":"fr"}"#,
+        ),
+        (
+            "&language=de",
+            r#"{"language": "fr", "priority_s": 5}"#,
+            r#"{"language":"de","priority_s":5}"#,
+        ),
+    ] {
+        let xml = request(&format!("menu:/main?at=queue{query}"), &[], OPEN, lookup).unwrap();
+        assert!(xml.contains(&format!("<Task>{task}</Task>")), "{xml}");
+    }
+}
+
+#[test]
+fn a_lookup_past_a_limit_is_refused_with_its_field() {
+    let centre = Centre { skills: vec!["gdpr".into()], ..<_>::default() };
+    for (json, words) in [
+        ("[]", "a JSON object"),
+        (r#"{"requires": ["gdpr"]}"#, "unknown key"),
+        (r#"{"priority_s": 86401}"#, "priority_s must be"),
+        (r#"{"language": "de de"}"#, "language must be"),
+        (r#"{"last_agent": "a@b"}"#, "last_agent must be"),
+        (r#"{"require": ["gdpr", "vip"]}"#, "require has vip"),
+        (&format!(r#"{{"require": {:?}}}"#, ["gdpr"; 17]), "require must be"),
+        (&format!(r#"{{"data": "{}"}}"#, "x".repeat(2_047)), "data must be"),
+    ] {
+        let fault = Lookup::parse(json, Some(&centre)).expect_err(words);
+        assert!(fault.detail.contains(words), "{fault}");
+    }
+}
+
+proptest::proptest! {
+    #[test]
+    fn a_lookup_is_refused_or_saved_unchanged(
+        json in r#"\{"(data|language|require|priority_s)": ?(\[?"\PC{0,9}"\]?|-?[0-9]{1,11}|\PC{0,9})\}"#,
+    ) {
+        if let Ok(lookup) = Lookup::parse(&json, None) {
+            assert_eq!(Lookup::parse(&lookup.to_json(), None), Ok(lookup));
+        }
     }
 }

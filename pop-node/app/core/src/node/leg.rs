@@ -17,7 +17,7 @@ use proto::time::{Duration, Instant};
 use crate::sound::{FRAME, Frame};
 
 /// A placeholder address for the program. Nothing is ever sent there.
-const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2);
+pub(super) const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2);
 const PTIME_MS: u32 = 20;
 const PCMA: u8 = 8;
 /// The INFO and the telephone event of one key are no further apart.
@@ -36,6 +36,7 @@ pub(super) struct Leg {
     receive: StreamId,
     /// The codec between the halves, once negotiated.
     codec: Option<Codec>,
+    is_wideband: bool,
     direction: call::Direction,
     /// The next packet gets this header.
     header: Header,
@@ -43,12 +44,14 @@ pub(super) struct Leg {
     keys: [Option<(DtmfSource, Instant)>; 16],
 }
 
+fn decodable_codecs(offer: &call::Media) -> impl Iterator<Item = Codec> {
+    let known = offer.codecs().filter_map(|codec| Codec::try_from(codec).ok());
+    known.filter(|codec| !codec.is_relayed())
+}
+
 /// Chooses G.711 where it is offered, because nothing has to be transcoded or buffered then.
 pub(super) fn choose_codec(offer: &call::Media) -> Option<Codec> {
-    let known = offer.codecs().filter_map(|codec| Codec::try_from(codec).ok());
-    known
-        .filter(|codec| !codec.is_relayed())
-        .min_by_key(|codec| !matches!(codec, Codec::Pcmu | Codec::Pcma))
+    decodable_codecs(offer).min_by_key(|codec| !matches!(codec, Codec::Pcmu | Codec::Pcma))
 }
 
 impl Leg {
@@ -61,10 +64,16 @@ impl Leg {
             lane: Lane::default(),
             receive,
             codec: None,
+            is_wideband: false,
             direction,
             header,
             keys: [None; 16],
         }
+    }
+
+    /// Makes it keep the caller's first codec, which is also the one that a callee is offered first.
+    pub(super) fn with_wideband(self, is_wideband: bool) -> Self {
+        Self { is_wideband, ..self }
     }
 
     /// Joins it with the media of the owner. Returns false if that has no codec that can be decoded.
@@ -75,7 +84,8 @@ impl Leg {
         media: &mut Media,
         now: Instant,
     ) -> bool {
-        let Some(codec) = choose_codec(far) else { return false };
+        let codec = if self.is_wideband { decodable_codecs(far).next() } else { choose_codec(far) };
+        let Some(codec) = codec else { return false };
         self.codec = Some(codec);
         self.direction = match far.direction() {
             call::Direction::Sendonly => call::Direction::Recvonly,
@@ -162,7 +172,7 @@ impl Leg {
     }
 }
 
-fn params(codec: Format) -> LegParams {
+pub(super) fn params(codec: Format) -> LegParams {
     LegParams {
         remote_rtp: Some(PEER),
         remote_rtcp: None,

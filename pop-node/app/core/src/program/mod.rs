@@ -11,6 +11,7 @@ mod dial;
 mod dialled;
 mod ending;
 mod gather;
+mod menu;
 mod player;
 mod queue;
 mod record;
@@ -62,6 +63,7 @@ pub struct Program {
     /// The state has changed since it was saved.
     unsaved: bool,
     cookies: crate::webhook::CookieJar,
+    lookup_job: Option<JobId>,
     document: Document,
     stage: Stage,
     /// Set throughout an Enqueue, while `document` and `stage` are those of its wait document.
@@ -148,6 +150,7 @@ impl Program {
             context,
             unsaved: true,
             cookies: Default::default(),
+            lookup_job: None,
             document: Document::default(),
             stage: Stage::Next,
             queueing: None,
@@ -170,6 +173,7 @@ impl Program {
     fn restore(&mut self, state: &[u8]) -> Result<(), Fault> {
         self.state = State::read(state)?;
         self.restore_cookies(state);
+        self.start_lookup();
         self.resume_recordings();
         for stream in self.state.forks.clone() {
             self.open_stream(stream, false)?;
@@ -486,6 +490,7 @@ impl Program {
         match report {
             report if self.sessions.contains_key(&job) => self.take_stream_report(job, report),
             report if self.awaits_music(job) => self.store_music(report),
+            report if self.lookup_job == Some(job) => self.finish_lookup(report),
             report if self.awaits_transcript(job) => self.finish_transcript(job, report),
             Report::Document { url, xml } if awaited => self.run(xml, Some(&url)),
             Report::Sound(sound) if awaited => self.begin_audio_reply(sound),

@@ -37,6 +37,7 @@ impl Program {
             Source::Xml(xml) => self.run(xml, None),
             Source::Menu(menu) => {
                 self.state.menu = menu;
+                self.start_lookup();
                 self.proceed(post("menu:/"), &[]);
             }
         }
@@ -68,13 +69,7 @@ impl Program {
         request.params.extend(self.wait_params());
         request.params.extend(self.state.params.clone());
         if request.url.scheme() == "menu" {
-            let page = crate::menu::render(
-                &self.state.menu,
-                &request.url,
-                &request.params,
-                self.unix_ms() / 1000,
-            );
-            self.run(page.map_err(|why| Reason::BadDocument.because(why))?, Some(&request.url));
+            self.run(self.render_menu(&request)?, Some(&request.url));
         } else {
             self.stage = Stage::Fetching(self.outbox.start(Job::Fetch(request)));
         }

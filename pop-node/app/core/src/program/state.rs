@@ -32,6 +32,9 @@ pub(super) struct State {
     pub(super) ended_as: String,
     #[prost(bytes = "bytes", tag = "7")]
     pub(super) menu: Bytes,
+    /// The JSON that the menu's `lookup` gave. Empty until it has answered or failed.
+    #[prost(string, tag = "125")]
+    pub(super) lookup: String,
     /// The number of verbs and requests so far, from which idempotency keys are derived.
     #[prost(uint32, tag = "8")]
     pub(super) step: u32,

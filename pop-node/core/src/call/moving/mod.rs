@@ -170,6 +170,7 @@ impl Call {
         half.transfer = restored.kept.map(|kept| super::transfer::Transfer::restore(*kept));
         half.adopt_cap_ticket(restored.charge, resources, now);
         half.program = restored.program.map(|program| program.resume());
+        half.is_held = half.program.as_ref().is_some_and(|program| program.is_holding());
         let passed_on = restored.timer.passed_on || until.is_some();
         let timer = RestoredTimer { passed_on, ..restored.timer };
         let turn = &mut Turn { half: &mut half, resources, hooks, now };

@@ -8,6 +8,7 @@ use proto::call::call_message::Kind;
 use proto::call::{CallCancel, CallProgress, CallReject, CallSetup, TargetCall};
 use proto::id::{CallId, LegId, StreamId};
 use proto::profile::failover::progress_time;
+use proto::profile::phone::is_phone;
 use proto::time::{Instant, earlier};
 
 use crate::call::details::note_target;
@@ -162,6 +163,29 @@ impl Branch {
         turn.resources.counters.candidates_failed += 1;
         self.failure = (EndCause::Unreachable, Status::SERVICE_UNAVAILABLE);
         self.try_next(turn);
+    }
+
+    /// Returns whether the candidate's POP is overdue with its first response.
+    pub(super) fn is_silent(&self, now: Instant) -> bool {
+        self.attempt.as_ref().and_then(|attempt| attempt.silence_limit).is_some_and(|at| at <= now)
+    }
+
+    /// Returns whether a refusal means that the way to a ringing callee has broken.
+    pub(super) fn is_cut_off(&self, reject: &CallReject) -> bool {
+        self.attempt.as_ref().is_some_and(|attempt| attempt.has_rung)
+            && EndCause::of_reject(&reject.reason) == EndCause::Unreachable
+    }
+
+    /// Gives up a candidate whose POP is lost. A phone that rings is not tried through its other homes: they
+    /// would wait for that POP, or give the phone a second call.
+    pub(super) fn lose_attempt(&mut self, turn: &mut Turn<'_>) {
+        if let Some(Attempt { candidate: lost, has_rung: true, .. }) = &self.attempt
+            && lost.target.find_trunk(&turn.resources.view).is_some_and(is_phone)
+        {
+            self.candidates.retain(|other| other.target != lost.target);
+            self.down.retain(|other| other.target != lost.target);
+        }
+        self.fail_attempt(turn);
     }
 
     pub(in crate::call) fn refuse(

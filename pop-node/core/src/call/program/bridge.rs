@@ -8,8 +8,8 @@ use std::mem::replace;
 
 use pop_sip::sip::Status;
 use proto::call::call_message::Kind;
-use proto::call::{CallOutcome, ConnectStage};
-use proto::time::Duration;
+use proto::call::{CallBye, CallOutcome, ConnectStage};
+use proto::time::{Duration, Instant};
 
 use super::Program;
 use super::branch::Branch;
@@ -25,12 +25,39 @@ pub(super) struct Parent {
     pub(super) record: Record,
 }
 
+/// When and why a callee left.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Parting {
+    at: Instant,
+    cause: EndCause,
+    is_lost: bool,
+}
+
+/// Returns whether a BYE is about a failure or a timeout, and not about anybody's decision.
+fn reports_loss(bye: &CallBye, cause: EndCause) -> bool {
+    // These are Request Timeout and "recovery on timer expiry", which phones give when no RTP comes.
+    let is_timeout = |(protocol, number)| {
+        let mut causes = bye.causes.iter();
+        causes.any(|cause| cause.number == number && cause.protocol.eq_ignore_ascii_case(protocol))
+    };
+    bye.status != 0 && !matches!(cause, EndCause::Refused(_) | EndCause::TakeoverAborted)
+        || [("SIP", 408), ("Q.850", 102)].into_iter().any(is_timeout)
+}
+
 fn rename(name: Name, turn: &mut Turn<'_>) {
     turn.hooks.forget_name(Name::of(turn.half));
     turn.half.call_id = name.call_id;
     turn.half.side = name.side;
     turn.half.far_leg = None;
     turn.resources.history.join(turn.half.key.0, name.call_id);
+}
+
+fn stop_waiting_for_callee(session: &mut Session, turn: &mut Turn<'_>) {
+    session.orphaned = None;
+    if session.moving.is_some() {
+        turn.half.record.peer = None;
+        session.finish_move_if_ready(turn);
+    }
 }
 
 impl Program {
@@ -51,6 +78,7 @@ impl Program {
         let record = replace(&mut half.record, winner.record);
         self.kept.parent = Some(Parent { name: Name::of(half), record });
         rename(Name { call_id: winner.call_id, side: Side::Ingress }, turn);
+        self.follow_hold(turn);
         self.report(
             CallOutcome { target: winner.index, ..self.to_outcome(ConnectStage::Answered) },
             turn,
@@ -67,33 +95,38 @@ impl Program {
         let may_return = self.parted.is_none()
             && (turn.hooks.holds(Name::of(turn.half).other())
                 || session.moving.is_some() && turn.half.peer().is_some());
-        let cause = match input {
+        let (cause, is_lost) = match input {
             Input::Far(Kind::Bye(bye)) => {
                 turn.half.record.details.q850 = cause::q850(&bye.causes);
                 turn.drop_link();
-                turn.half.far_ended(&bye)
+                let cause = turn.half.far_ended(&bye);
+                (cause, reports_loss(&bye, cause))
             }
-            Input::Link(LinkInput::Lost) if !may_return => EndCause::LinkLost,
+            Input::Link(LinkInput::Lost) if !may_return => (EndCause::LinkLost, true),
             Input::Timeout if session.orphaned.is_some_and(|until| until <= turn.now) => {
-                EndCause::LinkLost
+                (EndCause::LinkLost, true)
             }
             other => return Some(other),
         };
         turn.send_final_bye(Some(Status::SERVICE_UNAVAILABLE), cause.name());
-        self.parted.get_or_insert((turn.now, cause));
-        session.orphaned = None;
-        if session.moving.is_some() {
-            // The move need not wait for the callee's POP any more.
-            turn.half.record.peer = None;
-            session.finish_move_if_ready(turn);
-        }
+        self.parted.get_or_insert(Parting { at: turn.now, cause, is_lost });
+        stop_waiting_for_callee(session, turn);
         None
+    }
+
+    /// Hangs up on a callee that is no longer wanted, although the bridge lasts until the half has moved.
+    pub(super) fn release_callee(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
+        if self.is_bridged() && self.standing_order().is_none() && turn.half.link.is_some() {
+            self.hang_up_on_callee(turn);
+            stop_waiting_for_callee(session, turn);
+        }
     }
 
     pub(super) fn hang_up_on_callee(&mut self, turn: &mut Turn<'_>) {
         if self.is_bridged() {
             turn.send_final_bye(None, "");
-            self.parted.get_or_insert((turn.now, EndCause::CallerHungUp));
+            let cause = EndCause::CallerHungUp;
+            self.parted.get_or_insert(Parting { at: turn.now, cause, is_lost: false });
         }
     }
 
@@ -110,25 +143,30 @@ impl Program {
         if until.is_some_and(|until| until <= turn.now) {
             self.hang_up_on_callee(turn);
         }
-        let Some((at, cause)) = self.parted else { return self.wake_at(until) };
+        let Some(Parting { at, cause, is_lost }) = self.parted else { return self.wake_at(until) };
         session.orphaned = None;
         // The answer to a re-INVITE in the callee's name would join the leg with the callee's media.
         if !matches!(session.exchange, Exchange::Inviting { .. }) {
             self.unbridge(cause, Status::OK, turn);
             let seconds = u32::try_from(at.since(answered).as_secs()).unwrap_or(u32::MAX);
-            self.report(CallOutcome { seconds, ..self.to_outcome(ConnectStage::Ended) }, turn);
+            self.report(
+                CallOutcome { seconds, is_lost, ..self.to_outcome(ConnectStage::Ended) },
+                turn,
+            );
         }
     }
 
     /// Hands in the record of the dialled call, and makes the half that of its own call again.
     pub(super) fn unbridge(&mut self, cause: EndCause, status: Status, turn: &mut Turn<'_>) {
         let Some(Parent { name, record }) = self.kept.parent.take() else { return };
-        let (ended, cause) = self.parted.take().unwrap_or((turn.now, cause));
+        let (ended, cause) =
+            self.parted.take().map_or((turn.now, cause), |parted| (parted.at, parted.cause));
         let ended = turn.stop_transfer().unwrap_or(ended);
         turn.drop_link();
         turn.hooks.note_end(Name::of(turn.half).other(), cause);
         let half = &mut *turn.half;
         let resources = &mut *turn.resources;
+        half.is_held = false;
         half.leg.disconnect(resources);
         resources.records.past.add(half.call_id, half.timeline(), cause, ended);
         let cdr = half.closed_record(resources.config.id.clone(), cause, status, ended);

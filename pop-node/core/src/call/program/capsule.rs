@@ -61,6 +61,7 @@ impl RestoredProgram {
             ConnectStage::Ringing => CallOutcome {
                 stage: ConnectStage::Failed.into(),
                 status: Status::SERVICE_UNAVAILABLE.into(),
+                is_lost: true,
                 ..outcome
             },
             _ => outcome,

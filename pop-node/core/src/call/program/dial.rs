@@ -11,15 +11,15 @@ use proto::call::{
     ConnectTarget, Forwarding, Media, TargetCall,
 };
 use proto::e164::E164;
-use proto::id::TrunkId;
+use proto::id::{PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::address::number_for_name;
 use super::branch::Branch;
 use super::{Program, SCREENING_SECONDS_MAX};
 use crate::call::leg::FarMedia;
-use crate::call::{Input, Side, State, Turn};
-use crate::resources::{Details, EndCause, Link, Record, Refusal};
+use crate::call::{Calls, Input, Side, State, TakeoverHooks, Turn};
+use crate::resources::{Details, EndCause, Link, Record, Refusal, Resources};
 use crate::route::{Candidate, Query, Sample, Target, is_routed, pops_of};
 
 const TARGETS_MAX: usize = 10;
@@ -29,6 +29,8 @@ const RING_SECONDS_MAX: u32 = 600;
 pub(super) struct Ringing {
     branches: Vec<Branch>,
     until: Instant,
+    /// The POP of a callee, or the way to it, was lost.
+    has_lost: bool,
 }
 
 impl Ringing {
@@ -45,6 +47,11 @@ impl Ringing {
         for (at, branch) in self.branches.iter_mut().enumerate() {
             if at == winner { branch.note_answer(turn.now) } else { branch.lose(turn.resources) }
         }
+    }
+
+    /// Returns whether the attempt failed for a loss, and no callee refused it.
+    fn is_lost(&self) -> bool {
+        self.has_lost && self.branches.iter().all(|branch| branch.failure.0 != EndCause::Rejected)
     }
 
     /// Returns the most informative refusal of the callees.
@@ -103,7 +110,7 @@ impl Program {
         }
         let until =
             turn.now + Duration::from_secs(connect.ring_s.clamp(1, RING_SECONDS_MAX).into());
-        let calls = self.ringing.insert(Ringing { branches, until }).describe();
+        let calls = self.ringing.insert(Ringing { branches, until, has_lost: false }).describe();
         self.report(CallOutcome { attempt: connect.attempt, calls, ..<_>::default() }, turn);
         self.watch_ringing(turn);
     }
@@ -216,6 +223,7 @@ impl Program {
         } else {
             for branch in &mut ringing.branches {
                 if branch.deadline().is_some_and(|at| at <= turn.now) {
+                    ringing.has_lost |= branch.is_silent(turn.now);
                     branch.fail_attempt(turn);
                 }
             }
@@ -227,10 +235,11 @@ impl Program {
             }
             (EndCause::Rejected, ringing.best_status())
         };
+        let is_lost = cause == EndCause::Rejected && ringing.is_lost();
         self.note_calls();
         self.stop_ringing(cause, turn);
         self.report(
-            CallOutcome { status: status.into(), ..self.to_outcome(ConnectStage::Failed) },
+            CallOutcome { status: status.into(), is_lost, ..self.to_outcome(ConnectStage::Failed) },
             turn,
         );
     }
@@ -276,17 +285,49 @@ impl Program {
             Some(Kind::Bye(bye)) if is_screened && bye.status == 0 => {
                 branch.drop_callee(EndCause::CalleeHungUp, turn.resources)
             }
-            _ if is_screened => branch.drop_callee(EndCause::LinkLost, turn.resources),
+            _ if is_screened => {
+                ringing.has_lost = true;
+                branch.drop_callee(EndCause::LinkLost, turn.resources);
+            }
             Some(Kind::Program(_)) if branch.setup.screening.is_some() => {
                 ringing.choose(at, turn);
                 let seconds = limit_s.unwrap_or(u32::MAX).min(SCREENING_SECONDS_MAX);
                 ringing.until = turn.now + Duration::from_secs(seconds.into());
             }
             Some(Kind::Progress(progress)) => branch.note_progress(progress, turn.now),
-            Some(Kind::Reject(reject)) => branch.handle_reject(&reject, turn),
-            _ => branch.fail_attempt(turn),
+            Some(Kind::Reject(reject)) => {
+                ringing.has_lost |= branch.is_cut_off(&reject);
+                branch.handle_reject(&reject, turn);
+            }
+            None => {
+                ringing.has_lost = true;
+                branch.lose_attempt(turn);
+            }
+            Some(_) => branch.fail_attempt(turn),
         }
         None
+    }
+}
+
+impl Calls {
+    /// Gives up the callees that ring for programs at a POP that is out of sight. Nobody guards them, and the
+    /// link takes seconds to time out.
+    pub(crate) fn lose_callees(
+        &mut self,
+        pop: &PopId,
+        resources: &mut Resources,
+        hooks: &mut dyn TakeoverHooks,
+        now: Instant,
+    ) {
+        for (key, stream) in resources.index.with_peer(pop) {
+            let link = Link::Remote(stream);
+            let ringing =
+                self.get(&key).and_then(|call| call.half.program.as_ref()?.ringing.as_ref());
+            let mut branches = ringing.into_iter().flat_map(|ringing| &ringing.branches);
+            if branches.any(|branch| branch.record.answered.is_none() && branch.uses_link(&link)) {
+                self.deliver(key, self.to_input(key, link, None), resources, hooks, now);
+            }
+        }
     }
 }
 

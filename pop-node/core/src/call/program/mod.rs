@@ -6,14 +6,15 @@
 //!   alone ── CallConnect ─▶ ringing ── answer ─▶ bridged ── the callee is gone ─▶ alone
 //! ```
 //!
-//! `Half::link` leads to whatever the peer hears: the node, or the callee while bridged. All other links are
-//! *secondary*. A node is never `Half::peer`, so it guards nothing.
+//! `Half::link` leads to whatever the peer hears: the node, or the callee while bridged (except on hold, see
+//! `hold`). All other links are *secondary*. A node is never `Half::peer`, so it guards nothing.
 
 mod address;
 mod branch;
 mod bridge;
 mod capsule;
 mod dial;
+mod hold;
 mod node;
 mod screening;
 
@@ -31,7 +32,7 @@ use proto::id::{CallId, PopId};
 use proto::time::{Duration, Instant, earlier};
 pub use screening::{SCREENING_PASSED, SCREENING_SECONDS_MAX};
 
-use self::bridge::Parent;
+use self::bridge::{Parent, Parting};
 use self::dial::Ringing;
 use self::node::Node;
 use self::screening::Screening;
@@ -82,8 +83,8 @@ pub(crate) struct Program {
     ringing: Option<Ringing>,
     /// Set if the peer is a dialled callee, and the program decides whether it is joined with its caller.
     screening: Option<Screening>,
-    /// When and why the callee left, if the half is still nominally bridged.
-    parted: Option<(Instant, EndCause)>,
+    /// Set if the callee has left, and the half is still nominally bridged.
+    parted: Option<Parting>,
     are_taps_due: bool,
     deadline: Option<Instant>,
 }
@@ -96,7 +97,7 @@ pub(super) fn intercept(input: Input, state: &mut State, turn: &mut Turn<'_>) ->
     {
         return rest;
     }
-    let Some(mut program) = turn.half.program.take() else { return input };
+    let Some(mut program) = turn.half.program.take() else { return turn.intercept_hold(input) };
     let rest = program.handle(input, state, turn);
     turn.half.program = Some(program);
     rest.unwrap_or(Input::Timeout)
@@ -115,6 +116,9 @@ pub(super) fn follow_orders(state: &mut State, turn: &mut Turn<'_>) {
         }
         State::Talking(session) => program.follow_in_session(session, turn),
         _ => {}
+    }
+    if matches!(state, State::Hunting(_) | State::Talking(_)) {
+        program.follow_hold(turn);
     }
     program.wake_at(program.ringing.as_ref().map(Ringing::deadline));
     turn.half.program = Some(program);
@@ -218,6 +222,11 @@ impl Program {
                     false => self.handle_branch(&link, message, state, turn),
                 }
             }
+            (Input::Far(Kind::Info(_)), _) if turn.half.is_held => None,
+            (input @ Input::Far(Kind::Rejoin(_)), _) if turn.half.is_held => {
+                turn.send_hold();
+                Some(input)
+            }
             (input, State::Talking(session)) if self.is_bridged() => {
                 self.watch_callee(input, session, turn)
             }
@@ -283,6 +292,7 @@ impl Program {
             self.watch_bridge(session, turn);
             self.dial(&offer, turn);
         } else {
+            self.release_callee(session, turn);
             self.wake_at(Some(turn.now + RETRY));
         }
         self.find_node(offer, turn);

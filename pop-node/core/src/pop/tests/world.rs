@@ -357,6 +357,7 @@ impl World {
             MediaCommand::Tap { leg, taps } => format!("tap {leg} for {}", taps.len()),
             MediaCommand::Probe { leg } => format!("probe {leg}"),
             MediaCommand::Ringback { leg, is_on } => format!("ringback {is_on} for {leg}"),
+            MediaCommand::Hold { leg, is_on } => format!("hold {is_on} for {leg}"),
             MediaCommand::Disconnect { leg } => format!("part {leg}"),
             MediaCommand::CloseLeg { leg } => {
                 let report = QualityReport { received: leg.0, ..QualityReport::default() };

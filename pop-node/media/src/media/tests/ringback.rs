@@ -57,3 +57,22 @@ fn it_waits_while_the_far_side_sends_and_ends_with_its_leg() {
     }
     assert_eq!(media.poll_timeout(), None);
 }
+
+#[test]
+fn a_leg_on_hold_gets_silence_and_its_packets_are_no_drops() {
+    let mut media = media(1);
+    let leg = open(&mut media, 5, Codec::Pcmu);
+    media.handle_command(&MediaCommand::Hold { leg, is_on: true }, at(0));
+    // The peer's own hold interrupts it.
+    for (direction, from, packets) in [(Direction::Inactive, 0, 0), (Direction::SendRecv, 990, 50)]
+    {
+        let params = LegParams { direction, ..params(Codec::Pcmu, 5) };
+        media.handle_command(&MediaCommand::SetLeg { leg, params }, at(from));
+        let span = from.next_multiple_of(20)..from.next_multiple_of(20) + 1_000;
+        assert_eq!(played(&mut media, span), vec![vec![0xff; 160]; packets]);
+    }
+    let mut voice = packet(header(0, 0), &[0x55; 160]);
+    assert_eq!(media.handle_rtp(leg, address(5), &mut voice, at(2_000)), Verdict::Consumed);
+    media.handle_command(&MediaCommand::Hold { leg, is_on: false }, at(2_000));
+    assert!(played(&mut media, 2_000..3_000).is_empty());
+}

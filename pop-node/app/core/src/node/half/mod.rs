@@ -77,7 +77,7 @@ impl Half {
         Self {
             key,
             record,
-            leg: Leg::new(LegId(key), shared.new_stream_id()),
+            leg: Leg::new(LegId(key), shared.new_stream_id()).with_wideband(app.wideband),
             program: None,
             owner: None,
             suspended: None,

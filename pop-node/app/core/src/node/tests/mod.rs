@@ -6,6 +6,7 @@ mod fan_out;
 mod owners;
 mod queue;
 mod stored;
+mod wideband;
 
 use pop_core::view::ViewUpdate;
 use pop_media::media::MediaConfig;

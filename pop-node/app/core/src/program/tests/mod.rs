@@ -2,6 +2,7 @@
 
 mod details;
 mod losses;
+mod menus;
 mod messages;
 mod queue;
 mod replies;

@@ -116,7 +116,10 @@ fn the_caller_stays_whenever_the_callee_hangs_up_during_a_move() {
                 let script =
                     format!("{before}; wait {ms}ms; {callee} hangs up; {after}; wait 800ms");
                 story.play(&script);
-                assert_eq!((&*story.heard(), &*story.outcome()), ("near", "1 Ended 0"), "{script}");
+                // A BYE that went to a lost POP cannot be told from the loss of the callee.
+                let outcome = story.outcome();
+                let outcome = outcome.trim_end_matches(" lost");
+                assert_eq!((&*story.heard(), outcome), ("near", "1 Ended 0"), "{script}");
                 assert_eq!(story.hang_up().len(), 2, "{script}");
             }
         }
@@ -134,7 +137,7 @@ fn ringing_outlives_the_node_and_a_drain_but_not_the_pop() {
     let mut story = Story::in_menu();
     story.dial(connect(1, &[CAROL]));
     story.play("carol rings; killed fra1; lost fra1; wait 200ms");
-    assert_eq!((&*story.heard(), &*story.outcome()), ("near", "1 Failed 503"));
+    assert_eq!((&*story.heard(), &*story.outcome()), ("near", "1 Failed 503 lost"));
     assert!(story.has_got("carol", &Method::Cancel));
     story.hang_up();
 }

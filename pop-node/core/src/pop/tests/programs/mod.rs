@@ -2,8 +2,10 @@
 
 mod caps;
 mod dialling;
+mod holding;
 mod identities;
 mod losses;
+mod lost_callees;
 mod node_hint;
 mod records;
 mod routing;
@@ -40,6 +42,9 @@ pub(super) struct Nodes {
     setups: Vec<CallSetup>,
     outcome: Option<CallOutcome>,
     taps: Vec<TapOpen>,
+    tap_stream: Option<(PopId, CallStream)>,
+    /// The bodies of INFOs.
+    keys: Vec<Vec<u8>>,
     has_ended: bool,
     /// A node sends these again to each new owner.
     orders: Option<CallProgram>,
@@ -106,9 +111,13 @@ impl World {
                 Some(ProgramKind::Outcome(outcome)) if from == self.nodes.running => {
                     self.nodes.outcome = Some(outcome)
                 }
-                Some(ProgramKind::TapOpen(open)) => self.nodes.taps.push(open),
+                Some(ProgramKind::TapOpen(open)) => {
+                    self.nodes.taps.push(open);
+                    self.nodes.tap_stream = from;
+                }
                 _ => {}
             },
+            Kind::Info(info) => self.nodes.keys.push(info.body),
             Kind::Bye(_) if from == self.nodes.running => self.nodes.has_ended = true,
             _ => {}
         }
@@ -247,7 +256,7 @@ impl Story {
                     let words: &[&str] = match request.method {
                         Method::Invite if self.hung_up.contains(name) => &[name, "rejects", "481"],
                         Method::Invite => &[name, "answers", "pcmu"],
-                        Method::Bye => &[name, "oks"],
+                        Method::Bye | Method::Options => &[name, "oks"],
                         _ => continue,
                     };
                     act(&mut self.world, words);
@@ -317,7 +326,8 @@ impl Story {
 
     fn outcome(&self) -> String {
         let outcome = self.world.nodes.outcome.as_ref().unwrap();
-        format!("{} {:?} {}", outcome.attempt, outcome.stage(), outcome.status)
+        let lost = if outcome.is_lost { " lost" } else { "" };
+        format!("{} {:?} {}{lost}", outcome.attempt, outcome.stage(), outcome.status)
     }
 
     fn has_got(&self, name: &str, method: &Method) -> bool {

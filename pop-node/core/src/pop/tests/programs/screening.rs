@@ -138,7 +138,7 @@ fn a_screening_goes_on_at_another_node() {
 fn the_caller_outlives_the_pop_of_a_callee_that_is_screened() {
     let mut story = Story::in_menu().screen("carol", "bob");
     story.play("killed sin1; lost sin1; wait 100ms");
-    assert_eq!((&*story.heard(), &*story.outcome()), ("near", "1 Failed 503"));
+    assert_eq!((&*story.heard(), &*story.outcome()), ("near", "1 Failed 503 lost"));
     story.hang_up();
 }
 

@@ -1,0 +1,138 @@
+//! Menus with a queue, through the interpreter.
+
+use std::sync::Arc;
+
+use prost::Message as _;
+use proto::control::{Centre, Menu, MenuKey, MenuPrompt, MenuStep, Queue};
+
+use super::*;
+use crate::centre::{Order, Refusal, Ticket, ToRouter};
+
+const ANSWER: &str = r#"{"priority_s": 60, "language": "de-CH", "last_agent": "u1", "require": ["gdpr"],
+    "data": {"name": "<&>"}}"#;
+
+fn step(name: &str, say: &str) -> MenuStep {
+    let prompts = vec![MenuPrompt { language: "en".into(), say: say.into(), ..<_>::default() }];
+    MenuStep { name: name.into(), prompts, ..<_>::default() }
+}
+
+fn call_menu() -> Call {
+    let steps = vec![
+        MenuStep {
+            queue: "support".into(),
+            wait: "waiting".into(),
+            next: "sorry".into(),
+            ..step("start", "1")
+        },
+        MenuStep {
+            keys: vec![MenuKey { digits: "1".into(), step: "bye".into() }],
+            ..step("waiting", "{position}")
+        },
+        step("sorry", "8"),
+        step("bye", "9"),
+    ];
+    let lookup = "http://app/caller".into();
+    let menu = Menu { languages: vec!["en".into()], lookup, steps, ..<_>::default() };
+    let queues = [("support".into(), Queue::default())].into();
+    let centre = Centre { skills: vec!["gdpr".into()], queues, ..<_>::default() };
+    let context = Context { centre: Some(Arc::new(centre)), ..context() };
+    Call::of(Program::start(context, Source::Menu(menu.encode_to_vec().into()), Instant::ZERO))
+}
+
+fn latest_ticket(call: &Call) -> Ticket {
+    let tickets = call.effects.iter().rev().find_map(|effect| match effect {
+        Effect::Ticket(ToRouter::Put { ticket }) => Some(ticket.ticket.clone()),
+        _ => None,
+    });
+    tickets.unwrap()
+}
+
+fn send_order(call: &mut Call, order: Order) {
+    call.send_input(Input::Order { ticket: latest_ticket(call).id, order });
+}
+
+impl Call {
+    fn answer_lookup(&mut self, json: &str) {
+        let report =
+            Report::Document { url: "http://app/caller".parse().unwrap(), xml: json.into() };
+        self.report(|job| matches!(job, Job::Fetch(_)), report);
+    }
+}
+
+#[test]
+fn the_lookup_runs_during_the_greeting_and_is_asked_once() {
+    let mut call = call_menu();
+    assert_eq!(call.sent_params("/caller", "From To"), "+49301 +49302");
+    assert_eq!(call.listen(1), [1_000]);
+    let key = &call.request("/caller").unwrap().key;
+    assert_eq!(&call.moved().request("/caller").unwrap().key, key);
+    call.answer_lookup(ANSWER);
+    let moved = call.moved();
+    assert!(moved.request("/caller").is_none() && moved.program.state.lookup.contains("u1"));
+}
+
+#[test]
+fn a_failed_lookup_is_reported_and_the_greeting_goes_on() {
+    for answer in [Some("<html>"), Some(r#"{"require": ["gpdr"]}"#), None] {
+        let mut call = call_menu();
+        match answer {
+            Some(json) => call.answer_lookup(json),
+            None => call.report(
+                |job| matches!(job, Job::Fetch(_)),
+                Report::Failed(Reason::Timeout.because("slow")),
+            ),
+        }
+        let is_reported = |effect: &Effect| matches!(effect, Effect::Fault(fault) if fault.detail.starts_with("lookup: "));
+        assert!(call.effects.iter().any(is_reported) && !call.program.has_failed());
+        assert_eq!(call.listen(1), [1_000]);
+    }
+}
+
+#[test]
+fn the_ticket_has_the_lookup_only_if_that_arrives_before_the_greeting_ends() {
+    let mut call = call_menu();
+    call.listen(40);
+    call.answer_lookup(ANSWER);
+    let mut call = call.moved();
+    call.listen(60);
+    let ticket = latest_ticket(&call);
+    assert_eq!(
+        (&*ticket.queue, ticket.priority_s, ticket.language.as_deref()),
+        ("support", 60, Some("de"))
+    );
+    assert_eq!((ticket.last_agent.as_deref(), &*ticket.require[0]), (Some("u1"), "gdpr"));
+    assert_eq!(ticket.data["name"], "<&>");
+
+    let mut call = call_menu();
+    call.listen(60);
+    call.answer_lookup(ANSWER);
+    let ticket = latest_ticket(&call);
+    assert_eq!((ticket.priority_s, ticket.language.as_deref()), (0, Some("en")));
+}
+
+#[test]
+fn a_waiting_caller_hears_the_position_and_leaves_by_a_key_on_any_node() {
+    let mut call = call_menu();
+    call.listen(60);
+    let position = |position| Order::Position { position, estimate_s: None, waiting: 9 };
+    send_order(&mut call, position(4));
+    assert!(call.listen(100).contains(&4_000));
+    let mut call = call.moved();
+    send_order(&mut call, position(3));
+    assert!(call.listen(100).contains(&3_000));
+    send_order(&mut call, position(2));
+    assert!(call.listen(1_700).contains(&2_000));
+    call.press("1");
+    assert!(call.listen(60).contains(&9_000) && call.did(Effect::Hangup));
+    assert!(call.did(Effect::Ticket(ToRouter::Remove { ticket: latest_ticket(&call).id })));
+}
+
+#[test]
+fn a_caller_whom_the_queue_refuses_goes_to_the_next_step() {
+    for reason in [Refusal::Closed, Refusal::Full, Refusal::Timeout] {
+        let mut call = call_menu();
+        call.listen(60);
+        send_order(&mut call, Order::Refuse { reason });
+        assert!(call.listen(10).contains(&8_000), "{reason:?}");
+    }
+}

@@ -1,0 +1,141 @@
+//! Callees who are lost, or no longer wanted.
+
+use proto::call::{CallTap, TapReady};
+
+use super::*;
+use crate::pop::tests::script::phone;
+
+#[test]
+fn a_ringing_callee_is_lost_with_its_pop_but_not_by_a_refusal() {
+    for (script, outcome) in [
+        ("killed sin1", "1 Failed 503 lost"),
+        ("dies sin1; unseen sin1", "1 Failed 503 lost"),
+        ("unseen iad1", "1 Ringing 0"),
+        ("carol rejects 486", "1 Failed 486"),
+        ("carol rejects 503", "1 Failed 503"),
+        ("wait 20s; wait 50ms; carol rejects 487", "1 Failed 408"),
+    ] {
+        let mut story = Story::in_menu();
+        story.dial(connect(1, &[CAROL]));
+        story.play(&format!("carol rings; wait 50ms; {script}; wait 50ms"));
+        assert_eq!((&*story.heard(), &*story.outcome()), ("near", outcome), "{script}");
+    }
+}
+
+#[test]
+fn a_pop_that_never_responds_is_a_loss_unless_another_reaches_the_callee() {
+    let mut story = Story::in_menu();
+    story.play("dies sin1");
+    story.dial(connect(1, &[CAROL]));
+    story.play("wait 10s");
+    assert_eq!(story.outcome(), "1 Failed 503 lost");
+    story.dial(connect(2, &[BOB, CAROL]));
+    story.play("bob rejects 486; wait 10s");
+    assert_eq!(story.outcome(), "2 Failed 486");
+}
+
+#[test]
+fn a_bridged_callee_is_lost_by_a_timeout_but_not_by_hanging_up() {
+    for (script, outcome) in [
+        ("carol hangs up", "1 Ended 0"),
+        ("dies sin1; unseen sin1; wait 1s", "1 Answered 0"),
+        ("killed sin1; wait 61s", "1 Ended 0 lost"),
+        ("cut sin1 carol; cut fra1 carol; cut iad1 carol; wait 300000ms", "1 Ended 0 lost"),
+    ] {
+        let mut story = Story::in_menu();
+        story.talk_with("carol", 1);
+        story.play(&format!("{script}; wait 100ms"));
+        assert_eq!(story.outcome(), outcome, "{script}");
+    }
+    for (reason, outcome) in
+        [("SIP;cause=408;text=\"RTP Timeout\"", "1 Ended 0 lost"), ("Q.850;cause=16", "1 Ended 0")]
+    {
+        let mut story = Story::in_menu();
+        story.talk_with("carol", 1);
+        let bye = phone(&mut story.world, "carol", &["hangs", "up"]).unwrap();
+        let bye =
+            String::from_utf8_lossy(&bye).replace("CSeq:", &format!("Reason: {reason}\r\nCSeq:"));
+        story.world.phone_sends("carol", &bye.into());
+        story.wait(100);
+        assert_eq!((&*story.heard(), &*story.outcome()), ("near", outcome));
+    }
+}
+
+#[test]
+fn a_new_attempt_ends_the_ringing_of_the_old_one() {
+    for (old, number, new) in [("bob", BOB, "carol"), ("carol", CAROL, "bob")] {
+        let mut story = Story::in_menu();
+        story.dial(connect(1, &[number]));
+        story.play(&format!("{old} rings"));
+        story.talk_with(new, 2);
+        assert!(story.has_got(old, &Method::Cancel));
+    }
+}
+
+#[test]
+fn nobody_rings_for_a_caller_whose_pop_has_fallen_silent() {
+    let mut story = Story::in_menu();
+    story.dial(connect(1, &[CAROL]));
+    story.play("carol rings; wait 50ms; dies fra1; lost fra1; wait 200ms");
+    assert!(story.has_got("carol", &Method::Cancel));
+    assert_eq!((&*story.heard(), &*story.outcome()), ("near", "1 Failed 503 lost"));
+}
+
+#[test]
+fn a_callee_is_hung_up_on_although_the_callers_move_is_not_finished() {
+    let mut story = Story::new();
+    story.play("heir of fra1 iad1");
+    let mut story = story.enter_menu();
+    story.talk_with("carol", 1);
+    story.play("killed fra1; lost fra1; wait 200ms");
+    assert!(!story.has_got("carol", &Method::Bye));
+    story.order(gather());
+    assert!(story.has_got("carol", &Method::Bye));
+}
+
+#[test]
+fn a_tap_goes_on_through_a_hold_and_a_transfer() {
+    for (first, number, second, next) in
+        [("bob", BOB, "carol", CAROL), ("carol", CAROL, "bob", BOB)]
+    {
+        let mut story = Story::in_menu();
+        let taps = vec![CallTap { tap: 1, node: "abroad".into(), ..CallTap::default() }];
+        let orders =
+            |connect| CallProgram { taps: taps.clone(), connect: Some(connect), ..gather() };
+        story.order(orders(connect(1, &[number])));
+        let (node, stream) = story.world.nodes.tap_stream.clone().unwrap();
+        let ready = ProgramMessage { kind: Some(ProgramKind::TapReady(TapReady { stream: 5 })) };
+        let message = CallMessage { kind: Some(Kind::Program(Box::new(ready))) };
+        story.world.fly(&node, stream, StreamEvent::Message(message));
+        story.play(&format!("{first} answers pcmu; wait 100ms"));
+        story.order(orders(CallConnect { held: true, ..connect(1, &[number]) }));
+        story.order(orders(connect(2, &[next])));
+        assert!(story.has_got(first, &Method::Bye) && story.heard() == "near");
+        story.play(&format!("{second} answers pcma; wait 100ms"));
+        assert_eq!(story.heard(), second);
+        assert_eq!(story.world.trace.matches("media: tap").count(), 1);
+        assert_eq!(story.hang_up().len(), 3);
+    }
+}
+
+#[test]
+fn opus_from_the_menu_on_is_offered_first_and_never_transcoded() {
+    for (callee, number) in [("bob", BOB), ("carol", CAROL)] {
+        let mut story = Story::new();
+        story.play("alice calls +81312345678 opus,pcmu,dtmf; wait 50ms");
+        let opus = media().map(|media| Media { codecs: vec![Codec::Opus.into()], ..media });
+        story.say(Kind::Answer(CallAnswer { media: opus }));
+        story.play("alice acks");
+        story.dial(connect(1, &[number]));
+        let offer = String::from_utf8_lossy(&story.world.phones[callee].requests[0].body);
+        let first = offer.lines().find(|line| line.starts_with("a=rtpmap"));
+        assert!(first.unwrap().contains("opus"), "{offer}");
+        story.play(&format!("{callee} answers pcmu,opus; wait 100ms"));
+        assert_eq!(story.heard(), callee);
+        for call in story.world.pops.values().flat_map(|pop| pop.calls.values()) {
+            let codec = call.half.leg.media.agreed.unwrap().codec;
+            assert!(codec.name() == "opus" && !call.half.is_transcoding());
+        }
+        story.hang_up();
+    }
+}
