@@ -15,3 +15,21 @@ pub fn decode(text: &str) -> Option<[u8; 65]> {
 pub fn encode(point: &[u8]) -> String {
     STANDARD.encode([PREFIX, point].concat())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The output of `openssl pkey -pubout -outform DER | base64 -w0`.
+    const KEY: &str = "MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAElDM3MCDT7wKCayvrm+reqd8SsLNxaW/ACA\
+    LBvtNsojPUKqKNwmt39q79hWMg793LeOLhyU2WVMOxAoKWopyZwQ==";
+
+    #[test]
+    fn only_a_whole_p256_public_key_is_read() {
+        let point = decode(KEY).unwrap();
+        assert_eq!(encode(&point), KEY);
+        for text in [String::new(), "?".into(), encode(&point[..64]), STANDARD.encode(point)] {
+            assert_eq!(decode(&text), None, "{text}");
+        }
+    }
+}

@@ -155,6 +155,7 @@ fn fields_level(kind: &Kind) -> u32 {
         Kind::DeleteObject(delete) => level_of_kind(&delete.key),
         Kind::PutTrunk(trunk) if has_level_10_options(trunk) => 10,
         Kind::UpdateTrunk(update) if update.trunk.as_ref().is_some_and(has_level_10_options) => 10,
+        Kind::RegisterPop(pop) if proto::profile::phone::takes_browsers(pop) => 10,
         Kind::RecordPops(record) if !record.diagnosed.is_empty() => SICKNESS,
         Kind::RegisterPop(pop) if pop.sickness.is_some() => SICKNESS,
         Kind::RegisterPop(pop) if !pop.phone_addresses.is_empty() => PHONES,

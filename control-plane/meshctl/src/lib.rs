@@ -58,6 +58,7 @@ mod trace;
 mod trunk_test;
 mod trunks;
 mod upgrade;
+mod user_tokens;
 mod values;
 mod voters;
 mod workbook;
@@ -133,6 +134,9 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         }
         Command::Menus(apps::menus::Menus::Check { file }) => {
             apps::menus::check(&file, &printer).map(|()| ExitCode::SUCCESS)
+        }
+        Command::Phones(phones::Phones::Tokens(command)) => {
+            user_tokens::run(&command, &printer).map(|()| ExitCode::SUCCESS)
         }
         Command::Init(command) => init::run(command, &printer).map(|()| ExitCode::SUCCESS),
         Command::Setup(command) => setup::run(&command, &printer).map(|()| ExitCode::SUCCESS),

@@ -31,6 +31,9 @@ struct Row {
 struct Device {
     #[serde(skip_serializing)]
     account: String,
+    /// Of a browser trunk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    user: Option<String>,
     #[serde(default)]
     pop: String,
     transport: String,
@@ -107,8 +110,9 @@ fn cells(row: &Row) -> Vec<String> {
             .into();
     };
     let adopted = device.adopted_from.as_ref().map(|lost| format!(" (for {lost})"));
+    let user = device.user.as_ref().map(|user| format!("{user}@"));
     vec![
-        row.account.clone(),
+        format!("{}{}", user.unwrap_or_default(), row.account),
         format!("{}{}", device.pop, adopted.unwrap_or_default()),
         format!("{}:{}", device.transport, device.address),
         format!("{} s", device.expires_in_seconds),

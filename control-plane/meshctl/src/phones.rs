@@ -1,16 +1,20 @@
 //! `meshctl phones`: accounts, and who is registered.
 
+use std::path::PathBuf;
+
 use anyhow::{Result, bail, ensure};
 use clap::Subcommand;
 use proto::control::review_request::Subject;
 use proto::control::{PhoneKind, Trunk};
 use proto::e164::E164;
+use proto::profile::phone;
 use serde_json::json;
 
 use crate::cli::Write;
 use crate::connect::{Mesh, options};
 use crate::refusal::Refusal;
 use crate::table::{Printer, or_dash};
+use crate::user_tokens::{self, KeyFile, UserTokens};
 use crate::{phone_list, review, survey, tokens, trunks};
 
 /// Omits look-alike characters, since passwords are typed into phones. Twenty give 100 bits.
@@ -19,12 +23,13 @@ const PASSWORD_CHARS: usize = 20;
 
 #[derive(Subcommand)]
 pub(crate) enum Phones {
-    /// Create a SIP account and print the settings for the device
+    /// Create a SIP account or a browser trunk, and print the settings for the device
     ///
     /// An account is a trunk: route calls to it with `routes put`, and change it with `trunks set`.
     #[command(
         after_help = "Examples:\n  meshctl phones create desk-21 --pop fra1 --pop ams1 --number +493023125021\n  \
-        meshctl phones create office --pbx --pop fra1 --pop ams1 --number +493023126000 --extension-digits 3"
+        meshctl phones create office --pbx --pop fra1 --pop ams1 --number +493023126000 --extension-digits 3\n  \
+        meshctl phones create acme-web --browser --signing-key acme-web.key --pop fra1,ams1"
     )]
     #[command(alias = "add")]
     Create(CreateAccount),
@@ -43,6 +48,9 @@ pub(crate) enum Phones {
         #[command(flatten)]
         write: Write,
     },
+    /// Login tokens for the users of a browser trunk
+    #[command(subcommand)]
+    Tokens(UserTokens),
 }
 
 #[derive(clap::Args)]
@@ -55,7 +63,14 @@ pub(crate) struct CreateAccount {
     /// The device is a PBX: calls to it carry the called number
     #[arg(long)]
     pbx: bool,
-    /// Caller ID, which also sets the country for national dialing [default: any caller ID is allowed]
+    /// The devices are web pages of many users, who log in with tokens
+    #[arg(long, requires = "signing_key", conflicts_with_all = ["pbx", "password"])]
+    browser: bool,
+    /// File of the private key that signs the tokens; it is created unless it exists
+    #[arg(long, value_name = "FILE", requires = "browser")]
+    signing_key: Option<PathBuf>,
+    /// Caller ID, which also sets the country for national dialing [default: any caller ID is allowed,
+    /// and a browser has none]
     #[arg(long)]
     number: Option<String>,
     /// How many final digits of the number form an extension that can be dialed alone; a PBX may present any
@@ -78,6 +93,7 @@ pub(crate) async fn run(command: Phones, mesh: &Mesh, printer: &Printer) -> Resu
         Phones::List { account, all } => {
             phone_list::run(&account.unwrap_or_default(), all, mesh, printer).await
         }
+        Phones::Tokens(command) => user_tokens::run(&command, printer),
         Phones::Delete { name, write } => {
             ensure_account(&trunks::fetch(&name, mesh).await?)?;
             trunks::delete("account", &name, &write, mesh, printer).await
@@ -89,14 +105,14 @@ pub(crate) async fn run(command: Phones, mesh: &Mesh, printer: &Printer) -> Resu
 fn ensure_account(trunk: &Trunk) -> Result<()> {
     let name = &trunk.trunk_id;
     ensure!(
-        proto::profile::phone::is_phone(trunk),
+        phone::is_phone(trunk),
         "{name} is a trunk, not a SIP account: use `meshctl trunks delete {name}`"
     );
     Ok(())
 }
 
 impl CreateAccount {
-    fn to_account(&self) -> Result<Trunk> {
+    fn with_password(&self) -> Result<Trunk> {
         let letters =
             tokens::random()?.into_iter().filter_map(|byte| ALPHABET.get(usize::from(byte % 32)));
         let random: String =
@@ -104,8 +120,14 @@ impl CreateAccount {
         let password = self.password.as_ref().unwrap_or(&random);
         ensure!(!password.is_empty(), "--password is empty: omit it to generate a random one");
         let kind = if self.pbx { PhoneKind::Pbx } else { PhoneKind::Desk };
-        let mut account =
-            proto::profile::phone::account(&self.name, kind, password, self.pop.clone());
+        Ok(phone::account(&self.name, kind, password, self.pop.clone()))
+    }
+
+    fn to_account(&self, key: Option<&KeyFile>) -> Result<Trunk> {
+        let mut account = match key {
+            Some(file) => phone::browser_trunk(&self.name, file.public_key(), self.pop.clone()),
+            None => self.with_password()?,
+        };
         if let Some(text) = &self.number {
             let number = E164::parse(text).map_err(|error| anyhow::anyhow!("--number {error}"))?;
             let digits = self.extension_digits.unwrap_or(0);
@@ -128,18 +150,24 @@ impl CreateAccount {
     }
 }
 
+async fn ensure_new(name: &str, mesh: &Mesh) -> Result<()> {
+    match trunks::fetch(name, mesh).await {
+        Ok(_) => bail!("trunk {name} already exists: change it with `meshctl trunks set {name}`"),
+        Err(error)
+            if error.downcast_ref().is_some_and(|why: &Refusal| why.has_reason("NOT_FOUND")) =>
+        {
+            Ok(())
+        }
+        Err(error) => Err(error),
+    }
+}
+
 async fn create(args: &CreateAccount, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let name = &args.name;
-    let account = args.to_account()?;
+    let key = args.signing_key.as_deref().map(KeyFile::read_or_generate).transpose()?;
+    let account = args.to_account(key.as_ref())?;
     let warnings = review::warnings(Subject::Trunk(account.clone()), mesh).await?;
-    match trunks::fetch(name, mesh).await {
-        Ok(_) => {
-            bail!("trunk {name} already exists: change it with `meshctl trunks set {name}`")
-        }
-        Err(error)
-            if error.downcast_ref().is_some_and(|why: &Refusal| why.has_reason("NOT_FOUND")) => {}
-        Err(error) => return Err(error),
-    }
+    ensure_new(name, mesh).await?;
     // Permission to write trunks does not imply permission to list POPs.
     let pops = survey::members(mesh)
         .await
@@ -150,15 +178,37 @@ async fn create(args: &CreateAccount, mesh: &Mesh, printer: &Printer) -> Result<
     let servers: Vec<String> = pops
         .filter(|pop| args.pop.contains(&pop.pop_id))
         .flat_map(|pop| pop.phone_addresses)
+        .filter(|address| phone::is_websocket(address) == args.browser)
         .collect();
     let password = account.inbound_auth.clone().unwrap_or_default().password;
+    // A trunk whose key could not be saved would be of no use.
+    if let Some(key) = key.as_ref().filter(|_| !args.write.dry_run) {
+        key.save()?;
+    }
     let answer = trunks::update(options(&args.write), account, None, mesh).await?;
     let revision = answer.header.unwrap_or_default().revision;
+    let warnings = review::print_warnings(warnings, printer);
+    if let Some(key) = &key {
+        let urls: Vec<String> = servers.iter().map(|at| at.replacen(':', "://", 1)).collect();
+        let file = key.path.display();
+        let words = format!(
+            "browser trunk {name} stored at revision {revision}\nkey       {file}\nservers   {}",
+            or_dash(urls.join(" "))
+        );
+        printer.hint(&format!(
+            "pages must name each server as its certificate does, and need a token: meshctl phones \
+             tokens create {name} --signing-key {file} --user USER"
+        ));
+        let document = json!({
+            "trunk": name, "public_key": key.public_key(), "servers": urls, "revision": revision,
+            "warnings": warnings,
+        });
+        return printer.done(&document, &words);
+    }
     let words = format!(
         "account {name} stored at revision {revision}\nuser      {name}\npassword  {password}\nservers   {}",
         or_dash(servers.join(" "))
     );
-    let warnings = review::print_warnings(warnings, printer);
     if let Some(number) = &args.number {
         let shared = if args.pbx { args.extension_digits.unwrap_or(0) } else { 0 };
         let prefix = number.get(..number.len().saturating_sub(shared.into())).unwrap_or_default();
@@ -180,7 +230,7 @@ mod tests {
     #[test]
     fn delete_accepts_only_accounts() {
         for kind in [PhoneKind::Desk, PhoneKind::Pbx] {
-            ensure_account(&proto::profile::phone::account("a", kind, "p", Vec::new())).unwrap();
+            ensure_account(&phone::account("a", kind, "p", Vec::new())).unwrap();
         }
         let carrier = Trunk { trunk_id: "telco".into(), ..Trunk::default() };
         assert!(ensure_account(&carrier).unwrap_err().to_string().contains("trunks delete telco"));

@@ -101,6 +101,8 @@ pub enum LoginFault {
     /// From names the account, but the credentials name another user.
     WrongUser,
     TlsRequired,
+    /// A browser was refused for the reason of this name.
+    Token(&'static str),
 }
 
 impl LoginFault {
@@ -109,6 +111,7 @@ impl LoginFault {
             Self::WrongPassword => "wrong_password",
             Self::WrongUser => "wrong_user",
             Self::TlsRequired => "tls_required",
+            Self::Token(name) => name,
         }
     }
 }

@@ -77,6 +77,10 @@ reasons! {
     TlsHandshakesPending = "tls_handshakes_pending",
     /// SIP over UDP: the system did not take the message.
     UdpSendFailed = "udp_send_failed",
+    /// SIP over WebSocket: the request was no upgrade with the subprotocol `sip`, or took too long.
+    WebSocketRefused = "websocket_refused",
+    /// SIP over WebSocket: a message was too large, or a frame was malformed.
+    WebSocketMalformed = "websocket_malformed",
 }
 
 /// The threads share these counters.

@@ -98,7 +98,9 @@ pub enum SipSocket {
 pub fn sip(listen: crate::config::SipListen) -> Result<SipSocket, BindError> {
     let bound = match listen.transport {
         Transport::Udp => udp(listen.address, SIP_BUFFER_BYTES).map(SipSocket::Udp),
-        Transport::Tcp | Transport::Tls => tcp(listen.address).map(SipSocket::Tcp),
+        Transport::Tcp | Transport::Tls | Transport::Ws | Transport::Wss => {
+            tcp(listen.address).map(SipSocket::Tcp)
+        }
     };
     bound.map_err(|source| BindError {
         table: "sip",

@@ -5,7 +5,7 @@ use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("not a P-256 private key in PEM")]
+    #[error("not a P-256 private key in PEM (PKCS #8)")]
     BadKey,
     #[error("cannot generate a key: {0}")]
     Generate(rcgen::Error),
@@ -38,5 +38,35 @@ impl SigningKey {
     pub fn sign(&self, claims: &serde_json::Value) -> Result<String, Error> {
         let key = EncodingKey::from_ec_der(self.0.serialized_der());
         Ok(jsonwebtoken::encode(&Header::new(Algorithm::ES256), claims, &key)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use jsonwebtoken::DecodingKey;
+
+    use super::*;
+
+    #[test]
+    fn a_saved_key_signs_what_its_public_key_verifies() {
+        let key = SigningKey::generate().unwrap();
+        let saved = SigningKey::from_pem(&key.to_pem()).unwrap();
+        let token = saved.sign(&serde_json::json!({ "sub": "u17" })).unwrap();
+        let (message, signature) = token.rsplit_once('.').unwrap();
+        let verifies = |key: &SigningKey| {
+            let point = proto::token_key::decode(&key.public_key()).unwrap();
+            let key = DecodingKey::from_ec_der(&point);
+            jsonwebtoken::crypto::verify(signature, message.as_bytes(), &key, Algorithm::ES256)
+        };
+        assert!(verifies(&key).unwrap());
+        assert!(!verifies(&SigningKey::generate().unwrap()).unwrap());
+    }
+
+    #[test]
+    fn a_key_of_another_kind_is_refused() {
+        let other = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P384_SHA384).unwrap();
+        for pem in [other.serialize_pem(), other.public_key_pem(), String::new()] {
+            assert!(matches!(SigningKey::from_pem(&pem), Err(Error::BadKey)));
+        }
     }
 }

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use super::Invalid;
-use super::phone::is_phone;
+use super::phone::{is_browser, is_phone};
 use crate::control::{Permission, TransferOptions, Trunk};
 
 const HOSTS_MAX: usize = 64;
@@ -21,13 +21,13 @@ pub fn may_forward(trunk: &Trunk) -> bool {
 }
 
 pub fn takes_messages(trunk: &Trunk) -> bool {
-    is_phone(trunk)
+    is_phone(trunk) && !is_browser(trunk)
         || trunk.profile.as_ref().and_then(|profile| profile.sip).is_some_and(|sip| sip.messages)
 }
 
 fn is_allowed(permission: Option<Permission>, trunk: &Trunk) -> bool {
     match permission.unwrap_or_default() {
-        Permission::Auto => is_phone(trunk),
+        Permission::Auto => is_phone(trunk) && !is_browser(trunk),
         Permission::Allow => true,
         Permission::Refuse => false,
     }

@@ -115,7 +115,12 @@ fn check_pop(pop: &Pop, principal: &str) -> Check {
     }
     bounded("sip_addresses", pop.sip_addresses.len())?;
     bounded("phone_addresses", pop.phone_addresses.len())?;
-    for text in pop.sip_addresses.iter().chain(&pop.phone_addresses) {
+    let (websockets, phones): (Vec<_>, Vec<_>) =
+        pop.phone_addresses.iter().partition(|at| proto::profile::phone::is_websocket(at));
+    for (_, rest) in websockets.iter().filter_map(|text| text.split_once(':')) {
+        address("sip address", rest)?;
+    }
+    for text in pop.sip_addresses.iter().chain(phones) {
         let rest =
             ["udp:", "tcp:", "tls:"].iter().find_map(|transport| text.strip_prefix(transport));
         let rest = rest.ok_or_else(|| {

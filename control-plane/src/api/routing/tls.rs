@@ -20,8 +20,11 @@ pub(super) fn check_pops<S: Store>(pops: &[String], state: &State<S>) -> Result<
 
 /// Names the POPs of an account at which its phones could not register.
 fn listeners_of_account<S: Store>(account: &Trunk, state: &State<S>) -> Vec<Warning> {
-    let (prefix, how) =
-        if account.transport() == Transport::Tls { ("tls:", " by TLS") } else { ("", "") };
+    let (prefix, how) = match account.transport() {
+        _ if proto::profile::phone::is_browser(account) => ("ws", " by WebSocket"),
+        Transport::Tls => ("tls:", " by TLS"),
+        _ => ("", ""),
+    };
     let is_closed = |id: &&String| {
         state
             .pop(id)

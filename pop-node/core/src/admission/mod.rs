@@ -3,6 +3,7 @@
 //! The checks run in this order: sender (source, digest), validity (body, number), limits, route. Every
 //! refusal leaves a record, except 401 and 422, which ask the caller to send the same call again.
 
+mod browser;
 mod destinations;
 pub(crate) mod forgery;
 mod matching;
@@ -44,6 +45,7 @@ use crate::resources::{
     Resources,
 };
 use crate::route::{Candidate, Query};
+use crate::token::Claims;
 
 struct Arrival {
     tx: ServerTx,
@@ -56,6 +58,8 @@ struct Arrival {
     caller: Box<proto::call::Caller>,
     needs_unknown_part: bool,
     to: CalledParty,
+    /// Of a browser.
+    claims: Option<Claims>,
 }
 
 /// The validated parts of an INVITE that may become a call.
@@ -79,10 +83,15 @@ pub(crate) fn admit(
     let trunk_id = find_trunk(resources, &flow, &request).ok();
     let flow =
         Flow { trunk: trunk_id.as_ref().map_or(flow.trunk, pop_sip::sip::TrunkTag::of), ..flow };
-    let trunk =
+    let mut trunk =
         trunk_id.as_ref().and_then(|id| resources.view.trunk(id)).cloned().unwrap_or_default();
-    let CallerIdentification { number: from, caller, needs_unknown_part } =
+    let claims = browser::take_claims(&mut request, &mut trunk);
+    let CallerIdentification { number: from, mut caller, needs_unknown_part } =
         identify(&mut request, &trunk);
+    if let Some(claims) = &claims {
+        // A page could write any name.
+        caller.name.clone_from(&claims.sub);
+    }
     let plan = DialPlan::of(&trunk);
     let dialled = plan.find_called(&request);
     let to = match request.uri.is_sos() {
@@ -90,8 +99,18 @@ pub(crate) fn admit(
         false => plan.resolve(&dialled, &resources.view, trunk_id.as_ref(), from.as_ref()),
     };
     let to = to.map_or_else(|| CalledParty::unread(&dialled.text), CalledParty::Number);
-    let arrival =
-        Arrival { tx, flow, request, trunk_id, trunk, from, caller, needs_unknown_part, to };
+    let arrival = Arrival {
+        tx,
+        flow,
+        request,
+        trunk_id,
+        trunk,
+        from,
+        caller,
+        needs_unknown_part,
+        to,
+        claims,
+    };
     match check(resources, &arrival, now) {
         Ok(admitted) => call(resources, arrival, admitted, hooks, now),
         Err((response, refusal)) => refuse(resources, &arrival, response, refusal, now),
@@ -169,6 +188,7 @@ fn check(
     }
     let is_emergency = matches!(&arrival.to, CalledParty::Number(to) if emergency::is_emergency(&arrival.caller, to));
     authenticate(resources, trunk, &arrival.flow, request, is_emergency, now)?;
+    check_dial_claim(resources, arrival, now)?;
     if !accepts_sdp(request) {
         return Err((plain(request, Status::NOT_ACCEPTABLE), Refusal::BadOffer));
     }
@@ -213,6 +233,22 @@ fn check(
     Ok(AdmittedInvite { trunk_id, offer, to, candidates, is_transcoded })
 }
 
+fn check_dial_claim(
+    resources: &mut Resources,
+    arrival: &Arrival,
+    now: Instant,
+) -> Result<(), (Response, Refusal)> {
+    let (Some(claims), CalledParty::Number(to)) = (&arrival.claims, &arrival.to) else {
+        return Ok(());
+    };
+    if claims.may_dial(to) {
+        return Ok(());
+    }
+    let refusal = Refusal::DialForbidden;
+    resources.note_refused_browser(&arrival.trunk.trunk_id, &arrival.flow, refusal, now);
+    Err((plain(&arrival.request, Status::FORBIDDEN).with_reason(refusal.name()), refusal))
+}
+
 fn call(
     resources: &mut Resources,
     arrival: Arrival,
@@ -246,10 +282,13 @@ fn call(
             now,
         );
     }
-    let Some(leg) = Leg::open(key, opening, resources, now) else {
+    let Some(mut leg) = Leg::open(key, opening, resources, now) else {
         return refuse(resources, &arrival, busy(request), Refusal::NoPort, now);
     };
-    let Arrival { tx, request, caller, .. } = arrival;
+    let Arrival { tx, request, caller, claims, .. } = arrival;
+    if let Some(claims) = claims {
+        leg.follow_user(&claims.sub, key, resources, now);
+    }
     let mut dialog = Dialog::uas(&request, &leg.sip.tag, resources.contact(&flow)).ok()?;
     dialog.contact = resources.contact_in(&dialog, Some(&request.uri), &flow);
     resources.index.add(Handle::Server(tx), key);

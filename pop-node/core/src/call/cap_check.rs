@@ -16,12 +16,12 @@ use crate::caps::{Denial, Ticket};
 use crate::resources::{CallKey, EndCause, Refusal, Resources};
 use crate::view::View;
 
-/// Returns whose call it is by our own view. A call to a desk phone is no tenant's expense, whereas a PBX may
-/// be a gateway to anywhere.
+/// Returns whose call it is by our own view. A call to a desk phone or browser is no tenant's expense, whereas
+/// a PBX may be a gateway to anywhere.
 pub(crate) fn read(setup: &CallSetup, view: &View) -> CallCharge {
     let charge = read_by_number(setup, view);
     let callee = TrunkId::new(&setup.trunk_id).ok().and_then(|id| phone::of(view.trunk(&id)?));
-    if callee.is_some_and(|account| account.kind() == PhoneKind::Desk) {
+    if callee.is_some_and(|account| account.kind() != PhoneKind::Pbx) {
         return CallCharge { source_trunk: charge.source_trunk, ..CallCharge::default() };
     }
     charge

@@ -141,7 +141,7 @@ impl Half {
 
     /// Returns the trunk in whose name the peer acts. For a member of a ring group that is its own account.
     pub(crate) fn peer_trunk(&self) -> &proto::id::TrunkId {
-        self.leg.sip.phone.as_ref().map_or(&self.leg.trunk, |phone| &phone.account)
+        self.leg.sip.phone.as_ref().map_or(&self.leg.trunk, |phone| &phone.account.trunk)
     }
 
     /// Sends a message to the other half.

@@ -10,14 +10,14 @@ use proto::time::Instant;
 
 use super::reinvite::Exchange;
 use super::session::Session;
-use super::{Half, RestoredHalf, Turn};
-use crate::resources::Resources;
-use crate::resources::phones::{DeviceFlow, NO_FLOW, is_relayed};
+use super::{Half, Leg, RestoredHalf, Side, Turn};
+use crate::resources::phones::{Aor, DeviceFlow, NO_FLOW, is_relayed};
+use crate::resources::{CallKey, Resources};
 
 #[derive(Debug, Clone)]
 pub(crate) struct PhoneLeg {
     /// In a ring group this is the member that answered, and not the trunk of the leg.
-    pub(crate) account: TrunkId,
+    pub(crate) account: Aor,
     /// 0 stands for one that called without being registered.
     device: u64,
     /// The leg uses the flow of this binding.
@@ -29,7 +29,11 @@ pub(crate) struct PhoneLeg {
 impl PhoneLeg {
     /// Finds the device that speaks on a flow. It may call from another port than it registered from.
     pub(super) fn on(flow: &Flow, account: &TrunkId, resources: &Resources) -> Self {
-        let device_flows = resources.flows_to(account);
+        Self::of(flow, account.into(), resources)
+    }
+
+    fn of(flow: &Flow, account: Aor, resources: &Resources) -> Self {
+        let device_flows = resources.flows_to(&account);
         let device = device_flows
             .iter()
             .find(|device_flow| device_flow.flow.remote == flow.remote)
@@ -38,16 +42,17 @@ impl PhoneLeg {
             .iter()
             .find(|device_flow| device_flow.flow == *flow)
             .map(|device_flow| device_flow.token);
-        let device = device.or_else(|| only_device_at(flow, &device_flows)).unwrap_or(0);
-        Self { account: account.clone(), device, token, keep_alive_at: None }
+        let device = device.or_else(|| guess_device(flow, &device_flows)).unwrap_or(0);
+        Self { account, device, token, keep_alive_at: None }
     }
 
     pub(super) fn carry(&self) -> PhoneDevice {
-        PhoneDevice { user: String::new(), account: self.account.to_string(), device: self.device }
+        let user = self.account.user().to_owned();
+        PhoneDevice { user, account: self.account.trunk.to_string(), device: self.device }
     }
 
     pub(super) fn read(carried: PhoneDevice) -> Option<Box<Self>> {
-        let account = TrunkId::new(&carried.account).ok()?;
+        let account = Aor::new(&TrunkId::new(&carried.account).ok()?, &carried.user);
         Some(Box::new(Self { account, device: carried.device, token: None, keep_alive_at: None }))
     }
 
@@ -55,19 +60,41 @@ impl PhoneLeg {
     fn usable_flows(&self, flow: &Flow, resources: &Resources) -> Vec<DeviceFlow> {
         let mut device_flows = resources.flows_to(&self.account);
         let device =
-            if self.device == 0 { only_device_at(flow, &device_flows) } else { Some(self.device) };
+            if self.device == 0 { guess_device(flow, &device_flows) } else { Some(self.device) };
         device_flows.retain(|device_flow| {
             Some(device_flow.device) == device && !device_flow.flow.is_weaker_than(flow)
         });
+        if self.account.is_user() {
+            // A page has one socket, though the POP of its earlier one may not have noticed the end yet.
+            device_flows.truncate(1);
+        }
         device_flows
     }
 }
 
-fn only_device_at(flow: &Flow, device_flows: &[DeviceFlow]) -> Option<u64> {
+/// Returns the only device at the host of a flow. A page is never guessed: a reload makes another one there.
+fn guess_device(flow: &Flow, device_flows: &[DeviceFlow]) -> Option<u64> {
+    if flow.transport.is_websocket() {
+        return None;
+    }
     let mut there =
         device_flows.iter().filter(|device_flow| device_flow.flow.remote.ip() == flow.remote.ip());
     let device = there.next()?.device;
     there.all(|device_flow| device_flow.device == device).then_some(device)
+}
+
+impl Leg {
+    /// Follows the page of a browser's user that has called on this leg.
+    pub(crate) fn follow_user(
+        &mut self,
+        user: &str,
+        key: CallKey,
+        resources: &mut Resources,
+        now: Instant,
+    ) {
+        let page = PhoneLeg::of(&self.sip.flow, Aor::new(&self.trunk, user), resources);
+        self.sip.follow(Box::new(page), key, resources, now);
+    }
 }
 
 impl RestoredHalf {
@@ -77,7 +104,7 @@ impl RestoredHalf {
             return resources.flow_to(&self.trunk, self.transport, self.remote);
         };
         // A home is about to name a better flow, and a phone that got the re-INVITE on both would refuse one.
-        let has_home = phone.device != 0 && !resources.homes(&phone.account).is_empty();
+        let has_home = phone.device != 0 && !resources.homes(&phone.account.trunk).is_empty();
         Some(self.direct_flow(resources).filter(|_| !has_home).unwrap_or(self.no_flow()))
     }
 
@@ -127,7 +154,8 @@ impl Turn<'_> {
         if phone.keep_alive_at.take_if(|at| *at <= now).is_some() {
             self.resources.send_keep_alive(flow, &Uri::sip(None, flow.remote));
         }
-        phone.keep_alive_at.get_or_insert(now + self.resources.keep_alive_interval(&phone.account));
+        let interval = self.resources.keep_alive_interval(&phone.account.trunk);
+        phone.keep_alive_at.get_or_insert(now + interval);
     }
 
     pub(super) fn use_flow(&mut self, device_flow: &DeviceFlow) {
@@ -145,6 +173,17 @@ impl Turn<'_> {
 }
 
 impl Session {
+    /// A page refuses a re-INVITE while it waits for an ACK, which may have been lost with its socket. SIP.js
+    /// takes only the CSeq of the INVITE that it has answered, and JsSIP any that is not below its last.
+    fn repeat_acks(&self, turn: &mut Turn<'_>) {
+        let first = (turn.half.side == Side::Egress).then_some(1);
+        let last = Some(self.dialog.local_cseq).filter(|last| *last > first.unwrap_or(0));
+        let flow = turn.half.leg.sip.flow;
+        for number in first.into_iter().chain(last) {
+            turn.resources.endpoint.repeat_ack(self.dialog.ack(number), flow, turn.now);
+        }
+    }
+
     /// Switches to a new flow to the phone, if the current one is gone.
     pub(super) fn follow_phone(&mut self, turn: &mut Turn<'_>) {
         let Some(phone) = &turn.half.leg.sip.phone else { return };
@@ -159,11 +198,16 @@ impl Session {
         let new = turn.half.leg.sip.flow;
         let contact = turn.resources.contact_in(&self.dialog, None, &new);
         // Media is taken only from the host that the last offer and answer went to.
-        let is_news = contact != self.dialog.contact || new.remote.ip() != old.remote.ip();
+        let is_page = device_flow.account.is_user();
+        let is_news =
+            is_page || contact != self.dialog.contact || new.remote.ip() != old.remote.ip();
         self.dialog.contact = contact;
         self.dialog.mapped = Some(new.remote);
         if !device_flow.path.is_empty() {
             self.dialog.route_set.clone_from(&device_flow.path);
+        }
+        if is_page {
+            self.repeat_acks(turn);
         }
         let is_under_way = self.moving.as_ref().is_some_and(|moving| moving.at.is_none());
         if self.moving.is_none() && is_news {

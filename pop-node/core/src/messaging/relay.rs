@@ -195,7 +195,7 @@ impl MessageRelay {
             return self.report(origin, letter.id, Status::TEMPORARILY_UNAVAILABLE, context);
         };
         if is_phone(&trunk) {
-            for device in context.resources.devices_of(&name) {
+            for device in context.resources.devices_of(&(&name).into()) {
                 self.send_to_device(origin, &letter, &trunk, &device, context);
             }
             return self.report(origin, letter.id, Status::TEMPORARILY_UNAVAILABLE, context);
@@ -227,7 +227,7 @@ impl MessageRelay {
         context: &mut Context<'_>,
     ) {
         let Some((name, trunk)) = find_trunk(letter, context.resources) else { return };
-        let devices = context.resources.flows_to(&name);
+        let devices = context.resources.flows_to(&(&name).into());
         let Some(device) = devices.iter().find(|device| device.token == token) else { return };
         if self.has_room() {
             let origin = context.resources.config.id.clone();
@@ -250,7 +250,7 @@ impl MessageRelay {
         let sent = OutboundMessage {
             origin: origin.clone(),
             id: letter.id,
-            trunk: device.account.clone(),
+            trunk: device.account.trunk.clone(),
             flow: device.flow,
             request,
         };

@@ -60,7 +60,7 @@ impl Pop {
         let logins = resources.symptoms.logins.iter();
         logins.filter(|(account, _)| resources.account(account).is_some()).map(
             |(account, login)| {
-                let bindings = resources.phones.table.bindings(account).iter();
+                let bindings = resources.phones.table.bindings(&account.into()).iter();
                 let mut devices = bindings.filter(|binding| !binding.is_closed);
                 let is_registered = devices.clone().next().is_some();
                 let is_same_host =

@@ -10,6 +10,7 @@ use proto::time::{Duration, Instant};
 use super::Pop;
 use crate::call::{Input, TakeoverInput};
 use crate::registrar::Registrar;
+use crate::resources::phones::Aor;
 
 /// A stream that failed is not opened again before.
 const RETRY: Duration = Duration::from_secs(1);
@@ -20,6 +21,8 @@ const PAGE_DEVICES: usize = 400;
 pub struct PhonesQuestion {
     pub only: Option<TrunkId>,
     pub after: Option<TrunkId>,
+    /// If `after` is a browser trunk, the page begins after this user of it.
+    pub after_user: String,
 }
 
 #[derive(Debug, Default)]
@@ -32,6 +35,8 @@ pub struct PhonesPage {
 #[derive(Debug)]
 pub struct RegisteredPhone {
     pub account: TrunkId,
+    /// Of a browser trunk.
+    pub user: Option<String>,
     pub transport: Transport,
     pub address: SocketAddr,
     pub contact: String,
@@ -58,19 +63,21 @@ impl Pop {
 
     /// Lists one page of registrations by account.
     pub fn list_phones(&self, question: &PhonesQuestion, now: Instant) -> PhonesPage {
-        let PhonesQuestion { only, after } = question;
-        let first =
-            after.as_ref().map(Excluded).or(only.as_ref().map(Included)).unwrap_or(Unbounded);
+        let PhonesQuestion { only, after, after_user } = question;
+        let after = after.as_ref().map(|trunk| Excluded(Aor::new(trunk, after_user)));
+        let first = after.or(only.as_ref().map(|only| Included(only.into()))).unwrap_or(Unbounded);
         let mut page = PhonesPage::default();
         for (name, account) in
-            self.resources.phones.table.accounts().range::<TrunkId, _>((first, Unbounded))
+            self.resources.phones.table.accounts().range::<Aor, _>((first, Unbounded))
         {
             page.has_more = page.phones.len() >= PAGE_DEVICES;
-            if page.has_more || only.as_ref().is_some_and(|only| only != name) {
+            if page.has_more || only.as_ref().is_some_and(|only| *only != name.trunk) {
                 break;
             }
-            page.phones.extend(account.held().map(|binding| RegisteredPhone {
-                account: name.clone(),
+            let bindings = account.held().filter(|binding| !binding.is_lapsed);
+            page.phones.extend(bindings.map(|binding| RegisteredPhone {
+                account: name.trunk.clone(),
+                user: name.user.as_deref().map(str::to_owned),
                 transport: binding.flow.transport,
                 address: binding.flow.remote,
                 contact: binding.contact.uri.to_string(),
@@ -103,7 +110,7 @@ impl Pop {
         self.review_phones(now);
     }
 
-    pub(super) fn notify_halves_of(&mut self, account: &TrunkId, now: Instant) {
+    pub(super) fn notify_halves_of(&mut self, account: &Aor, now: Instant) {
         for key in self.resources.index.with_phone(account).collect::<Vec<_>>() {
             self.deliver(key, Input::Takeover(TakeoverInput::PhoneMoved), now);
         }

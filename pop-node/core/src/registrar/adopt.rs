@@ -5,12 +5,12 @@
 //! because the phones' NATs are still open for its address.
 
 use pop_sip::sip::{Flow, Transport, TrunkTag};
-use proto::id::{PopId, TrunkId};
+use proto::id::PopId;
 use proto::profile::phone::DEVICES_MAX;
 use proto::time::Duration;
 
 use super::Registrar;
-use crate::resources::phones::{Account, Binding, Origin};
+use crate::resources::phones::{Account, Aor, Binding, Origin};
 
 /// An adopted binding lasts at least so long: the phone's next REGISTER goes to the lost POP first.
 const GRACE: Duration = Duration::from_secs(120);
@@ -21,7 +21,7 @@ impl Registrar<'_> {
         homes.iter().find(|home| *home != holder && !self.resources.is_out_of_reach(home))
     }
 
-    pub(super) fn adopt(&mut self, name: &TrunkId, account: &mut Account, homes: &[PopId]) {
+    pub(super) fn adopt(&mut self, name: &Aor, account: &mut Account, homes: &[PopId]) {
         let is_genuine = |one: &&Binding| one.origin.is_none() && self.resources.is_usable(one);
         let genuine: Vec<u64> =
             account.bindings.iter().filter(is_genuine).map(|one| one.device).collect();
@@ -37,10 +37,10 @@ impl Registrar<'_> {
         {
             account.remove(|copy| copy.token == ours.token);
             ours.token = self.new_token();
-            ours.flow.trunk = TrunkTag::of(name);
+            ours.flow.trunk = TrunkTag::of(&name.trunk);
             if ours.keep_alive_at <= self.now {
                 ours.keep_alive_at =
-                    self.now + self.spread(self.resources.keep_alive_interval(name));
+                    self.now + self.spread(self.resources.keep_alive_interval(&name.trunk));
             }
             self.resources.counters.phones_adopted += 1;
             account.hold(ours, DEVICES_MAX);

@@ -4,13 +4,14 @@ use bytes::Bytes;
 use pop_sip::sip::{Flow, NameAddr, TrunkTag};
 use prost::Message as _;
 use proto::call::{PhoneAccount, PhoneBinding, PhoneMessage};
-use proto::id::{Epoch, PopId, TrunkId};
+use proto::id::{Epoch, PopId};
 use proto::profile::phone::{DEVICES_MAX, EXPIRES_MAX};
 use proto::time::{Duration, Instant};
 
 use super::Registrar;
+use super::bearer::LAPSED_LIFETIME;
 use super::register::CONTACT_BYTES_MAX;
-use crate::resources::phones::{Account, Binding, Holder, Origin, is_served_by};
+use crate::resources::phones::{Account, Aor, Binding, Holder, Origin, is_served_by};
 use crate::resources::{PopCommand, Refusal};
 
 /// News waits so long for company.
@@ -20,7 +21,7 @@ const WATCH: Duration = Duration::from_secs(60);
 const ACCOUNTS_MAX: usize = 100_000;
 
 impl Registrar<'_> {
-    pub(super) fn send_bindings(&mut self, name: &TrunkId, account: &mut Account) {
+    pub(super) fn send_bindings(&mut self, name: &Aor, account: &mut Account) {
         let has_news = std::mem::take(&mut account.has_news);
         let concerns_homes = has_news || account.held().next().is_some();
         let mut audience = if concerns_homes { account.other_homes.clone() } else { Vec::new() };
@@ -41,6 +42,7 @@ impl Registrar<'_> {
     fn write(&self, binding: &Binding) -> PhoneBinding {
         let origin = binding.origin.as_ref();
         PhoneBinding {
+            is_lapsed: binding.is_lapsed,
             token: binding.token,
             device: binding.device,
             reg_id: binding.reg_id,
@@ -99,10 +101,11 @@ impl Registrar<'_> {
     }
 
     /// Returns the account of this name if `pop` may speak of it.
-    fn authorized_account(&mut self, name: &str, pop: &PopId) -> Option<TrunkId> {
-        let name = TrunkId::new(name).ok().filter(|name| match self.resources.view.trunk(name) {
-            Some(account) => is_served_by(account, pop),
-            None => self.resources.phones.table.accounts().len() < ACCOUNTS_MAX,
+    fn authorized_account(&mut self, name: &str, pop: &PopId) -> Option<Aor> {
+        let table = &self.resources.phones.table;
+        let name = Aor::parse(name).filter(|name| match self.resources.view.trunk(&name.trunk) {
+            Some(account) => is_served_by(account, pop) && table.has_room_for(name),
+            None => table.accounts().len() < ACCOUNTS_MAX,
         });
         if name.is_none() {
             self.resources.counters.refuse(Refusal::BadPeerMessage);
@@ -126,7 +129,7 @@ impl Registrar<'_> {
                 copy.keep_alive_at = known.keep_alive_at;
             }
             if copy.origin.is_none() && known.is_none_or(|known| known.series != copy.series) {
-                self.resources.phones.arrived.push((name.clone(), copy.token));
+                self.resources.phones.arrived.push((name.trunk.clone(), copy.token));
             }
             account.bindings.reserve_exact(1);
             account.bindings.push(copy);
@@ -134,12 +137,16 @@ impl Registrar<'_> {
         self.keep(&name, account);
     }
 
-    fn read(&mut self, name: &TrunkId, holder: &Holder, reported: PhoneBinding) -> Option<Binding> {
+    fn read(&mut self, name: &Aor, holder: &Holder, reported: PhoneBinding) -> Option<Binding> {
         if reported.encoded_len() > 2 * CONTACT_BYTES_MAX {
             return None;
         }
         let address = |bytes: Vec<u8>| NameAddr::parse(&Bytes::from(bytes)).ok();
-        let span = |ms: u64| Duration::from_millis(ms.min(u64::from(EXPIRES_MAX) * 1_000));
+        let longest = match name.is_user() {
+            true => LAPSED_LIFETIME,
+            false => Duration::from_secs(EXPIRES_MAX.into()),
+        };
+        let span = |ms: u64| Duration::from_millis(ms).min(longest);
         let flow = self.resources.phones.relay.read_flow(&holder.pop, reported.flow.as_ref()?)?;
         let origin = PopId::new(&reported.origin).ok().zip(reported.origin_remote.parse().ok());
         Some(Binding {
@@ -152,7 +159,7 @@ impl Registrar<'_> {
             contact: address(reported.contact)?,
             path: reported.path.into_iter().map(address).collect::<Option<_>>()?,
             agent: reported.agent,
-            flow: Flow { trunk: TrunkTag::of(name), ..flow },
+            flow: Flow { trunk: TrunkTag::of(&name.trunk), ..flow },
             renewed: self.now.before(span(reported.age_ms)),
             expires: self.now + span(reported.left_ms),
             origin: origin.map(|(pop, remote)| Origin { pop, remote }),
@@ -160,6 +167,7 @@ impl Registrar<'_> {
             keep_alive_at: Instant::ZERO,
             terms: None,
             is_closed: false,
+            is_lapsed: reported.is_lapsed,
         })
     }
 }

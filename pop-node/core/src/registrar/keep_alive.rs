@@ -13,7 +13,7 @@ use proto::id::TrunkId;
 use proto::time::Duration;
 
 use super::Registrar;
-use crate::resources::phones::{Account, FOR_HOLDER};
+use crate::resources::phones::{Account, Aor, FOR_HOLDER};
 
 /// The Call-ID of the second OPTIONS is this, the account, the binding's token and a random number.
 const FOR_STANDBY: &str = "standby.";
@@ -60,7 +60,7 @@ impl Registrar<'_> {
         let mut parts = rest.split('.');
         let Some(Ok(name)) = parts.next().map(TrunkId::new) else { return true };
         let token = parts.next().and_then(|token| u64::from_str_radix(token, 16).ok());
-        let mut account = self.resources.phones.table.take(&name);
+        let mut account = self.resources.phones.table.take(&Aor::from(&name));
         let copy = account.bindings.iter_mut().find(|copy| {
             copy.holder.is_some()
                 && Some(copy.token) == token
@@ -70,7 +70,7 @@ impl Registrar<'_> {
             copy.standby = Some(flow).filter(|_| !self.resources.listens_at_via(&name));
             copy.keep_alive_at = self.now + self.resources.keep_alive_interval(&name);
         }
-        self.resources.phones.table.keep(&name, account);
+        self.resources.phones.table.keep(&Aor::from(&name), account);
         true
     }
 }

@@ -1,4 +1,4 @@
-//! Phones and PBXs that register here (RFC 3261 §10, RFC 3327, RFC 5626).
+//! Phones and PBXs that register here (RFC 3261 §10, RFC 3327, RFC 5626), and browsers (`bearer.rs`).
 //!
 //! ```text
 //!   phone ─ screen.rs ─ register.rs ─▶ holder ─ homes.rs ─▶ homes ─ the holder is lost ─▶ adopt.rs
@@ -11,6 +11,7 @@
 //! harm, because a call uses one flow to each device at a time.
 
 mod adopt;
+mod bearer;
 mod homes;
 mod keep_alive;
 mod register;
@@ -19,12 +20,11 @@ mod screen;
 
 use pop_sip::sip::{Flow, Transport};
 use proto::control::Trunk;
-use proto::id::TrunkId;
 use proto::time::Instant;
 
 use crate::random::splitmix;
 use crate::resources::Resources;
-use crate::resources::phones::Account;
+use crate::resources::phones::{Account, Aor};
 
 /// Maximum number of accounts served in one turn, so that keep-alives hold up no call.
 const DUE_MAX: usize = 128;
@@ -60,7 +60,7 @@ impl Registrar<'_> {
         for _ in 0..DUE_MAX {
             let Some(name) = self.resources.phones.table.next_due(self.now) else { break };
             let mut account = self.take(&name);
-            self.send_keep_alives(&name, &mut account);
+            self.send_keep_alives(&name.trunk, &mut account);
             self.keep(&name, account);
         }
     }
@@ -74,23 +74,25 @@ impl Registrar<'_> {
                 binding.is_closed = true;
                 account.has_news = true;
             }
+            // A page is recognised without its earlier binding.
+            account.remove(|binding| binding.is_closed && name.is_user());
             self.keep(&name, account);
         }
     }
 
     /// Takes an account out of the table, without what has ended.
-    fn take(&mut self, name: &TrunkId) -> Account {
+    fn take(&mut self, name: &Aor) -> Account {
         let mut account = self.resources.phones.table.take(name);
-        let terms = self.resources.account(name).map(terms_of);
+        let terms = self.resources.account(&name.trunk).map(terms_of);
         account.remove(|one| one.expires <= self.now || one.terms.is_some() && one.terms != terms);
         account.watchers.retain(|_, until| *until > self.now);
         account
     }
 
     /// Puts an account back, and tells those whom its changes concern.
-    fn keep(&mut self, name: &TrunkId, mut account: Account) {
-        let homes = self.resources.homes(name);
-        let terms = self.resources.account(name).map(terms_of);
+    fn keep(&mut self, name: &Aor, mut account: Account) {
+        let homes = self.resources.homes(&name.trunk);
+        let terms = self.resources.account(&name.trunk).map(terms_of);
         self.adopt(name, &mut account, &homes);
         account.bindings.iter_mut().for_each(|binding| binding.terms = terms);
         account.other_homes = homes;

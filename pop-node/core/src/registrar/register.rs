@@ -14,9 +14,11 @@ use proto::id::TrunkId;
 use proto::profile::phone;
 use proto::time::Duration;
 
+use super::bearer::{self, LAPSED_LIFETIME};
 use super::{Registrar, hash};
 use crate::resources::Refusal;
-use crate::resources::phones::{Account, Binding, is_relayed};
+use crate::resources::phones::{Account, Aor, Binding, is_relayed};
+use crate::token;
 
 /// Maximum size of a Contact with its Path.
 pub(super) const CONTACT_BYTES_MAX: usize = 1_536;
@@ -40,6 +42,8 @@ struct Registration {
     agent: String,
     updates: Vec<ContactUpdate>,
     removes_all: bool,
+    /// The token of a browser has expired.
+    is_lapsed: bool,
 }
 
 impl Registration {
@@ -93,7 +97,14 @@ impl Registration {
             agent: agent.filter(|c| !c.is_control()).take(AGENT_CHARS_MAX).collect(),
             updates,
             removes_all,
+            is_lapsed: false,
         })
+    }
+
+    /// An expired token removes none of its user's bindings.
+    fn into_lapsed(mut self) -> Self {
+        self.updates.retain(|update| update.seconds > 0);
+        Self { removes_all: false, is_lapsed: true, ..self }
     }
 
     /// Phones behind two routers may have the same private address, so the Contact alone does not tell.
@@ -105,6 +116,9 @@ impl Registration {
     /// A device is known by its instance, else by its Contact, else by its Call-ID: the Contact often changes
     /// with each connection.
     fn device(&self, update: &ContactUpdate, account: &Account) -> u64 {
+        if self.flow.transport.is_websocket() {
+            return identify_page(&update.contact);
+        }
         if let Some(instance) = update.contact.params.get("+sip.instance") {
             return hash(0, &instance.to_ascii_lowercase());
         }
@@ -131,22 +145,66 @@ impl Registration {
     }
 }
 
+/// Libraries draw a Contact and an instance for each page load, but a page may fix either of them.
+fn identify_page(contact: &NameAddr) -> u64 {
+    let instance = contact.params.get("+sip.instance").unwrap_or_default();
+    hash(hash(0, instance), &contact.uri.to_string())
+}
+
 impl Registrar<'_> {
     pub(crate) fn register(&mut self, name: &TrunkId, flow: Flow, request: &Request) -> Response {
+        if self.resources.is_browser_trunk(name) {
+            return self.register_browser(name, flow, request);
+        }
         let to = request.headers.to().and_then(|to| TrunkId::new(&to.uri.user_unescaped()?).ok());
         // A PBX may write its number there, but nobody the name of another account.
         let is_for_other =
             to.is_some_and(|to| to != *name && self.resources.account(&to).is_some());
-        let options = self.resources.account(name).and_then(phone::of).cloned();
-        let Some(options) = options.filter(|_| !is_for_other && !is_relayed(&flow)) else {
+        if is_for_other {
+            return self.refuse(plain(request, Status::FORBIDDEN));
+        }
+        self.update_bindings(&name.into(), flow, request, false)
+    }
+
+    /// An expired token is refused, but leaves a binding by which the page's calls reach it.
+    fn register_browser(&mut self, trunk: &TrunkId, flow: Flow, request: &Request) -> Response {
+        let Some(claims) = token::claims_of(request) else {
+            return self.refuse(plain(request, Status::FORBIDDEN));
+        };
+        let name = Aor::new(trunk, &claims.sub);
+        let is_lapsed = claims.exp <= self.unix_s();
+        let (response, refusal) = if !self.resources.phones.table.has_room_for(&name) {
+            (busy(request).with_reason(Refusal::TooManyUsers.name()), Refusal::TooManyUsers)
+        } else if is_lapsed {
+            self.update_bindings(&name, flow, request, true);
+            bearer::refuse_token(request, token::TokenError::Expired, self.resources)
+        } else {
+            return self.update_bindings(&name, flow, request, false);
+        };
+        self.resources.counters.refuse(refusal);
+        self.resources.note_refused_browser(trunk.as_str(), &flow, refusal, self.now);
+        response
+    }
+
+    fn update_bindings(
+        &mut self,
+        name: &Aor,
+        flow: Flow,
+        request: &Request,
+        is_lapsed: bool,
+    ) -> Response {
+        let options = self.resources.account(&name.trunk).and_then(phone::of).cloned();
+        let Some(options) = options.filter(|_| !is_relayed(&flow)) else {
             return self.refuse(plain(request, Status::FORBIDDEN));
         };
         let registration = match Registration::read(request, flow, &options) {
+            Ok(registration) if is_lapsed => registration.into_lapsed(),
             Ok(registration) => registration,
             Err(response) => return self.refuse(response),
         };
         if registration.updates.iter().any(|update| update.seconds > 0)
-            && let Some(refusal) = self.why_elsewhere(name)
+            && !is_lapsed
+            && let Some(refusal) = self.why_elsewhere(&name.trunk)
         {
             self.resources.counters.refuse(refusal);
             return busy(request);
@@ -171,12 +229,13 @@ impl Registrar<'_> {
             });
             let binding = self.bind(&registration, update, &mut account);
             if !is_refresh {
-                self.resources.phones.arrived.push((name.clone(), binding.token));
+                self.resources.phones.arrived.push((name.trunk.clone(), binding.token));
             }
-            account.hold(binding, phone::max_devices(&options));
+            let most = if is_lapsed { phone::DEVICES_MAX } else { phone::max_devices(&options) };
+            account.hold(binding, most);
         }
         self.keep(name, account);
-        self.resources.counters.phone_registrations += 1;
+        self.resources.counters.phone_registrations += u64::from(!is_lapsed);
         self.confirm(name, &registration, request)
     }
 
@@ -195,7 +254,7 @@ impl Registrar<'_> {
         self.standby(&homes, &resources.config.id).map(|_| refusal)
     }
 
-    fn unbind(&mut self, name: &TrunkId, registration: &Registration, account: &mut Account) {
+    fn unbind(&mut self, name: &Aor, registration: &Registration, account: &mut Account) {
         let mut ended = Vec::new();
         for binding in account.bindings.iter().filter(|known| registration.removes(known, account))
         {
@@ -224,7 +283,12 @@ impl Registrar<'_> {
         let renewed = account.held().find(|known| {
             is_same(known) && known.flow == registration.flow && known.origin.is_none()
         });
-        let mut lifetime = Duration::from_secs(update.seconds.into());
+        let is_page = registration.flow.transport.is_websocket();
+        let since = renewed.filter(|_| is_page).map_or(self.now, |known| known.renewed);
+        let mut lifetime = match registration.is_lapsed {
+            true => LAPSED_LIFETIME,
+            false => Duration::from_secs(update.seconds.into()),
+        };
         let (token, keep_alive_at) = match renewed {
             Some(known) => (known.token, known.keep_alive_at),
             None => (self.new_token(), self.now + FIRST_KEEP_ALIVE + self.spread(FIRST_KEEP_ALIVE)),
@@ -255,21 +319,22 @@ impl Registrar<'_> {
             path: registration.path.iter().map(detach).collect(),
             agent: registration.agent.clone(),
             flow: registration.flow,
-            renewed: self.now,
+            renewed: since,
             expires: self.now + lifetime,
             origin: None,
             standby: None,
             keep_alive_at,
             terms: None,
             is_closed: false,
+            is_lapsed: registration.is_lapsed,
         }
     }
 
     /// Lists all bindings. The sender's come first, because some devices read no further.
-    fn confirm(&self, name: &TrunkId, registration: &Registration, request: &Request) -> Response {
+    fn confirm(&self, name: &Aor, registration: &Registration, request: &Request) -> Response {
         let known = self.resources.phones.table.bindings(name).iter();
         let mut bindings: Vec<&Binding> =
-            known.filter(|one| self.resources.is_usable(one)).collect();
+            known.filter(|one| self.resources.is_usable(one) && !one.is_lapsed).collect();
         bindings.sort_by_key(|one| (one.flow != registration.flow, Reverse(one.renewed)));
         let own = bindings.iter().filter(|one| {
             one.is_held_here() && (one.series, one.cseq) == (registration.series, registration.cseq)
@@ -299,7 +364,7 @@ impl Registrar<'_> {
             headers.push(HeaderName::Require, "outbound");
             headers.push(
                 HeaderName::new("Flow-Timer"),
-                self.resources.keep_alive_interval(name).as_secs().to_string(),
+                self.resources.keep_alive_interval(&name.trunk).as_secs().to_string(),
             );
         }
         response

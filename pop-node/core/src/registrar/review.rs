@@ -12,7 +12,7 @@ use proto::time::Duration;
 
 use super::homes::BATCHING;
 use super::{DUE_MAX, Registrar};
-use crate::resources::phones::Selection;
+use crate::resources::phones::{Aor, Selection};
 
 /// The time from one turn of a pass to the next.
 const TURN_INTERVAL: Duration = Duration::from_millis(2);
@@ -22,9 +22,14 @@ const RESEND_DELAY: Duration = Duration::from_millis(100);
 impl Registrar<'_> {
     /// Follows a trunk that was added, changed or deleted.
     pub(crate) fn follow_account(&mut self, name: &TrunkId) {
-        self.revisit(name, None);
+        self.revisit(&name.into(), None);
         self.follow_ring_group(name);
-        self.watch_if_wanted(name);
+        self.watch_if_wanted(&name.into());
+        let phones = &mut self.resources.phones;
+        if phones.table.count_users(name) > 0 {
+            phones.review.begin(Selection::WithBindings);
+            phones.review.continue_at = Some(self.now);
+        }
     }
 
     /// Follows a change of POPs or links.
@@ -61,12 +66,16 @@ impl Registrar<'_> {
     fn follow_homes(&mut self) -> bool {
         let pops = self.resources.view.pops();
         let homes = pops.filter(|(_, pop)| !pop.fenced && !pop.phone_addresses.is_empty());
-        let homes: Vec<PopId> = homes.map(|(id, _)| id.clone()).collect();
+        let homes: Vec<_> = homes.collect();
+        let for_browsers = homes.iter().filter(|(_, pop)| phone::takes_browsers(pop));
+        let for_browsers: Vec<PopId> = for_browsers.map(|(id, _)| (*id).clone()).collect();
+        let homes: Vec<PopId> = homes.into_iter().map(|(id, _)| id.clone()).collect();
         let review = &mut self.resources.phones.review;
-        if homes == review.possible_homes {
+        if homes == review.possible_homes && for_browsers == review.browser_homes {
             return false;
         }
         review.possible_homes = homes;
+        review.browser_homes = for_browsers;
         review.begin(Selection::Watched);
         review.begin(Selection::RingGroups);
         review.begin(Selection::WithBindings);
@@ -103,7 +112,7 @@ impl Registrar<'_> {
             let Some(name) = self.next_of(&selection, from) else { continue };
             match &selection {
                 Selection::Watched => self.watch_if_wanted(&name),
-                Selection::RingGroups => self.follow_ring_group(&name),
+                Selection::RingGroups => self.follow_ring_group(&name.trunk),
                 Selection::SentTo(pop) => self.revisit(&name, Some(pop)),
                 Selection::HeldBy(_) | Selection::WithBindings => self.revisit(&name, None),
             }
@@ -114,12 +123,15 @@ impl Registrar<'_> {
         review.continue_at = (!review.passes.is_empty()).then(|| self.now + TURN_INTERVAL);
     }
 
-    fn next_of(&self, selection: &Selection, from: Bound<TrunkId>) -> Option<TrunkId> {
+    fn next_of(&self, selection: &Selection, from: Bound<Aor>) -> Option<Aor> {
         let phones = &self.resources.phones;
         let rest = (from, Unbounded);
         let next = match selection {
             Selection::Watched => phones.review.watched.range(rest).next()?,
-            Selection::RingGroups => phones.review.ring_groups.all().range(rest).next()?.0,
+            Selection::RingGroups => {
+                let rest = (rest.0.map(|name| name.trunk), Unbounded);
+                return Some(phones.review.ring_groups.all().range(rest).next()?.0.into());
+            }
             Selection::WithBindings => phones.table.accounts().range(rest).next()?.0,
             Selection::SentTo(_) | Selection::HeldBy(_) => {
                 phones.table.selected(selection)?.range(rest).next()?
@@ -129,7 +141,7 @@ impl Registrar<'_> {
     }
 
     /// Sees what has ended, what is to be adopted and who has to be told; `unsynced` is told in any case.
-    fn revisit(&mut self, name: &TrunkId, unsynced: Option<&PopId>) {
+    fn revisit(&mut self, name: &Aor, unsynced: Option<&PopId>) {
         if self.resources.phones.table.accounts().contains_key(name) {
             let mut account = self.take(name);
             account.synced.retain(|pop| Some(pop) != unsynced);
@@ -145,15 +157,15 @@ impl Registrar<'_> {
             others.iter().filter(|_| is_home).filter_map(|other| TrunkId::new(other).ok()).collect()
         });
         resources.phones.review.ring_groups.set(name, members.clone());
-        members.iter().flatten().for_each(|member| self.watch_if_wanted(member));
+        members.iter().flatten().for_each(|member| self.watch_if_wanted(&member.into()));
     }
 
     /// A POP needs the bindings of the accounts in its calls, and of those that ring with its own.
-    pub(super) fn watch_if_wanted(&mut self, name: &TrunkId) {
+    pub(super) fn watch_if_wanted(&mut self, name: &Aor) {
         let resources = &mut *self.resources;
         if resources.index.with_phone(name).next().is_some()
-            || resources.phones.review.ring_groups.has_member(name)
-                && resources.account(name).is_some()
+            || resources.phones.review.ring_groups.has_member(&name.trunk)
+                && resources.account(&name.trunk).is_some()
         {
             resources.watch_account(name, self.now + BATCHING);
         }

@@ -69,7 +69,8 @@ impl Registrar<'_> {
         let registered = self.resources.phones.table.registered_from(remote);
         let registered =
             registered.filter(|_| via.host.trim_matches(['[', ']']).parse() == Ok(remote.ip()));
-        let mut names = claimed_accounts(request).chain(registered.into_iter().flatten().cloned());
+        let mut names = claimed_accounts(request)
+            .chain(registered.into_iter().flatten().map(|name| name.trunk.clone()));
         if names.any(|name| self.resources.listens_at_via(&name)) {
             Flow { remote, ..flow }
         } else {
@@ -134,6 +135,7 @@ impl Registrar<'_> {
                 let response = if is_willing { other_request(&request) } else { busy(&request) };
                 return self.resources.endpoint.respond_once(flow, response, self.now);
             }
+            _ if flow.transport.is_websocket() => self.authenticate_browser(&flow, &request),
             _ => self.authenticate(&flow, &request),
         };
         match verdict {
@@ -162,7 +164,7 @@ impl Registrar<'_> {
         // A PBX has the caller's number in From, so its address has to say which hashes it is offered.
         let registered = self.resources.phones.table.registered_from(flow.remote);
         let account = claimed_accounts(request).find_map(|name| self.resources.account(&name));
-        let account = account.or_else(|| self.resources.account(registered?.first()?));
+        let account = account.or_else(|| self.resources.account(&registered?.first()?.trunk));
         if account.is_some_and(|account| !is_served_by(account, &self.resources.config.id)) {
             return Err((plain(request, Status::SERVICE_UNAVAILABLE), Refusal::NotAllowed));
         }

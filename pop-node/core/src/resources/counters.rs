@@ -43,6 +43,8 @@ refusals! {
     DestinationClosed = "destination_closed",
     /// 403: a sudden change in the calls to this destination waits for an operator.
     DestinationHeld = "destination_held",
+    /// 403: the `dial` claim of a browser's token does not cover the number.
+    DialForbidden = "dial_forbidden",
     /// 503: a newer process registered as this POP.
     Fenced = "fenced",
     /// Another POP laid claim to a half that is not its own.
@@ -93,6 +95,22 @@ refusals! {
     StaleCapsule = "stale_capsule",
     /// A setup, capsule or rejoining call comes from a POP with an outdated epoch.
     StaleEpoch = "stale_epoch",
+    /// 401: a browser's token has expired.
+    TokenExpired = "token_expired",
+    /// 401: a token is not signed by a key of the browser trunk that it names.
+    TokenForeign = "token_foreign",
+    /// 401: a token is not valid yet, or for more than a day.
+    TokenLifetime = "token_lifetime",
+    /// 401: a token cannot be read.
+    TokenMalformed = "token_malformed",
+    /// 401: the subject of a token is no user name.
+    TokenSubject = "token_subject",
+    /// 401: a token is not signed with ES256.
+    TokenUnsigned = "token_unsigned",
+    /// 403: the user in From or To is not the subject of the token.
+    TokenUser = "token_user",
+    /// 503: a browser trunk has all the users it may have.
+    TooManyUsers = "too_many_users",
     /// 503: the trunk has all the calls it may have.
     TrunkFull = "trunk_full",
     /// 503: too many answered calls of the trunk got no ACK, so its address may be forged.

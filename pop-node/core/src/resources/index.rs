@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 use pop_sip::sip::{ClientTx, ServerTx, Text};
-use proto::id::{LegId, PopId, TrunkId};
+use proto::id::{LegId, PopId};
 
 use super::links::streams_with;
+use super::phones::Aor;
 use super::{CallKey, CallStream};
 
 /// An external identifier that belongs to one call.
@@ -21,7 +22,7 @@ pub(crate) enum Handle {
     Dialog(Text, Text),
     Leg(LegId),
     /// A half that rings, or talks with, a device of this account.
-    Phone(TrunkId, CallKey),
+    Phone(Aor, CallKey),
     Query(u64),
     Server(ServerTx),
     Stream(CallStream),
@@ -86,12 +87,12 @@ impl Index {
         self.range(handle(0)..=handle(u64::MAX)).map(|(_, key)| key).collect()
     }
 
-    pub(crate) fn with_phone(&self, account: &TrunkId) -> impl Iterator<Item = CallKey> {
+    pub(crate) fn with_phone(&self, account: &Aor) -> impl Iterator<Item = CallKey> {
         let handle = |key| Handle::Phone(account.clone(), CallKey(key));
         self.range(handle(0)..=handle(u64::MAX)).map(|(_, key)| key)
     }
 
-    pub(crate) fn phone_accounts(&self) -> BTreeSet<TrunkId> {
+    pub(crate) fn phone_accounts(&self) -> BTreeSet<Aor> {
         // Handles sort by variant, and these are the two around `Phone`.
         let handles = self.range(Handle::Leg(LegId(u64::MAX))..=Handle::Query(0));
         let accounts = handles.filter_map(|(handle, _)| match handle {

@@ -77,11 +77,7 @@ impl Resources {
                 return Err((verifier.challenge(request, true, now), Refusal::AuthChallenge));
             }
         };
-        if self.config.limits.bans
-            && let Some(ban) = self.bans.note(&login, outcome, now)
-        {
-            self.announce_ban(ban);
-        }
+        self.note_outcome(&login, outcome, now);
         let (account, fault) = match outcome {
             Outcome::Accepted => return Ok(username),
             Outcome::WrongPassword => (Some(username.as_str()), LoginFault::WrongPassword),
@@ -91,6 +87,37 @@ impl Resources {
             self.note_failed_login(account, source, fault, now);
         }
         Err((plain(request, Status::FORBIDDEN), Refusal::AuthWrong))
+    }
+
+    pub(crate) fn check_ban(
+        &self,
+        login: &Login<'_>,
+        request: &Request,
+        now: Instant,
+    ) -> Result<(), (Response, Refusal)> {
+        self.bans.bars(login, now).map_or(Ok(()), |left| Err(banned(request, left)))
+    }
+
+    pub(crate) fn note_outcome(&mut self, login: &Login<'_>, outcome: Outcome, now: Instant) {
+        if self.config.limits.bans
+            && let Some(ban) = self.bans.note(login, outcome, now)
+        {
+            self.announce_ban(ban);
+        }
+    }
+
+    /// A ban does not replace its cause, which is what an operator needs to know.
+    pub(crate) fn note_refused_browser(
+        &mut self,
+        trunk: &str,
+        flow: &Flow,
+        refusal: Refusal,
+        now: Instant,
+    ) {
+        let is_browser = TrunkId::new(trunk).is_ok_and(|id| self.is_browser_trunk(&id));
+        if is_browser && refusal != Refusal::Banned {
+            self.note_failed_login(trunk, flow.remote, LoginFault::Token(refusal.name()), now);
+        }
     }
 
     /// Ignores names that are no account, which scanners try all day.

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use proto::control::{Pop, Trunk};
 use proto::id::PopId;
+use proto::profile::phone::{is_browser, takes_browsers};
 
 use crate::random::splitmix;
 use crate::view::View;
@@ -12,8 +13,13 @@ use crate::view::View;
 const HOMES_MAX: usize = 3;
 
 /// Ranks the account's POPs by rendezvous hash, so that a POP that comes or goes moves only its own share.
+/// All users of a browser trunk have the same homes, so that a route needs no user.
 pub(crate) fn homes_of(view: &View, account: &Trunk) -> Vec<PopId> {
-    let takes_phones = |pop: &Pop| !pop.fenced && !pop.phone_addresses.is_empty();
+    let takes_phones = |pop: &Pop| {
+        !pop.fenced
+            && !pop.phone_addresses.is_empty()
+            && (!is_browser(account) || takes_browsers(pop))
+    };
     let named = account.pop_ids.iter().filter_map(|pop| PopId::new(pop).ok());
     let mut homes: Vec<PopId> = named.filter(|id| view.pop(id).is_some_and(takes_phones)).collect();
     homes.sort_by_cached_key(|pop| {

@@ -40,6 +40,7 @@ use proto::short_codes::Service;
 use proto::time::{Duration, Instant};
 pub(crate) use registrant::registrant;
 pub use short::short_code;
+pub(crate) use sip_names::is_name_at;
 pub use sip_names::{is_sip_name, may_call_name};
 pub(crate) use transit::may_call;
 

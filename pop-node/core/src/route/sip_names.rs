@@ -1,6 +1,10 @@
 //! Which users of a SIP address, other than telephone numbers, a program may call.
 
+use proto::centre::is_user;
+use proto::control::Trunk;
 use proto::e164::E164;
+use proto::id::TrunkId;
+use proto::profile::phone::is_browser;
 use proto::short_codes;
 
 use crate::view::View;
@@ -23,10 +27,18 @@ pub fn is_sip_name(user: &str) -> bool {
     is_extension || is_uuid || is_word(user, DIGITS_IN_A_ROW_MAX)
 }
 
+/// Returns whether a user is a name at this trunk. A browser dials nothing on, so any of its users is one.
+pub(crate) fn is_name_at(trunk: Option<&Trunk>, user: &str) -> bool {
+    if trunk.is_some_and(is_browser) { is_user(user) } else { is_sip_name(user) }
+}
+
 /// Returns whether a program whose number is `own` may call this user as a name or an extension.
 ///
 /// A carrier may drop the letters and dial the rest, which no closed destination, cap or price would see.
 pub fn may_call_name(view: &View, trunk: &str, user: &str, own: &str) -> bool {
+    if TrunkId::new(trunk).ok().and_then(|id| view.trunk(&id)).is_some_and(is_browser) {
+        return is_user(user);
+    }
     let is_plain =
         is_word(user, PUBLIC_DIGITS_IN_A_ROW_MAX) && count_digits(user) <= PUBLIC_DIGITS_MAX;
     is_plain || is_sip_name(user) && !is_short_code(view, user, own) && !is_public(view, trunk)

@@ -22,9 +22,12 @@ pub(super) async fn list(
         "" => Ok(None),
         _ => TrunkId::new(text).map(Some).map_err(|error| format!("{field} {text:?} {error}")),
     };
+    let token = about.page_token.as_str();
+    let (after_user, after) = token.split_once('@').unwrap_or(("", token));
     let question = PhonesQuestion {
         only: name("account", &about.account)?,
-        after: name("page_token", &about.page_token)?,
+        after: name("page_token", after)?,
+        after_user: after_user.to_owned(),
     };
     let only = question.only.clone();
     let is_first_page = question.after.is_none();
@@ -39,6 +42,7 @@ pub(super) async fn list(
     let phones = page.phones.iter().map(|phone| {
         json!({
             "account": phone.account.as_str(),
+            "user": phone.user,
             "transport": phone.transport.as_param(),
             "address": phone.address.to_string(),
             "contact": phone.contact,
@@ -47,7 +51,10 @@ pub(super) async fn list(
             "adopted_from": phone.adopted_from.as_ref().map(PopId::as_str),
         })
     });
-    let next = page.phones.last().filter(|_| page.has_more).map(|phone| phone.account.as_str());
+    let next = page.phones.last().filter(|_| page.has_more).map(|phone| match &phone.user {
+        Some(user) => format!("{user}@{}", phone.account),
+        None => phone.account.to_string(),
+    });
     let phones: Vec<_> = phones.collect();
     let document =
         json!({ "phones": phones, "failed_logins": failed_logins, "next_page_token": next });

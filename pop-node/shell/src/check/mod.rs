@@ -115,7 +115,9 @@ fn listeners(config: &Config) -> Vec<BindError> {
     let bmp = bmp.map(|at| (Transport::Tcp, at, sockets::bmp(at).err()));
     let is_own = |transport, address| match transport {
         Transport::Udp => running.holds_udp(address),
-        Transport::Tcp | Transport::Tls => running.holds_tcp(address),
+        Transport::Tcp | Transport::Tls | Transport::Ws | Transport::Wss => {
+            running.holds_tcp(address)
+        }
     };
     let tried = sip.chain(overlay).chain([admin]).chain(bmp);
     let errors = tried.filter_map(|(transport, address, error)| {

@@ -39,7 +39,15 @@ impl PhonesFile {
                 let fix = "give phones ports of their own, such as 5070, and 5071 for TLS";
                 refuse("listen", format!("has {one}, whose port is used by another listener"), fix);
             }
-            if one.transport == Transport::Tls && config.sip_certificates.is_empty() {
+            if one.transport == Transport::Ws && !one.address.ip().is_loopback() {
+                let fix = "write wss:, or a loopback address such as 127.0.0.1";
+                refuse(
+                    "listen",
+                    format!("has {one}, which would expose tokens to the network"),
+                    fix,
+                );
+            }
+            if one.transport.is_encrypted() && config.sip_certificates.is_empty() {
                 let fix = "add [[sip.certificate]] with cert and key";
                 refuse("listen", format!("has {one}, but there is no certificate"), fix);
             }

@@ -13,13 +13,15 @@ pub(super) fn sip_listen(
     key: &'static str,
     values: &[String],
 ) -> Result<Vec<SipListen>, ConfigError> {
-    let refused = |problem| ConfigError::Value {
-        table,
-        key,
-        problem,
-        fix: "write \"udp:ADDRESS:PORT\", \"tcp:ADDRESS:PORT\" or \"tls:ADDRESS:PORT\", each once, \
-              with the address carriers reach",
+    let is_for_phones = table == "phones";
+    let fix = if is_for_phones {
+        "write \"udp:ADDRESS:PORT\", or the same with tcp, tls, wss or ws, each once, with the \
+         address phones reach"
+    } else {
+        "write \"udp:ADDRESS:PORT\", \"tcp:ADDRESS:PORT\" or \"tls:ADDRESS:PORT\", each once, \
+         with the address carriers reach"
     };
+    let refused = |problem| ConfigError::Value { table, key, problem, fix };
     let mut seen = BTreeSet::new();
     for value in values {
         let (transport, address) =
@@ -28,12 +30,15 @@ pub(super) fn sip_listen(
             "udp" => Transport::Udp,
             "tcp" => Transport::Tcp,
             "tls" => Transport::Tls,
+            "ws" if is_for_phones => Transport::Ws,
+            "wss" if is_for_phones => Transport::Wss,
             _ => return Err(refused(format!("has {value:?}"))),
         };
         let address: SocketAddr = address.parse().map_err(|_| refused(format!("has {value:?}")))?;
         // Via and Contact are written from it.
         if address.ip().is_unspecified() || address.port() == 0 {
-            return Err(refused(format!("has {value:?}, which carriers cannot send to")));
+            let peers = if is_for_phones { "phones" } else { "carriers" };
+            return Err(refused(format!("has {value:?}, which {peers} cannot send to")));
         }
         if !seen.insert(SipListen { transport, address }) {
             return Err(refused(format!("has {value:?} twice")));

@@ -28,9 +28,13 @@ fn phones_need_ports_of_their_own() {
         with("udp:192.0.2.1:5070").unwrap().public_phone_addresses(),
         ["udp:192.0.2.1:5070"]
     );
-    for (listen, why) in
-        [("udp:192.0.2.1:5060", "another listener"), ("tls:192.0.2.1:5071", "no certificate")]
-    {
+    assert_eq!(with("ws:127.0.0.1:8080").unwrap().public_phone_addresses(), ["ws:127.0.0.1:8080"]);
+    for (listen, why) in [
+        ("udp:192.0.2.1:5060", "another listener"),
+        ("tls:192.0.2.1:5071", "no certificate"),
+        ("wss:192.0.2.1:8443", "no certificate"),
+        ("ws:192.0.2.1:8080", "loopback"),
+    ] {
         let refusal = with(listen).unwrap_err().to_string();
         assert!(refusal.starts_with("[phones] listen") && refusal.contains(why), "{refusal}");
     }

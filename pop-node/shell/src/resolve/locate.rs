@@ -63,6 +63,7 @@ async fn find_servers(dns: &Records, host: &str, transport: Transport) -> Option
         Transport::Udp => ("SIP+D2U", format!("_sip._udp.{host}")),
         Transport::Tcp => ("SIP+D2T", format!("_sip._tcp.{host}")),
         Transport::Tls => ("SIPS+D2T", format!("_sips._tcp.{host}")),
+        Transport::Ws | Transport::Wss => return None,
     };
     let (pointers, servers) =
         tokio::join!(dns.get(host, RecordType::NAPTR, NAPTR_LIMIT), get_srv(dns, &usual));

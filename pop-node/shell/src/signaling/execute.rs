@@ -94,7 +94,9 @@ impl Signaling {
         for (transport, address) in addresses {
             match transport {
                 Transport::Udp => self.outputs.udp.close(*address),
-                Transport::Tcp | Transport::Tls => self.outputs.tcp.close(*address),
+                Transport::Tcp | Transport::Tls | Transport::Ws | Transport::Wss => {
+                    self.outputs.tcp.close(*address)
+                }
             }
         }
     }

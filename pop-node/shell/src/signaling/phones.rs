@@ -45,7 +45,7 @@ impl PhoneSockets {
     pub(super) fn send(&mut self, flow: Flow, bytes: Bytes) -> bool {
         match flow.transport {
             Transport::Udp => self.udp.send(flow, &bytes),
-            Transport::Tcp | Transport::Tls => {
+            Transport::Tcp | Transport::Tls | Transport::Ws | Transport::Wss => {
                 self.tcp.has(&flow) && self.tcp.send(flow, bytes, None)
             }
         }
@@ -58,8 +58,7 @@ impl Signaling {
         match event {
             SipEvent::Message { flow, bytes } => self.take_message(flow, &bytes, now),
             SipEvent::Accepted { flow, socket } => {
-                let handshake =
-                    (flow.transport == Transport::Tls).then(|| outputs.tls.answer_phone());
+                let handshake = flow.transport.is_encrypted().then(|| outputs.tls.answer_phone());
                 let taken = outputs.phones.tcp.accept(flow, socket, handshake);
                 outputs.phones.trials.extend(taken.map(|flow| (now + REGISTRATION_TIMEOUT, flow)));
             }

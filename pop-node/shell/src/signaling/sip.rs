@@ -68,6 +68,7 @@ impl Signaling {
                 outputs.tcp.send(flow, bytes, outputs.tls.dial(&flow, self.pop.view()))
             }
             Transport::Tcp | Transport::Tls => outputs.tcp.send(flow, bytes, None),
+            Transport::Ws | Transport::Wss => false,
         };
         if !sent {
             self.pop.handle_transport_error(flow, self.clock.now());

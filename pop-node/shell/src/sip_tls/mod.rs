@@ -87,7 +87,7 @@ impl SipTls {
         Handshake::Server { certificates: self.certificates.clone(), requests_client_cert }
     }
 
-    /// A phone shows a password, and no certificate.
+    /// A phone shows a password or a token, and no certificate.
     pub(crate) fn answer_phone(&self) -> Handshake {
         Handshake::Server { certificates: self.certificates.clone(), requests_client_cert: false }
     }

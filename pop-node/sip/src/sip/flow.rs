@@ -14,6 +14,9 @@ pub enum Transport {
     Tcp,
     Tls,
     Udp,
+    /// Each WebSocket message is one SIP message (RFC 7118).
+    Ws,
+    Wss,
 }
 
 impl Transport {
@@ -29,7 +32,7 @@ impl Transport {
 
     /// The case of the name is ignored.
     pub fn parse(name: &str) -> Option<Self> {
-        let all = [Self::Tcp, Self::Tls, Self::Udp];
+        let all = [Self::Tcp, Self::Tls, Self::Udp, Self::Ws, Self::Wss];
         all.into_iter().find(|transport| name.eq_ignore_ascii_case(transport.as_param()))
     }
 
@@ -38,13 +41,23 @@ impl Transport {
         match self {
             Self::Tcp | Self::Udp => 5060,
             Self::Tls => 5061,
+            Self::Ws => 80,
+            Self::Wss => 443,
         }
     }
 
     /// Returns true if the transport retransmits by itself (RFC 3261 §17: no timers A, E, G; D, I, J, K
     /// zero).
     pub const fn is_reliable(self) -> bool {
-        matches!(self, Self::Tcp | Self::Tls)
+        !matches!(self, Self::Udp)
+    }
+
+    pub const fn is_encrypted(self) -> bool {
+        matches!(self, Self::Tls | Self::Wss)
+    }
+
+    pub const fn is_websocket(self) -> bool {
+        matches!(self, Self::Ws | Self::Wss)
     }
 
     pub const fn as_via(self) -> &'static str {
@@ -52,15 +65,19 @@ impl Transport {
             Self::Tcp => "TCP",
             Self::Tls => "TLS",
             Self::Udp => "UDP",
+            Self::Ws => "WS",
+            Self::Wss => "WSS",
         }
     }
 
-    /// The `transport` parameter of a URI uses this spelling.
+    /// Returns the name in addresses and, except for `wss`, in the `transport` parameter of a URI.
     pub const fn as_param(self) -> &'static str {
         match self {
             Self::Tcp => "tcp",
             Self::Tls => "tls",
             Self::Udp => "udp",
+            Self::Ws => "ws",
+            Self::Wss => "wss",
         }
     }
 }
@@ -111,7 +128,7 @@ impl Flow {
 
     /// Returns true if this flow is plain and the other one is not.
     pub fn is_weaker_than(&self, other: &Self) -> bool {
-        other.transport == Transport::Tls && self.transport != Transport::Tls
+        other.transport.is_encrypted() && !self.transport.is_encrypted()
     }
 
     /// Returns where the peer takes new connections, given the next hop of its dialog. What we dialed once

@@ -366,7 +366,7 @@ fn body(whole: &Bytes, section: &Section<'_>, transport: Transport) -> Result<By
     let all = section.body;
     let length = match (section.content_length, transport) {
         (Some(length), _) => length,
-        (None, Transport::Udp) => all.len(),
+        (None, Transport::Udp | Transport::Ws | Transport::Wss) => all.len(),
         // A stream cannot be cut without it (§20.14).
         (None, Transport::Tcp | Transport::Tls) => return Err(Malformed::ContentLength),
     };

@@ -64,7 +64,9 @@ impl Uri {
     #[must_use]
     pub fn with_transport(mut self, transport: Transport) -> Self {
         if transport != Transport::Udp {
-            self.params.set("transport", Some(Text::from_static(transport.as_param())));
+            // RFC 7118 §5.2 has one value for both.
+            let named = if transport == Transport::Wss { Transport::Ws } else { transport };
+            self.params.set("transport", Some(Text::from_static(named.as_param())));
         }
         self
     }

@@ -20,6 +20,11 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
 
 fn describe(account: &str, login: &FailedLogin) -> Finding {
     let FailedLogin { source, cause, count, .. } = login;
+    if let Some(fix) = fix_for_browser(account, cause) {
+        return Finding::new("login_failing", &format!("A browser is refused ({cause})."), &fix)
+            .because(format!("refusals in a row: {count}, the last from {source}"))
+            .last_seen(login.seconds_ago);
+    }
     let fix = match cause.as_str() {
         "wrong_user" => format!("Set the phone's authentication user name to {account}."),
         "tls_required" => {
@@ -36,4 +41,27 @@ fn describe(account: &str, login: &FailedLogin) -> Finding {
             "failed logins in a row: {count}, the last from {source}; {devices} registered"
         ))
         .last_seen(login.seconds_ago)
+}
+
+fn fix_for_browser(trunk: &str, cause: &str) -> Option<String> {
+    let fix = match cause {
+        "token_foreign" => {
+            return Some(format!(
+                "Sign tokens with a key that is in phone.token_keys: meshctl trunks get {trunk}"
+            ));
+        }
+        "token_expired" => "Renew the page's token in time, and check the clock of its issuer.",
+        "token_lifetime" => "Issue tokens for at most 24 hours, and check the clock of the issuer.",
+        "token_malformed" => {
+            "Send a JWT of at most 4 KiB with a string aud and sub and a whole exp."
+        }
+        "token_subject" => "Use a sub of 1 to 64 letters, digits, dots, hyphens or underscores.",
+        "token_unsigned" => "Sign tokens with ES256.",
+        "token_user" => "Set the user of the page's SIP address to the token's sub.",
+        "dial_forbidden" => "If the user may call that number, add its prefix to the dial claim.",
+        "too_many_users" => "Register only pages that take calls, or add a second browser trunk.",
+        "not_allowed" => "Give the page only the URLs of POPs that accept this trunk.",
+        _ => return None,
+    };
+    Some(fix.to_owned())
 }

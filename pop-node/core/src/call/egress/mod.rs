@@ -108,7 +108,7 @@ pub(super) fn begin(
     resources: &mut Resources,
     now: Instant,
 ) -> Option<(Half, State)> {
-    let Begin { key, back, leg, peer_leg, call_id, setup } = with_number(begin);
+    let Begin { key, back, leg, peer_leg, call_id, setup } = with_number(begin, &resources.view);
     if servers::is_passed_over(&setup, resources, now) {
         resources.reject(back, Status::SERVICE_UNAVAILABLE, super::failover::TRUNK_DOWN);
         return None;
@@ -135,7 +135,7 @@ pub(super) fn begin(
         tag: None,
         media: None,
         peer: literal(&trunk.host)
-            .or_else(|| phones::first_host(&wanted.trunk, resources))
+            .or_else(|| phones::first_host(&wanted, resources))
             .unwrap_or(nowhere.ip()),
     };
     let Some(mut leg) = Leg::open(key, opening, resources, now) else {
@@ -226,7 +226,7 @@ fn check(
     if resources.is_full(&wanted.trunk) {
         return Err((Status::SERVICE_UNAVAILABLE, Refusal::TrunkFull));
     }
-    if phone::is_phone(&trunk) && phones::first_host(&wanted.trunk, resources).is_none() {
+    if phone::is_phone(&trunk) && phones::first_host(&wanted, resources).is_none() {
         return Err((Status::TEMPORARILY_UNAVAILABLE, Refusal::NotRegistered));
     }
     if media::preferred(&wanted.codecs, &media::trunk_codecs(&trunk)).is_empty() {

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use bytes::Bytes;
 use pop_sip::sip::{CSeq, ClientTx, HeaderName, Method, Request, Response, Status, Text};
 use proto::call::call_message::Kind;
+use proto::call::{CallSetup, SipAddress};
 use proto::control::PhoneKind;
 use proto::id::TrunkId;
 use proto::profile::phone;
@@ -17,7 +18,7 @@ use proto::time::Instant;
 use super::inviting::{compose, offer, send};
 use super::{Inviting, ValidatedSetup, reject, servers};
 use crate::call::{Input, SipInput, State, TakeoverInput, Turn, cause};
-use crate::resources::phones::DeviceFlow;
+use crate::resources::phones::{Aor, DeviceFlow};
 use crate::resources::{EndCause, Handle, Resources};
 
 /// Maximum number of flows that one call tries.
@@ -39,7 +40,7 @@ struct Branch {
 pub(super) struct Phones {
     offer: Bytes,
     /// An account that declines is taken out.
-    accounts: Vec<TrunkId>,
+    accounts: Vec<Aor>,
     branches: Vec<Branch>,
     tried: Vec<DeviceFlow>,
     refused: Vec<DeviceFlow>,
@@ -47,19 +48,43 @@ pub(super) struct Phones {
     best: Option<(Branch, Response)>,
 }
 
-/// Returns the best flow to each device that a call to this trunk rings.
-fn devices(trunk: &TrunkId, resources: &Resources) -> Vec<DeviceFlow> {
-    resources.ring_group(trunk).iter().flat_map(|account| resources.devices_of(account)).collect()
+/// Returns whom a call to this trunk rings. At a browser trunk that is the user that the address names, or
+/// else the one whose name is the digits of the number.
+fn callees(
+    trunk: &TrunkId,
+    address: Option<&SipAddress>,
+    to: &str,
+    resources: &Resources,
+) -> Vec<Aor> {
+    if !resources.is_browser_trunk(trunk) {
+        return resources.ring_group(trunk).iter().map(Aor::from).collect();
+    }
+    let name = address.map(|address| address.name.as_str()).filter(|name| !name.is_empty());
+    vec![Aor::new(trunk, name.unwrap_or(to.trim_start_matches('+')))]
 }
 
-/// Returns where the first of them is. The offer has an address of that family.
-pub(super) fn first_host(trunk: &TrunkId, resources: &Resources) -> Option<IpAddr> {
-    devices(trunk, resources).first().map(|device_flow| device_flow.flow.remote.ip())
+impl ValidatedSetup {
+    fn callees(&self, resources: &Resources) -> Vec<Aor> {
+        callees(&self.trunk, self.address.as_deref(), self.to.as_str(), resources)
+    }
+}
+
+/// Returns the best flow to each of their devices.
+fn devices(callees: &[Aor], resources: &Resources) -> Vec<DeviceFlow> {
+    callees.iter().flat_map(|account| resources.devices_of(account)).collect()
+}
+
+/// Returns where the first device is. The offer has an address of that family.
+pub(super) fn first_host(wanted: &ValidatedSetup, resources: &Resources) -> Option<IpAddr> {
+    let devices = devices(&wanted.callees(resources), resources);
+    devices.first().map(|device_flow| device_flow.flow.remote.ip())
 }
 
 /// Returns whether another home has a flow to the phones and we have none: it is nearer to them.
-pub(super) fn are_nearer_to_other(trunk: &TrunkId, resources: &Resources) -> bool {
-    let devices = devices(trunk, resources);
+pub(super) fn are_nearer_to_other(setup: &CallSetup, resources: &Resources) -> bool {
+    let Ok(trunk) = &TrunkId::new(&setup.trunk_id) else { return false };
+    let callees = callees(trunk, setup.address.as_deref(), &setup.to, resources);
+    let devices = devices(&callees, resources);
     let mut holders = devices.iter().filter_map(|device_flow| device_flow.holder.as_ref());
     devices.iter().all(|device_flow| device_flow.holder.is_some())
         && holders
@@ -67,7 +92,7 @@ pub(super) fn are_nearer_to_other(trunk: &TrunkId, resources: &Resources) -> boo
 }
 
 pub(super) fn ring(wanted: ValidatedSetup, turn: &mut Turn<'_>) -> State {
-    let accounts = turn.resources.ring_group(&wanted.trunk);
+    let accounts = wanted.callees(turn.resources);
     for account in &accounts {
         turn.resources.index.add(Handle::Phone(account.clone(), turn.half.key), turn.half.key);
     }
@@ -99,7 +124,7 @@ impl Phones {
     /// Invites each device that neither rings nor has refused, on its best flow that was not tried.
     fn ring_more(&mut self, wanted: &ValidatedSetup, turn: &mut Turn<'_>) {
         let device_flows: Vec<DeviceFlow> =
-            self.accounts.iter().flat_map(|name| turn.resources.flows_to(name)).collect();
+            self.accounts.iter().flat_map(|name| turn.resources.flows_to_ring(name)).collect();
         for device_flow in device_flows {
             let mut settled =
                 self.branches.iter().map(|branch| &branch.device_flow).chain(&self.refused);
@@ -116,7 +141,7 @@ impl Phones {
             let Some(mut request) = compose(wanted, &host, self.offer.clone(), turn) else {
                 continue;
             };
-            let options = turn.resources.account(&device_flow.account).and_then(phone::of);
+            let options = turn.resources.account(&device_flow.account.trunk).and_then(phone::of);
             device_flow.address(
                 &mut request,
                 options.is_some_and(|options| options.kind() == PhoneKind::Pbx),
@@ -209,7 +234,7 @@ impl Phones {
                     && self.tried.iter().all(|tried| tried.token != device_flow.token)
             };
             if branch.replace_at.take_if(|at| *at <= turn.now).is_some()
-                && turn.resources.flows_to(&branch.device_flow.account).iter().any(is_next)
+                && turn.resources.flows_to_ring(&branch.device_flow.account).iter().any(is_next)
             {
                 silent.push(branch.device_flow.token);
             }

@@ -48,10 +48,7 @@ pub(super) fn is_passed_over(setup: &CallSetup, resources: &mut Resources, now: 
             .is_ok_and(|trunk| resources.health.is_avoided(&trunk, now));
     resources.counters.trunks_passed_over += u64::from(is_passed);
     let may_pass_phones = setup.has_alternative && !resources.config.phones.is_empty();
-    is_passed
-        || may_pass_phones
-            && TrunkId::new(&setup.trunk_id)
-                .is_ok_and(|trunk| super::phones::are_nearer_to_other(&trunk, resources))
+    is_passed || may_pass_phones && super::phones::are_nearer_to_other(setup, resources)
 }
 
 /// Picks the addresses of the host that this call tries, in turn.

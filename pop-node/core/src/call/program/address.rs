@@ -8,10 +8,12 @@ use pop_sip::sip::{HeaderName, NameAddr, Request, Text};
 use proto::call::{SipAddress, SipHeader};
 use proto::control::Trunk;
 use proto::e164::E164;
+use proto::id::TrunkId;
 
 use crate::dialplan::DialPlan;
 use crate::resources::Begin;
-use crate::route::is_sip_name;
+use crate::route::is_name_at;
+use crate::view::View;
 
 /// Returns whether a program may set this header.
 pub fn is_custom_header(SipHeader { name, value }: &SipHeader) -> bool {
@@ -22,13 +24,22 @@ pub fn is_custom_header(SipHeader { name, value }: &SipHeader) -> bool {
 }
 
 /// Returns the number that stands for a name in records and caps, if the address has a valid name.
-pub(super) fn number_for_name(address: Option<&SipAddress>) -> Option<E164> {
-    E164::parse(&address.filter(|address| is_sip_name(&address.name))?.number).ok()
+pub(super) fn number_for_name(
+    address: Option<&SipAddress>,
+    trunk: &str,
+    view: &View,
+) -> Option<E164> {
+    read_number(address?, TrunkId::new(trunk).ok().and_then(|id| view.trunk(&id)))
+}
+
+fn read_number(address: &SipAddress, trunk: Option<&Trunk>) -> Option<E164> {
+    E164::parse(&address.number).ok().filter(|_| is_name_at(trunk, &address.name))
 }
 
 /// Gives a setup that calls a name a number in `to`, which all checks need.
-pub(in crate::call) fn with_number(mut begin: Begin) -> Begin {
-    if let Some(number) = number_for_name(begin.setup.address.as_deref()) {
+pub(in crate::call) fn with_number(mut begin: Begin, view: &View) -> Begin {
+    let setup = &begin.setup;
+    if let Some(number) = number_for_name(setup.address.as_deref(), &setup.trunk_id, view) {
         begin.setup.to = number.as_str().to_owned();
     }
     begin
@@ -41,7 +52,7 @@ pub(in crate::call) fn write_callee(
     address: Option<&SipAddress>,
     trunk: &Trunk,
 ) {
-    match address.filter(|_| number_for_name(address).is_some()) {
+    match address.filter(|address| read_number(address, Some(trunk)).is_some()) {
         Some(SipAddress { name, .. }) => {
             request.uri.user = Some(Text::from(name.as_str()));
             if let Some(NameAddr { mut uri, .. }) = request.headers.to() {

@@ -161,8 +161,9 @@ impl Program {
         turn: &mut Turn<'_>,
     ) -> Option<Branch> {
         let address = target.address.as_ref().filter(|_| !target.trunk_id.is_empty());
-        let to =
-            number_for_name(address).or_else(|| turn.resources.view.parse_called(&target.to))?;
+        let view = &turn.resources.view;
+        let to = number_for_name(address, &target.trunk_id, view)
+            .or_else(|| view.parse_called(&target.to))?;
         let caller = self.make_caller(from, turn);
         let app = Some(self.kept.app.clone());
         let parent = Some(turn.half.call_id);

@@ -123,7 +123,7 @@ fn accept(
     leg.sip.tag = tag;
     leg.sip.allow_source(flow.remote.ip(), turn.resources, turn.now);
     if let Some(phone) = &mut leg.sip.phone {
-        **phone = crate::call::phone::PhoneLeg::on(&flow, &phone.account, turn.resources);
+        **phone = crate::call::phone::PhoneLeg::on(&flow, &phone.account.trunk, turn.resources);
     }
     session.dialog = dialog;
     session.liveness = Liveness::new(

@@ -227,7 +227,7 @@ fn list_pops(turn: &Turn<'_>) -> Vec<PopId> {
         trunk.into_iter().flat_map(|trunk| &trunk.pop_ids).filter_map(|pop| PopId::new(pop).ok());
     // A phone calls by the POP where it has registered, which its account need not name.
     let holders = resources
-        .flows_to(turn.half.peer_trunk())
+        .flows_to(&turn.half.peer_trunk().into())
         .into_iter()
         .filter_map(|device_flow| device_flow.holder);
     let mut pops = vec![own.clone()];

@@ -28,6 +28,8 @@ pub(super) struct Phone {
     pub(super) pop: SocketAddr,
     /// Set if it uses TCP.
     pub(super) connection: Option<u64>,
+    /// Its connection is a WebSocket.
+    pub(super) is_page: bool,
     /// The POP last sent on this flow.
     pub(super) heard_on: Option<Flow>,
     sent: u32,
@@ -56,6 +58,7 @@ impl Phone {
             told: None,
             pop,
             connection: None,
+            is_page: false,
             heard_on: None,
             sent: 0,
             version: 0,
@@ -72,6 +75,9 @@ impl Phone {
     /// Returns the flow as the POP sees it.
     pub(super) fn flow(&self) -> Flow {
         match self.connection {
+            Some(connection) if self.is_page => {
+                Flow { connection, ..Flow::new(Transport::Wss, self.pop, self.address) }
+            }
             Some(connection) => Flow { connection, ..Flow::tcp(self.pop, self.address) },
             None => Flow::udp(self.pop, self.address),
         }

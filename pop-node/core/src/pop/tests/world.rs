@@ -295,7 +295,7 @@ impl World {
         let on = match flow.transport {
             Transport::Tcp => format!(" on TCP {}", flow.connection),
             Transport::Tls => format!(" on TLS {}", flow.connection),
-            Transport::Udp => String::new(),
+            Transport::Udp | Transport::Ws | Transport::Wss => String::new(),
         };
         if self.cut.contains(&(id.clone(), name.clone())) {
             self.note(&format!("{id} cannot send to {name}: {}", describe(bytes)));

@@ -1,5 +1,6 @@
 //! The flows by which requests reach an account's devices. `registrar` keeps them up to date.
 
+mod aor;
 mod relay;
 mod response_limiter;
 mod review;
@@ -9,6 +10,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
+pub(crate) use aor::Aor;
 use pop_sip::sip::{Flow, HeaderName, NameAddr, Request, Transport, Uri};
 use proto::control::{MediaEncryption, Nat, Trunk};
 use proto::id::{Epoch, PopId, TrunkId};
@@ -16,6 +18,8 @@ use proto::profile::phone;
 use proto::time::{Duration, Instant, earlier};
 pub(crate) use relay::{NO_FLOW, POP_PARAM, is_relayed};
 pub(crate) use review::Selection;
+#[cfg(test)]
+pub(crate) use table::USERS_MAX;
 pub(crate) use table::{Account, Binding, Holder, Origin};
 
 use super::{PopCommand, Resources, is_lost};
@@ -31,7 +35,7 @@ pub(crate) struct Phones {
     pub(crate) relay: relay::Relay,
     response_limiter: response_limiter::ResponseLimiter,
     /// Accounts whose halves must check their flows again.
-    pub(crate) changed: BTreeSet<TrunkId>,
+    pub(crate) changed: BTreeSet<Aor>,
     /// The accounts and tokens of registrations that are no refresh, until the event that brought them ends.
     pub(crate) arrived: Vec<(TrunkId, u64)>,
     pub(crate) review: review::Review,
@@ -55,7 +59,7 @@ impl Phones {
 /// One flow to a device.
 #[derive(Debug, Clone)]
 pub(crate) struct DeviceFlow {
-    pub(crate) account: TrunkId,
+    pub(crate) account: Aor,
     pub(crate) device: u64,
     pub(crate) token: u64,
     /// The other POP that relays what is sent on the flow.
@@ -99,7 +103,7 @@ impl Resources {
         is_relayed(flow) || self.config.phones.contains(&(flow.transport, flow.local))
     }
 
-    /// Returns the account whose password the request that came on this flow has shown.
+    /// Returns the account whose password or token the request that came on this flow has shown.
     pub(crate) fn account_of(&self, flow: &Flow) -> Option<TrunkId> {
         let trunk = self.is_phone_flow(flow).then(|| self.view.tagged(flow.trunk))??;
         TrunkId::new(&trunk.trunk_id).ok()
@@ -107,6 +111,10 @@ impl Resources {
 
     pub(crate) fn account(&self, name: &TrunkId) -> Option<&Trunk> {
         self.view.trunk(name).filter(|trunk| phone::is_phone(trunk))
+    }
+
+    pub(crate) fn is_browser_trunk(&self, name: &TrunkId) -> bool {
+        self.view.trunk(name).is_some_and(phone::is_browser)
     }
 
     /// Returns whether the devices of an account listen at the port in their Via, and not where they send from.
@@ -129,8 +137,21 @@ impl Resources {
     }
 
     /// Returns all flows to the devices of an account: the newest first, and adopted ones last.
-    pub(crate) fn flows_to(&self, name: &TrunkId) -> Vec<DeviceFlow> {
-        let known = self.phones.table.bindings(name).iter();
+    pub(crate) fn flows_to(&self, name: &Aor) -> Vec<DeviceFlow> {
+        self.list_flows(name, |_| true)
+    }
+
+    /// Returns those that a new call may try. Of a browser's user, that is only the newest.
+    pub(crate) fn flows_to_ring(&self, name: &Aor) -> Vec<DeviceFlow> {
+        let mut flows = self.list_flows(name, |binding| !binding.is_lapsed);
+        if name.is_user() {
+            flows.truncate(1);
+        }
+        flows
+    }
+
+    fn list_flows(&self, name: &Aor, is_wanted: fn(&Binding) -> bool) -> Vec<DeviceFlow> {
+        let known = self.phones.table.bindings(name).iter().filter(|binding| is_wanted(binding));
         let mut usable: Vec<&Binding> = known.filter(|binding| self.is_usable(binding)).collect();
         usable.sort_by_key(|binding| (binding.origin.is_some(), Reverse(binding.renewed)));
         let reach = |binding: &Binding| DeviceFlow {
@@ -146,8 +167,8 @@ impl Resources {
     }
 
     /// Returns the best flow to each device of an account.
-    pub(crate) fn devices_of(&self, name: &TrunkId) -> Vec<DeviceFlow> {
-        let mut flows = self.flows_to(name);
+    pub(crate) fn devices_of(&self, name: &Aor) -> Vec<DeviceFlow> {
+        let mut flows = self.flows_to_ring(name);
         let mut seen = BTreeSet::new();
         flows.retain(|flow| seen.insert(flow.device));
         flows

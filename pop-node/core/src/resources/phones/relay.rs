@@ -12,9 +12,10 @@ use bytes::Bytes;
 use pop_sip::sip::{Flow, HeaderName, Message, Text, Transport, parse};
 use proto::call::call_message::Kind;
 use proto::call::{PhoneFlow, PhoneMessage, PhoneSip};
-use proto::id::{PopId, TrunkId};
+use proto::id::PopId;
 use proto::time::Instant;
 
+use super::Aor;
 use crate::resources::{CallStream, Link, Refusal, Resources};
 
 /// The parameter of our Via and Contact that names the POP with the transaction or dialog.
@@ -148,8 +149,9 @@ impl Resources {
     }
 
     /// Has every POP where a phone may register tell us of an account, unless we are its home anyway.
-    pub(crate) fn watch_account(&mut self, name: &TrunkId, due: Instant) {
-        if self.homes(name).contains(&self.config.id) {
+    pub(crate) fn watch_account(&mut self, name: &Aor, due: Instant) {
+        let is_nobody = !name.is_user() && self.is_browser_trunk(&name.trunk);
+        if is_nobody || self.homes(&name.trunk).contains(&self.config.id) {
             return;
         }
         let holders = self.view.pops().filter(|(id, pop)| {

@@ -6,6 +6,8 @@ use std::ops::Bound;
 use proto::id::{PopId, TrunkId};
 use proto::time::{Duration, Instant, earlier};
 
+use super::Aor;
+
 /// A watch is renewed so often, and lasts three times as long.
 const WATCH_RENEWAL: Duration = Duration::from_secs(20);
 
@@ -23,15 +25,17 @@ pub(crate) enum Selection {
 #[derive(Debug, Default)]
 pub(crate) struct Review {
     /// Each pass under way, and where it goes on.
-    pub(crate) passes: BTreeMap<Selection, Bound<TrunkId>>,
+    pub(crate) passes: BTreeMap<Selection, Bound<Aor>>,
     last_served: Option<Selection>,
     pub(crate) continue_at: Option<Instant>,
     /// The POPs that could be homes at the last review.
     pub(crate) possible_homes: Vec<PopId>,
+    /// Those of them that take browsers.
+    pub(crate) browser_homes: Vec<PopId>,
     pub(crate) ring_groups: RingGroups,
     /// The accounts that other POPs were asked to tell us of. Each has one entry in `renewals`.
-    pub(crate) watched: BTreeSet<TrunkId>,
-    renewals: VecDeque<(Instant, TrunkId)>,
+    pub(crate) watched: BTreeSet<Aor>,
+    renewals: VecDeque<(Instant, Aor)>,
 }
 
 impl Review {
@@ -40,21 +44,21 @@ impl Review {
     }
 
     /// Serves the passes in rotation, so that one that keeps restarting cannot starve the others.
-    pub(crate) fn pop_pass(&mut self) -> Option<(Selection, Bound<TrunkId>)> {
+    pub(crate) fn pop_pass(&mut self) -> Option<(Selection, Bound<Aor>)> {
         let after = self.last_served.take().map_or(Bound::Unbounded, Bound::Excluded);
         let later = self.passes.range((after, Bound::Unbounded)).next();
         let next = later.or_else(|| self.passes.first_key_value())?.0.clone();
         self.passes.remove_entry(self.last_served.insert(next))
     }
 
-    pub(super) fn note_watch(&mut self, name: &TrunkId, now: Instant) {
+    pub(super) fn note_watch(&mut self, name: &Aor, now: Instant) {
         if self.watched.insert(name.clone()) {
             self.renewals.push_back((now + WATCH_RENEWAL, name.clone()));
         }
     }
 
     /// Returns an account whose watch ends unless it is renewed.
-    pub(crate) fn poll_renewal(&mut self, now: Instant) -> Option<TrunkId> {
+    pub(crate) fn poll_renewal(&mut self, now: Instant) -> Option<Aor> {
         let (_, name) = self.renewals.pop_front_if(|(at, _)| *at <= now)?;
         self.watched.remove(&name);
         Some(name)

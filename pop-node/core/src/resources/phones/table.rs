@@ -7,10 +7,12 @@ use pop_sip::sip::{Flow, NameAddr, Transport};
 use proto::id::{Epoch, PopId, TrunkId};
 use proto::time::{Instant, earlier};
 
-use super::Selection;
+use super::{Aor, Selection};
 
 /// Deadlines are rounded up to this many milliseconds, so that one wake-up serves many phones.
 const GRAIN_MS: u64 = 50;
+/// Maximum number of users of one browser trunk that a POP knows.
+pub(crate) const USERS_MAX: usize = 20_000;
 
 /// One registration of a device (RFC 3261 §10).
 #[derive(Debug, Clone)]
@@ -30,6 +32,7 @@ pub(crate) struct Binding {
     pub(crate) path: Vec<NameAddr>,
     pub(crate) agent: String,
     pub(crate) flow: Flow,
+    /// A browser's refresh does not count, or two pages of one user would take turns at being the newest.
     pub(crate) renewed: Instant,
     pub(crate) expires: Instant,
     /// Only an adopted binding has one.
@@ -41,6 +44,8 @@ pub(crate) struct Binding {
     pub(crate) terms: Option<u64>,
     /// Its connection has ended. It is kept so that the device is recognised when it comes back.
     pub(crate) is_closed: bool,
+    /// Of a browser whose token has expired: its calls follow it, but it gets no new ones.
+    pub(crate) is_lapsed: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -95,11 +100,12 @@ impl Account {
         self.has_news |= self.held().count() != held;
     }
 
-    /// Adds a binding of ours. Beyond `most`, a closed one goes, or else the one renewed longest ago.
+    /// Adds a binding of ours. Beyond `most`, a closed or lapsed one goes, or else the oldest.
     pub(crate) fn hold(&mut self, binding: Binding, most: u32) {
         let ours = self.bindings.iter().filter(|known| known.holder.is_none());
         if ours.clone().count() >= most as usize {
-            let oldest = ours.min_by_key(|known| (!known.is_closed, known.renewed));
+            let oldest =
+                ours.min_by_key(|known| (!known.is_closed, !known.is_lapsed, known.renewed));
             let token = oldest.map(|known| known.token);
             self.remove(|known| Some(known.token) == token);
         }
@@ -127,27 +133,34 @@ impl Account {
 
 #[derive(Debug, Default)]
 pub(crate) struct Table {
-    accounts: BTreeMap<TrunkId, Account>,
+    accounts: BTreeMap<Aor, Account>,
     /// The addresses of the bindings that we hold. A PBX may register many accounts from one.
-    sources: BTreeMap<SocketAddr, BTreeSet<TrunkId>>,
+    sources: BTreeMap<SocketAddr, BTreeSet<Aor>>,
     /// The accounts that a change of a POP concerns.
-    by_pop: BTreeMap<Selection, BTreeSet<TrunkId>>,
-    deadlines: BTreeSet<(Instant, TrunkId)>,
+    by_pop: BTreeMap<Selection, BTreeSet<Aor>>,
+    deadlines: BTreeSet<(Instant, Aor)>,
     held: usize,
+    /// The number of entries in `accounts` of each browser trunk.
+    users: BTreeMap<TrunkId, usize>,
 }
 
 impl Table {
-    pub(crate) fn accounts(&self) -> &BTreeMap<TrunkId, Account> {
+    pub(crate) fn accounts(&self) -> &BTreeMap<Aor, Account> {
         &self.accounts
     }
 
-    pub(crate) fn bindings(&self, name: &TrunkId) -> &[Binding] {
+    pub(crate) fn bindings(&self, name: &Aor) -> &[Binding] {
         self.accounts.get(name).map_or(&[], |account| &account.bindings)
     }
 
     /// Takes an account out for a change; [`keep`](Self::keep) puts it back.
-    pub(crate) fn take(&mut self, name: &TrunkId) -> Account {
-        let account = self.accounts.remove(name).unwrap_or_default();
+    pub(crate) fn take(&mut self, name: &Aor) -> Account {
+        let Some(account) = self.accounts.remove(name) else { return Account::default() };
+        if name.is_user()
+            && let Some(users) = self.users.remove(&name.trunk).filter(|users| *users > 1)
+        {
+            self.users.insert(name.trunk.clone(), users - 1);
+        }
         if let Some(at) = account.deadline() {
             self.deadlines.remove(&(at, name.clone()));
         }
@@ -160,7 +173,7 @@ impl Table {
     }
 
     /// Stores an account, unless nothing is left of it.
-    pub(crate) fn keep(&mut self, name: &TrunkId, account: Account) {
+    pub(crate) fn keep(&mut self, name: &Aor, account: Account) {
         let Some(at) = account.deadline() else { return };
         self.deadlines.insert((at, name.clone()));
         for binding in account.held() {
@@ -170,11 +183,22 @@ impl Table {
         for selection in account.selections() {
             self.by_pop.entry(selection).or_default().insert(name.clone());
         }
+        if name.is_user() {
+            *self.users.entry(name.trunk.clone()).or_default() += 1;
+        }
         self.accounts.insert(name.clone(), account);
     }
 
+    pub(crate) fn count_users(&self, trunk: &TrunkId) -> usize {
+        self.users.get(trunk).copied().unwrap_or(0)
+    }
+
+    pub(crate) fn has_room_for(&self, name: &Aor) -> bool {
+        self.count_users(&name.trunk) < USERS_MAX || self.accounts.contains_key(name)
+    }
+
     /// Returns the accounts that are held by a POP or sent to it.
-    pub(crate) fn selected(&self, selection: &Selection) -> Option<&BTreeSet<TrunkId>> {
+    pub(crate) fn selected(&self, selection: &Selection) -> Option<&BTreeSet<Aor>> {
         self.by_pop.get(selection)
     }
 
@@ -182,7 +206,7 @@ impl Table {
         self.held
     }
 
-    pub(crate) fn registered_from(&self, source: SocketAddr) -> Option<&BTreeSet<TrunkId>> {
+    pub(crate) fn registered_from(&self, source: SocketAddr) -> Option<&BTreeSet<Aor>> {
         self.sources.get(&source)
     }
 
@@ -196,12 +220,12 @@ impl Table {
         self.deadlines.first().map(|(at, _)| *at)
     }
 
-    pub(crate) fn next_due(&self, now: Instant) -> Option<TrunkId> {
+    pub(crate) fn next_due(&self, now: Instant) -> Option<Aor> {
         self.deadlines.first().filter(|(at, _)| *at <= now).map(|(_, name)| name.clone())
     }
 }
 
-fn unlist<K: Ord>(index: &mut BTreeMap<K, BTreeSet<TrunkId>>, key: &K, name: &TrunkId) {
+fn unlist<K: Ord>(index: &mut BTreeMap<K, BTreeSet<Aor>>, key: &K, name: &Aor) {
     let Some(names) = index.get_mut(key) else { return };
     names.remove(name);
     if names.is_empty() {

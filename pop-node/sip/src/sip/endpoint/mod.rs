@@ -328,6 +328,12 @@ impl Endpoint {
         }
     }
 
+    /// Sends an ACK whose INVITE has no transaction here.
+    pub fn repeat_ack(&mut self, mut ack: Request, flow: Flow, now: Instant) {
+        self.push_via(&mut ack, &flow);
+        self.out.context(now).send(flow, &ack.serialize());
+    }
+
     /// Puts our Via on top; returns its branch.
     fn push_via(&mut self, request: &mut Request, flow: &Flow) -> Text {
         let branch = Text::from(format!("{MAGIC_COOKIE}{}", self.tokens.draw()));

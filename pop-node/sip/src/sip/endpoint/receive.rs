@@ -122,9 +122,7 @@ impl Endpoint {
         };
         // Ports are not compared: many servers send from another one than they listen on.
         let is_same = request_flow.remote.ip().to_canonical() == flow.remote.ip().to_canonical();
-        let is_weaker =
-            request_flow.transport == Transport::Tls && flow.transport != Transport::Tls;
-        if is_weaker || !(is_same || speaks_for(&request_flow)) {
+        if flow.is_weaker_than(&request_flow) || !(is_same || speaks_for(&request_flow)) {
             return self.out.counters.count(Reason::ResponseFromElsewhere);
         }
         self.large.waiting.remove(&tx);
@@ -351,6 +349,8 @@ pub(in crate::sip) fn reply_path(
             let remote = if named != flow.remote && is_hidden() { flow.remote } else { named };
             ReplyPath { flow: Flow { remote, ..*flow }, fallback: None }
         }
+        // A browser takes no connections (RFC 7118 §5.2.3).
+        Transport::Ws | Transport::Wss => ReplyPath { flow: *flow, fallback: None },
         Transport::Tcp | Transport::Tls => {
             let mut remote = flow.remote;
             remote.set_port(via.port.unwrap_or(flow.transport.default_port()));

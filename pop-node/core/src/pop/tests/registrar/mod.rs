@@ -1,5 +1,6 @@
 //! Phones that register: the stage, and their routers.
 
+mod browsers;
 mod calls;
 mod caps;
 mod costs;
@@ -27,6 +28,7 @@ use super::phone::Phone;
 use super::script;
 use super::world::World;
 use crate::pop::Pop;
+use crate::resources::phones::Aor;
 
 /// A router forgets a mapping that its phone has not used for so long.
 const MAPPING: Duration = Duration::from_secs(30);
@@ -41,6 +43,8 @@ pub(super) struct Router {
     account: String,
     cseq: u32,
     last: Bytes,
+    /// Only a page's are kept.
+    responses: Vec<Response>,
 }
 
 impl Router {
@@ -65,7 +69,14 @@ impl World {
             return false;
         }
         router.last = bytes.clone();
-        let Ok(Message::Request(request)) = parse(bytes, flow.transport) else { return true };
+        let request = match parse(bytes, flow.transport) {
+            Ok(Message::Request(request)) => request,
+            Ok(Message::Response(response)) if phone.is_page => {
+                router.responses.push(response);
+                return true;
+            }
+            _ => return true,
+        };
         if request.method != Method::Options || request.is_in_dialog() {
             return true;
         }
@@ -89,7 +100,8 @@ fn listener(pop: &str) -> SocketAddr {
 
 fn listen(pop: &mut Pop) {
     let at = listener(pop.id().as_str());
-    pop.resources.config.phones = vec![(Transport::Udp, at), (Transport::Tcp, at)];
+    pop.resources.config.phones =
+        vec![(Transport::Udp, at), (Transport::Tcp, at), (Transport::Wss, at)];
 }
 
 impl Office {
@@ -242,7 +254,7 @@ impl Office {
     }
 
     fn devices_known_at(&mut self, pop: &str, account: &str) -> usize {
-        self.pop(pop).resources.devices_of(&TrunkId::new(account).unwrap()).len()
+        self.pop(pop).resources.devices_of(&Aor::parse(account).unwrap()).len()
     }
 
     /// Returns the last such request that a phone got since this was last asked.

@@ -2,10 +2,15 @@
 //!
 //! Deliberately left out: other algorithms, and revocation. A token lasts a day at most.
 
+#[cfg(test)]
+pub(crate) mod tests;
+
 use std::collections::BTreeMap;
 
 use jsonwebtoken::{Algorithm, DecodingKey};
+use pop_sip::sip::{HeaderName, Request};
 use proto::control::Trunk;
+use proto::e164::E164;
 use proto::profile::phone;
 use serde::{Deserialize, Serialize};
 
@@ -35,6 +40,14 @@ pub struct Claims {
     pub capacity: BTreeMap<String, u32>,
     /// A number, or `sip:USER@TRUNK`, that rings in place of the browser.
     pub phone: Option<String>,
+}
+
+impl Claims {
+    /// A prefix may lack its `+`, and `+` alone covers all numbers.
+    pub fn may_dial(&self, to: &E164) -> bool {
+        let mut prefixes = self.dial.iter().filter(|prefix| !prefix.is_empty());
+        prefixes.any(|prefix| to.digits().starts_with(prefix.strip_prefix('+').unwrap_or(prefix)))
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,11 +95,7 @@ pub fn verify<'a>(
     find_trunk: impl FnOnce(&str) -> Option<&'a Trunk>,
     unix_s: u64,
 ) -> Result<Claims, TokenError> {
-    if token.len() > BYTES_MAX {
-        return Err(TokenError::Malformed);
-    }
-    let claims: Claims = jsonwebtoken::dangerous::insecure_decode_claims(token)
-        .map_err(|_| TokenError::Malformed)?;
+    let claims = read(token).ok_or(TokenError::Malformed)?;
     if !jsonwebtoken::decode_header(token).is_ok_and(|header| header.alg == Algorithm::ES256) {
         return Err(TokenError::Unsigned);
     }
@@ -105,6 +114,24 @@ pub fn verify<'a>(
     } else {
         Ok(claims)
     }
+}
+
+fn read(token: &str) -> Option<Claims> {
+    if token.len() > BYTES_MAX {
+        return None;
+    }
+    jsonwebtoken::dangerous::insecure_decode_claims(token).ok()
+}
+
+/// Returns the token of a request (RFC 8898 §2.1.3).
+pub(crate) fn find(request: &Request) -> Option<String> {
+    let (scheme, token) = request.headers.get_str(&HeaderName::Authorization)?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("Bearer").then(|| token.trim().to_owned())
+}
+
+/// Returns the claims of a request's token without verifying them, which the registrar does on its arrival.
+pub(crate) fn claims_of(request: &Request) -> Option<Claims> {
+    read(&find(request)?)
 }
 
 fn is_signed(token: &str, key: &str) -> bool {

@@ -1,0 +1,226 @@
+//! Calls to and from pages, and what they survive.
+
+use proto::call::{CallMessage, CallSetup, Codec, Media, ProgramSetup, SipAddress, SipHeader};
+use proto::control::{App, TenantGrants};
+
+use super::*;
+use crate::resources::{CallStream, Initiator, StreamEvent};
+
+const LOSS: &str = "wait 3s; dies sin1; lost sin1; wait 300ms";
+
+impl Office {
+    fn answer_at(&mut self, page: &str) {
+        self.play(CALL);
+        self.page_does(page, "answers pcmu");
+        self.play("alice acks");
+        self.got(page, &Method::Ack);
+    }
+
+    fn call_from(&mut self, page: &str, number: &str, dial: &[&str]) {
+        let dial = dial.iter().map(|prefix| (*prefix).to_owned()).collect();
+        let token = sign(&Claims { dial, ..claims(USER) });
+        let extra = &mut self.phone(page).extra;
+        extra.retain(|(name, _)| *name != HeaderName::Authorization);
+        extra.push((HeaderName::Authorization, format!("Bearer {token}")));
+        self.page_does(page, &format!("calls {number} pcmu"));
+    }
+
+    /// The page is re-INVITEd by way of this POP, and follows. Returns the CSeqs of the ACKs before that.
+    #[track_caller]
+    fn follow_at(&mut self, page: &str, pop: &str) -> Vec<u32> {
+        let requests = self.phone(page).requests.clone();
+        let acks = requests.iter().take_while(|request| request.method == Method::Ack);
+        let acks = acks.map(|ack| ack.headers.cseq().unwrap().number).collect();
+        let invite = self.got(page, &Method::Invite);
+        let contact = invite.headers.contact().unwrap().uri;
+        assert!(invite.is_in_dialog(), "{}", self.0.trace);
+        assert_eq!(contact.socket_addr(), Some(listener(pop)));
+        assert_eq!(contact.params.get("transport"), Some("ws"));
+        self.page_does(page, "answers pcmu");
+        self.got(page, &Method::Ack);
+        acks
+    }
+}
+
+#[test]
+fn a_user_rings_at_whichever_pop_and_nobody_else_does() {
+    for pop in ["sin1", "iad1", "fra1"] {
+        let mut office = Office::with_browsers(&[]);
+        office.load_page("other", "u18", pop);
+        office.log_in("other", &sign(&claims("u18")));
+        office.play(&format!("{CALL}; wait 500ms"));
+        office.assert_status("alice", 480);
+        office.open_page("page", pop);
+        office.answer_at("page");
+        office.assert_status("alice", 200);
+        assert!(office.phone("other").requests.is_empty());
+        office.finish("page", "alice");
+    }
+}
+
+#[test]
+fn a_program_of_the_tenant_rings_a_user_of_any_name_with_its_headers() {
+    let mut office = Office::with_browsers(&[]);
+    let node =
+        proto::control::Pop { pop_id: "node".into(), epoch: 1, runs_apps: true, ..<_>::default() };
+    office.0.publish(Kind::AppNode(node));
+    for name in ["acme", "other"] {
+        office.0.publish(Kind::App(App {
+            app_id: name.into(),
+            tenant: name.into(),
+            ..App::default()
+        }));
+    }
+    let trunk_ids = vec!["web".into()];
+    office.0.publish(Kind::Grants(TenantGrants {
+        tenant: "acme".into(),
+        trunk_ids,
+        ..<_>::default()
+    }));
+    for (number, (app, user)) in
+        (1..).zip([("acme", "u17"), ("acme", "123456789012"), ("other", "u18")])
+    {
+        office.load_page(user, user, "fra1");
+        office.log_in(user, &sign(&claims(user)));
+        let headers = vec![SipHeader { name: "X-Ticket".into(), value: "7".into() }];
+        let address = SipAddress { name: user.into(), number: "+4930901820".into(), headers };
+        let program =
+            ProgramSetup { app_id: app.into(), kept: Some(<_>::default()), ..<_>::default() };
+        let setup = CallSetup {
+            call_id: vec![number; 16],
+            epoch: 1,
+            trunk_id: "web".into(),
+            to: format!("sip:{user}@web"),
+            address: Some(Box::new(address)),
+            max_forwards: 70,
+            media: Some(Media { codecs: vec![Codec::Pcmu.into()], ..Media::default() }),
+            program: Some(Box::new(program)),
+            ..CallSetup::default()
+        };
+        let peer = PopId::new("sin1").unwrap();
+        let stream = CallStream { peer, number: number.into(), initiator: Initiator::Local };
+        let kind = Some(proto::call::call_message::Kind::Setup(Box::new(setup)));
+        office.0.fly(
+            &PopId::new("node").unwrap(),
+            stream,
+            StreamEvent::Message(CallMessage { kind }),
+        );
+        office.play("wait 200ms");
+        let invite = office.phone(user).requests.pop();
+        let ticket =
+            invite.as_ref().and_then(|it| it.headers.get_str(&HeaderName::new("X-Ticket")));
+        assert_eq!(ticket, (app == "acme").then_some("7"), "{}", office.0.trace);
+    }
+}
+
+#[test]
+fn only_the_newest_page_rings_until_its_socket_closes() {
+    let mut office = Office::with_browsers(&[]);
+    office.open_page("old", "sin1");
+    office.open_page("new", "iad1");
+    office.log_in("old", &sign(&claims(USER)));
+    office.play(&format!("{CALL}; wait 200ms; new rejects 486"));
+    office.assert_status("alice", 486);
+    assert!(office.phone("old").requests.is_empty());
+    office.play(&format!("fail new; wait 100ms; {CALL}; wait 200ms"));
+    assert_eq!(office.got("old", &Method::Invite).uri.host.as_str(), "old.invalid");
+    office.play("fail old; wait 500ms");
+    office.assert_status("alice", 480);
+}
+
+#[test]
+fn a_call_survives_its_pop_but_never_turns_to_a_reloaded_page() {
+    for next in ["iad1", "fra1"] {
+        let mut office = Office::with_browsers(&[]);
+        office.open_page("page", "sin1");
+        office.answer_at("page");
+        office.play(LOSS);
+        office.open_page("reloaded", next);
+        office.connect("page", next);
+        office.log_in("page", &sign(&claims(USER)));
+        office.play("wait 200ms");
+        assert_eq!(office.follow_at("page", next)[0], 1, "the first ACK is repeated");
+        assert!(office.phone("reloaded").requests.is_empty());
+        office.finish("alice", "page");
+    }
+}
+
+#[test]
+fn a_call_from_a_page_follows_it_before_its_old_socket_is_found_dead() {
+    for next in ["sin1", "iad1", "fra1"] {
+        let mut office = Office::with_browsers(&[]);
+        office.open_page("page", "sin1");
+        office.call_from("page", "+41446681800", &["+41"]);
+        office.play("alice answers pcmu");
+        office.page_does("page", "acks");
+        office.connect("page", next);
+        office.log_in("page", &sign(&claims(USER)));
+        office.play("wait 200ms");
+        office.follow_at("page", next);
+        office.finish("alice", "page");
+    }
+}
+
+#[test]
+fn an_expired_token_ends_no_call_and_gets_no_new_one() {
+    let mut office = Office::with_browsers(&[]);
+    office.open_page("page", "sin1");
+    office.answer_at("page");
+    office.play("fail page");
+    office.connect("page", "fra1");
+    let expired = sign(&Claims { exp: NOW_S - 1, ..claims(USER) });
+    assert_eq!(office.log_in("page", &expired).status, 401);
+    office.play("wait 200ms");
+    office.follow_at("page", "fra1");
+    office.play("bob calls +4930555030 pcmu; wait 500ms");
+    office.assert_status("bob", 480);
+    office.play("wait 130s; page hangs up; wait 200ms");
+    office.got("alice", &Method::Bye);
+}
+
+#[test]
+fn a_page_calls_only_what_its_token_allows_and_shows_the_number_of_its_trunk() {
+    let mut office = Office::with_browsers(&["identity.default_caller=+4930555000"]);
+    office.load_page("page", USER, "sin1");
+    for dial in [&[][..], &["+49", "+4145"]] {
+        office.call_from("page", "+41446681800", dial);
+        let response = office.phone("page").response.clone().unwrap();
+        assert_eq!((response.status.code(), &*response.reason), (403, &b"dial_forbidden"[..]));
+    }
+    assert!(office.phone("alice").requests.is_empty());
+    for name in ["P-Preferred-Identity", "P-Asserted-Identity", "Diversion"] {
+        office.phone("page").extra.push((HeaderName::new(name), "<tel:+4930901899>".into()));
+    }
+    office.call_from("page", "+41446681800", &["+4144"]);
+    let invite = office.got("alice", &Method::Invite);
+    assert_eq!(invite.headers.from().unwrap().uri.user(), Some("+4930555000"));
+    assert!(!String::from_utf8_lossy(&invite.serialize()).contains("901899"));
+}
+
+#[test]
+fn a_page_cannot_forward_transfer_write_or_subscribe() {
+    let mut office = Office::with_browsers(&[]);
+    office.open_page("page", "sin1");
+    office.phone("page").extra.push((HeaderName::Contact, "<sip:+4930901820@mesh>".into()));
+    office.play(&format!("{CALL}; page rejects 302; wait 200ms"));
+    office.phone("page").extra.clear();
+    office.answer_at("page");
+    let refer = office.phone("page").says(Method::Refer, "none", "").unwrap();
+    let refer = String::from_utf8_lossy(&refer).replacen(
+        "\r\n",
+        "\r\nRefer-To: <sip:+4930901820@mesh>\r\n",
+        1,
+    );
+    let mut requests = vec![refer];
+    for method in ["MESSAGE", "SUBSCRIBE"] {
+        let lines = format!("Event: dialog\nAuthorization: Bearer {}", sign(&claims(USER)));
+        let request = office.write_register("page", &lines).serialize();
+        let text = String::from_utf8_lossy(&request).replace("REGISTER", method);
+        requests.push(text.replacen("sip:mesh", "sip:desk@mesh", 1));
+    }
+    for request in requests {
+        let response = office.exchange("page", &request.into());
+        assert!(response.starts_with(b"SIP/2.0 405"), "{response:?}");
+    }
+    assert!(office.phone("bob").requests.is_empty());
+}

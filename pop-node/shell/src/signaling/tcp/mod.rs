@@ -1,0 +1,279 @@
+//! SIP over TCP, TLS and WebSocket: listeners, and the table of connections (RFC 3261 §18.2.1).
+//!
+//! There are bounds on connections in all, bytes of a message (by the framing), messages waiting to be sent
+//! per connection, and how long a silent or unread connection, or a handshake, lives. A TLS connection that a
+//! peer opened carries its own dialogs only: nothing proves whom it leads to.
+
+mod connection;
+#[cfg(test)]
+mod tests;
+mod websocket;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use pop_sip::sip::{Flow, Transport, TrunkTag};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::task::AbortHandle;
+
+use self::connection::ConnectionTask;
+use super::SipEvent;
+use crate::drops::{Drops, Reason};
+use crate::sip_tls::Handshake;
+
+/// The most that may be queued for a peer to read. The loop can answer its whole queue before the
+/// connection's task runs again, and the re-INVITEs of a takeover come by hundreds a second while
+/// we still connect.
+const OUTBOX_MAX: usize = 4_096;
+const OUTBOX_BYTES_MAX: usize = 2 << 20;
+/// Of all connections one address may hold this part: a scanner cannot shut carriers out.
+const SHARE_OF_ONE_SOURCE: usize = 4;
+/// One address may have this many unfinished TLS handshakes.
+const HANDSHAKES_MAX: usize = 64;
+
+pub struct Tcp {
+    connections: BTreeMap<u64, Connection>,
+    /// The newest connection to a peer, by its [`reuse_key`].
+    by_remote: BTreeMap<Flow, u64>,
+    by_host: BTreeSet<(IpAddr, u64)>,
+    handshakes_max: usize,
+    next: u64,
+    max: usize,
+    listeners: BTreeMap<SocketAddr, AbortHandle>,
+    events: mpsc::Sender<SipEvent>,
+    drops: Drops,
+}
+
+struct Connection {
+    flow: Flow,
+    outbox: mpsc::Sender<QueuedMessage>,
+    /// A permit for each byte that the outbox may still take.
+    room: Arc<Semaphore>,
+    handshake: Option<Handshake>,
+    is_shaking_hands: bool,
+}
+
+struct QueuedMessage {
+    bytes: Bytes,
+    _room: OwnedSemaphorePermit,
+}
+
+/// Trunks share a plain connection, but each has a TLS connection that was checked for it.
+fn reuse_key(flow: Flow) -> Flow {
+    let trunk = if flow.transport == Transport::Tls { flow.trunk } else { TrunkTag::NONE };
+    Flow { connection: 0, trunk, ..flow }
+}
+
+impl Tcp {
+    /// Starts to accept at all listeners; at most `max` connections at once.
+    pub fn start(
+        listeners: Vec<(Transport, std::net::TcpListener)>,
+        max: usize,
+        events: mpsc::Sender<SipEvent>,
+        drops: Drops,
+    ) -> io::Result<Self> {
+        let connections = BTreeMap::new();
+        let by_remote = BTreeMap::new();
+        let waiting = BTreeMap::new();
+        let mut tcp = Self {
+            connections,
+            by_remote,
+            by_host: BTreeSet::new(),
+            handshakes_max: HANDSHAKES_MAX,
+            next: 1,
+            max,
+            listeners: waiting,
+            events,
+            drops,
+        };
+        listeners
+            .into_iter()
+            .try_for_each(|(transport, listener)| tcp.listen(transport, listener))?;
+        Ok(tcp)
+    }
+
+    /// Their connections are numbered apart from those of carriers. When a POP is lost, all phones of an
+    /// office shake hands at once, from one address.
+    pub(super) fn for_phones(self) -> Self {
+        Self { next: 1 << 40, handshakes_max: 16 * HANDSHAKES_MAX, ..self }
+    }
+
+    /// Another POP may name a connection of the process before this one, so the number alone proves nothing.
+    pub(super) fn has(&self, flow: &Flow) -> bool {
+        self.connections.get(&flow.connection).is_some_and(|held| held.flow.is_hit_by(flow))
+    }
+
+    /// Accepts at one more.
+    pub(super) fn listen(
+        &mut self,
+        transport: Transport,
+        listener: std::net::TcpListener,
+    ) -> io::Result<()> {
+        let listener = TcpListener::from_std(listener)?;
+        let local = listener.local_addr()?;
+        let acceptor = tokio::spawn(accept(listener, transport, local, self.events.clone()));
+        self.listeners.insert(local, acceptor.abort_handle());
+        Ok(())
+    }
+
+    /// Stops accepting at one listener; its connections go on.
+    pub(super) fn close(&mut self, local: SocketAddr) {
+        if let Some(acceptor) = self.listeners.remove(&local) {
+            acceptor.abort();
+        }
+    }
+
+    pub(super) fn connections(&self) -> usize {
+        self.connections.len()
+    }
+
+    /// Takes a connection a peer opened, if there is room, and returns its flow.
+    pub(super) fn accept(
+        &mut self,
+        flow: Flow,
+        socket: TcpStream,
+        handshake: Option<Handshake>,
+    ) -> Option<Flow> {
+        let numbers = self.by_host.range((flow.remote.ip(), 0)..=(flow.remote.ip(), u64::MAX));
+        let from_there = numbers.clone().filter_map(|(_, number)| self.connections.get(number));
+        if numbers.count() >= self.max.div_ceil(SHARE_OF_ONE_SOURCE) {
+            self.drops.count(Reason::TcpConnectionRefused);
+            return None;
+        }
+        if handshake.is_some()
+            && from_there.filter(|held| held.is_shaking_hands).count() >= self.handshakes_max
+        {
+            self.drops.count(Reason::TlsHandshakesPending);
+            return None;
+        }
+        let (task, flow) = self.enter(flow, handshake)?;
+        tokio::spawn(task.run(flow, Some(socket)));
+        Some(flow)
+    }
+
+    /// The handshake of a connection is complete.
+    pub(super) fn mark_secured(&mut self, flow: Flow) {
+        if let Some(connection) = self.connections.get_mut(&flow.connection) {
+            connection.is_shaking_hands = false;
+        }
+    }
+
+    /// Sends on the connection named, or on one to the same peer, or opens one. False means that the message
+    /// cannot go.
+    pub(super) fn send(&mut self, flow: Flow, bytes: Bytes, handshake: Option<Handshake>) -> bool {
+        let number = match flow.connection {
+            0 => self.find(flow, handshake.as_ref()).or_else(|| self.open(flow, handshake)),
+            number => Some(number),
+        };
+        let Some(number) = number else { return false };
+        let Some(connection) = self.connections.get(&number) else { return false };
+        if let Ok(length) = u32::try_from(bytes.len())
+            && let Ok(room) = connection.room.clone().try_acquire_many_owned(length)
+            && connection.outbox.try_send(QueuedMessage { bytes, _room: room }).is_ok()
+        {
+            return true;
+        }
+        if connection.is_shaking_hands && connection.outbox.is_closed() {
+            // The handshake has failed already. Why, and then the end, are on their way to the loop.
+            return true;
+        }
+        // It does not read: the connection is given up.
+        self.drops.count(Reason::TcpOutboxFull);
+        let flow = connection.flow;
+        self.forget(flow);
+        false
+    }
+
+    /// Returns the flow of a connection, without its trunk if that uses a newer one by now: what becomes of
+    /// the old one then says nothing about the trunk.
+    pub(super) fn attribute(&self, flow: Flow) -> Flow {
+        let is_newest = self.by_remote.get(&reuse_key(flow)) == Some(&flow.connection);
+        if is_newest { flow } else { Flow { trunk: TrunkTag::NONE, ..flow } }
+    }
+
+    pub(super) fn forget(&mut self, flow: Flow) {
+        self.connections.remove(&flow.connection);
+        self.by_host.remove(&(flow.remote.ip(), flow.connection));
+        let key = reuse_key(flow);
+        if self.by_remote.get(&key) == Some(&flow.connection) {
+            self.by_remote.remove(&key);
+        }
+    }
+
+    fn find(&self, flow: Flow, wanted: Option<&Handshake>) -> Option<u64> {
+        let number = *self.by_remote.get(&reuse_key(flow))?;
+        let made_by = self.connections.get(&number)?.handshake.as_ref();
+        made_by
+            .is_none_or(|made_by| wanted.is_some_and(|wanted| made_by.satisfies(wanted)))
+            .then_some(number)
+    }
+
+    fn open(&mut self, flow: Flow, handshake: Option<Handshake>) -> Option<u64> {
+        let (task, flow) = self.enter(reuse_key(flow), handshake)?;
+        tokio::spawn(task.run(flow, None));
+        Some(flow.connection)
+    }
+
+    fn enter(
+        &mut self,
+        flow: Flow,
+        handshake: Option<Handshake>,
+    ) -> Option<(ConnectionTask, Flow)> {
+        let is_shaking_hands = handshake.is_some();
+        if flow.transport.is_encrypted() && !is_shaking_hands {
+            self.drops.count(Reason::TlsHandshakeFailed);
+            return None;
+        }
+        if self.connections.len() >= self.max {
+            self.drops.count(Reason::TcpConnectionRefused);
+            return None;
+        }
+        let flow = Flow { connection: self.next, ..flow };
+        self.next += 1;
+        let (outbox, messages) = mpsc::channel(OUTBOX_MAX);
+        let room = Arc::new(Semaphore::new(OUTBOX_BYTES_MAX));
+        let connection =
+            Connection { flow, outbox, room, handshake: handshake.clone(), is_shaking_hands };
+        self.connections.insert(flow.connection, connection);
+        self.by_host.insert((flow.remote.ip(), flow.connection));
+        self.by_remote.insert(reuse_key(flow), flow.connection);
+        Some((
+            ConnectionTask {
+                events: self.events.clone(),
+                drops: self.drops.clone(),
+                messages,
+                handshake,
+            },
+            flow,
+        ))
+    }
+}
+
+async fn accept(
+    listener: TcpListener,
+    transport: Transport,
+    local: SocketAddr,
+    events: mpsc::Sender<SipEvent>,
+) {
+    loop {
+        match listener.accept().await {
+            Ok((socket, remote)) => {
+                let event =
+                    SipEvent::Accepted { flow: Flow::new(transport, local, remote), socket };
+                if events.send(event).await.is_err() {
+                    return;
+                }
+            }
+            Err(error) => {
+                // The process is most likely out of files: the next try must not spin.
+                tracing::warn!(%local, %error, "cannot accept SIP over TCP");
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        }
+    }
+}

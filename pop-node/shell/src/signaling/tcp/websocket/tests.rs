@@ -1,0 +1,99 @@
+//! A WebSocket client against a listener on loopback.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use pop_sip::sip::Transport;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::sync::mpsc;
+use tokio_tungstenite::tungstenite::client::IntoClientRequest;
+
+use super::*;
+use crate::drops::Drops;
+use crate::signaling::Tcp;
+
+type Client = WebSocketStream<TcpStream>;
+
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
+
+struct Server {
+    tcp: Tcp,
+    address: SocketAddr,
+    events: mpsc::Receiver<SipEvent>,
+    drops: Drops,
+}
+
+impl Server {
+    fn start() -> Self {
+        let listener = crate::sockets::tcp("127.0.45.4:0".parse().unwrap()).unwrap();
+        let address = listener.local_addr().unwrap();
+        let (sender, events) = mpsc::channel(16);
+        let drops = Drops::default();
+        let tcp = Tcp::start(vec![(Transport::Ws, listener)], 64, sender, drops.clone()).unwrap();
+        Self { tcp, address, events, drops }
+    }
+
+    async fn next(&mut self) -> SipEvent {
+        timeout(WAIT_TIMEOUT, self.events.recv()).await.unwrap().unwrap()
+    }
+
+    async fn connect(&mut self, subprotocols: &'static str) -> Result<Client, Error> {
+        let stream = TcpStream::connect(self.address).await.unwrap();
+        let SipEvent::Accepted { flow, socket } = self.next().await else { panic!() };
+        self.tcp.accept(flow, socket, None);
+        let mut request = "ws://pop.example/any/path".into_client_request().unwrap();
+        request
+            .headers_mut()
+            .insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(subprotocols));
+        Ok(tokio_tungstenite::client_async(request, stream).await?.0)
+    }
+}
+
+async fn receive(client: &mut Client) -> Message {
+    timeout(WAIT_TIMEOUT, client.next()).await.unwrap().unwrap().unwrap()
+}
+
+#[tokio::test]
+async fn messages_pass_both_ways_and_pings_never_reach_the_loop() {
+    let mut server = Server::start();
+    let mut client = server.connect("chat, sip").await.unwrap();
+    for _ in 0..100 {
+        client.send(Message::text("\r\n\r\n")).await.unwrap();
+        assert_eq!(receive(&mut client).await, Message::text("\r\n"));
+    }
+    client.send(Message::text("\r\n")).await.unwrap();
+    for message in [Message::text("OPTIONS"), Message::binary(vec![0xff])] {
+        client.send(message.clone()).await.unwrap();
+        let SipEvent::Message { flow, bytes } = server.next().await else { panic!() };
+        assert!(server.tcp.send(flow, bytes, None));
+        assert_eq!(receive(&mut client).await, message);
+    }
+    drop(client);
+    assert!(matches!(server.next().await, SipEvent::Closed { .. }));
+    assert_eq!(server.drops.get(Reason::WebSocketMalformed), 0);
+}
+
+#[tokio::test]
+async fn another_subprotocol_is_refused() {
+    let mut server = Server::start();
+    let Err(Error::Http(response)) = server.connect("chat").await else { panic!() };
+    assert_eq!(response.status(), StatusCode::BAD_REQUEST);
+    assert!(matches!(server.next().await, SipEvent::Closed { .. }));
+    assert_eq!(server.drops.get(Reason::WebSocketRefused), 1);
+}
+
+#[tokio::test]
+async fn an_oversized_or_malformed_frame_closes_with_its_code() {
+    let mut server = Server::start();
+    let announces_49_kib: &[u8] = b"\x81\xfe\xc4\x00mask";
+    let is_unmasked: &[u8] = b"\x81\x01a";
+    for (frame, code) in [(announces_49_kib, CloseCode::Size), (is_unmasked, CloseCode::Protocol)] {
+        let mut client = server.connect("sip").await.unwrap();
+        client.get_mut().write_all(frame).await.unwrap();
+        let Message::Close(Some(close)) = receive(&mut client).await else { panic!() };
+        assert_eq!(close.code, code);
+        assert!(matches!(server.next().await, SipEvent::Closed { .. }));
+    }
+    assert_eq!(server.drops.get(Reason::WebSocketMalformed), 2);
+}
