@@ -209,6 +209,23 @@ groups:
           summary: "{{ $labels.instance }} gave up on status callbacks or voicemail"
           runbook: docs/guides/troubleshooting.md#voxmeshcallbackslost
 
+      - alert: VoxmeshLongQueueWait
+        expr: max by (tenant, queue) (pop_centre_oldest_wait_seconds) > 600
+        for: 2m
+        labels: { severity: ticket, doctor: queue_long_wait }
+        annotations:
+          summary: "a ticket has waited over 10 minutes in queue {{ $labels.queue }} of {{ $labels.tenant }}"
+          runbook: docs/guides/troubleshooting.md#voxmeshlongqueuewait
+
+      # Callers leave the queue after a minute without a router.
+      - alert: VoxmeshNoRouter
+        expr: sum by (tenant) (pop_centre_unrouted_tickets) > 0
+        for: 30s
+        labels: { severity: page, doctor: centre_no_node }
+        annotations:
+          summary: "callers of {{ $labels.tenant }} are waiting, but no router is reachable"
+          runbook: docs/guides/troubleshooting.md#voxmeshnorouter
+
       - alert: VoxmeshUploadsFailing
         expr: pop_recent_failures{activity="upload"} > 0
         for: 5m

@@ -13,6 +13,7 @@ use mesh_host::http::{PROMETHEUS, json};
 use metrics_exporter_prometheus::PrometheusHandle;
 use pop_shell::admin::ask::on_paths;
 use pop_shell::admin::figures::{render_failures, render_usage};
+use pop_shell::admin::queues::render_queues;
 use pop_shell::clock::Clock;
 use pop_shell::control::{self, OperatorQuery};
 use pop_shell::drops::{Drops, Reason};
@@ -37,6 +38,7 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct Page {
     pub(super) id: PopId,
     pub(super) region: String,
+    pub(super) routers: crate::centre::Routers,
     pub(super) clock: Clock,
     pub(super) prometheus: PrometheusHandle,
     pub(super) driver_inputs: mpsc::Sender<DriverInput>,
@@ -57,7 +59,8 @@ impl FromRequestParts<Arc<Page>> for Status {
 
 async fn metrics(State(page): State<Arc<Page>>, status: Status) -> Response {
     page.set_metrics(&status);
-    let text = page.prometheus.render() + &render_usage() + &render_failures();
+    let queues = render_queues(&page.routers.status().await, &status.unrouted);
+    let text = page.prometheus.render() + &render_usage() + &render_failures() + &queues;
     http::respond(200, PROMETHEUS, text)
 }
 
@@ -125,6 +128,7 @@ impl Page {
         t::APP_PROGRAMS.set(status.programs.len() as f64);
         t::APP_STARTED.total(counters.started);
         t::APP_RESUMED.total(counters.resumed);
+        t::CENTRE_ROUTER_CHANGES.total(counters.router_changes);
         t::APP_IGNORED.total(counters.ignored_attributes);
         t::APP_SKIPPED.total(counters.skipped_frames);
         for reason in app_core::job::Reason::ALL {

@@ -13,7 +13,6 @@ use axum::http::{HeaderMap, Method};
 use base64::Engine as _;
 use http_body_util::BodyExt as _;
 use pop_shell::config::Apps;
-use pop_shell::sip_tls::Certificates;
 use pop_shell::telemetry;
 use pop_shell::tls::Credentials;
 use proto::id::CallId;
@@ -36,23 +35,15 @@ struct Api {
 /// Listens at `[apps] api`, if that is given.
 pub(super) fn start(
     apps: &Apps,
+    tls: Option<TlsAcceptor>,
     credentials: Credentials,
     driver_inputs: mpsc::Sender<DriverInput>,
 ) -> Result<()> {
     let Some(address) = apps.api else { return Ok(()) };
-    let tls = (!apps.certificates.is_empty()).then(|| accept_tls(apps)).transpose()?;
     // The core matches paths and methods, so one handler takes every request.
     let api = Arc::new(Api { credentials, driver_inputs });
     let router = Router::new().fallback(handle).with_state(api);
     Ok(http::serve(check::bind("api", address)?, tls, router)?)
-}
-
-fn accept_tls(apps: &Apps) -> Result<TlsAcceptor> {
-    let certificates = Certificates::start(&apps.certificates).map_err(check::name_certificate)?;
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let builder = rustls::ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?;
-    Ok(Arc::new(builder.with_no_client_auth().with_cert_resolver(certificates)).into())
 }
 
 async fn handle(State(api): State<Arc<Api>>, request: Request) -> Response {

@@ -21,6 +21,7 @@ use proto::overlay::PathId;
 use proto::time::Instant;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::centre::Centres;
 use super::events::Events;
 use super::http::{self, Response};
 use super::jobs::{Access, JobReport, Jobs};
@@ -42,6 +43,8 @@ pub(super) struct Status {
     pub(super) links: Vec<PopId>,
     pub(super) programs: Vec<Summary>,
     pub(super) counters: Counters,
+    /// Tickets that no router has, by tenant.
+    pub(super) unrouted: BTreeMap<String, usize>,
 }
 
 pub(super) struct Inputs {
@@ -74,6 +77,7 @@ pub(super) struct Driver {
     node: Node,
     clock: Clock,
     media: MediaQueues,
+    centres: Centres,
     inputs: Inputs,
     outputs: Outputs,
     peers: BTreeMap<PopId, Peer>,
@@ -91,6 +95,7 @@ impl Driver {
         node: Node,
         clock: Clock,
         media: MediaQueues,
+        centres: Centres,
         inputs: Inputs,
         outputs: Outputs,
     ) -> Self {
@@ -100,6 +105,7 @@ impl Driver {
             node,
             clock,
             media,
+            centres,
             inputs,
             outputs,
             peers,
@@ -137,6 +143,9 @@ impl Driver {
                     self.outcomes.note_report(program, job, &report);
                     self.node.handle_report(program, job, report, self.clock.now());
                 }
+                Some(input) = self.centres.recv() => {
+                    self.centres.handle(input, &mut self.node, &self.outputs.events, self.clock.now());
+                }
                 Some(driver_input) = self.inputs.driver_inputs.recv() => self.handle_input(driver_input, self.clock.now()),
             }
         }
@@ -149,6 +158,7 @@ impl Driver {
         if self.node.poll_timeout() <= now {
             self.node.set_wall_clock(unix_ms(), now);
             self.node.handle_timeout(now);
+            self.centres.publish(self.node.view(), now);
             let control_state = &self.outputs.control;
             control_state.calls.store(self.node.count_calls() as u32, Ordering::Relaxed);
             control_state.revision.store(self.node.view().revision().0, Ordering::Relaxed);
@@ -164,6 +174,7 @@ impl Driver {
     }
 
     fn follow_control(&mut self, event: control::Event) {
+        self.centres.note_view_change();
         match event {
             control::Event::Registered(epoch) => self.node.set_epoch(epoch),
             control::Event::Fenced => self.outputs.links.fence(),
@@ -254,6 +265,7 @@ impl Driver {
                     links: linked.map(|(peer, _)| peer.clone()).collect(),
                     programs: self.node.programs(),
                     counters: self.node.counters().clone(),
+                    unrouted: self.node.count_unrouted_tickets(),
                 });
             }
         }
@@ -306,6 +318,7 @@ impl Driver {
                     let _ = answer.send(http::reply(&reply));
                 }
             }
+            Command::Centre(command) => self.centres.execute(command, &mut self.node),
             Command::Event { kind, id, data } => outputs.events.send(kind, id, &data),
             Command::Fault { call, app, fault } => {
                 tracing::warn!(%call, app, "a program failed: {fault}")

@@ -1,5 +1,6 @@
-//! What the calls API and the admin page share: server limits and response headers.
+//! What the calls API, the centre socket and the admin page share: server limits, TLS and response headers.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use app_core::node::Reply;
@@ -9,6 +10,9 @@ use axum::http::StatusCode;
 use axum::http::header::{HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 pub(super) use axum::response::Response;
 use mesh_host::http::{self, Limits};
+use pop_shell::check::apps::name_certificate;
+use pop_shell::config::Apps;
+use pop_shell::sip_tls::Certificates;
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
@@ -20,6 +24,18 @@ const LIMITS: Limits = Limits {
     keep_alive: true,
     lifetime: Duration::from_secs(300),
 };
+
+/// Loads and follows `[[apps.certificate]]`, if there is one.
+pub(super) fn accept_tls(apps: &Apps) -> anyhow::Result<Option<TlsAcceptor>> {
+    if apps.certificates.is_empty() {
+        return Ok(None);
+    }
+    let certificates = Certificates::start(&apps.certificates).map_err(name_certificate)?;
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    let builder = rustls::ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?;
+    Ok(Some(Arc::new(builder.with_no_client_auth().with_cert_resolver(certificates)).into()))
+}
 
 /// Starts a task that serves until the process ends.
 pub(super) fn serve(

@@ -2,10 +2,11 @@
 //!
 //! It joins the mesh with the links and the control client of a POP, and has no SIP and no RTP port.
 //! Reading order: [`run`] puts it together, `driver` is the loop, [`jobs`] reaches the apps,
-//! [`recording`] the disk, and `api` serves the calls API.
+//! [`recording`] the disk, `api` serves the calls API, and `centre` has the routers and their socket.
 
 mod admin;
 mod api;
+mod centre;
 mod driver;
 mod events;
 mod http;
@@ -37,9 +38,10 @@ use pop_shell::telemetry;
 use pop_shell::tls::{Credentials, rotation};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use self::centre::Centres;
 use self::driver::{Driver, DriverInput, Inputs, Outputs};
 use self::events::Events;
-use self::jobs::{Callbacks, FindApp, Jobs};
+use self::jobs::{Callbacks, FindApp, JobReport, Jobs};
 use self::recording::Spool;
 use self::stores::Stores;
 
@@ -79,6 +81,9 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
     let outbox = start_outbox(&own)?;
     let node = make_node(config, &apps, &credentials, clock);
 
+    let tls = apps.api.or(apps.centre).map(|_| http::accept_tls(&apps)).transpose()?.flatten();
+    let seed = u64::from_ne_bytes(credentials.random());
+    let (centres, routers) = Centres::start(&apps, tls.clone(), node.view(), clock, seed)?;
     let (media, handle) = MediaQueues::new(drops.clone());
     let (peers, peers_in) = watch::channel(Vec::new());
     let (settings, link) = link_settings(config, &handle, &drops, clock);
@@ -98,13 +103,12 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
     reload::start(file, shared.clone())?;
 
     let (driver_inputs, driver_inputs_in) = mpsc::channel(EVENTS_MAX);
-    api::start(&apps, credentials.clone(), driver_inputs.clone())?;
+    api::start(&apps, tls, credentials.clone(), driver_inputs.clone())?;
     tokio::spawn(rotation::run(own, credentials, links.clone(), shared.clone()));
-    let id = config.id.clone();
-    let region = config.region.clone();
     let page = admin::Page {
-        id,
-        region,
+        id: config.id.clone(),
+        region: config.region.clone(),
+        routers,
         clock,
         prometheus,
         driver_inputs: driver_inputs.clone(),
@@ -113,14 +117,7 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
     };
     page.start(admin_listener)?;
 
-    let callbacks = Callbacks::open(&config.data_dir, find_app(driver_inputs.clone()))?;
-    let recordings = jobs::Recordings::new(check::read_keys(&apps)?);
-    let stores = Stores::new(recordings.clone(), driver_inputs);
-    let cache = config.data_dir.join("speech");
-    let (jobs, reports) = Jobs::new(
-        jobs::Settings { speech: apps.speech, recordings, prompts: apps.prompts, cache },
-        callbacks,
-    );
+    let (jobs, reports, stores) = start_jobs(config, apps, driver_inputs)?;
     let stop = stop_signal(0)?;
     let unseen = links.unseen();
     let inputs = Inputs {
@@ -134,7 +131,23 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
     let spool = Spool::start(config.data_dir.join("recordings"), config.id.clone())?;
     let events = Events::start(outbox, drops.clone())?;
     let outputs = Outputs { links, jobs, spool, stores, events, control: shared, drops };
-    Ok((Driver::new(node, clock, media, inputs, outputs), control))
+    Ok((Driver::new(node, clock, media, centres, inputs, outputs), control))
+}
+
+fn start_jobs(
+    config: &Config,
+    apps: Apps,
+    driver_inputs: mpsc::Sender<DriverInput>,
+) -> Result<(Jobs, mpsc::Receiver<JobReport>, Stores)> {
+    let callbacks = Callbacks::open(&config.data_dir, find_app(driver_inputs.clone()))?;
+    let recordings = jobs::Recordings::new(check::read_keys(&apps)?);
+    let stores = Stores::new(recordings.clone(), driver_inputs);
+    let cache = config.data_dir.join("speech");
+    let (jobs, reports) = Jobs::new(
+        jobs::Settings { speech: apps.speech, recordings, prompts: apps.prompts, cache },
+        callbacks,
+    );
+    Ok((jobs, reports, stores))
 }
 
 fn find_app(driver: mpsc::Sender<DriverInput>) -> FindApp {

@@ -21,13 +21,15 @@ static LOST: OnceLock<ErrorCounter> = OnceLock::new();
 pub fn start() -> WorkerGuard {
     // It warns of each odd message of a router; those are counted.
     let quiet = "bgpkit_parser=off".parse().expect("a directive");
+    // It traces whole messages, with the tokens in them.
+    let no_frames = "tungstenite=off".parse().expect("a directive");
     let chosen = mesh_host::log::filter("POP_LOG").and_then(|text| EnvFilter::try_new(text).ok());
     let filter = chosen.unwrap_or_else(|| EnvFilter::new("info"));
     let queue = NonBlockingBuilder::default().lossy(true).buffered_lines_limit(LINES_MAX);
     let (writer, guard) = queue.thread_name("log").finish(BufWriter::new(stderr()));
     LOST.get_or_init(|| writer.error_counter());
     tracing_subscriber::fmt()
-        .with_env_filter(filter.add_directive(quiet))
+        .with_env_filter(filter.add_directive(quiet).add_directive(no_frames))
         .with_writer(writer)
         .with_ansi(mesh_host::log::has_colours())
         .init();

@@ -351,6 +351,22 @@ table! {
         "Callbacks that could not be saved on disk, and undelivered voice messages that were deleted {reason}";
     APP_COOKIES_DROPPED = Counter "pop_app_cookies_dropped_total" Count
         "Cookies of apps that were dropped because their call had too many";
+    CENTRE_WAITING = Gauge "pop_centre_waiting_tickets" Count
+        "Tickets that wait for an agent, at the node that runs the tenant's router {tenant, queue}";
+    CENTRE_OLDEST_WAIT = Gauge "pop_centre_oldest_wait_seconds" Seconds
+        "The longest wait in the queue now {tenant, queue}";
+    CENTRE_AGENTS = Gauge "pop_centre_agents" Count "Agents that the router knows {tenant, status}";
+    CENTRE_OFFERS = Counter "pop_centre_offers_total" Count
+        "Offers to agents that have ended {tenant, result}";
+    CENTRE_ROUTER_REFUSALS = Counter "pop_centre_router_refusals_total" Count
+        "Tickets and socket messages that the router refused {tenant, reason}";
+    CENTRE_UNROUTED = Gauge "pop_centre_unrouted_tickets" Count
+        "Tickets of this node's calls while it reaches no router {tenant}";
+    CENTRE_ROUTER_CHANGES = Counter "pop_centre_router_changes_total" Count
+        "Times that this node moved a tenant's tickets and sockets to the router of another node";
+    CENTRE_SOCKETS = Gauge "pop_centre_sockets" Count "Open connections of the centre socket";
+    CENTRE_SOCKET_REFUSALS = Counter "pop_centre_socket_refusals_total" Count
+        "Connections and messages of the centre socket that this node refused {reason}";
     RECORDINGS = Gauge "pop_recording_active" Count "Recordings that this node is writing";
     RECORDING_GAPS = Counter "pop_recording_gap_seconds_total" Count
         "Seconds that this recorder marked as missing, summed over channels {cause}";

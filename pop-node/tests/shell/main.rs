@@ -10,6 +10,7 @@ mod common;
 mod mutate;
 
 mod bgp;
+mod centre;
 mod check;
 mod control;
 mod families;

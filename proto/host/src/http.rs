@@ -1,7 +1,8 @@
 //! The HTTP/1.1 server behind every admin page and HTTP API.
 //!
 //! It serves an axum [`Router`] and adds what `axum::serve` lacks: a connection limit, timeouts and
-//! TLS. A handler that reads a request body must limit its size and duration itself.
+//! TLS. A handler that reads a request body must limit its size and duration itself. An upgraded
+//! connection no longer counts against these limits.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,7 +85,7 @@ pub async fn serve(
 
 /// Ignores connection errors: they affect only the client that caused them.
 async fn serve_connection(
-    socket: impl AsyncRead + AsyncWrite + Unpin + 'static,
+    socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     limits: Limits,
     router: Router,
 ) {
@@ -92,7 +93,8 @@ async fn serve_connection(
     http.timer(TokioTimer::new()).header_read_timeout(limits.header_timeout);
     http.keep_alive(limits.keep_alive);
     let service = TowerToHyperService::new(router);
-    let mut connection = Box::pin(http.serve_connection(TokioIo::new(socket), service));
+    let connection = http.serve_connection(TokioIo::new(socket), service);
+    let mut connection = Box::pin(connection.with_upgrades());
     if timeout(limits.lifetime, connection.as_mut()).await.is_err() {
         connection.as_mut().graceful_shutdown();
         let _ = timeout(limits.lifetime, connection).await;

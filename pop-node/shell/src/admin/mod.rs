@@ -15,6 +15,7 @@ mod histograms;
 mod history;
 mod paths;
 mod phones;
+pub mod queues;
 mod registrations;
 mod route;
 mod takeovers;

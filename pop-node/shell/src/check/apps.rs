@@ -23,6 +23,9 @@ pub fn examine(config: &Config, findings: &mut Findings) {
     if let Some(api) = apps.api {
         note(bind("api", api).err(), running.holds_tcp(api));
     }
+    if let Some(centre) = apps.centre {
+        note(bind("centre", centre).err(), running.holds_tcp(centre));
+    }
     if node.is_child() {
         note(bind("admin", node.admin).err(), running.holds_tcp(node.admin));
         for at in node.overlay_listen {

@@ -15,6 +15,8 @@ use super::{CertificateFiles, Config, ConfigError, ConfigErrors, socket_address}
 
 /// Unless the file says otherwise, the ports of a child are so far above those of its POP.
 const CHILD_PORT_OFFSET: u16 = 100;
+const CENTRE_SOCKETS_DEFAULT: u32 = 4_096;
+const CENTRE_SOCKETS_MAX: u32 = 50_000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -24,6 +26,8 @@ pub(super) struct AppsFile {
     admin: Option<String>,
     api: Option<String>,
     api_url: Option<String>,
+    centre: Option<String>,
+    centre_max_sockets: Option<u32>,
     #[serde(default)]
     certificate: Vec<CertificateFiles>,
     prompts: Option<PathBuf>,
@@ -39,7 +43,10 @@ pub struct Apps {
     pub api: Option<SocketAddr>,
     /// Programs reach the API at this URL, which has no slash at the end. It is empty without an API.
     pub api_url: String,
-    /// With one, the API speaks HTTPS.
+    /// The centre socket and the example page listen here, if anywhere.
+    pub centre: Option<SocketAddr>,
+    pub centre_max_sockets: u32,
+    /// With one, the API and the centre socket use TLS.
     pub certificates: Vec<CertificateFiles>,
     /// The directory of `file:` prompts.
     pub prompts: Option<PathBuf>,
@@ -80,7 +87,13 @@ impl AppsFile {
         }
         let has_child = config.is_pop && !config.overlay_advertise.is_empty();
         let child = has_child.then(|| found.ok(self.child(config))).flatten();
-        let api = self.api.and_then(|api| found.ok(socket_address("apps", "api", &api)));
+        let api = self.api.as_ref().and_then(|api| found.ok(socket_address("apps", "api", api)));
+        let centre = found.ok(self.centre(api)).flatten();
+        let centre_max_sockets = self.centre_max_sockets.unwrap_or(CENTRE_SOCKETS_DEFAULT);
+        if !(1..=CENTRE_SOCKETS_MAX).contains(&centre_max_sockets) {
+            let problem = format!("is {centre_max_sockets}");
+            found.add(mistake("centre_max_sockets", problem, "write a number from 1 to 50000"));
+        }
         let scheme = if self.certificate.is_empty() { "http" } else { "https" };
         let api_url = self.api_url.or(api.map(|api| format!("{scheme}://{api}")));
         if let Some(url) =
@@ -100,12 +113,28 @@ impl AppsFile {
         Apps {
             api,
             api_url: api_url.unwrap_or_default().trim_end_matches('/').to_owned(),
+            centre,
+            centre_max_sockets,
             certificates: self.certificate,
             prompts: self.prompts,
             speech: self.speech,
             recording_keys: self.recording_keys,
             child,
         }
+    }
+
+    fn centre(&self, api: Option<SocketAddr>) -> Result<Option<SocketAddr>, ConfigError> {
+        let Some(centre) = &self.centre else { return Ok(None) };
+        let centre = socket_address("apps", "centre", centre)?;
+        if api == Some(centre) {
+            let problem = format!("is {centre}, the address of the calls API");
+            return Err(mistake("centre", problem, "give it a port of its own"));
+        }
+        if self.certificate.is_empty() && !centre.ip().is_loopback() {
+            let fix = "add an [[apps.certificate]] that browsers trust, or listen on 127.0.0.1";
+            return Err(mistake("centre", "would accept tokens without TLS".into(), fix));
+        }
+        Ok(Some(centre))
     }
 
     fn child(&self, pop: &Config) -> Result<Child, ConfigError> {
@@ -212,6 +241,10 @@ mod tests {
             (format!("{POP}\n[apps]\nlisten = 'x'"), "[apps] listen is"),
             (format!("{POP}\n[apps]\napi = '8480'"), "[apps] api is"),
             (format!("{POP}\n[apps]\napi_url = 'calls:1'"), "[apps] api_url is"),
+            (format!("{POP}\n[apps]\ncentre = '8443'"), "[apps] centre is"),
+            (format!("{POP}\n[apps]\ncentre = '0.0.0.0:8443'"), "without TLS"),
+            (format!("{POP}\n[apps]\napi = '[::1]:80'\ncentre = '[::1]:80'"), "a port of its own"),
+            (format!("{POP}\n[apps]\ncentre_max_sockets = 0"), "[apps] centre_max_sockets is 0"),
             (NODE.replace("\n[apps]", "\n[apps]\nadmin = 'x'\n"), "only to the child"),
         ] {
             let error_text = parse(&file).unwrap_err().to_string();

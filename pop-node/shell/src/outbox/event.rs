@@ -18,7 +18,7 @@ pub const CALL_EGRESS_ENDED: &str = "call.egress_ended";
 /// A cap was reached, a closed destination was called, or calling has changed suddenly.
 pub const FRAUD_ALARM: &str = "fraud.alarm";
 /// `[[outbox]] events` may name these.
-pub const KINDS: [&str; 8] = [
+pub const KINDS: [&str; 12] = [
     CALL_ENDED,
     CALL_EGRESS_ENDED,
     PROGRAM_STARTED,
@@ -27,6 +27,10 @@ pub const KINDS: [&str; 8] = [
     RECORDING_STORED,
     RECORDING_FAILED,
     FRAUD_ALARM,
+    "ticket.queued",
+    "ticket.ended",
+    "ticket.wrapped",
+    "agent.interval",
 ];
 
 /// Receivers detect duplicates by source and id, and two POPs may report the same event.

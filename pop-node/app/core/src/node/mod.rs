@@ -12,6 +12,7 @@ mod half;
 mod leg;
 mod record;
 mod rights;
+mod routing;
 mod saved;
 mod shared;
 mod taps;
@@ -35,6 +36,10 @@ use self::ended_calls::EndedCalls;
 use self::half::Half;
 use self::leg::DtmfSource;
 pub use self::record::describe_recording;
+use self::routing::Routing;
+pub use self::routing::{
+    Directory, ROUTER_CHANGED, SOCKET_MESSAGE_BYTES_MAX, SocketError, SocketGate, SocketMessage,
+};
 use self::shared::{Shared, User};
 use self::taps::Listener;
 pub use self::types::*;
@@ -63,6 +68,7 @@ pub struct Node {
     /// There is at most one for each half and each connection of the calls API.
     fan_outs: BTreeMap<u64, FanOut>,
     ended_calls: EndedCalls,
+    routing: Routing,
     next_housekeeping: Instant,
 }
 
@@ -78,6 +84,7 @@ impl Node {
             ended_taps: VecDeque::new(),
             fan_outs: BTreeMap::new(),
             ended_calls: EndedCalls::default(),
+            routing: Routing::default(),
             next_housekeeping: now,
         }
     }
@@ -106,7 +113,7 @@ impl Node {
     pub fn handle_link(&mut self, peer: PopId, state: LinkState, now: Instant) {
         if state == LinkState::Up {
             self.shared.linked.insert(peer);
-            return;
+            return self.routing.review(&mut self.shared, now);
         }
         self.shared.linked.remove(&peer);
         let lost: Vec<CallStream> =
@@ -114,6 +121,7 @@ impl Node {
         for stream in lost {
             self.handle_stream(stream, StreamEvent::Failed, now);
         }
+        self.routing.review(&mut self.shared, now);
     }
 
     /// Takes the POPs and nodes that no path leads to now.
@@ -123,6 +131,7 @@ impl Node {
             half.check_owner(&self.shared, now);
             half.settle(&mut self.shared, now);
         }
+        self.routing.review(&mut self.shared, now);
     }
 
     pub fn handle_stream(&mut self, stream: CallStream, event: StreamEvent, now: Instant) {
@@ -145,6 +154,10 @@ impl Node {
             (Some(User::FanOut(number)), kind) => {
                 self.handle_fan_out_reply(stream, number, kind, now)
             }
+            (Some(User::Router(link)), kind) => {
+                self.routing.now = now;
+                self.routing.handle_stream(link, kind, &mut self.shared);
+            }
             (None, Some(kind)) if stream.initiator == Initiator::Remote => {
                 self.accept(stream, kind, now)
             }
@@ -159,6 +172,12 @@ impl Node {
             Kind::Program(message) => match message.kind {
                 Some(ProgramKind::TapOpen(open)) => self.open_tap(stream, &open, now),
                 Some(ProgramKind::Question(question)) => self.answer_node(stream, &question, now),
+                Some(ProgramKind::RouterOpen(tenant)) => {
+                    self.routing.accept_link(stream, tenant, &mut self.shared)
+                }
+                Some(ProgramKind::Router(chunk)) if chunk.is_empty() => {
+                    self.routing.handle_notice(stream, &mut self.shared, now)
+                }
                 _ => self.shared.close(stream),
             },
             _ => self.shared.close(stream),
@@ -227,6 +246,7 @@ impl Node {
         if self.next_housekeeping <= now {
             self.next_housekeeping = now + HOUSEKEEPING_INTERVAL;
             self.poll_fan_outs(now);
+            self.routing.review(&mut self.shared, now);
             self.forget_taps(now);
             self.ended_calls.forget(now);
             self.halves.values_mut().for_each(|half| half.replace_recorders(&self.shared));
@@ -240,6 +260,9 @@ impl Node {
     }
 
     pub fn poll_command(&mut self) -> Option<Command> {
+        if self.shared.commands.is_empty() {
+            self.settle_routing();
+        }
         let command = self.shared.commands.pop_front();
         command
             .or_else(|| self.recorders.poll_piece().map(|piece| Command::Record(Box::new(piece))))
@@ -304,6 +327,7 @@ impl Node {
     fn remove(&mut self, key: u64, now: Instant) {
         let Some(mut half) = self.halves.remove(&key) else { return };
         half.detach(&mut self.shared, now);
+        self.routing.forget_half(key, &half.record.tenant, &mut self.shared);
         self.calls.remove(&half.record.call);
         self.shared.commands.push_back(Command::Forget { program: key });
         // A screened call may go on without its program.

@@ -17,12 +17,14 @@ use proto::time::Instant;
 use super::types::{Command, Counters, NodeConfig};
 use crate::centre::ToRouter;
 use crate::job::{self, Job, JobId, Method};
+use crate::router::LinkId;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum User {
     Half(u64),
     Tap(StreamId),
     FanOut(u64),
+    Router(LinkId),
 }
 
 /// `Put`, `Remove` or `Release` of a half's ticket.

@@ -7,15 +7,17 @@ use bytes::Bytes;
 use pop_core::pop::CallStream;
 use pop_media::media::MediaConfig;
 use proto::call::CallMessage;
-use proto::control::App;
+use proto::control::{App, Centre};
 use proto::id::{CallId, PopId};
 use proto::overlay::PathId;
 use proto::recording::RecordingId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use crate::centre::ToRouter;
 use crate::job::{Fault, Job, JobId, Reason};
 use crate::recording::Piece;
+use crate::router::LinkId;
 
 pub const PROGRAM_STARTED: &str = "program.started";
 pub const PROGRAM_FAILED: &str = "program.failed";
@@ -82,6 +84,23 @@ pub enum Command {
         app: String,
         fault: Fault,
     },
+    Centre(CentreCommand),
+}
+
+/// An effect on the routers of this node, or on a client of the centre socket.
+#[derive(Debug, Clone, PartialEq)]
+pub enum CentreCommand {
+    Router(RouterInput),
+    Send { socket: u64, text: String },
+    Close { socket: u64, code: u16, reason: String },
+}
+
+#[derive(Debug, Clone, PartialEq)]
+pub enum RouterInput {
+    /// Starts the centre's router, unless it runs.
+    Open(LinkId, Arc<Centre>),
+    Message(LinkId, ToRouter),
+    Close(LinkId),
 }
 
 #[derive(Debug, Clone)]
@@ -160,4 +179,6 @@ pub struct Counters {
     pub ignored_attributes: u64,
     /// Audio frames skipped because the node was behind.
     pub skipped_frames: u64,
+    /// Times that this node turned to another node for a tenant's router.
+    pub router_changes: u64,
 }

@@ -5,6 +5,7 @@ mod dial;
 mod fan_out;
 mod owners;
 mod queue;
+mod routing;
 mod stored;
 mod wideband;
 

@@ -1,0 +1,208 @@
+//! Checks what a client of the centre socket sends, before any of it reaches a router.
+//!
+//! A socket belongs to the tenant whose centre names the trunk of its first token. Tokens end here: the
+//! router gets their claims. What a message means is left to the router.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use pop_core::token::{self, Claims, Role, TokenError};
+use pop_core::view::View;
+use proto::control::{Centre, Trunk};
+use proto::id::TrunkId;
+use proto::time::{Duration, Instant};
+use serde_json::{Map, Value, json};
+
+pub const SOCKET_MESSAGE_BYTES_MAX: usize = 16 << 10;
+
+struct Rate {
+    interval: Duration,
+    burst: u32,
+}
+
+const USER_RATE: Rate = Rate { interval: Duration::from_millis(50), burst: 100 };
+/// A service repeats all its tickets after each `hello`.
+const SERVICE_RATE: Rate = Rate { interval: Duration::from_millis(1), burst: 20_000 };
+
+/// The part of the view that routers and sockets need, small enough to copy to their threads.
+#[derive(Debug, Default, PartialEq)]
+pub struct Directory {
+    centres: BTreeMap<String, Arc<Centre>>,
+    /// Each trunk with its centre's tenant. One that several centres name serves none of them.
+    trunks: BTreeMap<String, Option<(Trunk, String)>>,
+}
+
+impl Directory {
+    pub fn new(view: &View) -> Self {
+        let mut directory = Self::default();
+        for centre in view.centres() {
+            let trunk = TrunkId::new(&centre.trunk).ok().and_then(|id| view.trunk(&id).cloned());
+            let entry = directory.trunks.entry(centre.trunk.clone());
+            entry
+                .and_modify(|taken| *taken = None)
+                .or_insert(trunk.zip(Some(centre.tenant.clone())));
+            directory.centres.insert(centre.tenant.clone(), centre.clone());
+        }
+        directory
+    }
+
+    pub fn centre(&self, tenant: &str) -> Option<&Arc<Centre>> {
+        self.centres.get(tenant)
+    }
+
+    fn verify(&self, token: &str, unix_s: u64) -> Result<(Claims, &str), SocketError> {
+        let mut tenant = None;
+        let find_trunk = |name: &str| {
+            let (trunk, owner) = self.trunks.get(name)?.as_ref()?;
+            tenant = Some(owner.as_str());
+            Some(trunk)
+        };
+        let verified = token::verify(token, find_trunk, unix_s);
+        match (verified, tenant) {
+            (Ok(claims), Some(tenant)) => Ok((claims, tenant)),
+            (Ok(_) | Err(TokenError::Foreign), None) => Err(SocketError::NoCentre),
+            (Err(error), _) => Err(SocketError::Token(error)),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum SocketError {
+    #[error(transparent)]
+    Token(TokenError),
+    #[error("the token's aud must be the trunk of one centre, the same for all tokens of a socket")]
+    NoCentre,
+    #[error("the first message must be a hello, within 5 seconds")]
+    NoHello,
+    #[error("a message must be a JSON object with a string type")]
+    Malformed,
+    #[error("messages must be text, not binary")]
+    Binary,
+    #[error("a message may have at most 16 KiB")]
+    TooLarge,
+    #[error("more than 20 messages a second, or 1,000 from a service")]
+    TooFast,
+    #[error("the client does not read its messages fast enough")]
+    TooSlow,
+    #[error("the client has not answered a ping for 10 seconds")]
+    Silent,
+}
+
+impl SocketError {
+    /// Returns the name in metrics and refusals.
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Token(error) => error.label(),
+            Self::NoCentre => "no_centre",
+            Self::NoHello => "hello_required",
+            Self::Malformed => "malformed",
+            Self::Binary => "binary",
+            Self::TooLarge => "too_large",
+            Self::TooFast => "too_fast",
+            Self::TooSlow => "too_slow",
+            Self::Silent => "silent",
+        }
+    }
+
+    /// RFC 6455 §7.4.1.
+    pub const fn close_code(self) -> u16 {
+        match self {
+            Self::Silent => 1001,
+            Self::Binary => 1003,
+            Self::TooLarge => 1009,
+            Self::TooFast | Self::TooSlow => 1013,
+            _ => 1008,
+        }
+    }
+
+    /// Writes the answer to the message with this id.
+    pub fn to_message(self, id: &Value) -> String {
+        json!({ "id": id, "type": "error", "code": self.label(), "message": self.to_string() })
+            .to_string()
+    }
+}
+
+/// A client's message without its token.
+#[derive(Debug, Clone, PartialEq)]
+pub struct SocketMessage {
+    pub text: String,
+    pub claims: Option<Box<Claims>>,
+}
+
+/// The state of one socket.
+#[derive(Debug, Default)]
+pub struct SocketGate {
+    tenant: Option<String>,
+    is_service: bool,
+    /// When the frames so far would all have been due at the allowed rate.
+    due: Instant,
+}
+
+impl SocketGate {
+    /// Returns `None` until a `hello` has passed.
+    pub fn tenant(&self) -> Option<&str> {
+        self.tenant.as_deref()
+    }
+
+    /// Counts a frame of any kind against the rate.
+    pub fn count_frame(&mut self, now: Instant) -> Result<(), SocketError> {
+        let rate = if self.is_service { SERVICE_RATE } else { USER_RATE };
+        self.due = self.due.max(now) + rate.interval;
+        if self.due.since(now) > rate.interval * rate.burst {
+            return Err(SocketError::TooFast);
+        }
+        Ok(())
+    }
+
+    /// An error comes with the id of the message.
+    pub fn check(
+        &mut self,
+        text: &str,
+        directory: &Directory,
+        unix_s: u64,
+    ) -> Result<SocketMessage, (SocketError, Value)> {
+        let mut fields: Map<String, Value> =
+            serde_json::from_str(text).map_err(|_| (SocketError::Malformed, Value::Null))?;
+        let id = fields.get("id").cloned().unwrap_or_default();
+        match (fields.get("type").and_then(Value::as_str), self.tenant.is_some()) {
+            (None, _) => return Err((SocketError::Malformed, id)),
+            (Some("hello"), _) | (Some("token"), true) => {}
+            (_, false) => return Err((SocketError::NoHello, id)),
+            (_, true) => return Ok(SocketMessage { text: text.to_owned(), claims: None }),
+        }
+        let token = fields.insert("token".into(), "".into()).unwrap_or_default();
+        let verified = directory.verify(token.as_str().unwrap_or_default(), unix_s);
+        let (claims, tenant) = verified.map_err(|error| (error, id.clone()))?;
+        if self.tenant.get_or_insert_with(|| tenant.to_owned()) != tenant {
+            return Err((SocketError::NoCentre, id));
+        }
+        self.is_service = claims.role == Some(Role::Service);
+        Ok(SocketMessage {
+            text: Value::Object(fields).to_string(),
+            claims: Some(Box::new(claims)),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_burst_passes_and_then_twenty_frames_a_second() {
+        let mut gate = SocketGate::default();
+        let mut count = |ms| gate.count_frame(Instant::from_millis(ms));
+        assert!((0..100).all(|_| count(1_000).is_ok()));
+        assert!((1..=100).all(|frame| count(1_000 + frame * 50).is_ok()));
+        assert_eq!(count(6_000), Err(SocketError::TooFast));
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn no_text_passes_without_a_key(
+            text in r#".*|\{"type":"(hello|token|x)","token":("[\w.-]*"|\d+|null)(,"id":.{0,4})?\}"#,
+        ) {
+            assert!(SocketGate::default().check(&text, &Directory::default(), 0).is_err());
+        }
+    }
+}
