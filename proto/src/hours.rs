@@ -1,6 +1,7 @@
 //! Hours of the week on the clocks of a time zone, such as `mon-fri 18:00-08:00, sat-sun`.
 
 use jiff::Timestamp;
+use jiff::civil::{Date, DateTime};
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 
 const DAYS: [&str; 7] =
@@ -13,23 +14,43 @@ pub fn time_zone(name: &str) -> Result<TimeZone, String> {
     zone.map_err(|_| format!("time_zone {name:?} is no name like \"Europe/Berlin\" or \"UTC\""))
 }
 
-/// Parts of every week.
+/// Parts of every week, in a time zone.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Hours {
     zone: TimeZone,
-    spans: Vec<Span>,
+    week: Week,
 }
 
-/// In minutes, from Monday 00:00.
+/// Parts of every week, on a local clock.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Week(Vec<Span>);
+
+/// In minutes from the start of its day. It may end on the next one.
 #[derive(Debug, Clone, Copy, PartialEq)]
 struct Span {
+    /// Monday is 0.
+    day: i32,
     begin: i32,
-    length: i32,
+    end: i32,
 }
 
 impl Hours {
-    /// Reads parts with commas between: days, times of day, or days and their times.
     pub fn parse(text: &str, zone: &str) -> Result<Self, String> {
+        Ok(Self { week: Week::parse(text)?, zone: time_zone(zone)? })
+    }
+
+    /// Whether this moment, in ms since the Unix epoch, is among them.
+    pub fn contain(&self, unix_ms: u64) -> bool {
+        let Ok(at) = Timestamp::from_millisecond(unix_ms.cast_signed()) else { return false };
+        let local = self.zone.to_datetime(at);
+        let mut days = local.date().yesterday().into_iter().chain([local.date()]);
+        days.any(|day| self.week.covers(day, local))
+    }
+}
+
+impl Week {
+    /// Reads parts with commas between: days, times of day, or days and their times.
+    pub fn parse(text: &str) -> Result<Self, String> {
         let wrong = || format!("hours {text:?} are not like \"mon-fri 18:00-08:00, sat-sun\"");
         let lower = text.to_lowercase();
         let parts: Vec<&str> = lower.split(',').map(str::trim).collect();
@@ -42,18 +63,15 @@ impl Hours {
             return Err(format!("hours {text:?} are ambiguous: {fix}"));
         }
         let spans: Option<Vec<_>> = parts.into_iter().map(spans).collect();
-        Ok(Self { spans: spans.ok_or_else(wrong)?.concat(), zone: time_zone(zone)? })
+        Ok(Self(spans.ok_or_else(wrong)?.concat()))
     }
 
-    /// Whether this moment, in ms since the Unix epoch, is among them.
-    pub fn contain(&self, unix_ms: u64) -> bool {
-        let Ok(at) = Timestamp::from_millisecond(unix_ms.cast_signed()) else { return false };
-        let local = self.zone.to_datetime(at);
-        let day = i32::from(local.weekday().to_monday_zero_offset());
-        let minute = day * DAY_MINUTES + i32::from(local.hour()) * 60 + i32::from(local.minute());
-        self.spans
-            .iter()
-            .any(|span| (minute - span.begin).rem_euclid(7 * DAY_MINUTES) < span.length)
+    /// Returns whether the hours that begin on `day` include a time on that day or the next.
+    pub fn covers(&self, day: Date, local: DateTime) -> bool {
+        let weekday = i32::from(day.weekday().to_monday_zero_offset());
+        let midnight = if local.date() == day { 0 } else { DAY_MINUTES };
+        let minute = midnight + i32::from(local.hour()) * 60 + i32::from(local.minute());
+        self.0.iter().any(|span| span.day == weekday && (span.begin..span.end).contains(&minute))
     }
 }
 
@@ -71,9 +89,9 @@ fn spans(part: &str) -> Option<Vec<Span>> {
         let from = minute(from)?;
         let until = minute(until)?;
         // An end that is not after the beginning is on the next day.
-        let length = until - from + if until <= from { DAY_MINUTES } else { 0 };
+        let end = until + if until <= from { DAY_MINUTES } else { 0 };
         let days = first..=first + (last - first).rem_euclid(7);
-        spans.extend(days.map(|day| Span { begin: day * DAY_MINUTES + from, length }));
+        spans.extend(days.map(|day| Span { day: day % 7, begin: from, end }));
     }
     Some(spans)
 }

@@ -4,6 +4,7 @@
 //! `grpc`, which only shells switch on.
 
 pub mod apps;
+pub mod calendar;
 pub mod caps;
 pub mod centre;
 pub mod destination;
@@ -23,6 +24,7 @@ pub mod revoked;
 pub mod schema;
 pub mod short_codes;
 mod sickness;
+pub mod spelling;
 pub mod symptom;
 pub mod time;
 pub mod token_key;

@@ -46,3 +46,33 @@ pub(crate) fn host(name: &str, value: &str) -> Check {
         Err(format!("{name} {value:?} is neither an IP address nor a DNS name"))
     }
 }
+
+pub(crate) fn address(name: &str, value: &str) -> Check {
+    let parts = value.rsplit_once(':').map(|(h, p)| (h, p.parse::<u16>()));
+    let Some((host_part, Ok(1..))) = parts else {
+        return Err(format!("{name} {value:?} is not host:port"));
+    };
+    let bare = host_part.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
+    match bare {
+        Some(v6) => v6
+            .parse::<std::net::Ipv6Addr>()
+            .map(|_| ())
+            .map_err(|_| format!("{name} {value:?} has no IPv6 address in its brackets")),
+        None => host(name, host_part),
+    }
+}
+
+/// Accepts an HTTP URL without a password, which anybody who may list the URL could read.
+pub(crate) fn web_address(name: &str, value: &str) -> Check {
+    let rest = value.strip_prefix("https://").or_else(|| value.strip_prefix("http://"));
+    let authority = rest.and_then(|rest| rest.split(['/', '?', '#']).next()).unwrap_or_default();
+    let has_host =
+        address(name, authority).or_else(|_| address(name, &format!("{authority}:80"))).is_ok();
+    if !has_host || value.contains(' ') {
+        return Err(format!(
+            "{name} must be like https://example.com/voice, without spaces or a password \
+             (your server can check X-Twilio-Signature instead)"
+        ));
+    }
+    text(name, value, 1024)
+}

@@ -1,6 +1,6 @@
 //! Feature levels keep a command out of the log until every member can apply it.
 
-use proto::control::ObjectKey;
+use proto::control::{App, MenuStep, ObjectKey};
 use proto::raft::command::Kind;
 
 use crate::object;
@@ -16,8 +16,9 @@ use crate::object;
 /// revoked, POPs are removed and replaced, operators have roles by name, and denials, renewals and erasures
 /// have audit rows. That level also adds apps, their tokens and nodes, domains of recordings, and the grants
 /// of tenants. Level 9 adds caps and their shares, and the destinations that are closed to a tenant.
-/// At that level POPs are also found sick, and phones register. Level 10 adds the commands for objects, and
-/// the trunk options of [`has_level_10_options`]. At that level a revocation also ends app tokens.
+/// At that level POPs are also found sick, and phones register. Level 10 adds the commands for objects,
+/// centres, the trunk options of [`has_level_10_options`], wideband apps and menus with queues. At that level
+/// a revocation also ends app tokens.
 pub const LEVELS: (u32, u32) = (1, 10);
 
 /// The level that adds the commands for objects of any kind.
@@ -61,10 +62,20 @@ fn has_phone_options(trunk: &proto::control::Trunk) -> bool {
 pub fn has_level_10_options(trunk: &proto::control::Trunk) -> bool {
     trunk.profile.as_ref().is_some_and(|profile| {
         profile.routing.is_some()
+            || proto::profile::phone::is_browser(trunk)
             || profile.numbers.as_ref().is_some_and(|numbers| {
                 !numbers.emergency_numbers.is_empty() || !numbers.short_codes.is_empty()
             })
     })
+}
+
+/// Returns whether an app has fields that version 0.2.0 does not know.
+fn has_level_10_fields(app: &App) -> bool {
+    let uses_centre = |step: &MenuStep| {
+        !(step.queue.is_empty() && step.wait.is_empty() && step.calendar.is_empty())
+    };
+    let mut menus = app.menu.iter();
+    app.wideband || menus.any(|menu| !menu.lookup.is_empty() || menu.steps.iter().any(uses_centre))
 }
 
 /// Returns the lowest feature level at which the log may hold a command.
@@ -156,6 +167,7 @@ fn fields_level(kind: &Kind) -> u32 {
         Kind::PutTrunk(trunk) if has_level_10_options(trunk) => 10,
         Kind::UpdateTrunk(update) if update.trunk.as_ref().is_some_and(has_level_10_options) => 10,
         Kind::RegisterPop(pop) if proto::profile::phone::takes_browsers(pop) => 10,
+        Kind::PutApp(app) if has_level_10_fields(app) => 10,
         Kind::RecordPops(record) if !record.diagnosed.is_empty() => SICKNESS,
         Kind::RegisterPop(pop) if pop.sickness.is_some() => SICKNESS,
         Kind::RegisterPop(pop) if !pop.phone_addresses.is_empty() => PHONES,
@@ -247,6 +259,8 @@ mod tests {
         for (setting, level) in [
             ("numbers.format=digits", 7),
             ("media.t38=true", 9),
+            ("phone.kind=desk", 9),
+            ("phone.kind=browser", 10),
             ("routing.may_call=own", 10),
             ("routing.may_call=any", 10),
             ("numbers.emergency_numbers=1455", 10),
@@ -258,6 +272,23 @@ mod tests {
             let kinds = [Kind::PutTrunk(trunk), Kind::UpdateTrunk(update)];
             assert_eq!(kinds.each_ref().map(level_of), [level; 2], "{setting}");
         }
+    }
+
+    #[test]
+    fn an_app_needs_the_level_of_its_newest_field() {
+        let level = |change: fn(&mut App, &mut MenuStep)| {
+            let mut app = App::default();
+            let mut step = MenuStep::default();
+            change(&mut app, &mut step);
+            app.menu.get_or_insert_default().steps.push(step);
+            level_of(&Kind::PutApp(app))
+        };
+        assert_eq!(level(|_, _| {}), PROGRAMS);
+        assert_eq!(level(|app, _| app.wideband = true), 10);
+        assert_eq!(level(|app, _| app.menu.get_or_insert_default().lookup = "x".into()), 10);
+        assert_eq!(level(|_, step| step.queue = "x".into()), 10);
+        assert_eq!(level(|_, step| step.wait = "x".into()), 10);
+        assert_eq!(level(|_, step| step.calendar = "x".into()), 10);
     }
 
     #[test]

@@ -324,6 +324,52 @@ fn limited_trunk() -> Kind {
     Kind::PutTrunk(trunk)
 }
 
+/// A centre with every field, its browser trunk, and a menu that uses it.
+fn centre() -> [Kind; 3] {
+    let name = || "support".to_owned();
+    let kind = c::PhoneKind::Browser.into();
+    let token_keys = vec![proto::token_key::encode(&[4; 65])];
+    let phone = Some(c::PhoneOptions { kind, token_keys, ..<_>::default() });
+    let profile = Some(c::TrunkProfile { phone, ..<_>::default() });
+    let calendar = c::Calendar {
+        time_zone: "Asia/Riyadh".into(),
+        hours: "sun-thu 9-18".into(),
+        except: vec![c::CalendarException { days: "hijri 09-01".into(), hours: "10-15".into() }],
+        hijri_starts: [("1448-09".into(), "2027-02-09".into())].into(),
+    };
+    let skills = [(name(), 4), ("lang.ar".into(), 1)].into();
+    let step = c::QueueStep { after_s: 20, skills, calendar: name(), any_language: true };
+    let queue = c::Queue {
+        steps: vec![c::QueueStep::default(), step],
+        calendar: name(),
+        priority_s: 1,
+        target_s: Some(2),
+        max_wait_s: 3,
+        max_waiting: 4,
+        ring_s: Some(5),
+        wrap_s: Some(0),
+        last_agent_s: Some(6),
+        hold_music: "file:hold.wav".into(),
+    };
+    let centre = c::Centre {
+        tenant: "acme".into(),
+        trunk: "web".into(),
+        regions: vec!["eu".into()],
+        skills: vec![name()],
+        channels: [("voice".into(), c::Channel { blocks: vec!["chat".into()] })].into(),
+        calendars: [(name(), calendar)].into(),
+        queues: [(name(), queue)].into(),
+    };
+    let steps =
+        vec![c::MenuStep { queue: name(), wait: name(), calendar: name(), ..<_>::default() }];
+    let menu = Some(c::Menu { steps, lookup: "https://crm.example".into(), ..<_>::default() });
+    [
+        Kind::PutTrunk(c::Trunk { trunk_id: "web".into(), profile, ..<_>::default() }),
+        Kind::PutObject(proto::centre::to_any(&centre)),
+        Kind::PutApp(c::App { app_id: "desk".into(), wideband: true, menu, ..<_>::default() }),
+    ]
+}
+
 fn sickness() -> [Kind; 2] {
     let sickness = Some(c::Sickness::new(c::Sign::Disk, c::sickness::Stage::Returning, 25));
     let diagnosed =
@@ -404,9 +450,11 @@ fn written() -> Golden {
         .chain(phones())
         .chain(sickness())
         .chain(caps())
+        .chain(centre())
         .chain([limited_trunk(), denial()])
         .chain(identities())
         .for_each(|kind| propose(&mut leader, &mut shell, kind));
+    assert_eq!(leader.state().objects_of::<c::Centre>().count(), 1);
     let hash = leader.state().hash().to_vec();
     // Everything applied is written, sooner or later.
     while shell.disk.applied < leader.applied() {

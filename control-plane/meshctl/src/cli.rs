@@ -129,6 +129,9 @@ pub(crate) enum Command {
     Domains(crate::apps::domains::Domains),
     #[command(flatten)]
     Objects(crate::objects::Objects),
+    /// List and explain the tickets of contact centres: callers and others who need an agent
+    #[command(subcommand, alias = "ticket")]
+    Tickets(crate::centres::live::Tickets),
     /// Manage the inventory of phone numbers (DIDs)
     #[command(subcommand, alias = "number")]
     Numbers(crate::numbers::Numbers),

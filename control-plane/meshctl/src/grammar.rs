@@ -18,7 +18,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Cluster", &["pops", "control", "takeovers", "drills", "dns"]),
     ("Routing", &["trunks", "phones", "routes", "prices"]),
     ("Number", &["numbers", "tenants", "porting", "compliance"]),
-    ("Application", &["apps", "menus", "recordings", "domains"]),
+    ("Application", &["apps", "menus", "recordings", "domains", "tickets"]),
     ("Security", &["caps", "destinations", "bans", "roles", "tokens", "pki", "audit", "erase"]),
 ];
 

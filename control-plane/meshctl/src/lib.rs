@@ -12,6 +12,7 @@ mod backup;
 mod bans;
 mod calls;
 mod caps;
+mod centres;
 mod cli;
 mod compliance;
 mod connect;
@@ -191,6 +192,7 @@ async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow:
         Command::Menus(command) => apps::menus::run(command, mesh, printer).await?,
         Command::Domains(command) => apps::domains::run(command, mesh, printer).await?,
         Command::Objects(command) => objects::run(command, mesh, printer).await?,
+        Command::Tickets(command) => centres::live::run(command, mesh, printer).await?,
         Command::Tokens(command) => tokens::run(command, mesh, printer).await?,
         Command::Audit(command) => audit::run(command, mesh, printer).await?,
         Command::Erase(args) => return erase::run(args, mesh, printer).await,

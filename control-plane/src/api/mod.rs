@@ -9,6 +9,7 @@ mod apps;
 mod audit;
 mod audited;
 mod caps;
+mod centres;
 mod cluster;
 mod compliance;
 mod confine;

@@ -133,6 +133,9 @@ impl Pops for Api {
                     "question.route shows routes and prices: call Routing.ExplainRoute",
                 ));
             }
+            if matches!(about, About::Centre(_)) {
+                return Err(Failure::invalid("question.centre shows tickets: call Centres.Query"));
+            }
             if matches!(about, About::TestCall(_)) {
                 return Err(Failure::invalid(
                     "question.test_call places a call, so it is no question: call Routing.TestTrunk",

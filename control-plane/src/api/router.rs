@@ -9,6 +9,7 @@ use proto::control::admin_server::{AdminServer, SERVICE_NAME as ADMIN};
 use proto::control::apps_server::{AppsServer, SERVICE_NAME as APPS};
 use proto::control::audit_server::{AuditServer, SERVICE_NAME as AUDIT};
 use proto::control::caps_server::{CapsServer, SERVICE_NAME as CAPS};
+use proto::control::centres_server::{CentresServer, SERVICE_NAME as CENTRES};
 use proto::control::cluster_server::{ClusterServer, SERVICE_NAME as CLUSTER};
 use proto::control::compliance_server::{ComplianceServer, SERVICE_NAME as COMPLIANCE};
 use proto::control::enrollment_server::{EnrollmentServer, SERVICE_NAME as ENROLLMENT};
@@ -39,6 +40,7 @@ pub(super) struct Router {
     admin: AdminServer<Api>,
     apps: AppsServer<Api>,
     caps: CapsServer<Api>,
+    centres: CentresServer<Api>,
     cluster: ClusterServer<Api>,
     compliance: ComplianceServer<Api>,
     numbers: NumbersServer<Api>,
@@ -64,6 +66,7 @@ impl Router {
             admin: AdminServer::new(api.clone()).max_decoding_message_size(bytes),
             apps: AppsServer::new(api.clone()).max_decoding_message_size(bytes),
             caps: CapsServer::new(api.clone()).max_decoding_message_size(bytes),
+            centres: CentresServer::new(api.clone()).max_decoding_message_size(bytes),
             cluster: ClusterServer::new(api.clone()).max_decoding_message_size(bytes),
             compliance: ComplianceServer::new(api.clone()).max_decoding_message_size(bytes),
             numbers: NumbersServer::new(api.clone()).max_decoding_message_size(bytes),
@@ -122,6 +125,7 @@ impl Service<http::Request<Body>> for Router {
             ADMIN => self.admin.call(request),
             APPS => self.apps.call(request),
             CAPS => self.caps.call(request),
+            CENTRES => self.centres.call(request),
             CLUSTER => self.cluster.call(request),
             COMPLIANCE => self.compliance.call(request),
             NUMBERS => self.numbers.call(request),

@@ -8,7 +8,7 @@ use crate::cluster::{Cluster, eventually};
 use crate::routing::{json, meshctl};
 
 /// Runs each line. One with `=>` must be refused with the words that follow.
-fn play(cluster: &Cluster, who: &str, script: &str) {
+pub(crate) fn play(cluster: &Cluster, who: &str, script: &str) {
     for line in script.lines().map(str::trim) {
         let (line, words) = line.split_once(" => ").unwrap_or((line, ""));
         let (code, _, stderr) = meshctl(cluster, who, line);

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use control_core::liveness::TTL;
+use proto::control::pop_question::About;
 use proto::control::pops_client::PopsClient;
 use proto::control::watch_client::WatchClient;
 use proto::control::watch_response::Kind as Item;
@@ -54,7 +55,7 @@ struct FakePop {
     calls: watch::Receiver<u32>,
     view_revision: Arc<AtomicU64>,
     /// Its answer to every question; `None`: it gives none.
-    document: Option<&'static str>,
+    answer: Option<fn(About) -> PopAnswer>,
 }
 
 impl FakePop {
@@ -63,7 +64,7 @@ impl FakePop {
         let (_, calls) = watch::channel(0);
         (
             unseen_sender,
-            Self { pop_id, epoch, unseen, calls, view_revision: Arc::default(), document: None },
+            Self { pop_id, epoch, unseen, calls, view_revision: Arc::default(), answer: None },
         )
     }
 
@@ -98,11 +99,10 @@ async fn beat(channel: Channel, mut pop: FakePop) {
             if let Ok(answers) = pops.heartbeat(ReceiverStream::new(stream)).await {
                 let mut answers = answers.into_inner();
                 while let Ok(Some(received)) = answers.message().await {
-                    let Some(document) = responder.document else { continue };
+                    let Some(answer) = responder.answer else { continue };
                     for question in received.questions {
                         let number = question.number;
-                        let document = document.to_owned();
-                        let answers = vec![PopAnswer { number, document, ..<_>::default() }];
+                        let answers = vec![PopAnswer { number, ..answer(question.about.unwrap()) }];
                         let _ = beats.send(HeartbeatRequest { answers, ..responder.beat() }).await;
                     }
                 }
@@ -124,6 +124,16 @@ fn beats(cluster: &Cluster, epoch: u64) -> JoinSet<()> {
 fn beats_of(cluster: &Cluster, pop: &FakePop) -> JoinSet<()> {
     let channels = cluster.alive().map(|node| cluster.channel(node, pop.pop_id));
     channels.map(|channel| beat(channel, pop.clone())).collect()
+}
+
+/// Sends heartbeats and answers questions, until dropped.
+pub(crate) fn answering_pop(
+    cluster: &Cluster,
+    pop_id: &'static str,
+    epoch: u64,
+    answer: fn(About) -> PopAnswer,
+) -> JoinSet<()> {
+    beats_of(cluster, &FakePop { answer: Some(answer), ..FakePop::new(pop_id, epoch).1 })
 }
 
 /// The wires of a host, one to each node: the kernel ends the connections of a process that died.
@@ -365,11 +375,12 @@ async fn a_pop_that_beats_and_answers_nothing_is_named_and_hides_no_other() {
     cluster.issue("ca", Kind::Pop, "sin1", "eu");
     let (_, silent) = FakePop::new("fra1", register(&cluster).await);
     let (_, mut sin1) = FakePop::new("sin1", register_as(&cluster, "sin1", "sin1").await);
-    sin1.document = Some(
-        r#"{"peers": [], "takeovers": [{"trunk": "telco", "legs": 1}],
+    sin1.answer = Some(|_| {
+        let document = r#"{"peers": [], "takeovers": [{"trunk": "telco", "legs": 1}],
             "calls": [{"call_id": "c0ffee", "role": "egress", "phase": "answered", "peer": "fra1",
-                       "age_seconds": 1, "guardians": []}]}"#,
-    );
+                       "age_seconds": 1, "guardians": []}]}"#;
+        PopAnswer { document: document.into(), ..<_>::default() }
+    });
     let _beating = [beats_of(&cluster, &silent), beats_of(&cluster, &sin1)];
     wait_for_heartbeats(&cluster, 2).await;
     let row = "no answer: it is silent";

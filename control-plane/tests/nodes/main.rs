@@ -14,6 +14,7 @@ mod api_refusals;
 mod apps;
 mod backups;
 mod catch_up;
+mod centres;
 mod costly_mistakes;
 mod damage;
 mod fencing;

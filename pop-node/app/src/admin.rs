@@ -26,6 +26,7 @@ use proto::id::PopId;
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
 
+use super::centre_reports::CentreReports;
 use super::driver::{DriverInput, Status};
 use super::http::{self, Response};
 
@@ -148,6 +149,7 @@ pub(super) fn answer_operators(
     links: Links,
     mut eraser: Eraser,
     clock: Clock,
+    centres: CentreReports,
 ) -> mpsc::Sender<OperatorQuery> {
     let (queries, mut questions) = mpsc::channel(QUESTIONS_MAX);
     tokio::spawn(async move {
@@ -155,10 +157,8 @@ pub(super) fn answer_operators(
             let response = match question.about {
                 Some(About::Paths(about)) => on_paths(&about, &links, clock).await,
                 Some(About::Erasure(wanted)) => eraser.answer(&wanted),
-                Some(About::Facts(about)) => {
-                    let document = json!(pop_shell::facts::of_process(&about)).to_string();
-                    Ok(PopAnswer { document, ..PopAnswer::default() })
-                }
+                Some(About::Facts(about)) => Ok(centres.facts(&about).await),
+                Some(About::Centre(about)) => Ok(centres.answer(&about).await),
                 _ => Err("this node only runs programs: ask a POP".to_owned()),
             };
             let _ = answer.send(

@@ -7,6 +7,7 @@
 mod admin;
 mod api;
 mod centre;
+mod centre_reports;
 mod driver;
 mod events;
 mod http;
@@ -94,8 +95,9 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
     // An application node reports no POP as unreachable.
     settings.unseen = watch::channel(BTreeSet::new()).1;
     let (control_events, control_in) = mpsc::channel(EVENTS_MAX);
-    let queries =
-        admin::answer_operators(links.clone(), Eraser::new(&config.data_dir, &outbox), clock);
+    let eraser = Eraser::new(&config.data_dir, &outbox);
+    let live = centre_reports::CentreReports::new(&routers, apps.centre.is_some());
+    let queries = admin::answer_operators(links.clone(), eraser, clock, live);
     let view = node.view().clone();
     let control =
         control::Client::start(settings, &credentials, view, control_events, queries, peers)?;

@@ -26,7 +26,7 @@ use proto::raft::command::Kind;
 use proto::raft::{Command, Reason, Rejected};
 
 pub use crate::check::LIST_MAX;
-use crate::check::{Check, bounded, host, label, text};
+use crate::check::{Check, address, bounded, host, label, text, web_address};
 use crate::object::{self, Object as _};
 
 /// The limit applies to the encoded command.
@@ -145,42 +145,12 @@ fn unique<'a>(name: &str, mut values: impl Iterator<Item = &'a String>) -> Check
 /// A POP may have this many upstreams.
 const OVERLAY_ADDRESSES_MAX: usize = 16;
 
-fn address(name: &str, value: &str) -> Check {
-    let parts = value.rsplit_once(':').map(|(h, p)| (h, p.parse::<u16>()));
-    let Some((host_part, Ok(1..))) = parts else {
-        return Err(format!("{name} {value:?} is not host:port"));
-    };
-    let bare = host_part.strip_prefix('[').and_then(|h| h.strip_suffix(']'));
-    match bare {
-        Some(v6) => v6
-            .parse::<std::net::Ipv6Addr>()
-            .map(|_| ())
-            .map_err(|_| format!("{name} {value:?} has no IPv6 address in its brackets")),
-        None => host(name, host_part),
-    }
-}
-
 /// Accepts one `host:port` for each upstream of the POP, with commas between and IPv6 in brackets.
 fn overlay_addresses(value: &str) -> Check {
     if value.split(',').count() > OVERLAY_ADDRESSES_MAX {
         return Err(format!("overlay_address {value:?} has more than {OVERLAY_ADDRESSES_MAX}"));
     }
     value.split(',').try_for_each(|one| address("overlay_address", one))
-}
-
-/// Accepts an HTTP URL without a password, which anybody who may list the URL could read.
-fn web_address(name: &str, value: &str) -> Check {
-    let rest = value.strip_prefix("https://").or_else(|| value.strip_prefix("http://"));
-    let authority = rest.and_then(|rest| rest.split(['/', '?', '#']).next()).unwrap_or_default();
-    let has_host =
-        address(name, authority).or_else(|_| address(name, &format!("{authority}:80"))).is_ok();
-    if !has_host || value.contains(' ') {
-        return Err(format!(
-            "{name} must be like https://example.com/voice, without spaces or a password \
-             (your server can check X-Twilio-Signature instead)"
-        ));
-    }
-    text(name, value, 1024)
 }
 
 #[cfg(test)]

@@ -66,6 +66,11 @@ impl Collection {
         self.scope != Scope::Mesh
     }
 
+    /// Returns whether a tenant has only one, whose id is the tenant's name.
+    pub fn is_singleton(&self) -> bool {
+        self.scope == Scope::Tenant { count_max: 1 }
+    }
+
     /// Returns `None` if the body is not a message of this kind.
     pub fn parse(&self, body: &[u8]) -> Option<ParsedObject> {
         (self.parse)(body)

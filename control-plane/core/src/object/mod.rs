@@ -5,6 +5,7 @@
 //!
 //! Deliberately left out: secrets. Every watcher receives every object, and an etag is a hash of the content.
 
+mod centre;
 mod collection;
 mod domain;
 #[cfg(test)]
@@ -13,13 +14,13 @@ pub(crate) mod fixtures;
 pub use collection::{Collection, ParsedObject, Released, check_key, delete_command, put_command};
 pub(crate) use collection::{check_delete, check_put};
 use prost::Message;
-use proto::control::{AnyObject, ObjectKey};
+use proto::control::{AnyObject, Centre, Domain, ObjectKey};
 use sha2::{Digest, Sha256};
 
 use crate::check::Check;
 
 /// Every kind of object.
-pub const COLLECTIONS: &[Collection] = &[Collection::of::<proto::control::Domain>()];
+pub const COLLECTIONS: &[Collection] = &[Collection::of::<Centre>(), Collection::of::<Domain>()];
 
 /// The limit on an encoded object.
 pub const BYTES_MAX: usize = 64 * 1024;
@@ -78,7 +79,7 @@ pub enum Scope {
     Mesh,
     /// Each object belongs to a tenant, and ids are unique only within it.
     Tenant {
-        /// The limit for one tenant.
+        /// The limit for one tenant. If it is 1, the id must be the tenant's name.
         count_max: usize,
     },
 }
@@ -87,6 +88,8 @@ pub enum Scope {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reference {
     App(String),
+    /// A trunk of that kind which no other object refers to, because its tokens do not name a tenant.
+    BrowserTrunk(String),
     Object(ObjectKey),
     Tenant(String),
     Trunk(String),
@@ -99,7 +102,7 @@ impl Reference {
             Self::App(id) => format!("apps/{id}"),
             Self::Object(key) => resource(key),
             Self::Tenant(id) => format!("tenants/{id}"),
-            Self::Trunk(id) => format!("trunks/{id}"),
+            Self::BrowserTrunk(id) | Self::Trunk(id) => format!("trunks/{id}"),
         }
     }
 }
@@ -142,7 +145,9 @@ pub fn name(key: &ObjectKey) -> String {
 
 /// Names an object in a message: "domain eu".
 pub fn describe(key: &ObjectKey) -> String {
-    format!("{} {}", noun(key), name(key))
+    let is_singleton = collection(&key.collection).is_some_and(Collection::is_singleton);
+    let name = if is_singleton && key.id == key.tenant { key.id.clone() } else { name(key) };
+    format!("{} {name}", noun(key))
 }
 
 pub fn etag(body: &[u8]) -> String {

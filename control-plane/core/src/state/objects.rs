@@ -5,6 +5,7 @@
 //! decoding any object.
 
 use proto::control::{AnyObject, App, ObjectKey, Resource, Trunk, resource, resource_key};
+use proto::profile::phone;
 use proto::raft::{Done, Reason, Rejected, outcome};
 
 use super::tenants::TenantRecord;
@@ -44,7 +45,7 @@ fn describe(target: &Reference) -> String {
         Reference::App(id) => format!("app {id}"),
         Reference::Object(key) => object::describe(key),
         Reference::Tenant(id) => format!("tenant {id}"),
-        Reference::Trunk(id) => format!("trunk {id}"),
+        Reference::BrowserTrunk(id) | Reference::Trunk(id) => format!("trunk {id}"),
     }
 }
 
@@ -124,6 +125,7 @@ impl<S: Store> State<S> {
         let old = self.object(key);
         check_etag(key, &put.etag, old.as_ref())?;
         references(&parsed).try_for_each(|target| self.check_exists(&target))?;
+        references(&parsed).try_for_each(|target| self.check_browser_trunk(&target, key))?;
         match &old {
             Some(old) => self.delete_references(collection, old),
             None => self.check_count(collection, &key.tenant)?,
@@ -161,12 +163,23 @@ impl<S: Store> State<S> {
             Reference::Tenant(id) => {
                 self.tables.get::<TenantRecord>(id).is_some_and(|tenant| !tenant.etag.is_empty())
             }
-            Reference::Trunk(id) => self.tables.contains::<Trunk>(id),
+            Reference::BrowserTrunk(id) | Reference::Trunk(id) => self.tables.contains::<Trunk>(id),
         };
         if exists {
             return Ok(());
         }
         Err(rejected(Reason::NotFound, format!("there is no {}", describe(target))))
+    }
+
+    fn check_browser_trunk(&self, target: &Reference, key: &ObjectKey) -> Result<(), Rejected> {
+        let Reference::BrowserTrunk(id) = target else { return Ok(()) };
+        if !self.tables.get::<Trunk>(id).is_some_and(|trunk| phone::is_browser(&trunk)) {
+            let message =
+                format!("trunk {id} is not a browser trunk: name one with phone.kind=browser");
+            return Err(rejected(Reason::Invalid, message));
+        }
+        let is_own = self.tables.get_raw(&reference_key(target, &object::resource(key))).is_some();
+        if is_own { Ok(()) } else { self.check_unreferenced(target) }
     }
 
     pub(super) fn check_unreferenced(&self, target: &Reference) -> Result<(), Rejected> {

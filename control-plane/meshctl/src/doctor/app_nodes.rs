@@ -1,11 +1,11 @@
 //! Collects the facts about apps and application nodes.
 
 use anyhow::Result;
-use mesh_host::diagnosis::facts::ProcessFacts;
+use mesh_host::diagnosis::facts::AppNodeFacts;
 use proto::control::apps_client::AppsClient;
 use proto::control::list_pops_response::Entry;
 use proto::control::pop_question::About;
-use proto::control::{FactsQuestion, ListRequest, ReadConsistency};
+use proto::control::{App, FactsQuestion, ListRequest, ReadConsistency};
 use serde::Serialize;
 
 use crate::connect::{LIST_BYTES_MAX, Mesh};
@@ -15,11 +15,40 @@ use crate::survey;
 #[derive(Default, Serialize)]
 pub(super) struct AppNode {
     pub(super) name: String,
+    pub(super) region: String,
     pub(super) version: String,
     pub(super) is_lost: bool,
     pub(super) is_cordoned: bool,
+    /// It runs 0.2.0, which has no facts and no routers.
+    #[serde(skip)]
+    pub(super) is_too_old: bool,
     /// `None` if it is lost, or too old to report any.
-    pub(super) facts: Option<ProcessFacts>,
+    pub(super) facts: Option<AppNodeFacts>,
+}
+
+/// A step of a menu that names a queue or a calendar.
+#[derive(Default, Serialize)]
+pub(super) struct MenuReference {
+    pub(super) app: String,
+    pub(super) tenant: String,
+    pub(super) step: String,
+    pub(super) is_queue: bool,
+    pub(super) name: String,
+}
+
+fn menu_references(app: &App) -> impl Iterator<Item = MenuReference> {
+    app.menu.iter().flat_map(|menu| &menu.steps).flat_map(move |step| {
+        let names = [(true, &step.queue), (false, &step.calendar)];
+        names.into_iter().filter(|(_, name)| !name.is_empty()).map(move |(is_queue, name)| {
+            MenuReference {
+                app: app.app_id.clone(),
+                tenant: app.tenant.clone(),
+                step: step.name.clone(),
+                is_queue,
+                name: name.clone(),
+            }
+        })
+    })
 }
 
 /// Returns the node, and the reason if it should have answered but did not.
@@ -31,9 +60,11 @@ pub(super) async fn query(
     let pop = entry.pop.unwrap_or_default();
     let mut node = AppNode {
         name: pop.pop_id,
+        region: pop.region,
         version: pop.version,
         is_lost: !entry.alive || pop.fenced,
         is_cordoned: pop.cordoned,
+        is_too_old: false,
         facts: None,
     };
     if node.is_lost {
@@ -43,28 +74,34 @@ pub(super) async fn query(
         Ok(facts) => node.facts = Some(facts),
         // Nodes of 0.2.0 refuse the question.
         Err(why)
-            if why.downcast_ref().is_some_and(|why: &Refusal| why.has_reason("POP_REFUSED")) => {}
+            if why.downcast_ref().is_some_and(|why: &Refusal| why.has_reason("POP_REFUSED")) =>
+        {
+            node.is_too_old = true;
+        }
         Err(why) => return (node, Some(format!("{why:#}"))),
     }
     (node, None)
 }
 
-/// Returns the names of apps and menus; none with an older control node, or without permission.
-pub(super) async fn fetch_apps(mesh: &Mesh) -> Result<Vec<String>> {
+/// Returns the names of apps and menus, and the menus' references; none with an older control node, or without
+/// permission.
+pub(super) async fn fetch_apps(mesh: &Mesh) -> Result<(Vec<String>, Vec<MenuReference>)> {
     let mut request =
         ListRequest { consistency: ReadConsistency::Local.into(), ..ListRequest::default() };
     let mut names = Vec::new();
+    let mut references = Vec::new();
     loop {
         let list = async |channel, request| {
             AppsClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).list(request).await
         };
         let page = match mesh.call(request.clone(), list).await {
-            Err(why) if why.is::<Refusal>() => return Ok(names),
+            Err(why) if why.is::<Refusal>() => return Ok((names, references)),
             page => page?,
         };
+        references.extend(page.apps.iter().flat_map(menu_references));
         names.extend(page.apps.into_iter().map(|app| app.app_id));
         if page.next_page_token.is_empty() {
-            return Ok(names);
+            return Ok((names, references));
         }
         request.page_token = page.next_page_token;
     }

@@ -15,13 +15,14 @@ use proto::control::routing_client::RoutingClient;
 use proto::control::{FactsQuestion, ListPopsRequest, ListRequest, ReadConsistency};
 use serde::Serialize;
 
-use super::app_nodes::{self, AppNode};
+use super::app_nodes::{self, AppNode, MenuReference};
+use super::centres::{self, CentreFacts};
 use crate::connect::{LIST_BYTES_MAX, Mesh, Unreachable};
 use crate::pop_state::PopState;
 use crate::{status, survey};
 
 /// A control node gives a POP 3 s to answer.
-const FACTS_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const FACTS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The only input of the rules, and the whole content of a support bundle.
 #[derive(Default, Serialize)]
@@ -38,6 +39,10 @@ pub(super) struct Facts {
     pub(super) app_nodes: Vec<AppNode>,
     /// The names of apps and menus.
     pub(super) apps: Vec<String>,
+    pub(super) menu_references: Vec<MenuReference>,
+    /// `None` if they cannot be read.
+    pub(super) centres: Option<Vec<CentreFacts>>,
+    pub(super) browser_trunks: BTreeSet<String>,
     /// The POPs of each trunk.
     pub(super) trunks: BTreeMap<String, Vec<String>>,
     /// The trunks that are phone accounts.
@@ -124,8 +129,12 @@ pub(super) async fn gather(mesh: &Mesh, seconds: u32, call: Option<String>) -> R
         facts.missing.insert("trunks or destinations".into(), format!("{why:#}"));
     }
     match app_nodes::fetch_apps(&answering).await {
-        Ok(apps) => facts.apps = apps,
+        Ok(apps) => (facts.apps, facts.menu_references) = apps,
         Err(why) => drop(facts.missing.insert("apps".into(), format!("{why:#}"))),
+    }
+    match centres::fetch(&answering).await {
+        Ok(centres) => facts.centres = centres,
+        Err(why) => drop(facts.missing.insert("centres".into(), format!("{why:#}"))),
     }
     Ok(facts)
 }
@@ -263,6 +272,8 @@ async fn fetch_lists(mesh: &Mesh, facts: &mut Facts) -> Result<()> {
     let trunks = mesh.call(request.clone(), list).await?.trunks;
     let accounts = trunks.iter().filter(|trunk| proto::profile::phone::is_phone(trunk));
     facts.accounts = accounts.map(|trunk| trunk.trunk_id.clone()).collect();
+    let browsers = trunks.iter().filter(|trunk| proto::profile::phone::is_browser(trunk));
+    facts.browser_trunks = browsers.map(|trunk| trunk.trunk_id.clone()).collect();
     let open = trunks.iter().filter(|trunk| proto::profile::has_transit_by_default(trunk));
     facts.transit_trunks = open.map(|trunk| trunk.trunk_id.clone()).collect();
     facts.trunks = trunks.into_iter().map(|trunk| (trunk.trunk_id, trunk.pop_ids)).collect();

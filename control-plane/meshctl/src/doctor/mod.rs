@@ -2,6 +2,7 @@
 //! them into findings.
 
 mod app_nodes;
+pub(crate) mod centres;
 mod gather;
 pub(crate) mod health;
 mod rules;
@@ -28,10 +29,11 @@ use crate::values::duration_ms;
   meshctl doctor
   meshctl doctor carrier-de --since 30s
   meshctl doctor app/support
+  meshctl doctor centre/acme
   meshctl doctor --bundle ticket.json")]
 pub(crate) struct Doctor {
-    /// Only this POP, app node, control node (control-1), trunk, phone account, app (app/NAME) or call id
-    /// [default: the whole mesh]
+    /// Only this POP, app node, control node (control-1), trunk, phone account, app (app/NAME), contact
+    /// centre (centre/TENANT) or call id [default: the whole mesh]
     #[arg(value_name = "NODE|TRUNK|APP|CALL")]
     subject: Option<String>,
     #[command(flatten)]
@@ -63,6 +65,16 @@ pub(crate) async fn run(args: Doctor, mesh: &Mesh, printer: &Printer) -> Result<
     if let Some(app) = args.subject.as_deref().and_then(|subject| find_app(subject, &facts)) {
         is_whole = !facts.app_nodes.iter().any(|node| facts.missing.contains_key(&node.name));
         findings.retain(|one| one.app.as_deref() == Some(app) || one.code == "no_app_node");
+    } else if let Some(tenant) = args.subject.as_deref().and_then(|s| s.strip_prefix("centre/")) {
+        let exists = facts.centres.iter().flatten().any(|one| one.centre.tenant == tenant);
+        ensure!(
+            exists,
+            "{}there is no centre {tenant}: see `meshctl centres`",
+            name_missing(&facts)
+        );
+        is_whole = !facts.app_nodes.iter().any(|node| facts.missing.contains_key(&node.name));
+        findings
+            .retain(|one| one.centre.as_deref() == Some(tenant) || one.code == "centre_no_socket");
     } else if let Some(subject) = &args.subject {
         let nodes = nodes_of(subject, &facts)?;
         is_whole = !nodes.iter().any(|node| facts.missing.contains_key(*node));
@@ -110,7 +122,8 @@ fn nodes_of<'a>(subject: &str, facts: &'a Facts) -> Result<Vec<&'a str>> {
     let members =
         facts.members.iter().map(|member| member.name.as_str()).filter(|name| *name == subject);
     let app_nodes = facts.app_nodes.iter().filter(|node| {
-        let has_failures = node.facts.as_ref().is_some_and(|report| !report.failures.is_empty());
+        let has_failures =
+            node.facts.as_ref().is_some_and(|report| !report.process.failures.is_empty());
         node.name == subject || (facts.call.is_some() && has_failures)
     });
     let names = pops.map(|site| &site.name).chain(app_nodes.map(|node| &node.name));
@@ -126,8 +139,13 @@ fn nodes_of<'a>(subject: &str, facts: &'a Facts) -> Result<Vec<&'a str>> {
 }
 
 fn place(finding: &Finding) -> String {
-    if let Some(app) = &finding.app {
-        return format!("app {app} at {}", finding.node);
+    let app = finding.app.as_ref().map(|app| format!("app {app}"));
+    if let Some(owner) = app.or_else(|| Some(format!("centre {}", finding.centre.as_ref()?))) {
+        return if finding.node.is_empty() {
+            owner
+        } else {
+            format!("{owner} at {}", finding.node)
+        };
     }
     match (finding.node.as_str(), &finding.trunk) {
         ("", None) => "mesh".to_owned(),

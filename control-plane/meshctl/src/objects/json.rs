@@ -4,6 +4,7 @@
 //! from the schema, 64-bit integers are numbers, enum values are short and lowercase (`udp`), and bytes are
 //! hexadecimal. Unknown fields are errors.
 
+use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use anyhow::{Context, Result, bail};
@@ -11,7 +12,11 @@ use prost_reflect::{
     DescriptorPool, DynamicMessage, EnumDescriptor, EnumValueDescriptor, FieldDescriptor, Kind,
     MapKey, MessageDescriptor, ReflectMessage as _, Value as Field,
 };
+use proto::spelling::suggest;
 use serde_json::{Map, Value};
+
+/// The key under which the `toml` crate passes on an unquoted date.
+const TOML_DATE: &str = "$__toml_private_datetime";
 
 static POOL: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(proto::schema::DESCRIPTORS).unwrap_or_default());
@@ -22,14 +27,26 @@ pub(super) fn descriptor(name: &str) -> Result<MessageDescriptor> {
     descriptor.with_context(|| format!("the schema has no message {name}"))
 }
 
-/// Returns all fields, except optional ones that are absent.
-pub(super) fn from_message(message: &DynamicMessage) -> Map<String, Value> {
-    let descriptor = message.descriptor();
-    let fields = descriptor.fields().filter(|f| !f.supports_presence() || message.has_field(f));
-    fields.map(|f| (f.name().to_owned(), from_field(&message.get_field(&f), &f.kind()))).collect()
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fields {
+    /// All but optional ones that are absent.
+    All,
+    /// Those that a file would have to give.
+    Set,
 }
 
-fn from_field(field: &Field, kind: &Kind) -> Value {
+pub(super) fn from_message(message: &DynamicMessage, which: Fields) -> Map<String, Value> {
+    let descriptor = message.descriptor();
+    let fields = descriptor
+        .fields()
+        .filter(|f| message.has_field(f) || (which == Fields::All && !f.supports_presence()));
+    let entry = |f: FieldDescriptor| {
+        (f.name().to_owned(), from_field(&message.get_field(&f), &f.kind(), which))
+    };
+    fields.map(entry).collect()
+}
+
+fn from_field(field: &Field, kind: &Kind, which: Fields) -> Value {
     match field {
         Field::Bool(value) => (*value).into(),
         Field::I32(value) => (*value).into(),
@@ -44,14 +61,14 @@ fn from_field(field: &Field, kind: &Kind) -> Value {
             let value = kind.as_enum().and_then(|values| values.get_value(*number));
             value.map_or_else(|| (*number).into(), |value| short_name(&value).into())
         }
-        Field::Message(message) => from_message(message).into(),
-        Field::List(items) => items.iter().map(|item| from_field(item, kind)).collect(),
+        Field::Message(message) => from_message(message, which).into(),
+        Field::List(items) => items.iter().map(|item| from_field(item, kind, which)).collect(),
         Field::Map(entries) => {
             let kind = kind.as_message().map_or(Kind::String, |e| e.map_entry_value_field().kind());
             let mut entries: Vec<_> = entries.iter().collect();
             entries.sort_by_key(|(key, _)| *key);
             let entry = |(key, value): (&MapKey, &Field)| {
-                (key.as_str().unwrap_or_default().to_owned(), from_field(value, &kind))
+                (key.as_str().unwrap_or_default().to_owned(), from_field(value, &kind, which))
             };
             Value::Object(entries.into_iter().map(entry).collect())
         }
@@ -71,50 +88,75 @@ fn short_name(value: &EnumValueDescriptor) -> String {
     value.name().strip_prefix(&prefix).unwrap_or(value.name()).to_ascii_lowercase()
 }
 
+/// `prefix` is the message's path for errors, such as `queues.sales.`.
 pub(super) fn to_message(
     descriptor: MessageDescriptor,
     fields: &Map<String, Value>,
+    prefix: &str,
 ) -> Result<DynamicMessage> {
     let mut message = DynamicMessage::new(descriptor.clone());
     for (name, value) in fields {
+        let path = format!("{prefix}{}", name.escape_debug());
         let Some(field) = descriptor.get_field_by_name(name) else {
             let names: Vec<_> = descriptor.fields().map(|field| field.name().to_owned()).collect();
-            bail!("unknown field {name:?}: the fields are {}", names.join(", "));
+            let all = format!("the fields are {}", names.join(", "));
+            bail!("{path} is unknown: {}", suggest(name, names.iter().map(String::as_str), &all));
         };
         if value.is_null() {
             continue;
         }
         let oneof = field.containing_oneof();
         if let Some(other) = oneof.and_then(|oneof| oneof.fields().find(|f| message.has_field(f))) {
-            bail!("{} and {name} cannot both be given", other.name());
+            bail!("{prefix}{} and {name} cannot both be given", other.name());
         }
-        message.try_set_field(&field, to_field(&field, value).with_context(|| name.clone())?)?;
+        message.try_set_field(&field, to_field(&field, value, &path)?)?;
     }
     Ok(message)
 }
 
-fn to_field(field: &FieldDescriptor, value: &Value) -> Result<Field> {
+fn as_table<'a>(value: &'a Value, path: &str) -> Result<&'a Map<String, Value>> {
+    value.as_object().with_context(|| format!("{path}: must be a table"))
+}
+
+fn to_field(field: &FieldDescriptor, value: &Value, path: &str) -> Result<Field> {
     let kind = field.kind();
     if let Some(entry) = kind.as_message().filter(|_| field.is_map()) {
         let kind = entry.map_entry_value_field().kind();
-        let entries = value.as_object().context("must be a table")?.iter().map(|(key, value)| {
-            let value = to_single(&kind, value).with_context(|| key.clone())?;
-            Ok((MapKey::String(key.clone()), value))
-        });
-        return entries.collect::<Result<_>>().map(Field::Map);
+        let mut entries = HashMap::new();
+        let mut open: Vec<_> = as_table(value, path)?.iter().map(|(k, v)| (k.clone(), v)).collect();
+        while let Some((key, value)) = open.pop() {
+            let path = format!("{path}.{}", key.escape_debug());
+            // TOML reads the unquoted key `lang.de` as two nested tables.
+            if let Some(nested) = value.as_object().filter(|nested| !nested.is_empty())
+                && kind.as_message().is_none()
+                && !nested.contains_key(TOML_DATE)
+            {
+                open.extend(nested.iter().map(|(rest, value)| (format!("{key}.{rest}"), value)));
+            } else if entries.insert(MapKey::String(key), to_item(&kind, value, &path)?).is_some() {
+                bail!("{path} is given twice");
+            }
+        }
+        return Ok(Field::Map(entries));
     }
     if field.is_list() {
-        let items = value.as_array().context("must be a list")?;
-        return items
-            .iter()
-            .map(|item| to_single(&kind, item))
-            .collect::<Result<_>>()
-            .map(Field::List);
+        let items = value.as_array().with_context(|| format!("{path}: must be a list"))?;
+        let item = |(index, item)| to_item(&kind, item, &format!("{path}[{index}]"));
+        return items.iter().enumerate().map(item).collect::<Result<_>>().map(Field::List);
     }
-    to_single(&kind, value)
+    to_item(&kind, value, path)
 }
 
-fn to_single(kind: &Kind, value: &Value) -> Result<Field> {
+fn to_item(kind: &Kind, value: &Value, path: &str) -> Result<Field> {
+    match kind {
+        Kind::Message(descriptor) => {
+            to_message(descriptor.clone(), as_table(value, path)?, &format!("{path}."))
+                .map(Field::Message)
+        }
+        _ => to_scalar(kind, value.get(TOML_DATE).unwrap_or(value)).context(path.to_owned()),
+    }
+}
+
+fn to_scalar(kind: &Kind, value: &Value) -> Result<Field> {
     let value = value.clone();
     Ok(match kind {
         Kind::Bool => Field::Bool(serde_json::from_value(value)?),
@@ -129,10 +171,7 @@ fn to_single(kind: &Kind, value: &Value) -> Result<Field> {
             Field::Bytes(value.as_str().and_then(from_hex).context("must be hexadecimal")?.into())
         }
         Kind::Enum(values) => Field::EnumNumber(to_enum(values, &value)?),
-        Kind::Message(descriptor) => {
-            let fields = value.as_object().context("must be a table")?;
-            Field::Message(to_message(descriptor.clone(), fields)?)
-        }
+        Kind::Message(_) => bail!("must be a table"),
     })
 }
 
@@ -157,7 +196,7 @@ mod tests {
     use super::*;
 
     fn parse(message: &str, value: &Value) -> Result<DynamicMessage> {
-        to_message(descriptor(message)?, value.as_object().context("a table")?)
+        to_message(descriptor(message)?, value.as_object().context("a table")?, "")
     }
 
     #[test]
@@ -170,17 +209,17 @@ mod tests {
         let message = parse("Tenant", &tenant).unwrap();
         let typed: Tenant = message.transcode_to().unwrap();
         assert_eq!((typed.end_user_type(), typed.max_numbers), (EndUserType::Business, u64::MAX));
-        assert_eq!(Value::Object(from_message(&message)), tenant);
+        assert_eq!(Value::Object(from_message(&message, Fields::All)), tenant);
         let token = parse("AppToken", &json!({ "secret_sha256": "00ff" })).unwrap();
-        assert_eq!(from_message(&token).get("secret_sha256"), Some(&json!("00ff")));
+        assert_eq!(from_message(&token, Fields::All).get("secret_sha256"), Some(&json!("00ff")));
     }
 
     #[test]
     fn a_json_error_names_its_field() {
         for (message, value, words) in [
-            ("Tenant", json!({ "tenent": "a" }), "unknown field \"tenent\""),
+            ("Tenant", json!({ "tenent": "a" }), "tenent is unknown: did you mean \"tenant\"?"),
             ("Tenant", json!({ "max_numbers": -1 }), "max_numbers: invalid value"),
-            ("Tenant", json!({ "tags": [{ "key": 1 }] }), "tags: key: invalid type"),
+            ("Tenant", json!({ "tags": [{ "key": 1 }] }), "tags[0].key: invalid type"),
             ("Tenant", json!({ "tags": "vip" }), "tags: must be a list"),
             ("Tenant", json!({ "end_user_type": "x" }), "unspecified, individual, business"),
             ("AppToken", json!({ "secret_sha256": "0" }), "must be hexadecimal"),

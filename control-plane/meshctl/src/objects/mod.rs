@@ -4,12 +4,13 @@ mod json;
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use clap::error::ErrorKind;
 use clap::{ArgMatches, Args, Command, FromArgMatches, Subcommand};
 use control_core::object::{self, COLLECTIONS, Collection};
 use prost::Message as _;
 use prost_reflect::{DynamicMessage, MessageDescriptor};
+use proto::centre::COLLECTION as CENTRES;
 use proto::control::objects_client::ObjectsClient;
 use proto::control::{
     AnyObject, DeleteObjectRequest, GetObjectRequest, ListObjectsRequest, ObjectKey,
@@ -17,12 +18,16 @@ use proto::control::{
 };
 use serde_json::{Map, Value, json};
 
+use self::json::Fields;
+use crate::centres::{self, live};
 use crate::cli::{Pages, Read, Write};
 use crate::connect::{Mesh, options};
+use crate::review::print_warnings;
 use crate::table::{Layout, Printer, or_dash};
 
-/// A list shows at most this many of a kind's scalar fields.
-const COLUMNS_MAX: usize = 5;
+/// A list shows at most this many of a kind's fields, and this many names in a cell.
+const COLUMNS_MAX: usize = 7;
+const NAMES_MAX: usize = 3;
 
 /// A command of any kind in [`nouns`].
 pub(crate) struct Objects {
@@ -34,17 +39,22 @@ pub(crate) struct Objects {
 enum Verb {
     /// Create or replace one from a file
     Put {
-        /// TOML or JSON file in the format of `get --output json`, or - for standard input; an etag in it is
-        /// ignored
-        #[arg(long, value_name = "FILE")]
-        file: PathBuf,
+        /// TOML or JSON file as `get` prints it, or - for standard input; an etag in it is ignored
+        #[arg(value_name = "FILE", required_unless_present = "file")]
+        path: Option<PathBuf>,
+        /// The same as FILE
+        #[arg(long, value_name = "FILE", conflicts_with = "path", hide = true)]
+        file: Option<PathBuf>,
+        /// The tenant that owns it, unless the file names it
+        #[arg(long)]
+        tenant: Option<String>,
         /// Write only if the stored one has this etag; 0 if it must not exist
         #[arg(long)]
         etag: Option<String>,
         #[command(flatten)]
         write: Write,
     },
-    /// Print one; its JSON output is what `put --file` accepts
+    /// Print one in the format that `put` accepts
     Get {
         #[command(flatten)]
         name: Name,
@@ -71,12 +81,15 @@ enum Verb {
         #[command(flatten)]
         write: Write,
     },
+    /// Only centres have live state.
+    #[command(skip)]
+    Show(live::Show),
 }
 
 #[derive(Args)]
 struct Name {
     /// Its id
-    id: String,
+    id: Option<String>,
     /// The tenant that owns it
     #[arg(long)]
     tenant: Option<String>,
@@ -88,15 +101,32 @@ pub(crate) fn nouns() -> impl Iterator<Item = &'static Collection> {
 }
 
 fn noun_command(collection: &'static Collection) -> Command {
-    let noun = Verb::augment_subcommands(Command::new(collection.name));
-    let noun = noun.about(collection.about).subcommand_required(true).arg_required_else_help(true);
+    let mut noun = Verb::augment_subcommands(Command::new(collection.name).alias(collection.noun));
     let has_tenants = collection.has_tenants();
-    ["get", "list", "delete"].into_iter().fold(noun, |noun, verb| {
-        let is_required = has_tenants && verb != "list";
-        noun.mut_subcommand(verb, |verb| {
-            verb.mut_arg("tenant", |tenant| tenant.hide(!has_tenants).required(is_required))
-        })
-    })
+    for verb in ["put", "get", "list", "delete"] {
+        noun = noun.mut_subcommand(verb, |command| {
+            let command = command.mut_arg("tenant", |tenant| tenant.hide(!has_tenants));
+            match verb {
+                "put" | "list" => command,
+                _ if collection.is_singleton() => command
+                    .mut_arg("id", |id| {
+                        id.value_name("TENANT")
+                            .help("Tenant name")
+                            .required_unless_present("tenant")
+                    })
+                    .mut_arg("tenant", |tenant| tenant.hide(true)),
+                _ => command
+                    .mut_arg("id", |id| id.required(true))
+                    .mut_arg("tenant", |tenant| tenant.required(has_tenants)),
+            }
+        });
+    }
+    if collection.name == CENTRES {
+        let show = live::Show::augment_args(Command::new("show"));
+        let show = show.about("Show the router's node, and the state of queues and agents");
+        noun = noun.subcommand(show).mut_subcommand("put", |put| put.after_help(centres::EXAMPLE));
+    }
+    noun.about(collection.about).subcommand_required(true).arg_required_else_help(true)
 }
 
 impl Subcommand for Objects {
@@ -119,7 +149,11 @@ impl FromArgMatches for Objects {
             root.subcommand().and_then(|(name, verb)| Some((object::collection(name)?, verb)));
         let (collection, verb) =
             noun.ok_or_else(|| clap::Error::new(ErrorKind::InvalidSubcommand))?;
-        Ok(Self { collection, verb: Verb::from_arg_matches(verb)? })
+        let verb = match verb.subcommand() {
+            Some(("show", show)) => Verb::Show(live::Show::from_arg_matches(show)?),
+            _ => Verb::from_arg_matches(verb)?,
+        };
+        Ok(Self { collection, verb })
     }
 
     fn update_from_arg_matches(&mut self, root: &ArgMatches) -> Result<(), clap::Error> {
@@ -130,16 +164,23 @@ impl FromArgMatches for Objects {
 
 pub(crate) async fn run(command: Objects, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let Objects { collection, verb } = command;
-    let key = |Name { id, tenant }| ObjectKey {
-        collection: collection.name.into(),
-        tenant: tenant.unwrap_or_default(),
-        id,
+    let key = |Name { id, tenant }| {
+        let tenant = tenant.or_else(|| id.clone().filter(|_| collection.is_singleton()));
+        let tenant = tenant.unwrap_or_default();
+        ObjectKey { collection: collection.name.into(), id: id.unwrap_or(tenant.clone()), tenant }
     };
     match verb {
-        Verb::Put { file, etag, write } => {
-            put(collection.name, &file, etag.unwrap_or_default(), &write, mesh, printer).await
+        Verb::Put { path, file, tenant, etag, write } => {
+            let object = read_file(collection, &path.or(file).unwrap_or_default(), tenant)?;
+            store(AnyObject { etag: etag.unwrap_or_default(), ..object }, &write, mesh, printer)
+                .await
         }
-        Verb::Get { name, read } => get(key(name), read, mesh, printer).await,
+        Verb::Get { name, read } => {
+            let object = fetch(key(name), read, mesh).await?;
+            let text = toml::to_string(&json::from_message(&decode(&object)?, Fields::Set))?;
+            printer.done(&document(&object)?, text.trim_end())
+        }
+        Verb::Show(show) => live::show(show, mesh, printer).await,
         Verb::List { tenant, pages, read } => {
             list(collection.name, &tenant.unwrap_or_default(), pages, read, mesh, printer).await
         }
@@ -157,28 +198,67 @@ pub(crate) async fn put(
     mesh: &Mesh,
     printer: &Printer,
 ) -> Result<()> {
-    let (collection, descriptor) = find(collection)?;
-    let mut fields: Map<String, Value> = crate::docs::read(file)?;
+    let object = read_file(find(collection)?.0, file, None)?;
+    store(AnyObject { etag, ..object }, write, mesh, printer).await
+}
+
+fn read_file(collection: &Collection, file: &Path, tenant: Option<String>) -> Result<AnyObject> {
+    let fields = crate::docs::read(file)?;
+    to_object(collection, fields, tenant)
+        .with_context(|| format!("{} is not valid", file.display()))
+}
+
+fn to_object(
+    collection: &Collection,
+    mut fields: Map<String, Value>,
+    tenant: Option<String>,
+) -> Result<AnyObject> {
     fields.remove("etag");
-    let message = json::to_message(descriptor, &fields);
-    let message = message.with_context(|| format!("{} is not valid", file.display()))?;
+    if let Some(tenant) = tenant
+        && let Some(named) = fields.insert("tenant".into(), tenant.clone().into())
+        && named != tenant
+    {
+        bail!("its tenant is {named}, but --tenant is {tenant}: remove one");
+    }
+    if collection.name == CENTRES {
+        centres::expand(&mut fields)?;
+    }
+    let message = json::to_message(json::descriptor(collection.message)?, &fields, "")?;
     let parsed =
         collection.parse(&message.encode_to_vec()).context("the object cannot be encoded")?;
-    let name = object::describe(&parsed.key);
-    let object = Some(AnyObject { key: Some(parsed.key), body: parsed.body, etag });
-    let request = PutObjectRequest { options: options(write), object };
+    ensure!(
+        !(collection.has_tenants() && parsed.key.tenant.is_empty()),
+        "it names no tenant: add --tenant NAME"
+    );
+    Ok(AnyObject { key: Some(parsed.key), body: parsed.body, etag: String::new() })
+}
+
+async fn store(object: AnyObject, write: &Write, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let key = object.key.clone().unwrap_or_default();
+    let warnings = match key.collection.as_str() {
+        CENTRES => centres::review(&object.body, mesh).await?,
+        _ => Vec::new(),
+    };
+    let request = PutObjectRequest { options: options(write), object: Some(object) };
     let ask = async |channel, request| ObjectsClient::new(channel).put(request).await;
     let answer = mesh.call(request, ask).await?;
     let revision = answer.header.unwrap_or_default().revision;
     let stored = document(&answer.object.unwrap_or_default())?;
-    let sentence = format!("{name} stored at revision {revision}");
-    printer.done(&json!({ collection.noun: stored, "revision": revision }), &sentence)
+    let sentence = format!("{} stored at revision {revision}", object::describe(&key));
+    let warnings = print_warnings(warnings, printer);
+    let noun = object::noun(&key);
+    printer.done(&json!({ noun: stored, "revision": revision, "warnings": warnings }), &sentence)
 }
 
-pub(crate) async fn get(key: ObjectKey, read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
+pub(crate) async fn fetch(key: ObjectKey, read: Read, mesh: &Mesh) -> Result<AnyObject> {
     let request = GetObjectRequest { key: Some(key), read: read.options() };
     let ask = async |channel, request| ObjectsClient::new(channel).get(request).await;
-    let document = document(&mesh.call(request, ask).await?.object.unwrap_or_default())?;
+    Ok(mesh.call(request, ask).await?.object.unwrap_or_default())
+}
+
+/// Prints an object of a released kind as a table.
+pub(crate) async fn get(key: ObjectKey, read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let document = document(&fetch(key, read, mesh).await?)?;
     let rows: Vec<_> = document.iter().map(|(key, value)| vec![key.clone(), cell(value)]).collect();
     printer.list(&document, &["SETTING", "VALUE"], &rows)
 }
@@ -192,14 +272,11 @@ async fn list(
     printer: &Printer,
 ) -> Result<()> {
     let (_, descriptor) = find(collection)?;
-    let is_scalar = |field: &prost_reflect::FieldDescriptor| {
-        !field.is_list() && field.kind().as_message().is_none()
-    };
-    let scalars = descriptor.fields().filter(is_scalar).take(COLUMNS_MAX);
-    let columns: Vec<_> = scalars.map(|field| field.name().to_owned()).collect();
+    let fields = descriptor.fields().filter(|f| f.is_map() || f.kind().as_message().is_none());
+    let columns: Vec<_> = fields.take(COLUMNS_MAX).map(|field| field.name().to_owned()).collect();
     let entry = |object: &AnyObject| {
         let document = document(object)?;
-        let row = columns.iter().map(|name| cell(document.get(name).unwrap_or(&Value::Null)));
+        let row = columns.iter().map(|name| summary(document.get(name).unwrap_or(&Value::Null)));
         anyhow::Ok((row.collect::<Vec<_>>(), document))
     };
     let fetch = async |page_size: u32, page_token: String| {
@@ -244,17 +321,30 @@ fn find(name: &str) -> Result<(&'static Collection, MessageDescriptor)> {
     Ok((collection, json::descriptor(collection.message)?))
 }
 
+fn decode(object: &AnyObject) -> Result<DynamicMessage> {
+    let (_, descriptor) = find(object.key.as_ref().map_or("", |key| &key.collection))?;
+    Ok(DynamicMessage::decode(descriptor, object.body.as_slice())?)
+}
+
 /// Returns the fields of an object and its etag.
 fn document(object: &AnyObject) -> Result<Map<String, Value>> {
-    let (_, descriptor) = find(object.key.as_ref().map_or("", |key| &key.collection))?;
-    let mut fields =
-        json::from_message(&DynamicMessage::decode(descriptor, object.body.as_slice())?);
+    let mut fields = json::from_message(&decode(object)?, Fields::All);
     fields.insert("etag".into(), object.etag.clone().into());
     Ok(fields)
 }
 
+/// Formats a list by its items and a map by its keys, or a long one by its length.
+fn summary(value: &Value) -> String {
+    let names: Vec<_> = match value {
+        Value::Array(items) => items.iter().map(cell).collect(),
+        Value::Object(entries) => entries.keys().cloned().collect(),
+        single => return cell(single),
+    };
+    if names.len() > NAMES_MAX { format!("({})", names.len()) } else { or_dash(names.join(",")) }
+}
+
 /// Formats a value on one line.
-fn cell(value: &Value) -> String {
+pub(crate) fn cell(value: &Value) -> String {
     match value {
         Value::Null => or_dash(""),
         Value::String(text) if !text.contains(char::is_control) => or_dash(text),
@@ -281,6 +371,57 @@ mod tests {
         let matches = root.get_matches_from(["meshctl", "domains", "delete", "eu", "--etag", "ab"]);
         let Objects { collection, verb } = Objects::from_arg_matches(&matches).unwrap();
         let Verb::Delete { name, etag, .. } = verb else { panic!("another verb") };
-        assert_eq!((collection.name, &*name.id, etag.as_deref()), ("domains", "eu", Some("ab")));
+        assert_eq!(
+            (collection.name, name.id.as_deref(), etag.as_deref()),
+            ("domains", Some("eu"), Some("ab"))
+        );
+    }
+
+    fn read_centre(bytes: &[u8], tenant: Option<&str>) -> Result<AnyObject> {
+        let file = tempfile::NamedTempFile::new()?;
+        std::fs::write(&file, bytes)?;
+        read_file(find(CENTRES)?.0, file.path(), tenant.map(str::to_owned))
+    }
+
+    const CENTRE: &str = r#"trunk = "web"
+        blocks = { voice = ["chat"], chat = [] }
+        calendars.riyadh.except = [{ days = "2027-09-23" }]
+        [queues.empty]
+        [queues.support]
+        wrap_s = 0
+        steps = [{ skills = { "team.riyadh" = 1 } }, {}]
+    "#;
+
+    #[test]
+    fn a_file_is_read_as_editors_save_it_and_as_get_prints_it() {
+        let expected = read_centre(CENTRE.as_bytes(), Some("acme")).unwrap();
+        let printed = json::from_message(&decode(&expected).unwrap(), Fields::Set);
+        let windows = format!("\u{feff}{}", CENTRE.replace('\n', "\r\n"));
+        for bytes in [
+            windows.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            windows.into_bytes(),
+            CENTRE.replace("\"team.riyadh\"", "team.riyadh").into_bytes(),
+            CENTRE.replace("\"2027-09-23\"", "2027-09-23").into_bytes(),
+            toml::to_string(&printed).unwrap().into_bytes(),
+            serde_json::to_vec(&document(&expected).unwrap()).unwrap(),
+        ] {
+            assert_eq!(read_centre(&bytes, Some("acme")).unwrap(), expected);
+        }
+    }
+
+    #[test]
+    fn a_mistake_in_a_file_is_named_by_its_line_or_field() {
+        for (old, new, tenant, words) in [
+            ("", "", None, "add --tenant"),
+            ("trunk", "tenant = 'rival'\ntrunk", Some("acme"), "its tenant is \"rival\""),
+            ("= 0", "= ", Some("acme"), "line 6"),
+            ("wrap_s", "wrap", Some("acme"), "queues.support.wrap is unknown"),
+            ("{}]", "{ afters = 1 }]", Some("acme"), "steps[1].afters is unknown: did you mean"),
+            ("= 0", "= '15s'", Some("acme"), "queues.support.wrap_s: invalid type"),
+            ("trunk", "channels = {}\ntrunk", Some("acme"), "give only one"),
+        ] {
+            let error = read_centre(CENTRE.replace(old, new).as_bytes(), tenant).unwrap_err();
+            assert!(format!("{error:#}").contains(words), "{error:#}");
+        }
     }
 }

@@ -9,8 +9,8 @@ use proto::control as c;
 use proto::control::allocate_number_request::Which;
 
 use self::resources::{
-    app, app_token, binding, blocks, countries, in_country, number, object, of_tenant, pick, pool,
-    record, reservation, reviewed, rules, shelf, tenant, with_tenant,
+    app, app_token, binding, blocks, centre, countries, in_country, number, object, of_tenant,
+    pick, pool, record, reservation, reviewed, rules, shelf, tenant, with_tenant,
 };
 use super::AccessRequirement::{self, ControlNode, Fixed, Named, Nothing, Own};
 
@@ -136,6 +136,7 @@ static TABLE: &[Row] = &[
             }),
         ),
     ),
+    line("control.v1.Centres/Query", Named("read", of!(c::CentreQuestion, |m| centre(&m.tenant)))),
     line("control.v1.Cluster/Backup", Fixed("operate", "cluster/tables")),
     line("control.v1.Cluster/ChangeMembers", Fixed("operate", "cluster/members")),
     line("control.v1.Cluster/ListMembers", Fixed("read", "cluster/members")),

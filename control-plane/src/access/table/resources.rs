@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use control_core::object::{Object as _, collection_resource};
 use proto::control as c;
 use proto::e164::E164;
 
@@ -35,6 +36,14 @@ pub(super) fn of_tenant(id: &str, what: &str) -> String {
 
 pub(super) fn object(key: Option<&c::ObjectKey>) -> Vec<String> {
     key.map(control_core::object::resource).into_iter().collect()
+}
+
+/// Names the centre of one tenant, or all centres if none is given.
+pub(super) fn centre(tenant: &str) -> Vec<String> {
+    match tenant {
+        "" => vec![collection_resource(c::Centre::COLLECTION, "")],
+        tenant => object(Some(&c::Centre::key(tenant, tenant))),
+    }
 }
 
 pub(super) fn pool(name: &str) -> String {

@@ -44,8 +44,9 @@ const GONE: State = Err((Code::NotFound, "NOT_FOUND"));
 const STREAMS: [&str; 2] = ["Pops/Heartbeat", "Watch/Watch"];
 
 /// RPCs whose rows stand beside what they do: who may call them is asked of all of them here.
-const ELSEWHERE: [&str; 9] = [
-    "Access/", "Admin/", "Apps/", "Audit/", "Cluster/", "Enrol", "Objects/", "Storage/", "Tokens/",
+const ELSEWHERE: [&str; 10] = [
+    "Access/", "Admin/", "Apps/", "Audit/", "Centres/", "Cluster/", "Enrol", "Objects/",
+    "Storage/", "Tokens/",
 ];
 
 /// The prefix of the ids that stand for a dry run.

@@ -159,7 +159,6 @@ impl View {
             Some(ResourceKind::Domain(domain)) => {
                 self.programs.domains.insert(domain.domain_id.clone(), domain);
             }
-            // No kind in this envelope concerns a POP.
             Some(ResourceKind::Object(object)) => self.programs.put_object(&object),
             Some(ResourceKind::Grants(grants)) => self.put_grants(grants),
             Some(ResourceKind::Cap(cap)) => _ = self.fraud.caps.insert(cap.cap_id.clone(), cap),

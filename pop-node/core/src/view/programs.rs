@@ -121,7 +121,7 @@ impl View {
 
 #[cfg(test)]
 mod tests {
-    use proto::control::{Number, Resource};
+    use proto::control::{Change, Event, Number, Resource, ResourceKey, change, resource_key};
     use proto::id::Revision;
 
     use super::*;
@@ -157,6 +157,35 @@ mod tests {
         assert_eq!(rights("acme"), ([true, false, false], [true, false, true], [true, false]));
         assert_eq!(rights("other"), ([false, true, false], [false, true, false], [false; 2]));
         assert_eq!(rights(""), ([true, true, false], [true; 3], [true; 2]));
+    }
+
+    #[test]
+    fn a_centre_follows_the_watch_and_is_in_the_disk_copy() {
+        let centre = |tenant: &str, trunk: &str| {
+            centre::to_any(&Centre { tenant: tenant.into(), trunk: trunk.into(), ..<_>::default() })
+        };
+        let put = |object| change::Kind::Put(Resource { kind: Some(Kind::Object(object)) });
+        let delete = |object: AnyObject| {
+            change::Kind::Delete(ResourceKey { kind: object.key.map(resource_key::Kind::Object) })
+        };
+        let mut other_kind = centre("acme", "other");
+        other_kind.key.as_mut().unwrap().collection = "widgets".into();
+        let mut view = view_of(["acme", "rival"].map(|t| Kind::Object(centre(t, "old"))).into());
+        let steps = [
+            (put(centre("acme", "new")), Some("new")),
+            (put(other_kind.clone()), Some("new")),
+            (delete(other_kind), Some("new")),
+            (delete(centre("acme", "")), None),
+        ];
+        for (revision, (change, trunk)) in (2..).zip(steps) {
+            let changes = vec![Change { kind: Some(change) }];
+            let event = Event { revision, prev_revision: revision - 1, changes };
+            view.apply(ViewUpdate::Event(event)).unwrap();
+            for view in [&view, &View::decode(&view.encode()).unwrap()] {
+                assert_eq!(view.centre("acme").map(|centre| &*centre.trunk), trunk);
+                assert_eq!(view.centre("rival").unwrap().trunk, "old");
+            }
+        }
     }
 
     #[test]

@@ -71,6 +71,7 @@ async fn answer(
             Some(About::Facts(about)) => crate::facts::ask(&gatherer, about).await,
             Some(About::Route(request)) => route::explain(request, &signaling).await,
             Some(About::TestCall(wanted)) => trunk_test::run(wanted, &signaling, &clock).await,
+            Some(About::Centre(_)) => Err("a POP runs no router: ask an app node".to_owned()),
             None => Err("this POP's version does not support the query; upgrade it".to_owned()),
         };
         let response =

@@ -60,13 +60,47 @@ pub struct Counted {
     pub last_seconds_ago: u64,
 }
 
-/// What POPs and application nodes both report. An application node reports nothing else.
+/// What POPs and application nodes both report.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ProcessFacts {
     /// Starts that followed a process which did not shut down.
     pub crashes: Counted,
     pub failures: Vec<Failure>,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct AppNodeFacts {
+    #[serde(flatten)]
+    pub process: ProcessFacts,
+    /// It has `[apps] centre`.
+    pub serves_socket: bool,
+    /// By tenant.
+    pub routers: BTreeMap<String, RouterFacts>,
+}
+
+/// The state of a contact centre's router. Lists and maps have only the first few entries.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RouterFacts {
+    pub agents_online: u32,
+    pub waiting: u32,
+    /// Queues with waiting tickets.
+    pub queues: BTreeMap<String, QueueFacts>,
+    /// Agents who are away because their phones could not be reached.
+    pub no_phone: Vec<String>,
+    /// Skills in tokens that the centre does not list, each with an agent who has it.
+    pub unknown_skills: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct QueueFacts {
+    pub waiting: u32,
+    pub oldest_s: u32,
+    /// Waiting tickets that no available agent could take.
+    pub unservable: u32,
 }
 
 /// Work that can fail while the node itself is well.

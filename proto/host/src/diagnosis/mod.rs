@@ -13,6 +13,8 @@ pub struct Finding {
     pub node: String,
     pub trunk: Option<String>,
     pub app: Option<String>,
+    /// The tenant of a contact centre.
+    pub centre: Option<String>,
     pub sentence: String,
     pub evidence: Vec<String>,
     pub fix: String,
@@ -51,6 +53,11 @@ impl Finding {
     #[must_use]
     pub fn of_app(self, app: &str) -> Self {
         Self { app: Some(app.to_owned()), ..self }
+    }
+
+    #[must_use]
+    pub fn of_centre(self, tenant: &str) -> Self {
+        Self { centre: Some(tenant.to_owned()), ..self }
     }
 
     #[must_use]

@@ -1,6 +1,7 @@
 //! Pure rules from facts to findings: no I/O and no clock. docs/guides/troubleshooting.md describes each one.
 
 mod calls;
+pub(super) mod centres;
 mod mesh;
 mod phones;
 mod pop;
@@ -23,6 +24,7 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
         findings.extend(pop::judge(site, facts).into_iter().map(|one| one.at(&site.name)));
     }
     findings.extend(process::judge(facts));
+    findings.extend(centres::judge(facts));
     findings.extend(phones::judge(facts));
     findings.sort_by_key(|one| Reverse(one.calls_hurt));
     findings

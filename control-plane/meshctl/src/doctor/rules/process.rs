@@ -17,7 +17,7 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
     let pops =
         facts.pops.iter().filter_map(|site| Some((&site.name, &site.facts.as_ref()?.process)));
     let app_nodes =
-        facts.app_nodes.iter().filter_map(|node| Some((&node.name, node.facts.as_ref()?)));
+        facts.app_nodes.iter().filter_map(|node| Some((&node.name, &node.facts.as_ref()?.process)));
     for (name, report) in pops.chain(app_nodes) {
         let own =
             report.failures.iter().filter_map(failing).chain(crashed(name, report.crashes, facts));

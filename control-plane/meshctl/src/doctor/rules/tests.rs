@@ -204,6 +204,7 @@ fn neither_a_slow_answer_nor_the_operators_clock_is_held_against_a_node() {
 fn the_runbook_has_a_heading_for_each_code_and_no_other() {
     let rules = [
         include_str!("calls.rs"),
+        include_str!("centres.rs"),
         include_str!("mesh.rs"),
         include_str!("phones.rs"),
         include_str!("pop.rs"),

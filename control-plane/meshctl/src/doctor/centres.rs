@@ -1,0 +1,80 @@
+//! Collects the facts about contact centres.
+
+use anyhow::Result;
+use futures_util::future::join_all;
+use prost::Message as _;
+use proto::centre::COLLECTION;
+use proto::control::objects_client::ObjectsClient;
+use proto::control::{Centre, FactsQuestion, ListObjectsRequest, Warning};
+use serde::{Serialize, Serializer};
+
+use super::gather::FACTS_TIMEOUT;
+use super::{app_nodes, rules};
+use crate::cli::Read;
+use crate::connect::Mesh;
+use crate::refusal::Refusal;
+use crate::{survey, tenants};
+
+const LOCAL: Read = Read { local: true, min_revision: None, max_staleness: None };
+
+#[derive(Serialize)]
+pub(super) struct CentreFacts {
+    /// Bundles have only its tenant, because a URL in it may hold a secret.
+    #[serde(serialize_with = "tenant_of")]
+    pub(super) centre: Centre,
+    pub(super) lacks_grant: bool,
+}
+
+fn tenant_of<S: Serializer>(centre: &Centre, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&centre.tenant)
+}
+
+/// Returns `None` with an older control node, or without permission.
+pub(super) async fn fetch(mesh: &Mesh) -> Result<Option<Vec<CentreFacts>>> {
+    let mut request = ListObjectsRequest {
+        collection: COLLECTION.into(),
+        read: LOCAL.options(),
+        ..ListObjectsRequest::default()
+    };
+    let mut centres = Vec::new();
+    loop {
+        let list = async |channel, request| ObjectsClient::new(channel).list(request).await;
+        let page = match mesh.call(request.clone(), list).await {
+            Err(why) if why.is::<Refusal>() => return Ok(None),
+            page => page?,
+        };
+        let decoded = page.objects.iter().filter_map(|object| Centre::decode(&*object.body).ok());
+        centres.extend(join_all(decoded.map(|centre| with_grant(centre, mesh))).await);
+        if page.next_page_token.is_empty() {
+            return Ok(Some(centres));
+        }
+        request.page_token = page.next_page_token;
+    }
+}
+
+/// Assumes the grant if the tenant cannot be read.
+async fn with_grant(centre: Centre, mesh: &Mesh) -> CentreFacts {
+    let tenant = tenants::get(centre.tenant.clone(), LOCAL, mesh).await.ok().flatten();
+    let trunks = tenant.map(|tenant| tenant.grants.unwrap_or_default().trunk_ids);
+    CentreFacts { lacks_grant: trunks.is_some_and(|ids| !ids.contains(&centre.trunk)), centre }
+}
+
+/// Returns the findings that a centre would have once it is stored, as far as the caller may read the facts.
+pub(crate) async fn warnings(centre: Centre, mesh: &Mesh) -> Vec<Warning> {
+    let addresses: Vec<_> = mesh.nodes().map(|(address, _)| address.to_owned()).collect();
+    let Ok(mesh) = mesh.at(&addresses) else { return Vec::new() };
+    let mesh = &mesh.with_max_timeout(FACTS_TIMEOUT);
+    let facts = with_grant(centre, mesh).await;
+    let mut found = vec![("trunk", rules::centres::missing_grant(&facts))];
+    if let Ok(members) = survey::members(mesh).await {
+        let question = || FactsQuestion { seconds: 1, call_id: String::new() };
+        let queries = members.app_nodes.into_iter().map(|e| app_nodes::query(mesh, e, question()));
+        let nodes: Vec<_> = join_all(queries).await.into_iter().map(|(node, _)| node).collect();
+        found.push(("regions", rules::centres::missing_node(&facts.centre, &nodes)));
+        found.push(("", rules::centres::missing_socket(&nodes)));
+    }
+    let warnings = found.into_iter().filter_map(|(field, finding)| {
+        finding.map(|one| Warning { field: field.into(), message: one.sentence, fix: one.fix })
+    });
+    warnings.collect()
+}
