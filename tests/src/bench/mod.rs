@@ -1,5 +1,6 @@
 //! Benchmarks: measured figures beside a peer's or a bound, in the same run.
 
+mod centre;
 mod control;
 mod earlier;
 mod edge;
@@ -30,7 +31,11 @@ use anyhow::Result;
 pub use table::{Figure, Table, Target};
 
 /// Name, and what it measures.
-pub const BENCHES: [(&str, &str); 13] = [
+pub const BENCHES: [(&str, &str); 14] = [
+    (
+        "centre",
+        "routing decisions with 10,000 waiting tickets and 1,000 agents (under 1 min; [--quick] [routing])",
+    ),
     (
         "control",
         "the control plane beside etcd (about 11 min, as root; [--quick] writes allocate reads watchers size leader region)",
@@ -85,6 +90,7 @@ pub const BENCHES: [(&str, &str); 13] = [
 /// Runs a benchmark; `None`: no such name.
 pub async fn run(name: &str, arguments: &[String]) -> Option<Result<Table>> {
     match name {
+        "centre" => Some(centre::run(arguments)),
         "control" => Some(control::control(arguments).await),
         "edge" => Some(edge::run(arguments).await),
         "growth" => Some(growth::run(arguments).await),

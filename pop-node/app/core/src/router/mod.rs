@@ -1,15 +1,62 @@
-//! The router of one tenant: matches tickets with agents.
+//! The router of one tenant: matches tickets with agents, and serves the commands of the centre's
+//! socket (docs/reference/centre-socket.md).
+//!
+//! It stores nothing: programs, services and pages send their whole state to a new router. An input
+//! only updates indexes. Offers are made in `handle_timeout`, which does a bounded amount of work
+//! and stays due until the rest is done.
+//!
+//! Deliberately left out: agreement between routers. Two of them can offer one agent two calls, and
+//! the phone accepts one.
 
+mod agent;
+mod agent_set;
+mod assignment;
+mod calls;
+mod commands;
+mod events;
+mod explain;
+mod line;
+mod matching;
+mod presence;
+mod protocol;
 mod report;
+mod resume;
+mod roster;
+mod rules;
+mod services;
+mod sockets;
+mod status;
+#[cfg(test)]
+mod tests;
+mod tickets;
+mod watch;
 
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use proto::control::Centre;
-use proto::time::Instant;
+use proto::time::{Duration, Instant};
 use serde_json::Value;
 
+pub use self::events::{AGENT_INTERVAL, TICKET_ENDED, TICKET_QUEUED, TICKET_WRAPPED};
 pub use self::report::*;
+use self::roster::Roster;
+use self::rules::Rules;
+use self::sockets::{SocketId, Sockets};
+use self::tickets::{Holder, Tickets};
+use self::watch::Watchers;
 use crate::centre::{FromRouter, ToRouter};
+
+/// The time in which tickets and agents reach a new router, so that its first offers are in order.
+const START_DELAY: Duration = Duration::from_secs(1);
+const TICK: Duration = Duration::from_secs(1);
+/// The most timers, releases or expired tickets that one call handles.
+const BATCH_MAX: usize = 200;
+
+/// The id of a ticket or an agent.
+type Name = Arc<str>;
+/// An agent's index in the roster.
+type Slot = usize;
 
 /// A node's connection to the router. The number is never used twice.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,45 +73,228 @@ pub enum Output {
     },
 }
 
+/// One moment on both clocks. Deadlines use `now`, so that a step of the wall clock moves none.
+#[derive(Debug, Clone, Copy)]
+struct Clock {
+    now: Instant,
+    unix_ms: u64,
+}
+
+impl Clock {
+    fn at(self, now: Instant) -> Self {
+        let unix_ms = self.unix_ms.saturating_add(now.as_millis());
+        Self { now, unix_ms: unix_ms.saturating_sub(self.now.as_millis()) }
+    }
+
+    /// Converts a time, which becomes the present if it is past.
+    fn instant(self, unix_ms: u64) -> Instant {
+        self.now + Duration::from_millis(unix_ms.saturating_sub(self.unix_ms))
+    }
+
+    fn seconds_since(self, unix_ms: u64) -> u32 {
+        u32::try_from(self.unix_ms.saturating_sub(unix_ms) / 1_000).unwrap_or(u32::MAX)
+    }
+}
+
+fn millis(seconds: u32) -> u64 {
+    u64::from(seconds) * 1_000
+}
+
+fn to_u32(count: usize) -> u32 {
+    u32::try_from(count).unwrap_or(u32::MAX)
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Timer {
+    Ticket(Name),
+    Agent(Slot),
+    Watcher(SocketId),
+}
+
+#[derive(Debug, Default)]
+struct Timers(BTreeSet<(Instant, Timer)>);
+
+impl Timers {
+    /// Moves a timer from `current`, which its owner keeps, to `next`.
+    fn set(&mut self, timer: Timer, current: &mut Option<Instant>, next: Option<Instant>) {
+        if let Some(at) = std::mem::replace(current, next) {
+            self.0.remove(&(at, timer.clone()));
+        }
+        self.0.extend(next.map(|at| (at, timer)));
+    }
+
+    fn next(&self) -> Option<Instant> {
+        self.0.first().map(|(at, _)| *at)
+    }
+
+    fn pop_due(&mut self, now: Instant) -> Option<Timer> {
+        self.next().filter(|at| *at <= now)?;
+        self.0.pop_first().map(|(_, timer)| timer)
+    }
+}
+
 #[derive(Debug)]
-pub struct Router {}
+pub struct Router {
+    clock: Clock,
+    rules: Rules,
+    roster: Roster,
+    tickets: Tickets,
+    sockets: Sockets,
+    watchers: Watchers,
+    links: BTreeSet<LinkId>,
+    timers: Timers,
+    /// Agents whose indexes, timer and `agent` message are out of date.
+    changed_agents: BTreeSet<Slot>,
+    /// The `unconfirmed` items.
+    claims: BTreeSet<(Name, Slot)>,
+    /// Tickets of closed links and sockets that are still to be released.
+    releases: VecDeque<(Holder, Name)>,
+    tick_at: Instant,
+    /// When an offer may next be possible.
+    match_at: Option<Instant>,
+    match_not_before: Instant,
+    next_offer: u64,
+    offer_counts: BTreeMap<&'static str, u64>,
+    refusal_counts: BTreeMap<&'static str, u64>,
+    outputs: VecDeque<Output>,
+}
 
 impl Router {
     /// `seed` must differ for each router, because offers are numbered from it.
-    pub fn new(_centre: Arc<Centre>, _seed: u64, _unix_ms: u64, _now: Instant) -> Self {
-        Self {}
+    pub fn new(centre: Arc<Centre>, seed: u64, unix_ms: u64, now: Instant) -> Self {
+        let roster = Roster::default();
+        Self {
+            clock: Clock { now, unix_ms },
+            rules: Rules::new(centre, &roster, unix_ms),
+            roster,
+            tickets: Tickets::default(),
+            sockets: Sockets::default(),
+            watchers: Watchers::default(),
+            links: BTreeSet::new(),
+            timers: Timers::default(),
+            changed_agents: BTreeSet::new(),
+            claims: BTreeSet::new(),
+            releases: VecDeque::new(),
+            tick_at: now + TICK,
+            match_at: None,
+            match_not_before: now + START_DELAY,
+            // Spreads consecutive seeds over the whole range.
+            next_offer: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15),
+            offer_counts: BTreeMap::new(),
+            refusal_counts: BTreeMap::new(),
+            outputs: VecDeque::new(),
+        }
     }
 
-    pub fn set_centre(&mut self, _centre: Arc<Centre>, _now: Instant) {}
+    /// Keeps each ticket's place. The waiting tickets of a deleted queue are refused.
+    pub fn set_centre(&mut self, centre: Arc<Centre>, now: Instant) {
+        self.advance(now);
+        if centre == self.rules.centre {
+            return;
+        }
+        if centre.trunk != self.rules.centre.trunk {
+            self.close_all_sockets();
+        }
+        let have_blocks_changed = centre.channels != self.rules.centre.channels;
+        self.rules = Rules::new(centre, &self.roster, self.clock.unix_ms);
+        if have_blocks_changed {
+            self.changed_agents.extend(self.roster.iter().map(|(slot, _)| slot));
+        }
+        self.tick_at = now;
+        self.request_matching();
+        self.settle_agents();
+    }
 
-    pub fn set_wall_clock(&mut self, _unix_ms: u64, _now: Instant) {}
+    pub fn set_wall_clock(&mut self, unix_ms: u64, now: Instant) {
+        let has_stepped = self.clock.at(now).unix_ms.abs_diff(unix_ms) > 1_000;
+        self.clock = Clock { now, unix_ms };
+        self.advance(now);
+        if has_stepped {
+            // Tokens expire and steps open by the wall clock.
+            self.changed_agents.extend(self.roster.iter().map(|(slot, _)| slot));
+            self.request_matching();
+            self.settle_agents();
+        }
+    }
 
-    pub fn handle_message(&mut self, _link: LinkId, _message: ToRouter, _now: Instant) {}
+    pub fn handle_message(&mut self, link: LinkId, message: ToRouter, now: Instant) {
+        self.advance(now);
+        self.links.insert(link);
+        match message {
+            ToRouter::Put { ticket } => self.put_call(link, ticket),
+            ToRouter::Remove { ticket } => self.remove_call(link, &ticket),
+            ToRouter::Release { ticket } => self.release_call(link, &ticket),
+            ToRouter::Socket { socket, text, claims } => {
+                self.handle_text(SocketId { link, socket }, &text, claims.map(|claims| *claims));
+            }
+            ToRouter::SocketClosed { socket } => self.forget_socket(SocketId { link, socket }),
+        }
+        self.release_batch();
+        self.settle_agents();
+    }
 
     /// Releases the link's tickets and closes its sockets.
-    pub fn handle_link_closed(&mut self, _link: LinkId, _now: Instant) {}
+    pub fn handle_link_closed(&mut self, link: LinkId, now: Instant) {
+        self.advance(now);
+        self.links.remove(&link);
+        for socket in self.sockets.of_link(link) {
+            self.forget_socket(socket);
+        }
+        self.release_all(Holder::Program(link));
+        self.release_batch();
+        self.settle_agents();
+    }
 
-    pub fn handle_timeout(&mut self, _now: Instant) {}
+    pub fn handle_timeout(&mut self, now: Instant) {
+        self.advance(now);
+        self.release_batch();
+        for _ in 0..BATCH_MAX {
+            match self.timers.pop_due(now) {
+                Some(Timer::Ticket(id)) => self.handle_ticket_timeout(&id),
+                Some(Timer::Agent(slot)) => self.handle_agent_timeout(slot),
+                Some(Timer::Watcher(socket)) => {
+                    // It can cost as much as a whole batch of other timers.
+                    self.settle_agents();
+                    self.update_watcher(socket);
+                    break;
+                }
+                None => break,
+            }
+        }
+        // While expired tickets remain, the tick stays due.
+        if self.tick_at <= now && self.expire_tickets() < BATCH_MAX {
+            self.tick_at = now + TICK;
+            self.report_positions();
+        }
+        self.settle_agents();
+        if self.releases.is_empty() && self.next_matching().is_some_and(|at| at <= now) {
+            self.make_offers();
+        }
+    }
 
     pub fn poll_timeout(&self) -> Instant {
-        Instant::from_millis(1 << 40)
+        let releases = (!self.releases.is_empty()).then_some(self.clock.now);
+        let deadlines = [releases, self.timers.next(), self.next_matching()];
+        deadlines.into_iter().flatten().fold(self.tick_at, Instant::min)
     }
 
     pub fn poll_output(&mut self) -> Option<Output> {
-        None
+        self.outputs.pop_front()
     }
 
     /// Returns whether it has no link, ticket or agent, so that it can be dropped.
     pub fn is_idle(&self) -> bool {
-        false
+        self.links.is_empty() && self.tickets.len() == 0 && self.roster.len() == 0
     }
 
-    pub fn status(&self, _now: Instant) -> RouterStatus {
-        RouterStatus::default()
+    fn advance(&mut self, now: Instant) {
+        self.clock = self.clock.at(now);
+        if self.rules.update_calendars(self.clock.unix_ms) {
+            self.request_matching();
+        }
     }
 
-    /// Takes the id of a ticket or of its call.
-    pub fn explain(&self, _ticket: &str, _now: Instant) -> Option<Explanation> {
-        None
+    fn count_refusal(&mut self, reason: &'static str) {
+        *self.refusal_counts.entry(reason).or_default() += 1;
     }
 }

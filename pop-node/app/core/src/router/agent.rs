@@ -1,0 +1,324 @@
+//! An agent's status and items.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use pop_core::token::Claims;
+use proto::centre::VOICE;
+use proto::control::Centre;
+use proto::time::Instant;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::{Clock, Name};
+use crate::centre::Ticket;
+
+pub(super) const ITEMS_MAX: usize = 32;
+const CLOSED_MAX: usize = 16;
+pub(super) const INTERVAL_MAX_MS: u64 = 300_000;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Status {
+    Available,
+    Away,
+    #[default]
+    Offline,
+}
+
+impl Status {
+    pub(super) const fn label(self) -> &'static str {
+        match self {
+            Self::Available => "available",
+            Self::Away => "away",
+            Self::Offline => "offline",
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum ItemState {
+    Offered,
+    Active,
+    Held,
+    Recovering,
+    WrapUp,
+    /// Known only from the agent's `resume`.
+    Unconfirmed,
+}
+
+impl ItemState {
+    pub(super) const fn label(self) -> &'static str {
+        match self {
+            Self::Offered => "offered",
+            Self::Active => "active",
+            Self::Held => "held",
+            Self::Recovering => "recovering",
+            Self::WrapUp => "wrap_up",
+            Self::Unconfirmed => "unconfirmed",
+        }
+    }
+
+    pub(super) const fn is_in_progress(self) -> bool {
+        matches!(self, Self::Active | Self::Held | Self::Recovering)
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Item {
+    pub(super) ticket: Arc<Ticket>,
+    pub(super) state: ItemState,
+    pub(super) since: u64,
+    pub(super) until: Option<u64>,
+    /// The end of a wrap-up or an unconfirmed item. Other items follow their ticket.
+    pub(super) deadline: Option<Instant>,
+    pub(super) is_accepted: bool,
+    pub(super) is_recording_paused: bool,
+    /// Whether it comes from `resume`.
+    pub(super) is_resumed: bool,
+}
+
+impl Item {
+    pub(super) fn new(ticket: Arc<Ticket>, state: ItemState, since: u64) -> Self {
+        Self {
+            ticket,
+            state,
+            since,
+            until: None,
+            deadline: None,
+            is_accepted: false,
+            is_recording_paused: false,
+            is_resumed: false,
+        }
+    }
+
+    pub(super) fn ending_at(self, until: u64, clock: Clock) -> Self {
+        Self { until: Some(until), deadline: Some(clock.instant(until)), ..self }
+    }
+}
+
+/// What stays the same during one `agent.interval`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Activity {
+    pub(super) status: Status,
+    pub(super) reason: Option<String>,
+    pub(super) is_busy: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Agent {
+    pub(super) name: Name,
+    /// `None` for an agent who is known only from a ticket.
+    pub(super) claims: Option<Claims>,
+    pub(super) is_connected: bool,
+    pub(super) status: Status,
+    pub(super) reason: Option<String>,
+    pub(super) since: u64,
+    pub(super) idle_since: u64,
+    /// The last change of status or end of an item, which an older `resume` must not undo.
+    pub(super) updated_at: Option<u64>,
+    pub(super) items: Vec<Item>,
+    /// The last items that ended, for which a repeated command is no error.
+    pub(super) closed: VecDeque<String>,
+    pub(super) misses: u32,
+    pub(super) phone_failures: u32,
+    pub(super) paused_until: Option<Instant>,
+    pub(super) offline_at: Option<Instant>,
+    /// `None` while no interval is open.
+    pub(super) activity: Option<Activity>,
+    pub(super) interval_since: u64,
+    /// The JSON that sockets last got.
+    pub(super) view: String,
+    pub(super) timer: Option<Instant>,
+}
+
+/// Returns the channels of a token with their capacities.
+pub(super) fn channels(claims: &Claims) -> impl Iterator<Item = (&str, usize)> {
+    let listed = claims.capacity.iter().filter(|(_, capacity)| **capacity > 0);
+    let listed = listed.map(|(channel, capacity)| match channel.as_str() {
+        VOICE => (VOICE, 1),
+        channel => (channel, *capacity as usize),
+    });
+    listed.chain(claims.capacity.is_empty().then_some((VOICE, 1)))
+}
+
+impl Agent {
+    pub(super) fn new(name: Name, unix_ms: u64) -> Self {
+        Self { name, since: unix_ms, idle_since: unix_ms, ..Self::default() }
+    }
+
+    pub(super) fn level(&self, skill: &str) -> u32 {
+        self.claims.as_ref().and_then(|claims| claims.skills.get(skill)).copied().unwrap_or(0)
+    }
+
+    pub(super) fn has_skills(&self, levels: &BTreeMap<String, u32>) -> bool {
+        levels.iter().all(|(skill, level)| self.level(skill) >= *level)
+    }
+
+    pub(super) fn capacity(&self, channel: &str) -> usize {
+        let mut channels = self.claims.iter().flat_map(channels);
+        channels.find(|(name, _)| *name == channel).map_or(0, |(_, capacity)| capacity)
+    }
+
+    pub(super) fn phone(&self) -> Option<String> {
+        self.claims.as_ref().and_then(|claims| claims.phone.clone())
+    }
+
+    fn token_expiry(&self) -> u64 {
+        self.claims.as_ref().map_or(0, |claims| claims.exp.saturating_mul(1_000))
+    }
+
+    /// Returns why the agent takes no ticket of the channel, even when not busy.
+    pub(super) fn why_unavailable(&self, channel: &str, unix_ms: u64) -> Option<&'static str> {
+        match self.status {
+            Status::Offline => Some("is offline"),
+            Status::Away => Some("is away"),
+            Status::Available if self.token_expiry() <= unix_ms => Some("has an expired token"),
+            Status::Available if self.capacity(channel) == 0 => {
+                Some("has no capacity for this channel in the token")
+            }
+            Status::Available => None,
+        }
+    }
+
+    /// Returns why an available agent cannot take an offer on the channel now.
+    pub(super) fn why_busy(&self, channel: &str, centre: &Centre) -> Option<&'static str> {
+        let held = || self.items.iter().map(|item| item.ticket.channel.as_str());
+        if !self.is_connected {
+            Some("has no socket")
+        } else if self.paused_until.is_some() {
+            Some("is skipped for a few seconds after a failed offer")
+        } else if held().filter(|held| *held == channel).count() >= self.capacity(channel)
+            || self.items.len() >= ITEMS_MAX
+        {
+            Some("is at capacity on this channel")
+        } else if held().any(|held| centre.blocks(held, channel)) {
+            Some("has an item that blocks this channel")
+        } else {
+            None
+        }
+    }
+
+    pub(super) fn set_status(&mut self, status: Status, reason: Option<String>, unix_ms: u64) {
+        let reason = reason.filter(|_| status == Status::Away);
+        if status == self.status && reason == self.reason {
+            return;
+        }
+        if status == Status::Available {
+            self.idle_since = unix_ms;
+            self.misses = 0;
+            self.phone_failures = 0;
+            self.paused_until = None;
+        }
+        self.status = status;
+        self.reason = reason;
+        self.since = unix_ms;
+        self.updated_at = Some(unix_ms);
+    }
+
+    pub(super) fn item(&self, ticket: &str) -> Option<&Item> {
+        self.items.iter().find(|item| item.ticket.id == ticket)
+    }
+
+    pub(super) fn put_item(&mut self, item: Item) {
+        match self.items.iter_mut().find(|old| old.ticket.id == item.ticket.id) {
+            Some(old) => *old = item,
+            None => self.items.push(item),
+        }
+    }
+
+    pub(super) fn take_item(&mut self, ticket: &str) -> Option<Item> {
+        let index = self.items.iter().position(|item| item.ticket.id == ticket)?;
+        if self.closed.len() == CLOSED_MAX {
+            self.closed.pop_front();
+        }
+        self.closed.push_back(ticket.to_owned());
+        Some(self.items.remove(index))
+    }
+
+    /// Returns `None` for time that is not reported, because another router may report it.
+    pub(super) fn current_activity(&self) -> Option<Activity> {
+        let is_busy = self.items.iter().any(|item| item.state != ItemState::Offered);
+        let is_reported = self.is_connected && (is_busy || self.status != Status::Offline);
+        is_reported.then(|| Activity { status: self.status, reason: self.reason.clone(), is_busy })
+    }
+
+    pub(super) fn is_gone(&self) -> bool {
+        !self.is_connected && self.offline_at.is_none() && self.items.is_empty()
+    }
+
+    pub(super) fn next_deadline(&self, clock: Clock) -> Option<Instant> {
+        let expiry = Some(self.token_expiry()).filter(|expiry| *expiry > clock.unix_ms);
+        let interval_end = self.activity.as_ref().map(|_| self.interval_since + INTERVAL_MAX_MS);
+        let times = [expiry, interval_end].into_iter().flatten().map(|time| clock.instant(time));
+        let items = self.items.iter().filter_map(|item| item.deadline);
+        times.chain(items).chain(self.paused_until).chain(self.offline_at).min()
+    }
+
+    /// Renders the fields of the `agent` message other than `type` and `now`, as a JSON object.
+    pub(super) fn render(&self) -> String {
+        let view = AgentView {
+            agent: &self.name,
+            status: self.status,
+            reason: self.reason.as_deref(),
+            since: self.since,
+            idle_since: self.idle_since,
+            interval_since: self.activity.as_ref().map(|_| self.interval_since),
+            items: self.items.iter().map(ItemView::new).collect(),
+        };
+        serde_json::to_string(&view).unwrap_or_default()
+    }
+}
+
+#[derive(Serialize)]
+struct AgentView<'a> {
+    agent: &'a str,
+    status: Status,
+    reason: Option<&'a str>,
+    since: u64,
+    idle_since: u64,
+    interval_since: Option<u64>,
+    items: Vec<ItemView<'a>>,
+}
+
+#[derive(Serialize)]
+struct ItemView<'a> {
+    ticket: &'a str,
+    channel: &'a str,
+    queue: &'a str,
+    state: &'static str,
+    since: u64,
+    until: Option<u64>,
+    entered_at: u64,
+    call: Option<&'a str>,
+    from: Option<&'a str>,
+    to: Option<&'a str>,
+    language: Option<&'a str>,
+    data: &'a Value,
+    accepted: bool,
+    recording_paused: bool,
+}
+
+impl<'a> ItemView<'a> {
+    fn new(item: &'a Item) -> Self {
+        let ticket = &*item.ticket;
+        let call = ticket.call.as_ref();
+        Self {
+            ticket: &ticket.id,
+            channel: &ticket.channel,
+            queue: &ticket.queue,
+            state: item.state.label(),
+            since: item.since,
+            until: item.until,
+            entered_at: ticket.entered_at,
+            call: call.map(|call| call.sid.as_str()),
+            from: call.map(|call| call.from.as_str()),
+            to: call.map(|call| call.to.as_str()),
+            language: ticket.language.as_deref(),
+            data: &ticket.data,
+            accepted: item.is_accepted,
+            recording_paused: item.is_recording_paused,
+        }
+    }
+}

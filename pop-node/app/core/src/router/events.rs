@@ -1,0 +1,180 @@
+//! The router's events. A call's program reports its own `ticket.queued` and `ticket.ended`.
+
+use std::fmt::Write as _;
+use std::ops::Range;
+
+use proto::control::Queue;
+use serde_json::{Value, json};
+
+use super::agent::{Activity, Item, ItemState};
+use super::assignment::OfferResult;
+use super::{Output, Router, Slot};
+use crate::centre::{Refusal, Ticket, TransferTarget};
+
+pub const TICKET_QUEUED: &str = "ticket.queued";
+pub const TICKET_ENDED: &str = "ticket.ended";
+pub const TICKET_WRAPPED: &str = "ticket.wrapped";
+pub const AGENT_INTERVAL: &str = "agent.interval";
+
+/// Further offers are only counted.
+const OFFERS_LISTED_MAX: usize = 10;
+
+/// What happened to a service's ticket at this router.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    queued_at: u64,
+    answered_at: Option<u64>,
+    offer_count: u32,
+    offers: Vec<Value>,
+    talk_ms: u64,
+    hold_ms: u64,
+    /// `None` while no agent has answered it.
+    state: Option<ItemState>,
+    state_since: u64,
+}
+
+impl History {
+    pub(super) fn new(queued_at: u64) -> Self {
+        Self { queued_at, ..Self::default() }
+    }
+
+    pub(super) fn add_offer(&mut self, agent: &str, at: u64, result: OfferResult) {
+        self.offer_count += 1;
+        if self.offers.len() < OFFERS_LISTED_MAX {
+            let result = result.label();
+            (self.offers).push(
+                json!({"agent": agent, "at": rfc3339(at), "result": result, "call_id": null}),
+            );
+        }
+    }
+
+    pub(super) fn set_state(&mut self, state: Option<ItemState>, since: u64) {
+        let elapsed_ms = since.saturating_sub(self.state_since);
+        match self.state {
+            Some(ItemState::Held) => self.hold_ms += elapsed_ms,
+            Some(_) => self.talk_ms += elapsed_ms,
+            None => {}
+        }
+        self.answered_at = self.answered_at.or(state.map(|_| since));
+        self.state = state;
+        self.state_since = self.state_since.max(since);
+    }
+}
+
+pub(super) struct Outcome<'a> {
+    pub(super) result: &'a str,
+    pub(super) ended_by: &'static str,
+    pub(super) agent: Option<&'a str>,
+    pub(super) to: Option<&'a TransferTarget>,
+}
+
+fn rfc3339(unix_ms: u64) -> String {
+    let time = jiff::Timestamp::from_millisecond(unix_ms.cast_signed()).unwrap_or_default();
+    format!("{time:.3}")
+}
+
+fn merge(mut object: Value, more: Value) -> Value {
+    if let (Some(object), Value::Object(more)) = (object.as_object_mut(), more) {
+        object.extend(more);
+    }
+    object
+}
+
+impl Router {
+    /// The id has the tenant and `key`. Two hyphens separate its parts, and one begins an escape,
+    /// so that no tenant or client can produce the id of another's event.
+    fn report(&mut self, kind: &'static str, key: &[&str], data: Value) {
+        let tenant = self.rules.centre.tenant.as_str();
+        let mut id = String::new();
+        for part in [tenant].iter().chain(key) {
+            id.push_str(if id.is_empty() { "" } else { "--" });
+            for byte in part.bytes() {
+                match byte.is_ascii_alphanumeric() {
+                    true => id.push(char::from(byte)),
+                    false => _ = write!(id, "-{byte:02x}"),
+                }
+            }
+        }
+        let data = merge(data, json!({"tenant": tenant}));
+        self.outputs.push_back(Output::Event { kind, id, data });
+    }
+
+    /// Has the fields of a call's events, so that one reader serves both.
+    fn describe_ticket(&self, ticket: &Ticket, history: &History) -> Value {
+        json!({
+            "ticket": ticket.id, "queue": ticket.queue, "channel": ticket.channel,
+            "app": null, "call_id": null, "sid": null, "from": null, "to": null,
+            "entered_at": rfc3339(ticket.entered_at), "queued_at": rfc3339(history.queued_at),
+            "priority_s": ticket.priority_s, "language": ticket.language, "require": ticket.require,
+            "previous_ticket": null,
+            "target_s": self.rules.setting(&ticket.queue, Queue::target_seconds),
+        })
+    }
+
+    fn describe_end(&self, ticket: &Ticket, history: &History, outcome: &Outcome<'_>) -> Value {
+        let unix_ms = self.clock.unix_ms;
+        let result = match (history.answered_at, outcome.result) {
+            (Some(_), _) => "answered",
+            (None, "unknown_queue" | "conflict") => "error",
+            (None, result) => result,
+        };
+        let end = json!({
+            "result": result, "ended_by": outcome.ended_by, "agent": outcome.agent,
+            "answered_at": history.answered_at.map(rfc3339), "ended_at": rfc3339(unix_ms),
+            "wait_ms": history.answered_at.unwrap_or(unix_ms).saturating_sub(ticket.entered_at),
+            "talk_ms": history.talk_ms, "hold_ms": history.hold_ms,
+            "offer_count": history.offer_count, "offers": history.offers,
+            "recoveries": 0, "transfer_to": outcome.to,
+        });
+        merge(self.describe_ticket(ticket, history), end)
+    }
+
+    pub(super) fn report_queued(&mut self, ticket: &Ticket, history: &History) {
+        let data = self.describe_ticket(ticket, history);
+        self.report(TICKET_QUEUED, &[&ticket.id, "queued"], data);
+    }
+
+    pub(super) fn report_ended(&mut self, ticket: &Ticket, history: &History, end: &Outcome<'_>) {
+        let data = self.describe_end(ticket, history, end);
+        self.report(TICKET_ENDED, &[&ticket.id, "ended"], data);
+    }
+
+    /// Has an id of its own, because the service may put the ticket again later.
+    pub(super) fn report_refused(&mut self, ticket: &Ticket, history: &History, refusal: Refusal) {
+        let outcome = Outcome { result: refusal.label(), ended_by: "queue", agent: None, to: None };
+        let data = self.describe_end(ticket, history, &outcome);
+        self.report(TICKET_ENDED, &[&ticket.id, "refused"], data);
+    }
+
+    pub(super) fn report_wrapped(&mut self, slot: Slot, item: &Item, code: Option<&str>) {
+        let agent = self.roster.name(slot).to_owned();
+        let ended_at = item.until.unwrap_or(u64::MAX).min(self.clock.unix_ms);
+        let ticket = &item.ticket;
+        let data = json!({
+            "ticket": ticket.id, "queue": ticket.queue, "channel": ticket.channel, "agent": agent,
+            "code": code, "started_at": rfc3339(item.since), "ended_at": rfc3339(ended_at),
+            "wrap_ms": ended_at.saturating_sub(item.since), "resumed": item.is_resumed,
+        });
+        self.report(TICKET_WRAPPED, &[&ticket.id, &agent, "wrapped"], data);
+    }
+
+    pub(super) fn report_interval(
+        &mut self,
+        slot: Slot,
+        activity: &Activity,
+        time: Range<u64>,
+        is_resumed: bool,
+    ) {
+        if time.is_empty() {
+            return;
+        }
+        let agent = self.roster.name(slot).to_owned();
+        let data = json!({
+            "agent": agent, "status": activity.status, "reason": activity.reason,
+            "busy": activity.is_busy, "started_at": rfc3339(time.start),
+            "ended_at": rfc3339(time.end), "duration_ms": time.end - time.start,
+            "resumed": is_resumed,
+        });
+        self.report(AGENT_INTERVAL, &[&agent, &time.start.to_string(), "interval"], data);
+    }
+}

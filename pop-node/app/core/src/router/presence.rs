@@ -1,0 +1,173 @@
+//! What happens to an agent over time: failed offers, wrap-up, going offline, and the `agent` message.
+
+use std::sync::Arc;
+
+use proto::control::Queue;
+use proto::time::Duration;
+
+use super::agent::{Agent, INTERVAL_MAX_MS, Item, ItemState, Status};
+use super::assignment::OfferResult;
+use super::sockets::SocketId;
+use super::{Router, Slot, Timer, millis};
+use crate::centre::Ticket;
+
+const MISSES_MAX: u32 = 2;
+/// Without it, a declined ticket would return to the same agent at once.
+const MISS_PAUSE: Duration = Duration::from_secs(5);
+const PHONE_FAILURES_MAX: u32 = 3;
+const PHONE_FAILURE_PAUSE: Duration = Duration::from_secs(10);
+const OFFLINE_TIMEOUT: Duration = Duration::from_secs(30);
+
+impl Router {
+    pub(super) fn change_agent(&mut self, slot: Slot) -> Option<&mut Agent> {
+        self.changed_agents.insert(slot);
+        self.roster.get_mut(slot)
+    }
+
+    pub(super) fn settle_agents(&mut self) {
+        while let Some(slot) = self.changed_agents.pop_first() {
+            self.settle_agent(slot);
+        }
+    }
+
+    /// Updates all that follows from an agent: pools, interval, timer, sockets and watchers.
+    fn settle_agent(&mut self, slot: Slot) {
+        let clock = self.clock;
+        if self.roster.update_pools(slot, &self.rules.centre, clock.unix_ms) {
+            self.request_matching();
+        }
+        self.update_interval(slot);
+        let Some(agent) = self.roster.get_mut(slot) else { return };
+        let is_gone = agent.is_gone();
+        let deadline = agent.next_deadline(clock).filter(|_| !is_gone);
+        self.timers.set(Timer::Agent(slot), &mut agent.timer, deadline);
+        let name = agent.name.clone();
+        let view = agent.render();
+        if view != agent.view {
+            agent.view = view;
+            self.watchers.note_change(&name);
+            for socket in self.sockets.of_agent(&name) {
+                self.send_agent(socket, slot);
+            }
+        }
+        if is_gone {
+            self.roster.remove(slot);
+            self.rules.set_skills(slot, None);
+        }
+    }
+
+    pub(super) fn send_agent(&mut self, socket: SocketId, slot: Slot) {
+        let fields = self.roster.get(slot).and_then(|agent| agent.view.strip_prefix('{'));
+        if let Some(fields) = fields {
+            let text = format!(r#"{{"type":"agent","now":{},{fields}"#, self.clock.unix_ms);
+            self.send_text(socket, text);
+        }
+    }
+
+    fn update_interval(&mut self, slot: Slot) {
+        let unix_ms = self.clock.unix_ms;
+        let Some(agent) = self.roster.get_mut(slot) else { return };
+        let activity = agent.current_activity();
+        if activity == agent.activity && unix_ms < agent.interval_since + INTERVAL_MAX_MS {
+            return;
+        }
+        let since = std::mem::replace(&mut agent.interval_since, unix_ms);
+        if let Some(ended) = std::mem::replace(&mut agent.activity, activity) {
+            self.report_interval(slot, &ended, since..unix_ms, false);
+        }
+    }
+
+    pub(super) fn count_offer_result(&mut self, slot: Slot, result: OfferResult) {
+        let clock = self.clock;
+        let Some(agent) = self.change_agent(slot) else { return };
+        let (pause, away_reason) = match result {
+            OfferResult::Answered => {
+                agent.misses = 0;
+                agent.phone_failures = 0;
+                return;
+            }
+            OfferResult::Missed | OfferResult::Declined => {
+                agent.misses += 1;
+                agent.phone_failures = 0;
+                agent.idle_since = clock.unix_ms;
+                (MISS_PAUSE, (agent.misses >= MISSES_MAX).then_some("missed"))
+            }
+            OfferResult::NoPhone => {
+                agent.phone_failures += 1;
+                let is_last = agent.phone_failures >= PHONE_FAILURES_MAX;
+                (PHONE_FAILURE_PAUSE, is_last.then_some("no_phone"))
+            }
+            OfferResult::Void | OfferResult::NoReply | OfferResult::Abandoned => return,
+        };
+        agent.paused_until = Some(clock.now + pause);
+        if let Some(reason) = away_reason.filter(|_| agent.status == Status::Available) {
+            agent.set_status(Status::Away, Some(reason.to_owned()), clock.unix_ms);
+        }
+    }
+
+    pub(super) fn take_item(&mut self, slot: Slot, ticket: &str) -> Option<Item> {
+        let item = self.change_agent(slot)?.take_item(ticket)?;
+        if item.state == ItemState::Unconfirmed {
+            self.claims.remove(&(ticket.into(), slot));
+        }
+        Some(item)
+    }
+
+    pub(super) fn begin_wrap_up(&mut self, slot: Slot, ticket: Arc<Ticket>, is_resumed: bool) {
+        let clock = self.clock;
+        let wrap_ms = millis(self.rules.setting(&ticket.queue, Queue::wrap_seconds));
+        let id = ticket.id.clone();
+        let item = Item { is_resumed, ..Item::new(ticket, ItemState::WrapUp, clock.unix_ms) };
+        if let Some(agent) = self.change_agent(slot) {
+            agent.put_item(item.ending_at(clock.unix_ms + wrap_ms, clock));
+        }
+        if wrap_ms == 0 {
+            self.close_item(slot, &id, None);
+        }
+    }
+
+    /// Ends a wrap-up or an unconfirmed item.
+    pub(super) fn close_item(&mut self, slot: Slot, ticket: &str, code: Option<&str>) {
+        let unix_ms = self.clock.unix_ms;
+        let Some(item) = self.take_item(slot, ticket) else { return };
+        if let Some(agent) = self.change_agent(slot) {
+            agent.idle_since = unix_ms;
+            agent.updated_at = Some(unix_ms);
+        }
+        if item.state == ItemState::WrapUp {
+            self.report_wrapped(slot, &item, code);
+        }
+    }
+
+    /// Starts the time after which an agent without a socket is offline, unless it is running.
+    pub(super) fn start_offline_timer(&mut self, slot: Slot) {
+        let deadline = self.clock.now + OFFLINE_TIMEOUT;
+        if let Some(agent) = self.change_agent(slot).filter(|agent| !agent.is_connected) {
+            agent.offline_at.get_or_insert(deadline);
+        }
+    }
+
+    pub(super) fn handle_agent_timeout(&mut self, slot: Slot) {
+        let clock = self.clock;
+        let Some(agent) = self.change_agent(slot) else { return };
+        agent.paused_until.take_if(|until| *until <= clock.now);
+        let is_offline = agent.offline_at.take_if(|at| *at <= clock.now).is_some();
+        if is_offline {
+            agent.status = Status::Offline;
+            agent.reason = Some("disconnected".into());
+            agent.since = clock.unix_ms;
+        }
+        for item in agent.items.clone() {
+            if item.deadline.is_some_and(|deadline| deadline <= clock.now) {
+                self.close_item(slot, &item.ticket.id, None);
+            } else if is_offline && item.deadline.is_none() {
+                // A call goes on without a socket, but nobody would answer a chat.
+                self.change_ticket(&item.ticket.id, |router, entry| {
+                    if entry.service.is_some() {
+                        router.unassign(entry);
+                    }
+                });
+            }
+        }
+    }
+}

@@ -1,0 +1,347 @@
+//! Parses the commands of the centre's socket. No error quotes a token.
+
+use std::collections::BTreeSet;
+
+use pop_core::token::TokenError;
+use proto::centre::{VOICE, is_user};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+
+use super::agent::{ItemState, Status};
+use crate::centre::{DATA_BYTES_MAX, Refusal, Ticket, TransferTarget};
+
+const TEXT_BYTES_MAX: usize = 64;
+const REQUIRE_MAX: usize = 16;
+const NAME: &str = "1 to 64 letters, digits, dots, hyphens or underscores";
+const TIME: &str = "a whole number of Unix milliseconds";
+const BOOLEAN: &str = "true or false";
+
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(super) enum Error {
+    #[error("a message must be a JSON object")]
+    NotAnObject,
+    #[error("{0} must be {1}")]
+    Field(&'static str, &'static str),
+    #[error("{0} is not supported")]
+    Unsupported(&'static str),
+    #[error("the first message must be a hello")]
+    NoHello,
+    #[error(transparent)]
+    Token(TokenError),
+    #[error("{0}")]
+    Forbidden(&'static str),
+    #[error("{0}")]
+    NotFound(&'static str),
+    #[error("the centre has no skill {0}")]
+    UnknownSkill(String),
+    #[error("the queue {1} {why}", why = describe(*.0))]
+    Queue(Refusal, String),
+    #[error("{0}")]
+    Conflict(&'static str),
+    #[error("the command does not fit an item that is {}", .0.label())]
+    State(ItemState),
+    #[error("the agent {0}")]
+    Target(&'static str),
+    #[error("the call's program is not connected to the router; try again in a second")]
+    Unavailable,
+    #[error("the limit on {0} is reached")]
+    Limit(&'static str),
+}
+
+const fn describe(refusal: Refusal) -> &'static str {
+    match refusal {
+        Refusal::Closed => "is closed",
+        Refusal::Full | Refusal::Timeout => "is full",
+        Refusal::UnknownQueue => "does not exist",
+    }
+}
+
+impl Error {
+    pub(super) const fn code(&self) -> &'static str {
+        match self {
+            Self::NotAnObject | Self::Field(..) => "malformed",
+            Self::Unsupported(_) => "unsupported",
+            Self::NoHello => "hello_required",
+            Self::Token(error) => error.label(),
+            Self::Forbidden(_) => "forbidden",
+            Self::NotFound(_) => "not_found",
+            Self::UnknownSkill(_) => "unknown_skill",
+            Self::Queue(refusal, _) => refusal.label(),
+            Self::Conflict(_) | Self::State(_) | Self::Target(_) => "conflict",
+            Self::Unavailable => "unavailable",
+            Self::Limit(_) => "limit",
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) enum Command {
+    Hello(Option<Resume>),
+    Token,
+    Status { agent: Option<String>, status: Status, reason: Option<String> },
+    Item { ticket: String, action: Action },
+    Watch { queues: Selection, agents: Selection },
+    Put(Box<Put>),
+    Remove { ticket: String, result: Option<String> },
+}
+
+#[derive(Debug)]
+pub(super) enum Action {
+    Accept,
+    Decline,
+    Hold(bool),
+    Record(bool),
+    Transfer(TransferTarget),
+    End,
+    Done(Option<String>),
+    Recover,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+pub(super) enum Selection {
+    All(bool),
+    Named(BTreeSet<String>),
+}
+
+impl Selection {
+    pub(super) fn contains(&self, name: &str) -> bool {
+        match self {
+            Self::All(is_all) => *is_all,
+            Self::Named(names) => names.contains(name),
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum PutState {
+    Waiting,
+    Active,
+    Held,
+}
+
+#[derive(Debug)]
+pub(super) struct Put {
+    /// Its `entered_at` is still to be set.
+    pub(super) ticket: Ticket,
+    pub(super) entered_at: Option<u64>,
+    pub(super) state: Option<PutState>,
+    /// The agent in the states `Active` and `Held`.
+    pub(super) assignee: Option<String>,
+    pub(super) since: Option<u64>,
+    pub(super) is_admitted: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Resume {
+    pub(super) now: u64,
+    pub(super) status: Status,
+    pub(super) reason: Option<String>,
+    pub(super) since: Option<u64>,
+    pub(super) idle_since: Option<u64>,
+    pub(super) interval_since: Option<u64>,
+    pub(super) items: Vec<ResumedItem>,
+}
+
+#[derive(Debug)]
+pub(super) struct ResumedItem {
+    pub(super) ticket: Ticket,
+    pub(super) state: ItemState,
+    pub(super) since: Option<u64>,
+    pub(super) until: Option<u64>,
+}
+
+/// Returns the id for the reply, and the command.
+pub(super) fn parse(text: &str) -> (Value, Result<Command, Error>) {
+    let Ok(mut fields) = serde_json::from_str(text).map(Fields) else {
+        return (Value::Null, Err(Error::NotAnObject));
+    };
+    match fields.0.remove("id").unwrap_or_default() {
+        id @ (Value::Null | Value::Number(_)) => (id, fields.command()),
+        Value::String(id) if id.len() <= TEXT_BYTES_MAX => (id.into(), fields.command()),
+        _ => (Value::Null, Err(Error::Field("id", "a number or a string of at most 64 bytes"))),
+    }
+}
+
+struct Fields(Map<String, Value>);
+
+impl Fields {
+    fn optional<T: DeserializeOwned>(
+        &mut self,
+        field: &'static str,
+        expected: &'static str,
+    ) -> Result<Option<T>, Error> {
+        let value = self.0.remove(field).unwrap_or_default();
+        serde_json::from_value(value).map_err(|_| Error::Field(field, expected))
+    }
+
+    fn required<T: DeserializeOwned>(
+        &mut self,
+        field: &'static str,
+        expected: &'static str,
+    ) -> Result<T, Error> {
+        self.optional(field, expected)?.ok_or(Error::Field(field, expected))
+    }
+
+    fn optional_name(&mut self, field: &'static str) -> Result<Option<String>, Error> {
+        match self.optional::<String>(field, NAME)? {
+            Some(name) if !is_user(&name) => Err(Error::Field(field, NAME)),
+            name => Ok(name),
+        }
+    }
+
+    fn name(&mut self, field: &'static str) -> Result<String, Error> {
+        self.optional_name(field)?.ok_or(Error::Field(field, NAME))
+    }
+
+    fn text(&mut self, field: &'static str) -> Result<Option<String>, Error> {
+        const EXPECTED: &str = "a string of at most 64 bytes without control characters";
+        match self.optional::<String>(field, EXPECTED)? {
+            Some(text) if text.len() > TEXT_BYTES_MAX || text.contains(char::is_control) => {
+                Err(Error::Field(field, EXPECTED))
+            }
+            text => Ok(text.filter(|text| !text.is_empty())),
+        }
+    }
+
+    fn status(&mut self) -> Result<Status, Error> {
+        self.required("status", "available, away or offline")
+    }
+
+    fn selection(&mut self, field: &'static str) -> Result<Selection, Error> {
+        Ok(self.optional(field, "true or a list of names")?.unwrap_or(Selection::All(false)))
+    }
+
+    fn command(mut self) -> Result<Command, Error> {
+        const TYPES: &str = "hello, token, status, accept, decline, hold, record, transfer, end, \
+                             done, recover, watch, put or remove";
+        let kind: String = self.required("type", TYPES)?;
+        let action = match kind.as_str() {
+            "hello" => {
+                let resume = self.optional("resume", "the last agent message")?;
+                return resume.map(|map| Self(map).resume()).transpose().map(Command::Hello);
+            }
+            "token" => return Ok(Command::Token),
+            "status" => {
+                let agent = self.optional_name("agent")?;
+                let status = self.status()?;
+                return Ok(Command::Status { agent, status, reason: self.text("reason")? });
+            }
+            "watch" => {
+                let queues = self.selection("queues")?;
+                return Ok(Command::Watch { queues, agents: self.selection("agents")? });
+            }
+            "put" => return Ok(Command::Put(Box::new(self.put()?))),
+            "remove" => {
+                let ticket = self.name("ticket")?;
+                return Ok(Command::Remove { ticket, result: self.text("result")? });
+            }
+            "accept" => Action::Accept,
+            "decline" => Action::Decline,
+            "hold" => Action::Hold(self.required("on", BOOLEAN)?),
+            "record" => Action::Record(self.required("on", BOOLEAN)?),
+            "transfer" => Action::Transfer(self.target()?),
+            "end" => Action::End,
+            "done" => Action::Done(self.text("code")?),
+            "recover" => Action::Recover,
+            "consult" | "talk" | "drop" => return Err(Error::Unsupported("consultation")),
+            "monitor" => return Err(Error::Unsupported("monitoring")),
+            "dial" => return Err(Error::Unsupported("outbound dialling")),
+            _ => return Err(Error::Field("type", TYPES)),
+        };
+        Ok(Command::Item { ticket: self.name("ticket")?, action })
+    }
+
+    fn target(&mut self) -> Result<TransferTarget, Error> {
+        let target = self.required("to", "an object with one of queue, agent and number")?;
+        match &target {
+            TransferTarget::Queue(name) if !is_user(name) => Err(Error::Field("to.queue", NAME)),
+            TransferTarget::Agent(name) if !is_user(name) => Err(Error::Field("to.agent", NAME)),
+            TransferTarget::Number(number) if !is_number(number) => {
+                Err(Error::Field("to.number", "a plus and up to 15 digits"))
+            }
+            _ => Ok(target),
+        }
+    }
+
+    fn ticket(&mut self) -> Result<Ticket, Error> {
+        Ok(Ticket {
+            id: self.name("ticket")?,
+            queue: self.name("queue")?,
+            channel: self.name("channel")?,
+            ..Ticket::default()
+        })
+    }
+
+    fn put(mut self) -> Result<Put, Error> {
+        const SKILLS: &str = "a list of at most 16 names of skills";
+        if self.0.get("dial").is_some_and(|dial| !dial.is_null()) {
+            return Err(Error::Unsupported("a call-back"));
+        }
+        let mut ticket = Ticket {
+            priority_s: self.optional("priority_s", "a whole number of seconds")?.unwrap_or(0),
+            language: self.optional_name("language")?,
+            require: self.optional("require", SKILLS)?.unwrap_or_default(),
+            last_agent: self.optional_name("last_agent")?,
+            agent: self.optional_name("agent")?,
+            data: self.0.remove("data").unwrap_or_default(),
+            ..self.ticket()?
+        };
+        if ticket.channel == VOICE {
+            return Err(Error::Unsupported("the channel voice in a put"));
+        }
+        if ticket.require.len() > REQUIRE_MAX || !ticket.require.iter().all(|name| is_user(name)) {
+            return Err(Error::Field("require", SKILLS));
+        }
+        if ticket.data.to_string().len() > DATA_BYTES_MAX {
+            return Err(Error::Field("data", "at most 2 KiB of JSON"));
+        }
+        let state = self.optional("state", "waiting, active or held")?;
+        let assignee = match state {
+            None | Some(PutState::Waiting) => None,
+            Some(_) => {
+                Some(ticket.agent.take().ok_or(Error::Field("agent", "given with this state"))?)
+            }
+        };
+        Ok(Put {
+            ticket,
+            entered_at: self.optional("entered_at", TIME)?,
+            state,
+            assignee,
+            since: self.optional("since", TIME)?,
+            is_admitted: self.optional("admitted", BOOLEAN)?.unwrap_or(false),
+        })
+    }
+
+    fn resume(mut self) -> Result<Resume, Error> {
+        let items: Option<Vec<_>> = self.optional("items", "a list of objects")?;
+        let items = items.into_iter().flatten().map(|item| Self(item).resumed_item());
+        Ok(Resume {
+            now: self.optional("now", TIME)?.unwrap_or(0),
+            status: self.status()?,
+            reason: self.text("reason")?,
+            since: self.optional("since", TIME)?,
+            idle_since: self.optional("idle_since", TIME)?,
+            interval_since: self.optional("interval_since", TIME)?,
+            items: items.collect::<Result<_, _>>()?,
+        })
+    }
+
+    fn resumed_item(mut self) -> Result<ResumedItem, Error> {
+        let entered_at = self.optional("entered_at", TIME)?.unwrap_or(0);
+        Ok(ResumedItem {
+            ticket: Ticket { entered_at, ..self.ticket()? },
+            state: self.required("state", "the state of an item")?,
+            since: self.optional("since", TIME)?,
+            until: self.optional("until", TIME)?,
+        })
+    }
+}
+
+fn is_number(text: &str) -> bool {
+    text.strip_prefix('+').is_some_and(|digits| {
+        (1..=15).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit())
+    })
+}

@@ -1,0 +1,187 @@
+//! The tickets that services put over the socket, such as chats and e-mails.
+
+use std::sync::Arc;
+
+use serde_json::json;
+
+use super::Router;
+use super::agent::{ITEMS_MAX, ItemState};
+use super::assignment::OfferResult;
+use super::events::{History, Outcome};
+use super::protocol::{Error, Put, PutState};
+use super::roster::AGENTS_MAX;
+use super::sockets::Client;
+use super::tickets::{Ending, Entry, Holder, ServiceTicket};
+use crate::centre::{Refusal, Ticket, TransferTarget};
+
+const NOT_OWNER: Error = Error::Forbidden("the ticket belongs to another service or to a call");
+
+impl Router {
+    /// Checks that the id is free or the client's, and returns the last message if the ticket has ended.
+    fn check_owner(&self, client: &Client, id: &str) -> Result<Option<String>, Error> {
+        let (owner, last_message) = match (self.tickets.get(id), self.tickets.ended.get(id)) {
+            (Some(entry), _) => (entry.service.as_ref().map(|service| &service.owner), None),
+            (None, Some(Some(ending))) => (Some(&ending.owner), Some(ending.message.clone())),
+            (None, Some(None)) => return Err(NOT_OWNER),
+            (None, None) => return Ok(None),
+        };
+        (owner == Some(&client.name)).then_some(last_message).ok_or(NOT_OWNER)
+    }
+
+    pub(super) fn put_service_ticket(&mut self, client: &Client, put: Put) -> Result<(), Error> {
+        let id = put.ticket.id.clone();
+        if let Some(message) = self.check_owner(client, &id)? {
+            self.send_text(client.socket, message);
+            return Ok(());
+        }
+        let unix_ms = self.clock.unix_ms;
+        self.check_put(&put)?;
+        let known = self.tickets.get(&id).map(|entry| entry.ticket.entered_at);
+        let entered_at = put.entered_at.filter(|at| *at <= unix_ms).or(known).unwrap_or(unix_ms);
+        let ticket = Arc::new(Ticket { entered_at, ..put.ticket });
+        let mut entry = match self.tickets.take(&id) {
+            Some(entry) => entry,
+            None => {
+                let is_assigned = put.assignee.is_some();
+                self.admit_service_ticket(client, &ticket, put.is_admitted, is_assigned)?
+            }
+        };
+        self.drop_claims(&id);
+        if entry.ticket.channel != ticket.channel || entry.ticket.agent != ticket.agent {
+            self.end_offer(&mut entry, OfferResult::Void);
+        }
+        entry.ticket = ticket;
+        entry.holder = Holder::Service(client.socket);
+        entry.released_until = None;
+        if let Some(service) = &mut entry.service {
+            service.message.clear();
+        }
+        if let Some(name) = put.assignee {
+            let slot = self.roster.find_or_add(&name, unix_ms);
+            let is_held = put.state == Some(PutState::Held);
+            let state = if is_held { ItemState::Held } else { ItemState::Active };
+            self.assign(&mut entry, slot, state, put.since.unwrap_or(unix_ms).min(unix_ms));
+            self.start_offline_timer(slot);
+        } else if put.state.is_some() && entry.is_answered() {
+            self.unassign(&mut entry);
+        }
+        self.store_ticket(entry);
+        Ok(())
+    }
+
+    /// Checks what a `put` changes. What it repeats stays valid, even if the centre has changed.
+    fn check_put(&self, put: &Put) -> Result<(), Error> {
+        let ticket = &put.ticket;
+        let old = self.tickets.get(&ticket.id).map(|entry| &entry.ticket);
+        let is_repeated = old.map_or(put.is_admitted, |old| old.require == ticket.require);
+        let unknown = ticket.require.iter().find(|skill| !self.rules.centre.has_skill(skill));
+        if let Some(skill) = unknown.filter(|_| !is_repeated) {
+            return Err(Error::UnknownSkill(skill.clone()));
+        }
+        if old.is_some_and(|old| old.queue != ticket.queue) {
+            (self.check_queue(&ticket.queue))
+                .map_err(|refusal| Error::Queue(refusal, ticket.queue.clone()))?;
+        }
+        let Some(name) = &put.assignee else { return Ok(()) };
+        match self.roster.find(name).and_then(|slot| self.roster.get(slot)) {
+            Some(agent) if agent.items.len() >= ITEMS_MAX && agent.item(&ticket.id).is_none() => {
+                Err(Error::Limit("the items of one agent"))
+            }
+            None if self.roster.len() >= AGENTS_MAX => Err(Error::Limit("agents")),
+            _ => Ok(()),
+        }
+    }
+
+    fn admit_service_ticket(
+        &mut self,
+        client: &Client,
+        ticket: &Arc<Ticket>,
+        is_admitted: bool,
+        is_assigned: bool,
+    ) -> Result<Box<Entry>, Error> {
+        client.check_token(self.clock)?;
+        let history = History::new(self.clock.unix_ms);
+        if let Err(refusal) = self.admit(ticket, is_admitted, is_assigned) {
+            if refusal != Refusal::UnknownQueue {
+                self.report_refused(ticket, &history, refusal);
+            }
+            return Err(Error::Queue(refusal, ticket.queue.clone()));
+        }
+        if !is_admitted {
+            self.report_queued(ticket, &history);
+        }
+        let mut entry = Entry::new(ticket.clone(), Holder::Service(client.socket));
+        let owner = client.name.clone();
+        entry.service = Some(Box::new(ServiceTicket { owner, history, message: String::new() }));
+        Ok(entry)
+    }
+
+    pub(super) fn remove_service_ticket(
+        &mut self,
+        client: &Client,
+        id: &str,
+        result: Option<&str>,
+    ) -> Result<(), Error> {
+        self.check_owner(client, id)?;
+        self.change_ticket(id, |router, entry| {
+            let default = if entry.is_answered() { "completed" } else { "abandoned" };
+            entry.holder = Holder::Service(client.socket);
+            router.end_service_ticket(entry, result.unwrap_or(default), "app", None);
+        });
+        Ok(())
+    }
+
+    pub(super) fn end_service_ticket(
+        &mut self,
+        entry: &mut Entry,
+        result: &str,
+        ended_by: &'static str,
+        to: Option<&TransferTarget>,
+    ) {
+        let unix_ms = self.clock.unix_ms;
+        let answered = entry.assignment.filter(|_| entry.is_answered());
+        let agent = answered.map(|assignment| self.roster.name(assignment.agent).to_owned());
+        self.end_offer(entry, OfferResult::Abandoned);
+        if let Some(mut service) = entry.service.take() {
+            service.history.set_state(None, unix_ms);
+            let outcome = Outcome { result, ended_by, agent: agent.as_deref(), to };
+            self.report_ended(&entry.ticket, &service.history, &outcome);
+            let message = json!({
+                "type": "ticket", "ticket": &*entry.id, "state": "ended", "agent": agent,
+                "since": unix_ms, "entered_at": entry.ticket.entered_at, "result": result, "to": to,
+            });
+            let message = message.to_string();
+            self.send_to_service(entry.holder, message.clone());
+            let ending = Ending { owner: service.owner, message };
+            self.tickets.remember_end(entry.id.clone(), Some(ending));
+        }
+        self.finish(entry);
+    }
+
+    /// Sends a `ticket` message if the state of a service's ticket has changed.
+    pub(super) fn update_service(&mut self, entry: &mut Entry) {
+        let Some(service) = &mut entry.service else { return };
+        let assignment = entry.assignment;
+        let message = json!({
+            "type": "ticket",
+            "ticket": &*entry.id,
+            "state": assignment.map_or("waiting", |assignment| assignment.state.label()),
+            "agent": assignment.map(|assignment| self.roster.name(assignment.agent)),
+            "since": assignment.map_or(entry.waiting_since, |assignment| assignment.since),
+            "entered_at": entry.ticket.entered_at,
+        });
+        let message = message.to_string();
+        if message != service.message {
+            service.message.clone_from(&message);
+            self.send_to_service(entry.holder, message);
+        }
+    }
+
+    fn send_to_service(&mut self, holder: Holder, message: String) {
+        if let Holder::Service(socket) = holder
+            && self.sockets.get(socket).is_some()
+        {
+            self.send_text(socket, message);
+        }
+    }
+}

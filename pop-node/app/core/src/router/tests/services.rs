@@ -1,0 +1,161 @@
+//! Chats and e-mails: capacity, the service's messages, and their events.
+
+use super::*;
+
+fn with_desk() -> Scene {
+    let mut scene = Scene::plain();
+    scene.log_in("desk", "service");
+    scene.agent("ann", json!({"capacity": {"voice": 1, "chat": 3, "email": 2}}));
+    scene
+}
+
+fn put(id: &str, channel: &str) -> Value {
+    json!({"type": "put", "ticket": id, "queue": "support", "channel": channel})
+}
+
+fn command(kind: &str, id: &str) -> Value {
+    json!({"type": kind, "ticket": id})
+}
+
+fn states(scene: &Scene) -> Vec<&str> {
+    scene.received("desk", "ticket").iter().map(|text| text["state"].as_str().unwrap()).collect()
+}
+
+#[test]
+fn an_agent_with_three_chats_gets_no_fourth_and_no_call() {
+    let mut scene = with_desk();
+    for id in ["1", "2", "3", "4"] {
+        scene.ok("desk", put(id, "chat"));
+    }
+    scene.call("c", json!({}));
+    assert_eq!(scene.items("ann"), ["1 offered", "2 offered", "3 offered"]);
+    scene.ok("ann", command("accept", "1"));
+    scene.ok("ann", command("end", "1"));
+    assert_eq!(scene.items("ann"), ["1 wrap_up", "2 offered", "3 offered"]);
+    scene.ok("ann", command("done", "1"));
+    assert_eq!(scene.items("ann"), ["2 offered", "3 offered", "4 offered"]);
+}
+
+#[test]
+fn an_e_mail_does_not_block_a_call_but_a_call_blocks_the_next() {
+    let mut scene = with_desk();
+    scene.ok("desk", put("mail", "email"));
+    scene.ok("ann", command("accept", "mail"));
+    scene.call("c", json!({}));
+    scene.ok("desk", put("next", "email"));
+    assert_eq!(scene.items("ann"), ["mail active", "c offered"]);
+    let channels = [("voice".into(), proto::control::Channel::default())].into();
+    scene.set_centre(Centre { channels, ..centre(Queue::default()) });
+    assert_eq!(scene.items("ann"), ["mail active", "c offered", "next offered"]);
+}
+
+#[test]
+fn a_call_goes_before_an_older_chat_and_chats_go_to_the_least_busy() {
+    let mut scene = with_desk();
+    scene.ok("ann", json!({"type": "status", "status": "away"}));
+    scene.ok("desk", put("1", "chat"));
+    scene.call("c", json!({}));
+    scene.ok("ann", json!({"type": "status", "status": "available"}));
+    assert_eq!(scene.serve("ann"), "c");
+    scene.agent("bea", json!({"capacity": {"chat": 3}}));
+    scene.ok("desk", put("2", "chat"));
+    assert_eq!([scene.items("ann"), scene.items("bea")], [["1 offered"], ["2 offered"]]);
+}
+
+#[test]
+fn a_chat_is_reported_to_its_service_and_in_events() {
+    let mut scene = with_desk();
+    scene.ok("desk", put("chat-1", "chat"));
+    scene.wait(1.98);
+    for (mut command, seconds) in
+        [(command("accept", "chat-1"), 9.98), (command("hold", "chat-1"), 4.98)]
+    {
+        command["on"] = true.into();
+        scene.ok("ann", command);
+        scene.wait(seconds);
+    }
+    scene.refused("ann", command("recover", "chat-1"), "conflict");
+    scene.ok("ann", json!({"type": "transfer", "ticket": "chat-1", "to": {"queue": "sales"}}));
+    scene.ok("desk", put("chat-1", "chat"));
+    assert_eq!(states(&scene), ["waiting", "offered", "active", "held", "ended", "ended"]);
+    assert_eq!(scene.received("desk", "ticket")[5]["to"], json!({"queue": "sales"}));
+    assert_eq!(scene.events_of("ticket.queued").len(), 1);
+    let [ended] = scene.events_of("ticket.ended")[..] else { panic!("{:?}", scene.events) };
+    let expected = json!({
+        "tenant": "acme", "result": "answered", "ended_by": "transfer", "agent": "ann",
+        "entered_at": "2027-01-04T11:58:01.060Z", "wait_ms": 2_000, "talk_ms": 10_000,
+        "hold_ms": 5_020, "offer_count": 1,
+    });
+    assert_eq!(*ended, merged(ended.clone(), &expected));
+}
+
+#[test]
+fn a_repeated_put_changes_nothing_and_an_explicit_state_wins() {
+    let mut scene = with_desk();
+    scene.ok("desk", put("t", "chat"));
+    scene.ok("ann", command("accept", "t"));
+    scene.ok("desk", put("t", "chat"));
+    assert_eq!(scene.items("ann"), ["t active"]);
+    scene.agent("bea", json!({"capacity": {"chat": 1}}));
+    scene.ok("desk", merged(put("t", "chat"), &json!({"state": "active", "agent": "bea"})));
+    assert_eq!(scene.items("ann"), [""; 0]);
+    assert_eq!(scene.items("bea"), ["t active"]);
+    for _ in 0..2 {
+        scene.ok("desk", command("remove", "t"));
+    }
+    assert_eq!(scene.items("bea"), ["t wrap_up"]);
+    assert_eq!(scene.events_of("ticket.ended").len(), 1);
+}
+
+#[test]
+fn bad_tickets_and_those_of_others_are_refused() {
+    let mut scene = Scene::plain();
+    scene.log_in("desk", "service");
+    scene.log_in("bot", "service");
+    scene.ok("bot", put("bots", "chat"));
+    scene.call("c", json!({}));
+    let changes = [
+        (json!({"queue": "nowhere"}), "unknown_queue"),
+        (json!({"require": ["juggling"]}), "unknown_skill"),
+        (json!({"data": "x".repeat(2_048)}), "malformed"),
+        (json!({"ticket": "a b"}), "malformed"),
+        (json!({"state": "active"}), "malformed"),
+        (json!({"channel": "voice"}), "unsupported"),
+        (json!({"dial": {"to": "+4930"}}), "unsupported"),
+        (json!({"ticket": "bots"}), "forbidden"),
+        (json!({"ticket": "c"}), "forbidden"),
+        (json!({"type": "remove", "ticket": "bots"}), "forbidden"),
+        (json!({"type": "remove", "ticket": "c"}), "forbidden"),
+    ];
+    for (change, code) in changes {
+        scene.refused("desk", merged(put("t", "chat"), &change), code);
+    }
+    assert_eq!(scene.router.status(scene.now).tickets.len(), 2);
+}
+
+#[test]
+fn an_unanswered_chat_is_a_miss_and_that_of_a_lost_agent_returns_to_the_queue() {
+    let mut scene = with_desk();
+    scene.ok("desk", put("t", "chat"));
+    scene.wait(25.0);
+    scene.ok("ann", command("accept", "t"));
+    scene.close("ann");
+    scene.wait(30.0);
+    assert_eq!(states(&scene), ["waiting", "offered", "waiting", "offered", "active", "waiting"]);
+    assert_eq!(scene.router.status(scene.now).offers["missed"], 1);
+}
+
+#[test]
+fn the_tickets_of_a_closed_socket_wait_30_s_for_the_next() {
+    let mut scene = with_desk();
+    scene.ok("desk", put("kept", "chat"));
+    scene.ok("desk", put("forgotten", "chat"));
+    scene.close("desk");
+    scene.wait(29.0);
+    assert_eq!(scene.items("ann"), [""; 0]);
+    scene.log_in("desk", "service");
+    scene.ok("desk", put("kept", "chat"));
+    scene.wait(1.0);
+    let tickets = scene.router.status(scene.now).tickets;
+    assert!(matches!(&tickets[..], [kept] if kept.state == "offered" && kept.waited_s == 30));
+}
