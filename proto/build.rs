@@ -39,6 +39,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".voxmesh.call.v1.TransferMessage.kind.join")
         .boxed(".voxmesh.call.v1.TransferMessage.kind.joined")
         .boxed(".voxmesh.call.v1.Capsule.kept_record")
+        // It has keys.
+        .skip_debug([".voxmesh.call.v1.WebRtcState"])
         .build_client(grpc)
         .build_server(grpc)
         .compile_fds(descriptors)?;

@@ -62,6 +62,12 @@ pub mod voxmesh {
             /// Call signaling between POPs (`schema/voxmesh/call/v1`).
             v1, "voxmesh.call.v1"
         }
+
+        impl std::fmt::Debug for v1::WebRtcState {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.debug_struct("WebRtcState").field("ssrcs", &self.ssrcs).finish_non_exhaustive()
+            }
+        }
     }
     pub mod raft {
         generated! {

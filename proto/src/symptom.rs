@@ -12,8 +12,12 @@ pub enum Symptom {
     AckMissing,
     /// The call ended after its app had failed.
     AppFailed,
+    /// A browser connected by ICE, but its DTLS handshake failed.
+    DtlsFailed,
     /// A hold ended, after so many seconds.
     Held,
+    /// No connectivity check of a browser arrived.
+    IceFailed,
     /// Keys that somebody pressed were dropped.
     KeysLost,
     /// An INVITE of more than 1,300 bytes got no response over UDP.
@@ -36,6 +40,8 @@ pub enum Symptom {
     TurnedAway,
     /// RTP comes only with a payload type that was not agreed on.
     UnknownCodec,
+    /// A browser's certificate was not the one in its description.
+    WrongFingerprint,
     /// RTP comes, but not protected with the key that was agreed on.
     WrongKey,
 }
@@ -45,7 +51,9 @@ impl Symptom {
         match self {
             Self::AckMissing => "ack_missing",
             Self::AppFailed => "app_failed",
+            Self::DtlsFailed => "dtls_failed",
             Self::Held => "held",
+            Self::IceFailed => "ice_failed",
             Self::KeysLost => "keys_lost",
             Self::LargeUnanswered => "large_unanswered",
             Self::Lasted => "lasted",
@@ -57,6 +65,7 @@ impl Symptom {
             Self::Stranger => "stranger",
             Self::TurnedAway => "turned_away",
             Self::UnknownCodec => "unknown_codec",
+            Self::WrongFingerprint => "wrong_fingerprint",
             Self::WrongKey => "wrong_key",
         }
     }

@@ -41,6 +41,12 @@ reasons! {
     DatagramTooLarge = "datagram_too_large",
     /// An event of a program found no room on its way to the outbox: the disk is too slow.
     EventQueueFull = "event_queue_full",
+    /// The STUN or DTLS library panicked on a packet of a browser.
+    HandshakePanicked = "handshake_panicked",
+    /// Too many STUN and DTLS packets, or handshakes, of browsers were in progress.
+    HandshakeQueueFull = "handshake_queue_full",
+    /// An ICE check was malformed, or not made with its leg's password.
+    IceCheckRefused = "ice_check_refused",
     /// A connection showed no identity of this mesh, or the wrong one.
     LinkRefused = "link_refused",
     /// Media was meant for a POP without a link.

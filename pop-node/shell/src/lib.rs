@@ -32,3 +32,4 @@ pub mod sip_tls;
 pub mod sockets;
 pub mod telemetry;
 pub mod tls;
+pub mod webrtc;

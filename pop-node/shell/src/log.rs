@@ -15,21 +15,24 @@ const LINES_MAX: usize = 8_192;
 /// A process that ends at once waits this long for its last line to be taken.
 const FINAL_FLUSH_TIMEOUT: Duration = Duration::from_millis(100);
 
+/// Libraries that strangers can make log, and whose refusals are counted. tungstenite also traces whole
+/// messages, with the tokens in them.
+const SILENCED: [&str; 4] = ["bgpkit_parser=off", "dimpl=off", "is::=off", "tungstenite=off"];
+
 static LOST: OnceLock<ErrorCounter> = OnceLock::new();
 
 /// Begins it; `VOXMESH_LOG` chooses, `info` without it. What waits is written when the guard is dropped.
 pub fn start() -> WorkerGuard {
-    // It warns of each odd message of a router; those are counted.
-    let quiet = "bgpkit_parser=off".parse().expect("a directive");
-    // It traces whole messages, with the tokens in them.
-    let no_frames = "tungstenite=off".parse().expect("a directive");
     let chosen = mesh_host::log::filter("POP_LOG").and_then(|text| EnvFilter::try_new(text).ok());
     let filter = chosen.unwrap_or_else(|| EnvFilter::new("info"));
+    let filter = SILENCED
+        .iter()
+        .fold(filter, |filter, text| filter.add_directive(text.parse().expect("a directive")));
     let queue = NonBlockingBuilder::default().lossy(true).buffered_lines_limit(LINES_MAX);
     let (writer, guard) = queue.thread_name("log").finish(BufWriter::new(stderr()));
     LOST.get_or_init(|| writer.error_counter());
     tracing_subscriber::fmt()
-        .with_env_filter(filter.add_directive(quiet).add_directive(no_frames))
+        .with_env_filter(filter)
         .with_writer(writer)
         .with_ansi(mesh_host::log::has_colours())
         .init();

@@ -103,9 +103,8 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
 
     // The view, as it was last seen, must be known before the first packet.
     let view = control::ViewFile::new(&config.data_dir).load();
-    let pop = pop(&config, &credentials, view.clone(), clock);
-
     let (media, media_threads, media_in) = start_media(&config, &credentials, clock, &drops)?;
+    let pop = pop(&config, &credentials, &media, view.clone(), clock);
 
     let (peers, peers_in) = watch::channel(Vec::new());
     let (settings, link_in) = link_settings(&config, &media, &drops, clock);
@@ -245,7 +244,13 @@ fn station(
     bgp::start(listener, settings, links, peers, clock).map(Some)
 }
 
-fn pop(config: &Config, credentials: &Credentials, view: View, clock: Clock) -> Pop {
+fn pop(
+    config: &Config,
+    credentials: &Credentials,
+    media: &media::Handle,
+    view: View,
+    clock: Clock,
+) -> Pop {
     let usual_cost = config.max_calls.max(COST_PER_THREAD * u32::from(config.media_threads));
     let limits = Limits {
         max_cost: usize::try_from(config.max_cost.unwrap_or(usual_cost)).unwrap_or(usize::MAX),
@@ -283,6 +288,7 @@ fn pop(config: &Config, credentials: &Credentials, view: View, clock: Clock) -> 
     announce(config, &view);
     let mut pop = Pop::new(settings, clock.now());
     pop.set_defences(config.defences.clone());
+    pop.set_dtls_fingerprint(media.fingerprint());
     pop.restore_view(view, clock.now());
     pop
 }

@@ -221,6 +221,10 @@ table! {
     RTCP_SENT = Counter "pop_rtcp_sent_packets_total" Count "RTCP packets to legs";
     RTP_DROPPED = Counter "pop_rtp_dropped_packets_total" Count
         "RTP, RTCP and overlay frames dropped {reason}";
+    BROWSER_HANDSHAKES = Counter "pop_browser_handshakes_total" Count
+        "DTLS handshakes of browsers that succeeded";
+    BROWSER_FAILURES = Counter "pop_browser_failures_total" Count
+        "Legs of browsers whose media never connected, or was lost {cause}";
     SRTP_OPENED = Counter "pop_srtp_opened_packets_total" Count
         "SRTP packets from legs, checked and decrypted";
     SRTP_PROTECTED = Counter "pop_srtp_protected_packets_total" Count

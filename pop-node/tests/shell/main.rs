@@ -21,3 +21,4 @@ mod outbox;
 mod process;
 mod recording;
 mod rtr;
+mod webrtc;

@@ -25,7 +25,7 @@ fn start() -> (Handle, mpsc::Receiver<MediaEvent>, Drops) {
     start_configured(ThreadSettings::default())
 }
 
-fn start_configured(
+pub(crate) fn start_configured(
     thread_settings: ThreadSettings,
 ) -> (Handle, mpsc::Receiver<MediaEvent>, Drops) {
     let config = MediaConfig {
@@ -45,15 +45,15 @@ fn start_configured(
 }
 
 /// All legs share this port and the next one.
-fn on_one_port(at: SocketAddr) -> ThreadSettings {
+pub(crate) fn on_one_port(at: SocketAddr) -> ThreadSettings {
     ThreadSettings { shared: Some((at.ip().into(), at.port())), ..ThreadSettings::default() }
 }
 
-fn order(media: &Handle, command: MediaCommand) {
+pub(crate) fn order(media: &Handle, command: MediaCommand) {
     media.order(Order::Command(command)).unwrap();
 }
 
-fn params(remote: SocketAddr) -> LegParams {
+pub(crate) fn params(remote: SocketAddr) -> LegParams {
     LegParams {
         remote_rtp: Some(remote),
         remote_rtcp: None,

@@ -11,6 +11,7 @@ use pop_sip::sdp::offer_answer::{Description, LocalSession, Policy, RemoteMedia,
 
 fuzz_target!(|data: &[u8]| {
     let Ok(first) = SessionDescription::parse(data) else { return };
+    drop(RemoteMedia::from_browser_offer(&first));
     let Ok(remote) = RemoteMedia::from_offer(&first, false) else { return };
     let again = SessionDescription::parse(&first.serialize()).expect("we wrote it");
     assert_eq!(RemoteMedia::from_offer(&again, false).as_ref(), Ok(&remote));

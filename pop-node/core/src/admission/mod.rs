@@ -17,7 +17,6 @@ use std::collections::VecDeque;
 pub(crate) use forgery::speaks_for;
 pub(crate) use matching::{Caller, is_behind_nat, may_be_emergency_at};
 use pop_media::media::Lane;
-use pop_sip::sdp::offer_answer::Policy;
 use pop_sip::sip::answers::{busy, other_request, plain};
 use pop_sip::sip::digest::Algorithm;
 use pop_sip::sip::{Dialog, Flow, HeaderName, Method, Request, Response, ServerTx, Status};
@@ -195,8 +194,8 @@ fn check(
     if timer::answer(&request.headers, &resources.config.timing).is_err() {
         return Err((too_short(request, &resources.config.timing), Refusal::SessionInterval));
     }
-    let offer = Offer::of(request, &trunk_codecs(trunk), security(trunk) == Policy::Require)
-        .map_err(|status| (plain(request, status), Refusal::BadOffer))?;
+    let offer = Offer::of(request, &trunk_codecs(trunk), security(trunk))
+        .map_err(|bad| (bad.response(request), Refusal::BadOffer))?;
     let CalledParty::Number(to) = arrival.to.clone() else {
         return Err((plain(request, Status::NOT_FOUND), why_unread(&arrival.to, trunk)));
     };

@@ -27,7 +27,11 @@ pub(super) fn note_refusal(resources: &mut Resources, arrival: &Arrival, cdr: &C
             } else {
                 trunk.codecs.join(", ")
             };
-            let srtp = if security(trunk) == Policy::Require { "SRTP only" } else { "RTP or SRTP" };
+            let srtp = match security(trunk) {
+                Policy::Accept | Policy::Offer => "RTP or SRTP",
+                Policy::Require => "SRTP only",
+                Policy::WebRtc => "WebRTC only",
+            };
             let offer = describe_media(&arrival.request.body);
             (
                 Symptom::NotAcceptable,

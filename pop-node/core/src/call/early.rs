@@ -31,10 +31,10 @@ pub(super) fn answer_offer(
     turn: &mut Turn<'_>,
 ) -> Result<OfferAnswerPair, Status> {
     let agreed = turn.half.leg.media.agreed.ok_or(Status::SERVER_INTERNAL_ERROR)?;
-    let offer =
-        Offer::of(request, &turn.half.leg.media.allowed, turn.half.leg.media.insists_on_srtp())
-            .inspect_err(|_| turn.resources.counters.refuse(Refusal::BadOffer))?
-            .ok_or(Status::BAD_REQUEST)?;
+    let offer = Offer::of(request, &turn.half.leg.media.allowed, turn.half.leg.media.policy())
+        .map_err(|bad| bad.status)
+        .inspect_err(|_| turn.resources.counters.refuse(Refusal::BadOffer))?
+        .ok_or(Status::BAD_REQUEST)?;
     // Before a callee has described its media, ours stays as it is.
     let far = turn
         .half

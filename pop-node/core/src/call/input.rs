@@ -1,6 +1,8 @@
 //! The inputs of a half, grouped by source.
 
+use pop_media::media::BrowserFault;
 use pop_media::rtp::telephone_event::Key;
+use pop_media::srtp::SrtpKeys;
 use pop_sip::sip::{ClientTx, FailReason, Flow, Request, Response, ServerTx};
 use proto::call::Cause;
 use proto::call::call_message::Kind;
@@ -57,6 +59,9 @@ pub(crate) enum MediaInput {
     Silent,
     /// The other party pressed a key in RTP, and the peer gets it by INFO.
     Key(Key),
+    /// A browser's handshake ended with these keys.
+    BrowserKeys(Box<SrtpKeys>),
+    BrowserFailed(BrowserFault),
 }
 
 /// A decision about a half that moves between POPs.

@@ -42,6 +42,9 @@ pub(crate) fn leg_codecs(trunk: &Trunk) -> Vec<Codec> {
 /// Returns whether media of a trunk is to be encrypted. A wish of a version after ours is taken for the
 /// strictest.
 pub(crate) fn security(trunk: &Trunk) -> Policy {
+    if proto::profile::phone::is_browser(trunk) {
+        return Policy::WebRtc;
+    }
     match MediaEncryption::try_from(trunk.media_encryption) {
         Ok(MediaEncryption::Unspecified) => Policy::Accept,
         Ok(MediaEncryption::Offered) => Policy::Offer,

@@ -17,6 +17,7 @@
 //!
 //! Preconditions (RFC 3312) are deliberately absent. The scenario tests are in `pop/tests`.
 
+mod browser;
 mod cap_check;
 pub(crate) mod cause;
 mod details;
@@ -152,6 +153,12 @@ impl Call {
         if let Input::Far(Kind::Loss(MediaLoss { percent })) = input {
             let percent = u8::try_from(percent.min(100)).unwrap_or(100);
             return resources.media(MediaCommand::ExpectLoss { leg: half.leg.id, percent });
+        }
+        match &input {
+            Input::Media(MediaInput::BrowserKeys(keys)) => half.leg.media.set_keys(keys),
+            // A leg whose first port was taken has missed what it was told.
+            Input::Media(MediaInput::Opened) => half.leg.media.browser = None,
+            _ => {}
         }
         // Reports of the far leg go to the record in all states.
         match &input {

@@ -110,6 +110,10 @@ impl Session {
             MediaInput::Opened => return self.handle_port(true, turn),
             MediaInput::PortTaken => return self.handle_port(false, turn),
             MediaInput::FirstPacket => self.note_first_packet(turn),
+            MediaInput::BrowserFailed(fault) => return self.end_browser(fault, turn),
+            MediaInput::BrowserKeys(_) => {}
+            // The media plane watches a browser. A probe on a dead socket would end the call too early.
+            MediaInput::Silent if turn.half.leg.media.webrtc().is_some() => {}
             MediaInput::Silent => self.liveness.probe_soon(turn),
             MediaInput::Key(key) => self.pass_key(key, turn),
         }

@@ -31,6 +31,8 @@ impl Half {
                 (Symptom::KeysLost, "its SDP lacks", "telephone-event".to_owned())
             }
             _ if report.codec == Some(Codec::T38) => return None,
+            // A browser without media ends with a symptom of its own.
+            _ if self.leg.media.webrtc().is_some() && report.received == 0 => return None,
             // Music on hold may come from anywhere, or not at all.
             _ if self.leg.measured.held.is_some() => return None,
             Some(MediaFault::UntrustedSource(ip)) => {
@@ -69,7 +71,7 @@ impl Half {
 }
 
 impl Turn<'_> {
-    fn note_symptom(&mut self, symptom: Symptom, evidence: Evidence) {
+    pub(super) fn note_symptom(&mut self, symptom: Symptom, evidence: Evidence) {
         let case = Case::new(self.half.call_id, self.now);
         self.resources.symptoms.note(&self.half.leg.trunk, symptom, case, evidence);
     }

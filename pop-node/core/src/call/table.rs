@@ -91,6 +91,7 @@ impl Calls {
         hooks: &mut dyn TakeoverHooks,
     ) {
         call.half.update_cost(resources);
+        call.update_browser(resources);
         let key = call.half.key;
         let answered = call.phase() == Phase::Answered && call.half.is_guarded();
         hooks.touch(Name::of(&call.half), key, answered);

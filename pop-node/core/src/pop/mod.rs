@@ -204,6 +204,11 @@ impl Pop {
         self.settle(now);
     }
 
+    /// Sets the fingerprint of the certificate that the shell shows to browsers.
+    pub fn set_dtls_fingerprint(&mut self, fingerprint: pop_media::media::Fingerprint) {
+        self.resources.dtls_fingerprint = fingerprint;
+    }
+
     /// Handles an event of the media plane.
     pub fn handle_media_event(&mut self, event: MediaEvent, now: Instant) {
         self.tests.handle_media_event(&event);
@@ -243,6 +248,14 @@ impl Pop {
             }
             MediaEvent::FirstPacket { leg } => {
                 self.deliver_to(&Handle::Leg(leg), Input::Media(MediaInput::FirstPacket), now);
+            }
+            MediaEvent::BrowserKeys { leg, keys } => {
+                let input = Input::Media(MediaInput::BrowserKeys(keys));
+                self.deliver_to(&Handle::Leg(leg), input, now);
+            }
+            MediaEvent::BrowserFailed { leg, fault } => {
+                let input = Input::Media(MediaInput::BrowserFailed(fault));
+                self.deliver_to(&Handle::Leg(leg), input, now);
             }
             MediaEvent::Latched { .. } | MediaEvent::Probed { .. } => return,
         }

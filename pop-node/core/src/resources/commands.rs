@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::SocketAddr;
 
 use bytes::Bytes;
-use pop_media::media::MediaCommand;
+use pop_media::media::{BrowserFault, MediaCommand};
 use pop_sip::sip::{Flow, Transport};
 use proto::call::CallMessage;
 use proto::call::call_message::Kind;
@@ -114,6 +114,13 @@ pub enum Notice {
         account: proto::id::TrunkId,
         source: SocketAddr,
         fault: crate::symptoms::LoginFault,
+    },
+    /// A browser's media did not connect.
+    BrowserFailed {
+        trunk: proto::id::TrunkId,
+        call: proto::id::CallId,
+        source: SocketAddr,
+        fault: BrowserFault,
     },
     /// An address of a trunk went down, or is back.
     Health(crate::health::Change),

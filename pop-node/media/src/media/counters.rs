@@ -1,5 +1,6 @@
 //! What the media plane counts, and why it drops.
 
+use super::BrowserFault;
 use super::histogram::{Histogram, HistogramMetric};
 use super::measure::{Point, Rating, RatingScope, SilenceCause, StreamChange};
 use crate::srtp::SrtpError;
@@ -32,6 +33,8 @@ reasons! {
     DuplicateDatagram = "duplicate_datagram",
     /// Its phone sent the key both by INFO and in RTP.
     DuplicateKey = "duplicate_key",
+    /// The STUN and DTLS of a browser exceeded the rate limit.
+    HandshakeFlood = "handshake_flood",
     /// Too many keys wait to be played.
     KeysFull = "keys_full",
     /// Its far side is not connected (yet).
@@ -75,6 +78,8 @@ reasons! {
     TooLarge = "too_large",
     /// Output waited too long to be fetched.
     TransmitFull = "transmit_full",
+    /// STUN for a browser's leg is no check that names its ICE credentials.
+    UnknownIceUser = "unknown_ice_user",
     UnknownLeg = "unknown_leg",
     UnknownPayloadType = "unknown_payload_type",
     /// There is no such overlay stream (the call may have just ended).
@@ -141,6 +146,9 @@ pub struct Counters {
     pub srtcp_protected: u64,
     /// Legs did not receive these packets, which are counted as their 5 s end.
     pub lost: u64,
+    /// DTLS handshakes of browsers that ended with the right fingerprint.
+    pub browser_handshakes: u64,
+    browser_faults: [u64; BrowserFault::ALL.len()],
     pub(super) changes: [u64; StreamChange::ALL.len()],
     pub(super) silences: [u64; SilenceCause::ALL.len()],
     pub(super) ratings: [[u64; Rating::ALL.len()]; RatingScope::ALL.len()],
@@ -152,6 +160,16 @@ pub struct Counters {
 impl Counters {
     pub fn dropped(&self, reason: DropReason) -> u64 {
         self.dropped.0.get(reason as usize).copied().unwrap_or(0)
+    }
+
+    pub fn browser_faults(&self, fault: BrowserFault) -> u64 {
+        self.browser_faults.get(fault as usize).copied().unwrap_or(0)
+    }
+
+    pub(super) fn count_browser_fault(&mut self, fault: BrowserFault) {
+        if let Some(count) = self.browser_faults.get_mut(fault as usize) {
+            *count += 1;
+        }
     }
 
     pub fn changes(&self, change: StreamChange) -> u64 {
@@ -240,6 +258,8 @@ impl Counters {
             spread,
             lost,
             dropped,
+            browser_handshakes,
+            browser_faults,
         } = self;
         *rtp_received += other.rtp_received;
         *rtp_sent += other.rtp_sent;
@@ -261,6 +281,8 @@ impl Counters {
         *copies_received += other.copies_received;
         *datagrams_passed += other.datagrams_passed;
         *lost += other.lost;
+        *browser_handshakes += other.browser_handshakes;
+        browser_faults.iter_mut().zip(other.browser_faults).for_each(|(sum, more)| *sum += more);
         dropped.0.iter_mut().zip(other.dropped.0).for_each(|(sum, more)| *sum += more);
         changes.iter_mut().zip(other.changes).for_each(|(sum, more)| *sum += more);
         silences.iter_mut().zip(other.silences).for_each(|(sum, more)| *sum += more);

@@ -6,6 +6,9 @@
 //!
 //! Whoever guesses a port could take a call's audio so. Therefore only the hosts we know of count:
 //! the one SDP named, the SIP peer, behind whose NAT the media most likely is, and the trunk's own.
+//!
+//! A browser does not latch. Only the addresses that passed an ICE check count, and of those the one that
+//! it nominated or sent from last: Firefox nominates every pair that it checks.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -28,6 +31,8 @@ pub(super) struct Latch {
     signaled: Option<SocketAddr>,
     current: Option<SocketAddr>,
     trusted: Vec<Block>,
+    /// A browser's addresses that passed a check.
+    checked: Vec<SocketAddr>,
     locked: bool,
     last_packet: Option<Instant>,
 }
@@ -43,10 +48,17 @@ impl Latch {
                 signaled: address,
                 current: address,
                 trusted: std::mem::take(&mut self.trusted),
-                locked: false,
-                last_packet: None,
+                ..Self::default()
             };
         }
+    }
+
+    /// Sets a browser's addresses, newest last.
+    pub(super) fn set_checked(&mut self, checked: &[SocketAddr], nominated: Option<SocketAddr>) {
+        let mut choices = nominated.iter().chain(&self.current).chain(checked.last());
+        self.current = choices.find(|address| checked.contains(address)).copied();
+        self.trusted = checked.iter().map(|address| Block::host(address.ip())).collect();
+        self.checked = checked.to_vec();
     }
 
     pub(super) const fn current(&self) -> Option<SocketAddr> {
@@ -63,17 +75,21 @@ impl Latch {
 
     pub(super) fn packet(&mut self, source: SocketAddr, now: Instant) -> Source {
         let known = self.current == Some(source);
-        if !known && !self.may_be_at(source.ip()) {
-            return Source::Refused;
-        }
-        let silent = self.last_packet.is_none_or(|last_packet| now - last_packet > SILENCE);
-        if !known && self.locked && !silent && self.signaled != Some(source) {
+        if !known && !self.may_move_to(source, now) {
             return Source::Refused;
         }
         self.current = Some(source);
         self.locked = true;
         self.last_packet = Some(now);
         if known { Source::Current } else { Source::Moved }
+    }
+
+    fn may_move_to(&self, source: SocketAddr, now: Instant) -> bool {
+        if !self.checked.is_empty() {
+            return self.checked.contains(&source);
+        }
+        let silent = self.last_packet.is_none_or(|last_packet| now - last_packet > SILENCE);
+        self.may_be_at(source.ip()) && (!self.locked || silent || self.signaled == Some(source))
     }
 
     /// Could the peer be at this host?

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use proto::id::LegId;
 use proto::time::{Duration, Instant};
 
+use super::browser::Browser;
 use super::keys::Keys;
 use super::latch::{Latch, SILENCE, Source};
 use super::measure::SilenceCause;
@@ -86,8 +87,7 @@ pub(super) struct Feedback {
     pub(super) round_trip: Option<Duration>,
     /// The peer's RTCP XR report on our audio (RFC 3611).
     pub(super) voip: Option<VoipMetrics>,
-    /// The start of the current second, and the packets accepted in it.
-    second: Option<(Instant, u32)>,
+    rate: RateLimit,
 }
 
 /// A leg takes this many RTCP packets in a second: RFC 3550 §6.2 has one in five, feedback (RFC 4585) a few
@@ -97,10 +97,20 @@ const RTCP_PER_SECOND_MAX: u32 = 20;
 impl Feedback {
     /// May one more packet be read? A storm costs no more than this.
     pub(super) fn allows(&mut self, now: Instant) -> bool {
+        self.rate.allows(RTCP_PER_SECOND_MAX, now)
+    }
+}
+
+/// The start of the current second, and the packets that came in it.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct RateLimit(Option<(Instant, u32)>);
+
+impl RateLimit {
+    pub(super) fn allows(&mut self, per_second: u32, now: Instant) -> bool {
         let fresh = |(begin, _): &(Instant, u32)| now - *begin < Duration::from_secs(1);
-        let (begin, count) = self.second.filter(fresh).unwrap_or((now, 0));
-        self.second = Some((begin, count.saturating_add(1)));
-        count < RTCP_PER_SECOND_MAX
+        let (begin, count) = self.0.filter(fresh).unwrap_or((now, 0));
+        self.0 = Some((begin, count.saturating_add(1)));
+        count < per_second
     }
 }
 
@@ -123,13 +133,14 @@ pub(super) struct Leg {
     pub(super) outward: Bridge,
     pub(super) feedback: Feedback,
     pub(super) secure: Security,
+    pub(super) browser: Option<Box<Browser>>,
     /// DTMF state, created with the first key for the peer.
     pub(super) keys: Option<Box<Keys>>,
     /// The previous packet, which is repeated in the next one if redundancy was negotiated.
     pub(super) before: Option<Box<PreviousPacket>>,
     pub(super) monitor: Monitor,
     /// At this time the last packet came, or the peer was first allowed to send.
-    last_packet: Option<Instant>,
+    pub(super) last_packet: Option<Instant>,
     /// Packets sent up to the last sender report.
     pub(super) reported_packets: u64,
     /// The next report is due then.
@@ -153,6 +164,7 @@ impl Leg {
             outward: Bridge::default(),
             feedback: Feedback::default(),
             secure: Security::default(),
+            browser: None,
             keys: None,
             before: None,
             monitor: Monitor::begin(now),
@@ -184,7 +196,6 @@ impl Leg {
         {
             end.last_packet = now;
         }
-        self.latch.signal(params.remote_rtp, &params.trusted);
         if self.params.as_ref().is_none_or(|old| old.codec.codec != params.codec.codec) {
             self.outgoing.set_clock_rate(params.codec.codec.clock_rate());
         }
@@ -196,7 +207,10 @@ impl Leg {
             self.outgoing.renew();
         }
         self.feedback.address = None;
-        self.secure.agree(params.srtp.as_deref(), now);
+        if self.browser.is_none() {
+            self.latch.signal(params.remote_rtp, &params.trusted);
+            self.secure.agree(params.srtp.as_deref(), now);
+        }
         let copies = params.sent_redundant().is_some();
         self.before = copies.then(|| self.before.take().unwrap_or_default());
         self.current_codec = Some(params.codec.codec);
@@ -331,7 +345,10 @@ impl Leg {
         let Some(secure) = self.secure.get() else { return Ok(packet.len()) };
         // Do not spend a tag check on packets from unknown sources.
         if !self.latch.may_be_at(source.ip()) {
-            self.monitor.refuse(MediaFault::UntrustedSource(source.ip()), now);
+            // A browser checks from all its addresses.
+            if self.browser.is_none() {
+                self.monitor.refuse(MediaFault::UntrustedSource(source.ip()), now);
+            }
             return Err(DropReason::WrongSource);
         }
         let opened = secure.open(packet, now);

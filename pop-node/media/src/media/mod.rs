@@ -17,6 +17,7 @@ use proto::id::{LegId, PopId, StreamId};
 use proto::overlay::PopTag;
 use proto::time::{Duration, Instant, earlier};
 
+mod browser;
 mod counters;
 mod demux;
 mod fax;
@@ -51,6 +52,11 @@ mod timeline;
 mod transcode;
 mod types;
 
+use browser::Browsers;
+pub use browser::{
+    BrowserFault, BrowserParams, Fingerprint, HandshakeKind, HandshakePacket, HandshakeStep,
+    IceCredentials,
+};
 pub use counters::{Counters, DropReason};
 use demux::Demux;
 pub use histogram::HistogramMetric;
@@ -94,9 +100,14 @@ struct Events(VecDeque<MediaEvent>);
 
 impl Events {
     fn push(&mut self, event: MediaEvent) {
-        // A call waits for its ports, and for the last words of its legs.
-        let is_due =
-            matches!(event, MediaEvent::LegQuality { last: true, .. } | MediaEvent::Opened { .. });
+        // A call waits for its ports, for a browser's handshake, and for the last words of its legs.
+        let is_due = matches!(
+            event,
+            MediaEvent::LegQuality { last: true, .. }
+                | MediaEvent::Opened { .. }
+                | MediaEvent::BrowserKeys { .. }
+                | MediaEvent::BrowserFailed { .. }
+        );
         if is_due || self.0.len() < EVENTS_MAX {
             self.0.push_back(event);
         }
@@ -113,6 +124,8 @@ enum Side {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
+    /// A browser must have been heard by now.
+    Browser,
     Keys,
     Playout(Side),
     /// The next packet of a test call is due.
@@ -139,6 +152,7 @@ pub struct Media {
     ringbacks: BTreeMap<LegId, ringback::Ringback>,
     taps: tap::Taps,
     demux: Demux,
+    browsers: Browsers,
     shares_port: bool,
     /// A link holds the routes of a peer, and what comes from it.
     links: BTreeMap<PopId, Link>,
@@ -169,6 +183,7 @@ impl Media {
             ringbacks: BTreeMap::new(),
             taps: tap::Taps::new(config.seed),
             demux: Demux::new(config.seed),
+            browsers: Browsers::new(config.seed),
             shares_port: false,
             config,
             links: BTreeMap::new(),
@@ -197,11 +212,12 @@ impl Media {
             MediaCommand::SetLeg { leg, params } => {
                 if let Some(known) = self.legs.get_mut(leg) {
                     known.set(params, now);
-                    if self.shares_port {
+                    if self.shares_port && known.browser.is_none() {
                         self.demux.expect(*leg, params);
                     }
                 }
             }
+            MediaCommand::SetBrowser { leg, params } => self.set_browser(*leg, params, now),
             MediaCommand::Connect { leg, to } => self.connect(*leg, to, now),
             MediaCommand::ExpectLoss { leg, percent } => {
                 if let Some(FarEnd::Stream(end)) =
@@ -333,7 +349,10 @@ impl Media {
         self.taps.forget(id);
         let report = self.end_point(id, now).unwrap_or_default();
         self.disconnect(id);
-        self.send_rtcp(id, true, now);
+        // A browser's call may go on at another POP, and Firefox mutes a track after a BYE.
+        if !self.forget_browser(id) {
+            self.send_rtcp(id, true, now);
+        }
         self.demux.forget(id, now);
         if let Some(leg) = self.legs.remove(&id) {
             self.timers.remove(&(leg.report, id, Timer::Report));
@@ -357,6 +376,7 @@ impl Media {
             self.timers.pop_first();
             match timer {
                 Timer::Playout(side) => self.run_bridge(leg, side, now),
+                Timer::Browser => self.check_browser(leg, now),
                 Timer::Keys => self.run_keys(leg, now),
                 Timer::Probe => self.play_probe(leg, now),
                 Timer::Report => self.report(leg, now),

@@ -1,6 +1,6 @@
 //! An RTP stream we send: one SSRC whose sequence numbers and timestamps go on without a break,
 //! whatever feeds it (relayed packets of changing sources, a transcoder, telephone events).
-//! Only another clock rate or another SRTP key begins another SSRC.
+//! Only another clock rate or another SRTP key begins another SSRC, and for a browser nothing does.
 
 use proto::time::Instant;
 
@@ -43,6 +43,7 @@ struct Source {
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub(super) ssrc: u32,
+    is_pinned: bool,
     clock_rate: u32,
     /// The highest sequence number sent.
     sequence: u16,
@@ -69,6 +70,7 @@ impl Outgoing {
         let [i, j, ..] = random().to_be_bytes();
         Self {
             ssrc: u32::from_be_bytes([a, b, c, d]) % FIRST_SSRC_END,
+            is_pinned: false,
             clock_rate,
             sequence,
             timestamp: u32::from_be_bytes([g, h, i, j]),
@@ -90,12 +92,18 @@ impl Outgoing {
             self.units = clock_rate / 50;
             self.source = None;
             self.events = None;
-            if self.ssrc_packets > 0 {
+            if self.ssrc_packets > 0 && !self.is_pinned {
                 self.ended.truncate(ENDED_MAX - 1);
                 self.ended.push(self.ssrc);
                 self.renew();
             }
         }
+    }
+
+    /// Sends with this SSRC whatever the clock rate. Nothing may have been sent yet.
+    pub(super) const fn pin(&mut self, ssrc: u32) {
+        self.ssrc = ssrc;
+        self.is_pinned = true;
     }
 
     /// Continues with a new SSRC.

@@ -78,9 +78,14 @@ impl Media {
         packet: impl Into<Received<'a>>,
         now: Instant,
     ) -> Verdict {
-        match self.receive_rtp(leg, source, packet.into(), now) {
+        let Received { buffer, length } = packet.into();
+        match self.receive_rtp(leg, source, Received { buffer: &mut *buffer, length }, now) {
             Ok(verdict) => verdict,
             Err(reason) => {
+                let packet = buffer.get(..length).unwrap_or_default();
+                let Err(reason) = self.receive_handshake(leg, source, packet, reason, now) else {
+                    return Verdict::Consumed;
+                };
                 self.counters.drop(reason);
                 if let Some(probe) = self.probes.get_mut(&leg) {
                     probe.heard.dropped = Some((reason, source));

@@ -69,6 +69,9 @@ impl Media {
             Some(secure) => {
                 opened = secure.open_rtcp(packet, now).map_err(of_rtcp)?;
                 self.counters.srtcp_opened += 1;
+                if let Some(browser) = &mut leg.browser {
+                    browser.heard = now;
+                }
                 &opened[..]
             }
         };

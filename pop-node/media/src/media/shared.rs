@@ -28,7 +28,8 @@ impl Media {
         let ssrc = ssrc(packet.packet(), 8);
         let known = ssrc.filter(|_| !is_report).and_then(|ssrc| self.demux.known(source, ssrc));
         if known.is_none()
-            && let Some(leg) = self.find_fax(source)
+            && let Some(leg) =
+                self.browsers.find(source, packet.packet()).or_else(|| self.find_fax(source))
         {
             return self.handle_rtp(leg, source, packet, now);
         }

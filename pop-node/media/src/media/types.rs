@@ -8,8 +8,11 @@ use proto::overlay::{PathId, PopTag};
 use proto::time::{Duration, Instant};
 
 use super::measure::SilenceCause;
-use super::{DropReason, LegParams, MediaPeer, ProbeResult, QualityReport, Tap};
+use super::{
+    BrowserFault, BrowserParams, DropReason, LegParams, MediaPeer, ProbeResult, QualityReport, Tap,
+};
 use crate::rtp::telephone_event::Key;
+use crate::srtp::SrtpKeys;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct MediaConfig {
@@ -34,6 +37,8 @@ pub enum MediaCommand {
     OpenLeg { leg: LegId, local: SocketAddr },
     /// Sets what offer and answer agreed on. Sent again after each re-INVITE.
     SetLeg { leg: LegId, params: LegParams },
+    /// Makes a leg a browser's, before its first `SetLeg`, whose addresses and keys then do not count.
+    SetBrowser { leg: LegId, params: Box<BrowserParams> },
     /// Joins a leg with its far side. With `MediaPeer::Leg` both legs are joined, so one command is
     /// enough (a second, mirrored one changes nothing).
     Connect { leg: LegId, to: MediaPeer },
@@ -60,6 +65,7 @@ impl MediaCommand {
         match self {
             Self::OpenLeg { leg, .. }
             | Self::SetLeg { leg, .. }
+            | Self::SetBrowser { leg, .. }
             | Self::Connect { leg, .. }
             | Self::ExpectLoss { leg, .. }
             | Self::PlayKey { leg, .. }
@@ -163,6 +169,10 @@ pub enum MediaEvent {
     Opened { leg: LegId },
     /// The shell could not open the sockets of a leg: another program has a port.
     PortTaken { leg: LegId },
+    /// A browser's handshake ended with these keys.
+    BrowserKeys { leg: LegId, keys: Box<SrtpKeys> },
+    /// A browser's leg cannot go on. Reported once.
+    BrowserFailed { leg: LegId, fault: BrowserFault },
     /// The first RTP packet of a leg arrived.
     FirstPacket { leg: LegId },
     /// A telephone event for a leg with `keys_by_info` is over.

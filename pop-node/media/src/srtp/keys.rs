@@ -58,7 +58,7 @@ impl MasterKey {
     }
 
     /// Returns key and salt in one piece.
-    pub(super) fn bytes(&self) -> Vec<u8> {
+    pub fn bytes(&self) -> Vec<u8> {
         let key = self.key.iter().take(self.profile.key_bytes());
         key.chain(self.salt.iter().take(self.profile.salt_bytes())).copied().collect()
     }

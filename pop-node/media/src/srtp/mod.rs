@@ -1,5 +1,5 @@
 //! SRTP and SRTCP (RFC 3711) with AES counter mode (also RFC 6188) and AES-GCM (RFC 7714), keyed by
-//! session descriptions (RFC 4568).
+//! session descriptions (RFC 4568) or by DTLS (RFC 5764).
 //!
 //! [`Outbound`] protects what one leg sends, [`Inbound`] checks and opens what it receives; both
 //! work in place, in a buffer with [`TRAILER_BYTES_MAX`] of room behind the packet.
@@ -10,7 +10,7 @@
 //! Ciphers are libraries' (AES and HMAC by RustCrypto, GCM by aws-lc); the packet transform is ours, because those
 //! there are allocate for each packet.
 //!
-//! DTLS-SRTP, key derivation rates and unencrypted SRTCP are deliberately not here: a description that asks
+//! Key derivation rates and unencrypted SRTCP are deliberately not here: a description that asks
 //! for one of them is passed over. Master key identifiers (MKI) are read, and never sent.
 
 mod cipher;

@@ -456,6 +456,10 @@ fn media_metrics(media: &media::Status) {
     t::REPAIRED.total(counters.repaired);
     t::SUPPRESSED.total(counters.suppressed);
     t::SUPPRESSION_SKIPPED.total(counters.suppression_skipped);
+    t::BROWSER_HANDSHAKES.total(counters.browser_handshakes);
+    for fault in pop_media::media::BrowserFault::ALL {
+        t::BROWSER_FAILURES.total_of("cause", fault.name(), counters.browser_faults(fault));
+    }
     t::SRTP_OPENED.total(counters.srtp_opened);
     t::SRTP_PROTECTED.total(counters.srtp_protected);
     t::SRTCP_OPENED.total(counters.srtcp_opened);

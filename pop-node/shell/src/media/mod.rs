@@ -33,9 +33,11 @@ use std::thread::JoinHandle;
 use bytes::Bytes;
 use newest::DropOldestQueue;
 use pop_core::pop::MediaAddresses;
-use pop_media::media::{Lane, MediaCommand, MediaConfig, MediaEvent, PathCounts};
+use pop_media::media::{
+    Fingerprint, HandshakeStep, Lane, MediaCommand, MediaConfig, MediaEvent, PathCounts,
+};
 use pop_media::overlay::Route;
-use proto::id::PopId;
+use proto::id::{LegId, PopId};
 use proto::overlay::{self, PathId};
 use proto::time::{Duration, Instant};
 pub use queues::MediaQueues;
@@ -46,6 +48,7 @@ pub use watch::{Finding, Watch};
 
 use crate::clock::Clock;
 use crate::drops::{Drops, Reason};
+use crate::webrtc::{self, Responder};
 
 /// Up to this many orders may wait for the thread. A call needs about ten in its life.
 const ORDERS_MAX: usize = 16_384;
@@ -56,6 +59,8 @@ const DATAGRAMS_MAX: usize = 4_096;
 pub enum Order {
     /// A command from the call state machine.
     Command(MediaCommand),
+    /// The result of a browser's STUN or DTLS packet.
+    Handshake(LegId, HandshakeStep),
     /// A path came up.
     LinkUp(PopId, PathId, quinn::Connection),
     /// A path went down.
@@ -82,6 +87,7 @@ pub struct Busy(pub Box<Order>);
 pub struct Handle {
     inlets: Arc<[ThreadQueues]>,
     drops: Drops,
+    fingerprint: Fingerprint,
 }
 
 struct ThreadQueues {
@@ -133,6 +139,9 @@ impl Handle {
                 let inlet = self.inlet(Lane::of(command.leg()));
                 inlet.map_or(Ok(()), |inlet| inlet.order(Order::Command(command)))
             }
+            Order::Handshake(leg, _) => {
+                self.inlet(Lane::of(leg)).map_or(Ok(()), |inlet| inlet.order(order))
+            }
             Order::LinkUp(peer, path, connection) => {
                 self.all(|| Order::LinkUp(peer.clone(), path, connection.clone()))
             }
@@ -149,6 +158,11 @@ impl Handle {
             // The threads are asked for these one by one.
             Order::Status(_) | Order::Paths(_) => Ok(()),
         }
+    }
+
+    /// Returns the fingerprint of the certificate that browsers are shown.
+    pub const fn fingerprint(&self) -> Fingerprint {
+        self.fingerprint
     }
 
     fn all(&self, order: impl Fn() -> Order) -> Result<(), Busy> {
@@ -278,8 +292,10 @@ pub fn start_configured(
     let cores = if thread_settings.pinned { cores::last(numbers.len()) } else { Vec::new() };
     let mut inlets = Vec::new();
     let mut threads = Vec::new();
+    let (handshakes, handshakes_in) = sync_channel(webrtc::PACKETS_MAX);
     for number in numbers {
-        let output = thread::Output { events: events.clone(), drops: drops.clone() };
+        let handshakes = handshakes.clone();
+        let output = thread::Output { events: events.clone(), handshakes, drops: drops.clone() };
         let core = cores.get(usize::from(number)).copied();
         // SSRCs of two threads shall not be the same.
         let seed = config.seed.wrapping_add(u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15));
@@ -288,7 +304,19 @@ pub fn start_configured(
         inlets.push(inlet);
         threads.push(thread);
     }
-    Ok((Handle { inlets: inlets.into(), drops }, threads))
+    let responder = Responder::new()?;
+    let fingerprint = responder.fingerprint();
+    let handle = Handle { inlets: inlets.into(), drops: drops.clone(), fingerprint };
+    // The media threads end with their last handle, and this thread with them.
+    let inlets = Arc::downgrade(&handle.inlets);
+    let deliver = move |leg, step| {
+        let inlets = inlets.upgrade().unwrap_or_default();
+        let inlet = inlets.get(Lane::of(leg).thread(inlets.len()));
+        inlet.is_none_or(|inlet| inlet.order(Order::Handshake(leg, step)).is_ok())
+    };
+    let run = move || webrtc::run(responder, &handshakes_in, deliver, &drops);
+    threads.push(std::thread::Builder::new().name("webrtc".to_owned()).spawn(run)?);
+    Ok((handle, threads))
 }
 
 fn start_one(

@@ -45,6 +45,7 @@ impl MediaQueues {
         let handle = Handle {
             inlets: Arc::new([ThreadQueues { orders, datagrams, wake }]),
             drops: drops.clone(),
+            fingerprint: <_>::default(),
         };
         (Self { inputs, woken, links: Links::default(), drops }, handle)
     }
@@ -82,7 +83,7 @@ impl MediaQueues {
             Order::Route(peer, route) => media.handle_route(&peer, &route),
             Order::Paths(answer) => drop(answer.send(media.path_counts())),
             // Only a POP gives these.
-            Order::Command(_) | Order::Status(_) | Order::Stop => {}
+            Order::Command(_) | Order::Handshake(..) | Order::Status(_) | Order::Stop => {}
         }
     }
 

@@ -8,12 +8,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::{Receiver, TryRecvError};
+use std::sync::mpsc::{Receiver, SyncSender, TryRecvError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use pop_media::media::{
-    Media, MediaCommand, MediaConfig, MediaEvent, MediaTransmit, Received, Verdict,
+    HandshakePacket, Media, MediaCommand, MediaConfig, MediaEvent, MediaTransmit, Received, Verdict,
 };
 use proto::id::{LegId, PopId};
 use proto::time::Instant;
@@ -45,6 +45,7 @@ pub(super) struct Inputs {
 
 pub(super) struct Output {
     pub(super) events: mpsc::Sender<MediaEvent>,
+    pub(super) handshakes: SyncSender<HandshakePacket>,
     pub(super) drops: Drops,
 }
 
@@ -192,6 +193,7 @@ impl Thread {
         let now = self.now;
         match order {
             Order::Command(command) => self.command(&command, now),
+            Order::Handshake(leg, step) => self.media.handle_handshake(leg, step, now),
             Order::LinkUp(peer, path, connection) => self.links.up(peer, path, connection),
             Order::LinkDown(peer, path) => self.links.down(peer, path),
             Order::Restarted(peer) => self.media.handle_restart(&peer),
@@ -343,6 +345,11 @@ impl Thread {
     // Part 5 sends everything, and then passes on events.
 
     fn transmit(&mut self) {
+        while let Some(packet) = self.media.poll_handshake() {
+            if self.output.handshakes.try_send(packet).is_err() {
+                self.output.drops.count(Reason::HandshakeQueueFull);
+            }
+        }
         while let Some(transmit) = self.media.poll_transmit() {
             let drops = &self.output.drops;
             match transmit {

@@ -28,6 +28,9 @@ pub(super) fn log(notice: Notice) {
             tracing::warn!(%route, %trunk, "a trunk's quality is too low: {shortfall}");
         }
         Notice::Draining { calls } => tracing::info!(calls, "draining: calls move to other POPs"),
+        Notice::BrowserFailed { trunk, call, source, fault } => {
+            tracing::warn!(%trunk, %call, %source, "a browser's media failed: {}", fault.name());
+        }
         Notice::GuardedAbroad => {
             tracing::warn!(
                 "call checkpoints are sent to another region: this region has no standby POP for them"

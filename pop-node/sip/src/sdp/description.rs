@@ -56,10 +56,10 @@ pub struct SessionDescription {
     pub media: Vec<MediaDescription>,
 }
 
-/// Keys (RFC 4568) stay out of logs.
+/// Keys (RFC 4568) and ICE passwords stay out of logs.
 impl fmt::Debug for Attribute {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let secret = self.name.eq_ignore_ascii_case("crypto");
+        let secret = self.name.eq_ignore_ascii_case("crypto") || self.name == "ice-pwd";
         let value = if secret { Some("•••") } else { self.value.as_deref() };
         f.debug_struct("Attribute").field("name", &self.name).field("value", &value).finish()
     }

@@ -2,8 +2,8 @@
 //!
 //! The parser takes bytes and forgives what real peers send (bare LF, missing blanks, unknown
 //! lines, text that is not UTF-8); it refuses what makes the meaning doubtful. Everything is
-//! bounded. Deliberately absent: ICE, DTLS, video, session-level semantics such as BUNDLE. A
-//! description that asks for them is answered with what plain RTP can do, or refused.
+//! bounded. ICE, DTLS and BUNDLE are for browsers only; any other description that asks for them
+//! is answered with what plain RTP can do, or refused. Video is deliberately absent.
 //!
 //! Scripts: `testdata/sdp`.
 

@@ -28,6 +28,7 @@ impl Calls<'_> {
     pub(super) fn judge(&self, is_cordoned: bool) -> Vec<Finding> {
         let mut found = self.media();
         found.extend(self.setup(is_cordoned));
+        found.extend(self.browsers());
         found.extend(self.timers());
         found.extend(self.app());
         found
@@ -97,6 +98,32 @@ impl Calls<'_> {
         let finding = Finding::new("dtmf_lost", "DTMF digits are dropped.", &fix);
         found.extend(self.if_frequent(Symptom::KeysLost, 1, finding));
         found
+    }
+
+    fn browsers(&self) -> Vec<Finding> {
+        let common = self.trunk.examined.div_ceil(COMMON);
+        let ice = Finding::new(
+            "ice_failed",
+            "Browsers answer calls, but none of their UDP packets reaches this POP.",
+            "Check that the address in our SDP is public ([media] advertise) and that its ports are \
+            open. Where the browser's network blocks UDP, give the page a TURN server.",
+        );
+        let dtls = Finding::new(
+            "dtls_failed",
+            "Browsers reach this POP, but their DTLS handshake fails.",
+            "Look for a firewall that blocks DTLS, or give the page a TURN server with TLS.",
+        );
+        let fingerprint = Finding::new(
+            "wrong_fingerprint",
+            "A browser's DTLS certificate is not the one that its SDP names.",
+            "Look for a page or proxy that changes a=fingerprint, or a device that intercepts DTLS.",
+        );
+        let found = [
+            self.if_frequent(Symptom::IceFailed, common, ice),
+            self.if_frequent(Symptom::DtlsFailed, common, dtls),
+            self.if_frequent(Symptom::WrongFingerprint, 1, fingerprint),
+        ];
+        found.into_iter().flatten().collect()
     }
 
     fn setup(&self, is_cordoned: bool) -> Vec<Finding> {

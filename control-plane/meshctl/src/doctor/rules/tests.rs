@@ -55,6 +55,9 @@ fn a_trunk_needs_a_pattern_and_is_mended_by_good_calls() {
         private_address {"reflection":{"local":"10.0.0.1","seen":"192.0.2.1","told_sip":"192.0.2.1","told_media":"10.0.0.1"}}
         {"reflection":{"local":"10.0.0.1","seen":"192.0.2.1","told_sip":"pop.example","told_media":"192.0.2.1"}}
         {"reflection":{"local":"10.0.0.1","seen":"10.0.0.1","told_sip":"10.0.0.1","told_media":"10.0.0.2"}}
+        ice_failed {"examined":100,"symptoms":{"ice_failed":{"count":5},"dtls_failed":{"count":4}}}
+        dtls_failed {"examined":100,"symptoms":{"ice_failed":{"count":4},"dtls_failed":{"count":5}}}
+        wrong_fingerprint {"examined":100,"symptoms":{"wrong_fingerprint":{"count":1}}}
         few_answers {"sent":20,"failed":10}
         slow_setup {"sent":50,"failed":20,"slow":10}
         calls_refused {"attempts":20,"causes":{"no_route":{"count":10}}}

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use pop_media::codec::Codec;
 use pop_media::media::Lane;
 use pop_sip::sdp::SessionDescription;
-use pop_sip::sdp::offer_answer::RemoteMedia;
+use pop_sip::sdp::offer_answer::{NegotiationError, Policy, RemoteMedia};
 use pop_sip::sip::answers::{ALLOW, plain};
 use pop_sip::sip::{Dialog, HeaderName, Method, Request, Response, ServerTx, Status};
 use proto::call::call_message::Kind;
@@ -41,14 +41,38 @@ pub(crate) struct Offer {
     pub(crate) remote: RemoteMedia,
 }
 
+/// The refusal of an offer.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct BadOffer {
+    pub(crate) status: Status,
+    /// The reason that a browser is told.
+    warning: Option<NegotiationError>,
+}
+
+impl From<Status> for BadOffer {
+    fn from(status: Status) -> Self {
+        Self { status, warning: None }
+    }
+}
+
+impl BadOffer {
+    pub(crate) fn response(self, request: &Request) -> Response {
+        let mut response = plain(request, self.status);
+        if let Some(why) = self.warning {
+            let warning = format!("399 voxmesh \"{}: {why}\"", why.name());
+            response.headers.push(HeaderName::Warning, warning.as_str());
+        }
+        response
+    }
+}
+
 impl Offer {
-    /// Reads the offer of a request, `encrypted` if it must be. Returns `Ok(None)` if it has no body, and
-    /// `Err(status)` if that is of no use.
+    /// Reads the offer of a request. Returns `Ok(None)` if it has no body.
     pub(crate) fn of(
         request: &Request,
         allowed: &[Codec],
-        encrypted: bool,
-    ) -> Result<Option<Self>, Status> {
+        policy: Policy,
+    ) -> Result<Option<Self>, BadOffer> {
         if request.body.is_empty() {
             return Ok(None);
         }
@@ -57,20 +81,27 @@ impl Offer {
         if !kind.eq_ignore_ascii_case(SDP) {
             // A multipart body is still here only if it could not be unpacked.
             return Err(if kind.starts_with("multipart/") {
-                Status::BAD_REQUEST
+                Status::BAD_REQUEST.into()
             } else {
-                Status::UNSUPPORTED_MEDIA_TYPE
+                Status::UNSUPPORTED_MEDIA_TYPE.into()
             });
         }
         let description =
             SessionDescription::parse(&request.body).map_err(|_| Status::BAD_REQUEST)?;
-        let remote = RemoteMedia::from_offer(&description, encrypted)
-            .map_err(|_| Status::NOT_ACCEPTABLE_HERE)?;
+        let refuse = |why| BadOffer {
+            status: Status::NOT_ACCEPTABLE_HERE,
+            warning: (policy == Policy::WebRtc).then_some(why),
+        };
+        let remote = match policy {
+            Policy::WebRtc => RemoteMedia::from_browser_offer(&description),
+            _ => RemoteMedia::from_offer(&description, policy == Policy::Require),
+        };
+        let remote = remote.map_err(refuse)?;
         let usable = remote.codecs.iter().any(|n| allowed.contains(&n.codec));
         if usable {
             Ok(Some(Self { description, remote }))
         } else {
-            Err(Status::NOT_ACCEPTABLE_HERE)
+            Err(refuse(NegotiationError::NoCommonCodec))
         }
     }
 }

@@ -14,7 +14,9 @@ pub(crate) use peer::{authorize, credentials};
 use pop_media::cidr::Block;
 use pop_media::codec::{Codec, EncoderConfig};
 use pop_media::media::{Direction, Lane, MediaCommand, MediaPeer, QualityReport, Stream, Timeline};
-use pop_sip::sdp::offer_answer::{Description, LocalSession, RemoteMedia, Security};
+use pop_sip::sdp::offer_answer::{
+    Description, LocalSession, Policy, RemoteMedia, Security, WebRtc,
+};
 use pop_sip::sip::{Dialog, Flow, Text, TrunkTag};
 use proto::call::Media;
 use proto::id::{LegId, StreamId, TrunkId};
@@ -131,7 +133,10 @@ impl Leg {
         let advertised = resources.advertise_media(local, &flow);
         let security = Security::new(policy, resources.ids.key_source());
         let session_id = u64::from_be_bytes(resources.ids.unguessable());
-        let session = LocalSession::new(session_id, advertised.ip(), advertised.port(), security);
+        let mut session =
+            LocalSession::new(session_id, advertised.ip(), advertised.port(), security);
+        session.webrtc = (policy == Policy::WebRtc)
+            .then(|| Box::new(WebRtc::new(resources.dtls_fingerprint, resources.ids.key_source())));
         let media = MediaSession {
             allowed,
             treatment,
@@ -146,6 +151,7 @@ impl Leg {
             resumed: false,
             far_codecs: Vec::new(),
             lookup: None,
+            browser: None,
             connected: None,
             sources,
             taken: 0,
@@ -212,13 +218,14 @@ impl Leg {
         self.id = resources.ids.new_leg(lane);
         self.media.port = port;
         self.media.connected = None;
+        self.media.browser = None;
         resources.index.add(Handle::Leg(self.id), key);
         let local = SocketAddr::new(
             resources.config.media_addresses.towards(self.media.session.address),
             port,
         );
         self.media.session.receive_at(resources.advertise_media(local, &self.sip.flow));
-        // As after a takeover, the packet index begins anew, and so must the keys.
+        // As after a takeover, the packet index begins anew, and so must the keys or a browser's SSRC.
         self.media.restart_security();
         self.media.resume(carried, described);
         resources.media(MediaCommand::OpenLeg { leg: self.id, local });

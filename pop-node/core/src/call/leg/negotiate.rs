@@ -104,6 +104,8 @@ impl Leg {
         };
         self.media.agreed =
             Some(NegotiatedMedia { codec, telephone_event: event.is_some(), direction });
+        let is_expected = self.media.browser.as_ref().is_some_and(|told| told.is_expected);
+        self.update_browser(is_expected, resources);
         self.set_media(params, remote.named.as_deref(), resources);
         self.media.remote = Some(remote);
     }

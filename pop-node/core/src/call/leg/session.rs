@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use pop_media::cidr::Block;
 use pop_media::codec::Codec;
-use pop_media::media::MediaPeer;
+use pop_media::media::{BrowserParams, MediaPeer};
+use pop_media::srtp::SrtpKeys;
 use pop_sip::sdp::SessionDescription;
 use pop_sip::sdp::offer_answer::{
-    Description, LocalSession, NegotiationError, RemoteMedia, SessionSnapshot,
+    Description, LocalSession, NegotiationError, Policy, RemoteMedia, SessionSnapshot, WebRtc,
 };
 use proto::call::Media;
 use proto::id::StreamId;
@@ -43,6 +44,8 @@ pub(crate) struct MediaSession {
     /// The codecs of the other party, by its last offer or answer.
     pub(super) far_codecs: Vec<Codec>,
     pub(super) lookup: Option<Box<Lookup>>,
+    /// What the media plane was last told of a browser's transport.
+    pub(in crate::call) browser: Option<Box<BrowserParams>>,
     pub(super) connected: Option<MediaPeer>,
     /// The trunk's sources: its media may come from there.
     pub(super) sources: Vec<Block>,
@@ -51,9 +54,26 @@ pub(crate) struct MediaSession {
 }
 
 impl MediaSession {
-    /// Must media of this leg be encrypted?
-    pub(crate) const fn insists_on_srtp(&self) -> bool {
-        self.session.security().insists()
+    pub(crate) const fn policy(&self) -> Policy {
+        self.session.security().policy()
+    }
+
+    /// Returns the transport of a browser.
+    pub(in crate::call) fn webrtc(&self) -> Option<&WebRtc> {
+        self.session.webrtc.as_deref()
+    }
+
+    pub(in crate::call) fn set_keys(&mut self, keys: &SrtpKeys) {
+        if let Some(webrtc) = &mut self.session.webrtc {
+            webrtc.set_keys(keys.clone());
+        }
+    }
+
+    /// Makes our next offer to a browser restart ICE.
+    pub(in crate::call) fn restart_ice(&mut self) {
+        if let Some(webrtc) = &mut self.session.webrtc {
+            webrtc.restart_ice();
+        }
     }
 
     /// Returns where the peer is told to send.
@@ -63,7 +83,7 @@ impl MediaSession {
 
     /// Returns whether SRTP was agreed on.
     pub(crate) fn is_encrypted(&self) -> bool {
-        self.session.security().keys().is_some()
+        self.session.security().keys().is_some() || self.webrtc().is_some()
     }
 
     /// Returns what another POP needs to go on with the session, or `None` before there is one.

@@ -2,8 +2,8 @@
 //!
 //! It holds the parts of the dialog and session description that must not change. It holds no RTP state and
 //! no keys: the POP that takes over offers its own media with a new SSRC and new keys, so no packet index is
-//! ever reused. Exchanges in progress are deliberately left out; their peer gets 491 or no response, and
-//! retries.
+//! ever reused. A browser is the exception: Firefox makes no second handshake, so its keys go on with a new
+//! SSRC. Exchanges in progress are deliberately left out; their peer gets 491 or no response, and retries.
 
 use std::net::SocketAddr;
 
@@ -29,7 +29,7 @@ use crate::call::program::RestoredProgram;
 use crate::call::session::Session;
 use crate::call::timer::SessionTimerParams;
 use crate::call::transfer::KeptLeg;
-use crate::call::{Half, Side, media};
+use crate::call::{Half, Side, browser, media};
 use crate::resources::{Details, Record};
 
 /// A peer that was never heard of sends one with more.
@@ -131,7 +131,7 @@ impl Session {
         let agreed = leg.media.agreed?;
         let remote = leg.media.remote.as_ref()?;
         let session = SessionState {
-            webrtc: None,
+            webrtc: carried.webrtc.as_deref().map(browser::write),
             sent: carried.sent.serialize().to_vec(),
             section: u32::try_from(carried.section).ok()?,
             described: Some(describe(&described)),
@@ -256,6 +256,10 @@ impl RestoredHalf {
                 name => Some(Profile::from_name(name)?),
             },
             secure_profile: session.secure_profile,
+            webrtc: match session.webrtc {
+                Some(state) => Some(browser::read(state)?),
+                None => None,
+            },
         };
         let wish = Media { direction: capsule.wish, ..Media::default() };
         let theirs = Media { direction: session.remote, ..Media::default() };

@@ -46,14 +46,11 @@ impl Session {
         }
         turn.resources.index.add(Handle::Server(tx), turn.half.key);
         let peer_invite = PeerInvite { tx, request: request.clone() };
-        match Offer::of(
-            request,
-            &turn.half.leg.media.allowed,
-            turn.half.leg.media.insists_on_srtp(),
-        ) {
-            Err(status) => {
+        match Offer::of(request, &turn.half.leg.media.allowed, turn.half.leg.media.policy()) {
+            Err(bad) => {
                 turn.resources.counters.refuse(Refusal::BadOffer);
-                refuse(&peer_invite, status, turn.resources, turn.now);
+                turn.respond(tx, bad.response(request));
+                turn.resources.index.remove(&Handle::Server(tx));
             }
             Ok(None) => {
                 // We offer what the far party wants, and all our codecs (RFC 3261 §14.2). The

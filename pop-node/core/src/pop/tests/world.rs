@@ -42,6 +42,8 @@ pub(super) struct World {
     pub(super) joined: BTreeMap<(PopId, proto::id::LegId), MediaPeer>,
     /// The leg that was set last at each POP.
     pub(super) legs: BTreeMap<PopId, (proto::id::LegId, pop_media::media::LegParams)>,
+    /// The browser's leg that was set last at each POP.
+    pub(super) browsers: BTreeMap<PopId, (proto::id::LegId, pop_media::media::BrowserParams)>,
     /// Log lines are in the trace, too.
     pub(super) tells_log: bool,
     pub(super) trace: String,
@@ -122,6 +124,7 @@ impl World {
             routers: BTreeMap::new(),
             joined: BTreeMap::new(),
             legs: BTreeMap::new(),
+            browsers: BTreeMap::new(),
             tells_log: false,
             trace: String::new(),
             taken: BTreeSet::new(),
@@ -352,6 +355,10 @@ impl World {
             }
             MediaCommand::ExpectLoss { leg, percent } => {
                 format!("expect {percent} % lost for {leg}")
+            }
+            MediaCommand::SetBrowser { leg, params } => {
+                self.browsers.insert(id.clone(), (leg, *params));
+                format!("browser at {leg}")
             }
             MediaCommand::PlayKey { leg, key } => format!("play key {} to {leg}", key.code),
             MediaCommand::Tap { leg, taps } => format!("tap {leg} for {}", taps.len()),

@@ -6,7 +6,7 @@
 use std::fmt;
 
 use pop_media::codec::Codec;
-use pop_media::media::QualityReport;
+use pop_media::media::{BrowserFault, QualityReport};
 use pop_sip::sip::Status;
 use proto::e164::{E164, redact};
 use proto::id::{CallId, PopId, TrunkId};
@@ -75,6 +75,8 @@ pub enum EndCause {
     AckMissing,
     /// Either side hung up after the call's app had failed.
     AppFailed,
+    /// A browser's media did not connect, or was lost.
+    Browser(BrowserFault),
     /// The callee hung up.
     CalleeHungUp,
     /// The caller gave up before the answer.
@@ -123,6 +125,7 @@ impl EndCause {
         match self {
             Self::AckMissing => "ack_missing",
             Self::AppFailed => "app_failed",
+            Self::Browser(fault) => fault.name(),
             Self::CalleeHungUp => "callee_hung_up",
             Self::CallerCancelled => "caller_cancelled",
             Self::CallerHungUp => "caller_hung_up",
@@ -181,7 +184,8 @@ impl EndCause {
             Self::Refused(Refusal::CapReached),
             Self::Refused(Refusal::DestinationClosed),
         ];
-        reportable.into_iter().find(|cause| cause.name() == name).unwrap_or(Self::PeerEnded)
+        let mut reportable = reportable.into_iter().chain(BrowserFault::ALL.map(Self::Browser));
+        reportable.find(|cause| cause.name() == name).unwrap_or(Self::PeerEnded)
     }
 }
 

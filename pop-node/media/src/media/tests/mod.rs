@@ -1,6 +1,7 @@
 //! Packet scenarios: one leg to another (`relay`), over two POPs (`mesh`), measurements and reports
 //! (`report`), and random input (`random`).
 
+mod browser;
 mod codecs;
 mod fax;
 mod hostile;

@@ -8,8 +8,10 @@ use pop_media::codec::{COMFORT_NOISE, Codec, EncoderConfig, Relayed};
 use pop_media::media::{Direction, TelephoneEvent};
 use pop_media::srtp::{Crypto, Profile};
 
-use super::fax;
-use super::{NegotiationError, RemoteMedia, Security, attribute};
+use super::{
+    NegotiationError, RemoteMedia, RemoteTransport, Security, WebRtc, WebRtcSnapshot, attribute,
+    fax, webrtc,
+};
 use crate::sdp::description::{
     Attribute, Connection, MediaDescription, Origin, SessionDescription,
 };
@@ -58,13 +60,16 @@ pub struct LocalSession {
     /// The index of the section of `sent` that is in use.
     section: usize,
     security: Security,
+    /// The transport of a browser, which takes the place of `security`.
+    pub webrtc: Option<Box<WebRtc>>,
     /// The `o=` address is that of the POP where the session began (RFC 3264 §8).
     origin: String,
     /// The last description is kept as it was sent, because parsed it takes four times the room.
     sent: Option<Bytes>,
 }
 
-/// With this a session goes on at another POP. Keys are not in it: the next offer has new ones.
+/// With this a session goes on at another POP. Only a browser's keys are in it: for others, the next offer
+/// has new ones.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SessionSnapshot {
     /// We sent this description last.
@@ -75,6 +80,7 @@ pub struct SessionSnapshot {
     pub encrypted: Option<Profile>,
     /// The profile of that section is RTP/SAVP.
     pub secure_profile: bool,
+    pub webrtc: Option<Box<WebRtcSnapshot>>,
 }
 
 impl LocalSession {
@@ -95,6 +101,7 @@ impl LocalSession {
             used: BTreeSet::new(),
             section: 0,
             security,
+            webrtc: None,
             origin: address.to_string(),
             sent: None,
         }
@@ -105,7 +112,7 @@ impl LocalSession {
         let mut sent = self.sent()?;
         let section = self.section;
         let mut secure_profile = false;
-        for (number, media) in sent.media.iter_mut().enumerate() {
+        for (number, media) in sent.media.iter_mut().enumerate().filter(|_| self.webrtc.is_none()) {
             media.attributes.retain(|attribute| attribute.name != "crypto");
             secure_profile |= number == section && media.protocol.contains("SAVP");
             media.protocol = media.protocol.replace("SAVP", "AVP");
@@ -114,7 +121,11 @@ impl LocalSession {
             self.restore_fmtp(&mut sent);
         }
         let encrypted = self.security.keys().map(|keys| keys.send.profile());
-        Some(SessionSnapshot { sent, section, encrypted, secure_profile })
+        let webrtc = match &self.webrtc {
+            Some(webrtc) => Some(Box::new(webrtc.carry()?)),
+            None => None,
+        };
+        Some(SessionSnapshot { sent, section, encrypted, secure_profile, webrtc })
     }
 
     /// Puts the `a=fmtp` that hold into our last description, which may be an offer that was refused.
@@ -140,7 +151,10 @@ impl LocalSession {
     /// Goes on with a session that another POP began: the same session id, payload types and
     /// sections, at our own address.
     pub fn resume(&mut self, carried: SessionSnapshot) {
-        let SessionSnapshot { mut sent, section, encrypted, secure_profile } = carried;
+        let SessionSnapshot { mut sent, section, encrypted, secure_profile, webrtc } = carried;
+        if let Some((ours, carried)) = self.webrtc.as_mut().zip(webrtc) {
+            ours.resume(*carried, &sent, section);
+        }
         // These are our own words: the payload types in them keep their meaning (RFC 3264 §8.3.2).
         if let Ok(own) = RemoteMedia::from_answer(&sent, section) {
             self.learn(&own);
@@ -193,9 +207,18 @@ impl LocalSession {
         let protocol =
             sections.get(self.section).filter(|m| !fax::is_fax(m)).map_or(first, |m| &m.protocol);
         let mut protocol = protocol.to_owned();
-        let lines = self.security.offer(&mut protocol);
-        let clocks = what.codecs.iter().map(|codec| codec.clock_rate()).collect();
-        let mut audio = self.audio(protocol, what, clocks, false);
+        let mut clocks: BTreeSet<_> = what.codecs.iter().map(|codec| codec.clock_rate()).collect();
+        let lines = match &mut self.webrtc {
+            Some(webrtc) => {
+                webrtc.offer();
+                // Firefox has telephone events only at this rate.
+                clocks.insert(8_000);
+                Vec::new()
+            }
+            None => self.security.offer(&mut protocol),
+        };
+        let mut audio = self.audio(protocol, what, clocks, self.webrtc.is_some());
+        self.add_transport(&mut audio, "actpass");
         audio.attributes.extend(lines.iter().map(crypto));
         if what.comfort_noise && what.codecs.iter().any(|codec| codec.takes_comfort_noise()) {
             add_format(&mut audio, COMFORT_NOISE, "CN/8000");
@@ -207,6 +230,12 @@ impl LocalSession {
             None => sections = vec![audio],
         }
         self.send(sections)
+    }
+
+    fn add_transport(&self, audio: &mut MediaDescription, setup: &str) {
+        if let Some(webrtc) = &self.webrtc {
+            webrtc.describe(audio, SocketAddr::new(self.address, self.port), setup);
+        }
     }
 
     fn note_offered(&mut self) {
@@ -248,14 +277,7 @@ impl LocalSession {
     ) -> Bytes {
         self.learn(remote);
         self.section = remote.section;
-        let refused = |m: &MediaDescription| MediaDescription {
-            media: m.media.clone(),
-            port: 0,
-            protocol: m.protocol.clone(),
-            formats: m.formats.clone(),
-            connection: None,
-            attributes: Vec::new(),
-        };
+        let refused = |offered| refuse(offered, self.webrtc.is_some());
         let mut sections: Vec<_> = offer.media.iter().map(refused).collect();
         if let Some(section) = sections.get_mut(remote.section) {
             if fax::is_fax(section) {
@@ -271,7 +293,11 @@ impl LocalSession {
             if remote.rtcp_xr {
                 section.attributes.push(Attribute::with("rtcp-xr", "voip-metrics".to_owned()));
             }
-            section.attributes.extend(self.security.answer(remote).iter().map(crypto));
+            match self.webrtc.as_mut().zip(remote.transport.as_ref()) {
+                Some((webrtc, theirs)) => webrtc.answer(theirs),
+                None => section.attributes.extend(self.security.answer(remote).iter().map(crypto)),
+            }
+            self.add_transport(section, "passive");
         }
         self.send(sections)
     }
@@ -292,7 +318,10 @@ impl LocalSession {
 
     /// Applies the peer's answer to our last offer.
     pub fn accept(&mut self, remote: &RemoteMedia) -> Result<(), NegotiationError> {
-        self.security.accept(remote)?;
+        match &mut self.webrtc {
+            Some(webrtc) => webrtc.accept(RemoteTransport::usable(remote.transport.as_deref())?),
+            None => self.security.accept(remote)?,
+        }
         self.learn(remote);
         Ok(())
     }
@@ -320,7 +349,7 @@ impl LocalSession {
             },
             name: "voxmesh".to_owned(),
             connection: Some(Connection::Address(self.address)),
-            attributes: Vec::new(),
+            attributes: self.webrtc.iter().flat_map(|it| it.session_attributes()).collect(),
             media,
         };
         let mut bytes = next.serialize();
@@ -411,6 +440,21 @@ impl LocalSession {
 
     fn free(&self, preferred: u8) -> Option<u8> {
         std::iter::once(preferred).chain(DYNAMIC).find(|number| !self.used.contains(number))
+    }
+}
+
+/// Returns the section that declines one of an offer (RFC 3264 §6). A browser finds it by its `a=mid`, and
+/// its dozens of video formats would only fill the capsule.
+fn refuse(offered: &MediaDescription, is_browser: bool) -> MediaDescription {
+    let mid = webrtc::mid(offered).filter(|_| is_browser);
+    let formats = offered.formats.iter().take(if is_browser { 1 } else { usize::MAX });
+    MediaDescription {
+        media: offered.media.clone(),
+        port: 0,
+        protocol: offered.protocol.clone(),
+        formats: formats.cloned().collect(),
+        connection: None,
+        attributes: mid.map(|mid| Attribute::with("mid", mid)).into_iter().collect(),
     }
 }
 

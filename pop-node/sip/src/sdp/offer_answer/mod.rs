@@ -9,12 +9,16 @@ mod fax;
 mod local;
 mod remote;
 mod security;
+mod webrtc;
+#[cfg(test)]
+mod webrtc_tests;
 
 pub use fax::accepts_fax;
 pub use local::{Description, LocalSession, SessionSnapshot};
 use pop_media::media::Direction;
 pub use remote::{NamedHost, NegotiatedCodec, NegotiationError, RemoteMedia};
 pub use security::{Policy, Security};
+pub use webrtc::{RemoteTransport, WebRtc, WebRtcSnapshot, parse_fingerprint, write_fingerprint};
 
 /// What the one sends the other receives (RFC 3264 §6.1).
 pub const fn reversed(direction: Direction) -> Direction {

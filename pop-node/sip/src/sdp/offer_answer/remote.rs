@@ -7,7 +7,7 @@ use pop_media::media::{Direction, TelephoneEvent};
 use pop_media::srtp::Crypto;
 
 use super::fax;
-use super::{direction, from_attribute};
+use super::{RemoteTransport, direction, from_attribute};
 use crate::sdp::description::{Connection, MediaDescription, SessionDescription, value};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,6 +68,8 @@ pub struct RemoteMedia {
     pub secure: bool,
     /// The keys of the peer that we understand (RFC 4568), in its order. Without any, media is plain.
     pub crypto: Vec<Crypto>,
+    /// Only a browser has one. Its ICE checks, not its description, say where it is.
+    pub transport: Option<Box<RemoteTransport>>,
     /// Our payload types must not collide with any of the section's.
     pub payload_types: Vec<u8>,
 }
@@ -75,7 +77,7 @@ pub struct RemoteMedia {
 /// A description that is of no use to us is answered 488 (RFC 3261 §21.4.26).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum NegotiationError {
-    /// Media is encrypted in a way we do not speak, as DTLS-SRTP.
+    /// Media is encrypted in a way that the trunk does not speak, as DTLS-SRTP from a carrier.
     #[error("media is encrypted, but a=crypto has no supported key")]
     Encrypted,
     /// The trunk wants encrypted media.
@@ -92,16 +94,25 @@ pub enum NegotiationError {
     /// None of its codecs is one of ours.
     #[error("no codec in common")]
     NoCommonCodec,
+    #[error("a browser trunk needs UDP/TLS/RTP/SAVPF with full ICE and a=rtcp-mux")]
+    NotWebRtc,
+    #[error("there is no a=fingerprint with sha-256")]
+    NoFingerprint,
+    #[error("a=setup must be active or actpass, because the POP is the DTLS server")]
+    DtlsRole,
 }
 
 impl NegotiationError {
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 9] = [
         Self::Encrypted,
         Self::Plain,
         Self::Malformed,
         Self::NoAddress,
         Self::NoAudio,
         Self::NoCommonCodec,
+        Self::NotWebRtc,
+        Self::NoFingerprint,
+        Self::DtlsRole,
     ];
 
     /// Metrics use this name as a label.
@@ -113,6 +124,9 @@ impl NegotiationError {
             Self::NoAddress => "no_address",
             Self::NoAudio => "no_audio",
             Self::NoCommonCodec => "no_common_codec",
+            Self::NotWebRtc => "not_webrtc",
+            Self::NoFingerprint => "no_fingerprint",
+            Self::DtlsRole => "dtls_role",
         }
     }
 }
@@ -129,6 +143,9 @@ impl RemoteMedia {
                 continue;
             }
             match Self::from_section(offer, section, media) {
+                _ if RemoteTransport::is_named_by(&media.protocol) => {
+                    error = NegotiationError::Encrypted;
+                }
                 Ok(remote) if encrypted && remote.crypto.is_empty() => {
                     error = NegotiationError::Plain;
                 }
@@ -144,6 +161,21 @@ impl RemoteMedia {
         }
     }
 
+    /// Returns the first audio section of a browser's offer.
+    pub fn from_browser_offer(offer: &SessionDescription) -> Result<Self, NegotiationError> {
+        let mut sections = offer.media.iter().enumerate();
+        let audio = sections.find(|(_, media)| media.media == "audio" && media.port != 0);
+        let (section, media) = audio.ok_or(NegotiationError::NoAudio)?;
+        // Of two lite agents, neither would send a check.
+        let is_lite = offer.attributes.iter().any(|attribute| attribute.name == "ice-lite");
+        if is_lite || !RemoteTransport::is_named_by(&media.protocol) {
+            return Err(NegotiationError::NotWebRtc);
+        }
+        let remote = Self::from_section(offer, section, media)?;
+        RemoteTransport::usable(remote.transport.as_deref())?;
+        Ok(remote)
+    }
+
     /// Returns the section of an answer that answers ours.
     pub fn from_answer(
         answer: &SessionDescription,
@@ -151,7 +183,11 @@ impl RemoteMedia {
     ) -> Result<Self, NegotiationError> {
         match answer.media.get(section) {
             Some(media) if (media.media == "audio" || fax::is_fax(media)) && media.port != 0 => {
-                let remote = Self::from_section(answer, section, media)?;
+                let remote = match Self::from_section(answer, section, media) {
+                    // Nobody is spoken to in DTLS-SRTP without ICE.
+                    Err(NegotiationError::NotWebRtc) => return Err(NegotiationError::Encrypted),
+                    remote => remote?,
+                };
                 // In an offer a line not understood is passed over; here it answers one of ours.
                 let understood = !remote.crypto.is_empty() || !media.has("crypto");
                 if understood { Ok(remote) } else { Err(NegotiationError::Encrypted) }
@@ -165,7 +201,12 @@ impl RemoteMedia {
         section: usize,
         media: &MediaDescription,
     ) -> Result<Self, NegotiationError> {
+        let mut transport = None;
         let secure = match media.protocol.as_str() {
+            protocol if RemoteTransport::is_named_by(protocol) => {
+                transport = Some(Box::new(RemoteTransport::read(description, media)?));
+                true
+            }
             "RTP/AVP" | "RTP/AVPF" => false,
             "RTP/SAVP" | "RTP/SAVPF" => true,
             protocol if protocol.contains("SAVP") => return Err(NegotiationError::Encrypted),
@@ -174,12 +215,13 @@ impl RemoteMedia {
         };
         let lines = media.attributes.iter().filter(|a| a.name == "crypto" && !fax::is_fax(media));
         let crypto: Vec<_> = lines.filter_map(|a| Crypto::parse(a.value.as_deref()?)).collect();
-        if secure && crypto.is_empty() {
+        if secure && crypto.is_empty() && transport.is_none() {
             return Err(NegotiationError::Encrypted);
         }
         let connection = media.connection.as_ref().or(description.connection.as_ref());
         let rtcp_mux = media.has("rtcp-mux");
         let (rtp, named) = match connection {
+            _ if transport.is_some() => (None, None),
             Some(Connection::Address(address)) if address.is_unspecified() => (None, None),
             Some(Connection::Address(address)) => {
                 (Some(SocketAddr::new(*address, media.port)), None)
@@ -195,7 +237,7 @@ impl RemoteMedia {
         if formats.codecs.is_empty() {
             return Err(NegotiationError::NoCommonCodec);
         }
-        let silent = rtp.is_none() && named.is_none();
+        let silent = rtp.is_none() && named.is_none() && transport.is_none();
         Ok(Self {
             section,
             codecs: formats.codecs,
@@ -213,6 +255,7 @@ impl RemoteMedia {
             max_ptime_ms: milliseconds("maxptime", description, media),
             secure,
             crypto,
+            transport,
             payload_types: formats.payload_types,
         })
     }

@@ -3,7 +3,7 @@
 
 use pop_media::srtp::{Crypto, KeySource, Profile, SrtpKeys};
 
-use super::{NegotiationError, RemoteMedia};
+use super::{NegotiationError, RemoteMedia, webrtc};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Policy {
@@ -13,6 +13,8 @@ pub enum Policy {
     /// Our offers can be answered encrypted or plain (RFC 8643).
     Offer,
     Require,
+    /// The keys come from a DTLS handshake, and descriptions have none.
+    WebRtc,
 }
 
 /// The keys of one leg over its whole life.
@@ -59,6 +61,10 @@ impl Security {
         self.agreed.as_ref().map(|(_, keys)| keys)
     }
 
+    pub const fn policy(&self) -> Policy {
+        self.policy
+    }
+
     /// Must every description of the peer have keys?
     pub const fn insists(&self) -> bool {
         matches!(self.policy, Policy::Require)
@@ -72,7 +78,11 @@ impl Security {
     }
 
     pub(super) const fn protocol(&self) -> &'static str {
-        if self.insists() { "RTP/SAVP" } else { "RTP/AVP" }
+        match self.policy {
+            Policy::Accept | Policy::Offer => "RTP/AVP",
+            Policy::Require => "RTP/SAVP",
+            Policy::WebRtc => webrtc::PROTOCOL,
+        }
     }
 
     /// Returns the lines of an offer of the profile `protocol`, which is made plain if there are none: the
@@ -121,6 +131,7 @@ impl Security {
     /// did not insist, none. An answer that is of no use changes nothing.
     pub(super) fn accept(&mut self, remote: &RemoteMedia) -> Result<(), NegotiationError> {
         let agreed = match remote.crypto.first() {
+            None if remote.transport.is_some() => return Err(NegotiationError::Encrypted),
             None if self.insists() || self.owed.is_some() || self.sent_secure || remote.secure => {
                 return Err(NegotiationError::Plain);
             }

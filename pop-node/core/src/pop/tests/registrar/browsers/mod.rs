@@ -2,6 +2,7 @@
 
 mod calls;
 mod logins;
+mod media;
 
 use super::*;
 use crate::pop::{PhonesQuestion, Refusal};
@@ -11,7 +12,7 @@ use crate::token::tests::{NOW_S, PUBLIC_KEY, claims, forge, sign, unsigned};
 /// The user of this name is rung by a call to its number.
 const USER: &str = "4930555030";
 const CALL: &str = "alice calls +4930555030 pcmu";
-const PROFILE: &str = "RTP/AVP";
+const PROFILE: &str = "UDP/TLS/RTP/SAVPF";
 /// What a browser's description has beside its codecs.
 const WEBRTC: &str = "a=mid:0\r\na=rtcp-mux\r\na=ice-ufrag:page\r\na=ice-pwd:0123456789abcdefghijklmn\r\n\
     a=fingerprint:sha-256 00:01:02:03:04:05:06:07:08:09:0A:0B:0C:0D:0E:0F:\
