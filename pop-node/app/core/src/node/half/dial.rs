@@ -60,12 +60,12 @@ impl Half {
         }
         let is_caller = saved.placed.is_none() && shown == saved.from;
         let connect = CallConnect {
-            held: false,
             attempt: dial.attempt,
             targets,
             from: if is_caller { String::new() } else { shown },
             ring_s: dial.ring_s,
             limit_s: dial.limit_s,
+            ..CallConnect::default()
         };
         match connect.encoded_len() <= CONNECT_BYTES_MAX {
             true => Ok(connect),
