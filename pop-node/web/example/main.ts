@@ -1,5 +1,6 @@
 // A minimal page for an agent: it reads its settings, and passes clicks to voxmesh.js.
 import { Agent, Phone, type TransferTarget } from "voxmesh";
+import { isLocal } from "./link";
 import { current, element, render, type View } from "./view";
 
 const STORAGE_KEY = "voxmesh-example";
@@ -53,15 +54,21 @@ function iceServers(): RTCIceServer[] {
   }
 }
 
+/** Shows the servers of some settings in the form, and returns them. */
+function fillForm(shown: URLSearchParams, token: string): View["urls"] {
+  const pop = shown.getAll("pop");
+  const centre = shown.has("centre") ? shown.getAll("centre") : [OWN_NODE];
+  field(signInForm, "token").value = token;
+  field(signInForm, "pop").value = pop.join(" ");
+  field(signInForm, "centre").value = centre.join(" ");
+  return { pop, centre };
+}
+
 function connect(): void {
   const token = settings.get("token");
-  const pops = settings.getAll("pop");
-  const nodes = settings.has("centre") ? settings.getAll("centre") : [OWN_NODE];
+  const { pop: pops, centre: nodes } = fillForm(settings, "");
   const isSameServers = JSON.stringify(view.urls) === JSON.stringify({ pop: pops, centre: nodes });
   view.urls = { pop: pops, centre: nodes };
-  field(signInForm, "token").value = "";
-  field(signInForm, "pop").value = pops.join(" ");
-  field(signInForm, "centre").value = nodes.join(" ");
   autoAnswer.checked = settings.get("auto") === "1";
   if (!token) return;
   if (view.agent && isSameServers && current(view.agent).call) {
@@ -97,9 +104,11 @@ function handleChange(): void {
 
 /** Takes the settings out of the address bar, where the token could be seen or copied. */
 function readLink(): void {
-  if (location.hash.length > 1) settings = new URLSearchParams(location.hash.slice(1));
+  const link = location.hash.length > 1 ? new URLSearchParams(location.hash.slice(1)) : undefined;
   history.replaceState(null, "", location.pathname + location.search);
-  void act(connect);
+  view.link = link && !isLocal(link, OWN_NODE) ? link : undefined;
+  if (link && !view.link) settings = link;
+  void act(() => (view.link ? fillForm(view.link, view.link.get("token") ?? "") : connect()));
 }
 
 function togglePanel(panel: View["panel"]): void {
@@ -107,6 +116,8 @@ function togglePanel(panel: View["panel"]): void {
 }
 
 onSubmit("sign-in-form", (value) => {
+  settings = view.link ?? settings;
+  view.link = undefined;
   settings.set("token", value("token"));
   for (const name of ["pop", "centre"]) {
     settings.delete(name);

@@ -6,6 +6,8 @@ export interface View {
   agent?: Agent;
   /** The error of the user's last action. */
   error?: Error;
+  /** The settings of a link that the user has yet to accept. */
+  link?: URLSearchParams;
   panel?: "keypad" | "transfer";
   /** The URLs of POPs and of nodes. */
   urls: { pop: string[]; centre: string[] };
@@ -58,7 +60,7 @@ function stageOf(call?: Call, item?: Item): Item["state"] | undefined {
   return call.isHeld || item?.state === "held" ? "held" : "active";
 }
 
-function renderProblem({ agent, error, urls }: View): void {
+function renderProblem({ agent, error, link, urls }: View): void {
   const problem = (error ?? agent?.phone?.error ?? agent?.error) as VoxmeshError | undefined;
   show("problem", problem);
   setText("problem-text", problem?.message ?? "");
@@ -68,7 +70,9 @@ function renderProblem({ agent, error, urls }: View): void {
   show("certificate", secure);
   if (secure) element<HTMLAnchorElement>("certificate").href = `https://${new URL(secure).host}/`;
   show("other-tab", agent?.phone?.state === "other_tab");
-  show("sign-in", !agent || (agent.phone?.error ?? agent.error)?.code.startsWith("token_"));
+  const isRefused = (agent?.phone?.error ?? agent?.error)?.code.startsWith("token_");
+  show("sign-in", !agent || link || isRefused);
+  show("link-note", link);
 }
 
 function renderHeader(agent?: Agent): void {

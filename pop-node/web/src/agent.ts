@@ -53,6 +53,7 @@ export type AgentOptions = ({ phone: Phone } | LoginOptions) & {
 };
 
 interface Command {
+  type: string;
   text: string;
   timeoutMs: number;
   retryInMs: number;
@@ -174,7 +175,7 @@ export class Agent extends EventTarget {
       const id = ++this.#lastId;
       const text = JSON.stringify({ ...fields, id, type });
       const timeoutMs = COMMAND_TIMEOUT_MS;
-      this.#commands.set(id, { text, timeoutMs, retryInMs: Infinity, resolve, reject });
+      this.#commands.set(id, { type, text, timeoutMs, retryInMs: Infinity, resolve, reject });
       if (this.isConnected) this.#connection.send(text);
     });
   }
@@ -293,7 +294,7 @@ export class Agent extends EventTarget {
     const { call } = phone;
     const items = this.#isCurrent ? (this.state?.items ?? []) : [];
     const item = items.find(({ ticket }) => ticket === call?.ticket);
-    if (call?.ticket && call.state !== "ended") this.#repair = undefined;
+    if (call?.ticket && call.state !== "ended") this.#handleLiveCall(call.ticket);
     if (call?.ticket && (this.autoAnswer || (item && (item.accepted || isAnswered(item))))) {
       call.answer();
     }
@@ -307,17 +308,40 @@ export class Agent extends EventTarget {
       if (this.#commands.size === 0) this.setStatus("away", "no_microphone").catch(() => {});
     }
     if (phone.state !== "ready") return;
-    // Only a call from before this phone, or a lost one: others may be on the user's other device.
+    // Only a call that this browser had, or a lost one: others may be on the user's other device.
     const isFirstCheck = !this.#hasCheckedForLostCall;
     this.#hasCheckedForLostCall = true;
-    const lost = items.find(({ channel, state }) => {
-      const isOld = isFirstCheck && state !== "offered" && state !== "wrap_up";
+    const lost = items.find(({ ticket, channel, state }) => {
+      const isOpen = state !== "offered" && state !== "wrap_up";
+      const isOld = isFirstCheck && isOpen && ticket === this.#lastTicket();
       return channel === "voice" && (isOld || state === "recovering");
     });
     if (lost && !this.callOf(lost.ticket) && !this.login.claims.phone) {
       this.#repair ??= { type: "recover", ticket: lost.ticket, inMs: 0 };
     }
     this.#sendRepair();
+  }
+
+  #handleLiveCall(ticket: string): void {
+    this.#repair = undefined;
+    // A late `recover` would replace this call.
+    for (const [id, command] of this.#commands) {
+      if (command.type !== "recover") continue;
+      this.#commands.delete(id);
+      command.resolve();
+    }
+    try {
+      localStorage.setItem(this.#storageKey, ticket);
+    } catch {}
+  }
+
+  /** Returns the ticket of the last call in any tab of this browser. */
+  #lastTicket(): string | null {
+    try {
+      return localStorage.getItem(this.#storageKey);
+    } catch {
+      return null;
+    }
   }
 
   #sendRepair(): void {

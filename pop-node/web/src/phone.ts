@@ -12,8 +12,8 @@ const PONG_TIMEOUT_MS = 2_000;
 const REGISTER_RETRY_MS = 30_000;
 /** Longer than any queue rings, so that the caller's side decides when a call is missed. */
 const RING_TIMEOUT_S = 660;
-/** JsSIP's BYE after ICE has failed. Without it the POP reports a lost call, not a hang-up. */
-const BYE_AFTER_ICE_FAILURE = /^BYE .*\r\nReason: [^\r]*"RTP Timeout"/s;
+/** JsSIP's BYE after ICE or a re-INVITE has failed. The POP would count it as a hang-up. */
+const BYE_AFTER_FAILURE = /^BYE .*\r\nReason: SIP ;cause=(408|500);/s;
 
 export interface PhoneOptions extends LoginOptions {
   /** WebSocket URLs of POPs, the nearest first. */
@@ -56,6 +56,8 @@ export class Phone extends EventTarget {
   #isOpen = false;
   /** Whether this POP has seen our token. A call follows even an expired one. */
   #isKnown = false;
+  /** Whether this POP has refused us, and keeps us only for the call. */
+  #mustMove = false;
   #hasLock = false;
   #isStarted = false;
 
@@ -95,12 +97,12 @@ export class Phone extends EventTarget {
     return this.state === "ready" ? this.#connection.url : undefined;
   }
 
-  /** Calls a number, or a user of the same trunk. */
+  /** Calls a number. */
   dial(target: string): Call {
     if (this.state !== "ready") throw new VoxmeshError("not_ready", "The phone is not connected.");
     if (this.#liveCall()) throw new VoxmeshError("busy", "The phone is in a call.");
-    if (!/^[\w.+*#-]{1,64}$/.test(target)) {
-      throw new VoxmeshError("bad_target", "Dial a number such as +442079460142, or a user name.");
+    if (!/^\+?[\d*#.-]{1,64}$/.test(target)) {
+      throw new VoxmeshError("bad_target", "Dial a number such as +442079460142.");
     }
     const uri = `sip:${target.replaceAll("#", "%23")}@${this.login.claims.aud}`;
     this.#agent.call(uri, this.#mediaOptions());
@@ -141,7 +143,7 @@ export class Phone extends EventTarget {
       sip_uri: `sip:${host};transport=ws`,
       connect: () => {},
       disconnect: () => {},
-      send: (text: string) => BYE_AFTER_ICE_FAILURE.test(text) || this.#connection.send(text),
+      send: (text: string) => BYE_AFTER_FAILURE.test(text) || this.#connection.send(text),
     };
     return socket as Socket;
   }
@@ -158,6 +160,7 @@ export class Phone extends EventTarget {
     });
     agent.on("registered", () => {
       this.#isKnown = true;
+      this.#mustMove = false;
       this.#connection.confirm();
       this.#connectionError = undefined;
       this.#enter("ready");
@@ -201,7 +204,6 @@ export class Phone extends EventTarget {
     const sender = this.#liveCall()?.connection?.getSenders()[0];
     if (sender?.track) {
       const [track] = this.#mediaOptions().mediaStream.getAudioTracks();
-      if (track) track.enabled = sender.track.enabled;
       await sender.replaceTrack(track ?? null);
     }
     this.#start();
@@ -220,6 +222,7 @@ export class Phone extends EventTarget {
   #handleTick(elapsedMs: number): void {
     const call = this.#liveCall();
     call?.handleTick(elapsedMs);
+    if (this.#mustMove && !call) this.#connection.moveOn();
     this.#registerInMs -= elapsedMs;
     if (this.#registerInMs <= 0) this.#register();
     this.#sincePingMs += elapsedMs;
@@ -237,7 +240,7 @@ export class Phone extends EventTarget {
   #handleClose(error: VoxmeshError | undefined): void {
     this.#connectionError = error ?? this.#connectionError;
     if (this.#isOpen) {
-      this.#isOpen = this.#isKnown = false;
+      this.#isOpen = this.#isKnown = this.#mustMove = false;
       this.#socket.ondisconnect(true);
       this.#liveCall()?.handleSocketClosed();
     }
@@ -254,6 +257,7 @@ export class Phone extends EventTarget {
     this.#registerInMs = code === "token_expired" ? Infinity : REGISTER_RETRY_MS;
     this.#enter("connecting");
     // Another POP would refuse the same token, but may not be draining or overloaded.
+    this.#mustMove = !code;
     // JsSIP must first finish with the response.
     if (!code && !hasCallHere) queueMicrotask(() => this.#connection.moveOn());
   }
@@ -267,11 +271,13 @@ export class Phone extends EventTarget {
       session.terminate({ status_code: this.#liveCall() ? 486 : 480 });
       return;
     }
+    const wasMuted = !!ticket && this.call?.ticket === ticket && this.call.isMuted;
     this.call = new Call(session, ticket, {
       pop: () => (this.#isKnown ? this.#connection.url : undefined),
       mediaOptions: () => this.#mediaOptions(),
       changed: () => this.#changed(),
     });
+    this.call.isMuted = wasMuted;
     // JsSIP sends 180 after this handler, so listeners must not answer before.
     queueMicrotask(() => this.#changed());
   }
@@ -280,6 +286,7 @@ export class Phone extends EventTarget {
     if (!this.#microphone || this.#microphoneError) throw this.#microphoneError;
     stopTracks(this.#callAudio);
     this.#callAudio = this.#microphone.clone();
+    for (const track of this.#callAudio.getTracks()) track.enabled = !this.#liveCall()?.isMuted;
     const { iceServers = [], iceTransportPolicy = "all" } = this.#options;
     return { mediaStream: this.#callAudio, pcConfig: { iceServers, iceTransportPolicy } };
   }

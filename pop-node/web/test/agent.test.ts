@@ -99,8 +99,10 @@ test("a command is repeated while unavailable, and fails with a code", async (co
 });
 
 test("a reloaded page keeps its status, and recovers and answers its call", async (context) => {
-  start(context);
+  const first = new FakePhone();
+  start(context, first);
   logIn();
+  first.ring("T-1");
   const phone = Object.assign(new FakePhone(), { state: "connecting" });
   start(context, phone);
   assert.equal(logIn("active").resume.status, "available");
@@ -113,6 +115,16 @@ test("a reloaded page keeps its status, and recovers and answers its call", asyn
   assert.deepEqual(acceptTypes(), ["recover"]);
   phone.ring("T-1");
   assert.equal(phone.call?.state, "active");
+});
+
+test("a recover that was cut off is not repeated once the call is back", async (context) => {
+  const phone = new FakePhone();
+  start(context, phone);
+  logIn("recovering");
+  FakeSocket.last.close();
+  phone.ring("T-1");
+  logIn("active");
+  assert.deepEqual(acceptTypes(), []);
 });
 
 test("an offer rings until it is accepted, here or on another socket", async (context) => {
@@ -145,9 +157,9 @@ for (const [by, types] of Object.entries({ lost: ["recover"], local: ["end"], re
 }
 
 test("a call on the user's other device is left there", async (context) => {
+  localStorage.setItem("voxmesh:u1@web", "T-0");
   start(context);
-  logIn();
-  sendState("active");
+  logIn("active");
   await pass(2_500);
   assert.deepEqual(acceptTypes(), []);
 });

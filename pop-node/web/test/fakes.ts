@@ -44,7 +44,27 @@ export class FakeSocket {
 }
 
 const locks = new Map<string, Promise<unknown>>();
-const storage = new Map<string, string>();
+
+function storage() {
+  const items = new Map<string, string>();
+  return { getItem: items.get.bind(items), setItem: items.set.bind(items) };
+}
+
+type Track = { kind: string; enabled: boolean; stop(): void };
+
+class FakeConnection extends EventTarget {
+  iceGatheringState = "complete";
+  signalingState = "stable";
+  localDescription = { sdp: "v=0\r\n" };
+  senders: { track: Track }[] = [];
+  addTrack = (track: Track) => this.senders.push({ track });
+  getSenders = () => this.senders;
+  createOffer = async () => this.localDescription;
+  createAnswer = this.createOffer;
+  async setLocalDescription() {}
+  async setRemoteDescription() {}
+  close() {}
+}
 
 async function request(name: string, options: LockOptions, run: (lock: unknown) => unknown) {
   if (locks.has(name) && options.ifAvailable) return run(null);
@@ -59,7 +79,10 @@ const globals = {
   Audio: class {},
   window: { RTCPeerConnection: true },
   navigator: { locks: { request } },
-  sessionStorage: { getItem: storage.get.bind(storage), setItem: storage.set.bind(storage) },
+  RTCPeerConnection: FakeConnection,
+  RTCSessionDescription: class {},
+  sessionStorage: storage(),
+  localStorage: storage(),
   setInterval: () => 0,
   setTimeout: () => 0,
 };
@@ -67,8 +90,13 @@ for (const [name, value] of Object.entries(globals)) {
   Object.defineProperty(globalThis, name, { value });
 }
 
+function stream(): object {
+  const tracks: Track[] = [{ kind: "audio", enabled: true, stop() {} }];
+  return { getTracks: () => tracks, getAudioTracks: () => [], clone: stream };
+}
+
 export async function microphone(): Promise<MediaStream> {
-  return { getTracks: () => [], getAudioTracks: () => [] } as unknown as MediaStream;
+  return stream() as MediaStream;
 }
 
 export function token(sub: string, lifetimeS = 3_600): string {

@@ -14,9 +14,9 @@ async function start(context: TestContext, options: Partial<PhoneOptions> = {}):
   return phone;
 }
 
-/** Answers the last REGISTER on the newest socket, and returns that request. */
-function answerRegister(status = "200 OK"): string {
-  const request = FakeSocket.last.take().findLast((text) => text.startsWith("REGISTER")) ?? "";
+/** Answers the last request of a method on the newest socket, and returns that request. */
+function respond(method: string, status = "200 OK"): string {
+  const request = FakeSocket.last.take().findLast((text) => text.startsWith(method)) ?? "";
   const headers = request.match(/^(Via|From|To|Call-ID|CSeq|Contact):.*/gm) ?? [];
   FakeSocket.last.receive(`SIP/2.0 ${status}\r\n${headers.join("\r\n")}\r\n\r\n`);
   return request;
@@ -24,7 +24,7 @@ function answerRegister(status = "200 OK"): string {
 
 function register(): string {
   FakeSocket.last.open();
-  return answerRegister();
+  return respond("REGISTER");
 }
 
 /** Rings the phone and returns the status of its last response. */
@@ -32,10 +32,64 @@ function invite(id: string, ticket: string): string | undefined {
   FakeSocket.last.receive(
     `INVITE sip:u1@web SIP/2.0\r\nVia: SIP/2.0/WSS pop;branch=z9hG4bK${id}\r\n` +
       `From: <sip:+4930123@pop>;tag=${id}\r\nTo: <sip:u1@web>\r\nCall-ID: ${id}\r\n` +
-      `CSeq: 1 INVITE\r\nContact: <sip:pop>\r\nX-Voxmesh-Ticket: ${ticket}\r\n\r\n`,
+      `CSeq: 1 INVITE\r\nContact: <sip:pop>\r\nX-Voxmesh-Ticket: ${ticket}\r\n` +
+      "Content-Type: application/sdp\r\n\r\nv=0\r\nm=audio 9 UDP/TLS/RTP/SAVPF 0\r\n",
   );
   return FakeSocket.last.take().at(-1)?.split(" ")[1];
 }
+
+/** Rings the phone, which answers. */
+async function talk(phone: Phone, id: string, ticket: string): Promise<void> {
+  invite(id, ticket);
+  phone.call?.answer();
+  await pass();
+  const headers = FakeSocket.last.take()[0]?.match(/^(Via|From|To|Call-ID):.*/gm) ?? [];
+  FakeSocket.last.receive(
+    `ACK sip:u1@web SIP/2.0\r\n${headers.join("\r\n")}\r\nCSeq: 1 ACK\r\n\r\n`,
+  );
+  assert.equal(phone.call?.state, "active");
+}
+
+const sentBye = () => FakeSocket.last.take().some((text) => text.startsWith("BYE"));
+
+test("a failed re-INVITE sends no BYE, so the caller stays", async (context) => {
+  const phone = await start(context);
+  register();
+  await talk(phone, "one", "T-1");
+  phone.call?.hold(true);
+  await pass();
+  respond("INVITE", "500 Server Error");
+  assert.deepEqual([phone.call?.ended?.by, sentBye()], ["lost", false]);
+  await talk(phone, "two", "T-1");
+  phone.call?.hangUp();
+  assert.ok(sentBye());
+});
+
+test("a recovered call stays muted, and the next call does not", async (context) => {
+  const phone = await start(context);
+  const isHeard = () => phone.call?.connection?.getSenders()[0]?.track?.enabled;
+  register();
+  await talk(phone, "one", "T-1");
+  phone.call?.mute(true);
+  await talk(phone, "two", "T-1");
+  assert.deepEqual([phone.call?.isMuted, isHeard()], [true, false]);
+  phone.call?.hangUp();
+  await talk(phone, "three", "T-2");
+  assert.deepEqual([phone.call?.isMuted, isHeard()], [false, true]);
+});
+
+test("a draining POP is left when the call ends", async (context) => {
+  const phone = await start(context);
+  register();
+  await talk(phone, "one", "T-1");
+  phone.login.setToken(token("u1", 7_200));
+  respond("REGISTER", "503 Service Unavailable");
+  await pass(100);
+  assert.equal(FakeSocket.last.url, POPS[0]);
+  phone.call?.hangUp();
+  await pass(100);
+  assert.equal(FakeSocket.last.url, POPS[1]);
+});
 
 test("a closed socket moves the same contact to the next POP at once", async (context) => {
   const phone = await start(context);
@@ -99,10 +153,10 @@ test("an expired token is named and renewed, and a draining POP is left", async 
   const renewed = token("u1", 7_200);
   const phone = await start(context, { renewToken: async () => renewed });
   FakeSocket.last.open();
-  answerRegister("401 token_expired");
+  respond("REGISTER", "401 token_expired");
   assert.equal(phone.error?.code, "token_expired");
   await pass(1_000);
-  assert.ok(answerRegister("503 Service Unavailable").includes(`Bearer ${renewed}`));
+  assert.ok(respond("REGISTER", "503 Service Unavailable").includes(`Bearer ${renewed}`));
   await pass();
   register();
   assert.deepEqual([phone.pop, phone.error], [POPS[1], undefined]);
@@ -140,6 +194,7 @@ test("bad options and targets are refused by name", async (context) => {
   const phone = await start(context);
   assert.throws(() => phone.dial("100"), { code: "not_ready" });
   register();
+  assert.throws(() => phone.dial("u2"), { code: "bad_target" });
   assert.throws(() => phone.dial("1>\r\nX: y"), { code: "bad_target" });
   assert.throws(() => phone.login.setToken(token("u2")), { code: "token_subject" });
 });

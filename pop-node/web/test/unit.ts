@@ -1,3 +1,4 @@
 import "./fakes";
 import "./agent.test";
 import "./phone.test";
+import "./link.test";
