@@ -24,10 +24,7 @@ static LOST: OnceLock<ErrorCounter> = OnceLock::new();
 /// Begins it; `VOXMESH_LOG` chooses, `info` without it. What waits is written when the guard is dropped.
 pub fn start() -> WorkerGuard {
     let chosen = mesh_host::log::filter("POP_LOG").and_then(|text| EnvFilter::try_new(text).ok());
-    let filter = chosen.unwrap_or_else(|| EnvFilter::new("info"));
-    let filter = SILENCED
-        .iter()
-        .fold(filter, |filter, text| filter.add_directive(text.parse().expect("a directive")));
+    let filter = silence(chosen.unwrap_or_else(|| EnvFilter::new("info")));
     let queue = NonBlockingBuilder::default().lossy(true).buffered_lines_limit(LINES_MAX);
     let (writer, guard) = queue.thread_name("log").finish(BufWriter::new(stderr()));
     LOST.get_or_init(|| writer.error_counter());
@@ -37,6 +34,11 @@ pub fn start() -> WorkerGuard {
         .with_ansi(mesh_host::log::has_colours())
         .init();
     guard
+}
+
+fn silence(filter: EnvFilter) -> EnvFilter {
+    let directives = SILENCED.iter().map(|text| text.parse().expect("a directive"));
+    directives.fold(filter, EnvFilter::add_directive)
 }
 
 /// Returns lines that found no room.
@@ -64,5 +66,21 @@ fn say(why: &str) {
     let begun = Instant::now();
     while !writer.is_finished() && begun.elapsed() < FINAL_FLUSH_TIMEOUT {
         std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tracing::{Level, enabled};
+
+    use super::*;
+
+    #[test]
+    fn websocket_messages_are_not_logged_at_any_level() {
+        let log = tracing_subscriber::fmt().with_env_filter(silence(EnvFilter::new("trace")));
+        tracing::subscriber::with_default(log.finish(), || {
+            assert!(enabled!(target: "pop_shell", Level::TRACE));
+            assert!(!enabled!(target: "tungstenite::protocol", Level::TRACE));
+        });
     }
 }

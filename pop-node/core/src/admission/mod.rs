@@ -435,6 +435,7 @@ fn setup(
     let is_hidden = caller.withheld && !emergency::is_emergency(&caller, &half.record.to);
     let shown = |text: &str| if is_hidden { String::new() } else { text.to_owned() };
     CallSetup {
+        is_urgent: false,
         has_alternative: false,
         for_app: String::new(),
         source_trunk: half.leg.trunk.as_str().to_owned(),

@@ -1,7 +1,7 @@
 //! A half whose peer is a browser: its transport in the media plane and in the capsule, and its end when
 //! that transport fails.
 
-use pop_media::media::{BrowserFault, MediaCommand};
+use pop_media::media::{BrowserFault, BrowserParams, MediaCommand};
 use pop_media::srtp::{MasterKey, Profile, SrtpKeys};
 use pop_sip::sdp::offer_answer::{WebRtcSnapshot, parse_fingerprint, write_fingerprint};
 use pop_sip::sip::Status;
@@ -16,7 +16,8 @@ impl Leg {
     /// Tells the media plane what has changed about a browser's transport.
     pub(super) fn update_browser(&mut self, is_expected: bool, resources: &mut Resources) {
         let Some(webrtc) = self.media.webrtc() else { return };
-        let params = Box::new(webrtc.params(is_expected));
+        let is_detached = self.sip.phone.as_ref().is_some_and(|phone| phone.is_detached);
+        let params = Box::new(BrowserParams { is_detached, ..webrtc.params(is_expected) });
         if self.media.browser.as_ref() != Some(&params) {
             self.media.browser = Some(params.clone());
             resources.media(MediaCommand::SetBrowser { leg: self.id, params });

@@ -24,6 +24,8 @@ pub(crate) struct PhoneLeg {
     token: Option<u64>,
     /// Set while no binding keeps the flow open.
     keep_alive_at: Option<Instant>,
+    /// The binding of its flow has ended, and the device has no other.
+    pub(super) is_detached: bool,
 }
 
 impl PhoneLeg {
@@ -43,7 +45,7 @@ impl PhoneLeg {
             .find(|device_flow| device_flow.flow == *flow)
             .map(|device_flow| device_flow.token);
         let device = device.or_else(|| guess_device(flow, &device_flows)).unwrap_or(0);
-        Self { account, device, token, keep_alive_at: None }
+        Self { account, device, token, keep_alive_at: None, is_detached: false }
     }
 
     pub(super) fn carry(&self) -> PhoneDevice {
@@ -53,7 +55,13 @@ impl PhoneLeg {
 
     pub(super) fn read(carried: PhoneDevice) -> Option<Box<Self>> {
         let account = Aor::new(&TrunkId::new(&carried.account).ok()?, &carried.user);
-        Some(Box::new(Self { account, device: carried.device, token: None, keep_alive_at: None }))
+        Some(Box::new(Self {
+            account,
+            device: carried.device,
+            token: None,
+            keep_alive_at: None,
+            is_detached: false,
+        }))
     }
 
     /// Returns the flows to this device that are as safe as the flow so far.
@@ -165,6 +173,7 @@ impl Turn<'_> {
             device: device_flow.device,
             token: Some(device_flow.token),
             keep_alive_at: None,
+            is_detached: false,
         };
         leg.sip.phone = Some(Box::new(phone));
         leg.sip.flow = Flow { trunk: TrunkTag::of(&leg.trunk), ..device_flow.flow };
@@ -186,9 +195,10 @@ impl Session {
 
     /// Switches to a new flow to the phone, if the current one is gone.
     pub(super) fn follow_phone(&mut self, turn: &mut Turn<'_>) {
-        let Some(phone) = &turn.half.leg.sip.phone else { return };
         let old = turn.half.leg.sip.flow;
+        let Some(phone) = &mut turn.half.leg.sip.phone else { return };
         let device_flows = phone.usable_flows(&old, turn.resources);
+        phone.is_detached = phone.token.is_some() && device_flows.is_empty();
         let has_flow = match phone.token {
             Some(token) => device_flows.iter().any(|device_flow| device_flow.token == token),
             None => !self.moves_peer(),
@@ -219,6 +229,9 @@ impl Session {
             self.exchange.refuse_pending(turn.resources, turn.now);
         } else {
             return;
+        }
+        if is_page {
+            return self.reinvite_here_later(turn.now);
         }
         let at =
             turn.hooks.pace(turn.half.leg.trunk.clone(), &turn.resources.config.limits, turn.now);

@@ -62,7 +62,8 @@ impl Pop {
             |(account, login)| {
                 let bindings = resources.phones.table.bindings(&account.into()).iter();
                 let mut devices = bindings.filter(|binding| !binding.is_closed);
-                let is_registered = devices.clone().next().is_some();
+                let is_registered = devices.clone().next().is_some()
+                    || resources.phones.table.count_users(account) > 0;
                 let is_same_host =
                     devices.any(|device| device.flow.remote.ip() == login.source.ip());
                 LoginReport {

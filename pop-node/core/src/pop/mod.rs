@@ -198,7 +198,9 @@ impl Pop {
         for node in self.resources.set_unseen(unseen) {
             self.calls.lose_peer(&node, &mut self.resources, &mut self.guard, now);
         }
-        for pop in unseen {
+        let before = std::mem::replace(&mut self.resources.unseen_pops, unseen.clone());
+        for pop in unseen.difference(&before) {
+            self.resources.note_unseen_holder(pop);
             self.calls.lose_callees(pop, &mut self.resources, &mut self.guard, now);
         }
         self.settle(now);

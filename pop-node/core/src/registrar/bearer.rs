@@ -1,7 +1,7 @@
 //! Logins of browsers: a token in `Authorization: Bearer` (RFC 8898), on a WebSocket only.
 //!
-//! Only a wrong signature counts towards a ban. Any other fault is either found without checking one, or is
-//! in a token that the tenant has issued.
+//! No refusal counts towards a ban. A signature cannot be guessed, and any website could have its visitors'
+//! address banned, with the phones behind it.
 
 use pop_sip::sip::answers::plain;
 use pop_sip::sip::{Flow, HeaderName, Method, NameAddr, Request, Response, Status};
@@ -10,7 +10,6 @@ use proto::id::TrunkId;
 use proto::time::Duration;
 
 use super::Registrar;
-use crate::bans::{Login, Outcome};
 use crate::resources::phones::is_served_by;
 use crate::resources::{Refusal, Resources};
 use crate::token::{self, Claims, TokenError};
@@ -54,11 +53,6 @@ impl Registrar<'_> {
         flow: &Flow,
         request: &Request,
     ) -> Result<TrunkId, (Response, Refusal)> {
-        let user = &format!("{}@{}", claims.sub, claims.aud);
-        let login = Login { source: flow.remote, user, is_emergency: false };
-        if let Err((response, refusal)) = self.resources.check_ban(&login, request, self.now) {
-            return Err(name_reason(response, refusal));
-        }
         let unix_s = self.unix_s();
         let id = TrunkId::new(&claims.aud).ok();
         let trunk = id.as_ref().and_then(|id| self.resources.view.trunk(id));
@@ -69,12 +63,7 @@ impl Registrar<'_> {
         let is_valid = match token::verify(text, |_| trunk, unix_s) {
             Ok(_) => true,
             Err(TokenError::Expired) if may_lapse => false,
-            Err(error) => {
-                if error == TokenError::Foreign {
-                    self.resources.note_outcome(&login, Outcome::WrongPassword, self.now);
-                }
-                return Err(refuse_token(request, error, self.resources));
-            }
+            Err(error) => return Err(refuse_token(request, error, self.resources)),
         };
         let Some(id) = id.filter(|_| is_served) else {
             let response = plain(request, Status::SERVICE_UNAVAILABLE);
@@ -84,7 +73,6 @@ impl Registrar<'_> {
             return Err(name_reason(plain(request, Status::FORBIDDEN), Refusal::TokenUser));
         }
         if is_valid {
-            self.resources.note_outcome(&login, Outcome::Accepted, self.now);
             self.resources.note_login(id.as_str(), flow.remote);
         }
         Ok(id)

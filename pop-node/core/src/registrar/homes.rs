@@ -168,6 +168,7 @@ impl Registrar<'_> {
             terms: None,
             is_closed: false,
             is_lapsed: reported.is_lapsed,
+            signer: None,
         })
     }
 }

@@ -20,6 +20,7 @@ mod screen;
 
 use pop_sip::sip::{Flow, Transport};
 use proto::control::Trunk;
+use proto::profile::phone;
 use proto::time::Instant;
 
 use crate::random::splitmix;
@@ -85,6 +86,9 @@ impl Registrar<'_> {
         let mut account = self.resources.phones.table.take(name);
         let terms = self.resources.account(&name.trunk).map(terms_of);
         account.remove(|one| one.expires <= self.now || one.terms.is_some() && one.terms != terms);
+        let options = self.resources.account(&name.trunk).and_then(phone::of);
+        let keys = || options.into_iter().flat_map(|options| &options.token_keys);
+        account.remove(|one| one.signer.is_some_and(|it| keys().all(|key| hash(0, key) != it)));
         account.watchers.retain(|_, until| *until > self.now);
         account
     }

@@ -17,11 +17,13 @@ use proto::time::Duration;
 use super::bearer::{self, LAPSED_LIFETIME};
 use super::{Registrar, hash};
 use crate::resources::Refusal;
-use crate::resources::phones::{Account, Aor, Binding, is_relayed};
+use crate::resources::phones::{Account, Aor, Binding, USERS_MAX, is_relayed};
 use crate::token;
 
 /// Maximum size of a Contact with its Path.
 pub(super) const CONTACT_BYTES_MAX: usize = 1_536;
+/// Anybody may get a token without a role, so these leave room for agents.
+const USERS_WITHOUT_ROLE_MAX: usize = USERS_MAX / 4 * 3;
 const AGENT_CHARS_MAX: usize = 64;
 /// The first keep-alive follows after one to two of these, when the standby has its copy.
 const FIRST_KEEP_ALIVE: Duration = Duration::from_secs(1);
@@ -44,6 +46,7 @@ struct Registration {
     removes_all: bool,
     /// The token of a browser has expired.
     is_lapsed: bool,
+    signer: Option<u64>,
 }
 
 impl Registration {
@@ -98,6 +101,7 @@ impl Registration {
             updates,
             removes_all,
             is_lapsed: false,
+            signer: token::find_signer(request, &options.token_keys).map(|key| hash(0, key)),
         })
     }
 
@@ -173,7 +177,16 @@ impl Registrar<'_> {
         };
         let name = Aor::new(trunk, &claims.sub);
         let is_lapsed = claims.exp <= self.unix_s();
-        let (response, refusal) = if !self.resources.phones.table.has_room_for(&name) {
+        let table = &self.resources.phones.table;
+        let mut on_socket = table.registered_from(flow.remote).into_iter().flatten();
+        let is_full = !table.has_room_for(&name)
+            || claims.role.is_none()
+                && table.count_users(trunk) >= USERS_WITHOUT_ROLE_MAX
+                && table.bindings(&name).is_empty();
+        let (response, refusal) = if on_socket.any(|other| other.is_user() && *other != name) {
+            let response = plain(request, Status::FORBIDDEN);
+            (response.with_reason(Refusal::TokenUser.name()), Refusal::TokenUser)
+        } else if is_full {
             (busy(request).with_reason(Refusal::TooManyUsers.name()), Refusal::TooManyUsers)
         } else if is_lapsed {
             self.update_bindings(&name, flow, request, true);
@@ -327,6 +340,7 @@ impl Registrar<'_> {
             terms: None,
             is_closed: false,
             is_lapsed: registration.is_lapsed,
+            signer: registration.signer,
         }
     }
 
@@ -335,6 +349,8 @@ impl Registrar<'_> {
         let known = self.resources.phones.table.bindings(name).iter();
         let mut bindings: Vec<&Binding> =
             known.filter(|one| self.resources.is_usable(one) && !one.is_lapsed).collect();
+        // With the Contact of another page, this one could take that page's calls.
+        bindings.retain(|one| !name.is_user() || one.flow == registration.flow);
         bindings.sort_by_key(|one| (one.flow != registration.flow, Reverse(one.renewed)));
         let own = bindings.iter().filter(|one| {
             one.is_held_here() && (one.series, one.cseq) == (registration.series, registration.cseq)

@@ -67,15 +67,14 @@ impl Registrar<'_> {
         let pops = self.resources.view.pops();
         let homes = pops.filter(|(_, pop)| !pop.fenced && !pop.phone_addresses.is_empty());
         let homes: Vec<_> = homes.collect();
-        let for_browsers = homes.iter().filter(|(_, pop)| phone::takes_browsers(pop));
-        let for_browsers: Vec<PopId> = for_browsers.map(|(id, _)| (*id).clone()).collect();
+        let listeners: Vec<_> = homes.iter().map(|(_, pop)| pop.phone_addresses.clone()).collect();
         let homes: Vec<PopId> = homes.into_iter().map(|(id, _)| id.clone()).collect();
         let review = &mut self.resources.phones.review;
-        if homes == review.possible_homes && for_browsers == review.browser_homes {
+        if homes == review.possible_homes && listeners == review.listeners {
             return false;
         }
         review.possible_homes = homes;
-        review.browser_homes = for_browsers;
+        review.listeners = listeners;
         review.begin(Selection::Watched);
         review.begin(Selection::RingGroups);
         review.begin(Selection::WithBindings);

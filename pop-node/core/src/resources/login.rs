@@ -77,7 +77,11 @@ impl Resources {
                 return Err((verifier.challenge(request, true, now), Refusal::AuthChallenge));
             }
         };
-        self.note_outcome(&login, outcome, now);
+        if self.config.limits.bans
+            && let Some(ban) = self.bans.note(&login, outcome, now)
+        {
+            self.announce_ban(ban);
+        }
         let (account, fault) = match outcome {
             Outcome::Accepted => return Ok(username),
             Outcome::WrongPassword => (Some(username.as_str()), LoginFault::WrongPassword),
@@ -89,24 +93,6 @@ impl Resources {
         Err((plain(request, Status::FORBIDDEN), Refusal::AuthWrong))
     }
 
-    pub(crate) fn check_ban(
-        &self,
-        login: &Login<'_>,
-        request: &Request,
-        now: Instant,
-    ) -> Result<(), (Response, Refusal)> {
-        self.bans.bars(login, now).map_or(Ok(()), |left| Err(banned(request, left)))
-    }
-
-    pub(crate) fn note_outcome(&mut self, login: &Login<'_>, outcome: Outcome, now: Instant) {
-        if self.config.limits.bans
-            && let Some(ban) = self.bans.note(login, outcome, now)
-        {
-            self.announce_ban(ban);
-        }
-    }
-
-    /// A ban does not replace its cause, which is what an operator needs to know.
     pub(crate) fn note_refused_browser(
         &mut self,
         trunk: &str,
@@ -114,8 +100,7 @@ impl Resources {
         refusal: Refusal,
         now: Instant,
     ) {
-        let is_browser = TrunkId::new(trunk).is_ok_and(|id| self.is_browser_trunk(&id));
-        if is_browser && refusal != Refusal::Banned {
+        if TrunkId::new(trunk).is_ok_and(|id| self.is_browser_trunk(&id)) {
             self.note_failed_login(trunk, flow.remote, LoginFault::Token(refusal.name()), now);
         }
     }

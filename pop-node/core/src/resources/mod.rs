@@ -102,6 +102,8 @@ pub(crate) struct Resources {
     links: BTreeMap<PopId, LinkState>,
     /// Application nodes that answer no probe on any path.
     unseen: BTreeSet<PopId>,
+    /// All members that answer no probe. Nobody has confirmed that, so only urgent calls act on it.
+    pub(crate) unseen_pops: BTreeSet<PopId>,
     pub(crate) index: Index,
     pub(crate) records: Records,
     pub(crate) taps: Taps,
@@ -163,6 +165,7 @@ impl Resources {
             sickness_detector: SicknessDetector::default(),
             links: BTreeMap::new(),
             unseen: BTreeSet::new(),
+            unseen_pops: BTreeSet::new(),
             index: Index::default(),
             history: History::new(config.limits.history_legs),
             taps: Taps::default(),

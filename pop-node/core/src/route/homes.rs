@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use proto::control::{Pop, Trunk};
 use proto::id::PopId;
-use proto::profile::phone::{is_browser, takes_browsers};
+use proto::profile::phone::{is_browser, is_websocket};
 
 use crate::random::splitmix;
 use crate::view::View;
@@ -16,9 +16,7 @@ const HOMES_MAX: usize = 3;
 /// All users of a browser trunk have the same homes, so that a route needs no user.
 pub(crate) fn homes_of(view: &View, account: &Trunk) -> Vec<PopId> {
     let takes_phones = |pop: &Pop| {
-        !pop.fenced
-            && !pop.phone_addresses.is_empty()
-            && (!is_browser(account) || takes_browsers(pop))
+        !pop.fenced && pop.phone_addresses.iter().any(|at| is_websocket(at) == is_browser(account))
     };
     let named = account.pop_ids.iter().filter_map(|pop| PopId::new(pop).ok());
     let mut homes: Vec<PopId> = named.filter(|id| view.pop(id).is_some_and(takes_phones)).collect();

@@ -413,8 +413,11 @@ impl Takeover<'_> {
     }
 
     /// Returns when the peer of this half may be re-INVITEd. An emergency call waits for nobody, not even for
-    /// those of a POP that was lost before.
+    /// those of a POP that was lost before. Nor does a browser, because each is a peer of its own.
     pub(crate) fn pace(&mut self, restored: &RestoredHalf, now: Instant) -> Instant {
+        if self.resources.is_browser_trunk(&restored.trunk) {
+            return now;
+        }
         let at = self.guard.pace(restored.trunk.clone(), &self.resources.config.limits, now);
         if is_urgent(&restored.record) { now } else { at }
     }

@@ -11,7 +11,7 @@ use proto::control::Pop;
 use proto::id::{CallId, Epoch, PopId, TrunkId};
 
 use super::Accepted;
-use super::movability::lacks_tls;
+use super::movability::{lacks_tls, lacks_webrtc};
 use crate::random::splitmix;
 use crate::view::View;
 
@@ -71,9 +71,10 @@ pub(super) fn guardians(
     call: CallId,
 ) -> Vec<(PopId, Epoch)> {
     let mut others = others(view, own, peer, trunks, call);
-    others.retain(|other| other.home || !at_home);
+    let can_read = |pop: &PopId| !trunks.iter().any(|trunk| lacks_webrtc(view, trunk, pop));
+    others.retain(|other| (other.home || !at_home) && can_read(other.id));
     let heir = heir.filter(|heir| !at_home || share_region(view, own, heir));
-    let heir = heir.filter(|heir| *heir != own && stays(view, heir));
+    let heir = heir.filter(|heir| *heir != own && stays(view, heir) && can_read(heir));
     let heir = heir.filter(|heir| !trunks.iter().any(|trunk| lacks_tls(view, trunk, heir)));
     let chosen = match peer {
         Some(peer) => between(&others, heir, peer, Accepted::by_all(view, trunks, peer)),
@@ -321,6 +322,23 @@ mod tests {
             let both = chosen(None, &["alone", "abroad"], call);
             assert_eq!((both[0].as_str(), both.len()), ("iad2", 2));
             assert_eq!(chosen(None, &["abroad", "alone"], call), both, "the halves would part");
+        }
+    }
+
+    #[test]
+    fn a_browser_is_not_left_to_a_pop_of_an_older_release() {
+        let version = |pop: &Pop| if pop.pop_id == "sin2" { "0.3.0" } else { "0.2.0" };
+        let mut view = with(MESH, |pop| pop.version = version(pop).into());
+        let web = proto::profile::phone::browser_trunk("web", String::new(), vec!["fra2".into()]);
+        let put = change::Kind::Put(Resource { kind: Some(Kind::Trunk(web)) });
+        let changes = vec![Change { kind: Some(put) }];
+        view.apply(ViewUpdate::Event(Event { prev_revision: 1, revision: 2, changes })).unwrap();
+        let own = Chooser { id: &pop("fra1"), heir: Some(&pop("fra2")), at_home: false };
+        for peer in [None, Some(pop("iad1"))] {
+            let trunks = [TrunkId::new("web").unwrap()];
+            let chosen = guardians(&view, own, peer.as_ref(), &trunks, CallId([7; 16]));
+            let expected = std::iter::once(pop("sin2")).chain(peer);
+            assert!(chosen.into_iter().map(|(id, _)| id).eq(expected));
         }
     }
 

@@ -101,9 +101,8 @@ impl Takeover<'_> {
     /// Returns whether the next guardian runs 0.1 or 0.2. These remember only one decline of a half, and end a
     /// local call when its first half is declined.
     pub(super) fn is_next_guardian_old(&self, restored: &RestoredHalf) -> bool {
-        let next =
-            self.guardians_after_us(restored).next().and_then(|id| self.resources.view.pop(id));
-        next.is_some_and(|pop| pop.version.starts_with("0.1.") || pop.version.starts_with("0.2."))
+        let next = self.guardians_after_us(restored).next();
+        next.is_some_and(|pop| super::movability::is_old(&self.resources.view, pop))
     }
 
     /// Ends a half that no guardian has room for, and the other half of its call.

@@ -82,7 +82,6 @@ pub(crate) struct Owner {
 }
 
 /// A half of another POP.
-#[derive(Debug)]
 pub(crate) struct HeldCapsule {
     /// The encoded capsule, already validated.
     bytes: Bytes,
@@ -97,6 +96,13 @@ pub(crate) struct HeldCapsule {
     declined: Option<PopId>,
     slot: shares::Slot,
     _size: gauge::Term,
+}
+
+/// The capsule of a browser has keys.
+impl std::fmt::Debug for HeldCapsule {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("HeldCapsule").field("version", &self.version).finish_non_exhaustive()
+    }
 }
 
 impl HeldCapsule {

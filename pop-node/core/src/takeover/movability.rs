@@ -29,7 +29,7 @@ pub enum Accepted {
 
 impl Accepted {
     pub(super) fn by(view: &View, trunk: &TrunkId, pop: &PopId) -> Self {
-        if lacks_tls(view, trunk, pop) {
+        if lacks_tls(view, trunk, pop) || lacks_webrtc(view, trunk, pop) {
             return Self::No;
         }
         let Some(trunk) = view.trunk(trunk) else { return Self::Unknown };
@@ -55,6 +55,17 @@ pub(super) fn lacks_tls(view: &View, trunk: &TrunkId, pop: &PopId) -> bool {
         trunk.transport() == proto::control::Transport::Tls
             && !proto::profile::phone::is_phone(trunk)
     }) && view.pop(pop).is_some_and(|pop| !proto::profile::tls::is_spoken_by(pop))
+}
+
+/// Returns whether the POP runs 0.1 or 0.2.
+pub(super) fn is_old(view: &View, pop: &PopId) -> bool {
+    view.pop(pop)
+        .is_some_and(|pop| pop.version.starts_with("0.1.") || pop.version.starts_with("0.2."))
+}
+
+/// Returns whether the trunk is one of browsers, whose capsules the POP cannot read.
+pub(super) fn lacks_webrtc(view: &View, trunk: &TrunkId, pop: &PopId) -> bool {
+    view.trunk(trunk).is_some_and(proto::profile::phone::is_browser) && is_old(view, pop)
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -134,6 +134,13 @@ pub(crate) fn claims_of(request: &Request) -> Option<Claims> {
     read(&find(request)?)
 }
 
+/// Returns which of these keys has signed the token of a request that was verified with them.
+pub(crate) fn find_signer<'a>(request: &Request, keys: &'a [String]) -> Option<&'a String> {
+    let (last, others) = keys.split_last()?;
+    let token = find(request)?;
+    others.iter().find(|key| is_signed(&token, key)).or(Some(last))
+}
+
 fn is_signed(token: &str, key: &str) -> bool {
     let Some((message, signature)) = token.rsplit_once('.') else { return false };
     let Some(point) = proto::token_key::decode(key) else { return false };

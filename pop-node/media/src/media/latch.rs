@@ -18,6 +18,8 @@ use crate::cidr::Block;
 
 /// After this long without a packet, the peer may have moved.
 pub(super) const SILENCE: Duration = Duration::from_secs(3);
+/// A peer that sends audio leaves no longer gap, even with Opus DTX.
+pub(super) const SENDING: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Source {
@@ -33,6 +35,8 @@ pub(super) struct Latch {
     trusted: Vec<Block>,
     /// A browser's addresses that passed a check.
     checked: Vec<SocketAddr>,
+    /// The source of the last packet that was taken.
+    sender: Option<SocketAddr>,
     locked: bool,
     last_packet: Option<Instant>,
 }
@@ -53,12 +57,24 @@ impl Latch {
         }
     }
 
-    /// Sets a browser's addresses, newest last.
-    pub(super) fn set_checked(&mut self, checked: &[SocketAddr], nominated: Option<SocketAddr>) {
+    /// Sets a browser's addresses, newest last. Anybody who saw a check can repeat it from another address, so
+    /// a nomination counts only while the browser sends no audio.
+    pub(super) fn set_checked(
+        &mut self,
+        checked: &[SocketAddr],
+        nominated: Option<SocketAddr>,
+        now: Instant,
+    ) {
+        let nominated = nominated.filter(|_| self.find_sender(SENDING, now).is_none());
         let mut choices = nominated.iter().chain(&self.current).chain(checked.last());
         self.current = choices.find(|address| checked.contains(address)).copied();
         self.trusted = checked.iter().map(|address| Block::host(address.ip())).collect();
         self.checked = checked.to_vec();
+    }
+
+    /// Returns the source of the last packet, unless that is older than `age`.
+    pub(super) fn find_sender(&self, age: Duration, now: Instant) -> Option<SocketAddr> {
+        self.sender.filter(|_| self.last_packet.is_some_and(|at| now.since(at) <= age))
     }
 
     pub(super) const fn current(&self) -> Option<SocketAddr> {
@@ -79,6 +95,7 @@ impl Latch {
             return Source::Refused;
         }
         self.current = Some(source);
+        self.sender = Some(source);
         self.locked = true;
         self.last_packet = Some(now);
         if known { Source::Current } else { Source::Moved }

@@ -142,7 +142,8 @@ async fn beat(
                 permit.send(beat);
                 due = false;
             }
-            Some(answer) = replied.recv(), if answered.len() < QUESTIONS_MAX => {
+            // An answer may have 1 MiB, and a control node decodes at most 2 MiB.
+            Some(answer) = replied.recv(), if answered.is_empty() => {
                 answered.push(answer);
                 due = true;
             }

@@ -24,6 +24,8 @@ const SESSION_LIFETIME: Duration = Duration::from_secs(15);
 /// More legs than this get no session until there is room; their browsers try again.
 const SESSIONS_MAX: usize = 4_096;
 const FIRST_RETRANSMISSION: Duration = Duration::from_millis(400);
+/// A result is repeated this often, because the leg's thread may have had no room for it.
+const RESULT_INTERVAL: Duration = Duration::from_secs(3);
 /// Room for a datagram, or for a browser's certificate.
 const OUTPUT_BYTES_MAX: usize = 4_096;
 /// Room for a binding response with an IPv6 address.
@@ -42,6 +44,7 @@ struct Session {
     /// The source of the last packet.
     peer: SocketAddr,
     fingerprint: Option<Fingerprint>,
+    result: Option<HandshakeStep>,
     ends: Instant,
     wakes: Instant,
 }
@@ -92,6 +95,7 @@ impl Responder {
                 dtls: Dtls::new_12(self.config.clone(), self.certificate.clone(), now),
                 peer: *source,
                 fingerprint: None,
+                result: None,
                 ends: now + SESSION_LIFETIME,
                 wakes: now,
             }),
@@ -123,10 +127,10 @@ impl Responder {
         packet: Option<&[u8]>,
         now: Instant,
     ) -> Vec<HandshakeStep> {
-        let mut steps = Vec::new();
+        let mut steps = Vec::from_iter(session.result.clone());
         match session.advance(packet, &mut steps, now) {
             Some(wakes) => {
-                session.wakes = wakes.min(session.ends);
+                session.wakes = wakes.min(session.ends).min(now + RESULT_INTERVAL);
                 self.timers.insert((session.wakes, leg));
                 self.sessions.insert(leg, session);
             }
@@ -157,7 +161,9 @@ impl Session {
                 Output::PeerCert(certificate) => self.fingerprint = fingerprint(certificate),
                 Output::KeyingMaterial(material, profile) => {
                     let keys = Box::new(server_keys(&material, profile)?);
-                    steps.push(HandshakeStep::Done { keys, fingerprint: self.fingerprint? });
+                    self.result =
+                        Some(HandshakeStep::Done { keys, fingerprint: self.fingerprint? });
+                    steps.extend(self.result.clone());
                 }
                 Output::BufferTooSmall { .. } | Output::CloseNotify => return None,
                 _ => {}

@@ -297,6 +297,14 @@ fn damaged_checks_and_handshakes_never_panic_and_leave_no_session_behind() {
     }
 }
 
+#[test]
+fn the_result_of_a_handshake_is_repeated_in_case_it_was_dropped() {
+    let mut responder = Responder::new().unwrap();
+    assert!(shake_hands(&mut responder, BROWSER, |_| {}));
+    let (at, leg) = responder.poll_timeout().unwrap();
+    assert!(matches!(responder.handle_timeout(leg, at).first(), Some(HandshakeStep::Done { .. })));
+}
+
 /// The hook is that of the whole process, so the test runs itself again as a child.
 #[test]
 fn a_contained_panic_spares_the_process_and_any_other_ends_it() {

@@ -205,10 +205,10 @@ impl Phones {
             }
             Input::Takeover(TakeoverInput::PhoneMoved) => {
                 let is_gone = |device_flow: &DeviceFlow, resources: &Resources| {
-                    resources
-                        .flows_to(&device_flow.account)
-                        .iter()
-                        .all(|left| left.flow != device_flow.flow)
+                    let holder = device_flow.holder.as_ref().filter(|_| inviting.wanted.is_urgent);
+                    let left = resources.flows_to(&device_flow.account);
+                    holder.is_some_and(|pop| resources.unseen_pops.contains(pop))
+                        || left.iter().all(|left| left.flow != device_flow.flow)
                 };
                 self.cancel(&is_gone, None, turn);
             }

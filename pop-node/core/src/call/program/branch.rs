@@ -62,6 +62,10 @@ impl Branch {
     pub(in crate::call) fn try_next(&mut self, turn: &mut Turn<'_>) {
         let resources = &mut *turn.resources;
         self.candidates.retain(|other| !resources.is_out_of_reach(&other.pop));
+        if self.setup.is_urgent {
+            let is_unseen = |other: &Candidate| resources.unseen_pops.contains(&other.pop);
+            self.candidates.make_contiguous().sort_by_key(is_unseen);
+        }
         let Some(candidate) = self.candidates.pop_front().or_else(|| self.down.pop_front()) else {
             return self.try_next_number(turn);
         };
@@ -176,16 +180,16 @@ impl Branch {
             && EndCause::of_reject(&reject.reason) == EndCause::Unreachable
     }
 
-    /// Gives up a candidate whose POP is lost. A phone that rings is not tried through its other homes: they
-    /// would wait for that POP, or give the phone a second call.
-    pub(super) fn lose_attempt(&mut self, turn: &mut Turn<'_>) {
-        if let Some(Attempt { candidate: lost, has_rung: true, .. }) = &self.attempt
-            && lost.target.find_trunk(&turn.resources.view).is_some_and(is_phone)
+    /// Keeps an urgent call from trying a lost phone that rings through its other homes. They would wait for
+    /// the lost POP, or give the phone a second call.
+    pub(super) fn skip_other_homes(&mut self, resources: &Resources) {
+        if self.setup.is_urgent
+            && let Some(Attempt { candidate: lost, has_rung: true, .. }) = &self.attempt
+            && lost.target.find_trunk(&resources.view).is_some_and(is_phone)
         {
             self.candidates.retain(|other| other.target != lost.target);
             self.down.retain(|other| other.target != lost.target);
         }
-        self.fail_attempt(turn);
     }
 
     pub(in crate::call) fn refuse(

@@ -9,7 +9,7 @@ use std::mem::replace;
 use pop_sip::sip::Status;
 use proto::call::call_message::Kind;
 use proto::call::{CallBye, CallOutcome, ConnectStage};
-use proto::time::{Duration, Instant};
+use proto::time::{Duration, Instant, earlier};
 
 use super::Program;
 use super::branch::Branch;
@@ -132,6 +132,7 @@ impl Program {
 
     /// Ends a bridge that is taken back, has reached its limit, or has lost its callee.
     pub(super) fn watch_bridge(&mut self, session: &mut Session, turn: &mut Turn<'_>) {
+        let hold_until = self.limit_hold(turn.now);
         let Some(answered) = turn.half.record.answered.filter(|_| self.is_bridged()) else {
             return;
         };
@@ -140,6 +141,7 @@ impl Program {
             Some(0) => None,
             Some(limit) => Some(answered + Duration::from_secs(limit.into())),
         };
+        let until = earlier(until, hold_until);
         if until.is_some_and(|until| until <= turn.now) {
             self.hang_up_on_callee(turn);
         }

@@ -99,6 +99,7 @@ impl Program {
                 continue;
             };
             branch.setup.media = Some(offer.clone());
+            branch.setup.is_urgent = connect.is_urgent;
             if !self.may_call(target, &connect.from, turn) {
                 branch.refuse(Refusal::NotAllowed, Status::FORBIDDEN, turn.resources);
             } else if branch.candidates.is_empty() {
@@ -297,12 +298,16 @@ impl Program {
             }
             Some(Kind::Progress(progress)) => branch.note_progress(progress, turn.now),
             Some(Kind::Reject(reject)) => {
-                ringing.has_lost |= branch.is_cut_off(&reject);
+                if branch.is_cut_off(&reject) {
+                    ringing.has_lost = true;
+                    branch.skip_other_homes(turn.resources);
+                }
                 branch.handle_reject(&reject, turn);
             }
             None => {
                 ringing.has_lost = true;
-                branch.lose_attempt(turn);
+                branch.skip_other_homes(turn.resources);
+                branch.fail_attempt(turn);
             }
             Some(_) => branch.fail_attempt(turn),
         }
@@ -311,8 +316,8 @@ impl Program {
 }
 
 impl Calls {
-    /// Gives up the callees that ring for programs at a POP that is out of sight. Nobody guards them, and the
-    /// link takes seconds to time out.
+    /// Gives up the callees of urgent orders that ring at a POP that is out of sight. Nobody guards them, and
+    /// the link takes seconds to time out.
     pub(crate) fn lose_callees(
         &mut self,
         pop: &PopId,
@@ -324,8 +329,9 @@ impl Calls {
             let link = Link::Remote(stream);
             let ringing =
                 self.get(&key).and_then(|call| call.half.program.as_ref()?.ringing.as_ref());
-            let mut branches = ringing.into_iter().flat_map(|ringing| &ringing.branches);
-            if branches.any(|branch| branch.record.answered.is_none() && branch.uses_link(&link)) {
+            let branches = ringing.into_iter().flat_map(|ringing| &ringing.branches);
+            let mut urgent = branches.filter(|branch| branch.setup.is_urgent);
+            if urgent.any(|branch| branch.record.answered.is_none() && branch.uses_link(&link)) {
                 self.deliver(key, self.to_input(key, link, None), resources, hooks, now);
             }
         }

@@ -30,6 +30,8 @@ pub(super) struct Node {
     /// The nodes tried in this round of the search.
     tried: Vec<PopId>,
     next_round: Instant,
+    /// The end of a hold that no node could lift.
+    hold_until: Option<Instant>,
 }
 
 impl Node {
@@ -42,6 +44,7 @@ impl Node {
             answer_by: None,
             tried: Vec::new(),
             next_round: Instant::ZERO,
+            hold_until: None,
         }
     }
 }
@@ -149,6 +152,14 @@ impl Program {
         self.node.secondary = Some(link);
         self.node.answer_by = Some(turn.now + turn.resources.config.timing.first_response);
         self.wake_at(self.node.answer_by);
+    }
+
+    /// Returns when to hang up on a callee who is on hold while no node runs the program.
+    pub(super) fn limit_hold(&mut self, now: Instant) -> Option<Instant> {
+        let is_stuck = self.is_holding() && self.node.far.is_none();
+        let until = self.node.hold_until.unwrap_or(now + NODE_SEARCH_TIMEOUT);
+        self.node.hold_until = is_stuck.then_some(until);
+        self.node.hold_until
     }
 
     /// Lets a peer that hears nobody hear the node, as soon as there is one.

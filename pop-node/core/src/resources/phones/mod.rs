@@ -18,9 +18,7 @@ use proto::profile::phone;
 use proto::time::{Duration, Instant, earlier};
 pub(crate) use relay::{NO_FLOW, POP_PARAM, is_relayed};
 pub(crate) use review::Selection;
-#[cfg(test)]
-pub(crate) use table::USERS_MAX;
-pub(crate) use table::{Account, Binding, Holder, Origin};
+pub(crate) use table::{Account, Binding, Holder, Origin, USERS_MAX};
 
 use super::{PopCommand, Resources, is_lost};
 use crate::route::homes_of;
@@ -134,6 +132,15 @@ impl Resources {
             }
             None => !binding.is_closed,
         }
+    }
+
+    /// Makes the halves whose phones this POP holds check their flows again.
+    pub(crate) fn note_unseen_holder(&mut self, pop: &PopId) {
+        let Some(held) = self.phones.table.selected(&Selection::HeldBy(pop.clone())) else {
+            return;
+        };
+        let in_calls = self.index.phone_accounts().into_iter();
+        self.phones.changed.extend(in_calls.filter(|name| held.contains(name)));
     }
 
     /// Returns all flows to the devices of an account: the newest first, and adopted ones last.

@@ -30,8 +30,8 @@ pub(crate) struct Review {
     pub(crate) continue_at: Option<Instant>,
     /// The POPs that could be homes at the last review.
     pub(crate) possible_homes: Vec<PopId>,
-    /// Those of them that take browsers.
-    pub(crate) browser_homes: Vec<PopId>,
+    /// The listeners of each, which decide whether it is one for phones, for browsers or for both.
+    pub(crate) listeners: Vec<Vec<String>>,
     pub(crate) ring_groups: RingGroups,
     /// The accounts that other POPs were asked to tell us of. Each has one entry in `renewals`.
     pub(crate) watched: BTreeSet<Aor>,

@@ -46,6 +46,8 @@ pub(crate) struct Binding {
     pub(crate) is_closed: bool,
     /// Of a browser whose token has expired: its calls follow it, but it gets no new ones.
     pub(crate) is_lapsed: bool,
+    /// A hash of the key that signed a browser's token. Only the holder has it.
+    pub(crate) signer: Option<u64>,
 }
 
 #[derive(Debug, Clone)]

@@ -22,6 +22,7 @@ pub use types::{
     IceCredentials,
 };
 
+use super::latch::{SENDING, SILENCE};
 use super::leg::RateLimit;
 use super::map::Map;
 use super::{DropReason, Media, MediaEvent, MediaTransmit, Timer};
@@ -37,6 +38,7 @@ const PACKETS_PER_SECOND_MAX: u32 = 100;
 /// At most this many packets wait for the shell to fetch them.
 const WAITING_MAX: usize = 1_024;
 
+const DTLS_ALERT: u8 = 21;
 const STUN_COOKIE: [u8; 4] = [0x21, 0x12, 0xa4, 0x42];
 const STUN_HEADER_BYTES: usize = 20;
 const STUN_USERNAME: [u8; 2] = [0, 6];
@@ -55,13 +57,17 @@ pub(super) struct Browser {
     /// When the last authentic STUN or SRTCP came, or the browser began to be expected.
     pub(super) heard: Instant,
     armed: Option<Instant>,
-    rate: RateLimit,
+    /// When there was a sign that the page has closed.
+    doubted: Option<Instant>,
+    checked_rate: RateLimit,
+    /// Other sources have a limit of their own, so that they cannot use up the browser's.
+    unchecked_rate: RateLimit,
 }
 
 #[derive(Debug)]
 pub(super) struct Browsers {
     ufrags: BTreeMap<String, LegId>,
-    /// Of two legs with the same address, the one that was checked last has it.
+    /// Of two legs with the same address, the one that gets media from it has it, or else the one checked last.
     addresses: Map<SocketAddr, LegId>,
     waiting: VecDeque<HandshakePacket>,
 }
@@ -119,7 +125,9 @@ impl Browser {
             has_reported: false,
             heard: now,
             armed: None,
-            rate: RateLimit::default(),
+            doubted: None,
+            checked_rate: RateLimit::default(),
+            unchecked_rate: RateLimit::default(),
         }
     }
 
@@ -136,11 +144,16 @@ impl Browser {
         Ok(if is_over { HandshakeKind::LateDtls } else { HandshakeKind::Dtls })
     }
 
-    /// Returns an address that had to make room.
-    fn add_address(&mut self, address: SocketAddr) -> Option<SocketAddr> {
+    /// Returns an address that had to make room, which is never that of `sender`.
+    fn add_address(
+        &mut self,
+        address: SocketAddr,
+        sender: Option<SocketAddr>,
+    ) -> Option<SocketAddr> {
         self.addresses.retain(|known| *known != address);
         self.addresses.push(address);
-        (self.addresses.len() > ADDRESSES_MAX).then(|| self.addresses.remove(0))
+        let oldest = usize::from(self.addresses.first() == sender.as_ref());
+        (self.addresses.len() > ADDRESSES_MAX).then(|| self.addresses.remove(oldest))
     }
 }
 
@@ -156,12 +169,39 @@ impl Media {
         if params.is_expected && !browser.params.is_expected {
             browser.heard = now;
         }
+        let was_detached = browser.params.is_detached;
+        browser.doubted.take_if(|_| was_detached && !params.is_detached);
         browser.params = params.clone();
         if params.is_expected && browser.armed.is_none() {
             browser.armed = Some(now + TIMEOUT);
             self.timers.insert((now + TIMEOUT, id, Timer::Browser));
         }
+        if params.is_detached && !was_detached {
+            self.doubt_browser(id, now);
+        }
         self.update_browser(id, now);
+    }
+
+    /// Takes a sign that a page has closed: the end of its socket, or a DTLS alert, which is not
+    /// authenticated. The browser counts as lost early only if its audio stops at the same time.
+    fn doubt_browser(&mut self, id: LegId, now: Instant) {
+        let leg =
+            self.legs.get_mut(&id).filter(|leg| leg.latch.find_sender(SENDING, now).is_some());
+        let Some(browser) = leg.and_then(|leg| leg.browser.as_mut()) else { return };
+        if let Some(armed) = browser.armed.filter(|_| browser.doubted.is_none()) {
+            self.timers.remove(&(armed, id, Timer::Browser));
+            browser.doubted = Some(now);
+            browser.armed = Some(now + SILENCE);
+            self.timers.insert((now + SILENCE, id, Timer::Browser));
+        }
+    }
+
+    /// Returns whether another leg gets its media from this address. The source of a check may be forged.
+    fn is_address_taken(&self, source: SocketAddr, id: LegId, now: Instant) -> bool {
+        let owners = self.browsers.addresses.get(&source).copied().into_iter();
+        let others = owners.chain(self.demux.leg_at(source)).filter(|other| *other != id);
+        let mut legs = others.filter_map(|other| self.legs.get(&other));
+        legs.any(|leg| leg.latch.find_sender(SILENCE, now) == Some(source))
     }
 
     /// Takes a packet that failed as RTP, if it is STUN or DTLS for a browser's leg. Any other keeps the
@@ -179,10 +219,15 @@ impl Media {
         let browser = leg.and_then(|leg| leg.browser.as_mut()).ok_or(reason)?;
         self.counters.rtp_received = self.counters.rtp_received.saturating_sub(1);
         let kind = browser.classify(source, packet)?;
-        if !browser.rate.allows(PACKETS_PER_SECOND_MAX, now)
-            || self.browsers.waiting.len() >= WAITING_MAX
-        {
+        let rate = match browser.addresses.contains(&source) {
+            true => &mut browser.checked_rate,
+            false => &mut browser.unchecked_rate,
+        };
+        if !rate.allows(PACKETS_PER_SECOND_MAX, now) || self.browsers.waiting.len() >= WAITING_MAX {
             return Err(DropReason::HandshakeFlood);
+        }
+        if packet.first() == Some(&DTLS_ALERT) {
+            self.doubt_browser(id, now);
         }
         let bytes = Bytes::copy_from_slice(packet);
         self.browsers.waiting.push_back(HandshakePacket { leg: id, source, bytes, kind });
@@ -195,14 +240,18 @@ impl Media {
 
     /// Takes the shell's result for packets from [`Self::poll_handshake`].
     pub fn handle_handshake(&mut self, id: LegId, step: HandshakeStep, now: Instant) {
+        let is_taken = matches!(step, HandshakeStep::Checked { source, .. } if self.is_address_taken(source, id, now));
         let Some(leg) = self.legs.get_mut(&id) else { return };
         let Some(browser) = &mut leg.browser else { return };
         match step {
             HandshakeStep::Checked { source, is_nominated, response } => {
-                if let Some(oldest) = browser.add_address(source) {
+                let sender = leg.latch.find_sender(TIMEOUT, now);
+                if let Some(oldest) = browser.add_address(source, sender) {
                     self.browsers.forget_address(oldest, id);
                 }
-                self.browsers.addresses.insert(source, id);
+                if !is_taken {
+                    self.browsers.addresses.insert(source, id);
+                }
                 browser.nominated = is_nominated.then_some(source).or(browser.nominated);
                 // Checks alone must not keep a leg whose handshake never ends.
                 if leg.secure.is_on() {
@@ -239,7 +288,7 @@ impl Media {
                     self.events.push(MediaEvent::BrowserKeys { leg: id, keys });
                 }
                 leg.secure.agree(Some(keys), now);
-                leg.latch.set_checked(&browser.addresses, browser.nominated.take());
+                leg.latch.set_checked(&browser.addresses, browser.nominated.take(), now);
             }
             _ => {}
         }
@@ -257,11 +306,13 @@ impl Media {
         let last_packet = leg.last_packet.unwrap_or_default();
         let Some(browser) = &mut leg.browser else { return };
         browser.armed = None;
+        let heard = browser.heard.max(last_packet);
+        let has_closed = browser.doubted.take().is_some_and(|at| heard < at + SENDING);
         if !browser.params.is_expected {
             return;
         }
-        let deadline = browser.heard.max(last_packet) + TIMEOUT;
-        if deadline > now {
+        let deadline = heard + TIMEOUT;
+        if deadline > now && !has_closed {
             browser.armed = Some(deadline);
             self.timers.insert((deadline, id, Timer::Browser));
             return;

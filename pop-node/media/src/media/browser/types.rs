@@ -37,6 +37,8 @@ pub struct BrowserParams {
     pub keys: Option<SrtpKeys>,
     /// The browser was told to connect to this leg. Until then nothing is its fault.
     pub is_expected: bool,
+    /// Its page has lost its WebSocket, and has no new one.
+    pub is_detached: bool,
 }
 
 /// Why a browser's leg cannot go on.

@@ -18,7 +18,14 @@ fn browser_keys() -> SrtpKeys {
 
 fn transport(is_expected: bool) -> BrowserParams {
     let ice = vec![IceCredentials { ufrag: "pop".into(), password: "secret".into() }];
-    BrowserParams { ice, fingerprint: Some(FINGERPRINT), ssrc: SSRC, keys: None, is_expected }
+    BrowserParams {
+        ice,
+        fingerprint: Some(FINGERPRINT),
+        ssrc: SSRC,
+        keys: None,
+        is_expected,
+        is_detached: false,
+    }
 }
 
 fn check(user: &[u8; 8]) -> Vec<u8> {
@@ -178,9 +185,56 @@ fn the_shell_gets_only_checks_with_our_name_and_dtls_of_checked_addresses_at_a_l
     assert_eq!(kind(&mut call, CLIENT_HELLO), Some(HandshakeKind::Dtls));
     call.finish_handshake(FINGERPRINT);
     assert_eq!(kind(&mut call, CLIENT_HELLO), Some(HandshakeKind::LateDtls));
-    assert_eq!((0..200).filter_map(|_| kind(&mut call, CLIENT_HELLO)).count(), 97);
-    assert_eq!(call.media.counters().dropped(DropReason::HandshakeFlood), 103);
+    (0..200).for_each(|_| drop(call.receive(11, &check(b"pop:page"))));
+    assert_eq!(std::iter::from_fn(|| call.media.poll_handshake()).count(), 99);
+    assert_eq!((0..200).filter_map(|_| kind(&mut call, CLIENT_HELLO)).count(), 98);
+    assert_eq!(call.media.counters().dropped(DropReason::HandshakeFlood), 101 + 102);
     assert_eq!(call.media.counters().rtp_received, 0);
+}
+
+#[test]
+fn a_check_that_is_replayed_from_other_addresses_does_not_disturb_the_audio() {
+    let mut call = Call::connected();
+    assert!(call.browser_is_heard_from(10));
+    (30..60).for_each(|port| call.pass_check(port, true));
+    assert_eq!(call.phone_speaks(0), Some((10, SSRC)));
+    assert!(call.browser_is_heard_from(10));
+}
+
+#[test]
+fn a_check_does_not_claim_the_address_of_another_leg() {
+    let mut call = Call::connected();
+    assert!(call.browser_is_heard_from(10) && call.phone_speaks(0).is_some());
+    let leg = LegId(2);
+    let params = Box::new(BrowserParams { ice: Vec::new(), ..transport(true) });
+    call.media.handle_command(&MediaCommand::OpenLeg { leg, local: address(1) }, at(0));
+    call.media.handle_command(&MediaCommand::SetBrowser { leg, params }, at(0));
+    for (port, owner) in [(10, Some(BROWSER)), (20, None), (30, Some(leg))] {
+        let source = address(port);
+        let step = HandshakeStep::Checked { source, is_nominated: true, response: Bytes::new() };
+        call.media.handle_handshake(leg, step, at(0));
+        assert_eq!(call.media.browsers.find(source, CLIENT_HELLO), owner);
+    }
+}
+
+#[test]
+fn a_browser_is_lost_after_3_s_if_its_audio_stops_with_its_socket_or_an_alert() {
+    let signs: [fn(&mut Call); 2] = [
+        |call| call.set_transport(BrowserParams { is_detached: true, ..transport(true) }),
+        |call| drop(call.receive(10, b"\x15\xfe\xfd and the rest of an alert")),
+    ];
+    for sign in signs {
+        for (was_sending, goes_on) in [(true, false), (true, true), (false, false)] {
+            let mut call = Call::connected();
+            assert!(!was_sending || call.browser_is_heard_from(10));
+            sign(&mut call);
+            assert_eq!(call.wait_until(2_900), []);
+            assert!(!goes_on || call.browser_is_heard_from(10));
+            let is_lost = was_sending && !goes_on;
+            assert_eq!(call.wait_until(3_000) == [BrowserFault::Lost], is_lost);
+            assert_eq!(call.wait_until(14_000), []);
+        }
+    }
 }
 
 #[test]

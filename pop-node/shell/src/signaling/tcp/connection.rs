@@ -54,7 +54,7 @@ pub(super) trait Wire: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Wire for T {}
 
-async fn write(wire: &mut Box<dyn Wire>, bytes: &[u8]) -> io::Result<()> {
+pub(super) async fn write(wire: &mut Box<dyn Wire>, bytes: &[u8]) -> io::Result<()> {
     timeout(IO_TIMEOUT, wire.write_all(bytes)).await??;
     timeout(IO_TIMEOUT, wire.flush()).await?
 }

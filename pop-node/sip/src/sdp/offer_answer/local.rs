@@ -117,6 +117,8 @@ impl LocalSession {
             secure_profile |= number == section && media.protocol.contains("SAVP");
             media.protocol = media.protocol.replace("SAVP", "AVP");
         }
+        // With the password, a standby could direct a browser's audio to itself.
+        sent.media.iter_mut().for_each(|media| media.attributes.retain(|it| it.name != "ice-pwd"));
         if self.codecs.keys().any(|codec| codec.is_relayed()) {
             self.restore_fmtp(&mut sent);
         }

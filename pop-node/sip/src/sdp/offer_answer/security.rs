@@ -131,7 +131,7 @@ impl Security {
     /// did not insist, none. An answer that is of no use changes nothing.
     pub(super) fn accept(&mut self, remote: &RemoteMedia) -> Result<(), NegotiationError> {
         let agreed = match remote.crypto.first() {
-            None if remote.transport.is_some() => return Err(NegotiationError::Encrypted),
+            _ if remote.transport.is_some() => return Err(NegotiationError::Encrypted),
             None if self.insists() || self.owed.is_some() || self.sent_secure || remote.secure => {
                 return Err(NegotiationError::Plain);
             }

@@ -164,6 +164,7 @@ impl WebRtc {
             ssrc: self.ssrc,
             keys: self.keys.clone(),
             is_expected,
+            is_detached: false,
         }
     }
 
@@ -256,11 +257,5 @@ impl WebRtc {
         self.restart_ice();
         let Some(audio) = sent.media.get(section) else { return };
         self.mid = mid(audio).map(str::to_owned);
-        // The browser may make an offer before it gets ours.
-        if let Some((ufrag, password)) =
-            audio.attribute("ice-ufrag").zip(audio.attribute("ice-pwd"))
-        {
-            self.ice = IceCredentials { ufrag: ufrag.to_owned(), password: password.to_owned() };
-        }
     }
 }

@@ -127,22 +127,30 @@ fn an_unusable_offer_is_refused_by_name() {
 }
 
 #[test]
-fn an_answer_restarts_ice_exactly_if_the_offer_does_also_at_the_next_pop() {
+fn an_answer_restarts_ice_exactly_if_the_offer_does() {
     let offer = fixture("firefox", "offer");
-    let mut first = session(1);
-    let before = answer(&mut first, &offer);
-    let mut second = session(2);
-    second.resume(first.carry().unwrap());
+    let mut session = session(1);
+    let before = answer(&mut session, &offer);
     // This offer of ours meets the browser's, and is refused.
-    second.offer(&opus());
-    for mut session in [first, second] {
-        let same = answer(&mut session, &offer);
-        let restarted = answer(&mut session, &offer.replace("ice-ufrag:", "ice-ufrag:new"));
-        for name in ["ice-ufrag", "ice-pwd"] {
-            assert_eq!(value(&same, name), value(&before, name));
-            assert_ne!(value(&restarted, name), value(&before, name));
-        }
+    session.webrtc.as_mut().unwrap().restart_ice();
+    session.offer(&opus());
+    let same = answer(&mut session, &offer);
+    let restarted = answer(&mut session, &offer.replace("ice-ufrag:", "ice-ufrag:new"));
+    for name in ["ice-ufrag", "ice-pwd"] {
+        assert_eq!(value(&same, name), value(&before, name));
+        assert_ne!(value(&restarted, name), value(&before, name));
     }
+    assert_eq!(session.carry().unwrap().sent.media[0].attribute("ice-pwd"), None);
+}
+
+#[test]
+fn a_carrier_may_not_answer_with_webrtc_even_with_a_key_that_fits() {
+    let security = Security::new(Policy::Require, KeySource::new([0; 32]));
+    let mut session = LocalSession::new(4, [198, 51, 100, 1].into(), 20_000, security);
+    let offer = parse(session.offer(&opus()));
+    let answer =
+        format!("{}a=crypto:{}\r\n", fixture("firefox", "answer"), value(&offer, "crypto"));
+    assert_eq!(accept(&mut session, &answer), Err(NegotiationError::Encrypted));
 }
 
 #[test]

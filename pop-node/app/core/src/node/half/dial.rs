@@ -65,6 +65,7 @@ impl Half {
             from: if is_caller { String::new() } else { shown },
             ring_s: dial.ring_s,
             limit_s: dial.limit_s,
+            is_urgent: self.is_queued(),
             ..CallConnect::default()
         };
         match connect.encoded_len() <= CONNECT_BYTES_MAX {

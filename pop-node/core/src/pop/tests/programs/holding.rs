@@ -152,3 +152,14 @@ fn the_caller_stays_when_the_callee_hangs_up_on_hold() {
         assert_eq!(story.hang_up().len(), 3);
     }
 }
+
+#[test]
+fn a_hold_that_no_node_can_lift_ends_the_call() {
+    let mut story = Story::on_hold("carol");
+    story.play("dies near; dies abroad; dies fra1--apps; unseen near; wait 19000ms");
+    assert!(!story.has_got("carol", &Method::Bye));
+    story.wait(2_000);
+    assert!(story.has_got("carol", &Method::Bye));
+    story.wait(20_000);
+    assert!(story.has_got("alice", &Method::Bye));
+}

@@ -3,7 +3,10 @@
 use proto::call::{CallTap, TapReady};
 
 use super::*;
+use crate::pop::tests::registrar::browsers::add_page;
 use crate::pop::tests::script::phone;
+
+const PAGE: &str = "+4930555030";
 
 #[test]
 fn a_ringing_callee_is_lost_with_its_pop_but_not_by_a_refusal() {
@@ -16,10 +19,69 @@ fn a_ringing_callee_is_lost_with_its_pop_but_not_by_a_refusal() {
         ("wait 20s; wait 50ms; carol rejects 487", "1 Failed 408"),
     ] {
         let mut story = Story::in_menu();
-        story.dial(connect(1, &[CAROL]));
+        story.dial(CallConnect { is_urgent: true, ..connect(1, &[CAROL]) });
         story.play(&format!("carol rings; wait 50ms; {script}; wait 50ms"));
         assert_eq!((&*story.heard(), &*story.outcome()), ("near", outcome), "{script}");
     }
+}
+
+impl Story {
+    /// Returns the story, and the POP by which the call leaves.
+    fn ring_page(homes: &[&str], holder: &str, is_urgent: bool) -> (Self, PopId) {
+        let mut story = Self::new();
+        add_page(&mut story.world, homes, holder);
+        let mut story = story.enter_menu();
+        story.dial(CallConnect { is_urgent, ..connect(1, &[PAGE]) });
+        story.wait(100);
+        let ringing = phone(&mut story.world, "page", &["rings"]).unwrap();
+        story.world.phone_sends("page", &ringing);
+        story.wait(100);
+        let egress = story.find_egress();
+        (story, egress)
+    }
+
+    fn find_egress(&self) -> PopId {
+        let mut pops = self.world.pops.iter().filter(|(name, _)| !self.world.dead.contains(name));
+        let found =
+            pops.find(|(_, pop)| pop.calls.values().any(|it| it.half.leg.sip.phone.is_some()));
+        found.unwrap().0.clone()
+    }
+}
+
+#[test]
+fn only_an_urgent_order_gives_up_a_page_when_its_egress_or_holder_is_unseen() {
+    for (is_urgent, outcomes) in
+        [(true, ["1 Failed 503 lost", "1 Failed 480 lost"]), (false, ["1 Ringing 0"; 2])]
+    {
+        let (mut story, egress) = Story::ring_page(&["sin1", "iad1"], "fra1", is_urgent);
+        story.play(&format!("unseen {egress}; wait 100ms"));
+        assert_eq!(story.outcome(), outcomes[0]);
+        let (mut story, _) = Story::ring_page(&["fra1", "sin1"], "iad1", is_urgent);
+        story.play("dies iad1; unseen iad1; wait 100ms");
+        assert_eq!(story.outcome(), outcomes[1]);
+    }
+}
+
+#[test]
+fn an_ordinary_dial_rings_a_phone_again_through_another_home() {
+    let (mut story, egress) = Story::ring_page(&["sin1", "iad1"], "fra1", false);
+    story.play(&format!("killed {egress}; wait 200ms"));
+    assert_eq!(story.outcome(), "1 Ringing 0");
+    assert_ne!(story.find_egress(), egress);
+}
+
+#[test]
+fn an_urgent_order_tries_an_unseen_pop_last_and_is_not_given_up_for_old_news() {
+    let (mut story, egress) = Story::ring_page(&["sin1", "iad1"], "fra1", true);
+    story.play(&format!("dies {egress}; unseen {egress}; wait 100ms"));
+    story.dial(CallConnect { is_urgent: true, ..connect(2, &[PAGE]) });
+    assert_ne!(story.find_egress(), egress);
+
+    let mut story = Story::in_menu();
+    story.play("unseen sin1");
+    story.dial(CallConnect { is_urgent: true, ..connect(1, &[CAROL]) });
+    story.play("carol rings; wait 50ms; unseen sin1 iad1; wait 50ms");
+    assert_eq!(story.outcome(), "1 Ringing 0");
 }
 
 #[test]

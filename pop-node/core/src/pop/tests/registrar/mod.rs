@@ -1,6 +1,6 @@
 //! Phones that register: the stage, and their routers.
 
-mod browsers;
+pub(super) mod browsers;
 mod calls;
 mod caps;
 mod costs;

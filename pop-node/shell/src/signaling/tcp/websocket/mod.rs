@@ -22,7 +22,7 @@ use tokio_tungstenite::tungstenite::{Error, Message, Utf8Bytes};
 
 use super::connection::{
     ConnectionTask, FIRST_MESSAGE_TIMEOUT, IDLE_TIMEOUT, IO_TIMEOUT, LINGER_TIMEOUT, READ_BYTES,
-    Wire,
+    Wire, write,
 };
 use crate::drops::Reason;
 use crate::signaling::SipEvent;
@@ -35,6 +35,9 @@ const UNSENT_BYTES_MAX: usize = 256 << 10;
 /// The keep-alive and its answer (RFC 5626 §4.4.1).
 const PING: &[u8] = b"\r\n\r\n";
 const PONG: &[u8] = b"\r\n";
+/// The answer to a plain GET. Users open the address to accept its certificate.
+const PAGE: &str = "This address takes SIP over WebSocket, and your browser can reach it.\n\
+    You can close this tab and return to the page that makes the calls.\n";
 
 type Socket<'a> = WebSocketStream<&'a mut Box<dyn Wire>>;
 
@@ -71,13 +74,23 @@ impl ConnectionTask {
             .max_message_size(Some(MESSAGE_BYTES_MAX));
         // The library reads at most 64 KiB of a request.
         let upgrade =
-            tokio_tungstenite::accept_hdr_async_with_config(wire, RequireSip, Some(config));
-        let Ok(Ok(mut socket)) = timeout(IO_TIMEOUT, upgrade).await else {
-            return self.drops.count(Reason::WebSocketRefused);
-        };
-        let code = self.exchange_frames(flow, &mut socket).await;
-        let frame = CloseFrame { code, reason: Utf8Bytes::default() };
-        let _ = timeout(LINGER_TIMEOUT, socket.close(Some(frame))).await;
+            tokio_tungstenite::accept_hdr_async_with_config(&mut *wire, RequireSip, Some(config));
+        match timeout(IO_TIMEOUT, upgrade).await {
+            Ok(Ok(mut socket)) => {
+                let code = self.exchange_frames(flow, &mut socket).await;
+                let frame = CloseFrame { code, reason: Utf8Bytes::default() };
+                let _ = timeout(LINGER_TIMEOUT, socket.close(Some(frame))).await;
+                return;
+            }
+            Ok(Err(Error::Protocol(ProtocolError::MissingConnectionUpgradeHeader))) => {}
+            _ => return self.drops.count(Reason::WebSocketRefused),
+        }
+        let response = format!(
+            "HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: {}\r\n\
+             Connection: close\r\n\r\n{PAGE}",
+            PAGE.len()
+        );
+        let _ = write(wire, response.as_bytes()).await;
     }
 
     /// Returns the code with which to close.

@@ -1,19 +1,25 @@
-//! A WebSocket client against a listener on loopback.
+//! A WebSocket client against a TLS listener on loopback.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use pop_sip::sip::Transport;
-use tokio::io::AsyncWriteExt;
+use rustls::{ClientConfig, RootCertStore};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::mpsc;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
 use super::*;
+use crate::config::CertificateFiles;
 use crate::drops::Drops;
 use crate::signaling::Tcp;
+use crate::sip_tls::{Certificates, Handshake};
 
-type Client = WebSocketStream<TcpStream>;
+type Client = WebSocketStream<TlsStream<TcpStream>>;
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -30,19 +36,42 @@ impl Server {
         let address = listener.local_addr().unwrap();
         let (sender, events) = mpsc::channel(16);
         let drops = Drops::default();
-        let tcp = Tcp::start(vec![(Transport::Ws, listener)], 64, sender, drops.clone()).unwrap();
+        let tcp = Tcp::start(vec![(Transport::Wss, listener)], 64, sender, drops.clone()).unwrap();
         Self { tcp, address, events, drops }
     }
 
     async fn next(&mut self) -> SipEvent {
-        timeout(WAIT_TIMEOUT, self.events.recv()).await.unwrap().unwrap()
+        loop {
+            let event = timeout(WAIT_TIMEOUT, self.events.recv()).await.unwrap().unwrap();
+            if !matches!(event, SipEvent::Tls { .. }) {
+                return event;
+            }
+        }
+    }
+
+    async fn connect_tls(&mut self) -> TlsStream<TcpStream> {
+        let dir = tempfile::tempdir().unwrap();
+        let issued = rcgen::generate_simple_self_signed(["pop.example".to_owned()]).unwrap();
+        let files = CertificateFiles { cert: dir.path().join("cert"), key: dir.path().join("key") };
+        std::fs::write(&files.cert, issued.cert.pem()).unwrap();
+        std::fs::write(&files.key, issued.signing_key.serialize_pem()).unwrap();
+        let certificates = Certificates::load(&[files]).unwrap();
+        let stream = TcpStream::connect(self.address).await.unwrap();
+        let SipEvent::Accepted { flow, socket } = self.next().await else { panic!() };
+        let handshake = Handshake::Server { certificates, requests_client_cert: false };
+        self.tcp.accept(flow, socket, Some(handshake));
+        let mut roots = RootCertStore::empty();
+        roots.add(issued.cert.der().clone()).unwrap();
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let builder = ClientConfig::builder_with_provider(provider);
+        let builder = builder.with_safe_default_protocol_versions().unwrap();
+        let config = Arc::new(builder.with_root_certificates(roots).with_no_client_auth());
+        TlsConnector::from(config).connect("pop.example".try_into().unwrap(), stream).await.unwrap()
     }
 
     async fn connect(&mut self, subprotocols: &'static str) -> Result<Client, Error> {
-        let stream = TcpStream::connect(self.address).await.unwrap();
-        let SipEvent::Accepted { flow, socket } = self.next().await else { panic!() };
-        self.tcp.accept(flow, socket, None);
-        let mut request = "ws://pop.example/any/path".into_client_request().unwrap();
+        let stream = self.connect_tls().await;
+        let mut request = "wss://pop.example/any/path".into_client_request().unwrap();
         request
             .headers_mut()
             .insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(subprotocols));
@@ -55,7 +84,7 @@ async fn receive(client: &mut Client) -> Message {
 }
 
 #[tokio::test]
-async fn messages_pass_both_ways_and_pings_never_reach_the_loop() {
+async fn rfc7118_messages_pass_both_ways_over_tls_and_pings_never_reach_the_loop() {
     let mut server = Server::start();
     let mut client = server.connect("chat, sip").await.unwrap();
     for _ in 0..100 {
@@ -96,4 +125,16 @@ async fn an_oversized_or_malformed_frame_closes_with_its_code() {
         assert!(matches!(server.next().await, SipEvent::Closed { .. }));
     }
     assert_eq!(server.drops.get(Reason::WebSocketMalformed), 2);
+}
+
+#[tokio::test]
+async fn a_plain_get_is_answered_with_a_page() {
+    let mut server = Server::start();
+    let mut stream = server.connect_tls().await;
+    let request = b"GET / HTTP/1.1\r\nHost: pop.example\r\nConnection: keep-alive\r\n\r\n";
+    stream.write_all(request).await.unwrap();
+    let mut response = String::new();
+    timeout(WAIT_TIMEOUT, stream.read_to_string(&mut response)).await.unwrap().unwrap();
+    assert!(response.starts_with("HTTP/1.1 200 ") && response.ends_with(PAGE), "{response}");
+    assert_eq!(server.drops.get(Reason::WebSocketRefused), 0);
 }

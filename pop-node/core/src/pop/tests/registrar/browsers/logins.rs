@@ -51,25 +51,58 @@ fn a_token_counts_only_on_a_websocket_and_a_password_only_elsewhere() {
 }
 
 #[test]
-fn forged_tokens_are_banned_but_expired_ones_and_colleagues_are_not() {
+fn refused_tokens_ban_nobody_and_do_not_hide_the_registered_users() {
     let mut office = Office::with_browsers(&[]);
-    for user in ["late", "forger", "colleague"] {
-        office.load_page(user, user, "sin1");
+    office.open_page("page", "sin1");
+    for user in (0..30).map(|number| format!("u{number}")) {
+        office.load_page(&user, &user, "sin1");
+        assert_eq!(reason(&office.log_in(&user, &forge(&claims(&user)))), "401 token_foreign");
     }
-    for exp in [NOW_S - 1, 1].repeat(40) {
-        let token = sign(&Claims { exp, ..claims("late") });
-        assert_eq!(reason(&office.log_in("late", &token)), "401 token_expired");
-    }
-    let forged = forge(&claims("forger"));
-    let reasons: Vec<_> = (0..12).map(|_| reason(&office.log_in("forger", &forged))).collect();
-    assert_eq!([&reasons[0], &reasons[11]], ["401 token_foreign", "403 banned"]);
-    for user in ["late", "colleague"] {
-        assert_eq!(office.log_in(user, &sign(&claims(user))).status, 200);
+    assert!(office.pop("sin1").failed_logins().next().unwrap().is_registered);
+    office.plug_in("phone", "desk", "sin1");
+    let request = office.sign("phone", "Contact: <sip:a@b>", "secret");
+    assert_eq!(office.ask("phone", &request).status, 200);
+    assert_eq!(office.log_in("u1", &sign(&claims("u1"))).status, 200);
+}
+
+#[test]
+fn a_socket_has_one_user_and_learns_of_no_other_page() {
+    let mut office = Office::with_browsers(&[]);
+    office.open_page("first", "sin1");
+    office.load_page("second", USER, "sin1");
+    let contacts = office.log_in("second", &sign(&claims(USER))).headers.contacts();
+    assert_eq!(contacts.iter().map(|it| it.uri.user()).collect::<Vec<_>>(), [Some("second")]);
+    office.0.routers.get_mut("second").unwrap().account = "u18".into();
+    assert_eq!(reason(&office.log_in("second", &sign(&claims("u18")))), "403 token_user");
+}
+
+#[test]
+fn a_page_goes_with_the_key_of_its_token_and_stays_when_another_key_goes() {
+    let other = proto::token_key::encode(&[4; 65]);
+    for before in [format!("{PUBLIC_KEY},{other}"), format!("{other},{PUBLIC_KEY}")] {
+        let mut office = Office::with_browsers(&[&format!("phone.token_keys={before}")]);
+        office.open_page("page", "sin1");
+        for (key, users) in [(PUBLIC_KEY, 1), (other.as_str(), 0)] {
+            let pops = vec!["sin1".to_owned(), "iad1".to_owned()];
+            let web = proto::profile::phone::browser_trunk("web", key.into(), pops);
+            office.0.publish(Kind::Trunk(web));
+            office.play("wait 100ms");
+            assert_eq!(office.listed_users("sin1").len(), users);
+        }
     }
 }
 
 #[test]
-fn a_full_trunk_refuses_only_new_users() {
+fn a_pop_with_only_a_websocket_is_no_home_of_desk_phones() {
+    let mut office = Office::with_browsers(&[]);
+    office.0.declare("iad1", |known| known.phone_addresses.retain(|at| at.starts_with("wss:")));
+    let resources = &office.pop("sin1").resources;
+    let homes = ["desk", "web"].map(|name| resources.homes(&TrunkId::new(name).unwrap()).len());
+    assert_eq!(homes, [1, 2]);
+}
+
+#[test]
+fn a_full_trunk_refuses_only_new_users_and_those_without_a_role_first() {
     let mut office = Office::with_browsers(&[]);
     office.open_page("page", "sin1");
     let web = TrunkId::new("web").unwrap();
@@ -80,10 +113,12 @@ fn a_full_trunk_refuses_only_new_users() {
         table.keep(&Aor::new(&web, &format!("u{user}")), Account { watchers, ..<_>::default() });
     }
     office.load_page("new", "new", "sin1");
-    assert_eq!(reason(&office.log_in("new", &sign(&claims("new")))), "503 too_many_users");
+    let agent = sign(&Claims { role: Some(crate::token::Role::Agent), ..claims("new") });
+    assert_eq!(reason(&office.log_in("new", &agent)), "503 too_many_users");
     assert_eq!(office.log_in("page", &sign(&claims(USER))).status, 200);
     office.play("fail page");
-    assert_eq!(office.log_in("new", &sign(&claims("new"))).status, 200);
+    assert_eq!(reason(&office.log_in("new", &sign(&claims("new")))), "503 too_many_users");
+    assert_eq!(office.log_in("new", &agent).status, 200);
 }
 
 #[test]

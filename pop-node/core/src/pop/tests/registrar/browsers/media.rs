@@ -8,6 +8,7 @@ use proto::id::LegId;
 use proto::symptom::Symptom;
 
 use super::*;
+use crate::call::TakeoverHooks as _;
 
 fn keys() -> SrtpKeys {
     let mut source = KeySource::new([5; 32]);
@@ -104,8 +105,8 @@ fn two_takeovers_in_a_row_keep_the_keys_with_new_ice_credentials_and_ssrcs() {
     office.finish_handshake(offers[0].ssrc);
     for _ in 0..2 {
         let (holder, ..) = office.transport(offers.last().unwrap().ssrc);
-        let alive = POPS.iter().map(|(pop, _)| *pop).filter(|pop| *pop != holder.as_str());
-        let next = alive.filter(|pop| !office.0.dead.contains(&PopId::new(pop).unwrap())).last();
+        let mut alive = POPS.iter().map(|(pop, _)| *pop).filter(|pop| *pop != holder.as_str());
+        let next = alive.rfind(|pop| !office.0.dead.contains(&PopId::new(pop).unwrap()));
         office.lose(holder.as_str(), next.unwrap());
         let offer = office.take_offer();
         let (.., transport) = office.transport(offer.ssrc);
@@ -114,6 +115,40 @@ fn two_takeovers_in_a_row_keep_the_keys_with_new_ice_credentials_and_ssrcs() {
         assert!(offers.iter().all(|old| old.ssrc != offer.ssrc && old.ufrag != offer.ufrag));
         offers.push(offer);
     }
+}
+
+#[test]
+fn a_page_does_not_wait_for_the_other_pages_of_its_trunk() {
+    let mut office = Office::with_ringing_page();
+    office.take_call();
+    let now = office.0.now;
+    for pop in office.0.pops.values_mut() {
+        for _ in 0..20_000 {
+            pop.guard.pace(TrunkId::new("web").unwrap(), &pop.resources.config.limits, now);
+        }
+    }
+    office.lose("sin1", "iad1");
+    office.take_offer();
+}
+
+#[test]
+fn a_standby_prints_no_capsule() {
+    let mut office = Office::with_ringing_page();
+    office.take_call();
+    office.play("wait 3s");
+    let printed = format!("{:?}", office.pop("iad1").guard);
+    assert!(printed.contains("HeldCapsule {") && !printed.contains("fingerprint"));
+}
+
+#[test]
+fn the_media_plane_is_told_while_a_page_has_no_socket() {
+    let mut office = Office::with_ringing_page();
+    let ssrc = office.take_call().ssrc;
+    assert!(!office.transport(ssrc).2.is_detached);
+    office.play("fail page; wait 100ms");
+    assert!(office.transport(ssrc).2.is_detached);
+    office.reconnect_page("iad1");
+    assert!(!office.transport(ssrc).2.is_detached);
 }
 
 #[test]

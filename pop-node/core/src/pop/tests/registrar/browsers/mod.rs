@@ -18,9 +18,21 @@ const WEBRTC: &str = "a=mid:0\r\na=rtcp-mux\r\na=ice-ufrag:page\r\na=ice-pwd:012
     a=fingerprint:sha-256 00:01:02:03:04:05:06:07:08:09:0A:0B:0C:0D:0E:0F:\
     10:11:12:13:14:15:16:17:18:19:1A:1B:1C:1D:1E:1F\r\n";
 
+/// Gives a world the trunk `web` with these homes, and a page of +4930555030 whose socket is at `holder`.
+pub(in crate::pop::tests) fn add_page(world: &mut World, homes: &[&str], holder: &str) {
+    let office = Office::in_world(std::mem::replace(world, World::new()));
+    let mut office = office.add_browsers(homes, &[]);
+    office.open_page("page", holder);
+    *world = office.0;
+}
+
 impl Office {
     fn with_browsers(settings: &[&str]) -> Self {
-        let mut office = Self::new();
+        Self::new().add_browsers(&["sin1", "iad1"], settings)
+    }
+
+    fn add_browsers(self, homes: &[&str], settings: &[&str]) -> Self {
+        let mut office = self;
         for (pop, _) in POPS {
             office
                 .0
@@ -28,7 +40,7 @@ impl Office {
             let now = office.0.now;
             office.pop(pop).set_wall_clock(NOW_S * 1_000, now);
         }
-        let pops = vec!["sin1".to_owned(), "iad1".to_owned()];
+        let pops = homes.iter().map(|pop| (*pop).to_owned()).collect();
         let mut web = proto::profile::phone::browser_trunk("web", PUBLIC_KEY.into(), pops);
         settings.iter().for_each(|setting| proto::profile::set(&mut web, setting).unwrap());
         office.0.publish(Kind::Trunk(web));
