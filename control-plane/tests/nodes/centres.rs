@@ -42,6 +42,9 @@ async fn with_tenants() -> Cluster {
     for tenant in ["acme", "rival"] {
         let browser = format!("--set phone.kind=browser --set phone.token_keys={key}");
         play(&cluster, "anna", &format!("trunks put {tenant}-web --pop fra1 {browser}"));
+        let refused =
+            format!("trunks put 24h-{tenant} --pop fra1 {browser} => begin with a letter");
+        play(&cluster, "anna", &refused);
         play(&cluster, "anna", &format!("tenants put {tenant}"));
     }
     write(&cluster, "c.toml", CENTRE);
@@ -110,7 +113,7 @@ fn answer_with_routers(about: About) -> PopAnswer {
                     "explanation": { "ticket": ticket(tenant), "position": 1, "agents": { "u1": "is away" } },
                 })
             });
-            json!({ "routers": routers.collect::<Vec<_>>(), "left_out": 0 })
+            json!({ "routers": routers.collect::<Vec<_>>(), "left_out": u32::from(question.ticket == "too-large") })
         }
         _ => json!({ "serves_socket": true, "routers": { "acme": { "no_phone": ["u1"] } } }),
     };
@@ -154,7 +157,6 @@ async fn prints(cluster: &Cluster, who: &str, line: &str, words: &str) -> String
 async fn operators_see_all_tickets_and_a_tenants_service_only_its_own() {
     let cluster = with_tenants().await;
     let _new = app_node(&cluster, "apps1", answer_with_routers).await;
-    let _old = app_node(&cluster, "apps2", answer_as_version_0_2).await;
     let script = "tenants set acme --trunks acme-web
         roles bind service/portal tenant-service --tenant acme";
     play(&cluster, "anna", script);
@@ -163,10 +165,14 @@ async fn operators_see_all_tickets_and_a_tenants_service_only_its_own() {
     eventually("a finding", async || (findings(&cluster) == ["agents_no_phone"]).then_some(()))
         .await;
 
+    let _old = app_node(&cluster, "apps2", answer_as_version_0_2).await;
+    prints(&cluster, "anna", "doctor centre/acme", "nodes: apps2").await;
+    prints(&cluster, "anna", "tickets explain too-large", "not every application node").await;
+
     let both = "acme acme-1 support - waiting 7 - rival rival-1 support - waiting 7 -";
     let all = prints(&cluster, "anna", "tickets", both).await;
     assert!(!all.contains("only runs programs"), "{all}");
-    assert_eq!(json(&cluster, "anna", "tickets --queue sales"), json!([]));
+    prints(&cluster, "anna", "--output json tickets --queue sales", "[]").await;
     let why =
         "rival-1 of rival in queue support: waiting, waited 7 s, position 1 AGENT WHY u1 is away";
     prints(&cluster, "anna", "tickets explain rival-1", why).await;
@@ -175,8 +181,8 @@ async fn operators_see_all_tickets_and_a_tenants_service_only_its_own() {
     assert!(shown.contains("support true 1 7") && !shown.contains('\u{1b}'), "{shown}");
     let own = prints(&cluster, "portal", "tickets --tenant acme", "acme-1").await;
     assert!(!own.contains("rival"), "{own}");
+    prints(&cluster, "portal", "tickets explain rival-1 --tenant acme", "no router has the").await;
     let script = "centres get acme
-        tickets explain rival-1 --tenant acme => no router has the ticket
         tickets explain rival-1 => may not read tenants/*/centres
         tickets => may not read tenants/*/centres
         tickets --tenant rival => may not read tenants/rival/centres/rival

@@ -60,7 +60,8 @@ impl FromRequestParts<Arc<Page>> for Status {
 
 async fn metrics(State(page): State<Arc<Page>>, status: Status) -> Response {
     page.set_metrics(&status);
-    let queues = render_queues(&page.routers.status().await, &status.unrouted);
+    let routers = page.routers.status("").await.unwrap_or_default();
+    let queues = render_queues(&routers, &status.unrouted);
     let text = page.prometheus.render() + &render_usage() + &render_failures() + &queues;
     http::respond(200, PROMETHEUS, text)
 }
@@ -155,12 +156,14 @@ pub(super) fn answer_operators(
     tokio::spawn(async move {
         while let Some(OperatorQuery { question, answer }) = questions.recv().await {
             let response = match question.about {
-                Some(About::Paths(about)) => on_paths(&about, &links, clock).await,
-                Some(About::Erasure(wanted)) => eraser.answer(&wanted),
-                Some(About::Facts(about)) => Ok(centres.facts(&about).await),
-                Some(About::Centre(about)) => Ok(centres.answer(&about).await),
-                _ => Err("this node only runs programs: ask a POP".to_owned()),
+                Some(About::Paths(about)) => Some(on_paths(&about, &links, clock).await),
+                Some(About::Erasure(wanted)) => Some(eraser.answer(&wanted)),
+                Some(About::Facts(about)) => centres.facts(&about).await.map(Ok),
+                Some(About::Centre(about)) => centres.answer(&about).await.map(Ok),
+                _ => Some(Err("this node only runs programs: ask a POP".to_owned())),
             };
+            // Busy routers give no answer, because a refusal would mark this node as one of 0.2.0.
+            let Some(response) = response else { continue };
             let _ = answer.send(
                 response.unwrap_or_else(|refused| PopAnswer { refused, ..PopAnswer::default() }),
             );

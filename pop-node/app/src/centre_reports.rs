@@ -22,25 +22,22 @@ impl CentreReports {
         Self { routers: routers.clone(), serves_socket }
     }
 
-    /// Returns the document of `QueryCentresResponse`.
-    pub(super) async fn answer(&self, question: &CentreQuestion) -> PopAnswer {
+    /// Returns the document of `QueryCentresResponse`, or `None` if the routers are too busy.
+    pub(super) async fn answer(&self, question: &CentreQuestion) -> Option<PopAnswer> {
         let CentreQuestion { tenant, ticket } = question;
-        let mut entries = Vec::new();
-        let statuses = self.routers.status().await;
-        for status in statuses.iter().filter(|one| tenant.is_empty() || one.tenant == *tenant) {
-            if ticket.is_empty() {
-                entries.push(json!(status));
-            } else if let Some(explanation) = self.routers.explain(&status.tenant, ticket).await {
-                entries.push(json!({ "tenant": status.tenant, "explanation": explanation }));
-            }
-        }
+        let mut entries: Vec<_> = if ticket.is_empty() {
+            self.routers.status(tenant).await?.iter().map(|status| json!(status)).collect()
+        } else {
+            let found = self.routers.explain(tenant, ticket).await?.into_iter();
+            found.map(|(tenant, why)| json!({ "tenant": tenant, "explanation": why })).collect()
+        };
         let left_out = fit(&mut entries, Value::clone);
         let document = json!({ "routers": entries, "left_out": left_out }).to_string();
-        PopAnswer { document, ..PopAnswer::default() }
+        Some(PopAnswer { document, ..PopAnswer::default() })
     }
 
-    pub(super) async fn facts(&self, question: &FactsQuestion) -> PopAnswer {
-        let statuses = self.routers.status().await;
+    pub(super) async fn facts(&self, question: &FactsQuestion) -> Option<PopAnswer> {
+        let statuses = self.routers.status("").await?;
         let mut routers: Vec<_> =
             statuses.iter().map(|one| (one.tenant.clone(), summarise(one))).collect();
         fit(&mut routers, |router| json!(router));
@@ -49,7 +46,7 @@ impl CentreReports {
             serves_socket: self.serves_socket,
             routers: routers.into_iter().collect(),
         };
-        PopAnswer { document: json!(facts).to_string(), ..PopAnswer::default() }
+        Some(PopAnswer { document: json!(facts).to_string(), ..PopAnswer::default() })
     }
 }
 

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use proto::control::{DigestCredentials, MediaEncryption, Route, RouteCandidate, Transport, Trunk};
 use proto::id::{PopId, RouteId, TrunkId};
+use proto::profile::phone::is_browser;
 
 use super::{Check, bounded, host, label, unique};
 
@@ -66,6 +67,10 @@ pub(super) fn check_trunk(trunk: &Trunk) -> Check {
     if !region.is_empty() && (region.len() != 2 || !region.bytes().all(|b| b.is_ascii_uppercase()))
     {
         return Err(format!("default_region {region:?} is no ISO 3166-1 code like \"DE\""));
+    }
+    if is_browser(trunk) && !trunk.trunk_id.starts_with(|c: char| c.is_ascii_alphabetic()) {
+        let why = "because pages use it as a host name";
+        return Err(format!("the name of a browser trunk must begin with a letter, {why}"));
     }
     proto::profile::check(trunk).map_err(|invalid| invalid.to_string())
 }

@@ -2,7 +2,7 @@
 //!
 //! Their documents are passed on as JSON, so that the fields of newer nodes reach `--output json`.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
 use control_core::object::Object as _;
 use proto::control::centres_client::CentresClient;
@@ -61,15 +61,18 @@ async fn query(question: CentreQuestion, mesh: &Mesh) -> Result<Vec<Value>> {
         CentresClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).query(request).await
     };
     let mut routers = Vec::new();
+    let mut is_whole = true;
     for node in mesh.call(question, ask).await?.nodes {
         let name = node.node;
         if !node.error.is_empty() {
             note(&format!("{name} is missing: {}", node.error));
+            is_whole = false;
             continue;
         }
         let document: NodeDocument = serde_json::from_str(&node.document)
             .with_context(|| format!("cannot parse the response from {name}"))?;
         if document.left_out > 0 {
+            is_whole = false;
             let count = document.left_out;
             note(&format!(
                 "{count} routers at {name} did not fit in its response: name one tenant"
@@ -81,6 +84,7 @@ async fn query(question: CentreQuestion, mesh: &Mesh) -> Result<Vec<Value>> {
             routers.push(Value::Object(router));
         }
     }
+    ensure!(is_whole || !routers.is_empty(), "not every application node answered in full: retry");
     Ok(routers)
 }
 

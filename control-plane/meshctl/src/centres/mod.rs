@@ -9,7 +9,7 @@ use serde_json::{Map, Value, json};
 
 use crate::connect::Mesh;
 
-pub(crate) const EXAMPLE: &str = r#"Example, after `meshctl phones create acme-web --browser --key acme-web.key --pop fra1`:
+pub(crate) const EXAMPLE: &str = r#"Example, after `meshctl phones create acme-web --browser --signing-key acme-web.key --pop fra1`:
   meshctl centres put centre.toml --tenant acme
 
 with this centre.toml:

@@ -72,6 +72,7 @@ pub(crate) async fn warnings(centre: Centre, mesh: &Mesh) -> Vec<Warning> {
         let nodes: Vec<_> = join_all(queries).await.into_iter().map(|(node, _)| node).collect();
         found.push(("regions", rules::centres::missing_node(&facts.centre, &nodes)));
         found.push(("", rules::centres::missing_socket(&nodes)));
+        found.push(("", rules::centres::old_nodes(&nodes)));
     }
     let warnings = found.into_iter().filter_map(|(field, finding)| {
         finding.map(|one| Warning { field: field.into(), message: one.sentence, fix: one.fix })

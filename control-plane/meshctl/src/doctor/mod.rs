@@ -66,15 +66,12 @@ pub(crate) async fn run(args: Doctor, mesh: &Mesh, printer: &Printer) -> Result<
         is_whole = !facts.app_nodes.iter().any(|node| facts.missing.contains_key(&node.name));
         findings.retain(|one| one.app.as_deref() == Some(app) || one.code == "no_app_node");
     } else if let Some(tenant) = args.subject.as_deref().and_then(|s| s.strip_prefix("centre/")) {
-        let exists = facts.centres.iter().flatten().any(|one| one.centre.tenant == tenant);
-        ensure!(
-            exists,
-            "{}there is no centre {tenant}: see `meshctl centres`",
-            name_missing(&facts)
-        );
+        let mut centres = facts.centres.iter().flatten().map(|one| &one.centre);
+        let centre = centres.find(|centre| centre.tenant == tenant).with_context(|| {
+            format!("{}there is no centre {tenant}: see `meshctl centres`", name_missing(&facts))
+        })?;
         is_whole = !facts.app_nodes.iter().any(|node| facts.missing.contains_key(&node.name));
-        findings
-            .retain(|one| one.centre.as_deref() == Some(tenant) || one.code == "centre_no_socket");
+        findings.retain(|one| rules::centres::concerns(one, centre, &facts));
     } else if let Some(subject) = &args.subject {
         let nodes = nodes_of(subject, &facts)?;
         is_whole = !nodes.iter().any(|node| facts.missing.contains_key(*node));

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use app_core::node::{CentreCommand, Directory, Node, RouterInput, SocketMessage};
+use app_core::node::{CentreCommand, Directory, Node, RouterInput, SocketMessage, TRY_AGAIN_LATER};
 use app_core::router::{LinkId, Output};
 use pop_core::view::View;
 use pop_shell::clock::Clock;
@@ -28,6 +28,8 @@ use crate::events::Events;
 const INPUTS_MAX: usize = 256;
 /// Routers and sockets learn of a changed view within this.
 const PUBLISH_INTERVAL: Duration = Duration::from_millis(200);
+/// A tenant may hold this many sockets for each free one, so that it leaves some to the others.
+const SOCKETS_PER_FREE_MAX: usize = 7;
 
 /// What routers and sockets send to the driver.
 pub(crate) enum CentreInput {
@@ -44,6 +46,7 @@ pub(crate) struct Centres {
     /// The links that the routers know. Their queue keeps room for closing each.
     links: BTreeSet<LinkId>,
     sockets: BTreeMap<u64, SocketQueue>,
+    sockets_max: usize,
     directory: watch::Sender<Arc<Directory>>,
     is_view_changed: bool,
     next_publish: Instant,
@@ -63,19 +66,21 @@ impl Centres {
         let shared = Shared { clock, directory: copy, driver: sender };
         server::start(apps, tls, shared.clone())?;
         let (routers, handle) = routers::start(shared, seed)?;
-        Ok((Self::new(inputs, routers, directory), handle))
+        Ok((Self::new(inputs, routers, directory, apps.centre_max_sockets as usize), handle))
     }
 
     fn new(
         inputs: mpsc::Receiver<CentreInput>,
         routers: mpsc::Sender<RouterInput>,
         directory: watch::Sender<Arc<Directory>>,
+        sockets_max: usize,
     ) -> Self {
         Self {
             inputs,
             routers,
             links: BTreeSet::new(),
             sockets: BTreeMap::new(),
+            sockets_max,
             directory,
             is_view_changed: false,
             next_publish: Instant::ZERO,
@@ -92,8 +97,14 @@ impl Centres {
 
     /// Copies the centres to the other threads if the view may have changed.
     pub(crate) fn publish(&mut self, view: &View, now: Instant) {
-        if self.next_publish <= now && std::mem::take(&mut self.is_view_changed) {
+        if self.next_publish <= now && self.is_view_changed {
             self.next_publish = now + PUBLISH_INTERVAL;
+            self.publish_at_once(view);
+        }
+    }
+
+    fn publish_at_once(&mut self, view: &View) {
+        if std::mem::take(&mut self.is_view_changed) {
             let directory = Directory::new(view);
             if directory != **self.directory.borrow() {
                 self.directory.send_replace(Arc::new(directory));
@@ -120,6 +131,11 @@ impl Centres {
                 }
             }
             CentreInput::SocketOpened { socket, tenant, queue } => {
+                let free = self.sockets_max.saturating_sub(self.sockets.len());
+                if node.count_sockets(&tenant) > SOCKETS_PER_FREE_MAX * free {
+                    socket::count_refusal("too_many_sockets");
+                    return queue.close(TRY_AGAIN_LATER, "limit".into());
+                }
                 self.sockets.insert(socket, queue);
                 node.handle_socket_open(socket, &tenant, now);
             }
@@ -136,6 +152,8 @@ impl Centres {
     pub(crate) fn execute(&mut self, command: CentreCommand, node: &mut Node) {
         match command {
             CentreCommand::Router(input) => {
+                // The router must know each queue that the program has seen.
+                self.publish_at_once(node.view());
                 if let Err(link) = self.send_to_routers(input) {
                     node.handle_router_overflow(link);
                 }
@@ -201,7 +219,7 @@ mod tests {
     #[test]
     fn a_full_queue_closes_a_link_without_a_gap_and_still_takes_the_end_of_the_others() {
         let (routers, mut queue) = mpsc::channel(8);
-        let mut centres = Centres::new(mpsc::channel(1).1, routers, watch::Sender::default());
+        let mut centres = Centres::new(mpsc::channel(1).1, routers, watch::Sender::default(), 1);
         let [quiet, busy] = [1, 2].map(LinkId);
         let open = |link| RouterInput::Open(link, Arc::default());
         let message = |socket| RouterInput::Message(busy, ToRouter::SocketClosed { socket });

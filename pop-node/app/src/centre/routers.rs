@@ -20,33 +20,37 @@ const BATCH_MAX: usize = 256;
 const QUERIES_MAX: usize = 32;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// An empty `tenant` means all.
 enum Query {
-    Status(oneshot::Sender<Vec<RouterStatus>>),
-    Explain { tenant: String, ticket: String, answer: oneshot::Sender<Option<Explanation>> },
+    Status { tenant: String, answer: oneshot::Sender<Vec<RouterStatus>> },
+    Explain { tenant: String, ticket: String, answer: oneshot::Sender<Vec<(String, Explanation)>> },
 }
 
-/// Operators' access to the routers of this node. Answers are empty if the thread is too busy.
+/// Operators' access to the routers of this node. Answers are `None` if the thread is too busy.
 #[derive(Clone)]
 pub(crate) struct Routers {
     queries: mpsc::Sender<Query>,
 }
 
 impl Routers {
-    pub(crate) async fn status(&self) -> Vec<RouterStatus> {
-        self.ask(Query::Status).await
+    pub(crate) async fn status(&self, tenant: &str) -> Option<Vec<RouterStatus>> {
+        self.ask(|answer| Query::Status { tenant: tenant.into(), answer }).await
     }
 
-    /// Takes the id of a ticket or of its call.
-    pub(crate) async fn explain(&self, tenant: &str, ticket: &str) -> Option<Explanation> {
+    /// Takes the id of a ticket or of its call, and returns each tenant that has it.
+    pub(crate) async fn explain(
+        &self,
+        tenant: &str,
+        ticket: &str,
+    ) -> Option<Vec<(String, Explanation)>> {
         self.ask(|answer| Query::Explain { tenant: tenant.into(), ticket: ticket.into(), answer })
             .await
     }
 
-    async fn ask<T: Default>(&self, query: impl FnOnce(oneshot::Sender<T>) -> Query) -> T {
+    async fn ask<T>(&self, query: impl FnOnce(oneshot::Sender<T>) -> Query) -> Option<T> {
         let (answer, answered) = oneshot::channel();
         let _ = self.queries.try_send(query(answer));
-        let answered = tokio::time::timeout(QUERY_TIMEOUT, answered).await;
-        answered.ok().and_then(Result::ok).unwrap_or_default()
+        tokio::time::timeout(QUERY_TIMEOUT, answered).await.ok()?.ok()
     }
 }
 
@@ -103,6 +107,10 @@ impl Task {
                     if count == 0 {
                         return;
                     }
+                    // An input may name a queue that is new.
+                    if self.shared.directory.has_changed().unwrap_or_default() {
+                        self.follow_centres(clock.now());
+                    }
                     batch.drain(..).for_each(|input| self.handle(input, clock.now()));
                 }
                 Ok(()) = self.shared.directory.changed() => self.follow_centres(clock.now()),
@@ -146,9 +154,9 @@ impl Task {
         }
     }
 
-    /// The node closes the links of a deleted centre, whose router then becomes idle.
+    /// The node closes the links of a deleted centre, which ends its router.
     fn follow_centres(&mut self, now: Instant) {
-        let directory = self.shared.directory.borrow().clone();
+        let directory = self.shared.directory.borrow_and_update().clone();
         for (tenant, running) in &mut self.routers {
             if let Some(centre) = directory.centre(tenant) {
                 running.follow(centre, now);
@@ -156,16 +164,21 @@ impl Task {
         }
     }
 
+    fn select(&self, tenant: &str) -> impl Iterator<Item = (&String, &Running)> {
+        self.routers.iter().filter(move |(name, _)| tenant.is_empty() || *name == tenant)
+    }
+
     fn answer(&self, query: Query, now: Instant) {
         match query {
-            Query::Status(answer) => {
-                let all = self.routers.values().map(|running| running.router.status(now));
+            Query::Status { tenant, answer } => {
+                let all = self.select(&tenant).map(|(_, running)| running.router.status(now));
                 let _ = answer.send(all.collect());
             }
             Query::Explain { tenant, ticket, answer } => {
-                let running = self.routers.get(&tenant);
-                let _ =
-                    answer.send(running.and_then(|running| running.router.explain(&ticket, now)));
+                let all = self.select(&tenant).filter_map(|(name, running)| {
+                    Some((name.clone(), running.router.explain(&ticket, now)?))
+                });
+                let _ = answer.send(all.collect());
             }
         }
     }
@@ -186,12 +199,60 @@ impl Task {
                 let _ = self.shared.driver.send(CentreInput::Router(outputs)).await;
             }
         }
+        // A router that went on without links would report events of work that is now at another.
         self.routers.retain(|tenant, running| {
-            let is_idle = running.links == 0 && running.router.is_idle();
+            let is_idle = running.links == 0;
             if is_idle {
                 tracing::info!(tenant, "stopped the idle router of a centre");
             }
             !is_idle
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use app_core::centre::ToRouter;
+    use pop_core::token::{Claims, Role};
+    use pop_shell::clock::Clock;
+    use tokio::sync::watch;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_router_answers_for_its_tenant_and_ends_with_its_last_link() {
+        let (driver, _outputs) = mpsc::channel(64);
+        let (_directory, directory) = watch::channel(Arc::default());
+        let shared = Shared { clock: Clock::start(), directory, driver };
+        let (inputs, routers) = start(shared, 1).unwrap();
+        let await_tenants = async |asked: &str, expected: &[&str]| {
+            let is_expected =
+                |all: Vec<RouterStatus>| all.iter().map(|one| &one.tenant).eq(expected);
+            let asking = async { while !routers.status(asked).await.is_some_and(is_expected) {} };
+            tokio::time::timeout(Duration::from_secs(20), asking).await.unwrap();
+        };
+        for (link, tenant) in [(1, "acme"), (2, "rival")] {
+            let centre = Centre { tenant: tenant.into(), ..Centre::default() };
+            inputs.try_send(RouterInput::Open(LinkId(link), Arc::new(centre))).unwrap();
+        }
+        let agent = Claims {
+            sub: "ann".into(),
+            exp: unix_ms() / 1_000 + 600,
+            role: Some(Role::Agent),
+            ..Claims::default()
+        };
+        let text = r#"{"type":"hello","token":""}"#.to_owned();
+        let hello = ToRouter::Socket { socket: 1, text, claims: Some(Box::new(agent)) };
+        inputs.try_send(RouterInput::Message(LinkId(1), hello)).unwrap();
+        await_tenants("", &["acme", "rival"]).await;
+        await_tenants("rival", &["rival"]).await;
+        inputs.try_send(RouterInput::Close(LinkId(1))).unwrap();
+        await_tenants("", &["rival"]).await;
+    }
+
+    #[tokio::test]
+    async fn a_thread_that_does_not_answer_is_not_taken_for_one_without_routers() {
+        let routers = Routers { queries: mpsc::channel(1).0 };
+        assert!(routers.status("").await.is_none());
     }
 }

@@ -88,6 +88,21 @@ async fn a_full_node_refuses_sockets_until_a_silent_one_is_closed() {
 }
 
 #[tokio::test]
+async fn one_tenant_cannot_take_the_last_sockets_of_a_node() {
+    let mesh = Mesh::start(7, 1, "centre_max_sockets = 9");
+    let mut own = Vec::new();
+    for number in 0..8 {
+        own.push(mesh.log_in(0, json!({ "sub": format!("u{number}") })).await);
+    }
+    let mut client = mesh.connect(0).await;
+    client.send(json!({ "type": "hello", "token": mesh.token(json!({})) })).await;
+    assert_eq!(client.expect("close").await["reason"], "limit");
+    drop(client);
+    mesh.await_page(0, "/metrics", "pop_centre_sockets 8\n").await;
+    mesh.log_in(0, json!({ "aud": "other-web" })).await;
+}
+
+#[tokio::test]
 async fn a_client_that_does_not_read_is_closed_while_others_are_served() {
     let mesh = Mesh::start(4, 1, "");
     let mut agent = mesh.log_in(0, json!({})).await;

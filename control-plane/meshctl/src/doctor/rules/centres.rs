@@ -26,10 +26,31 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
         found.extend(own.map(|finding| finding.of_centre(&centre.tenant)));
     }
     if let Some(centres) = &facts.centres {
-        found.extend(missing_socket(&facts.app_nodes).filter(|_| !centres.is_empty()));
+        let of_nodes = [missing_socket(&facts.app_nodes), old_nodes(&facts.app_nodes)];
+        found.extend(of_nodes.into_iter().flatten().filter(|_| !centres.is_empty()));
         found.extend(facts.menu_references.iter().filter_map(|one| dangling(one, centres)));
     }
     found
+}
+
+/// Returns whether a finding is about the centre, its trunk, or a menu that uses it.
+pub(in crate::doctor) fn concerns(finding: &Finding, centre: &Centre, facts: &Facts) -> bool {
+    let mut menus = facts.menu_references.iter().filter(|one| one.tenant == centre.tenant);
+    finding.centre.as_ref() == Some(&centre.tenant)
+        || finding.trunk.as_ref() == Some(&centre.trunk)
+        || menus.any(|one| finding.app.as_ref() == Some(&one.app))
+        || ["centre_no_socket", "centre_old_node"].contains(&finding.code)
+}
+
+pub(in crate::doctor) fn old_nodes(nodes: &[AppNode]) -> Option<Finding> {
+    let old = nodes.iter().filter(|node| !node.is_lost && node.is_too_old);
+    let names: Vec<_> = old.map(|node| node.name.as_str()).collect();
+    (!names.is_empty()).then(|| {
+        let sentence =
+            "Some application nodes are too old for queues, so their callers reach no agent.";
+        let finding = Finding::new("centre_old_node", sentence, "Upgrade every application node.");
+        finding.because(format!("nodes: {}", names.join(", ")))
+    })
 }
 
 pub(in crate::doctor) fn missing_node(centre: &Centre, nodes: &[AppNode]) -> Option<Finding> {
@@ -116,7 +137,7 @@ fn slow(centre: &Centre, name: &str, facts: QueueFacts) -> Option<Finding> {
     let QueueFacts { waiting, oldest_s, unservable } = facts;
     let tenant = &centre.tenant;
     let target_s = centre.queues.get(name).map_or(0, Queue::target_seconds);
-    let finding = if unservable > 0 {
+    let finding = if unservable > 0 && oldest_s > target_s {
         let sentence = format!("No available agent can take some tickets of queue {name}.");
         let fix = format!(
             "Log in an agent who fits, or add a wider step. For the reasons: meshctl tickets list \
@@ -231,7 +252,11 @@ mod tests {
         assert_eq!(after(|_| {}), "");
         assert_eq!(after(|f| f.app_nodes[0].region = "us".into()), "centre_no_node");
         assert_eq!(after(|f| f.app_nodes[0].is_lost = true), "centre_no_node centre_no_socket");
-        assert_eq!(after(|f| f.app_nodes[0].is_too_old = true), "centre_no_node centre_no_socket");
+        assert_eq!(
+            after(|f| f.app_nodes[0].is_too_old = true),
+            "centre_no_node centre_no_socket centre_old_node"
+        );
+        assert_eq!(after(|f| f.app_nodes[1].is_too_old = true), "centre_old_node");
         assert_eq!(after(|f| f.app_nodes[0].facts = Some(<_>::default())), "centre_no_socket");
         assert_eq!(after(|f| f.app_nodes[0].facts = None), "", "it did not answer");
         assert_eq!(after(|f| f.centres.as_mut().unwrap()[0].lacks_grant = true), "centre_no_grant");
@@ -245,6 +270,7 @@ mod tests {
             (json!({ "queues": { "support": { "oldest_s": 120 } } }), ""),
             (json!({ "queues": { "support": { "oldest_s": 121 } } }), "queue_long_wait"),
             (json!({ "queues": { "mail": { "oldest_s": 300 } } }), ""),
+            (json!({ "queues": { "mail": { "oldest_s": 100, "unservable": 1 } } }), ""),
             (
                 json!({ "queues": { "mail": { "oldest_s": 999, "unservable": 1 } } }),
                 "queue_unservable",
@@ -254,6 +280,22 @@ mod tests {
         ] {
             assert_eq!(codes(&mesh(&router)), expected, "{router}");
         }
+    }
+
+    #[test]
+    fn the_findings_of_a_centre_include_those_of_its_trunk_and_menus() {
+        let mut facts = mesh(&json!({}));
+        let reference = |app: &str, tenant: &str| MenuReference {
+            app: app.into(),
+            tenant: tenant.into(),
+            ..<_>::default()
+        };
+        facts.menu_references = vec![reference("hotline", "acme"), reference("theirs", "rival")];
+        let centre = &facts.centres.as_ref().unwrap()[0].centre;
+        let of_trunk = |id: &str| Finding { trunk: Some(id.into()), ..Finding::default() };
+        let of_app = |app| Finding::default().of_app(app);
+        let findings = [of_trunk("web"), of_app("hotline"), of_trunk("telco"), of_app("theirs")];
+        assert_eq!(findings.map(|one| concerns(&one, centre, &facts)), [true, true, false, false]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use pop_core::call::is_custom_header;
 use pop_core::route::is_sip_name;
 use proto::call::SipHeader;
+use proto::centre::is_user;
 
 use super::{Hook, Recording};
 use crate::ring_tone::RingTone;
@@ -118,7 +119,7 @@ impl Target {
             return Err("must be sip:USER@TRUNK");
         }
         let is_number = user.chars().all(|c| c.is_ascii_digit() || "+-.()".contains(c));
-        if !is_number && !is_sip_name(&user) {
+        if !is_number && !is_sip_name(&user) && !is_user(&user) {
             return Err("needs as its user a number, a UUID, or a name of letters, digits and \
                         -_.~+= that begins with a letter and has at most eight digits in a row");
         }

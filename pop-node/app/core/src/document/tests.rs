@@ -87,7 +87,7 @@ fn a_mistake_is_named_with_its_place() {
         ("<Dial><Number sendDigits='1x'>1</Number></Dial>", "sendDigits may only have"),
         ("<Dial statusCallback='/a'>1</Dial>", "put it on <Number>"),
         ("<Dial><Sip>sip:a%0D%0Ab@pbx</Sip></Dial>", "a name of letters"),
-        ("<Dial><Sip>sip:00882123456789p@pbx</Sip></Dial>", "a name of letters"),
+        ("<Dial><Sip>sip:00882123456789~p@pbx</Sip></Dial>", "a name of letters"),
         ("<Dial><Sip>sip:a@pbx?X-A=b%0D%0AFrom:c</Sip></Dial>", "on one line"),
         ("<Dial><Sip>sip:a@pbx?Remote-Party-ID=b</Sip></Dial>", "only have the headers X-"),
         ("<Dial><Conference>a</Conference></Dial>", "cannot be dialled"),

@@ -30,9 +30,9 @@ impl Lookup {
         self.0.get("language")?.as_str().filter(|tag| !tag.is_empty())
     }
 
-    pub(super) fn with_language(&self, language: String) -> Self {
+    pub(super) fn with_language(&self, language: Option<String>) -> Self {
         let mut fields = self.0.clone();
-        fields.insert("language".into(), language.into());
+        fields.extend(language.map(|language| ("language".into(), language.into())));
         Self(fields)
     }
 

@@ -11,9 +11,10 @@ const MUSIC_S: u32 = 30;
 impl MenuSession<'_> {
     pub(super) fn write_enqueue(&self, step: &MenuStep) -> String {
         let lookup = self.environment.lookup;
-        let tag = self.chosen_language.or(lookup.language()).unwrap_or(self.language());
+        let default = (self.menu.languages.len() > 1).then(|| self.language());
+        let tag = self.chosen_language.or(lookup.language()).or(default);
         // The region chooses a voice, but agents have the language as a skill.
-        let language = tag.split('-').next().unwrap_or(tag).to_ascii_lowercase();
+        let language = tag.and_then(|tag| tag.split('-').next()).map(str::to_ascii_lowercase);
         let task = partial_escape(lookup.with_language(language).to_json());
         let action = self.write_url(&step.name, None);
         let wait = match step.wait.as_str() {

@@ -204,6 +204,15 @@ fn the_ticket_has_the_chosen_language_or_else_that_of_the_lookup() {
 }
 
 #[test]
+fn a_menu_with_one_language_asks_for_no_language_skill() {
+    let steps = vec![MenuStep { name: "start".into(), queue: "support".into(), ..<_>::default() }];
+    let menu = Menu { languages: vec!["en".into()], steps, ..<_>::default() }.encode_to_vec();
+    let environment = Environment { unix_ms: 0, centre: None, lookup: &Lookup::default() };
+    let xml = render(&menu, &Url::parse("menu:/").unwrap(), &[], environment).unwrap();
+    assert!(xml.contains("<Task>{}</Task>"), "{xml}");
+}
+
+#[test]
 fn a_lookup_past_a_limit_is_refused_with_its_field() {
     let centre = Centre { skills: vec!["gdpr".into()], ..<_>::default() };
     for (json, words) in [

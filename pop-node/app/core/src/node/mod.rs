@@ -39,6 +39,7 @@ pub use self::record::describe_recording;
 use self::routing::Routing;
 pub use self::routing::{
     Directory, ROUTER_CHANGED, SOCKET_MESSAGE_BYTES_MAX, SocketError, SocketGate, SocketMessage,
+    TRY_AGAIN_LATER,
 };
 use self::shared::{Shared, User};
 use self::taps::Listener;

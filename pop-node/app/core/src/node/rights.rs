@@ -69,6 +69,13 @@ pub(super) fn check_target(
                 address.name.clone_from(user);
                 own.clone_into(&mut address.number);
                 format!("sip:{user}@{trunk}")
+            } else if user.contains(|c: char| c.is_ascii_alphabetic() || c == '_')
+                && !pop_core::route::is_sip_name(user)
+            {
+                return Err(format!(
+                    "at the trunk {trunk}, a name must begin with a letter and have at most eight \
+                     digits in a row; only a browser trunk takes other names"
+                ));
             } else if user.contains(|c: char| c.is_ascii_alphabetic()) {
                 return Err(format!(
                     "the trunk {trunk} has a route or a rate deck, so a name must begin with a \

@@ -1,9 +1,10 @@
 //! The life of a ticket of any channel: offer, answer, release and end.
 
+use proto::centre::VOICE;
 use proto::control::Queue;
 use proto::time::Duration;
 
-use super::agent::{Item, ItemState};
+use super::agent::{Agent, Item, ItemState};
 use super::tickets::{Assignment, Entry, Holder, Offer};
 use super::{BATCH_MAX, Router, Slot, Timer, millis};
 use crate::centre::{Order, Refusal};
@@ -224,6 +225,11 @@ impl Router {
             }
             if entry.released_until.is_some_and(|until| until <= now) {
                 router.count_refusal("holder_lost");
+                // An agent who has left too may go on at another router, which reports the wrap-up.
+                let agent = entry.assignment.and_then(|held| router.roster.get(held.agent));
+                if agent.is_some_and(|agent| !agent.is_connected) {
+                    router.unassign(entry);
+                }
                 router.finish(entry);
             }
         });
@@ -231,6 +237,8 @@ impl Router {
 
     fn expire_offer(&mut self, entry: &mut Entry, offer: u64) {
         let agent = entry.assignment.and_then(|assignment| self.roster.get(assignment.agent));
+        let is_call = |item: &Item| item.state.is_in_progress() && item.ticket.channel == VOICE;
+        let is_attentive = |agent: &Agent| agent.is_connected && !agent.items.iter().any(is_call);
         let result = match entry.holder {
             _ if entry.released_until.is_some() => OfferResult::Void,
             Holder::Program(link) => {
@@ -238,9 +246,7 @@ impl Router {
                 entry.paused_until = Some(self.clock.now + NO_REPLY_PAUSE);
                 OfferResult::NoReply
             }
-            Holder::Service(_) if agent.is_some_and(|agent| agent.is_connected) => {
-                OfferResult::Missed
-            }
+            Holder::Service(_) if agent.is_some_and(is_attentive) => OfferResult::Missed,
             Holder::Service(_) => OfferResult::Void,
         };
         self.end_offer(entry, result);

@@ -51,7 +51,8 @@ impl Router {
 
     fn admit_call(&mut self, link: LinkId, put: &CallTicket) -> Option<Box<Entry>> {
         let is_assigned = !matches!(put.state, CallState::Waiting | CallState::Suspended);
-        if let Err(reason) = self.admit(&put.ticket, put.is_admitted, is_assigned) {
+        // A program cannot obey a refusal during a conversation. `max_calls` bounds those.
+        if !is_assigned && let Err(reason) = self.admit(&put.ticket, put.is_admitted, false) {
             self.count_refusal(reason.label());
             self.send_order(link, &put.ticket.id, Order::Refuse { reason });
             return None;
@@ -59,7 +60,9 @@ impl Router {
         let mut entry = Entry::new(Arc::new(put.ticket.clone()), Holder::Program(link));
         // A caller who returns to the queue keeps `entered_at`, and must not time out at once.
         let max_wait_ms = millis(self.rules.setting(&put.ticket.queue, |queue| queue.max_wait_s));
-        if max_wait_ms > 0 && put.since.saturating_sub(put.ticket.entered_at) >= max_wait_ms {
+        // A failed offer changes `since` too, but begins no new wait.
+        let is_overdue = put.since.saturating_sub(put.ticket.entered_at) >= max_wait_ms;
+        if is_overdue || (!is_assigned && put.failed_offer.is_none()) {
             entry.waiting_since = put.since;
         }
         Some(entry)

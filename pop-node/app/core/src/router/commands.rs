@@ -2,6 +2,7 @@
 
 use pop_core::token::Role;
 use proto::centre::VOICE;
+use proto::e164::E164;
 
 use super::agent::{ItemState, Status};
 use super::assignment::{OfferResult, REPLY_TIMEOUT};
@@ -107,12 +108,9 @@ impl Router {
                 Err(Error::Conflict("only a call can be transferred to a number"))
             }
             TransferTarget::Number(number) => {
-                let digits = number.trim_start_matches('+');
-                let allows = |prefix: &String| {
-                    !prefix.is_empty()
-                        && digits.starts_with(prefix.strip_prefix('+').unwrap_or(prefix))
-                };
-                (client.dial.iter().any(allows).then_some(()))
+                let number = E164::parse(number)
+                    .map_err(|_| Error::Field("to.number", "an E.164 number with its plus"))?;
+                (client.claims.may_dial(&number).then_some(()))
                     .ok_or(Error::Forbidden("the token's dial claim does not allow this number"))
             }
         }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::agent::{Activity, Item, ItemState};
 use super::assignment::OfferResult;
 use super::{Output, Router, Slot};
-use crate::centre::{Refusal, Ticket, TransferTarget};
+use crate::centre::{Ticket, TransferTarget};
 
 pub const TICKET_QUEUED: &str = "ticket.queued";
 pub const TICKET_ENDED: &str = "ticket.ended";
@@ -137,13 +137,6 @@ impl Router {
     pub(super) fn report_ended(&mut self, ticket: &Ticket, history: &History, end: &Outcome<'_>) {
         let data = self.describe_end(ticket, history, end);
         self.report(TICKET_ENDED, &[&ticket.id, "ended"], data);
-    }
-
-    /// Has an id of its own, because the service may put the ticket again later.
-    pub(super) fn report_refused(&mut self, ticket: &Ticket, history: &History, refusal: Refusal) {
-        let outcome = Outcome { result: refusal.label(), ended_by: "queue", agent: None, to: None };
-        let data = self.describe_end(ticket, history, &outcome);
-        self.report(TICKET_ENDED, &[&ticket.id, "refused"], data);
     }
 
     pub(super) fn report_wrapped(&mut self, slot: Slot, item: &Item, code: Option<&str>) {

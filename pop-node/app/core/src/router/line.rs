@@ -10,6 +10,8 @@ use crate::centre::{Order, Refusal, Ticket};
 
 const SAMPLES_MIN: usize = 5;
 const SAMPLES_MAX: usize = 50;
+/// A longer time between two answers means that nobody served the queue.
+const SAMPLE_MAX: Duration = Duration::from_secs(3_600);
 /// The most updates of positions in one tick.
 const POSITIONS_MAX: usize = 500;
 /// The time between two updates grows by this with each position, up to `REPORT_INTERVAL_MAX`.
@@ -93,7 +95,8 @@ impl Line {
     }
 
     pub(super) fn record_answer(&mut self, now: Instant) {
-        let Some(last) = self.answered_at.replace(now) else { return };
+        let last = self.answered_at.replace(now).filter(|last| now - *last <= SAMPLE_MAX);
+        let Some(last) = last else { return };
         if self.intervals.len() == SAMPLES_MAX {
             self.intervals.pop_front();
         }

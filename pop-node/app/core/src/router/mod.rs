@@ -282,8 +282,9 @@ impl Router {
         self.outputs.pop_front()
     }
 
-    /// Returns whether it has no link, ticket or agent, so that it can be dropped.
-    pub fn is_idle(&self) -> bool {
+    /// Returns whether it has no link, ticket or agent.
+    #[cfg(test)]
+    fn is_idle(&self) -> bool {
         self.links.is_empty() && self.tickets.len() == 0 && self.roster.len() == 0
     }
 

@@ -259,9 +259,6 @@ impl Fields {
         match &target {
             TransferTarget::Queue(name) if !is_user(name) => Err(Error::Field("to.queue", NAME)),
             TransferTarget::Agent(name) if !is_user(name) => Err(Error::Field("to.agent", NAME)),
-            TransferTarget::Number(number) if !is_number(number) => {
-                Err(Error::Field("to.number", "a plus and up to 15 digits"))
-            }
             _ => Ok(target),
         }
     }
@@ -338,10 +335,4 @@ impl Fields {
             until: self.optional("until", TIME)?,
         })
     }
-}
-
-fn is_number(text: &str) -> bool {
-    text.strip_prefix('+').is_some_and(|digits| {
-        (1..=15).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit())
-    })
 }

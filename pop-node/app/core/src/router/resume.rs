@@ -17,13 +17,18 @@ const AGE_MAX_MS: u64 = 24 * 3_600_000;
 impl Router {
     pub(super) fn resume(&mut self, slot: Slot, resume: Resume) {
         let unix_ms = self.clock.unix_ms;
+        // A connected agent gets a message in each interval, so this page has slept.
+        if resume.now != 0 && unix_ms.saturating_sub(resume.now) > 2 * INTERVAL_MAX_MS {
+            return;
+        }
         let since = self.bound_time(resume.since);
         let idle_since = self.bound_time(resume.idle_since);
         if self.roster.get(slot).is_some_and(|agent| agent.claims.is_none()) {
             self.report_lost_interval(slot, &resume);
         }
         let Some(agent) = self.change_agent(slot) else { return };
-        let is_current = agent.updated_at.is_none_or(|at| at < resume.now.min(unix_ms));
+        let is_current = agent.claims.is_none()
+            || agent.updated_at.is_none_or(|at| at < resume.now.min(unix_ms));
         // Going offline for lack of a socket is not a change that `resume` must respect.
         if is_current || (agent.status == Status::Offline && agent.reason.is_some()) {
             agent.status = resume.status;

@@ -12,7 +12,7 @@ use super::protocol::{Error, Put, PutState};
 use super::roster::AGENTS_MAX;
 use super::sockets::Client;
 use super::tickets::{Ending, Entry, Holder, ServiceTicket};
-use crate::centre::{Refusal, Ticket, TransferTarget};
+use crate::centre::{Ticket, TransferTarget};
 
 const NOT_OWNER: Error = Error::Forbidden("the ticket belongs to another service or to a call");
 
@@ -100,13 +100,9 @@ impl Router {
         is_assigned: bool,
     ) -> Result<Box<Entry>, Error> {
         client.check_token(self.clock)?;
+        (self.admit(ticket, is_admitted, is_assigned))
+            .map_err(|refusal| Error::Queue(refusal, ticket.queue.clone()))?;
         let history = History::new(self.clock.unix_ms);
-        if let Err(refusal) = self.admit(ticket, is_admitted, is_assigned) {
-            if refusal != Refusal::UnknownQueue {
-                self.report_refused(ticket, &history, refusal);
-            }
-            return Err(Error::Queue(refusal, ticket.queue.clone()));
-        }
         if !is_admitted {
             self.report_queued(ticket, &history);
         }

@@ -1,6 +1,7 @@
 //! The clients' sockets: login, tokens, roles and replies.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use pop_core::token::{Claims, Role, TokenError};
 use serde_json::json;
@@ -30,13 +31,12 @@ pub(super) struct Client {
     pub(super) socket: SocketId,
     pub(super) name: Name,
     pub(super) role: Role,
-    expires_s: u64,
-    pub(super) dial: Vec<String>,
+    pub(super) claims: Arc<Claims>,
 }
 
 impl Client {
     pub(super) fn check_token(&self, clock: Clock) -> Result<(), Error> {
-        let is_valid = clock.unix_ms / 1_000 < self.expires_s;
+        let is_valid = clock.unix_ms / 1_000 < self.claims.exp;
         is_valid.then_some(()).ok_or(Error::Token(TokenError::Expired))
     }
 }
@@ -161,8 +161,7 @@ impl Router {
         let role = (claims.role)
             .ok_or(Error::Forbidden("the token needs the role agent, supervisor or service"))?;
         let name = claims.sub.as_str().into();
-        let client =
-            Client { socket, name, role, expires_s: claims.exp, dial: claims.dial.clone() };
+        let client = Client { socket, name, role, claims: Arc::new(claims.clone()) };
         client.check_token(self.clock)?;
         if role == Role::Agent && !self.roster.has_room_for(&claims) {
             return Err(Error::Limit("agents, skills or channels"));
@@ -180,6 +179,9 @@ impl Router {
         self.sockets.check_room(&client.name)?;
         if client.role == Role::Agent {
             let slot = self.roster.find_or_add(&client.name, self.clock.unix_ms);
+            let connected = self.roster.get(slot).filter(|agent| agent.is_connected);
+            let in_use = connected.and_then(|agent| agent.claims.as_ref());
+            let is_older = in_use.is_some_and(|in_use| claims.exp < in_use.exp);
             if let Some(resume) = resume {
                 self.resume(slot, resume);
             }
@@ -187,7 +189,9 @@ impl Router {
                 agent.is_connected = true;
                 agent.offline_at = None;
             }
-            self.set_claims(claims);
+            if !is_older {
+                self.set_claims(claims);
+            }
             self.settle_agents();
             self.send_agent(socket, slot);
         }

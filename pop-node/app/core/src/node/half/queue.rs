@@ -84,6 +84,10 @@ impl Half {
         mut data: Map<String, Value>,
         shared: &mut Shared,
     ) {
+        // Receivers would drop the true event of the call's new node as a repeat.
+        if self.record.may_have_moved {
+            return;
+        }
         data.insert("tenant".to_owned(), self.record.tenant.as_str().into());
         data.insert("app".to_owned(), self.record.app.as_str().into());
         shared.commands.push_back(Command::Event { kind, id, data: data.into() });
@@ -110,7 +114,7 @@ fn read_outcome(outcome: &CallOutcome) -> AgentCall {
         (ConnectStage::Ringing, _) => AgentCallStage::Ringing,
         (ConnectStage::Answered, _) => AgentCallStage::Answered,
         (ConnectStage::Ended, _) => AgentCallStage::Ended { seconds: outcome.seconds, is_lost },
-        _ if is_lost => AgentCallStage::Failed(OfferFailure::Void),
+        _ if is_lost => AgentCallStage::Unavailable,
         (_, Some(SipStatus::REQUEST_TERMINATED)) => AgentCallStage::Failed(OfferFailure::Void),
         (_, Some(SipStatus::SERVICE_UNAVAILABLE)) => AgentCallStage::Unavailable,
         (_, Some(SipStatus::REQUEST_TIMEOUT | SipStatus::DECLINE)) => {

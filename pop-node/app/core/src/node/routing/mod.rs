@@ -32,7 +32,7 @@ use crate::router::LinkId;
 /// The WebSocket close code "Service Restart".
 pub const ROUTER_CHANGED: u16 = 1012;
 /// The WebSocket close code "Try Again Later".
-const NO_ROUTER: u16 = 1013;
+pub const TRY_AGAIN_LATER: u16 = 1013;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct TicketOrder {
@@ -170,10 +170,14 @@ impl Node {
         let state = routing.use_tenant(tenant, &mut self.shared);
         if state.link.is_none() {
             self.shared.count_refusal("socket_without_router");
-            return routing.close_socket(socket, NO_ROUTER, "no_router", &mut self.shared);
+            return routing.close_socket(socket, TRY_AGAIN_LATER, "no_router", &mut self.shared);
         }
         state.sockets.insert(socket);
         routing.sockets.insert(socket, tenant.to_owned());
+    }
+
+    pub fn count_sockets(&self, tenant: &str) -> usize {
+        self.routing.tenants.get(tenant).map_or(0, |tenant| tenant.sockets.len())
     }
 
     pub fn handle_socket_message(&mut self, socket: u64, message: SocketMessage) {

@@ -41,7 +41,7 @@ impl Placement {
                 (Some(Some(_)), true) | (_, false) => continue,
                 (None, true) if is_starting => Some(now),
                 (_, true) => {
-                    arrivals.extend((!is_starting && knows_routers(node)).then(|| id.clone()));
+                    arrivals.extend(knows_routers(node).then(|| id.clone()));
                     Some(now + PROBATION)
                 }
             };

@@ -108,11 +108,12 @@ impl Tenant {
         let refusals = waiting.filter_map(|(half, call)| {
             let ticket = &call.ticket;
             let queue = centre.and_then(|centre| centre.queues.get(&ticket.queue));
-            let waited_s = unix_ms.saturating_sub(ticket.entered_at) / 1_000;
+            // A caller who returns to the queue keeps `entered_at`.
+            let waited = Duration::from_millis(unix_ms.saturating_sub(call.since));
             let reason = match queue.map(|queue| u64::from(queue.max_wait_s)) {
                 _ if centre.is_none() => Refusal::UnknownQueue,
-                _ if since + NO_ROUTER_TIMEOUT <= now => Refusal::Timeout,
-                Some(limit_s) if (1..=waited_s).contains(&limit_s) => Refusal::Timeout,
+                _ if waited.min(now - since) >= NO_ROUTER_TIMEOUT => Refusal::Timeout,
+                Some(limit_s) if (1..=waited.as_secs()).contains(&limit_s) => Refusal::Timeout,
                 _ => return None,
             };
             let order = Order::Refuse { reason };

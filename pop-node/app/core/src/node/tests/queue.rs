@@ -36,6 +36,7 @@ impl World {
         let ViewUpdate::Snapshot { cluster_id, mut resources, .. } = snapshot() else { panic!() };
         for resource in &mut resources {
             if let Some(Thing::Grants(grants)) = &mut resource.kind {
+                grants.trunk_ids.push("telco".into());
                 grants.trunk_ids.extend(trunks.iter().map(|trunk| (*trunk).to_owned()));
             }
         }
@@ -155,6 +156,15 @@ fn an_offer_rings_the_browser_or_a_phone_that_the_tenant_may_call() {
 }
 
 #[test]
+fn an_offer_is_urgent_and_a_dial_is_not() {
+    let (mut world, line) = World::queued(ENQUEUE);
+    world.order(&line, offer(None));
+    assert!(world.kept(&line).connect.unwrap().is_urgent);
+    let (world, line) = World::queued("<Dial><Client>anna</Client></Dial>");
+    assert!(!world.kept(&line).connect.unwrap().is_urgent);
+}
+
+#[test]
 fn only_a_phone_that_rang_out_or_declined_is_a_miss() {
     for (status, is_lost, failure) in [
         (408, false, OfferFailure::Missed),
@@ -170,6 +180,42 @@ fn only_a_phone_that_rang_out_or_declined_is_a_miss() {
         let ticket = world.report_outcome(&line, failed).unwrap();
         assert_eq!(ticket.state, CallState::Waiting);
         assert_eq!(ticket.failed_offer.unwrap().failure, failure, "{status}");
+    }
+}
+
+#[test]
+fn a_phone_that_is_lost_in_every_offer_does_not_hold_up_the_queue() {
+    let (mut world, line) = World::queued(ENQUEUE);
+    for (attempt, failure) in [(1, OfferFailure::Void), (2, OfferFailure::NoPhone)] {
+        world.order(&line, offer(None));
+        let lost = CallOutcome { is_lost: true, ..outcome(attempt, ConnectStage::Failed, 503) };
+        let ticket = world.report_outcome(&line, lost).unwrap();
+        assert_eq!(ticket.failed_offer.unwrap().failure, failure);
+    }
+}
+
+#[test]
+fn a_ticket_that_may_have_moved_gets_no_end_from_its_old_node() {
+    let (mut world, _) = World::queued(ENQUEUE);
+    world.nodes[0].handle_link(id("fra1"), LinkState::Down, world.now);
+    world.wait(61_000);
+    assert_eq!(world.nodes[0].count_calls(), 0);
+    assert_eq!(["ticket.queued", "ticket.ended"].map(|kind| world.events_of(kind).len()), [1, 0]);
+}
+
+#[test]
+fn a_sip_address_may_name_any_user_only_at_a_browser_trunk() {
+    for (address, expected) in [
+        ("sip:7f3a9c@web", "sip:7f3a9c@web"),
+        ("sip:_x@web", "sip:_x@web"),
+        ("sip:00882123456789p@telco", "only a browser trunk"),
+        ("sip:_4930901821@telco", "only a browser trunk"),
+    ] {
+        let mut world = World::with_browsers(&["web"], false);
+        let line = world.call(&format!("<Dial><Sip>{address}</Sip></Dial>"));
+        let fault = || world.events_of(PROGRAM_FAILED)[0].1["last_error"].to_string();
+        let found = world.kept(&line).connect.as_ref().map_or_else(fault, describe);
+        assert!(found.contains(expected), "{found}");
     }
 }
 

@@ -269,15 +269,17 @@ fn each_side_of_a_partition_has_a_router_until_ten_seconds_after_its_end() {
 
 #[test]
 fn a_restarted_node_uses_the_router_of_the_others_until_it_counts() {
-    let mut mesh = Mesh::new(&REGIONS);
-    mesh.enqueue_everywhere();
-    mesh.wait(20_000);
-    mesh.restart(0);
-    mesh.enqueue(0);
-    mesh.wait(9_750);
-    assert_eq!(mesh.routers(), [Some(1); 3]);
-    mesh.wait(250);
-    assert_eq!(mesh.routers(), [Some(0); 3]);
+    for uptime_ms in [20_000, 1_000] {
+        let mut mesh = Mesh::new(&REGIONS);
+        mesh.enqueue_everywhere();
+        mesh.wait(uptime_ms);
+        mesh.restart(0);
+        mesh.enqueue(0);
+        mesh.wait(9_750);
+        assert_eq!(mesh.routers(), [Some(1); 3], "after {uptime_ms} ms");
+        mesh.wait(250);
+        assert_eq!(mesh.routers(), [Some(0); 3]);
+    }
 }
 
 #[test]
@@ -317,7 +319,17 @@ fn without_a_node_in_the_regions_callers_wait_a_minute_or_their_queues_limit() {
     mesh.update(1, "acme", ToRouter::Remove { ticket: "short".into() });
     mesh.settle();
     mesh.wait(40_000);
-    assert_eq!(mesh.orders, [refused("n1")]);
+    assert_eq!(std::mem::take(&mut mesh.orders), [refused("n1")]);
+
+    let since = mesh.nodes[1].shared.unix_ms(mesh.now);
+    let mut returned = CallTicket { since, ..waiting("returned", 0) };
+    returned.ticket.queue = "short".into();
+    mesh.update(1, "acme", ToRouter::Remove { ticket: "n1".into() });
+    mesh.update(1, "acme", put(returned));
+    mesh.update(1, "acme", put(waiting("late", since)));
+    mesh.settle();
+    mesh.wait(19_750);
+    assert_eq!(mesh.orders, [], "each caller has a wait of their own");
 }
 
 #[test]

@@ -36,7 +36,7 @@ pub enum AgentCallStage {
     Ringing,
     Answered,
     Failed(OfferFailure),
-    /// SIP 503, which a lost POP gives as well as a trunk that is down.
+    /// SIP 503, or a lost POP or flow, which may pass or last.
     Unavailable,
     Ended {
         seconds: u32,
@@ -75,6 +75,8 @@ impl Program {
             (Order::Withdraw { offer }, CallState::Offered { offer: ringing, .. })
                 if offer == ringing =>
             {
+                // A decline arrives as a withdrawal.
+                saved.open_transfer();
                 self.handle_failure(OfferFailure::Void)
             }
             (_, CallState::Waiting | CallState::Suspended | CallState::Offered { .. }) => {}
@@ -207,7 +209,12 @@ impl Program {
             saved.end_offer("answered");
             saved.answered_at.get_or_insert(at);
             saved.agent = Some(agent.clone());
-            saved.set_state(CallState::Active { agent }, at);
+            let state = if saved.was_held {
+                CallState::Held { agent }
+            } else {
+                CallState::Active { agent }
+            };
+            saved.set_state(state, at);
         }
         self.stop_wait_document();
     }
@@ -228,7 +235,8 @@ impl Program {
         let saved = &mut queueing.saved;
         if saved.is_forwarded {
             let ticket = Ticket { agent: None, ..saved.current.ticket.clone() };
-            return self.replace_ticket(ticket, true);
+            let served_ms = saved.served_ms + saved.talk_ms + saved.hold_ms;
+            return self.replace_ticket(ticket, true, served_ms);
         }
         match saved.current.state.clone() {
             CallState::Offered { agent, offer } => {
@@ -239,8 +247,8 @@ impl Program {
                 });
                 saved.current.failed_offer = Some(FailedOffer { offer, agent, failure });
                 saved.set_state(CallState::Waiting, now);
-                if saved.previous.is_some() && failure != OfferFailure::Void {
-                    saved.current.ticket.agent = None;
+                if failure != OfferFailure::Void {
+                    saved.open_transfer();
                 }
             }
             CallState::Recovering { .. } if failure == OfferFailure::Missed => self.wait_again(),
@@ -260,6 +268,7 @@ impl Program {
         if let CallState::Active { agent } | CallState::Held { agent } = saved.current.state.clone()
         {
             saved.recoveries += 1;
+            saved.was_held = matches!(saved.current.state, CallState::Held { .. });
             saved.set_state(CallState::Recovering { agent, until: now + RECOVERY_MS }, now);
             queueing.music.skip_gap();
         }
@@ -271,7 +280,11 @@ impl Program {
         if let CallState::Recovering { agent, until } = queueing.saved.current.state.clone() {
             queueing.redial = Some((until, phone.clone()));
             let ring_s = until.saturating_sub(now).div_ceil(1000) as u32;
+            let was_held = queueing.saved.was_held;
             self.ring_agent(agent, phone.as_deref(), ring_s);
+            if was_held {
+                self.outbox.push(Effect::Hold(true));
+            }
         }
     }
 
@@ -285,9 +298,8 @@ impl Program {
         saved.set_state(CallState::Waiting, now);
         saved.forget_dropped_answer();
         saved.current.is_recording_paused = false;
-        if saved.previous.is_some() {
-            saved.current.ticket.agent = None;
-        }
+        saved.was_held = false;
+        saved.open_transfer();
         self.begin_waiting();
     }
 
@@ -299,10 +311,12 @@ impl Program {
         let ticket = queueing.saved.current.ticket.clone();
         let ticket = Ticket { entered_at, last_agent: None, agent: None, ..ticket };
         match to {
-            TransferTarget::Queue(queue) => self.replace_ticket(Ticket { queue, ..ticket }, false),
+            TransferTarget::Queue(queue) => {
+                self.replace_ticket(Ticket { queue, ..ticket }, false, 0)
+            }
             // The agent is wanted even if the queue is closed or full.
             TransferTarget::Agent(agent) => {
-                self.replace_ticket(Ticket { agent: Some(agent), ..ticket }, true)
+                self.replace_ticket(Ticket { agent: Some(agent), ..ticket }, true, 0)
             }
             TransferTarget::Number(number) => {
                 queueing.saved.is_forwarded = true;

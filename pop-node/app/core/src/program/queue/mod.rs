@@ -122,9 +122,9 @@ impl Program {
     }
 
     /// Queues the caller with a new ticket, after the previous one has ended.
-    fn replace_ticket(&mut self, ticket: Ticket, is_admitted: bool) {
+    fn replace_ticket(&mut self, ticket: Ticket, is_admitted: bool, served_ms: u64) {
         let previous = Some(ticket.id.clone());
-        let mut saved = SavedTicket { previous, ..self.make_ticket(ticket) };
+        let mut saved = SavedTicket { previous, served_ms, ..self.make_ticket(ticket) };
         saved.current.is_admitted = is_admitted;
         let Some(queueing) = &mut self.queueing else { return };
         queueing.saved = saved;
@@ -173,7 +173,12 @@ impl Program {
         if self.suspended && ticket.state == CallState::Waiting {
             ticket.state = CallState::Suspended;
         }
-        self.outbox.push(Effect::Ticket(ToRouter::Put { ticket }));
+        let message = match self.suspended && ticket.state != CallState::Suspended {
+            // Another node may have the call by now, and a `Put` would take the ticket from it.
+            true => ToRouter::Release { ticket: ticket.ticket.id },
+            false => ToRouter::Put { ticket },
+        };
+        self.outbox.push(Effect::Ticket(message));
     }
 
     /// Returns the state as it is at the Enqueue, whatever the wait document is doing.

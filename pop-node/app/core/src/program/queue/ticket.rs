@@ -26,6 +26,10 @@ pub(super) struct SavedTicket {
     pub(super) agent: Option<String>,
     pub(super) talk_ms: u64,
     pub(super) hold_ms: u64,
+    /// The talk and hold time since `entered_at` that earlier tickets have reported.
+    pub(super) served_ms: u64,
+    /// The hold continues after the current recovery.
+    pub(super) was_held: bool,
     pub(super) offers: Vec<OfferRecord>,
     pub(super) offer_count: u32,
     pub(super) recoveries: u32,
@@ -98,6 +102,8 @@ impl SavedTicket {
             agent: None,
             talk_ms: 0,
             hold_ms: 0,
+            served_ms: 0,
+            was_held: false,
             offers: Vec::new(),
             offer_count: 0,
             recoveries: 0,
@@ -169,7 +175,18 @@ impl SavedTicket {
     }
 
     pub(super) fn wait_ms(&self, now: u64) -> u64 {
-        self.answered_at.unwrap_or(now).saturating_sub(self.queued_at)
+        self.wait_ms_at(self.answered_at.unwrap_or(now))
+    }
+
+    pub(super) fn wait_ms_at(&self, time: u64) -> u64 {
+        time.saturating_sub(self.current.ticket.entered_at + self.served_ms)
+    }
+
+    /// Lets all agents take a ticket that was transferred to one.
+    pub(super) fn open_transfer(&mut self) {
+        if self.previous.is_some() {
+            self.current.ticket.agent = None;
+        }
     }
 
     pub(super) fn queue_result(&self, exit: &Exit) -> &'static str {

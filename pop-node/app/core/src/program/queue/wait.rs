@@ -105,7 +105,7 @@ impl Program {
     /// Returns the parameters of a request made while the caller waits.
     pub(in crate::program) fn wait_params(&self) -> Vec<(String, String)> {
         let Some(queueing) = &self.queueing else { return Vec::new() };
-        let waited_ms = self.unix_ms().saturating_sub(queueing.saved.queued_at);
+        let waited_ms = queueing.saved.wait_ms_at(self.unix_ms());
         let known = queueing.position;
         let estimate_s = known.and_then(|known| known.estimate_s);
         let or_empty = |number: Option<u32>| number.map(|n| n.to_string()).unwrap_or_default();

@@ -107,7 +107,7 @@ fn the_ticket_has_the_lookup_only_if_that_arrives_before_the_greeting_ends() {
     call.listen(60);
     call.answer_lookup(ANSWER);
     let ticket = latest_ticket(&call);
-    assert_eq!((ticket.priority_s, ticket.language.as_deref()), (0, Some("en")));
+    assert_eq!((ticket.priority_s, ticket.language.as_deref()), (0, None));
 }
 
 #[test]

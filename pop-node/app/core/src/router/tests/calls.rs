@@ -276,3 +276,25 @@ fn a_call_that_ended_between_two_routers_still_has_its_wrap_up() {
         assert_eq!(scene.items("ann"), ["c wrap_up"]);
     }
 }
+
+#[test]
+fn a_router_that_program_and_agent_have_left_reports_no_wrap_up() {
+    let mut scene = talking(json!({}));
+    scene.close("ann");
+    scene.router.handle_link_closed(PROGRAMS, scene.now);
+    scene.wait(120.0);
+    assert!(scene.events_of("ticket.wrapped").is_empty());
+}
+
+#[test]
+fn a_caller_who_returns_to_the_queue_has_the_whole_longest_wait() {
+    let mut scene = Scene::new(Queue { max_wait_s: 300, ..Queue::default() });
+    scene.wait(295.0);
+    scene.call("c", json!({"entered_at": START}));
+    let is_refused =
+        |scene: &Scene| matches!(scene.orders_of("c").pop(), Some(Order::Refuse { .. }));
+    scene.wait(299.0);
+    assert!(!is_refused(&scene));
+    scene.wait(2.0);
+    assert!(is_refused(&scene));
+}

@@ -159,3 +159,45 @@ fn the_tickets_of_a_closed_socket_wait_30_s_for_the_next() {
     let tickets = scene.router.status(scene.now).tickets;
     assert!(matches!(&tickets[..], [kept] if kept.state == "offered" && kept.waited_s == 30));
 }
+
+#[test]
+fn e_mails_that_lapse_during_a_call_are_no_misses() {
+    let mut scene = with_desk();
+    scene.ok("desk", put("1", "email"));
+    scene.ok("desk", put("2", "email"));
+    scene.call("c", json!({}));
+    scene.answer("c");
+    scene.wait(25.0);
+    assert_eq!(scene.items("ann"), ["c active"]);
+    assert_eq!(scene.view("ann")["status"], "available");
+}
+
+#[test]
+fn a_refused_put_writes_no_event() {
+    let mut scene = Scene::new(Queue { calendar: "afternoon".into(), ..Queue::default() });
+    scene.log_in("desk", "service");
+    scene.refused("desk", put("t", "chat"), "closed");
+    assert_eq!(scene.events, []);
+}
+
+#[test]
+fn an_item_that_ends_before_the_hello_does_not_cost_the_agent_its_status() {
+    let mut scene = Scene::new(Queue { wrap_s: Some(0), ..Queue::default() });
+    scene.agent("ann", json!({}));
+    let view = scene.view("ann");
+    scene.replace_router();
+    scene.log_in("desk", "service");
+    scene.ok("desk", merged(put("t", "chat"), &json!({"state": "active", "agent": "ann"})));
+    scene.ok("desk", command("remove", "t"));
+    scene.hello("ann", json!({}), view);
+    assert_eq!(scene.view("ann")["status"], "available");
+}
+
+#[test]
+fn a_night_without_answers_is_no_part_of_the_estimate() {
+    let mut line = crate::router::line::Line::default();
+    for seconds in [0, 10, 20, 30, 50_000, 50_010, 50_020] {
+        line.record_answer(Instant::from_millis(seconds * 1_000));
+    }
+    assert_eq!(line.estimate_s(1), Some(10));
+}

@@ -128,6 +128,26 @@ fn resume_restores_a_status_but_does_not_undo_a_later_one() {
 }
 
 #[test]
+fn a_page_that_wakes_much_later_does_not_make_its_agent_available() {
+    let mut scene = Scene::plain();
+    scene.agent("ann", json!({}));
+    let view = scene.view("ann");
+    scene.close("ann");
+    scene.wait(601.0);
+    scene.hello("ann", json!({}), view);
+    assert_eq!(scene.view("ann")["status"], "offline");
+}
+
+#[test]
+fn a_second_socket_with_an_older_token_restores_no_skill() {
+    let mut scene = Scene::plain();
+    scene.agent("ann", json!({}));
+    scene.agent("ann", json!({"exp": START / 1_000 + 60, "skills": {"gdpr": 1}}));
+    scene.call("c", json!({"require": ["gdpr"]}));
+    assert_eq!(scene.ringing("c"), None);
+}
+
+#[test]
 fn every_socket_of_an_agent_gets_its_state_up_to_a_limit() {
     let mut scene = Scene::plain();
     for _ in 0..8 {
@@ -219,7 +239,8 @@ fn tickets_agents_and_watchers_are_bounded() {
         scene.router.handle_message(PROGRAMS, ToRouter::Put { ticket }, scene.now);
     }
     scene.call("extra", json!({}));
-    assert_eq!(scene.router.status(scene.now).refused["full"], 1);
+    scene.set_state("extra", CallState::Active { agent: "agent1".into() });
+    assert_eq!(scene.router.status(scene.now).refused["full"], 1, "a conversation is let in");
     scene.router.handle_link_closed(PROGRAMS, scene.now);
     scene.ok("agent0", json!({"type": "status", "status": "available"}));
     assert_eq!(scene.items("agent0"), [""; 0], "a closed link's tickets get no offers");

@@ -206,7 +206,10 @@ fn a_transfer_to_an_agent_falls_back_to_the_queue() {
     let mut missed = transferred();
     missed.offer(2, "ben");
     missed.owner_reports(AgentCallStage::Failed(OfferFailure::Missed));
-    assert_eq!([busy.ticket().ticket.agent, missed.ticket().ticket.agent], [None, None]);
+    let mut declined = transferred();
+    declined.offer(2, "ben");
+    declined.order(Order::Withdraw { offer: 2 });
+    assert_eq!([busy, missed, declined].map(|call| call.ticket().ticket.agent), [None, None, None]);
 }
 
 #[test]
@@ -226,6 +229,39 @@ fn a_transfer_to_a_number_talks_or_returns_to_the_original_place() {
     let CallTicket { ticket, state, is_admitted, .. } = call.ticket();
     assert_eq!((ticket.entered_at, state, is_admitted), (1_000_000, CallState::Waiting, true));
     assert!(ticket.id.ends_with("-2"));
+    let mut call = call.moved();
+    call.pass(3);
+    call.send_input(Input::Ended);
+    assert_eq!(call.ended("wait_ms"), json!([8000]), "4 s, 1 s of ringing and 3 s, but no talk");
+}
+
+#[test]
+fn a_held_call_is_still_held_after_its_recovery() {
+    let mut call = Call::talking(PLAIN);
+    call.order(Order::Hold { on: true });
+    call.owner_reports(ended(10, true));
+    let mut call = call.moved();
+    call.order(Order::Recover { phone: None });
+    assert!(call.did(Effect::Hold(true)));
+    call.owner_reports(AgentCallStage::Answered);
+    assert_eq!(call.ticket().state, CallState::Held { agent: "anna".into() });
+    assert!(call.hears_music());
+    call.owner_reports(ended(10, true));
+    call.pass(21);
+    call.offer(2, "ben");
+    call.owner_reports(AgentCallStage::Answered);
+    assert_eq!(call.ticket().state, active("ben"));
+}
+
+#[test]
+fn a_node_without_the_callers_pop_does_not_claim_the_conversation() {
+    let mut call = Call::talking(PLAIN);
+    let before = call.ticket();
+    call.send_input(Input::Suspended);
+    assert!(call.did(Effect::Ticket(ToRouter::Release { ticket: before.ticket.id.clone() })));
+    call.effects.clear();
+    call.send_input(Input::Rejoined);
+    assert_eq!(call.ticket(), before);
 }
 
 #[test]
