@@ -32,6 +32,9 @@ steps = [
 ]
 "#;
 
+/// The finding about the centre's trunk, whose POP does not run in these tests.
+const NO_POP: &str = "calls_to_closed_pop";
+
 fn write(cluster: &Cluster, name: &str, text: &str) {
     std::fs::write(cluster.path().join(name), text).unwrap();
 }
@@ -84,7 +87,8 @@ async fn a_centre_is_checked_stored_printed_and_deleted() {
     assert!(meshctl(&cluster, "anna", "centres show acme").1.starts_with("No router is running"));
 
     play(&cluster, "anna", "trunks put acme-web --pop fra1 --host 192.0.2.1 --set phone.kind=none");
-    let expected = ["centre_no_node", "centre_no_grant", "centre_wrong_trunk", "centre_no_socket"];
+    let expected =
+        [NO_POP, "centre_no_node", "centre_no_grant", "centre_wrong_trunk", "centre_no_socket"];
     assert_eq!(findings(&cluster), expected);
     play(&cluster, "anna", "centres delete acme\ntrunks delete acme-web");
     cluster.stop().await;
@@ -162,8 +166,10 @@ async fn operators_see_all_tickets_and_a_tenants_service_only_its_own() {
     play(&cluster, "anna", script);
     prints(&cluster, "anna", "--output json centres put c.toml --tenant acme", "\"warnings\": []")
         .await;
-    eventually("a finding", async || (findings(&cluster) == ["agents_no_phone"]).then_some(()))
-        .await;
+    eventually("a finding", async || {
+        (findings(&cluster) == [NO_POP, "agents_no_phone"]).then_some(())
+    })
+    .await;
 
     let _old = app_node(&cluster, "apps2", answer_as_version_0_2).await;
     prints(&cluster, "anna", "doctor centre/acme", "nodes: apps2").await;
