@@ -15,6 +15,10 @@ pub const SIP_TLS_PORT: u16 = 5061;
 pub const PHONE_PORT: u16 = 5070;
 /// The same for TLS.
 pub const PHONE_TLS_PORT: u16 = 5071;
+/// Where browsers register by `ws:`.
+pub(super) const WS_PORT: u16 = 8080;
+/// The same for `wss:`.
+pub(super) const WSS_PORT: u16 = 8443;
 /// Overlay port of POPs and their WAN fronts.
 pub const OVERLAY_PORT: u16 = 4433;
 /// API and raft port of control nodes.

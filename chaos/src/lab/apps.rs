@@ -15,6 +15,7 @@ use crate::wan::UpstreamProxy;
 /// A child's ports are so far above those of its POP.
 const ABOVE: u16 = 100;
 const CALLS_API_PORT: u16 = 8_480;
+const CENTRE_PORT: u16 = 8_444;
 
 /// Where programs run.
 #[derive(Debug, Clone, Default)]
@@ -38,6 +39,8 @@ pub struct AppSite {
     pub admin: SocketAddr,
     /// The calls API, as plain HTTP.
     pub api: SocketAddr,
+    /// The centre socket and the example page, as plain HTTP, with [`Topology::browsers`].
+    pub centre: SocketAddr,
     overlay: SocketAddr,
 }
 
@@ -48,6 +51,7 @@ impl AppSite {
             region: region.to_owned(),
             admin: SocketAddr::new(ip, ADMIN_PORT + ABOVE),
             api: SocketAddr::new(ip, CALLS_API_PORT),
+            centre: SocketAddr::new(ip, CENTRE_PORT),
             overlay: SocketAddr::new(ip, OVERLAY_PORT + ABOVE),
         };
         let parents = sites.iter().filter(|pop| topology.apps.children.contains(&pop.id));
@@ -75,7 +79,7 @@ impl AppSite {
 
     /// `[apps]`, and on a host of its own the tables with its other addresses.
     pub(super) fn tables(&self, topology: &Topology) -> String {
-        let Self { admin, api, overlay, .. } = self;
+        let Self { admin, api, centre, overlay, .. } = self;
         let advertise = if topology.wan.is_some() { self.front().listen } else { *overlay };
         let overlay = format!("listen = \"{overlay}\"\nadvertise = \"{advertise}\"\n");
         let addresses = match self.is_child() {
@@ -83,7 +87,8 @@ impl AppSite {
             true if topology.wan.is_some() => format!("[apps]\n{overlay}"),
             true => "[apps]\n".to_owned(),
         };
-        format!("\n{addresses}api = \"{api}\"\n{}\n", topology.apps.settings)
+        let centre = if topology.browsers { &format!("centre = \"{centre}\"\n") } else { "" };
+        format!("\n{addresses}api = \"{api}\"\n{centre}{}\n", topology.apps.settings)
     }
 
     /// Its `/status`.

@@ -6,6 +6,7 @@ use std::path::Path;
 use anyhow::{Context, Result};
 use serde::Serialize;
 
+use super::address::{WS_PORT, WSS_PORT};
 use super::pki::Files;
 use super::{BMP_PORT, Routers};
 
@@ -92,8 +93,10 @@ pub(super) struct Pop<'a> {
     pub(super) mesh: &'a str,
     pub(super) data_dir: &'a Path,
     pub(super) sip: SocketAddr,
-    pub(super) sip_tls: Option<Files>,
+    pub(super) sip_tls: bool,
+    pub(super) certificate: Option<Files>,
     pub(super) phones: Option<SocketAddr>,
+    pub(super) browsers: bool,
     pub(super) media: IpAddr,
     pub(super) overlay: Vec<SocketAddr>,
     pub(super) advertise: Vec<SocketAddr>,
@@ -159,12 +162,17 @@ struct Media {
 impl Pop<'_> {
     fn sip(&self) -> Sip<'_> {
         let certificate =
-            self.sip_tls.as_ref().map(|Files { cert, key, .. }| [Certificate { cert, key }]);
-        Sip { listen: listen(self.sip, certificate.is_some()), certificate }
+            self.certificate.as_ref().map(|Files { cert, key, .. }| [Certificate { cert, key }]);
+        Sip { listen: listen(self.sip, self.sip_tls), certificate }
     }
 
     fn phones(&self) -> Option<Sip<'_>> {
-        Some(Sip { listen: listen(self.phones?, self.sip_tls.is_some()), certificate: None })
+        let mut listen = self.phones.map(|at| listen(at, self.sip_tls)).unwrap_or_default();
+        if self.browsers {
+            listen.push(format!("wss:{}:{WSS_PORT}", self.media));
+            listen.push(format!("ws:{}:{WS_PORT}", self.sip.ip()));
+        }
+        (!listen.is_empty()).then_some(Sip { listen, certificate: None })
     }
 
     fn media(&self) -> Media {

@@ -7,6 +7,7 @@
 mod address;
 pub mod admin;
 mod apps;
+pub mod browsers;
 pub mod config;
 pub mod host_fault;
 pub mod pki;
@@ -67,6 +68,10 @@ pub struct Topology {
     pub sip_tls: bool,
     /// POPs have listeners for phones, by the transports of their trunks.
     pub phones: bool,
+    /// POPs have WebSocket listeners, and application nodes serve the centre socket.
+    pub browsers: bool,
+    /// Addresses of this machine for the media and `wss:` of the first POPs, instead of loopback.
+    pub public: Vec<IpAddr>,
     /// POPs and their heirs, which have their addresses when they are lost.
     pub heirs: Vec<(String, String)>,
     /// A POP whose routers report its upstreams by BMP.
@@ -103,6 +108,8 @@ impl Topology {
             media_threads: None,
             sip_tls: false,
             phones: false,
+            browsers: false,
+            public: Vec::new(),
             heirs: Vec::new(),
             bgp: None,
             sickness: false,

@@ -96,7 +96,14 @@ impl<'a> Plan<'a> {
             let path = self.dir.join(format!("{node}.toml"));
             let address = site.sip.ip().to_string();
             let name = format!("{}.sip.test", site.id);
-            let certify = || for_sip.issue_for_hosts(&site.id, &[&address, &name]);
+            let mut public = self.sites.iter().zip(&self.topology.public);
+            let media =
+                public.find(|(of, _)| of.id == site.id).map_or(site.sip.ip(), |(_, ip)| *ip);
+            let public = media.to_string();
+            let hosts = [address.as_str(), &name].into_iter();
+            let hosts: Vec<_> = hosts.chain((public != address).then_some(&*public)).collect();
+            let certify = || for_sip.issue_for_hosts(&site.id, &hosts);
+            let has_tls = self.topology.sip_tls || self.topology.browsers;
             let full = self.topology.full.as_ref().filter(|(pop, _)| *pop == site.id);
             config::Pop {
                 id: &site.id,
@@ -104,9 +111,11 @@ impl<'a> Plan<'a> {
                 mesh: &self.topology.mesh,
                 data_dir: &self.data_dir(&node)?,
                 sip: site.sip,
-                sip_tls: self.topology.sip_tls.then(certify).transpose()?,
+                sip_tls: self.topology.sip_tls,
+                certificate: has_tls.then(certify).transpose()?,
+                browsers: self.topology.browsers,
                 phones: self.topology.phones.then(|| site.phones()),
-                media: site.sip.ip(),
+                media,
                 overlay: fronts.iter().map(|front| front.target).collect(),
                 advertise: fronts.iter().map(reached_at).collect(),
                 control: &self.api,

@@ -22,17 +22,19 @@ const CHROMIUM_RESOLVER: &str = "--host-resolver-rules=MAP *.google.com ~NOTFOUN
     MAP *.googleapis.com ~NOTFOUND, MAP *.gstatic.com ~NOTFOUND, MAP *.gvt1.com ~NOTFOUND";
 
 /// Firefox's remote agent turns off updates, telemetry and the like by itself.
-const FIREFOX_PREFERENCES: [(&str, &str); 15] = [
+const FIREFOX_PREFERENCES: [(&str, &str); 16] = [
     // Without an audio device, an AudioContext never runs.
     ("media.cubeb.force_mock_context", "true"),
     ("media.navigator.streams.fake", "true"),
     ("media.navigator.permission.disabled", "true"),
+    // Without this permission, Firefox uses only the address of its default route.
+    ("permissions.default.microphone", "1"),
     ("media.autoplay.default", "0"),
     ("media.peerconnection.ice.loopback", "true"),
     ("media.peerconnection.ice.obfuscate_host_addresses", "false"),
     ("media.volume_scale", "\"0.0\""),
     ("media.gmp-manager.updateEnabled", "false"),
-    ("network.dns.forceResolve", "\"127.0.0.1\""),
+    ("network.dns.disabled", "true"),
     ("network.proxy.type", "0"),
     ("network.captive-portal-service.enabled", "false"),
     ("network.connectivity-service.enabled", "false"),
