@@ -9,6 +9,7 @@
 
 mod agent;
 mod call;
+pub mod centre;
 mod listener;
 #[cfg(test)]
 mod moved_tests;

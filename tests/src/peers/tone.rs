@@ -22,6 +22,20 @@ pub async fn hear(phone: &Baresip, hz: u16, timeout: Duration) -> Result<()> {
 
 /// The same for any recording that grows; `newest` says where it is.
 pub async fn hear_in(newest: &dyn Fn() -> PathBuf, hz: u16, timeout: Duration) -> Result<()> {
+    hear_frames(newest, hz, FRAMES, timeout).await
+}
+
+/// Waits until a phone has heard the first 20 ms of this tone, from now on.
+pub async fn hear_onset(phone: &Baresip, hz: u16, timeout: Duration) -> Result<()> {
+    hear_frames(&|| phone.heard().unwrap_or_default(), hz, 1, timeout).await
+}
+
+async fn hear_frames(
+    newest: &dyn Fn() -> PathBuf,
+    hz: u16,
+    wanted: usize,
+    timeout: Duration,
+) -> Result<()> {
     let recording = || -> (PathBuf, Vec<u8>) {
         let path = newest();
         let bytes = std::fs::read(&path).unwrap_or_default();
@@ -41,9 +55,14 @@ pub async fn hear_in(newest: &dyn Fn() -> PathBuf, hz: u16, timeout: Duration) -
             read += FRAME_BYTES;
             frames += usize::from(is_tone(frame, hz));
         }
-        Ok((frames >= FRAMES).then_some(()))
+        Ok((frames >= wanted).then_some(()))
     })
     .await
+}
+
+/// Counts the pieces of 20 ms in which a recording has this tone.
+pub fn count_frames(recording: &[u8], hz: u16) -> usize {
+    recording.chunks_exact(FRAME_BYTES).filter(|frame| is_tone(frame, hz)).count()
 }
 
 /// Whether the frame is audible, and most of its energy is at this frequency.

@@ -38,6 +38,7 @@ mod packages;
 mod paths;
 mod peers_alone;
 mod prices;
+mod queues;
 mod recording;
 mod revoked;
 mod shutdown;

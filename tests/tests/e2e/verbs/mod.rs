@@ -1,6 +1,6 @@
 //! Programs written with other people's libraries, as baresip and sipp meet them.
 
-mod stage;
+pub(crate) mod stage;
 
 use anyhow::Result;
 use chaos::lab::process::Process;

@@ -1,6 +1,7 @@
 //! One POP with a child, set up by the commands of docs/guides/voice-apps.md, and Anna's phone.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
@@ -37,11 +38,11 @@ pub(super) fn page(language: &str, host: IpAddr) -> Result<String> {
 }
 
 /// What tests/run has installed.
-pub(super) fn tool(path: &str) -> Result<String> {
+pub(crate) fn tool(path: &str) -> Result<String> {
     Ok(bin_dir()?.with_file_name("tools").join(path).display().to_string())
 }
 
-pub(super) fn script(name: &str) -> String {
+pub(crate) fn script(name: &str) -> String {
     tests::root().join("tests/peers/programs").join(name).display().to_string()
 }
 
@@ -86,17 +87,8 @@ impl Stage {
         self.mesh.in_view(printed["revision"].as_u64().context("no revision")?, TIMEOUT).await
     }
 
-    /// Starts a server. The command may begin with variables.
     pub(super) async fn serve(&self, port: u16, command: &[&str]) -> Result<Process> {
-        let mut args = vec![format!("SECRET={}", self.secret)];
-        args.extend(command.iter().map(|word| (*word).to_owned()));
-        let mut process = start_in(self.mesh.dir(), &format!("app-{port}"), "env", args)?;
-        eventually("the app listens", 2 * TIMEOUT, async || {
-            process.check()?;
-            Ok(tokio::net::TcpStream::connect((self.host, port)).await.ok())
-        })
-        .await?;
-        Ok(process)
+        serve(self.mesh.dir(), (self.host, port).into(), &self.secret, command).await
     }
 
     pub(super) async fn serve_trials(&self) -> Result<Process> {
@@ -127,33 +119,54 @@ impl Stage {
         tests::peers::tone::hear(&self.anna, hz, TIMEOUT).await.with_context(|| self.log())
     }
 
-    /// Waits until Anna has heard, from now on, a second of what espeak-ng makes of this text. The
-    /// two are compared by their loudness over time.
     pub(super) async fn hear_words(&self, text: &str) -> Result<()> {
-        let heard = || std::fs::read(self.anna.heard().unwrap_or_default()).unwrap_or_default();
-        let before = heard().len() / 2;
-        let file = self.mesh.dir().join("words.wav");
-        let speak = "espeak-ng -v en --stdout \"$0\" | sox -V1 -t wav - -r 8000 \"$1\"";
-        ensure!(Command::new("sh").args(["-c", speak, text]).arg(&file).status()?.success());
-        let words = envelope(&read_wav(&file)?);
-        let second = &words[20..120];
-        eventually(&format!("'{text}' is heard"), TIMEOUT, async || {
-            tokio::time::sleep(std::time::Duration::from_millis(200)).await;
-            let samples: Vec<_> = heard()
-                .as_chunks()
-                .0
-                .iter()
-                .skip(before)
-                .map(|pair| i16::from_le_bytes(*pair))
-                .collect();
-            Ok(envelope(&samples)
-                .windows(second.len())
-                .any(|piece| correlate(piece, second) > 0.9)
-                .then_some(()))
-        })
-        .await
-        .with_context(|| self.log())
+        hear_words(&self.anna, self.mesh.dir(), text).await.with_context(|| self.log())
     }
+}
+
+/// Starts a server. The command may begin with variables.
+pub(crate) async fn serve(
+    dir: &Path,
+    address: SocketAddr,
+    secret: &str,
+    command: &[&str],
+) -> Result<Process> {
+    let mut args = vec![format!("SECRET={secret}")];
+    args.extend(command.iter().map(|word| (*word).to_owned()));
+    let mut process = start_in(dir, &format!("app-{}", address.port()), "env", args)?;
+    eventually("the app listens", 2 * TIMEOUT, async || {
+        process.check()?;
+        Ok(tokio::net::TcpStream::connect(address).await.ok())
+    })
+    .await?;
+    Ok(process)
+}
+
+/// Waits until a phone has heard, from now on, a second of what espeak-ng makes of this text. The
+/// two are compared by their loudness over time.
+pub(crate) async fn hear_words(phone: &Baresip, dir: &Path, text: &str) -> Result<()> {
+    let heard = || std::fs::read(phone.heard().unwrap_or_default()).unwrap_or_default();
+    let before = heard().len() / 2;
+    let file = dir.join("words.wav");
+    let speak = "espeak-ng -v en --stdout \"$0\" | sox -V1 -t wav - -r 8000 \"$1\"";
+    ensure!(Command::new("sh").args(["-c", speak, text]).arg(&file).status()?.success());
+    let words = envelope(&read_wav(&file)?);
+    let second = &words[20..120];
+    eventually(&format!("'{text}' is heard"), TIMEOUT, async || {
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        let samples: Vec<_> = heard()
+            .as_chunks()
+            .0
+            .iter()
+            .skip(before)
+            .map(|pair| i16::from_le_bytes(*pair))
+            .collect();
+        Ok(envelope(&samples)
+            .windows(second.len())
+            .any(|piece| correlate(piece, second) > 0.9)
+            .then_some(()))
+    })
+    .await
 }
 
 /// The level of 20 ms, each 10 ms.
@@ -174,7 +187,7 @@ fn correlate(a: &[f64], b: &[f64]) -> f64 {
 }
 
 /// Waits until trials.py has had so many requests that fit.
-pub(super) async fn requests(
+pub(crate) async fn requests(
     app: &Process,
     count: usize,
     fits: impl Fn(&Value) -> bool,
