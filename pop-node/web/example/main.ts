@@ -9,6 +9,7 @@ const OWN_NODE = `${location.origin.replace(/^http/, "ws")}/centre/v1`;
 const view: View = { urls: { pop: [], centre: [] } };
 const signInForm = element<HTMLFormElement>("sign-in-form");
 const autoAnswer = element<HTMLInputElement>("auto-answer");
+const speaker = element<HTMLAudioElement>("speaker");
 let settings = new URLSearchParams(sessionStorage.getItem(STORAGE_KEY) ?? "");
 
 /** Runs an action of the user, and shows its error until the next action. */
@@ -76,7 +77,8 @@ function connect(): void {
   } else {
     disconnect();
     // Without POPs the agent's calls ring on the phone that the token names.
-    const phone = pops.length ? new Phone({ token, pops, iceServers: iceServers() }) : undefined;
+    const options = { token, pops, iceServers: iceServers(), speaker };
+    const phone = pops.length ? new Phone(options) : undefined;
     try {
       const login = phone ? { phone } : { token };
       view.agent = new Agent({ ...login, nodes, autoAnswer: autoAnswer.checked });

@@ -132,7 +132,7 @@ function renderCall({ agent, panel }: View): void {
   document.title = stage === "offered" ? "Incoming call" : "Voxmesh agent";
   if (!agent || !stage) return;
   const isTalking = stage === "active" || stage === "held";
-  setText("call-state", STAGES[stage][0]);
+  setText("call-state", STAGES[stage][0] + (call?.isMuted ? ", muted" : ""));
   element("call-state").className = `badge ${STAGES[stage][1]}`;
   const elapsed = item ? duration(agent.now() - item.since) : "";
   setText("timer", item?.until ? `${duration(item.until - agent.now())} left` : elapsed);
