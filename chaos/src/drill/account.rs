@@ -133,7 +133,7 @@ fn ends(
 }
 
 /// What each side heard of the other.
-fn heard(caller: &Report, callee: &Report, stride: u8) -> [Arrivals; 2] {
+pub(super) fn heard(caller: &Report, callee: &Report, stride: u8) -> [Arrivals; 2] {
     let (Some(a), Some(b)) = (&caller.packet_log, &callee.packet_log) else {
         return [Arrivals::new(), Arrivals::new()];
     };

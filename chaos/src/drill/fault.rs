@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 
-use super::file::{Flow, MENU, Regions};
+use super::file::{Flow, MENU, QUEUE, Regions};
 
 const FLAP_EVERY: Duration = Duration::from_secs(5);
 const FLAP_DOWN: Duration = Duration::from_millis(1_500);
@@ -24,7 +24,7 @@ pub struct Fault {
 /// What can be done.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verb {
-    /// An upstream carries nothing more, both ways.
+    /// An upstream, or the overlay between a region and the others, carries nothing more.
     Cut,
     /// `meshctl pops drain`: the operator wants it empty.
     Drain,
@@ -62,7 +62,7 @@ pub enum Target {
     /// The control node that leads when the time comes.
     Leader,
     Pop(String),
-    /// All POPs and control nodes of a region.
+    /// All nodes of a region.
     Region(String),
     /// The region of the control node that leads when the time comes.
     RegionOfLeader,
@@ -174,7 +174,8 @@ impl Fault {
         use Target as T;
         let fits = match self.verb {
             Verb::Starve => !matches!(self.target, T::Upstream(..)),
-            Verb::Cut | Verb::Flap => matches!(self.target, T::Upstream(..)),
+            Verb::Cut => matches!(self.target, T::Upstream(..) | T::Region(_)),
+            Verb::Flap => matches!(self.target, T::Upstream(..)),
             Verb::Drain | Verb::LosePackets | Verb::SlowDisk | Verb::JumpClock => {
                 matches!(self.target, T::Pop(_))
             }
@@ -226,8 +227,8 @@ impl Fault {
         };
         match &self.target {
             Target::All | Target::ControlPlane | Target::Leader => true,
-            Target::App(_) => flow.to == MENU,
-            Target::Pop(pop) => ends.contains(&pop),
+            Target::App(_) => flow.to == MENU || flow.to == QUEUE,
+            Target::Pop(pop) => ends.contains(&pop) || flow.to == QUEUE,
             Target::Upstream(pop, _) => ends.contains(&pop) && flow.from != flow.to,
             Target::Region(region) => in_region(region),
             Target::RegionOfLeader => led.is_some_and(in_region),

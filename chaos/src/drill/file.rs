@@ -3,7 +3,7 @@
 //! TOML, read by people first. Everything is checked when it is read, and a complaint names the
 //! file, the field, and what would be right.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -27,6 +27,8 @@ const EXTERNAL_PEERS_MAX: u8 = 20;
 const SPARSE_STRIDE: u8 = 10;
 /// Stands in a flow for the menu that the drill itself serves.
 pub const MENU: &str = "app/menu";
+/// The same for its queue.
+pub const QUEUE: &str = "app/queue";
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Drill {
@@ -105,6 +107,8 @@ pub struct Load {
     pub baresip: u8,
     /// The POP beside which registered phones take the place of the carrier.
     pub phones: Option<String>,
+    /// The number of a queue's agents whose phones are beside each POP.
+    pub agents: BTreeMap<String, u8>,
     /// Calls that come and go all the time.
     pub new: Option<NewCalls>,
     /// The POP that has no media ports beyond those of its own calls.
@@ -182,6 +186,12 @@ pub struct Targets {
     pub new_calls: Option<f64>,
     /// New calls placed this long after the fault began do not count.
     pub new_calls_after: Duration,
+    /// The longest time after each fault in which a queue makes no offer.
+    pub offers_resume: Limits,
+    /// Until an agent who lost the centre socket is logged in again.
+    pub pages_back: Limits,
+    /// Until a caller whose offer lost a POP is offered again.
+    pub offered_again: Limits,
 }
 
 /// Upper limits of a distribution.
@@ -248,6 +258,8 @@ struct RawLoad {
     #[serde(default)]
     baresip: u8,
     phones: Option<String>,
+    #[serde(default)]
+    agents: BTreeMap<String, u8>,
     new: Option<RawNew>,
     full: Option<String>,
     #[serde(default)]
@@ -291,6 +303,12 @@ struct RawVerdict {
     two_way_for: String,
     new_calls: Option<String>,
     new_calls_after: Option<String>,
+    #[serde(default)]
+    offers_resume: RawLimits,
+    #[serde(default)]
+    pages_back: RawLimits,
+    #[serde(default)]
+    offered_again: RawLimits,
 }
 
 #[derive(Deserialize, Default)]
@@ -312,6 +330,9 @@ impl Drill {
             if drill.has_menu() {
                 drill.check_menu().with_context(|| format!("with a flow to {MENU}"))?;
             }
+            if drill.has_queue() {
+                drill.check_queue().with_context(|| format!("with a flow to {QUEUE}"))?;
+            }
             Ok(drill)
         };
         read().with_context(|| format!("the drill {name} cannot be read"))
@@ -322,16 +343,46 @@ impl Drill {
         self.load.flows.iter().any(|flow| flow.to == MENU)
     }
 
-    fn check_menu(&self) -> Result<()> {
-        let Load { codec, flows, shares, sipp, baresip, new, .. } = &self.load;
+    pub fn has_queue(&self) -> bool {
+        self.load.flows.iter().any(|flow| flow.to == QUEUE) || !self.load.agents.is_empty()
+    }
+
+    fn check_app(&self) -> Result<()> {
+        let Load { codec, shares, sipp, baresip, new, .. } = &self.load;
         let is_plain = *shares == Shares::default() && sipp + baresip == 0 && new.is_none();
-        ensure!(is_plain && flows.len() == 1, "[load]: remove other flows and kinds of calls");
+        ensure!(is_plain, "[load]: remove other kinds of calls");
         ensure!(*codec == crate::endpoint::prompts::CODEC, "[load]: write codec = \"PCMA\"");
         ensure!(!self.mesh.carriers.need_tls(), "[mesh]: carriers with TLS are not supported");
         ensure!(
             self.mesh.regions.iter().any(|r| !r.apps.is_empty()),
             "[mesh]: add apps to a region"
         );
+        Ok(())
+    }
+
+    fn check_queue(&self) -> Result<()> {
+        self.check_app()?;
+        let Load { flows, agents, phones, packet_stride, .. } = &self.load;
+        let pops: BTreeSet<_> = flows.iter().filter(|f| f.to == QUEUE).map(|f| &f.from).collect();
+        ensure!(pops.len() == flows.len(), "[load]: flows: list each POP once, and only this flow");
+        ensure!(phones.is_none() && *packet_stride == 1, "[load]: remove phones and sparse_audio");
+        let is_pop = |pop| self.mesh.regions.iter().any(|region| region.pops.contains(pop));
+        ensure!(
+            agents.keys().all(is_pop) && agents.values().any(|count| *count >= 2),
+            "[load]: agents: give at least two to a POP, as in agents = {{ fra1 = 10 }}"
+        );
+        let is_supported =
+            |verb| matches!(verb, Verb::Kill | Verb::Silence | Verb::Pause | Verb::Cut);
+        ensure!(
+            self.faults.iter().all(|fault| is_supported(fault.verb)),
+            "[[fault]]: only kill, silence, pause and cut are supported"
+        );
+        Ok(())
+    }
+
+    fn check_menu(&self) -> Result<()> {
+        self.check_app()?;
+        ensure!(self.load.flows.len() == 1, "[load]: remove other flows");
         for Fault { verb, target, lasts, .. } in &self.faults {
             let is_node = matches!(target, Target::App(_) | Target::Pop(_));
             ensure!(
@@ -461,7 +512,10 @@ impl RawLoad {
             let (from, to) = text
                 .split_once('>')
                 .with_context(|| format!("flows: {text:?} is not a flow; write \"fra1 > sin1\""))?;
-            for pop in [from.trim()].into_iter().chain(Some(to.trim()).filter(|to| *to != MENU)) {
+            for pop in [from.trim()]
+                .into_iter()
+                .chain(Some(to.trim()).filter(|to| ![MENU, QUEUE].contains(to)))
+            {
                 let all = pops.iter().copied().collect::<Vec<_>>().join(", ");
                 ensure!(pops.contains(pop), "flows: no POP {pop:?} in {text:?}; there are {all}");
             }
@@ -498,6 +552,7 @@ impl RawLoad {
             sipp: self.sipp,
             baresip: self.baresip,
             phones: self.phones,
+            agents: self.agents,
             new: new.transpose()?,
             full: self.full,
             packet_stride: if self.sparse_audio { SPARSE_STRIDE } else { 1 },
@@ -549,6 +604,9 @@ impl RawVerdict {
                 .map(|text| percent(&text).context("new_calls"))
                 .transpose()?,
             new_calls_after: after.transpose()?.unwrap_or(Duration::from_secs(3)),
+            offers_resume: self.offers_resume.checked().context("offers_resume")?,
+            pages_back: self.pages_back.checked().context("pages_back")?,
+            offered_again: self.offered_again.checked().context("offered_again")?,
         })
     }
 }

@@ -7,7 +7,7 @@ use anyhow::Result;
 use super::fault::{Target, Verb};
 use crate::lab::host_fault::HostFault;
 use crate::lab::process::Signal;
-use crate::lab::{Mesh, Node, Topology};
+use crate::lab::{AppSite, Mesh, Node, Topology};
 use crate::wan::Profile;
 
 /// Injects faults and undoes them.
@@ -49,6 +49,9 @@ impl FaultInjector {
     fn in_region(&self, mesh: &Mesh, name: &str) -> Vec<Node> {
         let pops = mesh.sites().iter().filter(|site| site.region == name);
         let mut nodes: Vec<Node> = pops.map(|site| Node::pop(&site.id)).collect();
+        let hosts = mesh.apps().iter().filter(|app| app.region == name).map(AppSite::host);
+        let hosts: Vec<Node> = hosts.filter(|host| !nodes.contains(host)).collect();
+        nodes.extend(hosts);
         let regions = (1..).zip(&self.control);
         nodes.extend(regions.filter(|(_, r)| *r == name).map(|(id, _)| Node::Control(id)));
         nodes
@@ -77,15 +80,20 @@ impl FaultInjector {
             (Verb::Silence, _) => {
                 for node in nodes {
                     if let Node::Pop(pop) = node {
-                        self.set_blocked(mesh, pop, None, undo);
+                        self.set_blocked(mesh, self.directions(mesh, pop, None, None), undo);
                     }
                 }
                 signal(mesh, nodes, undo)
             }
             (Verb::Cut, _) => {
-                if let Target::Upstream(pop, number) = target {
-                    self.set_blocked(mesh, pop, Some(*number), undo);
-                }
+                let links = match target {
+                    Target::Upstream(pop, number) => {
+                        self.directions(mesh, pop, Some(*number), None)
+                    }
+                    Target::Region(region) => self.links_out_of(mesh, region),
+                    _ => Vec::new(),
+                };
+                self.set_blocked(mesh, links, undo);
                 Ok(())
             }
             (Verb::Starve | Verb::LosePackets | Verb::SlowDisk | Verb::JumpClock, _) => {
@@ -106,11 +114,23 @@ impl FaultInjector {
         }
     }
 
-    /// Nothing reaches or leaves the overlay of a POP (or one upstream of it), or all does again.
-    fn set_blocked(&mut self, mesh: &Mesh, pop: &str, only: Option<u8>, over: bool) {
+    fn links_out_of(&self, mesh: &Mesh, region: &str) -> Vec<(String, String)> {
+        let pops = mesh.sites().iter().flat_map(|site| {
+            (0..self.upstreams).map(move |number| (name(&site.id, number), &site.region))
+        });
+        let apps = mesh.apps().iter().map(|app| (app.id.clone(), &app.region));
+        let (inside, outside): (Vec<_>, Vec<_>) =
+            pops.chain(apps).partition(|(_, of)| *of == region);
+        let links = |(from, _): &(String, _)| -> Vec<_> {
+            outside.iter().map(|(to, _)| (from.clone(), to.clone())).collect()
+        };
+        inside.iter().flat_map(links).collect()
+    }
+
+    /// Cuts these links in both directions, or restores them.
+    fn set_blocked(&mut self, mesh: &Mesh, links: Vec<(String, String)>, over: bool) {
         let Some(wan) = mesh.wan() else { return };
-        let both = self.directions(mesh, pop, only, None);
-        let both = both.into_iter().flat_map(|(a, b)| [(a.clone(), b.clone()), (b, a)]);
+        let both = links.into_iter().flat_map(|(a, b)| [(a.clone(), b.clone()), (b, a)]);
         for (from, to) in both {
             let way = (from.clone(), to.clone());
             let profile = if over {
@@ -133,7 +153,6 @@ impl FaultInjector {
         only: Option<u8>,
         to: Option<(&str, Option<u8>)>,
     ) -> Vec<(String, String)> {
-        let name = |pop: &str, n: u8| if n == 0 { pop.to_owned() } else { format!("{pop}/{n}") };
         let of =
             |only: Option<u8>| (0..self.upstreams).filter(move |n| only.is_none_or(|o| o == *n));
         let wanted = |id: &str| id != pop && to.is_none_or(|(to, _)| to == id);
@@ -146,6 +165,11 @@ impl FaultInjector {
             })
             .collect()
     }
+}
+
+/// Returns the WAN's name for an upstream.
+fn name(pop: &str, upstream: u8) -> String {
+    if upstream == 0 { pop.to_owned() } else { format!("{pop}/{upstream}") }
 }
 
 fn signal(mesh: &mut Mesh, nodes: &[Node], go: bool) -> Result<()> {

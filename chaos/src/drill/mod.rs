@@ -2,7 +2,7 @@
 //!
 //! - [`file`] reads a drill, [`fault`] is what can be done to a mesh;
 //! - `runner` builds the mesh in the lab, places the calls, does it, and watches;
-//! - `menus` does the same for callers who are in a menu;
+//! - `menus` does the same for callers who are in a menu, and `queues` for those in a queue;
 //! - [`figures`] turns packet arrivals into audio gaps and percentiles, [`verdict`] compares them with
 //!   the targets; both are pure;
 //! - `report` writes a page and JSON.
@@ -24,6 +24,7 @@ mod injector;
 mod kinds;
 mod menus;
 mod phones;
+mod queues;
 mod records;
 mod report;
 mod restart;
@@ -53,7 +54,7 @@ use crate::lab::{self, Topology};
 use crate::screen::Screen;
 
 /// The drills that are compiled in: name, text.
-const BUILT_IN: [(&str, &str); 24] = [
+const BUILT_IN: [(&str, &str); 26] = [
     ("app-host-kill", include_str!("../../drills/app-host-kill.toml")),
     ("app-kill", include_str!("../../drills/app-kill.toml")),
     ("app-pop-kill", include_str!("../../drills/app-pop-kill.toml")),
@@ -71,6 +72,8 @@ const BUILT_IN: [(&str, &str); 24] = [
     ("pop-silent", include_str!("../../drills/pop-silent.toml")),
     ("pop-starved", include_str!("../../drills/pop-starved.toml")),
     ("profiles", include_str!("../../drills/profiles.toml")),
+    ("queue-pop-kill", include_str!("../../drills/queue-pop-kill.toml")),
+    ("queue-region-loss", include_str!("../../drills/queue-region-loss.toml")),
     ("region-loss", include_str!("../../drills/region-loss.toml")),
     ("region-loss-leader", include_str!("../../drills/region-loss-leader.toml")),
     ("region-starved", include_str!("../../drills/region-starved.toml")),
@@ -167,7 +170,7 @@ pub fn find(drill: &str) -> Result<Drill> {
 /// A line for each drill that is compiled in.
 pub fn list() -> Result<Vec<String>> {
     let line =
-        |(name, text): &(&str, &str)| Ok(format!("{name:20} {}", Drill::parse(name, text)?.title));
+        |(name, text): &(&str, &str)| Ok(format!("{name:22} {}", Drill::parse(name, text)?.title));
     BUILT_IN.iter().map(line).collect()
 }
 
@@ -264,6 +267,9 @@ pub async fn perform(drill: Drill, settings: &Settings, screen: &mut Screen) -> 
     if drill.has_menu() {
         rows.extend(menus::judge::rows(&runs));
     }
+    if drill.has_queue() {
+        rows.extend(queues::judge::rows(&runs, &drill.verdict));
+    }
     Ok(Outcome { drill, runs, rows })
 }
 
@@ -309,6 +315,7 @@ async fn lane(
         topology.sickness = drill.sickness;
         topology.shedding = drill.shedding;
         topology.phones = drill.load.phones.is_some();
+        topology.browsers |= drill.has_queue();
         topology.full = drill.load.full_pop();
         topology.sip_tls |= topology.phones;
         let context =
@@ -318,6 +325,7 @@ async fn lane(
         let run = tokio::time::timeout(limit, async {
             match drill.has_menu() {
                 true => Box::pin(menus::run(drill, &context, screen)).await,
+                false if drill.has_queue() => Box::pin(queues::run(drill, &context, screen)).await,
                 false => runner::run(drill, &context, turn, screen).await,
             }
         });

@@ -43,7 +43,9 @@ fn enter(index: &mut RecordIndex, pop: &str, text: &str) -> Result<()> {
         let record: Value = serde_json::from_str(line)?;
         let field = |name: &str| record.get(name).and_then(Value::as_str).unwrap_or_default();
         // Attempts that nobody answered are recorded, too: callers try other POPs.
-        let billed = matches!(field("role"), "ingress" | "local");
+        // A call that an app dials has the same calling number.
+        let billed =
+            matches!(field("role"), "ingress" | "local") && field("parent_call_id").is_empty();
         if !billed || record.get("answered").is_none_or(Value::is_null) {
             continue;
         }

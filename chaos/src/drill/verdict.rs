@@ -78,6 +78,8 @@ pub struct Run {
     pub twice: Vec<String>,
     /// What went wrong for callers in a menu, or at a sick host.
     pub flaws: Vec<Defect>,
+    /// How long a queue took to recover, by the name of the row.
+    pub delays: Vec<(&'static str, Duration)>,
     /// Processes that exited unexpectedly.
     pub crashed: Vec<String>,
     /// Second by second, the calls that the fault touches.
@@ -235,7 +237,7 @@ fn share(part: usize, of: usize) -> f64 {
     if of == 0 { f64::NAN } else { part as f64 * 100.0 / of as f64 }
 }
 
-fn limits(rows: &mut Vec<Row>, name: &str, mut values: Vec<Duration>, limits: &Limits) {
+pub(super) fn limits(rows: &mut Vec<Row>, name: &str, mut values: Vec<Duration>, limits: &Limits) {
     values.sort_unstable();
     for (label, percent, limit) in
         [("p50", 50.0, limits.p50), ("p99", 99.0, limits.p99), ("max", 100.0, limits.max)]
