@@ -34,7 +34,7 @@ pub use table::{Figure, Table, Target};
 pub const BENCHES: [(&str, &str); 14] = [
     (
         "centre",
-        "routing decisions with 10,000 waiting tickets and 1,000 agents (under 1 min; [--quick] [routing])",
+        "routing decisions with 10,000 waiting tickets and 1,000 agents, and the time from a free agent to two-way audio (about 2 min; [--quick] [routing phones])",
     ),
     (
         "control",
@@ -90,7 +90,7 @@ pub const BENCHES: [(&str, &str); 14] = [
 /// Runs a benchmark; `None`: no such name.
 pub async fn run(name: &str, arguments: &[String]) -> Option<Result<Table>> {
     match name {
-        "centre" => Some(centre::run(arguments)),
+        "centre" => Some(centre::run(arguments).await),
         "control" => Some(control::control(arguments).await),
         "edge" => Some(edge::run(arguments).await),
         "growth" => Some(growth::run(arguments).await),

@@ -1,14 +1,15 @@
 //! The contact centre.
 
+mod phones;
 mod routing;
 
 use anyhow::{Result, ensure};
 
 use super::Table;
 
-const GROUPS: [&str; 1] = ["routing"];
+const GROUPS: [&str; 2] = ["routing", "phones"];
 
-pub(super) fn run(arguments: &[String]) -> Result<Table> {
+pub(super) async fn run(arguments: &[String]) -> Result<Table> {
     let is_quick = arguments.iter().any(|argument| argument == "--quick");
     let groups: Vec<_> = arguments.iter().map(String::as_str).filter(|a| *a != "--quick").collect();
     ensure!(groups.iter().all(|group| GROUPS.contains(group)), "the groups are {GROUPS:?}");
@@ -17,6 +18,10 @@ pub(super) fn run(arguments: &[String]) -> Result<Table> {
     if is_wanted("routing") {
         let measured = routing::measure(&mut table, is_quick);
         table.end_group("routing", measured)?;
+    }
+    if is_wanted("phones") {
+        let measured = phones::measure(&mut table, is_quick).await;
+        table.end_group("phones", measured)?;
     }
     Ok(table)
 }
