@@ -1,5 +1,5 @@
 //! `chaos demo`: the drill `region-loss` with few calls and a result in plain English, then a mesh
-//! for softphones to call.
+//! in which the reader takes calls from a queue, or calls in with a softphone.
 
 mod busy;
 mod next;
@@ -12,8 +12,9 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use sandbox::Sandbox;
 
+pub use self::plan::QUEUE_NUMBER;
+pub use self::sandbox::Sandbox;
 use crate::drill::{self, Drill};
 use crate::lab::{self, Topology};
 use crate::screen::Screen;
@@ -24,6 +25,9 @@ pub struct Options {
     /// Exit after printing the result, even on a terminal
     #[arg(long)]
     pub once: bool,
+    /// Keep a mesh up after the result until Ctrl-C, even without a terminal
+    #[arg(long, conflicts_with = "once")]
+    pub stay: bool,
     /// Calls to place
     #[arg(long, value_name = "N", default_value_t = 24)]
     pub calls: u16,
@@ -87,8 +91,8 @@ impl Options {
     }
 }
 
-/// Reads standard input line by line.
-fn input_lines() -> tokio::sync::mpsc::Receiver<String> {
+/// Reads standard input line by line. With `stays`, the channel outlasts the end of the input.
+fn input_lines(stays: bool) -> tokio::sync::mpsc::Receiver<String> {
     let (typed, keys) = tokio::sync::mpsc::channel(4);
     // A plain thread: a blocking read on the runtime would hold up its end.
     std::thread::spawn(move || {
@@ -96,6 +100,9 @@ fn input_lines() -> tokio::sync::mpsc::Receiver<String> {
         while std::io::stdin().read_line(&mut line).is_ok_and(|length| length > 0)
             && typed.blocking_send(std::mem::take(&mut line)).is_ok()
         {}
+        if stays {
+            std::mem::forget(typed);
+        }
     });
     keys
 }
@@ -114,11 +121,12 @@ pub async fn run(options: &Options, screen: &mut Screen) -> Result<bool> {
         drill.first_fault().as_secs()
     ));
     let passed = run_drill(drill, &settings, screen).await?;
-    if !options.once && screen.is_terminal() {
+    if options.stay || (!options.once && screen.is_terminal()) {
         run_sandbox(options, screen).await?;
     } else {
         screen.line(
-            "On a terminal and without --once, the demo also lets you call in with a softphone.",
+            "With --stay, or on a terminal without --once, the demo also prints a link that\n\
+             makes you an agent with a caller waiting, and lets you call in with a softphone.",
         );
     }
     if let Some(dir) = &options.keep_dir {
@@ -145,23 +153,23 @@ async fn run_drill(drill: Drill, settings: &drill::Settings, screen: &mut Screen
     Ok(outcome?.holds())
 }
 
-/// Keeps a mesh up for softphones, and runs further drills on request.
+/// Keeps a mesh up for the reader, and runs further drills on request.
 async fn run_sandbox(options: &Options, screen: &mut Screen) -> Result<()> {
     let settings = drill::Settings { keep_dir: None, ..options.settings()? };
     let topology = Topology {
         wan: Some(options.drill("region-loss")?.mesh.wan()),
-        apps: lab::Apps { children: vec!["fra1".into()], ..<_>::default() },
         seed: options.seed,
         keep_dir: options.keep_dir.as_ref().map(|dir| dir.join("sandbox")),
         ..Topology::three_regions(&settings.bin_dir)
     };
-    let mut sandbox = Sandbox::start(&topology).await?;
+    let mut sandbox = Sandbox::start(topology).await?;
     for lines in [next::call_in(&sandbox.mesh), next::addresses(&sandbox.mesh)] {
         screen.line(&lines.join("\n"));
         screen.line("");
     }
-    let mut input = input_lines();
+    let mut input = input_lines(options.stay);
     loop {
+        screen.line(&next::take_a_call(&sandbox.link()?));
         screen.line("Type r to lose a region again or p to kill a POP, each in a separate mesh,");
         screen.line("then press Enter. Enter alone or Ctrl-C ends the demo.");
         let name = match sandbox.serve(&mut input).await?.trim() {

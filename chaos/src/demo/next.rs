@@ -39,6 +39,7 @@ pub(super) fn call_in(mesh: &Mesh) -> Vec<String> {
         lines.push(format!("    curl http://{}/metrics        this POP's metrics", site.admin));
     }
     lines.push(format!("    {} status", meshctl(mesh)));
+    lines.push(format!("    {} centres show acme", meshctl(mesh)));
     lines.push(format!(
         "    {} menus put welcome {}/menu.toml",
         meshctl(mesh),
@@ -46,6 +47,19 @@ pub(super) fn call_in(mesh: &Mesh) -> Vec<String> {
     ));
     lines.push(format!("    less {}/log/*.log", mesh.dir().display()));
     lines
+}
+
+/// How to become an agent.
+pub(super) fn take_a_call(link: &str) -> String {
+    format!(
+        "A caller is waiting in a queue, and another comes after each call. Open this link on this\n\
+         machine, choose Available, and answer. Reload the page during the call: it comes back.\n\n\
+         {link}\n\n\
+         The audio stays on loopback. Firefox sends none there until you set\n\
+         media.peerconnection.ice.loopback to true in about:config, and let it remember the\n\
+         microphone permission. Chromium needs no setting, except on a machine without any\n\
+         network: there, start it with --allow-loopback-in-peer-connection.\n"
+    )
 }
 
 fn meshctl(mesh: &Mesh) -> String {

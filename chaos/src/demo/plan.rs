@@ -35,6 +35,8 @@ pub(super) const POOL: &str = "demo";
 pub(super) const TENANT: &str = "demo";
 /// Answers with a menu.
 pub(super) const MENU_NUMBER: &str = "+493023125099";
+/// Leads to the queue.
+pub const QUEUE_NUMBER: &str = "+493023125098";
 /// The trunk of softphones on this machine.
 pub(super) const SOFTPHONE: &str = "softphone";
 

@@ -1,30 +1,44 @@
-//! The mesh that stays up after the demo, for softphones to call.
+//! The mesh that stays up after the demo, with a queue for the reader and numbers for softphones.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use pop_media::codec::Codec;
 use proto::control::RouteCandidate;
 use proto::control::allocate_number_request::Which;
+use serde_json::json;
 use tokio::sync::mpsc::Receiver;
 
 use super::plan::{self, POOL, TENANT};
-use crate::endpoint::{Agent, Config};
-use crate::lab::{Mesh, SIP_PORT, Site, Topology};
+use crate::endpoint::{Agent, Config, Dial};
+use crate::lab::browsers::Tenant;
+use crate::lab::{Apps, Mesh, SIP_PORT, Site, Topology};
 use crate::speech::Voice;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// It has no prompt, so it works without espeak-ng.
+const QUEUE_MENU: &str = "languages = ['en']\n[steps.start]\nqueue = 'support'";
 
-pub(super) struct Sandbox {
+#[derive(Debug)]
+pub struct Sandbox {
     // Dropped in this order: the endpoints go before the mesh they call through.
     agents: Vec<Agent>,
-    pub(super) mesh: Mesh,
+    pub mesh: Mesh,
+    /// The owner of the queue.
+    pub tenant: Tenant,
+    callers: u32,
 }
 
 impl Sandbox {
-    /// Starts and provisions a mesh, with a carrier beside each POP that answers calls.
-    pub(super) async fn start(topology: &Topology) -> Result<Self> {
-        let mesh = Mesh::start(topology).await?;
+    /// The POP that the agent's page tries first. Callers and programs are at the other two.
+    pub const AGENT_POP: &str = "iad1";
+
+    /// Starts and provisions [`Topology::three_regions`], with a carrier beside each POP.
+    pub async fn start(topology: Topology) -> Result<Self> {
+        let apps = Apps { children: vec!["fra1".into(), "sin1".into()], ..Apps::default() };
+        let topology = Topology { apps, browsers: true, ..topology };
+        let mesh = Mesh::start(&topology).await?;
         let carrier = |(index, site): (usize, &Site)| {
             Agent::start(Config {
                 seed: topology.seed,
@@ -35,12 +49,52 @@ impl Sandbox {
         };
         let agents = mesh.sites().iter().enumerate().map(carrier).collect::<Result<_>>()?;
         provision(&mesh).await?;
-        Ok(Self { agents, mesh })
+        let tenant = provision_queue(&mesh).await?;
+        Ok(Self { agents, mesh, tenant, callers: 0 })
     }
 
-    /// Answers calls until the user presses Enter; returns the line.
+    /// Returns the link that opens the example page as an agent.
+    pub fn link(&self) -> Result<String> {
+        let claims = json!({"role": "agent", "skills": {"lang.en": 1}});
+        let token = self.tenant.token("you", &claims)?;
+        let page = self.mesh.apps().first().context("no application node")?.page_url();
+        let mut sites: Vec<&Site> = self.mesh.sites().iter().collect();
+        sites.sort_by_key(|site| site.id != Self::AGENT_POP);
+        let pops = sites.iter().map(|site| format!("&pop={}", site.ws_url()));
+        let nodes = self.mesh.apps().iter().map(|app| format!("&centre={}", app.centre_url()));
+        Ok(format!("{page}#token={token}{}", pops.chain(nodes).collect::<String>()))
+    }
+
+    /// Returns the carrier from which the queue's callers come.
+    pub fn carrier(&self) -> Result<&Agent> {
+        self.agents.first().context("no carrier")
+    }
+
+    /// Sends a caller into the queue, who speaks English and never hangs up. Returns the caller ID.
+    pub fn add_caller(&mut self) -> Result<String> {
+        self.callers += 1;
+        let from = format!("{}{:02}", plan::numbers(0).carrier, self.callers % 100);
+        self.carrier()?.dial(Dial {
+            proxy: self.mesh.sites().first().context("no POP")?.sip,
+            from: from.clone(),
+            to: plan::QUEUE_NUMBER.into(),
+            codecs: vec![Codec::Pcma],
+            talk: None,
+            digits: String::new(),
+            srtp: false,
+        });
+        Ok(from)
+    }
+
+    /// Adds a caller if the last one has gone, and returns the caller ID.
+    pub fn replace_caller(&mut self) -> Result<Option<String>> {
+        (self.carrier()?.open() == 0).then(|| self.add_caller()).transpose()
+    }
+
+    /// Answers calls and keeps a caller in the queue until the user presses Enter; returns the line.
     pub(super) async fn serve(&mut self, input: &mut Receiver<String>) -> Result<String> {
         loop {
+            self.replace_caller()?;
             tokio::select! {
                 line = input.recv() => return Ok(line.unwrap_or_default()),
                 () = tokio::time::sleep(CHECK_INTERVAL) => self.mesh.check()?,
@@ -86,4 +140,14 @@ async fn provision(mesh: &Mesh) -> Result<()> {
         }
     }
     mesh.in_view(revision, Duration::from_secs(10)).await
+}
+
+async fn provision_queue(mesh: &Mesh) -> Result<Tenant> {
+    let tenant = Tenant::create(mesh, "acme", &[]).await?;
+    tenant.put_centre(mesh, "[queues.support]").await?;
+    tenant.put_menu(mesh, "hotline", QUEUE_MENU).await?;
+    let to_menu = vec![RouteCandidate::new("app/hotline", 0, 1)];
+    mesh.client().allocate(&tenant.name, Which::E164(plan::QUEUE_NUMBER.into()), to_menu).await?;
+    mesh.settled().await?;
+    Ok(tenant)
 }
