@@ -24,6 +24,12 @@ impl Router {
                 router.end_service_ticket(entry, "conflict", "queue", None);
             });
         }
+        // The order was lost with the caller's POP, and the call was resumed from before it.
+        if let Some(order) = self.tickets.final_orders.remove(id.as_str())
+            && matches!(put.state, CallState::Active { .. } | CallState::Held { .. })
+        {
+            return self.send_order(link, &id, order);
+        }
         self.drop_claims(&id);
         let Some(mut entry) = self.tickets.take(&id).or_else(|| self.admit_call(link, &put)) else {
             return;
@@ -165,6 +171,11 @@ impl Router {
         });
         if !may_remove {
             return self.forget_former_link(link, id);
+        }
+        if let Some((order @ (Order::End | Order::Transfer { .. }), _)) =
+            self.tickets.get(id).and_then(|entry| entry.last_order.clone())
+        {
+            self.tickets.final_orders.insert(id.into(), order);
         }
         self.change_ticket(id, Self::finish);
         self.end_claims(id);

@@ -218,6 +218,8 @@ pub(super) struct Tickets {
     /// The last tickets that ended. A call has `None`.
     pub(super) ended: BTreeMap<Name, Option<Ending>>,
     ended_order: VecDeque<Name>,
+    /// The agent's `End` or `Transfer` for the calls in `ended`.
+    pub(super) final_orders: BTreeMap<Name, Order>,
 }
 
 impl Tickets {
@@ -286,6 +288,7 @@ impl Tickets {
             && let Some(oldest) = self.ended_order.pop_front()
         {
             self.ended.remove(&oldest);
+            self.final_orders.remove(&oldest);
         }
     }
 }

@@ -177,6 +177,16 @@ fn a_reloaded_page_sees_its_call_and_recovers_it_once() {
 }
 
 #[test]
+fn an_end_that_was_lost_with_the_callers_pop_is_repeated() {
+    let mut scene = talking(json!({}));
+    scene.ok("ann", json!({"type": "end", "ticket": "c"}));
+    scene.send(PROGRAMS, ToRouter::Remove { ticket: "c".into() });
+    scene.put(PROGRAMS, "c");
+    assert_eq!(scene.orders_of("c"), [&Order::End; 2]);
+    assert_eq!(scene.items("ann"), ["c wrap_up"]);
+}
+
+#[test]
 fn each_command_reaches_the_program_once() {
     let mut scene = talking(json!({"dial": ["+49"]}));
     let number = TransferTarget::Number("+4930555".into());
