@@ -153,7 +153,10 @@ impl Router {
         let Some(pool) = self.roster.pools.get(channel) else { return Vec::new() };
         let mut qualified = pool.available.clone();
         for skill in &class.require {
-            qualified = self.roster.with_skill(&qualified, skill);
+            qualified = self.roster.with_skill(qualified, skill);
+        }
+        if qualified.is_empty() {
+            return Vec::new();
         }
         if let Some(name) = &class.agent {
             let slot = self.roster.find(name).filter(|slot| qualified.contains(*slot));
@@ -164,8 +167,10 @@ impl Router {
                 agents,
             }));
         }
-        let speakers =
-            class.language_skill.as_ref().map(|skill| self.roster.with_skill(&qualified, skill));
+        let speakers = class
+            .language_skill
+            .as_ref()
+            .map(|skill| self.roster.with_skill(qualified.clone(), skill));
         let mut steps = Vec::new();
         for (index, step) in queue.steps.iter().enumerate().filter(|(_, step)| step.is_open) {
             let among = speakers.as_ref().filter(|_| !step.config.any_language);

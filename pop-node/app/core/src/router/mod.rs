@@ -255,7 +255,9 @@ impl Router {
                 Some(Timer::Watcher(socket)) => {
                     // It can cost as much as a whole batch of other timers.
                     self.settle_agents();
-                    self.update_watcher(socket);
+                    if self.update_watcher(socket) {
+                        return;
+                    }
                     break;
                 }
                 None => break,
@@ -265,6 +267,8 @@ impl Router {
         if self.tick_at <= now && self.expire_tickets() < BATCH_MAX {
             self.tick_at = now + TICK;
             self.report_positions();
+            // A pass also visits all tickets, so it is left to the next call.
+            return self.settle_agents();
         }
         self.settle_agents();
         if self.releases.is_empty() && self.next_matching().is_some_and(|at| at <= now) {

@@ -82,8 +82,9 @@ impl Roster {
     }
 
     /// Returns those of `agents` who have the skill.
-    pub(super) fn with_skill(&self, agents: &AgentSet, skill: &str) -> AgentSet {
-        self.skills.get(skill).map(|holders| holders.intersection(agents)).unwrap_or_default()
+    pub(super) fn with_skill(&self, mut agents: AgentSet, skill: &str) -> AgentSet {
+        agents.retain(self.skills.get(skill).unwrap_or(&AgentSet::default()));
+        agents
     }
 
     pub(super) fn has_room_for(&self, claims: &Claims) -> bool {

@@ -43,7 +43,7 @@ impl Step {
     fn new(config: QueueStep, roster: &Roster, everybody: &AgentSet) -> Self {
         let needed = config.skills.iter().filter(|(_, level)| **level > 0);
         let holders =
-            needed.fold(everybody.clone(), |agents, (skill, _)| roster.with_skill(&agents, skill));
+            needed.fold(everybody.clone(), |agents, (skill, _)| roster.with_skill(agents, skill));
         let has_levels = |slot: &Slot| {
             config.skills.values().all(|level| *level <= 1)
                 || roster.get(*slot).is_some_and(|agent| agent.has_skills(&config.skills))

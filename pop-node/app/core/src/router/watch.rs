@@ -89,8 +89,10 @@ impl Router {
         }
     }
 
-    pub(super) fn update_watcher(&mut self, socket: SocketId) {
-        let Some(mut watcher) = self.watchers.watchers.remove(&socket) else { return };
+    /// Returns whether it computed the states of the queues, which visits all tickets.
+    pub(super) fn update_watcher(&mut self, socket: SocketId) -> bool {
+        let Some(mut watcher) = self.watchers.watchers.remove(&socket) else { return false };
+        let expired_at = self.watchers.queues_expire_at;
         if self.sockets.get(socket).is_some_and(|client| client.check_token(self.clock).is_ok()) {
             self.send_queues(socket, &mut watcher);
             self.send_agents(socket, &mut watcher);
@@ -101,6 +103,7 @@ impl Router {
         let next = Some(self.clock.now + UPDATE_INTERVAL);
         self.timers.set(Timer::Watcher(socket), &mut watcher.timer, next);
         self.watchers.watchers.insert(socket, watcher);
+        self.watchers.queues_expire_at != expired_at
     }
 
     fn send_queues(&mut self, socket: SocketId, watcher: &mut Watcher) {
