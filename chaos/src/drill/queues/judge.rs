@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use proto::time::Instant;
 
+use super::RING;
 use crate::drill::file::Targets;
 use crate::drill::verdict::{Defect, Row, Run, limits, none};
 use crate::endpoint::centre::{Item, State};
@@ -118,11 +119,15 @@ impl Evidence<'_> {
                 let before = worker.states.iter().rfind(|state| state.at < outage.began);
                 for item in before.iter().flat_map(|state| &state.items) {
                     if item.state == "offered" && is_hit(&outage.pops, worker, item, self.callers) {
-                        let later = offers.iter().chain(&answers);
-                        let next = later
-                            .filter(|(at, next)| *at > outage.began && next.ticket == item.ticket);
-                        let next = next.map(|(at, _)| *at).min().unwrap_or(self.end);
-                        run.delays.push((RINGING, next - outage.began));
+                        let next = |events: &[(Instant, &Item)]| {
+                            let mut later = events.iter().filter(|(at, _)| *at > outage.began);
+                            later.find(|(_, next)| next.ticket == item.ticket).map(|(at, _)| *at)
+                        };
+                        let delay = |at: Instant| at - outage.began;
+                        // Without a new offer, the phone was rung again through another POP.
+                        let rung = next(&answers).map(|at| delay(at).saturating_sub(RING));
+                        let delay = next(&offers).map(delay).or(rung).unwrap_or(delay(self.end));
+                        run.delays.push((RINGING, delay));
                     }
                 }
             }

@@ -75,9 +75,12 @@ pub(super) async fn run(
     let mut runner = Runner::open(drill, context).await?;
     let line = runner.form_line().await?;
     screen.line(&format!("  {}{} callers are in the queue", context.label, line.len()));
-    for employee in runner.employees.iter().filter(|employee| employee.worker.rings) {
-        employee.page.set_status("available").await?;
-        sleep((RING + TALK) * 2 / u32::try_from(runner.employees.len())?).await;
+    let interval = (RING + TALK) / u32::try_from(runner.employees.len())?;
+    for number in 0..runner.employees.len() {
+        if let Some(employee) = runner.employees.get(number) {
+            employee.page.set_status("available").await?;
+        }
+        runner.work(interval, |_| false).await;
     }
     let wall = SystemTime::now() + drill.first_fault();
     let fault = runner.inject(context, screen).await?;
