@@ -127,7 +127,8 @@ impl Evidence<'_> {
                         // Without a new offer, the phone was rung again through another POP.
                         let rung = next(&answers).map(|at| delay(at).saturating_sub(RING));
                         let delay = next(&offers).map(delay).or(rung).unwrap_or(delay(self.end));
-                        run.delays.push((RINGING, delay));
+                        // Zero means that the answer was already on its way.
+                        run.delays.extend((!delay.is_zero()).then_some((RINGING, delay)));
                     }
                 }
             }
