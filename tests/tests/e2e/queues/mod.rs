@@ -1,5 +1,7 @@
 //! Callers wait in queues, and agents on SIP phones answer.
 
+mod reports;
+
 use std::net::IpAddr;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
