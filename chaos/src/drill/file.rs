@@ -105,6 +105,8 @@ pub struct Load {
     pub sipp: u8,
     /// Calls to baresip, beside the others.
     pub baresip: u8,
+    /// The POP beside which browsers take the place of the carrier.
+    pub browsers: Option<String>,
     /// The POP beside which registered phones take the place of the carrier.
     pub phones: Option<String>,
     /// The number of a queue's agents whose phones are beside each POP.
@@ -199,6 +201,8 @@ pub struct Targets {
 pub struct Limits {
     /// Of the median.
     pub p50: Option<Duration>,
+    /// Of the 95th percentile, which is reported only if it has a limit.
+    pub p95: Option<Duration>,
     /// Of the 99th percentile.
     pub p99: Option<Duration>,
     /// Of the greatest.
@@ -257,6 +261,7 @@ struct RawLoad {
     sipp: u8,
     #[serde(default)]
     baresip: u8,
+    browsers: Option<String>,
     phones: Option<String>,
     #[serde(default)]
     agents: BTreeMap<String, u8>,
@@ -315,6 +320,7 @@ struct RawVerdict {
 #[serde(deny_unknown_fields)]
 struct RawLimits {
     p50: Option<String>,
+    p95: Option<String>,
     p99: Option<String>,
     max: Option<String>,
 }
@@ -551,6 +557,7 @@ impl RawLoad {
             shares,
             sipp: self.sipp,
             baresip: self.baresip,
+            browsers: self.browsers,
             phones: self.phones,
             agents: self.agents,
             new: new.transpose()?,
@@ -617,6 +624,7 @@ impl RawLimits {
             |text: Option<String>, name| text.map(|text| duration(&text).context(name)).transpose();
         Ok(Limits {
             p50: read(self.p50, "p50")?,
+            p95: read(self.p95, "p95")?,
             p99: read(self.p99, "p99")?,
             max: read(self.max, "max")?,
         })

@@ -15,6 +15,7 @@
 
 mod account;
 mod agents;
+mod browsers;
 pub mod carriers;
 mod external_peers;
 pub mod fault;
@@ -54,10 +55,12 @@ use crate::lab::{self, Topology};
 use crate::screen::Screen;
 
 /// The drills that are compiled in: name, text.
-const BUILT_IN: [(&str, &str); 26] = [
+const BUILT_IN: [(&str, &str); 28] = [
     ("app-host-kill", include_str!("../../drills/app-host-kill.toml")),
     ("app-kill", include_str!("../../drills/app-kill.toml")),
     ("app-pop-kill", include_str!("../../drills/app-pop-kill.toml")),
+    ("browsers-pop-kill", include_str!("../../drills/browsers-pop-kill.toml")),
+    ("browsers-pop-silent", include_str!("../../drills/browsers-pop-silent.toml")),
     ("carriers", include_str!("../../drills/carriers.toml")),
     ("clock-jump", include_str!("../../drills/clock-jump.toml")),
     ("control-plane-gone", include_str!("../../drills/control-plane-gone.toml")),
@@ -270,6 +273,7 @@ pub async fn perform(drill: Drill, settings: &Settings, screen: &mut Screen) -> 
     if drill.has_queue() {
         rows.extend(queues::judge::rows(&runs, &drill.verdict));
     }
+    rows.extend(drill.load.browsers.is_some().then(|| browsers::row(&runs)));
     Ok(Outcome { drill, runs, rows })
 }
 
@@ -326,6 +330,9 @@ async fn lane(
             match drill.has_menu() {
                 true => Box::pin(menus::run(drill, &context, screen)).await,
                 false if drill.has_queue() => Box::pin(queues::run(drill, &context, screen)).await,
+                false if drill.load.browsers.is_some() => {
+                    Box::pin(browsers::run(drill, &context, screen)).await
+                }
                 false => runner::run(drill, &context, turn, screen).await,
             }
         });

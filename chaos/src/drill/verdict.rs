@@ -239,9 +239,9 @@ fn share(part: usize, of: usize) -> f64 {
 
 pub(super) fn limits(rows: &mut Vec<Row>, name: &str, mut values: Vec<Duration>, limits: &Limits) {
     values.sort_unstable();
-    for (label, percent, limit) in
-        [("p50", 50.0, limits.p50), ("p99", 99.0, limits.p99), ("max", 100.0, limits.max)]
-    {
+    let p95 = limits.p95.map(|_| ("p95", 95.0, limits.p95));
+    let tail = [("p99", 99.0, limits.p99), ("max", 100.0, limits.max)];
+    for (label, percent, limit) in [("p50", 50.0, limits.p50)].into_iter().chain(p95).chain(tail) {
         let ms = |duration: Duration| duration.as_secs_f64() * 1e3;
         rows.push(Row {
             name: format!("{name}, {label}"),
@@ -276,7 +276,7 @@ mod tests {
         let limit = |s| Some(Duration::from_secs(s));
         Targets {
             preserved: Some(99.5),
-            audio_back: Limits { p50: limit(2), p99: limit(5), max: None },
+            audio_back: Limits { p50: limit(2), p99: limit(5), ..Limits::default() },
             new_calls: Some(99.9),
             ..Targets::default()
         }

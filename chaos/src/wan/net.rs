@@ -128,6 +128,33 @@ impl Net {
         ip(&["-n", &site.namespace, "link", "set", "near", state])
     }
 
+    /// Moves a site's end of the WAN into our own namespace, and returns its far address.
+    pub fn attach(&self, site: usize) -> Result<IpAddr> {
+        let site = self.sites.get(site).context("no such site")?;
+        let tun = site.tun();
+        ip(&[
+            "-n",
+            &site.namespace,
+            "link",
+            "set",
+            &tun,
+            "netns",
+            &std::process::id().to_string(),
+        ])?;
+        ip(&["addr", "add", &format!("{}/24", site.far), "dev", &tun])?;
+        // Several attached sites all send through the first one's device.
+        std::fs::write(format!("/proc/sys/net/ipv4/conf/{tun}/rp_filter"), "2")?;
+        ip(&["link", "set", &tun, "up"])?;
+        Ok(site.far)
+    }
+
+    /// Makes the WAN a site's only link and its default route.
+    pub fn route_by_wan(&self, site: usize) -> Result<()> {
+        self.set_near(site, false)?;
+        let site = self.sites.get(site).context("no such site")?;
+        ip(&["-n", &site.namespace, "route", "add", "default", "dev", &site.tun()])
+    }
+
     /// What one direction did so far.
     pub fn counters(&self, from: usize, to: usize) -> Counters {
         lock(&self.shared).links.get(&(from, to)).map(Link::counters).unwrap_or_default()
@@ -173,7 +200,7 @@ impl Site {
         ip(&["link", "set", veth, "up"])?;
         ip(&["-n", name, "addr", "add", &format!("{}/24", self.near), "dev", "near"])?;
         ip(&["-n", name, "link", "set", "near", "up"])?;
-        let tun = format!("{}t", self.namespace);
+        let tun = self.tun();
         let device = DeviceBuilder::new().name(&tun).layer(Layer::L3).inherit_enable_state();
         let device = device.build_sync().context("no TUN device (/dev/net/tun)")?;
         device.set_nonblocking(true)?;
@@ -181,6 +208,10 @@ impl Site {
         ip(&["-n", name, "addr", "add", &format!("{}/24", self.far), "dev", &tun])?;
         ip(&["-n", name, "link", "set", &tun, "mtu", "1500", "up"])?;
         Ok(device)
+    }
+
+    fn tun(&self) -> String {
+        format!("{}t", self.namespace)
     }
 
     fn remove(&self) {

@@ -9,7 +9,7 @@ mod announce;
 mod app_nodes;
 mod bfd;
 mod bgp;
-mod browser_harness;
+mod browsers;
 mod calls;
 mod check;
 mod dashboards;

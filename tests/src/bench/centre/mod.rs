@@ -1,5 +1,6 @@
 //! The contact centre.
 
+mod agents;
 mod phones;
 mod routing;
 
@@ -7,7 +8,7 @@ use anyhow::{Result, ensure};
 
 use super::Table;
 
-const GROUPS: [&str; 2] = ["routing", "phones"];
+const GROUPS: [&str; 3] = ["routing", "phones", "agents"];
 
 pub(super) async fn run(arguments: &[String]) -> Result<Table> {
     let is_quick = arguments.iter().any(|argument| argument == "--quick");
@@ -22,6 +23,10 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
     if is_wanted("phones") {
         let measured = phones::measure(&mut table, is_quick).await;
         table.end_group("phones", measured)?;
+    }
+    if is_wanted("agents") {
+        let measured = agents::measure(&mut table, is_quick).await;
+        table.end_group("agents", measured)?;
     }
     Ok(table)
 }

@@ -1,0 +1,81 @@
+//! What a page is told when it is refused, and what operators can read of its secrets.
+
+use std::fs::{self, File};
+
+use anyhow::{Context, Result, ensure};
+use chaos::lab::browsers::Tenant;
+use chaos::peers::browser::{Engine, Library, Page, Phone};
+use serde_json::json;
+use tests::scene::IAD;
+
+use super::{Stage, USERS};
+use crate::machine::logged;
+use crate::run;
+
+/// `{"alg":"none"}` in Base64.
+const UNSIGNED: &str = "eyJhbGciOiJub25lIn0";
+/// Makes the page describe a certificate that it does not have.
+const WRONG_FINGERPRINT: &str = "(send => WebSocket.prototype.send = function (text) {
+    send.call(this, text.replace(/(a=fingerprint:sha-256 ).{11}/g, (_, name) => name + '00:00:00:00'));
+})(WebSocket.prototype.send)";
+
+async fn expect_error(phone: &Phone, error: &str) -> Result<()> {
+    phone.wait_for(|state| state.error.as_deref() == Some(error)).await.map(drop)
+}
+
+/// Returns the tokens that were used.
+async fn refuse_tokens(stage: &Stage, page: &Page) -> Result<Vec<String>> {
+    let other = Tenant::create(&stage.scene.mesh, "other", &[]).await?;
+    let expiry = std::time::UNIX_EPOCH.elapsed()?.as_secs() - 600;
+    let claims = stage.token("unsigned")?.split('.').nth(1).context("no claims")?.to_owned();
+    let tokens = [
+        ("expired", stage.tenant.token("expired", &json!({"exp": expiry}))?),
+        ("foreign", other.token("foreign", &json!({"aud": stage.tenant.trunk}))?),
+        ("unsigned", format!("{UNSIGNED}.{claims}.")),
+    ];
+    for library in [Library::JsSip, Library::SipJs] {
+        for (user, token) in &tokens {
+            let phone = Phone::add(page, library, &stage.options(user, token)).await?;
+            expect_error(&phone, &format!("401 token_{user}")).await?;
+        }
+    }
+    Ok(tokens.map(|(_, token)| token).to_vec())
+}
+
+#[test]
+fn long_refusals_have_names_and_secrets_stay_out_of_logs_and_traces() {
+    run(async {
+        let mut stage = Stage::start(|plan| plan.log = "trace".into()).await?;
+        let dir = stage.scene.mesh.dir().to_owned();
+        let mut trace = stage.scene.mesh.meshctl_command(&["trace", "--trunk=acme-web", "--whole"]);
+        trace.stdout(File::create(dir.join("log/trace"))?).stderr(File::create(dir.join("notes"))?);
+        let _trace = trace.spawn()?;
+        logged(&dir.join("notes"), "tracing acme-web").await?;
+        let (_browser, page) = stage.open(Engine::Chromium).await?;
+        let mut secrets = refuse_tokens(&stage, &page).await?;
+
+        let token = stage.token(USERS[0])?;
+        let phone = Phone::add(&page, Library::JsSip, &stage.options(USERS[0], &token)).await?;
+        phone.wait_for(|state| state.is_registered).await?;
+        phone.call("+442079460142").await?;
+        expect_error(&phone, "403 dial_forbidden").await?;
+        phone.call(IAD).await?;
+        stage.converse(&phone).await?;
+        stage.hang_up(&phone).await?;
+        page.run(WRONG_FINGERPRINT).await?;
+        phone.call(IAD).await?;
+        logged(&dir.join("data/fra1/cdr.jsonl"), "wrong_fingerprint").await?;
+
+        logged(&dir.join("log/trace"), "Authorization: ").await?;
+        let key = fs::read_to_string(&stage.tenant.key_file)?;
+        secrets.extend([token, key.lines().nth(2).context("no key")?.to_owned()]);
+        for file in fs::read_dir(dir.join("log"))? {
+            let path = file?.path();
+            let text = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
+            for part in secrets.iter().flat_map(|it| it.split('.')).filter(|it| it.len() > 40) {
+                ensure!(!text.contains(part), "{} has {part}", path.display());
+            }
+        }
+        Ok(())
+    });
+}
