@@ -1,6 +1,7 @@
 //! The contact centre.
 
 mod agents;
+mod browsers;
 mod phones;
 mod routing;
 
@@ -8,7 +9,7 @@ use anyhow::{Result, ensure};
 
 use super::Table;
 
-const GROUPS: [&str; 3] = ["routing", "phones", "agents"];
+const GROUPS: [&str; 5] = ["routing", "phones", "agents", "browsers", "legs"];
 
 pub(super) async fn run(arguments: &[String]) -> Result<Table> {
     let is_quick = arguments.iter().any(|argument| argument == "--quick");
@@ -27,6 +28,14 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
     if is_wanted("agents") {
         let measured = agents::measure(&mut table, is_quick).await;
         table.end_group("agents", measured)?;
+    }
+    if is_wanted("browsers") {
+        let measured = browsers::measure_failover(&mut table, is_quick).await;
+        table.end_group("browsers", measured)?;
+    }
+    if is_wanted("legs") {
+        let measured = browsers::measure_legs(&mut table, is_quick).await;
+        table.end_group("legs", measured)?;
     }
     Ok(table)
 }

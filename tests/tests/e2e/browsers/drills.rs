@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use chaos::drill::fault::Verb;
+use chaos::drill::fault::{Fault, Target, Verb};
 use chaos::drill::{self, Drill, Settings};
 use chaos::lab::bin_dir;
 use chaos::screen::Screen;
@@ -40,5 +40,16 @@ fn long_drain() {
     run(perform("browsers-pop-kill", 1, |drill| {
         drill.load.calls = 4;
         drill.faults[0].verb = Verb::Drain;
+    }));
+}
+
+#[test]
+fn long_two_takeovers_in_a_row() {
+    run(perform("browsers-pop-kill", 2, |drill| {
+        drill.load.calls = 4;
+        // The other leg's POP takes the calls over, and of sipp only the callee can follow.
+        drill.load.flows.truncate(1);
+        let target = Target::Pop("sin1".into());
+        drill.faults.push(Fault { at: Duration::from_secs(11), target, ..drill.faults[0].clone() });
     }));
 }
