@@ -1,8 +1,11 @@
 import type { EndEvent, RTCSession } from "jssip/lib/RTCSession";
 import { VoxmeshError } from "./error";
 
-/** Time without audio after a disruption until ICE is restarted. */
-const RESTART_MS = 1_500;
+/**
+ * Time without audio after a disruption until ICE is restarted. A dead socket must be noticed first,
+ * because JsSIP ends a call whose re-INVITE is in flight when the socket closes.
+ */
+const RESTART_MS = 3_000;
 /** The same at a POP that may still be taking the call over, and would answer 481 until then. */
 const RESTART_ELSEWHERE_MS = 7_000;
 const STATS_INTERVAL_MS = 500;

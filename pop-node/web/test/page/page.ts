@@ -21,28 +21,10 @@ function addAgent(user: string, nodes: string[], autoAnswer: boolean): void {
   agents[user] = new Agent({ phone, nodes, autoAnswer });
 }
 
-/** Sends a tone, or the microphone, to the meter `name` within this page. Returns the track. */
-async function loop(name: string, hz?: number): Promise<MediaStreamTrack | undefined> {
-  const sender = new RTCPeerConnection();
-  const receiver = new RTCPeerConnection();
-  const meter = new Meter();
-  meters[name] = meter;
-  meter.listen(receiver);
-  sender.onicecandidate = ({ candidate }) => candidate && receiver.addIceCandidate(candidate);
-  receiver.onicecandidate = ({ candidate }) => candidate && sender.addIceCandidate(candidate);
-  const [track] = (hz ? tone(hz) : permission).getTracks();
-  if (track) sender.addTrack(track);
-  await sender.setLocalDescription();
-  await receiver.setRemoteDescription(sender.localDescription as RTCSessionDescription);
-  await receiver.setLocalDescription();
-  await sender.setRemoteDescription(receiver.localDescription as RTCSessionDescription);
-  return track;
-}
-
 // Browsers offer all their addresses only to a page that has the microphone.
 const permission = await navigator.mediaDevices.getUserMedia({
   audio: { echoCancellation: false, noiseSuppression: false, autoGainControl: false },
 });
 Object.assign(globalThis, {
-  lab: { phones, meters, agents, addPhone, addAgent, loop, permission },
+  lab: { phones, meters, agents, addPhone, addAgent, permission },
 });

@@ -1,11 +1,12 @@
 //! Browsers in an office behind a router with NAT. The POPs have the addresses of the guide.
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use chaos::lab::process::{Process, start_in};
+use chaos::peers::browser::{CallState, Engine, Library};
 use serde_json::json;
 use tests::scene::IAD;
 
-use super::Stage;
+use super::{BERT, PAGE, Stage, USERS};
 use crate::machine::{run_apart, sh};
 
 /// The router changes every port, and gives each address of the office another public one.
@@ -30,6 +31,9 @@ ip netns exec router nft 'table ip router {
     ip saddr 192.168.1.3 snat to 192.0.2.254 random
   }
 }'";
+const CHANGE_OF_ADDRESS: &str = "
+ip -n office address add 192.168.1.3/24 dev eth0
+ip -n office route add default via 192.168.1.1";
 
 async fn start_office() -> Result<Stage> {
     sh(NETWORK)?;
@@ -76,5 +80,33 @@ fn long_each_library_is_a_phone_through_coturn() {
         sh("ip netns exec router nft add rule ip router firewall ip protocol udp drop")?;
         let coturn = start_coturn(&mut stage)?;
         stage.use_each_library_in_each_browser().await.with_context(|| coturn.log_tail(20))
+    });
+}
+
+#[test]
+fn long_calls_survive_a_change_of_the_browsers_address() {
+    run_apart("browsers::network::long_calls_survive_a_change_of_the_browsers_address", async {
+        let stage = start_office().await?;
+        let (_chromium, first) = stage.open(Engine::Chromium).await?;
+        let (_firefox, second) = stage.open(Engine::Firefox).await?;
+        let caller = stage.register(&first, Library::Voxmesh, USERS[0], PAGE).await?;
+        let callee = stage.register(&second, Library::Voxmesh, USERS[1], BERT).await?;
+        caller.call(&format!("+{}", USERS[1])).await?;
+        let ears = [(&caller, BERT), (&callee, PAGE)];
+        for (phone, hz) in ears {
+            phone.wait_for_tone(hz).await?;
+        }
+        sh("ip -n office address flush dev eth0")?;
+        for (phone, hz) in ears {
+            phone.wait_for_hearing(|hearing| !hearing.hears(hz)).await?;
+        }
+        sh(CHANGE_OF_ADDRESS)?;
+        for (phone, hz) in ears {
+            phone.wait_for_tone(hz).await.context("at the new address")?;
+        }
+        caller.hang_up().await?;
+        let state = callee.wait_for_call(CallState::Ended).await?;
+        ensure!(state.error.as_deref() == Some("Terminated"), "{state:?}");
+        Ok(())
     });
 }
