@@ -34,7 +34,7 @@ pub use table::{Figure, Table, Target};
 pub const BENCHES: [(&str, &str); 14] = [
     (
         "centre",
-        "routing decisions with 10,000 waiting tickets and 1,000 agents, and the time from a free agent to two-way audio (about 2 min; [--quick] [routing phones])",
+        "routing decisions with 10,000 waiting tickets and 1,000 agents, the time from a free agent to two-way audio, and the failover and CPU of browsers ([--quick] [routing phones agents browsers legs])",
     ),
     (
         "control",

@@ -1,6 +1,6 @@
 // The page that chaos/src/peers/browser drives through the global `lab`.
 import { Agent, type Phone } from "voxmesh";
-import { Meter, tone } from "./audio";
+import { Meter } from "./audio";
 import { jssip, type Options, sipjs, type TestPhone, voxmesh } from "./phones";
 
 const LIBRARIES = { voxmesh, jssip, sipjs };
