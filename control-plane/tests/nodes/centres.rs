@@ -89,7 +89,7 @@ async fn a_centre_is_checked_stored_printed_and_deleted() {
     play(&cluster, "anna", "trunks put acme-web --pop fra1 --host 192.0.2.1 --set phone.kind=none");
     let expected =
         [NO_POP, "centre_no_node", "centre_no_grant", "centre_wrong_trunk", "centre_no_socket"];
-    assert_eq!(findings(&cluster), expected);
+    eventually("all findings", async || (findings(&cluster) == expected).then_some(())).await;
     play(&cluster, "anna", "centres delete acme\ntrunks delete acme-web");
     cluster.stop().await;
 }

@@ -24,6 +24,7 @@ impl Mesh {
 
     async fn start_linked(network: u8) -> Self {
         let mesh = Self::start(network, 2, "");
+        mesh.await_page(0, "/status", r#""links":["n1"]"#).await;
         mesh.await_page(1, "/status", r#""links":["n0"]"#).await;
         mesh
     }
