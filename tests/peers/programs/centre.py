@@ -18,18 +18,15 @@ def log(fields: dict[str, object]) -> None:
     os.write(1, f"{json.dumps(fields)}\n".encode())
 
 
-@app.post("/events")
 def receive() -> str:
     log(Webhook(Path("events.secret").read_text()).verify(request.get_data(), dict(request.headers)))
     return ""
 
 
-@app.get("/<name>.wav")
 def play(name: str) -> Response:
     return send_file(Path.cwd() / f"{name}.wav", max_age=600)
 
 
-@app.post("/<path>")
 def serve(path: str) -> Response | str:
     signature = request.headers["X-Twilio-Signature"]
     if not any(validator.validate(request.url, request.form, signature) for validator in validators):
@@ -49,4 +46,7 @@ def serve(path: str) -> Response | str:
     return str(reply)
 
 
+app.add_url_rule("/events", view_func=receive, methods=["POST"])
+app.add_url_rule("/<name>.wav", view_func=play)
+app.add_url_rule("/<path>", view_func=serve, methods=["POST"])
 app.run(sys.argv[1], 8081)
