@@ -16,6 +16,8 @@ pub enum Kind {
     Pop,
     /// A program of a tenant or of the operator.
     Service,
+    /// A person with an API token. No certificate names one.
+    User,
 }
 
 impl Kind {
@@ -26,6 +28,7 @@ impl Kind {
             Self::Operator => "operator",
             Self::Pop => "pop",
             Self::Service => "service",
+            Self::User => "user",
         }
     }
 }
@@ -68,6 +71,8 @@ pub struct Identity {
     pub name: String,
     /// The region it belongs to.
     pub region: String,
+    /// The groups in an API token; a certificate has none.
+    pub groups: Vec<String>,
 }
 
 impl Identity {
@@ -76,7 +81,19 @@ impl Identity {
         for part in [mesh, region, name] {
             PopId::new(part)?;
         }
-        Ok(Self { mesh: mesh.into(), kind, name: name.into(), region: region.into() })
+        let groups = Vec::new();
+        Ok(Self { mesh: mesh.into(), kind, name: name.into(), region: region.into(), groups })
+    }
+
+    /// Returns the holder of an API token, or `None` for a principal that tokens may not name.
+    pub fn of_token(mesh: &str, principal: &str, groups: &[String]) -> Option<Self> {
+        let (kind, name) = match principal.split_once('/')? {
+            ("service", name) => (Kind::Service, name),
+            ("user", name) => (Kind::User, name),
+            _ => return None,
+        };
+        let groups = groups.to_vec();
+        Some(Self { mesh: mesh.into(), kind, name: name.into(), region: String::new(), groups })
     }
 
     pub fn parse_uri(uri: &str) -> Result<Self, IdentityError> {
@@ -108,6 +125,7 @@ impl Identity {
             Kind::Operator => vec![format!("{}.operator.voxmesh", self.name)],
             Kind::Pop => vec![pop_dns_name(&self.name)],
             Kind::Service => vec![format!("{}.service.voxmesh", self.name)],
+            Kind::User => Vec::new(),
         }
     }
 }
@@ -147,6 +165,7 @@ mod tests {
             ("spiffe://demo/eu/pop", IdentityError::Shape),
             ("spiffe://demo/eu/pop/fra1/x", IdentityError::Shape),
             ("spiffe://demo/eu/king/fra1", IdentityError::Kind),
+            ("spiffe://demo/eu/user/anna", IdentityError::Kind),
             ("spiffe://demo/eu/pop/FRA1", IdentityError::Name(IdError::Character('F'))),
         ] {
             assert_eq!(Identity::parse_uri(uri), Err(error), "{uri}");

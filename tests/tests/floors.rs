@@ -73,7 +73,7 @@ const LAYERS: &[(&str, &str)] = &[
          pop-sip proto",
     ),
     ("control-plane", "control-core mesh-host mesh-identity mesh-storage proto"),
-    ("meshctl", "control-core control-plane mesh-host mesh-identity mesh-storage proto"),
+    ("meshctl", "control-core control-plane mesh-host mesh-identity mesh-storage pop-core proto"),
     ("chaos", "control-core mesh-host mesh-identity mesh-storage pop-media pop-sip proto"),
     ("tests", "app-core chaos control-core mesh-identity pop-core pop-media pop-sip proto"),
 ];

@@ -134,6 +134,7 @@ impl Mesh {
             kind: Kind::Operator,
             name: "lab".into(),
             region: topology.control.first().cloned().unwrap_or_default(),
+            groups: Vec::new(),
         };
         let operator = authority.issue(&operator, "operator-lab", None)?;
         let mut members = plan.controls(&authority)?;

@@ -191,7 +191,8 @@ impl<'a> Plan<'a> {
         };
         let mesh = self.topology.mesh.clone();
         let region = region.to_owned();
-        authority.issue(&Identity { mesh, kind, name, region }, &node.to_string(), Some(ip))
+        let identity = Identity { mesh, kind, name, region, groups: Vec::new() };
+        authority.issue(&identity, &node.to_string(), Some(ip))
     }
 
     fn data_dir(&self, node: &Node) -> Result<PathBuf> {

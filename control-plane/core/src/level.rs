@@ -151,6 +151,7 @@ fn command_level(kind: &Kind) -> u32 {
             CAPS
         }
         Kind::PutObject(_) | Kind::DeleteObject(_) => OBJECTS,
+        Kind::CreateApiToken(_) | Kind::RevokeApiToken(_) | Kind::ApplyConfig(_) => OBJECTS,
     }
 }
 

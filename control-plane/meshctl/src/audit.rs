@@ -115,7 +115,8 @@ async fn page(
     mesh: &Mesh,
     read: Option<ReadOptions>,
 ) -> Result<ListAuditResponse> {
-    let request = ListAuditRequest { consistency: 0, after, page_size: limit, read };
+    let request =
+        ListAuditRequest { consistency: 0, after, page_size: limit, read, ..Default::default() };
     let ask = async |channel, request| {
         let client = AuditClient::new(channel);
         client.max_decoding_message_size(LIST_BYTES_MAX).list(request).await

@@ -42,7 +42,7 @@ pub(crate) async fn members(mesh: &Mesh) -> Result<ListPopsResponse> {
 /// Sends one query to one POP.
 pub(crate) async fn query_pop(mesh: &Mesh, pop: &str, about: About) -> Result<PopAnswer> {
     let question = Some(PopQuestion { number: 0, about: Some(about) });
-    let request = AskPopRequest { pop_id: pop.to_owned(), question };
+    let request = AskPopRequest { pop_id: pop.to_owned(), question, max_age_ms: 0 };
     let ask = async |channel, request| PopsClient::new(channel).ask(request).await;
     mesh.call(request, ask).await?.answer.context("the answer is empty")
 }

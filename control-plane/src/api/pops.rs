@@ -112,7 +112,7 @@ impl Pops for Api {
 
     async fn ask(&self, request: Request<AskPopRequest>) -> Answer<AskPopResponse> {
         answer("Pops.Ask", async {
-            let (caller, AskPopRequest { pop_id, question }) = authorise(request)?;
+            let (caller, AskPopRequest { pop_id, question, .. }) = authorise(request)?;
             let about = question.and_then(|question| question.about);
             let about = about
                 .ok_or_else(|| Failure::invalid("question is missing"))?;
@@ -142,7 +142,7 @@ impl Pops for Api {
                 ));
             }
             self.admit_history(&caller, &about)?;
-            Ok(AskPopResponse { answer: Some(self.ask_pop(pop_id, about).await?) })
+            Ok(AskPopResponse { answer: Some(self.ask_pop(pop_id, about).await?), age_ms: 0 })
         })
         .await
     }

@@ -148,7 +148,7 @@ fn stem(request: &Request) -> Result<String, Problem> {
             let what = format!("is \"{name}\", which is reserved for other certificate files");
             Err(Problem::new("--name", what, "choose a name other than \"ca\" and \"control-…\""))
         }
-        Kind::Operator | Kind::Pop | Kind::Service => Ok(name.clone()),
+        Kind::Operator | Kind::Pop | Kind::Service | Kind::User => Ok(name.clone()),
     }
 }
 

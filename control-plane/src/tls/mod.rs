@@ -157,7 +157,7 @@ impl Credentials {
                     .map_err(|_| rustls::Error::General("name".into()))?;
                 v.verify_server_cert(end, intermediates, &name, &[], time).map(drop)
             }),
-            Kind::Operator | Kind::Pop | Kind::Service => Ok(()),
+            Kind::Operator | Kind::Pop | Kind::Service | Kind::User => Ok(()),
         };
         as_client.and(as_server).map_err(|error| {
             let cert = self.files.cert.display();

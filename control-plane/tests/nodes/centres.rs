@@ -200,7 +200,10 @@ async fn operators_see_all_tickets_and_a_tenants_service_only_its_own() {
     let about = Some(About::Centre(CentreQuestion::default()));
     let question = Some(PopQuestion { number: 0, about });
     let mut pops = PopsClient::new(cluster.channel(cluster.alive().next().unwrap(), "anna"));
-    let refused = pops.ask(AskPopRequest { pop_id: "apps1".into(), question }).await.unwrap_err();
+    let refused = pops
+        .ask(AskPopRequest { pop_id: "apps1".into(), question, max_age_ms: 0 })
+        .await
+        .unwrap_err();
     assert!(refused.message().contains("Centres.Query"), "{refused}");
     cluster.stop().await;
 }

@@ -173,7 +173,7 @@ impl Drop for Nodes {
 }
 
 fn identity(kind: Kind, name: &str) -> Identity {
-    Identity { mesh: MESH.into(), kind, name: name.into(), region: "eu".into() }
+    Identity { mesh: MESH.into(), kind, name: name.into(), region: "eu".into(), groups: Vec::new() }
 }
 
 fn data_dir(dir: &Path, node: usize) -> PathBuf {

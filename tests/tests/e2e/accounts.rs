@@ -240,7 +240,7 @@ async fn are_listed(calls: u32) -> Result<()> {
 
     let about = Some(About::Calls(CallsQuestion { page_size: u32::MAX, ..<_>::default() }));
     let question = Some(PopQuestion { number: 0, about });
-    let request = AskPopRequest { pop_id: "fra1".to_owned(), question };
+    let request = AskPopRequest { pop_id: "fra1".to_owned(), question, max_age_ms: 0 };
     let mut pops = PopsClient::new(scene.mesh.client().channel(0).context("no control node")?);
     let page = eventually("a page", TIMEOUT, async || Ok(pops.ask(request.clone()).await.ok()));
     let page = page.await?.into_inner().answer.unwrap_or_default().document;

@@ -328,6 +328,7 @@ fn noise_on_the_api() {
             kind: Kind::Operator,
             name: "eve".into(),
             region: "eu".into(),
+            groups: Vec::new(),
         };
         let files = authority.issue(&identity, "eve", None)?;
         let ca = scene.mesh.operator().ca.clone();

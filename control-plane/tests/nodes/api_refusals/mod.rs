@@ -351,9 +351,10 @@ fn others() -> Vec<Row> {
             "question",
             c::AskPopRequest {
                 pop_id: "fra1".into(),
-                question: asks(About::Paths(<_>::default()))
+                question: asks(About::Paths(<_>::default())),
+                max_age_ms: 0
             },
-            c::AskPopRequest { pop_id: "fra1".into(), question: None }
+            c::AskPopRequest { pop_id: "fra1".into(), question: None, max_age_ms: 0 }
         ),
         read!(
             "Pops/LiftBan",
@@ -369,11 +370,13 @@ fn others() -> Vec<Row> {
             "question.abort_takeover",
             c::AskPopRequest {
                 pop_id: "fra1".into(),
-                question: asks(About::Calls(<_>::default()))
+                question: asks(About::Calls(<_>::default())),
+                max_age_ms: 0
             },
             c::AskPopRequest {
                 pop_id: "fra1".into(),
-                question: asks(About::AbortTakeover(<_>::default()))
+                question: asks(About::AbortTakeover(<_>::default())),
+                max_age_ms: 0
             }
         ),
         read!(
@@ -458,7 +461,7 @@ fn checks_of_routing() -> Vec<Row> {
         c::TestTrunkRequest { trunk_id, test_id, to: to.into(), ..<_>::default() }
     }
     fn ask(about: About) -> c::AskPopRequest {
-        c::AskPopRequest { pop_id: "fra1".into(), question: asks(about) }
+        c::AskPopRequest { pop_id: "fra1".into(), question: asks(about), max_age_ms: 0 }
     }
     vec![
         read!(

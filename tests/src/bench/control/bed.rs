@@ -216,7 +216,7 @@ pub(super) fn freeze(disk: &Path, frozen: bool) -> Result<()> {
 }
 
 fn identity(kind: Kind, name: &str) -> Identity {
-    Identity { mesh: MESH.into(), kind, name: name.into(), region: "eu".into() }
+    Identity { mesh: MESH.into(), kind, name: name.into(), region: "eu".into(), groups: Vec::new() }
 }
 
 /// Our own address beside a node in a namespace of its own.
