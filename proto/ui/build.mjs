@@ -1,0 +1,109 @@
+// Bundles the browser code. Run it from the root of the repository.
+//
+//   npm run build                     writes the dist/ directories, which are committed so that
+//                                     cargo needs no npm
+//   npm run build -- --check          fails if they differ from what the sources give
+//   npm run build -- --test-page DIR  writes the page that chaos/src/peers/browser drives
+//   npm run build -- --unit-tests     bundles the tests for Node.js, which cannot run TypeScript
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { gzipSync } from "node:zlib";
+import { buildSync } from "esbuild";
+
+const PHONE = "pop-node/web";
+const CONSOLE = "control-plane/console";
+const MAX_CONSOLE_GZIP_BYTES = 110_000;
+const BROWSER = /** @type {const} */ ({
+  bundle: true,
+  format: "esm",
+  target: "es2022",
+  legalComments: "none",
+});
+
+/** @param {string} path */
+const read = (path) => readFileSync(path, "utf8");
+
+/** @param {string} source */
+const generated = (source) => `Generated from ${source} by \`npm run build\`. Do not edit.`;
+
+/** @param {string} directory */
+function licence(directory) {
+  const { name, version } = JSON.parse(read(`${directory}/package.json`));
+  const file = readdirSync(directory).find((file) => /^licen[cs]e/i.test(file));
+  if (!file) throw new Error(`${name} has no licence file`);
+  return `${name} ${version}\n\n${read(`${directory}/${file}`).trim()}`;
+}
+
+/**
+ * Returns a minified bundle that begins with the licences of the packages in it.
+ * @param {string} source
+ * @param {string} entry
+ */
+function bundle(source, entry) {
+  const { outputFiles, metafile } = buildSync({
+    ...BROWSER,
+    entryPoints: [`${source}/${entry}`],
+    alias: entry.startsWith("example/") ? { voxmesh: "./voxmesh.js" } : {},
+    external: ["./voxmesh.js"],
+    minify: true,
+    lineLimit: 500,
+    metafile: true,
+    write: false,
+  });
+  const packages = Object.keys(metafile?.inputs ?? {}).flatMap(
+    (path) => path.match(/^.*node_modules\/(?:@[^/]+\/)?[^/]+/) ?? [],
+  );
+  const notices = [generated(source), ...[...new Set(packages)].sort().map(licence)];
+  return `/*! ${notices.join("\n\n---\n\n")} */\n${outputFiles?.[0]?.text}`;
+}
+
+/**
+ * @param {string} source
+ * @param {string} entry
+ */
+const page = (source, entry) => `${read(`${source}/${entry}`)}<!-- ${generated(source)} -->\n`;
+
+/** Returns the contents of every committed file by its path. */
+function distribution() {
+  const consoleFiles = {
+    [`${CONSOLE}/dist/console.js`]: bundle(CONSOLE, "src/main.tsx"),
+    [`${CONSOLE}/dist/console.css`]: bundle(CONSOLE, "src/console.css"),
+    [`${CONSOLE}/dist/index.html`]: page(CONSOLE, "src/index.html"),
+    [`${CONSOLE}/dist/world.svg`]: read(`${CONSOLE}/src/world.svg`),
+  };
+  const size = Object.values(consoleFiles).reduce((sum, text) => sum + gzipSync(text).length, 0);
+  console.log(`The console has ${size} bytes gzipped, of at most ${MAX_CONSOLE_GZIP_BYTES}.`);
+  if (size > MAX_CONSOLE_GZIP_BYTES) throw new Error("the console is too large");
+  return Object.entries({
+    ...consoleFiles,
+    [`${PHONE}/dist/voxmesh.js`]: bundle(PHONE, "src/voxmesh.ts"),
+    [`${PHONE}/dist/example.js`]: bundle(PHONE, "example/main.ts"),
+    [`${PHONE}/dist/example.css`]: bundle(PHONE, "example/example.css"),
+    [`${PHONE}/dist/index.html`]: page(PHONE, "example/index.html"),
+  });
+}
+
+const [mode, directory] = process.argv.slice(2);
+if (mode === undefined) {
+  for (const source of [PHONE, CONSOLE]) mkdirSync(`${source}/dist`, { recursive: true });
+  for (const [path, text] of distribution()) writeFileSync(path, text);
+} else if (mode === "--check") {
+  for (const [path, text] of distribution()) {
+    if (read(path) === text) continue;
+    console.error(`${path} is out of date. Type: npm run build`);
+    process.exitCode = 1;
+  }
+} else if (mode === "--test-page" && directory) {
+  // The page tests the committed voxmesh.js, not its sources.
+  const alias = { voxmesh: `./${PHONE}/dist/voxmesh.js` };
+  const entryPoints = [`${PHONE}/test/page/page.ts`, `${PHONE}/test/page/worklet.ts`];
+  buildSync({ ...BROWSER, entryPoints, alias, outdir: directory });
+  const page = '<!doctype html><title>Phones</title><script type="module" src="page.js"></script>';
+  writeFileSync(`${directory}/index.html`, page);
+} else if (mode === "--unit-tests") {
+  const contents = [PHONE].map((source) => `import "./${source}/test/unit";`).join("");
+  const outfile = "node_modules/.cache/unit.cjs";
+  buildSync({ stdin: { contents, resolveDir: "." }, bundle: true, platform: "node", outfile });
+} else {
+  console.error("usage: npm run build [-- --check | --test-page DIRECTORY | --unit-tests]");
+  process.exitCode = 2;
+}
