@@ -88,6 +88,8 @@ table! {
         "POP state changes detected by this node as leader, by finding: expired (unreachable), returned or fenced";
     POPS_HELD = "control_pops_held", Gauge,
         "POPs whose heartbeats reach only a minority of control nodes, not marked unreachable because many failed at once";
+    POP_QUESTIONS = "control_pop_questions_total", Counter,
+        "Queries for POPs, by result: asked (sent to the POP), shared (answered with a recent answer) or not_kept (also asked, with no room to keep the answer)";
     PROPOSALS = "control_proposals_total", Counter, "Commands proposed on this node, by result";
     RAFT_APPLIED = "control_raft_applied_index", Gauge, "Last log index applied";
     RAFT_COMMIT = "control_raft_commit_index", Gauge, "Last log index known to be committed";
@@ -347,6 +349,11 @@ pub fn dns_query(outcome: crate::dns::answer::Outcome) {
 /// Records the addresses that DNS steers calls to.
 pub fn dns_targets(count: usize) {
     gauge!(DNS_TARGETS).set(count as f64);
+}
+
+/// Counts a query for a POP.
+pub fn pop_question(result: &'static str) {
+    counter!(POP_QUESTIONS, "result" => result).increment(1);
 }
 
 /// Counts a POP's heartbeat.

@@ -167,6 +167,7 @@ fn fields_level(kind: &Kind) -> u32 {
         Kind::DeleteObject(delete) => level_of_kind(&delete.key),
         Kind::PutTrunk(trunk) if has_level_10_options(trunk) => 10,
         Kind::UpdateTrunk(update) if update.trunk.as_ref().is_some_and(has_level_10_options) => 10,
+        Kind::RegisterPop(pop) if pop.location.is_some() => 10,
         Kind::RegisterPop(pop) if proto::profile::phone::takes_browsers(pop) => 10,
         Kind::PutApp(app) if has_level_10_fields(app) => 10,
         Kind::RecordPops(record) if !record.diagnosed.is_empty() => SICKNESS,

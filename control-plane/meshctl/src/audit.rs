@@ -8,7 +8,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::Subcommand;
+use clap::{Args, Subcommand};
 use control_core::state::audit::Verifier;
 use control_plane::audit::{self, Row, head, hex};
 use control_plane::signature::Trust;
@@ -23,14 +23,18 @@ use crate::values::moment;
 
 /// Rows of one page.
 const PAGE: u32 = 5_000;
+const HEAD: &[&str] = &["ROW", "REVISION", "TIME", "PRINCIPAL", "ACTION", "RESOURCE", "OUTCOME"];
 
 #[derive(Subcommand)]
 pub(crate) enum Audit {
     /// List the most recent audit entries
+    #[command(after_help = "Example:\n  meshctl audit list --resource trunks/telco --changes-only")]
     List {
         /// Maximum number of entries
         #[arg(long, default_value_t = 50)]
         limit: u64,
+        #[command(flatten)]
+        search: Search,
         #[command(flatten)]
         read: Read,
     },
@@ -52,10 +56,39 @@ pub(crate) enum Audit {
     },
 }
 
+#[derive(Args, Default, PartialEq, Eq)]
+pub(crate) struct Search {
+    /// Only entries whose principal contains this text
+    #[arg(long, value_name = "TEXT")]
+    principal: Option<String>,
+    /// Only entries whose action contains this text, such as "delete"
+    #[arg(long, value_name = "TEXT")]
+    action: Option<String>,
+    /// Only entries whose resource contains this text, such as "trunks/"
+    #[arg(long, value_name = "TEXT")]
+    resource: Option<String>,
+    /// Leave out reads and refusals
+    #[arg(long)]
+    changes_only: bool,
+    /// Only entries before this row
+    #[arg(long, value_name = "ROW", value_parser = clap::value_parser!(u64).range(1..))]
+    before: Option<u64>,
+    /// Print the newest entry first
+    #[arg(long)]
+    newest_first: bool,
+}
+
 /// Runs the subcommands that need a connection.
 pub(crate) async fn run(command: Audit, mesh: &Mesh, printer: &Printer) -> Result<()> {
     match command {
-        Audit::List { limit, read } => list(limit, read, mesh, printer).await,
+        // Nodes of every version can answer this one.
+        Audit::List { limit, search, read } if search == Search::default() => {
+            list(limit, read, mesh, printer).await
+        }
+        Audit::List { limit, search, read } => {
+            let rows = find(search, limit, read, mesh).await?;
+            printer.list(&rows, HEAD, &rows.iter().map(cells).collect::<Vec<_>>())
+        }
         Audit::Export { file } if file == Path::new("-") => {
             let mut out = std::io::stdout().lock();
             follow(0, mesh, |row| write(&mut out, row)).await.map(drop)
@@ -115,8 +148,59 @@ async fn page(
     mesh: &Mesh,
     read: Option<ReadOptions>,
 ) -> Result<ListAuditResponse> {
-    let request =
-        ListAuditRequest { consistency: 0, after, page_size: limit, read, ..Default::default() };
+    fetch(mesh, ListAuditRequest { after, page_size: limit, read, ..Default::default() }).await
+}
+
+/// Returns the newest `page_size` rows that pass the filters, or fails if the node ignores them.
+pub(crate) async fn newest(mesh: &Mesh, request: ListAuditRequest) -> Result<ListAuditResponse> {
+    let size = request.page_size;
+    // It takes two rows to see their order.
+    let page_size = if size == 1 { 2 } else { size };
+    let request = ListAuditRequest { newest_first: true, after: 0, page_size, ..request };
+    let mut answer = fetch(mesh, request.clone()).await?;
+    check_search(&answer.rows, &request)?;
+    answer.rows.truncate(if size == 1 { 1 } else { usize::MAX });
+    Ok(answer)
+}
+
+/// Detects a node that does not know searches: it returns all rows, oldest first.
+fn check_search(rows: &[AuditRow], request: &ListAuditRequest) -> Result<()> {
+    ensure!(
+        rows.is_sorted_by(|a, b| a.sequence > b.sequence)
+            && rows.iter().all(|row| audit::is_selected(row, request)),
+        "the control node is too old to search the audit log: upgrade it, or use `meshctl audit export`"
+    );
+    Ok(())
+}
+
+async fn find(search: Search, limit: u64, read: Read, mesh: &Mesh) -> Result<Vec<Row>> {
+    let mut request = ListAuditRequest {
+        principal: search.principal.unwrap_or_default(),
+        action: search.action.unwrap_or_default(),
+        resource: search.resource.unwrap_or_default(),
+        changes_only: search.changes_only,
+        before: search.before.unwrap_or(0),
+        read: read.options(),
+        ..Default::default()
+    };
+    let mut rows: Vec<Row> = Vec::new();
+    while let left @ 1.. = limit.saturating_sub(rows.len() as u64) {
+        request.page_size = u32::try_from(left).map_or(PAGE, |left| left.min(PAGE));
+        let page = newest(mesh, request.clone()).await?.rows;
+        let is_last = page.len() < request.page_size as usize;
+        request.before = page.last().map_or(0, |row| row.sequence);
+        rows.extend(page.into_iter().map(Row::from));
+        if is_last {
+            break;
+        }
+    }
+    if !search.newest_first {
+        rows.reverse();
+    }
+    Ok(rows)
+}
+
+async fn fetch(mesh: &Mesh, request: ListAuditRequest) -> Result<ListAuditResponse> {
     let ask = async |channel, request| {
         let client = AuditClient::new(channel);
         client.max_decoding_message_size(LIST_BYTES_MAX).list(request).await
@@ -154,7 +238,7 @@ async fn list(limit: u64, read: Read, mesh: &Mesh, printer: &Printer) -> Result<
         anyhow::Ok((rows, next.unwrap_or_default()))
     };
     let layout = Layout {
-        head: &["ROW", "REVISION", "TIME", "PRINCIPAL", "ACTION", "RESOURCE", "OUTCOME"],
+        head: HEAD,
         row: |row: &AuditRow| cells(&Row::from(row.clone())),
         document: |row: &AuditRow| Row::from(row.clone()),
     };
@@ -244,6 +328,17 @@ mod tests {
         let path = dir.join("audit.ndjson");
         std::fs::write(&path, lines.concat()).unwrap();
         path
+    }
+
+    #[test]
+    fn a_node_that_ignores_a_search_is_detected() {
+        let search =
+            |resource: &str| ListAuditRequest { resource: resource.into(), ..<_>::default() };
+        let mut rows = rows();
+        assert!(check_search(&rows[..2], &search("")).is_err(), "oldest first");
+        assert!(check_search(&rows[..1], &search("t2")).is_err(), "not filtered");
+        rows.reverse();
+        check_search(&rows, &search("trunks/")).unwrap();
     }
 
     #[test]

@@ -29,6 +29,7 @@ mod reads;
 mod router;
 mod routing;
 mod secrets;
+mod shared_answers;
 mod shelves;
 mod tenants;
 mod tokens;
@@ -81,6 +82,7 @@ struct Shared {
     hub: Arc<Hub>,
     liveness: Arc<Liveness>,
     questions: crate::pop_queries::PopQueries,
+    answers: shared_answers::SharedAnswers,
     mesh: String,
     issuing: Option<CertificateIssuer>,
     reads: reads::Reads,
@@ -133,6 +135,7 @@ impl Api {
             hub,
             liveness,
             questions: crate::pop_queries::PopQueries::default(),
+            answers: shared_answers::SharedAnswers::default(),
             mesh,
             issuing,
             reads,

@@ -112,7 +112,7 @@ impl Pops for Api {
 
     async fn ask(&self, request: Request<AskPopRequest>) -> Answer<AskPopResponse> {
         answer("Pops.Ask", async {
-            let (caller, AskPopRequest { pop_id, question, .. }) = authorise(request)?;
+            let (caller, AskPopRequest { pop_id, question, max_age_ms }) = authorise(request)?;
             let about = question.and_then(|question| question.about);
             let about = about
                 .ok_or_else(|| Failure::invalid("question is missing"))?;
@@ -142,7 +142,11 @@ impl Pops for Api {
                 ));
             }
             self.admit_history(&caller, &about)?;
-            Ok(AskPopResponse { answer: Some(self.ask_pop(pop_id, about).await?), age_ms: 0 })
+            let max_age = Duration::from_millis(max_age_ms.into());
+            let ask = self.ask_pop(pop_id.clone(), about.clone());
+            let (answer, age) = self.0.answers.get(&pop_id, &about, max_age, ask).await?;
+            let age_ms = u32::try_from(age.as_millis()).unwrap_or(u32::MAX);
+            Ok(AskPopResponse { answer: Some(answer), age_ms })
         })
         .await
     }
@@ -215,6 +219,7 @@ impl Api {
                 format!("POP \"{pop_id}\" has too many pending queries: retry"),
             ),
         })?;
+        telemetry::pop_question("asked");
         let answer = tokio::time::timeout(ANSWER, answer).await;
         let answer = answer.ok().and_then(Result::ok).ok_or_else(|| {
             let message = format!(

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use control_core::state::audit::{AuditChainError, Verifier};
 pub use follow::start;
 use mesh_host::input::Limit;
-use proto::control::AuditRow;
+use proto::control::{AuditRow, ListAuditRequest};
 pub use row::Row;
 
 pub use crate::hex::hex;
@@ -54,6 +54,15 @@ impl ExportError {
         let path = path.to_owned();
         move |error| Self::Io { path, error }
     }
+}
+
+/// Returns whether a row passes the filters of a request.
+pub fn is_selected(row: &AuditRow, request: &ListAuditRequest) -> bool {
+    row.principal.contains(&request.principal)
+        && row.action.contains(&request.action)
+        && row.resource.contains(&request.resource)
+        && (request.before == 0 || row.sequence < request.before)
+        && (!request.changes_only || row.reason == 0 && row.action != "read")
 }
 
 /// Verifies a file, or all files of a directory in their order, without the mesh.

@@ -156,7 +156,9 @@ pub(super) fn answer_operators(
     tokio::spawn(async move {
         while let Some(OperatorQuery { question, answer }) = questions.recv().await {
             let response = match question.about {
-                Some(About::Paths(about)) => Some(on_paths(&about, &links, clock).await),
+                Some(About::Paths(about)) => {
+                    Some(on_paths(&about, &links, &<_>::default(), clock).await)
+                }
                 Some(About::Erasure(wanted)) => Some(eraser.answer(&wanted)),
                 Some(About::Facts(about)) => centres.facts(&about).await.map(Ok),
                 Some(About::Centre(about)) => centres.answer(&about).await.map(Ok),

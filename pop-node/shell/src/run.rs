@@ -384,6 +384,7 @@ pub fn control_settings(config: &Config, links: &link::Links) -> control::Settin
         overlay_address: config.overlay_advertise.join(","),
         sip_addresses: config.public_sip_addresses(),
         phone_addresses: config.public_phone_addresses(),
+        location: config.location.clone(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         // The control plane fills in the rest.
         ..<_>::default()

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use mesh_host::service::SIGNER_SOCKET;
-use proto::control::Member;
+use proto::control::{Location, Member};
 use proto::identity::Identity;
 
 use crate::place::Layout;
@@ -30,6 +30,22 @@ pub fn pop(layout: &Layout, identity: &Identity, ip: IpAddr, members: &[Member])
         layout.data(),
         tls_and_admin(layout, identity, 9091)
     )
+}
+
+/// Checks the location of a POP, given in degrees.
+pub fn location(city: &str, latitude: f64, longitude: f64) -> Result<Location, String> {
+    if city.trim().is_empty() || city.len() > 64 || city.chars().any(char::is_control) {
+        return Err("needs a city of 1 to 64 bytes, without control characters".into());
+    }
+    let millionths = |name: &str, degrees: f64, limit: f64| match degrees.abs() <= limit {
+        true => Ok((degrees * 1e6).round() as i32),
+        false => Err(format!("has the {name} {degrees}, which is not from -{limit} to {limit}")),
+    };
+    Ok(Location {
+        city: city.to_owned(),
+        latitude_e6: millionths("latitude", latitude, 90.0)?,
+        longitude_e6: millionths("longitude", longitude, 180.0)?,
+    })
 }
 
 /// What is added for a POP at `ip` at which phones register.

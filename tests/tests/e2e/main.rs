@@ -18,6 +18,7 @@ mod doctor;
 mod drills;
 mod erase;
 mod explain;
+mod facts;
 mod faults;
 mod fraud;
 mod garbage;

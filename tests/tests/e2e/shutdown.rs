@@ -8,12 +8,14 @@ use chaos::endpoint::{Agent, Bye, Config, Dial, Reinvite};
 use chaos::lab::process::Signal;
 use chaos::lab::{Node, SIP_PORT, admin};
 use pop_media::codec::Codec;
+use proto::control::pop_question::About;
 use tests::host::Host;
 use tests::peers::baresip::Phone;
 use tests::peers::eventually;
 use tests::scene::{FRA, IAD, SOON, Scene};
 use tests::unit::Unit;
 
+use crate::facts::{ask, legs};
 use crate::moved::MOVED;
 use crate::run;
 
@@ -126,9 +128,20 @@ impl Story {
 fn sigterm_moves_calls_and_the_next_process_takes_new_ones() {
     run(async {
         let mut story = Story::begin("", &[FRA; 3]).await?;
+        let paths = ask(&story.scene.mesh, "fra1", About::Paths(<_>::default())).await?;
+        let peers = paths["peers"].as_array().context("no peers")?;
+        let calls = |name: &str| peers.iter().find(|p| p["peer"] == name).map(|p| &p["calls"]);
+        assert_eq!([calls("iad1"), calls("sin1")], [Some(&3.into()), Some(&0.into())]);
+        let facts = ask(&story.scene.mesh, "iad1", About::Facts(<_>::default())).await?;
+        assert_eq!(facts["links"]["fra1"]["calls"], 3, "{facts}");
         assert_eq!(story.stop().await?, Some(0));
         assert_eq!(story.scene.cdrs("fra1")?.len(), 0, "calls ended at fra1");
         story.talk(3).await?;
+        let found = ask(&story.scene.mesh, "iad1", legs()).await?;
+        let mut found = found["legs"].as_array().into_iter().flatten();
+        let moved = found.find(|leg| leg["moved_from"] == "fra1").context("no leg moved")?;
+        assert_eq!(moved["moved_reason"], "shutdown");
+        assert!(moved["moved_at"].as_str() > moved["answered"].as_str(), "{moved}");
         story.logs_once("fra1", "draining:", "calls=3").await?;
         story.logs_once("fra1", "drained:", "no call is left").await?;
         story.scene.mesh.restart(&fra1())?;

@@ -128,6 +128,14 @@ fn check_pop(pop: &Pop, principal: &str) -> Check {
         })?;
         address("sip address", rest)?;
     }
+    if let Some(location) = &pop.location {
+        text("location.city", &location.city, 64)?;
+        if location.latitude_e6.unsigned_abs() > 90_000_000
+            || location.longitude_e6.unsigned_abs() > 180_000_000
+        {
+            return Err("location needs a latitude within ±90° and a longitude within ±180°".into());
+        }
+    }
     text("version", &pop.version, 64)
 }
 

@@ -16,7 +16,11 @@ pub(super) fn watched(pop: Pop) -> resource::Kind {
 impl<S: Store> State<S> {
     /// Enters or renews a POP. Its epoch grows, so that peers refuse a process of before.
     pub(super) fn register_pop(&mut self, pop: &Pop, step: &mut Step) -> Answer {
+        if pop.location.is_some() && pop.epoch != 0 {
+            return self.locate_pop(pop, step);
+        }
         let known = self.tables.get::<Pop>(&pop.pop_id);
+        let location = pop.location.clone().or_else(|| known.as_ref()?.location.clone());
         let epoch = match &known {
             Some(known) if known.runs_apps != pop.runs_apps => {
                 let message =
@@ -36,7 +40,22 @@ impl<S: Store> State<S> {
         let (cordoned, draining) = known.map_or((false, false), |pop| (pop.cordoned, pop.draining));
         let expired = false;
         let fenced = false;
-        let pop = Pop { epoch, expired, fenced, cordoned, draining, sickness: None, ..pop.clone() };
+        let pop = Pop { location, sickness: None, ..pop.clone() };
+        let pop = Pop { epoch, expired, fenced, cordoned, draining, ..pop };
+        self.tables.put(&pop);
+        step.put(Resource { kind: Some(watched(pop.clone())) });
+        Ok(outcome::Kind::Pop(pop))
+    }
+
+    /// Changes only the location of a registered epoch. One without a city removes it.
+    fn locate_pop(&mut self, pop: &Pop, step: &mut Step) -> Answer {
+        let known = self.tables.get::<Pop>(&pop.pop_id).filter(|known| known.epoch == pop.epoch);
+        let Some(known) = known else {
+            let message = format!("POP \"{}\" is not at epoch {}", pop.pop_id, pop.epoch);
+            return refuse(Reason::Fenced, message);
+        };
+        let location = pop.location.clone().filter(|location| !location.city.is_empty());
+        let pop = Pop { location, ..known };
         self.tables.put(&pop);
         step.put(Resource { kind: Some(watched(pop.clone())) });
         Ok(outcome::Kind::Pop(pop))
@@ -128,6 +147,27 @@ mod tests {
         let kind = Some(Kind::RecordPops(RecordPops { found, ..RecordPops::default() }));
         let principal = "control/1".into();
         state.apply(2, &Command { principal, kind, ..Command::default() })
+    }
+
+    #[test]
+    fn a_location_changes_no_epoch_and_outlives_a_registration() {
+        let mut state = State::bootstrap(&[1]);
+        let locate = |state: &mut State, epoch, city: &str| {
+            let location = Some(proto::control::Location { city: city.into(), ..<_>::default() });
+            let pop = Pop { pop_id: "fra1".into(), epoch, location, ..Pop::default() };
+            let kind = Some(Kind::RegisterPop(pop));
+            state.apply(
+                1,
+                &Command { request_id: format!("{epoch}{city}"), kind, ..<_>::default() },
+            );
+            let pop = state.pop("fra1").unwrap();
+            (pop.epoch, pop.location.map(|location| location.city))
+        };
+        register(&mut state, "r1");
+        assert_eq!(locate(&mut state, 1, "Frankfurt"), (1, Some("Frankfurt".into())));
+        register(&mut state, "r2");
+        assert_eq!(locate(&mut state, 1, "Stale"), (2, Some("Frankfurt".into())));
+        assert_eq!(locate(&mut state, 2, ""), (2, None));
     }
 
     #[test]

@@ -40,6 +40,45 @@ pub struct End {
     pub status: u16,
 }
 
+/// Why a leg came from another POP.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MoveReason {
+    PopLost,
+    Drained,
+    Sick,
+    Shutdown,
+    /// The SIP peer no longer responded to that POP.
+    PeerUnreachable,
+}
+
+impl MoveReason {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::PopLost => "pop_lost",
+            Self::Drained => "drained",
+            Self::Sick => "sick",
+            Self::Shutdown => "shutdown",
+            Self::PeerUnreachable => "peer_unreachable",
+        }
+    }
+
+    /// Returns why a running POP hands its calls over. Only a shutdown leaves no trace in its registration.
+    pub(crate) fn of_handover(pop: Option<&proto::control::Pop>) -> Self {
+        match pop {
+            Some(pop) if pop.draining => Self::Drained,
+            Some(pop) if pop.is_leaving() => Self::Sick,
+            _ => Self::Shutdown,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LegMove {
+    pub reason: MoveReason,
+    /// When this POP took the leg.
+    pub at: Instant,
+}
+
 #[derive(Clone)]
 pub struct LegHistory {
     /// An INVITE that was asked to come again, and has not, belongs to no call.
@@ -58,6 +97,7 @@ pub struct LegHistory {
     /// The app that controls the leg.
     pub app: Option<Box<str>>,
     pub moved_from: Option<PopId>,
+    pub moved: Option<LegMove>,
     pub started: Instant,
     /// The time until the first 18x or 2xx.
     pub post_dial_delay: Option<Duration>,
@@ -92,6 +132,7 @@ impl LegHistory {
             to: Box::default(),
             app: None,
             moved_from: None,
+            moved: None,
             started,
             post_dial_delay: None,
             answered: None,
@@ -173,7 +214,8 @@ pub struct Search {
 }
 
 impl Search {
-    /// Looks for a call's id, a SIP Call-ID, a whole number with `+`, or the end of a number.
+    /// Looks for a call's id, a SIP Call-ID, a whole number with `+`, or the end of a number. The text
+    /// `is:moved` finds the legs that came from another POP.
     pub fn of(text: &str) -> Self {
         let mut number = text.replace("(0)", "").replace([' ', '-', '(', ')', '/', '.'], "");
         if !number.trim_start_matches('+').bytes().all(|byte| byte.is_ascii_digit()) {
@@ -223,6 +265,7 @@ impl Search {
             && (!self.only_failed || leg.has_failed())
             && (self.is_id(&leg.sip_call_id)
                 || self.call_id.is_some_and(|id| leg.is_of(id))
+                || self.text == "is:moved" && leg.moved_from.is_some()
                 || self.is_party(&leg.from)
                 || self.is_party(&leg.to))
     }

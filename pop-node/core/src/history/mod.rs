@@ -16,10 +16,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 pub use figures::{Histogram, Outcome, Tally, TrunkTally};
-pub use leg::{Direction, End, LegHistory, Search};
+pub use leg::{Direction, End, LegHistory, LegMove, MoveReason, Search};
 use pop_sip::sip::Flow;
 use proto::e164::E164;
-use proto::id::{CallId, TrunkId};
+use proto::id::{CallId, PopId, TrunkId};
 use proto::time::{Duration, Instant};
 pub use sources::{NearestTrunk, UnknownSource};
 pub use step::Step;
@@ -120,6 +120,35 @@ impl History {
     pub(crate) fn join(&mut self, key: u64, call_id: CallId) {
         if let Some(leg) = self.legs.get_mut(&key) {
             leg.join(call_id);
+        }
+    }
+
+    pub(crate) fn set_move(&mut self, key: u64, moved: LegMove) {
+        if let Some(leg) = self.legs.get_mut(&key) {
+            leg.moved = Some(moved);
+        }
+    }
+
+    pub(crate) fn move_of(&self, key: u64) -> Option<LegMove> {
+        self.legs.get(&key)?.moved
+    }
+
+    /// Corrects the reason of handovers that arrived before the change of the view that caused them.
+    pub(crate) fn explain_handovers(&mut self, from: &PopId, reason: MoveReason, now: Instant) {
+        const VIEW_DELAY_MAX: Duration = Duration::from_secs(5);
+        if reason == MoveReason::Shutdown {
+            return;
+        }
+        // Keys grow with time, so the search ends at the first leg that came too early.
+        let newest = self.legs.range_mut(..FIRST_REFUSED).rev().map(|(_, leg)| leg);
+        let newest = newest.take_while(|leg| {
+            now.since(leg.moved.map_or(leg.started, |moved| moved.at)) <= VIEW_DELAY_MAX
+        });
+        let moved = newest.filter(|leg| leg.moved_from.as_ref() == Some(from));
+        for moved in moved.filter_map(|leg| leg.moved.as_mut()) {
+            if moved.reason == MoveReason::Shutdown {
+                moved.reason = reason;
+            }
         }
     }
 

@@ -7,6 +7,7 @@ use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
 
 use super::Pop;
+use crate::history::MoveReason;
 use crate::view::{View, ViewUpdate};
 
 /// The trunks and POPs that an update adds, changes or deletes.
@@ -87,6 +88,10 @@ impl Pop {
             self.guard.note_trunk(id, &self.resources);
         }
         self.registrations.follow(trunks, pops, &mut self.resources, now);
+        for id in pops {
+            let reason = MoveReason::of_handover(self.resources.view.pop(id));
+            self.resources.history.explain_handovers(id, reason, now);
+        }
         if !pops.is_empty() {
             self.review_phones(now);
             self.guard.note_pops(&self.resources.view, &self.resources.config.id);

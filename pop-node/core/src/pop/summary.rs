@@ -1,6 +1,6 @@
 //! What operators are shown of the calls at this POP.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proto::id::{CallId, PopId, TrunkId};
 use proto::time::Instant;
@@ -8,6 +8,7 @@ use proto::time::Instant;
 use super::Pop;
 use crate::call::{Call, Phase, ProgramSummary};
 use crate::health::TrunkHealth;
+use crate::history::LegMove;
 use crate::resources::{CallKey, CallTimeline, CdrRole, call_cost};
 use crate::takeover::{DrainBlocker, Guardian};
 
@@ -56,6 +57,7 @@ pub struct CallGuard {
     pub guardians: Vec<Guardian>,
     /// The POP that had it before.
     pub moved_from: Option<PopId>,
+    pub moved: Option<LegMove>,
     /// Its peer is still being re-INVITEd.
     pub arriving: bool,
     /// Its other half is out of reach.
@@ -127,6 +129,12 @@ impl Pop {
         (!legs.is_empty()).then_some(CallTimeline { ended: None, legs })
     }
 
+    /// Counts the calls that this POP shares with each POP and application node.
+    pub fn calls_by_peer(&self) -> BTreeMap<PopId, usize> {
+        let peers = self.resources.view.members();
+        peers.map(|(id, _)| (id.clone(), self.resources.index.count_with_peer(id))).collect()
+    }
+
     pub fn guarding(&self) -> GuardFigures {
         let (held, held_bytes) = self.guard.count_held();
         let (free_calls, free_cost) = self.resources.takeover_room();
@@ -174,6 +182,7 @@ fn summary(pop: &Pop, call: &Call) -> CallSummary {
             obstacle: pop.guard.obstacle(call, &pop.calls, &pop.resources, &guardians),
             guardians,
             moved_from: record.moved_from.clone(),
+            moved: pop.resources.history.move_of(call.half.key.0),
             arriving: call.is_moving(),
             orphan: call.is_orphan(),
         },

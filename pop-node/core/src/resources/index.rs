@@ -81,6 +81,13 @@ impl Index {
         streams.collect()
     }
 
+    /// Counts the calls with a stream to this POP, without reading any of them.
+    pub(crate) fn count_with_peer(&self, peer: &PopId) -> usize {
+        let (first, last) = streams_with(peer).into_inner();
+        let streams = self.range(Handle::Stream(first)..=Handle::Stream(last));
+        streams.map(|(_, key)| key).collect::<BTreeSet<_>>().len()
+    }
+
     /// Returns calls that wait for the link to this POP.
     pub(crate) fn awaiting(&self, peer: &PopId) -> Vec<CallKey> {
         let handle = |key| Handle::Awaited(peer.clone(), CallKey(key));

@@ -13,6 +13,7 @@ use crate::call::{
     AdoptParams, Arrival, Call, Input, LinkInput, Name, Place, RestoredHalf, Side,
     TakeoverHooks as _, TakeoverInput, end_lost_half,
 };
+use crate::history::{LegMove, MoveReason};
 use crate::resources::{CallKey, EndCause, Record, Refusal, is_lost};
 
 /// A lost POP's half that another guardian should have taken is forgotten after this, and after what it
@@ -358,6 +359,12 @@ impl Takeover<'_> {
         self.resources.counters.halves_taken += 1;
         match Call::adopt(restored.clone(), taking, self.resources, self.guard, now) {
             Some(mut call) => {
+                let reason = match (is_requested, until) {
+                    (false, _) => MoveReason::PopLost,
+                    (true, Some(_)) => MoveReason::PeerUnreachable,
+                    (true, None) => MoveReason::of_handover(self.resources.view.pop(&from)),
+                };
+                self.resources.history.set_move(key.0, LegMove { reason, at: now });
                 // The cost counts from now, because many halves are taken before any peer answers.
                 call.half.set_transcoding(restored.is_transcoded(), self.resources);
                 self.keep(Box::new(call));

@@ -4,10 +4,12 @@
 //! They come with the answers to heartbeats, which every control node has: any of them can ask, also without a leader,
 //! and operators need not reach the POP.
 
+use std::collections::BTreeMap;
+
 use pop_core::pop::{CallsPage, CallsQuery};
 use proto::control::pop_question::About;
 use proto::control::{CallsQuestion, PathsQuestion, PopAnswer};
-use proto::id::CallId;
+use proto::id::{CallId, PopId};
 use proto::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tokio::sync::{mpsc, oneshot};
@@ -54,7 +56,10 @@ async fn answer(
 ) {
     while let Some(OperatorQuery { question, answer }) = asked.recv().await {
         let response = match question.about {
-            Some(About::Paths(about)) => on_paths(&about, &links, clock).await,
+            Some(About::Paths(about)) => {
+                let calls = inspect(&signaling, |pop, _| pop.calls_by_peer()).await;
+                on_paths(&about, &links, &calls.unwrap_or_default(), clock).await
+            }
             Some(About::Calls(about)) => on_calls(&about, &signaling, &clock).await,
             Some(About::Phones(about)) => super::phones::list(&about, &signaling).await,
             Some(About::Takeovers(_)) => takeovers::left(&signaling, clock.now()).await,
@@ -160,6 +165,7 @@ async fn sound(
 pub async fn on_paths(
     about: &PathsQuestion,
     links: &Links,
+    calls: &BTreeMap<PopId, usize>,
     clock: Clock,
 ) -> Result<PopAnswer, String> {
     let ending = || "the process is ending".to_owned();
@@ -190,9 +196,13 @@ pub async fn on_paths(
         _ => String::new(),
     };
     // All of them go together without their past, so a mesh of 200 POPs fits.
-    let document = match about.peer.is_empty() {
-        true => paths::brief(&reports, now).to_string(),
-        false => paths::page(&reports, now).to_string(),
+    let mut document = match about.peer.is_empty() {
+        true => paths::brief(&reports, now),
+        false => paths::page(&reports, now),
     };
-    Ok(PopAnswer { document, words, ..PopAnswer::default() })
+    let peers = document.get_mut("peers").and_then(Value::as_array_mut).into_iter().flatten();
+    for (peer, report) in peers.filter_map(Value::as_object_mut).zip(&reports) {
+        peer.insert("calls".into(), json!(calls.get(&report.peer)));
+    }
+    Ok(PopAnswer { document: document.to_string(), words, ..PopAnswer::default() })
 }

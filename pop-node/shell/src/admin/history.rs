@@ -161,6 +161,8 @@ fn describe_leg(leg: &LegHistory, pop: &PopId, with_steps: bool, wall: WallClock
         "to": leg.to,
         "app": leg.app,
         "moved_from": leg.moved_from.as_ref().map(PopId::as_str),
+        "moved_reason": leg.moved.map(|moved| moved.reason.name()),
+        "moved_at": leg.moved.map(|moved| wall.to_text(moved.at)),
         "started": wall.to_text(leg.started),
         "answered": leg.answered.map(|at| wall.to_text(at)),
         "ended": leg.end.map(|end| wall.to_text(end.at)),

@@ -517,6 +517,8 @@ fn call(call: &CallSummary, now: Instant) -> Value {
             "node": program.node.as_ref().map(PopId::as_str),
         })),
         "moved_from": call.guard.moved_from.as_ref().map(PopId::as_str),
+        "moved_reason": call.guard.moved.map(|moved| moved.reason.name()),
+        "moved_seconds_ago": call.guard.moved.map(|moved| seconds(now.since(moved.at))),
         "arriving": call.guard.arriving,
         "orphan": call.guard.orphan,
         "obstacle": call.guard.obstacle.as_ref().map(ToString::to_string),

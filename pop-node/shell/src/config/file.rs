@@ -96,6 +96,15 @@ pub(super) struct Pop {
     pub(super) heir: Option<String>,
     #[serde(default)]
     pub(super) residency: bool,
+    pub(super) location: Option<Location>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Location {
+    pub(super) city: String,
+    pub(super) latitude: f64,
+    pub(super) longitude: f64,
 }
 
 #[derive(Deserialize)]

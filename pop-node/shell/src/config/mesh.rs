@@ -4,6 +4,7 @@
 use std::net::SocketAddr;
 
 use pop_core::pop::InheritedAddresses;
+use proto::control::Location;
 use proto::id::PopId;
 
 use super::file::{Inherit, Overlay, Pop};
@@ -19,6 +20,13 @@ pub(super) fn pop_id(id: &str) -> Result<PopId, ConfigError> {
         problem: e.to_string(),
         fix,
     })
+}
+
+pub(super) fn location(pop: &Pop) -> Result<Option<Location>, ConfigError> {
+    let Some(at) = &pop.location else { return Ok(None) };
+    let fix = "write it as { city = \"Frankfurt\", latitude = 50.11, longitude = 8.68 }";
+    let refused = |problem| ConfigError::Value { table: "pop", key: "location", problem, fix };
+    mesh_identity::first::location(&at.city, at.latitude, at.longitude).map(Some).map_err(refused)
 }
 
 pub(super) fn heir(pop: &Pop) -> Result<Option<PopId>, ConfigError> {

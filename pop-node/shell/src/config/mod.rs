@@ -25,7 +25,7 @@ pub(crate) use advertise::advertised_address;
 pub use apps::Apps;
 use file::{File, NodeFile};
 use media::{media_addresses, media_dscp, media_ports, media_threads, opus_complexity};
-use mesh::{advertise, endpoints, heir, heritage, label, pop_id, upstreams};
+use mesh::{advertise, endpoints, heir, heritage, label, location, pop_id, upstreams};
 pub use phones::Phones;
 use pop_core::pop::{Advertise, InheritedAddresses, MediaAddresses};
 use pop_sip::sip::Transport;
@@ -127,6 +127,7 @@ pub struct Config {
     pub id: PopId,
     pub region: String,
     pub mesh: String,
+    pub location: Option<proto::control::Location>,
     /// `[pop] data_dir` holds the view copy and CDRs.
     pub data_dir: PathBuf,
     /// `[pop] heir` is the POP that has our addresses when we are lost.
@@ -242,6 +243,7 @@ impl Config {
             apps: None,
             phones: Phones::default(),
             residency: file.pop.residency,
+            location: found.ok(location(&file.pop)).flatten(),
             heir: found.ok(heir(&file.pop)).flatten(),
             inherit: file.inherit.iter().filter_map(|one| found.ok(heritage(one))).collect(),
             region: region.unwrap_or_default(),

@@ -22,6 +22,22 @@ fn the_shipped_example_is_good() {
 }
 
 #[test]
+fn a_location_is_given_in_degrees() {
+    let text = GOOD.replace("# location =", "location =");
+    let location = parse(&text.replace("8.68", "-74")).unwrap().location.unwrap();
+    assert_eq!((location.latitude_e6, location.longitude_e6), (50_110_000, -74_000_000));
+    for (from, to, why) in [
+        ("50.11", "90.1", "latitude 90.1, which is not from -90 to 90"),
+        ("8.68", "nan", "longitude NaN"),
+        ("\"Frankfurt\"", "\"\"", "needs a city"),
+        ("latitude =", "lat =", "lat"),
+    ] {
+        let refusal = parse(&text.replace(from, to)).unwrap_err().to_string();
+        assert!(refusal.contains(why), "{refusal}");
+    }
+}
+
+#[test]
 fn phones_need_ports_of_their_own() {
     let with = |listen: &str| parse(&format!("{GOOD}\n[phones]\nlisten = [{listen:?}]\n"));
     assert_eq!(

@@ -8,6 +8,7 @@
 mod disk;
 mod heartbeat;
 mod known_members;
+mod location;
 mod members;
 mod saver;
 mod shares;
@@ -308,14 +309,19 @@ impl Register {
         let epoch = loop {
             // The id stays the same until it is answered: a lost answer does not count twice.
             let request_id = hex(&self.credentials.random::<16>());
-            let epoch = self.until_answered(&request_id, &mut backoff).await;
+            let registered = self.until_answered(&request_id, &mut backoff).await;
+            let epoch = registered.epoch;
             tracing::info!(epoch, "registered with the control plane");
             if self.events.send(Event::Registered(Epoch(epoch))).await.is_err() {
                 return;
             }
             self.shared.epoch.store(epoch, Ordering::Relaxed);
             self.shared.registered.notify_waiters();
-            if !self.shared.until_over(epoch).await {
+            let is_lost = tokio::select! {
+                is_lost = self.shared.until_over(epoch) => is_lost,
+                never = self.locate(&registered) => match never {},
+            };
+            if !is_lost {
                 break epoch;
             }
             tracing::warn!(
@@ -336,19 +342,27 @@ impl Register {
         let _ = self.events.send(Event::Fenced).await;
     }
 
-    async fn until_answered(&self, request_id: &str, backoff: &mut Backoff) -> u64 {
+    /// Corrects the location that the mesh has kept from the previous registration.
+    async fn locate(&self, registered: &Pop) -> std::convert::Infallible {
+        if registered.location != self.pop.location {
+            let location = Some(self.pop.location.clone().unwrap_or_default());
+            let pop = Pop { epoch: registered.epoch, location, ..self.pop.clone() };
+            location::publish(&self.shared, pop, hex(&self.credentials.random::<16>())).await;
+        }
+        std::future::pending().await
+    }
+
+    async fn until_answered(&self, request_id: &str, backoff: &mut Backoff) -> Pop {
         loop {
             let mut why = String::new();
             for node in self.shared.nodes() {
                 let options =
                     Some(WriteOptions { request_id: request_id.to_owned(), ..<_>::default() });
-                let pop = Some(self.pop.clone());
+                let pop = Some(Pop { location: None, ..self.pop.clone() });
                 let mut client = PopsClient::new(node.channel.clone());
                 let request = client.register(RegisterPopRequest { options, pop });
                 match tokio::time::timeout(REQUEST_TIMEOUT, request).await {
-                    Ok(Ok(response)) => {
-                        return response.into_inner().pop.map_or(0, |pop| pop.epoch);
-                    }
+                    Ok(Ok(response)) => return response.into_inner().pop.unwrap_or_default(),
                     Ok(Err(status)) => {
                         why = format!("{} {}", node.endpoint, status_message(&status))
                     }

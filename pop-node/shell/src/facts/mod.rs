@@ -14,12 +14,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use mesh_host::diagnosis::facts::{
-    CONNTRACK_DROPS, Counted, PopFacts, ProcessFacts, RATED, RATED_BAD,
+    CONNTRACK_DROPS, Counted, LinkFacts, PopFacts, ProcessFacts, RATED, RATED_BAD,
 };
 use pop_core::pop::Refusal;
 use pop_core::symptoms::Tally;
 use pop_media::bgp::FeedState;
 use pop_media::media::{Rating, RatingScope};
+use pop_media::overlay::PeerReport;
 use proto::control::{FactsQuestion, PopAnswer};
 use proto::id::CallId;
 use proto::symptom::MEMORY;
@@ -165,9 +166,13 @@ impl FactCollector {
         };
         let from =
             self.page.clock.now().before(Duration::from_secs(question.seconds.into()).min(MEMORY));
-        let mut facts =
-            inspect(&self.page.signaling, move |pop, now| calls::gather(pop, from, only, now))
-                .await?;
+        let (mut facts, calls) = inspect(&self.page.signaling, move |pop, now| {
+            (calls::gather(pop, from, only, now), pop.calls_by_peer())
+        })
+        .await?;
+        let reports = self.page.links.paths().await.unwrap_or_default();
+        let link = |report: &PeerReport| notable_link(report, *calls.get(&report.peer)?);
+        facts.links = reports.iter().filter_map(link).collect();
         facts.process = of_process(question);
         if let Some(bgp) = &self.page.bgp
             && let Some(report) = bgp.report().await
@@ -215,6 +220,21 @@ impl FactCollector {
             ..facts
         }
     }
+}
+
+/// Leaves out idle and healthy links, because 200 POPs have 19,900.
+fn notable_link(report: &PeerReport, calls: usize) -> Option<(String, LinkFacts)> {
+    let primary = report.route.as_ref().map(|route| &route.primary);
+    let mut paths = report.paths.iter().map(|path| &path.sending);
+    let path = paths.find(|path| Some(&path.hop) == primary);
+    let link = LinkFacts {
+        calls: calls as u64,
+        path: primary.map(ToString::to_string),
+        rtt_ms: path.and_then(|path| path.rtt).map(|rtt| rtt.as_secs_f64() * 1_000.0),
+        loss: path.map_or(0.0, |path| path.loss),
+    };
+    let is_relayed = primary.is_some_and(|hop| hop.via.is_some());
+    (calls > 0 || link.loss >= 0.01 || is_relayed).then(|| (report.peer.to_string(), link))
 }
 
 /// If the answer is too long, the trunks with the fewest calls are left out.

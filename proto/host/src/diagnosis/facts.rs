@@ -35,6 +35,8 @@ pub struct PopFacts {
     pub trunks_left_out: usize,
     /// POPs that are in service but have no working path.
     pub unreached: Vec<String>,
+    /// By peer; only links that carry calls, lose 1 % or more, or go through a relay.
+    pub links: BTreeMap<String, LinkFacts>,
     pub silent_routers: Vec<String>,
     pub certificate: Option<Certificate>,
     /// Each sentence is about a certificate for SIP that ends soon.
@@ -51,6 +53,19 @@ impl PopFacts {
     pub fn count(&self, name: &str) -> Counted {
         self.counted.get(name).copied().unwrap_or_default()
     }
+}
+
+/// A link to another POP or an application node, and its primary path.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LinkFacts {
+    /// Both ends count the same calls.
+    pub calls: u64,
+    /// The name of the path, unless none is up.
+    pub path: Option<String>,
+    pub rtt_ms: Option<f64>,
+    /// From 0 to 1.
+    pub loss: f64,
 }
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]

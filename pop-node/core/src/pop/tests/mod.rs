@@ -25,6 +25,7 @@ mod random;
 mod refusals;
 mod registering;
 mod registrar;
+mod reports;
 mod rescuing;
 mod residency;
 mod scans;

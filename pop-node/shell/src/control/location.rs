@@ -1,0 +1,46 @@
+//! Publishes `[pop] location`.
+//!
+//! A location needs a feature level that a mesh may not have yet, and calls must not wait for that. So it is
+//! not part of the registration, but a second request that changes nothing else.
+
+use std::time::Duration;
+
+use proto::control::cluster_client::ClusterClient;
+use proto::control::pops_client::PopsClient;
+use proto::control::{ListMembersRequest, Pop, ReadConsistency, RegisterPopRequest, WriteOptions};
+use tonic::Status;
+use tonic::transport::Channel;
+
+use super::{REQUEST_TIMEOUT, Shared};
+
+const FEATURE_LEVEL: u32 = 10;
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Returns once the location of `pop` is stored for its epoch.
+pub(super) async fn publish(shared: &Shared, pop: Pop, request_id: String) {
+    let options = Some(WriteOptions { request_id, ..<_>::default() });
+    let request = RegisterPopRequest { options, pop: Some(pop) };
+    loop {
+        for channel in shared.channels() {
+            match tokio::time::timeout(REQUEST_TIMEOUT, send(channel, request.clone())).await {
+                Ok(Ok(true)) => return,
+                Ok(Err(status)) => {
+                    let why = super::status_message(&status);
+                    tracing::info!(why, "cannot publish the location; retrying");
+                }
+                Ok(Ok(false)) | Err(_) => {}
+            }
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Sends nothing below the level: an older node would drop the location and take the rest for a registration.
+async fn send(channel: Channel, request: RegisterPopRequest) -> Result<bool, Status> {
+    let list = ListMembersRequest { consistency: ReadConsistency::Local.into(), read: None };
+    let members = ClusterClient::new(channel.clone()).list_members(list).await?;
+    if members.get_ref().feature_level < FEATURE_LEVEL {
+        return Ok(false);
+    }
+    PopsClient::new(channel).register(request).await.map(|_| true)
+}
