@@ -182,7 +182,8 @@ impl Upgrade {
 
     async fn restart(&self, step: &Step, old: &Node, revision: u64, mesh: &Mesh) -> Result<()> {
         let Step { node: name, command, .. } = step;
-        let status = Command::new("sh").args(["-c", command]).stdout(stderr()).status()?;
+        let status = Command::new("sh").args(["-c", command]).stdout(stderr()).status();
+        let status = status.context("--restart needs `sh`, which the container image lacks")?;
         ensure!(
             status.success(),
             "`{command}` failed ({status}): fix the cause, or use a different --restart"

@@ -137,6 +137,17 @@ pub fn issue_text(ca: &Path, identity: &Identity, days: u32) -> Result<String, P
     Ok(format!("{}{}", key.serialize_pem(), cert.pem()))
 }
 
+/// Returns a key and a self-signed certificate for a web server at `host`, as PEM. It has no rights in the mesh.
+pub fn self_signed(host: &str) -> Result<String, Problem> {
+    let key = KeyPair::generate().map_err(failed)?;
+    let mut params = CertificateParams::new([host.to_owned()]).map_err(failed)?;
+    params.distinguished_name.push(DnType::CommonName, host);
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    validity(&mut params, Duration::from_secs(u64::from(LEAF_DAYS) * 86_400));
+    let cert = params.self_signed(&key).map_err(failed)?;
+    Ok(format!("{}{}", key.serialize_pem(), cert.pem()))
+}
+
 /// Returns the name of the files, without extension. Those of the authority and of control nodes are theirs.
 fn stem(request: &Request) -> Result<String, Problem> {
     let name = &request.name;

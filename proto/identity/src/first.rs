@@ -13,18 +13,34 @@ pub const API_PORT: u16 = 7000;
 /// Where those with the authority's key take join tokens.
 pub const JOIN_PORT: u16 = 7001;
 
+/// The choices that `meshctl init` offers for a POP.
+#[derive(Debug, Default)]
+pub struct PopOptions {
+    /// The value of `[pop] location`, as TOML.
+    pub location: Option<String>,
+    pub shared_port: bool,
+}
+
 /// Of a POP at `ip`.
-pub fn pop(layout: &Layout, identity: &Identity, ip: IpAddr, members: &[Member]) -> String {
+pub fn pop(
+    layout: &Layout,
+    identity: &Identity,
+    ip: IpAddr,
+    members: &[Member],
+    options: PopOptions,
+) -> String {
+    let location = options.location.map(|at| format!("location = {at}\n")).unwrap_or_default();
+    let ports = if options.shared_port { "shared_port = 20000" } else { "ports = \"20000-29999\"" };
     let Identity { name, region, mesh, .. } = identity;
     let sip = SocketAddr::new(ip, 5060);
     let overlay = SocketAddr::new(ip, 4433);
     let endpoints: Vec<&str> = members.iter().map(|member| member.address.as_str()).collect();
     format!(
         "# First configuration of this POP; `pop-node --example-config` explains each key.\n\
-         [pop]\nid = {name:?}\nregion = {region:?}\nmesh = {mesh:?}\ndata_dir = {:?}\n\n\
+         [pop]\nid = {name:?}\nregion = {region:?}\nmesh = {mesh:?}\ndata_dir = {:?}\n{location}\n\
          # Addresses that carriers and other POPs reach.\n\
          [sip]\nlisten = [\"udp:{sip}\", \"tcp:{sip}\"]\n\n\
-         [media]\naddress = \"{ip}\"\nports = \"20000-29999\"\n\n\
+         [media]\naddress = \"{ip}\"\n{ports}\n\n\
          [overlay]\nlisten = \"{overlay}\"\n\n\
          [control]\nendpoints = {endpoints:?}\n\n{}",
         layout.data(),

@@ -181,7 +181,7 @@ pub async fn enter(
     place.put(&pem, &joined.pem, 0o600)?;
     let written = place.configure(&match service {
         Service::Control => first::joiner(layout, identity, ip, members),
-        Service::Pop => first::pop(layout, identity, ip, members),
+        Service::Pop => first::pop(layout, identity, ip, members, first::PopOptions::default()),
     })?;
     place.put(&layout.ca(), &joined.ca_pem, 0o644)?;
     fs::remove_file(&pending).map_err(at(&pending))?;

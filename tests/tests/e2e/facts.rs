@@ -95,7 +95,7 @@ async fn ten_viewers_ask_once_and_each_needs_the_right(mesh: &Mesh) -> Result<()
     futures_util::future::try_join_all(tabs).await?;
     assert_eq!(asked().await? - before, 1.0);
     assert!(ask_as(mesh.client(), "fra1", legs(), 10_000).await?.age_ms > 0);
-    let refusal = ask_as(&viewer, "fra1", legs(), 10_000).await.unwrap_err().to_string();
+    let refusal = ask_as(&viewer, "fra1", legs(), 10_000).await.expect_err("a refusal").to_string();
     assert!(refusal.contains("may not read calls/*"), "{refusal}");
     Ok(())
 }
@@ -111,7 +111,7 @@ async fn the_audit_log_is_searched(mesh: &Mesh) -> Result<()> {
         futures_util::future::try_join_all((0..100).map(put)).await?;
     }
     mesh.meshctl(&["trunks", "delete", "t0007"]).await?;
-    mesh.meshctl(&["trunks", "delete", "t0007"]).await.unwrap_err();
+    mesh.meshctl(&["trunks", "delete", "t0007"]).await.expect_err("it is gone");
     let find = async |flags: &str, field: &str| {
         let line = format!("--output json audit list {flags}");
         let printed = mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await?;

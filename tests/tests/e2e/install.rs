@@ -161,6 +161,54 @@ fn init_asks_and_nothing_is_replaced() -> Result<()> {
 }
 
 #[test]
+fn a_mesh_runs_from_a_directory_without_root() -> Result<()> {
+    let host = Host::alone()?;
+    let init = "meshctl init --mesh acme --host a,eu,127.0.0.1 --with shared-port --keep-existing \
+                --location 'a=Washington, D.C.,38.9,-77' --gateway https://localhost:8443";
+    let user = "setpriv --reuid=nobody --regid=nogroup --clear-groups";
+    let setup = format!("{user} meshctl setup --dir '/run/my mesh' -");
+    host.run(&format!(
+        "make install; {init}; {init}; install -d -o nobody '/run/my mesh'
+         meshctl init --mesh other --host a,eu,127.0.0.1
+         {setup} --only pop < acme/a.host; test ! -e '/run/my mesh/control'
+         {setup} < acme/gateway.host"
+    ))?;
+    let printed = host.run(&format!("{setup} < acme/a.host"))?;
+    let mut nodes = Vec::new();
+    for line in printed.lines().skip(1) {
+        let (program, config) = line.trim().split_once(" --config ").context(printed.clone())?;
+        let command: Vec<_> = user.split(' ').chain([program, "--config", config]).collect();
+        nodes.push(Process::start(host.recipe(program, &command))?);
+    }
+    retry_script(&host, "meshctl pops | grep '^a .*serving'", &mut nodes)?;
+    // Only a node that has the CA's key issues join tokens.
+    host.run("meshctl tokens create --pop b --region eu")?;
+    let config = host.run("cat '/run/my mesh/pop/pop-node.toml'")?;
+    assert!(config.contains("\"Washington, D.C.\"") && config.contains("shared_port"), "{config}");
+    host.run(&format!(
+        "cd '/run/my mesh'; echo mine | tee -a pop/a.pem >> pop/pop-node.toml
+         {setup} < ~/acme/a.host; grep mine pop/pop-node.toml
+         {setup} --replace-config < ~/acme/a.host; grep mine pop/a.pem
+         test -z \"$(grep mine pop/pop-node.toml; find . -perm /077 -type f -exec grep -l PRIVATE {{}} +)\""
+    ))?;
+    let new = "meshctl init --mesh new --host a,eu,::1";
+    for (command, expected) in [
+        (format!("{setup} < other/a.host"), "another node or mesh"),
+        (format!("{setup} --only gateway < acme/a.host"), "does not have the role"),
+        (format!("{user} meshctl setup --dir /etc/x - < acme/a.host"), "cannot be written"),
+        ("meshctl setup acme/gateway.host".to_owned(), "add --dir"),
+        (format!("{init} --host b,eu,::1,pop"), "acme is not empty"),
+        (format!("{new} --location b=Oslo,60,11"), "no such host runs a POP"),
+        (format!("{new} --location a=Oslo,160,11"), "not from -90 to 90"),
+        (format!("{new} --gateway http://a.example"), "expected https://HOST"),
+    ] {
+        let printed = host.refused(&command)?;
+        assert!(printed.contains(expected), "{command}: {printed}");
+    }
+    host.run("test ! -e new").map(drop)
+}
+
+#[test]
 fn a_package_is_staged_below_destdir() -> Result<()> {
     Host::alone()?.run(
         "make install DESTDIR=/var/lib/stage PREFIX=/usr

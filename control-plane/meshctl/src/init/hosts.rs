@@ -49,6 +49,47 @@ impl FromStr for Host {
     }
 }
 
+#[derive(Clone, Debug)]
+pub(super) struct Location {
+    pub(super) host: String,
+    /// The value of `[pop] location`.
+    pub(super) toml: String,
+}
+
+impl FromStr for Location {
+    type Err = Error;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let read = || {
+            let (host, place) = text.split_once('=')?;
+            // A city may contain commas.
+            let mut parts = place.rsplitn(3, ',').map(str::trim);
+            let longitude: f64 = parts.next()?.parse().ok()?;
+            let latitude: f64 = parts.next()?.parse().ok()?;
+            Some((host, parts.next()?, latitude, longitude))
+        };
+        let (host, city, latitude, longitude) = read()
+            .context("expected NAME=CITY,LATITUDE,LONGITUDE, such as fra1=Frankfurt,50.11,8.68")?;
+        mesh_identity::first::location(city, latitude, longitude)
+            .map_err(|problem| anyhow!("it {problem}"))?;
+        let city = toml::Value::from(city);
+        let toml = format!("{{ city = {city}, latitude = {latitude}, longitude = {longitude} }}");
+        Ok(Self { host: host.to_owned(), toml })
+    }
+}
+
+pub(super) fn check_locations(hosts: &[Host], locations: &[Location]) -> Result<()> {
+    for Location { host: name, .. } in locations {
+        ensure!(
+            hosts.iter().any(|host| host.name == *name && host.runs(Service::Pop)),
+            "--location names {name:?}, but no such host runs a POP"
+        );
+        let count = locations.iter().filter(|other| other.host == *name).count();
+        ensure!(count == 1, "{name} has {count} locations: give one");
+    }
+    Ok(())
+}
+
 /// Checks that a name is valid in a certificate.
 pub(super) fn label(text: &str) -> Result<String> {
     PopId::new(text).map(|_| text.to_owned()).map_err(|error| anyhow!("\"{text}\" {error}"))

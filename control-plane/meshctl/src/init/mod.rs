@@ -1,5 +1,6 @@
 //! `meshctl init`: all files of a new mesh. It contacts no host and overwrites nothing.
 
+mod gateway;
 mod hosts;
 
 use std::net::{IpAddr, SocketAddr};
@@ -9,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use control_plane::config::CA_DAYS;
 use control_plane::pki::{self, LEAF_DAYS};
-use hosts::{Host, label};
+use hosts::{Host, Location, label};
 use mesh_host::durable;
 use mesh_host::files;
 use mesh_host::service::Service;
@@ -44,6 +45,15 @@ pub(crate) struct Init {
     /// Also enable these on every POP
     #[arg(long, value_delimiter = ',', value_name = "FEATURE,…")]
     with: Vec<Feature>,
+    /// A POP's position on the console's map, in degrees, such as fra1=Frankfurt,50.11,8.68; repeatable
+    #[arg(long = "location", value_name = "NAME=CITY,LATITUDE,LONGITUDE")]
+    locations: Vec<Location>,
+    /// Also write gateway.host, for a console that browsers reach at this URL; see `meshctl setup --dir`
+    #[arg(long, value_name = "URL", value_parser = gateway::url)]
+    gateway: Option<url::Url>,
+    /// Succeed without a change if DIR already has the files of these hosts
+    #[arg(long, requires = "hosts")]
+    keep_existing: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -52,6 +62,8 @@ enum Feature {
     Phones,
     /// An application node for IVR menus, voice apps and recording
     Apps,
+    /// Media of all calls on one pair of ports per thread, from 20000; for containers
+    SharedPort,
 }
 
 /// The mesh being created.
@@ -63,22 +75,36 @@ struct Plan {
     members: Vec<Member>,
     issuers: Vec<IpAddr>,
     features: Vec<Feature>,
+    locations: Vec<Location>,
 }
 
 pub(crate) fn run(init: Init, printer: &Printer) -> Result<()> {
-    let mesh =
-        init.mesh.map_or_else(|| hosts::prompt("Name of the mesh, such as acme", label), Ok)?;
-    let out = init.out.unwrap_or_else(|| PathBuf::from(&mesh));
+    let mesh = init
+        .mesh
+        .clone()
+        .map_or_else(|| hosts::prompt("Name of the mesh, such as acme", label), Ok)?;
+    let out = init.out.clone().unwrap_or_else(|| PathBuf::from(&mesh));
+    let names = init.hosts.iter().map(|host| host.name.as_str());
+    let mut names = names.chain(init.gateway.as_ref().map(|_| gateway::NAME));
+    if init.keep_existing && names.all(|name| host_file(&out, name).exists()) {
+        let sentence = format!("mesh \"{mesh}\" is already in {}", out.display());
+        return printer.done(&json!({ "mesh": mesh, "out": out }), &sentence);
+    }
     let is_used = out.read_dir().is_ok_and(|mut entries| entries.next().is_some());
     ensure!(
         !is_used,
         "{} is not empty: choose another --out; an existing mesh is never overwritten",
         out.display()
     );
-    let hosts = if init.hosts.is_empty() { hosts::query_all()? } else { init.hosts };
+    let hosts = if init.hosts.is_empty() { hosts::query_all()? } else { init.hosts.clone() };
     hosts::check(&hosts)?;
+    hosts::check_locations(&hosts, &init.locations)?;
+    ensure!(
+        init.gateway.is_none() || hosts.iter().all(|host| host.name != gateway::NAME),
+        "the name \"gateway\" is reserved for the file of --gateway: choose another"
+    );
 
-    let plan = Plan::begin(mesh, out, init.operator.clone(), &hosts, init.with)?;
+    let plan = Plan::begin(mesh, out, &hosts, &init)?;
     let usual = default_config().filter(|path| !path.exists());
     let config = usual.clone().unwrap_or_else(|| plan.out.join("meshctl.toml"));
     plan.write_operator(&init.operator, &config)?;
@@ -91,6 +117,7 @@ pub(crate) fn run(init: Init, printer: &Printer) -> Result<()> {
         commands.push(format!("  ssh root@{} meshctl setup - < {}", host.address, file.display()));
         documents.push(json!({ "name": host.name, "address": host.address, "file": file }));
     }
+    let gateway = init.gateway.map(|url| plan.write_gateway(&url)).transpose()?;
     let Plan { mesh, out, .. } = &plan;
     let sentence = format!(
         "mesh \"{mesh}\" is in {out}, your own configuration in {}\n\n\
@@ -100,19 +127,18 @@ pub(crate) fn run(init: Init, printer: &Printer) -> Result<()> {
         commands.join("\n"),
         out = out.display(),
     );
-    let document = json!({ "mesh": mesh, "out": out, "config": config, "hosts": documents });
-    printer.done(&document, &sentence)
+    let for_gateway = gateway.as_ref().map(|file| {
+        format!("\nOn the gateway's host, first run: meshctl setup --dir DIR {}", file.display())
+    });
+    let document = json!({
+        "mesh": mesh, "out": out, "config": config, "hosts": documents, "gateway": gateway,
+    });
+    printer.done(&document, &(sentence + &for_gateway.unwrap_or_default()))
 }
 
 impl Plan {
     /// Creates the CA, and numbers the control nodes in the order of `hosts`.
-    fn begin(
-        mesh: String,
-        out: PathBuf,
-        admin: String,
-        hosts: &[Host],
-        features: Vec<Feature>,
-    ) -> Result<Self> {
+    fn begin(mesh: String, out: PathBuf, hosts: &[Host], init: &Init) -> Result<Self> {
         // People run this inside a checkout, and keys must not be committed by accident.
         write(&out.join(".gitignore"), "*\n")?;
         let ca = crate::text::read(&pki::init(&mesh, &out)?)?;
@@ -124,7 +150,16 @@ impl Plan {
             region: host.region.clone(),
             ..Member::default()
         });
-        Ok(Self { mesh, out, ca, admin, members: members.collect(), issuers, features })
+        Ok(Self {
+            mesh,
+            out,
+            ca,
+            admin: init.operator.clone(),
+            members: members.collect(),
+            issuers,
+            features: init.with.clone(),
+            locations: init.locations.clone(),
+        })
     }
 
     fn write_host(&self, host: &Host) -> Result<PathBuf> {
@@ -135,9 +170,13 @@ impl Plan {
         if host.runs(Service::Pop) {
             nodes.push(self.node(host, Service::Pop, &host.name)?);
         }
-        let text =
-            toml::to_string(&HostFile { address: host.address, ca: self.ca.clone(), nodes })?;
-        let path = self.out.join(format!("{}.host", host.name));
+        let file = HostFile { address: host.address, ca: self.ca.clone(), nodes, gateway: None };
+        self.write_file(&host.name, &file)
+    }
+
+    fn write_file(&self, name: &str, file: &HostFile) -> Result<PathBuf> {
+        let text = toml::to_string(file)?;
+        let path = host_file(&self.out, name);
         write(&path, &format!("# For `meshctl setup`. It holds keys: keep it secret.\n{text}"))?;
         Ok(path)
     }
@@ -149,7 +188,14 @@ impl Plan {
             Service::Control => {
                 first::founder(&layout, &identity, host.address, &self.members, &self.admin)
             }
-            Service::Pop => first::pop(&layout, &identity, host.address, &self.near(host)),
+            Service::Pop => {
+                let location = self.locations.iter().find(|location| location.host == host.name);
+                let options = first::PopOptions {
+                    location: location.map(|location| location.toml.clone()),
+                    shared_port: self.features.contains(&Feature::SharedPort),
+                };
+                first::pop(&layout, &identity, host.address, &self.near(host), options)
+            }
         };
         if service == Service::Pop && self.features.contains(&Feature::Phones) {
             config += &first::phones(host.address);
@@ -187,6 +233,10 @@ impl Plan {
             &format!("endpoints = {endpoints:?}\nca = {ca:?}\ncert = {pem:?}\nkey = {pem:?}\n"),
         )
     }
+}
+
+fn host_file(out: &Path, name: &str) -> PathBuf {
+    out.join(format!("{name}.host"))
 }
 
 fn api(host: &Host) -> String {

@@ -3,6 +3,8 @@
 //! The first hosts cannot join by token, because no mesh exists yet. Each gets a host file instead, with what
 //! a join would have provided.
 
+mod directory;
+
 use std::net::IpAddr;
 use std::path::PathBuf;
 
@@ -24,6 +26,15 @@ pub(crate) struct Setup {
     /// Write the files but do not start the services
     #[arg(long)]
     no_start: bool,
+    /// Write the files below DIR as the current user, and start nothing; for containers
+    #[arg(long, value_name = "DIR", conflicts_with = "no_start")]
+    dir: Option<PathBuf>,
+    /// Write only the files of this role
+    #[arg(long, value_name = "ROLE", requires = "dir")]
+    only: Option<directory::Role>,
+    /// Replace an existing configuration with that of the host file; keys and data stay
+    #[arg(long, requires = "dir")]
+    replace_config: bool,
 }
 
 /// All that one host needs, its keys too.
@@ -32,6 +43,16 @@ pub(crate) struct HostFile {
     pub(crate) address: IpAddr,
     pub(crate) ca: String,
     pub(crate) nodes: Vec<Node>,
+    pub(crate) gateway: Option<Gateway>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Gateway {
+    pub(crate) config: String,
+    /// Key and certificate of `service/console`.
+    pub(crate) pem: String,
+    /// Key and certificate for browsers.
+    pub(crate) web_pem: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -52,6 +73,10 @@ pub(crate) fn run(setup: &Setup, printer: &Printer) -> Result<()> {
     let host = toml::from_str::<HostFile>(&text).ok().with_context(|| {
         format!("{name} is not a host file: specify a NAME.host file from `meshctl init`")
     })?;
+    if let Some(dir) = &setup.dir {
+        return directory::run(setup, host, &std::path::absolute(dir)?, printer);
+    }
+    ensure!(host.gateway.is_none(), "{name} is the file of a gateway: add --dir DIR");
     check_address(host.address).context("this file is for another host")?;
     for node in &host.nodes {
         place(node, &host.ca)?;
