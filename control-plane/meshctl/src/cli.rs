@@ -78,6 +78,8 @@ pub(crate) enum Command {
     Doctor(crate::doctor::Doctor),
     /// Watch the load on POPs and trunks
     Top(crate::doctor::top::Top),
+    /// Serve the web console and the HTTP API on this machine, with your certificate
+    Console(crate::gateway::console::Console),
     /// Manage control nodes: membership, leadership, backup and recovery
     #[command(subcommand)]
     Control(crate::control::Control),

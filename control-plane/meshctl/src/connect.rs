@@ -2,19 +2,20 @@
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, anyhow};
 use control_plane::config::TlsFiles;
-use control_plane::peer::endpoint;
-use control_plane::tls::Credentials;
 use proto::control::WriteOptions;
-use proto::identity::CONTROL_DNS_NAME;
 use serde::Deserialize;
-use tonic::transport::Channel;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
 use tonic::{Code, Request, Response, Status};
 
 use crate::cli::{Connection, Write};
+use crate::pool::Pool;
 use crate::refusal::{Refusal, describe, reason};
 
 /// Long enough for a leader election.
@@ -49,9 +50,27 @@ impl Unreachable {
     }
 }
 
+/// A connection to one control node, whose requests carry the token of its [`Mesh`].
+pub(crate) type Channel = InterceptedService<tonic::transport::Channel, Bearer>;
+
+#[derive(Clone)]
+pub(crate) struct Bearer(Option<AsciiMetadataValue>);
+
+impl Interceptor for Bearer {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(value) = &self.0 {
+            request.metadata_mut().insert("authorization", value.clone());
+        }
+        Ok(request)
+    }
+}
+
+/// A client of the control nodes. Its clones share their connections.
+#[derive(Clone)]
 pub(crate) struct Mesh {
-    nodes: Vec<(String, Channel)>,
-    files: TlsFiles,
+    endpoints: Arc<[String]>,
+    pool: Arc<Pool>,
+    bearer: Bearer,
     timeout: Duration,
 }
 
@@ -71,27 +90,27 @@ impl Mesh {
         let file = file(given)?;
         let files = tls_files(given)?;
         let endpoints = chosen(given, file.endpoints)?;
-        let credentials = Credentials::load(&files)?;
-        credentials.check(SystemTime::now())?;
-        Self::dial(&endpoints, &credentials, files, Duration::from_secs(given.timeout))
+        Self::new(&endpoints, files, Duration::from_secs(given.timeout))
     }
 
-    fn dial(
-        endpoints: &[String],
-        tls: &Credentials,
-        files: TlsFiles,
-        timeout: Duration,
-    ) -> Result<Self> {
-        let nodes = endpoints.iter().map(|address| {
-            let channel = endpoint(address, CONTROL_DNS_NAME, tls)?.connect_lazy();
-            Ok((address.clone(), channel))
-        });
-        Ok(Self { nodes: nodes.collect::<Result<_>>()?, files, timeout })
+    pub(crate) fn new(endpoints: &[String], files: TlsFiles, timeout: Duration) -> Result<Self> {
+        let pool = Arc::new(Pool::new(files)?);
+        Self { endpoints: Arc::default(), pool, bearer: Bearer(None), timeout }.at(endpoints)
     }
 
     /// Returns a client with the same identity and different endpoints.
     pub(crate) fn at(&self, endpoints: &[String]) -> Result<Self> {
-        Self::dial(endpoints, &Credentials::load(&self.files)?, self.files.clone(), self.timeout)
+        endpoints.iter().try_for_each(|address| self.pool.channel(address).map(drop))?;
+        Ok(Self { endpoints: endpoints.into(), ..self.clone() })
+    }
+
+    /// Returns a client that acts as the holder of an API token.
+    #[allow(dead_code, reason = "for the team gateway")]
+    pub(crate) fn with_token(&self, token: &str) -> Result<Self> {
+        let value = format!("Bearer {token}").parse::<AsciiMetadataValue>();
+        let mut value = value.context("the token has invalid characters")?;
+        value.set_sensitive(true);
+        Ok(Self { bearer: Bearer(Some(value)), ..self.clone() })
     }
 
     /// Shortens the timeout to at most `timeout`.
@@ -101,16 +120,27 @@ impl Mesh {
 
     /// The caller's own certificate files.
     pub(crate) fn files(&self) -> &TlsFiles {
-        &self.files
+        self.pool.files()
     }
 
     /// The nodes, each by its address.
     pub(crate) fn nodes(&self) -> impl Iterator<Item = (&str, Channel)> {
-        self.nodes.iter().map(|(address, channel)| (address.as_str(), channel.clone()))
+        let add_token = |(address, channel)| (address, Channel::new(channel, self.bearer.clone()));
+        self.nodes_without_token().map(add_token)
     }
 
-    /// Tries each node in turn until one responds or time runs out. `ask` must be safe to
-    /// repeat: a read, or a write with the same request id.
+    /// The nodes for requests that only a certificate may make.
+    pub(crate) fn nodes_without_token(
+        &self,
+    ) -> impl Iterator<Item = (&str, tonic::transport::Channel)> {
+        // `at` has refused the addresses that have no channel.
+        self.endpoints
+            .iter()
+            .filter_map(|address| Some((address.as_str(), self.pool.channel(address).ok()?)))
+    }
+
+    /// Tries each node, first the one that last responded, until one responds or time runs out. `ask`
+    /// must be safe to repeat: a read, or a write with the same request id.
     pub(crate) async fn call<A, T>(
         &self,
         message: A,
@@ -125,7 +155,9 @@ impl Mesh {
             let mut failures = Vec::new();
             let mut unreachable_pop = None;
             let mut is_reachable = false;
-            for (address, channel) in self.nodes() {
+            let mut nodes: Vec<_> = self.nodes().collect();
+            nodes.sort_by_key(|(address, _)| !self.pool.is_preferred(address));
+            for (address, channel) in nodes {
                 let mut request = Request::new(message.clone());
                 let left = deadline.saturating_duration_since(Instant::now());
                 request.set_timeout(ATTEMPT_TIMEOUT.min(left));
@@ -133,7 +165,6 @@ impl Mesh {
                     tokio::time::timeout(ATTEMPT_TIMEOUT.min(left), ask(channel, request)).await;
                 match answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")))
                 {
-                    Ok(answer) => return Ok(answer.into_inner()),
                     Err(status) if is_retryable(&status) => {
                         if reason(&status) == Some("POP_NOT_HEARD") {
                             unreachable_pop =
@@ -142,7 +173,10 @@ impl Mesh {
                         is_reachable |= matches!(reason(&status), Some("POP_BUSY" | "POP_SILENT"));
                         failures.push(format!("{address} ({})", describe(&status)));
                     }
-                    Err(status) => return Err(Refusal::of(&status).into()),
+                    answer => {
+                        self.pool.prefer(address);
+                        return Ok(answer.map_err(|status| Refusal::of(&status))?.into_inner());
+                    }
                 }
             }
             let unreachable_pop = unreachable_pop.filter(|_| !is_reachable);

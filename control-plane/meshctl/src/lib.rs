@@ -24,6 +24,7 @@ mod docs;
 mod doctor;
 mod erase;
 mod excerpt;
+mod gateway;
 mod grammar;
 mod hours;
 mod init;
@@ -33,6 +34,7 @@ mod paths;
 mod phone_list;
 mod phones;
 mod pki;
+mod pool;
 mod pop_state;
 mod pops;
 mod porting;
@@ -162,7 +164,8 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
         command => {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            let runtime = runtime.enable_all().build_local(<_>::default())?;
             // Lazy connections belong to a runtime from the start.
             let _entered = runtime.enter();
             let mesh = Mesh::open(&cli.connection)?;
@@ -177,6 +180,7 @@ async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow:
         Command::Doctor(args) => return doctor::run(args, mesh, printer).await,
         Command::Health(since) => return doctor::health::run(since, mesh, printer).await,
         Command::Top(args) => doctor::top::run(args, mesh, printer).await?,
+        Command::Console(args) => gateway::console::run(args, mesh, printer).await?,
         Command::Status => return status::run(mesh, printer).await,
         Command::Upgrade(order) => upgrade::run(&order, mesh, printer).await?,
         Command::Pops(command) => pops::run(command, mesh, printer).await?,

@@ -18,7 +18,7 @@ use crate::table::Printer;
 pub(crate) async fn renew(mesh: &Mesh, printer: &Printer) -> Result<()> {
     let days_before = days_of(mesh.files())?;
     let mut failures = Vec::new();
-    for (address, channel) in mesh.nodes() {
+    for (address, channel) in mesh.nodes_without_token() {
         let joined = match mesh_identity::renew::renew(channel).await {
             Ok(joined) => joined,
             Err(error) => {

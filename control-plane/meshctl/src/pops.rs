@@ -9,11 +9,10 @@ use clap::{Args, Subcommand};
 use proto::control::pops_client::PopsClient;
 use proto::control::{ListPopsRequest, ListPopsResponse, SteerPopRequest, SteerPopResponse};
 use serde_json::json;
-use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 use crate::cli::{Read, Write};
-use crate::connect::{LIST_BYTES_MAX, Mesh, options};
+use crate::connect::{Channel, LIST_BYTES_MAX, Mesh, options};
 use crate::docs::PopDoc;
 use crate::pop_state::PopState;
 use crate::refusal::Refusal;

@@ -8,10 +8,9 @@ use proto::control::{
     RecordPortEventRequest,
 };
 use serde_json::json;
-use tonic::transport::Channel;
 
 use crate::cli::Write;
-use crate::connect::{LIST_BYTES_MAX, Mesh, options};
+use crate::connect::{Channel, LIST_BYTES_MAX, Mesh, options};
 use crate::docs::{self, CandidateDoc};
 use crate::numbers::typed;
 use crate::table::{Layout, Printer, or_dash};

@@ -9,10 +9,9 @@ use proto::control::admin_client::AdminClient;
 use proto::control::cluster_client::ClusterClient;
 use proto::control::{ListMembersRequest, MemberRole, StatusRequest, StatusResponse};
 use serde::Serialize;
-use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use crate::connect::Mesh;
+use crate::connect::{Channel, Mesh};
 use crate::refusal::describe;
 use crate::table::Printer;
 

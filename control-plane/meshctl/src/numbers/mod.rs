@@ -24,9 +24,8 @@ use proto::control::{
 };
 use serde_json::json;
 pub(crate) use show::tag_map;
-use tonic::transport::Channel;
 
-use crate::connect::{LIST_BYTES_MAX, Mesh, options};
+use crate::connect::{Channel, LIST_BYTES_MAX, Mesh, options};
 use crate::docs;
 use crate::table::Printer;
 use crate::values::{Filter, Pages, Read, State, Type};

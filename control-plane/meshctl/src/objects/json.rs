@@ -2,48 +2,87 @@
 //!
 //! This differs from protobuf's own JSON mapping, to match the rest of `meshctl`: fields keep their names
 //! from the schema, 64-bit integers are numbers, enum values are short and lowercase (`udp`), and bytes are
-//! hexadecimal. Unknown fields are errors.
+//! hexadecimal. Strings that hold JSON are inlined, and so is the body of an `AnyObject`. Unknown fields are errors.
 
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use anyhow::{Context, Result, bail};
+use prost::Message as _;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, EnumDescriptor, EnumValueDescriptor, FieldDescriptor, Kind,
-    MapKey, MessageDescriptor, ReflectMessage as _, Value as Field,
+    MapKey, MessageDescriptor, MethodDescriptor, ReflectMessage as _, Value as Field,
 };
 use proto::spelling::suggest;
 use serde_json::{Map, Value};
 
 /// The key under which the `toml` crate passes on an unquoted date.
 const TOML_DATE: &str = "$__toml_private_datetime";
+/// The string fields that hold JSON.
+const DOCUMENTS: &[&str] =
+    &["EraseResponse.report", "Node.document", "PopAnswer.document", "StatusResponse.facts"];
 
 static POOL: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(proto::schema::DESCRIPTORS).unwrap_or_default());
 
 /// Returns a message of the package `voxmesh.control.v1`.
-pub(super) fn descriptor(name: &str) -> Result<MessageDescriptor> {
+pub(crate) fn descriptor(name: &str) -> Result<MessageDescriptor> {
     let descriptor = POOL.get_message_by_name(&format!("voxmesh.control.v1.{name}"));
     descriptor.with_context(|| format!("the schema has no message {name}"))
 }
 
+/// Returns an RPC of that package, such as `Pops/List`.
+pub(crate) fn method(rpc: &str) -> Result<MethodDescriptor> {
+    let (service, name) = rpc.split_once('/').unwrap_or_default();
+    let service = POOL.get_service_by_name(&format!("voxmesh.control.v1.{service}"));
+    let method = service.and_then(|service| service.methods().find(|one| one.name() == name));
+    method.with_context(|| format!("the schema has no RPC {rpc}"))
+}
+
+pub(crate) fn is_document(field: &FieldDescriptor) -> bool {
+    let prefix = |name: &&str| field.full_name().strip_suffix(*name);
+    DOCUMENTS.iter().filter_map(prefix).any(|prefix| prefix.ends_with('.'))
+}
+
+pub(crate) fn is_object_body(field: &FieldDescriptor) -> bool {
+    field.full_name() == "voxmesh.control.v1.AnyObject.body"
+}
+
+/// Returns the type of an `AnyObject`'s body, unless its kind is unknown.
+fn body_type(key: Option<&Value>) -> Option<MessageDescriptor> {
+    let collection = control_core::object::collection(key?.get("collection")?.as_str()?)?;
+    descriptor(collection.message).ok()
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fields {
+pub(crate) enum Fields {
     /// All but optional ones that are absent.
     All,
     /// Those that a file would have to give.
     Set,
 }
 
-pub(super) fn from_message(message: &DynamicMessage, which: Fields) -> Map<String, Value> {
+pub(crate) fn from_message(message: &DynamicMessage, which: Fields) -> Map<String, Value> {
     let descriptor = message.descriptor();
     let fields = descriptor
         .fields()
         .filter(|f| message.has_field(f) || (which == Fields::All && !f.supports_presence()));
-    let entry = |f: FieldDescriptor| {
-        (f.name().to_owned(), from_field(&message.get_field(&f), &f.kind(), which))
-    };
-    fields.map(entry).collect()
+    let mut document = Map::new();
+    for field in fields {
+        let value = message.get_field(&field);
+        let inlined = match &*value {
+            Field::String(text) if is_document(&field) => {
+                Some(serde_json::from_str(text).unwrap_or_default())
+            }
+            Field::Bytes(bytes) if is_object_body(&field) => body_type(document.get("key"))
+                .and_then(|body| DynamicMessage::decode(body, bytes.clone()).ok())
+                .map(|body| from_message(&body, which).into()),
+            _ => None,
+        };
+        let value = inlined.unwrap_or_else(|| from_field(&value, &field.kind(), which));
+        document.insert(field.name().to_owned(), value);
+    }
+    document
 }
 
 fn from_field(field: &Field, kind: &Kind, which: Fields) -> Value {
@@ -76,7 +115,7 @@ fn from_field(field: &Field, kind: &Kind, which: Fields) -> Value {
 }
 
 /// Turns `END_USER_TYPE_BUSINESS` of the enum `EndUserType` into `business`.
-fn short_name(value: &EnumValueDescriptor) -> String {
+pub(crate) fn short_name(value: &EnumValueDescriptor) -> String {
     let mut prefix = String::new();
     for letter in value.parent_enum().name().chars() {
         if letter.is_ascii_uppercase() && !prefix.is_empty() {
@@ -89,7 +128,7 @@ fn short_name(value: &EnumValueDescriptor) -> String {
 }
 
 /// `prefix` is the message's path for errors, such as `queues.sales.`.
-pub(super) fn to_message(
+pub(crate) fn to_message(
     descriptor: MessageDescriptor,
     fields: &Map<String, Value>,
     prefix: &str,
@@ -109,7 +148,16 @@ pub(super) fn to_message(
         if let Some(other) = oneof.and_then(|oneof| oneof.fields().find(|f| message.has_field(f))) {
             bail!("{prefix}{} and {name} cannot both be given", other.name());
         }
-        message.try_set_field(&field, to_field(&field, value, &path)?)?;
+        let value = if is_object_body(&field) {
+            let body = body_type(fields.get("key"));
+            let body =
+                body.with_context(|| format!("{prefix}key.collection is not a kind of object"))?;
+            let body = to_message(body, as_table(value, &path)?, &format!("{path}."))?;
+            Field::Bytes(body.encode_to_vec().into())
+        } else {
+            to_field(&field, value, &path)?
+        };
+        message.try_set_field(&field, value)?;
     }
     Ok(message)
 }

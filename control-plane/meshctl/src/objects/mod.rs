@@ -1,6 +1,6 @@
 //! `meshctl KIND put|get|list|delete` for every kind of replicated object.
 
-mod json;
+pub(crate) mod json;
 
 use std::path::{Path, PathBuf};
 

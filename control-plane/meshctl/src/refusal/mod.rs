@@ -17,19 +17,21 @@ use crate::cli::Cli;
 pub(crate) struct Refusal {
     /// gRPC's code, such as `NotFound`.
     code: String,
+    #[serde(skip)]
+    pub(crate) status_code: Code,
     /// A stable identifier that programs may rely on.
-    reason: String,
-    message: String,
+    pub(crate) reason: String,
+    pub(crate) message: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    fix: Option<String>,
+    pub(crate) fix: Option<String>,
     /// The invalid API fields.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    fields: Vec<String>,
+    pub(crate) fields: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    retry_after_ms: Option<u128>,
+    pub(crate) retry_after_ms: Option<u128>,
     /// The remaining `ErrorInfo` metadata.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    metadata: BTreeMap<String, String>,
+    pub(crate) metadata: BTreeMap<String, String>,
 }
 
 impl Refusal {
@@ -96,6 +98,7 @@ impl Refusal {
         let retry = details.retry_info().and_then(|info| info.retry_delay);
         Self {
             code: format!("{:?}", status.code()),
+            status_code: status.code(),
             reason: reason(status).unwrap_or_default().to_owned(),
             message: reason(status).map_or_else(|| describe(status), |_| status.message().into()),
             fix: metadata.remove("fix"),

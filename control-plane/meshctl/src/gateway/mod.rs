@@ -1,0 +1,170 @@
+//! The HTTP API and the console's files, in front of the control nodes' gRPC API.
+//!
+//! The gateway keeps no data and decides only whose credential a request has. Authorization, validation and
+//! auditing stay in the control nodes.
+
+mod assets;
+pub(crate) mod console;
+pub(crate) mod http;
+mod openapi;
+mod parameters;
+mod problem;
+mod routes;
+mod rpc;
+mod schemas;
+mod views;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use axum::extract::Request;
+use axum::handler::Handler as _;
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::middleware::{Next, from_fn};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::{get, on};
+use axum::{Extension, Router};
+use mesh_host::http::Limits;
+use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio_rustls::TlsAcceptor;
+
+pub(crate) use self::problem::Problem;
+use crate::connect::Mesh;
+
+const LIMITS: Limits = Limits {
+    connections_max: 512,
+    header_timeout: Duration::from_secs(10),
+    keep_alive: true,
+    lifetime: Duration::from_secs(600),
+};
+/// API requests in progress. Further ones get a 429.
+const REQUESTS_MAX: usize = 128;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// The first path segments that are not pages of the console.
+const RESERVED: &[&str] = &["auth", "lab", "v1"];
+
+/// A response keeps its own value for any of these.
+const RESPONSE_HEADERS: &[(&str, &str)] = &[
+    ("cache-control", "no-store"),
+    (
+        "content-security-policy",
+        "default-src 'self'; img-src 'self' data:; base-uri 'none'; frame-ancestors 'none'",
+    ),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+    ("referrer-policy", "same-origin"),
+    ("x-content-type-options", "nosniff"),
+];
+
+/// Returns all routes. `authenticate` gives the client that a request acts through; it runs before the API
+/// and `private`, but not before `public`.
+pub(crate) fn router<F: Future<Output = Result<Mesh, Problem>> + Send + 'static>(
+    authenticate: impl Fn(HeaderMap) -> F + Clone + Send + Sync + 'static,
+    public: Router,
+    private: Router,
+) -> Result<Router> {
+    let mut api = private.merge(views::routes());
+    for operation in routes::operations()?.into_iter().map(Arc::new) {
+        let path = operation.path.clone();
+        let method = operation.method.clone().try_into()?;
+        let handle = move |Extension(mesh): Extension<Mesh>, request: Request| {
+            rpc::handle(operation, mesh, request)
+        };
+        api = api.route(&path, on(method, handle));
+    }
+    let permits = Arc::new(Semaphore::new(REQUESTS_MAX));
+    let admit = move |mut request: Request, next: Next| {
+        let mesh = authenticate(request.headers().clone());
+        let permit = permits.clone().try_acquire_owned();
+        async move {
+            let _permit = permit.map_err(|_| {
+                let detail = format!("this gateway is handling {REQUESTS_MAX} requests");
+                Problem::new(StatusCode::TOO_MANY_REQUESTS, "OVERLOADED", detail, "retry later")
+            })?;
+            let mesh = mesh.await?;
+            request.extensions_mut().insert(mesh);
+            Ok::<_, Problem>(next.run(request).await)
+        }
+    };
+    let page = assets::page()?.fallback(method_not_allowed);
+    let fallback = move |request: Request| async move {
+        let root = request.uri().path().split('/').nth(1).unwrap_or_default();
+        if RESERVED.contains(&root) {
+            let fix = "see /v1/openapi.json";
+            return Problem::new(StatusCode::NOT_FOUND, "UNKNOWN_PATH", "no such path", fix)
+                .into_response();
+        }
+        page.call(request, ()).await
+    };
+    let document = openapi::format(&openapi::document()?);
+    Ok(api
+        .route_layer(from_fn(admit))
+        .merge(public)
+        .merge(assets::routes()?)
+        .route("/v1/openapi.json", assets::route("application/json", document.into())?)
+        .route("/healthz", get(async || "ok\n"))
+        .method_not_allowed_fallback(method_not_allowed)
+        .fallback(fallback)
+        .layer(from_fn(guard)))
+}
+
+/// Serves until the process ends.
+pub(crate) async fn serve(listener: TcpListener, tls: Option<TlsAcceptor>, router: Router) {
+    mesh_host::http::serve(listener, tls, LIMITS, router).await;
+}
+
+/// Lets a handler await a future that is not `Send`, such as that of [`Mesh::call`]. Needs a `LocalRuntime`.
+pub(crate) fn local<T: Send + 'static, F: Future<Output = T> + 'static>(
+    future: F,
+) -> impl Future<Output = T> + Send + use<T, F> {
+    // Dropping the set cancels the work when its client is gone.
+    let mut task = JoinSet::new();
+    task.spawn_local(future);
+    async move {
+        match task.join_next().await {
+            Some(Ok(output)) => output,
+            // Only this connection ends.
+            failed => std::panic::resume_unwind(Box::new(failed.and_then(Result::err))),
+        }
+    }
+}
+
+/// axum adds `Allow`.
+async fn method_not_allowed(request: Request) -> Problem {
+    let detail = format!("this path has no method {}", request.method());
+    let fix = "use a method in the Allow header";
+    Problem::new(StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", detail, fix)
+}
+
+async fn guard(request: Request, next: Next) -> Response {
+    let mut response = if !request.method().is_safe() && is_cross_site(request.headers()) {
+        let detail = "a page of another site sent this request";
+        let fix = "send it from the console or from a program";
+        Problem::new(StatusCode::FORBIDDEN, "CROSS_SITE", detail, fix).into_response()
+    } else {
+        tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await.unwrap_or_else(|_| {
+            let detail = format!("the request took longer than {REQUEST_TIMEOUT:?}");
+            let fix = "retry it, a write with the same Idempotency-Key";
+            Problem::new(StatusCode::GATEWAY_TIMEOUT, "TIMEOUT", detail, fix).into_response()
+        })
+    };
+    for (name, value) in RESPONSE_HEADERS {
+        response.headers_mut().entry(*name).or_insert(HeaderValue::from_static(value));
+    }
+    response
+}
+
+/// Programs send neither header. Another port or subdomain counts as another site.
+fn is_cross_site(headers: &HeaderMap) -> bool {
+    match (headers.get("sec-fetch-site"), headers.get("origin")) {
+        (Some(site), _) => site != "same-origin" && site != "none",
+        (None, Some(origin)) => {
+            let authority = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
+            authority.zip(headers.get("host")).is_none_or(|((_, origin), host)| host != origin)
+        }
+        (None, None) => false,
+    }
+}

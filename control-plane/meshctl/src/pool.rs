@@ -1,0 +1,104 @@
+//! Connections to control nodes, kept for as long as the certificate files stay the same.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::Result;
+use control_plane::config::TlsFiles;
+use control_plane::peer::endpoint;
+use control_plane::tls::Credentials;
+use mesh_host::files::WatchedFiles;
+use proto::identity::CONTROL_DNS_NAME;
+use tonic::transport::Channel;
+
+use crate::table::note;
+
+/// Far more than a cluster has members. Beyond it, all are dialed again.
+const CHANNELS_MAX: usize = 256;
+const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(crate) struct Pool {
+    files: TlsFiles,
+    state: Mutex<State>,
+}
+
+struct State {
+    credentials: Credentials,
+    channels: BTreeMap<String, Channel>,
+    /// The address of the node that last responded.
+    preferred: String,
+    watched: WatchedFiles,
+    checked_at: Instant,
+}
+
+impl Pool {
+    pub(crate) fn new(files: TlsFiles) -> Result<Self> {
+        let state = State {
+            watched: WatchedFiles::new(vec![
+                files.ca.clone(),
+                files.cert.clone(),
+                files.key.clone(),
+            ]),
+            credentials: load(&files)?,
+            channels: BTreeMap::new(),
+            preferred: String::new(),
+            checked_at: Instant::now(),
+        };
+        Ok(Self { files, state: Mutex::new(state) })
+    }
+
+    pub(crate) const fn files(&self) -> &TlsFiles {
+        &self.files
+    }
+
+    /// Returns a channel that connects on first use.
+    pub(crate) fn channel(&self, address: &str) -> Result<Channel> {
+        let mut state = self.lock();
+        state.reload(&self.files);
+        if let Some(channel) = state.channels.get(address) {
+            return Ok(channel.clone());
+        }
+        if state.channels.len() >= CHANNELS_MAX {
+            state.channels.clear();
+        }
+        let channel = endpoint(address, CONTROL_DNS_NAME, &state.credentials)?.connect_lazy();
+        state.channels.insert(address.into(), channel.clone());
+        Ok(channel)
+    }
+
+    pub(crate) fn prefer(&self, address: &str) {
+        address.clone_into(&mut self.lock().preferred);
+    }
+
+    pub(crate) fn is_preferred(&self, address: &str) -> bool {
+        self.lock().preferred == address
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    fn reload(&mut self, files: &TlsFiles) {
+        if self.checked_at.elapsed() < FILE_CHECK_INTERVAL {
+            return;
+        }
+        self.checked_at = Instant::now();
+        match self.watched.changed().then(|| load(files)) {
+            Some(Ok(credentials)) => {
+                self.credentials = credentials;
+                self.channels.clear();
+            }
+            Some(Err(error)) => note(&format!("the previous certificate stays in use: {error:#}")),
+            None => {}
+        }
+    }
+}
+
+fn load(files: &TlsFiles) -> Result<Credentials> {
+    let credentials = Credentials::load(files)?;
+    credentials.check(SystemTime::now())?;
+    Ok(credentials)
+}
