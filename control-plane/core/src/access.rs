@@ -252,6 +252,11 @@ impl Policy {
         })
     }
 
+    /// Tells whether the principal has this verb on any resource.
+    pub fn has_verb(&self, principal: &str, verb: &str) -> bool {
+        self.granted(principal, verb).next().is_some()
+    }
+
     /// Tells whether every resource is open to this verb of this principal, so that none need be named.
     pub fn is_unlimited(&self, principal: &str, verb: &str) -> bool {
         self.granted(principal, verb).any(|(_, _, pattern, _)| pattern == "*")

@@ -3,7 +3,7 @@
 use proto::control::{App, MenuStep, ObjectKey};
 use proto::raft::command::Kind;
 
-use crate::object;
+use crate::{config, object};
 
 /// The oldest and the newest feature level that this version knows.
 ///
@@ -163,6 +163,7 @@ fn fields_level(kind: &Kind) -> u32 {
         key.as_ref().and_then(|key| object::collection(&key.collection)).map_or(1, |c| c.level)
     };
     match kind {
+        Kind::ApplyConfig(apply) => config::commands(apply).map(|c| level_of(&c)).fold(1, u32::max),
         Kind::PutObject(put) => level_of_kind(&put.key),
         Kind::DeleteObject(delete) => level_of_kind(&delete.key),
         Kind::PutTrunk(trunk) if has_level_10_options(trunk) => 10,
@@ -228,7 +229,7 @@ mod tests {
              PutDomain DeleteDomain",
         ),
         (9, "PutCap DeleteCap LeaseCaps EditDestinations"),
-        (10, "PutObject DeleteObject"),
+        (10, "ApplyConfig PutObject DeleteObject"),
     ];
 
     /// Decodes the command with this protobuf field number and no content, if the schema has one.

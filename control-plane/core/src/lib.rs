@@ -8,6 +8,7 @@
 pub mod access;
 mod check;
 pub mod command;
+pub mod config;
 pub mod group;
 pub mod level;
 pub mod liveness;

@@ -3,6 +3,7 @@
 
 use proto::control::{App, Transport, Trunk};
 use proto::profile::headers::split_secret;
+use proto::raft::{Reason, Rejected};
 
 /// Placeholder for the value of a header rule. Written back, it keeps the stored value.
 const HIDDEN: &str = "(hidden)";
@@ -45,6 +46,34 @@ pub fn withhold_from_pop(app: &mut App) {
     app.menu = None;
 }
 
+pub fn hide_passwords(trunk: &mut Trunk) {
+    for auth in [&mut trunk.outbound_auth, &mut trunk.inbound_auth].into_iter().flatten() {
+        auth.password.clear();
+    }
+}
+
+/// Fills in the stored passwords where a trunk comes back as [`hide_passwords`] left it.
+pub fn keep_passwords(trunk: &mut Trunk, stored: Trunk) -> Result<(), Rejected> {
+    for (field, given, stored) in [
+        ("outbound_auth", &mut trunk.outbound_auth, stored.outbound_auth),
+        ("inbound_auth", &mut trunk.inbound_auth, stored.inbound_auth),
+    ] {
+        let given = given.as_mut().filter(|given| given.password.is_empty());
+        let Some((given, stored)) = given.zip(stored) else { continue };
+        if given.username != stored.username && !stored.password.is_empty() {
+            let why = "is empty, and the stored one is another user's: give the new password";
+            let message = format!("{field}.password {why}");
+            return Err(Rejected { reason: Reason::Invalid.into(), message });
+        }
+        given.password = stored.password;
+    }
+    Ok(())
+}
+
+pub fn has_secrets(trunk: &Trunk) -> bool {
+    trunk.outbound_auth.is_some() || trunk.inbound_auth.is_some() || has_values(trunk)
+}
+
 /// Hides the values of its header rules.
 pub fn hide_values(trunk: &mut Trunk) {
     rules_mut(trunk).iter_mut().for_each(hide);
@@ -57,6 +86,16 @@ pub fn has_values(trunk: &Trunk) -> bool {
 /// Tells whether a header rule is as [`hide_values`] left it.
 pub fn has_hidden_values(trunk: &Trunk) -> bool {
     values(trunk).any(|value| value == HIDDEN)
+}
+
+/// Refuses a trunk for which [`keep_values`] found nothing to fill in.
+pub fn check_no_hidden_values(trunk: &Trunk) -> Result<(), String> {
+    let why = "headers.rules has a hidden value, and none is stored for it: give the value";
+    if has_hidden_values(trunk) { Err(why.into()) } else { Ok(()) }
+}
+
+pub(crate) fn stated_values(trunk: &Trunk) -> impl Iterator<Item = &str> {
+    values(trunk).filter(|value| *value != HIDDEN)
 }
 
 /// Fills in the stored values where they are hidden and there is one.

@@ -370,6 +370,35 @@ fn centre() -> [Kind; 3] {
     ]
 }
 
+/// A set with one object of each kind whose key has several parts, and a trunk with a secret.
+fn config_set() -> Kind {
+    use c::config_object::Kind as Of;
+    let mut trunk = c::Trunk { trunk_id: "applied".into(), ..trunk() };
+    proto::profile::set(&mut trunk, "headers.rules=out set X-Key: secret").unwrap();
+    let [principal, role_id, tenant] = ["service/portal", "viewer", "acme"].map(String::from);
+    let rule =
+        c::Requirement { country: "DE".into(), r#type: 4, end_user_type: 2, ..<_>::default() };
+    let route = c::Route { route_id: "world".into(), ..<_>::default() };
+    let changes = [
+        (Of::Trunk(trunk), "0"),
+        (Of::Binding(c::Binding { principal, role_id, tenant, built_in: false }), "0"),
+        (Of::Requirement(rule), "0"),
+        (Of::NumberPolicy(<_>::default()), "0"),
+        // Replicas compare etags, so their hash is part of the format.
+        (Of::Route(route), "d47945f5df5dd4bd"),
+    ];
+    let changes = changes.into_iter().map(|(kind, etag)| {
+        let object = c::ConfigObject { kind: Some(kind) };
+        let key = control_core::config::key(&object);
+        c::ConfigChange { key, etag: etag.into(), object: Some(object) }
+    });
+    Kind::ApplyConfig(raft::ApplyConfig {
+        set: "main".into(),
+        changes: changes.collect(),
+        take_over: true,
+    })
+}
+
 fn sickness() -> [Kind; 2] {
     let sickness = Some(c::Sickness::new(c::Sign::Disk, c::sickness::Stage::Returning, 25));
     let diagnosed =
@@ -451,10 +480,12 @@ fn written() -> Golden {
         .chain(sickness())
         .chain(caps())
         .chain(centre())
-        .chain([limited_trunk(), denial()])
+        .chain([limited_trunk(), denial(), config_set()])
         .chain(identities())
         .for_each(|kind| propose(&mut leader, &mut shell, kind));
     assert_eq!(leader.state().objects_of::<c::Centre>().count(), 1);
+    let world = leader.state().config_entry(&"routes/world".parse().unwrap()).unwrap();
+    assert_eq!(world.set, "main", "{world:?}");
     let hash = leader.state().hash().to_vec();
     // Everything applied is written, sooner or later.
     while shell.disk.applied < leader.applied() {

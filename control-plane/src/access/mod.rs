@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use control_core::access::Policy;
 use proto::identity::{Identity, Kind};
-pub use table::{Row, row};
+pub use table::{Row, row, rule};
 
 pub enum AccessRequirement {
     /// No certificate is needed, because the message proves itself.
@@ -24,6 +24,8 @@ pub enum AccessRequirement {
     Identity,
     /// Raft takes a control node's certificate, and no role may stand above that.
     ControlNode,
+    /// The caller needs one of these verbs on anything. The handler checks each object.
+    PerObject(&'static [&'static str]),
     /// The caller needs this verb on this resource.
     Fixed(&'static str, &'static str),
     /// The caller needs this verb on the caller's own entry under this prefix.
@@ -59,6 +61,11 @@ impl Gate {
         Self { row, policy }
     }
 
+    /// Returns the gate of another RPC, with the same roles.
+    pub fn for_row(&self, row: &'static Row) -> Self {
+        Self { row, ..self.clone() }
+    }
+
     /// Checks what can be decided before the message is read.
     pub fn admit(&self, caller: &Identity) -> Result<(), Denied> {
         match self.row.needs {
@@ -67,6 +74,13 @@ impl Gate {
             | AccessRequirement::Named(..) => Ok(()),
             AccessRequirement::ControlNode if caller.kind == Kind::Control => Ok(()),
             AccessRequirement::ControlNode => Err(Denied::new(caller, "replicate", "cluster")),
+            AccessRequirement::PerObject(verbs) => {
+                let has_one =
+                    verbs.iter().any(|verb| self.policy.has_verb(&caller.principal(), verb));
+                has_one
+                    .then_some(())
+                    .ok_or_else(|| Denied::new(caller, &verbs.join(" or "), "anything"))
+            }
             AccessRequirement::Fixed(verb, resource) => self.check(caller, verb, resource),
             AccessRequirement::Own(verb, prefix) => {
                 self.check(caller, verb, &format!("{prefix}/{}", caller.name))

@@ -6,8 +6,8 @@ use proto::control::{
     ComplianceRecord, DeleteComplianceRecordRequest, DeleteNumberPolicyRequest,
     DeleteRequirementRequest, GetComplianceRecordRequest, GetComplianceRecordResponse,
     ListComplianceRecordsRequest, ListComplianceRecordsResponse, ListComplianceRequest,
-    ListNumberPoliciesResponse, ListRequirementsResponse, PutComplianceRecordRequest,
-    PutNumberPolicyRequest, PutRequirementRequest, WriteResponse,
+    ListNumberPoliciesResponse, ListRequirementsResponse, NumberPolicy, PutComplianceRecordRequest,
+    PutNumberPolicyRequest, PutRequirementRequest, Requirement, WriteResponse,
 };
 use proto::numbering::{self, WORLD};
 use proto::raft::{
@@ -28,7 +28,7 @@ impl Compliance for Api {
             let (caller, r) = authorise(request)?;
             let missing = || Failure::invalid("requirement is missing");
             let requirement = r.requirement.ok_or_else(missing)?;
-            known("requirement.country", &requirement.country)?;
+            check_requirement(&requirement)?;
             let kind = PutRequirement { requirement: Some(requirement), expect: r.expect };
             self.write(&caller, r.options, command::Kind::PutRequirement(kind)).await
         })
@@ -72,9 +72,7 @@ impl Compliance for Api {
         answer("Compliance.PutPolicy", async {
             let (caller, r) = authorise(request)?;
             let policy = r.policy.ok_or_else(|| Failure::invalid("policy is missing"))?;
-            if !policy.country.is_empty() {
-                known("policy.country", &policy.country)?;
-            }
+            check_policy(&policy)?;
             let kind = PutNumberPolicy { policy: Some(policy), expect: r.expect };
             self.write(&caller, r.options, command::Kind::PutNumberPolicy(kind)).await
         })
@@ -173,6 +171,14 @@ impl Compliance for Api {
         })
         .await
     }
+}
+
+pub(super) fn check_requirement(requirement: &Requirement) -> Result<(), Failure> {
+    known("requirement.country", &requirement.country)
+}
+
+pub(super) fn check_policy(policy: &NumberPolicy) -> Result<(), Failure> {
+    given(&policy.country).map_or(Ok(()), |country| known("policy.country", country))
 }
 
 /// An empty filter takes all.

@@ -89,6 +89,17 @@ impl Failure {
         self
     }
 
+    /// Names the one object of a request that is at fault, before the message and as the `subject`.
+    pub(super) fn about(mut self, key: &impl std::fmt::Display) -> Self {
+        if let Some(field) = field_of(&self.message).filter(|_| self.code == Code::InvalidArgument)
+        {
+            let field = field.to_owned();
+            self = self.with("field", field);
+        }
+        self.message = format!("{key}: {}", self.message);
+        self.with("subject", key)
+    }
+
     fn fact(&self, key: &str) -> Option<&str> {
         self.facts.as_ref().and_then(|facts| facts.get(key)).map(String::as_str)
     }

@@ -38,6 +38,9 @@ pub(super) fn check(
 }
 
 fn grows(kind: &Kind) -> bool {
+    if let Kind::ApplyConfig(apply) = kind {
+        return control_core::config::commands(apply).any(|command| grows(&command));
+    }
     !matches!(
         kind,
         Kind::RegisterPop(_)
@@ -83,6 +86,7 @@ fn grows(kind: &Kind) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use proto::control::{ConfigChange, ConfigObject, config_object};
     use proto::id::NodeId;
 
     use super::*;
@@ -103,5 +107,12 @@ mod tests {
         let path = dir.path().display().to_string();
         assert!(refused.message.contains("node 2") && refused.message.contains(&path));
         assert_eq!(check(NodeId(2), &health, Some(&release)), Ok(()));
+        let delete = ConfigChange { key: "routes/de".into(), ..<_>::default() };
+        let kind = Some(config_object::Kind::Route(<_>::default()));
+        let put = ConfigChange { object: Some(ConfigObject { kind }), ..delete.clone() };
+        for (changes, is_allowed) in [(vec![delete.clone()], true), (vec![delete, put], false)] {
+            let apply = Kind::ApplyConfig(proto::raft::ApplyConfig { changes, ..<_>::default() });
+            assert_eq!(check(NodeId(2), &health, Some(&apply)).is_ok(), is_allowed);
+        }
     }
 }

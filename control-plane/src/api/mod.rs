@@ -12,6 +12,7 @@ mod caps;
 mod centres;
 mod cluster;
 mod compliance;
+mod config;
 mod confine;
 mod enrollment;
 mod erase;

@@ -11,12 +11,9 @@ use proto::control::{
 };
 use tonic::Request;
 
-use super::read::{Freshness, given, page};
+use super::read::{self, Freshness, given, page};
 use super::{Answer, Api, Failure, answer, authorise};
 use crate::access::Gate;
-
-/// A page ends once it has this many bytes, which keeps it below the 4 MiB that clients accept.
-const PAGE_BYTES: usize = 1024 * 1024;
 
 #[tonic::async_trait]
 impl Objects for Api {
@@ -98,16 +95,7 @@ pub(super) fn normalise(mut object: AnyObject) -> Result<AnyObject, Failure> {
 
 /// Returns a page and the token of the next one, which is empty if there is none.
 fn first_page(objects: impl Iterator<Item = AnyObject>, limit: usize) -> (Vec<AnyObject>, String) {
-    let mut objects = objects.peekable();
-    let mut page = Vec::new();
-    let mut bytes = 0;
-    while let Some(object) = objects.next_if(|_| page.len() < limit && bytes < PAGE_BYTES) {
-        bytes += object.encoded_len();
-        page.push(object);
-    }
-    let last = objects.peek().and(page.last()).and_then(|last| last.key.as_ref());
-    let token = last.map(object::name).unwrap_or_default();
-    (page, token)
+    read::first_page(objects, limit, |last| last.key.as_ref().map(object::name).unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -7,7 +7,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use control_core::state::StateCopy;
+use control_core::state::{State, StateCopy};
+use prost::Message;
 use proto::control::{
     GetAppRequest, GetComplianceRecordRequest, GetNumberRequest, GetPortOrderRequest,
     GetReservationRequest, GetTenantRequest, ListAccessRequest, ListAuditRequest,
@@ -26,6 +27,9 @@ const STALENESS_MAX: Duration = Duration::from_secs(24 * 3600);
 /// One page looks at no more entries than this, because some are read on the thread that drives the replica.
 const WORK_MAX: usize = 10_000;
 
+/// A page ends once it has this many bytes, which keeps it below the 4 MiB that clients accept.
+const PAGE_BYTES: usize = 1024 * 1024;
+
 /// More scans wait for their turn, because each may take a core and collect a whole table.
 pub(super) const SCANS_MAX: usize = 2;
 /// A scan that waits keeps old records alive, so further ones wait before they take their copy.
@@ -38,9 +42,19 @@ impl Api {
         freshness: Freshness,
         inspect: impl FnOnce(StateCopy) -> T + Send + 'static,
     ) -> Result<(T, ResponseHeader), Failure> {
+        self.scan_of(freshness, State::copy, inspect).await
+    }
+
+    /// Works like `scan`, on the copy that `take` makes.
+    pub(super) async fn scan_of<C: Send + 'static, T: Send + 'static>(
+        &self,
+        freshness: Freshness,
+        take: fn(&State) -> C,
+        inspect: impl FnOnce(C) -> T + Send + 'static,
+    ) -> Result<(T, ResponseHeader), Failure> {
         let place = self.0.copies.clone().acquire_owned().await;
         let (copy, header) =
-            self.0.cluster.read(freshness, |replica| replica.state().copy()).await?;
+            self.0.cluster.read(freshness, move |replica| take(replica.state())).await?;
         let permit = self.0.scans.clone().acquire_owned().await;
         let found = tokio::task::spawn_blocking(move || {
             let _permits = (permit, place);
@@ -147,6 +161,23 @@ pub(super) fn paged<T>(
         }
     }
     (page, String::new())
+}
+
+/// Returns a page of bounded size and the token of the next one, which is empty if there is none.
+pub(super) fn first_page<T: Message>(
+    entries: impl Iterator<Item = T>,
+    limit: usize,
+    token: impl Fn(&T) -> String,
+) -> (Vec<T>, String) {
+    let mut entries = entries.peekable();
+    let mut page = Vec::new();
+    let mut bytes = 0;
+    while let Some(entry) = entries.next_if(|_| page.len() < limit && bytes < PAGE_BYTES) {
+        bytes += entry.encoded_len();
+        page.push(entry);
+    }
+    let token = entries.peek().and(page.last()).map(token).unwrap_or_default();
+    (page, token)
 }
 
 /// Returns whether a state of this log time is recent enough now.

@@ -12,6 +12,7 @@ use proto::control::caps_server::{CapsServer, SERVICE_NAME as CAPS};
 use proto::control::centres_server::{CentresServer, SERVICE_NAME as CENTRES};
 use proto::control::cluster_server::{ClusterServer, SERVICE_NAME as CLUSTER};
 use proto::control::compliance_server::{ComplianceServer, SERVICE_NAME as COMPLIANCE};
+use proto::control::config_server::{ConfigServer, SERVICE_NAME as CONFIG};
 use proto::control::enrollment_server::{EnrollmentServer, SERVICE_NAME as ENROLLMENT};
 use proto::control::numbers_server::{NumbersServer, SERVICE_NAME as NUMBERS};
 use proto::control::objects_server::{ObjectsServer, SERVICE_NAME as OBJECTS};
@@ -32,7 +33,7 @@ use crate::access::{self, AccessRequirement, Gate};
 use crate::driver::Progress;
 
 /// A client's request may hold 10,000 numbers with room to spare.
-const REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
+pub(super) const REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// All services share one port.
 #[derive(Clone)]
@@ -43,6 +44,7 @@ pub(super) struct Router {
     centres: CentresServer<Api>,
     cluster: ClusterServer<Api>,
     compliance: ComplianceServer<Api>,
+    config: ConfigServer<Api>,
     numbers: NumbersServer<Api>,
     objects: ObjectsServer<Api>,
     peer: PeerServer<Api>,
@@ -69,6 +71,7 @@ impl Router {
             centres: CentresServer::new(api.clone()).max_decoding_message_size(bytes),
             cluster: ClusterServer::new(api.clone()).max_decoding_message_size(bytes),
             compliance: ComplianceServer::new(api.clone()).max_decoding_message_size(bytes),
+            config: ConfigServer::new(api.clone()),
             numbers: NumbersServer::new(api.clone()).max_decoding_message_size(bytes),
             objects: ObjectsServer::new(api.clone()).max_decoding_message_size(bytes),
             peer: PeerServer::new(api.clone()).max_decoding_message_size(peer_bytes),
@@ -128,6 +131,7 @@ impl Service<http::Request<Body>> for Router {
             CENTRES => self.centres.call(request),
             CLUSTER => self.cluster.call(request),
             COMPLIANCE => self.compliance.call(request),
+            CONFIG => Box::pin(super::config::call(self.config.clone(), request)),
             NUMBERS => self.numbers.call(request),
             OBJECTS => self.objects.call(request),
             PEER => self.peer.call(request),

@@ -15,6 +15,7 @@ mod apps;
 mod backups;
 mod catch_up;
 mod centres;
+mod config;
 mod costly_mistakes;
 mod damage;
 mod fencing;

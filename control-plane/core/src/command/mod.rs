@@ -7,6 +7,7 @@
 mod access;
 mod apps;
 mod caps;
+mod config;
 mod members;
 mod menu;
 mod numbers;
@@ -16,6 +17,7 @@ mod rules;
 
 use std::collections::BTreeSet;
 
+pub use config::check_set;
 pub use menu::check_menu;
 pub use numbers::{check_block, check_blocks};
 use prost::Message as _;
@@ -69,6 +71,7 @@ fn check(command: &Command) -> Check {
         Some(Kind::DeleteDomain(id)) => label("domain_id", id),
         Some(Kind::PutObject(put)) => object::check_put(put).map(drop),
         Some(Kind::DeleteObject(delete)) => object::check_delete(delete).map(drop),
+        Some(Kind::ApplyConfig(apply)) => config::check(apply, command),
         Some(Kind::PutCap(cap)) => caps::check_cap(cap),
         Some(Kind::DeleteCap(id)) => label("cap_id", id),
         Some(Kind::LeaseCaps(report)) => caps::check_report(report),

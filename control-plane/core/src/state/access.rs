@@ -138,7 +138,7 @@ impl<S: Store> State<S> {
     }
 }
 
-fn admin(operator: &str) -> Binding {
+pub(super) fn admin(operator: &str) -> Binding {
     Binding {
         principal: format!("operator/{operator}"),
         role_id: ADMIN.into(),

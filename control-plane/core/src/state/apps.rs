@@ -1,7 +1,7 @@
 //! Apps and their tokens.
 //!
-//! The tables are small and rarely written, so they are scanned and have no index. The rights of a
-//! token are never stored: they follow from built-in roles, which may differ between versions.
+//! The rights of a token are never stored: they follow from built-in roles, which may differ between
+//! versions.
 
 use proto::apps::{APP_PREFIX, token_id};
 use proto::control::resource::Kind;
@@ -9,6 +9,7 @@ use proto::control::resource_key::Kind as Key;
 use proto::control::{App, AppToken, Domain, ObjectKey, Resource};
 use proto::raft::{Done, Reason, Rejected, outcome};
 
+use super::links::Link;
 use super::tables::Record;
 use super::{Answer, State, Step, Store, refuse, rejected};
 use crate::access::Policy;
@@ -83,21 +84,28 @@ impl<S: Store> State<S> {
         if !app.domain_id.is_empty() {
             self.check_exists(&Reference::Object(Domain::key("", &app.domain_id)))?;
         }
-        self.check_table_size(app, APPS_MAX, "apps")?;
+        if old.is_none() && self.index.apps >= APPS_MAX {
+            return refuse(Reason::Limit, format!("there are {APPS_MAX} apps already"));
+        }
         let mut app = App { etag: self.next_etag(), ..app.clone() };
         if app.secrets.is_empty() {
             let missing = || rejected(Reason::Invalid, "secrets is empty: a new app needs one");
-            app.secrets = old.ok_or_else(missing)?.secrets;
+            app.secrets = old.as_ref().ok_or_else(missing)?.secrets.clone();
         }
+        match &old {
+            Some(old) => self.index.links.remove(old),
+            None => self.index.apps += 1,
+        }
+        self.index.links.add(&app);
         self.tables.put(&app);
         step.put(Resource { kind: Some(Kind::App(app)) });
         Ok(outcome::Kind::Done(Done {}))
     }
 
     pub(super) fn delete_app(&mut self, app_id: &str, step: &mut Step) -> Answer {
-        if !self.tables.contains::<App>(app_id) {
+        let Some(old) = self.app(app_id) else {
             return refuse(Reason::NotFound, format!("there is no app {app_id}"));
-        }
+        };
         if let Some(uses) = self.index.trunk_uses.get(&format!("{APP_PREFIX}{app_id}")) {
             return refuse(
                 Reason::InUse,
@@ -105,7 +113,11 @@ impl<S: Store> State<S> {
             );
         }
         self.check_unreferenced(&Reference::App(app_id.into()))?;
-        self.revoke_app_tokens(|token| token.app_id == app_id, step)?;
+        for token_id in self.index.links.to(Link::TokensOfApp, app_id) {
+            self.revoke_app_token(&token_id, step)?;
+        }
+        self.index.links.remove(&old);
+        self.index.apps = self.index.apps.saturating_sub(1);
         self.tables.delete::<App>(app_id);
         step.delete(Key::AppId(app_id.into()));
         Ok(outcome::Kind::Done(Done {}))
@@ -122,15 +134,17 @@ impl<S: Store> State<S> {
         let token =
             AppToken { token_id, tenant, may_read: false, may_write: false, ..token.clone() };
         self.check_table_size(&token, TOKENS_MAX, "tokens of apps")?;
+        self.index.links.add(&token);
         self.tables.put(&token);
         step.put(Resource { kind: Some(Kind::AppToken(with_rights(token, self.policy()))) });
         Ok(outcome::Kind::Done(Done {}))
     }
 
     pub(super) fn revoke_app_token(&mut self, token_id: &str, step: &mut Step) -> Answer {
-        if !self.tables.contains::<AppToken>(token_id) {
+        let Some(old) = self.tables.get::<AppToken>(token_id) else {
             return refuse(Reason::NotFound, format!("no app has a token {token_id}"));
-        }
+        };
+        self.index.links.remove(&old);
         self.tables.delete::<AppToken>(token_id);
         step.delete(Key::AppTokenId(token_id.into()));
         Ok(outcome::Kind::Done(Done {}))
@@ -155,9 +169,9 @@ impl<S: Store> State<S> {
     /// Apps are not objects, so their references have no rows.
     pub(super) fn check_unused_by_apps(&self, key: &ObjectKey) -> Result<(), Rejected> {
         if key.collection == Domain::COLLECTION
-            && let Some(app) = self.apps(None).find(|app| app.domain_id == key.id)
+            && let Some(app_id) = self.index.links.to(Link::AppsOfDomain, &key.id).first()
         {
-            let message = format!("app {} records in domain {}", app.app_id, key.id);
+            let message = format!("app {app_id} records in domain {}", key.id);
             return Err(rejected(Reason::InUse, message));
         }
         Ok(())

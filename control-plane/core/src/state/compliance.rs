@@ -85,7 +85,7 @@ impl<S: Store> State<S> {
         };
         let old = self.tables.get::<Requirement>(requirement.name());
         self.must_match_etag(put.expect.as_ref(), old.as_ref().map(|old| old.etag.as_str()))?;
-        if old.is_none() && self.requirements().nth(RULES_MAX).is_some() {
+        if old.is_none() && self.tables.raw::<Requirement>().nth(RULES_MAX).is_some() {
             return refuse(Reason::Limit, format!("there are {RULES_MAX} requirements already"));
         }
         self.tables.put(&Requirement { etag: self.next_etag(), ..requirement.clone() });

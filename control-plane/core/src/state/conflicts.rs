@@ -3,11 +3,12 @@
 //! They have an index, because a look at a million routes for each one written would hold up the replica.
 //! `apply` keeps it and never reads it.
 
-use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::Bound;
 
 use proto::control::{Route, Trunk};
 
+use super::store::CowMap;
 use super::{State, Store};
 
 /// Returns a source of a trunk as POPs match it: the first address of its block, and the block's length.
@@ -30,14 +31,14 @@ pub fn source_block(source: &str) -> Option<(IpAddr, u32)> {
 /// Each prefix and source is kept with the id of its route or trunk.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Conflicts {
-    prefixes: BTreeSet<(String, String)>,
-    sources: BTreeSet<((IpAddr, u32), String)>,
-    account_numbers: BTreeSet<(String, String)>,
+    prefixes: CowMap<(String, String), ()>,
+    sources: CowMap<((IpAddr, u32), String), ()>,
+    account_numbers: CowMap<(String, String), ()>,
 }
 
 impl Conflicts {
     pub(super) fn add_route(&mut self, route: &Route) {
-        self.prefixes.insert((route.prefix.clone(), route.route_id.clone()));
+        self.prefixes.insert((route.prefix.clone(), route.route_id.clone()), ());
     }
 
     pub(super) fn remove_route(&mut self, route: &Route) {
@@ -45,9 +46,11 @@ impl Conflicts {
     }
 
     pub(super) fn add_trunk(&mut self, trunk: &Trunk) {
-        self.account_numbers.extend(account_number(trunk));
+        if let Some(entry) = account_number(trunk) {
+            self.account_numbers.insert(entry, ());
+        }
         for block in trunk.sources.iter().filter_map(|source| source_block(source)) {
-            self.sources.insert((block, trunk.trunk_id.clone()));
+            self.sources.insert((block, trunk.trunk_id.clone()), ());
         }
     }
 
@@ -89,7 +92,7 @@ fn account_number(trunk: &Trunk) -> Option<(String, String)> {
         .then(|| (number.clone(), trunk.trunk_id.clone()))
 }
 
-fn holders<K: Ord + Clone>(all: &BTreeSet<(K, String)>, key: K) -> impl Iterator<Item = &str> {
-    let same = all.range((key.clone(), String::new())..).take_while(move |(of, _)| *of == key);
-    same.map(|(_, id)| id.as_str())
+fn holders<K: Ord + Clone>(all: &CowMap<(K, String), ()>, key: K) -> impl Iterator<Item = &str> {
+    let rest = all.range(Bound::Included(&(key.clone(), String::new())), Bound::Unbounded);
+    rest.take_while(move |((of, _), ())| *of == key).map(|((_, id), ())| id.as_str())
 }

@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use proto::control::{
-    Block, KnownNumbers, Number, PortOrder, Reservation, Resource, Revocation, Route, Shelf, Trunk,
+    Block, ConfigEntry, KnownNumbers, Number, PortOrder, Reservation, Resource, Revocation, Route,
+    Shelf, Trunk,
 };
 use proto::id::Revision;
 use proto::raft::Rejected;
 
-use super::{Index, NumberCounts, NumberPage, NumberQuery, State};
+use super::{ConfigQuery, Index, NumberCounts, NumberPage, NumberQuery, State};
+use crate::config::Key;
 
 /// A copy shares its records with the state, so it costs memory only for what is changed while it lives.
 ///
@@ -91,6 +93,20 @@ impl StateCopy {
     /// Returns the routes by id, after `after`.
     pub fn routes(&self, after: Option<&str>) -> impl Iterator<Item = Route> {
         self.0.tables.scan(after.map(str::as_bytes))
+    }
+
+    /// See [`State::config_entry`].
+    pub fn config_entry(&self, key: &Key) -> Option<ConfigEntry> {
+        self.0.config_entry(key)
+    }
+
+    /// See [`State::config_entries`].
+    pub fn config_entries<'a>(
+        &'a self,
+        query: ConfigQuery<'a>,
+        is_wanted: impl Fn(&Key) -> bool + 'a,
+    ) -> impl Iterator<Item = ConfigEntry> + 'a {
+        self.0.config_entries(query, is_wanted)
     }
 
     pub fn revocations(&self) -> impl Iterator<Item = Revocation> {

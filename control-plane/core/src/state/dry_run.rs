@@ -8,13 +8,22 @@ use proto::raft::{Command, Outcome};
 use super::store::Overlay;
 use super::{EXPIRIES_PER_COMMAND, Index, State, Store};
 
+impl State {
+    /// Returns a copy on which another thread can try changes. Nothing expires in it.
+    pub fn draft(&self) -> Self {
+        Self { tables: self.tables.clone(), index: self.index_for(0) }
+    }
+}
+
 impl<S: Store> State<S> {
     /// Returns the outcome [`State::apply`] would have at this log time; a request id that was used answers
     /// what it answered. What ends by itself until then has ended.
     pub fn dry_run(&self, log_time_ms: u64, command: &Command) -> Outcome {
-        let tables = self.tables.overlay();
-        let index = self.index_for(log_time_ms.max(self.log_time_ms()));
-        State::<Overlay<'_, S>> { tables, index }.apply(log_time_ms, command).outcome
+        self.overlay(log_time_ms.max(self.log_time_ms())).apply(log_time_ms, command).outcome
+    }
+
+    pub(super) fn overlay(&self, now_ms: u64) -> State<Overlay<'_, S>> {
+        State { tables: self.tables.overlay(), index: self.index_for(now_ms) }
     }
 
     fn index_for(&self, now_ms: u64) -> Index {
@@ -31,7 +40,9 @@ impl<S: Store> State<S> {
             pops: all.pops,
             trunks: all.trunks,
             routes: all.routes,
-            conflicts: super::conflicts::Conflicts::default(),
+            apps: all.apps,
+            links: all.links.clone(),
+            conflicts: all.conflicts.clone(),
             prices: all.prices.clone(),
             policy: all.policy.clone(),
             tokens: all.tokens,

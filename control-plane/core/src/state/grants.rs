@@ -3,6 +3,7 @@
 use proto::control::{Resource, RouteCandidate, TenantGrants, Trunk, resource, resource_key};
 use proto::raft::{Reason, Rejected};
 
+use super::links::Link;
 use super::tables::Record;
 use super::{State, Step, Store, rejected};
 
@@ -38,15 +39,18 @@ impl<S: Store> State<S> {
 
     /// A later trunk of the same name may be somebody else's.
     pub(super) fn withdraw_trunk(&mut self, trunk_id: &str, step: &mut Step) {
-        let has_it = |grants: &TenantGrants| grants.trunk_ids.iter().any(|id| id == trunk_id);
-        for mut grants in self.tables.scan::<TenantGrants>(None).filter(has_it).collect::<Vec<_>>()
-        {
+        for tenant in self.index.links.to(Link::TenantsOfTrunk, trunk_id) {
+            let Some(mut grants) = self.tables.get::<TenantGrants>(tenant) else { continue };
             grants.trunk_ids.retain(|id| id != trunk_id);
             self.write_grants(grants, step);
         }
     }
 
     fn write_grants(&mut self, grants: TenantGrants, step: &mut Step) {
+        if let Some(old) = self.tables.get::<TenantGrants>(&grants.tenant) {
+            self.index.links.remove(&old);
+        }
+        self.index.links.add(&grants);
         if !grants.trunk_ids.is_empty() || !grants.destinations.is_empty() {
             self.tables.put(&grants);
             step.put(Resource { kind: Some(resource::Kind::Grants(grants)) });

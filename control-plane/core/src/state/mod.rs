@@ -16,6 +16,7 @@ mod apps;
 pub mod audit;
 mod caps;
 mod compliance;
+mod config;
 mod conflicts;
 mod copy;
 mod dry_run;
@@ -23,6 +24,7 @@ mod grants;
 mod hash;
 mod headline;
 pub mod limits;
+mod links;
 mod members;
 pub(crate) mod numbers;
 mod objects;
@@ -47,6 +49,7 @@ use std::sync::Arc;
 
 use access::BindingRecord;
 use bytes::Bytes;
+pub use config::{ConfigPlan, ConfigQuery, PlannedChange, check_config_etag};
 pub use conflicts::source_block;
 pub use copy::StateCopy;
 pub use headline::TableSummary;
@@ -74,10 +77,10 @@ use store::{CowMap, Memory, Store};
 use tables::{AUDIT_TABLE, Digests, META_TABLE, Meta, Record, Row, Tables};
 pub use tables::{TableChange, TableError};
 use tenants::TenantRecord;
-pub use trunks::{hide_passwords, keep_passwords};
 
 use crate::access::Policy;
 use crate::object::Object as _;
+pub use crate::secrets::{hide_passwords, keep_passwords};
 
 /// One command carries out at most this many expiries. More wait for the next command.
 const EXPIRIES_PER_COMMAND: usize = 1_000;
@@ -116,6 +119,8 @@ pub(crate) struct Index {
     pops: usize,
     trunks: usize,
     routes: usize,
+    apps: usize,
+    links: links::Links,
     conflicts: conflicts::Conflicts,
     prices: BTreeMap<String, PriceListSummary>,
     /// The policy is shared with the API, which asks it for each request.
@@ -150,6 +155,8 @@ enum Deduplication {
 pub(crate) struct Step {
     changes: Vec<Change>,
     changed: bool,
+    /// The changes of an `ApplyConfig`, each of which gets an audit row.
+    parts: Vec<config::Part>,
 }
 
 impl Step {
@@ -199,7 +206,10 @@ impl<S: Store> State<S> {
         let expired = Some(self.tables.take_digests()).filter(|_| step.changed);
         let policy = Arc::clone(&self.index.policy);
         let answer = match self.once(command, now_ms) {
-            Deduplication::First => self.execute(command, now_ms, &mut step),
+            Deduplication::First => match &command.kind {
+                Some(Kind::ApplyConfig(apply)) => self.apply_config(apply, &mut step),
+                _ => self.execute_and_note(command, now_ms, &mut step),
+            },
             Deduplication::Refused(rejected) => Err(rejected),
             Deduplication::Repeated(outcome) => {
                 let event = self.commit(step);
@@ -211,12 +221,16 @@ impl<S: Store> State<S> {
         if step.changed && !Arc::ptr_eq(&policy, &self.index.policy) {
             self.show_changed_rights(&policy, &mut step);
         }
+        let parts = std::mem::take(&mut step.parts);
         let event = self.commit(step);
         let kind = answer.unwrap_or_else(outcome::Kind::Rejected);
         let outcome = Outcome { revision: self.revision().0, kind: Some(kind) };
         let digests = self.tables.take_digests();
         expired.iter().for_each(|digests| self.audit_expiry(digests));
-        if !command.request_id.is_empty() && !is_lease(command) {
+        if !parts.is_empty() {
+            parts.iter().for_each(|it| self.audit_as(command, &it.command, &outcome, &it.digests));
+            self.remember(command, &outcome, now_ms);
+        } else if !command.request_id.is_empty() && !is_lease(command) {
             self.record_unless_refused(command, &outcome, &digests, now_ms);
         } else if event.is_some() && matches!(command.kind, Some(Kind::RecordPops(_))) {
             self.audit(command, &outcome, &digests);
@@ -439,9 +453,13 @@ impl Index {
             // See `load_numbers`.
             BlockRecord::BYTE | NumberRecord::BYTE | ShelfRecord::BYTE | TenantRecord::BYTE => {}
             ComplianceRecord::TABLE => self.add_compliance_record(&record(name, value)?),
-            App::TABLE => drop(record::<App>(name, value)?),
-            AppToken::TABLE => drop(record::<AppToken>(name, value)?),
-            TenantGrants::TABLE => drop(record::<TenantGrants>(name, value)?),
+            App::TABLE => {
+                self.links.add(&record::<App>(name, value)?);
+                self.apps += 1;
+            }
+            config::ConfigRecord::BYTE => drop(config::ConfigRecord::decode(value).ok()?),
+            AppToken::TABLE => self.links.add(&record::<AppToken>(name, value)?),
+            TenantGrants::TABLE => self.links.add(&record::<TenantGrants>(name, value)?),
             Cap::TABLE => drop(record::<Cap>(name, value)?),
             CapLedger::TABLE => drop(record::<CapLedger>(name, value)?),
             CapReport::TABLE => drop(record::<CapReport>(name, value)?),

@@ -60,15 +60,18 @@ fn watched(collection: &Collection, object: AnyObject) -> resource::Kind {
 
 fn check_etag(key: &ObjectKey, expected: &str, stored: Option<&AnyObject>) -> Result<(), Rejected> {
     let stored = stored.map_or(ABSENT, |stored| &stored.etag);
-    if expected.is_empty() || expected == stored {
+    let Some(what) = etag_conflict(expected, stored).filter(|_| !expected.is_empty()) else {
         return Ok(());
-    }
-    let what = match (expected, stored) {
+    };
+    Err(rejected(Reason::Conflict, format!("{} {what}", object::describe(key))))
+}
+
+pub(super) fn etag_conflict(expected: &str, stored: &str) -> Option<&'static str> {
+    (expected != stored).then_some(match (expected, stored) {
         (ABSENT, _) => "already exists",
         (_, ABSENT) => "no longer exists",
         _ => "has changed since it was read",
-    };
-    Err(rejected(Reason::Conflict, format!("{} {what}", object::describe(key))))
+    })
 }
 
 /// Returns whether a stored entry is an object of a known kind, under its own name.

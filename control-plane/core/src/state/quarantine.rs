@@ -38,7 +38,7 @@ impl<S: Store> State<S> {
         };
         let old = self.tables.get::<NumberPolicy>(policy.name());
         self.must_match_etag(put.expect.as_ref(), old.as_ref().map(|old| old.etag.as_str()))?;
-        if old.is_none() && self.number_policies().nth(RULES_MAX).is_some() {
+        if old.is_none() && self.tables.raw::<NumberPolicy>().nth(RULES_MAX).is_some() {
             return refuse(Reason::Limit, format!("there are {RULES_MAX} policies already"));
         }
         let policy = NumberPolicy { etag: self.next_etag(), ..policy.clone() };

@@ -107,6 +107,12 @@ impl<S: Store> State<S> {
         }
     }
 
+    /// Tells whether a command with this request id would not be carried out at this time, because the id is used.
+    pub fn remembers_request(&self, principal: &str, request_id: &str, at_ms: u64) -> bool {
+        let record = self.tables.get::<RequestRecord>(&name(principal, request_id));
+        record.is_some_and(|record| record.kept_until_ms > at_ms.max(self.log_time_ms()))
+    }
+
     pub(super) fn check_requests_limit(&self, principal: &str) -> Result<(), Rejected> {
         let max = requests_max(principal);
         if self.index.requests.get(principal).is_some_and(|count| *count >= max) {

@@ -238,16 +238,18 @@ impl<S: Store> Tables<S> {
         self.store.get(key)
     }
 
-    /// Returns the entries whose keys begin with `prefix` and are greater than `after`.
+    /// Returns the entries whose keys are `prefix` followed by text, and greater than `after`.
     pub(crate) fn with_prefix<'a>(
         &'a self,
         prefix: Vec<u8>,
         after: Option<Vec<u8>>,
     ) -> impl Iterator<Item = (S::Bytes<'a>, S::Bytes<'a>)> + use<'a, S> {
+        // Without an end, an overlay would step over every deleted key behind the prefix. No text has this byte.
+        let end = [prefix.as_slice(), &[u8::MAX]].concat();
         let after = after.as_deref().filter(|after| *after >= prefix.as_slice());
+        let after = after.map(|after| after.min(end.as_slice()));
         let from = after.map_or(Bound::Included(prefix.as_slice()), Bound::Excluded);
-        let entries = self.store.range(from, Bound::Unbounded);
-        entries.take_while(move |(key, _)| key.as_ref().starts_with(&prefix))
+        self.store.range(from, Bound::Included(&end))
     }
 
     pub(crate) fn put<R: Record>(&mut self, record: &R) {

@@ -4,6 +4,7 @@ use prost::Message;
 use proto::control::{EndUserType, Expect, Tag, Tenant};
 use proto::raft::{DeleteTenant, Done, PutTenant, Reason, Rejected, outcome};
 
+use super::links::Link;
 use super::numbers::allocate::sorted;
 use super::tables::Row;
 use super::{Answer, State, Step, Store, refuse, rejected};
@@ -167,10 +168,10 @@ impl<S: Store> State<S> {
             );
             return refuse(Reason::InUse, message);
         }
-        if let Some(app) = self.apps(None).find(|app| app.tenant == *name) {
+        if let Some(app_id) = self.index.links.to(Link::AppsOfTenant, name).first() {
             return refuse(
                 Reason::InUse,
-                format!("tenant {name} has app {}: delete it first", app.app_id),
+                format!("tenant {name} has app {app_id}: delete it first"),
             );
         }
         self.check_unreferenced(&Reference::Tenant(name.clone()))?;

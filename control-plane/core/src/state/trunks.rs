@@ -9,31 +9,9 @@ use proto::raft::{Done, Reason, Rejected, UpdateTrunk, outcome};
 
 use super::{Answer, State, Step, Store, refuse, rejected};
 use crate::object::Reference;
+use crate::secrets::{hide_passwords, keep_passwords};
 
 pub(crate) const TRUNKS_MAX: usize = 100_000;
-
-pub fn hide_passwords(trunk: &mut Trunk) {
-    for auth in [&mut trunk.outbound_auth, &mut trunk.inbound_auth].into_iter().flatten() {
-        auth.password.clear();
-    }
-}
-
-/// Fills in the stored passwords where a trunk comes back as [`hide_passwords`] left it.
-pub fn keep_passwords(trunk: &mut Trunk, stored: Trunk) -> Result<(), Rejected> {
-    for (field, given, stored) in [
-        ("outbound_auth", &mut trunk.outbound_auth, stored.outbound_auth),
-        ("inbound_auth", &mut trunk.inbound_auth, stored.inbound_auth),
-    ] {
-        let given = given.as_mut().filter(|given| given.password.is_empty());
-        let Some((given, stored)) = given.zip(stored) else { continue };
-        if given.username != stored.username && !stored.password.is_empty() {
-            let why = "is empty, and the stored one is another user's: give the new password";
-            return Err(rejected(Reason::Invalid, format!("{field}.password {why}")));
-        }
-        given.password = stored.password;
-    }
-    Ok(())
-}
 
 impl<S: Store> State<S> {
     pub(super) fn update_trunk(&mut self, update: &UpdateTrunk, step: &mut Step) -> Answer {

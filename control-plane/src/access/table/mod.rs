@@ -8,11 +8,12 @@ use control_core::object::collection_resource;
 use proto::control as c;
 use proto::control::allocate_number_request::Which;
 
+pub use self::resources::rule;
 use self::resources::{
     app, app_token, binding, blocks, centre, countries, in_country, number, object, of_tenant,
     pick, pool, record, reservation, reviewed, rules, shelf, tenant, with_tenant,
 };
-use super::AccessRequirement::{self, ControlNode, Fixed, Named, Nothing, Own};
+use super::AccessRequirement::{self, ControlNode, Fixed, Named, Nothing, Own, PerObject};
 
 pub struct Row {
     /// gRPC's `:path` without the leading "/voxmesh.".
@@ -207,6 +208,9 @@ static TABLE: &[Row] = &[
             }),
         ),
     ),
+    line("control.v1.Config/Apply", PerObject(&["write", "delete", "grant"])),
+    line("control.v1.Config/List", PerObject(&["read"])),
+    line("control.v1.Config/Plan", PerObject(&["read"])),
     line("control.v1.Enrollment/Join", Nothing),
     line("control.v1.Enrollment/Renew", AccessRequirement::Identity),
     line(

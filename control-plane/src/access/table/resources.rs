@@ -59,12 +59,15 @@ pub(super) fn record(id: &str) -> String {
 }
 
 pub(super) fn rules(country: &str) -> Vec<String> {
-    let country = country.to_ascii_lowercase();
-    vec![if country.is_empty() {
-        "compliance/rules".into()
-    } else {
-        format!("compliance/rules/{country}")
-    }]
+    vec![rule(country)]
+}
+
+/// Names the requirements and policies of a country, or those of all.
+pub fn rule(country: &str) -> String {
+    match country {
+        "" => "compliance/rules".into(),
+        country => format!("compliance/rules/{}", country.to_ascii_lowercase()),
+    }
 }
 
 /// Returns the numbers that are named, or else where they would come from.

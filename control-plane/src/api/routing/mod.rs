@@ -2,9 +2,9 @@
 
 mod explain;
 mod options;
-mod review;
+pub(super) mod review;
 mod test_call;
-mod tls;
+pub(super) mod tls;
 
 use control_core::replica::Replica;
 use control_core::secrets;
@@ -75,7 +75,7 @@ impl Routing for Api {
             if !revealed {
                 trunks.iter_mut().for_each(hide_passwords);
                 trunks.iter_mut().for_each(secrets::hide_values);
-            } else if trunks.iter().any(has_passwords) {
+            } else if trunks.iter().any(secrets::has_secrets) {
                 self.0.reads.note(&caller, "trunks/passwords");
             }
             Ok(ListTrunksResponse { header: Some(header), trunks, next_page_token })
@@ -193,10 +193,7 @@ impl Api {
         may_reveal: bool,
     ) -> Result<command::Kind, Failure> {
         let mut trunk = trunk.ok_or_else(|| Failure::invalid("trunk is missing"))?;
-        // A name with a dot inside is absolute anyway, and nodes of every version take it so.
-        if trunk.host.strip_suffix('.').is_some_and(|name| name.contains('.')) {
-            trunk.host.pop();
-        }
+        control_core::config::normalise_host(&mut trunk.host);
         if !may_reveal || secrets::has_hidden_values(&trunk) {
             let id = trunk.trunk_id.clone();
             let inspect = move |replica: &Replica| replica.state().trunk(&id).unwrap_or_default();
@@ -209,16 +206,12 @@ impl Api {
                 check_not_redirected(&trunk, old)?;
             }
             secrets::keep_values(&mut trunk, old);
-            if secrets::has_hidden_values(&trunk) {
-                let why =
-                    "headers.rules has a hidden value, and none is stored for it: give the value";
-                return Err(Failure::invalid(why));
-            }
+            secrets::check_no_hidden_values(&trunk).map_err(Failure::invalid)?;
         }
         review::check_trunk(&trunk)?;
         if trunk.transport() == proto::control::Transport::Tls {
-            let pops = trunk.pop_ids.clone();
-            let inspect = move |replica: &Replica| tls::check_pops(&pops, replica.state());
+            let trunk = trunk.clone();
+            let inspect = move |replica: &Replica| tls::check_pops(&trunk, replica.state());
             self.0.cluster.read(Freshness::Linearizable, inspect).await?.0?;
         }
         if let Some(mut previous) = previous {
@@ -257,16 +250,12 @@ fn may_reveal(extensions: &tonic::Extensions) -> bool {
 }
 
 /// Who may not read a secret may not have it sent to himself either.
-fn check_not_redirected(new: &Trunk, old: &Trunk) -> Result<(), Failure> {
+pub(super) fn check_not_redirected(new: &Trunk, old: &Trunk) -> Result<(), Failure> {
     let Some(field) = secrets::redirecting_field(new, old) else { return Ok(()) };
     Err(Failure::forbidden(format!(
         "{field} decides who gets the stored passwords and header values, which you may not \
          reveal: include them in this change"
     )))
-}
-
-fn has_passwords(trunk: &Trunk) -> bool {
-    trunk.outbound_auth.is_some() || trunk.inbound_auth.is_some() || secrets::has_values(trunk)
 }
 
 struct Page {

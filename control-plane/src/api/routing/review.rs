@@ -19,7 +19,7 @@ pub(super) const ENTRIES_MAX: usize = 256;
 const KEEP_THEIR_ZERO: [&str; 8] = ["39", "225", "229", "241", "242", "378", "800", "808"];
 
 /// Refuses a trunk that can never work as written.
-pub(super) fn check_trunk(trunk: &Trunk) -> Result<(), Failure> {
+pub(in crate::api) fn check_trunk(trunk: &Trunk) -> Result<(), Failure> {
     let Trunk { host, default_region: region, .. } = trunk;
     if let Some(why) = bad_host(host) {
         return Err(Failure::invalid(format!("host {host:?} {why}")));
@@ -60,7 +60,7 @@ fn is_nobody(address: IpAddr) -> bool {
 }
 
 /// Refuses a route that no number can take.
-pub(super) fn check_route(route: &Route) -> Result<(), Failure> {
+pub(in crate::api) fn check_route(route: &Route) -> Result<(), Failure> {
     let prefix = &route.prefix;
     if !prefix.starts_with('0') {
         return Ok(());
@@ -84,7 +84,7 @@ pub(super) fn warning(field: &str, message: impl Into<String>, fix: impl Into<St
 }
 
 /// Returns what is doubtful about writing this route.
-pub(super) fn of_route<S: Store>(route: &Route, state: &State<S>) -> Vec<Warning> {
+pub(in crate::api) fn of_route<S: Store>(route: &Route, state: &State<S>) -> Vec<Warning> {
     let mut found = Vec::from_iter(of_prefix(&route.prefix));
     if let Some(other) = state.conflicting_route(route) {
         let first = other.min(route.route_id.as_str());
@@ -156,7 +156,7 @@ fn of_prefix(prefix: &str) -> Option<Warning> {
 }
 
 /// Returns what is doubtful about writing this trunk.
-pub(super) fn of_trunk<S: Store>(trunk: &Trunk, state: &State<S>) -> Vec<Warning> {
+pub(in crate::api) fn of_trunk<S: Store>(trunk: &Trunk, state: &State<S>) -> Vec<Warning> {
     let mut found = Vec::new();
     let is_unknown = |pop: &&String| *pop != "*" && state.pop(pop).is_none();
     for (field, pops) in

@@ -91,10 +91,13 @@ macro_rules! read {
 }
 
 mod caps;
+mod config;
 mod numbers;
 
 fn rows() -> impl Iterator<Item = Row> {
-    [numbers::rows(), others(), checks_of_routing(), caps::rows()].into_iter().flatten()
+    [numbers::rows(), others(), checks_of_routing(), caps::rows(), config::rows()]
+        .into_iter()
+        .flatten()
 }
 
 fn asks(about: About) -> Option<c::PopQuestion> {
@@ -570,6 +573,7 @@ fn every_rpc_has_a_row() {
         let Some(rpc) = method.strip_prefix("/voxmesh.control.v1.") else { continue };
         let there = rows.iter().any(|row| row.rpc == rpc)
             || STREAMS.contains(&rpc)
+            || rpc == "Config/Plan"
             || ELSEWHERE.iter().any(|service| rpc.starts_with(service));
         assert!(there, "{rpc} has no row in this table");
     }

@@ -5,7 +5,7 @@
 
 use proto::control::{Domain, NumberPick, ObjectKey};
 use proto::raft::command::Kind;
-use proto::raft::{Outcome, RecordPops, allocate_number, outcome};
+use proto::raft::{ApplyConfig, Outcome, RecordPops, allocate_number, outcome};
 
 use super::super::tokens::token_id;
 use crate::object::{self, Object as _};
@@ -46,6 +46,7 @@ fn with_fixed_action(kind: &Kind, outcome: &Outcome) -> (&'static str, String) {
             ("create_app_token", format!("apps/{} tokens/{id} {}", token.app_id, token.principal))
         }
         Kind::RevokeAppToken(id) => ("revoke_app_token", format!("tokens/{id}")),
+        Kind::ApplyConfig(apply) => ("apply_config", changed(apply)),
         Kind::PutCap(cap) => ("put_cap", format!("caps/{}", cap.cap_id)),
         Kind::DeleteCap(id) => ("delete_cap", format!("caps/{id}")),
         Kind::LeaseCaps(report) => ("lease_caps", format!("pops/{}", report.pop_id)),
@@ -130,6 +131,15 @@ fn found(record: &RecordPops) -> String {
     match all.count() {
         0 => format!("pops/{first} {how}"),
         more => format!("pops/{first} {how} and {more} more"),
+    }
+}
+
+/// Names a refused command. One that is carried out has the rows of its changes instead.
+fn changed(apply: &ApplyConfig) -> String {
+    let first = apply.changes.first().map_or("", |change| &change.key);
+    match apply.changes.len() {
+        0 | 1 => first.to_owned(),
+        count => format!("{first} and {} more", count - 1),
     }
 }
 

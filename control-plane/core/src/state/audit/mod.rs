@@ -110,7 +110,17 @@ impl<S: Store> State<S> {
     }
 
     pub(super) fn audit(&mut self, command: &Command, outcome: &Outcome, digests: &Digests) {
-        let Some(kind) = &command.kind else { return };
+        command.kind.iter().for_each(|kind| self.audit_as(command, kind, outcome, digests));
+    }
+
+    /// Writes the row of `kind`, which is the command's own or one of its changes.
+    pub(super) fn audit_as(
+        &mut self,
+        command: &Command,
+        kind: &Kind,
+        outcome: &Outcome,
+        digests: &Digests,
+    ) {
         let reason = match &outcome.kind {
             Some(outcome::Kind::Rejected(rejected)) => rejected.reason(),
             _ => Reason::Unspecified,

@@ -58,7 +58,7 @@ impl<S: Store> State<S> {
     pub(super) fn put_cap(&mut self, cap: &Cap, step: &mut Step) -> Answer {
         self.must_know(&cap.trunk_id, &cap.tenant)?;
         let old = self.tables.get::<Cap>(&cap.cap_id);
-        if old.is_none() && self.caps().count() >= CAPS_MAX {
+        if old.is_none() && self.tables.raw::<Cap>().count() >= CAPS_MAX {
             return refuse(Reason::Limit, format!("there are {CAPS_MAX} caps already"));
         }
         let same = old.filter(|old| {

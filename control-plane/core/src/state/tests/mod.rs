@@ -15,6 +15,7 @@ use super::*;
 
 mod amend;
 mod apps;
+mod config;
 mod copies;
 mod held;
 mod model;
