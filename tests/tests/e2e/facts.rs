@@ -106,7 +106,8 @@ async fn the_audit_log_is_searched(mesh: &Mesh) -> Result<()> {
         let put = |n| {
             let trunk_id = format!("t{:04}", hundred * 100 + n);
             let pop_ids = vec!["fra1".into()];
-            mesh.client().put_trunk(Trunk { trunk_id, pop_ids, ..Trunk::default() })
+            let sources = vec![format!("127.9.{hundred}.{n}")];
+            mesh.client().put_trunk(Trunk { trunk_id, pop_ids, sources, ..Trunk::default() })
         };
         futures_util::future::try_join_all((0..100).map(put)).await?;
     }
