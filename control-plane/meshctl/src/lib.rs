@@ -63,7 +63,6 @@ mod trunks;
 mod upgrade;
 mod user_tokens;
 mod values;
-#[allow(dead_code, reason = "the gateway is its only user")]
 mod views;
 mod voters;
 mod workbook;

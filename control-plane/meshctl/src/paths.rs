@@ -45,7 +45,7 @@ pub(crate) enum Path {
     },
 }
 
-fn ago(text: &str) -> Result<u64, String> {
+pub(crate) fn ago(text: &str) -> Result<u64, String> {
     match duration_ms(text)? {
         ms @ 1_000..=HISTORY_MS => Ok(ms),
         _ => Err("must be from 1s to 1h".to_owned()),
@@ -103,7 +103,7 @@ async fn list(from: Option<String>, mesh: &Mesh, printer: &Printer) -> Result<()
         let peers = found.get_mut("peers").map(Value::take).unwrap_or_default();
         let known =
             Vec::<Peer>::deserialize(&peers).context("cannot parse the POP's list of paths")?;
-        rows.extend(known.into_iter().map(|peer| row(&pop, peer)));
+        rows.extend(known.iter().map(|peer| row(&pop, peer)));
         documents.push(serde_json::json!({ "pop": pop, "peers": peers }));
     }
     let head = ["FROM", "TO", "PATH", "COPY", "STATE", "RTT MS", "LOSS %", "R", "FOR", "WHY"];
@@ -112,9 +112,9 @@ async fn list(from: Option<String>, mesh: &Mesh, printer: &Printer) -> Result<()
 
 /// The displayed fields of a POP's `/paths`.
 #[derive(Deserialize)]
-struct Peer {
-    peer: String,
-    primary: Option<String>,
+pub(crate) struct Peer {
+    pub(crate) peer: String,
+    pub(crate) primary: Option<String>,
     copy: Option<String>,
     why: Option<String>,
     since_seconds: Option<f64>,
@@ -122,33 +122,41 @@ struct Peer {
     primary_why: Option<String>,
     primary_since_seconds: Option<f64>,
     paths: Vec<PathMetrics>,
+    /// Older POPs do not report it.
+    pub(crate) calls: Option<u64>,
+}
+
+impl Peer {
+    /// Returns the measurements of the primary path.
+    pub(crate) fn used(&self) -> Option<&PathMetrics> {
+        self.paths.iter().find(|path| Some(&path.path) == self.primary.as_ref())
+    }
 }
 
 #[derive(Deserialize)]
-struct PathMetrics {
+pub(crate) struct PathMetrics {
     path: String,
     state: String,
-    rtt_ms: Option<f64>,
-    loss: f64,
+    pub(crate) rtt_ms: Option<f64>,
+    pub(crate) loss: f64,
     r_factor: f64,
 }
 
-fn row(pop: &str, peer: Peer) -> Vec<String> {
+fn row(pop: &str, peer: &Peer) -> Vec<String> {
     let number = |value: Option<f64>| value.map_or("-".to_owned(), |value| format!("{value:.1}"));
     let text = |value: Option<String>| value.unwrap_or_else(|| "-".to_owned());
-    let used = peer.paths.into_iter().find(|path| Some(&path.path) == peer.primary.as_ref());
-    let used = used.as_ref();
+    let used = peer.used();
     let since = peer.primary_since_seconds.or(peer.since_seconds);
     vec![
         pop.to_owned(),
-        peer.peer,
-        text(peer.primary),
-        text(peer.copy),
+        peer.peer.clone(),
+        text(peer.primary.clone()),
+        text(peer.copy.clone()),
         text(used.map(|path| path.state.clone())),
         number(used.and_then(|path| path.rtt_ms)),
         number(used.map(|path| path.loss * 100.0)),
         number(used.map(|path| path.r_factor)),
         since.map_or("-".to_owned(), |seconds| format!("{seconds:.0} s")),
-        text(peer.primary_why.or(peer.why)),
+        text(peer.primary_why.as_ref().or(peer.why.as_ref()).cloned()),
     ]
 }

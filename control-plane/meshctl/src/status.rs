@@ -11,8 +11,8 @@ use proto::control::{ListMembersRequest, MemberRole, StatusRequest, StatusRespon
 use serde::Serialize;
 use tonic::{Request, Status};
 
-use crate::connect::{Channel, Mesh};
-use crate::refusal::describe;
+use crate::connect::{Channel, Mesh, is_retryable};
+use crate::refusal::{Refusal, describe};
 use crate::table::Printer;
 
 /// A slower node counts as down.
@@ -31,6 +31,9 @@ pub(crate) struct Document {
     /// Returns one entry per member, or per endpoint if none reports the membership.
     pub(crate) nodes: Vec<NodeDoc>,
     pub(crate) healthy: bool,
+    /// Set if no node answered, and one refused the request.
+    #[serde(skip)]
+    pub(crate) refusal: Option<Refusal>,
 }
 
 #[derive(Serialize, Clone, PartialEq, Eq)]
@@ -49,7 +52,7 @@ pub(crate) struct NodeDoc {
     priority: Option<i64>,
     pub(crate) role: Option<String>,
     leader_id: Option<u64>,
-    term: Option<u64>,
+    pub(crate) term: Option<u64>,
     commit_index: Option<u64>,
     pub(crate) applied_index: Option<u64>,
     pub(crate) revision: Option<u64>,
@@ -59,18 +62,32 @@ pub(crate) struct NodeDoc {
     pub(crate) facts: String,
     #[serde(skip)]
     pub(crate) is_learner: bool,
+    #[serde(skip)]
+    pub(crate) region: String,
+}
+
+impl NodeDoc {
+    /// Returns `control-ID`, or the address of a node that has never answered.
+    pub(crate) fn name(&self) -> String {
+        self.node_id.map_or_else(|| self.address.clone(), |id| format!("control-{id}"))
+    }
 }
 
 pub(crate) async fn survey(mesh: &Mesh) -> Result<Document> {
-    let mut found = query_all(mesh).await;
+    survey_within(mesh, STATUS_TIMEOUT).await
+}
+
+/// Counts a node as down if it does not answer within `timeout`.
+pub(crate) async fn survey_within(mesh: &Mesh, timeout: Duration) -> Result<Document> {
+    let mut found = query_all(mesh, timeout).await;
     // Two rounds: an endpoint may be stale, and the leader that it names may list more members.
     for _ in 0..2 {
         let members = best(&found).map(members).unwrap_or_default();
         let unqueried = members.into_iter().filter(|member| of_member(&found, member).is_none());
         let unqueried: Vec<String> = unqueried.map(|member| member.address).collect();
-        found.extend(query_all(&mesh.at(&unqueried)?).await);
+        found.extend(query_all(&mesh.at(&unqueried)?, timeout).await);
     }
-    let learners = learners(mesh, &found).await.unwrap_or_default();
+    let learners = learners(mesh, &found, timeout).await.unwrap_or_default();
     Ok(document(&found, &learners))
 }
 
@@ -87,11 +104,11 @@ pub(crate) async fn run(mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
     Ok(if healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-async fn query_all(mesh: &Mesh) -> Vec<NodeResponse> {
+async fn query_all(mesh: &Mesh, timeout: Duration) -> Vec<NodeResponse> {
     let mut answers = Vec::new();
     for (address, channel) in mesh.nodes() {
         // Queried concurrently, so that several dead nodes cost one timeout.
-        answers.push((address.to_owned(), tokio::spawn(fetch_status(channel))));
+        answers.push((address.to_owned(), tokio::spawn(fetch_status(channel, timeout))));
     }
     let mut found = Vec::new();
     for (address, answer) in answers {
@@ -101,24 +118,23 @@ async fn query_all(mesh: &Mesh) -> Vec<NodeResponse> {
     found
 }
 
-async fn fetch_status(channel: Channel) -> Result<StatusResponse, Status> {
+async fn fetch_status(channel: Channel, timeout: Duration) -> Result<StatusResponse, Status> {
     let mut request = Request::new(StatusRequest {});
-    request.set_timeout(STATUS_TIMEOUT);
+    request.set_timeout(timeout);
     let mut client = AdminClient::new(channel);
-    match tokio::time::timeout(STATUS_TIMEOUT, client.status(request)).await {
+    match tokio::time::timeout(timeout, client.status(request)).await {
         Ok(answer) => Ok(answer?.into_inner()),
         Err(_) => Err(Status::deadline_exceeded("no answer in time")),
     }
 }
 
 /// Returns the non-voting members. Without the leader's answer, all count as voters.
-async fn learners(mesh: &Mesh, found: &[NodeResponse]) -> Option<Vec<u64>> {
+async fn learners(mesh: &Mesh, found: &[NodeResponse], timeout: Duration) -> Option<Vec<u64>> {
     let leads = |one: &&NodeResponse| one.1.as_ref().is_ok_and(|answer| answer.role == "leader");
     let (address, _) = found.iter().find(leads)?;
     let leader = mesh.at(std::slice::from_ref(address)).ok()?;
     let mut client = ClusterClient::new(leader.nodes().next()?.1);
-    let answer =
-        tokio::time::timeout(STATUS_TIMEOUT, client.list_members(ListMembersRequest::default()));
+    let answer = tokio::time::timeout(timeout, client.list_members(ListMembersRequest::default()));
     let members = answer.await.ok()?.ok()?.into_inner().members;
     let learners = members.iter().filter(|member| member.role() == MemberRole::Learner);
     Some(learners.map(|member| member.node_id).collect())
@@ -155,7 +171,10 @@ fn document(found: &[NodeResponse], learners: &[u64]) -> Document {
     }
     let voters = nodes.iter().filter(|node| !node.is_learner);
     let majority = voters.clone().filter(|node| node.role.is_some()).count() > voters.count() / 2;
+    let mut errors = found.iter().filter_map(|(_, answer)| answer.as_ref().err());
+    let refusal = errors.find(|status| best.is_none() && !is_retryable(status)).map(Refusal::of);
     Document {
+        refusal,
         cluster_id: header.cluster_id,
         leader_id: leader.map_or(0, |answer| answer.leader_id),
         nodes,
@@ -172,7 +191,8 @@ fn member_node(found: &[NodeResponse], member: &MemberDoc) -> NodeDoc {
         Some(_) => missing("another node answers at its address"),
         None => missing("not asked"),
     };
-    NodeDoc { node_id: Some(member.node_id), priority: Some(member.priority), ..shown }
+    let region = member.region.clone();
+    NodeDoc { node_id: Some(member.node_id), priority: Some(member.priority), region, ..shown }
 }
 
 fn members(answer: &StatusResponse) -> Vec<MemberDoc> {
@@ -216,6 +236,7 @@ fn node((address, answer): &NodeResponse) -> NodeDoc {
         error,
         facts: answer.map(|a| a.facts.clone()).unwrap_or_default(),
         is_learner: false,
+        region: String::new(),
     }
 }
 

@@ -6,10 +6,13 @@ use anyhow::{Context, Result, anyhow};
 use futures_util::future::join_all;
 use proto::control::pop_question::About;
 use proto::control::pops_client::PopsClient;
-use proto::control::{AskPopRequest, ListPopsRequest, ListPopsResponse, PopAnswer, PopQuestion};
+use proto::control::{
+    AskPopRequest, AskPopResponse, ListPopsRequest, ListPopsResponse, PopAnswer, PopQuestion,
+};
 use serde::de::DeserializeOwned;
 
 use crate::connect::{LIST_BYTES_MAX, Mesh, Unreachable};
+use crate::refusal::Refusal;
 
 /// Returns the live POPs and their regions. An unreachable POP that is not fenced may still carry calls, so
 /// it is named on standard error.
@@ -41,21 +44,41 @@ pub(crate) async fn members(mesh: &Mesh) -> Result<ListPopsResponse> {
 
 /// Sends one query to one POP.
 pub(crate) async fn query_pop(mesh: &Mesh, pop: &str, about: About) -> Result<PopAnswer> {
+    query_shared(mesh, pop, about, 0).await?.answer.context("the answer is empty")
+}
+
+/// Sends one query to one POP, unless the control node has an answer that is at most `max_age_ms` old.
+pub(crate) async fn query_shared(
+    mesh: &Mesh,
+    pop: &str,
+    about: About,
+    max_age_ms: u32,
+) -> Result<AskPopResponse> {
     let question = Some(PopQuestion { number: 0, about: Some(about) });
-    let request = AskPopRequest { pop_id: pop.to_owned(), question, max_age_ms: 0 };
+    let request = AskPopRequest { pop_id: pop.to_owned(), question, max_age_ms };
     let ask = async |channel, request| PopsClient::new(channel).ask(request).await;
-    mesh.call(request, ask).await?.answer.context("the answer is empty")
+    mesh.call(request, ask).await
+}
+
+/// Returns whether a control node refused the request itself, as it does without a permission.
+pub(crate) fn is_rejection(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(|refusal: &Refusal| !refusal.has_reason("POP_REFUSED"))
 }
 
 /// Queries one POP and parses its JSON response.
-pub(crate) async fn read<T: DeserializeOwned>(mesh: &Mesh, pop: &str, about: About) -> Result<T> {
+pub(crate) async fn read<T: DeserializeOwned>(
+    mesh: &Mesh,
+    pop: &str,
+    about: About,
+    max_age_ms: u32,
+) -> Result<T> {
     // An older node drops a question that it does not know, then reports it as missing.
     let plain = |error: anyhow::Error| match error.to_string().contains("question is missing") {
         true => anyhow!("the control node is too old for this request: upgrade it"),
         false => error,
     };
-    let answer = query_pop(mesh, pop, about).await.map_err(plain)?;
-    serde_json::from_str(&answer.document)
+    let answer = query_shared(mesh, pop, about, max_age_ms).await.map_err(plain)?.answer;
+    serde_json::from_str(&answer.unwrap_or_default().document)
         .with_context(|| format!("cannot parse the response from {pop}"))
 }
 
@@ -67,7 +90,8 @@ pub(crate) struct Answers<T> {
 
 /// Queries all live POPs. Fails only if none responds.
 pub(crate) async fn gather<T: DeserializeOwned>(mesh: &Mesh, about: &About) -> Result<Answers<T>> {
-    let all = each(&pops(mesh).await?, async |pop| read::<T>(mesh, pop, about.clone()).await).await;
+    let all =
+        each(&pops(mesh).await?, async |pop| read::<T>(mesh, pop, about.clone(), 0).await).await;
     let is_answered = all.iter().any(|(_, reply)| reply.is_ok());
     let mut answers = Answers { replies: Vec::new(), missing: Vec::new() };
     for (pop, reply) in all {

@@ -43,16 +43,16 @@ pub(crate) struct Abort {
 
 /// The pending takeovers of one trunk.
 #[derive(Deserialize)]
-struct PendingTakeovers {
-    trunk: String,
-    legs: u64,
+pub(crate) struct PendingTakeovers {
+    pub(crate) trunk: String,
+    pub(crate) legs: u64,
     /// The time until the last re-INVITE is sent; `None` if all have been sent.
-    seconds: Option<f64>,
+    pub(crate) seconds: Option<f64>,
 }
 
 #[derive(Deserialize)]
-struct Takeovers {
-    takeovers: Vec<PendingTakeovers>,
+pub(crate) struct Takeovers {
+    pub(crate) takeovers: Vec<PendingTakeovers>,
 }
 
 #[derive(Deserialize)]

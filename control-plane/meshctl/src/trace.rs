@@ -48,23 +48,23 @@ pub(crate) struct TraceOptions {
 }
 
 #[derive(Deserialize)]
-struct Page {
-    messages: Vec<Message>,
-    cursor: u64,
-    dropped: u64,
+pub(crate) struct Page {
+    pub(crate) messages: Vec<Message>,
+    pub(crate) cursor: u64,
+    pub(crate) dropped: u64,
     new: bool,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Message {
+pub(crate) struct Message {
     #[serde(default)]
     pop: String,
-    step: Step,
-    transport: String,
-    call_id: Option<String>,
-    sip_call_id: String,
-    bytes: u64,
-    text: Option<String>,
+    pub(crate) step: Step,
+    pub(crate) transport: String,
+    pub(crate) call_id: Option<String>,
+    pub(crate) sip_call_id: String,
+    pub(crate) bytes: u64,
+    pub(crate) text: Option<String>,
 }
 
 impl Message {
@@ -95,7 +95,7 @@ struct Reader {
 impl Reader {
     async fn read(self, mesh: &Mesh, pause: Duration) -> (Self, Result<Page>) {
         sleep(pause).await;
-        let page = survey::read(mesh, &self.pop, About::Trace(self.about.clone())).await;
+        let page = survey::read(mesh, &self.pop, About::Trace(self.about.clone()), 0).await;
         (self, page)
     }
 

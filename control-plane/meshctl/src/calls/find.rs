@@ -49,30 +49,35 @@ pub(crate) struct Find {
 /// One side of a call at one POP.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Leg {
-    pub(super) pop: String,
-    pub(super) call_id: Option<String>,
-    pub(super) joined: Vec<String>,
-    pub(super) sip_call_id: String,
-    pub(super) direction: String,
-    pub(super) trunk: Option<String>,
-    pub(super) from: Option<String>,
-    pub(super) to: String,
+pub(crate) struct Leg {
+    pub(crate) pop: String,
+    pub(crate) call_id: Option<String>,
+    pub(crate) joined: Vec<String>,
+    pub(crate) sip_call_id: String,
+    pub(crate) direction: String,
+    pub(crate) trunk: Option<String>,
+    pub(crate) from: Option<String>,
+    pub(crate) to: String,
     /// The app that the call reached, or that placed it.
-    app: Option<String>,
-    pub(super) moved_from: Option<String>,
-    pub(super) started: String,
-    answered: Option<String>,
-    ended: Option<String>,
-    cause: Option<String>,
-    status: Option<u16>,
-    pub(super) steps: Vec<Step>,
-    pub(super) omitted: u32,
+    pub(crate) app: Option<String>,
+    pub(crate) moved_from: Option<String>,
+    /// Older POPs report neither this nor the time.
+    #[serde(skip_serializing)]
+    pub(crate) moved_reason: Option<String>,
+    #[serde(skip_serializing)]
+    pub(crate) moved_at: Option<String>,
+    pub(crate) started: String,
+    pub(crate) answered: Option<String>,
+    pub(crate) ended: Option<String>,
+    pub(crate) cause: Option<String>,
+    pub(crate) status: Option<u16>,
+    pub(crate) steps: Vec<Step>,
+    pub(crate) omitted: u32,
 }
 
 impl Leg {
     /// An INVITE that was only challenged has no call id, only its SIP Call-ID.
-    pub(super) fn call(&self) -> &str {
+    pub(crate) fn call(&self) -> &str {
         self.call_id.as_deref().unwrap_or(&self.sip_call_id)
     }
 
@@ -96,22 +101,27 @@ impl Leg {
 }
 
 #[derive(Deserialize)]
-struct PopLegs {
-    legs: Vec<Leg>,
-    recorded: Vec<Leg>,
+pub(crate) struct PopLegs {
+    pub(crate) legs: Vec<Leg>,
+    pub(crate) recorded: Vec<Leg>,
     unread_before: Option<String>,
 }
 
 /// The combined search results of all POPs.
-pub(super) struct SearchResult {
+pub(crate) struct SearchResult {
     /// The legs of each call, the caller's first; the newest call is the last.
-    pub(super) calls: Vec<Vec<Leg>>,
+    pub(crate) calls: Vec<Vec<Leg>>,
     pub(super) missing: Vec<serde_json::Value>,
-    unread_before: Option<String>,
+    pub(crate) unread_before: Option<String>,
 }
 
 pub(super) async fn search(mesh: &Mesh, about: LegsQuestion) -> Result<SearchResult> {
     let Answers::<PopLegs> { replies, missing } = survey::gather(mesh, &About::Legs(about)).await?;
+    Ok(SearchResult { missing, ..merge(replies) })
+}
+
+/// Groups the legs that POPs remember or have records of by call.
+pub(crate) fn merge(replies: Vec<(String, PopLegs)>) -> SearchResult {
     let mut calls = BTreeMap::<_, Vec<Leg>>::new();
     let mut recorded = Vec::new();
     let mut unread_before = None;
@@ -138,7 +148,7 @@ pub(super) async fn search(mesh: &Mesh, about: LegsQuestion) -> Result<SearchRes
         legs.sort_by_key(|leg| (leg.direction.clone(), leg.ended.is_none(), leg.ended.clone()));
     }
     calls.sort_by_key(|legs| legs.first().map(|leg| leg.started.clone()));
-    Ok(SearchResult { calls, missing, unread_before })
+    SearchResult { calls, missing: Vec::new(), unread_before }
 }
 
 /// Reads a time; without a zone it is UTC, and without a day the last such time.
@@ -158,9 +168,21 @@ fn parse_time(text: &str, now: Timestamp) -> Option<Timestamp> {
     at.checked_add(SignedDuration::from_hours(24 * days)).ok()
 }
 
+pub(crate) fn unix_ms(at: Timestamp) -> u64 {
+    at.as_millisecond().max(0).unsigned_abs()
+}
+
+/// Replaces a search text that is a time with the period around it.
+pub(crate) fn narrow_to_time(about: &mut LegsQuestion, now: Timestamp) {
+    if let Some(at) = parse_time(&about.text, now).map(unix_ms) {
+        about.text.clear();
+        about.from_ms = about.from_ms.max(at.saturating_sub(AROUND_MS));
+        about.until_ms = at + AROUND_MS;
+    }
+}
+
 pub(super) async fn run(find: Find, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let now = Timestamp::now();
-    let unix_ms = |at: Timestamp| at.as_millisecond().max(0).unsigned_abs();
     let mut about = LegsQuestion {
         text: find.what.unwrap_or_default().trim().to_owned(),
         trunk_id: find.trunk.clone().unwrap_or_default(),
@@ -169,11 +191,7 @@ pub(super) async fn run(find: Find, mesh: &Mesh, printer: &Printer) -> Result<()
         limit: find.limit,
         ..LegsQuestion::default()
     };
-    if let Some(at) = parse_time(&about.text, now).map(unix_ms) {
-        about.text.clear();
-        about.from_ms = about.from_ms.max(at.saturating_sub(AROUND_MS));
-        about.until_ms = at + AROUND_MS;
-    }
+    narrow_to_time(&mut about, now);
     let SearchResult { mut calls, missing, unread_before } = search(mesh, about).await?;
     if let Some(time) = &unread_before {
         note(&format!("call records from before {time} were not searched"));

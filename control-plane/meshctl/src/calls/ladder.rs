@@ -23,10 +23,10 @@ const PARTS_MAX: u32 = 16;
 pub(crate) struct Step {
     pub(crate) unix_ns: u64,
     pub(crate) sent: bool,
-    method: String,
-    status: Option<u16>,
-    sequence: u16,
-    sdp: bool,
+    pub(crate) method: String,
+    pub(crate) status: Option<u16>,
+    pub(crate) sequence: u16,
+    pub(crate) sdp: bool,
     pub(crate) peer: Option<String>,
 }
 
@@ -58,10 +58,9 @@ fn parse_id(text: &str) -> Option<String> {
     CallId::parse(text.strip_prefix("CA").unwrap_or(text)).map(|id| id.to_string())
 }
 
-async fn search_with_messages(mesh: &Mesh, text: &str) -> Result<SearchResult> {
+fn with_messages(text: &str) -> LegsQuestion {
     let limit = if parse_id(text).is_some() { PARTS_MAX } else { 2 };
-    search(mesh, LegsQuestion { text: text.into(), limit, with_steps: true, ..<_>::default() })
-        .await
+    LegsQuestion { text: text.into(), limit, with_steps: true, ..<_>::default() }
 }
 
 /// Returns the id of the call that was named, or else of the newest.
@@ -86,20 +85,37 @@ fn unknown(wanted: &str) -> &'static str {
     }
 }
 
-pub(super) async fn run(wanted: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let mut found = search_with_messages(mesh, wanted).await?;
-    let id = choose(&found.calls, wanted).with_context(|| unknown(wanted))?;
+/// One call and those that were merged into it.
+pub(crate) struct Ladder {
+    pub(crate) id: String,
+    pub(crate) legs: Vec<Leg>,
+    missing: Vec<serde_json::Value>,
+}
+
+/// Returns the legs of a call with their messages, or `None` if no POP knows it.
+pub(crate) async fn collect(
+    wanted: &str,
+    search: impl AsyncFn(LegsQuestion) -> Result<SearchResult>,
+) -> Result<Option<Ladder>> {
+    let mut found = search(with_messages(wanted)).await?;
+    let Some(id) = choose(&found.calls, wanted) else { return Ok(None) };
     // Only one POP knows a SIP Call-ID.
     if id != wanted {
-        found = search_with_messages(mesh, &id).await?;
+        found = search(with_messages(&id)).await?;
     }
     let mut legs: Vec<Leg> = found.calls.into_iter().flatten().collect();
     let joined: BTreeSet<String> = legs.iter().flat_map(|leg| leg.joined.clone()).collect();
     for call in joined.iter().filter(|call| **call != id) {
-        let more = search_with_messages(mesh, call).await?.calls.into_iter().flatten();
+        let more = search(with_messages(call)).await?.calls.into_iter().flatten();
         let known: BTreeSet<String> = legs.iter().map(|leg| leg.call().to_owned()).collect();
         legs.extend(more.filter(|leg| !known.contains(leg.call()) && !leg.steps.is_empty()));
     }
+    Ok(Some(Ladder { id, legs, missing: found.missing }))
+}
+
+pub(super) async fn run(wanted: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let ladder = collect(wanted, async |about| search(mesh, about).await).await?;
+    let Ladder { id, legs, missing } = ladder.with_context(|| unknown(wanted))?;
     let mut pops = survey::pops(mesh).await?;
     pops.retain(|(pop, _)| legs.iter().any(|leg| leg.pop == *pop && !leg.steps.is_empty()));
     let sounds = super::all(mesh, &pops, &id).await.sounds;
@@ -113,8 +129,7 @@ pub(super) async fn run(wanted: &str, mesh: &Mesh, printer: &Printer) -> Result<
         &["SECONDS", "CALLER", "", "POP", "", "CALLEE"],
         &to_rows(&legs, &sounds),
     );
-    let document =
-        json!({ "call_id": id, "legs": legs, "sound": sounds, "missing": found.missing });
+    let document = json!({ "call_id": id, "legs": legs, "sound": sounds, "missing": missing });
     printer.done(&document, text.trim_end())
 }
 

@@ -1,24 +1,28 @@
-//! `meshctl calls` and `meshctl drills preview`: live calls, and the effect of a failure on them.
+//! `meshctl calls`: live calls, and the effect of a failure on them.
 
-mod find;
-mod ladder;
+pub(crate) mod drill;
+pub(crate) mod find;
+pub(crate) mod ladder;
 mod programs;
 mod quality;
 mod room;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use clap::Subcommand;
+pub(crate) use drill::drill;
 pub(crate) use ladder::Step;
 use proto::control::CallsQuestion;
 use proto::control::pop_question::About;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use self::programs::{Loss, Program, Programs, live_nodes};
+pub(crate) use self::programs::Loss;
+use self::programs::{Program, live_nodes};
 use self::quality::CallQuality;
-use self::room::{Room, Rooms};
+use self::room::Room;
 use crate::connect::Mesh;
 use crate::survey::{self, pops};
 use crate::table::{Printer, or_dash};
@@ -75,11 +79,11 @@ pub(crate) enum Preview {
 
 /// A half of a call, or a whole one that has both at one POP.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Half {
+pub(crate) struct Half {
     #[serde(default)]
     pop: String,
     call_id: String,
-    role: String,
+    pub(crate) role: String,
     phase: String,
     trunk_in: Option<String>,
     trunk_out: Option<String>,
@@ -89,16 +93,16 @@ struct Half {
     mos: Option<f64>,
     /// What it counts toward `max_cost`; older POPs do not report it.
     cost: Option<u64>,
-    guardians: Vec<Guardian>,
+    pub(crate) guardians: Vec<Guardian>,
     /// Why the call is still on a draining POP.
     obstacle: Option<String>,
     program: Option<Program>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Guardian {
-    pop: String,
-    fresh: bool,
+pub(crate) struct Guardian {
+    pub(crate) pop: String,
+    pub(crate) fresh: bool,
     /// The age of the standby's checkpoint; older POPs do not report it.
     #[serde(default)]
     capsule_age_seconds: Option<f64>,
@@ -123,22 +127,22 @@ enum Impact {
 }
 
 #[derive(Deserialize)]
-struct Calls {
-    calls: Vec<Half>,
+pub(crate) struct Calls {
+    pub(crate) calls: Vec<Half>,
     /// Present only when one call was requested; older POPs do not report it.
-    sound: Option<CallQuality>,
+    pub(crate) sound: Option<CallQuality>,
     next_page_token: Option<String>,
     /// Older POPs do not report it, and take over without a limit.
-    takeover_room: Option<Room>,
+    pub(crate) takeover_room: Option<Room>,
 }
 
 /// The calls reported by the POPs that answered.
 #[derive(Default)]
-struct CallSurvey {
-    halves: Vec<Half>,
+pub(crate) struct CallSurvey {
+    pub(crate) halves: Vec<Half>,
     sounds: Vec<CallQuality>,
     missing: Vec<Missing>,
-    rooms: BTreeMap<String, Room>,
+    pub(crate) rooms: BTreeMap<String, Room>,
 }
 
 /// A POP that did not answer.
@@ -207,103 +211,6 @@ pub(crate) async fn run(command: Call, mesh: &Mesh, printer: &Printer) -> Result
     }
 }
 
-pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let Drill::Preview(preview) = command;
-    let pops = pops(mesh).await?;
-    let of_region = |region: &str| -> BTreeSet<String> {
-        pops.iter().filter(|(_, r)| r == region).map(|(id, _)| id.clone()).collect()
-    };
-    let (what, lost, region, voters, stuck) = match preview {
-        Preview::RegionLoss { region } => {
-            let voters = voters(mesh).await?;
-            let stuck = too_few_without(&region, &voters);
-            (format!("region {region}"), of_region(&region), Some(region), Some(voters), stuck)
-        }
-        // The control nodes are unaffected.
-        Preview::PopLoss { pop } => {
-            let known = pops.iter().any(|(id, _)| *id == pop);
-            (format!("POP {pop}"), known.then_some(pop).into_iter().collect(), None, None, None)
-        }
-    };
-    if lost.is_empty() {
-        bail!("there is no live POP in {what}: see `meshctl pops list`");
-    }
-    let CallSurvey { mut halves, missing, rooms, .. } = all(mesh, &pops, "").await;
-    let mut rooms = Rooms::new(rooms);
-    rooms.remove_full_standbys(&mut halves, &lost);
-    let nodes = live_nodes(mesh).await?;
-    let loss = Loss::new(lost.iter().map(String::as_str).collect(), region.as_deref(), &nodes);
-    let calls = by_call(&halves);
-    let mut tally = Tally::default();
-    let mut programs = Programs::new(&loss);
-    for (call, halves) in &calls {
-        let impact = loss.judge(halves, stuck.is_none());
-        programs.count(halves, &impact);
-        match impact {
-            Impact::Untouched => tally.untouched += 1,
-            Impact::SettingUp => tally.setting_up += 1,
-            Impact::Unknown => tally.unknown += 1,
-            Impact::Survives => tally.survive += 1,
-            Impact::OnlyIf(pops) => *tally.only_if.entry(pops).or_default() += 1,
-            Impact::Lost => tally.lost.push(call),
-        }
-    }
-    let conditions =
-        tally.only_if.iter().map(|(pops, calls)| json!({ "pops": pops, "calls": calls }));
-    let document = json!({
-        "what": what, "pops": lost, "calls": calls.len(), "untouched": tally.untouched,
-        "survive": tally.survive, "lost": tally.lost.len(), "setting_up": tally.setting_up,
-        "conditional": tally.only_if.values().sum::<usize>(),
-        "only_if_accepted": conditions.collect::<Vec<_>>(),
-        "lost_calls": (!tally.lost.is_empty()).then_some(&tally.lost),
-        "unknown": tally.unknown, "missing": missing, "programs": programs,
-        "voters": voters, "majority_left": stuck.is_none(), "no_room": rooms.declined,
-    });
-    let mut words =
-        vec![format!("If {what} were lost now: of {} calls {}", calls.len(), tally.words())];
-    words.extend(rooms.words().chain(programs.words()).chain(stuck));
-    words.extend(missing.iter().map(Missing::words));
-    printer.done(&document, &words.join(" "))?;
-    // Unreported calls must not look safe to a script.
-    if let Some(Missing { pop, .. }) = missing.iter().find(|one| lost.contains(one.pop.as_str())) {
-        bail!("the preview is incomplete without {pop}: see `meshctl pops list`");
-    }
-    Ok(())
-}
-
-/// Calls counted by outcome.
-#[derive(Default)]
-struct Tally<'a> {
-    untouched: usize,
-    survive: usize,
-    only_if: BTreeMap<BTreeSet<String>, usize>,
-    unknown: usize,
-    lost: Vec<&'a str>,
-    setting_up: usize,
-}
-
-impl Tally<'_> {
-    fn words(&self) -> String {
-        let mut parts = vec![format!("{} would go on elsewhere", self.survive)];
-        parts.extend(self.only_if.iter().map(|(pops, calls)| format!("{calls} {}", only_if(pops))));
-        let named = self.lost.get(..5).unwrap_or(&self.lost).join(", ");
-        parts.push(match self.lost.len() {
-            0 => "0 would be lost".to_owned(),
-            lost => format!("{lost} would be lost (for instance {named})"),
-        });
-        parts.extend((self.unknown > 0).then(|| format!("{} cannot be judged", self.unknown)));
-        parts.push(format!(
-            "{} are being set up there and would be tried again or fail",
-            self.setting_up
-        ));
-        let advice = match self.only_if.is_empty() {
-            true => "",
-            false => " Ask the carrier, and give its trunk the answer with --accepts.",
-        };
-        format!("{}, {} are not touched.{advice}", parts.join(", "), self.untouched)
-    }
-}
-
 fn by_call(halves: &[Half]) -> BTreeMap<&str, Vec<&Half>> {
     let mut calls: BTreeMap<&str, Vec<&Half>> = BTreeMap::new();
     for half in halves {
@@ -313,15 +220,18 @@ fn by_call(halves: &[Half]) -> BTreeMap<&str, Vec<&Half>> {
 }
 
 /// The calls of one POP, oldest first, page after page.
-async fn fetch_calls(mesh: &Mesh, pop: &str, call: &str) -> Result<CallSurvey> {
+pub(crate) async fn fetch_calls(
+    mesh: &Mesh,
+    pop: &str,
+    call: &str,
+    max_age_ms: u32,
+) -> Result<CallSurvey> {
     let mut known = CallSurvey::default();
     let mut next = Some(String::new());
     while let Some(after) = next {
         let about =
             CallsQuestion { call_id: call.to_owned(), page_size: PAGE, page_token: after.clone() };
-        let answer = survey::query_pop(mesh, pop, About::Calls(about)).await?;
-        let reply: Calls = serde_json::from_str(&answer.document)
-            .with_context(|| format!("cannot parse the list of calls from {pop}"))?;
+        let reply: Calls = survey::read(mesh, pop, About::Calls(about), max_age_ms).await?;
         // An older control node drops the page token, so all calls are returned again.
         known.halves.extend(reply.calls.into_iter().filter(|half| half.call_id > after));
         known.sounds.extend(reply.sound);
@@ -336,7 +246,8 @@ async fn fetch_calls(mesh: &Mesh, pop: &str, call: &str) -> Result<CallSurvey> {
 
 async fn all(mesh: &Mesh, pops: &[(String, String)], call: &str) -> CallSurvey {
     let mut known = CallSurvey::default();
-    for (pop, reply) in survey::each(pops, async |pop| fetch_calls(mesh, pop, call).await).await {
+    for (pop, reply) in survey::each(pops, async |pop| fetch_calls(mesh, pop, call, 0).await).await
+    {
         match reply {
             Ok(reply) => {
                 known.halves.extend(reply.halves);
@@ -349,19 +260,42 @@ async fn all(mesh: &Mesh, pops: &[(String, String)], call: &str) -> CallSurvey {
     known
 }
 
+/// Calls that a drain cannot move for one reason.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Obstacle {
+    trunks: String,
+    reason: String,
+    calls: usize,
+    /// The id of one of them.
+    example: String,
+}
+
+/// Groups calls by trunk and by the reason that `why` gives.
+pub(crate) fn group_obstacles(halves: &[Half], why: fn(&Half) -> Option<String>) -> Vec<Obstacle> {
+    let mut kinds: BTreeMap<_, (usize, &str)> = BTreeMap::new();
+    for half in halves {
+        let Some(why) = why(half) else { continue };
+        // The trunk at the other POP of a call has no part in the move.
+        let out = half.trunk_out.as_deref().filter(|_| half.role != "ingress");
+        let mut trunks: Vec<&str> = half.trunk_in.as_deref().into_iter().chain(out).collect();
+        trunks.dedup();
+        kinds.entry((trunks.join(" and "), why)).or_insert((0, &half.call_id)).0 += 1;
+    }
+    let obstacles = kinds.into_iter().map(|((trunks, reason), (calls, example))| Obstacle {
+        trunks,
+        reason,
+        calls,
+        example: example.to_owned(),
+    });
+    obstacles.collect()
+}
+
 /// Returns why calls remain on a draining POP: one line per reason and trunk.
 pub(crate) async fn obstacles(mesh: &Mesh, pop: &str) -> Result<Vec<String>> {
-    let mut kinds: BTreeMap<_, (usize, String)> = BTreeMap::new();
-    for half in fetch_calls(mesh, pop, "").await?.halves {
-        let Some(why) = half.obstacle else { continue };
-        // The trunk at the other POP of a call has no part in the move.
-        let out = half.trunk_out.filter(|_| half.role != "ingress");
-        let mut trunks: Vec<String> = half.trunk_in.into_iter().chain(out).collect();
-        trunks.dedup();
-        kinds.entry((trunks.join(" and "), why)).or_insert((0, half.call_id)).0 += 1;
-    }
-    let lines = kinds.iter().map(|((trunks, why), (count, call))| {
-        format!("{count} of {trunks} cannot move (for instance {call}): {why}")
+    let halves = fetch_calls(mesh, pop, "", 0).await?.halves;
+    let obstacles = group_obstacles(&halves, |half| half.obstacle.clone());
+    let lines = obstacles.iter().map(|Obstacle { trunks, reason, calls, example }| {
+        format!("{calls} of {trunks} cannot move (for instance {example}): {reason}")
     });
     Ok(lines.collect())
 }
@@ -392,7 +326,7 @@ fn capsules(half: &Half) -> String {
 
 async fn list(pop: Option<String>, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let CallSurvey { halves, missing, .. } = match pop {
-        Some(pop) => fetch_calls(mesh, &pop, "").await?,
+        Some(pop) => fetch_calls(mesh, &pop, "", 0).await?,
         None => all(mesh, &pops(mesh).await?, "").await,
     };
     let row = |half: &Half| {

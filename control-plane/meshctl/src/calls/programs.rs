@@ -35,18 +35,22 @@ pub(super) async fn live_nodes(mesh: &Mesh) -> Result<Vec<Pop>> {
 }
 
 /// POPs that fail together, and the app nodes that remain.
-pub(super) struct Loss<'a> {
-    pops: BTreeSet<&'a str>,
+pub(crate) struct Loss<'a> {
+    pub(super) pops: BTreeSet<&'a str>,
     nodes_left: BTreeSet<&'a str>,
 }
 
 impl<'a> Loss<'a> {
     /// Losing a POP also loses its child app node; losing a region loses all its nodes.
-    pub(super) fn new(pops: BTreeSet<&'a str>, region: Option<&str>, nodes: &'a [Pop]) -> Self {
+    pub(crate) fn new(pops: BTreeSet<&'a str>, region: Option<&str>, nodes: &'a [Pop]) -> Self {
         let left = nodes.iter().filter(|node| {
             Some(node.region.as_str()) != region && !pops.contains(certified_name(&node.pop_id))
         });
         Self { nodes_left: left.map(|node| node.pop_id.as_str()).collect(), pops }
+    }
+
+    pub(crate) fn leaves_app_node(&self) -> bool {
+        !self.nodes_left.is_empty()
     }
 
     /// The outcome for one call. A takeover needs a majority of the control nodes; a change of node does not.

@@ -5,22 +5,22 @@ use serde_json::Value;
 
 /// One POP's quality measurements for a call.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct CallQuality {
+pub(crate) struct CallQuality {
     #[serde(default)]
     pub(super) pop: String,
     /// The end time; `None` while the call is live.
     ended: Option<String>,
     cause: Option<String>,
-    legs: Vec<Leg>,
+    pub(crate) legs: Vec<Leg>,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Leg {
+pub(crate) struct Leg {
     /// `in`: of the caller; `out`: of the callee.
-    leg: String,
-    quality: Value,
+    pub(crate) leg: String,
+    pub(crate) quality: Value,
     /// Intervals of 5 s, or longer ones for older data.
-    timeline: Vec<Value>,
+    pub(crate) timeline: Vec<Value>,
 }
 
 /// The change in MOS at which a ladder shows the quality again.

@@ -8,7 +8,7 @@ use super::{Half, successor};
 
 /// What a POP would still take over.
 #[derive(Debug, Clone, Copy, Deserialize)]
-pub(super) struct Room {
+pub(crate) struct Room {
     calls: u64,
     cost: u64,
     /// `None` if all legs share one port.
@@ -45,15 +45,14 @@ impl Rooms {
 
     /// Fills the standbys as a failover would, oldest call first, and removes from each half those that are
     /// full by its turn.
-    pub(super) fn remove_full_standbys(&mut self, halves: &mut [Half], lost: &BTreeSet<String>) {
-        let lost: BTreeSet<&str> = lost.iter().map(String::as_str).collect();
+    pub(super) fn remove_full_standbys(&mut self, halves: &mut [Half], lost: &BTreeSet<&str>) {
         let moves = |half: &&mut Half| lost.contains(half.pop.as_str()) && half.phase == "answered";
         let mut moving: Vec<&mut Half> = halves.iter_mut().filter(moves).collect();
         moving.sort_by(|a, b| b.age_seconds.total_cmp(&a.age_seconds));
         let mut taken = BTreeSet::new();
         let mut declined = BTreeSet::new();
         for half in moving {
-            while let Some(pop) = successor(half, &lost).map(|standby| standby.pop.clone()) {
+            while let Some(pop) = successor(half, lost).map(|standby| standby.pop.clone()) {
                 let Some(room) = self.left.get_mut(&pop) else { break };
                 let call = (half.call_id.clone(), pop.clone());
                 let has_other_half = half.peer.as_ref() == Some(&pop) || taken.contains(&call);
@@ -98,7 +97,7 @@ mod tests {
             ("fra2".into(), Room { calls: 2, cost: 100, ports: None }),
             ("iad1".into(), Room { calls: 100, cost: 100, ports: Some(3) }),
         ]));
-        rooms.remove_full_standbys(&mut halves, &BTreeSet::from(["fra1".into()]));
+        rooms.remove_full_standbys(&mut halves, &BTreeSet::from(["fra1"]));
         let is_lost = |half: &&Half| impact(&[half], &BTreeSet::from(["fra1"])) == Impact::Lost;
         assert_eq!(halves.iter().filter(is_lost).count(), 1);
         assert_eq!(rooms.declined, BTreeMap::from([("fra2".into(), 4), ("iad1".into(), 1)]));

@@ -56,7 +56,8 @@ pub(super) async fn query(
     mesh: &Mesh,
     entry: Entry,
     question: FactsQuestion,
-) -> (AppNode, Option<String>) {
+    max_age_ms: u32,
+) -> (AppNode, Option<anyhow::Error>) {
     let pop = entry.pop.unwrap_or_default();
     let mut node = AppNode {
         name: pop.pop_id,
@@ -70,7 +71,7 @@ pub(super) async fn query(
     if node.is_lost {
         return (node, None);
     }
-    match survey::read(mesh, &node.name, About::Facts(question)).await {
+    match survey::read(mesh, &node.name, About::Facts(question), max_age_ms).await {
         Ok(facts) => node.facts = Some(facts),
         // Nodes of 0.2.0 refuse the question.
         Err(why)
@@ -78,7 +79,7 @@ pub(super) async fn query(
         {
             node.is_too_old = true;
         }
-        Err(why) => return (node, Some(format!("{why:#}"))),
+        Err(why) => return (node, Some(why)),
     }
     (node, None)
 }

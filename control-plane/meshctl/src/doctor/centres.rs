@@ -68,7 +68,8 @@ pub(crate) async fn warnings(centre: Centre, mesh: &Mesh) -> Vec<Warning> {
     let mut found = vec![("trunk", rules::centres::missing_grant(&facts))];
     if let Ok(members) = survey::members(mesh).await {
         let question = || FactsQuestion { seconds: 1, call_id: String::new() };
-        let queries = members.app_nodes.into_iter().map(|e| app_nodes::query(mesh, e, question()));
+        let queries =
+            members.app_nodes.into_iter().map(|e| app_nodes::query(mesh, e, question(), 0));
         let nodes: Vec<_> = join_all(queries).await.into_iter().map(|(node, _)| node).collect();
         found.push(("regions", rules::centres::missing_node(&facts.centre, &nodes)));
         found.push(("", rules::centres::missing_socket(&nodes)));

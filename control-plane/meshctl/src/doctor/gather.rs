@@ -4,15 +4,17 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, UNIX_EPOCH};
 
-use anyhow::Result;
-use futures_util::future::{join, join_all};
+use anyhow::{Result, anyhow, bail, ensure};
+use futures_util::future::{join, join_all, join3};
 use mesh_host::diagnosis::facts::{ControlFacts, PopFacts};
 use proto::control::caps_client::CapsClient;
 use proto::control::list_pops_response::Entry;
 use proto::control::pop_question::About;
 use proto::control::pops_client::PopsClient;
 use proto::control::routing_client::RoutingClient;
-use proto::control::{FactsQuestion, ListPopsRequest, ListRequest, ReadConsistency};
+use proto::control::{
+    FactsQuestion, ListPopsRequest, ListPopsResponse, ListRequest, ReadConsistency,
+};
 use serde::Serialize;
 
 use super::app_nodes::{self, AppNode, MenuReference};
@@ -23,19 +25,20 @@ use crate::{status, survey};
 
 /// A control node gives a POP 3 s to answer.
 pub(super) const FACTS_TIMEOUT: Duration = Duration::from_secs(5);
+const UNREACHABLE: &str = "it is unreachable from every control node";
 
 /// The only input of the rules, and the whole content of a support bundle.
 #[derive(Default, Serialize)]
-pub(super) struct Facts {
+pub(crate) struct Facts {
     pub(super) seconds: u32,
     /// If set, the trunk facts cover only this call.
     pub(super) call: Option<String>,
     /// What the operator asked about, if not the whole mesh.
     #[serde(skip)]
-    pub(super) subject: Option<String>,
+    pub(crate) subject: Option<String>,
     pub(super) has_quorum: bool,
     pub(super) members: Vec<Member>,
-    pub(super) pops: Vec<PopStatus>,
+    pub(crate) pops: Vec<PopStatus>,
     pub(super) app_nodes: Vec<AppNode>,
     /// The names of apps and menus.
     pub(super) apps: Vec<String>,
@@ -46,12 +49,42 @@ pub(super) struct Facts {
     /// The POPs of each trunk.
     pub(super) trunks: BTreeMap<String, Vec<String>>,
     /// The trunks that are phone accounts.
-    pub(super) accounts: BTreeSet<String>,
+    pub(crate) accounts: BTreeSet<String>,
     /// The trunks that may use every route although nobody has chosen that.
     pub(super) transit_trunks: BTreeSet<String>,
     pub(super) changes: Vec<Change>,
     /// Nodes that reported nothing, with the reason.
-    pub(super) missing: BTreeMap<String, String>,
+    pub(crate) missing: BTreeMap<String, String>,
+    /// The first of those reasons that concerns the request instead of a node.
+    #[serde(skip)]
+    pub(super) rejection: Option<anyhow::Error>,
+}
+
+impl Facts {
+    pub(crate) fn new(seconds: u32, call: Option<String>) -> Self {
+        Self { seconds, call, ..Self::default() }
+    }
+
+    /// Fails if a part is missing because the caller was refused.
+    pub(crate) fn unless_rejected(mut self) -> Result<Self> {
+        self.rejection.take().map_or(Ok(self), Err)
+    }
+
+    fn add_missing(&mut self, who: &str, why: anyhow::Error) {
+        self.missing.insert(who.to_owned(), format!("{why:#}"));
+        if survey::is_rejection(&why) {
+            self.rejection.get_or_insert(why);
+        }
+    }
+
+    /// Adds the nodes of facts that were collected at the same time.
+    pub(crate) fn add_nodes(&mut self, other: Self) {
+        self.has_quorum |= other.has_quorum;
+        self.members.extend(other.members);
+        self.pops.extend(other.pops);
+        self.app_nodes.extend(other.app_nodes);
+        self.missing.extend(other.missing);
+    }
 }
 
 #[derive(Default, Serialize)]
@@ -66,25 +99,25 @@ pub(super) struct Member {
 }
 
 #[derive(Default, Serialize)]
-pub(super) struct PopStatus {
-    pub(super) name: String,
+pub(crate) struct PopStatus {
+    pub(crate) name: String,
     pub(super) version: String,
     /// Unreachable or fenced.
-    pub(super) is_lost: bool,
+    pub(crate) is_lost: bool,
     #[serde(skip)]
     pub(super) is_fenced: bool,
-    pub(super) is_cordoned: bool,
-    pub(super) is_draining: bool,
-    pub(super) sickness: Option<String>,
+    pub(crate) is_cordoned: bool,
+    pub(crate) is_draining: bool,
+    pub(crate) sickness: Option<String>,
     pub(super) signs: String,
     /// As of its last heartbeat.
-    pub(super) calls: u32,
+    pub(crate) calls: u32,
     pub(super) clock: Option<Offset>,
-    pub(super) facts: Option<PopFacts>,
+    pub(crate) facts: Option<PopFacts>,
 }
 
 impl PopStatus {
-    pub(super) fn state(&self) -> String {
+    pub(crate) fn state(&self) -> String {
         let state = PopState {
             is_fenced: self.is_fenced,
             is_unreachable: self.is_lost,
@@ -119,24 +152,31 @@ impl Offset {
     }
 }
 
-fn unix_ms() -> i64 {
+pub(crate) fn unix_ms() -> i64 {
     i64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(i64::MAX)
 }
 
 pub(super) async fn gather(mesh: &Mesh, seconds: u32, call: Option<String>) -> Result<Facts> {
     let (mut facts, answering) = query_nodes(mesh, seconds, call).await?;
-    if let Err(why) = fetch_lists(&answering, &mut facts).await {
-        facts.missing.insert("trunks or destinations".into(), format!("{why:#}"));
-    }
-    match app_nodes::fetch_apps(&answering).await {
-        Ok(apps) => (facts.apps, facts.menu_references) = apps,
-        Err(why) => drop(facts.missing.insert("apps".into(), format!("{why:#}"))),
-    }
-    match centres::fetch(&answering).await {
-        Ok(centres) => facts.centres = centres,
-        Err(why) => drop(facts.missing.insert("centres".into(), format!("{why:#}"))),
-    }
+    fetch_settings(&answering, &mut facts).await;
     Ok(facts)
+}
+
+/// Adds what the rules need to know of trunks, apps and centres.
+pub(crate) async fn fetch_settings(mesh: &Mesh, facts: &mut Facts) {
+    let (lists, apps, centres) =
+        join3(fetch_lists(mesh, facts), app_nodes::fetch_apps(mesh), centres::fetch(mesh)).await;
+    if let Err(why) = lists {
+        facts.add_missing("trunks or destinations", why);
+    }
+    match apps {
+        Ok(apps) => (facts.apps, facts.menu_references) = apps,
+        Err(why) => facts.add_missing("apps", why),
+    }
+    match centres {
+        Ok(centres) => facts.centres = centres,
+        Err(why) => facts.add_missing("centres", why),
+    }
 }
 
 /// Returns the facts that control nodes and POPs report, and the control nodes that answer.
@@ -145,43 +185,65 @@ pub(super) async fn query_nodes(
     seconds: u32,
     call: Option<String>,
 ) -> Result<(Facts, Mesh)> {
-    let question = FactsQuestion { seconds, call_id: call.clone().unwrap_or_default() };
-    let mut facts = Facts { seconds, call, ..Facts::default() };
-    let mesh = mesh.at(&query_members(mesh, &mut facts).await?)?.with_max_timeout(FACTS_TIMEOUT);
+    let mut facts = Facts::new(seconds, call);
+    let request_ms = unix_ms();
+    let answering = add_members(&status::survey(mesh).await?, request_ms, &mut facts)?;
+    let mesh = mesh.at(&answering)?.with_max_timeout(FACTS_TIMEOUT);
     let request = ListPopsRequest { consistency: ReadConsistency::Local.into(), read: None };
     let list = async |channel, request| {
         PopsClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).list(request).await
     };
-    let listed = mesh.call(request, list).await?;
-    facts.pops = listed.pops.into_iter().map(site).collect();
-    let requests = facts.pops.iter_mut().map(|site| query_pop_facts(&mesh, site, question.clone()));
-    let of_app_nodes =
-        listed.app_nodes.into_iter().map(|entry| app_nodes::query(&mesh, entry, question.clone()));
-    let (failures, app_nodes) = join(join_all(requests), join_all(of_app_nodes)).await;
-    for (node, failure) in app_nodes {
-        facts.missing.extend(failure.map(|why| (node.name.clone(), why)));
-        facts.app_nodes.push(node);
-    }
-    for (site, failure) in facts.pops.iter().zip(failures) {
-        // A cordoned POP may have been stopped on purpose.
-        let failure = failure.filter(|_| !(site.is_lost && site.is_cordoned));
-        facts.missing.extend(failure.map(|why| (site.name.clone(), why)));
-    }
+    query_pops(&mesh, mesh.call(request, list).await?, 0, &mut facts).await;
     Ok((facts, mesh))
 }
 
+/// Adds the facts of POPs and app nodes, which may be `max_age_ms` old.
+pub(crate) async fn query_pops(
+    mesh: &Mesh,
+    listed: ListPopsResponse,
+    max_age_ms: u32,
+    facts: &mut Facts,
+) {
+    let call_id = facts.call.clone().unwrap_or_default();
+    let question = FactsQuestion { seconds: facts.seconds, call_id };
+    let mut pops: Vec<_> = listed.pops.into_iter().map(site).collect();
+    let requests =
+        pops.iter_mut().map(|site| query_pop_facts(mesh, site, question.clone(), max_age_ms));
+    let of_app_nodes = listed.app_nodes.into_iter();
+    let of_app_nodes =
+        of_app_nodes.map(|entry| app_nodes::query(mesh, entry, question.clone(), max_age_ms));
+    let (outcomes, app_nodes) = join(join_all(requests), join_all(of_app_nodes)).await;
+    for (node, failure) in app_nodes {
+        if let Some(why) = failure {
+            facts.add_missing(&node.name, why);
+        }
+        facts.app_nodes.push(node);
+    }
+    for (site, outcome) in pops.iter().zip(outcomes) {
+        // A cordoned POP may have been stopped on purpose.
+        if let Some(why) = outcome.err().filter(|_| !(site.is_lost && site.is_cordoned)) {
+            facts.add_missing(&site.name, why);
+        }
+    }
+    facts.pops = pops;
+}
+
 /// Returns the addresses of the members that answer, the most up to date first.
-async fn query_members(mesh: &Mesh, facts: &mut Facts) -> Result<Vec<String>> {
-    let request_ms = unix_ms();
-    let status = status::survey(mesh).await?;
+pub(crate) fn add_members(
+    status: &status::Document,
+    request_ms: i64,
+    facts: &mut Facts,
+) -> Result<Vec<String>> {
     facts.has_quorum = status.healthy;
     let mut answering = Vec::new();
-    for node in status.nodes {
-        let name = node.node_id.map_or_else(|| node.address.clone(), |id| format!("control-{id}"));
+    for node in &status.nodes {
+        let name = node.name();
         let report: Option<ControlFacts> = serde_json::from_str(&node.facts).ok();
         if report.is_none() {
-            let why =
-                node.error.unwrap_or_else(|| "its version does not support diagnostics".into());
+            let why = node
+                .error
+                .clone()
+                .unwrap_or_else(|| "its version does not support diagnostics".into());
             facts.missing.insert(name.clone(), why);
         }
         if node.role.is_some() {
@@ -189,9 +251,9 @@ async fn query_members(mesh: &Mesh, facts: &mut Facts) -> Result<Vec<String>> {
         }
         facts.members.push(Member {
             name,
-            address: node.address,
-            role: node.role,
-            version: node.version.unwrap_or_default(),
+            address: node.address.clone(),
+            role: node.role.clone(),
+            version: node.version.clone().unwrap_or_default(),
             clock: report.as_ref().map(|report| Offset::of(report.unix_ms, request_ms)),
             facts: report,
         });
@@ -230,34 +292,35 @@ fn site(entry: Entry) -> PopStatus {
     }
 }
 
-/// Returns the reason if the POP reports nothing. Without a quorum, a lost POP is still listed as alive.
+/// Fails if the POP's facts are incomplete. Without a quorum, a lost POP is still listed as alive.
 async fn query_pop_facts(
     mesh: &Mesh,
     site: &mut PopStatus,
     question: FactsQuestion,
-) -> Option<String> {
-    if site.is_lost {
-        return Some("the control plane has fenced it".into());
-    }
+    max_age_ms: u32,
+) -> Result<()> {
+    let is_poll = max_age_ms > 0;
+    ensure!(!site.is_lost || site.is_fenced || !is_poll, UNREACHABLE);
+    ensure!(!site.is_lost, "the control plane has fenced it");
     let request_ms = unix_ms();
-    let answer = survey::query_pop(mesh, &site.name, About::Facts(question)).await;
-    match answer.and_then(|answer| Ok(serde_json::from_str::<PopFacts>(&answer.document)?)) {
-        Ok(report) => {
-            let left_out = report.trunks_left_out;
-            site.clock = Some(Offset::of(report.unix_ms, request_ms));
-            site.facts = Some(report);
-            (left_out > 0).then(|| {
-                format!(
-                    "{left_out} quiet trunks did not fit in its response; use a shorter --since"
-                )
-            })
-        }
-        Err(why) if why.is::<Unreachable>() => {
+    let response = survey::query_shared(mesh, &site.name, About::Facts(question), max_age_ms).await;
+    let response = response.map_err(|why| match why.downcast_ref() {
+        // A poll gives up too soon to tell a lost POP from a busy one.
+        Some(Unreachable::Nodes(_)) if is_poll => anyhow!("it is silent"),
+        Some(_) => {
             site.is_lost = true;
-            Some("it is unreachable from every control node".into())
+            anyhow!(UNREACHABLE)
         }
-        Err(why) => Some(format!("{why:#}")),
+        None => why,
+    })?;
+    let report: PopFacts = serde_json::from_str(&response.answer.unwrap_or_default().document)?;
+    let left_out = report.trunks_left_out;
+    site.clock = Some(Offset::of(report.unix_ms, request_ms - i64::from(response.age_ms)));
+    site.facts = Some(report);
+    if left_out > 0 {
+        bail!("{left_out} quiet trunks did not fit in its response; use a shorter --since");
     }
+    Ok(())
 }
 
 async fn fetch_lists(mesh: &Mesh, facts: &mut Facts) -> Result<()> {

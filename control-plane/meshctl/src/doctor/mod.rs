@@ -3,7 +3,7 @@
 
 mod app_nodes;
 pub(crate) mod centres;
-mod gather;
+pub(crate) mod gather;
 pub(crate) mod health;
 mod rules;
 pub(crate) mod top;
@@ -50,7 +50,7 @@ pub(crate) struct Since {
     seconds: u32,
 }
 
-fn seconds(text: &str) -> Result<u32, String> {
+pub(crate) fn seconds(text: &str) -> Result<u32, String> {
     let seconds = Some(duration_ms(text)? / 1_000).filter(|n| (1..=MEMORY.as_secs()).contains(n));
     seconds.and_then(|n| n.try_into().ok()).ok_or_else(|| "must be from 1s to 1h".to_owned())
 }
@@ -59,27 +59,7 @@ pub(crate) async fn run(args: Doctor, mesh: &Mesh, printer: &Printer) -> Result<
     let call = args.subject.as_deref().and_then(CallId::parse).map(|id| id.to_string());
     let mut facts = gather(mesh, args.since.seconds, call).await?;
     facts.subject.clone_from(&args.subject);
-    let mut findings = rules::judge(&facts);
-    findings.extend(facts.transit_trunks.iter().map(|id| rules::open_transit(id)));
-    let mut is_whole = facts.missing.is_empty();
-    if let Some(app) = args.subject.as_deref().and_then(|subject| find_app(subject, &facts)) {
-        is_whole = !facts.app_nodes.iter().any(|node| facts.missing.contains_key(&node.name));
-        findings.retain(|one| one.app.as_deref() == Some(app) || one.code == "no_app_node");
-    } else if let Some(tenant) = args.subject.as_deref().and_then(|s| s.strip_prefix("centre/")) {
-        let mut centres = facts.centres.iter().flatten().map(|one| &one.centre);
-        let centre = centres.find(|centre| centre.tenant == tenant).with_context(|| {
-            format!("{}there is no centre {tenant}: see `meshctl centres`", name_missing(&facts))
-        })?;
-        is_whole = !facts.app_nodes.iter().any(|node| facts.missing.contains_key(&node.name));
-        findings.retain(|one| rules::centres::concerns(one, centre, &facts));
-    } else if let Some(subject) = &args.subject {
-        let nodes = nodes_of(subject, &facts)?;
-        is_whole = !nodes.iter().any(|node| facts.missing.contains_key(*node));
-        findings.retain(|one| match &one.trunk {
-            Some(trunk) if facts.call.is_none() => trunk == subject || one.node == *subject,
-            _ => nodes.contains(&one.node.as_str()),
-        });
-    }
+    let Diagnosis { findings, is_whole } = diagnose(&facts)?;
     if let Some(path) = &args.bundle {
         let bundle =
             json!({ "meshctl": env!("CARGO_PKG_VERSION"), "findings": findings, "facts": facts });
@@ -97,6 +77,38 @@ pub(crate) async fn run(args: Doctor, mesh: &Mesh, printer: &Printer) -> Result<
     };
     printer.done(&json!({ "findings": findings, "missing": facts.missing }), &text)?;
     Ok(if findings.is_empty() && is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+pub(crate) struct Diagnosis {
+    pub(crate) findings: Vec<Finding>,
+    /// Every node that matters has answered.
+    is_whole: bool,
+}
+
+/// Returns the findings about the subject of the facts. Fails if there is no such subject.
+pub(crate) fn diagnose(facts: &Facts) -> Result<Diagnosis> {
+    let mut findings = rules::judge(facts);
+    findings.extend(facts.transit_trunks.iter().map(|id| rules::open_transit(id)));
+    let mut is_whole = facts.missing.is_empty();
+    if let Some(app) = facts.subject.as_deref().and_then(|subject| find_app(subject, facts)) {
+        is_whole = !facts.app_nodes.iter().any(|node| facts.missing.contains_key(&node.name));
+        findings.retain(|one| one.app.as_deref() == Some(app) || one.code == "no_app_node");
+    } else if let Some(tenant) = facts.subject.as_deref().and_then(|s| s.strip_prefix("centre/")) {
+        let mut centres = facts.centres.iter().flatten().map(|one| &one.centre);
+        let centre = centres.find(|centre| centre.tenant == tenant).with_context(|| {
+            format!("{}there is no centre {tenant}: see `meshctl centres`", name_missing(facts))
+        })?;
+        is_whole = !facts.app_nodes.iter().any(|node| facts.missing.contains_key(&node.name));
+        findings.retain(|one| rules::centres::concerns(one, centre, facts));
+    } else if let Some(subject) = &facts.subject {
+        let nodes = nodes_of(subject, facts)?;
+        is_whole = !nodes.iter().any(|node| facts.missing.contains_key(*node));
+        findings.retain(|one| match &one.trunk {
+            Some(trunk) if facts.call.is_none() => trunk == subject || one.node == *subject,
+            _ => nodes.contains(&one.node.as_str()),
+        });
+    }
+    Ok(Diagnosis { findings, is_whole })
 }
 
 /// The prefix may be omitted unless a trunk or POP has the same name.
@@ -135,7 +147,7 @@ fn nodes_of<'a>(subject: &str, facts: &'a Facts) -> Result<Vec<&'a str>> {
     Ok(nodes)
 }
 
-fn place(finding: &Finding) -> String {
+pub(crate) fn place(finding: &Finding) -> String {
     let app = finding.app.as_ref().map(|app| format!("app {app}"));
     if let Some(owner) = app.or_else(|| Some(format!("centre {}", finding.centre.as_ref()?))) {
         return if finding.node.is_empty() {

@@ -6,7 +6,7 @@ mod headers;
 mod manual;
 mod profile;
 mod set;
-mod stats;
+pub(crate) mod stats;
 
 use std::process::ExitCode;
 
@@ -19,8 +19,8 @@ pub(crate) use profile::ProfileDoc;
 use proto::control::review_request::Subject;
 use proto::control::routing_client::RoutingClient;
 use proto::control::{
-    DeleteTrunkRequest, ListRequest, PutTrunkRequest, Trunk, UpdateTrunkRequest, Warning,
-    WriteOptions, WriteResponse,
+    DeleteTrunkRequest, ListRequest, PutTrunkRequest, ReadConsistency, Trunk, UpdateTrunkRequest,
+    Warning, WriteOptions, WriteResponse,
 };
 use serde_json::json;
 pub(crate) use set::{SetTrunk, apply, normalize};
@@ -72,11 +72,16 @@ async fn list(pages: Pages, read: Read, mesh: &Mesh, printer: &Printer) -> Resul
 
 /// One trunk, without its passwords.
 pub(crate) async fn fetch(id: &str, mesh: &Mesh) -> Result<Trunk> {
+    fetch_with(id, ReadConsistency::Linearizable, mesh).await
+}
+
+pub(crate) async fn fetch_with(id: &str, read: ReadConsistency, mesh: &Mesh) -> Result<Trunk> {
     // A page begins after its token, and this one sorts between the id and all ids before it.
     let mut page_token = id.to_owned();
     let before = page_token.pop().and_then(|last| char::from_u32(u32::from(last).checked_sub(1)?));
     page_token.extend(before.into_iter().chain(['~']));
-    let request = ListRequest { page_size: 1, page_token, ..<_>::default() };
+    let request =
+        ListRequest { page_size: 1, page_token, consistency: read.into(), ..<_>::default() };
     let ask = async |channel, request| RoutingClient::new(channel).list_trunks(request).await;
     let found = mesh.call(request, ask).await?.trunks.pop().filter(|trunk| trunk.trunk_id == id);
     let mut trunk = found.ok_or_else(|| {

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use proto::control::pop_question::About;
-use proto::control::{SourcesQuestion, TrunkQuestion};
+use proto::control::{SourcesQuestion, Trunk, TrunkQuestion};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -15,8 +16,8 @@ use crate::table::{Printer, or_dash, table};
 
 type Counts = BTreeMap<String, u64>;
 
-#[derive(Serialize, Deserialize)]
-struct TrunkStats {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(crate) struct TrunkStats {
     pop: String,
     /// The period that the statistics cover.
     seconds: u32,
@@ -25,14 +26,15 @@ struct TrunkStats {
     directions: Vec<DirectionStats>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct OptionsHealth {
     state: String,
     finding: String,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 struct DirectionStats {
+    /// `in` or `out`.
     direction: String,
     calls: u64,
     outcomes: Counts,
@@ -69,11 +71,8 @@ fn commonest(counts: &Counts) -> String {
     or_dash(words.collect::<Vec<_>>().join(" "))
 }
 
-pub(super) async fn show(id: &str, since_ms: u64, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let trunk = super::fetch(id, mesh).await?;
-    let seconds = u32::try_from(since_ms / 1_000).unwrap_or(u32::MAX);
-    let about = About::Trunk(TrunkQuestion { trunk_id: id.to_owned(), seconds });
-    let Answers::<TrunkStats> { replies, missing } = gather(mesh, &about).await?;
+/// Returns the statistics of the POPs that serve the trunk or have had calls on it.
+pub(crate) fn in_use(trunk: &Trunk, replies: Vec<(String, TrunkStats)>) -> Vec<TrunkStats> {
     let is_used = |stats: &DirectionStats| stats.calls > 0 || !stats.causes.is_empty();
     let mut pops: Vec<_> = replies.into_iter().map(|(_, figures)| figures).collect();
     pops.retain(|at| {
@@ -81,6 +80,15 @@ pub(super) async fn show(id: &str, since_ms: u64, mesh: &Mesh, printer: &Printer
             || at.registration.is_some()
             || at.directions.iter().any(is_used)
     });
+    pops
+}
+
+pub(super) async fn show(id: &str, since_ms: u64, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let trunk = super::fetch(id, mesh).await?;
+    let seconds = u32::try_from(since_ms / 1_000).unwrap_or(u32::MAX);
+    let about = About::Trunk(TrunkQuestion { trunk_id: id.to_owned(), seconds });
+    let Answers::<TrunkStats> { replies, missing } = gather(mesh, &about).await?;
+    let pops = in_use(&trunk, replies);
     let limit = Some(trunk.max_calls).filter(|limit| *limit > 0);
     let mut text = String::new();
     let mut rows = Vec::new();
@@ -111,8 +119,8 @@ pub(super) async fn show(id: &str, since_ms: u64, mesh: &Mesh, printer: &Printer
     printer.done(&document, format!("{text}\n{}", table(&head, &rows)).trim())
 }
 
-#[derive(Serialize, Deserialize)]
-struct Source {
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Source {
     #[serde(default)]
     pop: String,
     address: String,
@@ -124,9 +132,8 @@ struct Source {
     nearest_source: Option<String>,
 }
 
-pub(super) async fn list_unknown(limit: usize, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let Answers::<Vec<Source>> { replies, missing } =
-        gather(mesh, &About::Sources(SourcesQuestion {})).await?;
+/// Returns the newest sources, those close to a trunk first.
+pub(crate) fn rank(replies: Vec<(String, Vec<Source>)>, limit: usize) -> Vec<Source> {
     let mut sources = Vec::new();
     for (pop, reported) in replies {
         sources.extend(reported.into_iter().map(|source| Source { pop: pop.clone(), ..source }));
@@ -134,6 +141,13 @@ pub(super) async fn list_unknown(limit: usize, mesh: &Mesh, printer: &Printer) -
     // Scanners must not hide a carrier's new address.
     sources.sort_by_key(|source| Reverse((source.nearest_trunk.is_some(), source.last.clone())));
     sources.truncate(limit);
+    sources
+}
+
+pub(super) async fn list_unknown(limit: usize, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let Answers::<Vec<Source>> { replies, missing } =
+        gather(mesh, &About::Sources(SourcesQuestion {})).await?;
+    let sources = rank(replies, limit);
     let to_row = |source: &Source| {
         let nearest = source.nearest_trunk.as_ref().zip(source.nearest_source.as_ref());
         vec![
