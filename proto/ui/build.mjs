@@ -8,6 +8,7 @@
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { gzipSync } from "node:zlib";
 import { buildSync } from "esbuild";
+import { apiTypes } from "./api-types.mjs";
 
 const PHONE = "pop-node/web";
 const CONSOLE = "control-plane/console";
@@ -82,6 +83,12 @@ function distribution() {
   });
 }
 
+// Every mode refreshes the types that tsc checks the console against. They are not committed.
+writeFileSync(
+  `${CONSOLE}/src/schema.d.ts`,
+  apiTypes(JSON.parse(read("docs/reference/openapi.json"))),
+);
+
 const [mode, directory] = process.argv.slice(2);
 if (mode === undefined) {
   for (const source of [PHONE, CONSOLE]) mkdirSync(`${source}/dist`, { recursive: true });
@@ -100,7 +107,7 @@ if (mode === undefined) {
   const page = '<!doctype html><title>Phones</title><script type="module" src="page.js"></script>';
   writeFileSync(`${directory}/index.html`, page);
 } else if (mode === "--unit-tests") {
-  const contents = [PHONE].map((source) => `import "./${source}/test/unit";`).join("");
+  const contents = [PHONE, CONSOLE].map((source) => `import "./${source}/test/unit";`).join("");
   const outfile = "node_modules/.cache/unit.cjs";
   buildSync({ stdin: { contents, resolveDir: "." }, bundle: true, platform: "node", outfile });
 } else {

@@ -1,0 +1,204 @@
+// Dialogs that change the mesh. Each shows the command that does the same.
+import { useRef } from "preact/hooks";
+import {
+  Button,
+  Callout,
+  type Children,
+  Command,
+  Dialog,
+  Meter,
+  Properties,
+  Status,
+  shell,
+} from "ui";
+import { type Reply, request } from "./api";
+import { count, plural, sum, words } from "./format";
+import { CallLink, closeDialog, Failure, Loaded } from "./page";
+import { LIVE, ONCE, useAction, useOverview, useQuery } from "./query";
+
+export type Preview = Reply<"GET /v1/drills/preview">;
+
+interface ConfirmProps {
+  title: string;
+  command?: string;
+  /** The label of the button that runs the action. */
+  verb: string;
+  kind?: "primary" | "destructive" | "";
+  disabled?: boolean;
+  /** Set if the dialog goes on to show the action's progress. */
+  staysOpen?: boolean;
+  action: () => Promise<unknown>;
+  children: Children;
+}
+
+export function Confirm({
+  title,
+  command,
+  verb,
+  kind = "primary",
+  disabled,
+  staysOpen,
+  action,
+  children,
+}: ConfirmProps) {
+  const { run, isBusy, error } = useAction();
+  const confirm = () => run(() => action().then(() => staysOpen || closeDialog()));
+  return (
+    <Dialog title={title} onClose={closeDialog}>
+      <div class="stack padded">
+        {children}
+        <Failure error={error} />
+        {command && <Command text={command} />}
+        <div class="row">
+          <Button kind="push" onClick={closeDialog}>
+            {staysOpen ? "Close" : "Cancel"}
+          </Button>
+          <Button kind={kind} disabled={disabled || isBusy} onClick={confirm}>
+            {verb}
+          </Button>
+        </div>
+      </div>
+    </Dialog>
+  );
+}
+
+const EFFECTS = {
+  cordon: "It will take no new calls. Calls in progress continue.",
+  uncordon: "It will take new calls again. Calls that have moved stay where they are.",
+};
+
+export function SteerDialog({ id, verb }: { id: string; verb: keyof typeof EFFECTS }) {
+  const action = () => request(`POST /v1/pops/{pop_id}/${verb}`, { pop_id: id });
+  return (
+    <Confirm
+      title={`${words(verb)} ${id}`}
+      verb={words(verb)}
+      command={shell`meshctl pops ${verb} ${id}`}
+      action={action}
+    >
+      <p>{EFFECTS[verb]}</p>
+    </Confirm>
+  );
+}
+
+/** What the loss of some POPs would do to their calls. */
+export function Prediction(preview: Preview) {
+  const { affected, survive, conditional, lost, setting_up, unknown } = preview;
+  const figures = {
+    "Would survive": `${count(survive)} of ${count(affected)}`,
+    "Would drop": count(lost),
+    "Up to the carrier": conditional > 0 && count(conditional),
+    "Still ringing": setting_up > 0 && count(setting_up),
+    Unknown: unknown > 0 && count(unknown),
+  };
+  return (
+    <>
+      <Properties class="result" of={figures} />
+      {preview.majority_left ? (
+        <Status tone="ok" word="The control plane keeps its quorum" />
+      ) : (
+        <Status tone="danger" word="The control plane would have no quorum" />
+      )}
+      {preview.warnings.map((warning) => (
+        <Callout key={warning} tone="warn">
+          {warning}
+        </Callout>
+      ))}
+      {lost > 0 && (
+        <div class="row wrap">
+          Would drop:{" "}
+          {preview.lost_calls.slice(0, 6).map((id) => (
+            <CallLink key={id} id={id} />
+          ))}
+        </div>
+      )}
+    </>
+  );
+}
+
+function Obstacles({ obstacles }: Preview) {
+  return obstacles.map(({ trunks, reason, calls, example }) => (
+    <Callout key={trunks + reason} tone="warn">
+      <b>
+        {plural(calls, "call")} of {trunks} cannot move:
+      </b>{" "}
+      {reason}. For example, <CallLink id={example} />.
+    </Callout>
+  ));
+}
+
+export function DrainDialog({ id }: { id: string }) {
+  const pop = useOverview().data?.pops.find((pop) => pop.id === id);
+  const hasBegun = pop?.state === "draining" || pop?.state === "drained";
+  const preview = useQuery(
+    "GET /v1/drills/preview",
+    { pop: id },
+    pop?.state === "draining" ? LIVE : ONCE,
+  );
+  const left = pop?.calls ?? 0;
+  const peak = useRef(0);
+  peak.current = hasBegun ? Math.max(peak.current, left) : left;
+  const verb = hasBegun ? "uncordon" : "drain";
+  const action = () => request(`POST /v1/pops/{pop_id}/${verb}`, { pop_id: id });
+  const progress =
+    pop?.state === "drained" ? (
+      <Status tone="ok" word={`${id} carries no calls, and can be taken down`} />
+    ) : (
+      <Status
+        tone="busy"
+        word={`Draining: ${count(left)} of ${plural(peak.current, "call")} left`}
+      />
+    );
+  return (
+    <Confirm
+      title={`Drain ${id}`}
+      verb={words(verb)}
+      kind={hasBegun ? "" : "primary"}
+      command={shell`meshctl pops ${verb} ${id}`}
+      action={action}
+      staysOpen
+      disabled={!hasBegun && !preview.data && !preview.error}
+    >
+      <div class="stack progress" role="status">
+        {hasBegun ? (
+          progress
+        ) : (
+          <p>
+            It will take no new calls, and its calls will move to other POPs. A drain drops no call:
+            those that cannot move stay until they end.
+          </p>
+        )}
+        {hasBegun && <Meter share={peak.current ? 1 - left / peak.current : 1} />}
+        {pop?.state === "lost" && <Status tone="danger" word={`${id} is lost`} />}
+      </div>
+      {pop?.state !== "drained" && (
+        <Loaded query={preview} what="the preview">
+          {(data) => {
+            const staying = sum(data.obstacles.map((each) => each.calls));
+            return (
+              <>
+                {!hasBegun && (
+                  <Properties
+                    class="result"
+                    of={{
+                      "Calls now": count(data.affected),
+                      "Can move": count(Math.max(0, data.affected - staying)),
+                      "Would stay": count(staying),
+                    }}
+                  />
+                )}
+                <Obstacles {...data} />
+                {!hasBegun &&
+                  data.warnings.map((warning) => (
+                    <Callout key={warning} tone="warn">
+                      {warning}
+                    </Callout>
+                  ))}
+              </>
+            );
+          }}
+        </Loaded>
+      )}
+    </Confirm>
+  );
+}

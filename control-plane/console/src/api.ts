@@ -1,0 +1,120 @@
+// Requests to the gateway, typed by its OpenAPI document.
+import { visible } from "ui";
+import type { LabOperations } from "./lab";
+import { Store } from "./router";
+import type { Operations } from "./schema";
+
+interface AuthOperations {
+  "GET /auth/methods": { params: object; body: undefined; response: { oidc: boolean } };
+  "POST /auth/session": { params: object; body: { secret: string }; response: { token?: string } };
+  "DELETE /auth/session": { params: object; body: undefined; response: unknown };
+}
+
+export type Api = Operations & AuthOperations & LabOperations;
+export type Reply<K extends keyof Api> = Api[K]["response"];
+export type Overview = Reply<"GET /v1/overview">;
+export type Pop = Overview["pops"][number];
+export type Link = Overview["links"][number];
+export type Finding = Overview["findings"][number];
+export type Missing = Overview["missing"];
+export type Call = Reply<"GET /v1/calls/{call_id}">;
+
+const REQUEST_TIMEOUT_MS = 30_000;
+const TOKEN_KEY = "token";
+
+/** A failed request; the status is 0 if no response arrived. */
+export class Problem extends Error {
+  constructor(
+    readonly status: number,
+    detail: string,
+    readonly fix = "",
+  ) {
+    super(detail);
+  }
+}
+
+export const session = new Store<"starting" | "active" | "none" | "expired" | "bad_link" | "ended">(
+  "starting",
+);
+
+/** Fills the parameters into an operation's path, and appends the others unless they are empty. */
+export function target(operation: string, params: object): string {
+  let path = operation.slice(operation.indexOf("/"));
+  const query = new URLSearchParams();
+  for (const [name, value] of Object.entries(params)) {
+    if (path.includes(`{${name}}`)) path = path.replace(`{${name}}`, encodeURIComponent(value));
+    else if (value) query.set(name, value);
+  }
+  return query.size ? `${path}?${query}` : path;
+}
+
+// The one place where text enters the console, so no page can forget to unmask it.
+const parse = (text: string) =>
+  JSON.parse(text, (_, value) => (typeof value === "string" ? visible(value) : value));
+
+/** Returns the text of a successful response, or throws a `Problem`. */
+export async function send(
+  method: string,
+  path: string,
+  body?: unknown,
+  abort?: AbortSignal,
+): Promise<string> {
+  const headers = new Headers(body ? { "content-type": "application/json" } : {});
+  const token = sessionStorage.getItem(TOKEN_KEY);
+  if (token) headers.set("authorization", `Bearer ${token}`);
+  const signal = AbortSignal.any([
+    AbortSignal.timeout(REQUEST_TIMEOUT_MS),
+    ...(abort ? [abort] : []),
+  ]);
+  const unreachable = () => {
+    throw new Problem(0, "The gateway does not respond.", "Check that meshctl is still running.");
+  };
+  const response = await fetch(path, { method, headers, body: JSON.stringify(body), signal }).catch(
+    unreachable,
+  );
+  const text = await response.text().catch(unreachable);
+  if (response.ok) return text;
+  if (response.status === 401 && session.value === "active") session.set("expired");
+  const isProblem = response.headers.get("content-type")?.includes("problem+json");
+  const { detail, fix } = isProblem
+    ? parse(text)
+    : { detail: `HTTP status ${response.status}`, fix: "" };
+  throw new Problem(response.status, detail, fix);
+}
+
+export async function request<K extends keyof Api>(
+  operation: K,
+  params: Api[K]["params"],
+  body?: Api[K]["body"],
+  abort?: AbortSignal,
+): Promise<Reply<K>> {
+  const method = operation.slice(0, operation.indexOf(" "));
+  return parse((await send(method, target(operation, params), body, abort)) || "{}");
+}
+
+export const asProblem = (error: unknown) =>
+  error instanceof Problem ? error : new Problem(0, String(error));
+
+/** Redeems the login link in the address, if there is one, and finds out whether a session exists. */
+export async function logIn() {
+  const secret = new URLSearchParams(location.hash.slice(1)).get("login");
+  session.set("starting");
+  if (secret) {
+    history.replaceState(null, "", location.pathname + location.search);
+    const reply = await request("POST /auth/session", {}, { secret }).catch(() => undefined);
+    if (reply?.token) sessionStorage.setItem(TOKEN_KEY, reply.token);
+  }
+  // Other failures, such as a mesh that is down, are for the pages to report.
+  const status = await request("GET /v1/whoami", {}).then(
+    () => 200,
+    (error) => asProblem(error).status,
+  );
+  const hadSession = sessionStorage.getItem(TOKEN_KEY) !== null;
+  session.set(status !== 401 ? "active" : secret ? "bad_link" : hadSession ? "expired" : "none");
+}
+
+export async function logOut() {
+  await request("DELETE /auth/session", {});
+  sessionStorage.removeItem(TOKEN_KEY);
+  session.set("ended");
+}

@@ -1,0 +1,188 @@
+import { useState } from "preact/hooks";
+import {
+  Badge,
+  Button,
+  Callout,
+  Card,
+  CopyButton,
+  Icon,
+  Properties,
+  type State,
+  Status,
+  Table,
+} from "ui";
+import { type Call, send } from "../api";
+import { clock, decimal, moment, percent, plural, seconds, words } from "../format";
+import { Failure, Loaded, More, Page, PopLink } from "../page";
+import { talkTime } from "../pages/calls";
+import { FindingSummary } from "../pages/findings";
+import { LIVE, ONCE, useAction, useQuery } from "../query";
+import { url } from "../router";
+import { callState } from "../status";
+import { Ladder } from "./ladder";
+import { type Leg, startOf } from "./layout";
+import { Quality } from "./quality";
+
+const REASONS: Record<string, string> = {
+  pop_lost: "was lost",
+  drained: "was drained",
+  sick: "failed its health checks",
+  shutdown: "was shut down",
+  peer_unreachable: "could no longer reach the SIP peer",
+};
+
+function Subject({ call, mos, post_dial_delay_ms, failovers }: Call) {
+  const facts = {
+    "Talk time": talkTime(call),
+    "Post-dial delay": seconds(post_dial_delay_ms),
+    "Mean MOS": decimal(mos),
+    "SIP status": (call.status ?? 0) >= 300 && call.status,
+    Cause: call.cause && words(call.cause),
+  };
+  const to = call.app ? `app ${call.app}` : call.trunk_out;
+  const story = [
+    call.started_ms && `At ${moment(call.started_ms)} UTC`,
+    call.trunk_in && `from ${call.trunk_in}`,
+    to && `to ${to}`,
+  ];
+  return (
+    <div class="subject row wrap">
+      <div>
+        <div class="row wrap">
+          <h2 class="row">
+            <bdi class="party">{call.from ?? "Anonymous"}</bdi>
+            <Icon name="arrow" />
+            <span class="hidden">to</span>
+            <bdi class="party">{call.to}</bdi>
+          </h2>
+          <Badge {...callState(call)} />
+          {failovers.length > 0 && (
+            <Badge tone="busy" word={plural(failovers.length, "failover")} />
+          )}
+        </div>
+        <p class="muted">{story.filter(Boolean).join(" ")}</p>
+      </div>
+      <Properties class="facts push" of={facts} />
+    </div>
+  );
+}
+
+function Failovers(call: Call) {
+  const hasFailed = call.call.state === "failed";
+  const sentence = ({ from, to, side, reason, at_ms }: Call["failovers"][number]) => {
+    const when = at_ms ? ` at ${clock(at_ms - startOf(call))}` : "";
+    const cause = REASONS[reason ?? ""];
+    return cause
+      ? `${from} ${cause}, so ${to} took the ${side}’s leg${when}. `
+      : `${to} took the ${side}’s leg from ${from}${when}. `;
+  };
+  return (
+    <Callout tone={hasFailed ? "warn" : "busy"} icon="shield">
+      <b>{hasFailed ? "The call moved, and then failed." : "The call survived a failover."}</b>{" "}
+      <span class="secondary">{call.failovers.map(sentence)}</span>
+    </Callout>
+  );
+}
+
+function outcome(leg: Leg, call: Call): State {
+  const later = call.legs.slice(call.legs.indexOf(leg) + 1);
+  if (later.some((each) => each.side === leg.side && each.moved_from === leg.pop))
+    return { tone: "warn", word: "Handed over" };
+  if (!leg.cause)
+    return leg.until_ms ? { tone: "idle", word: "Ended" } : { tone: "busy", word: "Live" };
+  if (leg.cause.endsWith("hung_up")) return { tone: "ok", word: "Completed" };
+  return {
+    tone: (leg.status ?? 0) >= 400 || call.call.state === "failed" ? "danger" : "idle",
+    word: words(leg.cause),
+  };
+}
+
+function Legs(call: Call) {
+  const { pop_in, pop_out } = call.call;
+  const time = (at: number | null) => (at ? clock(at - startOf(call)) : "");
+  const path = pop_in && pop_out && pop_in !== pop_out && (
+    <More href={url`/paths?from=${pop_in}&to=${pop_out}`}>Explain the path</More>
+  );
+  return (
+    <Card title="Legs" tools={path}>
+      <Table
+        label="Legs"
+        rows={call.legs}
+        id={(leg) => call.legs.indexOf(leg)}
+        columns={{
+          Side: (leg) => (
+            <span class="medium" title={`SIP Call-ID ${leg.sip_call_id}`}>
+              {words(leg.side)}
+            </span>
+          ),
+          POP: (leg) => <PopLink id={leg.pop} />,
+          Time: (leg) => (
+            <time class="secondary">
+              {time(leg.from_ms)}–{time(leg.until_ms)}
+            </time>
+          ),
+          "#MOS": (leg) => decimal(leg.mos),
+          "#Loss": (leg) => percent(leg.loss),
+          Outcome: (leg) => <Status {...outcome(leg, call)} />,
+        }}
+      />
+    </Card>
+  );
+}
+
+async function download(id: string) {
+  const link = document.createElement("a");
+  link.href = URL.createObjectURL(
+    new Blob([await send("GET", url`/v1/calls/${id}`)], { type: "application/json" }),
+  );
+  link.download = `call-${id}.json`;
+  link.click();
+  URL.revokeObjectURL(link.href);
+}
+
+export function CallPage({ id }: { id: string }) {
+  const [hasEnded, setHasEnded] = useState(false);
+  const query = useQuery("GET /v1/calls/{call_id}", { call_id: id }, hasEnded ? ONCE : LIVE);
+  const isOver = !!query.data && callState(query.data.call).tone !== "busy";
+  if (isOver !== hasEnded) setHasEnded(isOver);
+  const save = useAction();
+  const tools = (
+    <div class="row call-tools">
+      <CopyButton text={id} label="Copy the call ID" />
+      {query.data && (
+        <Button icon="save" onClick={() => save.run(() => download(id))}>
+          Download JSON
+        </Button>
+      )}
+    </div>
+  );
+  return (
+    <Page title={id} parent={{ title: "Calls", href: "/calls" }} query={query} summary={tools}>
+      <Failure error={save.error} />
+      <Loaded query={query} what="this call" showsMissing={query.data?.gaps.length !== 0}>
+        {(call) => (
+          <>
+            <Subject {...call} />
+            {call.failovers.length > 0 && <Failovers {...call} />}
+            <div class="call">
+              <Ladder call={call} />
+              <div class="stack">
+                <Quality call={call} />
+                <Legs {...call} />
+                {call.findings.length > 0 && (
+                  <Card title="Findings" note="Of this call and its trunks">
+                    <ol class="findings">
+                      {call.findings.map((each) => (
+                        <FindingSummary key={each.code + each.place} finding={each} />
+                      ))}
+                    </ol>
+                  </Card>
+                )}
+              </div>
+            </div>
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}

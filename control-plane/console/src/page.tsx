@@ -1,0 +1,211 @@
+// The frame of every page, and the states that all of them share.
+import { useEffect, useState } from "preact/hooks";
+import { Button, Callout, type Children, Empty, Icon, Status } from "ui";
+import type { Missing, Problem } from "./api";
+import { list, moment, span } from "./format";
+import { ONCE, type Query } from "./query";
+import { Store, url } from "./router";
+import { Search } from "./search";
+
+/** A response that is this much overdue makes the page stale. */
+const STALE_AFTER_MS = 10_000;
+
+/** The open dialog. It lives outside the page, so that a refresh cannot remove it. */
+export const dialog = new Store<Children>(null);
+export const closeDialog = () => dialog.set(null);
+
+export const OpenButton = (props: { kind?: string; opens: Children; children: Children }) => (
+  <Button kind={props.kind} onClick={() => dialog.set(props.opens)}>
+    {props.children}
+  </Button>
+);
+
+function Freshness({ query }: { query: Query<unknown> }) {
+  const [, setNow] = useState(0);
+  useEffect(() => {
+    const timer = setInterval(() => setNow(Date.now()), 1000);
+    return () => clearInterval(timer);
+  }, []);
+  const age = Date.now() - query.updatedAt;
+  if (!query.data)
+    return query.error ? (
+      <Status tone="danger" word="No data" />
+    ) : (
+      <Status tone="busy" word="Loading" />
+    );
+  if (query.error || age > query.interval + STALE_AFTER_MS)
+    return <Status tone="warn" word={`Stale, updated ${span(age)} ago`} />;
+  if (query.interval !== ONCE) return <Status tone="ok" word={`Live, updated ${span(age)} ago`} />;
+  return (
+    <>
+      <Status tone="idle" word={`As of ${moment(query.updatedAt)} UTC`} />
+      <Button kind="quiet square" icon="undo" label="Refresh" onClick={query.refresh} />
+    </>
+  );
+}
+
+interface PageProps {
+  title: string;
+  /** The list that this page is an item of. */
+  parent?: { title: string; href: string };
+  /** The data whose age the top bar shows. */
+  query?: Query<unknown>;
+  summary?: Children;
+  children: Children;
+}
+
+export function Page({ title, parent, query, summary, children }: PageProps) {
+  useEffect(() => {
+    document.title = `${title} · Voxmesh`;
+  }, [title]);
+  return (
+    <>
+      <header class="topbar">
+        <div class="row">
+          {parent && (
+            <a class="secondary medium" href={parent.href}>
+              {parent.title}
+            </a>
+          )}
+          {parent && <Icon name="right" />}
+          <h1 class="truncate">{title}</h1>
+        </div>
+        {summary}
+        <div class="row push small muted num">{query && <Freshness query={query} />}</div>
+        <OpenButton kind="search" opens={<Search />}>
+          <Icon name="search" />
+          <span>Search numbers, calls, trunks</span>
+          <kbd class="push">/</kbd>
+        </OpenButton>
+      </header>
+      <div class="page stack">{children}</div>
+    </>
+  );
+}
+
+export const Failure = ({ error }: { error?: Problem }) =>
+  error && (
+    <Callout tone="danger">
+      <b>{error.message}</b> <span class="secondary">{error.fix}</span>
+    </Callout>
+  );
+
+function Unavailable({ error, what, retry }: { error: Problem; what: string; retry: () => void }) {
+  const titles: Record<number, string> = {
+    400: "Check your input",
+    403: `You may not read ${what}`,
+    404: "Not found",
+  };
+  const isForbidden = error.status === 403;
+  const icon = isForbidden ? "lock" : error.status === 404 ? "search" : "alert";
+  return (
+    <Empty
+      icon={icon}
+      tone={titles[error.status] ? undefined : "danger"}
+      title={titles[error.status] ?? `Could not load ${what}`}
+    >
+      <p>{error.message}</p>
+      {error.fix && <p>{error.fix}</p>}
+      {isForbidden ? (
+        <a href="/access">See your roles</a>
+      ) : (
+        <Button onClick={retry}>Try again</Button>
+      )}
+    </Empty>
+  );
+}
+
+export const Incomplete = ({ missing }: { missing?: Missing }) =>
+  missing?.[0] && (
+    <Callout tone="warn">
+      <b>This may be incomplete.</b>{" "}
+      <span class="secondary">
+        {list(missing.map((each) => each.node))} did not answer: {missing[0].error}
+      </span>
+    </Callout>
+  );
+
+interface LoadedProps<T> {
+  query: Query<T>;
+  what: string;
+  /** Set if the content itself says which nodes did not answer. */
+  showsMissing?: boolean;
+  children: (data: T) => Children;
+}
+
+/** Renders a response, or why there is none. Old data stays, under a warning, while requests fail. */
+export function Loaded<T extends object>({ query, what, showsMissing, children }: LoadedProps<T>) {
+  const { data, error } = query;
+  if (error && (!data || error.status === 403))
+    return <Unavailable error={error} what={what} retry={query.refresh} />;
+  if (!data)
+    return (
+      <div class="skeleton" role="status">
+        <span class="hidden">Loading {what}</span>
+        <i />
+        <i />
+        <i />
+      </div>
+    );
+  return (
+    <>
+      {error && (
+        <Callout tone="warn">
+          <b>This is how it was at {moment(query.updatedAt)} UTC.</b>{" "}
+          <span class="secondary">
+            {error.message} {error.fix}
+          </span>
+        </Callout>
+      )}
+      {!showsMissing && <Incomplete missing={(data as { missing?: Missing }).missing} />}
+      {children(data)}
+    </>
+  );
+}
+
+export const PopLink = ({ id }: { id: string }) => (
+  <a class="name" href={url`/pops/${id}`}>
+    {id}
+  </a>
+);
+export const TrunkLink = ({ id }: { id: string }) => (
+  <a class="name" href={url`/trunks/${id}`}>
+    {id}
+  </a>
+);
+export const CallLink = ({ id }: { id: string }) => (
+  <a class="mono" href={url`/calls/${id}`}>
+    {id.slice(0, 8)}
+  </a>
+);
+export const More = (props: { href: string; children: Children }) => (
+  <a class="small medium more" href={props.href}>
+    {props.children}
+  </a>
+);
+
+export function Figure(props: {
+  name: string;
+  value: Children;
+  unit?: string;
+  chart?: Children;
+  children?: Children;
+}) {
+  return (
+    <div>
+      <dt>{props.name}</dt>
+      <dd class="value">
+        {props.value ?? "–"}
+        {props.value !== undefined && <small>{props.unit}</small>}
+        {props.chart}
+      </dd>
+      <dd class="note row">{props.children}</dd>
+    </div>
+  );
+}
+
+/** Options of a `Select` that offers some names, or none of them. */
+export const anyOf = (any: string, names: string[] = []) => ({
+  "": any,
+  ...Object.fromEntries(names.map((name) => [name, name])),
+});

@@ -1,0 +1,174 @@
+import { useEffect, useState } from "preact/hooks";
+import {
+  Badge,
+  Card,
+  type Columns,
+  Command,
+  Empty,
+  Input,
+  Segmented,
+  Select,
+  Status,
+  shell,
+  Table,
+} from "ui";
+import type { Call } from "../api";
+import { clock, moment, plural, words } from "../format";
+import { anyOf, CallLink, Loaded, Page, PopLink, TrunkLink } from "../page";
+import { LIVE, ONCE, SLOW, useOverview, useQuery } from "../query";
+import { privateSearch, useParam, useStore } from "../router";
+import { callState } from "../status";
+import { useTrunks } from "./trunks";
+
+const LIMIT = 100;
+const PERIODS = { "": "Any time", "10m": "Last 10 minutes", "1h": "Last hour", "24h": "Last day" };
+
+export const talkTime = ({ answered_ms, ended_ms, state }: Call["call"]) =>
+  answered_ms && (ended_ms || state === "talking")
+    ? clock((ended_ms ?? Date.now()) - answered_ms)
+    : undefined;
+
+const side = (trunk: string | null, pop: string | null) =>
+  pop && (
+    <>
+      {trunk && <TrunkLink id={trunk} />} <span class="muted">at</span> <PopLink id={pop} />
+    </>
+  );
+
+const COLUMNS: Columns<Call["call"]> = {
+  Call: (call) => <CallLink id={call.call_id} />,
+  "Started, UTC": (call) =>
+    call.started_ms && <time class="secondary">{moment(call.started_ms)}</time>,
+  From: (call) => <bdi class="party num">{call.from ?? "Anonymous"}</bdi>,
+  To: (call) => <bdi class="party num">{call.to}</bdi>,
+  Status: (call) => (
+    <span class="row">
+      <Status {...callState(call)} />
+      {call.moved_from && <Badge tone="busy" word="Moved" />}
+    </span>
+  ),
+  In: (call) => side(call.trunk_in, call.pop_in),
+  Out: (call) => (call.app ? `App ${call.app}` : side(call.trunk_out, call.pop_out)),
+  "#Talk time": talkTime,
+  Cause: (call) =>
+    call.cause && (
+      <span class="secondary">
+        {words(call.cause)} {(call.status ?? 0) >= 300 && call.status}
+      </span>
+    ),
+};
+
+/** A form for text that may be a telephone number. */
+export function PrivateSearch({ label, verb }: { label: string; verb: string }) {
+  const submitted = useStore(privateSearch);
+  const [text, setText] = useState(submitted);
+  useEffect(() => setText(submitted), [submitted]);
+  const submit = (event: Event) => {
+    event.preventDefault();
+    privateSearch.set(text.trim());
+  };
+  return (
+    <form class="row find" onSubmit={submit}>
+      <Input label={label} value={text} onInput={setText} />
+      <button type="submit" class="button primary">
+        {verb}
+      </button>
+    </form>
+  );
+}
+
+export function CallsPage() {
+  const q = useStore(privateSearch);
+  const [show, setShow] = useParam("show", "all");
+  const [pop, setPop] = useParam("pop");
+  const [trunk, setTrunk] = useParam("trunk");
+  const [since, setSince] = useParam("since");
+  const live = show === "live";
+  // A search of ended calls reads every POP's disk, so it is not repeated.
+  const query = useQuery(
+    "GET /v1/calls",
+    {
+      q,
+      pop,
+      trunk,
+      since,
+      live,
+      failed: show === "failed",
+      moved: show === "moved",
+      limit: LIMIT,
+    },
+    live ? LIVE : ONCE,
+  );
+  const pops = useOverview(SLOW).data?.pops.map((pop) => pop.id);
+  const trunks = useTrunks().data?.trunks.map((trunk) => trunk.trunk_id ?? "");
+  const flags = [
+    q && shell` ${q}`,
+    trunk && shell` --trunk ${trunk}`,
+    since && shell` --since ${since}`,
+    show === "failed" && " --failed",
+  ];
+  const command = live
+    ? `meshctl calls list${pop && shell` ${pop}`}`
+    : `meshctl calls find${flags.filter(Boolean).join("")}`;
+  const found = query.data;
+  const note =
+    found &&
+    (found.more
+      ? `${found.calls.length} calls. Narrow the search to see older ones.`
+      : plural(found.calls.length, "call"));
+  const tools = (
+    <Segmented
+      label="Calls to show"
+      options={{ all: "All", live: "Live", failed: "Failed", moved: "Moved" }}
+      value={show}
+      onChange={setShow}
+    />
+  );
+  const empty = (
+    <Empty
+      icon="phone"
+      title={q || pop || trunk || since || show !== "all" ? "No call matches" : "No calls yet"}
+    >
+      <p>
+        Search by either number (at least its last five digits), a call ID, a SIP Call-ID, or a UTC
+        time such as 14:05.
+      </p>
+    </Empty>
+  );
+  return (
+    <Page title="Calls" query={query}>
+      <div class="row wrap">
+        <PrivateSearch label="Number, call ID, SIP Call-ID or time" verb="Find" />
+        <Select label="POP" options={anyOf("All POPs", pops)} value={pop} onChange={setPop} />
+        <Select
+          label="Trunk"
+          options={anyOf("All trunks", trunks)}
+          value={trunk}
+          onChange={setTrunk}
+        />
+        <Select label="Period" options={PERIODS} value={since} onChange={setSince} />
+      </div>
+      <Card title="Newest first" note={note} tools={tools} footer={<Command text={command} />}>
+        <Loaded query={query} what="calls">
+          {({ calls, unread_before_ms }) => (
+            <>
+              <Table
+                label="Calls"
+                rows={calls}
+                id={(call) => call.call_id}
+                columns={COLUMNS}
+                empty={empty}
+                pageSize={25}
+              />
+              {unread_before_ms && (
+                <p class="pager muted small">
+                  Records before {moment(unread_before_ms)} UTC were not searched.
+                </p>
+              )}
+            </>
+          )}
+        </Loaded>
+      </Card>
+    </Page>
+  );
+}

@@ -1,0 +1,178 @@
+import { Card, Command, Empty, Properties, Segmented, Select, shell } from "ui";
+import type { Finding } from "../api";
+import { plural, span, words } from "../format";
+import { anyOf, CallLink, Loaded, Page, PopLink, TrunkLink } from "../page";
+import { SLOW, useOverview, useQuery } from "../query";
+import { url, useParam } from "../router";
+import { useTrunks } from "./trunks";
+
+const toneOf = (finding: Finding) => (finding.severity === "critical" ? "danger" : "warn");
+const titleOf = ({ code, place }: Finding) =>
+  place === "mesh" ? words(code) : `${words(code)}: ${place}`;
+
+/** Splits off the command that ends a fix, unless a shell would read anything in it specially. */
+function splitFix(fix: string) {
+  const [, text = fix, command] = fix.match(/^(.*?)(?<=^|: )(meshctl [\w +@:./=-]*\w)$/) ?? [];
+  return { text, command };
+}
+
+export const NoFindings = () => (
+  <Empty icon="check" tone="ok" title="No findings">
+    <p>The doctor found nothing wrong at the nodes that answered.</p>
+  </Empty>
+);
+
+export function FindingSummary({ finding }: { finding: Finding }) {
+  const { command } = splitFix(finding.fix);
+  const subject = finding.trunk ?? finding.node;
+  return (
+    <li>
+      <div class="row">
+        <h3 class={`status ${toneOf(finding)}`}>
+          <span class="hidden">{finding.severity}: </span>
+          <a class="truncate" href={subject ? url`/findings?subject=${subject}` : "/findings"}>
+            {titleOf(finding)}
+          </a>
+        </h3>
+        {finding.calls_hurt > 0 && (
+          <span class="push small muted">{plural(finding.calls_hurt, "call")}</span>
+        )}
+      </div>
+      <p>{finding.sentence}</p>
+      {command && <Command text={command} />}
+    </li>
+  );
+}
+
+/** Renders the paragraphs and code of a section of the manual. Links become their text. */
+function Runbook({ markdown }: { markdown: string }) {
+  const inline = (text: string) =>
+    text
+      .replace(/\[([^\]]*)\]\([^)]*\)/g, "$1")
+      .split("`")
+      .map((part, i) => (i % 2 ? <code key={i}>{part}</code> : part));
+  const paragraphs = (text: string) =>
+    text
+      .split(/\n\n|\n(?=- )/)
+      .filter((part) => part.trim())
+      .map((part) => <p key={part}>{inline(part)}</p>);
+  return (
+    <div class="runbook stack padded secondary">
+      <h3>Runbook</h3>
+      {markdown
+        .split(/```\w*\n?/)
+        .map((part, i) => (i % 2 ? <pre key={i}>{part}</pre> : paragraphs(part)))}
+    </div>
+  );
+}
+
+function FindingDetail({ finding, runbook }: { finding: Finding; runbook?: string }) {
+  const { text, command } = splitFix(finding.fix);
+  const { node, trunk, calls, evidence } = finding;
+  const facts = {
+    Evidence: evidence.length > 0 && evidence.map((line) => <div key={line}>{line}</div>),
+    Fix: (
+      <div class="fix">
+        {text}
+        {command && <Command text={command} />}
+      </div>
+    ),
+    "Example calls": calls.length > 0 && (
+      <span class="row wrap">
+        {calls.slice(0, 6).map((id) => (
+          <CallLink key={id} id={id} />
+        ))}
+      </span>
+    ),
+    Node:
+      node &&
+      (node.startsWith("control-") ? (
+        <a class="name" href="/control-plane">
+          {node}
+        </a>
+      ) : (
+        <PopLink id={node} />
+      )),
+    Trunk: trunk && <TrunkLink id={trunk} />,
+    "Last seen": finding.last_seconds_ago ? `${span(finding.last_seconds_ago * 1000)} ago` : "Now",
+  };
+  const tools = (
+    <>
+      {finding.calls_hurt > 0 && (
+        <span class="small muted">{plural(finding.calls_hurt, "call")} affected</span>
+      )}
+      <span class={`badge ${toneOf(finding)}`}>{words(finding.severity)}</span>
+    </>
+  );
+  return (
+    <Card title={titleOf(finding)} note={<code>{finding.code}</code>} tools={tools}>
+      <div class="finding">
+        <div class="stack padded">
+          <p class="medium">{finding.sentence}</p>
+          <Properties of={facts} />
+        </div>
+        {runbook && <Runbook markdown={runbook} />}
+      </div>
+    </Card>
+  );
+}
+
+export function FindingsPage() {
+  const [subject, setSubject] = useParam("subject");
+  const [since, setSince] = useParam("since", "10m");
+  const query = useQuery("GET /v1/findings", { subject, since });
+  const pops = useOverview(SLOW).data?.pops.map((pop) => pop.id) ?? [];
+  const trunks = useTrunks().data?.trunks.map((trunk) => trunk.trunk_id ?? "") ?? [];
+  return (
+    <Page
+      title="Findings"
+      query={query}
+      summary={
+        query.data && <span class="muted">{plural(query.data.total, "finding")}, worst first</span>
+      }
+    >
+      <div class="row wrap">
+        <Select
+          label="POP or trunk"
+          options={anyOf("The whole mesh", [...pops, ...trunks])}
+          value={subject}
+          onChange={setSubject}
+        />
+        <Segmented
+          label="Period"
+          options={{ "1m": "1 min", "10m": "10 min", "1h": "1 hour" }}
+          value={since}
+          onChange={setSince}
+        />
+        <div class="push">
+          <Command
+            text={
+              subject
+                ? shell`meshctl doctor ${subject} --since ${since}`
+                : shell`meshctl doctor --since ${since}`
+            }
+          />
+        </div>
+      </div>
+      <Loaded query={query} what="findings">
+        {({ findings, runbooks, total }) => (
+          <>
+            {findings.length === 0 && <NoFindings />}
+            {findings.map((finding) => (
+              <FindingDetail
+                key={finding.code + finding.place}
+                finding={finding}
+                runbook={runbooks[finding.code]}
+              />
+            ))}
+            {total > findings.length && (
+              <p class="muted">
+                {total - findings.length} more are not shown. Choose a POP or trunk.
+              </p>
+            )}
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}

@@ -1,0 +1,169 @@
+import { Badge, Card, type State, Status } from "ui";
+import type { Overview } from "../api";
+import { count, list, percent, plural, span, sum } from "../format";
+import { ChaosPanel } from "../lab";
+import { MeshMap } from "../map/map";
+import { Figure, Loaded, More, Page } from "../page";
+import { useOverview, useQuery } from "../query";
+import { worstFirst } from "../status";
+import { quorumState } from "./control-plane";
+import { FindingSummary, NoFindings } from "./findings";
+import { PopTable } from "./pops";
+
+const MAX_SAMPLES = 90;
+const MAX_POPS = 5;
+const MAX_FINDINGS = 4;
+
+/** The totals that this tab has seen, oldest first. */
+const samples: Overview["totals"][] = [];
+
+function Sparkline({ of }: { of: keyof Overview["totals"] }) {
+  const values = samples.flatMap((sample) => sample[of] ?? []);
+  if (values.length < 2) return null;
+  const top = Math.max(...values);
+  // At least a tenth of the value, so that noise stays flat.
+  const range = Math.max(top - Math.min(...values), top / 10);
+  const y = (value: number) => (top ? 5 + (17 * (top - value)) / range : 28);
+  const line = `M${values.map((value, i) => `${1 + (82 * i) / (values.length - 1)} ${y(value)}`).join("L")}`;
+  return (
+    <svg class="spark" width="84" height="30" aria-hidden="true">
+      <path class="area" d={`${line}V30H1z`} />
+      <path class="line" d={line} />
+    </svg>
+  );
+}
+
+function Figures({ totals, pops, control, seconds }: Overview) {
+  if (samples.at(-1) !== totals && samples.push(totals) > MAX_SAMPLES) samples.shift();
+  const lost = pops.filter((pop) => pop.state === "lost").length;
+  const cordoned = pops.filter((pop) => pop.cordoned && pop.state !== "lost").length;
+  const serving = pops.filter((pop) => pop.state === "serving").length;
+  const unhealthy = pops.length - lost - cordoned - serving;
+  return (
+    <dl class="card figures">
+      <Figure name="Active calls" value={count(totals.calls)} chart={<Sparkline of="calls" />}>
+        {totals.unguarded > 0 ? (
+          <Status tone="warn" word={`${plural(totals.unguarded, "leg")} without standby`} />
+        ) : totals.calls > 0 ? (
+          "All have a standby POP"
+        ) : (
+          "None in progress"
+        )}
+      </Figure>
+      <Figure
+        name="Answer ratio"
+        value={percent(totals.answer_ratio)?.slice(0, -1)}
+        unit="%"
+        chart={<Sparkline of="answer_ratio" />}
+      >
+        {plural(totals.attempts, "attempt")} in {span(seconds * 1000)}
+      </Figure>
+      <Figure
+        name="Good audio"
+        value={percent(totals.good_audio)?.slice(0, -1)}
+        unit="%"
+        chart={<Sparkline of="good_audio" />}
+      >
+        MOS of 3.6 or better
+      </Figure>
+      <Figure name="POPs serving" value={serving} unit={` of ${pops.length}`}>
+        {lost > 0 && <Status tone="danger" word={`${lost} lost`} />}
+        {unhealthy > 0 && <Status tone="warn" word={`${unhealthy} unhealthy`} />}
+        {cordoned > 0 && <Status tone="idle" word={`${cordoned} cordoned`} />}
+        {serving === pops.length &&
+          (serving ? <Status tone="ok" word="All take calls" /> : "None has joined")}
+      </Figure>
+      <Figure name="Control nodes" value={control.voters_up} unit={` of ${control.voters}`}>
+        <Status {...quorumState(control)} />
+      </Figure>
+    </dl>
+  );
+}
+
+function headline({ pops, control, findings, findings_total, missing }: Overview): State {
+  const lost = pops.filter((pop) => pop.state === "lost").length;
+  if (lost > 0) return { tone: "danger", word: `${plural(lost, "POP")} lost` };
+  if (!control.has_quorum) return { tone: "danger", word: "No quorum" };
+  if (findings[0])
+    return {
+      tone: findings[0].severity === "critical" ? "danger" : "warn",
+      word: plural(findings_total, "finding"),
+    };
+  return missing.length
+    ? { tone: "warn", word: `${plural(missing.length, "node")} silent` }
+    : { tone: "ok", word: "Healthy" };
+}
+
+function Summary(overview: Overview) {
+  const moved = sum(overview.takeovers.map((each) => each.calls));
+  const waiting = sum(overview.waiting.map((each) => each.legs));
+  return (
+    <div class="row" role="status">
+      <Badge {...headline(overview)} />
+      <span class="secondary truncate">
+        {moved > 0 && `${plural(moved, "call")} moved to other POPs. `}
+        {waiting > 0 && `${plural(waiting, "leg")} still to move.`}
+      </span>
+    </div>
+  );
+}
+
+function Findings({ findings, missing }: Overview) {
+  const silent = list(
+    missing.map((each) => each.node),
+    3,
+  );
+  const footer = silent ? (
+    <Status tone="warn" word={`${silent} did not answer.`} />
+  ) : (
+    "All control nodes and POPs answered."
+  );
+  return (
+    <Card
+      title="Findings"
+      note="Worst first"
+      tools={<More href="/findings">View all</More>}
+      footer={footer}
+    >
+      {findings.length === 0 ? (
+        <NoFindings />
+      ) : (
+        <ol class="findings">
+          {findings.slice(0, MAX_FINDINGS).map((finding) => (
+            <FindingSummary key={finding.code + finding.place} finding={finding} />
+          ))}
+        </ol>
+      )}
+    </Card>
+  );
+}
+
+export function OverviewPage() {
+  const query = useOverview();
+  const lab = useQuery("GET /lab", {}, 1000);
+  return (
+    <Page title="Overview" query={query} summary={query.data && <Summary {...query.data} />}>
+      <Loaded query={query} what="the overview" showsMissing>
+        {(overview) => (
+          <>
+            <Figures {...overview} />
+            <div class="split">
+              <MeshMap overview={overview} />
+              <Findings {...overview} />
+            </div>
+            <div class={lab.data ? "split" : "stack"}>
+              <Card
+                title="POPs"
+                note="Sorted by status"
+                tools={<More href="/pops">View all {overview.pops.length}</More>}
+              >
+                <PopTable pops={worstFirst(overview.pops).slice(0, MAX_POPS)} />
+              </Card>
+              {lab.data && <ChaosPanel lab={lab.data} error={lab.error} />}
+            </div>
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}

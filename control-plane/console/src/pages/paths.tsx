@@ -1,0 +1,153 @@
+import { Card, type Columns, Command, Empty, Segmented, Select, Status, shell, Table } from "ui";
+import type { Link } from "../api";
+import { count, millis, percent, span } from "../format";
+import { anyOf, Loaded, More, Page, PopLink } from "../page";
+import { LIVE, ONCE, SLOW, useOverview, useQuery } from "../query";
+import { url, useParam } from "../router";
+import { reportedState } from "../status";
+
+const COLUMNS: Columns<Link> = {
+  From: (link) => <PopLink id={link.from} />,
+  To: (link) => <PopLink id={link.to} />,
+  Status: (link) =>
+    link.degraded ? <Status tone="warn" word="Degraded" /> : <Status tone="ok" word="Good" />,
+  Path: (link) => link.path && <code>{link.path}</code>,
+  "#Calls": (link) => count(link.calls),
+  "#Round trip": (link) => millis(link.rtt_ms),
+  "#Loss": (link) => percent(link.loss),
+  "#Why": ({ from, to }) => (
+    <More href={url`/paths?from=${from}&to=${to}`}>
+      Explain
+      <span class="hidden">
+        {" "}
+        {from} to {to}
+      </span>
+    </More>
+  ),
+};
+
+export const LinkTable = (props: { links: Link[]; pageSize?: number }) => (
+  <Table
+    label="Links"
+    rows={props.links}
+    id={(link) => `${link.from} ${link.to}`}
+    columns={COLUMNS}
+    pageSize={props.pageSize}
+    empty={<Empty icon="path" title="No links to show" />}
+  />
+);
+
+function Explanation({ from, to }: { from: string; to: string }) {
+  const [ago, setAgo] = useParam("ago");
+  const query = useQuery("GET /v1/paths/{from}/{to}", { from, to, ago }, ago ? ONCE : LIVE);
+  const tools = (
+    <Segmented
+      label="Time"
+      options={{ "": "Now", "1m": "1 min ago", "10m": "10 min ago", "55m": "55 min ago" }}
+      value={ago}
+      onChange={setAgo}
+    />
+  );
+  const command = ago
+    ? shell`meshctl paths history ${from} ${to} --ago ${ago}`
+    : shell`meshctl paths explain ${from} ${to}`;
+  return (
+    <div class="split">
+      <Card title={`From ${from} to ${to}`} tools={tools} footer={<Command text={command} />}>
+        <Loaded query={query} what="this path">
+          {({ explain, paths, primary, copy }) => (
+            <>
+              {!ago && (
+                <div class="padded secondary">
+                  {explain.map((sentence) => (
+                    <p key={sentence}>{sentence}</p>
+                  ))}
+                </div>
+              )}
+              <Table
+                label="Candidate paths"
+                rows={paths}
+                id={(row) => row.path}
+                pageSize={10}
+                empty={<Empty icon="path" title="No measurements" />}
+                columns={{
+                  Path: (row) => (
+                    <span class="row">
+                      <code title={row.bgp.join("\n")}>{row.path}</code>
+                      {row.path === primary && <span class="tag">Carries calls</span>}
+                      {row.path === copy && <span class="tag">Carries copies</span>}
+                    </span>
+                  ),
+                  Status: (row) => <Status {...reportedState(row.state)} />,
+                  "#Round trip": (row) => millis(row.rtt_ms),
+                  "#Jitter": (row) => millis(row.jitter_ms),
+                  "#Loss": (row) => percent(row.loss),
+                  "#R factor": (row) => row.r_factor.toFixed(),
+                }}
+              />
+            </>
+          )}
+        </Loaded>
+      </Card>
+      <Card title="Changes" note="In the last hour">
+        {query.data?.changes.length ? (
+          <ol class="findings">
+            {query.data.changes
+              .toSorted((a, b) => a.seconds_ago - b.seconds_ago)
+              .slice(0, 6)
+              .map((change, i) => (
+                <li key={i}>
+                  <div class="row">
+                    <h3 class="status busy">
+                      {change.primary}
+                      {change.copy && ` (copies: ${change.copy})`}
+                    </h3>
+                    <span class="push small muted">{span(change.seconds_ago * 1000)} ago</span>
+                  </div>
+                  <p>{change.why}</p>
+                </li>
+              ))}
+          </ol>
+        ) : (
+          <Empty icon="path" title="No changes to show" />
+        )}
+      </Card>
+    </div>
+  );
+}
+
+export function PathsPage() {
+  const [from, setFrom] = useParam("from");
+  const [to, setTo] = useParam("to");
+  const query = useQuery("GET /v1/paths", { from });
+  const pops = useOverview(SLOW).data?.pops.map((pop) => pop.id);
+  const note =
+    query.data?.complete === false
+      ? "Only those with calls or problems. Choose a POP to see all of its links."
+      : "Degraded first, then the busiest";
+  return (
+    <Page title="Paths" query={query}>
+      <div class="row wrap">
+        <Select
+          label="From POP"
+          options={anyOf("From any POP", pops)}
+          value={from}
+          onChange={setFrom}
+        />
+        <Select label="To POP" options={anyOf("To any POP", pops)} value={to} onChange={setTo} />
+      </div>
+      {from && to && <Explanation from={from} to={to} />}
+      <Card
+        title="Links"
+        note={note}
+        footer={<Command text={`meshctl paths list${from && shell` ${from}`}`} />}
+      >
+        <Loaded query={query} what="paths">
+          {({ links }) => (
+            <LinkTable links={links.filter((link) => from || !to || link.to === to)} />
+          )}
+        </Loaded>
+      </Card>
+    </Page>
+  );
+}

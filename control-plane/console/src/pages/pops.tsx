@@ -1,0 +1,289 @@
+import {
+  Badge,
+  Button,
+  Card,
+  type Columns,
+  Command,
+  Empty,
+  Input,
+  Meter,
+  Properties,
+  Segmented,
+  Status,
+  shell,
+  Table,
+} from "ui";
+import { DrainDialog, Prediction, SteerDialog } from "../actions";
+import type { Overview, Pop } from "../api";
+import { count, matches, percent, plural, span, words } from "../format";
+import { Figure, Loaded, More, OpenButton, Page, PopLink, TrunkLink } from "../page";
+import { ONCE, SLOW, useOverview, useQuery } from "../query";
+import { url, useParam } from "../router";
+import { popState, worstFirst } from "../status";
+import { FindingSummary, NoFindings } from "./findings";
+import { LinkTable } from "./paths";
+
+function capacity({ calls, calls_limit }: Pop) {
+  if (!calls_limit) return undefined;
+  const share = calls / calls_limit;
+  return (
+    <div class="row">
+      <Meter share={share} tone={share >= 0.8 ? "warn" : undefined} />
+      <span class="small muted num">{Math.round(share * 100)}%</span>
+    </div>
+  );
+}
+
+function action({ id, state, cordoned }: Pop) {
+  if (state === "lost") return <More href={url`/pops/${id}`}>Details</More>;
+  const isDone = cordoned && state !== "draining";
+  const word = isDone ? "Uncordon" : state === "draining" ? "Progress" : "Drain";
+  return (
+    <OpenButton
+      kind="link"
+      opens={isDone ? <SteerDialog id={id} verb="uncordon" /> : <DrainDialog id={id} />}
+    >
+      {word}
+      <span class="hidden"> {id}</span>
+    </OpenButton>
+  );
+}
+
+const NO_POPS = (
+  <Empty icon="server" title="No POP has joined yet">
+    <Command text="meshctl tokens create --pop NAME --region REGION" />
+  </Empty>
+);
+
+export function PopTable({
+  pops,
+  extra,
+  empty = NO_POPS,
+}: {
+  pops: Pop[];
+  extra?: Columns<Pop>;
+  empty?: typeof NO_POPS;
+}) {
+  const columns: Columns<Pop> = {
+    Name: (pop) => (
+      <>
+        <PopLink id={pop.id} /> <span class="muted place">{pop.location?.city}</span>
+      </>
+    ),
+    Status: (pop) => <Status {...popState(pop)} />,
+    ...extra,
+    "#Calls": (pop) => (pop.state === "lost" ? undefined : count(pop.calls)),
+    "Capacity used": capacity,
+    "#Media load": (pop) =>
+      pop.busy_percent === null ? undefined : `${Math.round(pop.busy_percent)}%`,
+    "#Good audio": (pop) => percent(pop.good_audio),
+    "#Action": action,
+  };
+  return <Table label="POPs" rows={pops} id={(pop) => pop.id} columns={columns} empty={empty} />;
+}
+
+function Failovers({ takeovers, waiting }: Pick<Overview, "takeovers" | "waiting">) {
+  return (
+    <Card
+      title="Failovers"
+      note="Calls that moved to another POP"
+      footer={<Command text="meshctl takeovers list" />}
+    >
+      <Table
+        label="Legs that are waiting to move"
+        rows={waiting}
+        id={(row) => `${row.pop} ${row.trunk}`}
+        pageSize={10}
+        columns={{
+          "Waiting at": (row) => <PopLink id={row.pop} />,
+          Trunk: (row) => <TrunkLink id={row.trunk} />,
+          "#Legs": (row) => count(row.legs),
+        }}
+      />
+      <Table
+        label="Failovers"
+        rows={takeovers}
+        id={(row) => `${row.from} ${row.to}`}
+        pageSize={10}
+        empty={<Empty icon="shield" title="No call has moved recently" />}
+        columns={{
+          From: (row) => <PopLink id={row.from} />,
+          To: (row) => <PopLink id={row.to} />,
+          "#Calls": (row) => <a href={url`/calls?show=moved&pop=${row.to}`}>{count(row.calls)}</a>,
+          "#When": (row) => `${span(row.seconds_ago * 1000)} ago`,
+        }}
+      />
+    </Card>
+  );
+}
+
+export function PopsPage() {
+  const query = useOverview();
+  const [filter, setFilter] = useParam("q");
+  const [show, setShow] = useParam("show", "all");
+  const isShown = (pop: Pop) =>
+    matches(filter, pop.id, pop.region, pop.location?.city) &&
+    (show === "all" || popState(pop).tone !== "ok");
+  const tools = (
+    <>
+      <Input label="Name, city or region" value={filter} onInput={setFilter} />
+      <Segmented
+        label="Status"
+        options={{ all: "All", attention: "Need attention" }}
+        value={show}
+        onChange={setShow}
+      />
+    </>
+  );
+  return (
+    <Page title="POPs" query={query}>
+      <Loaded query={query} what="POPs">
+        {(overview) => (
+          <>
+            <Card
+              title={plural(overview.pops.length, "POP")}
+              note="Sorted by status"
+              tools={tools}
+              footer={<Command text="meshctl pops list" />}
+            >
+              <PopTable
+                pops={worstFirst(overview.pops.filter(isShown))}
+                extra={{ Region: (pop) => pop.region, Version: (pop) => pop.version || undefined }}
+                empty={
+                  overview.pops.length ? <Empty icon="search" title="No POP matches" /> : undefined
+                }
+              />
+            </Card>
+            <Failovers {...overview} />
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+function Outage({ id }: { id: string }) {
+  const preview = useQuery("GET /v1/drills/preview", { pop: id }, ONCE);
+  return (
+    <Card
+      title="If it failed now"
+      tools={<Button onClick={preview.refresh}>Check again</Button>}
+      footer={<Command text={shell`meshctl drills preview pop-loss ${id}`} />}
+    >
+      <Loaded query={preview} what="the preview">
+        {(data) => (
+          <div class="stack padded">
+            <Prediction {...data} />
+          </div>
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+function PopFindings({ id }: { id: string }) {
+  const query = useQuery("GET /v1/findings", { subject: id }, SLOW);
+  return (
+    <Card title="Findings" tools={<More href={url`/findings?subject=${id}`}>View all</More>}>
+      <Loaded query={query} what="findings" showsMissing>
+        {({ findings }) =>
+          findings.length === 0 ? (
+            <NoFindings />
+          ) : (
+            <ol class="findings">
+              {findings.slice(0, 4).map((each) => (
+                <FindingSummary key={each.code + each.place} finding={each} />
+              ))}
+            </ol>
+          )
+        }
+      </Loaded>
+    </Card>
+  );
+}
+
+function PopDetail({ pop, overview }: { pop: Pop; overview: Overview }) {
+  const { id, cordoned } = pop;
+  const isLost = pop.state === "lost";
+  const involves = (pair: { from: string; to: string }) => pair.from === id || pair.to === id;
+  const facts = {
+    State: words(pop.detail),
+    Region: pop.region,
+    City: pop.location?.city,
+    Version: pop.version,
+  };
+  return (
+    <>
+      <div class="row wrap">
+        <Properties class="facts" of={facts} />
+        <OpenButton
+          kind="push"
+          opens={<SteerDialog id={id} verb={cordoned ? "uncordon" : "cordon"} />}
+        >
+          {cordoned ? "Uncordon" : "Cordon"}
+        </OpenButton>
+        {!isLost && (
+          <OpenButton kind="primary" opens={<DrainDialog id={id} />}>
+            {pop.state === "draining" ? "Drain progress" : "Drain"}
+          </OpenButton>
+        )}
+      </div>
+      <dl class="card figures">
+        <Figure
+          name="Calls"
+          value={isLost ? undefined : count(pop.calls)}
+          unit={pop.calls_limit ? ` of ${count(pop.calls_limit)}` : ""}
+        >
+          <a href={url`/calls?show=live&pop=${id}`}>See the calls</a>
+        </Figure>
+        <Figure name="Without standby" value={pop.unguarded ?? undefined}>
+          Legs that a failure would drop
+        </Figure>
+        <Figure name="Media load" value={pop.busy_percent?.toFixed()} unit="%">
+          Of the media threads
+        </Figure>
+        <Figure name="Good audio" value={percent(pop.good_audio)?.slice(0, -1)} unit="%">
+          MOS of 3.6 or better
+        </Figure>
+      </dl>
+      <div class="halves">
+        {!isLost && <Outage id={id} />}
+        <PopFindings id={id} />
+        <Card
+          title="Links"
+          note="With calls, or degraded"
+          tools={<More href={url`/paths?from=${id}`}>All paths</More>}
+        >
+          <LinkTable links={overview.links.filter(involves)} pageSize={10} />
+        </Card>
+        <Failovers
+          takeovers={overview.takeovers.filter(involves)}
+          waiting={overview.waiting.filter((row) => row.pop === id)}
+        />
+      </div>
+    </>
+  );
+}
+
+export function PopPage({ id }: { id: string }) {
+  const query = useOverview();
+  const pop = query.data?.pops.find((pop) => pop.id === id);
+  return (
+    <Page
+      title={id}
+      parent={{ title: "POPs", href: "/pops" }}
+      query={query}
+      summary={pop && <Badge {...popState(pop)} />}
+    >
+      <Loaded query={query} what="this POP">
+        {(overview) =>
+          pop ? (
+            <PopDetail pop={pop} overview={overview} />
+          ) : (
+            <Empty icon="search" title="The mesh has no POP of this name" />
+          )
+        }
+      </Loaded>
+    </Page>
+  );
+}

@@ -1,0 +1,3 @@
+import "./ladder.test";
+import "./map.test";
+import "./text.test";
