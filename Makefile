@@ -5,6 +5,7 @@
 #   make install FROM=DIR      takes the programs from DIR, and builds nothing
 #   make install DESTDIR=DIR   puts the files below DIR and makes no user: for packages
 #   make deb [FROM=DIR]        makes Debian packages in target/deb
+#   make image [FROM=DIR]      makes a container image in target/image
 #
 # Installing asks sudo where it needs to. It changes no configuration and restarts nothing.
 
@@ -20,13 +21,16 @@ examples = control-plane.toml control-user.conf pop-node.toml app-node.toml over
 from = $(or $(FROM),$(CARGO_TARGET_DIR)/dist)
 to = $(DESTDIR)$(PREFIX)
 
-.PHONY: all deb install
+.PHONY: all deb image install
 
 all:
 	$(CARGO) build --locked --profile dist -p control-plane -p meshctl -p pop-node
 
 deb: $(if $(FROM),,all)
 	deploy/debian/build "$(from)" "$(CARGO_TARGET_DIR)/deb"
+
+image: $(if $(FROM),,all)
+	deploy/image "$(from)" "$(CARGO_TARGET_DIR)/image"
 
 install: $(if $(FROM),,all)
 	$(SUDO) install -D -m 755 -t "$(to)/bin" $(programs:%="$(from)/%")
