@@ -10,6 +10,7 @@ use tonic::Status;
 use tonic::transport::Channel;
 use tonic_types::StatusExt as _;
 
+use crate::cluster::tools::{control, restore};
 use crate::cluster::{Cluster, eventually};
 use crate::routing::json;
 
@@ -123,8 +124,21 @@ async fn a_set_is_planned_and_applied_with_the_checks_of_each_rpc() {
     writers_need_the_rights_of_each_rpc(&cluster, &anna).await;
     large_requests_are_refused(&anna).await;
 
+    let newest = anna.apply("last", &anna.changes(&objects).await).await.unwrap();
     let listed = anna.list(1).await;
+    assert_eq!(listed.iter().filter(|entry| entry.set == "main").count(), 3);
+    let saved = cluster.path().join("saved");
+    eventually("a backup has all changes", async || {
+        let _ = std::fs::remove_dir_all(&saved);
+        let taken = control(&cluster, &["backup", "--to", saved.to_str().unwrap()]).ok()?;
+        (taken["revision"].as_u64()? >= newest).then_some(())
+    })
+    .await;
     cluster.kill_all();
+    for id in 1..=3 {
+        cluster.wipe(id);
+        restore(&cluster, &saved, id, &cluster.data_dir(id), &[]).unwrap();
+    }
     cluster.start_all();
     cluster.ready().await;
     assert_eq!(Client::new(&cluster, "anna").await.list(0).await, listed);
@@ -156,6 +170,8 @@ async fn warnings_are_about_the_end_of_the_plan(anna: &Client) {
         let steps = anna.plan("main", &carriers("", prefixes)).await.unwrap();
         assert_eq!(steps.iter().map(|step| step.warnings.len()).collect::<Vec<_>>(), expected);
     }
+    let steps = anna.plan("", &[trunk("new", LOGIN)]).await.unwrap();
+    assert!(steps[0].warnings.iter().any(|warning| warning.message.contains("empty password")));
 }
 
 async fn readers_plan_and_learn_no_secrets(cluster: &Cluster) {

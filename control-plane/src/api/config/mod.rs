@@ -15,7 +15,7 @@ use proto::control::config_object::Kind;
 use proto::control::config_server::Config;
 use proto::control::{
     ApplyConfigRequest, ConfigChange, ConfigEntry, ConfigObject, ListConfigRequest,
-    ListConfigResponse, PlanConfigRequest, PlanConfigResponse, Trunk, WriteResponse,
+    ListConfigResponse, PlanConfigRequest, PlanConfigResponse, Trunk, Warning, WriteResponse,
 };
 use proto::raft::{ApplyConfig, Command, Reason, Rejected, command};
 use tonic::Request;
@@ -122,11 +122,13 @@ impl Api {
         draft.rehearse_config(&mut plan).map_err(|refusal| refused(refusal, rights))?;
         let ConfigPlan { changes, unchanged, owned, .. } = plan;
         let steps = changes.into_iter().map(|PlannedChange { change, mut step, .. }| {
+            let missing_password = missing_password(&change, step.before.as_ref());
             step.warnings = match change.object.and_then(|object| object.kind) {
                 Some(Kind::Trunk(it)) if rights.reads("trunks") => review::of_trunk(&it, &draft),
                 Some(Kind::Route(it)) if rights.reads("routes") => review::of_route(&it, &draft),
                 _ => Vec::new(),
             };
+            step.warnings.extend(missing_password);
             step
         });
         Ok(PlanConfigResponse { header: None, steps: steps.collect(), unchanged, owned })
@@ -241,6 +243,13 @@ fn check_trunk(
     let mut whole = object.clone();
     config::keep_secrets(&mut whole, stored.as_ref()).map_err(Failure::invalid)?;
     check_whole(key, &whole, state)
+}
+
+/// Warns of new credentials without a password, as an export has them. The draft no longer shows them as new.
+fn missing_password(change: &ConfigChange, before: Option<&ConfigEntry>) -> Option<Warning> {
+    let given = trunk_of(change.object.as_ref()?)?.outbound_auth.as_ref()?;
+    let stored = before.and_then(|entry| trunk_of(entry.object.as_ref()?)?.outbound_auth.clone());
+    review::of_credentials("outbound_auth", Some(given), stored)
 }
 
 fn trunk_of(object: &ConfigObject) -> Option<&Trunk> {

@@ -216,7 +216,7 @@ fn of_source(source: &str, trunk: &Trunk) -> Option<Warning> {
     (written.parse() != Ok(first)).then(|| warning("sources", message, fix))
 }
 
-fn of_credentials(
+pub(in crate::api) fn of_credentials(
     field: &str,
     given: Option<&DigestCredentials>,
     stored: Option<DigestCredentials>,
