@@ -7,16 +7,17 @@
 //! Deliberately left out: which request needs what (the API's table), and "deny" rules. Rights only add up,
 //! so the order of rules never matters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use proto::control::{Binding, Grant, Role};
+use proto::identity::Identity;
 use proto::revoked::Revoked;
 
 pub const VERBS: &[(&str, &str)] = &[
     ("allocate", "reserve numbers and give them to a tenant"),
     ("delete", "take something out"),
-    ("grant", "change roles and bindings, make join tokens, revoke certificates"),
+    ("grant", "change roles and bindings, make tokens, revoke certificates"),
     ("import", "add numbers to the inventory"),
     ("operate", "change members, take snapshots and backups"),
     ("read", "get and list, passwords left out"),
@@ -30,6 +31,69 @@ pub const VERBS: &[(&str, &str)] = &[
 
 /// The role that may do everything. Its last binding cannot be removed.
 pub const ADMIN: &str = "admin";
+
+/// The identity of a team gateway.
+pub const GATEWAY: &str = "service/console";
+/// The role that [`GATEWAY`] always has. Its id is no label, so no stored role or binding can name it.
+const GATEWAY_ROLE: &str = "system:console";
+
+/// The longest name of a user, so that the principal fits into an audit row.
+const USER_BYTES_MAX: usize = 120;
+const GROUP_BYTES_MAX: usize = 64;
+
+/// Tells whether `user/NAME` is valid. Names are in lower case, so that one person has one principal.
+pub fn is_user_name(name: &str) -> bool {
+    let is_allowed = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b"@.-_+'".contains(&b);
+    (1..=USER_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_allowed)
+}
+
+/// Tells whether `group/NAME` is valid. Case matters, as it does to identity providers.
+pub fn is_group_name(name: &str) -> bool {
+    let is_allowed = |b: u8| b.is_ascii_alphanumeric() || b"@.-_+: ".contains(&b);
+    (1..=GROUP_BYTES_MAX).contains(&name.len())
+        && name.bytes().all(is_allowed)
+        && name.trim() == name
+}
+
+/// A principal with the groups of its token.
+#[derive(Debug, Clone)]
+pub struct Subject<'a> {
+    principal: String,
+    groups: &'a [String],
+}
+
+impl<'a> From<&'a Identity> for Subject<'a> {
+    fn from(identity: &'a Identity) -> Self {
+        Self { principal: identity.principal(), groups: &identity.groups }
+    }
+}
+
+impl From<&str> for Subject<'_> {
+    fn from(principal: &str) -> Self {
+        Self { principal: principal.into(), groups: &[] }
+    }
+}
+
+impl From<&String> for Subject<'_> {
+    fn from(principal: &String) -> Self {
+        principal.as_str().into()
+    }
+}
+
+impl Subject<'_> {
+    /// Returns the principals whose bindings apply. `*` leaves people out: an identity provider may
+    /// admit the whole world.
+    fn patterns(&self) -> Vec<String> {
+        let kind = self.principal.split('/').next().unwrap_or_default();
+        let everybody = (!matches!(kind, "user" | "group")).then(|| "*".to_owned());
+        let groups = self.groups.iter().map(|group| format!("group/{group}"));
+        [self.principal.clone(), format!("{kind}/*")]
+            .into_iter()
+            .chain(everybody)
+            .chain(groups)
+            .collect()
+    }
+}
 
 /// A role that comes with the software has an id, a purpose and pairs of verbs and resources.
 type BuiltIn =
@@ -78,6 +142,11 @@ const BUILT_IN: &[BuiltIn] = &[
             (&["read"], &["cluster/*", "numbers/*", "pops/*", "routes/*", "trunks/*"]),
             (&["watch"], &["changes"]),
         ],
+    ),
+    (
+        GATEWAY_ROLE,
+        "logs people in; service/console always has this role",
+        &[(&["grant"], &["sessions/group/*", "sessions/user/*"])],
     ),
     (
         "tenant-service",
@@ -226,8 +295,9 @@ impl Policy {
         self.bindings.keys().filter(|(_, role, _)| role == role_id).count()
     }
 
+    /// Leaves out the gateway's role, so that replicas of earlier versions reach the same limit.
     pub(crate) fn sizes(&self) -> (usize, usize) {
-        (self.roles.len(), self.bindings.len())
+        (self.roles.len().saturating_sub(1), self.bindings.len())
     }
 
     pub fn roles(&self) -> impl Iterator<Item = Role> + '_ {
@@ -252,47 +322,68 @@ impl Policy {
         })
     }
 
-    /// Tells whether the principal has this verb on any resource.
-    pub fn has_verb(&self, principal: &str, verb: &str) -> bool {
-        self.granted(principal, verb).next().is_some()
+    /// Tells whether the subject has this verb on any resource.
+    pub fn has_verb<'a>(&self, subject: impl Into<Subject<'a>>, verb: &str) -> bool {
+        self.granted(&subject.into(), verb).next().is_some()
     }
 
-    /// Tells whether every resource is open to this verb of this principal, so that none need be named.
-    pub fn is_unlimited(&self, principal: &str, verb: &str) -> bool {
-        self.granted(principal, verb).any(|(_, _, pattern, _)| pattern == "*")
+    /// Tells whether every resource is open to this verb of this subject, so that none need be named.
+    pub fn is_unlimited<'a>(&self, subject: impl Into<Subject<'a>>, verb: &str) -> bool {
+        self.granted(&subject.into(), verb).any(|(_, _, pattern, _)| pattern == "*")
     }
 
-    /// Tells whether the principal has this verb on behalf of some tenants, and not of all.
-    pub fn is_confined(&self, principal: &str, verb: &str) -> bool {
+    /// Tells whether the subject has this verb on behalf of some tenants, and not of all.
+    pub fn is_confined<'a>(&self, subject: impl Into<Subject<'a>>, verb: &str) -> bool {
+        let subject = subject.into();
         let names_one =
             |pattern: &str, tenant: &str| !tenant.is_empty() || pattern.starts_with("tenants/");
-        self.granted(principal, verb).any(|(_, _, pattern, tenant)| names_one(pattern, tenant))
-            && self.check(principal, verb, "tenants/*").is_none()
+        self.granted(&subject, verb).any(|(_, _, pattern, tenant)| names_one(pattern, tenant))
+            && self.check(subject, verb, "tenants/*").is_none()
     }
 
-    pub fn check(&self, principal: &str, verb: &str, resource: &str) -> Option<AccessGrant<'_>> {
-        let name = principal.rsplit('/').next().unwrap_or_default();
+    /// Finds a grant that allows this. Pass a caller's [`Identity`], since its principal has no groups.
+    pub fn check<'a>(
+        &self,
+        subject: impl Into<Subject<'a>>,
+        verb: &str,
+        resource: &str,
+    ) -> Option<AccessGrant<'_>> {
+        let subject = subject.into();
+        let name = subject.principal.rsplit('/').next().unwrap_or_default();
         let found = self
-            .granted(principal, verb)
+            .granted(&subject, verb)
             .find(|(_, _, pattern, tenant)| matches(pattern, resource, name, tenant));
         found.map(|(principal, role_id, pattern, _)| AccessGrant { principal, role_id, pattern })
+    }
+
+    /// Returns each role of the subject, with the tenant of its binding.
+    pub fn roles_of<'a>(&self, subject: impl Into<Subject<'a>>) -> BTreeSet<(&str, &str)> {
+        self.bound(&subject.into()).map(|(_, role_id, tenant)| (role_id, tenant)).collect()
+    }
+
+    /// Yields (principal pattern, role, tenant) for each binding that applies.
+    fn bound<'a>(
+        &'a self,
+        subject: &Subject<'_>,
+    ) -> impl Iterator<Item = (&'a str, &'a str, &'a str)> + use<'a> {
+        let of = move |pattern: String| {
+            let from = (pattern.clone(), String::new(), String::new());
+            self.bindings.range(from..).map(|(key, _)| key).take_while(move |key| key.0 == pattern)
+        };
+        let stored = subject.patterns().into_iter().flat_map(of);
+        stored
+            .map(|(bound, role_id, tenant)| (bound.as_str(), role_id.as_str(), tenant.as_str()))
+            .chain((subject.principal == GATEWAY).then_some((GATEWAY, GATEWAY_ROLE, "")))
     }
 
     /// Yields (principal pattern, role, resource pattern, tenant) for each grant of this verb.
     fn granted<'a>(
         &'a self,
-        principal: &str,
+        subject: &Subject<'_>,
         verb: &str,
-    ) -> impl Iterator<Item = (&'a str, &'a str, &'a str, &'a str)> {
-        let kind = principal.split('/').next().unwrap_or_default();
-        let any = format!("{kind}/*");
-        let of = |principal: &str| {
-            let from = (principal.to_owned(), String::new(), String::new());
-            let own = principal.to_owned();
-            self.bindings.range(from..).map(|(key, _)| key).take_while(move |k| k.0 == own)
-        };
+    ) -> impl Iterator<Item = (&'a str, &'a str, &'a str, &'a str)> + use<'a> {
         let verb = verb.to_owned();
-        of(principal).chain(of(&any)).chain(of("*")).flat_map(move |(bound, role_id, tenant)| {
+        self.bound(subject).flat_map(move |(bound, role_id, tenant)| {
             let grants = self.roles.get(role_id).map(|role| role.grants.as_slice());
             let verb = verb.clone();
             grants
@@ -300,7 +391,7 @@ impl Policy {
                 .iter()
                 .filter(move |(verbs, _)| verbs.iter().any(|v| v == "*" || *v == verb))
                 .flat_map(|(_, resources)| resources)
-                .map(move |p| (bound.as_str(), role_id.as_str(), p.as_str(), tenant.as_str()))
+                .map(move |pattern| (bound, role_id, pattern.as_str(), tenant))
         })
     }
 }
@@ -401,6 +492,20 @@ mod tests {
         assert!(!allowed("allocate", "tenants/other") && !allowed("read", "numbers/de/4930"));
         assert!(!policy.is_unlimited("service/portal", "allocate"));
         assert!(policy.is_unlimited("operator/anna", "allocate"));
+    }
+
+    #[test]
+    fn a_person_starts_with_no_rights_and_gains_those_of_its_groups() {
+        let mut policy = Policy::default();
+        policy.bind(&binding("*", "viewer", ""));
+        let anna = Identity::of_token("demo", "user/anna@example.com", &["sre".into()]).unwrap();
+        assert!(policy.roles_of(&anna).is_empty());
+        policy.bind(&binding("group/SRE", ADMIN, ""));
+        policy.bind(&binding("group/sre", "tenant-service", "acme"));
+        assert!(policy.check(&anna, "allocate", "tenants/acme").is_some());
+        assert!(policy.is_confined(&anna, "allocate") && !policy.is_unlimited(&anna, "allocate"));
+        policy.bind(&binding("group/sre", ADMIN, ""));
+        assert!(policy.is_unlimited(&anna, "allocate") && !policy.is_confined(&anna, "allocate"));
     }
 
     #[test]

@@ -18,7 +18,7 @@ use crate::{config, object};
 /// of tenants. Level 9 adds caps and their shares, and the destinations that are closed to a tenant.
 /// At that level POPs are also found sick, and phones register. Level 10 adds the commands for objects,
 /// centres, the trunk options of [`has_level_10_options`], wideband apps and menus with queues. At that level
-/// a revocation also ends app tokens.
+/// a revocation also ends app tokens, which may expire, and there are API tokens, users and groups.
 pub const LEVELS: (u32, u32) = (1, 10);
 
 /// The level that adds the commands for objects of any kind.
@@ -47,6 +47,13 @@ pub const REVOKING: u32 = 8;
 
 /// The level from which a revocation also deletes the app tokens of its principal.
 pub const REVOKING_APP_TOKENS: u32 = 10;
+
+/// The level that adds API tokens, users and groups, and the times of app tokens.
+pub const API_TOKENS: u32 = 10;
+
+fn is_user_or_group(principal: &str) -> bool {
+    principal.starts_with("user/") || principal.starts_with("group/")
+}
 
 fn has_phone_options(trunk: &proto::control::Trunk) -> bool {
     trunk.profile.as_ref().is_some_and(|profile| {
@@ -171,6 +178,9 @@ fn fields_level(kind: &Kind) -> u32 {
         Kind::RegisterPop(pop) if pop.location.is_some() => 10,
         Kind::RegisterPop(pop) if proto::profile::phone::takes_browsers(pop) => 10,
         Kind::PutApp(app) if has_level_10_fields(app) => 10,
+        Kind::CreateAppToken(token) if token.expires_ms > 0 || token.created_ms > 0 => API_TOKENS,
+        Kind::Bind(binding) if is_user_or_group(&binding.principal) => API_TOKENS,
+        Kind::Revoke(revocation) if is_user_or_group(&revocation.principal) => API_TOKENS,
         Kind::RecordPops(record) if !record.diagnosed.is_empty() => SICKNESS,
         Kind::RegisterPop(pop) if pop.sickness.is_some() => SICKNESS,
         Kind::RegisterPop(pop) if !pop.phone_addresses.is_empty() => PHONES,
@@ -229,7 +239,7 @@ mod tests {
              PutDomain DeleteDomain",
         ),
         (9, "PutCap DeleteCap LeaseCaps EditDestinations"),
-        (10, "ApplyConfig PutObject DeleteObject"),
+        (10, "PutObject DeleteObject CreateApiToken RevokeApiToken ApplyConfig"),
     ];
 
     /// Decodes the command with this protobuf field number and no content, if the schema has one.

@@ -172,6 +172,21 @@ fn identities() -> [Kind; 7] {
     ]
 }
 
+/// A session that stays, and one that is revoked.
+fn api_tokens() -> [Kind; 3] {
+    let create = |secret| {
+        let token = Some(c::ApiToken {
+            kind: c::ApiTokenKind::Session.into(),
+            principal: "user/anna@example.com".into(),
+            groups: vec!["sre".into()],
+            secret_sha256: vec![secret; 32],
+            ..<_>::default()
+        });
+        Kind::CreateApiToken(raft::CreateApiToken { token, ttl_ms: 60_000, ..<_>::default() })
+    };
+    [create(1), create(2), Kind::RevokeApiToken("02".repeat(8))]
+}
+
 fn read_of_secret() -> Kind {
     Kind::RecordReads(raft::RecordReads {
         reads: vec![raft::record_reads::Read {
@@ -482,6 +497,7 @@ fn written() -> Golden {
         .chain(centre())
         .chain([limited_trunk(), denial(), config_set()])
         .chain(identities())
+        .chain(api_tokens())
         .for_each(|kind| propose(&mut leader, &mut shell, kind));
     assert_eq!(leader.state().objects_of::<c::Centre>().count(), 1);
     let world = leader.state().config_entry(&"routes/world".parse().unwrap()).unwrap();

@@ -155,7 +155,7 @@ pub(crate) enum Command {
     /// Manage roles and role bindings
     #[command(subcommand, alias = "role")]
     Roles(crate::roles::Roles),
-    /// Manage join tokens for new hosts
+    /// Manage join tokens for new hosts, and tokens for the HTTP API
     #[command(subcommand, alias = "token")]
     Tokens(crate::tokens::Tokens),
     /// List, export and verify the audit log

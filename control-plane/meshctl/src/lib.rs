@@ -6,6 +6,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests read their own files"))]
 
+mod api_tokens;
 mod apps;
 mod audit;
 mod backup;

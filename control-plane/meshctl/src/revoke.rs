@@ -20,7 +20,7 @@ use crate::table::{Printer, note, or_dash};
 
 #[derive(Args)]
 pub(crate) struct Revoke {
-    /// Principal, such as operator/anna, service/portal, pop/fra1 or control/2
+    /// Principal, such as operator/anna, service/portal, user/anna@example.com, pop/fra1 or control/2
     principal: String,
     /// Reason, shown by `pki revoked`
     #[arg(long, default_value = "", hide_default_value = true)]
@@ -53,6 +53,14 @@ pub(crate) async fn run(revoke: Revoke, mesh: &Mesh, printer: &Printer) -> Resul
         "all certificates that {principal} has are revoked as of revision {revision}; one that is \
          issued from now on has the same roles{warning}"
     );
+    let sentence = if principal.starts_with("user/") {
+        format!(
+            "all sessions and tokens of {principal} are revoked as of revision {revision}; to prevent a \
+             new login, disable the account at the identity provider"
+        )
+    } else {
+        sentence
+    };
     printer.done(&json!({ "revoked": principal, "revision": revision }), &sentence)?;
     if keeps_tokens {
         note(&format!(

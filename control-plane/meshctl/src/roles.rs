@@ -65,7 +65,7 @@ pub(crate) enum Roles {
 
 #[derive(Args)]
 pub(crate) struct Bind {
-    /// Principal, as in its certificate: "operator/anna", "service/portal", or "operator/*" for all operators
+    /// Principal: "operator/anna", "service/portal", "user/anna@example.com", "group/sre", or "operator/*" for all operators
     pub(crate) principal: String,
     /// Role id
     pub(crate) role: String,

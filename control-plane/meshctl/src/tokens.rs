@@ -1,4 +1,4 @@
-//! `meshctl tokens`: join tokens for new hosts.
+//! `meshctl tokens`: join tokens for new hosts. `crate::api_tokens` has those of the HTTP API.
 
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
@@ -9,16 +9,20 @@ use proto::control::{
 };
 use serde_json::json;
 
+use crate::api_tokens;
 use crate::cli::{Read, Write};
 use crate::connect::{Mesh, options};
 use crate::table::{Printer, or_dash};
 
 #[derive(Subcommand)]
 pub(crate) enum Tokens {
-    /// Create a single-use join token for a POP or control node
+    /// Create a single-use join token for a POP or control node, or a program's token for the HTTP API
+    #[command(after_help = "Examples:
+  meshctl tokens create --pop sin1 --region ap
+  meshctl tokens create --api terraform --role operator --ttl 90d")]
     Create {
         /// Id of the new POP
-        #[arg(long, required_unless_present = "control", conflicts_with = "control")]
+        #[arg(long, required_unless_present_any = ["control", "api"], conflicts_with = "control")]
         pop: Option<String>,
         /// Id of the new control node
         #[arg(long, value_name = "NODE")]
@@ -26,9 +30,11 @@ pub(crate) enum Tokens {
         /// Region of the host [default: the POP's previous region]
         #[arg(long, default_value = "", hide_default_value = true)]
         region: String,
-        /// Validity, such as 30m, 12h or 2d
-        #[arg(long, default_value = "1h", value_parser = duration_ms)]
-        ttl: u64,
+        #[command(flatten)]
+        program: api_tokens::Program,
+        /// Validity, such as 30m, 12h or 2d [default: 1h, or 90d with --api]
+        #[arg(long, value_parser = duration_ms)]
+        ttl: Option<u64>,
         /// Reuse the name of a POP that may still be running; using the token revokes that host
         #[arg(long, conflicts_with = "control")]
         replace: bool,
@@ -36,10 +42,16 @@ pub(crate) enum Tokens {
         write: Write,
     },
     /// List join tokens, without their secrets
-    List(Read),
-    /// Revoke a join token
+    List {
+        /// List API tokens and sessions instead
+        #[arg(long)]
+        api: bool,
+        #[command(flatten)]
+        read: Read,
+    },
+    /// Revoke a join token, API token or session
     Revoke {
-        /// Token id, from `tokens list`
+        /// Token id, from `tokens list` or `tokens list --api`
         id: String,
         #[command(flatten)]
         write: Write,
@@ -63,28 +75,36 @@ fn duration_ms(text: &str) -> Result<u64, String> {
 
 pub(crate) async fn run(command: Tokens, mesh: &Mesh, printer: &Printer) -> Result<()> {
     match command {
-        Tokens::Create { pop, control, region, ttl, replace, write } => {
+        Tokens::Create { program, ttl, write, .. } if program.api.is_some() => {
+            api_tokens::create(program, ttl, &write, mesh, printer).await
+        }
+        Tokens::Create { pop, control, region, ttl, replace, write, .. } => {
             let (kind, name) = match (pop, control) {
                 (Some(pop), _) => ("pop", pop),
                 (None, Some(node)) => ("control", node.to_string()),
-                (None, None) => bail!("specify --pop or --control"),
+                (None, None) => bail!("specify --pop, --control or --api"),
             };
             let request = CreateTokenRequest {
                 options: options(&write),
                 kind: kind.into(),
                 name,
                 region,
-                ttl_ms: ttl,
+                ttl_ms: ttl.unwrap_or(3_600_000),
                 replace,
                 ..CreateTokenRequest::default()
             };
             create(request, mesh, printer).await
         }
-        Tokens::List(read) => list(read, mesh, printer).await,
+        Tokens::List { api: true, read } => api_tokens::list(read, mesh, printer).await,
+        Tokens::List { api: false, read } => list(read, mesh, printer).await,
         Tokens::Revoke { id, write } => {
-            let request = RevokeTokenRequest { options: options(&write), token_id: id.clone() };
-            let ask = async |channel, request| TokensClient::new(channel).revoke(request).await;
-            let answer = mesh.call(request, ask).await?;
+            let answer = if api_tokens::exists(&id, mesh).await? {
+                api_tokens::revoke(&id, options(&write), mesh).await?
+            } else {
+                let request = RevokeTokenRequest { options: options(&write), token_id: id.clone() };
+                let ask = async |channel, request| TokensClient::new(channel).revoke(request).await;
+                mesh.call(request, ask).await?
+            };
             let revision = answer.header.unwrap_or_default().revision;
             let sentence = format!("token {id} revoked at revision {revision}");
             printer.done(&json!({ "revoked": id, "revision": revision }), &sentence)

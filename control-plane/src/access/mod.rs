@@ -20,7 +20,7 @@ pub use table::{Row, row, rule};
 pub enum AccessRequirement {
     /// No certificate is needed, because the message proves itself.
     Nothing,
-    /// Any certificate of this mesh will do.
+    /// Any caller of this mesh will do, or the handler decides.
     Identity,
     /// Raft takes a control node's certificate, and no role may stand above that.
     ControlNode,
@@ -33,6 +33,20 @@ pub enum AccessRequirement {
     /// The caller needs this verb on all resources the message names. The function gives `None` for a message
     /// of another type.
     Named(&'static str, fn(&dyn Any) -> Option<Vec<String>>),
+}
+
+impl Row {
+    /// Tells whether an API token may call this. A token must not become a certificate, act as a node, or
+    /// hold a stream that outlives it.
+    pub fn takes_tokens(&self) -> bool {
+        use AccessRequirement::{ControlNode, Fixed, Named, Nothing, Own, PerObject};
+        match self.needs {
+            Nothing | ControlNode => false,
+            PerObject(_) => true,
+            Fixed(verb, _) | Own(verb, _) | Named(verb, _) => !matches!(verb, "register" | "watch"),
+            AccessRequirement::Identity => self.rpc.starts_with("control.v1.ApiTokens/"),
+        }
+    }
 }
 
 #[derive(Clone)]
@@ -75,8 +89,7 @@ impl Gate {
             AccessRequirement::ControlNode if caller.kind == Kind::Control => Ok(()),
             AccessRequirement::ControlNode => Err(Denied::new(caller, "replicate", "cluster")),
             AccessRequirement::PerObject(verbs) => {
-                let has_one =
-                    verbs.iter().any(|verb| self.policy.has_verb(&caller.principal(), verb));
+                let has_one = verbs.iter().any(|verb| self.policy.has_verb(caller, verb));
                 has_one
                     .then_some(())
                     .ok_or_else(|| Denied::new(caller, &verbs.join(" or "), "anything"))
@@ -91,7 +104,7 @@ impl Gate {
     /// Checks what the message decides.
     pub fn admit_message(&self, caller: &Identity, message: &dyn Any) -> Result<(), Denied> {
         let AccessRequirement::Named(verb, resources) = self.row.needs else { return Ok(()) };
-        if self.policy.is_unlimited(&caller.principal(), verb) {
+        if self.policy.is_unlimited(caller, verb) {
             return Ok(());
         }
         let Some(resources) = resources(message) else {
@@ -106,7 +119,7 @@ impl Gate {
 
     /// Checks whether the caller may do this.
     pub fn check(&self, caller: &Identity, verb: &str, resource: &str) -> Result<(), Denied> {
-        match self.policy.check(&caller.principal(), verb, resource) {
+        match self.policy.check(caller, verb, resource) {
             Some(_) => Ok(()),
             None => Err(Denied::new(caller, verb, resource)),
         }

@@ -62,17 +62,17 @@ impl Api {
             return Ok(());
         }
         let e164 = e164.to_owned();
-        let principal = caller.principal();
+        let caller = caller.clone();
         let named = expect.as_ref().map_or(0, |expect| expect.generation);
         let inspect = move |replica: &Replica| {
             let number = replica.state().number(&e164).unwrap_or_default();
             let owner = format!("tenants/{}", number.tenant);
             let is_foreign = !number.tenant.is_empty()
-                && replica.state().policy().check(&principal, verb, &owner).is_none();
+                && replica.state().policy().check(&caller, verb, &owner).is_none();
             // A generation that is yet to come may be anybody's.
             if is_foreign || named > number.generation {
                 return Err(Denied {
-                    principal,
+                    principal: caller.principal(),
                     verb: verb.into(),
                     resource: "a number of another tenant".into(),
                 });
@@ -90,6 +90,6 @@ impl Api {
     }
 
     fn is_confined(&self, caller: &Identity, verb: &str) -> bool {
-        self.0.cluster.driver().progress().borrow().policy.is_confined(&caller.principal(), verb)
+        self.0.cluster.driver().progress().borrow().policy.is_confined(caller, verb)
     }
 }

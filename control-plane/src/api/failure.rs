@@ -24,6 +24,8 @@ pub(super) const DOMAIN: &str = "voxmesh";
 /// What the caller can do, by reason. A reason that is not listed has its fix in the message only.
 const FIXES: &[(&str, &str)] = &[
     ("ALREADY_EXISTS", "choose another id, or update the existing one"),
+    ("API_TOKEN_EXPIRED", "log in again, or create a new token: meshctl tokens create --api"),
+    ("API_TOKEN_INVALID", "log in again, or create a new token: meshctl tokens create --api"),
     ("BEHIND", "use another control node"),
     ("BUSY", "use another control node"),
     ("CHANGE_IN_PROGRESS", "retry with the same request_id: one change of members at a time"),

@@ -1,6 +1,7 @@
 //! Commands that make the state grow are refused while the disk is low. Everything that frees, ends or keeps
 //! the mesh running goes on.
 
+use proto::control::ApiTokenKind;
 use proto::raft::command::Kind;
 use tonic::Code;
 
@@ -41,6 +42,10 @@ fn grows(kind: &Kind) -> bool {
     if let Kind::ApplyConfig(apply) = kind {
         return control_core::config::commands(apply).any(|command| grows(&command));
     }
+    // Sessions are few and small, and people must be able to log in to see what is wrong.
+    if let Kind::CreateApiToken(create) = kind {
+        return create.token.as_ref().is_some_and(|token| token.kind() == ApiTokenKind::Program);
+    }
     !matches!(
         kind,
         Kind::RegisterPop(_)
@@ -65,6 +70,7 @@ fn grows(kind: &Kind) -> bool {
             | Kind::ChangeMembers(_)
             | Kind::SetFeatureLevel(_)
             | Kind::RevokeToken(_)
+            | Kind::RevokeApiToken(_)
             | Kind::Revoke(_)
             | Kind::RemovePop(_)
             | Kind::NameFirstAdmin(_)

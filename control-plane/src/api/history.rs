@@ -17,7 +17,7 @@ impl Api {
         let policy = self.0.cluster.driver().progress().borrow().policy.clone();
         let need = |verb: &str, resource: &str| {
             let principal = caller.principal();
-            match policy.check(&principal, verb, resource) {
+            match policy.check(caller, verb, resource) {
                 Some(_) => Ok(()),
                 None => Err(Denied { principal, verb: verb.into(), resource: resource.into() }),
             }

@@ -5,9 +5,11 @@
 
 mod access;
 mod admin;
+mod api_tokens;
 mod apps;
 mod audit;
 mod audited;
+mod bearer;
 mod caps;
 mod centres;
 mod cluster;
@@ -177,6 +179,7 @@ impl Api {
     ) -> Result<(), tonic::transport::Error> {
         let mut stop = self.0.stop.clone();
         let router = audited::AuditedService(self.clone(), router::Router::new(&self));
+        let router = bearer::BearerService(self.clone(), router);
         let connections = ReceiverStream::new(connections);
         tonic::transport::Server::builder()
             .http2_keepalive_interval(Some(KEEP_ALIVE))

@@ -6,6 +6,7 @@ use std::task::{Context, Poll};
 use control_core::replica::PEER_MESSAGE_BYTES_MAX;
 use proto::control::access_server::{AccessServer, SERVICE_NAME as ACCESS};
 use proto::control::admin_server::{AdminServer, SERVICE_NAME as ADMIN};
+use proto::control::api_tokens_server::{ApiTokensServer, SERVICE_NAME as API_TOKENS};
 use proto::control::apps_server::{AppsServer, SERVICE_NAME as APPS};
 use proto::control::audit_server::{AuditServer, SERVICE_NAME as AUDIT};
 use proto::control::caps_server::{CapsServer, SERVICE_NAME as CAPS};
@@ -28,7 +29,7 @@ use tonic::body::Body;
 use tonic::codegen::{BoxFuture, Service, http};
 use tonic::{Code, Status};
 
-use super::{Api, Failure, caller, holder};
+use super::{Api, Failure, bearer, caller, holder};
 use crate::access::{self, AccessRequirement, Gate};
 use crate::driver::Progress;
 
@@ -39,6 +40,7 @@ pub(super) const REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
 #[derive(Clone)]
 pub(super) struct Router {
     admin: AdminServer<Api>,
+    api_tokens: ApiTokensServer<Api>,
     apps: AppsServer<Api>,
     caps: CapsServer<Api>,
     centres: CentresServer<Api>,
@@ -66,6 +68,7 @@ impl Router {
         let bytes = REQUEST_BYTES_MAX;
         Self {
             admin: AdminServer::new(api.clone()).max_decoding_message_size(bytes),
+            api_tokens: ApiTokensServer::new(api.clone()).max_decoding_message_size(bytes),
             apps: AppsServer::new(api.clone()).max_decoding_message_size(bytes),
             caps: CapsServer::new(api.clone()).max_decoding_message_size(bytes),
             centres: CentresServer::new(api.clone()).max_decoding_message_size(bytes),
@@ -95,6 +98,7 @@ impl Router {
             let message = "this node has no such method: it may be older than the client";
             Failure::new(Code::Unimplemented, "UNKNOWN_METHOD", message)
         })?;
+        bearer::admit(row, request.extensions())?;
         if matches!(row.needs, AccessRequirement::Nothing) {
             return Ok(());
         }
@@ -126,6 +130,7 @@ impl Service<http::Request<Body>> for Router {
         let service = request.uri().path().trim_start_matches('/').split('/').next();
         match service.unwrap_or_default() {
             ADMIN => self.admin.call(request),
+            API_TOKENS => self.api_tokens.call(request),
             APPS => self.apps.call(request),
             CAPS => self.caps.call(request),
             CENTRES => self.centres.call(request),

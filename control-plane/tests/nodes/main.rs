@@ -11,6 +11,7 @@
 mod cluster;
 
 mod api_refusals;
+mod api_tokens;
 mod apps;
 mod backups;
 mod catch_up;

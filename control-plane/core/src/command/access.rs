@@ -1,11 +1,12 @@
 //! Validation of roles and bindings.
 
-use proto::control::{Binding, Revocation, Role};
+use proto::control::{ApiTokenKind, Binding, Revocation, Role};
 use proto::id::PopId;
-use proto::raft::{CreateToken, RecordReads, RedeemToken};
+use proto::raft::{CreateApiToken, CreateToken, RecordReads, RedeemToken};
 
 use super::{Check, bounded, label, text};
-use crate::access::VERBS;
+use crate::access::{VERBS, is_group_name, is_user_name};
+use crate::state::api_tokens::{GROUPS_MAX, ttl_ms_max};
 
 /// A role fills these in where its patterns name them.
 const VARIABLES: [&str; 2] = ["{name}", "{tenant}"];
@@ -40,7 +41,7 @@ pub(super) fn check_role(role: &Role) -> Check {
 
 fn check_pattern(pattern: &str) -> Check {
     let plain = |s: &str| {
-        !s.is_empty() && s.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.+".contains(&b))
+        !s.is_empty() && s.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.+@".contains(&b))
     };
     let ok = pattern.len() <= 128
         && pattern.split('/').all(|s| s == "*" || VARIABLES.contains(&s) || plain(s));
@@ -57,6 +58,9 @@ pub(super) fn check_binding(binding: &Binding) -> Check {
     }
     let principal = &binding.principal;
     let ok = match principal.split_once('/') {
+        Some(("user", "*")) => true,
+        Some(("user", name)) => return check_user(name),
+        Some(("group", name)) => return check_group("principal", name),
         Some((kind, name)) => {
             kind.parse::<proto::identity::Kind>().is_ok()
                 && (name == "*" || PopId::new(name).is_ok())
@@ -67,16 +71,55 @@ pub(super) fn check_binding(binding: &Binding) -> Check {
         return Ok(());
     }
     Err(format!(
-        "principal {principal:?} is neither like \"operator/anna\" or \"service/*\" nor \"*\""
+        "principal {principal:?} is neither like \"operator/anna\", \"service/*\", \"user/anna@example.com\" or \
+         \"group/sre\" nor \"*\""
     ))
+}
+
+fn check_user(name: &str) -> Check {
+    if is_user_name(name) {
+        return Ok(());
+    }
+    Err(format!(
+        "principal has the user {name:?}: use up to 120 lower-case letters, digits and @.-_+'"
+    ))
+}
+
+fn check_group(field: &str, name: &str) -> Check {
+    if is_group_name(name) {
+        return Ok(());
+    }
+    Err(format!("{field} has the group {name:?}: use up to 64 letters, digits, spaces and @.-_+:"))
+}
+
+pub(super) fn check_api_token(create: &CreateApiToken) -> Check {
+    let token = create.token.as_ref().ok_or("token is missing")?;
+    let kind = token.kind();
+    let (most_ms, most) = ttl_ms_max(kind).ok_or("kind must be program, session or login")?;
+    match token.principal.split_once('/') {
+        Some(("user", name)) => check_user(name)?,
+        Some(("service", name)) if kind == ApiTokenKind::Program => label("principal", name)?,
+        _ => return Err("principal must be user/NAME or, for a program, service/NAME".into()),
+    }
+    if token.groups.len() > GROUPS_MAX {
+        return Err(format!("groups has {} entries: at most {GROUPS_MAX}", token.groups.len()));
+    }
+    token.groups.iter().try_for_each(|group| check_group("groups", group))?;
+    if !(1..=most_ms).contains(&create.ttl_ms) {
+        return Err(format!("ttl_ms is too long: this kind of token lasts at most {most}"));
+    }
+    sha256("secret_sha256", &token.secret_sha256)
 }
 
 pub(super) fn check_revocation(revocation: &Revocation) -> Check {
     let Revocation { principal, reason, .. } = revocation;
     let (kind, name) = principal.split_once('/').unwrap_or_default();
-    if kind.parse::<proto::identity::Kind>().is_err() || PopId::new(name).is_err() {
+    if kind == "user" {
+        (name != "*").then_some(name).map_or(Ok(()), check_user)?;
+    } else if kind.parse::<proto::identity::Kind>().is_err() || PopId::new(name).is_err() {
         return Err(format!(
-            "principal {principal:?} is not like operator/anna, service/portal, pop/fra1 or control/2"
+            "principal {principal:?} is not like operator/anna, service/portal, user/anna@example.com, \
+             pop/fra1 or control/2"
         ));
     }
     let certified = proto::identity::certified_name(name);
@@ -164,6 +207,12 @@ mod tests {
         };
         for good in ["operator/anna", "operator/*", "service/portal", "*"] {
             assert_eq!(check(good), Ok(()), "{good}");
+        }
+        for good in ["user/*", "user/a.o'neil+x@example.com", "group/Platform Admins"] {
+            assert_eq!(check(good), Ok(()), "{good}");
+        }
+        for bad in ["user/Anna@x", "user/a*", "user/a/b", "user/{name}", "group/*", "group/ a"] {
+            assert!(check(bad).unwrap_err().starts_with("principal"), "{bad}");
         }
         for bad in ["", "anna", "king/anna", "operator/", "operator/a/b", "*/*", "operator/A"] {
             assert!(check(bad).unwrap_err().starts_with("principal"), "{bad}");

@@ -89,7 +89,8 @@ fn check(command: &Command) -> Check {
         Some(Kind::Revoke(revocation)) => access::check_revocation(revocation),
         Some(Kind::RemovePop(pop_id)) => check_pop_id(pop_id),
         Some(Kind::NameFirstAdmin(name)) => label("first_admin", name),
-        Some(Kind::RevokeToken(id)) => text("token_id", id, 64),
+        Some(Kind::CreateApiToken(create)) => access::check_api_token(create),
+        Some(Kind::RevokeToken(id) | Kind::RevokeApiToken(id)) => text("token_id", id, 64),
         Some(Kind::RecordReads(reads)) => access::check_reads(reads, &command.principal),
         Some(
             Kind::AdvanceClock(_) | Kind::HashCheck(_) | Kind::InitCluster(_) | Kind::RecordPops(_),

@@ -131,8 +131,19 @@ impl<S: Store> State<S> {
         if self.tables.contains::<AppToken>(&token_id) {
             return refuse(Reason::AlreadyExists, "a token has this secret: make another one");
         }
-        let token =
-            AppToken { token_id, tenant, may_read: false, may_write: false, ..token.clone() };
+        if (1..=self.log_time_ms()).contains(&token.expires_ms) {
+            return refuse(Reason::Invalid, "expires_ms is in the past");
+        }
+        let has_times = self.feature_level() >= crate::level::API_TOKENS;
+        let created_ms = if has_times { self.log_time_ms() } else { 0 };
+        let token = AppToken {
+            token_id,
+            tenant,
+            may_read: false,
+            may_write: false,
+            created_ms,
+            ..token.clone()
+        };
         self.check_table_size(&token, TOKENS_MAX, "tokens of apps")?;
         self.index.links.add(&token);
         self.tables.put(&token);

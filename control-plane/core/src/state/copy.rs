@@ -109,6 +109,11 @@ impl StateCopy {
         self.0.config_entries(query, is_wanted)
     }
 
+    /// See [`State::api_tokens`].
+    pub fn api_tokens(&self) -> impl Iterator<Item = proto::control::ApiToken> {
+        self.0.api_tokens()
+    }
+
     pub fn revocations(&self) -> impl Iterator<Item = Revocation> {
         self.0.revocations()
     }

@@ -12,6 +12,7 @@
 //! API checks them by certificate).
 
 mod access;
+pub mod api_tokens;
 mod apps;
 pub mod audit;
 mod caps;
@@ -63,7 +64,7 @@ use numbers::record::{BlockRecord, NumberRecord, ShelfRecord};
 pub use numbers::search::{NumberPage, NumberQuery};
 use porting::PortRecord;
 use prost::Message as _;
-use proto::control::{App, AppToken, Domain, TenantGrants, change, resource_key};
+use proto::control::{ApiToken, App, AppToken, Domain, TenantGrants, change, resource_key};
 use proto::control::{
     AuditRow, Change, ClusterMember, ComplianceRecord, Event, NumberPolicy, Pop, PriceList,
     PriceListSummary, Requirement, Resource, ResourceKey, Revocation, Role, Route, Token, Trunk,
@@ -334,6 +335,8 @@ impl<S: Store> State<S> {
             Some(Kind::RemovePop(pop_id)) => self.remove_pop(pop_id, &command.principal, step),
             Some(Kind::NameFirstAdmin(name)) => self.name_first_admin(name, step),
             Some(Kind::RevokeToken(token_id)) => self.revoke_token(token_id, step),
+            Some(Kind::CreateApiToken(new)) => self.create_api_token(new, &command.principal, step),
+            Some(Kind::RevokeApiToken(token_id)) => self.revoke_api_token(token_id, step),
             // This command is only audited.
             Some(Kind::RecordReads(_)) => Ok(outcome::Kind::Done(Done {})),
             Some(Kind::InitCluster(id)) => self.init_cluster(id),
@@ -460,6 +463,7 @@ impl Index {
             config::ConfigRecord::BYTE => drop(config::ConfigRecord::decode(value).ok()?),
             AppToken::TABLE => self.links.add(&record::<AppToken>(name, value)?),
             TenantGrants::TABLE => self.links.add(&record::<TenantGrants>(name, value)?),
+            ApiToken::TABLE => drop(record::<ApiToken>(name, value)?),
             Cap::TABLE => drop(record::<Cap>(name, value)?),
             CapLedger::TABLE => drop(record::<CapLedger>(name, value)?),
             CapReport::TABLE => drop(record::<CapReport>(name, value)?),

@@ -56,6 +56,7 @@ impl<S: Store> State<S> {
         if self.feature_level() >= crate::level::REVOKING_APP_TOKENS {
             self.revoke_app_tokens(|token| token.principal == *principal, step)?;
         }
+        self.revoke_api_tokens_of(principal);
         self.tables.put(&revocation);
         self.index.add_revocation(&revocation);
         step.put(Resource { kind: Some(resource::Kind::Revocation(revocation)) });

@@ -8,12 +8,13 @@ use proto::control::{
     AppToken, BindRequest, Binding, CreateAppTokenRequest, RevokeAppTokenRequest,
 };
 use serde_json::{Value, json};
-use sha2::{Digest as _, Sha256};
 
-use super::store::{fetch, make_secret, print_deleted};
+use super::store::{fetch, print_deleted};
+use crate::api_tokens::{self, Secret};
 use crate::cli::Write;
 use crate::connect::{Mesh, new_request_id, options, options_of};
 use crate::table::{Printer, note};
+use crate::values::duration_ms;
 
 #[derive(Subcommand)]
 pub(crate) enum Tokens {
@@ -45,6 +46,9 @@ pub(crate) struct Create {
     /// Also bind the principal to this role, for the app's tenant
     #[arg(long)]
     role: Option<String>,
+    /// Validity, such as 12h or 90d [default: until it is revoked]
+    #[arg(long, value_parser = duration_ms)]
+    ttl: Option<u64>,
     #[command(flatten)]
     write: Write,
 }
@@ -56,7 +60,8 @@ pub(super) async fn run(command: Tokens, mesh: &Mesh, printer: &Printer) -> Resu
             let tokens = fetch(&app, false, mesh).await?.tokens;
             let documents: Vec<_> = tokens.iter().map(document).collect();
             let rows: Vec<_> = tokens.into_iter().map(row).collect();
-            printer.list(&documents, &["TOKEN", "PRINCIPAL", "READS CALLS", "WRITES CALLS"], &rows)
+            let head = ["TOKEN", "PRINCIPAL", "READS CALLS", "WRITES CALLS", "EXPIRES"];
+            printer.list(&documents, &head, &rows)
         }
         Tokens::Revoke { id, write } => {
             let request = RevokeAppTokenRequest { options: options(&write), token_id: id.clone() };
@@ -67,7 +72,7 @@ pub(super) async fn run(command: Tokens, mesh: &Mesh, printer: &Printer) -> Resu
 }
 
 async fn create(args: Create, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let Create { app, principal, role, write } = args;
+    let Create { app, principal, role, ttl, write } = args;
     let principal = principal.unwrap_or_else(|| format!("service/app-{app}"));
     anyhow::ensure!(
         principal.starts_with("service/") && !principal.contains('*'),
@@ -81,10 +86,16 @@ async fn create(args: Create, mesh: &Mesh, printer: &Printer) -> Result<()> {
         mesh.call(request, async |channel, request| AccessClient::new(channel).bind(request).await)
             .await?;
     }
-    let text = format!("vxa1-{}", make_secret()?);
-    let secret_sha256 = Sha256::digest(&text).to_vec();
+    let Secret { text, sha256: secret_sha256 } = Secret::new()?;
+    let expires_ms = ttl.map_or(0, |ttl| api_tokens::now_ms().saturating_add(ttl));
     let id = proto::apps::token_id(&secret_sha256);
-    let token = Some(AppToken { app_id: app.clone(), principal, secret_sha256, ..<_>::default() });
+    let token = Some(AppToken {
+        app_id: app.clone(),
+        principal,
+        secret_sha256,
+        expires_ms,
+        ..<_>::default()
+    });
     let request = CreateAppTokenRequest { options: options(&write), token };
     let ask = async |channel, request| AppsClient::new(channel).create_token(request).await;
     let revision = mesh.call(request, ask).await?.header.unwrap_or_default().revision;
@@ -107,12 +118,15 @@ async fn create(args: Create, mesh: &Mesh, printer: &Printer) -> Result<()> {
 
 fn row(token: AppToken) -> Vec<String> {
     let word = |may: bool| if may { "yes" } else { "no" }.to_owned();
-    vec![token.token_id, token.principal, word(token.may_read), word(token.may_write)]
+    let expires =
+        if token.expires_ms == 0 { "never".into() } else { api_tokens::time(token.expires_ms) };
+    vec![token.token_id, token.principal, word(token.may_read), word(token.may_write), expires]
 }
 
 fn document(token: &AppToken) -> Value {
     json!({
         "id": token.token_id, "principal": token.principal, "tenant": token.tenant,
         "may_read": token.may_read, "may_write": token.may_write,
+        "expires_ms": Some(token.expires_ms).filter(|ms| *ms > 0),
     })
 }

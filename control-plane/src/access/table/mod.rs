@@ -10,8 +10,8 @@ use proto::control::allocate_number_request::Which;
 
 pub use self::resources::rule;
 use self::resources::{
-    app, app_token, binding, blocks, centre, countries, in_country, number, object, of_tenant,
-    pick, pool, record, reservation, reviewed, rules, shelf, tenant, with_tenant,
+    api_token, app, app_token, binding, blocks, centre, countries, in_country, number, object,
+    of_tenant, pick, pool, record, reservation, reviewed, rules, shelf, tenant, with_tenant,
 };
 use super::AccessRequirement::{self, ControlNode, Fixed, Named, Nothing, Own, PerObject};
 
@@ -69,6 +69,17 @@ static TABLE: &[Row] = &[
     ),
     line("control.v1.Access/Unbind", Named("grant", of!(c::BindRequest, |m| binding(m)))),
     line("control.v1.Admin/Status", Fixed("read", "cluster/status")),
+    line(
+        "control.v1.ApiTokens/Create",
+        Named(
+            "grant",
+            of!(c::CreateApiTokenRequest, |m| m.token.iter().flat_map(api_token).collect()),
+        ),
+    ),
+    line("control.v1.ApiTokens/Exchange", AccessRequirement::Identity),
+    line("control.v1.ApiTokens/List", Fixed("read", "api-tokens")),
+    line("control.v1.ApiTokens/Revoke", AccessRequirement::Identity),
+    line("control.v1.ApiTokens/Whoami", AccessRequirement::Identity),
     line(
         "control.v1.Apps/CreateToken",
         Named(

@@ -131,3 +131,10 @@ pub(super) fn app(app: &c::App) -> Vec<String> {
 pub(super) fn app_token(token: &c::AppToken) -> Vec<String> {
     vec![format!("apps/{}", token.app_id), format!("tokens/{}", token.principal)]
 }
+
+/// Not under `tokens/`, so that a right to make join tokens does not reach these.
+pub(super) fn api_token(token: &c::ApiToken) -> Vec<String> {
+    let prefix = if token.kind() == c::ApiTokenKind::Session { "sessions" } else { "api-tokens" };
+    let groups = token.groups.iter().map(|group| format!("{prefix}/group/{group}"));
+    std::iter::once(format!("{prefix}/{}", token.principal)).chain(groups).collect()
+}

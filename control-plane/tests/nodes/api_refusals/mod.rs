@@ -44,9 +44,18 @@ const GONE: State = Err((Code::NotFound, "NOT_FOUND"));
 const STREAMS: [&str; 2] = ["Pops/Heartbeat", "Watch/Watch"];
 
 /// RPCs whose rows stand beside what they do: who may call them is asked of all of them here.
-const ELSEWHERE: [&str; 10] = [
-    "Access/", "Admin/", "Apps/", "Audit/", "Centres/", "Cluster/", "Enrol", "Objects/",
-    "Storage/", "Tokens/",
+const ELSEWHERE: &[&str] = &[
+    "Access/",
+    "Admin/",
+    "ApiTokens/",
+    "Apps/",
+    "Audit/",
+    "Centres/",
+    "Cluster/",
+    "Enrol",
+    "Objects/",
+    "Storage/",
+    "Tokens/",
 ];
 
 /// The prefix of the ids that stand for a dry run.
@@ -504,7 +513,7 @@ fn checks_of_routing() -> Vec<Row> {
 
 /// Messages as they are.
 #[derive(Clone, Copy, Default)]
-struct Raw;
+pub(crate) struct Raw;
 
 impl Codec for Raw {
     type Encode = Vec<u8>;
@@ -551,7 +560,7 @@ fn path(rpc: &str) -> String {
     format!("/voxmesh.control.v1.{rpc}")
 }
 
-fn reason(status: &Status) -> &str {
+pub(crate) fn reason(status: &Status) -> &str {
     status.metadata().get("voxmesh-reason").map_or("", |reason| reason.to_str().unwrap())
 }
 
@@ -592,7 +601,11 @@ async fn every_rpc_refuses_what_it_must() {
     let mut wrong = Vec::new();
 
     // Without a right: whatever the message says, and whatever there is.
-    let open = ["/voxmesh.control.v1.Enrol", "/voxmesh.raft.v1.Peer/Stream"];
+    let open = [
+        "/voxmesh.control.v1.Enrol",
+        "/voxmesh.control.v1.ApiTokens/Whoami",
+        "/voxmesh.raft.v1.Peer/Stream",
+    ];
     let streams: Vec<String> = STREAMS.iter().map(|rpc| path(rpc)).collect();
     for method in proto::schema::methods() {
         if open.iter().any(|open| method.starts_with(open)) || streams.contains(method) {

@@ -3,9 +3,9 @@
 //! Both are in the chain: for a command that is in a log they never change. Each command has one line, and a
 //! new command does not compile without it.
 
-use proto::control::{Domain, NumberPick, ObjectKey};
+use proto::control::{ApiTokenKind, Domain, NumberPick, ObjectKey};
 use proto::raft::command::Kind;
-use proto::raft::{ApplyConfig, Outcome, RecordPops, allocate_number, outcome};
+use proto::raft::{ApplyConfig, CreateApiToken, Outcome, RecordPops, allocate_number, outcome};
 
 use super::super::tokens::token_id;
 use crate::object::{self, Object as _};
@@ -47,6 +47,8 @@ fn with_fixed_action(kind: &Kind, outcome: &Outcome) -> (&'static str, String) {
         }
         Kind::RevokeAppToken(id) => ("revoke_app_token", format!("tokens/{id}")),
         Kind::ApplyConfig(apply) => ("apply_config", changed(apply)),
+        Kind::CreateApiToken(create) => api_token(create),
+        Kind::RevokeApiToken(id) => ("revoke_api_token", format!("api-tokens/{id}")),
         Kind::PutCap(cap) => ("put_cap", format!("caps/{}", cap.cap_id)),
         Kind::DeleteCap(id) => ("delete_cap", format!("caps/{id}")),
         Kind::LeaseCaps(report) => ("lease_caps", format!("pops/{}", report.pop_id)),
@@ -92,6 +94,16 @@ fn with_fixed_action(kind: &Kind, outcome: &Outcome) -> (&'static str, String) {
         | Kind::DeleteComplianceRecord(_) => rules(kind),
         _ => numbers(kind, outcome),
     }
+}
+
+fn api_token(create: &CreateApiToken) -> (&'static str, String) {
+    let token = create.token.clone().unwrap_or_default();
+    let action = match token.kind() {
+        ApiTokenKind::Session => "create_session",
+        ApiTokenKind::Login => "create_login_link",
+        ApiTokenKind::Program | ApiTokenKind::Unspecified => "create_api_token",
+    };
+    (action, format!("api-tokens/{} {}", token_id(&token.secret_sha256), token.principal))
 }
 
 fn topology(kind: &Kind) -> (&'static str, String) {

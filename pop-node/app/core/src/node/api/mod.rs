@@ -90,6 +90,9 @@ impl Node {
             Reply::error(401, "the password is not a valid token; see meshctl apps tokens create")
         };
         let token = view.app_token(&request.token).ok_or_else(unknown)?;
+        if (1..=self.shared.unix_ms(now)).contains(&token.expires_ms) {
+            return Err(Reply::error(401, "the token has expired; see meshctl apps tokens create"));
+        }
         let app = view.app(&token.app_id).ok_or_else(unknown)?;
         let writes = request.is_post || request.is_delete;
         let (may, verb) =

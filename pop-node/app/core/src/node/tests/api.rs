@@ -47,7 +47,7 @@ impl World {
 fn any_node_answers_for_a_call_but_only_to_its_tenant() {
     let mut world = World::new();
     let line = world.call(MENU);
-    for (token, status) in [("guess", 401), ("reader", 403), ("other", 404)] {
+    for (token, status) in [("guess", 401), ("expired", 401), ("reader", 403), ("other", 404)] {
         assert_eq!(world.ask(token, "Calls/CA", "Status=completed").status, status);
     }
     assert_eq!(world.ask("reader", "Calls/CA", "").body["status"], "in-progress");

@@ -44,6 +44,7 @@ fn token(text: &str, tenant: &str, may_write: bool) -> Thing {
         tenant: tenant.into(),
         may_read: true,
         may_write,
+        expires_ms: if text == "expired" { 1 } else { u64::MAX },
         ..AppToken::default()
     })
 }
@@ -76,6 +77,7 @@ fn snapshot() -> ViewUpdate {
         }),
         Thing::Route(Route { route_id: "all".into(), candidates, ..Route::default() }),
         token("acme", "acme", true),
+        token("expired", "acme", true),
         token("reader", "acme", false),
         token("other", "other", true),
     ];
