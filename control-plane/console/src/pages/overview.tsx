@@ -155,7 +155,7 @@ export function OverviewPage() {
               <Card
                 title="POPs"
                 note="Sorted by status"
-                tools={<More href="/pops">View all {overview.pops.length}</More>}
+                tools={<More href="/pops">View all {overview.pops.length || ""}</More>}
               >
                 <PopTable pops={worstFirst(overview.pops).slice(0, MAX_POPS)} />
               </Card>
