@@ -145,7 +145,7 @@ impl From<&Step> for SipMessage {
 
 impl View for GetCall {
     const PATH: &'static str = "/v1/calls/{call_id}";
-    const SUMMARY: &'static str = "Returns a call's SIP messages, audio quality and failovers.";
+    const SUMMARY: &'static str = "Get a call's SIP messages, audio quality and failovers";
     type Response = CallDetail;
 
     async fn get(self, mesh: &Mesh) -> Result<CallDetail> {

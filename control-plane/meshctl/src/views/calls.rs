@@ -168,7 +168,7 @@ impl ListCalls {
 
 impl View for ListCalls {
     const PATH: &'static str = "/v1/calls";
-    const SUMMARY: &'static str = "Finds live or ended calls by number, id, trunk, POP or time.";
+    const SUMMARY: &'static str = "Find live or ended calls by number, id, trunk, POP or time";
     type Response = CallList;
 
     async fn get(self, mesh: &Mesh) -> Result<CallList> {

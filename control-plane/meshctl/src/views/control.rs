@@ -55,7 +55,7 @@ struct ControlNode {
 
 impl View for GetControlPlane {
     const PATH: &'static str = "/v1/control-plane";
-    const SUMMARY: &'static str = "Returns every control node and the state of the quorum.";
+    const SUMMARY: &'static str = "Get every control node and the state of the quorum";
     type Response = ControlPlane;
 
     async fn get(self, mesh: &Mesh) -> Result<ControlPlane> {

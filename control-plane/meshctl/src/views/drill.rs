@@ -53,7 +53,7 @@ pub(super) struct DrillPreview {
 impl View for PreviewDrill {
     const PATH: &'static str = "/v1/drills/preview";
     const SUMMARY: &'static str =
-        "Counts the calls that a failure would drop, and those that a drain cannot move.";
+        "Count the calls that a failure would drop, and those that a drain cannot move";
     type Response = DrillPreview;
 
     async fn get(self, mesh: &Mesh) -> Result<DrillPreview> {

@@ -102,8 +102,7 @@ impl From<diagnosis::Finding> for Finding {
 
 impl View for ListFindings {
     const PATH: &'static str = "/v1/findings";
-    const SUMMARY: &'static str =
-        "Diagnoses problems and suggests fixes, as `meshctl doctor` does.";
+    const SUMMARY: &'static str = "Diagnose problems and suggest fixes, as `meshctl doctor` does";
     type Response = Findings;
 
     async fn get(self, mesh: &Mesh) -> Result<Findings> {

@@ -120,8 +120,7 @@ struct WaitingLegs {
 
 impl View for GetOverview {
     const PATH: &'static str = "/v1/overview";
-    const SUMMARY: &'static str =
-        "Summarizes calls, nodes, links, failovers and the worst findings.";
+    const SUMMARY: &'static str = "Summarize calls, nodes, links, failovers and the worst findings";
     type Response = Overview;
 
     async fn get(self, mesh: &Mesh) -> Result<Overview> {

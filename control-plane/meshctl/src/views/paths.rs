@@ -76,7 +76,7 @@ struct Peers<T> {
 
 impl View for ListPaths {
     const PATH: &'static str = "/v1/paths";
-    const SUMMARY: &'static str = "Lists the path in use between POPs, with its calls and quality.";
+    const SUMMARY: &'static str = "List the path in use between POPs, with its calls and quality";
     type Response = PathList;
 
     async fn get(self, mesh: &Mesh) -> Result<PathList> {
@@ -180,8 +180,7 @@ struct PathChange {
 
 impl View for ExplainPath {
     const PATH: &'static str = "/v1/paths/{from}/{to}";
-    const SUMMARY: &'static str =
-        "Explains the choice of a path between two POPs, and its history.";
+    const SUMMARY: &'static str = "Explain the choice of a path between two POPs, and its history";
     type Response = PathDetail;
 
     async fn get(self, mesh: &Mesh) -> Result<PathDetail> {

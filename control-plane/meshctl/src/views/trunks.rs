@@ -55,7 +55,7 @@ struct TrunkLoad {
 
 impl View for ListTrunkStats {
     const PATH: &'static str = "/v1/trunk-stats";
-    const SUMMARY: &'static str = "Lists the calls and health of trunks, summed over all POPs.";
+    const SUMMARY: &'static str = "List the calls and health of trunks, summed over all POPs";
     type Response = TrunkLoads;
 
     async fn get(self, mesh: &Mesh) -> Result<TrunkLoads> {
@@ -99,7 +99,7 @@ pub(super) struct TrunkReport {
 
 impl View for GetTrunkStats {
     const PATH: &'static str = "/v1/trunks/{trunk_id}/stats";
-    const SUMMARY: &'static str = "Returns a trunk's health and call statistics at each POP.";
+    const SUMMARY: &'static str = "Get a trunk's health and call statistics at each POP";
     type Response = TrunkReport;
 
     async fn get(self, mesh: &Mesh) -> Result<TrunkReport> {
@@ -127,7 +127,7 @@ pub(super) struct UnknownSources {
 
 impl View for ListUnknownSources {
     const PATH: &'static str = "/v1/unknown-sources";
-    const SUMMARY: &'static str = "Lists addresses that sent SIP requests but match no trunk.";
+    const SUMMARY: &'static str = "List addresses that sent SIP requests but match no trunk";
     type Response = UnknownSources;
 
     async fn get(self, mesh: &Mesh) -> Result<UnknownSources> {
@@ -195,7 +195,7 @@ impl Cursor {
 
 impl View for TraceTrunk {
     const PATH: &'static str = "/v1/trunks/{trunk_id}/trace";
-    const SUMMARY: &'static str = "Returns a trunk's SIP messages since the previous request.";
+    const SUMMARY: &'static str = "Get a trunk's SIP messages since the previous request";
     type Response = TracePage;
 
     async fn get(self, mesh: &Mesh) -> Result<TracePage> {
