@@ -1,4 +1,4 @@
-//! Real control nodes with what their hosts have: disks (as root), `dig`, a server that speaks S3.
+//! Real control nodes with what their hosts have: disks (as root), `dig`, curl, a server that speaks S3.
 //! `tests/run e2e` runs it.
 #![allow(
     clippy::unwrap_used,
@@ -10,6 +10,7 @@
 #[path = "../cluster/mod.rs"]
 mod cluster;
 
+mod console;
 mod disks;
 mod dns;
 mod objects;

@@ -3,7 +3,7 @@
 use axum::extract::{FromRequestParts as _, RawPathParams};
 use axum::http::request::Parts;
 use proto::spelling::suggest;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 use super::Problem;
 
@@ -55,18 +55,23 @@ pub(super) async fn read(
     }
 }
 
-fn convert(schema: &Value, text: &str) -> Result<Value, &'static str> {
+fn convert(schema: &Value, text: &str) -> Result<Value, String> {
     // The type of an optional parameter is a list that ends with "null".
     let kind = schema.pointer("/type/0").or(schema.get("type")).and_then(Value::as_str);
     let parsed = serde_json::from_str::<Value>(text).ok();
     let is_unsigned = schema.get("minimum").is_some_and(Value::is_u64);
-    match kind {
+    let choices = schema.get("enum").and_then(Value::as_array);
+    let converted = match kind {
         Some("boolean") => parsed.filter(Value::is_boolean).ok_or("true or false"),
         Some("integer") if is_unsigned => {
             parsed.filter(Value::is_u64).ok_or("0 or a positive integer")
         }
         Some("integer") => parsed.filter(Value::is_i64).ok_or("an integer"),
         Some("number") => parsed.filter(Value::is_number).ok_or("a number"),
+        _ if choices.is_some_and(|all| !all.iter().any(|one| one == text)) => {
+            return Err(format!("one of {}", json!(choices)));
+        }
         _ => Ok(text.into()),
-    }
+    };
+    converted.map_err(String::from)
 }

@@ -119,16 +119,21 @@ impl Operation {
         let is_in_query = !self.has_body()
             && !field.starts_with("options.")
             && !field.starts_with("expect.")
-            // `read.consistency` overrides it.
-            && field != "consistency"
+            && !field.starts_with("read.")
+            && name != "consistency"
             && match self.target {
-                Target::Config(_) => field.starts_with("read."),
+                Target::Config(_) => false,
                 Target::Object(kind) if name == "tenant" => kind.has_tenants(),
                 Target::Object(_) | Target::Plain => true,
             };
         let (name, schema) = if field == DRY_RUN {
             let description = "Check the request and change nothing.";
             ("dry_run".into(), json!({ "type": "boolean", "description": description }))
+        } else if field == "read.consistency" {
+            // The other levels make a node wait for a revision or time that may never come.
+            let description = "With local, one node answers from its own copy, without a quorum.";
+            let levels = ["linearizable", "local"];
+            (name.into(), json!({ "type": "string", "enum": levels, "description": description }))
         } else if name == "etag" {
             // `expect` comes after the resource, whose own etag is then only output.
             self.etag_field = Some(field);

@@ -20,8 +20,10 @@ use tonic::codegen::http::uri::PathAndQuery;
 
 use super::routes::{CONFIG_KEY, DRY_RUN, Operation, Target};
 use super::{Problem, http, local, parameters};
-use crate::connect::{LIST_BYTES_MAX, Mesh, new_request_id};
+use crate::connect::{LIST_BYTES_MAX, Mesh, Unreachable, new_request_id};
 use crate::objects::json::{self, Fields};
+use crate::refusal::Refusal;
+use crate::survey;
 
 pub(super) const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 
@@ -61,7 +63,14 @@ pub(super) async fn handle(
         (_, None) => {}
     }
     let message = encode(&operation, &rpc, &fields)?;
-    let reply = local(call(mesh, rpc, message)).await;
+    let pop = fields.get("pop_id").and_then(Value::as_str).map(str::to_owned);
+    let reply = local(async move {
+        match (call(&mesh, rpc, message).await, pop) {
+            (Err(error), Some(pop)) => Err(check_pop(&mesh, &pop, error).await),
+            (reply, _) => reply,
+        }
+    });
+    let reply = reply.await;
     respond(&operation, reply.map_err(|error| rename_fields(&operation, error.into()))?)
 }
 
@@ -190,7 +199,7 @@ fn rename_fields(operation: &Operation, mut problem: Problem) -> Problem {
         let parameter = operation.parameters.iter().find(|parameter| parameter.field == *field);
         let name = match parameter {
             Some(parameter) => &parameter.name,
-            None if field == "options.request_id" => IDEMPOTENCY_KEY,
+            None if field.ends_with("request_id") => IDEMPOTENCY_KEY,
             None => field.strip_prefix(&format!("{}.", operation.resource)).unwrap_or(field),
         };
         let name = name.to_owned();
@@ -201,7 +210,23 @@ fn rename_fields(operation: &Operation, mut problem: Problem) -> Problem {
     problem
 }
 
-async fn call(mesh: Mesh, rpc: MethodDescriptor, message: Bytes) -> Result<DynamicMessage> {
+/// A node says the same of a misspelled POP as of one that is down, but only that is worth a retry.
+async fn check_pop(mesh: &Mesh, id: &str, error: anyhow::Error) -> anyhow::Error {
+    if matches!(error.downcast_ref(), Some(Unreachable::Pop(_)))
+        && let Ok(all) = survey::members(mesh).await
+        && !all
+            .pops
+            .iter()
+            .chain(&all.app_nodes)
+            .flat_map(|entry| &entry.pop)
+            .any(|pop| pop.pop_id == id)
+    {
+        return Refusal::not_found("pop", id).into();
+    }
+    error
+}
+
+async fn call(mesh: &Mesh, rpc: MethodDescriptor, message: Bytes) -> Result<DynamicMessage> {
     let path: PathAndQuery =
         format!("/{}/{}", rpc.parent_service().full_name(), rpc.name()).parse()?;
     let ask = async |channel, request| {
