@@ -1,6 +1,6 @@
 // Numbers and times as the console prints them. Times are UTC, as in meshctl and the logs.
 
-const ACRONYMS = /\b(ack|alg|bgp|dtls|dtmf|ice|invite|pop|s?rtp|sip)\b/g;
+const ACRONYMS = /\b(ack|alg|bgp|dtls|dtmf|ice|invite|nat|ok|pop|s?rtp|sip)\b/g;
 
 type Maybe = number | null | undefined;
 
@@ -38,7 +38,7 @@ export function span(ms: number): string {
   const s = Math.max(0, Math.floor(ms / 1000));
   if (s < 120) return `${s} s`;
   if (s < 7200) return `${Math.floor(s / 60)} min`;
-  return s < 172_800 ? `${Math.floor(s / 3600)} h` : `${Math.floor(s / 86_400)} days`;
+  return s < 172_800 ? `${Math.floor(s / 3600)} h` : `${count(Math.floor(s / 86_400))} days`;
 }
 
 /** Formats a moment, with its date unless that is today's. */

@@ -120,7 +120,8 @@ export const Incomplete = ({ missing }: { missing?: Missing }) =>
     <Callout tone="warn">
       <b>This may be incomplete.</b>{" "}
       <span class="secondary">
-        {list(missing.map((each) => each.node))} did not answer: {missing[0].error}
+        {list(missing.map((each) => each.node))} did not answer
+        {missing.length > 1 ? "." : `: ${missing[0].error}`}
       </span>
     </Callout>
   );
@@ -163,8 +164,9 @@ export function Loaded<T extends object>({ query, what, showsMissing, children }
   );
 }
 
+/** A link to a POP. An application node has no page, so its name leads to its findings. */
 export const PopLink = ({ id }: { id: string }) => (
-  <a class="name" href={url`/pops/${id}`}>
+  <a class="name" href={id.endsWith("--apps") ? url`/findings?subject=${id}` : url`/pops/${id}`}>
     {id}
   </a>
 );

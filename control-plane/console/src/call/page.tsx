@@ -72,14 +72,18 @@ function Failovers(call: Call) {
   const sentence = ({ from, to, side, reason, at_ms }: Call["failovers"][number]) => {
     const when = at_ms ? ` at ${clock(at_ms - startOf(call))}` : "";
     const cause = REASONS[reason ?? ""];
+    const isBoth = call.failovers.some(
+      (other) => other.from === from && other.to === to && other.side !== side,
+    );
+    const legs = isBoth ? "both legs" : `the ${side}’s leg`;
     return cause
-      ? `${from} ${cause}, so ${to} took the ${side}’s leg${when}. `
-      : `${to} took the ${side}’s leg from ${from}${when}. `;
+      ? `${from} ${cause}, so ${to} took ${legs}${when}. `
+      : `${to} took ${legs} from ${from}${when}. `;
   };
   return (
     <Callout tone={hasFailed ? "warn" : "busy"} icon="shield">
       <b>{hasFailed ? "The call moved, and then failed." : "The call survived a failover."}</b>{" "}
-      <span class="secondary">{call.failovers.map(sentence)}</span>
+      <span class="secondary">{[...new Set(call.failovers.map(sentence))]}</span>
     </Callout>
   );
 }

@@ -1,6 +1,6 @@
 import { Card, Empty, Sized } from "ui";
 import type { Call } from "../api";
-import { clock, decimal, sum } from "../format";
+import { clock, decimal, list, sum } from "../format";
 import { type Leg, roundUp, startOf } from "./layout";
 
 type Sample = Leg["quality"][number];
@@ -70,14 +70,16 @@ function Panel({
   const low = Math.min(...ticks);
   const y = (value: number) =>
     measure.top + measure.height * (1 - (value - low) / (Math.max(...ticks) - low));
-  // A sample without a value breaks the line, and "h0" draws a lone one as a dot.
+  // A sample without a value breaks the line. The next line starts with its first period.
   const line = ({ quality }: Leg) =>
     quality
       .map((sample, i) => {
         const value = measure.of(sample);
         const previous = quality[i - 1];
         const isJoined = previous && measure.of(previous) !== null;
-        return value === null ? "" : `${isJoined ? "L" : "M"}${x(sample.end_ms)} ${y(value)}h0`;
+        if (value === null) return "";
+        const start = isJoined ? "" : `M${x(sample.end_ms - sample.seconds * 1000)} ${y(value)}`;
+        return `${start}L${x(sample.end_ms)} ${y(value)}`;
       })
       .join("");
   const poor = points.filter((point) => isPoor(point.sample)).sort((a, b) => a.value - b.value);
@@ -211,12 +213,10 @@ export function Quality({ call }: { call: Call }) {
       <span class="key second">From callee</span>
     </>
   );
-  const lost = call.gaps
-    .map((gap) => `The ${gap.side}’s audio at ${gap.pop} is missing (hatched). `)
-    .join("");
+  const pops = list([...new Set(call.gaps.map((gap) => gap.pop))]);
+  const lost = pops && `Hatched: no samples from ${pops}. `;
   const footer =
-    hasSamples &&
-    `${lost}${call.failovers.length ? "Samples are too coarse to show the gap of a failover." : ""}`;
+    hasSamples && `${lost}${call.failovers.length ? "A failover’s gap is too short to show." : ""}`;
   return (
     <Card title="Audio quality" note="Every 5 s" tools={hasSamples && keys} footer={footer}>
       {hasSamples ? (

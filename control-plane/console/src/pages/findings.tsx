@@ -6,6 +6,9 @@ import { SLOW, useOverview, useQuery } from "../query";
 import { url, useParam } from "../router";
 import { useTrunks } from "./trunks";
 
+/** A command that changes something is offered only beside the words that say when to use it. */
+const READ_ONLY_COMMAND = /^meshctl \S+ (explain|show|list)\b/;
+
 const toneOf = (finding: Finding) => (finding.severity === "critical" ? "danger" : "warn");
 const titleOf = ({ code, place }: Finding) =>
   place === "mesh" ? words(code) : `${words(code)}: ${place}`;
@@ -39,7 +42,7 @@ export function FindingSummary({ finding }: { finding: Finding }) {
         )}
       </div>
       <p>{finding.sentence}</p>
-      {command && <Command text={command} />}
+      {command && READ_ONLY_COMMAND.test(command) && <Command text={command} />}
     </li>
   );
 }

@@ -1,6 +1,6 @@
 import { Card, type Columns, Command, Empty, Segmented, Select, Status, shell, Table } from "ui";
 import type { Link } from "../api";
-import { count, millis, percent, span } from "../format";
+import { count, millis, percent, span, words } from "../format";
 import { anyOf, Loaded, More, Page, PopLink } from "../page";
 import { LIVE, ONCE, SLOW, useOverview, useQuery } from "../query";
 import { url, useParam } from "../router";
@@ -104,7 +104,7 @@ function Explanation({ from, to }: { from: string; to: string }) {
                     </h3>
                     <span class="push small muted">{span(change.seconds_ago * 1000)} ago</span>
                   </div>
-                  <p>{change.why}</p>
+                  <p>Reason: {words(change.why).toLowerCase()}</p>
                 </li>
               ))}
           </ol>

@@ -27,7 +27,7 @@ interface Plan {
     trunk: string;
     pop: string;
     sent: string;
-    health: string | null;
+
     price: { per_minute: string; currency: string } | null;
     why: string[];
   }[];
@@ -59,11 +59,7 @@ function Candidates({ plan, sentences }: { plan: Plan; sentences: string }) {
           "Leaves at": (row) => <PopLink id={row.pop} />,
           "Sent as": (row) => <code>{row.sent}</code>,
           "#Per minute": ({ price }) => price && `${price.per_minute} ${price.currency}`,
-          Why: (row) => (
-            <span class="secondary long">
-              {[...row.why, ...(row.health ? [row.health] : [])].join("; ")}
-            </span>
-          ),
+          Why: (row) => <span class="secondary long">{row.why.join("; ")}</span>,
         }}
       />
       <pre class="padded runbook">{sentences}</pre>
