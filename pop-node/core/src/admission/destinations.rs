@@ -1,4 +1,4 @@
-//! What destination rules would do with a call that is only explained.
+//! What destination rules and caps of 0 would do with a call that is only explained.
 
 use proto::call::{CallSetup, Caller};
 use proto::e164::E164;
@@ -7,7 +7,8 @@ use proto::time::Instant;
 use super::RouteAnswer;
 use crate::call::read_charge;
 use crate::caps::{CapsContext, Denial, Ticket};
-use crate::resources::{Refusal, Resources};
+use crate::resources::Refusal;
+use crate::view::View;
 
 /// Marks the candidates that the rules deny, and refuses the call if they deny all.
 pub(super) fn apply_rules(
@@ -15,13 +16,13 @@ pub(super) fn apply_rules(
     source_trunk: &str,
     from: Option<&E164>,
     to: &E164,
-    resources: &Resources,
+    view: &View,
     now: Instant,
 ) {
     if to.is_emergency() {
         return;
     }
-    let at = CapsContext { view: &resources.view, now, unix_ms: answer.unix_ms };
+    let at = CapsContext { view, now, unix_ms: answer.unix_ms };
     let number = from.map_or("", E164::as_str).to_owned();
     let mut setup = CallSetup {
         source_trunk: source_trunk.to_owned(),

@@ -27,7 +27,7 @@ use proto::id::TrunkId;
 use proto::profile::phone::is_phone;
 use proto::time::Instant;
 pub(crate) use routing::explain_route;
-pub use routing::{CandidateReport, RouteAnswer, RouteQuery};
+pub use routing::{CandidateReport, RouteAnswer, RouteQuery, predict_route};
 pub(crate) use sick::turn_ping_away;
 
 use self::routing::{find_refusal, needs_transcoding, why_unread};

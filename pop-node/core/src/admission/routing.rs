@@ -2,6 +2,7 @@
 
 use pop_sip::sip::Uri;
 use proto::control::{Route, Trunk};
+use proto::e164::E164;
 use proto::id::{PopId, Revision, TrunkId};
 use proto::time::Instant;
 
@@ -11,7 +12,8 @@ use crate::dialplan::{DialPlan, DialledNumber};
 use crate::health::{TrunkHealth, TrunkState};
 use crate::random::splitmix;
 use crate::resources::{CalledParty, Demand, Refusal, Resources};
-use crate::route::{Candidate, LeftOut, Plan, Query, Rule};
+use crate::route::{Candidate, LeftOut, Plan, Query, Router, Rule};
+use crate::view::View;
 
 /// A hypothetical call, to be routed but not placed.
 #[derive(Debug, Default)]
@@ -30,6 +32,8 @@ pub struct RouteAnswer {
     pub pop: PopId,
     pub revision: Revision,
     pub unix_ms: u64,
+    /// The caller's number, parsed.
+    pub from: Option<E164>,
     /// The dialled text, parsed.
     pub to: CalledParty,
     /// Why admission would refuse the call.
@@ -56,7 +60,7 @@ pub struct CandidateReport {
     pub is_cordoned: bool,
     /// There is no link to its POP.
     pub is_out_of_reach: bool,
-    /// Destination rules forbid the call through its trunk.
+    /// Destination rules or a cap of 0 forbid the call through its trunk.
     pub denial: Option<Refusal>,
 }
 
@@ -90,12 +94,21 @@ pub(crate) fn find_refusal(
     plan: &Plan,
     demand: Demand,
 ) -> Option<Refusal> {
+    find_shortage(resources, trunk, demand).or_else(|| why_unrouted(plan))
+}
+
+fn find_shortage(
+    resources: &Resources,
+    trunk: Option<&TrunkId>,
+    demand: Demand,
+) -> Option<Refusal> {
     if resources.is_overloaded(demand) {
         return Some(Refusal::Overload);
     }
-    if trunk.is_some_and(|trunk| resources.is_full(trunk)) {
-        return Some(Refusal::TrunkFull);
-    }
+    trunk.is_some_and(|trunk| resources.is_full(trunk)).then_some(Refusal::TrunkFull)
+}
+
+fn why_unrouted(plan: &Plan) -> Option<Refusal> {
     if plan.is_transit_refused() {
         return Some(Refusal::NoTransit);
     }
@@ -112,22 +125,65 @@ pub(crate) fn explain_route(
     question: &RouteQuery,
     now: Instant,
 ) -> RouteAnswer {
+    let Resources { view, router, .. } = resources;
+    let local = &resources.config.id;
+    let mut answer = route(view, router, question, local, splitmix(now.as_nanos()), now);
+    let shortage = match &answer.to {
+        CalledParty::Number(to) => {
+            let is_emergency = is_emergency(&<_>::default(), to);
+            let demand = Demand { is_emergency, ..Demand::default() };
+            find_shortage(resources, question.trunk.as_ref(), demand)
+        }
+        _ => None,
+    };
+    if answer.refusal != Some(Refusal::NotACaller) {
+        answer.refusal = resources.refusal_of_new_calls().or(shortage).or(answer.refusal);
+    }
+    for prospect in &mut answer.prospects {
+        let Candidate { pop, target } = &prospect.candidate;
+        let here = target.trunk().filter(|_| pop == local);
+        prospect.health = here.map(|trunk| resources.health.report(trunk, now));
+        prospect.is_full = here.is_some_and(|trunk| resources.is_full(trunk));
+        prospect.is_out_of_reach = resources.is_out_of_reach(pop);
+    }
+    // A call puts these off as it meets them.
+    answer.prospects.sort_by_key(|prospect| {
+        let state = prospect.health.as_ref().map(|health| health.state);
+        (prospect.is_out_of_reach, state == Some(TrunkState::Down))
+    });
+    answer
+}
+
+/// Routes a call as an idle POP with healthy trunks would. `random` decides among weights and shares, and
+/// the question must give the time.
+pub fn predict_route(view: &View, question: &RouteQuery, pop: &PopId, random: u64) -> RouteAnswer {
+    route(view, &Router::default(), question, pop, random, Instant::ZERO)
+}
+
+fn route(
+    view: &View,
+    router: &Router,
+    question: &RouteQuery,
+    local: &PopId,
+    random: u64,
+    now: Instant,
+) -> RouteAnswer {
     let id = question.trunk.as_ref();
-    let trunk = id.and_then(|id| resources.view.trunk(id)).cloned().unwrap_or_default();
+    let trunk = id.and_then(|id| view.trunk(id)).cloned().unwrap_or_default();
     let numbers = DialPlan::of(&trunk);
     let from = numbers.read_caller(&Uri::sip_host(Some(&question.caller), "invalid", None));
-    let to =
-        numbers.resolve(&DialledNumber::new(&question.dialled), &resources.view, id, from.as_ref());
+    let to = numbers.resolve(&DialledNumber::new(&question.dialled), view, id, from.as_ref());
     let never_calls = id.is_some()
         && trunk.sources.is_empty()
         && !proto::profile::phone::is_phone(&trunk)
         && proto::profile::register::Account::of(&trunk).is_none();
     let mut answer = RouteAnswer {
-        pop: resources.config.id.clone(),
-        revision: resources.view.revision(),
-        unix_ms: question.unix_ms.unwrap_or_else(|| resources.router.unix_ms(now)),
+        pop: local.clone(),
+        revision: view.revision(),
+        unix_ms: question.unix_ms.unwrap_or_else(|| router.unix_ms(now)),
+        from: from.clone(),
         to: to.clone().map_or_else(|| CalledParty::unread(&question.dialled), CalledParty::Number),
-        refusal: never_calls.then_some(Refusal::NotACaller).or(resources.refusal_of_new_calls()),
+        refusal: never_calls.then_some(Refusal::NotACaller),
         route: None,
         plan: Plan::default(),
         prospects: Vec::new(),
@@ -136,41 +192,24 @@ pub(crate) fn explain_route(
         answer.refusal.get_or_insert(why_unread(&answer.to, &trunk));
         return answer;
     };
-    if let Rule::Route(route) = Rule::find(&resources.view, to) {
+    if let Rule::Route(route) = Rule::find(view, to) {
         answer.route = Some(route.clone());
     }
-    let local = &resources.config.id;
-    let random = splitmix(now.as_nanos());
     let query = Query { to, local, random, unix_ms: answer.unix_ms, now };
-    answer.plan = resources.router.plan_from(&resources.view, Some(&trunk), query);
-    let demand = Demand { is_emergency: is_emergency(&<_>::default(), to), ..Demand::default() };
-    answer.refusal = answer.refusal.or(find_refusal(resources, id, &answer.plan, demand));
+    answer.plan = router.plan_from(view, Some(&trunk), query);
+    answer.refusal = answer.refusal.or(why_unrouted(&answer.plan));
     for candidate @ Candidate { pop, target } in &answer.plan.candidates {
-        let here = target.trunk().filter(|_| pop == local);
-        let sent =
-            target.find_trunk(&resources.view).map(|trunk| DialPlan::of(trunk).write_called(to));
+        let sent = target.find_trunk(view).map(|trunk| DialPlan::of(trunk).write_called(to));
         answer.prospects.push(CandidateReport {
             candidate: candidate.clone(),
             sent: sent.unwrap_or_else(|| to.as_str().to_owned()),
-            health: here.map(|trunk| resources.health.report(trunk, now)),
-            is_full: here.is_some_and(|trunk| resources.is_full(trunk)),
-            is_cordoned: resources.view.is_cordoned(pop),
-            is_out_of_reach: resources.is_out_of_reach(pop),
+            health: None,
+            is_full: false,
+            is_cordoned: view.is_cordoned(pop),
+            is_out_of_reach: false,
             denial: None,
         });
     }
-    super::destinations::apply_rules(
-        &mut answer,
-        &trunk.trunk_id,
-        from.as_ref(),
-        to,
-        resources,
-        now,
-    );
-    // A call puts these off as it meets them.
-    answer.prospects.sort_by_key(|prospect| {
-        let state = prospect.health.as_ref().map(|health| health.state);
-        (prospect.is_out_of_reach, state == Some(TrunkState::Down))
-    });
+    super::destinations::apply_rules(&mut answer, &trunk.trunk_id, from.as_ref(), to, view, now);
     answer
 }

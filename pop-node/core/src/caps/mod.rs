@@ -113,12 +113,14 @@ impl Ticket {
         rules
     }
 
-    /// Returns what the stored destination rules say of the call, without counting it or raising an alarm.
+    /// Returns what destination rules and caps of 0 say of the call, without counting it or raising an alarm.
     pub(crate) fn find_denial(&self, at: CapsContext<'_>) -> Option<Denial> {
-        self.find_rules(at.view).iter().find_map(|rules| {
+        let by_rules = self.find_rules(at.view).iter().find_map(|rules| {
             let alarms = &mut Alarms::default();
             FraudDetector::default().check(rules, self.destination(), alarms, at).err()
-        })
+        });
+        let forbids = |cap: &Cap| cap.limits().contains(&Some(0)) && self.is_under(cap);
+        by_rules.or_else(|| at.view.caps().any(forbids).then_some(Denial::Cap))
     }
 
     fn is_watched(&self) -> bool {

@@ -36,7 +36,7 @@ use proto::time::{Instant, earlier};
 pub use summary::{CallGuard, CallSummary, CallsPage, CallsQuery, GuardFigures};
 
 use crate::admission;
-pub use crate::admission::{CandidateReport, RouteAnswer, RouteQuery};
+pub use crate::admission::{CandidateReport, RouteAnswer, RouteQuery, predict_route};
 use crate::call::{
     Call, Calls, Input, LinkInput, MediaInput, SipInput, handle_pending_bye_response, stray_answer,
 };

@@ -92,7 +92,9 @@ fn why_refused(refusal: Refusal, answer: &RouteAnswer) -> &'static str {
         Refusal::Overload => "the POP is at its call limit",
         Refusal::TrunkFull => "the calling trunk is at its --max-calls limit",
         Refusal::NoTransit => "the calling trunk may call only your own numbers and phones",
-        Refusal::DestinationClosed | Refusal::DestinationHeld => why_denied(refusal),
+        Refusal::DestinationClosed | Refusal::DestinationHeld | Refusal::CapReached => {
+            why_denied(refusal)
+        }
         Refusal::NoRoute if answer.plan.is_unallocated => {
             "it is one of your numbers, and takes no calls: see `meshctl numbers get`"
         }
@@ -105,6 +107,7 @@ fn why_refused(refusal: Refusal, answer: &RouteAnswer) -> &'static str {
 
 fn why_denied(denial: Refusal) -> &'static str {
     match denial {
+        Refusal::CapReached => "a cap of 0 applies to it: see `meshctl caps`",
         Refusal::DestinationHeld => "its destination awaits approval: see `meshctl destinations`",
         _ => "its destination is closed to the caller: see `meshctl destinations`",
     }
