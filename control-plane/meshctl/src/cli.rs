@@ -70,6 +70,12 @@ pub(crate) enum Command {
     Init(crate::init::Init),
     /// Install a host's keys and configuration and start its services (run as root)
     Setup(crate::setup::Setup),
+    /// Make a set of trunks, routes and other objects match its files, after showing the plan
+    Apply(crate::config::Apply),
+    /// Show what `apply` would change; exits 4 if anything differs
+    Diff(crate::config::Diff),
+    /// Write the configuration as files for `apply`, without secrets
+    Export(crate::config::export::Export),
     /// Show the control nodes; exits 0 if there is a leader and a quorum
     Status,
     /// Summarize nodes, POPs, trunks, certificates, disks and backups; exits 0 if healthy

@@ -245,6 +245,15 @@ impl From<CandidateDoc> for RouteCandidate {
     }
 }
 
+impl RouteDoc {
+    pub(crate) fn normalize_prefix(&mut self) {
+        // Separators alone must not become the default route.
+        if self.prefix.contains(|c: char| c.is_ascii_digit()) {
+            self.prefix = self.prefix.trim_start_matches('+').replace(' ', "");
+        }
+    }
+}
+
 impl From<Route> for RouteDoc {
     fn from(route: Route) -> Self {
         let candidates = route.candidates.into_iter().map(Into::into).collect();

@@ -2,7 +2,7 @@
 //!
 //! Talks to the public API of any control node; a write keeps its request id through all tries,
 //! so that it takes effect once. Prints a table for people or JSON for programs. Exit codes: 0
-//! done, 1 refused, 2 wrong arguments, 3 not reached or not answered.
+//! done, 1 refused, 2 wrong arguments, 3 not reached or not answered, 4 `diff` found differences.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests read their own files"))]
 
@@ -16,6 +16,7 @@ mod caps;
 mod centres;
 mod cli;
 mod compliance;
+mod config;
 mod connect;
 mod control;
 mod data;
@@ -181,6 +182,9 @@ async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow:
         Command::Health(since) => return doctor::health::run(since, mesh, printer).await,
         Command::Top(args) => doctor::top::run(args, mesh, printer).await?,
         Command::Console(args) => gateway::console::run(args, mesh, printer).await?,
+        Command::Apply(args) => config::apply(args, mesh, printer).await?,
+        Command::Diff(args) => return config::diff(args, mesh, printer).await,
+        Command::Export(args) => config::export::run(args, mesh, printer).await?,
         Command::Status => return status::run(mesh, printer).await,
         Command::Upgrade(order) => upgrade::run(&order, mesh, printer).await?,
         Command::Pops(command) => pops::run(command, mesh, printer).await?,

@@ -129,7 +129,7 @@ fn done(what: &str, answer: &WriteResponse, printer: &Printer) -> Result<()> {
 }
 
 /// `read,allocate:numbers/de/*,pools/*`
-fn parse(text: &str) -> Result<Grant> {
+pub(crate) fn parse(text: &str) -> Result<Grant> {
     let (verbs, resources) = text.split_once(':').with_context(|| {
         format!("--grant {text:?} has no \":\" between verbs and resources: \"read:trunks/*\"")
     })?;
@@ -206,7 +206,7 @@ async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
     printer.list(&document, &["WHAT", "NAME", "GRANTS / ROLE / MEANING", "FOR"], &rows)
 }
 
-fn describe(grant: &Grant) -> String {
+pub(crate) fn describe(grant: &Grant) -> String {
     format!("{}:{}", grant.verbs.join(","), grant.resources.join(","))
 }
 

@@ -104,10 +104,7 @@ async fn store_one(
     mesh: &Mesh,
     printer: &Printer,
 ) -> Result<()> {
-    // Separators alone must not become the default route.
-    if doc.prefix.contains(|c: char| c.is_ascii_digit()) {
-        doc.prefix = doc.prefix.trim_start_matches('+').replace(' ', "");
-    }
+    doc.normalize_prefix();
     let warnings = review::warnings(Subject::Route(doc.clone().into()), mesh).await?;
     let request = PutRouteRequest { options: options(&put.write), route: Some(doc.clone().into()) };
     let ask = async |channel, request| {

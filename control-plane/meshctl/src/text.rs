@@ -28,6 +28,12 @@ pub(crate) fn read(path: &Path) -> Result<String> {
     to_text(path, &bytes(path, Limit::DOCUMENT)?, None)
 }
 
+/// Reads a file of `meshctl apply`, which may hold a whole set.
+pub(crate) fn read_set(path: &Path) -> Result<String> {
+    let limit = Limit { file_mib: 32, line_mib: 32, fix: "split it into several files" };
+    to_text(path, &bytes(path, limit)?, None)
+}
+
 pub(crate) struct Table {
     pub(crate) text: String,
     pub(crate) is_workbook: bool,

@@ -12,6 +12,7 @@ mod cluster;
 
 mod api_refusals;
 mod api_tokens;
+mod apply;
 mod apps;
 mod backups;
 mod catch_up;

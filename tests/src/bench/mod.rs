@@ -1,6 +1,7 @@
 //! Benchmarks: measured figures beside a peer's or a bound, in the same run.
 
 mod centre;
+mod console;
 mod control;
 mod earlier;
 mod edge;
@@ -31,11 +32,12 @@ use anyhow::Result;
 pub use table::{Figure, Table, Target};
 
 /// Name, and what it measures.
-pub const BENCHES: [(&str, &str); 14] = [
+pub const BENCHES: [(&str, &str); 15] = [
     (
         "centre",
         "routing decisions with 10,000 waiting tickets and 1,000 agents, the time from a free agent to two-way audio, and the failover and CPU of browsers ([--quick] [routing phones agents browsers legs])",
     ),
+    ("console", "`meshctl apply` of 10,000 objects (under 1 min; [apply])"),
     (
         "control",
         "the control plane beside etcd (about 11 min, as root; [--quick] writes allocate reads watchers size leader region)",
@@ -91,6 +93,7 @@ pub const BENCHES: [(&str, &str); 14] = [
 pub async fn run(name: &str, arguments: &[String]) -> Option<Result<Table>> {
     match name {
         "centre" => Some(centre::run(arguments).await),
+        "console" => Some(console::run(arguments).await),
         "control" => Some(control::control(arguments).await),
         "edge" => Some(edge::run(arguments).await),
         "growth" => Some(growth::run(arguments).await),

@@ -7,6 +7,7 @@ mod accounts;
 mod alerts;
 mod announce;
 mod app_nodes;
+mod apply;
 mod bfd;
 mod bgp;
 mod browsers;

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct MenuFile {
+pub(crate) struct MenuFile {
     languages: Vec<String>,
     #[serde(default, skip_serializing_if = "is_default")]
     time_zone: String,

@@ -1,9 +1,9 @@
 //! `meshctl apps`
 
 pub(crate) mod domains;
-mod menu_file;
+pub(crate) mod menu_file;
 pub(crate) mod menus;
-mod store;
+pub(crate) mod store;
 mod tokens;
 
 use anyhow::{Result, ensure};

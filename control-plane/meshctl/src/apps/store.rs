@@ -117,7 +117,7 @@ async fn check_nodes(mesh: &Mesh) -> Vec<Warning> {
     Vec::new()
 }
 
-pub(super) fn make_secret() -> Result<String> {
+pub(crate) fn make_secret() -> Result<String> {
     Ok(crate::tokens::random()?.map(|byte| format!("{byte:02x}")).concat())
 }
 

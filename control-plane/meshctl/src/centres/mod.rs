@@ -33,12 +33,16 @@ pub(crate) fn expand(fields: &mut Map<String, Value>) -> Result<()> {
 
 /// Refuses ambiguous hours, and returns what would keep the centre from working.
 pub(crate) async fn review(body: &[u8], mesh: &Mesh) -> Result<Vec<Warning>> {
-    let centre = Centre::decode(body)?;
-    for (name, calendar) in &centre.calendars {
+    check_hours(body)?;
+    Ok(crate::doctor::centres::warnings(Centre::decode(body)?, mesh).await)
+}
+
+pub(crate) fn check_hours(body: &[u8]) -> Result<()> {
+    for (name, calendar) in &Centre::decode(body)?.calendars {
         let exceptions = calendar.except.iter().map(|exception| &exception.hours);
         for hours in exceptions.chain([&calendar.hours]) {
             crate::hours::check(hours).with_context(|| format!("calendars.{name}"))?;
         }
     }
-    Ok(crate::doctor::centres::warnings(centre, mesh).await)
+    Ok(())
 }

@@ -208,7 +208,7 @@ fn read_file(collection: &Collection, file: &Path, tenant: Option<String>) -> Re
         .with_context(|| format!("{} is not valid", file.display()))
 }
 
-fn to_object(
+pub(crate) fn to_object(
     collection: &Collection,
     mut fields: Map<String, Value>,
     tenant: Option<String>,
@@ -316,7 +316,7 @@ async fn delete(
     printer.done(&json!({ "deleted": key.id, "revision": revision }), &sentence)
 }
 
-fn find(name: &str) -> Result<(&'static Collection, MessageDescriptor)> {
+pub(crate) fn find(name: &str) -> Result<(&'static Collection, MessageDescriptor)> {
     let collection = object::collection(name).with_context(|| format!("{name} are unknown"))?;
     Ok((collection, json::descriptor(collection.message)?))
 }
