@@ -17,7 +17,7 @@ struct Cli {
 
 #[derive(Subcommand, Debug)]
 enum Command {
-    /// Loses one of three regions under live calls, and reports how many survive
+    /// Runs three regions under live calls, with a console in which you kill one of them
     Demo(demo::Options),
     /// Lists the drills
     Drills,

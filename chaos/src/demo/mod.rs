@@ -1,7 +1,8 @@
-//! `chaos demo`: the drill `region-loss` with few calls and a result in plain English, then a mesh
-//! in which the reader takes calls from a queue, or calls in with a softphone.
+//! `chaos demo`: a mesh under live calls, with the console and its chaos panel, a queue and numbers
+//! for softphones. Without a terminal, it runs the drill `region-loss` and prints the result.
 
 mod busy;
+mod console;
 mod next;
 mod plan;
 mod sandbox;
@@ -13,6 +14,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use clap::Args;
 
+pub use self::console::Console;
 pub use self::plan::QUEUE_NUMBER;
 pub use self::sandbox::Sandbox;
 use crate::drill::{self, Drill};
@@ -22,16 +24,16 @@ use crate::screen::Screen;
 /// Options of `chaos demo`.
 #[derive(Args, Debug, Clone)]
 pub struct Options {
-    /// Exit after printing the result, even on a terminal
+    /// Only lose a region, print the result and exit, even on a terminal
     #[arg(long)]
     pub once: bool,
-    /// Keep a mesh up after the result until Ctrl-C, even without a terminal
+    /// Keep a mesh and its console up until Ctrl-C, even without a terminal
     #[arg(long, conflicts_with = "once")]
     pub stay: bool,
     /// Calls to place
     #[arg(long, value_name = "N", default_value_t = 24)]
     pub calls: u16,
-    /// How long each call talks: half before the outage, half after it
+    /// How long each call of the scripted outage talks: half before it, half after it
     #[arg(long, value_name = "SECONDS", default_value_t = 20)]
     pub seconds: u16,
     /// One-way delay between any two POPs
@@ -55,13 +57,13 @@ pub struct Options {
 }
 
 impl Options {
-    /// Scales a built-in drill to these options.
-    fn drill(&self, name: &str) -> Result<Drill> {
+    /// Scales the drill `region-loss` to these options.
+    fn drill(&self) -> Result<Drill> {
         ensure!((1..=200).contains(&self.calls), "--calls must be 1 to 200");
         ensure!((6..=600).contains(&self.seconds), "--seconds must be 6 to 600");
         ensure!((0.0..=100.0).contains(&self.loss_percent), "--loss-percent must be 0 to 100");
         let talk = Duration::from_secs(self.seconds.into());
-        let mut drill = drill::find(name)?;
+        let mut drill = drill::find("region-loss")?;
         drill.mesh.rtt = Duration::from_millis(self.delay_ms.into()) * 2;
         drill.mesh.jitter = Duration::from_millis(self.jitter_ms.into());
         drill.mesh.loss = self.loss_percent / 100.0;
@@ -107,10 +109,33 @@ fn input_lines(stays: bool) -> tokio::sync::mpsc::Receiver<String> {
     keys
 }
 
-/// Runs the demo; true if the drill met its targets. Dropping the future stops and removes everything.
+/// Runs the demo; false if the scripted outage missed its targets. Dropping the future stops and
+/// removes everything.
 pub async fn run(options: &Options, screen: &mut Screen) -> Result<bool> {
-    let drill = options.drill("region-loss")?;
-    let settings = options.settings()?;
+    let passed = if options.stay || (!options.once && screen.is_terminal()) {
+        Box::pin(run_sandbox(options, screen)).await?;
+        true
+    } else {
+        let passed = run_drill(options, &options.settings()?, screen).await?;
+        screen.line(
+            "With --stay, or on a terminal without --once, the demo prints a link to the console,\n\
+             in which you inject faults yourself, and lets you take calls and call in.",
+        );
+        passed
+    };
+    if let Some(dir) = &options.keep_dir {
+        screen.line(&format!("Kept: {}", dir.display()));
+    }
+    screen.line("Next: docs/tutorial.md shows how to set up a mesh of your own.");
+    Ok(passed)
+}
+
+async fn run_drill(
+    options: &Options,
+    settings: &drill::Settings,
+    screen: &mut Screen,
+) -> Result<bool> {
+    let drill = options.drill()?;
     let Options { calls, delay_ms, jitter_ms, loss_percent, .. } = options;
     screen.line(&format!(
         "Voxmesh demo: three regions (eu, us, ap), as processes on this machine.\n\
@@ -120,23 +145,6 @@ pub async fn run(options: &Options, screen: &mut Screen) -> Result<bool> {
          responding, and the other regions have to take over its calls.\n",
         drill.first_fault().as_secs()
     ));
-    let passed = run_drill(drill, &settings, screen).await?;
-    if options.stay || (!options.once && screen.is_terminal()) {
-        run_sandbox(options, screen).await?;
-    } else {
-        screen.line(
-            "With --stay, or on a terminal without --once, the demo also prints a link that\n\
-             makes you an agent with a caller waiting, and lets you call in with a softphone.",
-        );
-    }
-    if let Some(dir) = &options.keep_dir {
-        screen.line(&format!("Kept: {}", dir.display()));
-    }
-    screen.line("Next: docs/tutorial.md shows how to set up a mesh of your own.");
-    Ok(passed)
-}
-
-async fn run_drill(drill: Drill, settings: &drill::Settings, screen: &mut Screen) -> Result<bool> {
     let (outcome, warning) = busy::monitor(Box::pin(drill::perform(drill, settings, screen))).await;
     screen.line("");
     if let Ok(outcome) = &outcome {
@@ -153,30 +161,32 @@ async fn run_drill(drill: Drill, settings: &drill::Settings, screen: &mut Screen
     Ok(outcome?.holds())
 }
 
-/// Keeps a mesh up for the reader, and runs further drills on request.
+/// Keeps a mesh up for the reader, and runs the scripted outage on request.
 async fn run_sandbox(options: &Options, screen: &mut Screen) -> Result<()> {
     let settings = drill::Settings { keep_dir: None, ..options.settings()? };
     let topology = Topology {
-        wan: Some(options.drill("region-loss")?.mesh.wan()),
+        wan: Some(options.drill()?.mesh.wan()),
         seed: options.seed,
         keep_dir: options.keep_dir.as_ref().map(|dir| dir.join("sandbox")),
         ..Topology::three_regions(&settings.bin_dir)
     };
+    screen
+        .line("Voxmesh demo: starting three regions (eu, us, ap) as processes on this machine.\n");
     let mut sandbox = Sandbox::start(topology).await?;
-    for lines in [next::call_in(&sandbox.mesh), next::addresses(&sandbox.mesh)] {
-        screen.line(&lines.join("\n"));
-        screen.line("");
-    }
+    let hints = [next::take_a_call(&sandbox.link()?), next::call_in(&sandbox.mesh).join("\n")];
     let mut input = input_lines(options.stay);
-    loop {
-        screen.line(&next::take_a_call(&sandbox.link()?));
-        screen.line("Type r to lose a region again or p to kill a POP, each in a separate mesh,");
-        screen.line("then press Enter. Enter alone or Ctrl-C ends the demo.");
-        let name = match sandbox.serve(&mut input).await?.trim() {
-            "p" => "pop-kill",
-            "r" => "region-loss",
-            _ => return sandbox.close().await,
-        };
-        run_drill(options.drill(name)?, &settings, screen).await?;
-    }
+    let reader = async |console: &mut Console| {
+        screen.line(&next::open_the_console(&console.link().await?, options.calls));
+        screen.line(&hints.join("\n"));
+        loop {
+            screen.line(next::KEYS);
+            match input.recv().await.as_deref().map(str::trim) {
+                None | Some("q") => return Ok(()),
+                Some("r") => _ = run_drill(options, &settings, screen).await?,
+                Some(_) => screen.line(&console.link().await?),
+            }
+        }
+    };
+    sandbox.serve(options.calls, reader).await?;
+    sandbox.close().await
 }

@@ -3,14 +3,26 @@
 use pop_media::codec::Codec;
 
 use super::plan;
-use crate::lab::{Mesh, Node};
+use crate::lab::Mesh;
+
+pub(super) const KEYS: &str = "\n\
+    Press Enter for a new link to the console. Type r and Enter to watch a scripted loss of a\n\
+    region, in a separate mesh. To end the demo, type q and Enter, or press Ctrl-C.";
+
+pub(super) fn open_the_console(link: &str, calls: u16) -> String {
+    format!(
+        "Open the console on this machine. The link works once, within 60 seconds:\n\n\
+         {link}\n\n\
+         {calls} calls carry recorded speech both ways. Kill a region in the chaos panel, and see\n\
+         what their callers hear.\n"
+    )
+}
 
 /// How to call in while the sandbox is up.
 pub(super) fn call_in(mesh: &Mesh) -> Vec<String> {
     let sites = mesh.sites();
     let mut lines = vec![
-        "A new mesh is up. Call in with any softphone on this machine: no account, no password,"
-            .into(),
+        "Call in with any softphone on this machine: no account, no password,".into(),
         "no registration, UDP, source address 127.0.0.1. The number's last digit is the codec of"
             .into(),
         "the phone that answers (0 PCMU, 1 PCMA, 2 G722, 3 Opus):".into(),
@@ -65,17 +77,4 @@ pub(super) fn take_a_call(link: &str) -> String {
 fn meshctl(mesh: &Mesh) -> String {
     let config = mesh.dir().join("operator.toml");
     format!("{}/meshctl --config {}", mesh.bin_dir().display(), config.display())
-}
-
-/// For the list of what runs.
-pub(super) fn addresses(mesh: &Mesh) -> Vec<String> {
-    let control: Vec<String> = mesh.api().iter().map(ToString::to_string).collect();
-    let mut lines = vec![format!("  control nodes  {}", control.join("  "))];
-    for site in mesh.sites() {
-        let pid = mesh.process(&Node::pop(&site.id)).map_or(0, |p| p.pid());
-        let id = &site.id;
-        let region = &site.region;
-        lines.push(format!("  POP {id:<10} {region:<3} sip {}  pid {pid}", site.sip));
-    }
-    lines
 }

@@ -77,6 +77,7 @@ pub(super) fn trunks(sites: &[Site]) -> Vec<Trunk> {
             port: SIP_PORT.into(),
             transport: Transport::Udp.into(),
             sources: vec![site.carrier.to_string()],
+            accepted_pop_ids: vec!["*".into()],
             ..Trunk::default()
         })
         .collect();

@@ -1,33 +1,67 @@
-//! The mesh that stays up after the demo, with a queue for the reader and numbers for softphones.
+//! The demo's mesh: running calls, the console, a queue for the reader and numbers for softphones.
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use pop_media::codec::Codec;
 use proto::control::RouteCandidate;
 use proto::control::allocate_number_request::Which;
 use serde_json::json;
-use tokio::sync::mpsc::Receiver;
+use tokio::time::MissedTickBehavior;
 
+use super::console::Console;
 use super::plan::{self, POOL, TENANT};
+use crate::drill;
 use crate::endpoint::{Agent, Config, Dial};
 use crate::lab::browsers::Tenant;
 use crate::lab::{Apps, Mesh, SIP_PORT, Site, Topology};
+use crate::live::{Callers, Carrier, Host, Socket};
 use crate::speech::Voice;
 
-const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const TICK: Duration = Duration::from_millis(500);
+/// The port of the queue's callers, at the address of the first carrier.
+const QUEUE_CALLER_PORT: u16 = 5_070;
 /// It has no prompt, so it works without espeak-ng.
 const QUEUE_MENU: &str = "languages = ['en']\n[steps.start]\nqueue = 'support'";
 
 #[derive(Debug)]
 pub struct Sandbox {
     // Dropped in this order: the endpoints go before the mesh they call through.
-    agents: Vec<Agent>,
+    carriers: Vec<Agent>,
+    queue: QueueCallers,
     pub mesh: Mesh,
     /// The owner of the queue.
     pub tenant: Tenant,
-    callers: u32,
+    topology: Topology,
+}
+
+#[derive(Debug)]
+struct QueueCallers {
+    agent: Agent,
+    pop: SocketAddr,
+    placed: u32,
+}
+
+impl QueueCallers {
+    fn add(&mut self) -> String {
+        self.placed += 1;
+        let from = format!("{}{:02}", plan::numbers(0).carrier, self.placed % 100);
+        self.agent.dial(Dial {
+            proxy: self.pop,
+            from: from.clone(),
+            to: plan::QUEUE_NUMBER.into(),
+            codecs: vec![Codec::Pcma],
+            talk: None,
+            digits: String::new(),
+            srtp: false,
+        });
+        from
+    }
+
+    fn replace(&mut self) -> Option<String> {
+        (self.agent.open() == 0).then(|| self.add())
+    }
 }
 
 impl Sandbox {
@@ -43,14 +77,18 @@ impl Sandbox {
             Agent::start(Config {
                 seed: topology.seed,
                 voice: Voice::English,
+                packet_log: true,
                 replies: plan::replies(index),
                 ..Config::new(SocketAddr::new(site.carrier, SIP_PORT))
             })
         };
-        let agents = mesh.sites().iter().enumerate().map(carrier).collect::<Result<_>>()?;
+        let carriers = mesh.sites().iter().enumerate().map(carrier).collect::<Result<_>>()?;
+        let first = mesh.sites().first().context("no POP")?;
+        let config = Config::new(SocketAddr::new(first.carrier, QUEUE_CALLER_PORT));
+        let queue = QueueCallers { agent: Agent::start(config)?, pop: first.sip, placed: 0 };
         provision(&mesh).await?;
         let tenant = provision_queue(&mesh).await?;
-        Ok(Self { agents, mesh, tenant, callers: 0 })
+        Ok(Self { carriers, queue, mesh, tenant, topology })
     }
 
     /// Returns the link that opens the example page as an agent.
@@ -65,54 +103,82 @@ impl Sandbox {
         Ok(format!("{page}#token={token}{}", pops.chain(nodes).collect::<String>()))
     }
 
-    /// Returns the carrier from which the queue's callers come.
-    pub fn carrier(&self) -> Result<&Agent> {
-        self.agents.first().context("no carrier")
+    /// Returns the endpoint from which the queue's callers come.
+    pub const fn carrier(&self) -> &Agent {
+        &self.queue.agent
     }
 
     /// Sends a caller into the queue, who speaks English and never hangs up. Returns the caller ID.
-    pub fn add_caller(&mut self) -> Result<String> {
-        self.callers += 1;
-        let from = format!("{}{:02}", plan::numbers(0).carrier, self.callers % 100);
-        self.carrier()?.dial(Dial {
-            proxy: self.mesh.sites().first().context("no POP")?.sip,
-            from: from.clone(),
-            to: plan::QUEUE_NUMBER.into(),
-            codecs: vec![Codec::Pcma],
-            talk: None,
-            digits: String::new(),
-            srtp: false,
-        });
-        Ok(from)
+    pub fn add_caller(&mut self) -> String {
+        self.queue.add()
     }
 
     /// Adds a caller if the last one has gone, and returns the caller ID.
-    pub fn replace_caller(&mut self) -> Result<Option<String>> {
-        (self.carrier()?.open() == 0).then(|| self.add_caller()).transpose()
+    pub fn replace_caller(&mut self) -> Option<String> {
+        self.queue.replace()
     }
 
-    /// Answers calls and keeps a caller in the queue until the user presses Enter; returns the line.
-    pub(super) async fn serve(&mut self, input: &mut Receiver<String>) -> Result<String> {
-        loop {
-            self.replace_caller()?;
-            tokio::select! {
-                line = input.recv() => return Ok(line.unwrap_or_default()),
-                () = tokio::time::sleep(CHECK_INTERVAL) => self.mesh.check()?,
-            }
-            // Nothing reads these reports; they must not pile up.
-            self.agents.iter().for_each(Agent::forget_reports);
+    /// Starts the console with its chaos panel, and runs `user`. Meanwhile, it keeps `calls` calls
+    /// running between the regions, and a caller in the queue.
+    pub async fn serve<T>(
+        &mut self,
+        calls: u16,
+        user: impl AsyncFnOnce(&mut Console) -> Result<T>,
+    ) -> Result<T> {
+        // The mesh's own directory may have too long a path for a socket.
+        let dir = tempfile::Builder::new().prefix("voxmesh-").tempdir()?;
+        let path = dir.path().join("lab.sock");
+        let socket = Socket::bind(&path).await?;
+        let mut console = Console::start(&self.mesh, &path)?;
+        let drill = drill::find("region-loss")?;
+        let carriers = self.carriers.iter().zip(self.mesh.sites().to_vec()).enumerate().map(
+            |(index, (agent, site))| Carrier { agent, site, prefix: plan::numbers(index).carrier },
+        );
+        let flows = drill.load.flows.into_iter().cycle().take(calls.into());
+        let callers = Callers::new(carriers.collect(), flows);
+        let mut host = Host::new(&mut self.mesh, drill.mesh, &self.topology);
+        host.set_callers(callers);
+        tokio::select! {
+            result = user(&mut console) => result,
+            Err(why) = keep_running(&mut host, &socket, &mut self.queue) => Err(why),
         }
     }
 
     /// Hangs up, then stops the processes.
     pub(super) async fn close(self) -> Result<()> {
-        self.agents.iter().for_each(Agent::hang_up_all);
+        self.carriers.iter().chain([&self.queue.agent]).for_each(Agent::hang_up_all);
         tokio::time::sleep(Duration::from_millis(200)).await;
-        drop(self.agents);
+        drop((self.carriers, self.queue));
         let mut mesh = self.mesh;
         tokio::task::spawn_blocking(move || mesh.stop_all(Duration::from_secs(3)))
             .await
             .context("stopping the mesh failed")
+    }
+}
+
+async fn keep_running(
+    host: &mut Host<'_>,
+    socket: &Socket,
+    queue: &mut QueueCallers,
+) -> Result<()> {
+    let mut ticks = tokio::time::interval(TICK);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    loop {
+        tokio::select! {
+            connected = socket.accept() => {
+                let is_down = host.serve_client(connected?).await.unwrap_or(false);
+                ensure!(!is_down, "chaos lab down stopped the demo's mesh");
+            }
+            _ = ticks.tick() => {
+                host.mesh.check()?;
+                host.tick_calls().await?;
+                if host.is_serving(queue.pop) {
+                    queue.replace();
+                }
+                // Nothing reads these reports; they must not pile up.
+                queue.agent.forget_reports();
+            }
+        }
     }
 }
 

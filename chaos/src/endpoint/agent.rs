@@ -13,9 +13,11 @@ use mio::{Events, Interest, Poll, Token, Waker};
 use pop_media::srtp::{KeySource, MasterKey, Profile};
 use pop_sip::sip::{self, ClientTx, DialogId, Flow, ServerTx};
 use proto::time::{Instant, earlier};
+use tokio::sync::oneshot;
 
 use super::call::{Call, Media, State};
 use super::listener::{Listener, Packet};
+use super::packet_log::PacketLog;
 use super::register::Line;
 use super::report::{End, Side};
 use super::rtp_sender::RtpSender;
@@ -43,6 +45,7 @@ const WAKE: Token = Token(usize::MAX);
 #[derive(Debug)]
 pub(super) enum Command {
     Dial(u64, Box<Dial>),
+    CopyPacketLogs(Instant, oneshot::Sender<BTreeMap<u64, PacketLog>>),
     GiveUp,
     Press(u64, String),
     Hold(u64, bool),
@@ -236,6 +239,13 @@ impl Shell {
                     tracing::error!(error = %why, "a call could not be placed");
                     self.lock().open -= 1;
                 }
+            }
+            Command::CopyPacketLogs(since, reply) => {
+                let logs = self.calls.iter().filter_map(|(number, call)| {
+                    let Media { listener, talker, .. } = call.media.as_ref()?;
+                    Some((*number, listener.copy_packet_log(since, talker.talk_start())?))
+                });
+                let _gone = reply.send(logs.collect());
             }
             Command::GiveUp => {
                 let all: Vec<u64> = self.calls.keys().copied().collect();

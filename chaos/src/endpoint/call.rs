@@ -159,6 +159,7 @@ impl Call {
             jitter: s.jitter,
             longest_gap: s.longest_gap,
             last_voice: self.media.as_ref().and_then(|m| m.listener.last_voice()),
+            media_peer: self.media.as_ref().map(|m| m.agreed.remote.ip()),
             holding: self.is_holding(),
         })
     }

@@ -167,6 +167,17 @@ impl Listener {
         })
     }
 
+    /// Copies the entries of the packet log from `since` on.
+    pub(super) fn copy_packet_log(
+        &self,
+        since: Instant,
+        talk_start: TalkStart,
+    ) -> Option<PacketLog> {
+        let PacketLogWriter { index, entries, .. } = self.packet_log.as_ref()?;
+        let heard = entries.get(entries.partition_point(|entry| entry.at < since)..)?.to_vec();
+        Some(PacketLog { heard, index: Arc::clone(index), sound: None, talk_start })
+    }
+
     /// When a packet of the expected voice was last heard.
     pub(super) fn last_voice(&self) -> Option<Instant> {
         self.packet_log.as_ref().and_then(|d| d.last_voice)

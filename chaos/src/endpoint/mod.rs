@@ -245,6 +245,16 @@ impl Agent {
         self.lock().live.clone()
     }
 
+    /// Copies the recent part of the packet logs of running calls that are not transcoded, by number.
+    pub async fn packet_logs(
+        &self,
+        since: proto::time::Instant,
+    ) -> Result<BTreeMap<u64, packet_log::PacketLog>> {
+        let (reply, logs) = tokio::sync::oneshot::channel();
+        self.send(Command::CopyPacketLogs(since, reply));
+        logs.await.context("the endpoint has stopped")
+    }
+
     /// Calls placed and not yet over.
     pub fn open(&self) -> u64 {
         self.lock().open

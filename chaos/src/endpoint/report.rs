@@ -1,6 +1,6 @@
 //! An agent's report of a finished call.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -165,6 +165,8 @@ pub struct Live {
     pub longest_gap: Duration,
     /// When the far side's voice was last heard, if there is a packet log.
     pub last_voice: Option<Instant>,
+    /// The host that its media goes to, once answered.
+    pub media_peer: Option<IpAddr>,
     /// It has the far side on hold, and hears nothing.
     pub holding: bool,
 }

@@ -109,8 +109,37 @@ pub(super) struct Pop<'a> {
     pub(super) shared_media: bool,
     pub(super) media_threads: Option<u8>,
     pub(super) heir: Option<&'a str>,
+    pub(super) location: Option<Location>,
     pub(super) inherit: Vec<Inherit>,
     pub(super) bgp: Option<&'a Routers>,
+}
+
+#[derive(Serialize, Debug, Clone, Copy)]
+pub(super) struct Location {
+    city: &'static str,
+    latitude: f64,
+    longitude: f64,
+}
+
+impl Location {
+    /// Finds the city of a POP that is named after an airport, such as `fra1`.
+    pub(super) fn of(pop: &str) -> Option<Self> {
+        let (city, latitude, longitude) = match pop.trim_end_matches(|c: char| c.is_ascii_digit()) {
+            "ams" => ("Amsterdam", 52.37, 4.90),
+            "bom" => ("Mumbai", 19.08, 72.88),
+            "fra" => ("Frankfurt", 50.11, 8.68),
+            "gru" => ("São Paulo", -23.55, -46.63),
+            "iad" => ("Washington", 38.91, -77.04),
+            "jnb" => ("Johannesburg", -26.20, 28.05),
+            "lon" => ("London", 51.51, -0.13),
+            "nrt" => ("Tokyo", 35.68, 139.69),
+            "sfo" => ("San Francisco", 37.77, -122.42),
+            "sin" => ("Singapore", 1.35, 103.82),
+            "syd" => ("Sydney", -33.87, 151.21),
+            _ => return None,
+        };
+        Some(Self { city, latitude, longitude })
+    }
 }
 
 /// The addresses of a POP that another one has when it is lost.
@@ -194,6 +223,7 @@ impl Pop<'_> {
             data_dir: &'a Path,
             #[serde(skip_serializing_if = "Option::is_none")]
             heir: Option<&'a str>,
+            location: Option<Location>,
         }
         #[derive(Serialize)]
         struct Overlay<'a> {
@@ -230,11 +260,11 @@ impl Pop<'_> {
             limits: Limits,
             inherit: &'a [Inherit],
         }
-        let Self { id, region, mesh, data_dir, heir, .. } = *self;
+        let Self { id, region, mesh, data_dir, heir, location, .. } = *self;
         save(
             path,
             &File {
-                pop: Identity { id, region, mesh, data_dir, heir },
+                pop: Identity { id, region, mesh, data_dir, heir, location },
                 sip: self.sip(),
                 phones: self.phones(),
                 media: self.media(),

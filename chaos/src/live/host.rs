@@ -10,12 +10,14 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 
 use super::file::Lab;
+use super::panel::Panel;
 use super::protocol::{Quality, Request, Response, end};
 use super::{Up, show};
 use crate::drill::fault::{Fault, Target, Verb};
+use crate::drill::file::Regions;
 use crate::drill::{self, FaultInjector};
 use crate::lab::routers::{self, Edge};
-use crate::lab::{self, BMP_PORT, Mesh, Routers};
+use crate::lab::{self, BMP_PORT, Mesh, Routers, Topology};
 use crate::screen::Screen;
 
 /// Time between checks of the processes.
@@ -29,12 +31,12 @@ const REQUEST_BYTES_MAX: u64 = 64 << 10;
 const ALL: &str = "127.0.0.0/8";
 
 /// The mesh and what it takes to change it.
-struct Host {
-    lab: Lab,
-    // Dropped in this order: routers go before the directory of the mesh.
+pub(crate) struct Host<'a> {
+    pub(super) regions: Regions,
     edge: Option<Edge>,
-    mesh: Mesh,
-    injector: FaultInjector,
+    pub(crate) mesh: &'a mut Mesh,
+    pub(super) injector: FaultInjector,
+    pub(super) panel: Panel<'a>,
     crashed: BTreeSet<String>,
 }
 
@@ -42,15 +44,17 @@ struct Host {
 pub(super) async fn run(up: &Up, path: &Path, screen: &mut Screen) -> Result<()> {
     let lab = read(&up.what)?;
     let socket = Socket::bind(path).await?;
-    let mut host = Host::start(lab, up).await?;
-    show::text(&host.mesh, &host.injector).iter().for_each(|line| screen.line(line));
+    let topology = topology(&lab, up)?;
+    let mut mesh = Mesh::start(&topology).await?;
+    let mut host = Host::new(&mut mesh, lab.mesh.clone(), &topology);
+    host.provision(&lab).await?;
+    show::text(host.mesh, &host.injector).iter().for_each(|line| screen.line(line));
     host.hints(path).iter().for_each(|line| screen.line(line));
     loop {
         tokio::select! {
-            connected = socket.listener.accept() => {
-                let (stream, _) = connected.context("cannot accept on the lab's socket")?;
+            connected = socket.accept() => {
                 // A bad request or a client that disconnects must not stop the lab.
-                if host.serve_client(stream).await.unwrap_or(false) {
+                if host.serve_client(connected?).await.unwrap_or(false) {
                     screen.line("The lab is down and cleaned up.");
                     return Ok(());
                 }
@@ -71,57 +75,68 @@ fn read(what: &str) -> Result<Lab> {
     Ok(Lab::of(drill))
 }
 
-impl Host {
-    async fn start(lab: Lab, up: &Up) -> Result<Self> {
-        let settings = drill::Settings {
-            seed: up.seed,
-            repeat: 1,
-            together: 1,
-            from: None,
-            keep_dir: up.keep_dir.clone(),
-            bin_dir: up.bin_dir.clone().map_or_else(lab::bin_dir, Ok)?,
-        };
-        let mut topology = drill::topology(&lab.mesh, &settings, up.seed, up.keep_dir.clone());
-        topology.mesh = "lab".into();
-        let upstreams = lab.mesh.upstreams;
-        topology.bgp = lab.bgp.as_ref().map(|bgp| Routers {
-            pop: bgp.pop.clone(),
-            routers: vec![routers::router()],
-            upstreams: (1..=upstreams).map(|n| vec![routers::address(n)]).collect(),
-            rpki_caches: Vec::new(),
-        });
-        let mut mesh = Mesh::start(&topology).await?;
-        drill::provision(&mesh, &lab.mesh.carriers).await?;
-        let injector = FaultInjector::new(&topology);
-        let edge = match &lab.bgp {
-            Some(bgp) => {
-                let station = (mesh.site(&bgp.pop)?.sip.ip(), BMP_PORT).into();
-                let edge = Edge::start(mesh.dir(), bgp.router, upstreams, station)?;
-                // Each neighbor has a route to all POPs, of an AS of its own.
-                for n in 0..upstreams {
-                    announce(&edge, n).await?;
-                }
-                Some(edge)
-            }
-            None => None,
-        };
-        mesh.check()?;
-        let host = Self { lab, edge, mesh, injector, crashed: BTreeSet::new() };
-        for link in &host.lab.links {
-            let [(a, a_number), (b, b_number)] = &link.between;
-            let ends = host.injector.directions(&host.mesh, a, *a_number, Some((b, *b_number)));
-            host.set(ends, &link.quality, false)?;
+fn topology(lab: &Lab, up: &Up) -> Result<Topology> {
+    let settings = drill::Settings {
+        seed: up.seed,
+        repeat: 1,
+        together: 1,
+        from: None,
+        keep_dir: up.keep_dir.clone(),
+        bin_dir: up.bin_dir.clone().map_or_else(lab::bin_dir, Ok)?,
+    };
+    let mut topology = drill::topology(&lab.mesh, &settings, up.seed, up.keep_dir.clone());
+    topology.mesh = "lab".into();
+    topology.bgp = lab.bgp.as_ref().map(|bgp| Routers {
+        pop: bgp.pop.clone(),
+        routers: vec![routers::router()],
+        upstreams: (1..=lab.mesh.upstreams).map(|n| vec![routers::address(n)]).collect(),
+        rpki_caches: Vec::new(),
+    });
+    Ok(topology)
+}
+
+impl<'a> Host<'a> {
+    pub(crate) fn new(mesh: &'a mut Mesh, regions: Regions, topology: &Topology) -> Self {
+        let injector = FaultInjector::new(topology);
+        Self {
+            regions,
+            edge: None,
+            mesh,
+            injector,
+            panel: Panel::default(),
+            crashed: BTreeSet::new(),
         }
-        Ok(host)
+    }
+
+    async fn provision(&mut self, lab: &Lab) -> Result<()> {
+        drill::provision(self.mesh, &lab.mesh.carriers).await?;
+        if let Some(bgp) = &lab.bgp {
+            let station = (self.mesh.site(&bgp.pop)?.sip.ip(), BMP_PORT).into();
+            let edge = Edge::start(self.mesh.dir(), bgp.router, lab.mesh.upstreams, station)?;
+            // Each neighbor has a route to all POPs, of an AS of its own.
+            for n in 0..lab.mesh.upstreams {
+                announce(&edge, n).await?;
+            }
+            self.edge = Some(edge);
+        }
+        self.mesh.check()?;
+        for link in &lab.links {
+            let [(a, a_number), (b, b_number)] = &link.between;
+            let ends = self.injector.directions(self.mesh, a, *a_number, Some((b, *b_number)));
+            self.set(ends, &link.quality, false)?;
+        }
+        Ok(())
     }
 
     /// Usage hints, printed at start.
     fn hints(&self, path: &Path) -> Vec<String> {
         let dir = self.mesh.dir().display();
         let bin = self.mesh.bin_dir().display();
+        let socket = path.display();
         let mut lines = vec![
             String::new(),
             format!("meshctl:  {bin}/meshctl --config {dir}/operator.toml status"),
+            format!("console:  {bin}/meshctl --config {dir}/operator.toml console --lab {socket}"),
             format!("logs:     {dir}/log"),
         ];
         for (position, site) in self.mesh.sites().iter().enumerate() {
@@ -137,7 +152,6 @@ impl Host {
                 routers::API_PORT
             ));
         }
-        let socket = path.display();
         lines.push(format!(
             "change:   chaos lab link|do|show|down (--socket {socket}), or Ctrl-C to end"
         ));
@@ -145,7 +159,7 @@ impl Host {
     }
 
     /// Serves one request. Returns true if it shut the lab down.
-    async fn serve_client(&mut self, stream: UnixStream) -> Result<bool> {
+    pub(crate) async fn serve_client(&mut self, stream: UnixStream) -> Result<bool> {
         let (read, mut write) = stream.into_split();
         let mut line = String::new();
         let mut reader = BufReader::new(read.take(REQUEST_BYTES_MAX));
@@ -154,7 +168,9 @@ impl Host {
         let last = matches!(request, Ok(Request::Down));
         let response = match request {
             Ok(request) => self.execute(request).await,
-            Err(why) => Err(why).context("this version does not support the request"),
+            Err(why) => {
+                Err(why).context("the request is invalid, or this version does not support it")
+            }
         };
         let response = response.unwrap_or_else(|why| Response {
             error: Some(format!("{why:#}")),
@@ -169,8 +185,8 @@ impl Host {
     async fn execute(&mut self, request: Request) -> Result<Response> {
         match request {
             Request::Show => Ok(Response {
-                lines: show::text(&self.mesh, &self.injector),
-                facts: show::facts(&self.mesh, &self.injector),
+                lines: show::text(self.mesh, &self.injector),
+                facts: show::facts(self.mesh, &self.injector),
                 ..Response::default()
             }),
             Request::Link { from, to, one_way, quality } => {
@@ -178,15 +194,18 @@ impl Host {
                     quality != Quality::default(),
                     "specify what to change: --delay, --loss, --cut, …"
                 );
-                let from = end(&from, &self.lab.mesh)?;
-                let to = (to != "all").then(|| end(&to, &self.lab.mesh)).transpose()?;
+                let from = end(&from, &self.regions)?;
+                let to = (to != "all").then(|| end(&to, &self.regions)).transpose()?;
                 let to = to.as_ref().map(|(pop, number)| (pop.as_str(), *number));
-                let ends = self.injector.directions(&self.mesh, &from.0, from.1, to);
+                let ends = self.injector.directions(self.mesh, &from.0, from.1, to);
                 ensure!(!ends.is_empty(), "there is no link from {} to itself", from.0);
                 let lines = self.set(ends, &quality, one_way)?;
                 Ok(Response { lines, ..Response::default() })
             }
             Request::Do { verb, what, undo } => self.perform(&verb, &what, undo).await,
+            Request::Panel => Ok(self.panel_response()),
+            Request::Inject(fault) => self.inject(fault).await.map(|()| self.panel_response()),
+            Request::Restore => self.restore().map(|()| self.panel_response()),
             Request::Down => {
                 self.edge = None;
                 self.mesh.stop_all(GRACE);
@@ -215,13 +234,13 @@ impl Host {
 
     async fn perform(&mut self, verb: &str, what: &str, undo: bool) -> Result<Response> {
         let verb = Verb::parse(verb)?;
-        let target = Target::parse(what, &self.lab.mesh)?;
+        let target = Target::parse(what, &self.regions)?;
         // A pause that is undone by hand needs no end of its own.
         let lasts = (verb == Verb::Pause).then_some(Duration::ZERO);
         let fault = Fault { at: Duration::ZERO, verb, target, lasts };
-        fault.check(&self.lab.mesh)?;
-        let led = self.injector.leader_region(&self.mesh).await;
-        let nodes = self.injector.nodes(&self.mesh, &fault.target, led.as_deref()).await;
+        fault.check(&self.regions)?;
+        let led = self.injector.leader_region(self.mesh).await;
+        let nodes = self.injector.nodes(self.mesh, &fault.target, led.as_deref()).await;
         match (verb, undo) {
             (Verb::Drain, _) => {
                 for node in &nodes {
@@ -231,8 +250,8 @@ impl Host {
             }
             (Verb::Upgrade, _) => bail!("only a drill can upgrade: chaos run upgrade --from DIR"),
             (Verb::Restart, true) => bail!("a restart cannot be undone"),
-            (Verb::Restart, false) => drill::restart(&mut self.mesh, &nodes).await?,
-            _ => self.injector.inject(&mut self.mesh, verb, &fault.target, &nodes, undo)?,
+            (Verb::Restart, false) => drill::restart(self.mesh, &nodes).await?,
+            _ => self.injector.inject(self.mesh, verb, &fault.target, &nodes, undo)?,
         }
         let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
         let names = if names.is_empty() { what.to_owned() } else { names.join(", ") };
@@ -266,13 +285,13 @@ async fn announce(edge: &Edge, upstream: u8) -> Result<()> {
 }
 
 /// The lab's socket; its file goes with it.
-struct Socket {
+pub(crate) struct Socket {
     listener: UnixListener,
     path: PathBuf,
 }
 
 impl Socket {
-    async fn bind(path: &Path) -> Result<Self> {
+    pub(crate) async fn bind(path: &Path) -> Result<Self> {
         if UnixStream::connect(path).await.is_ok() {
             bail!(
                 "a lab is already running at {}: stop it with chaos lab down, or use another --socket",
@@ -287,6 +306,10 @@ impl Socket {
             .with_context(|| format!("cannot listen at {} (--socket)", path.display()))?;
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600))?;
         Ok(Self { listener, path: path.to_owned() })
+    }
+
+    pub(crate) async fn accept(&self) -> Result<UnixStream> {
+        Ok(self.listener.accept().await.context("cannot accept on the lab's socket")?.0)
     }
 }
 

@@ -3,10 +3,14 @@
 //! address of its own, and what lies between them is UDP fronts ([`wan`](crate::wan)), not namespaces.
 //!
 //! - [`file`] reads what is built, [`protocol`] defines requests and responses; both are pure;
-//! - `host` holds the mesh, and answers on a Unix socket.
+//! - `host` holds the mesh, and answers on a Unix socket;
+//! - `panel` serves the console's chaos panel, with `callers` and their `measurement`.
 
+mod callers;
 pub mod file;
 mod host;
+mod measurement;
+mod panel;
 pub mod protocol;
 mod show;
 
@@ -19,6 +23,8 @@ use protocol::{Quality, Request, Response};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
+pub(crate) use self::callers::{Callers, Carrier};
+pub(crate) use self::host::{Host, Socket};
 use crate::screen::Screen;
 
 /// A status of nine POPs with four upstreams each fits.

@@ -34,8 +34,38 @@ pub enum Request {
         /// Undo the fault.
         undo: bool,
     },
+    /// Report what the console's chaos panel shows. The next two respond with the same.
+    Panel,
+    /// Inject a fault, and measure what callers hear.
+    Inject(PanelFault),
+    /// Start the nodes that are down, and reset the links that `Inject` degraded.
+    Restore,
     /// End.
     Down,
+}
+
+/// A fault that the chaos panel offers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+pub enum PanelFault {
+    KillPop { pop: String },
+    KillRegion { region: String },
+    DegradeLink { from: String, to: String },
+}
+
+impl PanelFault {
+    pub(super) fn degrades(&self, a: &str, b: &str) -> bool {
+        let Self::DegradeLink { from, to } = self else { return false };
+        (from == a && to == b) || (from == b && to == a)
+    }
+}
+
+#[derive(Debug, Clone, Serialize)]
+pub(super) struct InjectedFault {
+    #[serde(flatten)]
+    pub(super) fault: PanelFault,
+    /// Unix time.
+    pub(super) at_ms: u64,
 }
 
 /// The answer.

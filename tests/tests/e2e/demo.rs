@@ -74,7 +74,7 @@ impl Reader {
     }
 
     async fn answer_next_caller(&mut self) -> Result<String> {
-        let from = self.sandbox.replace_caller()?.context("the last caller is still there")?;
+        let from = self.sandbox.replace_caller().context("the last caller is still there")?;
         self.answer(&from).await?;
         Ok(from)
     }
@@ -89,7 +89,7 @@ impl Reader {
 
     /// Checks that both sides hear each other from now on, then hangs up and ends the wrap-up.
     async fn talk_and_finish(&self) -> Result<()> {
-        let carrier = self.sandbox.carrier()?;
+        let carrier = self.sandbox.carrier();
         hear_caller(&self.page).await?;
         // The caller's sound is known only after the call, so its end must come after this moment.
         let received = || carrier.live().first().map_or(0, |call| call.received);
@@ -171,17 +171,20 @@ async fn take_printed_call(demo: &Process, dir: &Path) -> Result<()> {
     })
     .await?;
     let browser = BrowserOptions::new(Engine::Chromium).start(dir).await?;
+    let text = demo.log_tail(usize::MAX);
+    let first = text.split_whitespace().find(|word| word.contains("://")).context("no link")?;
+    browser.open(first).await?.wait_for("document.body.innerText.includes('Chaos panel')").await?;
     let page = open_link(&browser, &link).await?;
     page.click("#answer").await?;
     hear_caller(&page).await
 }
 
 #[test]
-fn long_the_printed_link_has_a_caller_waiting() {
+fn long_the_printed_links_lead_to_the_panel_and_to_a_waiting_caller() {
     crate::run(async {
         let dir = tempfile::tempdir()?;
         let chaos = bin_dir()?.join("chaos").display().to_string();
-        let arguments = "demo --stay --calls 2 --seconds 6 --keep-dir kept".split(' ');
+        let arguments = "demo --stay --calls 2 --keep-dir kept".split(' ');
         let mut demo = start_in(dir.path(), "demo", &chaos, arguments.map(Into::into).collect())?;
         let taken = take_printed_call(&demo, dir.path()).await;
         // Killing it would leave its mesh running.
@@ -203,7 +206,7 @@ fn long_two_tabs_control_a_call_and_only_one_has_the_microphone() {
         second.run(count).await?;
         second.run(&format!("location = {:?}", reader.sandbox.link()?)).await?;
         second.click("#statuses [value=available]").await?;
-        reader.sandbox.add_caller()?;
+        reader.sandbox.add_caller();
         second.click("#answer").await?;
         hear_caller(&reader.page).await?;
         for stage in ["held", "active"] {
@@ -241,7 +244,7 @@ fn long_a_tab_that_was_hidden_for_ten_minutes_rings() {
         println!("timers of 100 ms came up to {gap_ms} ms apart");
         assert!(gap_ms >= 900, "Chromium did not throttle the tab");
 
-        let from = reader.sandbox.add_caller()?;
+        let from = reader.sandbox.add_caller();
         reader.page.wait_for("document.hidden && ringing.state === 'running'").await?;
         reader.answer(&from).await?;
         reader.talk_and_finish().await
@@ -253,7 +256,7 @@ fn long_the_caller_of_a_page_that_never_returns_is_first_in_line_again() {
     crate::run(async {
         let mut reader = Reader::start(Engine::Chromium).await?;
         let first = reader.answer_next_caller().await?;
-        reader.sandbox.add_caller()?;
+        reader.sandbox.add_caller();
         hear_caller(&reader.page).await?;
         reader.page.clone().close().await?;
         eventually("both callers wait", 2 * TIMEOUT, async || {

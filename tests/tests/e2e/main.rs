@@ -13,6 +13,7 @@ mod bgp;
 mod browsers;
 mod calls;
 mod check;
+mod console;
 mod dashboards;
 mod demo;
 mod doctor;

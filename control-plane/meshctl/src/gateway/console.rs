@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
@@ -39,6 +40,9 @@ pub(crate) struct Console {
     /// Loopback address to listen on; port 0 picks a free one
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:0", value_parser = loopback)]
     listen: SocketAddr,
+    /// Add the chaos panel, which injects faults through this socket of `chaos lab up`
+    #[arg(long, value_name = "SOCKET")]
+    lab: Option<PathBuf>,
 }
 
 fn loopback(text: &str) -> Result<SocketAddr, &'static str> {
@@ -94,7 +98,7 @@ pub(crate) async fn run(args: Console, mesh: &Mesh, printer: &Printer) -> Result
         .with_context(|| format!("cannot listen on {}: choose another --listen", args.listen))?;
     let url = format!("http://{}", listener.local_addr()?);
     let logins = SharedLogins::default();
-    let private = Router::new();
+    let private = args.lab.map(super::lab::routes).unwrap_or_default();
     let router = router(mesh.clone(), logins.clone(), private)?;
     let print_link = || {
         let secret = lock(&logins).links.issue(SystemTime::now() + LINK_LIFETIME)?;

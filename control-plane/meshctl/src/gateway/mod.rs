@@ -6,6 +6,7 @@
 mod assets;
 pub(crate) mod console;
 pub(crate) mod http;
+mod lab;
 mod openapi;
 mod parameters;
 mod problem;
