@@ -15,9 +15,10 @@ CARGO_TARGET_DIR ?= target
 SUDO ?= $(if $(DESTDIR)$(filter 0,$(shell id -u)),,sudo)
 
 programs = control-plane pop-node meshctl
-units = control-plane.service control-signer.service pop-node.service pop-announce.service
-examples = control-plane.toml control-user.conf pop-node.toml app-node.toml overlay-qos.nft \
-  prometheus.yml alerts.yml grafana/*.json
+units = control-plane.service control-signer.service pop-node.service pop-announce.service \
+  voxmesh-gateway.service
+examples = control-plane.toml control-user.conf pop-node.toml app-node.toml gateway.toml \
+  overlay-qos.nft prometheus.yml alerts.yml grafana/*.json
 from = $(or $(FROM),$(CARGO_TARGET_DIR)/dist)
 to = $(DESTDIR)$(PREFIX)
 

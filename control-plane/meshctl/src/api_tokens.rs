@@ -9,7 +9,7 @@ use proto::control::access_client::AccessClient;
 use proto::control::api_tokens_client::ApiTokensClient;
 use proto::control::{
     ApiToken, ApiTokenKind, BindRequest, Binding, CreateApiTokenRequest, ListApiTokensRequest,
-    ReadOptions, RevokeApiTokenRequest, WriteOptions, WriteResponse,
+    ReadConsistency, ReadOptions, RevokeApiTokenRequest, WriteOptions, WriteResponse,
 };
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -100,11 +100,31 @@ pub(crate) async fn create(
 }
 
 /// Returns the tokens that have not expired.
-pub(crate) async fn fetch(read: Option<ReadOptions>, mesh: &Mesh) -> Result<Vec<ApiToken>> {
+async fn fetch(read: Option<ReadOptions>, mesh: &Mesh) -> Result<Vec<ApiToken>> {
     let ask = async |channel, request| {
         ApiTokensClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).list(request).await
     };
     Ok(mesh.call(ListApiTokensRequest { read }, ask).await?.tokens)
+}
+
+pub(crate) struct Lifetime {
+    pub(crate) token_id: String,
+    pub(crate) principal: String,
+    pub(crate) left_seconds: u64,
+    pub(crate) total_seconds: u64,
+}
+
+/// Returns the lifetimes of programs' tokens, or none if the caller may not list them.
+pub(crate) async fn lifetimes(mesh: &Mesh) -> Vec<Lifetime> {
+    let local = ReadOptions { consistency: ReadConsistency::Local.into(), ..<_>::default() };
+    let tokens = fetch(Some(local), mesh).await.unwrap_or_default().into_iter();
+    let lifetime = |token: ApiToken| Lifetime {
+        left_seconds: token.expires_ms.saturating_sub(now_ms()) / 1_000,
+        total_seconds: token.expires_ms.saturating_sub(token.created_ms) / 1_000,
+        token_id: token.token_id,
+        principal: token.principal,
+    };
+    tokens.filter(|token| token.kind() == ApiTokenKind::Program).map(lifetime).collect()
 }
 
 pub(crate) async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {

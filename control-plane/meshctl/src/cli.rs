@@ -86,6 +86,8 @@ pub(crate) enum Command {
     Top(crate::doctor::top::Top),
     /// Serve the web console and the HTTP API on this machine, with your certificate
     Console(crate::gateway::console::Console),
+    /// Serve the web console and the HTTP API for a team, with TLS and single sign-on
+    Serve(crate::gateway::team::Serve),
     /// Manage control nodes: membership, leadership, backup and recovery
     #[command(subcommand)]
     Control(crate::control::Control),

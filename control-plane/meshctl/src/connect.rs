@@ -105,7 +105,6 @@ impl Mesh {
     }
 
     /// Returns a client that acts as the holder of an API token.
-    #[allow(dead_code, reason = "for the team gateway")]
     pub(crate) fn with_token(&self, token: &str) -> Result<Self> {
         let value = format!("Bearer {token}").parse::<AsciiMetadataValue>();
         let mut value = value.context("the token has invalid characters")?;

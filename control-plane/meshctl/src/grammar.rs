@@ -14,7 +14,7 @@ use crate::cli::Cli;
 /// The headings of the top-level help, each with its commands.
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Setup", &["init", "setup", "apply", "diff", "export", "upgrade", "completions"]),
-    ("Monitoring", &["console", "status", "health", "doctor", "top", "calls", "paths"]),
+    ("Monitoring", &["console", "serve", "status", "health", "doctor", "top", "calls", "paths"]),
     ("Cluster", &["pops", "control", "takeovers", "drills", "dns"]),
     ("Routing", &["trunks", "phones", "routes", "prices"]),
     ("Number", &["numbers", "tenants", "porting", "compliance"]),

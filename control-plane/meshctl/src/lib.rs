@@ -32,6 +32,7 @@ mod hours;
 mod init;
 mod numbers;
 mod objects;
+mod oidc;
 mod paths;
 mod phone_list;
 mod phones;
@@ -151,6 +152,11 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             runtime.block_on(recording::run(command, &cli.connection, &printer))?;
             Ok(ExitCode::SUCCESS)
         }
+        Command::Serve(command) => {
+            let mut runtime = tokio::runtime::Builder::new_current_thread();
+            let runtime = runtime.enable_all().build_local(<_>::default())?;
+            runtime.block_on(gateway::team::run(command, &printer)).map(|()| ExitCode::SUCCESS)
+        }
         Command::Dns(command) => {
             dns::run(&command, &cli.connection, &printer)?;
             Ok(ExitCode::SUCCESS)
@@ -221,6 +227,7 @@ async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow:
         | Command::Dns(_)
         | Command::Init(_)
         | Command::Recordings(_)
+        | Command::Serve(_)
         | Command::Setup(_) => {}
     }
     Ok(ExitCode::SUCCESS)

@@ -81,7 +81,7 @@ async fn log_in(cluster: &Cluster, words: &str) -> Caller {
     bearer(words)
 }
 
-fn attempt(cluster: &Cluster, line: &str) -> Result<String, String> {
+pub(crate) fn attempt(cluster: &Cluster, line: &str) -> Result<String, String> {
     let mut command = Command::new(meshctl_program());
     command.args(cluster.connection("anna")).args(["--output", "json"]).args(line.split(' '));
     let Ok(output) = command.output() else { return Err("meshctl does not start".into()) };
@@ -94,7 +94,7 @@ fn settle(cluster: &Cluster) {
     attempt(cluster, "tokens list").unwrap();
 }
 
-fn meshctl(cluster: &Cluster, line: &str) -> Value {
+pub(crate) fn meshctl(cluster: &Cluster, line: &str) -> Value {
     let printed = attempt(cluster, line).unwrap();
     settle(cluster);
     serde_json::from_str(&printed).unwrap()
@@ -120,6 +120,7 @@ async fn a_token_is_worth_its_roles_and_no_more() {
     anyone_may_end_their_own_session_only(&cluster).await;
     a_revocation_ends_tokens_and_sessions(&cluster).await;
     app_tokens_may_expire(&cluster);
+    the_doctor_warns_before_a_token_expires(&cluster).await;
     tokens_cannot_renew_watch_or_act_as_nodes(&cluster).await;
     every_rpc_gives_a_token_and_a_certificate_the_same_decision(&cluster).await;
     sessions_work_and_tokens_expire_without_a_quorum(&mut cluster).await;
@@ -270,6 +271,16 @@ fn app_tokens_may_expire(cluster: &Cluster) {
     meshctl(cluster, "apps put support --url https://app.example/voice");
     meshctl(cluster, "apps tokens create support --ttl 1d");
     assert!(meshctl(cluster, "apps tokens list support")[0]["expires_ms"].is_u64());
+}
+
+async fn the_doctor_warns_before_a_token_expires(cluster: &Cluster) {
+    eventually("the doctor names a token in the second half of its life", async || {
+        program(cluster, "ending --ttl 4s");
+        let mut doctor = Command::new(meshctl_program());
+        let output = doctor.args(cluster.connection("anna")).arg("doctor").output().unwrap();
+        String::from_utf8(output.stdout).unwrap().find("the token of service/ending")
+    })
+    .await;
 }
 
 fn takes_only_certificates(method: &str) -> bool {

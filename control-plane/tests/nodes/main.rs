@@ -33,4 +33,5 @@ mod routing;
 mod sealed;
 mod secrets;
 mod security;
+mod team_gateway;
 mod three_nodes;

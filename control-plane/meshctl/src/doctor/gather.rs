@@ -45,6 +45,8 @@ pub(crate) struct Facts {
     pub(super) menu_references: Vec<MenuReference>,
     /// `None` if they cannot be read.
     pub(super) centres: Option<Vec<CentreFacts>>,
+    #[serde(skip)]
+    pub(super) api_tokens: Vec<crate::api_tokens::Lifetime>,
     pub(super) browser_trunks: BTreeSet<String>,
     /// The POPs of each trunk.
     pub(super) trunks: BTreeMap<String, Vec<String>>,

@@ -58,6 +58,7 @@ pub(crate) fn seconds(text: &str) -> Result<u32, String> {
 pub(crate) async fn run(args: Doctor, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
     let call = args.subject.as_deref().and_then(CallId::parse).map(|id| id.to_string());
     let mut facts = gather(mesh, args.since.seconds, call).await?;
+    facts.api_tokens = crate::api_tokens::lifetimes(mesh).await;
     facts.subject.clone_from(&args.subject);
     let Diagnosis { findings, is_whole } = diagnose(&facts)?;
     if let Some(path) = &args.bundle {

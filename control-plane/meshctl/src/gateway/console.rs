@@ -43,6 +43,12 @@ pub(crate) struct Console {
     /// Add the chaos panel, which injects faults through this socket of `chaos lab up`
     #[arg(long, value_name = "SOCKET")]
     lab: Option<PathBuf>,
+    /// Print a login link for the team gateway at this address, and serve nothing
+    #[arg(long, value_name = "URL", conflicts_with_all = ["listen", "lab"])]
+    at: Option<String>,
+    /// With --at: log in as user/NAME [default: the name in your certificate]
+    #[arg(long, value_name = "NAME", requires = "at")]
+    user: Option<String>,
 }
 
 fn loopback(text: &str) -> Result<SocketAddr, &'static str> {
@@ -93,6 +99,9 @@ fn lock(logins: &SharedLogins) -> MutexGuard<'_, Logins> {
 }
 
 pub(crate) async fn run(args: Console, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    if let Some(url) = &args.at {
+        return super::team::print_link(url, args.user, mesh, printer).await;
+    }
     let listener = TcpListener::bind(args.listen).await;
     let listener = listener
         .with_context(|| format!("cannot listen on {}: choose another --listen", args.listen))?;

@@ -13,6 +13,7 @@ mod problem;
 mod routes;
 mod rpc;
 mod schemas;
+pub(crate) mod team;
 mod views;
 
 use std::sync::Arc;

@@ -3,6 +3,7 @@
 use mesh_host::diagnosis::facts::{Certificate, ControlFacts};
 use mesh_host::diagnosis::{Finding, host};
 
+use crate::api_tokens::Lifetime;
 use crate::doctor::gather::{Facts, Offset};
 use crate::doctor::{bytes, span};
 
@@ -31,6 +32,7 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
         found.extend(own.into_iter().map(|one| one.at(&member.name)));
     }
     found.extend(clocks(facts));
+    found.extend(facts.api_tokens.iter().filter_map(api_token));
     let is_alive =
         |name: &String| facts.pops.iter().any(|site| site.name == *name && !site.is_lost);
     for (id, pops) in
@@ -68,6 +70,19 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
         found.push(Finding { trunk: subject.strip_prefix("trunk/").map(str::to_owned), ..finding });
     }
     found
+}
+
+/// A token that was meant to be brief is reported only in the second half of its life.
+fn api_token(token: &Lifetime) -> Option<Finding> {
+    let Lifetime { token_id, principal, left_seconds, total_seconds } = token;
+    (*left_seconds < (14 * DAY.unsigned_abs()).min(total_seconds / 2)).then(|| {
+        let fix = format!(
+            "Give the program a new one (meshctl tokens create --api NAME), then: meshctl tokens revoke \
+             {token_id}"
+        );
+        Finding::new("api_token_ending", "A program's API token expires soon.", &fix)
+            .because(format!("the token of {principal} has {} left", span(*left_seconds)))
+    })
 }
 
 fn control(report: &ControlFacts, facts: &Facts) -> Vec<Finding> {

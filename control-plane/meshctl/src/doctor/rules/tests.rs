@@ -204,6 +204,20 @@ fn neither_a_slow_answer_nor_the_operators_clock_is_held_against_a_node() {
 }
 
 #[test]
+fn an_api_token_is_reported_14_days_before_it_expires() {
+    for (left, total, expected) in [(13, 90, "api_token_ending"), (15, 90, ""), (6, 7, "")] {
+        let token = crate::api_tokens::Lifetime {
+            token_id: "00".into(),
+            principal: "service/ci".into(),
+            left_seconds: left * 86_400,
+            total_seconds: total * 86_400,
+        };
+        let facts = Facts { api_tokens: vec![token], ..mesh(json!({}), json!({})) };
+        assert_eq!(codes(&facts), expected, "{left} of {total} days");
+    }
+}
+
+#[test]
 fn the_runbook_has_a_heading_for_each_code_and_no_other() {
     let rules = [
         include_str!("calls.rs"),
