@@ -72,6 +72,7 @@ pub(crate) struct Mesh {
     pool: Arc<Pool>,
     bearer: Bearer,
     timeout: Duration,
+    attempt_timeout: Duration,
 }
 
 #[derive(Deserialize, Default)]
@@ -95,7 +96,14 @@ impl Mesh {
 
     pub(crate) fn new(endpoints: &[String], files: TlsFiles, timeout: Duration) -> Result<Self> {
         let pool = Arc::new(Pool::new(files)?);
-        Self { endpoints: Arc::default(), pool, bearer: Bearer(None), timeout }.at(endpoints)
+        Self {
+            endpoints: Arc::default(),
+            pool,
+            bearer: Bearer(None),
+            timeout,
+            attempt_timeout: ATTEMPT_TIMEOUT,
+        }
+        .at(endpoints)
     }
 
     /// Returns a client with the same identity and different endpoints.
@@ -115,6 +123,11 @@ impl Mesh {
     /// Shortens the timeout to at most `timeout`.
     pub(crate) fn with_max_timeout(self, timeout: Duration) -> Self {
         Self { timeout: self.timeout.min(timeout), ..self }
+    }
+
+    /// Returns a client for long requests, which gives one node half of the timeout.
+    pub(crate) fn with_long_attempts(&self) -> Self {
+        Self { attempt_timeout: ATTEMPT_TIMEOUT.max(self.timeout / 2), ..self.clone() }
     }
 
     /// The caller's own certificate files.
@@ -159,9 +172,10 @@ impl Mesh {
             for (address, channel) in nodes {
                 let mut request = Request::new(message.clone());
                 let left = deadline.saturating_duration_since(Instant::now());
-                request.set_timeout(ATTEMPT_TIMEOUT.min(left));
+                request.set_timeout(self.attempt_timeout.min(left));
                 let answer =
-                    tokio::time::timeout(ATTEMPT_TIMEOUT.min(left), ask(channel, request)).await;
+                    tokio::time::timeout(self.attempt_timeout.min(left), ask(channel, request))
+                        .await;
                 match answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("no answer in time")))
                 {
                     Err(status) if is_retryable(&status) => {

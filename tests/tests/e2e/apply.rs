@@ -72,6 +72,10 @@ fn an_applied_file_carries_a_call_and_its_rules_guard_it() {
         }
         check(&scene, &format!("routes explain {FRA}"), 0, "0.02 EUR").await?;
         check(&scene, "diff -f b.toml", 4, "2 of 2 hold").await?;
+        fs::write(dir.join("b.toml"), text.replace("dear", "renamed"))?;
+        check(&scene, "diff -f b.toml", 4, "this also deletes its rate decks").await?;
+        fs::write(dir.join("b.toml"), text.replace("\"dear\"", "\"typo\""))?;
+        check(&scene, "diff -f b.toml", 1, "b.toml:8: NOT_FOUND").await?;
 
         check(&scene, &format!("numbers import {FRA} --pool de"), 0, "").await?;
         check(&scene, "diff -f a.toml", 1, "one of your numbers, and takes no calls").await?;

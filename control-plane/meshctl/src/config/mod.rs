@@ -122,7 +122,8 @@ impl Report {
             "a set may have {limit} MiB: split this one"
         );
         let ask = async |channel, request| client(channel).plan(request).await.map_err(explain_old);
-        let response = mesh.call(request, ask).await.map_err(|error| files.blame(error))?;
+        let response = mesh.with_long_attempts().call(request, ask).await;
+        let response = response.map_err(|error| files.blame(error))?;
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
         let plan = Plan::new(&files.name("set"), response, files.lacks_secrets)?;
         let verdicts = expect::check(files, &plan, mesh).await?;

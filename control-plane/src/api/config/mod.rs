@@ -123,12 +123,12 @@ impl Api {
         let ConfigPlan { changes, unchanged, owned, .. } = plan;
         let steps = changes.into_iter().map(|PlannedChange { change, mut step, .. }| {
             let missing_password = missing_password(&change, step.before.as_ref());
-            step.warnings = match change.object.and_then(|object| object.kind) {
+            let review = match change.object.and_then(|object| object.kind) {
                 Some(Kind::Trunk(it)) if rights.reads("trunks") => review::of_trunk(&it, &draft),
                 Some(Kind::Route(it)) if rights.reads("routes") => review::of_route(&it, &draft),
                 _ => Vec::new(),
             };
-            step.warnings.extend(missing_password);
+            step.warnings.extend(review.into_iter().chain(missing_password));
             step
         });
         Ok(PlanConfigResponse { header: None, steps: steps.collect(), unchanged, owned })

@@ -6,13 +6,15 @@ use std::collections::BTreeSet;
 
 use proto::control::config_object::Kind;
 use proto::control::plan_config_response::Step as PlanStep;
-use proto::control::{ConfigChange, ConfigObject};
+use proto::control::{ConfigChange, ConfigObject, DestinationRules, Warning};
+use proto::profile::phone::is_phone;
 use proto::raft::{Reason, Rejected};
 
 use super::about;
 use super::read::visible;
 use crate::config::{self, Key};
 use crate::object::ABSENT;
+use crate::state::links::Link;
 use crate::state::{State, Step, rejected};
 
 /// How often a change is tried that waits for others. Each pass may take as long as the whole plan.
@@ -131,8 +133,11 @@ impl State {
         for pass in 1..=PASSES_MAX {
             let done = plan.changes.len();
             let mut first_refusal = None;
-            for planned in std::mem::take(&mut waiting) {
-                let PlannedChange { key, change, .. } = &planned;
+            for mut planned in std::mem::take(&mut waiting) {
+                let PlannedChange { key, change, step } = &mut planned;
+                if change.object.is_none() {
+                    step.warnings = self.warn_of_losses(key);
+                }
                 match self.make_change(key, change, "", false, &mut Step::default()) {
                     Ok(_) => plan.changes.push(planned),
                     Err(refusal) => {
@@ -150,6 +155,32 @@ impl State {
             }
         }
         plan.tenants.iter().try_for_each(|tenant| self.check_trunks_kept(tenant))
+    }
+
+    /// Returns what is deleted with an object, and is not restored by defining it again.
+    fn warn_of_losses(&self, key: &Key) -> Vec<Warning> {
+        let rules =
+            |subject: String| usize::from(self.tables.contains::<DestinationRules>(&subject));
+        let is_account = |id: &str| self.trunk(id).is_some_and(|trunk| is_phone(&trunk));
+        let losses = match key {
+            Key::Trunk(id) => vec![
+                (self.price_lists_of(id).len(), "its rate decks"),
+                (self.index.links.to(Link::TenantsOfTrunk, id).len(), "its grants to tenants"),
+                (
+                    if is_account(id) { rules(format!("trunk/{id}")) } else { 0 },
+                    "its destination rules",
+                ),
+            ],
+            Key::App(id) => vec![(self.index.links.to(Link::TokensOfApp, id).len(), "its tokens")],
+            Key::Tenant(id) => vec![(rules(format!("tenant/{id}")), "its destination rules")],
+            _ => Vec::new(),
+        };
+        let warning = |(_, what): (usize, &str)| Warning {
+            field: String::new(),
+            message: format!("this also deletes {what}, which defining it again does not restore"),
+            fix: "if they are still needed, keep it under its present name".into(),
+        };
+        losses.into_iter().filter(|(count, _)| *count > 0).map(warning).collect()
     }
 
     /// Deleting a trunk withdraws it from tenants, which would then differ from their definitions.
