@@ -55,6 +55,10 @@ pub fn is_group_name(name: &str) -> bool {
         && name.trim() == name
 }
 
+pub(crate) fn is_user_or_group(principal: &str) -> bool {
+    principal.starts_with("user/") || principal.starts_with("group/")
+}
+
 /// A principal with the groups of its token.
 #[derive(Debug, Clone)]
 pub struct Subject<'a> {
@@ -293,6 +297,13 @@ impl Policy {
 
     pub(crate) fn bindings_of(&self, role_id: &str) -> usize {
         self.bindings.keys().filter(|(_, role, _)| role == role_id).count()
+    }
+
+    /// Tells whether no other binding makes a certificate's holder an administrator. Users and groups do not
+    /// count, because the CA key cannot restore their access.
+    pub(crate) fn is_last_admin(&self, binding: &Binding) -> bool {
+        let admins = self.bindings.keys().filter(|(_, role_id, _)| role_id == ADMIN);
+        admins.filter(|(principal, ..)| !is_user_or_group(principal)).eq([&key(binding)])
     }
 
     /// Leaves out the gateway's role, so that replicas of earlier versions reach the same limit.

@@ -3,6 +3,7 @@
 use proto::control::{App, MenuStep, ObjectKey};
 use proto::raft::command::Kind;
 
+use crate::access::is_user_or_group;
 use crate::{config, object};
 
 /// The oldest and the newest feature level that this version knows.
@@ -50,10 +51,6 @@ pub const REVOKING_APP_TOKENS: u32 = 10;
 
 /// The level that adds API tokens, users and groups, and the times of app tokens.
 pub const API_TOKENS: u32 = 10;
-
-fn is_user_or_group(principal: &str) -> bool {
-    principal.starts_with("user/") || principal.starts_with("group/")
-}
 
 fn has_phone_options(trunk: &proto::control::Trunk) -> bool {
     trunk.profile.as_ref().is_some_and(|profile| {

@@ -15,7 +15,8 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use crate::cli::{Read, Write};
-use crate::connect::{LIST_BYTES_MAX, Mesh, Unreachable, new_request_id, options, options_of};
+use crate::connect::{LIST_BYTES_MAX, Mesh, new_request_id, options, options_of};
+use crate::refusal::Refusal;
 use crate::table::{Printer, note, or_dash};
 
 #[derive(Args)]
@@ -149,9 +150,11 @@ pub(crate) async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<(
 /// needs no right to list tokens.
 pub(crate) async fn exists(id: &str, mesh: &Mesh) -> Result<bool> {
     let dry_run = WriteOptions { validate_only: true, ..<_>::default() };
-    match revoke(id, Some(dry_run), mesh).await {
-        Err(error) if error.is::<Unreachable>() => Err(error),
-        answer => Ok(answer.is_ok()),
+    let Err(error) = revoke(id, Some(dry_run), mesh).await else { return Ok(true) };
+    let means_no = ["FEATURE_LEVEL", "INVALID", "NOT_FOUND", "PERMISSION_DENIED", "UNKNOWN_METHOD"];
+    match error.downcast_ref::<Refusal>() {
+        Some(refusal) if means_no.iter().any(|reason| refusal.has_reason(reason)) => Ok(false),
+        _ => Err(error),
     }
 }
 

@@ -29,8 +29,10 @@ const PROGRAM_TTL_MS: u64 = 90 * 86_400_000;
 impl ApiTokens for Api {
     async fn create(&self, request: Request<CreateApiTokenRequest>) -> Answer<ApiTokenResponse> {
         answer("ApiTokens.Create", async {
+            let presented = token_of(request.extensions());
             let (caller, CreateApiTokenRequest { options, token, ttl_ms }) = authorise(request)?;
             let token = token.ok_or_else(|| Failure::invalid("token is missing"))?;
+            let token = ApiToken { created_by: presented.unwrap_or_default().created_by, ..token };
             // Whoever may create sessions vouches for people of any role, as the gateway does.
             if token.kind() != ApiTokenKind::Session {
                 self.check_not_stronger(&caller, &token).await?;

@@ -97,7 +97,10 @@ impl Api {
             // Log time stops without writes.
             if wall_ms() >= token.expires_ms {
                 let message = format!("this token of {} has expired", token.principal);
-                return Err(Failure::new(Code::Unauthenticated, "API_TOKEN_EXPIRED", message));
+                let failure = Failure::new(Code::Unauthenticated, "API_TOKEN_EXPIRED", message);
+                // The audit row then shows who still uses it.
+                let resource = format!("api-tokens/{} {}", token.token_id, token.principal);
+                return Err(failure.with("resource", resource));
             }
             return Ok(ApiToken { secret_sha256: Vec::new(), ..token });
         }

@@ -134,6 +134,7 @@ async fn tokens_name_only_services_and_users(cluster: &Cluster) {
             "{words}"
         );
     }
+    assert!(attempt(cluster, "tokens create --api console").unwrap_err().contains("the gateway's"));
     let refusal =
         attempt(cluster, "tokens create --api long --role viewer --ttl 400d").unwrap_err();
     assert!(refusal.contains("at most a year"), "{refusal}");
@@ -253,7 +254,14 @@ async fn anyone_may_end_their_own_session_only(cluster: &Cluster) {
 }
 
 async fn a_revocation_ends_tokens_and_sessions(cluster: &Cluster) {
-    let stolen = [program(cluster, "stolen"), log_in(cluster, "user/lost@example.com").await];
+    let mut stolen = vec![program(cluster, "stolen --role admin")];
+    for (by, words) in
+        [(stolen[0].clone(), "user/boss,#child"), (bearer("user/boss,#child"), "user/x,#its")]
+    {
+        assert_eq!(create(cluster, &by, ApiTokenKind::Program, words).await, "OK");
+        stolen.push(bearer(words));
+    }
+    stolen.push(log_in(cluster, "user/lost@example.com").await);
     meshctl(cluster, "pki revoke service/stolen");
     meshctl(cluster, "pki revoke user/lost@example.com");
     for who in stolen {
@@ -275,7 +283,10 @@ fn app_tokens_may_expire(cluster: &Cluster) {
 
 async fn the_doctor_warns_before_a_token_expires(cluster: &Cluster) {
     eventually("the doctor names a token in the second half of its life", async || {
-        program(cluster, "ending --ttl 4s");
+        // Tokens of several lifetimes, so that one is due however long a round takes.
+        for seconds in [4, 16] {
+            program(cluster, &format!("ending --ttl {seconds}s"));
+        }
         let mut doctor = Command::new(meshctl_program());
         let output = doctor.args(cluster.connection("anna")).arg("doctor").output().unwrap();
         String::from_utf8(output.stdout).unwrap().find("the token of service/ending")

@@ -203,6 +203,10 @@ fn the_gateway_never_falls_back_to_its_own_identity(site: &Site) {
     ] {
         assert_eq!(site.curl("/v1/pops", &["-H", header]).status(), "401", "{header}");
     }
+    for digits in [64, 100_000] {
+        let header = format!("Authorization: Bearer vxa1-{}", "0".repeat(digits));
+        assert_eq!(site.curl("/v1/pops", &["-H", &header]).status(), "401", "{digits}");
+    }
     let created = meshctl(&site.cluster, "tokens create --api ci --role viewer");
     let bearer = format!("Authorization: Bearer {}", created["token"].as_str().unwrap());
     assert_eq!(site.curl("/v1/pops", &["-H", &bearer]).status(), "200");

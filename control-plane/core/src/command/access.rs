@@ -5,7 +5,7 @@ use proto::id::PopId;
 use proto::raft::{CreateApiToken, CreateToken, RecordReads, RedeemToken};
 
 use super::{Check, bounded, label, text};
-use crate::access::{VERBS, is_group_name, is_user_name};
+use crate::access::{GATEWAY, VERBS, is_group_name, is_user_name};
 use crate::state::api_tokens::{GROUPS_MAX, ttl_ms_max};
 
 /// A role fills these in where its patterns name them.
@@ -92,6 +92,8 @@ fn check_group(field: &str, name: &str) -> Check {
     Err(format!("{field} has the group {name:?}: use up to 64 letters, digits, spaces and @.-_+:"))
 }
 
+const CREATORS_BYTES_MAX: usize = 512;
+
 pub(super) fn check_api_token(create: &CreateApiToken) -> Check {
     let token = create.token.as_ref().ok_or("token is missing")?;
     let kind = token.kind();
@@ -100,6 +102,15 @@ pub(super) fn check_api_token(create: &CreateApiToken) -> Check {
         Some(("user", name)) => check_user(name)?,
         Some(("service", name)) if kind == ApiTokenKind::Program => label("principal", name)?,
         _ => return Err("principal must be user/NAME or, for a program, service/NAME".into()),
+    }
+    // Its holder could create a session for any user.
+    if token.principal == GATEWAY {
+        return Err(format!("principal {GATEWAY} is the gateway's: choose another name"));
+    }
+    if token.created_by.len() > CREATORS_BYTES_MAX {
+        return Err(
+            "token descends from too many other tokens: create it with a certificate".into()
+        );
     }
     if token.groups.len() > GROUPS_MAX {
         return Err(format!("groups has {} entries: at most {GROUPS_MAX}", token.groups.len()));

@@ -119,9 +119,9 @@ impl<S: Store> State<S> {
             let message = format!("{} is not bound to {}", binding.principal, binding.role_id);
             return refuse(Reason::NotFound, message);
         }
-        if binding.role_id == ADMIN && policy.bindings_of(ADMIN) == 1 {
+        if policy.is_last_admin(binding) {
             let message = "this is the last binding to role admin, without which nobody could \
-                           grant roles: bind another principal to it first";
+                           grant roles: bind another operator to it first";
             return refuse(Reason::InUse, message);
         }
         let binding = Binding { built_in: false, ..binding.clone() };
@@ -233,6 +233,7 @@ mod tests {
         assert_eq!(reason(apply(&mut s, "3", Kind::Unbind(all))), None);
         assert!(s.policy().check("operator/bob", "read", "trunks/a").is_none());
         assert!(s.policy().check("operator/anna", "read", "trunks/a").is_some());
+        assert_eq!(reason(apply(&mut s, "5", Kind::Bind(binding("group/sre", ADMIN)))), None);
         let last = Kind::Unbind(binding("operator/anna", ADMIN));
         assert_eq!(reason(apply(&mut s, "4", last)), Some(Reason::InUse));
     }

@@ -17,6 +17,8 @@ const PROGRAMS_MAX: usize = 1_000;
 const SESSIONS_MAX: usize = 5_000;
 /// A further login ends the oldest, so that one person cannot lock the others out.
 const SESSIONS_PER_USER: usize = 20;
+/// Separates the principals in `created_by`, the latest first.
+const VIA: &str = " via ";
 
 /// Returns the longest life of a kind of token, in milliseconds and in words.
 pub const fn ttl_ms_max(kind: ApiTokenKind) -> Option<(u64, &'static str)> {
@@ -58,11 +60,17 @@ impl<S: Store> State<S> {
             return refuse(Reason::NotFound, "this login link was used already or has expired");
         }
         let requested = create.token.clone().unwrap_or_default();
+        // The request has the creators of the token that authenticated it.
+        let created_by = match (&login, requested.created_by.as_str()) {
+            (Some(login), _) => login.created_by.clone(),
+            (None, "") => by.to_owned(),
+            (None, earlier) => format!("{by}{VIA}{earlier}"),
+        };
         let token = ApiToken {
             token_id: token_id(&requested.secret_sha256),
             created_ms: now_ms,
             expires_ms: now_ms.saturating_add(create.ttl_ms),
-            created_by: login.as_ref().map_or(by, |login| &login.created_by).into(),
+            created_by,
             ..requested
         };
         if self.tables.contains::<ApiToken>(&token.token_id) {
@@ -97,12 +105,13 @@ impl<S: Store> State<S> {
         Ok(outcome::Kind::Done(Done {}))
     }
 
-    /// Deletes the tokens of a revoked principal, and those that it made: either would let a thief back in.
+    /// Deletes the tokens of a revoked principal, and all that descend from it: any would let a thief back in.
     pub(super) fn revoke_api_tokens_of(&mut self, revoked: &str) {
         let covers = |principal: &str| {
             principal == revoked || (revoked == "user/*" && principal.starts_with("user/"))
         };
-        let is_ended = |token: &ApiToken| covers(&token.principal) || covers(&token.created_by);
+        let is_ended =
+            |token: &ApiToken| covers(&token.principal) || token.created_by.split(VIA).any(covers);
         let ended: Vec<_> = self.api_tokens().filter(is_ended).collect();
         ended.iter().for_each(|token| self.tables.delete::<ApiToken>(&token.token_id));
     }

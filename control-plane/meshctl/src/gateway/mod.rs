@@ -80,13 +80,14 @@ pub(crate) fn router<F: Future<Output = Result<Mesh, Problem>> + Send + 'static>
     let permits = Arc::new(Semaphore::new(REQUESTS_MAX));
     let admit = move |mut request: Request, next: Next| {
         let mesh = authenticate(request.headers().clone());
-        let permit = permits.clone().try_acquire_owned();
+        let permits = permits.clone();
         async move {
-            let _permit = permit.map_err(|_| {
+            // Without a quorum, an unknown token waits long, and must not hold a permit meanwhile.
+            let mesh = mesh.await?;
+            let _permit = permits.try_acquire_owned().map_err(|_| {
                 let detail = format!("this gateway is handling {REQUESTS_MAX} requests");
                 Problem::new(StatusCode::TOO_MANY_REQUESTS, "OVERLOADED", detail, "retry later")
             })?;
-            let mesh = mesh.await?;
             request.extensions_mut().insert(mesh);
             Ok::<_, Problem>(next.run(request).await)
         }

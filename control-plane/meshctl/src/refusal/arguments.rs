@@ -226,7 +226,7 @@ mod tests {
     #[test]
     fn every_field_that_the_control_plane_validates_has_an_argument() {
         // Set by nodes, computed by meshctl, or keys in a menu file.
-        let internal = "action first_admin key_sha256 overlay_address phone_addresses \
+        let internal = "action changes first_admin key_sha256 overlay_address phone_addresses \
                         secret_sha256 sip_addresses version \
                         language languages lookup play step steps voicemail";
         let checks = "address at_most bounded country credentials host label sha256 text unique";

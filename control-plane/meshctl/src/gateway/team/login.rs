@@ -84,6 +84,13 @@ impl Team {
     }
 
     fn with_token(&self, token: &str) -> Result<Mesh, Problem> {
+        // An oversized header would end the connection to a node, which all requests share.
+        let digits = token.strip_prefix("vxa1-").unwrap_or_default();
+        if digits.len() != 64 || !digits.bytes().all(|b| b.is_ascii_hexdigit()) {
+            let detail = "this token is not vxa1- followed by 64 hexadecimal digits";
+            let fix = "send the token as meshctl printed it";
+            return Err(Problem::new(StatusCode::UNAUTHORIZED, "API_TOKEN_INVALID", detail, fix));
+        }
         self.mesh.with_token(token).map_err(|_| not_logged_in())
     }
 
