@@ -52,6 +52,7 @@ mod tls;
 mod trunk_test;
 mod units;
 mod verbs;
+mod views;
 mod voice;
 
 use std::future::Future;
