@@ -14,7 +14,7 @@ import {
 import { type Reply, request } from "./api";
 import { count, plural, sum, words } from "./format";
 import { CallLink, closeDialog, Failure, Loaded } from "./page";
-import { LIVE, ONCE, useAction, useOverview, useQuery } from "./query";
+import { LIVE, ONCE, useAction, useQuery } from "./query";
 
 export type Preview = Reply<"GET /v1/drills/preview">;
 
@@ -127,37 +127,44 @@ function Obstacles({ obstacles }: Preview) {
   ));
 }
 
+/** Follows a POP's drain. A count of calls is final only once the POP has seen the order. */
+function useDrain(id: string) {
+  const { data, error } = useQuery("GET /v1/pops", { consistency: "local" });
+  const entry = data?.pops.find((entry) => entry.pop?.pop_id === id);
+  const hasBegun = !!entry?.pop?.draining;
+  const isLost = !!entry && (!entry.alive || !!entry.pop?.fenced);
+  const left = entry?.calls ?? 0;
+  const peak = useRef(0);
+  peak.current = hasBegun ? Math.max(peak.current, left) : left;
+  // The first list that shows the order is at least as new as the order, whoever gave it.
+  const ordered = useRef<number | undefined>(undefined);
+  ordered.current = hasBegun ? (ordered.current ?? data?.header?.revision) : undefined;
+  const hasSeenOrder = !!entry && !!ordered.current && entry.view_revision >= ordered.current;
+  const isDone = hasSeenOrder && left === 0 && !isLost;
+  return { hasBegun, isDone, isLost, left, peak: peak.current, error };
+}
+
 export function DrainDialog({ id }: { id: string }) {
-  const pop = useOverview().data?.pops.find((pop) => pop.id === id);
-  const hasBegun = pop?.state === "draining" || pop?.state === "drained";
+  const { hasBegun, isDone, isLost, left, peak, error } = useDrain(id);
   const preview = useQuery(
     "GET /v1/drills/preview",
     { pop: id },
-    pop?.state === "draining" ? LIVE : ONCE,
+    hasBegun && !isDone ? LIVE : ONCE,
   );
-  const left = pop?.calls ?? 0;
-  const peak = useRef(0);
-  peak.current = hasBegun ? Math.max(peak.current, left) : left;
-  const verb = hasBegun ? "uncordon" : "drain";
-  const action = () => request(`POST /v1/pops/{pop_id}/${verb}`, { pop_id: id });
-  const progress =
-    pop?.state === "drained" ? (
-      <Status tone="ok" word={`${id} carries no calls, and can be taken down`} />
-    ) : (
-      <Status
-        tone="busy"
-        word={`Draining: ${count(left)} of ${plural(peak.current, "call")} left`}
-      />
-    );
+  const action = () => request("POST /v1/pops/{pop_id}/drain", { pop_id: id });
+  const progress = isDone ? (
+    <Status tone="ok" word={`${id} carries no calls, and can be taken down`} />
+  ) : (
+    <Status tone="busy" word={`Draining: ${count(left)} of ${plural(peak, "call")} left`} />
+  );
   return (
     <Confirm
       title={`Drain ${id}`}
-      verb={words(verb)}
-      kind={hasBegun ? "" : "primary"}
-      command={shell`meshctl pops ${verb} ${id}`}
+      verb="Drain"
+      command={shell`meshctl pops drain ${id}`}
       action={action}
       staysOpen
-      disabled={!hasBegun && !preview.data && !preview.error}
+      disabled={hasBegun || (!preview.data && !preview.error)}
     >
       <div class="stack progress" role="status">
         {hasBegun ? (
@@ -168,10 +175,12 @@ export function DrainDialog({ id }: { id: string }) {
             those that cannot move stay until they end.
           </p>
         )}
-        {hasBegun && <Meter share={peak.current ? 1 - left / peak.current : 1} />}
-        {pop?.state === "lost" && <Status tone="danger" word={`${id} is lost`} />}
+        {hasBegun && <Meter share={peak ? 1 - left / peak : 1} />}
+        {hasBegun && <p class="secondary">To undo the drain, choose Uncordon on the POP’s page.</p>}
+        {isLost && <Status tone="danger" word={`${id} is lost`} />}
       </div>
-      {pop?.state !== "drained" && (
+      <Failure error={error} />
+      {!isDone && (
         <Loaded query={preview} what="the preview">
           {(data) => {
             const staying = sum(data.obstacles.map((each) => each.calls));

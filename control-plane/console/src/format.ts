@@ -38,7 +38,9 @@ export function span(ms: number): string {
   const s = Math.max(0, Math.floor(ms / 1000));
   if (s < 120) return `${s} s`;
   if (s < 7200) return `${Math.floor(s / 60)} min`;
-  return s < 172_800 ? `${Math.floor(s / 3600)} h` : `${count(Math.floor(s / 86_400))} days`;
+  if (s < 172_800) return `${Math.floor(s / 3600)} h`;
+  const days = Math.floor(s / 86_400);
+  return days < 730 ? `${days} days` : `${count(Math.floor(days / 365))} years`;
 }
 
 /** Formats a moment, with its date unless that is today's. */

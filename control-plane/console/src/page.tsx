@@ -2,7 +2,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { Button, Callout, type Children, Empty, Icon, Status } from "ui";
 import type { Missing, Problem } from "./api";
-import { list, moment, span } from "./format";
+import { list, moment, percent, span } from "./format";
 import { ONCE, type Query } from "./query";
 import { Store, url } from "./router";
 import { Search } from "./search";
@@ -120,8 +120,7 @@ export const Incomplete = ({ missing }: { missing?: Missing }) =>
     <Callout tone="warn">
       <b>This may be incomplete.</b>{" "}
       <span class="secondary">
-        {list(missing.map((each) => each.node))} did not answer
-        {missing.length > 1 ? "." : `: ${missing[0].error}`}
+        {list(missing.map(({ node, error }) => `${node} (${error})`))} did not answer.
       </span>
     </Callout>
   );
@@ -164,9 +163,11 @@ export function Loaded<T extends object>({ query, what, showsMissing, children }
   );
 }
 
+export const isAppNode = (id: string) => id.endsWith("--apps");
+
 /** A link to a POP. An application node has no page, so its name leads to its findings. */
 export const PopLink = ({ id }: { id: string }) => (
-  <a class="name" href={id.endsWith("--apps") ? url`/findings?subject=${id}` : url`/pops/${id}`}>
+  <a class="name" href={isAppNode(id) ? url`/findings?subject=${id}` : url`/pops/${id}`}>
     {id}
   </a>
 );
@@ -206,8 +207,11 @@ export function Figure(props: {
   );
 }
 
+/** The props of a `Figure` that shows a share of 1. */
+export const share = (value: number | null) => ({ value: percent(value)?.slice(0, -1), unit: "%" });
+
 /** Options of a `Select` that offers some names, or none of them. */
-export const anyOf = (any: string, names: string[] = []) => ({
+export const anyOf = (any: string, names: string[]) => ({
   "": any,
   ...Object.fromEntries(names.map((name) => [name, name])),
 });

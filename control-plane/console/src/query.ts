@@ -6,6 +6,8 @@ import { type Api, asProblem, type Problem, type Reply, request, target } from "
 export const LIVE = 2000;
 export const SLOW = 10_000;
 export const ONCE = Number.POSITIVE_INFINITY;
+/** How long to keep asking for a call that is between two POPs. Each request searches their disks. */
+export const FAILOVER_WAIT_MS = 60_000;
 
 /** The last good response, and the failure since then, if any. */
 export interface Query<T> {
@@ -32,8 +34,10 @@ class Poller {
 
   schedule() {
     clearTimeout(this.timer);
+    const status = this.result.error?.status ?? 0;
+    const isGone = status === 404 && Date.now() - this.result.updatedAt > FAILOVER_WAIT_MS;
     // Asking again would not help, and every denial adds a row to the audit log.
-    const isRefused = [400, 401, 403, 404].includes(this.result.error?.status ?? 0);
+    const isRefused = isGone || [400, 401, 403].includes(status);
     const interval = Math.min(...[...this.subscribers].map((each) => each.interval));
     if (this.inFlight || document.hidden || isRefused || interval === ONCE) return;
     this.timer = setTimeout(() => this.refresh(), this.endedAt + interval - Date.now());
@@ -121,6 +125,7 @@ export function useQuery<K extends keyof Api>(
 }
 
 export const useOverview = (interval = LIVE) => useQuery("GET /v1/overview", {}, interval);
+export const usePopIds = () => useOverview(SLOW).data?.pops.map((pop) => pop.id) ?? [];
 
 /** Runs one action at a time, and remembers its failure. */
 export function useAction() {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Call } from "../src/api";
-import { type Leg, ladder, lifetime, roundUp } from "../src/call/layout";
+import type { Call, Pop } from "../src/api";
+import { type Leg, ladder, lifetime, mergeFailovers, roundUp } from "../src/call/layout";
 
 const START = 1_000_000;
 
@@ -110,6 +110,26 @@ test("a lost POP keeps its lane, its messages are shown as missing, and the fail
   const failover = rows.findIndex((row) => row.kind === "failover");
   assert.deepEqual(lifetime(rows, "fra1"), { joins: -1, leaves: failover });
   assert.deepEqual(lifetime(rows, "lon1"), { joins: failover, leaves: -1 });
+});
+
+test("both legs that move together are one failover, and a later move is another", () => {
+  const move = (side: Leg["side"], at_ms: number) => ({
+    side,
+    from: "fra1",
+    to: "lon1",
+    at_ms,
+    reason: null,
+  });
+  const moves = [move("caller", 1000), move("caller", 60_000), move("callee", 1020)];
+  assert.deepEqual(
+    mergeFailovers(moves).map((failover) => failover.legs),
+    ["both legs", "the caller’s leg"],
+  );
+});
+
+test("a lost POP has the city that the mesh knows", () => {
+  const fra1 = { id: "fra1", location: { city: "Frankfurt" } } as Pop;
+  assert.equal(ladder(LOST, "both", [fra1]).lanes[1]?.note, "Frankfurt");
 });
 
 test("one side alone has none of the other's lanes and rows", () => {

@@ -1,6 +1,7 @@
 import { Card, Command, Empty, Scroll, Segmented, Sized, shell } from "ui";
 import type { Call } from "../api";
 import { plural, preciseClock } from "../format";
+import { SLOW, useOverview } from "../query";
 import { useParam } from "../router";
 import { type Lane, ladder, lifetime, type Row, startOf } from "./layout";
 
@@ -129,7 +130,7 @@ function Diagram({
 
 export function Ladder({ call }: { call: Call }) {
   const [side, setSide] = useParam("side", "both");
-  const { lanes, rows } = ladder(call, side);
+  const { lanes, rows } = ladder(call, side, useOverview(SLOW).data?.pops);
   const start = startOf(call);
   const name = (key: string) => lanes.find((lane) => lane.key === key)?.title;
   const tools = (

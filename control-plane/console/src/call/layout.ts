@@ -1,9 +1,10 @@
 // The lanes and rows of a call's SIP ladder.
 import type { Tone } from "ui";
-import type { Call } from "../api";
+import type { Call, Pop } from "../api";
 import { list, plural } from "../format";
 
 export type Leg = Call["legs"][number];
+type Failover = Call["failovers"][number];
 type Message = Leg["messages"][number];
 
 export interface Lane {
@@ -43,6 +44,25 @@ const PHRASES: Record<number, string> = {
 };
 /** How long after an answer or a failover an ACK still belongs to it. */
 const ACK_WINDOW_MS = 5000;
+/** How far apart the moves of both legs may be within one failover. */
+const FAILOVER_WINDOW_MS = 10_000;
+
+/** Combines the moves of both legs between the same POPs into one failover. */
+export function mergeFailovers(moves: Failover[]): (Failover & { legs: string })[] {
+  const merged: (Failover & { legs: string })[] = [];
+  for (const move of moves) {
+    const other = merged.find(
+      ({ from, to, side, at_ms }) =>
+        from === move.from &&
+        to === move.to &&
+        side !== move.side &&
+        Math.abs((at_ms ?? 0) - (move.at_ms ?? 0)) < FAILOVER_WINDOW_MS,
+    );
+    if (other) other.legs = "both legs";
+    else merged.push({ ...move, legs: `the ${move.side}’s leg` });
+  }
+  return merged;
+}
 
 export const messageText = ({ status, method }: Message) =>
   status ? `${status} ${PHRASES[status] ?? method}` : method;
@@ -89,7 +109,7 @@ function messageRows(leg: Leg): Row[] {
 }
 
 /** Returns the POPs in the order in which the caller's audio passes them, between the two peers. */
-function lanesOf(call: Call, legs: Leg[]): Lane[] {
+function lanesOf(legs: Leg[], mesh: Pop[]): Lane[] {
   const on = (side: string) => legs.filter((leg) => leg.side === side);
   const peers = (side: string) =>
     on(side).flatMap((leg) => leg.messages.map((message) => peerLane(leg, message)));
@@ -97,7 +117,10 @@ function lanesOf(call: Call, legs: Leg[]): Lane[] {
   const popLane = (key: string) => ({
     key,
     title: key,
-    note: call.legs.find((leg) => leg.pop === key)?.city ?? "POP",
+    note:
+      legs.find((leg) => leg.pop === key)?.city ??
+      mesh.find((pop) => pop.id === key)?.location?.city ??
+      "POP",
   });
   const all = [
     ...peers("caller"),
@@ -131,10 +154,10 @@ function mediaRows(call: Call, rows: Row[], across: Pick<Row, "from" | "to">): R
 }
 
 /** Lays out the legs of one side, or of "both". */
-export function ladder(call: Call, side: string): { lanes: Lane[]; rows: Row[] } {
+export function ladder(call: Call, side: string, mesh: Pop[] = []): { lanes: Lane[]; rows: Row[] } {
   const isShown = (each: { side: string }) => side === "both" || each.side === side;
   const legs = call.legs.filter(isShown);
-  const lanes = lanesOf(call, legs);
+  const lanes = lanesOf(legs, mesh);
   const across = { from: lanes[0]?.key ?? "", to: lanes.at(-1)?.key ?? "" };
   const start = startOf(call);
   const gaps = call.gaps.filter(isShown).map(
@@ -156,18 +179,14 @@ export function ladder(call: Call, side: string): { lanes: Lane[]; rows: Row[] }
         text: `${plural(leg.omitted, "message")} at ${leg.pop} not kept`,
       };
     });
-  const failovers = call.failovers.filter(isShown).map(({ from, to, side, at_ms }): Row => {
-    const first = legs.find((leg) => leg.pop === to && leg.moved_from === from && leg.side === side)
-      ?.messages[0]?.at_ms;
-    const at = Math.min(at_ms ?? first ?? start, first ?? Number.POSITIVE_INFINITY);
-    return {
-      kind: "failover",
-      at,
-      from,
-      to,
-      text: `Failover: ${to} takes the ${side}’s leg`,
-      isFailover: true,
-    };
+  const failovers = mergeFailovers(call.failovers.filter(isShown)).map((move): Row => {
+    const { from, to } = move;
+    const moved = legs.filter((leg) => leg.pop === to && leg.moved_from === from);
+    const firsts = moved.flatMap((leg) => leg.messages[0]?.at_ms ?? []);
+    const time = move.at_ms ?? firsts[0] ?? start;
+    const at = Math.min(time, ...firsts.filter((first) => first > time - FAILOVER_WINDOW_MS));
+    const text = `Failover: ${to} takes ${move.legs}`;
+    return { kind: "failover", at, from, to, text, isFailover: true };
   });
   const byTime = (a: Row, b: Row) => a.at - b.at;
   const rows = [...gaps, ...failovers, ...legs.flatMap(messageRows), ...omissions].sort(byTime);

@@ -1,4 +1,4 @@
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import {
   Badge,
   Button,
@@ -15,12 +15,12 @@ import { type Call, send } from "../api";
 import { clock, decimal, moment, percent, plural, seconds, words } from "../format";
 import { Failure, Loaded, More, Page, PopLink } from "../page";
 import { talkTime } from "../pages/calls";
-import { FindingSummary } from "../pages/findings";
-import { LIVE, ONCE, useAction, useQuery } from "../query";
+import { FindingList } from "../pages/findings";
+import { FAILOVER_WAIT_MS, LIVE, ONCE, useAction, useQuery } from "../query";
 import { url } from "../router";
 import { callState } from "../status";
 import { Ladder } from "./ladder";
-import { type Leg, startOf } from "./layout";
+import { type Leg, mergeFailovers, startOf } from "./layout";
 import { Quality } from "./quality";
 
 const REASONS: Record<string, string> = {
@@ -57,7 +57,7 @@ function Subject({ call, mos, post_dial_delay_ms, failovers }: Call) {
           </h2>
           <Badge {...callState(call)} />
           {failovers.length > 0 && (
-            <Badge tone="busy" word={plural(failovers.length, "failover")} />
+            <Badge tone="busy" word={plural(mergeFailovers(failovers).length, "failover")} />
           )}
         </div>
         <p class="muted">{story.filter(Boolean).join(" ")}</p>
@@ -67,23 +67,25 @@ function Subject({ call, mos, post_dial_delay_ms, failovers }: Call) {
   );
 }
 
+const VERDICTS: Partial<Record<Call["call"]["state"], string>> = {
+  talking: "The call survived a failover.",
+  completed: "The call survived a failover.",
+  failed: "The call moved, and then failed.",
+};
+
 function Failovers(call: Call) {
-  const hasFailed = call.call.state === "failed";
-  const sentence = ({ from, to, side, reason, at_ms }: Call["failovers"][number]) => {
+  const { state } = call.call;
+  const sentences = mergeFailovers(call.failovers).map(({ from, to, legs, reason, at_ms }) => {
     const when = at_ms ? ` at ${clock(at_ms - startOf(call))}` : "";
     const cause = REASONS[reason ?? ""];
-    const isBoth = call.failovers.some(
-      (other) => other.from === from && other.to === to && other.side !== side,
-    );
-    const legs = isBoth ? "both legs" : `the ${side}’s leg`;
     return cause
-      ? `${from} ${cause}, so ${to} took ${legs}${when}. `
-      : `${to} took ${legs} from ${from}${when}. `;
-  };
+      ? `${from} ${cause}, so ${to} took ${legs}${when}.`
+      : `${to} took ${legs} from ${from}${when}.`;
+  });
   return (
-    <Callout tone={hasFailed ? "warn" : "busy"} icon="shield">
-      <b>{hasFailed ? "The call moved, and then failed." : "The call survived a failover."}</b>{" "}
-      <span class="secondary">{[...new Set(call.failovers.map(sentence))]}</span>
+    <Callout tone={state === "failed" ? "warn" : "busy"} icon="shield">
+      <b>{VERDICTS[state] ?? "The call moved, and its outcome is unknown."}</b>{" "}
+      <span class="secondary">{sentences.join(" ")}</span>
     </Callout>
   );
 }
@@ -101,7 +103,23 @@ function outcome(leg: Leg, call: Call): State {
   };
 }
 
+type LegRow = Call["gaps"][number] & Partial<Leg> & { outcome: State };
+
+/** Returns the legs, and those that no POP reports but a later one took over. */
+function legRows(call: Call): LegRow[] {
+  const unreported = call.gaps.filter(
+    ({ side, pop, until_ms }) =>
+      !call.legs.some((leg) => leg.side === side && leg.pop === pop && leg.until_ms === until_ms),
+  );
+  const rows: LegRow[] = [
+    ...unreported.map((gap): LegRow => ({ ...gap, outcome: { tone: "warn", word: "Taken over" } })),
+    ...call.legs.map((leg) => ({ ...leg, outcome: outcome(leg, call) })),
+  ];
+  return rows.sort((a, b) => b.side.localeCompare(a.side) || (a.from_ms ?? 0) - (b.from_ms ?? 0));
+}
+
 function Legs(call: Call) {
+  const rows = legRows(call);
   const { pop_in, pop_out } = call.call;
   const time = (at: number | null) => (at ? clock(at - startOf(call)) : "");
   const path = pop_in && pop_out && pop_in !== pop_out && (
@@ -111,11 +129,11 @@ function Legs(call: Call) {
     <Card title="Legs" tools={path}>
       <Table
         label="Legs"
-        rows={call.legs}
-        id={(leg) => call.legs.indexOf(leg)}
+        rows={rows}
+        id={(leg) => rows.indexOf(leg)}
         columns={{
           Side: (leg) => (
-            <span class="medium" title={`SIP Call-ID ${leg.sip_call_id}`}>
+            <span class="medium" title={leg.sip_call_id && `SIP Call-ID ${leg.sip_call_id}`}>
               {words(leg.side)}
             </span>
           ),
@@ -127,7 +145,7 @@ function Legs(call: Call) {
           ),
           "#MOS": (leg) => decimal(leg.mos),
           "#Loss": (leg) => percent(leg.loss),
-          Outcome: (leg) => <Status {...outcome(leg, call)} />,
+          Outcome: (leg) => <Status {...leg.outcome} />,
         }}
       />
     </Card>
@@ -148,7 +166,11 @@ export function CallPage({ id }: { id: string }) {
   const [hasEnded, setHasEnded] = useState(false);
   const query = useQuery("GET /v1/calls/{call_id}", { call_id: id }, hasEnded ? ONCE : LIVE);
   const isOver = !!query.data && callState(query.data.call).tone !== "busy";
-  if (isOver !== hasEnded) setHasEnded(isOver);
+  const isMoving = query.data?.call.state === "moved";
+  useEffect(() => {
+    const timer = setTimeout(() => setHasEnded(isOver), isMoving ? FAILOVER_WAIT_MS : 0);
+    return () => clearTimeout(timer);
+  }, [isOver, isMoving]);
   const save = useAction();
   const tools = (
     <div class="row call-tools">
@@ -175,11 +197,7 @@ export function CallPage({ id }: { id: string }) {
                 <Legs {...call} />
                 {call.findings.length > 0 && (
                   <Card title="Findings" note="Of this call and its trunks">
-                    <ol class="findings">
-                      {call.findings.map((each) => (
-                        <FindingSummary key={each.code + each.place} finding={each} />
-                      ))}
-                    </ol>
+                    <FindingList findings={call.findings} />
                   </Card>
                 )}
               </div>

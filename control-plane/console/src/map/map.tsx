@@ -72,7 +72,9 @@ function connect(markers: PopMarker[], links: Link[]): Line[] {
 function chipText({ link }: Line, measure: string): string | undefined {
   if (measure === "latency") return millis(link.rtt_ms);
   if (measure !== "loss" && !link.degraded) return undefined;
-  return link.loss || !link.degraded ? `${percent(link.loss ?? 0)} loss` : "Degraded";
+  if (!link.path) return "No path";
+  // The loss is that of the detour, and says nothing about the direct path.
+  return link.path.startsWith("via ") ? "Rerouted" : `${percent(link.loss ?? 0)} loss`;
 }
 
 /** Returns the two lines that explain a marker with lost POPs. */

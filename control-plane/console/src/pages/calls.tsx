@@ -15,10 +15,10 @@ import {
 import type { Call } from "../api";
 import { clock, moment, plural, words } from "../format";
 import { anyOf, CallLink, Loaded, Page, PopLink, TrunkLink } from "../page";
-import { LIVE, ONCE, SLOW, useOverview, useQuery } from "../query";
+import { LIVE, ONCE, usePopIds, useQuery } from "../query";
 import { privateSearch, useParam, useStore } from "../router";
 import { callState } from "../status";
-import { useTrunks } from "./trunks";
+import { useTrunkIds } from "./trunks";
 
 const LIMIT = 100;
 const PERIODS = { "": "Any time", "10m": "Last 10 minutes", "1h": "Last hour", "24h": "Last day" };
@@ -99,8 +99,8 @@ export function CallsPage() {
     },
     live ? LIVE : ONCE,
   );
-  const pops = useOverview(SLOW).data?.pops.map((pop) => pop.id);
-  const trunks = useTrunks().data?.trunks.map((trunk) => trunk.trunk_id ?? "");
+  const pops = usePopIds();
+  const trunks = useTrunkIds();
   const flags = [
     q && shell` ${q}`,
     trunk && shell` --trunk ${trunk}`,

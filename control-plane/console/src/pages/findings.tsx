@@ -2,9 +2,9 @@ import { Card, Command, Empty, Properties, Segmented, Select, shell } from "ui";
 import type { Finding } from "../api";
 import { plural, span, words } from "../format";
 import { anyOf, CallLink, Loaded, Page, PopLink, TrunkLink } from "../page";
-import { SLOW, useOverview, useQuery } from "../query";
+import { usePopIds, useQuery } from "../query";
 import { url, useParam } from "../router";
-import { useTrunks } from "./trunks";
+import { useTrunkIds } from "./trunks";
 
 /** A command that changes something is offered only beside the words that say when to use it. */
 const READ_ONLY_COMMAND = /^meshctl \S+ (explain|show|list)\b/;
@@ -19,13 +19,13 @@ function splitFix(fix: string) {
   return { text, command };
 }
 
-export const NoFindings = () => (
+const NoFindings = () => (
   <Empty icon="check" tone="ok" title="No findings">
     <p>The doctor found nothing wrong at the nodes that answered.</p>
   </Empty>
 );
 
-export function FindingSummary({ finding }: { finding: Finding }) {
+function FindingSummary({ finding }: { finding: Finding }) {
   const { command } = splitFix(finding.fix);
   const subject = finding.trunk ?? finding.node;
   return (
@@ -46,6 +46,17 @@ export function FindingSummary({ finding }: { finding: Finding }) {
     </li>
   );
 }
+
+export const FindingList = ({ findings }: { findings: Finding[] }) =>
+  findings.length === 0 ? (
+    <NoFindings />
+  ) : (
+    <ol class="findings">
+      {findings.map((each) => (
+        <FindingSummary key={each.code + each.place} finding={each} />
+      ))}
+    </ol>
+  );
 
 /** Renders the paragraphs and code of a section of the manual. Links become their text. */
 function Runbook({ markdown }: { markdown: string }) {
@@ -124,8 +135,8 @@ export function FindingsPage() {
   const [subject, setSubject] = useParam("subject");
   const [since, setSince] = useParam("since", "10m");
   const query = useQuery("GET /v1/findings", { subject, since });
-  const pops = useOverview(SLOW).data?.pops.map((pop) => pop.id) ?? [];
-  const trunks = useTrunks().data?.trunks.map((trunk) => trunk.trunk_id ?? "") ?? [];
+  const pops = usePopIds();
+  const trunks = useTrunkIds();
   return (
     <Page
       title="Findings"

@@ -1,18 +1,20 @@
 import { Badge, Card, type State, Status } from "ui";
 import type { Overview } from "../api";
-import { count, list, percent, plural, span, sum } from "../format";
+import { count, list, plural, span, sum } from "../format";
 import { ChaosPanel } from "../lab";
 import { MeshMap } from "../map/map";
-import { Figure, Loaded, More, Page } from "../page";
+import { Figure, Loaded, More, Page, share } from "../page";
 import { useOverview, useQuery } from "../query";
 import { worstFirst } from "../status";
 import { quorumState } from "./control-plane";
-import { FindingSummary, NoFindings } from "./findings";
+import { FindingList } from "./findings";
 import { PopTable } from "./pops";
 
 const MAX_SAMPLES = 90;
 const MAX_POPS = 5;
 const MAX_FINDINGS = 4;
+/** For this long after a POP falls silent, no POP may be counting its calls. */
+const TAKEOVER_MS = 8000;
 
 /** The totals that this tab has seen, oldest first. */
 const samples: Overview["totals"][] = [];
@@ -33,37 +35,44 @@ function Sparkline({ of }: { of: keyof Overview["totals"] }) {
   );
 }
 
-function Figures({ totals, pops, control, seconds }: Overview) {
-  if (samples.at(-1) !== totals && samples.push(totals) > MAX_SAMPLES) samples.shift();
+function standbyNote({ totals, pops }: Overview) {
+  if (totals.unguarded > 0)
+    return <Status tone="warn" word={`${plural(totals.unguarded, "leg")} without standby`} />;
+  if (pops.some((pop) => pop.state !== "lost" && pop.unguarded === null))
+    return "Not all POPs answered";
+  return totals.calls > 0 ? "All have a standby POP" : "None in progress";
+}
+
+function Figures(overview: Overview) {
+  const { totals, pops, control, seconds } = overview;
+  const isFailingOver = pops.some(
+    ({ state, calls, silent_ms }) =>
+      state === "lost" && calls > 0 && silent_ms !== null && silent_ms < TAKEOVER_MS,
+  );
+  const isNew = !isFailingOver && samples.at(-1) !== totals;
+  if (isNew && samples.push(totals) > MAX_SAMPLES) samples.shift();
+  const calls = Math.max(totals.calls, samples.at(-1)?.calls ?? 0);
   const lost = pops.filter((pop) => pop.state === "lost").length;
   const cordoned = pops.filter((pop) => pop.cordoned && pop.state !== "lost").length;
   const serving = pops.filter((pop) => pop.state === "serving").length;
   const unhealthy = pops.length - lost - cordoned - serving;
   return (
     <dl class="card figures">
-      <Figure name="Active calls" value={count(totals.calls)} chart={<Sparkline of="calls" />}>
-        {totals.unguarded > 0 ? (
-          <Status tone="warn" word={`${plural(totals.unguarded, "leg")} without standby`} />
-        ) : totals.calls > 0 ? (
-          "All have a standby POP"
+      <Figure name="Active calls" value={count(calls)} chart={<Sparkline of="calls" />}>
+        {calls > totals.calls ? (
+          <Status tone="busy" word="Before the failover" />
         ) : (
-          "None in progress"
+          standbyNote(overview)
         )}
       </Figure>
       <Figure
         name="Answer ratio"
-        value={percent(totals.answer_ratio)?.slice(0, -1)}
-        unit="%"
+        {...share(totals.answer_ratio)}
         chart={<Sparkline of="answer_ratio" />}
       >
         {plural(totals.attempts, "attempt")} in {span(seconds * 1000)}
       </Figure>
-      <Figure
-        name="Good audio"
-        value={percent(totals.good_audio)?.slice(0, -1)}
-        unit="%"
-        chart={<Sparkline of="good_audio" />}
-      >
+      <Figure name="Good audio" {...share(totals.good_audio)} chart={<Sparkline of="good_audio" />}>
         MOS of 3.6 or better
       </Figure>
       <Figure name="POPs serving" value={serving} unit={` of ${pops.length}`}>
@@ -125,15 +134,7 @@ function Findings({ findings, missing }: Overview) {
       tools={<More href="/findings">View all</More>}
       footer={footer}
     >
-      {findings.length === 0 ? (
-        <NoFindings />
-      ) : (
-        <ol class="findings">
-          {findings.slice(0, MAX_FINDINGS).map((finding) => (
-            <FindingSummary key={finding.code + finding.place} finding={finding} />
-          ))}
-        </ol>
-      )}
+      <FindingList findings={findings.slice(0, MAX_FINDINGS)} />
     </Card>
   );
 }

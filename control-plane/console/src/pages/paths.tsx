@@ -1,20 +1,58 @@
-import { Card, type Columns, Command, Empty, Segmented, Select, Status, shell, Table } from "ui";
+import {
+  Callout,
+  Card,
+  type Columns,
+  Command,
+  Empty,
+  Segmented,
+  Select,
+  Status,
+  shell,
+  Table,
+} from "ui";
 import type { Link } from "../api";
 import { count, millis, percent, span, words } from "../format";
-import { anyOf, Loaded, More, Page, PopLink } from "../page";
-import { LIVE, ONCE, SLOW, useOverview, useQuery } from "../query";
+import { anyOf, isAppNode, Loaded, More, Page, PopLink } from "../page";
+import { LIVE, ONCE, useOverview, usePopIds, useQuery } from "../query";
 import { url, useParam } from "../router";
 import { reportedState } from "../status";
 
-const COLUMNS: Columns<Link> = {
+const REASONS: Record<string, string> = {
+  first: "It was the first path to respond.",
+  gone: "The previous path no longer exists.",
+  down: "The previous path stopped responding.",
+  drained: "The previous path was drained, or lost its BGP route.",
+  better: "It was better than the previous path.",
+  lossy: "The previous path lost too many packets.",
+  both: "Media had just moved, so both paths carried it.",
+  suspect: "The path did not respond in time, so packets were duplicated.",
+  some_loss: "The path lost a few packets, so they were sent twice.",
+  loss: "The path lost packets, so they were duplicated.",
+  shaky: "BGP changed the path’s route, so packets were duplicated.",
+  clean: "The path was good, so duplication stopped.",
+};
+
+/** Follows the lost POPs. A relayed path to one can still measure as good. */
+function useLostPops(): string[] {
+  const pops = useOverview().data?.pops ?? [];
+  return pops.filter((pop) => pop.state === "lost").map((pop) => pop.id);
+}
+
+const linkColumns = (lost: string[]): Columns<Link> => ({
   From: (link) => <PopLink id={link.from} />,
   To: (link) => <PopLink id={link.to} />,
   Status: (link) =>
-    link.degraded ? <Status tone="warn" word="Degraded" /> : <Status tone="ok" word="Good" />,
-  Path: (link) => link.path && <code>{link.path}</code>,
+    lost.includes(link.to) ? (
+      <Status tone="danger" word={`${link.to} is lost`} />
+    ) : link.degraded ? (
+      <Status tone="warn" word="Degraded" />
+    ) : (
+      <Status tone="ok" word="Good" />
+    ),
+  Path: ({ to, path }) => (path && !lost.includes(to) ? <code>{path}</code> : undefined),
   "#Calls": (link) => count(link.calls),
-  "#Round trip": (link) => millis(link.rtt_ms),
-  "#Loss": (link) => percent(link.loss),
+  "#Round trip": (link) => millis(lost.includes(link.to) ? null : link.rtt_ms),
+  "#Loss": (link) => percent(lost.includes(link.to) ? null : link.loss),
   "#Why": ({ from, to }) => (
     <More href={url`/paths?from=${from}&to=${to}`}>
       Explain
@@ -24,22 +62,39 @@ const COLUMNS: Columns<Link> = {
       </span>
     </More>
   ),
-};
+});
 
 export const LinkTable = (props: { links: Link[]; pageSize?: number }) => (
   <Table
     label="Links"
     rows={props.links}
     id={(link) => `${link.from} ${link.to}`}
-    columns={COLUMNS}
+    columns={linkColumns(useLostPops())}
     pageSize={props.pageSize}
     empty={<Empty icon="path" title="No links to show" />}
   />
 );
 
+/** The POP's sentences, which begin with its choice and what it would do next. */
+const Reasons = ({ sentences: [choice, next, ...rest] }: { sentences: string[] }) => (
+  <div class="padded reasons">
+    <p class="medium">{choice}</p>
+    <p class="secondary">{next}</p>
+    {rest.length > 0 && (
+      <details class="secondary">
+        <summary>Details and legend</summary>
+        {rest.map((sentence) => (
+          <p key={sentence}>{sentence}</p>
+        ))}
+      </details>
+    )}
+  </div>
+);
+
 function Explanation({ from, to }: { from: string; to: string }) {
   const [ago, setAgo] = useParam("ago");
   const query = useQuery("GET /v1/paths/{from}/{to}", { from, to, ago }, ago ? ONCE : LIVE);
+  const isLost = useLostPops().includes(to) && !ago;
   const tools = (
     <Segmented
       label="Time"
@@ -55,38 +110,39 @@ function Explanation({ from, to }: { from: string; to: string }) {
     <div class="split">
       <Card title={`From ${from} to ${to}`} tools={tools} footer={<Command text={command} />}>
         <Loaded query={query} what="this path">
-          {({ explain, paths, primary, copy }) => (
-            <>
-              {!ago && (
-                <div class="padded secondary">
-                  {explain.map((sentence) => (
-                    <p key={sentence}>{sentence}</p>
-                  ))}
-                </div>
-              )}
-              <Table
-                label="Candidate paths"
-                rows={paths}
-                id={(row) => row.path}
-                pageSize={10}
-                empty={<Empty icon="path" title="No measurements" />}
-                columns={{
-                  Path: (row) => (
-                    <span class="row">
-                      <code title={row.bgp.join("\n")}>{row.path}</code>
-                      {row.path === primary && <span class="tag">Carries calls</span>}
-                      {row.path === copy && <span class="tag">Carries copies</span>}
-                    </span>
-                  ),
-                  Status: (row) => <Status {...reportedState(row.state)} />,
-                  "#Round trip": (row) => millis(row.rtt_ms),
-                  "#Jitter": (row) => millis(row.jitter_ms),
-                  "#Loss": (row) => percent(row.loss),
-                  "#R factor": (row) => row.r_factor.toFixed(),
-                }}
-              />
-            </>
-          )}
+          {({ explain, paths, primary, copy }) =>
+            isLost ? (
+              <Callout tone="warn">
+                <b>{to} is lost,</b> so no path reaches it. Choose an earlier time to see the paths
+                before that.
+              </Callout>
+            ) : (
+              <>
+                {!ago && <Reasons sentences={explain} />}
+                <Table
+                  label="Candidate paths"
+                  rows={paths}
+                  id={(row) => row.path}
+                  pageSize={10}
+                  empty={<Empty icon="path" title="No measurements" />}
+                  columns={{
+                    Path: (row) => (
+                      <span class="row">
+                        <code title={row.bgp.join("\n")}>{row.path}</code>
+                        {row.path === primary && <span class="tag">Carries calls</span>}
+                        {row.path === copy && <span class="tag">Carries copies</span>}
+                      </span>
+                    ),
+                    Status: (row) => <Status {...reportedState(row.state)} />,
+                    "#Round trip": (row) => millis(row.rtt_ms),
+                    "#Jitter": (row) => millis(row.jitter_ms),
+                    "#Loss": (row) => percent(row.loss),
+                    "#R factor": (row) => row.r_factor.toFixed(),
+                  }}
+                />
+              </>
+            )
+          }
         </Loaded>
       </Card>
       <Card title="Changes" note="In the last hour">
@@ -104,7 +160,7 @@ function Explanation({ from, to }: { from: string; to: string }) {
                     </h3>
                     <span class="push small muted">{span(change.seconds_ago * 1000)} ago</span>
                   </div>
-                  <p>Reason: {words(change.why).toLowerCase()}</p>
+                  <p>{REASONS[change.why] ?? words(change.why)}</p>
                 </li>
               ))}
           </ol>
@@ -120,7 +176,7 @@ export function PathsPage() {
   const [from, setFrom] = useParam("from");
   const [to, setTo] = useParam("to");
   const query = useQuery("GET /v1/paths", { from });
-  const pops = useOverview(SLOW).data?.pops.map((pop) => pop.id);
+  const pops = usePopIds();
   const note =
     query.data?.complete === false
       ? "Only those with calls or problems. Choose a POP to see all of its links."
@@ -144,7 +200,9 @@ export function PathsPage() {
       >
         <Loaded query={query} what="paths">
           {({ links }) => (
-            <LinkTable links={links.filter((link) => from || !to || link.to === to)} />
+            <LinkTable
+              links={links.filter((link) => !isAppNode(link.to) && (from || !to || link.to === to))}
+            />
           )}
         </Loaded>
       </Card>

@@ -16,11 +16,11 @@ import {
 import { DrainDialog, Prediction, SteerDialog } from "../actions";
 import type { Overview, Pop } from "../api";
 import { count, matches, percent, plural, span, words } from "../format";
-import { Figure, Loaded, More, OpenButton, Page, PopLink, TrunkLink } from "../page";
+import { Figure, Loaded, More, OpenButton, Page, PopLink, share, TrunkLink } from "../page";
 import { ONCE, SLOW, useOverview, useQuery } from "../query";
 import { url, useParam } from "../router";
 import { popState, worstFirst } from "../status";
-import { FindingSummary, NoFindings } from "./findings";
+import { FindingList } from "./findings";
 import { LinkTable } from "./paths";
 
 function capacity({ calls, calls_limit }: Pop) {
@@ -186,17 +186,7 @@ function PopFindings({ id }: { id: string }) {
   return (
     <Card title="Findings" tools={<More href={url`/findings?subject=${id}`}>View all</More>}>
       <Loaded query={query} what="findings" showsMissing>
-        {({ findings }) =>
-          findings.length === 0 ? (
-            <NoFindings />
-          ) : (
-            <ol class="findings">
-              {findings.slice(0, 4).map((each) => (
-                <FindingSummary key={each.code + each.place} finding={each} />
-              ))}
-            </ol>
-          )
-        }
+        {({ findings }) => <FindingList findings={findings.slice(0, 4)} />}
       </Loaded>
     </Card>
   );
@@ -242,7 +232,7 @@ function PopDetail({ pop, overview }: { pop: Pop; overview: Overview }) {
         <Figure name="Media load" value={pop.busy_percent?.toFixed()} unit="%">
           Of the media threads
         </Figure>
-        <Figure name="Good audio" value={percent(pop.good_audio)?.slice(0, -1)} unit="%">
+        <Figure name="Good audio" {...share(pop.good_audio)}>
           MOS of 3.6 or better
         </Figure>
       </dl>

@@ -12,10 +12,10 @@ import {
 } from "ui";
 import { list, matches, plural, words } from "../format";
 import { anyOf, Loaded, Page, PopLink, TrunkLink } from "../page";
-import { ONCE, SLOW, useOverview, useQuery } from "../query";
+import { ONCE, SLOW, usePopIds, useQuery } from "../query";
 import { privateSearch, useParam, useStore } from "../router";
 import { PrivateSearch } from "./calls";
-import { useTrunks } from "./trunks";
+import { useTrunkIds } from "./trunks";
 
 /** The document of a POP's answer, which the API leaves untyped. */
 interface Plan {
@@ -129,8 +129,8 @@ export function RoutingPage() {
   const [pop, setPop] = useParam("pop");
   const [filter, setFilter] = useParam("q");
   const routes = useQuery("GET /v1/routes", { consistency: "local" }, SLOW);
-  const pops = useOverview(SLOW).data?.pops.map((pop) => pop.id);
-  const trunks = useTrunks().data?.trunks.map((trunk) => trunk.trunk_id ?? "");
+  const pops = usePopIds();
+  const trunks = useTrunkIds();
   const rows = (routes.data?.routes ?? []).filter((route) =>
     matches(filter, route.route_id, ...(route.candidates ?? []).map(candidateName)),
   );

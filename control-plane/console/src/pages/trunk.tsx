@@ -16,7 +16,17 @@ import { Confirm } from "../actions";
 import { asProblem, Problem, type Reply, request } from "../api";
 import { messageText } from "../call/layout";
 import { count, list, moment, percent, seconds, sum, words } from "../format";
-import { CallLink, Failure, Figure, Incomplete, Loaded, OpenButton, Page, PopLink } from "../page";
+import {
+  CallLink,
+  Failure,
+  Figure,
+  Incomplete,
+  Loaded,
+  OpenButton,
+  Page,
+  PopLink,
+  share,
+} from "../page";
 import { sleep, useQuery } from "../query";
 import { url, useParam } from "../router";
 import { reportedState } from "../status";
@@ -142,7 +152,7 @@ function useTrace(trunk_id: string) {
           0,
           MAX_TRACED_MESSAGES,
         );
-        all = { ...page, messages, dropped: all.dropped + page.dropped };
+        all = { ...page, messages };
         setTrace(all);
       }
     };
@@ -228,12 +238,7 @@ function Statistics({ trunk, pops, max_calls }: Reply<"GET /v1/trunks/{trunk_id}
         </Figure>
         <Figure
           name="Answer ratio"
-          value={
-            attempts
-              ? percent(sum(rows.map((row) => row.answered)) / attempts)?.slice(0, -1)
-              : undefined
-          }
-          unit="%"
+          {...share(attempts ? sum(rows.map((row) => row.answered)) / attempts : null)}
         >
           In both directions
         </Figure>
@@ -251,7 +256,10 @@ function Statistics({ trunk, pops, max_calls }: Reply<"GET /v1/trunks/{trunk_id}
           columns={{
             POP: (row) => <PopLink id={row.pop} />,
             Status: (row) => <Status {...reportedState(row.health.state)} />,
-            Detail: (row) => <span class="secondary long">{row.health.finding}</span>,
+            Detail: ({ health }) =>
+              health.finding === health.state ? undefined : (
+                <span class="secondary long">{health.finding}</span>
+              ),
             Registration: ({ registration }) =>
               registration && (
                 <span class="long">
@@ -275,8 +283,8 @@ function Statistics({ trunk, pops, max_calls }: Reply<"GET /v1/trunks/{trunk_id}
             "#Attempts": (row) => count(row.attempts),
             "#Answered": (row) => (row.attempts ? percent(row.answered / row.attempts) : undefined),
             "#Delay, median": (row) => delay(row.post_dial_delay_p50_seconds),
-            "SIP status": (row) => commonest(row.statuses),
-            "Ended by": (row) => commonest(row.causes),
+            "#SIP status": (row) => commonest(row.statuses),
+            "#Ended by": (row) => commonest(row.causes),
           }}
         />
       </Card>

@@ -10,6 +10,8 @@ type Trunk = Reply<"GET /v1/trunks">["trunks"][number];
 
 /** Follows the trunks' definitions. A local read works without a quorum. */
 export const useTrunks = () => useQuery("GET /v1/trunks", { consistency: "local" }, 3 * SLOW);
+export const useTrunkIds = () =>
+  useTrunks().data?.trunks.map((trunk) => trunk.trunk_id ?? "") ?? [];
 
 export const addressOf = ({ host, port }: Trunk) =>
   host ? `${host}${port ? `:${port}` : ""}` : "Inbound only";
