@@ -39,7 +39,7 @@ impl Api {
             _ => return Ok(()),
         };
         need("read", ALL_CALLS)?;
-        self.0.reads.note(caller, &read);
+        self.0.reads.note_polled(caller, &read);
         Ok(())
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! They are counted for a while and written in one command, so that none costs a write. Denials
 //! also have a ration of rows, because whoever is denied must not push history out of the state.
+//! For the same reason, the repeats of a read that clients poll are one row per hour.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -24,6 +25,11 @@ const DENIAL_PLACES: usize = 32;
 const TURNS_PER_DENIAL: usize = 12;
 /// One principal gets this many rows in a write, so that it hides nobody else.
 const PLACES_EACH: usize = 4;
+/// The repeats of a polled read are counted for this many turns: an hour.
+const TURNS_PER_REPEAT: usize = 720;
+/// Beyond this many polled subjects, each repeat is written like a first read.
+const POLLED_MAX: usize = 4_096;
+const RESOURCE_BYTES_MAX: usize = 128;
 /// The subject of everything that has no entry of its own.
 const OTHERS: &str = "others";
 
@@ -82,6 +88,15 @@ struct PendingReads {
     denials: Tally,
     /// The ration of denials is whole again after this many turns.
     owed: usize,
+    /// By principal and resource.
+    polled: BTreeMap<(String, String), Repeats>,
+}
+
+/// The reads since a subject's last row.
+#[derive(Default)]
+struct Repeats {
+    count: u64,
+    turns: usize,
 }
 
 impl Reads {
@@ -95,10 +110,43 @@ impl Reads {
         self.add(Read { principal, resource, count: 1, ..Read::default() });
     }
 
+    /// Notes a first read for the next write, and only counts its repeats.
+    pub(super) fn note_polled(&self, reader: &Identity, resource: &str) {
+        let key = (reader.principal(), resource.to_owned());
+        let mut waiting = self.lock();
+        if let Some(repeats) = waiting.polled.get_mut(&key) {
+            repeats.count += 1;
+            return;
+        }
+        if waiting.polled.len() < POLLED_MAX && resource.len() <= RESOURCE_BYTES_MAX {
+            waiting.polled.insert(key, Repeats::default());
+        }
+        drop(waiting);
+        self.note(reader, resource);
+    }
+
+    /// Adds the repeats that are due to the next write, and forgets the subjects that had none.
+    fn release_repeats(&self, is_last: bool) {
+        let mut rows = Vec::new();
+        self.lock().polled.retain(|(principal, resource), repeats| {
+            repeats.turns += 1;
+            if !is_last && repeats.turns < TURNS_PER_REPEAT {
+                return true;
+            }
+            let count = std::mem::take(repeats).count;
+            if count > 0 {
+                let principal = principal.clone();
+                rows.push(Read { principal, resource: resource.clone(), count, ..Read::default() });
+            }
+            count > 0
+        });
+        rows.into_iter().for_each(|row| self.add(row));
+    }
+
     pub(super) fn add(&self, mut read: Read) {
         // Callers choose this text, and one that the state refuses would hold up all rows.
         read.resource.retain(|c| c == ' ' || c.is_ascii_graphic());
-        read.resource.truncate(128);
+        read.resource.truncate(RESOURCE_BYTES_MAX);
         let mut waiting = self.lock();
         match (read.denied, read.action.is_empty()) {
             (true, _) => waiting.denials.add(read, DENIAL_PLACES),
@@ -109,6 +157,7 @@ impl Reads {
 
     /// Takes the writes of one turn. Reads go apart, because they need no new feature level.
     fn take(&self, is_last: bool) -> [Vec<Read>; 2] {
+        self.release_repeats(is_last);
         let mut waiting = self.lock();
         let mut others = waiting.renewals.take(false);
         waiting.owed = waiting.owed.saturating_sub(1);
@@ -190,6 +239,28 @@ mod tests {
         let [taken, _] = reads.take(false);
         assert_eq!((taken.len(), sum(&taken)), (PLACES, 600));
         assert!(reads.take(false).concat().is_empty());
+    }
+
+    #[test]
+    fn a_day_of_polling_is_a_row_per_hour_and_hides_no_reader() {
+        let reads = Reads::default();
+        let reader = |name: &str| Identity::new("demo", "eu", Kind::Operator, name).unwrap();
+        let tab = reader("tab");
+        let mut rows = Vec::new();
+        for _ in 0..24 * TURNS_PER_REPEAT {
+            (0..3).for_each(|_| reads.note_polled(&tab, "calls"));
+            rows.extend(reads.take(false).concat());
+        }
+        assert_eq!((rows.len(), sum(&rows)), (25, 3 * 24 * 720));
+
+        let other = reader("other");
+        (0..3).for_each(|_| reads.note_polled(&other, "calls"));
+        let [first, _] = reads.take(false);
+        assert_eq!((first.len(), &first[0].principal), (1, &other.principal()));
+        assert_eq!(sum(&reads.take(true).concat()), 2, "a node that stops writes the repeats");
+
+        reads.note_polled(&tab, "calls");
+        assert_eq!(sum(&reads.take(false).concat()), 1, "a read after a pause is a first one");
     }
 
     #[test]
