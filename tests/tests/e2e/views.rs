@@ -103,6 +103,7 @@ async fn a_call_is_on_every_page(console: &Console, trace: &Value) -> Result<Str
     });
     let list = console.shows("calls?live=true", expected).await?;
     console.shows("calls?moved=true", json!({ "/calls": [], "/missing": [] })).await?;
+    console.shows("calls?trunk=carrier-iad1", json!({ "/calls/0/state": "talking" })).await?;
     console.shows("calls?pop=sin1", json!({ "/calls": [], "/missing": [] })).await?;
     console.shows("paths?from=fra1", json!({ "/total": 2, "/links/0/to": "iad1" })).await?;
     console.shows("paths/fra1/iad1", json!({ "/primary": "0-0" })).await?;
@@ -226,6 +227,7 @@ fn a_call_outlives_its_region_and_every_view_shows_it() {
         caller.hang_up_all();
         console.shows("calls?live=true", json!({ "/calls": [] })).await?;
         console.shows("calls?q=5550123", json!({ "/calls/0/state": "completed" })).await?;
+        console.shows(&format!("calls/{call}"), json!({ "/call/state": "completed" })).await?;
         scene.mesh.signal(&Node::Control(1), Signal::CONT)?;
         a_refusal_is_not_missing_data(&console, &scene.mesh).await
     });

@@ -2,19 +2,19 @@
 
 use anyhow::Result;
 use futures_util::future::{join_all, try_join};
-use proto::control::CallsQuestion;
 use proto::control::pop_question::About;
+use proto::control::{CallsQuestion, LegsQuestion};
 use proto::id::CallId;
 use proto::profile::phone::is_phone;
 use proto::symptom::MEMORY;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::calls::{CallSummary, check_text};
+use super::calls::{CallSummary, check_text, in_progress, search, search_from_ms};
 use super::findings::{Finding, diagnose};
 use super::poll::{Missing, Poll};
 use super::{View, millis, not_found, ratio, trunks};
-use crate::calls::find::{Leg, merge};
+use crate::calls::find::Leg;
 use crate::calls::ladder::{self, Ladder};
 use crate::calls::{Calls, Step};
 use crate::connect::Mesh;
@@ -151,8 +151,12 @@ impl View for GetCall {
     async fn get(self, mesh: &Mesh) -> Result<CallDetail> {
         check_text("call_id", &self.call_id)?;
         let mut poll = Poll::open(mesh).await?;
-        let search = async |about| Ok(merge(poll.gather(|_| true, About::Legs(about)).await?));
-        let ladder = ladder::collect(&self.call_id, search).await?;
+        // The page of a call in progress is polled, so POPs must not read all their records for it.
+        let live = search(&poll, in_progress(&self.call_id)).await?;
+        let from_ms = search_from_ms(live.calls.iter().flatten());
+        let since_start =
+            async |about: LegsQuestion| search(&poll, LegsQuestion { from_ms, ..about }).await;
+        let ladder = ladder::collect(&self.call_id, since_start).await?;
         let unknown = || {
             let silent = poll.errors().into_keys().map(|pop| format!("; {pop} did not answer"));
             let message = format!("no POP knows this call{}", silent.collect::<String>());

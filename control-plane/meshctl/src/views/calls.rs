@@ -2,8 +2,10 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use futures_util::future::try_join_all;
 use jiff::Timestamp;
 use pop_core::history::Search;
 use proto::control::LegsQuestion;
@@ -27,6 +29,11 @@ const FIRST_CALLS: usize = 1_000;
 const FUTURE_MS: u64 = 4_102_444_800_000;
 /// The start of a period is rounded down to this, so that polls can share answers.
 const SINCE_STEP_MS: u64 = 10_000;
+/// Covers the attempts before a leg, and the difference between the clocks of POPs.
+const BEFORE_LEG_MS: u64 = 120_000;
+/// No further calls are fetched by id after this time.
+const LOOKUP_TIME_MAX: Duration = Duration::from_secs(1);
+const LOOKUPS_AT_ONCE: usize = 8;
 
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -138,6 +145,64 @@ pub(super) fn check_text(parameter: &str, text: &str) -> Result<()> {
     }
 }
 
+/// Asks all POPs, and groups their legs by call.
+pub(super) async fn search(poll: &Poll, about: LegsQuestion) -> Result<SearchResult> {
+    Ok(merge(poll.gather(|_| true, About::Legs(about)).await?))
+}
+
+/// Returns a question for the legs of a call in progress, which POPs answer without reading call records.
+pub(super) fn in_progress(text: &str) -> LegsQuestion {
+    LegsQuestion { text: text.into(), from_ms: FUTURE_MS, limit: LIMIT, ..LegsQuestion::default() }
+}
+
+/// Returns how far back POPs must read their records to find the rest of these legs' call; 0 without legs.
+pub(super) fn search_from_ms<'a>(legs: impl Iterator<Item = &'a Leg>) -> u64 {
+    let started = legs.filter_map(|leg| millis(&leg.started)).min().unwrap_or(0);
+    let from_ms = u64::try_from(started).unwrap_or(0).saturating_sub(BEFORE_LEG_MS);
+    from_ms - from_ms % SINCE_STEP_MS
+}
+
+/// Returns a question for the whole call if all that is known of it is an attempt that was not answered.
+fn rest_of_call(legs: &[Leg]) -> Option<LegsQuestion> {
+    let is_attempt = |leg: &Leg| {
+        leg.direction == "out" && leg.app.is_none() && leg.cause.is_some() && leg.answered.is_none()
+    };
+    let first = legs.first().filter(|_| legs.iter().all(is_attempt))?;
+    Some(LegsQuestion { from_ms: search_from_ms(legs.iter()), ..in_progress(first.call()) })
+}
+
+/// Fetches the calls that may have been retried at a POP that a filter left out. Returns how many of the calls,
+/// from the first, are now known well enough to list.
+async fn complete(
+    calls: &mut [Vec<Leg>],
+    time_max: Duration,
+    search: impl AsyncFn(LegsQuestion) -> Result<SearchResult>,
+) -> Result<usize> {
+    let began = Instant::now();
+    let mut pending: Vec<(usize, LegsQuestion)> = (calls.iter().enumerate())
+        .filter_map(|(index, legs)| Some((index, rest_of_call(legs)?)))
+        .collect();
+    // A POP answers one question at a time, and an old call costs it a long search: start with few.
+    let mut at_once: usize = 1;
+    while !pending.is_empty() {
+        let batch: Vec<_> = pending.drain(..at_once.min(pending.len())).collect();
+        let results = try_join_all(batch.iter().map(|entry| search(entry.1.clone()))).await?;
+        for ((index, about), result) in batch.into_iter().zip(results) {
+            let is_same = |legs: &Vec<Leg>| legs.iter().any(|leg| leg.call() == about.text);
+            if let Some(whole) = result.calls.into_iter().find(is_same)
+                && let Some(legs) = calls.get_mut(index)
+            {
+                *legs = whole;
+            }
+        }
+        if began.elapsed() >= time_max {
+            break;
+        }
+        at_once = LOOKUPS_AT_ONCE.min(2 * at_once);
+    }
+    Ok(pending.first().map_or(calls.len(), |entry| entry.0))
+}
+
 impl ListCalls {
     fn question(&self, now: Timestamp) -> Result<LegsQuestion> {
         let limit = self.limit.unwrap_or(LIMIT);
@@ -174,6 +239,7 @@ impl View for ListCalls {
     async fn get(self, mesh: &Mesh) -> Result<CallList> {
         let about = self.question(Timestamp::now())?;
         let limit = about.limit as usize;
+        let is_filtered = self.failed || self.moved || !about.trunk_id.is_empty();
         let poll = Poll::open(mesh).await?;
         let only = given(self.pop).map(|id| poll.pop(&id)).transpose()?;
         let is_chosen = |pop: &str| only.is_none_or(|only| only.pop_id == pop);
@@ -188,16 +254,20 @@ impl View for ListCalls {
             replies.extend(poll.gather(|pop| cut_short.contains(pop), About::Legs(about)).await?);
         }
         let SearchResult { mut calls, unread_before, .. } = merge(replies.into_iter().collect());
-        let more = calls.len() >= limit;
+        let mut more = calls.len() >= limit;
         // POPs also return the records that they keep for other POPs.
         calls.retain(|legs| legs.iter().any(|leg| is_chosen(&leg.pop)));
         calls.retain(|legs| !self.moved || legs.iter().any(|leg| leg.moved_from.is_some()));
-        let calls = calls
-            .iter()
-            .rev()
-            .filter_map(|legs| CallSummary::of(legs.first()?.call(), legs))
-            .take(limit)
-            .collect();
+        calls.reverse();
+        calls.truncate(limit);
+        if is_filtered && only.is_none() {
+            let by_id = async |about: LegsQuestion| search(&poll, about).await;
+            let known = complete(&mut calls, LOOKUP_TIME_MAX, by_id).await?;
+            more |= known < calls.len();
+            calls.truncate(known);
+        }
+        let calls =
+            calls.iter().filter_map(|legs| CallSummary::of(legs.first()?.call(), legs)).collect();
         let unread_before_ms = unread_before.as_deref().and_then(millis);
         Ok(CallList { calls, more, unread_before_ms, missing: poll.missing() })
     }
@@ -244,6 +314,43 @@ mod tests {
         let replies = BTreeMap::from(pops.map(reply));
         assert_eq!(Vec::from_iter(cut_short(&replies, 2, 4)), ["busy"]);
         assert_eq!(Vec::from_iter(cut_short(&replies, 2, 50)), ["busy", "old"]);
+    }
+
+    fn legs(legs: Value) -> Vec<Leg> {
+        serde_json::from_value(legs).unwrap()
+    }
+
+    #[test]
+    fn records_are_read_only_back_to_shortly_before_the_call() {
+        let call = legs(json!([
+            { "started": "1970-01-01T00:20:00Z" },
+            { "started": "1970-01-01T00:10:07Z" },
+        ]));
+        assert_eq!(search_from_ms(call.iter()), 480_000);
+        assert_eq!(search_from_ms(std::iter::empty()), 0);
+    }
+
+    fn attempt(id: &str) -> Value {
+        json!({ "call_id": id, "direction": "out", "cause": "rejected" })
+    }
+
+    async fn by_id(about: LegsQuestion) -> Result<SearchResult> {
+        tokio::task::yield_now().await;
+        let caller = json!({ "call_id": about.text, "direction": "in", "answered": "t" });
+        let reply = json!({ "legs": [caller, attempt(&about.text)], "recorded": [] });
+        Ok(merge(vec![("fra1".to_owned(), serde_json::from_value(reply)?)]))
+    }
+
+    #[tokio::test]
+    async fn a_failed_attempt_is_not_listed_as_the_outcome_of_its_call() {
+        let refused = json!([{ "call_id": "b", "direction": "in", "cause": "rejected" }]);
+        let found = || [json!([attempt("a")]), refused.clone(), json!([attempt("c")])].map(legs);
+        let mut calls = found();
+        assert_eq!(complete(&mut calls, Duration::MAX, by_id).await.unwrap(), 3);
+        let states = calls.map(|call| CallSummary::of("id", &call).unwrap().state);
+        assert_eq!(states, [CallState::Talking, CallState::Failed, CallState::Talking]);
+        let mut calls = found();
+        assert_eq!(complete(&mut calls, Duration::ZERO, by_id).await.unwrap(), 2);
     }
 
     #[test]
