@@ -9,6 +9,7 @@ use anyhow::{Context, Result, anyhow};
 use control_plane::config::TlsFiles;
 use proto::control::WriteOptions;
 use serde::Deserialize;
+use sha2::{Digest as _, Sha256};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -133,6 +134,19 @@ impl Mesh {
     /// The caller's own certificate files.
     pub(crate) fn files(&self) -> &TlsFiles {
         self.pool.files()
+    }
+
+    /// Returns a digest of the token and the certificate's path, which differs between principals.
+    pub(crate) fn caller_digest(&self) -> Vec<u8> {
+        let token = self.bearer.0.as_ref().map(|value| value.as_encoded_bytes());
+        let mut digest = Sha256::digest(token.unwrap_or_default()).to_vec();
+        digest.extend_from_slice(self.files().cert.as_os_str().as_encoded_bytes());
+        digest
+    }
+
+    /// Makes this client and all its clones try this node first.
+    pub(crate) fn prefer(&self, address: &str) {
+        self.pool.prefer(address);
     }
 
     /// The nodes, each by its address.

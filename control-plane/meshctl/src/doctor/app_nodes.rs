@@ -27,7 +27,7 @@ pub(super) struct AppNode {
 }
 
 /// A step of a menu that names a queue or a calendar.
-#[derive(Default, Serialize)]
+#[derive(Clone, Default, Serialize)]
 pub(super) struct MenuReference {
     pub(super) app: String,
     pub(super) tenant: String,

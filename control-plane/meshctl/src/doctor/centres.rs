@@ -17,7 +17,7 @@ use crate::{survey, tenants};
 
 const LOCAL: Read = Read { local: true, min_revision: None, max_staleness: None };
 
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub(super) struct CentreFacts {
     /// Bundles have only its tenant, because a URL in it may hold a secret.
     #[serde(serialize_with = "tenant_of")]

@@ -79,6 +79,19 @@ impl Facts {
         }
     }
 
+    /// Copies what `fetch_settings` has added to other facts.
+    pub(crate) fn copy_settings(&mut self, other: &Self) {
+        self.apps.clone_from(&other.apps);
+        self.menu_references.clone_from(&other.menu_references);
+        self.centres.clone_from(&other.centres);
+        self.browser_trunks.clone_from(&other.browser_trunks);
+        self.trunks.clone_from(&other.trunks);
+        self.accounts.clone_from(&other.accounts);
+        self.transit_trunks.clone_from(&other.transit_trunks);
+        self.changes.clone_from(&other.changes);
+        self.missing.extend(other.missing.clone());
+    }
+
     /// Adds the nodes of facts that were collected at the same time.
     pub(crate) fn add_nodes(&mut self, other: Self) {
         self.has_quorum |= other.has_quorum;
@@ -133,7 +146,7 @@ impl PopStatus {
 }
 
 /// Unusual traffic from a tenant or trunk that awaits an operator's decision.
-#[derive(Serialize)]
+#[derive(Clone, Serialize)]
 pub(super) struct Change {
     pub(super) subject: String,
     pub(super) destination: String,

@@ -1,9 +1,10 @@
 //! The findings of `meshctl doctor`, with their sections of the troubleshooting guide.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use anyhow::Result;
-use futures_util::future::{join, try_join};
+use futures_util::future::try_join;
 use mesh_host::diagnosis;
 use proto::id::CallId;
 use schemars::JsonSchema;
@@ -11,9 +12,9 @@ use serde::{Deserialize, Serialize};
 
 use super::control::{self, ControlPlane};
 use super::poll::{Missing, Poll, list_missing};
-use super::{View, given, not_found, parse};
+use super::{View, given, not_found, parse, settings};
 use crate::connect::Mesh;
-use crate::doctor::gather::{self, Facts};
+use crate::doctor::gather::Facts;
 use crate::doctor::{self, place};
 
 /// The period that all views cover by default, so that they share the POPs' answers.
@@ -107,8 +108,16 @@ impl View for ListFindings {
 
     async fn get(self, mesh: &Mesh) -> Result<Findings> {
         let seconds = parse("since", self.since, doctor::seconds)?.unwrap_or(SECONDS);
-        let facts = Examination::run(mesh, seconds, given(self.subject)).await?.facts;
-        let mut findings = diagnose(&facts)?;
+        let Examination { poll, mut facts, .. } =
+            Examination::run(mesh, seconds, given(self.subject)).await?;
+        let mut findings = diagnose(&facts);
+        // The subject may be newer than the kept settings.
+        if findings.is_err() {
+            let newest = settings::get(&poll.mesh, Duration::ZERO).await?;
+            facts.copy_settings(&newest);
+            findings = diagnose(&facts);
+        }
+        let mut findings = findings?;
         let total = findings.len();
         findings.truncate(FINDINGS_MAX);
         let runbooks = findings.iter().filter_map(|one| Some((one.code, runbook(one.code)?)));
@@ -131,11 +140,10 @@ impl Examination {
         let mut members = Facts::default();
         let pops = async {
             let poll = Poll::open(mesh).await?;
-            let mut facts = Facts::new(seconds, call.clone());
-            let settings = gather::fetch_settings(&poll.mesh, &mut facts);
-            let (nodes, ()) = join(poll.facts(seconds, call), settings).await;
-            facts.add_nodes(nodes?);
-            Ok((poll, facts.unless_rejected()?))
+            let recent = settings::get(&poll.mesh, settings::MAX_AGE);
+            let (mut facts, recent) = try_join(poll.facts(seconds, call), recent).await?;
+            facts.copy_settings(&recent);
+            anyhow::Ok((poll, facts))
         };
         let ((poll, mut facts), control) =
             try_join(pops, control::survey(mesh, &mut members)).await?;

@@ -2,7 +2,7 @@
 //!
 //! The console polls them, also while a region is lost. They therefore read without a quorum, wait only briefly
 //! for a node and list it under `missing`, and ask questions whose answers a control node can share. A refusal of the
-//! caller fails the whole view. Nothing is cached here, so every request passes the access checks.
+//! caller fails the whole view. Every request passes the access checks; only `settings` keeps data, per caller.
 
 mod call;
 mod calls;
@@ -12,6 +12,7 @@ mod findings;
 mod overview;
 mod paths;
 mod poll;
+mod settings;
 mod trunks;
 
 use anyhow::{Error, Result};

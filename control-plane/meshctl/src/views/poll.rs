@@ -80,12 +80,16 @@ impl Poll {
         lists.sort_by_key(|(address, list)| {
             (Reverse(list.header.as_ref().map(|header| header.revision)), address.clone())
         });
-        let (addresses, lists): (Vec<_>, Vec<_>) = lists.into_iter().unzip();
+        let (addresses, lists): (Vec<String>, Vec<_>) = lists.into_iter().unzip();
         let Some(listed) = merge_lists(lists) else {
             let failures = failures.iter().map(|(address, why)| format!("{address} ({why})"));
             let unreachable = Unreachable::new(failures.collect::<Vec<_>>().join(", "));
             return Err(refusal.map_or_else(|| unreachable.into(), Into::into));
         };
+        // A node that is cut off from the others still answers local reads, and would stay preferred.
+        if let Some(newest) = addresses.first() {
+            mesh.prefer(newest);
+        }
         let mesh = mesh.at(&addresses)?.with_max_timeout(REQUEST_TIMEOUT);
         Ok(Self { mesh, listed, missing: RefCell::default() })
     }
