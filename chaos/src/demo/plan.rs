@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use pop_media::codec::Codec;
-use proto::control::{Route, RouteCandidate, Transport, Trunk};
+use proto::control::{
+    MayCall, Route, RouteCandidate, RoutingOptions, Transport, Trunk, TrunkProfile,
+};
 
 use crate::endpoint::Reply;
 use crate::lab::{SIP_PORT, Site};
@@ -68,6 +70,9 @@ pub(super) fn trunk_id(site: &Site) -> String {
 
 /// One trunk per carrier, and one for softphones on this machine.
 pub(super) fn trunks(sites: &[Site]) -> Vec<Trunk> {
+    // The demo's callers dial each other's carriers, which `own` would refuse.
+    let routing = Some(RoutingOptions { may_call: MayCall::Any.into() });
+    let profile = TrunkProfile { routing, ..TrunkProfile::default() };
     let mut trunks: Vec<Trunk> = sites
         .iter()
         .map(|site| Trunk {
@@ -78,6 +83,7 @@ pub(super) fn trunks(sites: &[Site]) -> Vec<Trunk> {
             transport: Transport::Udp.into(),
             sources: vec![site.carrier.to_string()],
             accepted_pop_ids: vec!["*".into()],
+            profile: Some(profile.clone()),
             ..Trunk::default()
         })
         .collect();
@@ -86,6 +92,7 @@ pub(super) fn trunks(sites: &[Site]) -> Vec<Trunk> {
         pop_ids: sites.iter().map(|s| s.id.clone()).collect(),
         transport: Transport::Udp.into(),
         sources: vec!["127.0.0.1".into()],
+        profile: Some(profile),
         ..Trunk::default()
     });
     trunks

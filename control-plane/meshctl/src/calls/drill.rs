@@ -53,7 +53,7 @@ pub(crate) async fn drill(command: Drill, mesh: &Mesh, printer: &Printer) -> Res
         "voters": voters, "majority_left": stuck.is_none(), "no_room": rooms.declined,
     });
     let mut words = vec![format!("If {what} were lost now: of {calls} calls {}", tally.words())];
-    words.extend(forecast.warnings().chain(stuck));
+    words.extend(rooms.words().chain(programs.words()).chain(stuck));
     words.extend(missing.iter().map(Missing::words));
     printer.done(&document, &words.join(" "))?;
     // Unreported calls must not look safe to a script.
@@ -99,7 +99,7 @@ impl Forecast {
     }
 
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {
-        self.rooms.words().chain(self.programs.words())
+        self.rooms.words().chain(self.programs.words().filter(|_| self.programs.is_at_risk()))
     }
 }
 

@@ -99,6 +99,10 @@ impl Programs {
         }
     }
 
+    pub(super) fn is_at_risk(&self) -> bool {
+        self.lost > 0 || self.nodes_left == 0
+    }
+
     pub(super) fn words(&self) -> Option<String> {
         let Self { calls, survive, lost, nodes_left } = self;
         let advice = if *nodes_left == 0 {
@@ -107,8 +111,9 @@ impl Programs {
             ""
         };
         (*calls > 0).then(|| {
+            let noun = if *calls == 1 { "program" } else { "programs" };
             format!(
-                "Of {calls} programs {survive} would move and go on, {lost} would be lost.{advice}"
+                "Of {calls} {noun} {survive} would move and go on, {lost} would be lost.{advice}"
             )
         })
     }
