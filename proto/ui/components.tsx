@@ -301,7 +301,10 @@ export function Sized(props: { class: string; children: (size: Size) => Children
   const ref = useRef<HTMLDivElement>(null);
   const [size, setSize] = useState<Size>();
   useEffect(() => {
-    const observer = new ResizeObserver(([entry]) => setSize(entry?.contentRect));
+    // Drawing can resize the box, which is an error while the observer runs.
+    const observer = new ResizeObserver(([entry]) =>
+      requestAnimationFrame(() => setSize(entry?.contentRect)),
+    );
     if (ref.current) observer.observe(ref.current);
     return () => observer.disconnect();
   }, []);

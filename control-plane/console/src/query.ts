@@ -40,7 +40,9 @@ class Poller {
     const isRefused = isGone || [400, 401, 403].includes(status);
     const interval = Math.min(...[...this.subscribers].map((each) => each.interval));
     if (this.inFlight || document.hidden || isRefused || interval === ONCE) return;
-    this.timer = setTimeout(() => this.refresh(), this.endedAt + interval - Date.now());
+    // Slow polls keep to the clock, so that all tabs ask together and share the POPs' answers.
+    const due = this.endedAt + interval - (interval > LIVE ? this.endedAt % interval : 0);
+    this.timer = setTimeout(() => this.refresh(), due - Date.now());
   }
 
   stop() {
