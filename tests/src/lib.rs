@@ -1,6 +1,7 @@
 //! What the whole-mesh tests share.
 //!
 //! - [`bench`]: benchmarks, run by `tests/bench`.
+//! - [`console`]: the console in Chromium.
 //! - [`host`]: a machine to install on, made of namespaces.
 //! - [`linear`]: judges recorded histories of clients and watchers.
 //! - [`peers`]: sipp, baresip, Kamailio and Asterisk as children of ours, and PESQ.
@@ -11,6 +12,7 @@
 //! - [`upstreams`]: two POPs with two upstreams each, calls between them, and what fails.
 
 pub mod bench;
+pub mod console;
 pub mod container;
 pub mod host;
 pub mod linear;

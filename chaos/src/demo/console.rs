@@ -1,6 +1,5 @@
-//! `meshctl console` as a child process, with the chaos panel.
+//! `meshctl console` as a child process.
 
-use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -22,10 +21,11 @@ pub struct Console {
 }
 
 impl Console {
-    pub(super) fn start(mesh: &Mesh, socket: &Path) -> Result<Self> {
-        let mut command = mesh.meshctl_command(&["console", "--listen", "127.0.0.1:0", "--lab"]);
+    /// Starts it on a free port, with more `flags`.
+    pub fn start(mesh: &Mesh, flags: &[&str]) -> Result<Self> {
+        let mut command = mesh.meshctl_command(&["console", "--listen", "127.0.0.1:0"]);
         let log = std::fs::File::create(mesh.dir().join("log/console.log"))?;
-        command.arg(socket).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
+        command.args(flags).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(log);
         let mut process = command.spawn().context("cannot start meshctl console")?;
         let input = process.stdin.take().context("no standard input")?;
         let links = BufReader::new(process.stdout.take().context("no standard output")?).lines();

@@ -129,7 +129,7 @@ impl Sandbox {
         let dir = tempfile::Builder::new().prefix("voxmesh-").tempdir()?;
         let path = dir.path().join("lab.sock");
         let socket = Socket::bind(&path).await?;
-        let mut console = Console::start(&self.mesh, &path)?;
+        let mut console = Console::start(&self.mesh, &["--lab", &path.to_string_lossy()])?;
         let drill = drill::find("region-loss")?;
         let carriers = self.carriers.iter().zip(self.mesh.sites().to_vec()).enumerate().map(
             |(index, (agent, site))| Carrier { agent, site, prefix: plan::numbers(index).carrier },

@@ -96,6 +96,7 @@ pub struct Mesh {
     apps: Vec<AppSite>,
     api: Vec<SocketAddr>,
     operator: pki::Files,
+    authority: pki::Authority,
     sip_authority: pki::Authority,
     bin_dir: PathBuf,
     _block: Block,
@@ -151,6 +152,7 @@ impl Mesh {
             apps: plan.apps,
             api: plan.api,
             operator,
+            authority,
             sip_authority,
             bin_dir: topology.bin_dir.clone(),
             _block: block,
@@ -414,6 +416,11 @@ impl Mesh {
         }
         command.args(args).kill_on_drop(true);
         command
+    }
+
+    /// Makes a certificate of this mesh, for a party that the lab does not run.
+    pub fn certificate(&self, identity: &Identity) -> Result<pki::Files> {
+        self.authority.issue(identity, &identity.principal().replace('/', "-"), None)
     }
 
     /// Makes a certificate for SIP over TLS with these names and addresses.

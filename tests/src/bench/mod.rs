@@ -37,7 +37,10 @@ pub const BENCHES: [(&str, &str); 15] = [
         "centre",
         "routing decisions with 10,000 waiting tickets and 1,000 agents, the time from a free agent to two-way audio, and the failover and CPU of browsers ([--quick] [routing phones agents browsers legs])",
     ),
-    ("console", "`meshctl apply` of 10,000 objects (under 1 min; [apply])"),
+    (
+        "console",
+        "the console's bundle and first paint, what ten tabs cost a POP, its pages with 200 scripted POPs and 50,000 calls, and `meshctl apply` of 10,000 objects (about 5 min; [load tabs large apply])",
+    ),
     (
         "control",
         "the control plane beside etcd (about 11 min, as root; [--quick] writes allocate reads watchers size leader region)",

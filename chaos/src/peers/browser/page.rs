@@ -39,7 +39,7 @@ impl Page {
     }
 
     /// Sends a command of the browser's own protocol to this tab.
-    async fn command(&self, method: &str, mut params: Value) -> Result<Value> {
+    pub async fn command(&self, method: &str, mut params: Value) -> Result<Value> {
         if self.engine == Engine::Chromium {
             return self.remote.send(Some(&self.id), method, params).await;
         }

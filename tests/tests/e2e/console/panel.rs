@@ -10,6 +10,7 @@ use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use chaos::peers::eventually;
 use chaos::wan::Profile;
 use serde_json::{Value, json};
+use tests::console::{save_screenshots, shows};
 use tokio::io::{AsyncBufReadExt, BufReader};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -93,12 +94,6 @@ async fn press(page: &Page, text: &str) -> Result<()> {
     page.wait_for(&clicked).await.with_context(|| format!("cannot press {text}"))
 }
 
-async fn shows(page: &Page, pattern: &str) -> Result<()> {
-    let waited = page.wait_for(&format!("/{pattern}/.test(document.body.innerText)")).await;
-    let text: String = page.eval("document.body.innerText").await?;
-    waited.with_context(|| format!("the page says:\n{text}"))
-}
-
 async fn every_call_survives(page: &Page, api: &Api) -> Result<()> {
     shows(page, "Frankfurt").await?;
     press(page, "Kill region").await?;
@@ -109,6 +104,7 @@ async fn every_call_survives(page: &Page, api: &Api) -> Result<()> {
     let result = api.final_result().await?;
     shows(page, &format!(r"Calls survived\s+{CALLS_AT_FRA1} of {CALLS_AT_FRA1}")).await?;
     shows(page, "As predicted").await?;
+    save_screenshots(page, "region-loss").await?;
     assert_eq!(result["moved"].as_array().map(Vec::len), Some(CALLS_AT_FRA1), "{result}");
     // No standby takes over in less than the time that fencing needs.
     assert!(result["median_gap_ms"].as_u64() > Some(500), "{result}");
@@ -116,6 +112,7 @@ async fn every_call_survives(page: &Page, api: &Api) -> Result<()> {
 
     press(page, "See a call").await?;
     shows(page, "The call survived a failover").await?;
+    save_screenshots(page, "region-loss-call").await?;
     press(page, "Overview").await?;
     press(page, "Restore").await?;
     api.wait_for("/lab", |lab| lab["faults"] == json!([]) && lab["regions"][0]["up"] == true)
@@ -179,7 +176,7 @@ fn a_region_is_killed_from_the_panel_and_every_call_survives() {
         there_is_no_panel_without_the_flag(&sandbox.mesh).await?;
         let browser = BrowserOptions::new(Engine::Chromium).start(sandbox.mesh.dir()).await?;
         let visit = async |console: &mut Console| {
-            let page = browser.open(&console.link().await?).await?;
+            let page = tests::console::open(&browser, &console.link().await?).await?;
             let api = Api::log_in(page.clone(), console).await?;
             bad_faults_change_nothing(&api).await?;
             api.wait_for("/lab", |lab| lab["calls"] == CALLS).await?;

@@ -1,6 +1,7 @@
 //! `meshctl doctor`, `health` and `top` name real faults, and nothing else.
 
 mod carrier;
+mod console;
 mod services;
 mod ward;
 
@@ -179,17 +180,24 @@ fn long_each_cause_is_named_and_none_on_a_healthy_mesh() {
     });
 }
 
-#[test]
-fn long_a_search_names_ten_faults_that_it_does_not_know_within_a_minute() {
+/// Returns the seed, and the ten causes that it chooses.
+fn ten_causes() -> (u64, Vec<&'static str>) {
     let seed = std::env::var("FIRST_SEED").map_or(1, |seed| seed.parse().expect("a number"));
     let mut rng = Rng::new(seed);
     let mut causes = CAUSES.split(' ').collect::<Vec<_>>();
     causes.sort_by_cached_key(|_| rng.next_u64());
+    causes.truncate(10);
+    (seed, causes)
+}
+
+#[test]
+fn long_a_search_names_ten_faults_that_it_does_not_know_within_a_minute() {
+    let (seed, causes) = ten_causes();
     run_apart(async {
         let mut ward = Ward::large().await?;
         let began = Instant::now();
         let mut planted = Vec::new();
-        for code in &causes[..10] {
+        for code in causes {
             planted.push(format!("{code} {}", ward.plant(code).await?));
         }
         finds(&ward.mesh, "doctor", &planted).await?;
