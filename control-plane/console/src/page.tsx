@@ -2,7 +2,7 @@
 import { useEffect, useState } from "preact/hooks";
 import { Button, Callout, type Children, Empty, Icon, Status } from "ui";
 import type { Missing, Problem } from "./api";
-import { list, moment, percent, span } from "./format";
+import { list, moment, percent, span, words } from "./format";
 import { ONCE, type Query } from "./query";
 import { Store, url } from "./router";
 import { Search } from "./search";
@@ -83,10 +83,18 @@ export function Page({ title, parent, query, summary, children }: PageProps) {
   );
 }
 
+/** Renders what is between backticks as code. */
+export const withCode = (text: string) =>
+  text.split("`").map((part, i) => (i % 2 ? <code key={i}>{part}</code> : part));
+
+/** Renders a message of the API as a sentence. A name at its start keeps its spelling. */
+const sentence = (text: string) =>
+  withCode(text.replace(/^[a-z]+ /, (word) => words(word)).replace(/[^.?]$/, "$&."));
+
 export const Failure = ({ error }: { error?: Problem }) =>
   error && (
     <Callout tone="danger">
-      <b>{error.message}</b> <span class="secondary">{error.fix}</span>
+      <b>{sentence(error.message)}</b> <span class="secondary">{sentence(error.fix)}</span>
     </Callout>
   );
 
@@ -104,8 +112,8 @@ function Unavailable({ error, what, retry }: { error: Problem; what: string; ret
       tone={titles[error.status] ? undefined : "danger"}
       title={titles[error.status] ?? `Could not load ${what}`}
     >
-      <p>{error.message}</p>
-      {error.fix && <p>{error.fix}</p>}
+      <p>{sentence(error.message)}</p>
+      {error.fix && <p>{sentence(error.fix)}</p>}
       {isForbidden ? (
         <a href="/access">See your roles</a>
       ) : (
@@ -153,7 +161,7 @@ export function Loaded<T extends object>({ query, what, showsMissing, children }
         <Callout tone="warn">
           <b>This is how it was at {moment(query.updatedAt)} UTC.</b>{" "}
           <span class="secondary">
-            {error.message} {error.fix}
+            {sentence(error.message)} {sentence(error.fix)}
           </span>
         </Callout>
       )}

@@ -1,7 +1,7 @@
 import { Card, Command, Empty, Properties, Segmented, Select, shell } from "ui";
 import type { Finding } from "../api";
 import { plural, span, words } from "../format";
-import { anyOf, CallLink, Loaded, Page, PopLink, TrunkLink } from "../page";
+import { anyOf, CallLink, Loaded, Page, PopLink, TrunkLink, withCode } from "../page";
 import { usePopIds, useQuery } from "../query";
 import { url, useParam } from "../router";
 import { useTrunkIds } from "./trunks";
@@ -60,11 +60,7 @@ export const FindingList = ({ findings }: { findings: Finding[] }) =>
 
 /** Renders the paragraphs and code of a section of the manual. Links become their text. */
 function Runbook({ markdown }: { markdown: string }) {
-  const inline = (text: string) =>
-    text
-      .replace(/\[([^\]]*)\]\([^)]*\)/g, "$1")
-      .split("`")
-      .map((part, i) => (i % 2 ? <code key={i}>{part}</code> : part));
+  const inline = (text: string) => withCode(text.replace(/\[([^\]]*)\]\([^)]*\)/g, "$1"));
   const paragraphs = (text: string) =>
     text
       .split(/\n\n|\n(?=- )/)

@@ -98,6 +98,7 @@ function headline({ pops, control, findings, findings_total, missing }: Overview
       tone: findings[0].severity === "critical" ? "danger" : "warn",
       word: plural(findings_total, "finding"),
     };
+  if (pops.length === 0) return { tone: "idle", word: "No POPs" };
   return missing.length
     ? { tone: "warn", word: `${plural(missing.length, "node")} silent` }
     : { tone: "ok", word: "Healthy" };

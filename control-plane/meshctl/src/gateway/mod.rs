@@ -5,6 +5,7 @@
 
 mod assets;
 pub(crate) mod console;
+mod counters;
 pub(crate) mod http;
 mod lab;
 mod openapi;
@@ -20,10 +21,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::handler::Handler as _;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use axum::middleware::{Next, from_fn};
+use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, on};
 use axum::{Extension, Router};
@@ -33,6 +34,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsAcceptor;
 
+use self::counters::Counters;
 pub(crate) use self::problem::Problem;
 use crate::connect::Mesh;
 
@@ -68,7 +70,10 @@ pub(crate) fn router<F: Future<Output = Result<Mesh, Problem>> + Send + 'static>
     public: Router,
     private: Router,
 ) -> Result<Router> {
+    let counters = Counters::default();
+    let metrics = get(|State(counters): State<Counters>| async move { counters.page() });
     let mut api = private.merge(views::routes());
+    api = api.route("/metrics", metrics.with_state(counters.clone()));
     for operation in routes::operations()?.into_iter().map(Arc::new) {
         let path = operation.path.clone();
         let method = operation.method.clone().try_into()?;
@@ -111,7 +116,7 @@ pub(crate) fn router<F: Future<Output = Result<Mesh, Problem>> + Send + 'static>
         .route("/healthz", get(async || "ok\n"))
         .method_not_allowed_fallback(method_not_allowed)
         .fallback(fallback)
-        .layer(from_fn(guard)))
+        .layer(from_fn_with_state(counters, guard)))
 }
 
 /// Serves until the process ends.
@@ -142,7 +147,7 @@ async fn method_not_allowed(request: Request) -> Problem {
     Problem::new(StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", detail, fix)
 }
 
-async fn guard(request: Request, next: Next) -> Response {
+async fn guard(State(counters): State<Counters>, request: Request, next: Next) -> Response {
     let mut response = if !request.method().is_safe() && is_cross_site(request.headers()) {
         let detail = "a page of another site sent this request";
         let fix = "send it from the console or from a program";
@@ -154,6 +159,7 @@ async fn guard(request: Request, next: Next) -> Response {
             Problem::new(StatusCode::GATEWAY_TIMEOUT, "TIMEOUT", detail, fix).into_response()
         })
     };
+    counters.count(response.status());
     for (name, value) in RESPONSE_HEADERS {
         response.headers_mut().entry(*name).or_insert(HeaderValue::from_static(value));
     }

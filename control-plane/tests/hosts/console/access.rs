@@ -80,6 +80,8 @@ fn the_bundle_is_public_compressed_and_cached(console: &Console) {
     assert!(page.headers["content-security-policy"].contains("frame-ancestors 'none'"));
     console.curl("POST /calls/1", &[JSON], "{}").refused(405, "METHOD_NOT_ALLOWED");
     assert_eq!(console.curl("GET /healthz", &[], "").status, 200);
+    assert_eq!(console.curl("GET /metrics", &[], "").status, 401);
+    assert!(console.get("/metrics").text.contains("gateway_responses_total{status=\"304\"} 1\n"));
     assert_eq!(console.get("/v1/pops").headers["cache-control"], "no-store");
 }
 

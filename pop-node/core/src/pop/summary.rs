@@ -167,6 +167,11 @@ impl Pop {
 fn summary(pop: &Pop, call: &Call) -> CallSummary {
     let guardians = pop.guard.guardians_of(call, &pop.calls, &pop.resources);
     let record = &call.half.record;
+    // A local call is listed by its ingress half, but either half may have come from another POP.
+    let is_other_half = |other: &&Call| Some(other.half.leg.id) == call.half.peer_leg;
+    let other = (record.moved_from.is_none() && call.half.peer_leg.is_some())
+        .then(|| pop.halves_of(call.half.call_id).find(is_other_half));
+    let arrived = other.flatten().unwrap_or(call);
     CallSummary {
         call_id: call.half.call_id,
         role: call.half.role(),
@@ -181,8 +186,8 @@ fn summary(pop: &Pop, call: &Call) -> CallSummary {
         guard: CallGuard {
             obstacle: pop.guard.obstacle(call, &pop.calls, &pop.resources, &guardians),
             guardians,
-            moved_from: record.moved_from.clone(),
-            moved: pop.resources.history.move_of(call.half.key.0),
+            moved_from: arrived.half.record.moved_from.clone(),
+            moved: pop.resources.history.move_of(arrived.half.key.0),
             arriving: call.is_moving(),
             orphan: call.is_orphan(),
         },

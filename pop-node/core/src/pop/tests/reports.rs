@@ -54,6 +54,18 @@ fn a_leg_that_moved_says_why_and_when() {
 }
 
 #[test]
+fn a_call_that_became_local_is_listed_as_moved_whichever_leg_came() {
+    for (lost, left) in [("fra1", "sin1"), ("sin1", "fra1")] {
+        let mut world = talking();
+        play(&mut world, &format!("dies {lost}, lost {lost}, wait 1s"));
+        let calls = world.pop(&id(left)).calls();
+        let moves: Vec<_> = calls.iter().map(|call| call.guard.moved_from.clone()).collect();
+        assert_eq!(moves, [Some(id(lost))], "{}", world.trace);
+        assert_eq!(calls[0].guard.moved.unwrap().reason, MoveReason::PopLost);
+    }
+}
+
+#[test]
 fn both_ends_count_the_calls_on_their_link() {
     let mut world = talking();
     play(&mut world, "alice calls +4930901820 pcmu, bob answers pcmu, alice acks");
