@@ -67,6 +67,11 @@ async fn nobody_gets_in_without_a_role() {
     let node = cluster.alive().next().unwrap();
     for path in proto::schema::methods() {
         let status = call(cluster.channel(node, "nobody"), path).await;
+        // It tells callers only about themselves.
+        if path == "/voxmesh.control.v1.ApiTokens/Whoami" {
+            assert_eq!(status.code(), Code::Ok);
+            continue;
+        }
         let expected = match path.as_str() {
             // Open to all of the mesh, and to all: their messages are judged.
             "/voxmesh.control.v1.Enrollment/Renew" | "/voxmesh.control.v1.Enrollment/Join" => {
