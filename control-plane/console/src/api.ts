@@ -20,6 +20,7 @@ export type Missing = Overview["missing"];
 export type Call = Reply<"GET /v1/calls/{call_id}">;
 
 const REQUEST_TIMEOUT_MS = 30_000;
+const CONNECTING_MS = 2000;
 const TOKEN_KEY = "token";
 
 /** A failed request; the status is 0 if no response arrived. */
@@ -79,7 +80,12 @@ export async function send(
   const { detail, fix } = isProblem
     ? parse(text)
     : { detail: `HTTP status ${response.status}`, fix: "" };
-  throw new Problem(response.status, detail, fix);
+  // The console sends no such key.
+  const advice = fix.replace(
+    /retry with the same Idempotency-Key/,
+    "see whether the change took effect",
+  );
+  throw new Problem(response.status, detail, advice);
 }
 
 export async function request<K extends keyof Api>(
@@ -104,11 +110,14 @@ export async function logIn() {
     const reply = await request("POST /auth/session", {}, { secret }).catch(() => undefined);
     if (reply?.token) sessionStorage.setItem(TOKEN_KEY, reply.token);
   }
-  // Other failures, such as a mesh that is down, are for the pages to report.
+  // Other failures, such as a mesh that is down or silent, are for the pages to report.
+  const timer = setTimeout(() => session.set("active"), CONNECTING_MS);
   const status = await request("GET /v1/whoami", {}).then(
     () => 200,
     (error) => asProblem(error).status,
   );
+  clearTimeout(timer);
+  if (status !== 401 && session.value !== "starting") return;
   const hadSession = sessionStorage.getItem(TOKEN_KEY) !== null;
   session.set(status !== 401 ? "active" : secret ? "bad_link" : hadSession ? "expired" : "none");
 }

@@ -27,6 +27,8 @@ pub(crate) const LIST_BYTES_MAX: usize = 256 << 20;
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// How long to retry when no reachable node has heartbeats from the POP, which may be down.
 const POP_UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long [`Mesh::failing_fast`] retries while no node responds at all.
+const NO_RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// No control node was reached, or none could answer; a write may be tried again.
 #[derive(Debug, thiserror::Error)]
@@ -74,6 +76,7 @@ pub(crate) struct Mesh {
     bearer: Bearer,
     timeout: Duration,
     attempt_timeout: Duration,
+    fails_fast: bool,
 }
 
 #[derive(Deserialize, Default)]
@@ -103,6 +106,7 @@ impl Mesh {
             bearer: Bearer(None),
             timeout,
             attempt_timeout: ATTEMPT_TIMEOUT,
+            fails_fast: false,
         }
         .at(endpoints)
     }
@@ -124,6 +128,11 @@ impl Mesh {
     /// Shortens the timeout to at most `timeout`.
     pub(crate) fn with_max_timeout(self, timeout: Duration) -> Self {
         Self { timeout: self.timeout.min(timeout), ..self }
+    }
+
+    /// Returns a client that still tries every node and waits for an election, but not for nodes to start.
+    pub(crate) fn failing_fast(&self) -> Self {
+        Self { fails_fast: true, ..self.clone() }
     }
 
     /// Returns a client for long requests, which gives one node half of the timeout.
@@ -181,6 +190,7 @@ impl Mesh {
             let mut failures = Vec::new();
             let mut unreachable_pop = None;
             let mut is_reachable = false;
+            let mut has_response = false;
             let mut nodes: Vec<_> = self.nodes().collect();
             nodes.sort_by_key(|(address, _)| !self.pool.is_preferred(address));
             for (address, channel) in nodes {
@@ -198,6 +208,7 @@ impl Mesh {
                                 Some(Unreachable::unreachable_pop(&Refusal::of(&status)));
                         }
                         is_reachable |= matches!(reason(&status), Some("POP_BUSY" | "POP_SILENT"));
+                        has_response |= reason(&status).is_some();
                         failures.push(format!("{address} ({})", describe(&status)));
                     }
                     answer => {
@@ -208,7 +219,9 @@ impl Mesh {
             }
             let unreachable_pop = unreachable_pop.filter(|_| !is_reachable);
             let is_lost = unreachable_pop.is_some() && began.elapsed() >= POP_UNREACHABLE_TIMEOUT;
-            if is_lost || Instant::now() + RETRY_PAUSE >= deadline {
+            let is_down =
+                self.fails_fast && !has_response && began.elapsed() >= NO_RESPONSE_TIMEOUT;
+            if is_lost || is_down || Instant::now() + RETRY_PAUSE >= deadline {
                 return Err(unreachable_pop
                     .unwrap_or_else(|| Unreachable::new(failures.join(", ")))
                     .into());

@@ -49,6 +49,18 @@ const MEASURES: Measure[] = [
 
 const isPoor = (sample: Sample) => sample.mos !== null && sample.mos < POOR_MOS;
 
+/** Returns the periods without samples: those of lost POPs, and of legs that moved and left none. */
+function unsampled({ gaps, legs, failovers }: Call): Call["gaps"] {
+  const isAt = (leg: Leg, side: Leg["side"], pop: string) => leg.side === side && leg.pop === pop;
+  const moved = failovers.flatMap(({ side, from, at_ms }) => {
+    const earlier = legs.filter((leg) => isAt(leg, side, from));
+    const last = earlier.at(-1);
+    if (!last || earlier.some((leg) => leg.quality.length > 0)) return [];
+    return [{ side, pop: from, from_ms: last.from_ms, until_ms: last.until_ms ?? at_ms }];
+  });
+  return [...gaps, ...moved];
+}
+
 function Panel({
   measure,
   legs,
@@ -177,7 +189,7 @@ function Charts({ call, width }: { call: Call; width: number }) {
           {...band(sample.end_ms - sample.seconds * 1000, sample.end_ms)}
         />
       ))}
-      {call.gaps.map((gap, i) => (
+      {unsampled(call).map((gap, i) => (
         <rect key={i} fill="url(#hatch)" {...band(gap.from_ms ?? start, gap.until_ms ?? end)} />
       ))}
       {MEASURES.map((measure) => (
@@ -213,7 +225,7 @@ export function Quality({ call }: { call: Call }) {
       <span class="key second">From callee</span>
     </>
   );
-  const pops = list([...new Set(call.gaps.map((gap) => gap.pop))]);
+  const pops = list([...new Set(unsampled(call).map((gap) => gap.pop))]);
   const lost = pops && `Hatched: no samples from ${pops}. `;
   const footer =
     hasSamples && `${lost}${call.failovers.length ? "A failover’s gap is too short to show." : ""}`;

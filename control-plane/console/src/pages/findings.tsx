@@ -1,4 +1,5 @@
-import { Card, Command, Empty, Properties, Segmented, Select, shell } from "ui";
+import { useState } from "preact/hooks";
+import { Button, Card, Command, Empty, Properties, Segmented, Select, shell } from "ui";
 import type { Finding } from "../api";
 import { plural, span, words } from "../format";
 import { anyOf, CallLink, Loaded, Page, PopLink, TrunkLink, withCode } from "../page";
@@ -6,6 +7,7 @@ import { usePopIds, useQuery } from "../query";
 import { url, useParam } from "../router";
 import { useTrunkIds } from "./trunks";
 
+const PAGE_SIZE = 25;
 /** A command that changes something is offered only beside the words that say when to use it. */
 const READ_ONLY_COMMAND = /^meshctl \S+ (explain|show|list)\b/;
 
@@ -131,6 +133,7 @@ export function FindingsPage() {
   const [subject, setSubject] = useParam("subject");
   const [since, setSince] = useParam("since", "10m");
   const query = useQuery("GET /v1/findings", { subject, since });
+  const [limit, setLimit] = useState(PAGE_SIZE);
   const pops = usePopIds();
   const trunks = useTrunkIds();
   return (
@@ -168,14 +171,22 @@ export function FindingsPage() {
         {({ findings, runbooks, total }) => (
           <>
             {findings.length === 0 && <NoFindings />}
-            {findings.map((finding) => (
+            {findings.slice(0, limit).map((finding) => (
               <FindingDetail
                 key={finding.code + finding.place}
                 finding={finding}
                 runbook={runbooks[finding.code]}
               />
             ))}
-            {total > findings.length && (
+            {findings.length > limit && (
+              <div class="row">
+                <Button onClick={() => setLimit(limit + PAGE_SIZE)}>Show more</Button>
+                <span class="muted small">
+                  {limit} of {total}
+                </span>
+              </div>
+            )}
+            {findings.length <= limit && total > findings.length && (
               <p class="muted">
                 {total - findings.length} more are not shown. Choose a POP or trunk.
               </p>

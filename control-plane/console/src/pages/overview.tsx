@@ -35,7 +35,13 @@ function Sparkline({ of }: { of: keyof Overview["totals"] }) {
   );
 }
 
-function standbyNote({ totals, pops }: Overview) {
+/** Whether there are POPs and none has reported. Heartbeats alone count a call at both its POPs. */
+const isUnreported = ({ pops }: Overview) =>
+  pops.length > 0 && pops.every((pop) => pop.unguarded === null);
+
+function standbyNote(overview: Overview) {
+  const { totals, pops } = overview;
+  if (isUnreported(overview)) return <Status tone="warn" word="No POP answered" />;
   if (totals.unguarded > 0)
     return <Status tone="warn" word={`${plural(totals.unguarded, "leg")} without standby`} />;
   if (pops.some((pop) => pop.state !== "lost" && pop.unguarded === null))
@@ -49,7 +55,8 @@ function Figures(overview: Overview) {
     ({ state, calls, silent_ms }) =>
       state === "lost" && calls > 0 && silent_ms !== null && silent_ms < TAKEOVER_MS,
   );
-  const isNew = !isFailingOver && samples.at(-1) !== totals;
+  const isKnown = !isUnreported(overview);
+  const isNew = isKnown && !isFailingOver && samples.at(-1) !== totals;
   if (isNew && samples.push(totals) > MAX_SAMPLES) samples.shift();
   const calls = Math.max(totals.calls, samples.at(-1)?.calls ?? 0);
   const lost = pops.filter((pop) => pop.state === "lost").length;
@@ -58,8 +65,12 @@ function Figures(overview: Overview) {
   const unhealthy = pops.length - lost - cordoned - serving;
   return (
     <dl class="card figures">
-      <Figure name="Active calls" value={count(calls)} chart={<Sparkline of="calls" />}>
-        {calls > totals.calls ? (
+      <Figure
+        name="Active calls"
+        value={isKnown ? count(calls) : undefined}
+        chart={<Sparkline of="calls" />}
+      >
+        {isKnown && calls > totals.calls ? (
           <Status tone="busy" word="Before the failover" />
         ) : (
           standbyNote(overview)
@@ -70,7 +81,7 @@ function Figures(overview: Overview) {
         {...share(totals.answer_ratio)}
         chart={<Sparkline of="answer_ratio" />}
       >
-        {plural(totals.attempts, "attempt")} in {span(seconds * 1000)}
+        {isKnown && `${plural(totals.attempts, "attempt")} in ${span(seconds * 1000)}`}
       </Figure>
       <Figure name="Good audio" {...share(totals.good_audio)} chart={<Sparkline of="good_audio" />}>
         MOS of 3.6 or better

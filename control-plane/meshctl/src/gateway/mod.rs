@@ -148,14 +148,15 @@ async fn method_not_allowed(request: Request) -> Problem {
 }
 
 async fn guard(State(counters): State<Counters>, request: Request, next: Next) -> Response {
-    let mut response = if !request.method().is_safe() && is_cross_site(request.headers()) {
+    let is_read = request.method().is_safe();
+    let mut response = if !is_read && is_cross_site(request.headers()) {
         let detail = "a page of another site sent this request";
         let fix = "send it from the console or from a program";
         Problem::new(StatusCode::FORBIDDEN, "CROSS_SITE", detail, fix).into_response()
     } else {
         tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await.unwrap_or_else(|_| {
             let detail = format!("the request took longer than {REQUEST_TIMEOUT:?}");
-            let fix = "retry it, a write with the same Idempotency-Key";
+            let fix = if is_read { "retry" } else { "retry with the same Idempotency-Key" };
             Problem::new(StatusCode::GATEWAY_TIMEOUT, "TIMEOUT", detail, fix).into_response()
         })
     };

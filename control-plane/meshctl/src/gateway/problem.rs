@@ -107,9 +107,11 @@ impl From<anyhow::Error> for Problem {
             };
         }
         let (status, reason, fix) = match error.downcast_ref() {
-            Some(Unreachable::Nodes(_)) => {
-                let fix = "retry a write with the same Idempotency-Key, or a read with ?consistency=local";
-                (StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE", fix)
+            // The error's own text advises a flag, which a client of the gateway cannot set.
+            Some(Unreachable::Nodes(failures)) => {
+                let detail = format!("no control node can answer: {failures}");
+                let fix = "check with `meshctl status` that a majority of the control nodes is up";
+                return Self::new(StatusCode::SERVICE_UNAVAILABLE, "UNAVAILABLE", detail, fix);
             }
             Some(Unreachable::Pop(_)) => (StatusCode::SERVICE_UNAVAILABLE, "POP_NOT_HEARD", CHECK),
             None => (StatusCode::BAD_GATEWAY, "INTERNAL", CHECK),

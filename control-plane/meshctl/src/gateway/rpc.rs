@@ -64,6 +64,7 @@ pub(super) async fn handle(
     }
     let message = encode(&operation, &rpc, &fields)?;
     let pop = fields.get("pop_id").and_then(Value::as_str).map(str::to_owned);
+    let mesh = if operation.is_write() { mesh } else { mesh.failing_fast() };
     let reply = local(async move {
         match (call(&mesh, rpc, message).await, pop) {
             (Err(error), Some(pop)) => Err(check_pop(&mesh, &pop, error).await),
@@ -71,7 +72,16 @@ pub(super) async fn handle(
         }
     });
     let reply = reply.await;
-    respond(&operation, reply.map_err(|error| rename_fields(&operation, error.into()))?)
+    respond(&operation, reply.map_err(|error| problem_of(&operation, error))?)
+}
+
+fn problem_of(operation: &Operation, error: anyhow::Error) -> Problem {
+    let is_unanswered = matches!(error.downcast_ref(), Some(Unreachable::Nodes(_)));
+    let mut problem = rename_fields(operation, error.into());
+    if is_unanswered && operation.is_write() {
+        problem.fix.push_str(", then retry with the same Idempotency-Key");
+    }
+    problem
 }
 
 fn config_key(kind: &str, id: Option<&Value>) -> String {

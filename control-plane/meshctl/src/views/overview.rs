@@ -126,8 +126,9 @@ impl View for GetOverview {
     async fn get(self, mesh: &Mesh) -> Result<Overview> {
         let Examination { poll, control, facts } = Examination::run(mesh, SECONDS, None).await?;
         let mut findings = diagnose(&facts)?;
+        let revision = poll.listed.header.as_ref().map_or(0, |header| header.revision);
         let pops = facts.pops.iter().zip(&poll.listed.pops);
-        let pops = pops.map(|(site, entry)| summarize(site, entry, &findings)).collect();
+        let pops = pops.map(|(site, entry)| summarize(site, entry, revision, &findings)).collect();
         let mut links = one_per_pair(paths::notable_links(&facts.pops));
         let totals = totals(&facts.pops, &links);
         let links_total = links.len();
@@ -154,10 +155,12 @@ impl View for GetOverview {
     }
 }
 
-fn summarize(site: &PopStatus, entry: &Entry, findings: &[Finding]) -> PopSummary {
+fn summarize(site: &PopStatus, entry: &Entry, revision: u64, findings: &[Finding]) -> PopSummary {
     let pop = entry.pop.clone().unwrap_or_default();
     let report = site.facts.as_ref();
     let hurts = |one: &&Finding| one.calls_hurt > 0 && one.node.as_ref() == Some(&site.name);
+    // A POP takes calls until it has seen the drain order, which is no newer than the list.
+    let is_empty = site.calls == 0 && entry.view_revision >= revision;
     PopSummary {
         id: pop.pop_id,
         region: pop.region,
@@ -169,7 +172,7 @@ fn summarize(site: &PopStatus, entry: &Entry, findings: &[Finding]) -> PopSummar
         }),
         state: match () {
             () if site.is_lost => PopCondition::Lost,
-            () if site.is_draining && site.calls == 0 => PopCondition::Drained,
+            () if site.is_draining && is_empty => PopCondition::Drained,
             () if site.is_draining => PopCondition::Draining,
             () if site.sickness.is_some() => PopCondition::Unhealthy,
             () if site.is_cordoned => PopCondition::Cordoned,

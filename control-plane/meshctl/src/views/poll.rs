@@ -186,6 +186,7 @@ fn merge_lists(lists: Vec<ListPopsResponse>) -> Option<ListPopsResponse> {
         entry.alive &= silence(heard) <= SILENT_MS_MAX;
         entry.silent_ms = heard.silent_ms;
         entry.calls = heard.calls;
+        entry.view_revision = heard.view_revision;
     }
     Some(merged)
 }

@@ -247,8 +247,7 @@ async fn the_control_plane_is_gone(browser: &Browser, open: &Page, mesh: &mut Me
     }
     shows(open, "Stale, updated.*This is how it was at.*Frankfurt").await?;
     inspect(open, "stale-overview").await?;
-    // By default, the gateway retries each request for 15 s.
-    let mut console = Console::start(mesh, &["--timeout", "1"])?;
+    let mut console = Console::start(mesh, &[])?;
     let page = log_in(browser, &mut console).await?;
     for [name, path, ..] in PAGES {
         let pattern = "Could not load.*control.*Try again";

@@ -15,6 +15,8 @@ use super::{TIMEOUT, run_apart, ten_causes};
 const CARDS: &str = "[...document.querySelectorAll('.card:has(.fix)')]
     .filter((card) => card.querySelector('.fix').innerText.trim())
     .map((card) => [card.querySelector('code').innerText, card.querySelector('h2').innerText.split(': ').pop()])";
+const SHOW_MORE: &str = "[...document.querySelectorAll('main button')]
+    .filter((button) => button.innerText === 'Show more').map((button) => button.click()).length";
 
 #[test]
 fn long_the_findings_page_shows_ten_faults_and_their_fixes_within_a_minute() {
@@ -33,6 +35,7 @@ fn long_the_findings_page_shows_ten_faults_and_their_fixes_within_a_minute() {
         shows(&page, r"Overview.*\d+ findings").await?;
         page.click("main a[href='/findings']").await?;
         let found = eventually("the page shows every fault", TIMEOUT, async || {
+            page.eval::<usize>(SHOW_MORE).await?;
             for [shown, title] in page.eval::<Vec<[String; 2]>>(CARDS).await? {
                 let is_at = |place: &str| title.split(' ').any(|word| word == place);
                 unseen.retain(|(code, place)| *code != shown || !is_at(place));

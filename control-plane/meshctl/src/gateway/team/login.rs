@@ -79,7 +79,7 @@ impl Team {
         // A node of 0.2.0 would ignore the token and apply the gateway's roles. If one node knows the token,
         // the feature level shows that no member is that old.
         let ask = async |channel, request| ApiTokensClient::new(channel).whoami(request).await;
-        mesh.call(WhoamiRequest {}, ask).await?.token.ok_or_else(not_logged_in)?;
+        mesh.failing_fast().call(WhoamiRequest {}, ask).await?.token.ok_or_else(not_logged_in)?;
         Ok(mesh)
     }
 
