@@ -186,6 +186,7 @@ impl Mesh {
     {
         let began = Instant::now();
         let deadline = began + self.timeout;
+        let mut earlier = None;
         loop {
             let mut failures = Vec::new();
             let mut unreachable_pop = None;
@@ -221,11 +222,13 @@ impl Mesh {
             let is_lost = unreachable_pop.is_some() && began.elapsed() >= POP_UNREACHABLE_TIMEOUT;
             let is_down =
                 self.fails_fast && !has_response && began.elapsed() >= NO_RESPONSE_TIMEOUT;
+            let error = unreachable_pop.unwrap_or_else(|| Unreachable::new(failures.join(", ")));
             if is_lost || is_down || Instant::now() + RETRY_PAUSE >= deadline {
-                return Err(unreachable_pop
-                    .unwrap_or_else(|| Unreachable::new(failures.join(", ")))
-                    .into());
+                // A round that the deadline cut short says less than the one before.
+                let is_cut_short = !has_response && Instant::now() >= deadline;
+                return Err(earlier.filter(|_| is_cut_short).unwrap_or(error).into());
             }
+            earlier = Some(error);
             tokio::time::sleep(RETRY_PAUSE).await;
         }
     }

@@ -18,8 +18,9 @@ use crate::machine::{TIMEOUT, prepare, sh};
 use crate::run;
 
 const HELD: &str = "[node]\nfeature_level_max = 9";
-const LOCATED: &str =
-    "[pop]\nlocation = { city = 'São Paulo', latitude = -23.55, longitude = -46.63 }";
+/// As the lab writes it for fra1.
+const FRANKFURT: &str = "[pop.location]\ncity = \"Frankfurt\"\nlatitude = 50.11\nlongitude = 8.68";
+const SAO_PAULO: &str = "[pop.location]\ncity = 'São Paulo'\nlatitude = -23.55\nlongitude = -46.63";
 
 pub(crate) fn legs() -> About {
     About::Legs(LegsQuestion { limit: 10, ..LegsQuestion::default() })
@@ -65,7 +66,7 @@ async fn a_location_waits_for_its_feature_level(mesh: &mut Mesh) -> Result<()> {
     let control = Node::Control(1);
     let fra1 = Node::pop("fra1");
     restart_with(mesh, &control, "[node]", HELD)?;
-    restart_with(mesh, &fra1, "[pop]", LOCATED)?;
+    restart_with(mesh, &fra1, FRANKFURT, SAO_PAULO)?;
     mesh.ready(TIMEOUT).await?;
     assert_eq!(registered(mesh, |_| true).await?.location, None);
 
@@ -75,7 +76,7 @@ async fn a_location_waits_for_its_feature_level(mesh: &mut Mesh) -> Result<()> {
     assert_eq!((at.city.as_str(), at.latitude_e6), ("São Paulo", -23_550_000));
     assert_eq!(pop.epoch, 1);
 
-    restart_with(mesh, &fra1, LOCATED, "[pop]")?;
+    restart_with(mesh, &fra1, SAO_PAULO, "")?;
     registered(mesh, |pop| pop.location.is_none()).await.map(drop)
 }
 

@@ -87,7 +87,7 @@ function lossNote({ members }: PopMarker, takeovers: Overview["takeovers"]): str
     `${list(ids(lost), 2)} ${lost.length > 1 ? "were" : "was"} lost${ago}`,
     moves.length
       ? `${plural(sum(moves.map((move) => move.calls)), "call")} moved to ${to}`
-      : "No calls have moved",
+      : "No calls have moved so far",
   ];
 }
 

@@ -86,7 +86,7 @@ function Failovers({ takeovers, waiting }: Pick<Overview, "takeovers" | "waiting
   return (
     <Card
       title="Failovers"
-      note="Calls that moved to another POP"
+      note="Calls taken over from a lost POP"
       footer={<Command text="meshctl takeovers list" />}
     >
       <Table
@@ -105,7 +105,7 @@ function Failovers({ takeovers, waiting }: Pick<Overview, "takeovers" | "waiting
         rows={takeovers}
         id={(row) => `${row.from} ${row.to}`}
         pageSize={10}
-        empty={<Empty icon="shield" title="No call has moved recently" />}
+        empty={<Empty icon="shield" title="No call has failed over recently" />}
         columns={{
           From: (row) => <PopLink id={row.from} />,
           To: (row) => <PopLink id={row.to} />,

@@ -104,6 +104,7 @@ async fn every_call_survives(page: &Page, api: &Api) -> Result<()> {
     let result = api.final_result().await?;
     shows(page, &format!(r"Calls survived\s+{CALLS_AT_FRA1} of {CALLS_AT_FRA1}")).await?;
     shows(page, "As predicted").await?;
+    shows(page, r"fra1 was lost.*\d calls moved to").await?;
     save_screenshots(page, "region-loss").await?;
     assert_eq!(result["moved"].as_array().map(Vec::len), Some(CALLS_AT_FRA1), "{result}");
     // No standby takes over in less than the time that fencing needs.
