@@ -34,9 +34,9 @@ export class Problem extends Error {
   }
 }
 
-export const session = new Store<"starting" | "active" | "none" | "expired" | "bad_link" | "ended">(
-  "starting",
-);
+export const session = new Store<
+  "starting" | "active" | "none" | "expired" | "bad_link" | "refused" | "ended"
+>("starting");
 
 /** Fills the parameters into an operation's path, and appends the others unless they are empty. */
 export function target(operation: string, params: object): string {
@@ -103,6 +103,8 @@ export const asProblem = (error: unknown) =>
 
 /** Redeems the login link in the address, if there is one, and finds out whether a session exists. */
 export async function logIn() {
+  const wasRefused = location.hash === "#refused";
+  if (wasRefused) history.replaceState(null, "", "/");
   const secret = new URLSearchParams(location.hash.slice(1)).get("login");
   session.set("starting");
   if (secret) {
@@ -119,7 +121,8 @@ export async function logIn() {
   clearTimeout(timer);
   if (status !== 401 && session.value !== "starting") return;
   const hadSession = sessionStorage.getItem(TOKEN_KEY) !== null;
-  session.set(status !== 401 ? "active" : secret ? "bad_link" : hadSession ? "expired" : "none");
+  const cause = secret ? "bad_link" : wasRefused ? "refused" : hadSession ? "expired" : "none";
+  session.set(status === 401 ? cause : "active");
 }
 
 export async function logOut() {

@@ -164,6 +164,7 @@ function Shell() {
 const NOTICES: Record<string, string> = {
   expired: "Your session has expired or was revoked.",
   bad_link: "This login link was not accepted. A link works once, within a minute.",
+  refused: "The login failed. Try again, or ask an administrator: the gateway's log says why.",
   ended: "You have logged out.",
 };
 

@@ -233,7 +233,9 @@ fn a_wrong_state_nonce_client_or_address_gives_no_session(site: &Site) {
         ("eve", "", "", "has not verified"),
     ] {
         let (callback, cookie) = site.authorize(user, from, to);
-        assert_eq!(site.curl(&callback, &[]).status(), "401", "in another browser");
+        let other = site.curl(&callback, &["-H", "Accept: text/html"]);
+        assert!(other.status() == "303" && other.0.contains("/#refused"), "{other:?}");
+        assert!(!other.0.contains("__Host-session"), "{other:?}");
         let refused = site.curl(&callback, &["-H", &cookie]);
         assert!(refused.status() == "401" && refused.0.contains(why), "{why}: {refused:?}");
         assert!(!refused.0.contains("__Host-session"), "{refused:?}");

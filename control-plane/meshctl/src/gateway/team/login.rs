@@ -169,11 +169,10 @@ async fn finish_login(State(team): State<Arc<Team>>, uri: Uri, headers: HeaderMa
         let session = session_of(&client.finish(&login, &state, &code).await?, settings)?;
         anyhow::Ok((session, state, local_path(next)))
     };
-    let (session, state, next) = verified.await.map_err(|error| {
-        tracing::warn!("a login failed: {error:#}");
-        let fix = format!("log in again at {}", team.origin);
-        Problem::new(StatusCode::UNAUTHORIZED, "LOGIN_FAILED", format!("{error:#}"), &fix)
-    })?;
+    let (session, state, next) = match verified.await {
+        Ok(verified) => verified,
+        Err(error) => return refuse_login(&team, &headers, &error),
+    };
     // With this id, one login gives one session at all gateways, even if the provider takes a code twice.
     let options = WriteOptions { request_id: format!("login-{state}"), validate_only: false };
     let (secret, session) = api_tokens::issue(session, 0, Some(options), &team.mesh).await?;
@@ -183,6 +182,16 @@ async fn finish_login(State(team): State<Arc<Team>>, uri: Uri, headers: HeaderMa
         (SET_COOKIE, set_cookie(LOGIN_COOKIE, "", 0)),
     ]);
     Ok((cookies, Redirect::to(&format!("{}{next}", team.origin))).into_response())
+}
+
+/// Sends a browser to the login page. The cause stays out of the URL, where anybody could write one.
+fn refuse_login(team: &Team, headers: &HeaderMap, error: &anyhow::Error) -> Answer {
+    tracing::warn!("a login failed: {error:#}");
+    if http::header(headers, "Accept")?.is_some_and(|types| types.contains("text/html")) {
+        return Ok(Redirect::to(&format!("{}/#refused", team.origin)).into_response());
+    }
+    let fix = format!("log in again at {}", team.origin);
+    Err(Problem::new(StatusCode::UNAUTHORIZED, "LOGIN_FAILED", format!("{error:#}"), &fix))
 }
 
 /// Groups with other characters are left out, since no binding can name them.
