@@ -189,7 +189,14 @@ export function Dialog(props: { title: string; onClose: () => void; children: Ch
     return () => dialog?.close();
   }, []);
   return (
-    <dialog ref={ref} class="card" aria-labelledby={id} onClose={props.onClose}>
+    <dialog
+      ref={ref}
+      class="card"
+      aria-labelledby={id}
+      // `close` is queued: the next key, or the next dialog, may come before it.
+      onCancel={props.onClose}
+      onClose={(event) => event.currentTarget.isConnected && props.onClose()}
+    >
       <header>
         <h2 id={id}>{props.title}</h2>
         <Button kind="quiet square push" icon="close" label="Close" onClick={props.onClose} />
