@@ -30,6 +30,8 @@ async fn run(options: &[&str]) {
     let cluster = Cluster::start().await;
     let console = Console::as_admin(&cluster).await;
     for (request, body) in [
+        // The hooks keep this name out of all writes, so the other bindings may go.
+        ("POST /v1/bindings", r#"{"principal": "operator/anna", "role_id": "admin"}"#),
         ("PUT /v1/trunks/a", r#"{"pop_ids": ["fra1"], "host": "192.0.2.1"}"#),
         ("PUT /v1/routes/a", r#"{"candidates": [{"trunk_id": "a"}]}"#),
         ("PUT /v1/tenants/a", "{}"),
@@ -40,6 +42,8 @@ async fn run(options: &[&str]) {
     }
     let mut command = Command::new(program);
     command.current_dir(cluster.path()).env("NO_PROXY", "*");
+    command.env("PYTHONPATH", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/hosts/console"));
+    command.env("SCHEMATHESIS_HOOKS", "fuzzer_hooks").env("PYTHONDONTWRITEBYTECODE", "1");
     command.args(["run", &format!("{}/v1/openapi.json", console.url), "-H", &console.session]);
     command.args(["--checks", CHECKS, "--suppress-health-check", "all", "--warnings", "off"]);
     command.args(["--request-timeout", "60"]);
