@@ -1,6 +1,6 @@
 //! Asterisk as a PBX on a trunk with mutual TLS and SRTP; it has no other transport.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Error, Result, ensure};
 use tests::peers::asterisk::Pbx;
 
 use super::{ANNA, ANNOUNCEMENT, Stage, hear, receive_media, reinvite};
@@ -20,9 +20,14 @@ fn early_media_keys_hold_fax_and_forward_over_tls_with_srtp() {
             .connect_peer("--like asterisk --set tls.mutual=true --set identity.trust=both")
             .await?;
         let log = pbx.log().to_owned();
-        let printed = || std::fs::read_to_string(&log).unwrap_or_default();
-        call_pbx(&mut stage, &mut pbx).await.with_context(printed)?;
-        stage.call_forwarded().await.with_context(printed)?;
+        let with_log = |error: Error| {
+            let printed = std::fs::read_to_string(&log).unwrap_or_default();
+            // Reports are cut, so the step and its cause come before the logs.
+            let summary = format!("{error}: {}", error.root_cause());
+            error.context(printed).context(summary)
+        };
+        call_pbx(&mut stage, &mut pbx).await.map_err(with_log)?;
+        stage.call_forwarded().await.context("the forwarded call").map_err(with_log)?;
         stage.scene.idle(TIMEOUT).await
     });
 }
