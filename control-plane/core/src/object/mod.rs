@@ -151,5 +151,6 @@ pub fn describe(key: &ObjectKey) -> String {
 }
 
 pub fn etag(body: &[u8]) -> String {
-    Sha256::digest(body).iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+    let head = Sha256::digest(body).first_chunk().copied().map_or(0, u64::from_be_bytes);
+    format!("{head:016x}")
 }

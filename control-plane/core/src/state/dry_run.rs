@@ -22,7 +22,7 @@ impl<S: Store> State<S> {
         self.overlay(log_time_ms.max(self.log_time_ms())).apply(log_time_ms, command).outcome
     }
 
-    pub(super) fn overlay(&self, now_ms: u64) -> State<Overlay<'_, S>> {
+    fn overlay(&self, now_ms: u64) -> State<Overlay<'_, S>> {
         State { tables: self.tables.overlay(), index: self.index_for(now_ms) }
     }
 

@@ -21,6 +21,7 @@ mod config;
 mod conflicts;
 mod copy;
 mod dry_run;
+mod expiries;
 mod grants;
 mod hash;
 mod headline;
@@ -45,7 +46,7 @@ mod tenants;
 pub mod tokens;
 mod trunks;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use access::BindingRecord;
@@ -107,8 +108,7 @@ pub struct State<S = Memory> {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Index {
     numbers: NumberIndex,
-    /// Entries sort by log time.
-    expiries: BTreeSet<(u64, Expiry)>,
+    expiries: expiries::Expiries,
     /// Counts the request ids that are remembered of each principal.
     requests: CowMap<String, u64>,
     /// Counts the routes and numbers that lead to each trunk or `app/NAME`.
@@ -442,6 +442,8 @@ impl Index {
             index.load_entry(key, value, &mut due).ok_or(TableError { table, entry })?;
         }
         index.load_numbers(tables, &mut due)?;
+        // In order, each entry is appended to its chunk.
+        due.sort_unstable();
         index.expiries = due.into_iter().collect();
         Ok(index)
     }

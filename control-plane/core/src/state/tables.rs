@@ -119,6 +119,16 @@ pub(crate) struct Tables<S = Memory> {
     hash: TableHash,
     changed: BTreeMap<Vec<u8>, Option<Bytes>>,
     digests: Digests,
+    /// What was overwritten since [`Tables::begin`], oldest first.
+    undo: Option<Vec<TableChange>>,
+}
+
+/// What [`Tables::roll_back`] returns to, beside the rows.
+#[derive(Debug)]
+pub(crate) struct Savepoint {
+    hash: TableHash,
+    changed: BTreeMap<Vec<u8>, Option<Bytes>>,
+    digests: Digests,
 }
 
 /// The digests describe what a command replaced and what it wrote, as sums of the hashes of records.
@@ -158,7 +168,7 @@ impl<S: Store> Tables<S> {
             .range(Bound::Unbounded, Bound::Unbounded)
             .filter(|(key, _)| is_hashed(key.as_ref()))
             .for_each(|(key, value)| hash.add(key.as_ref(), value.as_ref()));
-        Self { store, hash, changed: BTreeMap::new(), digests: Digests::default() }
+        Self { store, hash, changed: BTreeMap::new(), digests: Digests::default(), undo: None }
     }
 
     /// Returns the same tables, where writes leave these as they are.
@@ -168,6 +178,34 @@ impl<S: Store> Tables<S> {
             hash: self.hash,
             changed: BTreeMap::new(),
             digests: Digests::default(),
+            undo: None,
+        }
+    }
+
+    /// Begins to note what is overwritten, until [`Self::keep`] or [`Self::roll_back`]. It does not nest.
+    pub(crate) fn begin(&mut self) -> Savepoint {
+        self.undo = Some(Vec::new());
+        Savepoint { hash: self.hash, changed: self.changed.clone(), digests: self.digests.clone() }
+    }
+
+    pub(crate) fn keep(&mut self) {
+        self.undo = None;
+    }
+
+    pub(crate) fn roll_back(&mut self, savepoint: Savepoint) {
+        for TableChange { key, value } in self.undo.take().into_iter().flatten().rev() {
+            match value {
+                Some(value) => self.store.put(&key, &value),
+                None => self.store.delete(&key),
+            };
+        }
+        Savepoint { hash: self.hash, changed: self.changed, digests: self.digests } = savepoint;
+    }
+
+    fn note_undo(&mut self, key: &[u8], old: Option<&S::Old>) {
+        if let Some(undo) = &mut self.undo {
+            let value = old.map(|old| Bytes::copy_from_slice(old.as_ref()));
+            undo.push(TableChange { key: key.to_vec(), value });
         }
     }
 
@@ -298,6 +336,7 @@ impl<S: Store> Tables<S> {
             }
             None => self.store.delete(&key),
         };
+        self.note_undo(&key, old.as_ref());
         if let Some(old) = old {
             let lanes = lanes(&key, old.as_ref());
             self.hash.remove_lanes(lanes);
@@ -316,7 +355,8 @@ impl<S: Store> Tables<S> {
     /// Stores what is not hashed with the tables.
     pub(crate) fn put_plain(&mut self, key: Vec<u8>, value: Vec<u8>) {
         let value = Bytes::from(value);
-        self.store.put(&key, &value);
+        let old = self.store.put(&key, &value);
+        self.note_undo(&key, old.as_ref());
         self.changed.insert(key, Some(value));
     }
 

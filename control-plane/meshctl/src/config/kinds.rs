@@ -357,7 +357,7 @@ fn write_trunk(trunk: Trunk) -> Fields {
 
 fn write_route(route: Route) -> Fields {
     let RouteDoc { prefix, candidates, policy, .. } = route.into();
-    let policy = changed(&policy.unwrap_or_default());
+    let policy = policy.as_ref().map(changed).unwrap_or_default();
     let doc = json!({ "prefix": prefix, "candidates": candidates, "policy": policy });
     without(doc, &json!({ "policy": {} }))
 }

@@ -201,7 +201,7 @@ async fn carry_out(args: &Apply, files: &Files, report: &mut Report, mesh: &Mesh
 
 /// Returns the steps with the secrets that the node has left out.
 fn changes(plan: &Plan, files: &Files) -> Result<Vec<ConfigChange>> {
-    let mut changes = Vec::new();
+    let mut changes = Vec::with_capacity(plan.steps.len());
     for step in &plan.steps {
         let mut object = None;
         if step.action != Action::Delete {

@@ -71,7 +71,7 @@ impl Plan {
         lacks_secrets: bool,
     ) -> Result<Self> {
         let mut unchanged = response.unchanged as usize;
-        let mut steps = Vec::new();
+        let mut steps = Vec::with_capacity(response.steps.len());
         for mut planned in response.steps {
             if lacks_secrets {
                 planned.uncompared_secrets.append(&mut planned.changed_secrets);
@@ -136,14 +136,18 @@ impl fmt::Display for Plan {
 impl Step {
     fn new(set: &str, planned: plan_config_response::Step) -> Result<Self> {
         let plan_config_response::Step { key, before, after, .. } = planned;
-        let old = flatten(before.as_ref().and_then(|entry| entry.object.as_ref()))?;
+        let mut old = flatten(before.as_ref().and_then(|entry| entry.object.as_ref()))?;
         let new = flatten(after.as_ref())?;
-        let names = old.keys().chain(new.keys()).collect::<BTreeSet<_>>().into_iter();
-        let fields = names.filter(|name| old.get(*name) != new.get(*name)).map(|name| Difference {
-            field: name.clone(),
-            before: old.get(name).cloned(),
-            after: new.get(name).cloned(),
-        });
+        let mut fields = Vec::new();
+        for (field, value) in new {
+            let before = old.remove(&field);
+            if before.as_ref() != Some(&value) {
+                fields.push(Difference { field, before, after: Some(value) });
+            }
+        }
+        let removed = |(field, value)| Difference { field, before: Some(value), after: None };
+        fields.extend(old.into_iter().map(removed));
+        fields.sort_by(|a, b| a.field.cmp(&b.field));
         let warnings = planned.warnings.into_iter().map(|warning| Warning {
             field: warning.field,
             message: warning.message,
@@ -156,7 +160,7 @@ impl Step {
                 _ => Action::Update,
             },
             taken_from: before.as_ref().map(|entry| entry.set.clone()).filter(|owner| owner != set),
-            fields: fields.collect(),
+            fields,
             changed_secrets: planned.changed_secrets,
             uncompared_secrets: planned.uncompared_secrets,
             warnings: warnings.chain(after.as_ref().and_then(warn_of_transit)).collect(),

@@ -121,11 +121,12 @@ impl Api {
         plan.changes.iter().try_for_each(|planned| check_planned(planned, rights, &draft))?;
         draft.rehearse_config(&mut plan).map_err(|refusal| refused(refusal, rights))?;
         let ConfigPlan { changes, unchanged, owned, .. } = plan;
+        let [reads_trunks, reads_routes] = ["trunks", "routes"].map(|list| rights.reads(list));
         let steps = changes.into_iter().map(|PlannedChange { change, mut step, .. }| {
             let missing_password = missing_password(&change, step.before.as_ref());
             let review = match change.object.and_then(|object| object.kind) {
-                Some(Kind::Trunk(it)) if rights.reads("trunks") => review::of_trunk(&it, &draft),
-                Some(Kind::Route(it)) if rights.reads("routes") => review::of_route(&it, &draft),
+                Some(Kind::Trunk(it)) if reads_trunks => review::of_trunk(&it, &draft),
+                Some(Kind::Route(it)) if reads_routes => review::of_route(&it, &draft),
                 _ => Vec::new(),
             };
             step.warnings.extend(review.into_iter().chain(missing_password));

@@ -1,7 +1,6 @@
 //! Atomic changes to several configuration objects, and the sets that own objects.
 //!
-//! Each change runs the command of its kind. All of them are tried on an overlay first, so the state needs
-//! no undo.
+//! Each change runs the command of its kind. If one is refused, those before it are undone.
 
 mod plan;
 mod read;
@@ -14,7 +13,7 @@ use proto::raft::{ApplyConfig, Command, Done, Reason, Rejected, outcome};
 pub use read::ConfigQuery;
 
 use super::tables::{Digests, Row};
-use super::{Answer, State, Step, Store, refuse, rejected};
+use super::{Answer, State, Step, Store, rejected};
 use crate::config::{self, Key};
 use crate::level::OBJECTS;
 use crate::object::{ABSENT, Object as _};
@@ -48,27 +47,34 @@ pub(super) struct Part {
 
 impl<S: Store> State<S> {
     pub(super) fn apply_config(&mut self, apply: &ApplyConfig, step: &mut Step) -> Answer {
-        let mut trial = Step::default();
-        self.overlay(self.log_time_ms()).make_changes(apply, &mut trial)?;
-        let bytes: usize = trial.changes.iter().map(Message::encoded_len).sum();
-        if bytes > EVENT_BYTES_MAX && apply.changes.len() > 1 {
-            let message = "changes has too much for POPs to receive at once: send fewer at a time";
-            return refuse(Reason::Limit, message);
-        }
-        drop(trial);
-        self.make_changes(apply, step)?;
+        let index = self.index.clone();
+        let savepoint = self.tables.begin();
+        let made = self.make_changes(apply).inspect_err(|_| {
+            self.tables.roll_back(savepoint);
+            self.index = index;
+        })?;
+        self.tables.keep();
+        step.changes.extend(made.changes);
+        step.changed |= made.changed;
+        step.parts = made.parts;
         Ok(outcome::Kind::Done(Done {}))
     }
 
-    fn make_changes(&mut self, apply: &ApplyConfig, step: &mut Step) -> Result<(), Rejected> {
+    fn make_changes(&mut self, apply: &ApplyConfig) -> Result<Step, Rejected> {
+        let mut step = Step::default();
         for change in &apply.changes {
             let key =
                 config::key_of_change(change).map_err(|why| rejected(Reason::Invalid, why))?;
-            let made = self.make_change(&key, change, &apply.set, apply.take_over, step);
+            let made = self.make_change(&key, change, &apply.set, apply.take_over, &mut step);
             let command = made.map_err(|refusal| about(&key, refusal))?;
             step.parts.push(Part { command, digests: self.tables.take_digests() });
         }
-        Ok(())
+        let bytes: usize = step.changes.iter().map(Message::encoded_len).sum();
+        if bytes > EVENT_BYTES_MAX && apply.changes.len() > 1 {
+            let message = "changes has too much for POPs to receive at once: send fewer at a time";
+            return Err(rejected(Reason::Limit, message));
+        }
+        Ok(step)
     }
 
     /// Returns the command that it carried out. A refused change leaves the state as it was.

@@ -47,7 +47,10 @@ impl State {
         objects: Vec<ConfigObject>,
         mut may_reveal: impl FnMut(&Key) -> bool,
     ) -> Result<ConfigPlan, Rejected> {
-        let mut plan = ConfigPlan::default();
+        let owned: Vec<Key> = self.owned_keys(set).collect();
+        // A change takes kilobytes, which a growing list would copy again and again.
+        let changes = Vec::with_capacity(objects.len().max(owned.len()));
+        let mut plan = ConfigPlan { changes, ..ConfigPlan::default() };
         let mut given = BTreeSet::new();
         for object in objects {
             let empty = || rejected(Reason::Invalid, "objects has an entry without a kind or key");
@@ -64,7 +67,7 @@ impl State {
                 None => plan.unchanged += 1,
             }
         }
-        for key in self.owned_keys(set) {
+        for key in owned {
             plan.owned = plan.owned.saturating_add(1);
             let name = key.to_string();
             if !given.contains(&name)
@@ -133,18 +136,20 @@ impl State {
         for pass in 1..=PASSES_MAX {
             let done = plan.changes.len();
             let mut first_refusal = None;
-            for mut planned in std::mem::take(&mut waiting) {
-                let PlannedChange { key, change, step } = &mut planned;
+            let mut tried = std::mem::take(&mut waiting);
+            waiting.extend(tried.extract_if(.., |PlannedChange { key, change, step }| {
                 if change.object.is_none() {
                     step.warnings = self.warn_of_losses(key);
                 }
-                match self.make_change(key, change, "", false, &mut Step::default()) {
-                    Ok(_) => plan.changes.push(planned),
-                    Err(refusal) => {
-                        first_refusal.get_or_insert_with(|| about(key, refusal));
-                        waiting.push(planned);
-                    }
-                }
+                let made = self.make_change(key, change, "", false, &mut Step::default());
+                let Err(refusal) = made else { return false };
+                first_refusal.get_or_insert_with(|| about(key, refusal));
+                true
+            }));
+            if plan.changes.is_empty() {
+                plan.changes = tried;
+            } else {
+                plan.changes.append(&mut tried);
             }
             match first_refusal {
                 None => break,
