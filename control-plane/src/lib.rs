@@ -28,6 +28,5 @@ pub mod shares;
 pub mod signature;
 pub mod snapshot;
 pub mod telemetry;
-pub mod text;
 pub mod tls;
 pub mod wal;

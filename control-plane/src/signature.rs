@@ -36,7 +36,7 @@ impl Signature {
     pub fn new(signer: &TlsFiles, statement: &str) -> Result<Self> {
         let name = || format!("cannot sign with {}", signer.key.display());
         let provider = default_provider();
-        let pem = crate::text::read(&signer.key).with_context(name)?;
+        let pem = mesh_host::text::read(&signer.key).with_context(name)?;
         let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).with_context(name)?;
         let pair = CertifiedKey::from_der(certificates(&signer.cert)?, key, &provider);
         let pair = pair.with_context(name)?;
@@ -88,7 +88,7 @@ impl Trust {
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     let name = || format!("{} cannot be read", path.display());
-    let pem = crate::text::read(path).with_context(name)?;
+    let pem = mesh_host::text::read(path).with_context(name)?;
     CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<_, _>>().with_context(name)
 }
 

@@ -17,10 +17,9 @@ const PRIMITIVES = {
  */
 function type(schema) {
   if (!schema) return "undefined";
-  if (schema.$ref) return `Schemas[${JSON.stringify(schema.$ref.split("/").pop())}]`;
   const values = "const" in schema ? [schema.const] : schema.enum;
   if (values) return values.map((/** @type {unknown} */ v) => JSON.stringify(v)).join(" | ");
-  const parts = [];
+  const parts = schema.$ref ? [`Schemas[${JSON.stringify(schema.$ref.split("/").pop())}]`] : [];
   const alternatives = schema.oneOf ?? schema.anyOf;
   if (alternatives) parts.push(alternatives.map(type).join(" | "));
   if (schema.allOf) parts.push(...schema.allOf.map(type));

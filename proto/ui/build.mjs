@@ -12,7 +12,9 @@ import { apiTypes } from "./api-types.mjs";
 
 const PHONE = "pop-node/web";
 const CONSOLE = "control-plane/console";
+const DESK = "control-plane/desk/web";
 const MAX_CONSOLE_GZIP_BYTES = 110_000;
+const MAX_DESK_GZIP_BYTES = 220_000;
 const BROWSER = /** @type {const} */ ({
   bundle: true,
   format: "esm",
@@ -63,6 +65,17 @@ function bundle(source, entry) {
  */
 const page = (source, entry) => `${read(`${source}/${entry}`)}<!-- ${generated(source)} -->\n`;
 
+/**
+ * @param {string} name
+ * @param {Record<string, string>} files
+ * @param {number} limit
+ */
+function checkSize(name, files, limit) {
+  const size = Object.values(files).reduce((sum, text) => sum + gzipSync(text).length, 0);
+  console.log(`The ${name} has ${size} bytes gzipped, of at most ${limit}.`);
+  if (size > limit) throw new Error(`the ${name} is too large`);
+}
+
 /** Returns the contents of every committed file by its path. */
 function distribution() {
   const consoleFiles = {
@@ -71,11 +84,16 @@ function distribution() {
     [`${CONSOLE}/dist/index.html`]: page(CONSOLE, "src/index.html"),
     [`${CONSOLE}/dist/world.svg`]: read(`${CONSOLE}/src/world.svg`),
   };
-  const size = Object.values(consoleFiles).reduce((sum, text) => sum + gzipSync(text).length, 0);
-  console.log(`The console has ${size} bytes gzipped, of at most ${MAX_CONSOLE_GZIP_BYTES}.`);
-  if (size > MAX_CONSOLE_GZIP_BYTES) throw new Error("the console is too large");
+  const deskFiles = {
+    [`${DESK}/dist/desk.js`]: bundle(DESK, "src/main.tsx"),
+    [`${DESK}/dist/desk.css`]: bundle(DESK, "src/desk.css"),
+    [`${DESK}/dist/index.html`]: page(DESK, "src/index.html"),
+  };
+  checkSize("console", consoleFiles, MAX_CONSOLE_GZIP_BYTES);
+  checkSize("workspace", deskFiles, MAX_DESK_GZIP_BYTES);
   return Object.entries({
     ...consoleFiles,
+    ...deskFiles,
     [`${PHONE}/dist/voxmesh.js`]: bundle(PHONE, "src/voxmesh.ts"),
     [`${PHONE}/dist/example.js`]: bundle(PHONE, "example/main.ts"),
     [`${PHONE}/dist/example.css`]: bundle(PHONE, "example/example.css"),
@@ -83,15 +101,15 @@ function distribution() {
   });
 }
 
-// Every mode refreshes the types that tsc checks the console against. They are not committed.
-writeFileSync(
-  `${CONSOLE}/src/schema.d.ts`,
-  apiTypes(JSON.parse(read("docs/reference/openapi.json"))),
-);
+// Every mode refreshes the types that tsc checks the pages against. They are not committed.
+for (const [source, name] of Object.entries({ [CONSOLE]: "openapi", [DESK]: "desk-openapi" })) {
+  const document = JSON.parse(read(`docs/reference/${name}.json`));
+  writeFileSync(`${source}/src/schema.d.ts`, apiTypes(document));
+}
 
 const [mode, directory] = process.argv.slice(2);
 if (mode === undefined) {
-  for (const source of [PHONE, CONSOLE]) mkdirSync(`${source}/dist`, { recursive: true });
+  for (const source of [PHONE, CONSOLE, DESK]) mkdirSync(`${source}/dist`, { recursive: true });
   for (const [path, text] of distribution()) writeFileSync(path, text);
 } else if (mode === "--check") {
   for (const [path, text] of distribution()) {

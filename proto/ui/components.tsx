@@ -5,6 +5,21 @@ import { Icon, type IconName } from "./icons";
 
 export type { Children };
 
+/** The words of these components, which an application may translate. */
+export const labels = {
+  close: "Close",
+  copied: "Copied",
+  copyRefused: "The browser refused to copy",
+  copyCommand: "Copy the command",
+  previous: "Previous",
+  next: "Next",
+  of: "of",
+  theme: "Theme",
+  system: "System",
+  light: "Light",
+  dark: "Dark",
+};
+
 /** Sets the color and the shape of a status. */
 export type Tone = "ok" | "warn" | "danger" | "busy" | "idle";
 export interface State {
@@ -93,13 +108,13 @@ export function CopyButton({ text, label }: { text: string; label: string }) {
   const copy = async () => {
     try {
       await navigator.clipboard.writeText(text);
-      setOutcome("Copied");
+      setOutcome(labels.copied);
     } catch {
-      setOutcome("The browser refused to copy");
+      setOutcome(labels.copyRefused);
     }
     setTimeout(() => setOutcome(""), 2000);
   };
-  const icon = outcome === "" ? "copy" : outcome === "Copied" ? "check" : "alert";
+  const icon = outcome === "" ? "copy" : outcome === labels.copied ? "check" : "alert";
   return (
     <>
       <Button kind="quiet square copy" icon={icon} label={label} onClick={copy} />
@@ -114,7 +129,7 @@ export function CopyButton({ text, label }: { text: string; label: string }) {
 export const Command = ({ text }: { text: string }) => (
   <div class="command">
     <code>{text}</code>
-    <CopyButton text={text} label="Copy the command" />
+    <CopyButton text={text} label={labels.copyCommand} />
   </div>
 );
 
@@ -199,7 +214,12 @@ export function Dialog(props: { title: string; onClose: () => void; children: Ch
     >
       <header>
         <h2 id={id}>{props.title}</h2>
-        <Button kind="quiet square push" icon="close" label="Close" onClick={props.onClose} />
+        <Button
+          kind="quiet square push"
+          icon="close"
+          label={labels.close}
+          onClick={props.onClose}
+        />
       </header>
       {props.children}
     </dialog>
@@ -263,13 +283,13 @@ export function Table<T>({ label, rows, id, columns, empty, pageSize = 50 }: Tab
       {last > 0 && (
         <div class="row pager">
           <span class="muted small">
-            {page * pageSize + 1}–{page * pageSize + shown.length} of {rows.length}
+            {page * pageSize + 1}–{page * pageSize + shown.length} {labels.of} {rows.length}
           </span>
           <Button kind="push" disabled={page === 0} onClick={() => setPage(page - 1)}>
-            Previous
+            {labels.previous}
           </Button>
           <Button disabled={page === last} onClick={() => setPage(page + 1)}>
-            Next
+            {labels.next}
           </Button>
         </div>
       )}
@@ -289,6 +309,26 @@ export function Properties(props: { class?: string; of: Record<string, Children>
         </div>
       ))}
     </dl>
+  );
+}
+
+export function Figure(props: {
+  name: string;
+  value: Children;
+  unit?: string;
+  chart?: Children;
+  children?: Children;
+}) {
+  return (
+    <div>
+      <dt>{props.name}</dt>
+      <dd class="value">
+        {props.value ?? "–"}
+        {props.value !== undefined && <small>{props.unit}</small>}
+        {props.chart}
+      </dd>
+      <dd class="note row">{props.children}</dd>
+    </div>
   );
 }
 
@@ -334,6 +374,6 @@ export function ThemeSwitch() {
     localStorage.setItem("theme", theme);
     setTheme(applyTheme(theme));
   };
-  const options = { system: "System", light: "Light", dark: "Dark" };
-  return <Segmented label="Theme" options={options} value={theme} onChange={choose} />;
+  const options = { system: labels.system, light: labels.light, dark: labels.dark };
+  return <Segmented label={labels.theme} options={options} value={theme} onChange={choose} />;
 }

@@ -65,6 +65,8 @@ const LAYERS: &[(&str, &str)] = &[
     ("mesh-host", "proto"),
     ("mesh-identity", "mesh-host proto"),
     ("mesh-storage", "mesh-host proto"),
+    ("mesh-web", "mesh-host mesh-storage"),
+    ("mesh-workbook", "mesh-host"),
     ("pop-shell", "app-core mesh-host mesh-identity mesh-storage pop-core pop-media pop-sip proto"),
     ("app-shell", "app-core mesh-host mesh-storage pop-core pop-media pop-shell pop-sip proto"),
     (
@@ -73,7 +75,12 @@ const LAYERS: &[(&str, &str)] = &[
          pop-sip proto",
     ),
     ("control-plane", "control-core mesh-host mesh-identity mesh-storage proto"),
-    ("meshctl", "control-core control-plane mesh-host mesh-identity mesh-storage pop-core proto"),
+    (
+        "meshctl",
+        "control-core control-plane mesh-host mesh-identity mesh-storage mesh-web mesh-workbook \
+         pop-core proto",
+    ),
+    ("desk", "mesh-host mesh-identity mesh-storage mesh-web mesh-workbook proto"),
     ("chaos", "control-core mesh-host mesh-identity mesh-storage pop-media pop-sip proto"),
     ("tests", "app-core chaos control-core mesh-identity pop-core pop-media pop-sip proto"),
 ];

@@ -1,8 +1,11 @@
 // Requests to the gateway, typed by its OpenAPI document.
 import { visible } from "ui";
+import { asProblem, Problem, target } from "ui/query";
 import type { LabOperations } from "./lab";
 import { Store } from "./router";
 import type { Operations } from "./schema";
+
+export { asProblem, Problem, target };
 
 interface AuthOperations {
   "GET /auth/methods": { params: object; body: undefined; response: { oidc: boolean } };
@@ -23,31 +26,9 @@ const REQUEST_TIMEOUT_MS = 30_000;
 const CONNECTING_MS = 2000;
 const TOKEN_KEY = "token";
 
-/** A failed request; the status is 0 if no response arrived. */
-export class Problem extends Error {
-  constructor(
-    readonly status: number,
-    detail: string,
-    readonly fix = "",
-  ) {
-    super(detail);
-  }
-}
-
 export const session = new Store<
   "starting" | "active" | "none" | "expired" | "bad_link" | "refused" | "ended"
 >("starting");
-
-/** Fills the parameters into an operation's path, and appends the others unless they are empty. */
-export function target(operation: string, params: object): string {
-  let path = operation.slice(operation.indexOf("/"));
-  const query = new URLSearchParams();
-  for (const [name, value] of Object.entries(params)) {
-    if (path.includes(`{${name}}`)) path = path.replace(`{${name}}`, encodeURIComponent(value));
-    else if (value) query.set(name, value);
-  }
-  return query.size ? `${path}?${query}` : path;
-}
 
 // The one place where text enters the console, so no page can forget to unmask it.
 const parse = (text: string) =>
@@ -97,9 +78,6 @@ export async function request<K extends keyof Api>(
   const method = operation.slice(0, operation.indexOf(" "));
   return parse((await send(method, target(operation, params), body, abort)) || "{}");
 }
-
-export const asProblem = (error: unknown) =>
-  error instanceof Problem ? error : new Problem(0, String(error));
 
 /** Redeems the login link in the address, if there is one, and finds out whether a session exists. */
 export async function logIn() {

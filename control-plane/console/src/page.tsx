@@ -195,25 +195,7 @@ export const More = (props: { href: string; children: Children }) => (
   </a>
 );
 
-export function Figure(props: {
-  name: string;
-  value: Children;
-  unit?: string;
-  chart?: Children;
-  children?: Children;
-}) {
-  return (
-    <div>
-      <dt>{props.name}</dt>
-      <dd class="value">
-        {props.value ?? "–"}
-        {props.value !== undefined && <small>{props.unit}</small>}
-        {props.chart}
-      </dd>
-      <dd class="note row">{props.children}</dd>
-    </div>
-  );
-}
+export { Figure } from "ui";
 
 /** The props of a `Figure` that shows a share of 1. */
 export const share = (value: number | null) => ({ value: percent(value)?.slice(0, -1), unit: "%" });

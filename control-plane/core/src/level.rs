@@ -76,10 +76,14 @@ pub fn has_level_10_options(trunk: &proto::control::Trunk) -> bool {
 /// Returns whether an app has fields that version 0.2.0 does not know.
 fn has_level_10_fields(app: &App) -> bool {
     let uses_centre = |step: &MenuStep| {
-        !(step.queue.is_empty() && step.wait.is_empty() && step.calendar.is_empty())
+        let fields = [&step.queue, &step.wait, &step.calendar, &step.redirect, &step.after];
+        step.record || fields.iter().any(|field| !field.is_empty())
     };
     let mut menus = app.menu.iter();
-    app.wideband || menus.any(|menu| !menu.lookup.is_empty() || menu.steps.iter().any(uses_centre))
+    app.wideband
+        || app.stay_in_domain
+        || !app.events_url.is_empty()
+        || menus.any(|menu| !menu.lookup.is_empty() || menu.steps.iter().any(uses_centre))
 }
 
 /// Returns the lowest feature level at which the log may hold a command.
@@ -297,6 +301,9 @@ mod tests {
         assert_eq!(level(|app, _| app.wideband = true), 10);
         assert_eq!(level(|app, _| app.menu.get_or_insert_default().lookup = "x".into()), 10);
         assert_eq!(level(|_, step| step.queue = "x".into()), 10);
+        assert_eq!(level(|app, _| app.events_url = "x".into()), 10);
+        assert_eq!(level(|app, _| app.stay_in_domain = true), 10);
+        assert_eq!(level(|_, step| step.redirect = "x".into()), 10);
         assert_eq!(level(|_, step| step.wait = "x".into()), 10);
         assert_eq!(level(|_, step| step.calendar = "x".into()), 10);
     }

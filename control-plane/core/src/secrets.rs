@@ -1,9 +1,12 @@
 //! The secrets of trunks and apps: who needs them, and what is left for the others. Those of a trunk are
 //! its passwords and the values of its header rules.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use proto::control::{App, Transport, Trunk};
 use proto::profile::headers::split_secret;
 use proto::raft::{Reason, Rejected};
+use sha2::{Digest as _, Sha256};
 
 /// Placeholder for the value of a header rule. Written back, it keeps the stored value.
 const HIDDEN: &str = "(hidden)";
@@ -37,7 +40,18 @@ fn withhold_passwords(trunk: &mut Trunk, decoy: &str) {
     trunk.inbound_auth.iter_mut().for_each(|auth| auth.password = decoy.into());
 }
 
-/// Takes out the signing secrets, and the URLs, which may hold tokens. A POP requests none of them.
+/// Returns the secret that signs an app's events. POPs get it, so it must not reveal the app's own.
+pub fn event_secret(secret: &str) -> String {
+    format!("whsec_{}", STANDARD.encode(Sha256::digest(format!("events {secret}"))))
+}
+
+pub fn add_event_secrets(app: &mut App) {
+    if !app.events_url.is_empty() {
+        app.event_secrets = app.secrets.iter().map(|secret| event_secret(secret)).collect();
+    }
+}
+
+/// Takes out the signing secrets, and the URLs, which may hold tokens. A POP only sends events.
 pub fn withhold_from_pop(app: &mut App) {
     app.secrets.clear();
     app.url.clear();

@@ -1,27 +1,10 @@
 //! Errors that quote their input stay short, however long the input is.
 
 use anyhow::{Error, anyhow};
+pub(crate) use mesh_web::problem::shorten;
 
 /// The characters shown on each side of an error's position.
 const CONTEXT_CHARS: usize = 30;
-/// The longest line of a message that is shown whole.
-const LINE_BYTES_MAX: usize = 2_000;
-/// What remains at each end of a longer line.
-const END_BYTES: usize = 200;
-
-/// Leaves out the middle of each very long line. The ends say where the error is and how to fix it.
-pub(crate) fn shorten(message: &str) -> String {
-    let shorten_line = |line: &str| {
-        if line.len() <= LINE_BYTES_MAX {
-            return line.to_owned();
-        }
-        let (start, _) = split_near(line, END_BYTES);
-        let (_, end) = split_near(line, line.len() - END_BYTES);
-        format!("{start}...{end}")
-    };
-    message.split('\n').map(shorten_line).collect::<Vec<_>>().join("\n")
-}
-
 pub(crate) fn toml_error(text: &str, error: &toml::de::Error) -> Error {
     let message = error.message().trim().replace('\n', " ");
     match error.span() {

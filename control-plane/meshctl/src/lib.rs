@@ -32,7 +32,6 @@ mod hours;
 mod init;
 mod numbers;
 mod objects;
-mod oidc;
 mod paths;
 mod phone_list;
 mod phones;
@@ -68,7 +67,8 @@ mod user_tokens;
 mod values;
 mod views;
 mod voters;
-mod workbook;
+#[cfg(test)]
+mod workbook_tests;
 
 use std::io::{self, Write};
 use std::process::ExitCode;

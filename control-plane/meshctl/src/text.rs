@@ -1,16 +1,16 @@
 //! Files that people give to meshctl, within a size limit and in whatever encoding: see
-//! `control_plane::text`.
+//! `mesh_host::text`.
 
 use std::io;
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use control_plane::text::decode;
 use encoding_rs::Encoding;
 use mesh_host::input::Limit;
+use mesh_host::text::decode;
+use mesh_workbook::{self as workbook, SheetOptions};
 
 use crate::table::note;
-use crate::workbook::{self, SheetOptions};
 
 /// Room for a full deck with rows of 250 characters in UTF-16.
 pub(crate) const RATE_DECK: Limit = Limit {

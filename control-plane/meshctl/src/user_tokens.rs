@@ -55,6 +55,9 @@ pub(crate) struct CreateToken {
     /// Number or sip:USER@TRUNK that rings instead of the browser
     #[arg(long, value_parser = phone)]
     phone: Option<String>,
+    /// Hide callers' numbers from this agent
+    #[arg(long)]
+    mask: bool,
     /// Validity, up to 24h
     #[arg(long, alias = "ttl", default_value = "1h", value_parser = lifetime_s)]
     lifetime: u64,
@@ -107,6 +110,7 @@ impl CreateToken {
             ("capacity", json!(table(&self.capacity))),
             ("dial", json!(Some(&self.dial).filter(|dial| !dial.is_empty()))),
             ("phone", json!(self.phone)),
+            ("mask", json!(self.mask.then_some(true))),
         ];
         claims.into_iter().filter(|(_, value)| !value.is_null()).collect()
     }

@@ -3,7 +3,9 @@
 use control_core::replica::Replica;
 use control_core::state::audit::KEPT;
 use proto::control::audit_server::Audit;
-use proto::control::{AuditRow, EraseRequest, EraseResponse, ListAuditRequest, ListAuditResponse};
+use proto::control::{
+    AuditRow, EraseForAppRequest, EraseRequest, EraseResponse, ListAuditRequest, ListAuditResponse,
+};
 use tonic::Request;
 
 use super::read::Reads as _;
@@ -21,6 +23,10 @@ const FILTER_BYTES_MAX: usize = 256;
 impl Audit for Api {
     async fn erase(&self, request: Request<EraseRequest>) -> Answer<EraseResponse> {
         answer("Audit.Erase", self.erase_at_pop(request)).await
+    }
+
+    async fn erase_for_app(&self, request: Request<EraseForAppRequest>) -> Answer<EraseResponse> {
+        answer("Audit.EraseForApp", self.erase_for_tenant(request)).await
     }
 
     async fn list(&self, request: Request<ListAuditRequest>) -> Answer<ListAuditResponse> {

@@ -1,7 +1,8 @@
 //! `Audit.Erase`: passes an erasure on to a POP, and keeps proof of it that does not name the person.
 
+use control_core::replica::Replica;
 use proto::control::pop_question::About;
-use proto::control::{EraseRequest, EraseResponse};
+use proto::control::{EraseForAppRequest, EraseRequest, EraseResponse, Erasure, TenantErasure};
 use proto::e164::E164;
 use proto::id::PopId;
 use proto::raft::record_reads::Read;
@@ -24,7 +25,44 @@ impl Api {
         &self,
         request: Request<EraseRequest>,
     ) -> Result<EraseResponse, Failure> {
-        let (caller, EraseRequest { pop_id, erasure }) = authorise(request)?;
+        let (caller, request) = authorise(request)?;
+        if request.erasure.as_ref().is_some_and(|erasure| erasure.begin && erasure.validate_only) {
+            self.0.reads.note(&caller, "people/records");
+        }
+        self.run_erasure(caller.principal(), request, About::Erasure).await
+    }
+
+    pub(super) async fn erase_for_tenant(
+        &self,
+        request: Request<EraseForAppRequest>,
+    ) -> Result<EraseResponse, Failure> {
+        let (_, EraseForAppRequest { request, app_token }) = authorise(request)?;
+        let hash = Sha256::digest(app_token);
+        let find = move |replica: &Replica| {
+            let state = replica.state();
+            let token = state.app_tokens().find(|token| token.secret_sha256 == hash.as_slice());
+            let token = token.filter(|token| token.may_write)?;
+            let apps = state.apps(None).filter(|app| app.tenant == token.tenant);
+            let scope = TenantErasure {
+                erasure: None,
+                app_ids: apps.map(|app| app.app_id).collect(),
+                trunk_ids: state.browser_trunks(&token.tenant),
+            };
+            Some((token.principal, scope))
+        };
+        let refused = || Failure::invalid("app_token is unknown, or may not change calls");
+        let (principal, scope) = self.0.cluster.driver().query(find).await?.ok_or_else(refused)?;
+        let about =
+            |erasure| About::TenantErasure(TenantErasure { erasure: Some(erasure), ..scope });
+        self.run_erasure(principal, request.unwrap_or_default(), about).await
+    }
+
+    async fn run_erasure(
+        &self,
+        principal: String,
+        EraseRequest { pop_id, erasure }: EraseRequest,
+        about: impl FnOnce(Erasure) -> About,
+    ) -> Result<EraseResponse, Failure> {
         let erasure = erasure.unwrap_or_default();
         PopId::new(&pop_id).map_err(|error| Failure::invalid(format!("pop_id {error}")))?;
         E164::parse(&erasure.e164).map_err(|e| Failure::invalid(format!("erasure.e164 {e}")))?;
@@ -33,15 +71,13 @@ impl Api {
         }
         let fingerprint = digest(&format!("{}{}", erasure.erasure_id, erasure.e164));
         let resource = format!("people/{fingerprint} pops/{pop_id}");
-        let row = Read { principal: caller.principal(), resource, count: 1, ..Read::default() };
+        let row = Read { principal, resource, count: 1, ..Read::default() };
         let changes = !erasure.validate_only;
         if erasure.begin && changes {
             // This row is written first, so that nothing is erased without a trace.
             self.write_row(Read { action: "begin_erasure".into(), ..row.clone() }).await?;
-        } else if erasure.begin {
-            self.0.reads.note(&caller, "people/records");
         }
-        let report = self.ask_pop(pop_id, About::Erasure(erasure)).await?.document;
+        let report = self.ask_pop(pop_id, about(erasure)).await?.document;
         if changes && let Ok(Report { records, left, unread }) = serde_json::from_str(&report) {
             let action = if left == 0 && unread.is_empty() { "erased" } else { "erased_in_part" };
             self.write_row(Read { action: action.into(), count: records, ..row }).await?;

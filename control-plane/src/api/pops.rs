@@ -125,7 +125,7 @@ impl Pops for Api {
             if matches!(about, About::LiftBan(_)) {
                 return Err(Failure::invalid("question.lift_ban ends a ban: call Pops.LiftBan"));
             }
-            if matches!(about, About::Erasure(_)) {
+            if matches!(about, About::Erasure(_) | About::TenantErasure(_)) {
                 return Err(Failure::invalid("question.erasure changes records: call Audit.Erase"));
             }
             if matches!(about, About::Route(_)) {

@@ -133,7 +133,12 @@ impl SecretRecipient {
                 secrets::withhold(trunk, &self.name, &self.decoy);
             }
             Some(resource::Kind::Trunk(trunk)) => secrets::withhold_all(trunk, &self.decoy),
-            Some(resource::Kind::App(app)) if !gets_apps => secrets::withhold_from_pop(app),
+            Some(resource::Kind::App(app)) => {
+                secrets::add_event_secrets(app);
+                if !gets_apps {
+                    secrets::withhold_from_pop(app);
+                }
+            }
             // An older node was taken for a POP until it registered, perhaps in an earlier watch.
             Some(resource::Kind::AppNode(node))
                 if self.runs_apps.is_none()

@@ -198,7 +198,7 @@ fn authority(dir: &Path) -> Result<(String, Issuer<'static, KeyPair>), Problem> 
     let fix = "set --ca to the directory that `meshctl pki init` wrote";
     let read = |name: &str| {
         let path = dir.join(name);
-        crate::text::read(&path).map_err(|error| {
+        mesh_host::text::read(&path).map_err(|error| {
             Problem::new("--ca", format!("{} cannot be read ({error})", path.display()), fix)
         })
     };

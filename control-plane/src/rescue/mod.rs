@@ -291,7 +291,7 @@ fn write_json(path: &Path, value: &impl Serialize) -> Result<()> {
 fn read_json<T: for<'a> Deserialize<'a>>(path: &Path) -> Result<T> {
     // A recovery plan lists log entries, so it can be larger than other documents.
     let bytes = Limit { file_mib: 256, ..Limit::DOCUMENT }.read(path);
-    let decoded = bytes.and_then(|bytes| crate::text::decode(&bytes, None));
+    let decoded = bytes.and_then(|bytes| mesh_host::text::decode(&bytes, None));
     let text = decoded.with_context(|| path.display().to_string())?.text;
     serde_json::from_str(&text).with_context(|| format!("{} cannot be read", path.display()))
 }

@@ -297,7 +297,7 @@ fn server_verifier(roots: &Arc<RootCertStore>) -> Result<Arc<WebPkiServerVerifie
 }
 
 fn read(field: &str, path: &Path) -> Result<Vec<u8>, Problem> {
-    crate::text::read(path).map(String::into_bytes).map_err(|error| {
+    mesh_host::text::read(path).map(String::into_bytes).map_err(|error| {
         let what = format!("{} cannot be read ({error})", path.display());
         let fix = "correct the path, or let this user read it";
         Problem::new(field, what, fix)

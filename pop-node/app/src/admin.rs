@@ -160,6 +160,7 @@ pub(super) fn answer_operators(
                     Some(on_paths(&about, &links, &<_>::default(), clock).await)
                 }
                 Some(About::Erasure(wanted)) => Some(eraser.answer(&wanted)),
+                Some(About::TenantErasure(wanted)) => Some(eraser.answer_for_tenant(&wanted)),
                 Some(About::Facts(about)) => centres.facts(&about).await.map(Ok),
                 Some(About::Centre(about)) => centres.answer(&about).await.map(Ok),
                 _ => Some(Err("this node only runs programs: ask a POP".to_owned())),

@@ -119,6 +119,7 @@ impl Driver {
 
     /// Runs until it is told to stop.
     pub(super) async fn run(mut self) -> Outputs {
+        self.outputs.events.follow(self.node.view());
         let mut timer = Box::pin(tokio::time::sleep(Duration::ZERO));
         loop {
             mesh_host::notify::report_alive();
@@ -179,13 +180,18 @@ impl Driver {
             control::Event::Snapshot(view) => {
                 let old = std::mem::replace(self.node.view_mut(), *view);
                 self.centres.publish(self.node.view());
+                self.outputs.events.follow(self.node.view());
                 // A million numbers take their time to go.
                 drop(tokio::task::spawn_blocking(move || drop(old)));
             }
             control::Event::View(update) => {
                 let is_for_centres = concerns_centres(&update);
+                let is_for_events = pop_shell::outbox::concerns_apps(&update);
                 if let Err(gap) = self.node.view_mut().apply(update) {
                     tracing::error!(%gap, "cannot apply a validated update to the configuration cache");
+                }
+                if is_for_events {
+                    self.outputs.events.follow(self.node.view());
                 }
                 if is_for_centres {
                     self.centres.publish(self.node.view());
@@ -315,6 +321,15 @@ impl Driver {
                 if let Some(answer) = self.requests.remove(&request) {
                     outputs.stores.fetch(wanted, answer);
                 }
+            }
+            Command::Erase { request, token, number } => {
+                let Some(answer) = self.requests.remove(&request) else { return };
+                let members = self.node.view().members().map(|(id, _)| id.to_string()).collect();
+                let control = outputs.control.clone();
+                tokio::spawn(async move {
+                    let reply = crate::erasure::run(&control, members, &token, &number).await;
+                    let _ = answer.send(http::reply(&reply));
+                });
             }
             Command::Reply { request, reply } => {
                 if let Some(answer) = self.requests.remove(&request) {

@@ -6,6 +6,7 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::SystemTime;
 
+use pop_core::view::View;
 use pop_shell::drops::{Drops, Reason};
 use pop_shell::outbox::{Event, Outbox};
 use serde_json::Value;
@@ -36,10 +37,22 @@ impl Events {
     }
 
     pub(super) fn send(&self, kind: &str, id: String, data: &Value) {
-        let event = || Event::new(kind, id, SystemTime::now(), &data.to_string());
-        if self.outbox.wants(kind) && self.queue.try_send(event()).is_err() {
-            self.drops.count(Reason::EventQueueFull);
+        let field = |name| data.get(name).and_then(Value::as_str);
+        let apps = self.outbox.find_subscribers(field("app"), field("tenant"));
+        if apps.is_empty() && !self.outbox.wants(kind) {
+            return;
         }
+        let event = Event::new(kind, id, SystemTime::now(), &data.to_string());
+        let copy = (!apps.is_empty()).then(|| event.clone().for_apps(apps));
+        for event in copy.into_iter().chain(self.outbox.wants(kind).then_some(event)) {
+            if self.queue.try_send(event).is_err() {
+                self.drops.count(Reason::EventQueueFull);
+            }
+        }
+    }
+
+    pub(super) fn follow(&self, view: &View) {
+        self.outbox.follow(view);
     }
 
     /// Waits until all are on disk, and gives them a moment to leave.

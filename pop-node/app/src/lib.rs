@@ -9,6 +9,7 @@ mod api;
 mod centre;
 mod centre_reports;
 mod driver;
+mod erasure;
 mod events;
 mod http;
 pub mod jobs;

@@ -1,6 +1,7 @@
 // Shows the state. Text from callers and servers only ever goes into `textContent`.
+
+import { ring } from "ui/ring";
 import type { Agent, Call, Item, VoxmeshError } from "voxmesh";
-import { ring } from "./ring";
 
 export interface View {
   agent?: Agent;

@@ -14,4 +14,5 @@ pub mod notify;
 pub mod panics;
 pub mod running;
 pub mod service;
+pub mod text;
 pub mod usage;

@@ -73,7 +73,11 @@ fn configure(environment: &Environment, is_ec2: bool) -> Result<AmazonS3Builder>
             builder = builder.with_config(key, value);
         }
     }
-    Ok(builder.with_http_connector(Connector { timeout: STALL_TIMEOUT, proxy: Proxy::for_buckets }))
+    Ok(builder.with_http_connector(Connector {
+        timeout: STALL_TIMEOUT,
+        proxy: Proxy::for_buckets,
+        reach: None,
+    }))
 }
 
 fn is_amazon(endpoint: &str) -> bool {

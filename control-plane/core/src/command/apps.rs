@@ -15,8 +15,12 @@ pub(super) fn check_app(app: &App) -> Check {
     if app.url.is_empty() == app.menu.is_none() {
         return Err("url or menu is required, but not both".into());
     }
-    let urls =
-        [("url", &app.url), ("fallback_url", &app.fallback_url), ("status_url", &app.status_url)];
+    let urls = [
+        ("url", &app.url),
+        ("fallback_url", &app.fallback_url),
+        ("status_url", &app.status_url),
+        ("events_url", &app.events_url),
+    ];
     urls.iter()
         .filter(|(_, url)| !url.is_empty())
         .try_for_each(|(name, url)| web_address(name, url))?;
@@ -27,6 +31,13 @@ pub(super) fn check_app(app: &App) -> Check {
         return Err(
             "secrets takes two at most, each of 16 to 128 printable ASCII characters".into()
         );
+    }
+    if !app.event_secrets.is_empty() {
+        return Err("event_secrets is derived from secrets: leave it out".into());
+    }
+    let records = app.menu.iter().flat_map(|menu| &menu.steps).any(|step| step.record);
+    if app.domain_id.is_empty() && (app.stay_in_domain || records) {
+        return Err("stay_in_domain and a step's record need domain_id: add --domain".into());
     }
     bounded("reach", app.reach.len())?;
     for entry in &app.reach {

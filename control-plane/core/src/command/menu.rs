@@ -63,7 +63,8 @@ fn check_step(menu: &Menu, step: &MenuStep) -> Check {
     step.is_open(&menu.time_zone, 0)?;
     if count_waits(step) > 1 {
         return Err(
-            "it has more than one of keys, dial, queue and voicemail: join two steps with next"
+            "it has more than one of keys, dial, queue, voicemail and redirect: join two steps with \
+             next"
                 .into(),
         );
     }
@@ -71,7 +72,12 @@ fn check_step(menu: &Menu, step: &MenuStep) -> Check {
         return Err("tries may be 10 at most, seconds 600, and dial may have 10 numbers".into());
     }
     let keys = step.keys.iter().map(|key| (format!("key {}", key.digits), &key.step));
-    let others = [("next", &step.next), ("closed", &step.closed), ("wait", &step.wait)];
+    let others = [
+        ("next", &step.next),
+        ("closed", &step.closed),
+        ("wait", &step.wait),
+        ("after", &step.after),
+    ];
     let others = others.map(|(field, to)| (field.to_owned(), to));
     for (field, to) in keys.chain(others.into_iter().filter(|(_, to)| !to.is_empty())) {
         if menu.step(to).is_none() {
@@ -85,6 +91,9 @@ fn check_step(menu: &Menu, step: &MenuStep) -> Check {
     }
     if !step.voicemail.is_empty() {
         web_address("voicemail", &step.voicemail)?;
+    }
+    if !step.redirect.is_empty() {
+        web_address("redirect", &step.redirect)?;
     }
     step.dial.iter().try_for_each(|target| check_target(target))?;
     check_queue(step)?;
@@ -128,6 +137,9 @@ fn check_closed(step: &MenuStep) -> Check {
 fn check_queue(step: &MenuStep) -> Check {
     if step.queue.is_empty() && !step.wait.is_empty() {
         return Err("wait needs queue: add it, or remove wait".into());
+    }
+    if step.queue.is_empty() && (step.record || !step.after.is_empty()) {
+        return Err("after and record need queue: add it, or remove them".into());
     }
     if !step.queue.is_empty() && step.seconds != 0 {
         return Err("seconds does not limit the wait: set the queue's max_wait_s instead".into());
@@ -223,12 +235,17 @@ fn count_waits(step: &MenuStep) -> usize {
         step.dial.is_empty(),
         step.queue.is_empty(),
         step.voicemail.is_empty(),
+        step.redirect.is_empty(),
     ];
     absent.into_iter().filter(|absent| !absent).count()
 }
 
 fn all_exits(step: &MenuStep) -> Vec<&String> {
-    step.keys.iter().map(|key| &key.step).chain([&step.next, &step.closed, &step.wait]).collect()
+    step.keys
+        .iter()
+        .map(|key| &key.step)
+        .chain([&step.next, &step.closed, &step.wait, &step.after])
+        .collect()
 }
 
 /// A dial or a queue that is refused takes no time either, so only keys end a round.

@@ -24,6 +24,15 @@ impl<S: Store> State<S> {
         grants.is_some_and(|grants| grants.trunk_ids.contains(&candidate.trunk_id))
     }
 
+    /// Returns the browser trunks that a tenant was given. Other trunks may serve several tenants.
+    pub fn browser_trunks(&self, tenant: &str) -> Vec<String> {
+        let mut ids = self.tables.get::<TenantGrants>(tenant).unwrap_or_default().trunk_ids;
+        ids.retain(|id| {
+            self.trunk(id).is_some_and(|trunk| proto::profile::phone::is_browser(&trunk))
+        });
+        ids
+    }
+
     pub(super) fn put_grants(
         &mut self,
         tenant: &str,

@@ -46,6 +46,12 @@ struct Step {
     #[serde(skip_serializing_if = "is_default")]
     wait: String,
     #[serde(skip_serializing_if = "is_default")]
+    record: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    after: String,
+    #[serde(skip_serializing_if = "is_default")]
+    redirect: String,
+    #[serde(skip_serializing_if = "is_default")]
     voicemail: String,
     #[serde(skip_serializing_if = "is_default")]
     seconds: u32,
@@ -107,6 +113,9 @@ impl From<Step> for MenuStep {
             dial: step.dial,
             queue: step.queue,
             wait: step.wait,
+            record: step.record,
+            after: step.after,
+            redirect: step.redirect,
             voicemail: step.voicemail,
             seconds: step.seconds,
             next: step.next,
@@ -132,6 +141,9 @@ impl From<MenuStep> for Step {
             dial: step.dial,
             queue: step.queue,
             wait: step.wait,
+            record: step.record,
+            after: step.after,
+            redirect: step.redirect,
             voicemail: step.voicemail,
             seconds: step.seconds,
             next: step.next,

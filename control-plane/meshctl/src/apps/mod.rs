@@ -74,6 +74,9 @@ pub(crate) struct Secret {
     /// Start signing with the next secret and discard the current one
     #[arg(long)]
     switch: bool,
+    /// Print the secret that signs the requests to --events-url instead
+    #[arg(long)]
+    events: bool,
     #[command(flatten)]
     write: Write,
 }
@@ -120,6 +123,7 @@ async fn print_secret(args: &Secret, mesh: &Mesh, printer: &Printer) -> Result<(
         app.secrets.push(store::make_secret()?);
     }
     let secret = app.secrets.get(usize::from(args.next)).cloned().unwrap_or_default();
+    let secret = if args.events { control_core::secrets::event_secret(&secret) } else { secret };
     if app.secrets.len() != stored {
         store::put(app, &args.write, mesh).await?;
     }

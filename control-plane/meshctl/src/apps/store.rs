@@ -30,6 +30,9 @@ pub(crate) struct Settings {
     /// Webhook that receives call status callbacks
     #[arg(long, value_name = "URL")]
     status_url: Option<String>,
+    /// Webhook that receives the events of the app's calls and of its tenant's contact centre
+    #[arg(long, value_name = "URL")]
+    events_url: Option<String>,
     /// Allowed hosts besides those of the app's own URLs: names, *.example.com, 10.0.0.0/24
     #[arg(long, value_delimiter = ',', value_name = "HOST,…")]
     reach: Option<Vec<String>>,
@@ -42,6 +45,9 @@ pub(crate) struct Settings {
     /// Recording store for its recordings (see `meshctl domains`)
     #[arg(long)]
     domain: Option<String>,
+    /// Run its calls and serve its tokens only in the regions of --domain
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
+    stay_in_domain: Option<bool>,
     /// File with the webhook signing secret [default: a random secret for a new app]
     #[arg(long, value_name = "FILE")]
     secret_file: Option<PathBuf>,
@@ -68,6 +74,8 @@ impl Settings {
         app.tenant = self.tenant.clone().unwrap_or(app.tenant);
         app.fallback_url = self.fallback_url.clone().unwrap_or(app.fallback_url);
         app.status_url = self.status_url.clone().unwrap_or(app.status_url);
+        app.events_url = self.events_url.clone().unwrap_or(app.events_url);
+        app.stay_in_domain = self.stay_in_domain.unwrap_or(app.stay_in_domain);
         app.domain_id = self.domain.clone().unwrap_or(app.domain_id);
         app.sensitive = self.sensitive.unwrap_or(app.sensitive);
         app.wideband = self.wideband.unwrap_or(app.wideband);
@@ -185,5 +193,6 @@ pub(super) fn document(app: &App) -> Value {
         "id": app.app_id, "tenant": app.tenant, "url": app.url, "menu": app.menu.is_some(),
         "fallback_url": app.fallback_url, "status_url": app.status_url, "reach": app.reach,
         "sensitive": app.sensitive, "domain": app.domain_id, "wideband": app.wideband,
+        "events_url": app.events_url, "stay_in_domain": app.stay_in_domain,
     })
 }

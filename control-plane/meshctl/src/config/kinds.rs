@@ -60,6 +60,7 @@ documents! {
     AppDoc {
         tenant: String, url: String, fallback_url: String, status_url: String, reach: Vec<String>,
         sensitive: bool, wideband: bool, domain: String, secrets: Vec<Value>,
+        events_url: String, stay_in_domain: bool,
     }
     CapDoc {
         trunk: String, tenant: String, to: String, calls: Option<u32>,
@@ -193,6 +194,8 @@ fn read_app(app_id: String, fields: Fields, secrets: &Secrets<'_>) -> Result<App
         reach: doc.reach,
         sensitive: doc.sensitive,
         wideband: doc.wideband,
+        events_url: doc.events_url,
+        stay_in_domain: doc.stay_in_domain,
         domain_id: doc.domain,
         ..App::default()
     })
@@ -373,6 +376,8 @@ fn write_app(app: App) -> Fields {
         sensitive,
         wideband,
         domain: app.domain_id,
+        events_url: app.events_url,
+        stay_in_domain: app.stay_in_domain,
         secrets: Vec::new(),
     });
     fields.extend(without(json!(app.menu.map(MenuFile::from)), &Value::Null));

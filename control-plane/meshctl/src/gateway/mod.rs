@@ -6,7 +6,6 @@
 mod assets;
 pub(crate) mod console;
 mod counters;
-pub(crate) mod http;
 mod lab;
 mod openapi;
 mod parameters;
@@ -29,6 +28,8 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, on};
 use axum::{Extension, Router};
 use mesh_host::http::Limits;
+use mesh_web::RESPONSE_HEADERS;
+pub(crate) use mesh_web::request as http;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -49,19 +50,6 @@ const REQUESTS_MAX: usize = 128;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The first path segments that are not pages of the console.
 const RESERVED: &[&str] = &["auth", "lab", "v1"];
-
-/// A response keeps its own value for any of these.
-const RESPONSE_HEADERS: &[(&str, &str)] = &[
-    ("cache-control", "no-store"),
-    (
-        "content-security-policy",
-        "default-src 'self'; img-src 'self' data:; base-uri 'none'; frame-ancestors 'none'",
-    ),
-    ("cross-origin-opener-policy", "same-origin"),
-    ("cross-origin-resource-policy", "same-origin"),
-    ("referrer-policy", "same-origin"),
-    ("x-content-type-options", "nosniff"),
-];
 
 /// Returns all routes. `authenticate` gives the client that a request acts through; it runs before the API
 /// and `private`, but not before `public`.
@@ -149,7 +137,7 @@ async fn method_not_allowed(request: Request) -> Problem {
 
 async fn guard(State(counters): State<Counters>, request: Request, next: Next) -> Response {
     let is_read = request.method().is_safe();
-    let mut response = if !is_read && is_cross_site(request.headers()) {
+    let mut response = if !is_read && http::is_cross_site(request.headers()) {
         let detail = "a page of another site sent this request";
         let fix = "send it from the console or from a program";
         Problem::new(StatusCode::FORBIDDEN, "CROSS_SITE", detail, fix).into_response()
@@ -165,16 +153,4 @@ async fn guard(State(counters): State<Counters>, request: Request, next: Next) -
         response.headers_mut().entry(*name).or_insert(HeaderValue::from_static(value));
     }
     response
-}
-
-/// Programs send neither header. Another port or subdomain counts as another site.
-fn is_cross_site(headers: &HeaderMap) -> bool {
-    match (headers.get("sec-fetch-site"), headers.get("origin")) {
-        (Some(site), _) => site != "same-origin" && site != "none",
-        (None, Some(origin)) => {
-            let authority = origin.to_str().ok().and_then(|origin| origin.split_once("://"));
-            authority.zip(headers.get("host")).is_none_or(|((_, origin), host)| host != origin)
-        }
-        (None, None) => false,
-    }
 }

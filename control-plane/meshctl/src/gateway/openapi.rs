@@ -8,10 +8,10 @@ use schemars::generate::SchemaSettings;
 use serde_json::{Map, Value, json};
 
 use super::parameters::Parameter;
+use super::problem;
 use super::routes::{self, Operation};
 use super::rpc::IDEMPOTENCY_KEY;
 use super::schemas::{self, Messages};
-use super::{Problem, problem};
 use crate::views::{self, View, Visitor};
 
 /// A value is printed on one line if it is no longer than this.
@@ -39,7 +39,7 @@ pub(super) fn document() -> Result<Value> {
     routes::operations()?.iter().for_each(|operation| builder.add(operation));
     let Builder { paths, requests, mut responses, mut views } = builder;
     let mut all = views.take_definitions(true);
-    all.insert("Problem".into(), Problem::schema());
+    all.insert("Problem".into(), mesh_web::Problem::schema());
     responses.extend(requests.clone());
     for (name, message) in responses {
         let fields: Vec<_> = message.fields().collect();

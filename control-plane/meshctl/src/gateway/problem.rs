@@ -1,28 +1,15 @@
-//! Errors as problem details (RFC 9457), with the members of a [`Refusal`].
-
-use std::collections::BTreeMap;
+//! The [`mesh_web::Problem`] of a control node's [`Refusal`], or of any other error.
 
 use axum::http::StatusCode;
-use axum::http::header::{HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::response::{IntoResponse, Response};
-use serde_json::{Value, json};
+pub(super) use mesh_web::problem::CONTENT_TYPE;
 use tonic::Code;
 
 use crate::connect::Unreachable;
-use crate::excerpt::shorten;
 use crate::refusal::Refusal;
 
-pub(super) const CONTENT_TYPE: &str = "application/problem+json";
-
 #[derive(Debug)]
-pub(crate) struct Problem {
-    status: StatusCode,
-    reason: Box<str>,
-    pub(super) detail: String,
-    pub(super) fix: String,
-    pub(super) fields: Vec<String>,
-    metadata: BTreeMap<String, String>,
-}
+pub(crate) struct Problem(pub(super) mesh_web::Problem);
 
 impl Problem {
     pub(crate) fn new(
@@ -31,41 +18,23 @@ impl Problem {
         detail: impl Into<String>,
         fix: &str,
     ) -> Self {
-        Self {
-            status,
-            reason: reason.into(),
-            detail: detail.into(),
-            fix: fix.into(),
-            fields: Vec::new(),
-            metadata: BTreeMap::new(),
-        }
+        Self(mesh_web::Problem::new(status, reason, detail, fix))
     }
 
-    /// Returns a 400. `field` is empty if the request is wrong as a whole.
     pub(crate) fn invalid(field: &str, detail: impl Into<String>) -> Self {
-        let fix = "correct the request: /v1/openapi.json describes it";
-        let mut problem = Self::new(StatusCode::BAD_REQUEST, "INVALID", detail, fix);
-        problem.fields.extend((!field.is_empty()).then(|| shorten(field)));
-        problem
+        Self(mesh_web::Problem::invalid(field, detail))
     }
+}
 
-    pub(super) fn schema() -> Value {
-        let text = |description| json!({ "type": "string", "description": description });
-        json!({
-            "type": "object",
-            "description": "An error (RFC 9457).",
-            "required": ["type", "title", "status", "detail", "reason", "fix", "fields", "metadata"],
-            "properties": {
-                "type": text("Always about:blank."),
-                "title": text("The name of the status."),
-                "status": { "type": "integer" },
-                "detail": text("What is wrong."),
-                "reason": text("A stable identifier for programs, such as ETAG_MISMATCH."),
-                "fix": text("What to do about it."),
-                "fields": { "type": "array", "items": text("An invalid field, parameter or header.") },
-                "metadata": { "type": "object", "additionalProperties": { "type": "string" } },
-            },
-        })
+impl From<mesh_web::Problem> for Problem {
+    fn from(problem: mesh_web::Problem) -> Self {
+        Self(problem)
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        self.0.into_response()
     }
 }
 
@@ -100,11 +69,11 @@ impl From<anyhow::Error> for Problem {
             let reason = if refusal.reason.is_empty() { "REFUSED" } else { &refusal.reason };
             let fix = refusal.fix.as_deref().unwrap_or(CHECK);
             let problem = Self::new(status_of(refusal), reason, &refusal.message, fix);
-            return Self {
+            return Self(mesh_web::Problem {
                 fields: refusal.fields.clone(),
                 metadata: refusal.metadata.clone(),
-                ..problem
-            };
+                ..problem.0
+            });
         }
         let (status, reason, fix) = match error.downcast_ref() {
             // The error's own text advises a flag, which a client of the gateway cannot set.
@@ -117,24 +86,5 @@ impl From<anyhow::Error> for Problem {
             None => (StatusCode::BAD_GATEWAY, "INTERNAL", CHECK),
         };
         Self::new(status, reason, format!("{error:#}"), fix)
-    }
-}
-
-impl IntoResponse for Problem {
-    fn into_response(self) -> Response {
-        let Self { status, reason, detail, fix, fields, metadata } = self;
-        let body = json!({
-            "type": "about:blank", "title": status.canonical_reason(), "status": status.as_u16(),
-            "detail": shorten(&detail), "reason": reason, "fix": fix, "fields": fields,
-            "metadata": metadata,
-        });
-        let mut response = mesh_host::http::respond(status, CONTENT_TYPE, format!("{body}\n"));
-        let (name, value) = match status {
-            StatusCode::UNAUTHORIZED => (WWW_AUTHENTICATE, "Bearer realm=\"voxmesh\""),
-            StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE => (RETRY_AFTER, "1"),
-            _ => return response,
-        };
-        response.headers_mut().insert(name, HeaderValue::from_static(value));
-        response
     }
 }

@@ -79,7 +79,7 @@ fn problem_of(operation: &Operation, error: anyhow::Error) -> Problem {
     let is_unanswered = matches!(error.downcast_ref(), Some(Unreachable::Nodes(_)));
     let mut problem = rename_fields(operation, error.into());
     if is_unanswered && operation.is_write() {
-        problem.fix.push_str(", then retry with the same Idempotency-Key");
+        problem.0.fix.push_str(", then retry with the same Idempotency-Key");
     }
     problem
 }
@@ -205,7 +205,7 @@ fn encode(
 
 /// Gives the fields in a problem the names that they have in the HTTP request.
 fn rename_fields(operation: &Operation, mut problem: Problem) -> Problem {
-    for field in &mut problem.fields {
+    for field in &mut problem.0.fields {
         let parameter = operation.parameters.iter().find(|parameter| parameter.field == *field);
         let name = match parameter {
             Some(parameter) => &parameter.name,
@@ -213,10 +213,10 @@ fn rename_fields(operation: &Operation, mut problem: Problem) -> Problem {
             None => field.strip_prefix(&format!("{}.", operation.resource)).unwrap_or(field),
         };
         let name = name.to_owned();
-        problem.detail = problem.detail.replacen(field.as_str(), &name, 1);
+        problem.0.detail = problem.0.detail.replacen(field.as_str(), &name, 1);
         *field = name;
     }
-    problem.fix = problem.fix.replace("request_id", IDEMPOTENCY_KEY);
+    problem.0.fix = problem.0.fix.replace("request_id", IDEMPOTENCY_KEY);
     problem
 }
 

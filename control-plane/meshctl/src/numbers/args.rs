@@ -219,7 +219,7 @@ pub(crate) struct Import {
     #[command(flatten)]
     pub(crate) ignored_lines: crate::remarks::IgnoredLines,
     #[command(flatten)]
-    pub(crate) sheet: crate::workbook::SheetOptions,
+    pub(crate) sheet: mesh_workbook::SheetOptions,
     /// Lines or ranges per request
     #[arg(long, default_value_t = 10_000, value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..=10_000))]

@@ -16,6 +16,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Error, Result};
 use clap::{Args, Subcommand};
 use encoding_rs::Encoding;
+use mesh_workbook::SheetOptions;
 use proto::control::routing_client::RoutingClient;
 use proto::control::{DeletePricesRequest, ListPricesRequest, PriceList, PutPricesRequest};
 use proto::prices::{Amount, Rate};
@@ -26,7 +27,6 @@ use crate::connect::{Mesh, options};
 use crate::table::Printer;
 use crate::text;
 use crate::values::moment;
-use crate::workbook::SheetOptions;
 
 #[derive(Subcommand)]
 pub(crate) enum Prices {

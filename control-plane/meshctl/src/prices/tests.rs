@@ -8,7 +8,7 @@ use super::sheet::{ParseOptions, read};
 use super::survey::Survey;
 use crate::text::{self, Table};
 use crate::values::moment;
-use crate::workbook::tests::{sheet, workbook};
+use crate::workbook_tests::{sheet, workbook};
 
 #[derive(Parser)]
 struct Flags {

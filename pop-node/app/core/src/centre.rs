@@ -39,6 +39,12 @@ pub struct TicketCall {
     pub to: String,
 }
 
+impl TicketCall {
+    pub fn shown_from(&self, is_masked: bool) -> &str {
+        if is_masked { "anonymous" } else { &self.from }
+    }
+}
+
 /// All that a program knows about its ticket.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct CallTicket {
@@ -164,6 +170,9 @@ pub enum Order {
         agent: String,
         phone: Option<String>,
         ring_s: u32,
+        /// The agent's claim, which also holds for a recovery.
+        #[serde(default)]
+        mask: bool,
     },
     Withdraw {
         offer: u64,

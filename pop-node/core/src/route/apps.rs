@@ -52,11 +52,12 @@ impl fmt::Display for Target {
     }
 }
 
-/// Returns all application nodes for a caller at `pop`, best first. Another host of the region comes before
-/// the POP's own, so that a bot keeps its socket when that host is lost. Equal nodes share the calls.
-pub(crate) fn rank_nodes(view: &View, pop: &PopId, random: u64) -> Vec<PopId> {
+/// Returns the nodes that may run an app for a caller at `pop`, best first. Another host of the region comes
+/// before the POP's own, so that a bot keeps its socket when that host is lost. Equal nodes share the calls.
+pub(crate) fn rank_nodes(view: &View, app: &str, pop: &PopId, random: u64) -> Vec<PopId> {
     let region = view.pop(pop).map(|pop| &pop.region);
-    let mut nodes: Vec<_> = view.app_nodes().collect();
+    let mut nodes: Vec<_> =
+        view.app_nodes().filter(|(_, node)| view.may_run(app, &node.region)).collect();
     nodes.sort_by_key(|(id, node)| {
         let is_beside = certified_name(id.as_str()) == pop.as_str();
         let lot = id.as_str().bytes().fold(random, |hash, byte| splitmix(hash ^ u64::from(byte)));

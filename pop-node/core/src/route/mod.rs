@@ -225,7 +225,9 @@ impl Router {
         let priority = entry.priority;
         let weight = entry.weight;
         let Some(trunk) = target.trunk() else {
-            let left_out = view.app_nodes().next().is_none().then_some(LeftOut::NoNode);
+            let has_node =
+                view.app_nodes().any(|(_, node)| view.may_run(&entry.app_id, &node.region));
+            let left_out = (!has_node).then_some(LeftOut::NoNode);
             return Some(RankedTrunk {
                 target,
                 priority,
@@ -302,7 +304,7 @@ fn candidates(view: &View, ranked_trunks: &[RankedTrunk], query: Query<'_>) -> V
     for entry in ranked_trunks.iter().filter(is_tried) {
         let pops = match &entry.target {
             Target::Trunk(trunk) => pops_of(view, trunk, query.local),
-            Target::App(_) => rank_nodes(view, query.local, query.random)
+            Target::App(app) => rank_nodes(view, app, query.local, query.random)
                 .into_iter()
                 .take(apps::NODES_MAX)
                 .collect(),

@@ -40,6 +40,9 @@ pub struct Claims {
     pub capacity: BTreeMap<String, u32>,
     /// A number, or `sip:USER@TRUNK`, that rings in place of the browser.
     pub phone: Option<String>,
+    /// The agent must not learn callers' numbers.
+    #[serde(default)]
+    pub mask: bool,
 }
 
 impl Claims {

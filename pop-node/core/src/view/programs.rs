@@ -75,6 +75,17 @@ impl View {
         self.programs.apps.get(app_id)
     }
 
+    pub fn apps(&self) -> impl Iterator<Item = &App> {
+        self.programs.apps.values()
+    }
+
+    /// Returns whether a node of this region may run an app's calls and serve its tokens.
+    pub fn may_run(&self, app_id: &str, region: &str) -> bool {
+        let app = self.app(app_id).filter(|app| app.stay_in_domain);
+        let regions = app.and_then(|app| self.domain(&app.domain_id)).map(|domain| &domain.regions);
+        regions.is_none_or(|regions| regions.is_empty() || regions.iter().any(|one| one == region))
+    }
+
     pub fn count_apps(&self) -> usize {
         self.programs.apps.len()
     }

@@ -67,6 +67,9 @@ async fn answer(
             Some(About::Bans(about)) => bans::list(&about, &signaling, clock.now()).await,
             Some(About::LiftBan(wanted)) => bans::lift(&wanted, &signaling).await,
             Some(About::Erasure(wanted)) => history::erase(&wanted, &mut eraser, &signaling).await,
+            Some(About::TenantErasure(wanted)) => {
+                history::erase_for_tenant(&wanted, &mut eraser, &signaling).await
+            }
             Some(About::Trunk(about)) => history::on_trunk(about, &signaling, clock).await,
             Some(About::Sources(_)) => history::on_sources(&signaling, clock).await,
             Some(About::Legs(about)) => {

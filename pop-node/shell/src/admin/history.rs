@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use pop_core::history::{Direction, LegHistory, Search, Step, Tally, TraceOrder};
 use pop_core::pop::Pop;
-use proto::control::{Erasure, LegsQuestion, PopAnswer, TraceQuestion, TrunkQuestion};
+use proto::control::{
+    Erasure, LegsQuestion, PopAnswer, TenantErasure, TraceQuestion, TrunkQuestion,
+};
 use proto::e164::E164;
 use proto::id::{PopId, TrunkId};
 use proto::time::{Duration, Instant};
@@ -38,13 +40,28 @@ pub(super) async fn erase(
     eraser: &mut Eraser,
     signaling: &StatusSender,
 ) -> Answer {
+    erase_from_memory(wanted, signaling).await?;
+    eraser.answer(wanted)
+}
+
+/// The history in memory knows no tenants, and loses the number for all of them.
+pub(super) async fn erase_for_tenant(
+    wanted: &TenantErasure,
+    eraser: &mut Eraser,
+    signaling: &StatusSender,
+) -> Answer {
+    erase_from_memory(&wanted.erasure.clone().unwrap_or_default(), signaling).await?;
+    eraser.answer_for_tenant(wanted)
+}
+
+async fn erase_from_memory(wanted: &Erasure, signaling: &StatusSender) -> Result<(), String> {
     if wanted.begin
         && !wanted.validate_only
         && let Ok(number) = E164::parse(&wanted.e164)
     {
         inspect(signaling, move |pop, _| pop.erase_from_history(&number)).await?;
     }
-    eraser.answer(wanted)
+    Ok(())
 }
 
 pub(super) async fn on_trunk(

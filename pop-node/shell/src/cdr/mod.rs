@@ -42,8 +42,8 @@ const BATCH_DELAY: Duration = Duration::from_millis(20);
 
 struct Entry {
     line: String,
-    /// There is an event if an outbox wants it.
-    event: Option<Event>,
+    /// The events that an outbox or an app wants.
+    events: [Option<Event>; 2],
 }
 
 pub struct Writer {
@@ -79,7 +79,8 @@ impl Writer {
         self.failures.log(cdr);
         let line = format!("{}\n", to_json(cdr, &self.clock));
         let billed = (cdr.role != CdrRole::Egress).then(|| line.clone());
-        let record = Entry { event: self.event(cdr, line.trim_end()), line };
+        let record =
+            Entry { events: [self.event(cdr, line.trim_end()), self.event_for_app(cdr)], line };
         let Some(queue) = &self.queue else { return billed };
         if let Err(TrySendError::Full(record) | TrySendError::Disconnected(record)) =
             queue.try_send(record)
@@ -101,9 +102,38 @@ impl Writer {
         let now = self.clock.now();
         let id = format!("alarm-{pop}-{}", now.as_nanos());
         let event = Some(Event::new(FRAUD_ALARM, id, self.clock.wall(now), &data.to_string()));
-        if queue.try_send(Entry { line: String::new(), event }).is_err() {
+        if queue.try_send(Entry { line: String::new(), events: [event, None] }).is_err() {
             self.drops.count(Reason::CdrNotWritten);
         }
+    }
+
+    pub fn outbox(&self) -> &Outbox {
+        &self.outbox
+    }
+
+    /// Leaves out what is the operator's, such as trunks and prices, and a withheld number.
+    fn event_for_app(&self, cdr: &Cdr) -> Option<Event> {
+        let app = cdr.details.app.as_deref().filter(|_| cdr.role != CdrRole::Egress)?;
+        let apps =
+            Some(self.outbox.find_subscribers(Some(app), None)).filter(|all| !all.is_empty())?;
+        let wall = |at| rfc3339(self.clock.wall(at));
+        let data = json!({
+            "call_id": cdr.call_id.to_string(),
+            "app": app,
+            "parent_call_id": cdr.details.parent.map(|id| id.to_string()),
+            "direction": if cdr.trunk_in.is_some() { "inbound" } else { "outbound" },
+            "from": cdr.from.as_ref().filter(|_| !cdr.details.withheld).map(E164::as_str),
+            "to": cdr.to.as_str(),
+            "started": wall(cdr.started),
+            "answered": cdr.answered.map(wall),
+            "ended": wall(cdr.ended),
+            "cause": cdr.cause.name(),
+            "status": cdr.status,
+        });
+        let time = self.clock.wall(cdr.ended);
+        Some(
+            Event::new(CALL_ENDED, cdr.call_id.to_string(), time, &data.to_string()).for_apps(apps),
+        )
     }
 
     /// The record to bill has the id of its call, so a second one after a takeover counts as a double.
@@ -144,7 +174,7 @@ fn write_all(path: &Path, records: &Receiver<Entry>, drops: &Drops, outbox: &Out
         let mut events = Vec::new();
         for entry in std::iter::once(first).chain(records.try_iter().take(BATCH_MAX)) {
             batch.extend(Some(entry.line).filter(|line| !line.is_empty()));
-            events.extend(entry.event);
+            events.extend(entry.events.into_iter().flatten());
         }
         // The events go first, so that a crash leaves no record in the file that the outbox has not seen.
         outbox.store(&events);

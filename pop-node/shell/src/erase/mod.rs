@@ -13,7 +13,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use proto::control::{Erasure, PopAnswer};
+use proto::control::{Erasure, PopAnswer, TenantErasure};
 use proto::e164::E164;
 use serde::Serialize;
 
@@ -49,6 +49,23 @@ impl Eraser {
 
     /// The document of the answer is empty until the erasure is done.
     pub fn answer(&mut self, wanted: &Erasure) -> Result<PopAnswer, String> {
+        self.answer_within(wanted, None)
+    }
+
+    pub fn answer_for_tenant(&mut self, wanted: &TenantErasure) -> Result<PopAnswer, String> {
+        let apps = wanted.app_ids.iter().map(|app| format!(r#""app":"{app}""#));
+        let trunks = wanted.trunk_ids.iter().flat_map(|trunk| {
+            ["trunk_in", "trunk_out"].map(|field| format!(r#""{field}":"{trunk}""#))
+        });
+        let erasure = wanted.erasure.clone().unwrap_or_default();
+        self.answer_within(&erasure, Some(apps.chain(trunks).collect()))
+    }
+
+    fn answer_within(
+        &mut self,
+        wanted: &Erasure,
+        scope: Option<Vec<String>>,
+    ) -> Result<PopAnswer, String> {
         let hasher = BuildHasherDefault::<DefaultHasher>::new();
         let key = hasher.hash_one((&wanted.erasure_id, &wanted.e164, wanted.validate_only));
         if let Some(job) = self.jobs.iter().find(|job| job.key == key) {
@@ -63,6 +80,7 @@ impl Eraser {
             self.jobs.remove(done.ok_or("too many erasures are running: try again later")?);
         }
         let number = E164::parse(&wanted.e164).map_err(|error| format!("e164 {error}"))?;
+        let target = Target { number, scope };
         let job = Job { key, report: Arc::default() };
         let dir = self.data_dir.clone();
         let outbox = self.outbox.clone();
@@ -70,12 +88,25 @@ impl Eraser {
         let only_finds = wanted.validate_only;
         let started = std::thread::Builder::new().name("erase".into()).spawn(move || {
             let found =
-                if only_finds { find(&dir, &number) } else { erase(&dir, &outbox, &number) };
+                if only_finds { find(&dir, &target) } else { erase(&dir, &outbox, &target) };
             report.get_or_init(|| serde_json::json!(found).to_string());
         });
         started.map_err(|error| error.to_string())?;
         self.jobs.push_back(job);
         Ok(PopAnswer::default())
+    }
+}
+
+struct Target {
+    number: E164,
+    /// Only lines with one of these fields count. `None`: all do.
+    scope: Option<Vec<String>>,
+}
+
+impl Target {
+    fn covers(&self, line: &[u8]) -> bool {
+        let has = |field: &String| String::from_utf8_lossy(line).contains(field);
+        self.scope.as_ref().is_none_or(|fields| fields.iter().any(has))
     }
 }
 
@@ -90,24 +121,24 @@ struct Report {
     unread: BTreeSet<String>,
 }
 
-fn find(dir: &Path, number: &E164) -> Report {
-    let mut pass = Pass { number, overwrites: false, report: Report::default() };
+fn find(dir: &Path, target: &Target) -> Report {
+    let mut pass = Pass { target, overwrites: false, report: Report::default() };
     pass.visit(dir);
     Report { left: pass.report.records, ..pass.report }
 }
 
-fn erase(dir: &Path, outbox: &Outbox, number: &E164) -> Report {
-    let mut pass = Pass { number, overwrites: true, report: Report::default() };
+fn erase(dir: &Path, outbox: &Outbox, target: &Target) -> Report {
+    let mut pass = Pass { target, overwrites: true, report: Report::default() };
     outbox.visit_segments(&mut |path| pass.visit(path));
     pass.visit(dir);
-    let proof = find(dir, number);
+    let proof = find(dir, target);
     pass.report.unread.extend(proof.unread);
     Report { files: proof.files, left: proof.left, ..pass.report }
 }
 
 /// One pass over all files.
 struct Pass<'a> {
-    number: &'a E164,
+    target: &'a Target,
     overwrites: bool,
     report: Report,
 }
@@ -145,7 +176,9 @@ impl Pass<'_> {
         let mut offset = 0;
         let mut writer = None;
         while reader.read_until(b'\n', &mut line)? > 0 {
-            if let Some(found) = mask::mask(&mut line, self.number) {
+            if let Some(found) = mask::mask(&mut line, &self.target.number)
+                && self.target.covers(&line)
+            {
                 self.count(found.call);
                 if self.overwrites {
                     let file = writer.take().map_or_else(|| reopen(path, reader.get_ref()), Ok)?;
@@ -186,7 +219,7 @@ mod tests {
     fn rotated_files_and_old_queues_are_erased_and_a_packed_file_is_named() {
         let dir = tempfile::tempdir().unwrap();
         let dir = dir.path();
-        let number = E164::parse("+4930123456").unwrap();
+        let number = Target { number: E164::parse("+4930123456").unwrap(), scope: None };
         let text = "{\"to\":\"+4930999999\"}\n{\"to\":\"+4930123456\"}\n{\"from\":\"+4930123456";
         let names = ["cdr.jsonl", "cdr.jsonl.1", "outbox/old/000000000001.jsonl"];
         fs::create_dir_all(dir.join("outbox/old")).unwrap();

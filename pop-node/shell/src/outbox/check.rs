@@ -18,7 +18,7 @@ pub fn problems(all: &[Settings]) -> Vec<String> {
         let error = match &settings.target {
             Target::Webhook { secret_file, .. } => webhook::read_keys(secret_file).err(),
             Target::Nats { secret_file, .. } => read_secret(secret_file.as_ref()?).err(),
-            Target::Bucket { .. } => None,
+            Target::Bucket { .. } | Target::App { .. } => None,
         };
         Some(format!("[[outbox]] {}: {}", settings.name, error?))
     };

@@ -14,7 +14,7 @@ impl Settings {
         match &self.target {
             Target::Webhook { secret_file, .. } => Some(secret_file),
             Target::Nats { secret_file, .. } => secret_file.as_deref(),
-            Target::Bucket { .. } => None,
+            Target::Bucket { .. } | Target::App { .. } => None,
         }
     }
 

@@ -45,6 +45,9 @@ pub struct Event {
     /// The whole event, as one line with its line feed.
     #[serde(skip)]
     pub(super) line: Bytes,
+    /// The apps whose `events_url` gets it. Empty: it is for the operator's destinations.
+    #[serde(skip)]
+    pub(super) apps: Vec<String>,
 }
 
 impl Event {
@@ -57,7 +60,11 @@ impl Event {
             json!(id),
             json!(SOURCE),
         );
-        Self { id, kind: kind.to_owned(), time, line: line.into() }
+        Self { id, kind: kind.to_owned(), time, line: line.into(), apps: Vec::new() }
+    }
+
+    pub fn for_apps(self, apps: Vec<String>) -> Self {
+        Self { apps, ..self }
     }
 
     /// Returns `None` for a line that is torn or damaged.

@@ -3,8 +3,9 @@
 //! Each `[[outbox]]` has a queue on disk (`spool`) and a thread (`worker`), so a destination that is slow or
 //! away delays neither calls nor another destination. An event leaves the queue only after it was
 //! acknowledged. Nothing here knows what events mean: a new kind needs a name in [`KINDS`] and a call of
-//! [`Outbox::store`].
+//! [`Outbox::store`]. An app with an `events_url` gets a queue of the same kind (`apps`).
 
+mod apps;
 mod bucket;
 mod check;
 mod config;
@@ -22,8 +23,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use pop_core::view::View;
 use tokio::sync::Notify;
 
+use self::apps::AppQueues;
+pub use self::apps::concerns_apps;
 pub use self::check::{notes, problems};
 pub use self::config::Settings;
 pub(crate) use self::config::{OutboxFile, settings};
@@ -38,6 +42,7 @@ const FLUSH_LIMIT: Duration = Duration::from_secs(2);
 #[derive(Clone, Default)]
 pub struct Outbox {
     queues: Vec<Arc<Queue>>,
+    apps: Arc<AppQueues>,
 }
 
 /// State that producers share with the delivery worker of one destination.
@@ -54,27 +59,28 @@ struct Queue {
 impl Outbox {
     /// Opens the queues and begins to deliver what is in them.
     pub fn start(all: &[Settings], data_dir: &Path) -> io::Result<Self> {
-        let mut queues = Vec::new();
-        for settings in all {
-            let queue = Arc::new(Queue {
-                settings: settings.clone(),
-                spool: Mutex::new(Spool::open(directory(data_dir).join(&settings.name))?),
-                stored: Notify::new(),
-                wake_worker: Notify::new(),
-                is_failing: AtomicBool::new(false),
-                is_dropping: AtomicBool::new(false),
-            });
-            // A series that begins above zero shows no increase, and would raise no alert.
-            for reason in ["damaged", "full", "not_written"] {
-                queue.count_dropped(reason, 0);
-            }
-            worker::start(Arc::clone(&queue))?;
-            queues.push(queue);
-        }
-        Ok(Self { queues })
+        let queues = all.iter().map(|settings| Queue::start(settings.clone(), data_dir));
+        Ok(Self {
+            queues: queues.collect::<io::Result<_>>()?,
+            apps: Arc::new(AppQueues::start(data_dir)?),
+        })
     }
 
-    /// Tells whether any destination takes this kind of event.
+    /// Learns the `events_url` of each app. It does not touch the disk.
+    pub fn follow(&self, view: &View) {
+        self.apps.follow(view);
+    }
+
+    /// Returns the apps that get an event of this app, or else of this tenant.
+    pub fn find_subscribers(&self, app: Option<&str>, tenant: Option<&str>) -> Vec<String> {
+        self.apps.find_subscribers(app, tenant)
+    }
+
+    fn all_queues(&self) -> Vec<Arc<Queue>> {
+        [self.queues.clone(), self.apps.queues()].concat()
+    }
+
+    /// Tells whether any `[[outbox]]` takes this kind of event.
     pub fn wants(&self, kind: &str) -> bool {
         self.queues.iter().any(|queue| queue.settings.wants(kind))
     }
@@ -82,15 +88,18 @@ impl Outbox {
     /// Returns when the events are on disk, so it is not for a thread that carries calls.
     pub fn store(&self, events: &[Event]) {
         for queue in &self.queues {
-            let wanted = events.iter().filter(|event| queue.settings.wants(&event.kind));
+            let wanted = events
+                .iter()
+                .filter(|event| event.apps.is_empty() && queue.settings.wants(&event.kind));
             queue.store(&wanted.cloned().collect::<Vec<_>>());
         }
+        self.apps.store(events);
     }
 
     /// Shows each file of each queue while its delivery worker waits. Refused events move to newer
     /// files only, so none slips past.
     pub(crate) fn visit_segments(&self, visit: &mut dyn FnMut(&Path)) {
-        for queue in &self.queues {
+        for queue in self.all_queues() {
             let mut last = 0;
             loop {
                 let spool = queue.spool();
@@ -107,7 +116,7 @@ impl Outbox {
     /// Gives the destinations that work a moment to take what waits. The rest leaves after the next start.
     pub async fn flush(&self) {
         let deadline = Instant::now() + FLUSH_LIMIT;
-        for queue in &self.queues {
+        for queue in self.all_queues() {
             while !queue.is_failing.load(Ordering::Relaxed)
                 && queue.pending_bytes() > 0
                 && Instant::now() < deadline
@@ -124,6 +133,23 @@ fn directory(data_dir: &Path) -> PathBuf {
 }
 
 impl Queue {
+    fn start(settings: Settings, data_dir: &Path) -> io::Result<Arc<Self>> {
+        let queue = Arc::new(Self {
+            spool: Mutex::new(Spool::open(directory(data_dir).join(&settings.name))?),
+            settings,
+            stored: Notify::new(),
+            wake_worker: Notify::new(),
+            is_failing: AtomicBool::new(false),
+            is_dropping: AtomicBool::new(false),
+        });
+        // A series that begins above zero shows no increase, and would raise no alert.
+        for reason in ["damaged", "full", "not_written"] {
+            queue.count_dropped(reason, 0);
+        }
+        worker::start(Arc::clone(&queue))?;
+        Ok(queue)
+    }
+
     fn spool(&self) -> MutexGuard<'_, Spool> {
         self.spool.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use anyhow::Result;
 use hyper::Uri;
+use tokio::sync::watch;
 
 use super::Event;
+use super::apps::{AppSink, Destinations};
 use super::bucket::Bucket;
 use super::nats::Nats;
 use super::webhook::Webhook;
@@ -16,13 +18,14 @@ pub(super) enum Target {
     Webhook { url: Uri, secret_file: PathBuf, content_type: &'static str },
     Nats { url: String, subject: String, secret_file: Option<PathBuf> },
     Bucket { bucket: String, prefix: String },
+    App { app: String, destinations: watch::Receiver<Destinations> },
 }
 
 impl Target {
     /// The number of events in flight at once.
     pub(super) const fn batch_max(&self) -> usize {
         match self {
-            Self::Webhook { .. } => 64,
+            Self::Webhook { .. } | Self::App { .. } => 64,
             Self::Nats { .. } => 512,
             Self::Bucket { .. } => 4_096,
         }
@@ -47,6 +50,7 @@ pub(super) enum Sink {
     Webhook(Webhook),
     Nats(Box<Nats>),
     Bucket(Bucket),
+    App(Box<AppSink>),
 }
 
 impl Sink {
@@ -59,13 +63,17 @@ impl Sink {
                 Self::Nats(Box::new(Nats::connect(url, subject, secret_file.as_deref()).await?))
             }
             Target::Bucket { bucket, prefix } => Self::Bucket(Bucket::open(bucket, prefix)?),
+            Target::App { app, destinations } => {
+                Self::App(Box::new(AppSink::new(app, destinations.clone())))
+            }
         })
     }
 
     /// After an error the whole batch is to be sent again.
-    pub(super) async fn deliver(&self, events: &[Event]) -> Result<Refused> {
+    pub(super) async fn deliver(&mut self, events: &[Event]) -> Result<Refused> {
         match self {
             Self::Webhook(webhook) => return webhook.post(events).await,
+            Self::App(app) => return app.post(events).await,
             Self::Nats(nats) => nats.publish(events).await?,
             Self::Bucket(bucket) => bucket.put(events).await?,
         }
@@ -78,6 +86,7 @@ impl Sink {
             Self::Webhook(webhook) => webhook.probe().await,
             Self::Nats(nats) => nats.probe(kinds).await,
             Self::Bucket(bucket) => bucket.probe().await,
+            Self::App(_) => Ok(()),
         }
     }
 }

@@ -5,11 +5,11 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use aws_lc_rs::hmac;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::http::response::Parts;
 use hyper::{Request, Uri};
+use mesh_storage::http::Reach;
+use mesh_storage::http::signature::{SECRET_BYTES_MIN, key, sign};
 use object_store::client::{HttpClient, HttpRequest, HttpRequestBody};
 use tokio::task::JoinSet;
 
@@ -19,8 +19,6 @@ use super::sink::Refused;
 /// A whole request may take this long.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const ANSWER_BYTES_MAX: usize = 64 << 10;
-/// The minimum that the specification allows.
-const SECRET_BYTES_MIN: usize = 24;
 /// CloudEvents' HTTP binding requires the second. The first is the default, because the JSON parsers of web
 /// frameworks skip a body of another type.
 pub(super) const CONTENT_TYPES: [&str; 2] = ["application/json", "application/cloudevents+json"];
@@ -28,9 +26,15 @@ pub(super) const CONTENT_TYPES: [&str; 2] = ["application/json", "application/cl
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(300);
 
+enum Secrets {
+    /// Read for each batch, so that a secret can be changed without a restart.
+    File(PathBuf),
+    Keys(Vec<hmac::Key>),
+}
+
 pub(super) struct Webhook {
     url: Uri,
-    secret_file: PathBuf,
+    secrets: Secrets,
     content_type: &'static str,
     client: HttpClient,
 }
@@ -39,15 +43,26 @@ impl Webhook {
     pub(super) fn new(url: &Uri, secret_file: &Path, content_type: &'static str) -> Self {
         Self {
             url: url.clone(),
-            secret_file: secret_file.to_owned(),
+            secrets: Secrets::File(secret_file.to_owned()),
             content_type,
             client: mesh_storage::http::client(REQUEST_TIMEOUT),
         }
     }
 
+    pub(super) fn of_app(url: Uri, secrets: &[String], reach: Reach<'_>) -> Self {
+        Self {
+            url,
+            secrets: Secrets::Keys(secrets.iter().filter_map(|secret| key(secret)).collect()),
+            content_type: CONTENT_TYPES[0],
+            client: mesh_storage::http::client_within(REQUEST_TIMEOUT, reach),
+        }
+    }
+
     pub(super) async fn post(&self, events: &[Event]) -> Result<Refused> {
-        // The file is read each time, so that a secret can be changed without a restart.
-        let keys = read_keys(&self.secret_file)?;
+        let keys = match &self.secrets {
+            Secrets::File(path) => read_keys(path)?,
+            Secrets::Keys(keys) => keys.clone(),
+        };
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_secs();
         let mut posts = JoinSet::new();
         for event in events {
@@ -112,10 +127,6 @@ fn retry_after(head: &Parts, now: SystemTime) -> Duration {
 
 /// The file has one secret a line. An error never shows what the file holds.
 pub(super) fn read_keys(path: &Path) -> Result<Vec<hmac::Key>> {
-    let key = |line: &str| {
-        let secret = STANDARD.decode(line.strip_prefix("whsec_").unwrap_or(line)).ok()?;
-        (secret.len() >= SECRET_BYTES_MIN).then(|| hmac::Key::new(hmac::HMAC_SHA256, &secret))
-    };
     let keys: Option<Vec<_>> =
         super::config::read_secret(path)?.split_whitespace().map(key).collect();
     let keys = keys.unwrap_or_default();
@@ -128,14 +139,11 @@ pub(super) fn read_keys(path: &Path) -> Result<Vec<hmac::Key>> {
     Ok(keys)
 }
 
-fn sign(keys: &[hmac::Key], id: &str, timestamp: u64, body: &[u8]) -> String {
-    let signed = [format!("{id}.{timestamp}.").as_bytes(), body].concat();
-    let signature = |key| format!("v1,{}", STANDARD.encode(hmac::sign(key, &signed)));
-    keys.iter().map(signature).collect::<Vec<_>>().join(" ")
-}
-
 #[cfg(test)]
 mod tests {
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD;
+
     use super::*;
 
     #[tokio::test]

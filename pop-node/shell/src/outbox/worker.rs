@@ -82,7 +82,7 @@ impl DeliveryWorker {
                 None => queue.stored.notified().await,
             }
         };
-        let sink = match self.sink.take() {
+        let mut sink = match self.sink.take() {
             Some(sink) => sink,
             None => Sink::open(target).await?,
         };

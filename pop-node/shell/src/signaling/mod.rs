@@ -249,6 +249,7 @@ impl Signaling {
         telemetry::MEDIA_STALLS.total(0);
         self.pop.expect_record_copies();
         self.outputs.udp.follow_trunks(self.pop.view());
+        self.outputs.cdr.outbox().follow(self.pop.view());
         self.follow_members(self.clock.now());
         loop {
             let due = self.wake();
@@ -430,6 +431,7 @@ impl Signaling {
                 // A million numbers take their time to go.
                 drop(tokio::task::spawn_blocking(move || drop(old)));
                 self.outputs.udp.follow_trunks(self.pop.view());
+                self.outputs.cdr.outbox().follow(self.pop.view());
                 self.outputs.tls.trunks_changed_at = Some(self.pop.view().revision());
                 self.follow_members(now);
             }

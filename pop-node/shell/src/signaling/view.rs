@@ -42,12 +42,16 @@ impl Signaling {
         let view = self.pop.view();
         let changed = ViewChanges::of(&update, view).trunks;
         let before: Vec<_> = changed.iter().map(|id| (id, view.trunk(id).cloned())).collect();
+        let concerns_apps = crate::outbox::concerns_apps(&update);
         match self.pop.handle_view(update, now) {
             Ok(revision) => tracing::debug!(%revision, "view"),
             // The watch has checked the same update against the same view.
             Err(gap) => {
                 tracing::error!(%gap, "cannot apply a validated update to the configuration cache")
             }
+        }
+        if concerns_apps {
+            self.outputs.cdr.outbox().follow(self.pop.view());
         }
         self.follow_members(now);
         for (id, old) in before {

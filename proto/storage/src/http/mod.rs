@@ -3,7 +3,10 @@
 
 mod progress;
 mod proxy;
+mod reach;
+pub mod signature;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -25,6 +28,7 @@ use tonic::codegen::{BoxFuture, Service};
 
 use self::progress::{Io, StallGuard};
 pub use self::proxy::Proxy;
+pub use self::reach::Reach;
 
 /// Idle connections that are kept: as many as a webhook is sent requests at once.
 const IDLE_MAX: usize = 64;
@@ -34,11 +38,13 @@ const UNSENT_BYTES_MAX: u32 = 64 * 1024;
 const DEBIAN_CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 /// Makes clients and their connections.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct Connector {
     /// For a connection to be made, and for its next byte.
     pub(crate) timeout: Duration,
     pub(crate) proxy: fn() -> Option<Proxy>,
+    /// The entries and URLs of a [`Reach`].
+    pub(crate) reach: Option<Arc<[Vec<String>; 2]>>,
 }
 
 impl Connector {
@@ -53,13 +59,19 @@ impl Connector {
 
 impl HttpConnector for Connector {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(self.client())
+        Ok(self.clone().client())
     }
 }
 
 /// A client that waits so long for a connection, and for its next byte. It follows no redirection.
 pub fn client(timeout: Duration) -> HttpClient {
-    Connector { timeout, proxy: Proxy::from_env }.client()
+    Connector { timeout, proxy: Proxy::from_env, reach: None }.client()
+}
+
+/// A [`client`] that connects only where `reach` allows. It uses no proxy, which would resolve names itself.
+pub fn client_within(timeout: Duration, reach: Reach<'_>) -> HttpClient {
+    let reach = Some(Arc::new([reach.entries.to_vec(), reach.urls.to_vec()]));
+    Connector { timeout, proxy: || None, reach }.client()
 }
 
 impl Service<Uri> for Connector {
@@ -72,9 +84,10 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let Self { timeout, proxy } = *self;
+        let Self { timeout, proxy, reach } = self.clone();
         Box::pin(async move {
-            let io = tokio::time::timeout(timeout, connect(&uri, proxy())).await??;
+            let reach = reach.as_deref().map(|[entries, urls]| Reach { entries, urls });
+            let io = tokio::time::timeout(timeout, connect(&uri, proxy(), reach)).await??;
             Ok(TokioIo::new(StallGuard::new(io, timeout)))
         })
     }
@@ -94,13 +107,42 @@ impl HttpService for Client {
     }
 }
 
-async fn connect(uri: &Uri, proxy: Option<Proxy>) -> std::io::Result<Box<dyn Io>> {
+async fn resolve_within(
+    reach: Reach<'_>,
+    uri: &Uri,
+    host: &str,
+    port: u16,
+) -> std::io::Result<Vec<SocketAddr>> {
+    let url = uri.to_string().parse().map_err(std::io::Error::other)?;
+    let mut allowed = Vec::new();
+    if reach.may_resolve(&url) {
+        let all = tokio::net::lookup_host((host, port)).await?;
+        allowed.extend(all.filter(|address| reach.allows(&url, address.ip())));
+    }
+    if allowed.is_empty() {
+        return Err(std::io::Error::other(format!(
+            "{host} is not allowed: add its address to reach"
+        )));
+    }
+    Ok(allowed)
+}
+
+async fn connect(
+    uri: &Uri,
+    proxy: Option<Proxy>,
+    reach: Option<Reach<'_>>,
+) -> std::io::Result<Box<dyn Io>> {
     let secure = uri.scheme_str() == Some("https");
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
     let port = uri.port_u16().unwrap_or(if secure { 443 } else { 80 });
     let stream = match proxy.filter(|proxy| secure && proxy.applies_to(&host)) {
         Some(proxy) => proxy.tunnel(&format!("{}:{port}", uri.host().unwrap_or_default())).await?,
-        None => TcpStream::connect((host.as_str(), port)).await?,
+        None => match reach {
+            Some(reach) => {
+                TcpStream::connect(&*resolve_within(reach, uri, &host, port).await?).await?
+            }
+            None => TcpStream::connect((host.as_str(), port)).await?,
+        },
     };
     stream.set_nodelay(true)?;
     socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES_MAX)?;

@@ -22,6 +22,7 @@ pub struct Store {
     bucket: Option<AmazonS3>,
     /// What comes before each name: the directory, or the prefix in the bucket.
     root: String,
+    write_fix: &'static str,
 }
 
 impl fmt::Display for Store {
@@ -37,12 +38,27 @@ impl Store {
             let root = url.strip_prefix("file://").unwrap_or(url);
             let is_path = !root.is_empty() && !root.contains("://");
             ensure!(is_path, "store \"{url}\": expected s3://BUCKET/PREFIX or a directory");
-            return Ok(Self { url: url.to_owned(), bucket: None, root: root.to_owned() });
+            return Ok(Self {
+                url: url.to_owned(),
+                bucket: None,
+                root: root.to_owned(),
+                write_fix: UNWRITABLE_FIX,
+            });
         };
         let (bucket, root) = rest.split_once('/').unwrap_or((rest, ""));
         let retry = RetryConfig { max_retries: 2, ..RetryConfig::default() };
         let bucket = crate::bucket::open(bucket, retry).with_context(|| url.to_owned())?;
-        Ok(Self { url: url.to_owned(), bucket: Some(bucket), root: root.to_owned() })
+        Ok(Self {
+            url: url.to_owned(),
+            bucket: Some(bucket),
+            root: root.to_owned(),
+            write_fix: UNWRITABLE_FIX,
+        })
+    }
+
+    /// Sets the advice for a directory that cannot be written.
+    pub fn with_write_fix(self, write_fix: &'static str) -> Self {
+        Self { write_fix, ..self }
     }
 
     fn path(&self, name: &str) -> String {
@@ -63,11 +79,11 @@ impl Store {
         };
         spawn_blocking(write).await?.map_err(|error| match error.kind() {
             ErrorKind::StorageFull | ErrorKind::QuotaExceeded => anyhow!("{}: {error}", failed()),
-            _ => anyhow!("{}: {error}; {UNWRITABLE_FIX}", failed()),
+            _ => anyhow!("{}: {error}; {}", failed(), self.write_fix),
         })
     }
 
-    pub(super) async fn get(&self, name: &str) -> Result<Vec<u8>> {
+    pub async fn get(&self, name: &str) -> Result<Vec<u8>> {
         let path = self.path(name);
         let failed = || format!("cannot read {name} from {self}");
         let Some(bucket) = &self.bucket else {
@@ -79,7 +95,7 @@ impl Store {
         Ok(object.bytes().await.with_context(failed)?.into())
     }
 
-    pub(super) async fn remove(&self, name: &str) -> Result<()> {
+    pub async fn remove(&self, name: &str) -> Result<()> {
         let path = self.path(name);
         let failed = || format!("cannot delete {name} from {self}");
         match &self.bucket {
@@ -93,7 +109,7 @@ impl Store {
     }
 
     /// The whole paths of all objects below a folder.
-    pub(super) async fn paths(&self, folder: &str) -> Result<Vec<String>> {
+    pub async fn paths(&self, folder: &str) -> Result<Vec<String>> {
         let path = self.path(folder);
         let failed = || format!("{self} cannot be listed");
         let mut paths = Vec::new();

@@ -2,25 +2,19 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use control_core::access::GATEWAY;
 use control_plane::config::TlsFiles;
 use control_plane::tls::Credentials;
+use mesh_web::oidc;
+use mesh_web::tls::Tls;
 use proto::identity::Kind;
-use rustls::ServerConfig;
-use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::{ClientHello, ResolvesServerCert};
-use rustls::sign::CertifiedKey;
 use serde::Deserialize;
-use tokio_rustls::TlsAcceptor;
 use url::Url;
 
-use crate::{oidc, text};
+use crate::text;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -33,13 +27,6 @@ pub(super) struct Config {
     pub(super) tls: Option<Tls>,
     pub(super) control: Control,
     pub(super) oidc: Option<Oidc>,
-}
-
-#[derive(Debug, Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct Tls {
-    pub(super) cert: PathBuf,
-    pub(super) key: PathBuf,
 }
 
 #[derive(Deserialize)]
@@ -129,69 +116,16 @@ impl Control {
     }
 }
 
-impl Tls {
-    fn read(&self) -> Result<Arc<CertifiedKey>> {
-        let pem = text::read(&self.cert).context("tls.cert")?;
-        let chain = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect::<Vec<_>>();
-        ensure!(!chain.is_empty(), "tls.cert: {} holds no PEM certificate", self.cert.display());
-        let pem = text::read(&self.key).context("tls.key")?;
-        let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).ok();
-        let key =
-            key.with_context(|| format!("tls.key: {} holds no PEM key", self.key.display()))?;
-        let pair = CertifiedKey::from_der(chain, key, &default_provider());
-        Ok(Arc::new(pair.context("tls.key does not belong to tls.cert")?))
-    }
-}
-
-/// The certificate that new connections get.
-#[derive(Debug)]
-pub(super) struct WebCertificate {
-    files: Tls,
-    current: Mutex<Arc<CertifiedKey>>,
-}
-
-impl WebCertificate {
-    pub(super) fn load(files: Tls) -> Result<Arc<Self>> {
-        Ok(Arc::new(Self { current: Mutex::new(files.read()?), files }))
-    }
-
-    pub(super) fn reload(&self) -> Result<()> {
-        let pair = self.files.read()?;
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = pair;
-        Ok(())
-    }
-
-    pub(super) fn acceptor(self: Arc<Self>) -> Result<TlsAcceptor> {
-        let builder = ServerConfig::builder_with_provider(Arc::new(default_provider()));
-        let builder = builder.with_safe_default_protocol_versions()?.with_no_client_auth();
-        Ok(Arc::new(builder.with_cert_resolver(self)).into())
-    }
-}
-
-impl ResolvesServerCert for WebCertificate {
-    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.current.lock().unwrap_or_else(PoisonError::into_inner).clone())
-    }
-}
-
 impl Oidc {
     pub(super) fn client(&self, origin: &str) -> Result<oidc::Client> {
-        oidc::parse_url(&self.issuer).context("oidc.issuer")?;
-        ensure!(!self.client_id.is_empty(), "oidc.client_id is empty");
-        let secret = self.client_secret_file.as_deref().map(text::read).transpose();
-        let client_secret = secret.context("oidc.client_secret_file")?.map(|it| it.trim().into());
-        let scopes = self.scopes.clone().unwrap_or_else(|| vec!["openid".into(), "email".into()]);
-        ensure!(
-            scopes.iter().any(|scope| scope == "openid"),
-            "oidc.scopes must include \"openid\""
-        );
-        Ok(oidc::Client::new(oidc::Settings {
-            issuer: self.issuer.clone(),
-            client_id: self.client_id.clone(),
-            client_secret,
-            scopes,
-            redirect_uri: format!("{origin}/auth/callback"),
-        }))
+        let Self { issuer, client_id, client_secret_file, scopes, .. } = self;
+        oidc::Client::configure(
+            issuer,
+            client_id,
+            client_secret_file.as_deref(),
+            scopes.clone(),
+            origin,
+        )
     }
 }
 

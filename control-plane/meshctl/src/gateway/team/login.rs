@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::http::header::{AUTHORIZATION, COOKIE, HOST, SET_COOKIE};
+use axum::http::header::{AUTHORIZATION, HOST, SET_COOKIE};
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{AppendHeaders, IntoResponse, Redirect, Response};
 use axum::routing::{get, post};
@@ -14,19 +14,20 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use control_core::access::{is_group_name, is_user_name};
 use control_core::state::tokens::token_id;
+use mesh_web::oidc::{self, Claims, Client, Login};
+use mesh_web::request::{cookie, parameter};
 use proto::control::api_tokens_client::ApiTokensClient;
 use proto::control::{
     ApiToken, ApiTokenKind, ExchangeApiTokenRequest, WhoamiRequest, WriteOptions,
 };
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use super::config::Oidc;
 use crate::api_tokens::{self, Secret};
 use crate::connect::{Mesh, new_request_id};
 use crate::gateway::{Problem, http, local};
-use crate::oidc::{Claims, Client, Login};
 
 const SESSION_COOKIE: &str = "__Host-session";
 const LOGIN_COOKIE: &str = "__Host-login";
@@ -196,21 +197,10 @@ fn refuse_login(team: &Team, headers: &HeaderMap, error: &anyhow::Error) -> Answ
 
 /// Groups with other characters are left out, since no binding can name them.
 fn session_of(claims: &Claims, settings: &Oidc) -> Result<ApiToken> {
-    let email = claims.get("email").and_then(Value::as_str);
-    let email = email.context("the provider sent no email claim: check oidc.scopes")?;
-    // Amazon Cognito sends a string.
-    let is_verified = claims.get("email_verified").is_some_and(|it| *it == true || *it == "true");
-    ensure!(
-        is_verified || settings.trust_unverified_email,
-        "the provider has not verified {email:?}"
-    );
-    let name = email.to_ascii_lowercase();
-    ensure!(name.contains('@') && is_user_name(&name), "{email:?} cannot be the name of a user");
-    let groups = match claims.get(settings.groups_claim.as_deref().unwrap_or("groups")) {
-        Some(Value::Array(groups)) => groups.as_slice(),
-        claim => claim.map(std::slice::from_ref).unwrap_or_default(),
-    };
-    let groups = groups.iter().filter_map(Value::as_str).filter(|group| is_group_name(group));
+    let name = oidc::email(claims, settings.trust_unverified_email)?;
+    ensure!(name.contains('@') && is_user_name(&name), "{name:?} cannot be the name of a user");
+    let groups = oidc::groups(claims, settings.groups_claim.as_deref());
+    let groups = groups.filter(|group| is_group_name(group));
     Ok(ApiToken {
         kind: ApiTokenKind::Session.into(),
         principal: format!("user/{name}"),
@@ -267,20 +257,6 @@ fn not_logged_in() -> Problem {
         "this request has no session or token",
         fix,
     )
-}
-
-fn parameter(uri: &Uri, name: &str) -> Option<String> {
-    let mut pairs = url::form_urlencoded::parse(uri.query()?.as_bytes());
-    pairs.find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
-}
-
-/// Works on bytes, because another cookie of the domain may not be ASCII.
-fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
-    let lines = headers.get_all(COOKIE).iter();
-    let pairs = lines.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
-    let mut pairs =
-        pairs.filter_map(|pair| str::from_utf8(pair.trim_ascii()).ok()?.split_once('='));
-    pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
 }
 
 fn set_cookie(name: &str, value: &str, seconds: u32) -> String {

@@ -14,13 +14,14 @@ use clap::Args;
 use control_plane::tls::Credentials;
 use mesh_host::files::{self, WatchedFiles};
 use mesh_identity::renew::{keep_fresh, obstacle};
+use mesh_web::tls::WebCertificate;
 use proto::control::{ApiToken, ApiTokenKind, WriteOptions};
 use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use self::config::{Config, WebCertificate};
+use self::config::Config;
 use self::login::Team;
 use crate::connect::{Mesh, new_request_id};
 use crate::table::{Printer, note};
@@ -54,7 +55,7 @@ pub(crate) async fn run(args: Serve, printer: &Printer) -> Result<()> {
     let (config, tls, mesh, team) = prepare().with_context(|| format!("{file} is not valid"))?;
     if args.check {
         if let Some(oidc) = &config.oidc {
-            let login = crate::oidc::Login::new()?;
+            let login = mesh_web::oidc::Login::new()?;
             oidc.client(&config.url)?.authorization_url(&login).await.context("oidc.issuer")?;
         }
         return printer.done(&json!({ "url": config.url }), &format!("{file} is valid"));

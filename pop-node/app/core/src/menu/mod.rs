@@ -59,10 +59,10 @@ pub fn render(
     };
     let verbs = match (url.path().trim_start_matches('/'), find(&query, "at")) {
         ("", _) => visit.enter(START)?,
-        (name, Some(AT_START)) => visit.enter(name)?,
+        (name, Some(AT_START)) => visit.stop_recording().to_owned() + &visit.enter(name)?,
         (name, Some(AT_QUEUE)) => visit.write_enqueue(visit.find_step(name)?),
         (name, Some(AT_WAIT)) => visit.wait(visit.find_step(name)?, params),
-        (name, _) => visit.leave(name, params)?,
+        (name, _) => visit.stop_recording().to_owned() + &visit.leave(name, params)?,
     };
     Ok(format!("<Response>{verbs}</Response>"))
 }
@@ -123,7 +123,11 @@ impl<'a> MenuSession<'a> {
                 name = &step.closed;
             } else if step.prompts.is_empty() && !step.queue.is_empty() {
                 return Ok(self.write_enqueue(step));
-            } else if step.prompts.is_empty() && step.dial.is_empty() && step.voicemail.is_empty() {
+            } else if step.prompts.is_empty()
+                && step.dial.is_empty()
+                && step.voicemail.is_empty()
+                && step.redirect.is_empty()
+            {
                 name = &step.next;
             } else {
                 return Ok(self.write_step(step));
@@ -141,7 +145,7 @@ impl<'a> MenuSession<'a> {
             return Ok(HANGUP.into());
         }
         match find(params, "QueueResult") {
-            Some("bridged") => return Ok(HANGUP.into()),
+            Some("bridged") => return self.enter(&step.after),
             Some("closed") if !step.closed.is_empty() => return self.enter(&step.closed),
             _ => {}
         }
@@ -195,6 +199,10 @@ impl<'a> MenuSession<'a> {
                 "{prompt}<Record action='{action}' sendTo='{to}' maxLength='{seconds}'/>\
                  <Redirect>{action}</Redirect>"
             )
+        } else if !step.redirect.is_empty() {
+            // The program follows the second one if the first fails.
+            let to = partial_escape(&step.redirect);
+            format!("{prompt}<Redirect>{to}</Redirect><Redirect>{action}</Redirect>")
         } else {
             format!("{prompt}<Redirect>{action}</Redirect>")
         }

@@ -21,7 +21,17 @@ impl MenuSession<'_> {
             "" => String::new(),
             name => format!(" waitUrl='{}'", self.write_url(name, Some(AT_WAIT))),
         };
-        format!("<Enqueue action='{action}'{wait}>{}<Task>{task}</Task></Enqueue>", step.queue)
+        let record = if step.record { "<Start><Recording name='queue'/></Start>" } else { "" };
+        format!(
+            "{record}<Enqueue action='{action}'{wait}>{}<Task>{task}</Task></Enqueue>",
+            step.queue
+        )
+    }
+
+    /// Returns the verb that ends the recording of a queue, for any document that may follow one.
+    pub(super) fn stop_recording(&self) -> &'static str {
+        let records = self.menu.steps.iter().any(|step| step.record);
+        if records { "<Stop><Recording name='queue'/></Stop>" } else { "" }
     }
 
     /// Returns one round of a wait step, or what follows from a key in it. The program fills silence with

@@ -63,6 +63,9 @@ impl Node {
         if setup.epoch < owner.epoch || (setup.epoch == owner.epoch && owner.fenced) {
             return Err("stale_epoch");
         }
+        if !self.shared.may_run(&program.app_id, &self.shared.config.id) {
+            return Err("outside_domain");
+        }
         let saved = program.kept.as_ref().map(|saved| SavedCall::read(&saved.state));
         let saved = saved.transpose().map_err(|_| "bad_message")?;
         if let Some(half) = self.calls.get(&call).and_then(|key| self.halves.get(key)) {

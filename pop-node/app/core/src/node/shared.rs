@@ -90,6 +90,11 @@ impl Shared {
         *peer == self.config.id || (self.linked.contains(peer) && !self.unseen.contains(peer))
     }
 
+    /// Returns whether a node may run an app's calls and serve its tokens.
+    pub(super) fn may_run(&self, app: &str, node: &PopId) -> bool {
+        self.view.may_run(app, self.view.app_node(node).map_or("", |node| &node.region))
+    }
+
     pub(super) fn open(&mut self, peer: PopId, user: User) -> CallStream {
         let stream = CallStream { peer, number: self.new_number(), initiator: Initiator::Local };
         self.streams.insert(stream.clone(), user);

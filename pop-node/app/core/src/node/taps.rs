@@ -138,7 +138,10 @@ impl Node {
         ];
         let name = format!("{id}-{status}");
         self.shared.notify(app, &awaited.callback, name.clone(), &params);
-        let data = describe_recording(id, &app.tenant, call, status, length_ms);
+        let mut data = describe_recording(id, &app.tenant, call, status, length_ms);
+        if let Some(fields) = data.as_object_mut() {
+            fields.insert("app".into(), app.app_id.as_str().into());
+        }
         self.shared.commands.push_back(Command::Event { kind, id: name, data });
     }
 }

@@ -8,6 +8,7 @@ use pop_core::pop::CallStream;
 use pop_media::media::MediaConfig;
 use proto::call::CallMessage;
 use proto::control::{App, Centre};
+use proto::e164::E164;
 use proto::id::{CallId, PopId};
 use proto::overlay::PathId;
 use proto::recording::RecordingId;
@@ -67,6 +68,12 @@ pub enum Command {
     Fetch {
         request: u64,
         wanted: RecordingQuery,
+    },
+    /// Answer a request of the calls API by erasing a number from the records of the token's tenant.
+    Erase {
+        request: u64,
+        token: String,
+        number: E164,
     },
     Reply {
         request: u64,

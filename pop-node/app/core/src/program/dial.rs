@@ -53,6 +53,7 @@ impl Program {
     pub(super) fn order_dial(&mut self) {
         let Stage::Dialling(verb) = &self.stage else { return };
         self.outbox.push(Effect::Dial(Dial {
+            hides_caller: false,
             attempt: self.state.attempts,
             callees: verb.callees.clone(),
             caller_id: verb.caller_id.clone(),

@@ -8,7 +8,7 @@ use url::Url;
 
 use super::{Effect, JOB_TIMEOUT_FRAMES, Program, Source, Stage};
 use crate::call_params::{CallDetails, CallParams, duration_params, progress_params};
-use crate::document::{Document, Hook};
+use crate::document::{Document, Hook, Verb};
 use crate::job::{Fault, Job, Method, Reason, Request};
 use crate::sound::{FRAMES_A_SECOND, Frame, SILENCE, ringback, tone};
 
@@ -29,6 +29,7 @@ fn post(url: &str) -> Option<Hook> {
 
 impl Program {
     pub(super) fn load(&mut self, source: Source) {
+        self.state.menu_fallback = None;
         self.state.menu.clear();
         match source {
             Source::Url { url, method } => {
@@ -49,6 +50,13 @@ impl Program {
         if !self.state.ended_as.is_empty() {
             self.notify(action.as_ref(), &self.state.step.to_string(), params);
         } else if action.is_some() {
+            let is_menu = |url: &str| url.starts_with("menu:");
+            let leaves_menu =
+                is_menu(&self.state.url) && action.as_ref().is_some_and(|hook| !is_menu(&hook.url));
+            self.state.menu_fallback = match self.current() {
+                Some(Verb::Redirect(next)) if leaves_menu => Some(next.clone()),
+                _ => None,
+            };
             self.state.request = action;
             self.state.params =
                 params.iter().map(|&(name, value)| (name.into(), value.into())).collect();
@@ -107,6 +115,7 @@ impl Program {
                 if document.ignored > 0 {
                     self.outbox.push(Effect::Ignored(document.ignored));
                 }
+                self.state.menu_fallback = None;
                 self.document = document;
                 self.state.xml = xml;
                 self.stage = Stage::Next;
@@ -124,6 +133,9 @@ impl Program {
             return self.postpone_wait_document();
         }
         self.interrupt();
+        if let Some(next) = self.state.menu_fallback.take() {
+            return self.proceed(Some(next), &[]);
+        }
         self.state.menu.clear();
         self.state.failures += 1;
         self.idle_documents = 0;

@@ -35,6 +35,9 @@ pub(super) struct State {
     /// The JSON that the menu's `lookup` gave. Empty until it has answered or failed.
     #[prost(string, tag = "125")]
     pub(super) lookup: String,
+    /// Where the menu goes on if its `redirect`, which is in flight, fails.
+    #[prost(message, optional, tag = "126")]
+    pub(super) menu_fallback: Option<Hook>,
     /// The number of verbs and requests so far, from which idempotency keys are derived.
     #[prost(uint32, tag = "8")]
     pub(super) step: u32,

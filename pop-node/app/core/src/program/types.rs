@@ -174,6 +174,7 @@ pub struct Dial {
     pub callees: Vec<Callee>,
     /// `None` stands for the caller's own number.
     pub caller_id: Option<String>,
+    pub hides_caller: bool,
     pub ring_s: u32,
     /// The program ends the talk after this long, by [`Effect::CancelDial`]. 0 means never.
     pub limit_s: u32,

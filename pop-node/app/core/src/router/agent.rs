@@ -69,7 +69,7 @@ impl Item {
         Self { until: Some(until), deadline: Some(clock.instant(until)), ..self }
     }
 
-    fn render(&self) -> Value {
+    fn render(&self, is_masked: bool) -> Value {
         let ticket = &self.ticket;
         let call = ticket.call.as_ref();
         json!({
@@ -77,7 +77,7 @@ impl Item {
             "state": self.state, "since": self.since, "until": self.until,
             "entered_at": ticket.entered_at, "language": ticket.language, "data": ticket.data,
             "call": call.map(|call| &call.sid),
-            "from": call.map(|call| &call.from),
+            "from": call.map(|call| call.shown_from(is_masked)),
             "to": call.map(|call| &call.to),
             "accepted": self.is_accepted, "recording_paused": self.is_recording_paused,
         })
@@ -150,6 +150,10 @@ impl Agent {
 
     pub(super) fn phone(&self) -> Option<String> {
         self.claims.as_ref().and_then(|claims| claims.phone.clone())
+    }
+
+    pub(super) fn is_masked(&self) -> bool {
+        self.claims.as_ref().is_some_and(|claims| claims.mask)
     }
 
     pub(super) fn is_connected(&self) -> bool {
@@ -255,7 +259,7 @@ impl Agent {
             "agent": *self.name, "status": self.status, "reason": self.reason,
             "since": self.since, "idle_since": self.idle_since,
             "interval_since": self.activity.as_ref().map(|_| self.interval_since),
-            "items": Value::from_iter(self.items.iter().map(Item::render)),
+            "items": Value::from_iter(self.items.iter().map(|item| item.render(self.is_masked()))),
         });
         view.to_string()
     }

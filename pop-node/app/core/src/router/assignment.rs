@@ -81,6 +81,7 @@ impl Router {
             offer: number,
             agent: agent.name.to_string(),
             phone: agent.phone(),
+            mask: agent.is_masked(),
             ring_s: self.rules.setting(&entry.ticket.queue, Queue::ring_seconds),
         };
         self.send_order(link, &entry.id, order);

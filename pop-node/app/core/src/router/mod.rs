@@ -19,6 +19,7 @@ mod line;
 mod matching;
 mod presence;
 mod protocol;
+mod queries;
 mod report;
 mod resume;
 mod roster;

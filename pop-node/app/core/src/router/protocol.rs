@@ -81,6 +81,8 @@ pub(super) enum Command {
     Status { agent: Option<String>, status: Status, reason: Option<String> },
     Item { ticket: String, action: Action },
     Watch { queues: Selection, agents: Selection },
+    Describe,
+    Waiting,
     Put(Box<Put>),
     Remove { ticket: String, result: Option<String> },
 }
@@ -215,7 +217,7 @@ impl Fields {
 
     fn command(mut self) -> Result<Command, Error> {
         const TYPES: &str = "hello, token, status, accept, decline, hold, record, transfer, end, \
-                             done, recover, watch, put or remove";
+                             done, recover, waiting, describe, watch, put or remove";
         let kind: String = self.required("type", TYPES)?;
         let action = match kind.as_str() {
             "hello" => {
@@ -232,6 +234,8 @@ impl Fields {
                 let queues = self.selection("queues")?;
                 return Ok(Command::Watch { queues, agents: self.selection("agents")? });
             }
+            "describe" => return Ok(Command::Describe),
+            "waiting" => return Ok(Command::Waiting),
             "put" => return Ok(Command::Put(Box::new(self.put()?))),
             "remove" => {
                 let ticket = self.name("ticket")?;

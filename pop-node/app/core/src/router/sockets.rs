@@ -93,6 +93,8 @@ impl Router {
             (Command::Watch { queues, agents }, Role::Supervisor | Role::Service) => {
                 self.watch(client, queues, agents)
             }
+            (Command::Describe, _) => self.describe_centre(client),
+            (Command::Waiting, Role::Agent) => self.list_waiting(client),
             (Command::Put(put), Role::Service) => self.put_service_ticket(client, *put),
             (Command::Remove { ticket, result }, Role::Service) => {
                 self.remove_service_ticket(client, &ticket, result.as_deref())

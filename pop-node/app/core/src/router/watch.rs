@@ -53,6 +53,9 @@ impl Router {
         agents: Selection,
     ) -> Result<(), Error> {
         client.check_token(self.clock)?;
+        if client.claims.mask && !matches!(agents, Selection::All(false)) {
+            return Err(Error::Forbidden("a token with mask cannot watch agents"));
+        }
         if let Selection::Named(names) = &queues
             && let Some(name) = names.iter().find(|name| !self.rules.queues.contains_key(*name))
         {

@@ -94,7 +94,7 @@ impl Program {
         };
         let mut branches = Vec::new();
         for (index, target) in (0..).zip(&connect.targets).take(TARGETS_MAX) {
-            let Some(mut branch) = self.make_branch(index, target, &connect.from, turn) else {
+            let Some(mut branch) = self.make_branch(index, target, &connect, turn) else {
                 turn.resources.counters.refuse(Refusal::BadNumber);
                 continue;
             };
@@ -128,8 +128,10 @@ impl Program {
 
     /// Returns whom a callee is shown. Somebody else's number comes with the tenant's as the one that
     /// forwarded the call (RFC 5806), and with its signatures (RFC 8946).
-    fn make_caller(&self, from: &str, turn: &Turn<'_>) -> Caller {
+    fn make_caller(&self, connect: &CallConnect, turn: &Turn<'_>) -> Caller {
+        let from = connect.from.as_str();
         let (mut caller, forwarder) = match from {
+            _ if connect.hides_caller => (Caller::default(), turn.half.record.to.as_str()),
             "" => (self.kept.caller.clone(), turn.half.record.to.as_str()),
             _ => {
                 let caller = Caller { number: from.to_owned(), ..Caller::default() };
@@ -158,14 +160,14 @@ impl Program {
         &self,
         index: u32,
         target: &ConnectTarget,
-        from: &str,
+        connect: &CallConnect,
         turn: &mut Turn<'_>,
     ) -> Option<Branch> {
         let address = target.address.as_ref().filter(|_| !target.trunk_id.is_empty());
         let view = &turn.resources.view;
         let to = number_for_name(address, &target.trunk_id, view)
             .or_else(|| view.parse_called(&target.to))?;
-        let caller = self.make_caller(from, turn);
+        let caller = self.make_caller(connect, turn);
         let app = Some(self.kept.app.clone());
         let parent = Some(turn.half.call_id);
         let record = Record {

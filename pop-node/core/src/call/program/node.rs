@@ -120,7 +120,8 @@ impl Program {
         }
         if self.node.next_round <= turn.now {
             let random = turn.resources.ids.random();
-            let mut nodes = rank_nodes(&turn.resources.view, &turn.resources.config.id, random);
+            let mut nodes =
+                rank_nodes(&turn.resources.view, &self.kept.app, &turn.resources.config.id, random);
             nodes.retain(|id| !self.node.tried.contains(id) && !turn.resources.is_out_of_reach(id));
             if let Some(node) = nodes.into_iter().min_by_key(|id| *id != self.node.id) {
                 return self.ask_node(node, offer, turn);

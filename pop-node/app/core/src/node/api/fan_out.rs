@@ -30,6 +30,8 @@ const ORPHAN_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct FanOut {
     origin: Origin,
+    /// Only the nodes that may run this app are asked.
+    app: String,
     waiting: Vec<CallStream>,
     rest: Option<Rest>,
     best: Reply,
@@ -66,6 +68,7 @@ impl FanOut {
         let others = shared.view.app_nodes();
         let others =
             others.filter(|(id, _)| **id != shared.config.id && Some(*id) != asked.as_ref());
+        let others = others.filter(|(id, _)| shared.may_run(&self.app, id));
         let others: Vec<(PopId, bool)> =
             others.map(|(id, node)| (id.clone(), node.expired)).collect();
         for (node, is_expired) in others {
@@ -89,32 +92,50 @@ impl FanOut {
 }
 
 impl Node {
-    pub(super) fn query_other_nodes(&mut self, request: u64, question: CallQuery, now: Instant) {
+    pub(super) fn query_other_nodes(
+        &mut self,
+        request: u64,
+        app: String,
+        question: CallQuery,
+        now: Instant,
+    ) {
         match self.answer(&question, now) {
             Answer { reply, is_final: true } => {
                 self.shared.commands.push_back(Command::Reply { request, reply })
             }
-            Answer { reply, .. } => {
-                self.start_fan_out(Origin::Request(request), &Query::Call(question), reply, now)
-            }
+            Answer { reply, .. } => self.start_fan_out(
+                Origin::Request(request),
+                app,
+                &Query::Call(question),
+                reply,
+                now,
+            ),
         }
     }
 
     pub(super) fn list_calls(
         &mut self,
         request: u64,
+        app: String,
         mut page: Page,
         query: ListQuery,
         now: Instant,
     ) {
         page.add(self.list_own_calls(&query));
         let origin = Origin::List(request, Box::new(page));
-        self.start_fan_out(origin, &Query::List(query), no_call(), now);
+        self.start_fan_out(origin, app, &Query::List(query), no_call(), now);
     }
 
-    fn start_fan_out(&mut self, origin: Origin, question: &Query, best: Reply, now: Instant) {
+    fn start_fan_out(
+        &mut self,
+        origin: Origin,
+        app: String,
+        question: &Query,
+        best: Reply,
+        now: Instant,
+    ) {
         let until = now + FAN_OUT_TIMEOUT;
-        let mut fan_out = FanOut { origin, waiting: Vec::new(), rest: None, best, until };
+        let mut fan_out = FanOut { origin, app, waiting: Vec::new(), rest: None, best, until };
         let bytes = serde_json::to_vec(question).unwrap_or_default();
         if bytes.len() > QUERY_BYTES_MAX {
             return self
@@ -128,6 +149,7 @@ impl Node {
                 if has_node_hint(CallId(*call), id))
                 && **id != shared.config.id
                 && shared.is_reachable(id)
+                && shared.may_run(&fan_out.app, id)
         };
         let asked = shared.view.app_nodes().map(|(id, _)| id).find(is_likeliest).cloned();
         if let Some(node) = &asked {
@@ -239,11 +261,12 @@ impl Node {
             let call = half.record.call.0;
             orphans.push((
                 half.key,
+                half.record.app.clone(),
                 CallQuery { tenant, call, about: QueryTarget::Call, change: None },
             ));
         }
-        for (key, question) in orphans {
-            self.start_fan_out(Origin::Orphan(key), &Query::Call(question), no_call(), now);
+        for (key, app, question) in orphans {
+            self.start_fan_out(Origin::Orphan(key), app, &Query::Call(question), no_call(), now);
         }
     }
 }

@@ -10,6 +10,7 @@ mod list;
 mod stored;
 
 use pop_sip::sip::Status as SipStatus;
+use proto::e164::E164;
 use proto::id::CallId;
 use proto::time::Instant;
 use serde::{Deserialize, Serialize};
@@ -103,7 +104,13 @@ impl Node {
                 &format!("{} has no role that may {verb} calls", token.principal),
             ));
         }
+        if !self.shared.may_run(&app.app_id, &self.shared.config.id) {
+            let domain = &app.domain_id;
+            let why = format!("the token's app stays in the domain {domain}: ask a node there");
+            return Err(Reply::error(403, &why));
+        }
         let tenant = token.tenant.clone();
+        let app_id = app.app_id.clone();
         let path = request.path.strip_prefix(ACCOUNTS).unwrap_or_default();
         let parts: Vec<&str> = path.trim_end_matches(".json").split('/').skip(1).collect();
         if let Some(wanted) = stored::read_query(request, &parts, &tenant, app, view)? {
@@ -119,7 +126,12 @@ impl Node {
             ["Calls"] => {
                 let form = Form(&request.params);
                 let query = ListQuery::read(tenant, form)?;
-                self.list_calls(number, Page::new(&query, form), query, now);
+                self.list_calls(number, app_id, Page::new(&query, form), query, now);
+                return Ok(());
+            }
+            ["Erasures"] if request.is_post => {
+                let command = read_erasure(number, request)?;
+                self.shared.commands.push_back(command);
                 return Ok(());
             }
             ["Calls", sid] => (sid, QueryTarget::Call),
@@ -134,7 +146,7 @@ impl Node {
         };
         let call = sid.strip_prefix("CA").and_then(CallId::parse).ok_or_else(no_call)?.0;
         let change = request.is_post.then(|| request.params.clone());
-        self.query_other_nodes(number, CallQuery { tenant, call, about, change }, now);
+        self.query_other_nodes(number, app_id, CallQuery { tenant, call, about, change }, now);
         Ok(())
     }
 
@@ -169,6 +181,16 @@ impl Node {
         };
         Answer { reply: reply.unwrap_or_else(|refusal| refusal), is_final }
     }
+}
+
+fn read_erasure(id: u64, request: &Request) -> Result<Command, Reply> {
+    let form = Form(&request.params);
+    form.allow(&[&["Number"]])?;
+    form.require("Number")?;
+    let number = E164::parse(form.get("Number"));
+    let number =
+        number.map_err(|why| invalid(&format!("Number {why}: write it like +4930123456")))?;
+    Ok(Command::Erase { request: id, token: request.token.clone(), number })
 }
 
 fn find_recording<'a>(record: &'a Record, name: &str) -> Result<&'a Recording, Reply> {

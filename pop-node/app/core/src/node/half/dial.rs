@@ -66,6 +66,7 @@ impl Half {
             ring_s: dial.ring_s,
             limit_s: dial.limit_s,
             is_urgent: self.is_queued(),
+            hides_caller: dial.hides_caller,
             ..CallConnect::default()
         };
         match connect.encoded_len() <= CONNECT_BYTES_MAX {

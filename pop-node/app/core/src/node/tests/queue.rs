@@ -21,7 +21,13 @@ fn outcome(attempt: u32, stage: ConnectStage, status: u32) -> CallOutcome {
 }
 
 fn offer(phone: Option<&str>) -> Order {
-    Order::Offer { offer: 1, agent: "anna".into(), phone: phone.map(String::from), ring_s: 15 }
+    Order::Offer {
+        offer: 1,
+        agent: "anna".into(),
+        phone: phone.map(String::from),
+        ring_s: 15,
+        mask: false,
+    }
 }
 
 fn describe(connect: &CallConnect) -> String {

@@ -58,10 +58,11 @@ impl Program {
                 self.set_position(Position { position, estimate_s, waiting })
             }
             (Order::Refuse { reason }, _) if saved.is_waiting() => self.leave_refused(reason),
-            (Order::Offer { offer, agent, phone, ring_s }, CallState::Waiting)
+            (Order::Offer { offer, agent, phone, ring_s, mask }, CallState::Waiting)
                 if !self.suspended =>
             {
                 saved.current.is_admitted = true;
+                saved.is_masked = mask;
                 saved.add_offer(agent.clone(), now);
                 saved.set_state(CallState::Offered { agent: agent.clone(), offer }, now);
                 self.ring_agent(agent, phone.as_deref(), ring_s);
@@ -138,6 +139,7 @@ impl Program {
             attempt: self.state.attempts,
             callees: vec![target.into()],
             caller_id: None,
+            hides_caller: queueing.saved.is_masked,
             ring_s,
             limit_s: 0,
         }));

@@ -37,6 +37,9 @@ pub(super) struct SavedTicket {
     pub(super) ring_until: Option<u64>,
     /// The ticket has ended with a transfer to a number, which rings or talks.
     pub(super) is_forwarded: bool,
+    /// The agent of the latest offer must not learn the caller's number.
+    #[serde(default)]
+    pub(super) is_masked: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

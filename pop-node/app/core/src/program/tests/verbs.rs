@@ -96,7 +96,14 @@ fn dial_bridges_records_and_ends_at_its_limit() {
     let callees = targets.map(Callee::from).into();
     assert_eq!(
         call.dials(),
-        [&Dial { attempt: 1, callees, caller_id: Some("+49309".into()), ring_s: 7, limit_s: 2 }]
+        [&Dial {
+            attempt: 1,
+            callees,
+            caller_id: Some("+49309".into()),
+            ring_s: 7,
+            limit_s: 2,
+            hides_caller: false
+        }]
     );
     call.send_input(Input::DialAnswered { attempt: 1 });
     assert!(call.did(Effect::StartRecording { number: 1, tracks: Tracks::Both }));

@@ -98,7 +98,13 @@ impl Call {
     }
 
     fn offer(&mut self, offer: u64, agent: &str) {
-        self.order(Order::Offer { offer, agent: agent.into(), phone: None, ring_s: 20 });
+        self.order(Order::Offer {
+            offer,
+            agent: agent.into(),
+            phone: None,
+            ring_s: 20,
+            mask: false,
+        });
     }
 
     fn owner_reports(&mut self, stage: AgentCallStage) {

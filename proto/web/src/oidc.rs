@@ -4,6 +4,7 @@
 //! The provider's keys are fetched for each login, so a rotated or withdrawn key takes effect at once.
 //! Deliberately left out: refresh tokens and logout at the provider.
 
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
@@ -23,18 +24,18 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 const METADATA_LIFETIME: Duration = Duration::from_secs(600);
 
-pub(crate) type Claims = Map<String, Value>;
+pub type Claims = Map<String, Value>;
 
-pub(crate) struct Settings {
-    pub(crate) issuer: String,
-    pub(crate) client_id: String,
+struct Settings {
+    issuer: String,
+    client_id: String,
     /// `None` for a public client.
-    pub(crate) client_secret: Option<String>,
-    pub(crate) scopes: Vec<String>,
-    pub(crate) redirect_uri: String,
+    client_secret: Option<String>,
+    scopes: Vec<String>,
+    redirect_uri: String,
 }
 
-pub(crate) struct Client {
+pub struct Client {
     settings: Settings,
     metadata: Mutex<Option<(Instant, Metadata)>>,
 }
@@ -52,14 +53,16 @@ struct Metadata {
 }
 
 /// The secret of one login, from which its `state`, `nonce` and code verifier are derived.
-pub(crate) struct Login(pub(crate) String);
+pub struct Login(pub String);
 
 impl Login {
-    pub(crate) fn new() -> Result<Self> {
-        Ok(Self(URL_SAFE_NO_PAD.encode(crate::tokens::random()?)))
+    pub fn new() -> Result<Self> {
+        let mut bytes = [0; 32];
+        aws_lc_rs::rand::fill(&mut bytes).map_err(|_| anyhow!("cannot get random bytes"))?;
+        Ok(Self(URL_SAFE_NO_PAD.encode(bytes)))
     }
 
-    pub(crate) fn state(&self) -> String {
+    pub fn state(&self) -> String {
         self.derive("state")
     }
 
@@ -68,12 +71,34 @@ impl Login {
     }
 }
 
+/// Returns the e-mail address in lower case, if the provider has verified it or need not.
+pub fn email(claims: &Claims, trusts_unverified: bool) -> Result<String> {
+    let email = claims.get("email").and_then(Value::as_str);
+    let email = email.context("the provider sent no email claim: check oidc.scopes")?;
+    // Amazon Cognito sends a string.
+    let is_verified = claims.get("email_verified").is_some_and(|it| *it == true || *it == "true");
+    ensure!(is_verified || trusts_unverified, "the provider has not verified {email:?}");
+    Ok(email.to_ascii_lowercase())
+}
+
+/// Returns the groups in a claim, which is a list or one name.
+pub fn groups<'a>(
+    claims: &'a Claims,
+    claim: Option<&str>,
+) -> impl Iterator<Item = &'a str> + use<'a> {
+    let groups = match claims.get(claim.unwrap_or("groups")) {
+        Some(Value::Array(groups)) => groups.as_slice(),
+        claim => claim.map(std::slice::from_ref).unwrap_or_default(),
+    };
+    groups.iter().filter_map(Value::as_str)
+}
+
 fn s256(text: &str) -> String {
     URL_SAFE_NO_PAD.encode(Sha256::digest(text))
 }
 
 /// Parses a provider's URL, which must use TLS unless it is on this machine.
-pub(crate) fn parse_url(text: &str) -> Result<Url> {
+pub fn parse_url(text: &str) -> Result<Url> {
     let url = Url::parse(text).with_context(|| format!("{text:?} is not a URL"))?;
     let is_loopback = match url.host() {
         Some(Host::Ipv4(ip)) => ip.is_loopback(),
@@ -88,12 +113,38 @@ pub(crate) fn parse_url(text: &str) -> Result<Url> {
 }
 
 impl Client {
-    pub(crate) fn new(settings: Settings) -> Self {
+    fn new(settings: Settings) -> Self {
         Self { settings, metadata: Mutex::new(None) }
     }
 
+    /// Checks the keys of an `[oidc]` table. The provider redirects to `/auth/callback` at `origin`.
+    pub fn configure(
+        issuer: &str,
+        client_id: &str,
+        secret_file: Option<&Path>,
+        scopes: Option<Vec<String>>,
+        origin: &str,
+    ) -> Result<Self> {
+        parse_url(issuer).context("oidc.issuer")?;
+        ensure!(!client_id.is_empty(), "oidc.client_id is empty");
+        let secret = secret_file.map(mesh_host::text::read).transpose();
+        let client_secret = secret.context("oidc.client_secret_file")?.map(|it| it.trim().into());
+        let scopes = scopes.unwrap_or_else(|| vec!["openid".into(), "email".into()]);
+        ensure!(
+            scopes.iter().any(|scope| scope == "openid"),
+            "oidc.scopes must include \"openid\""
+        );
+        Ok(Self::new(Settings {
+            issuer: issuer.to_owned(),
+            client_id: client_id.to_owned(),
+            client_secret,
+            scopes,
+            redirect_uri: format!("{origin}/auth/callback"),
+        }))
+    }
+
     /// Returns the provider's page that the browser is sent to.
-    pub(crate) async fn authorization_url(&self, login: &Login) -> Result<Url> {
+    pub async fn authorization_url(&self, login: &Login) -> Result<Url> {
         let mut url = parse_url(&self.discover().await?.authorization_endpoint)?;
         url.query_pairs_mut()
             .append_pair("response_type", "code")
@@ -108,7 +159,7 @@ impl Client {
     }
 
     /// Redeems the code that the browser came back with, and returns the verified claims.
-    pub(crate) async fn finish(&self, login: &Login, state: &str, code: &str) -> Result<Claims> {
+    pub async fn finish(&self, login: &Login, state: &str, code: &str) -> Result<Claims> {
         ensure!(state == login.state(), "the state belongs to another login");
         let metadata = self.discover().await?;
         let tokens = self.redeem(&metadata, login, code).await?;

@@ -8,7 +8,8 @@ use std::io;
 use std::path::Path;
 
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
-use mesh_host::input::Limit;
+
+use crate::input::Limit;
 
 pub struct DecodedText {
     /// The text has no byte order mark.

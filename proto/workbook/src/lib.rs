@@ -4,8 +4,6 @@
 
 mod cells;
 mod layout;
-#[cfg(test)]
-pub(crate) mod tests;
 
 use std::collections::BTreeMap;
 use std::io::{self, Cursor, Read as _};
@@ -33,27 +31,27 @@ type Position = (u32, u32);
 type Merged = BTreeMap<u32, (u32, String)>;
 
 #[derive(Args, Default)]
-pub(crate) struct SheetOptions {
+pub struct SheetOptions {
     /// Sheet to read, if an .xlsx workbook has several
     #[arg(long, value_name = "NAME")]
-    sheet: Option<String>,
+    pub sheet: Option<String>,
     /// What to do with the hidden rows and columns of an .xlsx workbook
     #[arg(long, value_enum)]
-    hidden: Option<Hidden>,
+    pub hidden: Option<Hidden>,
 }
 
 #[derive(ValueEnum, Clone, Copy, PartialEq)]
-enum Hidden {
+pub enum Hidden {
     Read,
     Skip,
 }
 
-pub(crate) fn is_workbook(bytes: &[u8]) -> bool {
+pub fn is_workbook(bytes: &[u8]) -> bool {
     bytes.starts_with(b"PK\x03\x04")
 }
 
 /// The limit applies to the unpacked workbook, and again to the text.
-pub(crate) fn read(bytes: &[u8], limit: Limit, options: &SheetOptions) -> Result<String> {
+pub fn read(bytes: &[u8], limit: Limit, options: &SheetOptions) -> Result<String> {
     let mut archive = ZipArchive::new(Cursor::new(bytes)).context(NO_WORKBOOK)?;
     check_unpacked_size(&mut archive, limit)?;
     let mut workbook = Xlsx::new(Cursor::new(bytes)).context(NO_WORKBOOK)?;

@@ -1,12 +1,13 @@
 //! Workbooks as spreadsheet programs and libraries write them.
 
-use std::io::Write as _;
+use std::io::{Cursor, Write as _};
 
 use clap::Parser;
+use mesh_host::input::Limit;
+use mesh_workbook::{SheetOptions, read};
 use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 
-use super::*;
 use crate::text::RATE_DECK;
 
 /// The number formats of styles 1 and up. The style after them is struck through.
@@ -166,7 +167,7 @@ fn what_cannot_be_trusted_or_is_too_large_is_refused() {
         ),
         ("", sheet(&["a|1@8"]), "cell B1 is struck through"),
         ("", sheet(&["<c r='A2000000'><v>1</v></c>"]), "not a valid .xlsx"),
-        ("", sheet(&[&"x".repeat(CELL_BYTES_MAX + 1)]), "not a valid .xlsx"),
+        ("", sheet(&[&"x".repeat((1 << 17) + 1)]), "not a valid .xlsx"),
         ("", sheet(&[far, far]), "not a valid .xlsx"),
         (
             "",

@@ -1,0 +1,179 @@
+//! Sessions, login links and API tokens. Only the SHA-256 of a secret is stored.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, ensure};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+use super::{SESSION_COOKIE, Scope, set_cookie};
+use crate::error::{check_name, conflict, invalid, not_found};
+use crate::http::{Api, Context, Done, Empty, Id, List, NoParams};
+use crate::keys::{hex, new_secret};
+use crate::store::{Db, args};
+use crate::{DAY, Desk, HOUR, audit, now};
+
+const SESSION_LIFETIME: i64 = 14 * HOUR;
+const LINK_LIFETIME: i64 = DAY;
+const TOKENS_MAX: i64 = 1_000;
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Kind {
+    Session,
+    /// A session that began with a link, and may set a password without knowing the old one.
+    LinkSession,
+    Link,
+    Token,
+}
+
+impl Kind {
+    pub(super) const fn label(self) -> &'static str {
+        match self {
+            Self::Session => "session",
+            Self::LinkSession => "link_session",
+            Self::Link => "link",
+            Self::Token => "token",
+        }
+    }
+}
+
+#[derive(Deserialize)]
+pub(super) struct Credential {
+    pub(super) id: String,
+    pub(super) kind: String,
+    pub(super) account_id: Option<String>,
+    pub(super) name: String,
+    pub(super) scopes: String,
+    pub(super) created_at: i64,
+    expires_at: i64,
+}
+
+fn hash(secret: &str) -> String {
+    hex(&Sha256::digest(secret))
+}
+
+impl Credential {
+    pub(super) async fn find(db: &mut Db, secret: &str, kinds: &[Kind]) -> Result<Option<Self>> {
+        let sql = "SELECT * FROM credential WHERE id = $1 AND expires_at > $2";
+        let found: Option<Self> = db.one(sql, args![hash(secret), now()]).await?;
+        Ok(found.filter(|found| kinds.iter().any(|kind| kind.label() == found.kind)))
+    }
+
+    /// Returns whether it was still there.
+    pub(super) async fn delete(&self, db: &mut Db) -> Result<bool> {
+        Ok(db.run("DELETE FROM credential WHERE id = $1", args![&self.id]).await? > 0)
+    }
+}
+
+/// Returns the secret.
+async fn issue(
+    db: &mut Db,
+    kind: Kind,
+    account: Option<&str>,
+    name: &str,
+    scopes: String,
+    lifetime: i64,
+) -> Result<String> {
+    let secret = format!("vxd1-{}", new_secret()?);
+    let row = args![hash(&secret), kind.label(), account, name, scopes, now(), now() + lifetime];
+    db.insert("credential (id, kind, account_id, name, scopes, created_at, expires_at)", vec![row])
+        .await?;
+    Ok(secret)
+}
+
+/// Commits a login, and returns its `Set-Cookie`.
+pub(super) async fn begin_session(
+    desk: &Desk,
+    mut db: Db,
+    kind: Kind,
+    user: &str,
+    action: &str,
+) -> Result<String> {
+    let secret = issue(&mut db, kind, Some(user), "", String::new(), SESSION_LIFETIME).await?;
+    audit::add(&mut db, user, action, user).await?;
+    db.commit().await?;
+    Ok(set_cookie(desk, SESSION_COOKIE, &secret, SESSION_LIFETIME))
+}
+
+/// Returns a link that logs a user in once, and replaces any earlier one.
+pub(crate) async fn create_link(desk: &Desk, db: &mut Db, user: &str) -> Result<String> {
+    db.run("DELETE FROM credential WHERE account_id = $1 AND kind = 'link'", args![user]).await?;
+    let secret = issue(db, Kind::Link, Some(user), "", String::new(), LINK_LIFETIME).await?;
+    Ok(format!("{}/#login={secret}", desk.config.url))
+}
+
+pub(crate) async fn create_token(
+    db: &mut Db,
+    name: &str,
+    scopes: &BTreeSet<Scope>,
+    days: u32,
+) -> Result<String> {
+    check_name("name", name)?;
+    ensure!(!scopes.is_empty(), invalid("scopes", "must name at least one scope"));
+    ensure!((1..=3_650).contains(&days), invalid("days", "must be from 1 to 3650"));
+    db.lock("tokens").await?;
+    let sql = "SELECT COUNT(*), COUNT(CASE WHEN name = $1 THEN 1 END) FROM credential WHERE kind = 'token'";
+    let (all, same): (i64, i64) = db.one(sql, args![name]).await?.unwrap_or_default();
+    ensure!(same == 0, conflict("EXISTS", "a token has this name", "choose another, or revoke it"));
+    ensure!(
+        all < TOKENS_MAX,
+        conflict("LIMIT", format!("there are {TOKENS_MAX} tokens"), "revoke some")
+    );
+    issue(db, Kind::Token, None, name, serde_json::to_string(scopes)?, i64::from(days) * DAY).await
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Token {
+    name: String,
+    scopes: BTreeSet<Scope>,
+    created_at: i64,
+    expires_at: i64,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct NewToken {
+    name: String,
+    scopes: BTreeSet<Scope>,
+    /// The lifetime.
+    #[schemars(range(min = 1, max = 3_650))]
+    days: u32,
+}
+
+/// It is shown only once.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Secret {
+    pub(super) secret: String,
+}
+
+pub(super) fn routes(api: &mut Api) {
+    api.route("GET /v1/tokens", Scope::Admin, "List API tokens", list);
+    api.route("POST /v1/tokens", Scope::Admin, "Create an API token", create);
+    api.route("DELETE /v1/tokens/{id}", Scope::Admin, "Revoke the API token of this name", revoke);
+}
+
+async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<Token>> {
+    let sql = "SELECT * FROM credential WHERE kind = 'token' ORDER BY name";
+    let mut tokens = Vec::new();
+    for row in cx.store.read().await?.all(sql, args![]).await? {
+        let Credential { name, scopes, created_at, expires_at, .. } = row;
+        tokens.push(Token { name, scopes: serde_json::from_str(&scopes)?, created_at, expires_at });
+    }
+    Ok(tokens.into())
+}
+
+async fn create(cx: Context, _: NoParams, token: NewToken) -> Result<Secret> {
+    let mut db = cx.store.write().await?;
+    let secret = create_token(&mut db, &token.name, &token.scopes, token.days).await?;
+    cx.commit(db, "token.create", &token.name).await?;
+    Ok(Secret { secret })
+}
+
+async fn revoke(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
+    let mut db = cx.store.write().await?;
+    let deleted =
+        db.run("DELETE FROM credential WHERE kind = 'token' AND name = $1", args![&id]).await?;
+    ensure!(deleted > 0, not_found("token"));
+    cx.commit(db, "token.revoke", &id).await
+}

@@ -1,0 +1,209 @@
+//! `desk init`: everything that a first start needs, and the commands that connect the mesh to it.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use mesh_identity::user_token::SigningKey;
+
+use super::{ACTOR, give_to_owner};
+use crate::access::users::{Rights, UserInput};
+use crate::access::{Role, create_link};
+use crate::config::Config;
+use crate::keys::new_secret;
+use crate::{Desk, audit};
+
+#[derive(clap::Args)]
+#[command(after_help = "Example:
+  desk init --admin you@example.com --tenant acme --url https://desk.example.com:8445 \\
+    --cert /etc/voxmesh/desk.example.com.pem --key /etc/voxmesh/desk.example.com.key \\
+    --pop wss://fra1.example.com:8443 --centre wss://fra1.example.com:8444 --api https://fra1.example.com:8480")]
+pub(super) struct Options {
+    /// E-mail address of the first user, who gets every role
+    #[arg(long, value_name = "EMAIL")]
+    admin: String,
+    /// The mesh's tenant whose calls this deployment serves
+    #[arg(long)]
+    tenant: String,
+    /// The centre's browser trunk [default: TENANT-web]
+    #[arg(long)]
+    trunk: Option<String>,
+    /// Address for browsers and the mesh; only loopback may use http://
+    #[arg(long, default_value = "http://127.0.0.1:8445")]
+    url: String,
+    /// Address to listen at [default: the port of --url; on loopback unless there is --cert]
+    #[arg(long, value_name = "IP:PORT")]
+    listen: Option<SocketAddr>,
+    /// Certificate chain for HTTPS; without it, a proxy must end TLS
+    #[arg(long, requires = "key", value_name = "FILE")]
+    cert: Option<PathBuf>,
+    /// Key of the certificate
+    #[arg(long, requires = "cert", value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// WebSocket listener of a POP; list two or more for failover
+    #[arg(long, required = true, value_delimiter = ',', value_name = "URL")]
+    pop: Vec<String>,
+    /// [apps] centre of an application node; list two or more for failover
+    #[arg(long, required = true, value_delimiter = ',', value_name = "URL")]
+    centre: Vec<String>,
+    /// [apps] api of an application node, through which erasures reach the mesh
+    #[arg(long, value_delimiter = ',', value_name = "URL")]
+    api: Vec<String>,
+    /// PostgreSQL database [default: SQLite beside the configuration]
+    #[arg(long, value_delimiter = ',', value_name = "URL")]
+    database: Vec<String>,
+}
+
+impl Options {
+    fn trunk(&self) -> String {
+        self.trunk.clone().unwrap_or_else(|| format!("{}-web", self.tenant))
+    }
+
+    fn config(&self) -> Result<String> {
+        let url = url::Url::parse(&self.url)
+            .ok()
+            .with_context(|| format!("--url {:?} is not a URL", self.url))?;
+        let is_proxied = url.scheme() == "https" && self.cert.is_none();
+        let port = url.port_or_known_default().filter(|_| !is_proxied).unwrap_or(8445);
+        let ip = if self.cert.is_some() { [0; 4] } else { [127, 0, 0, 1] };
+        let ip = url
+            .host_str()
+            .and_then(|host| host.trim_matches(['[', ']']).parse().ok())
+            .filter(|_| url.scheme() == "http")
+            .unwrap_or(ip.into());
+        let listen = self.listen.unwrap_or(SocketAddr::new(ip, port));
+        let text = |text: &str| toml::Value::from(text).to_string();
+        let list = |all: &[String]| toml::Value::from(all.to_vec()).to_string();
+        let with_path = |url: &String| {
+            format!("{}/centre/v1", url.trim_end_matches('/').trim_end_matches("/centre/v1"))
+        };
+        let mut lines = vec![
+            "# All keys are in docs/reference/desk.md. Relative paths are relative to this file."
+                .to_owned(),
+            format!("listen = \"{listen}\"\nurl = {}", text(&self.url)),
+        ];
+        lines.extend(is_proxied.then(|| "behind_proxy = true".to_owned()));
+        lines.extend(
+            (!self.database.is_empty()).then(|| format!("database = {}", list(&self.database))),
+        );
+        lines.push("# Serves /metrics.\n#admin = \"127.0.0.1:9445\"".to_owned());
+        lines.push(
+            "# Without these two files, the database and its backups cannot be read.".to_owned(),
+        );
+        lines.push("master_key = \"master.key\"\nminors_key = \"minors.key\"".to_owned());
+        lines.push(
+            "# Private addresses that connectors and webhooks may use.\nreach = []".to_owned(),
+        );
+        if let Some((cert, key)) = self.cert.as_ref().zip(self.key.as_ref()) {
+            let path = |path: &Path| {
+                std::path::absolute(path).map(|path| text(&path.display().to_string()))
+            };
+            lines.push(format!("\n[tls]\ncert = {}\nkey = {}", path(cert)?, path(key)?));
+        }
+        lines.push(format!(
+            "\n[mesh]\ntenant = {}\ntrunk = {}",
+            text(&self.tenant),
+            text(&self.trunk())
+        ));
+        lines.push("signing_key = \"signing.key\"\nsecret_file = \"app.secret\"".to_owned());
+        let centre: Vec<_> = self.centre.iter().map(with_path).collect();
+        lines.push(format!("pops = {}\ncentre = {}", list(&self.pop), list(&centre)));
+        lines.extend(
+            (!self.api.is_empty())
+                .then(|| format!("api = {}\napi_token_file = \"api.token\"", list(&self.api))),
+        );
+        Ok(lines.join("\n") + "\n")
+    }
+}
+
+fn menu(url: &str) -> String {
+    format!(
+        r#"languages = ["en"]
+lookup = "{url}/mesh/lookup"
+
+[steps.start]
+say.en = "Welcome. We are connecting you."
+queue = "support"
+wait = "waiting"
+after = "survey"
+
+[steps.waiting]
+say.en = "You are number {{position}} in line."
+
+[steps.survey]
+redirect = "{url}/mesh/survey#tt=3000"
+"#
+    )
+}
+
+pub(super) async fn run(path: &Path, options: &Options) -> Result<()> {
+    ensure!(!path.exists(), "{} exists already; desk link prints a new login link", path.display());
+    let email = crate::error::read_email("--admin", &options.admin)?;
+    let dir = std::path::absolute(path)?.parent().map(Path::to_owned).unwrap_or_default();
+    let text = options.config()?;
+    let config = Config::parse(&text, &dir).context("the options are not valid")?;
+    mesh_host::durable::create_dir(&dir, 0o750).with_context(|| {
+        format!("{} cannot be created: use sudo, or give --config", dir.display())
+    })?;
+    let files = [
+        ("master.key", new_secret()? + "\n"),
+        ("minors.key", new_secret()? + "\n"),
+        ("app.secret", new_secret()? + "\n"),
+        ("signing.key", SigningKey::generate()?.to_pem()),
+        (
+            "centre.toml",
+            format!("trunk = \"{}\"\n\n[queues.support]\nwrap_s = 60\n", options.trunk()),
+        ),
+        ("menu.toml", menu(&config.url)),
+    ];
+    // Those that exist are from an attempt that failed, or were brought from another machine.
+    for (name, content) in files.iter().filter(|(name, _)| !dir.join(name).exists()) {
+        let file = dir.join(name);
+        mesh_host::files::write(&file, content.as_bytes(), 0o600)
+            .with_context(|| format!("{} cannot be written", file.display()))?;
+    }
+    let desk = Desk::open(config).await?;
+    let mut db = desk.store.write().await?;
+    let roles = [Role::Agent, Role::Supervisor, Role::Administrator, Role::PrivacyOfficer].into();
+    let name = email.split('@').next().unwrap_or_default().to_owned();
+    let user =
+        UserInput { email, name, rights: Rights { roles, ..Rights::default() }, version: None };
+    let id = user.store(&mut db, None).await?;
+    let link = create_link(&desk, &mut db, &id).await?;
+    audit::add(&mut db, ACTOR, "user.create", &id).await?;
+    db.commit().await?;
+    mesh_host::files::write(path, text.as_bytes(), 0o600)?;
+    give_to_owner(path)?;
+    print_next_steps(&desk.config, &dir, &link);
+    Ok(())
+}
+
+fn print_next_steps(config: &Config, dir: &Path, link: &str) {
+    let Config { url, mesh, .. } = config;
+    let crate::config::Mesh { tenant, trunk, .. } = mesh;
+    let file = |name| format!("'{}'", dir.join(name).display().to_string().replace('\'', r"'\''"));
+    println!(
+        "Created {}. Back up master.key and minors.key now, apart from the data.\n",
+        dir.display()
+    );
+    println!(
+        "1. Connect the mesh. Replace POP with the POPs' names, and NUMBER with one of your numbers:\n"
+    );
+    println!(
+        "   meshctl phones create {trunk} --browser --signing-key {} --pop POP",
+        file("signing.key")
+    );
+    println!("   meshctl tenants put {tenant} --trunks {trunk}");
+    println!("   meshctl centres put {} --tenant {tenant}", file("centre.toml"));
+    println!("   meshctl menus put {tenant}-line {} --tenant {tenant} \\", file("menu.toml"));
+    println!("     --secret-file {} --events-url {url}/mesh/events", file("app.secret"));
+    if !mesh.api.is_empty() {
+        println!(
+            "   meshctl apps tokens create {tenant}-line --role tenant-service > {}",
+            file("api.token")
+        );
+    }
+    println!("   meshctl numbers allocate NUMBER --tenant {tenant} --to app/{tenant}-line\n");
+    println!("2. Run desk check, and start desk serve or the unit voxmesh-desk.\n");
+    println!("3. Open this link, which works once within a day:\n\n   {link}");
+}

@@ -1,0 +1,297 @@
+//! The commands of `desk`.
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "these are the commands' output")]
+
+mod init;
+mod serve;
+
+use std::fs::File;
+use std::io::{BufReader, BufWriter, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::{Parser, Subcommand};
+use flate2::Compression;
+use flate2::read::GzDecoder;
+use flate2::write::GzEncoder;
+
+use crate::access::users::User;
+use crate::access::{self, Scope};
+use crate::config::Config;
+use crate::contacts::import::{self, Importer};
+use crate::health::{self, Finding, Level};
+use crate::mesh::reconcile;
+use crate::store::{Store, is_postgres};
+use crate::{Desk, audit, backup, http};
+
+/// The actor of commands in the audit log.
+const ACTOR: &str = "command";
+
+/// The agents' workspace of Voxmesh: customers, call history, reports and privacy
+#[derive(Parser)]
+#[command(
+    name = "desk",
+    version,
+    after_help = "Begin with desk init --help. The guide is docs/guides/desk.md."
+)]
+struct Cli {
+    /// Configuration file
+    #[arg(
+        long,
+        short,
+        global = true,
+        value_name = "FILE",
+        default_value = "/var/lib/voxmesh-desk/desk.toml"
+    )]
+    config: PathBuf,
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Create the configuration, keys and database, and print a login link for the first administrator
+    Init(Box<init::Options>),
+    /// Serve the workspace and the API
+    Serve,
+    /// Check the configuration and everything that desk depends on; exits with 1 on a failure
+    Check,
+    /// Print a link that logs a user in once, for example after a lost password
+    Link { email: String },
+    /// Print a new API token
+    Token {
+        name: String,
+        #[arg(long, required = true, value_delimiter = ',')]
+        scopes: Vec<Scope>,
+        /// Lifetime
+        #[arg(long, default_value_t = 365)]
+        days: u32,
+    },
+    /// Create and update contacts from a CSV or .xlsx file
+    Import {
+        file: PathBuf,
+        #[command(flatten)]
+        options: import::Options,
+    },
+    /// Compare desk's calls with the POPs' CDRs and import what is missing; exits with 1 on a difference
+    Reconcile(reconcile::Options),
+    /// Write the database and the files, but not the keys, to a new file; desk may be running
+    Backup { file: PathBuf },
+    /// Load a backup into an empty database, and repeat the erasures since then
+    Restore { file: PathBuf },
+    /// Copy the database to an empty PostgreSQL database; stop desk first
+    Copy {
+        #[arg(long, value_name = "URL")]
+        to: String,
+    },
+    /// Verify or export the audit log
+    #[command(subcommand)]
+    Audit(Audit),
+    /// Print the OpenAPI document
+    Openapi,
+}
+
+#[derive(Subcommand)]
+enum Audit {
+    /// Check that no row was altered or removed
+    Verify,
+    /// Verify the log, and print the rows of a quarter as JSON lines
+    Export {
+        /// Such as 2027-Q1, in UTC
+        #[arg(long, value_parser = parse_quarter)]
+        quarter: std::ops::Range<i64>,
+    },
+}
+
+fn parse_quarter(text: &str) -> Result<std::ops::Range<i64>, &'static str> {
+    let read = || {
+        let (year, quarter) = text.split_once("-Q").or_else(|| text.split_once("-q"))?;
+        let month = quarter.parse::<i8>().ok().filter(|quarter| (1..=4).contains(quarter))? * 3 - 2;
+        let start = jiff::civil::Date::new(year.parse().ok()?, month, 1).ok()?;
+        let end = start.checked_add(jiff::Span::new().months(3)).ok()?;
+        let unix_ms =
+            |date: jiff::civil::Date| Some(date.in_tz("UTC").ok()?.timestamp().as_millisecond());
+        Some(unix_ms(start)?..unix_ms(end)?)
+    };
+    read().ok_or("write it like 2027-Q1")
+}
+
+pub fn main() -> ExitCode {
+    let cli = Cli::parse();
+    crate::telemetry::start_log();
+    // SQLite takes the mode of its files from this.
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o027));
+    let runtime = tokio::runtime::Runtime::new().map_err(Into::into);
+    match runtime.and_then(|runtime| runtime.block_on(run(cli))) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(error) => {
+            eprintln!("desk: {error:#}");
+            ExitCode::from(2)
+        }
+    }
+}
+
+/// Returns whether all is well.
+async fn run(Cli { config: path, command }: Cli) -> Result<bool> {
+    match &command {
+        Command::Openapi => print!("{}", http::api().document()),
+        Command::Init(options) => init::run(&path, options).await?,
+        _ => {
+            let desk = Desk::open(Config::load(&path)?).await?;
+            let is_well = match command {
+                Command::Serve => serve::run(desk).await.map(|()| true),
+                command => run_on(&desk, command).await,
+            };
+            give_to_owner(&path)?;
+            return is_well;
+        }
+    }
+    Ok(true)
+}
+
+async fn run_on(desk: &Desk, command: Command) -> Result<bool> {
+    match command {
+        Command::Check => return Ok(print_findings(&health::findings(desk).await)),
+        Command::Reconcile(options) => {
+            return Ok(reconcile::run(desk, &options, &mut std::io::stdout()).await? == 0);
+        }
+        Command::Link { email } => {
+            let mut db = desk.store.write().await?;
+            let user = User::find(&mut db, "email", &email.trim().to_lowercase()).await?;
+            let user = user
+                .filter(|user| !user.rights.is_disabled)
+                .with_context(|| format!("{email} is no user, or is disabled"))?;
+            let link = access::create_link(desk, &mut db, &user.id).await?;
+            audit::add(&mut db, ACTOR, "user.link", &user.id).await?;
+            db.commit().await?;
+            println!("{link}");
+        }
+        Command::Token { name, scopes, days } => {
+            let mut db = desk.store.write().await?;
+            let token =
+                access::create_token(&mut db, &name, &scopes.into_iter().collect(), days).await?;
+            audit::add(&mut db, ACTOR, "token.create", &name).await?;
+            db.commit().await?;
+            println!("{token}");
+        }
+        Command::Import { file, options } => {
+            run_import(desk, &file, options).await.with_context(|| file.display().to_string())?
+        }
+        Command::Backup { file } => run_backup(desk, &file)
+            .await
+            .with_context(|| format!("{} cannot be written", file.display()))?,
+        Command::Restore { file } => {
+            let restore = async {
+                backup::restore(
+                    desk,
+                    &mut BufReader::new(GzDecoder::new(File::open(&file)?)),
+                    &mut progress(),
+                )
+                .await
+            };
+            let (rows, erasures) =
+                restore.await.with_context(|| format!("{} was not restored", file.display()))?;
+            println!(
+                "restored {rows} rows, and repeated {erasures} erasures that are listed in {}",
+                desk.files
+            );
+        }
+        Command::Copy { to } => {
+            ensure!(is_postgres(&to), "--to must be like postgres://USER@HOST/DATABASE");
+            let rows =
+                backup::copy(&desk.store, &Store::open(&[to]).await?, &mut progress()).await?;
+            println!(
+                "copied {rows} rows; now set database in desk.toml to the new URL, and start desk"
+            );
+        }
+        Command::Audit(command) => {
+            audit::chain(desk).await?;
+            let period = if let Audit::Export { quarter } = command { quarter } else { 0..0 };
+            eprintln!(
+                "all {} rows of the audit log are intact",
+                audit::verify(desk, period, &mut std::io::stdout()).await?
+            );
+        }
+        Command::Init(_) | Command::Openapi | Command::Serve => {}
+    }
+    Ok(true)
+}
+
+/// Prints the number of rows every few seconds.
+fn progress() -> impl FnMut(usize) + Send {
+    let mut last = Instant::now();
+    move |rows| {
+        if last.elapsed() > Duration::from_secs(3) {
+            last = Instant::now();
+            eprintln!("{rows} rows…");
+        }
+    }
+}
+
+fn print_findings(findings: &[Finding]) -> bool {
+    for Finding { subject, level, message, fix } in findings {
+        match level {
+            Level::Ok => println!("ok       {subject}: {message}"),
+            Level::Warning => println!("warning  {subject}: {message}\n         fix: {fix}"),
+            Level::Failure => println!("FAILURE  {subject}: {message}\n         fix: {fix}"),
+        }
+    }
+    findings.iter().all(|finding| finding.level != Level::Failure)
+}
+
+async fn run_import(desk: &Desk, file: &Path, options: import::Options) -> Result<()> {
+    let bytes = import::LIMIT.read(file)?;
+    if bytes.len() > 1 << 20 {
+        eprintln!("checking the file…");
+    }
+    let verbs = if options.dry_run { ["would create", "update"] } else { ["created", "updated"] };
+    let result = Importer { desk, actor: ACTOR, sees_minors: true }
+        .run(bytes, options, &mut progress())
+        .await?;
+    result.notes.iter().for_each(|note| eprintln!("note: {note}"));
+    println!("{} {} contacts and {} {}", verbs[0], result.created, verbs[1], result.updated);
+    Ok(())
+}
+
+async fn run_backup(desk: &Desk, path: &Path) -> Result<()> {
+    let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+    let write = async {
+        let mut out = GzEncoder::new(BufWriter::new(&file), Compression::fast());
+        let rows = backup::write(desk, &mut out, &mut progress()).await?;
+        out.finish()?.flush()?;
+        file.sync_all()?;
+        mesh_host::durable::sync_name(path)?;
+        anyhow::Ok(rows)
+    };
+    let rows = write.await.inspect_err(|_| drop(std::fs::remove_file(path)))?;
+    println!(
+        "wrote {rows} rows to {}; keep the keys elsewhere, because it is useless without them",
+        path.display()
+    );
+    Ok(())
+}
+
+/// After a command of root, gives the files that it has made to the owner of the configuration's directory.
+fn give_to_owner(config: &Path) -> Result<()> {
+    use std::os::unix::fs::{MetadataExt as _, lchown};
+    let dir = std::path::absolute(config)?.parent().map(Path::to_owned).unwrap_or_default();
+    let owner = dir.metadata()?;
+    if !rustix::process::geteuid().is_root() || owner.uid() == 0 {
+        return Ok(());
+    }
+    let mut paths = vec![dir];
+    while let Some(path) = paths.pop() {
+        let Ok(found) = path.symlink_metadata() else { continue };
+        // A hard link could be to a file of the system.
+        if found.uid() == 0 && (found.is_dir() || found.nlink() == 1) {
+            lchown(&path, Some(owner.uid()), Some(owner.gid()))?;
+        }
+        if found.is_dir() {
+            paths.extend(path.read_dir()?.flatten().map(|entry| entry.path()));
+        }
+    }
+    Ok(())
+}

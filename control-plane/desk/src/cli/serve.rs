@@ -1,0 +1,71 @@
+//! `desk serve`.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result};
+use axum::Router;
+use axum::http::StatusCode;
+use axum::routing::get;
+use mesh_host::files::{self, WatchedFiles};
+use mesh_host::http::{Limits, PROMETHEUS, respond, serve};
+use mesh_web::tls::WebCertificate;
+use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::{Desk, http, maintenance, telemetry};
+
+/// Runs until SIGTERM or SIGINT. Nothing needs a flush: a request that was not answered is sent again.
+pub(super) async fn run(desk: Arc<Desk>) -> Result<()> {
+    let config = &desk.config;
+    crate::mesh::secrets(&desk)?;
+    crate::mesh::tokens::sign(&desk, "desk", serde_json::json!({}))?;
+    let certificate = config.tls.clone().map(WebCertificate::load).transpose()?;
+    let router = http::router(&desk)?;
+    let listener = TcpListener::bind(config.listen)
+        .await
+        .with_context(|| format!("listen: cannot use {}", config.listen))?;
+    if let Some(address) = config.admin {
+        let listener = TcpListener::bind(address)
+            .await
+            .with_context(|| format!("admin: cannot use {address}"))?;
+        tokio::spawn(serve(listener, None, Limits::ADMIN, metrics(&desk)?));
+    }
+    drop(tokio::task::spawn_blocking(proto::e164::E164::warm_up));
+    maintenance::start(&desk);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let paths = config.tls.iter().flat_map(|tls| [tls.cert.clone(), tls.key.clone()]);
+    let reload = files::watch(WatchedFiles::new(paths.collect()), || {
+        match certificate.as_deref().map(WebCertificate::reload) {
+            Some(Ok(())) => tracing::info!("reloaded the certificate"),
+            Some(Err(error)) => tracing::error!("keeping the old certificate: {error:#}"),
+            None => {}
+        }
+    });
+    let tls = certificate.clone().map(WebCertificate::acceptor).transpose()?;
+    tracing::info!(listen = %config.listen, url = config.url, database = desk.store.describe(), "desk is ready");
+    tokio::select! {
+        () = serve(listener, tls, http::LIMITS, router) => {}
+        ended = reload => ended?,
+        _ = terminate.recv() => {}
+        _ = interrupt.recv() => {}
+    }
+    tracing::info!("desk stops");
+    Ok(())
+}
+
+fn metrics(desk: &Arc<Desk>) -> Result<Router> {
+    let prometheus = telemetry::start_metrics()?;
+    let upkeep = prometheus.clone();
+    tokio::spawn(async move {
+        loop {
+            tokio::time::sleep(std::time::Duration::from_secs(10)).await;
+            upkeep.run_upkeep();
+        }
+    });
+    let page = async move || respond(StatusCode::OK, PROMETHEUS, prometheus.render());
+    Ok(Router::new()
+        .route("/metrics", get(page))
+        .route("/healthz", get(crate::health::probe))
+        .with_state(desk.clone()))
+}

@@ -1,0 +1,295 @@
+//! CRMs and ERPs over HTTP. A look-up begins while the caller hears the greeting, and the screen pop gets its
+//! card from memory. Actions that write are jobs. Nothing about minors is sent.
+
+mod run;
+mod spec;
+mod template;
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use anyhow::{Result, ensure};
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, Shared};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use self::run::{Card, Session};
+use self::spec::Connector;
+pub(crate) use self::spec::{check, check_url};
+use crate::Desk;
+use crate::access::Scope;
+use crate::contacts::{Person, Profile};
+use crate::documents::{Document, DocumentKind};
+use crate::error::{check_line, forbidden, invalid, not_found};
+use crate::http::{Api, Context, Empty, List, NoParams};
+use crate::jobs::{self, Job};
+
+/// Long enough for a wait in the queue. Each new call asks again.
+const CARD_LIFETIME: Duration = Duration::from_secs(900);
+const FAILURE_LIFETIME: Duration = Duration::from_secs(5);
+const CARDS_MAX: usize = 5_000;
+
+/// With neither field, the system does not know the customer.
+#[derive(Clone, Default, Serialize, JsonSchema)]
+struct Answer {
+    card: Option<Card>,
+    /// Why the system gave no answer.
+    notice: Option<String>,
+}
+
+impl From<Result<Option<Card>>> for Answer {
+    fn from(result: Result<Option<Card>>) -> Self {
+        match result {
+            Ok(card) => Self { card, notice: None },
+            Err(error) => Self { card: None, notice: Some(format!("{error:#}")) },
+        }
+    }
+}
+
+type PendingAnswer = Shared<BoxFuture<'static, Answer>>;
+
+#[derive(Default)]
+pub(crate) struct Cache {
+    /// By a hash of the connector and the customer.
+    answers: Mutex<HashMap<String, (Instant, PendingAnswer)>>,
+    states: run::States,
+}
+
+impl Cache {
+    fn answers(&self) -> MutexGuard<'_, HashMap<String, (Instant, PendingAnswer)>> {
+        self.answers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn clear(&self) {
+        self.answers().clear();
+    }
+}
+
+/// Returns `contact` of the templates.
+fn customer(profile: &Profile) -> Value {
+    json!({
+        "name": profile.name, "company": profile.company, "fields": profile.fields,
+        "phone": profile.phones.first(), "phones": profile.phones,
+        "email": profile.emails.first(), "emails": profile.emails,
+    })
+}
+
+fn look_up(
+    desk: &Arc<Desk>,
+    document: Document,
+    profile: &Profile,
+    is_fresh: bool,
+) -> PendingAnswer {
+    let variables = json!({ "contact": customer(profile) });
+    let key = desk.keys.hash("card", &format!("{} {variables}", document.text));
+    let is_usable = |(began, answer): &(Instant, PendingAnswer)| {
+        let has_failed = answer.peek().is_some_and(|answer| answer.notice.is_some());
+        began.elapsed() < if has_failed { FAILURE_LIFETIME } else { CARD_LIFETIME }
+    };
+    let mut answers = desk.cards.answers();
+    if let Some((_, answer)) = answers.get(&key).filter(|known| !is_fresh && is_usable(known)) {
+        return answer.clone();
+    }
+    if answers.len() >= CARDS_MAX {
+        let middle =
+            answers.values().map(|(began, _)| began.elapsed()).max().unwrap_or_default() / 2;
+        answers.retain(|_, (began, _)| began.elapsed() < middle);
+    }
+    let owner = desk.clone();
+    let ask = async move {
+        let session = Session::new(&owner, &document)?;
+        let Some(lookup) = &session.connector.lookup else { return Ok(None) };
+        session.run(lookup, variables).await
+    };
+    let answer = ask.map(Answer::from).boxed().shared();
+    tokio::spawn(answer.clone());
+    answers.insert(key, (Instant::now(), answer.clone()));
+    answer
+}
+
+/// Begins the look-ups for a caller, and returns at once.
+pub(crate) fn prefetch(desk: &Arc<Desk>, profile: Profile) {
+    let desk = desk.clone();
+    tokio::spawn(async move {
+        for document in
+            Document::all(&mut desk.store.read().await?, DocumentKind::Connector).await?
+        {
+            drop(look_up(&desk, document, &profile, true));
+        }
+        anyhow::Ok(())
+    });
+}
+
+/// Looks up a number that belongs to nobody, to see whether the system answers.
+pub(crate) async fn probe(desk: &Desk, document: &Document) -> Result<()> {
+    let session = Session::new(desk, document)?;
+    let profile = Profile { phones: vec!["+12025550100".into()], ..Profile::default() };
+    let Some(lookup) = &session.connector.lookup else { return Ok(()) };
+    session.run(lookup, json!({ "contact": customer(&profile) })).await.map(drop)
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ActionJob {
+    connector: String,
+    action: String,
+    contact_id: String,
+    input: BTreeMap<String, String>,
+}
+
+pub(crate) async fn run_action(desk: &Desk, id: &str, job: ActionJob) -> Result<()> {
+    let mut db = desk.store.read().await?;
+    let document = Document::find(&mut db, DocumentKind::Connector, &job.connector).await?;
+    let person =
+        Person::find(&mut db, &job.contact_id).await?.filter(|person| !person.root.is_minor);
+    drop(db);
+    let Some(person) = person else { return Ok(()) };
+    let gone = || {
+        anyhow::anyhow!("{} no longer has the action {}", job.connector, job.action)
+            .context(jobs::Permanent)
+    };
+    let session = Session::new(desk, &document.ok_or_else(gone)?)?;
+    let action = session.connector.actions.get(&job.action).ok_or_else(gone)?;
+    let variables =
+        json!({ "id": id, "contact": customer(&person.profile(&desk.keys)?), "input": job.input });
+    session.run(action, variables).await.map(drop).map_err(|error| error.context(job.connector))
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ConnectorInfo {
+    name: String,
+    title: String,
+    has_card: bool,
+    actions: Vec<ActionInfo>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ActionInfo {
+    name: String,
+    title: String,
+    inputs: Vec<spec::Input>,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct CardParams {
+    id: String,
+    connector: String,
+    /// Asks the system again.
+    #[serde(default)]
+    refresh: bool,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ActionParams {
+    id: String,
+    connector: String,
+    action: String,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ActionInput {
+    input: BTreeMap<String, String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ActionResult {
+    /// The job of an action that writes.
+    job: Option<String>,
+    /// The result of one that only reads.
+    answer: Option<Answer>,
+}
+
+pub(crate) fn routes(api: &mut Api) {
+    api.route("GET /v1/connectors", Scope::EditContacts, "List connectors and their actions", list);
+    api.route(
+        "GET /v1/contacts/{id}/cards/{connector}",
+        Scope::EditContacts,
+        "Read what a CRM or ERP knows of a contact",
+        card,
+    );
+    api.route(
+        "POST /v1/contacts/{id}/actions/{connector}/{action}",
+        Scope::EditContacts,
+        "Run an action of a connector",
+        act,
+    );
+}
+
+async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<ConnectorInfo>> {
+    let mut all = Vec::new();
+    for Document { name, text, .. } in
+        Document::all(&mut cx.store.read().await?, DocumentKind::Connector).await?
+    {
+        let Connector { title, lookup, actions, .. } = Connector::parse(&text)?;
+        let actions = actions.into_iter().map(|(name, action)| ActionInfo {
+            name,
+            title: action.title,
+            inputs: action.inputs,
+        });
+        all.push(ConnectorInfo {
+            name,
+            title,
+            has_card: lookup.is_some(),
+            actions: actions.collect(),
+        });
+    }
+    Ok(all.into())
+}
+
+async fn open(cx: &Context, contact: &str, connector: &str) -> Result<(Person, Document)> {
+    let mut db = cx.store.read().await?;
+    let person = Person::open(&mut db, &cx.principal, contact).await?;
+    ensure!(!person.root.is_minor, forbidden("the data of minors is not sent to other systems"));
+    Ok((
+        person,
+        Document::find(&mut db, DocumentKind::Connector, connector)
+            .await?
+            .ok_or_else(|| not_found("connector"))?,
+    ))
+}
+
+async fn card(
+    cx: Context,
+    CardParams { id, connector, refresh }: CardParams,
+    _: Empty,
+) -> Result<Answer> {
+    let (person, document) = open(&cx, &id, &connector).await?;
+    Ok(look_up(&cx.desk, document, &person.profile(&cx.keys)?, refresh).await)
+}
+
+async fn act(
+    cx: Context,
+    ActionParams { id, connector, action }: ActionParams,
+    ActionInput { input }: ActionInput,
+) -> Result<ActionResult> {
+    let (person, document) = open(&cx, &id, &connector).await?;
+    let session = Session::new(&cx, &document)?;
+    let spec = session.connector.actions.get(&action).ok_or_else(|| not_found("action"))?;
+    for spec::Input { name, .. } in &spec.inputs {
+        let value = input.get(name).filter(|value| !value.trim().is_empty());
+        let field = format!("input.{name}");
+        check_line(&field, value.ok_or_else(|| invalid(&field, "is missing"))?, 1_000)?;
+    }
+    ensure!(
+        input.len() == spec.inputs.len(),
+        invalid("input", "has a field that the action lacks")
+    );
+    if spec.card.is_some() {
+        let variables = json!({ "contact": customer(&person.profile(&cx.keys)?), "input": input });
+        return Ok(ActionResult {
+            job: None,
+            answer: Some(session.run(spec, variables).await.into()),
+        });
+    }
+    let contact_id = person.root.id;
+    let job = Job::Action(ActionJob { connector, action, contact_id: contact_id.clone(), input });
+    let mut db = cx.store.write().await?;
+    let job = jobs::add(&cx, &mut db, &job, Some(&contact_id)).await?;
+    cx.commit(db, "connector.action", &contact_id).await?;
+    Ok(ActionResult { job: Some(job), answer: None })
+}

@@ -1,0 +1,243 @@
+//! Customers. Each contact has its own data key, and a telephone number belongs to one contact.
+//!
+//! A merge only sets `merged_into`, so it can be undone. The contacts under one root are a [`Person`].
+
+mod api;
+pub(crate) mod import;
+mod merge;
+mod profile;
+mod search;
+mod sheet;
+
+use anyhow::{Context as _, Result, ensure};
+use serde::Deserialize;
+use serde_json::json;
+
+pub(crate) use self::api::{ContactView, routes};
+pub(crate) use self::profile::Profile;
+use crate::access::{Principal, Scope};
+use crate::error::{conflict, not_found};
+use crate::keys::{Key, Keys};
+use crate::store::{Cell, Db, args, placeholders};
+use crate::{Desk, new_id, webhooks};
+
+const MEMBERS_MAX: usize = 50;
+
+#[derive(Clone, Deserialize)]
+pub(crate) struct Contact {
+    pub(crate) id: String,
+    data_key: String,
+    profile: String,
+    pub(crate) is_minor: bool,
+    pub(crate) legal_hold: bool,
+    merged_into: Option<String>,
+    pub(crate) active_at: i64,
+    version: i64,
+}
+
+pub(crate) fn phone_hash(keys: &Keys, phone: &str) -> String {
+    keys.hash("phone", phone)
+}
+
+/// Returns the id of the contact that has this number.
+pub(crate) async fn find_by_phone(keys: &Keys, db: &mut Db, phone: &str) -> Result<Option<String>> {
+    db.one("SELECT contact_id FROM identifier WHERE id = $1", args![phone_hash(keys, phone)]).await
+}
+
+impl Contact {
+    pub(crate) async fn find(db: &mut Db, id: &str) -> Result<Option<Self>> {
+        db.one("SELECT * FROM contact WHERE id = $1", args![id]).await
+    }
+
+    /// Reads a contact, and keeps others from changing or erasing it until the commit.
+    pub(crate) async fn lock(db: &mut Db, id: &str) -> Result<Option<Self>> {
+        db.one("SELECT * FROM contact WHERE id = $1 FOR UPDATE", args![id]).await
+    }
+
+    pub(crate) fn key(&self, keys: &Keys) -> Result<Key> {
+        keys.of_class(self.is_minor)?.unwrap(&self.id, &self.data_key)
+    }
+
+    pub(crate) fn profile(&self, keys: &Keys) -> Result<Profile> {
+        self.key(keys)?.open(&self.id, &self.profile)
+    }
+
+    /// Creates contacts whose numbers nobody has, and returns their ids.
+    pub(crate) async fn create(
+        keys: &Keys,
+        db: &mut Db,
+        all: &[(&Profile, bool)],
+        active_at: i64,
+    ) -> Result<Vec<String>> {
+        let mut ids = Vec::new();
+        let mut contacts = Vec::new();
+        let mut identifiers = Vec::new();
+        let mut terms = Vec::new();
+        for &(profile, is_minor) in all {
+            let id = new_id();
+            let key = Key::generate()?;
+            contacts.push(args![
+                &id,
+                keys.of_class(is_minor)?.wrap(&id, &key)?,
+                key.seal(&id, profile)?,
+                is_minor,
+                active_at
+            ]);
+            identifiers
+                .extend(profile.phones.iter().map(|phone| args![phone_hash(keys, phone), &id]));
+            terms.extend(
+                search::terms(keys, &id, profile, is_minor).into_iter().map(|term| args![term]),
+            );
+            ids.push(id);
+        }
+        db.insert("contact (id, data_key, profile, is_minor, active_at)", contacts).await?;
+        db.insert("identifier (id, contact_id)", identifiers).await?;
+        db.insert("term (id)", terms).await?;
+        Ok(ids)
+    }
+
+    pub(crate) async fn create_one(
+        desk: &Desk,
+        db: &mut Db,
+        profile: &Profile,
+        is_minor: bool,
+        active_at: i64,
+    ) -> Result<String> {
+        check_phones(&desk.keys, db, profile, None).await?;
+        let id = Self::create(&desk.keys, db, &[(profile, is_minor)], active_at)
+            .await?
+            .pop()
+            .context("no contact was made")?;
+        webhooks::emit(desk, db, "contact.created", json!({ "contact_id": id })).await?;
+        Ok(id)
+    }
+
+    /// Replaces the profile and the class of a locked contact.
+    async fn update(
+        &self,
+        desk: &Desk,
+        db: &mut Db,
+        profile: &Profile,
+        is_minor: bool,
+    ) -> Result<()> {
+        let Self { id, .. } = self;
+        let keys = &desk.keys;
+        if is_minor != self.is_minor {
+            let merged: Option<String> =
+                db.one("SELECT id FROM contact WHERE merged_into = $1", args![id]).await?;
+            ensure!(
+                merged.is_none() && self.merged_into.is_none(),
+                conflict(
+                    "MERGED",
+                    "merged contacts cannot change their class",
+                    "undo the merge first"
+                )
+            );
+        }
+        check_phones(keys, db, profile, Some(id)).await?;
+        self.unindex(keys, db).await?;
+        let key = self.key(keys)?;
+        let sql = "UPDATE contact SET data_key = $2, profile = $3, is_minor = $4, version = version + 1 WHERE id = $1";
+        db.run(
+            sql,
+            args![id, keys.of_class(is_minor)?.wrap(id, &key)?, key.seal(id, profile)?, is_minor],
+        )
+        .await?;
+        let identifiers = profile.phones.iter().map(|phone| args![phone_hash(keys, phone), id]);
+        db.insert("identifier (id, contact_id)", identifiers.collect()).await?;
+        let terms = search::terms(keys, id, profile, is_minor).into_iter().map(|term| args![term]);
+        db.insert("term (id)", terms.collect()).await?;
+        if is_minor && !self.is_minor {
+            crate::recordings::reseal_all(desk, db, id).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes its numbers and words. A minor has no words, so this needs no key for one.
+    pub(crate) async fn unindex(&self, keys: &Keys, db: &mut Db) -> Result<()> {
+        db.run("DELETE FROM identifier WHERE contact_id = $1", args![&self.id]).await?;
+        if !self.is_minor {
+            let terms = search::terms(keys, &self.id, &self.profile(keys)?, false);
+            let sql = format!("DELETE FROM term WHERE id IN ({})", placeholders(1, terms.len()));
+            db.run(&sql, terms.into_iter().map(Cell::from).collect()).await?;
+        }
+        Ok(())
+    }
+}
+
+async fn check_phones(
+    keys: &Keys,
+    db: &mut Db,
+    profile: &Profile,
+    own: Option<&str>,
+) -> Result<()> {
+    for phone in &profile.phones {
+        db.lock(&phone_hash(keys, phone)).await?;
+        if let Some(other) =
+            find_by_phone(keys, db, phone).await?.filter(|other| Some(other.as_str()) != own)
+        {
+            let mut problem = mesh_web::Problem::new(
+                axum::http::StatusCode::CONFLICT,
+                "NUMBER_TAKEN",
+                "another contact has one of these numbers",
+                "merge the two contacts",
+            );
+            problem.metadata.insert("contact_id".into(), other);
+            return Err(crate::error::refusal(problem));
+        }
+    }
+    Ok(())
+}
+
+/// A contact that is not merged into another, and all that are merged into it.
+pub(crate) struct Person {
+    pub(crate) root: Contact,
+    pub(crate) merged: Vec<Contact>,
+}
+
+impl Person {
+    /// `id` may be that of any member.
+    pub(crate) async fn find(db: &mut Db, id: &str) -> Result<Option<Self>> {
+        let Some(mut root) = Contact::find(db, id).await? else { return Ok(None) };
+        for _ in 0..MEMBERS_MAX {
+            let Some(parent) = &root.merged_into else { break };
+            let Some(parent) = Contact::find(db, parent).await? else { return Ok(None) };
+            root = parent;
+        }
+        let sql = "WITH RECURSIVE member (id) AS (SELECT id FROM contact WHERE merged_into = $1 \
+                   UNION SELECT contact.id FROM contact JOIN member ON contact.merged_into = member.id) \
+                   SELECT * FROM contact WHERE id IN (SELECT id FROM member) ORDER BY id";
+        Ok(Some(Self { merged: db.all(sql, args![&root.id]).await?, root }))
+    }
+
+    /// Finds a person whom the caller may see.
+    pub(crate) async fn open(db: &mut Db, principal: &Principal, id: &str) -> Result<Self> {
+        let person = Self::find(db, id).await?.ok_or_else(|| not_found("contact"))?;
+        if person.root.is_minor {
+            principal.require(Scope::Minors)?;
+        }
+        Ok(person)
+    }
+
+    pub(crate) fn members(&self) -> impl Iterator<Item = &Contact> {
+        std::iter::once(&self.root).chain(&self.merged)
+    }
+
+    pub(crate) fn member(&self, id: &str) -> Option<&Contact> {
+        self.members().find(|member| member.id == id)
+    }
+
+    /// Returns the members' ids as a list of parameters that begins at `$1`, and their values.
+    pub(crate) fn ids(&self) -> (String, Vec<Cell>) {
+        let ids: Vec<Cell> = self.members().map(|member| Cell::from(&member.id)).collect();
+        (placeholders(1, ids.len()), ids)
+    }
+
+    pub(crate) fn profile(&self, keys: &Keys) -> Result<Profile> {
+        let mut profile = self.root.profile(keys)?;
+        for member in &self.merged {
+            profile.fill_from(member.profile(keys)?);
+        }
+        Ok(profile)
+    }
+}

@@ -1,0 +1,111 @@
+//! Errors that are the client's to fix. They travel in `anyhow::Error`, and any other error is ours.
+
+use anyhow::{Error, Result};
+use axum::http::StatusCode;
+use mesh_web::Problem;
+
+#[derive(Debug)]
+pub(crate) struct Refusal(pub(crate) Problem);
+
+impl std::fmt::Display for Refusal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match &self.0 {
+            Problem { reason, detail, .. } if **reason == *"INVALID" => f.write_str(detail),
+            Problem { detail, fix, .. } => write!(f, "{detail}: {fix}"),
+        }
+    }
+}
+
+impl std::error::Error for Refusal {}
+
+pub(crate) fn refusal(problem: Problem) -> Error {
+    Refusal(problem).into()
+}
+
+pub(crate) fn refuse(
+    status: StatusCode,
+    reason: &str,
+    detail: impl Into<String>,
+    fix: &str,
+) -> Error {
+    refusal(Problem::new(status, reason, detail, fix))
+}
+
+/// `what` follows the name of the field, as in "must be a number".
+pub(crate) fn invalid(field: &str, what: impl std::fmt::Display) -> Error {
+    refusal(Problem::invalid(field, format!("{field} {what}").trim_start()))
+}
+
+pub(crate) fn not_found(what: &str) -> Error {
+    refuse(StatusCode::NOT_FOUND, "NOT_FOUND", format!("there is no such {what}"), "check the id")
+}
+
+pub(crate) fn conflict(reason: &str, detail: impl Into<String>, fix: &str) -> Error {
+    refuse(StatusCode::CONFLICT, reason, detail, fix)
+}
+
+pub(crate) fn forbidden(detail: impl Into<String>) -> Error {
+    refuse(StatusCode::FORBIDDEN, "FORBIDDEN", detail, "ask an administrator")
+}
+
+/// For a failure of the mesh, a bucket or a CRM.
+pub(crate) fn unavailable(error: &Error, fix: &str) -> Error {
+    refuse(StatusCode::FAILED_DEPENDENCY, "DEPENDENCY_FAILED", format!("{error:#}"), fix)
+}
+
+pub(crate) fn check_version(given: Option<i64>, stored: i64) -> Result<()> {
+    match given {
+        Some(given) if given != stored => {
+            Err(conflict("VERSION_MISMATCH", "somebody else has changed it", "read it again"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Checks one line of a person's text.
+pub(crate) fn check_line(field: &str, text: &str, chars_max: usize) -> Result<()> {
+    if text.chars().count() > chars_max || text.contains(char::is_control) {
+        return Err(invalid(field, format!("must be one line of at most {chars_max} characters")));
+    }
+    Ok(())
+}
+
+pub(crate) fn check_name(field: &str, name: &str) -> Result<()> {
+    let rule = "must be 1 to 64 letters, digits, dots, hyphens or underscores";
+    let is_name = proto::centre::is_user(name) && !name.starts_with('.');
+    is_name.then_some(()).ok_or_else(|| invalid(field, rule))
+}
+
+/// Returns the address in lower case.
+pub(crate) fn read_email(field: &str, text: &str) -> Result<String> {
+    let email = text.trim().to_lowercase();
+    let is_odd = |c: char| c.is_whitespace() || c.is_control() || "<>,;\"".contains(c);
+    let has_parts =
+        |(user, host): (&str, &str)| !user.is_empty() && !host.is_empty() && !host.contains('@');
+    match email.len() <= 254
+        && !email.contains(is_odd)
+        && email.split_once('@').is_some_and(has_parts)
+    {
+        true => Ok(email),
+        false => Err(invalid(field, "must be like name@example.com")),
+    }
+}
+
+pub(crate) fn to_problem(error: Error) -> Problem {
+    let error = match error.downcast::<Refusal>() {
+        Ok(Refusal(problem)) => return problem,
+        Err(error) => error,
+    };
+    tracing::warn!("a request failed: {error:#}");
+    if error.is::<sqlx::Error>() {
+        let fix = "try again; if it lasts, run desk check";
+        return Problem::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "DATABASE",
+            "the database failed",
+            fix,
+        );
+    }
+    let fix = "the log of desk has the cause";
+    Problem::new(StatusCode::INTERNAL_SERVER_ERROR, "INTERNAL", "the request failed", fix)
+}

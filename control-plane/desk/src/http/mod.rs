@@ -1,0 +1,247 @@
+//! The HTTP server: the API, the mesh's webhooks and the web app.
+
+mod api;
+mod client;
+mod idempotency;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::extract::{Request, State};
+use axum::handler::Handler as _;
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::get;
+use mesh_host::http::Limits;
+use mesh_web::{Problem, RESPONSE_HEADERS, assets, request};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+pub(crate) use self::api::{Api, timed};
+pub(crate) use self::client::exchange;
+use crate::access::Principal;
+use crate::store::Db;
+use crate::{
+    Desk, access, audit, changes, connectors, contacts, documents, health, jobs, mesh, privacy,
+    recordings, reports, settings, timeline,
+};
+
+/// Each open page holds a connection for its changes.
+pub(crate) const LIMITS: Limits = Limits {
+    connections_max: 8_192,
+    header_timeout: Duration::from_secs(10),
+    keep_alive: true,
+    lifetime: Duration::from_secs(900),
+};
+/// The length of a page of a list.
+pub(crate) const PAGE: i64 = 50;
+
+/// What a handler knows besides its parameters and body.
+pub(crate) struct Context {
+    pub(crate) desk: Arc<Desk>,
+    pub(crate) principal: Principal,
+    pub(crate) headers: HeaderMap,
+}
+
+impl std::ops::Deref for Context {
+    type Target = Desk;
+
+    fn deref(&self) -> &Desk {
+        &self.desk
+    }
+}
+
+impl Context {
+    /// Commits a change together with its audit row.
+    pub(crate) async fn commit(&self, mut db: Db, action: &str, subject: &str) -> Result<Done> {
+        audit::add(&mut db, &self.principal.id, action, subject).await?;
+        db.commit().await?;
+        self.jobs.wake.notify_one();
+        self.changes.announce(subject);
+        Ok(Done { id: subject.to_owned() })
+    }
+
+    /// Records that personal data is about to be shown.
+    pub(crate) async fn audit(&self, action: &str, subject: &str) -> Result<()> {
+        let mut db = self.store.write().await?;
+        audit::add(&mut db, &self.principal.id, action, subject).await?;
+        db.commit().await
+    }
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NoParams {}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Id {
+    pub(crate) id: String,
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Cursor {
+    pub(crate) cursor: Option<String>,
+}
+
+/// A request without a body.
+pub(crate) struct Empty;
+
+/// A body that is a file.
+pub(crate) struct Upload(pub(crate) Bytes);
+
+/// A response that is not JSON.
+pub(crate) struct Download {
+    pub(crate) content_type: &'static str,
+    pub(crate) file_name: Option<String>,
+    pub(crate) body: Body,
+}
+
+/// A JSON response that also sets a cookie.
+pub(crate) struct WithCookie(pub(crate) String, pub(crate) Done);
+
+/// The answer to a change.
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct Done {
+    /// What was created or changed.
+    pub(crate) id: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "{T}List")]
+pub(crate) struct List<T> {
+    pub(crate) items: Vec<T>,
+    /// The `cursor` of the next page.
+    pub(crate) next: Option<String>,
+}
+
+impl<T> From<Vec<T>> for List<T> {
+    fn from(items: Vec<T>) -> Self {
+        Self { items, next: None }
+    }
+}
+
+impl<T> List<T> {
+    pub(crate) fn page(items: Vec<T>, cursor: impl Fn(&T) -> String) -> Self {
+        let next = items.last().filter(|_| items.len() as i64 >= PAGE).map(cursor);
+        Self { items, next }
+    }
+}
+
+/// Reads a cursor of the form `TIME_ID`, for lists that begin with the newest.
+pub(crate) fn read_cursor(cursor: Option<&str>) -> Result<(i64, &str)> {
+    let Some(cursor) = cursor else { return Ok((i64::MAX, "")) };
+    let parts = cursor.split_once('_').and_then(|(time, id)| Some((time.parse().ok()?, id)));
+    parts.ok_or_else(|| crate::error::invalid("cursor", "must be the next of an earlier page"))
+}
+
+pub(crate) fn api() -> Api {
+    let mut api = Api::default();
+    for routes in [
+        access::routes,
+        audit::routes,
+        changes::routes,
+        connectors::routes,
+        contacts::routes,
+        documents::routes,
+        health::routes,
+        jobs::routes,
+        mesh::routes,
+        privacy::routes,
+        recordings::routes,
+        reports::routes,
+        settings::routes,
+        timeline::routes,
+    ] {
+        routes(&mut api);
+    }
+    api
+}
+
+macro_rules! bundled {
+    ($name:literal, $type:literal) => {
+        assets::route(
+            concat!($type, "; charset=utf-8"),
+            Bytes::from_static(include_bytes!(concat!("../../web/dist/", $name))),
+        )?
+    };
+}
+
+pub(crate) fn router(desk: &Arc<Desk>) -> Result<Router> {
+    let api = api();
+    let document = api.document();
+    let page = bundled!("index.html", "text/html").fallback(method_not_allowed);
+    let fallback = move |request: Request| async move {
+        let root = request.uri().path().split('/').nth(1).unwrap_or_default();
+        if ["auth", "mesh", "v1"].contains(&root) {
+            let fix = "see /v1/openapi.json";
+            return Problem::new(StatusCode::NOT_FOUND, "UNKNOWN_PATH", "no such path", fix)
+                .into_response();
+        }
+        page.call(request, ()).await
+    };
+    let routes = api.into_router().merge(mesh::webhooks()).route("/healthz", get(health::probe));
+    Ok(routes
+        .with_state(desk.clone())
+        .merge(access::single_sign_on(desk)?)
+        .route("/v1/openapi.json", assets::route("application/json", document.into())?)
+        .route("/desk.js", bundled!("desk.js", "text/javascript"))
+        .route("/desk.css", bundled!("desk.css", "text/css"))
+        .method_not_allowed_fallback(method_not_allowed)
+        .fallback(fallback)
+        .layer(from_fn_with_state(content_security_policy(desk)?, guard)))
+}
+
+async fn method_not_allowed(request: Request) -> Problem {
+    let detail = format!("this path has no method {}", request.method());
+    Problem::new(
+        StatusCode::METHOD_NOT_ALLOWED,
+        "METHOD_NOT_ALLOWED",
+        detail,
+        "use a method in the Allow header",
+    )
+}
+
+fn content_security_policy(desk: &Desk) -> Result<HeaderValue> {
+    let mesh = &desk.config.mesh;
+    let mut sockets = String::new();
+    for url in mesh.pops.iter().chain(&mesh.centre) {
+        let url = url::Url::parse(url)?;
+        // The grammar of a policy has no IPv6 addresses.
+        sockets += &match url.host() {
+            Some(url::Host::Ipv6(_)) => format!(" {}:", url.scheme()),
+            _ => format!(" {}", url.origin().ascii_serialization()),
+        };
+    }
+    let policy = format!(
+        "default-src 'self'; connect-src 'self'{sockets}; img-src 'self' data:; media-src 'self' blob:; \
+         worker-src blob:; base-uri 'none'; frame-ancestors 'none'"
+    );
+    Ok(policy.try_into()?)
+}
+
+async fn guard(State(policy): State<HeaderValue>, request: Request, next: Next) -> Response {
+    let mut response = if !request.method().is_safe() && request::is_cross_site(request.headers()) {
+        let detail = "a page of another site sent this request";
+        Problem::new(
+            StatusCode::FORBIDDEN,
+            "CROSS_SITE",
+            detail,
+            "send it from desk or from a program",
+        )
+        .into_response()
+    } else {
+        next.run(request).await
+    };
+    let headers = response.headers_mut();
+    headers.insert("content-security-policy", policy);
+    for (name, value) in RESPONSE_HEADERS {
+        headers.entry(*name).or_insert(HeaderValue::from_static(value));
+    }
+    response
+}

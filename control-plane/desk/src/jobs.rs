@@ -1,0 +1,246 @@
+//! A job queue in SQL. A job is added in the transaction of its cause, and runs at least once.
+//!
+//! Claiming a job moves `run_at` ahead as a lease. Only the attempt that holds the lease can finish it, and
+//! only the oldest job of a lane can be claimed.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Notify;
+
+use crate::access::Scope;
+use crate::error::not_found;
+use crate::http::{Api, Context, Done, Empty, Id, List, NoParams};
+use crate::store::{Db, args};
+use crate::{Desk, HOUR, MINUTE, SECOND, connectors, new_id, now, privacy, recordings, webhooks};
+
+pub(crate) const WORKERS: usize = 4;
+const RUN_TIMEOUT: Duration = Duration::from_secs(9 * 60);
+/// A running job renews its lease, so that one whose process was killed is soon claimed again.
+const LEASE: i64 = MINUTE;
+const RENEW_INTERVAL: Duration = Duration::from_secs(15);
+/// With pauses that double up to an hour, these take about a day.
+const ATTEMPTS_MAX: i64 = 35;
+/// Beyond this, no webhooks are added.
+const PENDING_MAX: i64 = 100_000;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case")]
+pub(crate) enum Job {
+    Webhook { name: String, event: serde_json::Value },
+    Action(connectors::ActionJob),
+    Erasure(privacy::ErasureJob),
+    DeleteRecording { id: String },
+    ResealRecording { id: String },
+    Retention,
+}
+
+impl Job {
+    const fn kind(&self) -> &'static str {
+        match self {
+            Self::Webhook { .. } => "webhook",
+            Self::Action(_) => "connector_action",
+            Self::Erasure(_) => "erasure",
+            Self::DeleteRecording { .. } => "delete_recording",
+            Self::ResealRecording { .. } => "reseal_recording",
+            Self::Retention => "retention",
+        }
+    }
+
+    async fn run(self, desk: &Desk, id: &str) -> Result<()> {
+        match self {
+            Self::Webhook { name, event } => webhooks::deliver(desk, &name, &event).await,
+            Self::Action(action) => connectors::run_action(desk, id, action).await,
+            Self::Erasure(erasure) => privacy::finish_erasure(desk, erasure).await,
+            Self::DeleteRecording { id } => recordings::delete(desk, &id).await,
+            Self::ResealRecording { id } => recordings::reseal(desk, &id).await,
+            Self::Retention => privacy::apply_retention(desk, now()).await,
+        }
+    }
+}
+
+/// The context of an error after which another attempt is useless.
+#[derive(Debug)]
+pub(crate) struct Permanent;
+
+impl std::fmt::Display for Permanent {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("refused")
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Queue {
+    pub(crate) wake: Notify,
+    pending: AtomicI64,
+}
+
+impl Queue {
+    pub(crate) fn is_full(&self) -> bool {
+        self.pending.load(Ordering::Relaxed) >= PENDING_MAX
+    }
+}
+
+pub(crate) async fn add(desk: &Desk, db: &mut Db, job: &Job, lane: Option<&str>) -> Result<String> {
+    let id = new_id();
+    let payload = desk.keys.master.seal(&format!("job {id}"), job)?;
+    let sql = "INSERT INTO job (id, kind, lane, payload, run_at) VALUES ($1, $2, $3, $4, $5)";
+    db.run(sql, args![&id, job.kind(), lane, payload, now()]).await?;
+    Ok(id)
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Claim {
+    pub(crate) id: String,
+    kind: String,
+    payload: String,
+    attempt: i64,
+}
+
+pub(crate) async fn claim(desk: &Desk, now: i64) -> Result<Option<Claim>> {
+    const DUE: &str = "SELECT id FROM job AS j WHERE run_at <= $1 AND NOT EXISTS \
+        (SELECT 1 FROM job AS older WHERE older.lane = j.lane AND older.id < j.id AND older.run_at IS NOT NULL) \
+        ORDER BY run_at LIMIT 1";
+    if desk.store.read().await?.one::<String>(DUE, args![now]).await?.is_none() {
+        return Ok(None);
+    }
+    let sql = format!(
+        "WITH due AS MATERIALIZED ({DUE} FOR UPDATE SKIP LOCKED) \
+         UPDATE job SET run_at = $2, attempt = attempt + 1 WHERE id IN (SELECT id FROM due) \
+         RETURNING id, kind, payload, attempt"
+    );
+    let mut db = desk.store.write().await?;
+    let claim = db.one(&sql, args![now, now + LEASE]).await?;
+    db.commit().await?;
+    Ok(claim)
+}
+
+/// Returns whether the claim still held.
+pub(crate) async fn finish(desk: &Desk, claim: &Claim, outcome: &Result<()>) -> Result<bool> {
+    let Claim { id, attempt, .. } = claim;
+    let mut db = desk.store.write().await?;
+    let changed = match outcome {
+        Ok(()) => {
+            db.run("DELETE FROM job WHERE id = $1 AND attempt = $2", args![id, *attempt]).await?
+        }
+        Err(error) => {
+            let pause = (SECOND << attempt.clamp(&0, &12)).min(HOUR);
+            let run_at =
+                (*attempt < ATTEMPTS_MAX && !error.is::<Permanent>()).then(|| now() + pause);
+            let sql = "UPDATE job SET run_at = $3, error = $4 WHERE id = $1 AND attempt = $2";
+            db.run(sql, args![id, *attempt, run_at, format!("{error:#}")]).await?
+        }
+    };
+    db.commit().await?;
+    Ok(changed > 0)
+}
+
+async fn hold_lease(desk: &Desk, claim: &Claim) -> Result<()> {
+    loop {
+        tokio::time::sleep(RENEW_INTERVAL).await;
+        let mut db = desk.store.write().await?;
+        let sql = "UPDATE job SET run_at = $3 WHERE id = $1 AND attempt = $2";
+        let is_held = db.run(sql, args![&claim.id, claim.attempt, now() + LEASE]).await? > 0;
+        db.commit().await?;
+        anyhow::ensure!(is_held, "another worker has taken the job over");
+    }
+}
+
+/// Runs one job that is due, and returns whether there was one.
+pub(crate) async fn run_next(desk: &Desk, now: i64) -> Result<bool> {
+    let Some(claim) = claim(desk, now).await? else { return Ok(false) };
+    let run = async {
+        let job: Job = desk.keys.master.open(&format!("job {}", claim.id), &claim.payload)?;
+        let outcome = tokio::time::timeout(RUN_TIMEOUT, Box::pin(job.run(desk, &claim.id))).await;
+        outcome.unwrap_or_else(|_| Err(anyhow!("it took longer than {RUN_TIMEOUT:?}")))
+    };
+    let outcome = tokio::select! {
+        outcome = run => outcome,
+        lost = hold_lease(desk, &claim) => lost,
+    };
+    if let Err(error) = &outcome {
+        tracing::warn!(
+            job = claim.id,
+            kind = claim.kind,
+            attempt = claim.attempt,
+            "a job failed: {error:#}"
+        );
+    }
+    crate::telemetry::count_job(&claim.kind, outcome.is_ok());
+    finish(desk, &claim, &outcome).await?;
+    Ok(true)
+}
+
+pub(crate) async fn work(desk: Arc<Desk>) {
+    loop {
+        // The maintenance task reports a database that is down.
+        if !run_next(&desk, now()).await.unwrap_or(false) {
+            let _ = tokio::time::timeout(POLL_INTERVAL, desk.jobs.wake.notified()).await;
+        }
+    }
+}
+
+#[derive(Default, Deserialize)]
+pub(crate) struct Counts {
+    pub(crate) pending: i64,
+    pub(crate) retrying: i64,
+    pub(crate) failed: i64,
+}
+
+pub(crate) async fn count(desk: &Desk) -> Result<Counts> {
+    let sql = "SELECT COUNT(run_at) AS pending, COUNT(*) - COUNT(run_at) AS failed, \
+               COUNT(CASE WHEN error IS NOT NULL THEN run_at END) AS retrying FROM job";
+    let counts: Counts = desk.store.read().await?.one(sql, args![]).await?.unwrap_or_default();
+    desk.jobs.pending.store(counts.pending, Ordering::Relaxed);
+    Ok(counts)
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct FailedJob {
+    id: String,
+    kind: String,
+    attempt: i64,
+    /// The next attempt. Null: there will be none.
+    run_at: Option<i64>,
+    error: String,
+}
+
+pub(crate) fn routes(api: &mut Api) {
+    api.route(
+        "GET /v1/jobs",
+        Scope::Admin,
+        "List the newest 100 jobs whose last attempt failed",
+        list_failed,
+    );
+    api.route("POST /v1/jobs/{id}/retry", Scope::Admin, "Run a failed job again", retry);
+    api.route(
+        "DELETE /v1/jobs/{id}",
+        Scope::Admin,
+        "Discard a failed webhook or connector action",
+        discard,
+    );
+}
+
+async fn list_failed(cx: Context, _: NoParams, _: Empty) -> Result<List<FailedJob>> {
+    let sql = "SELECT id, kind, attempt, run_at, error FROM job WHERE error IS NOT NULL ORDER BY id DESC LIMIT 100";
+    Ok(cx.store.read().await?.all(sql, args![]).await?.into())
+}
+
+async fn retry(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
+    let sql = "UPDATE job SET run_at = $2 WHERE id = $1 AND error IS NOT NULL";
+    let mut db = cx.store.write().await?;
+    anyhow::ensure!(db.run(sql, args![&id, now()]).await? > 0, not_found("failed job"));
+    cx.commit(db, "job.retry", &id).await
+}
+
+async fn discard(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
+    let sql = "DELETE FROM job WHERE id = $1 AND error IS NOT NULL AND kind IN ('webhook', 'connector_action')";
+    let mut db = cx.store.write().await?;
+    anyhow::ensure!(db.run(sql, args![&id]).await? > 0, not_found("failed webhook or action"));
+    cx.commit(db, "job.discard", &id).await
+}

@@ -1,0 +1,104 @@
+//! `desk`: customers, call history, reports and the agents' web app, for one tenant in one residency domain.
+//!
+//! No call waits for it. It learns of calls from the mesh's events, and every effect on another system is a
+//! job that is committed together with its cause. Live routing stays in the mesh.
+//!
+//! Reading order: `store` and `keys`, then `contacts`, `mesh`, and `http`, which lists the other features.
+
+mod access;
+mod audit;
+mod backup;
+mod changes;
+mod cli;
+mod config;
+mod connectors;
+mod contacts;
+mod documents;
+mod error;
+mod health;
+mod http;
+mod jobs;
+mod keys;
+mod maintenance;
+mod mesh;
+mod privacy;
+mod recordings;
+mod reports;
+mod settings;
+mod store;
+mod telemetry;
+#[cfg(test)]
+mod tests;
+mod timeline;
+mod webhooks;
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, Result};
+use mesh_storage::http::{Reach, client_within};
+use mesh_storage::recordings::Store as Files;
+use object_store::client::HttpClient;
+
+pub use self::cli::main;
+use self::config::Config;
+use self::keys::Keys;
+use self::store::Store;
+
+const OUTGOING_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
+
+/// What the requests, jobs and commands of one process share.
+struct Desk {
+    config: Config,
+    store: Store,
+    keys: Keys,
+    files: Files,
+    /// For the URLs that administrators enter: it obeys `reach`.
+    client: HttpClient,
+    changes: changes::Changes,
+    jobs: jobs::Queue,
+    cards: connectors::Cache,
+    centre: mesh::client::CentreCache,
+}
+
+impl Desk {
+    async fn open(config: Config) -> Result<Arc<Self>> {
+        let keys = Keys::read(&config)?;
+        let store = Store::open(&config.database).await?;
+        keys.check(&store).await?;
+        if !config.files.contains("://") {
+            let created = mesh_host::durable::create_dir(config.files.as_ref(), 0o750);
+            created.with_context(|| format!("files: {} cannot be created", config.files))?;
+        }
+        let files = Files::open(&config.files).context("files")?;
+        Ok(Arc::new(Self {
+            files: files.with_write_fix("let desk's user write it, or set files in desk.toml"),
+            client: client_within(OUTGOING_TIMEOUT, Reach { entries: &config.reach, urls: &[] }),
+            config,
+            store,
+            keys,
+            changes: changes::Changes::default(),
+            jobs: jobs::Queue::default(),
+            cards: connectors::Cache::default(),
+            centre: mesh::client::CentreCache::default(),
+        }))
+    }
+}
+
+const SECOND: i64 = 1_000;
+const MINUTE: i64 = 60 * SECOND;
+const HOUR: i64 = 60 * MINUTE;
+const DAY: i64 = 24 * HOUR;
+
+/// Returns Unix milliseconds.
+fn now() -> i64 {
+    jiff::Timestamp::now().as_millisecond()
+}
+
+fn rfc3339(unix_ms: i64) -> String {
+    format!("{:.3}", jiff::Timestamp::from_millisecond(unix_ms).unwrap_or_default())
+}
+
+/// Ids sort by their time.
+fn new_id() -> String {
+    uuid::Uuid::now_v7().to_string()
+}

@@ -1,0 +1,70 @@
+//! The periodic work of an instance. All of it may run on several instances at once.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Result;
+
+use crate::jobs::{self, Job};
+use crate::store::args;
+use crate::{DAY, Desk, MINUTE, audit, now, privacy, telemetry};
+
+const INTERVAL: Duration = Duration::from_secs(5);
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// How long after the end of its call a ticket's own event is awaited.
+const TICKET_DELAY: i64 = 2 * MINUTE;
+
+pub(crate) fn start(desk: &Arc<Desk>) {
+    for _ in 0..jobs::WORKERS {
+        tokio::spawn(jobs::work(desk.clone()));
+    }
+    tokio::spawn(crate::changes::share(desk.clone()));
+    tokio::spawn(follow_promotion(desk.clone()));
+    tokio::spawn(run(desk.clone()));
+}
+
+async fn follow_promotion(desk: Arc<Desk>) {
+    loop {
+        tokio::time::sleep(PROBE_INTERVAL).await;
+        // `run` reports that no server is writable.
+        let _ = desk.store.follow_promotion().await;
+    }
+}
+
+async fn run(desk: Arc<Desk>) {
+    // The database may have been restored with its own tools.
+    if let Err(error) = privacy::replay_erasures(&desk).await {
+        tracing::error!("cannot compare the database with the list of erasures: {error:#}");
+    }
+    let mut was_up = true;
+    loop {
+        let outcome = run_once(&desk, now()).await;
+        match &outcome {
+            Err(error) if was_up => tracing::error!("the database cannot be used: {error:#}"),
+            Ok(()) if !was_up => tracing::info!("the database works again"),
+            _ => {}
+        }
+        was_up = outcome.is_ok();
+        telemetry::set_database_up(was_up);
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+pub(crate) async fn run_once(desk: &Desk, now: i64) -> Result<()> {
+    audit::chain(desk).await?;
+    telemetry::set_jobs(&jobs::count(desk).await?);
+    let mut db = desk.store.write().await?;
+    db.lock("maintenance").await?;
+    let sql = "UPDATE ticket SET result = 'lost' WHERE result IS NULL \
+               AND (SELECT ended_at FROM call WHERE call.id = ticket.call_id) < $1";
+    db.run(sql, args![now - TICKET_DELAY]).await?;
+    if db.set_meta("maintenance_minute", &(now / MINUTE).to_string()).await? {
+        db.run("DELETE FROM credential WHERE expires_at < $1", args![now]).await?;
+        db.run("DELETE FROM idempotency WHERE created_at < $1", args![now - DAY]).await?;
+        db.run("DELETE FROM login_attempt WHERE allowed_at < $1", args![now - DAY]).await?;
+    }
+    if db.set_meta("retention_day", &(now / DAY).to_string()).await? {
+        jobs::add(desk, &mut db, &Job::Retention, Some("retention")).await?;
+    }
+    db.commit().await
+}

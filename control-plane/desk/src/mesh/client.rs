@@ -1,0 +1,156 @@
+//! Requests to application nodes: the centre socket and the calls API. Each tries the nodes in turn.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use axum::http::Request;
+use futures_util::{SinkExt as _, StreamExt as _};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+use tokio_rustls::TlsConnector;
+use url::Url;
+
+use crate::Desk;
+use crate::config::read_secret;
+use crate::error::unavailable;
+use crate::http::{Context, Empty, NoParams, exchange};
+
+const SOCKET_TIMEOUT: Duration = Duration::from_secs(3);
+const CENTRE_LIFETIME: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Centre {
+    pub(crate) tenant: String,
+    pub(crate) skills: Vec<String>,
+    pub(crate) queues: Vec<Queue>,
+}
+
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+pub(crate) struct Queue {
+    name: String,
+    open: bool,
+    target_s: u32,
+}
+
+/// The last answer of the router. Its lock also keeps desk within the router's limit of sockets.
+pub(crate) type CentreCache = Mutex<Option<(Instant, Result<Centre, String>)>>;
+
+pub(super) async fn centre(cx: Context, _: NoParams, _: Empty) -> Result<Centre> {
+    let mut cache = cx.centre.lock().await;
+    let (_, answer) = match cache.take().filter(|(at, _)| at.elapsed() < CENTRE_LIFETIME) {
+        Some(fresh) => cache.insert(fresh),
+        None => {
+            let answer = ask_any(&cx).await.map_err(|error| format!("{error:#}"));
+            cache.insert((Instant::now(), answer))
+        }
+    };
+    answer.clone().map_err(|why| unavailable(&anyhow!(why), "run desk check"))
+}
+
+async fn ask_any(desk: &Desk) -> Result<Centre> {
+    let asks =
+        desk.config.mesh.centre.iter().take(3).map(|url| Box::pin(describe_centre(desk, url)));
+    Ok(futures_util::future::select_ok(asks).await?.0)
+}
+
+pub(crate) async fn describe_centre(desk: &Desk, url: &str) -> Result<Centre> {
+    let token = super::tokens::sign(desk, "desk", json!({ "role": "service" }))?;
+    let ask = async {
+        let parsed = Url::parse(url)?;
+        let host = parsed.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+        let stream =
+            TcpStream::connect((host.as_str(), parsed.port_or_known_default().unwrap_or(443)))
+                .await?;
+        if parsed.scheme() == "ws" {
+            return ask_router(url, stream, &token).await;
+        }
+        let tls = TlsConnector::from(Arc::new(mesh_storage::http::tls()?));
+        ask_router(url, tls.connect(host.try_into()?, stream).await?, &token).await
+    };
+    let answer = tokio::time::timeout(SOCKET_TIMEOUT, Box::pin(ask))
+        .await
+        .unwrap_or_else(|_| Err(anyhow!("it does not answer")));
+    answer.with_context(|| url.to_owned())
+}
+
+async fn ask_router(
+    url: &str,
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    token: &str,
+) -> Result<Centre> {
+    let (mut socket, _) = tokio_tungstenite::client_async(url, stream).await?;
+    for command in [json!({ "type": "hello", "token": token }), json!({ "type": "describe" })] {
+        socket.send(command.to_string().into()).await?;
+    }
+    while let Some(message) = socket.next().await {
+        let message = message?;
+        ensure!(!message.is_close(), "it closed the socket: {message}");
+        let message: Value = serde_json::from_slice(&message.into_data()).unwrap_or_default();
+        match message["type"].as_str() {
+            Some("centre") => return Ok(serde_json::from_value(message)?),
+            Some("error") => bail!("{}", message["message"].as_str().unwrap_or_default()),
+            _ => {}
+        }
+    }
+    bail!("it closed the socket")
+}
+
+/// Sends a request to the calls API of one node. With a form it is a POST.
+pub(crate) async fn call_api(
+    desk: &Desk,
+    node: &str,
+    path: &str,
+    form: Option<String>,
+    timeout: Duration,
+) -> Result<Value> {
+    let mesh = &desk.config.mesh;
+    let token = read_secret(
+        "mesh.api_token_file",
+        mesh.api_token_file.as_ref().context("desk.toml has no mesh.api")?,
+    )?;
+    let request = Request::builder()
+        .method(if form.is_some() { "POST" } else { "GET" })
+        .uri(format!("{}/2010-04-01/Accounts/AC{}/{path}", node.trim_end_matches('/'), mesh.tenant))
+        .header("authorization", format!("Bearer {token}"))
+        .header("content-type", "application/x-www-form-urlencoded")
+        .body(form.unwrap_or_default())
+        .context("mesh.api_token_file must hold only the token")?;
+    let (status, body) = exchange(&mesh_storage::http::client(timeout), request, timeout)
+        .await
+        .with_context(|| node.to_owned())?;
+    let body: Value = serde_json::from_slice(&body).unwrap_or_default();
+    ensure!(
+        status.is_success(),
+        "{node} answered {status}: {}",
+        body["message"].as_str().unwrap_or_default()
+    );
+    Ok(body)
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Erased {
+    pub(crate) records: u64,
+    pub(crate) calls: Vec<String>,
+    /// The POPs and nodes that may still have the number.
+    pub(crate) incomplete_at: Vec<String>,
+}
+
+pub(crate) async fn erase(desk: &Desk, number: &str) -> Result<Erased> {
+    let form = serde_urlencoded::to_string([("Number", number)])?;
+    let mut failure = anyhow!("desk.toml has no mesh.api");
+    for node in &desk.config.mesh.api {
+        match call_api(desk, node, "Erasures.json", Some(form.clone()), Duration::from_secs(130))
+            .await
+        {
+            Ok(answer) => return Ok(serde_json::from_value(answer)?),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
+}

@@ -1,0 +1,82 @@
+//! Everything that desk exchanges with the mesh.
+
+pub(crate) mod client;
+pub(crate) mod events;
+pub(crate) mod hooks;
+pub(crate) mod reconcile;
+pub(crate) mod tokens;
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::routing::post;
+
+use crate::Desk;
+use crate::access::Scope;
+use crate::config::read_secret;
+use crate::http::{Api, timed};
+
+pub(crate) fn routes(api: &mut Api) {
+    api.route(
+        "GET /v1/me/phone",
+        Scope::Phone,
+        "Sign an agent's token for the mesh, valid for an hour",
+        tokens::for_agent,
+    );
+    api.route(
+        "GET /v1/me/supervision",
+        Scope::Supervise,
+        "Sign a supervisor's token for the centre socket",
+        tokens::for_supervisor,
+    );
+    api.route(
+        "GET /v1/centre",
+        Scope::Any,
+        "Ask the router for its queues and skills",
+        client::centre,
+    );
+}
+
+/// The requests of the mesh are signed with an app's secret.
+pub(crate) fn webhooks() -> Router<Arc<Desk>> {
+    type Shared = State<Arc<Desk>>;
+    Router::new()
+        .route(
+            "/mesh/events",
+            post(async |State(desk): Shared, request: Request| {
+                timed("POST /mesh/events", events::receive(&desk, request)).await
+            }),
+        )
+        .route(
+            "/mesh/lookup",
+            post(async |State(desk): Shared, request: Request| {
+                timed("POST /mesh/lookup", hooks::lookup(&desk, request)).await
+            }),
+        )
+        .route(
+            "/mesh/survey",
+            post(async |State(desk): Shared, request: Request| {
+                timed("POST /mesh/survey", hooks::survey(&desk, request)).await
+            }),
+        )
+}
+
+/// Reads the file each time, so that a secret can be changed without a restart.
+pub(crate) fn secrets(desk: &Desk) -> Result<Vec<String>> {
+    Ok(read_secret("mesh.secret_file", &desk.config.mesh.secret_file)?
+        .split_whitespace()
+        .map(str::to_owned)
+        .collect())
+}
+
+fn unsigned() -> anyhow::Error {
+    let fix = "give the app the secret in mesh.secret_file, and check both clocks";
+    crate::error::refuse(
+        axum::http::StatusCode::UNAUTHORIZED,
+        "BAD_SIGNATURE",
+        "the signature is missing, wrong or old",
+        fix,
+    )
+}

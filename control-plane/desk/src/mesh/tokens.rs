@@ -1,0 +1,86 @@
+//! Signs the tokens with which pages log in at POPs and routers.
+
+use anyhow::{Context as _, Result};
+use aws_lc_rs::hmac;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use mesh_identity::user_token::SigningKey;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::config::read_secret;
+use crate::http::{Context, Empty, NoParams};
+use crate::{Desk, HOUR, SECOND, now};
+
+/// Pages renew every five minutes, so agents go on working for almost this long without desk.
+const LIFETIME: i64 = HOUR;
+/// A page uses one credential for its whole shift.
+const TURN_LIFETIME: i64 = 24 * HOUR;
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct MeshLogin {
+    token: String,
+    pops: Vec<String>,
+    centre: Vec<String>,
+    ice_servers: Vec<IceServer>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct IceServer {
+    urls: Vec<String>,
+    username: String,
+    credential: String,
+}
+
+pub(crate) fn sign(desk: &Desk, subject: &str, mut claims: Value) -> Result<String> {
+    let mesh = &desk.config.mesh;
+    let key = SigningKey::from_pem(&read_secret("mesh.signing_key", &mesh.signing_key)?)
+        .context("mesh.signing_key")?;
+    if let Some(claims) = claims.as_object_mut() {
+        let common = [
+            ("aud", json!(mesh.trunk)),
+            ("sub", json!(subject)),
+            ("exp", json!((now() + LIFETIME) / SECOND)),
+        ];
+        claims.extend(common.map(|(name, value)| (name.to_owned(), value)));
+    }
+    Ok(key.sign(&claims)?)
+}
+
+fn login(desk: &Desk, subject: &str, claims: Value) -> Result<MeshLogin> {
+    let mesh = &desk.config.mesh;
+    let mut ice_servers = Vec::new();
+    if let Some(path) = &mesh.turn_secret_file {
+        let key = hmac::Key::new(
+            hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY,
+            read_secret("mesh.turn_secret_file", path)?.as_bytes(),
+        );
+        let username = format!("{}:{subject}", (now() + TURN_LIFETIME) / SECOND);
+        ice_servers.push(IceServer {
+            urls: mesh.turn.clone(),
+            credential: STANDARD.encode(hmac::sign(&key, username.as_bytes())),
+            username,
+        });
+    }
+    Ok(MeshLogin {
+        token: sign(desk, subject, claims)?,
+        pops: mesh.pops.clone(),
+        centre: mesh.centre.clone(),
+        ice_servers,
+    })
+}
+
+pub(super) async fn for_agent(cx: Context, _: NoParams, _: Empty) -> Result<MeshLogin> {
+    let user = cx.principal.user()?;
+    let rights = &user.rights;
+    login(
+        &cx,
+        &user.id,
+        json!({ "role": "agent", "skills": rights.skills, "dial": rights.dial, "mask": rights.is_outsourced }),
+    )
+}
+
+pub(super) async fn for_supervisor(cx: Context, _: NoParams, _: Empty) -> Result<MeshLogin> {
+    login(&cx, &cx.principal.user()?.id, json!({ "role": "supervisor" }))
+}

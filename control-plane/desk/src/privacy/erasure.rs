@@ -1,0 +1,298 @@
+//! Erasure. One transaction deletes a person's keys and content, and a job then reaches the recordings and
+//! the mesh. Calls and tickets stay as anonymous counts.
+//!
+//! Each erasure is also listed in the files, outside the database, so that a restore can repeat it.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result, ensure};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::contacts::{Contact, Person};
+use crate::error::{conflict, not_found};
+use crate::http::{Context, Cursor, Done, Empty, Id, List, PAGE};
+use crate::jobs::{self, Job};
+use crate::store::{Db, args};
+use crate::{Desk, audit, mesh, new_id, now, recordings, webhooks};
+
+pub(crate) const FOLDER: &str = "erasures";
+
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+pub(super) struct Counts {
+    contacts: u64,
+    notes: u64,
+    calls: u64,
+    recordings: u64,
+    /// CDRs and queued events from which the mesh has removed a number.
+    mesh_records: u64,
+    /// What is not done yet, or was out of reach.
+    problem: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct Receipt {
+    id: String,
+    contact_id: String,
+    requested_by: String,
+    created_at: i64,
+    /// Null until the recordings and the mesh's records are erased too.
+    finished_at: Option<i64>,
+    erased: Counts,
+}
+
+/// An entry of the list in the files. It has only ids and keyed hashes.
+#[derive(Serialize, Deserialize)]
+struct Listed {
+    requested_by: String,
+    erased_at: i64,
+    contact_ids: Vec<String>,
+    identifiers: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct ErasureJob {
+    receipt: String,
+    numbers: Vec<String>,
+    recordings: Vec<String>,
+}
+
+/// Deletes a contact from the database, and returns the recordings that are still to be deleted.
+pub(super) async fn delete_contact(
+    desk: &Desk,
+    db: &mut Db,
+    id: &str,
+    counts: &mut Counts,
+) -> Result<Vec<String>> {
+    let Some(contact) = Contact::lock(db, id).await? else { return Ok(Vec::new()) };
+    contact.unindex(&desk.keys, db).await?;
+    let hidden =
+        recordings::hide(db, "call_id IN (SELECT id FROM call WHERE contact_id = $1)", args![id])
+            .await?;
+    counts.recordings += hidden.len() as u64;
+    counts.notes += db.run("DELETE FROM entry WHERE contact_id = $1", args![id]).await?;
+    counts.calls +=
+        db.run("UPDATE call SET contact_id = NULL WHERE contact_id = $1", args![id]).await?;
+    counts.contacts += db.run("DELETE FROM contact WHERE id = $1", args![id]).await?;
+    db.run("DELETE FROM job WHERE lane = $1", args![id]).await?;
+    // A backup may be older than an undone merge.
+    db.run("UPDATE contact SET merged_into = NULL WHERE merged_into = $1", args![id]).await?;
+    Ok(hidden)
+}
+
+async fn erase(
+    desk: &Desk,
+    db: &mut Db,
+    receipt: &str,
+    listed: &Listed,
+    numbers: Vec<String>,
+) -> Result<()> {
+    let mut counts = Counts::default();
+    let mut job = ErasureJob { receipt: receipt.to_owned(), numbers, recordings: Vec::new() };
+    for id in &listed.contact_ids {
+        job.recordings.extend(delete_contact(desk, db, id, &mut counts).await?);
+    }
+    for hash in &listed.identifiers {
+        let sql = "INSERT INTO tombstone (id, erased_at) VALUES ($1, $2) \
+                   ON CONFLICT (id) DO UPDATE SET erased_at = $2 WHERE tombstone.erased_at < $2";
+        db.run(sql, args![hash, listed.erased_at]).await?;
+    }
+    let row = args![
+        receipt,
+        listed.contact_ids.first().map(String::as_str),
+        &listed.requested_by,
+        listed.erased_at,
+        serde_json::to_string(&counts)?
+    ];
+    db.insert("privacy_request (id, contact_id, requested_by, created_at, receipt)", vec![row])
+        .await?;
+    jobs::add(desk, db, &Job::Erasure(job), Some("erasures")).await.map(drop)
+}
+
+async fn open_unheld(cx: &Context, db: &mut Db, id: &str) -> Result<Person> {
+    let person = Person::open(db, &cx.principal, id).await?;
+    ensure!(
+        !person.root.legal_hold,
+        conflict("LEGAL_HOLD", "this contact has a legal hold", "lift it first")
+    );
+    Ok(person)
+}
+
+pub(super) async fn begin(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
+    let mut db = cx.store.write().await?;
+    db.lock("people").await?;
+    let person = open_unheld(&cx, &mut db, &id).await?;
+    let numbers = person.profile(&cx.keys)?.phones;
+    let listed = Listed {
+        requested_by: cx.principal.id.clone(),
+        erased_at: now(),
+        contact_ids: person.members().map(|member| member.id.clone()).collect(),
+        identifiers: numbers
+            .iter()
+            .map(|number| crate::contacts::phone_hash(&cx.keys, number))
+            .collect(),
+    };
+    let receipt = new_id();
+    erase(&cx, &mut db, &receipt, &listed, numbers).await?;
+    webhooks::emit(&cx, &mut db, "contact.erased", json!({ "contact_ids": listed.contact_ids }))
+        .await?;
+    // The one write to the files inside a transaction: no erasure may be committed without being listed.
+    let name = format!("{FOLDER}/{receipt}");
+    let put = cx.files.put(&name, cx.keys.master.seal(&name, &listed)?.into_bytes());
+    let put = tokio::time::timeout(std::time::Duration::from_secs(5), put).await;
+    put.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|error| {
+        crate::error::unavailable(&error, "check files in desk.toml, and erase again")
+    })?;
+    cx.commit(db, "contact.erase", &person.root.id).await?;
+    cx.cards.clear();
+    Ok(Done { id: receipt })
+}
+
+/// Repeats each listed erasure that the database does not know, and returns their number.
+pub(crate) async fn replay(desk: &Desk) -> Result<usize> {
+    let known: Vec<String> =
+        desk.store.read().await?.all("SELECT id FROM privacy_request", args![]).await?;
+    let known = BTreeSet::from_iter(known);
+    let mut repeated = 0;
+    for path in desk.files.paths(FOLDER).await? {
+        let receipt = path.rsplit('/').next().unwrap_or_default();
+        if known.contains(receipt) || receipt.contains('.') {
+            continue;
+        }
+        let name = format!("{FOLDER}/{receipt}");
+        let listed: Listed =
+            desk.keys.master.open(&name, str::from_utf8(&desk.files.get(&name).await?)?)?;
+        let mut db = desk.store.write().await?;
+        db.lock("people").await?;
+        if db
+            .one::<String>("SELECT id FROM privacy_request WHERE id = $1", args![receipt])
+            .await?
+            .is_some()
+        {
+            continue;
+        }
+        let mut numbers = Vec::new();
+        for id in &listed.contact_ids {
+            let profile = Contact::find(&mut db, id)
+                .await?
+                .and_then(|contact| contact.profile(&desk.keys).ok());
+            numbers.extend(profile.unwrap_or_default().phones);
+        }
+        // The mesh may have new calls of these numbers by now, so only an erasure that was just cut off goes on.
+        numbers.retain(|_| now() < listed.erased_at + crate::HOUR);
+        erase(desk, &mut db, receipt, &listed, numbers).await?;
+        audit::add(
+            &mut db,
+            "desk",
+            "contact.erase",
+            listed.contact_ids.first().map_or("", String::as_str),
+        )
+        .await?;
+        db.commit().await?;
+        repeated += 1;
+    }
+    Ok(repeated)
+}
+
+pub(crate) async fn finish(desk: &Desk, job: ErasureJob) -> Result<()> {
+    let mut more = Counts::default();
+    let outcome = erase_outside(desk, &job, &mut more).await;
+    let mut db = desk.store.write().await?;
+    let stored: Option<String> = db
+        .one("SELECT receipt FROM privacy_request WHERE id = $1 FOR UPDATE", args![&job.receipt])
+        .await?;
+    let mut counts: Counts = serde_json::from_str(&stored.context("the receipt is missing")?)?;
+    counts.mesh_records += more.mesh_records;
+    counts.recordings += more.recordings;
+    counts.problem = outcome.as_ref().err().map(|error| format!("{error:#}")).or(more.problem);
+    let sql = "UPDATE privacy_request SET receipt = $2, finished_at = $3 WHERE id = $1";
+    db.run(sql, args![&job.receipt, serde_json::to_string(&counts)?, outcome.is_ok().then(now)])
+        .await?;
+    db.commit().await?;
+    desk.changes.announce(&job.receipt);
+    desk.store.purge_log().await?;
+    outcome
+}
+
+/// Goes on after a failure, so that one POP that is down keeps nothing else from being erased.
+async fn erase_outside(desk: &Desk, job: &ErasureJob, counts: &mut Counts) -> Result<()> {
+    let mut outcome = Ok(());
+    for id in &job.recordings {
+        outcome = recordings::delete(desk, id).await;
+        if outcome.is_err() {
+            break;
+        }
+    }
+    if desk.config.mesh.api.is_empty() && !job.numbers.is_empty() {
+        counts.problem = Some("the mesh's CDRs still have the numbers, because desk.toml has no mesh.api: run meshctl erase".into());
+        return outcome;
+    }
+    for number in &job.numbers {
+        outcome = outcome.and(erase_in_mesh(desk, number, counts).await);
+    }
+    outcome
+}
+
+async fn erase_in_mesh(desk: &Desk, number: &str, counts: &mut Counts) -> Result<()> {
+    let erased = mesh::client::erase(desk, number).await?;
+    counts.mesh_records += erased.records;
+    // These may be older than desk, or their events may still be on their way.
+    if desk.config.recordings.is_some() && !erased.calls.is_empty() {
+        let calls = BTreeSet::from_iter(erased.calls);
+        let store = recordings::mesh_store(desk)?;
+        for entry in store.list(Some(&desk.config.mesh.tenant)).await? {
+            if !entry.is_deleted && calls.contains(&entry.call.to_string()) {
+                store.delete_with_late_parts(&entry).await?;
+                counts.recordings += 1;
+            }
+        }
+    }
+    ensure!(
+        erased.incomplete_at.is_empty(),
+        "the mesh could not erase at {}: see meshctl doctor",
+        erased.incomplete_at.join(", ")
+    );
+    Ok(())
+}
+
+async fn select(cx: &Context, condition: &str, id: &str) -> Result<Vec<Receipt>> {
+    let sql = format!(
+        "SELECT id, contact_id, requested_by, created_at, finished_at, receipt FROM privacy_request \
+         WHERE {condition} ORDER BY id DESC LIMIT {PAGE}"
+    );
+    let mut receipts = Vec::new();
+    for row in cx.store.read().await?.all(&sql, args![id]).await? {
+        let (id, contact_id, requested_by, created_at, finished_at, counts): (
+            _,
+            _,
+            _,
+            _,
+            _,
+            String,
+        ) = row;
+        receipts.push(Receipt {
+            id,
+            contact_id,
+            requested_by,
+            created_at,
+            finished_at,
+            erased: serde_json::from_str(&counts)?,
+        });
+    }
+    Ok(receipts)
+}
+
+pub(super) async fn list(
+    cx: Context,
+    Cursor { cursor }: Cursor,
+    _: Empty,
+) -> Result<List<Receipt>> {
+    Ok(List::page(select(&cx, "id < $1", cursor.as_deref().unwrap_or("~")).await?, |receipt| {
+        receipt.id.clone()
+    }))
+}
+
+pub(super) async fn read(cx: Context, Id { id }: Id, _: Empty) -> Result<Receipt> {
+    select(&cx, "id = $1", &id).await?.pop().ok_or_else(|| not_found("erasure"))
+}

@@ -1,0 +1,105 @@
+//! A person's data as a ZIP file. It is streamed, so that no copy in plain text touches the disk.
+
+use std::io::{self, Write};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use anyhow::Result;
+use axum::body::Body;
+use futures_util::stream;
+use tokio::sync::mpsc;
+use zip::ZipWriter;
+use zip::write::SimpleFileOptions;
+
+use crate::contacts::{ContactView, Person};
+use crate::http::{Context, Download, Empty, Id};
+use crate::recordings;
+use crate::timeline::{self, Entry};
+
+const BATCH: i64 = 1_000;
+
+/// What the ZIP writer has written since the last chunk was taken.
+#[derive(Clone, Default)]
+struct Buffer(Arc<Mutex<Vec<u8>>>);
+
+impl Buffer {
+    fn take(&self) -> Vec<u8> {
+        std::mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl Write for Buffer {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+pub(super) async fn download(cx: Context, Id { id }: Id, _: Empty) -> Result<Download> {
+    let person = Person::open(&mut cx.store.read().await?, &cx.principal, &id).await?;
+    let view = ContactView::new(&cx, &person)?;
+    cx.audit("contact.export", &person.root.id).await?;
+    let file_name = Some(format!("{}.zip", cx.keys.pseudonym(&person.root.id)));
+    let (chunks, mut receiver) = mpsc::channel(1);
+    tokio::spawn(async move {
+        if let Err(error) = write(&cx, &person, &view, &chunks).await {
+            tracing::warn!("an export failed: {error:#}");
+            // This breaks the download, which must not look complete.
+            let _ = chunks.send(Err(error)).await;
+        }
+    });
+    let body = Body::from_stream(stream::poll_fn(move |context| receiver.poll_recv(context)));
+    Ok(Download { content_type: "application/zip", file_name, body })
+}
+
+async fn write(
+    cx: &Context,
+    person: &Person,
+    view: &ContactView,
+    chunks: &mpsc::Sender<Result<Vec<u8>>>,
+) -> Result<()> {
+    let buffer = Buffer::default();
+    let send = async || {
+        chunks
+            .send(Ok(buffer.take()))
+            .await
+            .map_err(|_| anyhow::anyhow!("the download was canceled"))
+    };
+    let mut archive = ZipWriter::new_stream(buffer.clone());
+    let options = SimpleFileOptions::default();
+    archive.start_file("contact.json", options)?;
+    serde_json::to_writer_pretty(&mut archive, view)?;
+    archive.start_file("timeline.jsonl", options)?;
+    let mut recording_ids = Vec::new();
+    let mut cursor = None;
+    loop {
+        let page =
+            timeline::page(cx, &mut cx.store.read().await?, person, cursor.as_deref(), BATCH)
+                .await?;
+        for entry in &page.items {
+            archive.write_all((serde_json::to_string(entry)? + "\n").as_bytes())?;
+            if let Entry::Call(call) = entry {
+                recording_ids.extend(call.recordings.iter().map(|recording| recording.id.clone()));
+            }
+        }
+        send().await?;
+        cursor = page.next;
+        if cursor.is_none() {
+            break;
+        }
+    }
+    for id in recording_ids {
+        if let Some(wav) = recordings::read(cx, person, &id).await? {
+            archive.start_file(
+                format!("recordings/{id}.wav"),
+                options.compression_method(zip::CompressionMethod::Stored),
+            )?;
+            archive.write_all(&wav)?;
+            send().await?;
+        }
+    }
+    archive.finish()?;
+    send().await
+}

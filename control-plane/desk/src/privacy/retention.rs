@@ -1,0 +1,92 @@
+//! Deletes data that is older than the settings allow, in batches so that other writes get their turn.
+
+use anyhow::Result;
+
+use super::erasure::{Counts, delete_contact};
+use crate::contacts::Person;
+use crate::jobs::{self, Job};
+use crate::settings::Settings;
+use crate::store::args;
+use crate::{DAY, Desk, audit, recordings};
+
+const BATCH: usize = 200;
+
+#[derive(Clone, Copy)]
+enum Data {
+    Recordings,
+    Notes,
+    Contacts,
+}
+
+pub(crate) async fn apply(desk: &Desk, now: i64) -> Result<()> {
+    let retention = Settings::load(&mut desk.store.read().await?).await?.retention;
+    for (is_minor, periods) in [(false, retention.adult), (true, retention.minor)] {
+        let rules = [
+            (Data::Recordings, periods.recordings_days),
+            (Data::Notes, periods.notes_days),
+            (Data::Contacts, periods.inactive_contacts_days),
+        ];
+        for (data, days) in rules {
+            while days > 0
+                && delete_batch(desk, data, is_minor, now - i64::from(days) * DAY).await? > 0
+            {
+            }
+        }
+    }
+    desk.store.purge_log().await
+}
+
+/// Returns how many it has deleted.
+async fn delete_batch(desk: &Desk, data: Data, is_minor: bool, before: i64) -> Result<usize> {
+    let (name, select) = match data {
+        Data::Recordings => (
+            "recordings",
+            "recording.id FROM recording JOIN call ON call.id = call_id JOIN contact ON contact.id = contact_id \
+             WHERE place IN ('mesh', 'file') AND created_at < $1",
+        ),
+        Data::Notes => (
+            "notes",
+            "entry.id FROM entry JOIN contact ON contact.id = contact_id WHERE created_at < $1",
+        ),
+        Data::Contacts => {
+            ("contacts", "id FROM contact WHERE merged_into IS NULL AND active_at < $1")
+        }
+    };
+    let mut db = desk.store.write().await?;
+    db.lock("people").await?;
+    let sql = format!("SELECT {select} AND is_minor = $2 AND legal_hold = 0 LIMIT {BATCH}");
+    let ids: Vec<String> = db.all(&sql, args![before, is_minor]).await?;
+    for id in &ids {
+        match data {
+            Data::Recordings => {
+                recordings::delete_later(desk, &mut db, "id = $1", args![id]).await?
+            }
+            Data::Notes => drop(db.run("DELETE FROM entry WHERE id = $1", args![id]).await?),
+            Data::Contacts => {
+                let person = Person::find(&mut db, id).await?;
+                for member in person
+                    .iter()
+                    .flat_map(Person::members)
+                    .map(|member| member.id.clone())
+                    .collect::<Vec<_>>()
+                {
+                    for id in delete_contact(desk, &mut db, &member, &mut Counts::default()).await?
+                    {
+                        jobs::add(
+                            desk,
+                            &mut db,
+                            &Job::DeleteRecording { id: id.clone() },
+                            Some(&id),
+                        )
+                        .await?;
+                    }
+                }
+            }
+        }
+    }
+    if !ids.is_empty() {
+        audit::add(&mut db, "desk", "retention", &format!("{} {name}", ids.len())).await?;
+    }
+    db.commit().await?;
+    Ok(ids.len())
+}

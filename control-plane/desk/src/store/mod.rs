@@ -1,0 +1,162 @@
+//! One set of queries for SQLite and PostgreSQL.
+//!
+//! Queries use `$1` parameters and are not checked at compile time, so tests run them on both engines. SQLite
+//! has one writing connection: never wait for the network, or begin a second write, inside a write.
+
+mod pools;
+mod row;
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde::de::DeserializeOwned;
+use sqlx::any::{AnyArguments, AnyRow};
+use sqlx::pool::PoolConnection;
+use sqlx::{Any, AnyConnection, AssertSqlSafe, Transaction};
+
+pub(crate) use self::pools::{Store, is_postgres};
+pub(crate) use self::row::{Cell, args, placeholders};
+
+/// Migrations only add, so that instances can be upgraded one at a time.
+const MIGRATIONS: [&str; 1] = [include_str!("../../migrations/001.sql")];
+pub(crate) const SCHEMA_VERSION: usize = MIGRATIONS.len();
+/// A server that is frozen sends no error.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(120);
+const INSERT_CELLS_MAX: usize = 4_000;
+
+/// Returns the names of all tables.
+pub(crate) fn tables() -> impl Iterator<Item = &'static str> {
+    let lines = MIGRATIONS.iter().flat_map(|sql| sql.lines());
+    lines.filter_map(|line| line.strip_prefix("CREATE TABLE ")?.split(' ').next()).chain(["meta"])
+}
+
+enum Connection {
+    Plain(PoolConnection<Any>),
+    Transaction(Transaction<'static, Any>),
+}
+
+/// A connection, or a transaction that is rolled back unless it is committed.
+pub(crate) struct Db {
+    connection: Connection,
+    is_postgres: bool,
+}
+
+async fn within_timeout<T>(query: impl Future<Output = sqlx::Result<T>>) -> sqlx::Result<T> {
+    let timed_out = |_| Err(std::io::Error::from(std::io::ErrorKind::TimedOut).into());
+    tokio::time::timeout(QUERY_TIMEOUT, query).await.unwrap_or_else(timed_out)
+}
+
+impl Db {
+    fn connection(&mut self) -> &mut AnyConnection {
+        match &mut self.connection {
+            Connection::Plain(connection) => connection,
+            Connection::Transaction(transaction) => transaction,
+        }
+    }
+
+    fn query(&self, sql: &str, args: Vec<Cell>) -> sqlx::query::Query<'static, Any, AnyArguments> {
+        let sql = match self.is_postgres {
+            true => Cow::Borrowed(sql),
+            false => sql.replace(" FOR UPDATE SKIP LOCKED", "").replace(" FOR UPDATE", "").into(),
+        };
+        args.into_iter().fold(sqlx::query(AssertSqlSafe(sql.into_owned())), Cell::bind)
+    }
+
+    /// Returns the number of changed rows.
+    pub(crate) async fn run(&mut self, sql: &str, args: Vec<Cell>) -> Result<u64> {
+        let query = self.query(sql, args);
+        Ok(within_timeout(query.execute(self.connection())).await?.rows_affected())
+    }
+
+    async fn fetch(&mut self, sql: &str, args: Vec<Cell>) -> Result<Vec<AnyRow>> {
+        let query = self.query(sql, args);
+        Ok(within_timeout(query.fetch_all(self.connection())).await?)
+    }
+
+    /// Reads rows into structs by column name, into tuples by position, or into single values.
+    pub(crate) async fn all<T: DeserializeOwned>(
+        &mut self,
+        sql: &str,
+        args: Vec<Cell>,
+    ) -> Result<Vec<T>> {
+        self.fetch(sql, args).await?.iter().map(row::read).collect()
+    }
+
+    pub(crate) async fn one<T: DeserializeOwned>(
+        &mut self,
+        sql: &str,
+        args: Vec<Cell>,
+    ) -> Result<Option<T>> {
+        self.fetch(sql, args).await?.first().map(row::read).transpose()
+    }
+
+    /// Inserts many rows. `target` is like `term (id)`.
+    pub(crate) async fn insert(&mut self, target: &str, rows: Vec<Vec<Cell>>) -> Result<()> {
+        let width = rows.first().map_or(1, Vec::len).max(1);
+        let mut rows = rows.into_iter().peekable();
+        while rows.peek().is_some() {
+            let mut tuples = Vec::new();
+            let mut cells = Vec::new();
+            for row in rows.by_ref().take(INSERT_CELLS_MAX / width) {
+                let marks = row.into_iter().map(|cell| {
+                    if cell == Cell::Null {
+                        return "NULL".to_owned();
+                    }
+                    cells.push(cell);
+                    // SQLite takes quadratic time for numbered parameters.
+                    if self.is_postgres { format!("${}", cells.len()) } else { "?".to_owned() }
+                });
+                tuples.push(format!("({})", marks.collect::<Vec<_>>().join(",")));
+            }
+            self.run(&format!("INSERT INTO {target} VALUES {}", tuples.join(",")), cells).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes other transactions that lock this name wait until this one ends.
+    pub(crate) async fn lock(&mut self, name: &str) -> Result<()> {
+        if self.is_postgres {
+            self.run("SELECT pg_advisory_xact_lock(hashtextextended($1, 0))", args![name]).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn meta(&mut self, id: &str) -> Result<Option<String>> {
+        self.one("SELECT value FROM meta WHERE id = $1", args![id]).await
+    }
+
+    /// Returns whether the value is new.
+    pub(crate) async fn set_meta(&mut self, id: &str, value: &str) -> Result<bool> {
+        let sql = "INSERT INTO meta (id, value) VALUES ($1, $2) \
+                   ON CONFLICT (id) DO UPDATE SET value = $2 WHERE meta.value <> $2";
+        Ok(self.run(sql, args![id, value]).await? > 0)
+    }
+
+    pub(crate) async fn commit(self) -> Result<()> {
+        match self.connection {
+            Connection::Transaction(transaction) => Ok(within_timeout(transaction.commit()).await?),
+            Connection::Plain(_) => Ok(()),
+        }
+    }
+
+    async fn migrate(mut self) -> Result<()> {
+        self.lock("migrations").await?;
+        // Ids and hashes must sort by their bytes.
+        let text = if self.is_postgres { "TEXT COLLATE \"C\"" } else { "TEXT" };
+        let sql =
+            format!("CREATE TABLE IF NOT EXISTS meta (id {text} PRIMARY KEY, value TEXT NOT NULL)");
+        self.run(&sql, args![]).await?;
+        let applied: usize = self.meta("schema").await?.map_or(Ok(0), |version| version.parse())?;
+        ensure!(
+            applied <= SCHEMA_VERSION + 1,
+            "the database is from a much newer desk: upgrade this one"
+        );
+        for statement in MIGRATIONS.iter().skip(applied).flat_map(|sql| sql.split_terminator(";\n"))
+        {
+            self.run(&statement.replace("TEXT", text), args![]).await?;
+        }
+        self.set_meta("schema", &applied.max(SCHEMA_VERSION).to_string()).await?;
+        self.commit().await
+    }
+}

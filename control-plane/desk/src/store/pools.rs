@@ -1,0 +1,173 @@
+//! Connections to the database, and the search for the PostgreSQL server that is writable.
+
+use std::sync::{PoisonError, RwLock};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use sqlx::any::{AnyConnectOptions, AnyPoolOptions};
+use sqlx::{AnyPool, ConnectOptions as _, Connection as _};
+
+use super::{Connection, Db, args};
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
+const SQLITE_SETTINGS: &str = "PRAGMA busy_timeout = 30000; PRAGMA journal_mode = WAL; \
+    PRAGMA synchronous = FULL; PRAGMA secure_delete = ON; PRAGMA cache_size = -32000";
+
+pub(crate) fn is_postgres(url: &str) -> bool {
+    url.starts_with("postgres://") || url.starts_with("postgresql://")
+}
+
+/// Returns a URL without its credentials, for messages.
+fn describe(url: &str) -> String {
+    match url::Url::parse(url) {
+        Ok(url) => format!(
+            "{}:{}{}",
+            url.host_str().unwrap_or_default(),
+            url.port().unwrap_or(5432),
+            url.path()
+        ),
+        Err(_) if is_postgres(url) => "a URL that is not valid".to_owned(),
+        Err(_) => url.to_owned(),
+    }
+}
+
+fn options(url: &str) -> Result<AnyConnectOptions> {
+    let url = match url::Url::from_file_path(url) {
+        Ok(file) => format!("sqlite://{}?mode=rwc", file.path()),
+        Err(()) => url.to_owned(),
+    };
+    Ok(url.parse::<AnyConnectOptions>()?.disable_statement_logging())
+}
+
+#[derive(Clone)]
+struct Pools {
+    url: String,
+    readers: AnyPool,
+    writers: AnyPool,
+}
+
+impl Pools {
+    fn new(url: &str) -> Result<Self> {
+        let pool = |size| -> Result<AnyPool> {
+            let mut pool =
+                AnyPoolOptions::new().max_connections(size).acquire_timeout(ACQUIRE_TIMEOUT);
+            if !is_postgres(url) {
+                pool = pool.test_before_acquire(false).after_connect(|connection, _| {
+                    Box::pin(async move {
+                        sqlx::raw_sql(SQLITE_SETTINGS).execute(connection).await.map(drop)
+                    })
+                });
+            }
+            Ok(pool.connect_lazy_with(options(url)?))
+        };
+        let writers = if is_postgres(url) { 8 } else { 1 };
+        Ok(Self { url: url.to_owned(), readers: pool(8)?, writers: pool(writers)? })
+    }
+}
+
+pub(crate) struct Store {
+    urls: Vec<String>,
+    pools: RwLock<Pools>,
+}
+
+impl Store {
+    /// Connects, and applies the migrations that are missing.
+    pub(crate) async fn open(urls: &[String]) -> Result<Self> {
+        sqlx::any::install_default_drivers();
+        let url = find_writable(urls).await?;
+        let store = Self { urls: urls.to_vec(), pools: RwLock::new(Pools::new(url)?) };
+        let migrated = async { store.write().await?.migrate().await };
+        migrated.await.with_context(|| format!("database: {} cannot be used", describe(url)))?;
+        Ok(store)
+    }
+
+    fn pools(&self) -> Pools {
+        self.pools.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        describe(&self.pools().url)
+    }
+
+    pub(crate) fn postgres_url(&self) -> Option<String> {
+        Some(self.pools().url).filter(|url| is_postgres(url))
+    }
+
+    pub(crate) async fn read(&self) -> Result<Db> {
+        let Pools { url, readers, .. } = self.pools();
+        Ok(Db {
+            connection: Connection::Plain(readers.acquire().await?),
+            is_postgres: is_postgres(&url),
+        })
+    }
+
+    /// Begins a transaction that sees one state of the database.
+    pub(crate) async fn snapshot(&self) -> Result<Db> {
+        let Pools { url, readers, .. } = self.pools();
+        let is_postgres = is_postgres(&url);
+        let begin = if is_postgres { "BEGIN ISOLATION LEVEL REPEATABLE READ" } else { "BEGIN" };
+        Ok(Db {
+            connection: Connection::Transaction(readers.begin_with(begin).await?),
+            is_postgres,
+        })
+    }
+
+    pub(crate) async fn write(&self) -> Result<Db> {
+        let Pools { url, writers, .. } = self.pools();
+        let is_postgres = is_postgres(&url);
+        let begin = if is_postgres { "BEGIN" } else { "BEGIN IMMEDIATE" };
+        Ok(Db {
+            connection: Connection::Transaction(writers.begin_with(begin).await?),
+            is_postgres,
+        })
+    }
+
+    /// Removes deleted rows from SQLite's write-ahead log.
+    pub(crate) async fn purge_log(&self) -> Result<()> {
+        if self.postgres_url().is_none() {
+            self.read().await?.run("PRAGMA wal_checkpoint(TRUNCATE)", args![]).await?;
+        }
+        Ok(())
+    }
+
+    /// Turns to another server if the current one is no longer the writable one.
+    pub(crate) async fn follow_promotion(&self) -> Result<()> {
+        let current = self.pools().url;
+        if self.urls.len() < 2 || probe(&current).await.is_ok() {
+            return Ok(());
+        }
+        let others: Vec<_> = self.urls.iter().filter(|url| **url != current).cloned().collect();
+        let url = find_writable(&others).await?;
+        tracing::warn!(database = describe(url), "changed to another database server");
+        *self.pools.write().unwrap_or_else(PoisonError::into_inner) = Pools::new(url)?;
+        Ok(())
+    }
+}
+
+async fn find_writable(urls: &[String]) -> Result<&String> {
+    let mut failures = Vec::new();
+    let results = futures_util::future::join_all(urls.iter().map(|url| probe(url))).await;
+    for (url, result) in urls.iter().zip(results) {
+        match result {
+            Ok(()) => return Ok(url),
+            Err(error) => failures.push(format!("{}: {error}", describe(url))),
+        }
+    }
+    Err(anyhow!("database: no server is writable: {}", failures.join("; ")))
+}
+
+async fn probe(url: &str) -> Result<()> {
+    let probe = async {
+        let mut connection = options(url)?.connect().await?;
+        let query = sqlx::query_scalar("SELECT current_setting('transaction_read_only')");
+        let is_read_only: String = query.fetch_one(&mut connection).await?;
+        connection.close().await?;
+        ensure!(is_read_only == "off", "it is a standby");
+        Ok(())
+    };
+    match is_postgres(url) {
+        true => tokio::time::timeout(PROBE_TIMEOUT, probe).await.context("it does not answer")?,
+        false => Ok(()),
+    }
+}

@@ -1,0 +1,72 @@
+//! Logging and Prometheus metrics.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
+use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
+
+use crate::jobs::Counts;
+
+const BUCKETS: [f64; 9] = [0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.3, 1.0, 5.0];
+
+pub(crate) fn start_log() {
+    let filter = mesh_host::log::filter("RUST_LOG").unwrap_or_else(|| "info,sqlx=warn".into());
+    let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    log.with_ansi(mesh_host::log::has_colours()).init();
+}
+
+pub(crate) fn start_metrics() -> Result<PrometheusHandle> {
+    let handle = PrometheusBuilder::new().set_buckets(&BUCKETS)?.install_recorder()?;
+    describe_histogram!("desk_request_seconds", "Time to answer a request, by route and status");
+    describe_counter!("desk_events_total", "Events of the mesh, by result");
+    describe_counter!("desk_job_attempts_total", "Attempts of jobs, by kind and result");
+    describe_counter!("desk_connector_requests_total", "Requests to CRMs, by connector and result");
+    describe_counter!("desk_dropped_total", "Work that was dropped because a queue was full");
+    describe_gauge!("desk_jobs", "Jobs that are pending, retrying or failed");
+    describe_gauge!("desk_database_up", "Whether the last write to the database worked");
+    for what in ["changes", "connector", "login", "webhook"] {
+        counter!("desk_dropped_total", "what" => what).increment(0);
+    }
+    Ok(handle)
+}
+
+const fn result(is_ok: bool) -> &'static str {
+    if is_ok { "ok" } else { "failed" }
+}
+
+pub(crate) fn time_request(route: &'static str, status: u16, took: Duration) {
+    histogram!("desk_request_seconds", "route" => route, "status" => status.to_string())
+        .record(took);
+}
+
+pub(crate) fn count_event(result: &'static str) {
+    counter!("desk_events_total", "result" => result).increment(1);
+}
+
+pub(crate) fn count_job(kind: &str, is_ok: bool) {
+    counter!("desk_job_attempts_total", "kind" => kind.to_owned(), "result" => result(is_ok))
+        .increment(1);
+}
+
+pub(crate) fn count_connector_request(connector: &str, is_ok: bool) {
+    let connector = connector.to_owned();
+    counter!("desk_connector_requests_total", "connector" => connector, "result" => result(is_ok))
+        .increment(1);
+}
+
+pub(crate) fn count_drop(what: &'static str) {
+    counter!("desk_dropped_total", "what" => what).increment(1);
+}
+
+pub(crate) fn set_jobs(counts: &Counts) {
+    for (state, count) in
+        [("pending", counts.pending), ("retrying", counts.retrying), ("failed", counts.failed)]
+    {
+        gauge!("desk_jobs", "state" => state).set(count as f64);
+    }
+}
+
+pub(crate) fn set_database_up(is_up: bool) {
+    gauge!("desk_database_up").set(f64::from(u8::from(is_up)));
+}

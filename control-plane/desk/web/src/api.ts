@@ -1,0 +1,87 @@
+// Requests to desk, typed by its OpenAPI document.
+import { Problem, type Query, refreshMatching, SLOW, target, usePoll } from "ui/query";
+import { Store, useStore } from "ui/router";
+import { t } from "./language";
+import type { Operations, Schemas } from "./schema";
+
+export type { Schemas };
+export type Reply<K extends keyof Operations> = Operations[K]["response"];
+export type Scope = Schemas["Scope"];
+
+const REQUEST_TIMEOUT_MS = 120_000;
+
+/** `undefined` until the first answer, and `null` while nobody is logged in. */
+export const me = new Store<Schemas["Me"] | null | undefined>(undefined);
+export const can = (scope: Scope) => me.value?.scopes.includes(scope) ?? false;
+
+async function send(method: string, path: string, body?: unknown, abort?: AbortSignal) {
+  const isJson = body !== undefined && !(body instanceof Blob);
+  const timeout = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
+  const response = await fetch(path, {
+    method,
+    headers: isJson ? { "content-type": "application/json" } : {},
+    body: isJson ? JSON.stringify(body) : (body as Blob | undefined),
+    signal: abort ? AbortSignal.any([timeout, abort]) : timeout,
+  }).catch(() => {
+    throw new Problem(0, t("Desk does not respond."), t("Calls go on without it."));
+  });
+  if (response.ok) return response;
+  const problem = await response.json().catch(() => ({ detail: `HTTP ${response.status}` }));
+  if (problem.reason === "NO_IDENTITY" && me.value !== null) me.set(null);
+  const fix = problem.reason === "INVALID" ? "" : problem.fix;
+  throw new Problem(response.status, problem.detail, fix, problem.reason);
+}
+
+export async function request<K extends keyof Operations>(
+  operation: K,
+  params: Operations[K]["params"],
+  body?: Operations[K]["body"] | Blob,
+  abort?: AbortSignal,
+): Promise<Reply<K>> {
+  const method = operation.slice(0, operation.indexOf(" "));
+  return (await send(method, target(operation, params), body, abort)).json();
+}
+
+export const fetchBlob = async (path: string) => (await send("GET", path)).blob();
+
+/** Follows the response of an operation. With `null` as parameters it asks nothing. */
+export function useQuery<K extends keyof Operations>(
+  operation: K,
+  params: Operations[K]["params"] | null,
+  interval = SLOW,
+  body?: Operations[K]["body"],
+): Query<Reply<K>> {
+  const key = params ? target(operation, params) + (JSON.stringify(body) ?? "") : "";
+  const load = (abort: AbortSignal) =>
+    request(operation, params as Operations[K]["params"], body, abort);
+  return usePoll(key, load, interval);
+}
+
+export const loadMe = async () => me.set(await request("GET /v1/me", {}));
+
+/** Returns a function that gives the name of a user. */
+export function useUserNames(): (id: string | null) => string {
+  const own = useStore(me)?.user?.id;
+  const users = useQuery("GET /v1/colleagues", {}, 6 * SLOW).data?.items;
+  return (id) =>
+    users?.find((user) => user.id === id)?.name ?? (id === own ? t("You") : (id ?? ""));
+}
+
+export const useSettings = () => useQuery("GET /v1/settings", {}, 6 * SLOW).data;
+
+/** Reads again what desk reports as changed. A hidden tab gives its connection up, as browsers have few. */
+export function followChanges() {
+  let changes: EventSource | undefined;
+  const update = () => {
+    const isWanted = can("contacts") && !document.hidden;
+    if (isWanted && changes && changes.readyState !== EventSource.CLOSED) return;
+    changes?.close();
+    changes = isWanted ? new EventSource("/v1/changes") : undefined;
+    changes?.addEventListener("message", ({ data }) => {
+      for (const path of [`/calls/${data}`, `/contacts/${data}/timeline`]) refreshMatching(path);
+    });
+  };
+  me.listeners.add(update);
+  document.addEventListener("visibilitychange", update);
+  setInterval(update, SLOW);
+}

@@ -1,0 +1,94 @@
+import type { Schemas } from "./api";
+import { language, locale, t } from "./language";
+
+export const DAY_MS = 86_400_000;
+export const timeZone = Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+const formats = new Map<string, Intl.DateTimeFormat>();
+
+export function formatTime(time: number, options: Intl.DateTimeFormatOptions): string {
+  const key = JSON.stringify(options);
+  const format = formats.get(key) ?? new Intl.DateTimeFormat(locale, options);
+  formats.set(key, format);
+  return format.format(time);
+}
+
+export const clock = (time: number) => formatTime(time, { timeStyle: "short" });
+export const moment = (time: number) =>
+  formatTime(time, { dateStyle: "medium", timeStyle: "short" });
+
+export function startOfDay(time: number, daysLater = 0): number {
+  const date = new Date(time);
+  return new Date(date.getFullYear(), date.getMonth(), date.getDate() + daysLater).getTime();
+}
+
+/** The time of day for today, and otherwise the date. */
+export function recently(time: number): string {
+  if (time >= startOfDay(Date.now())) return clock(time);
+  const year = Date.now() - time > 300 * DAY_MS ? "numeric" : undefined;
+  return formatTime(time, { day: "numeric", month: "short", year });
+}
+
+/** Such as 2:47 or 1:02:47. */
+export function duration(ms: number): string {
+  const seconds = Math.max(0, Math.round(ms / 1000));
+  const pad = (number: number) => `${number % 60}`.padStart(2, "0");
+  const minutes = Math.floor(seconds / 60);
+  const start = minutes < 60 ? minutes : `${Math.floor(minutes / 60)}:${pad(minutes)}`;
+  return `${start}:${pad(seconds)}`;
+}
+
+export const seconds = (value?: number | null) =>
+  value == null ? undefined : duration(value * 1000);
+
+export const percent = (share?: number | null) =>
+  share == null ? undefined : share.toLocaleString(locale, { style: "percent" });
+
+export function languageName(code?: string | null): string {
+  try {
+    return code ? (new Intl.DisplayNames(language, { type: "language" }).of(code) ?? code) : "";
+  } catch {
+    return code ?? "";
+  }
+}
+
+/** The customer's time, or a range if the country has several zones. */
+export function localTime(zones: string[], now: number): string {
+  try {
+    const wall = (zone: string) => new Date(now).toLocaleString("sv", { timeZone: zone });
+    const sorted = zones.toSorted((left, right) => wall(left).localeCompare(wall(right)));
+    const times = sorted.map((zone) => formatTime(now, { timeStyle: "short", timeZone: zone }));
+    if (times[0] !== times.at(-1)) return `${times[0]} – ${times.at(-1)}`;
+    return zones[0] ? `${times[0]}, ${zones[0].split("/").pop()?.replaceAll("_", " ")}` : "";
+  } catch {
+    // This browser does not know a zone.
+    return zones.join(", ");
+  }
+}
+
+export function contactName({ profile, pseudonym, members }: Schemas["ContactView"]): string {
+  if (members.length === 0) return pseudonym;
+  return profile.name || profile.phones[0] || profile.emails[0] || t("Anonymous caller");
+}
+
+export const callerName = (from?: string | null) =>
+  from?.startsWith("+") ? from : t("Anonymous caller");
+
+export function initials(name: string): string {
+  const words = name.split(/\s+/).slice(0, 2);
+  const number = words.find((word) => /^\d\d?$/.test(word));
+  return number ?? words.map((word) => [...word][0]?.toUpperCase()).join("");
+}
+
+export function resultName(result: string | null): string {
+  const names: Record<string, string> = {
+    answered: t("Answered"),
+    abandoned: t("Abandoned"),
+    left: t("Left the queue"),
+    redirected: t("Redirected"),
+    timeout: t("Waited too long"),
+    closed: t("Queue closed"),
+    full: t("Queue full"),
+  };
+  return result ? (names[result] ?? t("End unknown")) : t("In progress");
+}

@@ -1,0 +1,42 @@
+// The English text of a message is its key, so tsc finds a message that lacks its translations.
+import { labels } from "ui";
+import { MESSAGES } from "./messages";
+
+export const LANGUAGES = { en: "English", zh: "中文", es: "Español" };
+export type Message = keyof typeof MESSAGES;
+
+const wanted = [localStorage.getItem("language") ?? "", ...navigator.languages];
+export const language =
+  wanted.map((tag) => tag.slice(0, 2)).find((code) => Object.hasOwn(LANGUAGES, code)) ?? "en";
+/** Dates follow the browser's region if it has this language. */
+export const locale = navigator.languages.find((tag) => tag.startsWith(language)) ?? language;
+
+/** Translates a message, and fills in `{0}`, `{1}` and so on. */
+export function t(message: Message, ...values: (string | number)[]): string {
+  const [zh, es] = MESSAGES[message];
+  const text = { zh, es }[language as "zh" | "es"] ?? message;
+  // Isolation keeps a right-to-left name from reordering the sentence.
+  const fill = (value: string | number = "") =>
+    /[\u0590-\u08ff\u202a-\u202e]/.test(`${value}`) ? `\u2068${value}\u2069` : `${value}`;
+  return text.replace(/\{(\d)\}/g, (_, index) => fill(values[index]));
+}
+
+export function chooseLanguage(code: string) {
+  localStorage.setItem("language", code);
+  location.reload();
+}
+
+document.documentElement.lang = language;
+Object.assign(labels, {
+  close: t("Close"),
+  copied: t("Copied"),
+  copyRefused: t("The browser refused to copy"),
+  copyCommand: t("Copy"),
+  previous: t("Previous"),
+  next: t("Next"),
+  of: "/",
+  theme: t("Theme"),
+  system: t("System"),
+  light: t("Light"),
+  dark: t("Dark"),
+} satisfies typeof labels);

@@ -1,0 +1,212 @@
+import { useState } from "preact/hooks";
+import { Button, Card, type Columns, Command, Dialog, Status, Table } from "ui";
+import { ONCE, useAction } from "ui/query";
+import { loadMe, request, type Schemas, useQuery } from "../api";
+import { t } from "../language";
+import {
+  Check,
+  closeDialog,
+  dialog,
+  Failure,
+  Field,
+  FormDialog,
+  Loaded,
+  type Values,
+} from "../page";
+
+type User = Schemas["User"];
+type Role = Schemas["Role"];
+
+const roleNames = (): Record<Role, string> => ({
+  agent: t("Agent"),
+  supervisor: t("Supervisor"),
+  administrator: t("Administrator"),
+  privacy_officer: t("Privacy officer"),
+});
+
+export const showSecret = (title: string, text: string, secret: string) =>
+  dialog.set(
+    <Dialog key={secret} title={title} onClose={closeDialog}>
+      <div class="padded stack">
+        <p>{text}</p>
+        <Command text={secret} />
+      </div>
+    </Dialog>,
+  );
+
+async function showLink(id: string) {
+  const { secret } = await request("POST /v1/users/{id}/link", { id });
+  showSecret(
+    t("Login link"),
+    t("Send this link to the user. It works once, within a day."),
+    secret,
+  );
+}
+
+function Skills({ levels }: { levels: Record<string, number> }) {
+  const known = useQuery("GET /v1/centre", {}, ONCE).data?.skills ?? [];
+  const [rows, setRows] = useState(
+    Object.entries(levels).map(([name, level], key) => ({ key, name, level })),
+  );
+  return (
+    <fieldset class="stack tight">
+      <legend>{t("Skills, with levels from 1 to 100")}</legend>
+      <datalist id="skills">
+        {[...known, "lang.en", "lang.es", "lang.zh"].map((skill) => (
+          <option key={skill} value={skill} />
+        ))}
+      </datalist>
+      {rows.map(({ key, name, level }) => (
+        <div key={key} class="row skill">
+          <input
+            class="input"
+            name="skill"
+            list="skills"
+            aria-label={t("Skill")}
+            defaultValue={name}
+            required
+          />
+          <input
+            class="input"
+            name="level"
+            type="number"
+            min={1}
+            max={100}
+            aria-label={t("Level")}
+            defaultValue={level}
+            required
+          />
+          <Button
+            kind="quiet square"
+            icon="close"
+            label={t("Remove")}
+            onClick={() => setRows(rows.filter((row) => row.key !== key))}
+          />
+        </div>
+      ))}
+      <div>
+        <Button
+          icon="plus"
+          onClick={() => setRows([...rows, { key: Date.now(), name: "", level: 1 }])}
+        >
+          {t("Add a skill")}
+        </Button>
+      </div>
+    </fieldset>
+  );
+}
+
+function UserDialog({ user }: { user?: User }) {
+  const rights = user?.rights;
+  const roles = Object.entries(roleNames()) as [Role, string][];
+  const save = async ({ text, list, has, data }: Values) => {
+    const levels = data.getAll("level").map(Number);
+    const body = {
+      name: text("name"),
+      email: text("email"),
+      version: user?.version,
+      rights: {
+        roles: roles.map(([role]) => role).filter(has),
+        skills: Object.fromEntries(
+          data.getAll("skill").map((name, index) => [`${name}`.trim(), levels[index] ?? 1]),
+        ),
+        dial: list("dial"),
+        is_outsourced: has("is_outsourced"),
+        sees_minors: has("sees_minors"),
+        is_disabled: has("is_disabled"),
+      },
+    };
+    if (user) await request("PUT /v1/users/{id}", { id: user.id }, body).then(loadMe);
+    else await showLink((await request("POST /v1/users", {}, body)).id);
+  };
+  return (
+    <FormDialog
+      title={user ? t("Edit the user") : t("New user")}
+      submit={t("Save")}
+      onSubmit={save}
+    >
+      <div class="halves">
+        <Field label={t("Name")} name="name" value={user?.name} required />
+        <Field label={t("E-mail")} name="email" type="email" value={user?.email} required />
+      </div>
+      <fieldset class="row wrap">
+        <legend>{t("Roles")}</legend>
+        {roles.map(([role, name]) => (
+          <Check
+            key={role}
+            label={name}
+            name={role}
+            checked={rights?.roles.includes(role) ?? role === "agent"}
+          />
+        ))}
+      </fieldset>
+      <Skills levels={rights?.skills ?? {}} />
+      <Field
+        label={t("May call numbers that begin with")}
+        name="dial"
+        value={rights?.dial.join(", ")}
+        hint="+49, +1202"
+      />
+      <div class="stack tight">
+        <Check
+          label={t("Outsourced: sees pseudonyms in place of names and numbers")}
+          name="is_outsourced"
+          checked={rights?.is_outsourced}
+        />
+        <Check
+          label={t("May see the data of minors")}
+          name="sees_minors"
+          checked={rights?.sees_minors}
+        />
+        <Check label={t("Disabled")} name="is_disabled" checked={rights?.is_disabled} />
+      </div>
+    </FormDialog>
+  );
+}
+
+export function Users() {
+  const query = useQuery("GET /v1/users", {});
+  const action = useAction();
+  const login = (user: User) => {
+    if (user.rights.is_disabled) return <Status tone="idle" word={t("Disabled")} />;
+    if (user.uses_sso) return <Status tone="ok" word={t("Single sign-on")} />;
+    if (!user.has_password) return <Status tone="warn" word={t("No password yet")} />;
+    return <Status tone="ok" word={user.has_totp ? t("Password and code") : t("Password")} />;
+  };
+  const columns: Columns<User> = {
+    [t("Name")]: (user) => <b>{user.name}</b>,
+    [t("E-mail")]: (user) => user.email,
+    [t("Roles")]: ({ rights }) => rights.roles.map((role) => roleNames()[role]).join(", "),
+    [t("Skills")]: ({ rights }) =>
+      Object.entries(rights.skills)
+        .map(([skill, level]) => `${skill} ${level}`)
+        .join(", ") || undefined,
+    [t("Login")]: login,
+    [`#${t("Action")}`]: (user) => (
+      <span class="row end">
+        <Button
+          disabled={user.rights.is_disabled}
+          onClick={() => action.run(() => showLink(user.id))}
+        >
+          {t("Login link")}
+        </Button>
+        <Button onClick={() => dialog.set(<UserDialog user={user} />)}>{t("Edit")}</Button>
+      </span>
+    ),
+  };
+  const add = (
+    <Button kind="primary" icon="plus" onClick={() => dialog.set(<UserDialog />)}>
+      {t("New user")}
+    </Button>
+  );
+  return (
+    <Card title={t("Users")} tools={add}>
+      <Failure error={action.error} />
+      <Loaded query={query}>
+        {({ items }) => (
+          <Table label={t("Users")} rows={items} id={({ id }) => id} columns={columns} />
+        )}
+      </Loaded>
+    </Card>
+  );
+}

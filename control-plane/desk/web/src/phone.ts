@@ -1,0 +1,111 @@
+// The agent's phone and status, which outlast the pages.
+import { sleep } from "ui/query";
+import { ring } from "ui/ring";
+import { Store, useStore } from "ui/router";
+import { Agent, type Item, Phone } from "voxmesh";
+import { can, me, request } from "./api";
+import { t } from "./language";
+
+const RETRY_MS = 3000;
+const WAITING_INTERVAL_MS = 2000;
+
+export interface Waiting {
+  ticket: string;
+  queue: string;
+  entered_at: number;
+  language: string | null;
+  from: string | null;
+  data?: unknown;
+}
+
+const agent = new Store<Agent | undefined>(undefined);
+export const waiting = new Store<Waiting[]>([]);
+/** Why the last command failed. */
+export const refusal = new Store("");
+export const useAgent = () => useStore(agent);
+
+export const speaker = Object.assign(new Audio(), { id: "speaker" });
+
+/** The contact that desk's look-up has put into the ticket. */
+export const contactOf = ({ data }: { data?: unknown }) =>
+  (data as { contact?: string } | null)?.contact;
+export const callIdOf = (item: Item) => item.ticket.slice("CA".length).split("-")[0] ?? "";
+
+export function command(sent: Promise<unknown>) {
+  refusal.set("");
+  sent.catch((error) => refusal.set(error.message));
+}
+
+export function stateOf(item: Item) {
+  const states = {
+    offered: { tone: "busy", word: t("Ringing") },
+    active: { tone: "ok", word: t("On call") },
+    held: { tone: "warn", word: t("On hold") },
+    recovering: { tone: "warn", word: t("Reconnecting") },
+    wrap_up: { tone: "idle", word: t("Wrap-up") },
+    unconfirmed: { tone: "warn", word: t("Unconfirmed") },
+  } as const;
+  return states[item.state];
+}
+
+export const statusOf = ({ status, reason }: { status: string; reason: string | null }) => {
+  const reasons: Record<string, string> = {
+    missed: t("Missed calls"),
+    no_phone: t("Phone unreachable"),
+    no_microphone: t("No microphone"),
+  };
+  if (status === "available") return { tone: "ok", word: t("Available") } as const;
+  if (status === "offline") return { tone: "idle", word: t("Offline") } as const;
+  return { tone: "warn", word: reason ? (reasons[reason] ?? reason) : t("Away") } as const;
+};
+
+async function connect(): Promise<Agent> {
+  const { token, pops, centre, ice_servers } = await request("GET /v1/me/phone", {});
+  const renewToken = async () => (await request("GET /v1/me/phone", {})).token;
+  const phone = new Phone({ token, renewToken, pops, iceServers: ice_servers, speaker });
+  const created = new Agent({ phone, nodes: centre });
+  created.addEventListener("change", () => {
+    ring(phone.call?.state === "ringing");
+    agent.set(created);
+    stopIfLoggedOut();
+  });
+  created.addEventListener("message", (event) => {
+    const { data } = event as MessageEvent;
+    if (data.type === "waiting") waiting.set(data.tickets);
+  });
+  return created;
+}
+
+/** A session that ends during a call does not end the call. */
+function stopIfLoggedOut() {
+  const old = agent.value;
+  const isTalking = old?.phone?.call && old.phone.call.state !== "ended";
+  if (!old || isTalking || (can("phone") && me.value?.user?.id === old.login.claims.sub)) return;
+  agent.set(undefined);
+  old.close();
+  old.phone?.close();
+}
+
+/** Keeps a phone for as long as an agent is logged in. */
+export async function runPhone() {
+  document.body.after(speaker);
+  let wake = () => {};
+  me.listeners.add(() => wake());
+  for (;;) {
+    stopIfLoggedOut();
+    if (!agent.value && can("phone")) {
+      const connected = await connect().catch((error) => refusal.set(error.message));
+      if (connected) refusal.set("");
+      agent.set(connected ?? undefined);
+    }
+    if (agent.value?.isConnected && !document.hidden) agent.value.send("waiting").catch(() => {});
+    const woken = new Promise<void>((resolve) => {
+      wake = resolve;
+    });
+    await Promise.race([woken, sleep(agent.value ? WAITING_INTERVAL_MS : RETRY_MS)]);
+  }
+}
+
+export async function goOffline() {
+  if (agent.value?.isConnected) await agent.value.setStatus("offline").catch(() => {});
+}

@@ -1,0 +1,248 @@
+// The middle pane: what has happened in one call, its notes, and the wrap-up.
+import { useEffect, useRef, useState } from "preact/hooks";
+import { Button, Callout, type Children, Icon, type IconName, Properties, Select } from "ui";
+import { ONCE, refreshMatching, useAction } from "ui/query";
+import type { Agent, Item } from "voxmesh";
+import { can, fetchBlob, request, type Schemas, useQuery, useSettings, useUserNames } from "../api";
+import { clock, duration, initials, languageName, moment, resultName } from "../format";
+import { t } from "../language";
+import { Failure, useNow } from "../page";
+import { command } from "../phone";
+
+/** The router ends a wrap-up without a disposition, so a chosen one is sent this much earlier. */
+const DISPOSITION_LEAD_MS = 1500;
+const RETRY_MS = 1000;
+
+/** Follows a call and its contact. `hint` is the contact that the ticket names, which saves a request. */
+export function useCaller(id: string | undefined, hint?: string) {
+  const call = useQuery("GET /v1/calls/{id}", id ? { id } : null);
+  const contactId = hint ?? call.data?.call.contact_id;
+  // Each reading adds a row to the audit log, so it is not polled.
+  const contact = useQuery("GET /v1/contacts/{id}", contactId ? { id: contactId } : null, ONCE);
+  // The call's event may be on its way, or desk may be restarting.
+  const isMissing =
+    (!call.data && call.error) ||
+    (!contact.data && [0, 502, 503].includes(contact.error?.status ?? 200));
+  useEffect(() => {
+    const timer = isMissing && setTimeout(() => (call.data ? contact : call).refresh(), RETRY_MS);
+    return () => void (timer && clearTimeout(timer));
+  }, [call.error, contact.error]);
+  return { call, contact, contactId };
+}
+
+export function Player({ recording }: { recording: Schemas["Recording"] }) {
+  const [source, setSource] = useState<string>();
+  const action = useAction();
+  useEffect(() => () => void (source && URL.revokeObjectURL(source)), [source]);
+  const load = async () =>
+    setSource(URL.createObjectURL(await fetchBlob(`/v1/recordings/${recording.id}`)));
+  if (!can("recordings")) return null;
+  // biome-ignore lint/a11y/useMediaCaption: there is no transcript
+  if (source) return <audio src={source} controls autoplay aria-label={t("Recording")} />;
+  return (
+    <div>
+      <Button icon="play" disabled={action.isBusy} onClick={() => action.run(load)}>
+        {t("Recording")} {duration(recording.duration_s * 1000)}
+      </Button>
+      <Failure error={action.error} />
+    </div>
+  );
+}
+
+const Step = (props: { icon: IconName; children: Children }) => (
+  <li class="system small muted">
+    <Icon name={props.icon} />
+    {props.children}
+  </li>
+);
+
+export function CallFacts({ call, item }: { call?: Schemas["Call"]; item?: Item }) {
+  const nameOf = useUserNames();
+  const ticket = call?.tickets.find(({ id }) => id === item?.ticket) ?? call?.tickets.at(-1);
+  const isOver = Boolean(ticket?.result);
+  const facts = {
+    [t("Queue")]: item?.queue ?? ticket?.queue,
+    [t("Called")]: item?.to ?? (call && moment(call.started_at)),
+    [t("Waited")]: isOver && duration(ticket?.wait_ms ?? 0),
+    [t("Language")]: languageName(item?.language ?? ticket?.language),
+    [t("Agent")]: !item && nameOf(ticket?.agent ?? null),
+    [t("Outcome")]: ticket?.disposition,
+  };
+  return <Properties class="context" of={facts} />;
+}
+
+export function CallLog({
+  call,
+  notes = [],
+  item,
+}: Partial<Schemas["CallWithNotes"]> & { item?: Item }) {
+  const nameOf = useUserNames();
+  const rows: [number, Children][] = [];
+  const step = (time: number, icon: IconName, text: string) =>
+    rows.push([
+      time,
+      <Step key={`${time}${text}`} icon={icon}>
+        {text}
+      </Step>,
+    ]);
+  if (call) step(call.started_at, "phone", t("The call began at {0}.", clock(call.started_at)));
+  for (const ticket of call?.tickets ?? []) {
+    const answeredAt = ticket.entered_at + ticket.wait_ms;
+    step(ticket.entered_at, "inbox", t("Entered the queue {0}.", ticket.queue));
+    if (ticket.result === "answered") {
+      step(
+        answeredAt,
+        "user",
+        t(
+          "{0} answered after {1} and talked for {2}.",
+          nameOf(ticket.agent),
+          duration(ticket.wait_ms),
+          duration(ticket.talk_ms),
+        ),
+      );
+      if (ticket.hold_ms > 0)
+        step(answeredAt, "pause", t("On hold for {0}.", duration(ticket.hold_ms)));
+    } else if (ticket.result)
+      step(answeredAt, "alert", `${resultName(ticket.result)}, ${duration(ticket.wait_ms)}`);
+  }
+  if (item?.state === "active")
+    step(item.since, "user", t("You have been talking since {0}.", clock(item.since)));
+  if (item?.state === "held") step(item.since, "pause", t("On hold since {0}.", clock(item.since)));
+  if (call?.ended_at) step(call.ended_at, "end", t("The call ended at {0}.", clock(call.ended_at)));
+  if (call?.score)
+    step(call.ended_at ?? Date.now(), "check", t("The caller rated it {0} of 5.", call.score));
+  for (const note of notes) {
+    rows.push([
+      note.created_at,
+      <li key={note.id} class="turn">
+        <span class="avatar busy">{initials(nameOf(note.author))}</span>
+        <div>
+          <div class="row">
+            <b>{nameOf(note.author)}</b>
+            <time class="small muted">{clock(note.created_at)}</time>
+          </div>
+          <p class="lines">{note.text}</p>
+        </div>
+      </li>,
+    ]);
+  }
+  return (
+    // biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls
+    <ol class="log" tabIndex={0} aria-label={t("Call log")}>
+      {rows.sort(([left], [right]) => left - right).map(([, row]) => row)}
+      {call?.recordings.map((recording) => (
+        <li key={recording.id} class="system">
+          <Player recording={recording} />
+        </li>
+      ))}
+    </ol>
+  );
+}
+
+/** Notes that are not saved yet, by call or contact. They outlast a change of page. */
+const drafts = new Map<string, string>();
+addEventListener("beforeunload", (event) => drafts.size > 0 && event.preventDefault());
+
+interface ComposerProps {
+  contactId?: string | null;
+  callId?: string;
+  agent?: Agent;
+  item?: Item;
+}
+
+/** Give it a key, so that it begins anew for each call. It saves its draft when it goes away. */
+export function Composer({ contactId, callId, agent, item }: ComposerProps) {
+  const key = callId ?? contactId ?? "";
+  const [text, setText] = useState(drafts.get(key) ?? "");
+  const [code, setCode] = useState("");
+  const dispositions = useSettings()?.dispositions ?? [];
+  const action = useAction();
+  const edit = (value: string) => {
+    if (value.trim()) drafts.set(key, value);
+    else drafts.delete(key);
+    setText(value);
+  };
+  const save = async () => {
+    const draft = drafts.get(key);
+    if (!draft) return;
+    if (!contactId) throw new Error(t("Desk does not know this call yet. The note is kept."));
+    edit("");
+    await request(
+      "POST /v1/contacts/{id}/notes",
+      { id: contactId },
+      { text: draft, call_id: callId },
+    ).catch((error) => {
+      edit([draft, drafts.get(key)].filter(Boolean).join("\n"));
+      throw error;
+    });
+    refreshMatching(key);
+  };
+  const latest = useRef(save);
+  latest.current = save;
+  useEffect(() => () => void latest.current().catch(() => {}), []);
+  const isWrappingUp = item?.state === "wrap_up" || item?.state === "unconfirmed";
+  const finish = () => {
+    action.run(save);
+    if (agent && item) command(agent.done(item.ticket, code || undefined));
+  };
+  useNow();
+  const leftMs = agent && item?.until ? item.until - agent.now() : 0;
+  useEffect(() => {
+    const timer =
+      item?.state === "wrap_up" && code && setTimeout(finish, leftMs - DISPOSITION_LEAD_MS);
+    return () => void (timer && clearTimeout(timer));
+  }, [item?.state, code]);
+  if (!can("notes")) return null;
+  return (
+    <div class="composer">
+      <textarea
+        rows={2}
+        dir="auto"
+        maxLength={10_000}
+        aria-label={t("Internal note")}
+        placeholder={t("Internal note")}
+        value={text}
+        onInput={(event) => edit(event.currentTarget.value)}
+        onKeyDown={(event) =>
+          event.key === "Enter" && (event.ctrlKey || event.metaKey) && action.run(save)
+        }
+      />
+      <Failure error={action.error} />
+      <div class="row">
+        {item?.state === "wrap_up" && (
+          <span class="small muted num">{t("Wrap-up ends in {0}", duration(leftMs))}</span>
+        )}
+        <span class="push" />
+        {item && (
+          <Select
+            label={t("Outcome")}
+            options={{
+              "": t("No outcome"),
+              ...Object.fromEntries(dispositions.map((name) => [name, name])),
+            }}
+            value={code}
+            onChange={setCode}
+          />
+        )}
+        <Button
+          kind={isWrappingUp ? "" : "primary"}
+          disabled={!text.trim()}
+          onClick={() => action.run(save)}
+        >
+          {t("Save note")}
+        </Button>
+        {isWrappingUp && (
+          <Button kind="primary" icon="check" onClick={finish}>
+            {t("Done")}
+          </Button>
+        )}
+      </div>
+    </div>
+  );
+}
+
+export const ErasedNotice = () => (
+  <Callout tone="idle" icon="shield">
+    {t("The customer of this call was erased.")}
+  </Callout>
+);

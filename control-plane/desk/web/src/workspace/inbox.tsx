@@ -1,0 +1,137 @@
+// The left pane: the agent's status, own calls, waiting callers and figures.
+import { Button, type Children, Icon, Select, Status } from "ui";
+import { ONCE, SLOW } from "ui/query";
+import { useStore } from "ui/router";
+import type { Agent } from "voxmesh";
+import { me, useQuery, useSettings } from "../api";
+import { callerName, duration, languageName, percent, seconds, timeZone } from "../format";
+import { t } from "../language";
+import { dialog, Field, FormDialog, useNow } from "../page";
+import { command, contactOf, stateOf, statusOf, useAgent, type Waiting, waiting } from "../phone";
+
+function StatusMenu({ agent }: { agent?: Agent }) {
+  const reasons = useSettings()?.away_reasons ?? [];
+  const state = agent?.state ?? { status: "offline", reason: null };
+  const value = state.status === "away" ? `away ${state.reason ?? ""}` : state.status;
+  const options = {
+    available: t("Available"),
+    ...Object.fromEntries(
+      (reasons.length ? reasons : [""]).map((reason) => [`away ${reason}`, reason || t("Away")]),
+    ),
+    offline: t("Offline"),
+    [value]: statusOf(state).word,
+  };
+  const choose = (choice: string) => {
+    const isPlain = choice === "available" || choice === "offline";
+    if (agent)
+      command(
+        isPlain ? agent.setStatus(choice) : agent.setStatus("away", choice.slice("away ".length)),
+      );
+  };
+  return (
+    <span class={`status menu push ${statusOf(state).tone}`}>
+      <Select label={t("Status")} options={options} value={value} onChange={choose} />
+    </span>
+  );
+}
+
+const Dial = ({ agent }: { agent: Agent }) => (
+  <FormDialog
+    title={t("Call a number")}
+    submit={t("Call")}
+    onSubmit={async ({ text }) => agent.phone?.dial(text("number").replace(/[^+\d]/g, ""))}
+  >
+    <Field label={t("Number")} name="number" type="tel" hint="+4930123456" required />
+  </FormDialog>
+);
+
+const Row = (props: { name: string; time: string; isCurrent?: boolean; children: Children }) => (
+  <li class="item" aria-current={props.isCurrent || undefined}>
+    <span class="avatar">
+      <Icon name="phone" />
+    </span>
+    <div>
+      <div class="row">
+        <b class="truncate">
+          <bdi>{props.name}</bdi>
+        </b>
+        <span class="push small muted num">{props.time}</span>
+      </div>
+      <div class="row small secondary">{props.children}</div>
+    </div>
+  </li>
+);
+
+export function Inbox() {
+  const agent = useAgent();
+  const items = agent?.state?.items ?? [];
+  const queued = useStore(waiting).filter(
+    ({ ticket }) => !items.some((item) => item.ticket === ticket),
+  );
+  const ids = [...items, ...queued]
+    .flatMap((ticket) => contactOf(ticket) ?? [])
+    .sort()
+    .join();
+  const names = useQuery("GET /v1/contact-names", ids ? { ids } : null, ONCE).data?.items;
+  const queues = useQuery("GET /v1/centre", {}, 6 * SLOW).data?.queues;
+  const figures = useQuery("GET /v1/me/figures", { time_zone: timeZone }, 3 * SLOW).data;
+  const nameOf = (ticket: Waiting) =>
+    names?.find(({ id }) => id === contactOf(ticket))?.name || callerName(ticket.from);
+  const local = useNow();
+  const now = agent?.now() ?? local;
+  const isLate = ({ queue, entered_at }: Waiting) =>
+    now - entered_at > 1000 * (queues?.find(({ name }) => name === queue)?.target_s ?? Infinity);
+  return (
+    <section class="pane inbox" aria-label={t("Inbox")}>
+      <header class="topbar">
+        <h2>{t("Inbox")}</h2>
+        <StatusMenu agent={agent} />
+        {agent && !!me.value?.user?.rights.dial.length && (
+          <Button
+            kind="square"
+            icon="plus"
+            label={t("Call a number")}
+            onClick={() => dialog.set(<Dial agent={agent} />)}
+          />
+        )}
+      </header>
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls */}
+      <div class="scroll" tabIndex={0}>
+        <h3 class="label">{t("Assigned to you")}</h3>
+        {items.length === 0 && <p class="none muted">{t("Nothing at the moment")}</p>}
+        <ul>
+          {items.map((item) => (
+            <Row key={item.ticket} name={nameOf(item)} time={duration(now - item.since)} isCurrent>
+              <Status {...stateOf(item)} />
+              {item.queue}
+            </Row>
+          ))}
+        </ul>
+        <h3 class="label">{t("Waiting in your queues")}</h3>
+        {queued.length === 0 && <p class="none muted">{t("Nobody is waiting")}</p>}
+        <ul>
+          {queued.map((ticket) => (
+            <Row key={ticket.ticket} name={nameOf(ticket)} time={duration(now - ticket.entered_at)}>
+              {isLate(ticket) && <Status tone="danger" word={t("Over target")} />}
+              <span class="truncate">
+                {[ticket.queue, languageName(ticket.language)].filter(Boolean).join(" · ")}
+              </span>
+            </Row>
+          ))}
+        </ul>
+      </div>
+      <dl class="today">
+        {Object.entries({
+          [t("Handled today")]: figures?.answered,
+          [t("Handle time")]: seconds(figures?.handle_time_s),
+          [t("Service level")]: percent(figures?.service_level),
+        }).map(([name, value]) => (
+          <div key={name}>
+            <dt>{name}</dt>
+            <dd>{value ?? "–"}</dd>
+          </div>
+        ))}
+      </dl>
+    </section>
+  );
+}

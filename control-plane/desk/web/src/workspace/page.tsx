@@ -1,0 +1,93 @@
+// The workspace, and the page of one call, which has the same two panes.
+import { useRef } from "preact/hooks";
+import { Badge, Button, Empty } from "ui";
+import type { Item } from "voxmesh";
+import { callerName, contactName } from "../format";
+import { t } from "../language";
+import { Loaded, useTitle } from "../page";
+import { callIdOf, command, contactOf, stateOf, useAgent } from "../phone";
+import { CallFacts, CallLog, Composer, ErasedNotice, useCaller } from "./call";
+import { CustomerPane, useConnectors } from "./customer";
+import { Inbox } from "./inbox";
+
+export function Workspace() {
+  const agent = useAgent();
+  const item =
+    agent?.state?.items.find(({ state }) => state !== "wrap_up") ?? agent?.state?.items[0];
+  // The last answered call stays on the screen, so that its note can be finished.
+  const last = useRef<Item>(undefined);
+  if (item && item.state !== "offered") last.current = item;
+  const shown = item ?? last.current;
+  const id = shown && callIdOf(shown);
+  const { call, contact, contactId } = useCaller(id, shown && contactOf(shown));
+  const name = contact.data ? contactName(contact.data) : callerName(shown?.from);
+  const isAvailable = agent?.state?.status === "available";
+  useConnectors();
+  useTitle(item?.state === "offered" ? t("Ringing") : t("Workspace"));
+  return (
+    <>
+      <Inbox />
+      <main class="pane conversation" id="content" tabIndex={-1}>
+        <header class="topbar">
+          <h1 class="truncate">{shown ? t("Call from {0}", name) : t("Workspace")}</h1>
+          <span class="push" />
+          {shown && <Badge {...(item ? stateOf(item) : { tone: "idle", word: t("Ended") })} />}
+        </header>
+        {shown ? (
+          <>
+            <CallFacts call={call.data?.call} item={shown} />
+            <CallLog {...call.data} item={item} />
+            <Composer key={id} contactId={contactId} callId={id} agent={agent} item={item} />
+          </>
+        ) : (
+          <Empty
+            icon="phone"
+            title={isAvailable ? t("Waiting for a call") : t("You are not taking calls")}
+          >
+            <p>{t("A call appears here together with its customer.")}</p>
+            {agent && !isAvailable && (
+              <Button kind="primary large" onClick={() => command(agent.setStatus("available"))}>
+                {t("Start taking calls")}
+              </Button>
+            )}
+          </Empty>
+        )}
+      </main>
+      <CustomerPane
+        query={contactId || !call.error ? contact : { ...contact, error: call.error }}
+        isExpected={Boolean(shown)}
+      />
+    </>
+  );
+}
+
+export function CallPage({ id }: { id: string }) {
+  const { call, contact, contactId } = useCaller(id);
+  useTitle(t("Call"));
+  return (
+    <>
+      <main class="pane conversation double" id="content" tabIndex={-1}>
+        <header class="topbar">
+          <h1 class="truncate">
+            {contact.data ? t("Call with {0}", contactName(contact.data)) : t("Call")}
+          </h1>
+          <span class="push mono muted">{call.data && id}</span>
+        </header>
+        <Loaded query={call}>
+          {(data) => (
+            <>
+              <CallFacts call={data.call} />
+              <CallLog {...data} />
+              {contactId ? (
+                <Composer key={id} contactId={contactId} callId={id} />
+              ) : (
+                <ErasedNotice />
+              )}
+            </>
+          )}
+        </Loaded>
+      </main>
+      <CustomerPane query={contact} isExpected={Boolean(contactId)} />
+    </>
+  );
+}

@@ -1,0 +1,93 @@
+//! Answers a client's questions about the centre's settings and about waiting tickets.
+
+use proto::centre::LANGUAGE_PREFIX;
+use serde_json::{Map, Value, json};
+
+use super::Router;
+use super::protocol::Error;
+use super::sockets::Client;
+use crate::centre::Ticket;
+
+const LISTED_MAX: usize = 20;
+/// Tickets that one question looks at, however many of them are for other agents.
+const SCANNED_MAX: usize = 500;
+
+impl Router {
+    pub(super) fn describe_centre(&mut self, client: &Client) -> Result<(), Error> {
+        client.check_token(self.clock)?;
+        let centre = &self.rules.centre;
+        let queues = self.rules.queues.iter().map(|(name, rules)| {
+            let queue = &rules.config;
+            let calendar = Some(&queue.calendar).filter(|name| !name.is_empty());
+            json!({
+                "name": name, "open": rules.is_open, "calendar": calendar,
+                "target_s": queue.target_seconds(), "wrap_s": queue.wrap_seconds(),
+            })
+        });
+        let calendars = centre.calendars.iter().map(|(name, calendar)| {
+            let except =
+                calendar.except.iter().map(|one| json!({"days": one.days, "hours": one.hours}));
+            let calendar = json!({
+                "time_zone": calendar.time_zone, "hours": calendar.hours,
+                "except": Value::from_iter(except), "hijri_starts": calendar.hijri_starts,
+            });
+            (name.clone(), calendar)
+        });
+        let message = json!({
+            "type": "centre", "tenant": centre.tenant, "regions": centre.regions,
+            "skills": centre.skills, "queues": Value::from_iter(queues),
+            "calendars": Map::from_iter(calendars),
+        });
+        self.send_text(client.socket, message.to_string());
+        Ok(())
+    }
+
+    /// Sends the first tickets that wait in the queues for which an agent has the skills.
+    pub(super) fn list_waiting(&mut self, client: &Client) -> Result<(), Error> {
+        client.check_token(self.clock)?;
+        let slot = self.roster.find(&client.name).ok_or(Error::NotFound("no such agent"))?;
+        let has = |skill: &str| client.claims.skills.get(skill).is_some_and(|level| *level > 0);
+        let mut lines = Vec::new();
+        for (id, line) in &self.tickets.lines {
+            let queue = self.rules.queues.get(&id.queue);
+            lines.extend(
+                queue.filter(|queue| queue.skilled.contains(slot)).map(|queue| (queue, line)),
+            );
+        }
+        let mut found = Vec::new();
+        for (queue, line) in &lines {
+            let any_language = queue
+                .steps
+                .iter()
+                .any(|step| step.config.any_language && step.skilled.contains(slot));
+            let fits = |ticket: &Ticket| match &ticket.agent {
+                Some(agent) => *agent == *client.name,
+                None => {
+                    let speaks = |language: &String| has(&format!("{LANGUAGE_PREFIX}{language}"));
+                    ticket.require.iter().all(|skill| has(skill))
+                        && (any_language || ticket.language.as_ref().is_none_or(speaks))
+                }
+            };
+            let waiters = line.waiters.iter().take(SCANNED_MAX.div_ceil(lines.len()));
+            for waiter in waiters.filter(|waiter| !waiter.is_offered) {
+                let entry = self.tickets.get(&waiter.place.id).filter(|entry| fits(&entry.ticket));
+                let place = waiter.place.clone().ahead_by(queue.config.priority_s);
+                found.extend(entry.map(|entry| (place, &entry.ticket)));
+            }
+        }
+        found.sort_by(|left, right| left.0.cmp(&right.0));
+        let tickets = found.iter().take(LISTED_MAX).map(|(_, ticket)| {
+            json!({
+                "ticket": ticket.id, "queue": ticket.queue, "channel": ticket.channel,
+                "entered_at": ticket.entered_at, "language": ticket.language, "data": ticket.data,
+                "from": ticket.call.as_ref().map(|call| call.shown_from(client.claims.mask)),
+            })
+        });
+        let message = json!({
+            "type": "waiting", "now": self.clock.unix_ms, "more": found.len() > LISTED_MAX,
+            "tickets": Value::from_iter(tickets),
+        });
+        self.send_text(client.socket, message.to_string());
+        Ok(())
+    }
+}

@@ -1,0 +1,64 @@
+// Pages are paths, and their filters are query parameters.
+import { useLayoutEffect, useState } from "preact/hooks";
+import { visible } from "./text";
+
+/** A value outside the component tree. Components that `use` it follow its changes. */
+export class Store<T> {
+  readonly listeners = new Set<() => void>();
+  constructor(public value: T) {}
+
+  set(value: T) {
+    this.value = value;
+    for (const listener of this.listeners) listener();
+  }
+}
+
+export function useStore<T>(store: Store<T>): T {
+  const [, setVersion] = useState(0);
+  useLayoutEffect(() => {
+    const listener = () => setVersion((version) => version + 1);
+    store.listeners.add(listener);
+    return () => void store.listeners.delete(listener);
+  }, [store]);
+  return store.value;
+}
+
+export const address = new Store(new URL(location.href));
+
+const readAddress = () => address.set(new URL(location.href));
+
+export function navigate(href: string) {
+  history.pushState(null, "", href);
+  readAddress();
+}
+
+/** Builds a path in which every interpolated value is one encoded component. */
+export function url(parts: TemplateStringsArray, ...values: string[]): string {
+  return String.raw({ raw: parts }, ...values.map(encodeURIComponent));
+}
+
+/** Returns a filter of the page and its setter. */
+export function useParam(name: string, fallback = ""): [string, (value: string) => void] {
+  const set = (value: string) => {
+    const next = new URL(location.href);
+    if (value === fallback) next.searchParams.delete(name);
+    else next.searchParams.set(name, value);
+    history.replaceState(null, "", next);
+    readAddress();
+  };
+  return [visible(useStore(address).searchParams.get(name) ?? fallback), set];
+}
+
+/** Follows links to pages without a reload. `before` sees each link first. */
+export function followLinks(before?: (link: HTMLAnchorElement, href: string) => void) {
+  addEventListener("popstate", readAddress);
+  addEventListener("click", (event) => {
+    const link = (event.target as Element).closest("a");
+    const href = link?.getAttribute("href");
+    if (!link || !href || !/^\/(?!auth\/|v1\/)/.test(href)) return;
+    if (event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
+    event.preventDefault();
+    before?.(link, href);
+    navigate(href);
+  });
+}

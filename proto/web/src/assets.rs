@@ -1,0 +1,56 @@
+//! Static files with compression and etags.
+
+use std::io::Write as _;
+
+use anyhow::Result;
+use axum::http::header::{
+    ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, IF_NONE_MATCH, VARY,
+};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::{MethodRouter, get};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use sha2::{Digest as _, Sha256};
+
+pub fn route(content_type: &'static str, content: Bytes) -> Result<MethodRouter> {
+    let mut gzip = GzEncoder::new(Vec::new(), Compression::default());
+    gzip.write_all(&content)?;
+    // Weak, because both encodings have it.
+    let etag = format!("W/\"{}\"", URL_SAFE_NO_PAD.encode(Sha256::digest(&content)));
+    let asset = Asset { content_type, gzipped: gzip.finish()?.into(), content, etag };
+    Ok(get(async move |headers: HeaderMap| asset.respond(&headers)))
+}
+
+#[derive(Clone)]
+struct Asset {
+    content_type: &'static str,
+    content: Bytes,
+    gzipped: Bytes,
+    etag: String,
+}
+
+impl Asset {
+    fn respond(&self, request: &HeaderMap) -> Response {
+        let lists = |name, item: &str| {
+            let list = request.get(name).and_then(|value| value.to_str().ok());
+            list.unwrap_or_default().split(',').any(|one| one.trim() == item)
+        };
+        let headers = [
+            (CACHE_CONTROL, "no-cache"),
+            (CONTENT_TYPE, self.content_type),
+            (ETAG, self.etag.as_str()),
+            (VARY, "Accept-Encoding"),
+        ];
+        if lists(IF_NONE_MATCH, &self.etag) {
+            (StatusCode::NOT_MODIFIED, headers).into_response()
+        } else if lists(ACCEPT_ENCODING, "gzip") {
+            (headers, [(CONTENT_ENCODING, "gzip")], self.gzipped.clone()).into_response()
+        } else {
+            (headers, self.content.clone()).into_response()
+        }
+    }
+}

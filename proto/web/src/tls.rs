@@ -1,0 +1,70 @@
+//! The certificate of an HTTPS server, which can be replaced while it runs.
+
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use anyhow::{Context as _, Result, ensure};
+use mesh_host::text;
+use rustls::ServerConfig;
+use rustls::crypto::aws_lc_rs::default_provider;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use serde::Deserialize;
+use tokio_rustls::TlsAcceptor;
+
+/// The table `[tls]`.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Tls {
+    pub cert: PathBuf,
+    pub key: PathBuf,
+}
+
+impl Tls {
+    fn read(&self) -> Result<Arc<CertifiedKey>> {
+        let pem = text::read(&self.cert)
+            .with_context(|| format!("tls.cert: {} cannot be read", self.cert.display()))?;
+        let chain = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect::<Vec<_>>();
+        ensure!(!chain.is_empty(), "tls.cert: {} holds no PEM certificate", self.cert.display());
+        let pem = text::read(&self.key)
+            .with_context(|| format!("tls.key: {} cannot be read", self.key.display()))?;
+        let key = PrivateKeyDer::from_pem_slice(pem.as_bytes()).ok();
+        let key =
+            key.with_context(|| format!("tls.key: {} holds no PEM key", self.key.display()))?;
+        let pair = CertifiedKey::from_der(chain, key, &default_provider());
+        Ok(Arc::new(pair.context("tls.key does not belong to tls.cert")?))
+    }
+}
+
+/// The certificate that new connections get.
+#[derive(Debug)]
+pub struct WebCertificate {
+    files: Tls,
+    current: Mutex<Arc<CertifiedKey>>,
+}
+
+impl WebCertificate {
+    pub fn load(files: Tls) -> Result<Arc<Self>> {
+        Ok(Arc::new(Self { current: Mutex::new(files.read()?), files }))
+    }
+
+    pub fn reload(&self) -> Result<()> {
+        let pair = self.files.read()?;
+        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = pair;
+        Ok(())
+    }
+
+    pub fn acceptor(self: Arc<Self>) -> Result<TlsAcceptor> {
+        let builder = ServerConfig::builder_with_provider(Arc::new(default_provider()));
+        let builder = builder.with_safe_default_protocol_versions()?.with_no_client_auth();
+        Ok(Arc::new(builder.with_cert_resolver(self)).into())
+    }
+}
+
+impl ResolvesServerCert for WebCertificate {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        Some(self.current.lock().unwrap_or_else(PoisonError::into_inner).clone())
+    }
+}
