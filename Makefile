@@ -14,9 +14,9 @@ CARGO ?= cargo
 CARGO_TARGET_DIR ?= target
 SUDO ?= $(if $(DESTDIR)$(filter 0,$(shell id -u)),,sudo)
 
-programs = control-plane pop-node meshctl
+programs = control-plane pop-node meshctl desk
 units = control-plane.service control-signer.service pop-node.service pop-announce.service \
-  voxmesh-gateway.service
+  voxmesh-gateway.service voxmesh-desk.service
 examples = control-plane.toml control-user.conf pop-node.toml app-node.toml gateway.toml \
   overlay-qos.nft prometheus.yml alerts.yml grafana/*.json
 from = $(or $(FROM),$(CARGO_TARGET_DIR)/dist)
@@ -25,7 +25,7 @@ to = $(DESTDIR)$(PREFIX)
 .PHONY: all deb image install
 
 all:
-	$(CARGO) build --locked --profile dist -p control-plane -p meshctl -p pop-node
+	$(CARGO) build --locked --profile dist -p control-plane -p meshctl -p pop-node -p desk
 
 deb: $(if $(FROM),,all)
 	deploy/debian/build "$(from)" "$(CARGO_TARGET_DIR)/deb"
@@ -45,6 +45,7 @@ ifdef DESTDIR
 else
 	$(SUDO) systemd-sysusers "$(to)/lib/sysusers.d/voxmesh.conf"
 	test -d /var/lib/voxmesh || $(SUDO) install -d -o voxmesh -g voxmesh /var/lib/voxmesh
+	test -d /var/lib/voxmesh-desk || $(SUDO) install -d -m 750 -o voxmesh-desk -g voxmesh-desk /var/lib/voxmesh-desk
 	test ! -d /run/systemd/system || $(SUDO) systemctl daemon-reload
 	@for unit in $(units:%=/etc/systemd/system/%); do test ! -f $$unit || \
 	  echo "note: $$unit hides the installed unit: remove it, then systemctl reenable $${unit##*/}"; done

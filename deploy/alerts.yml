@@ -273,3 +273,20 @@ groups:
         annotations:
           summary: "{{ $value }} phone accounts cannot log in at {{ $labels.pop }}"
           runbook: docs/guides/troubleshooting.md#voxmeshloginsfailing
+
+  - name: voxmesh-desk
+    rules:
+      - alert: VoxmeshDeskDatabaseDown
+        expr: desk_database_up == 0
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "desk at {{ $labels.instance }} cannot write to its database"
+          runbook: docs/guides/troubleshooting.md#voxmeshdeskdatabasedown
+
+      - alert: VoxmeshDeskJobsFailed
+        expr: desk_jobs{state="failed"} > 0
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} jobs of desk have failed for good"
+          runbook: docs/guides/troubleshooting.md#voxmeshdeskjobsfailed

@@ -1,4 +1,4 @@
-# A mesh on one machine, for trying Voxmesh: three control nodes, two POPs and the console.
+# A mesh on one machine, for trying Voxmesh: three control nodes, two POPs, the console and the workspace.
 # See docs/guides/containers.md.
 name: voxmesh
 
@@ -48,7 +48,7 @@ services:
     <<: *container
     profiles: [tools]
     entrypoint: [meshctl]
-    volumes: ["operator:/var/lib/voxmesh"]
+    volumes: ["operator:/var/lib/voxmesh", "desk:/var/lib/voxmesh-desk:ro"]
 
   setup-control-1:
     <<: *setup
@@ -117,6 +117,16 @@ services:
     volumes: ["gateway:/var/lib/voxmesh"]
     ports: ["127.0.0.1:8443:8443"]
 
+  # It needs `desk init` first.
+  desk:
+    <<: *node
+    profiles: [desk]
+    entrypoint: [desk]
+    command: [serve]
+    networks: { default: { ipv4_address: 10.83.0.41 } }
+    volumes: ["desk:/var/lib/voxmesh-desk"]
+    ports: ["127.0.0.1:8445:8445"]
+
 networks:
   default:
     ipam:
@@ -132,3 +142,4 @@ volumes:
   fra1:
   ams1:
   gateway:
+  desk:

@@ -32,6 +32,11 @@ scrape_configs:
   #   static_configs:
   #     - targets: ["10.0.0.1:9191"]
 
+  # desk serves its metrics at `admin` of desk.toml.
+  # - job_name: voxmesh-desk
+  #   static_configs:
+  #     - targets: ["10.0.0.21:9445"]
+
   - job_name: voxmesh-control
     static_configs:
       - targets: ["10.0.0.11:9090"]

@@ -20,6 +20,16 @@ gateway:
   resources: {}
   serviceType: ClusterIP
 
+# The agents' workspace. Leave secret empty to install none.
+desk:
+  # A Secret with desk.toml and the files that it names.
+  secret: ""
+  # A Secret with the AWS_* variables of a bucket. Without it, the files are on a volume.
+  bucketSecret: ""
+  replicas: 1
+  resources: {}
+  serviceType: ClusterIP
+
 # The highest [limits] drain_seconds of the POPs. Kubernetes waits 10 s longer before it kills a pod.
 drainSeconds: 10
 

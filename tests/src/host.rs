@@ -19,7 +19,7 @@ mkdir run/etc run/overlay run/built run/programs run/operator run/operator/deplo
 mount --bind -o ro "$1/deploy" run/operator/deploy
 cp "$1/Makefile" run/operator
 # Each host installs scripts that become the programs: copies would be gigabytes in one test run.
-for name in control-plane pop-node meshctl; do
+for name in control-plane pop-node meshctl desk; do
   case $(stat -Lc %a "$2/$name") in
     *[57]) : > run/built/$name; mount --bind -o ro "$2/$name" run/built/$name;;
     *) install "$2/$name" run/built;;

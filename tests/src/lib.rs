@@ -2,6 +2,7 @@
 //!
 //! - [`bench`]: benchmarks, run by `tests/bench`.
 //! - [`console`]: the console in Chromium.
+//! - [`desk`]: desk with a mesh, PostgreSQL and Tryton.
 //! - [`host`]: a machine to install on, made of namespaces.
 //! - [`linear`]: judges recorded histories of clients and watchers.
 //! - [`peers`]: sipp, baresip, Kamailio and Asterisk as children of ours, and PESQ.
@@ -14,6 +15,7 @@
 pub mod bench;
 pub mod console;
 pub mod container;
+pub mod desk;
 pub mod host;
 pub mod linear;
 pub mod peers;

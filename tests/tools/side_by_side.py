@@ -33,7 +33,7 @@ STAGES = {
 # Each test of these starts processes or computes for long, and gets a process of its own.
 SPLIT = {"nodes", "shell"}.union(*STAGES.values())
 # The programs of "unit" that start peers, such as NATS, an S3 server or promtool.
-NEED_PEERS = {"nodes", "shell"}
+NEED_PEERS = {"nodes", "shell", "desk"}
 # Tests in a module of this name read files from outside the repository.
 CONFORMANCE = "conformance::"
 # More failures than these in one stage are not the machine's doing.

@@ -3,6 +3,7 @@
 
 mod busy;
 mod console;
+mod desk;
 mod next;
 mod plan;
 mod sandbox;
@@ -51,7 +52,7 @@ pub struct Options {
     /// Keep configurations, certificates, data and logs in this (new or empty) directory
     #[arg(long, value_name = "DIR")]
     pub keep_dir: Option<PathBuf>,
-    /// Directory of control-plane, pop-node and meshctl [default: beside this program]
+    /// Directory of control-plane, pop-node, meshctl and desk [default: beside this program]
     #[arg(long, value_name = "DIR")]
     pub bin_dir: Option<PathBuf>,
 }
@@ -173,7 +174,8 @@ async fn run_sandbox(options: &Options, screen: &mut Screen) -> Result<()> {
     screen
         .line("Voxmesh demo: starting three regions (eu, us, ap) as processes on this machine.\n");
     let mut sandbox = Sandbox::start(topology).await?;
-    let hints = [next::take_a_call(&sandbox.link()?), next::call_in(&sandbox.mesh).join("\n")];
+    let workspace = next::take_a_call(&sandbox.desk.link().await?, &sandbox.link()?);
+    let hints = [workspace, next::call_in(&sandbox.mesh).join("\n"), next::log_in_again(&sandbox)];
     let mut input = input_lines(options.stay);
     let reader = async |console: &mut Console| {
         screen.line(&next::open_the_console(&console.link().await?, options.calls));

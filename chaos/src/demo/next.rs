@@ -2,8 +2,9 @@
 
 use pop_media::codec::Codec;
 
-use super::plan;
+use super::{Sandbox, plan};
 use crate::lab::Mesh;
+use crate::lab::desk::ADMINISTRATOR;
 
 pub(super) const KEYS: &str = "\n\
     Press Enter for a new link to the console. Type r and Enter to watch a scripted loss of a\n\
@@ -62,16 +63,23 @@ pub(super) fn call_in(mesh: &Mesh) -> Vec<String> {
 }
 
 /// How to become an agent.
-pub(super) fn take_a_call(link: &str) -> String {
+pub(super) fn take_a_call(link: &str, example: &str) -> String {
     format!(
-        "A caller is waiting in a queue, and another comes after each call. Open this link on this\n\
-         machine, choose Available, and answer. Reload the page during the call: it comes back.\n\n\
+        "A caller is waiting in a queue, and another comes after each call. Open the workspace on this\n\
+         machine, start taking calls, and answer. Reload the page during the call: it comes back.\n\n\
          {link}\n\n\
+         For developers, the example page of the browser library takes the same calls:\n\n\
+         {example}\n\n\
          The audio stays on loopback. Firefox sends none there until you set\n\
          media.peerconnection.ice.loopback to true in about:config, and let it remember the\n\
          microphone permission. Chromium needs no setting, except on a machine without any\n\
          network: there, start it with --allow-loopback-in-peer-connection.\n"
     )
+}
+
+pub(super) fn log_in_again(sandbox: &Sandbox) -> String {
+    let (programs, dir) = (sandbox.mesh.bin_dir().display(), sandbox.desk.dir.display());
+    format!("    {programs}/desk --config {dir}/desk.toml link {ADMINISTRATOR}")
 }
 
 fn meshctl(mesh: &Mesh) -> String {

@@ -1,4 +1,4 @@
-//! The demo's mesh: running calls, the console, a queue for the reader and numbers for softphones.
+//! The demo's mesh: running calls, the console, the workspace with a queue, and numbers for softphones.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,10 +11,12 @@ use serde_json::json;
 use tokio::time::MissedTickBehavior;
 
 use super::console::Console;
+use super::desk;
 use super::plan::{self, POOL, TENANT};
 use crate::drill;
 use crate::endpoint::{Agent, Config, Dial};
 use crate::lab::browsers::Tenant;
+use crate::lab::desk::Desk;
 use crate::lab::{Apps, Mesh, SIP_PORT, Site, Topology};
 use crate::live::{Callers, Carrier, Host, Socket};
 use crate::speech::Voice;
@@ -22,14 +24,13 @@ use crate::speech::Voice;
 const TICK: Duration = Duration::from_millis(500);
 /// The port of the queue's callers, at the address of the first carrier.
 const QUEUE_CALLER_PORT: u16 = 5_070;
-/// It has no prompt, so it works without espeak-ng.
-const QUEUE_MENU: &str = "languages = ['en']\n[steps.start]\nqueue = 'support'";
 
 #[derive(Debug)]
 pub struct Sandbox {
     // Dropped in this order: the endpoints go before the mesh they call through.
     carriers: Vec<Agent>,
     queue: QueueCallers,
+    pub desk: Desk,
     pub mesh: Mesh,
     /// The owner of the queue.
     pub tenant: Tenant,
@@ -87,8 +88,8 @@ impl Sandbox {
         let config = Config::new(SocketAddr::new(first.carrier, QUEUE_CALLER_PORT));
         let queue = QueueCallers { agent: Agent::start(config)?, pop: first.sip, placed: 0 };
         provision(&mesh).await?;
-        let tenant = provision_queue(&mesh).await?;
-        Ok(Self { carriers, queue, mesh, tenant, topology })
+        let (desk, tenant) = desk::start(&mesh).await?;
+        Ok(Self { carriers, queue, desk, mesh, tenant, topology })
     }
 
     /// Returns the link that opens the example page as an agent.
@@ -96,8 +97,7 @@ impl Sandbox {
         let claims = json!({"role": "agent", "skills": {"lang.en": 1}});
         let token = self.tenant.token("you", &claims)?;
         let page = self.mesh.apps().first().context("no application node")?.page_url();
-        let mut sites: Vec<&Site> = self.mesh.sites().iter().collect();
-        sites.sort_by_key(|site| site.id != Self::AGENT_POP);
+        let sites = desk::agent_pops(&self.mesh);
         let pops = sites.iter().map(|site| format!("&pop={}", site.ws_url()));
         let nodes = self.mesh.apps().iter().map(|app| format!("&centre={}", app.centre_url()));
         Ok(format!("{page}#token={token}{}", pops.chain(nodes).collect::<String>()))
@@ -148,7 +148,7 @@ impl Sandbox {
     pub(super) async fn close(self) -> Result<()> {
         self.carriers.iter().chain([&self.queue.agent]).for_each(Agent::hang_up_all);
         tokio::time::sleep(Duration::from_millis(200)).await;
-        drop((self.carriers, self.queue));
+        drop((self.carriers, self.queue, self.desk));
         let mut mesh = self.mesh;
         tokio::task::spawn_blocking(move || mesh.stop_all(Duration::from_secs(3)))
             .await
@@ -206,14 +206,4 @@ async fn provision(mesh: &Mesh) -> Result<()> {
         }
     }
     mesh.in_view(revision, Duration::from_secs(10)).await
-}
-
-async fn provision_queue(mesh: &Mesh) -> Result<Tenant> {
-    let tenant = Tenant::create(mesh, "acme", &[]).await?;
-    tenant.put_centre(mesh, "[queues.support]").await?;
-    tenant.put_menu(mesh, "hotline", QUEUE_MENU).await?;
-    let to_menu = vec![RouteCandidate::new("app/hotline", 0, 1)];
-    mesh.client().allocate(&tenant.name, Which::E164(plan::QUEUE_NUMBER.into()), to_menu).await?;
-    mesh.settled().await?;
-    Ok(tenant)
 }

@@ -1,4 +1,4 @@
-//! An HTTP/1.1 client for a node's admin port.
+//! An HTTP/1.1 client for a node's admin port and other plain HTTP.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -14,28 +14,38 @@ const ANSWER_BYTES_MAX: u64 = 16 << 20;
 
 /// GETs a path; the body of a 200, else an error.
 pub async fn get(address: SocketAddr, path: &str) -> Result<String> {
-    let answer = timeout(REQUEST_TIMEOUT, exchange(address, path))
-        .await
-        .with_context(|| format!("http://{address}{path} does not answer"))??;
-    let (head, body) = answer.split_once("\r\n\r\n").context("an HTTP response without headers")?;
-    let status = head.split_whitespace().nth(1).unwrap_or("nothing");
-    if status != "200" {
+    let answer = timeout(REQUEST_TIMEOUT, request(address, &format!("GET {path}"), "", "")).await;
+    let (status, body) =
+        answer.with_context(|| format!("http://{address}{path} does not answer"))??;
+    if status != 200 {
         bail!("http://{address}{path} answered {status}: {}", body.trim());
     }
-    if head.to_ascii_lowercase().contains("transfer-encoding: chunked") {
-        return unchunk(body);
-    }
-    Ok(body.to_owned())
+    Ok(body)
 }
 
-async fn exchange(address: SocketAddr, path: &str) -> Result<String> {
+/// Returns the status and the body. `line` is like `POST /path`, and each of `headers` ends in CRLF.
+pub async fn request(
+    address: SocketAddr,
+    line: &str,
+    headers: &str,
+    body: &str,
+) -> Result<(u16, String)> {
+    let path = line.split_once(' ').unwrap_or_default().1;
     let stream = TcpStream::connect(address).await;
     let mut stream = stream.with_context(|| format!("http://{address}{path} does not answer"))?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
+    let length = body.len();
+    let request = format!(
+        "{line} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n{headers}Content-Length: {length}\r\n\r\n{body}"
+    );
     stream.write_all(request.as_bytes()).await?;
     let mut answer = Vec::new();
     stream.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await?;
-    Ok(String::from_utf8_lossy(&answer).into_owned())
+    let answer = String::from_utf8_lossy(&answer);
+    let (head, body) = answer.split_once("\r\n\r\n").context("an HTTP response without headers")?;
+    let status = head.split_whitespace().nth(1).and_then(|status| status.parse().ok());
+    let is_chunked = head.to_ascii_lowercase().contains("transfer-encoding: chunked");
+    let body = if is_chunked { unchunk(body)? } else { body.to_owned() };
+    Ok((status.context("an HTTP response without a status")?, body))
 }
 
 /// RFC 9112 §7.1, without trailers.

@@ -76,8 +76,13 @@ impl Tenant {
         let trunks = [&[trunk.as_str()], other_trunks].concat().join(",");
         mesh.meshctl(&["tenants", "put", name, "--trunks", &trunks]).await?;
         mesh.settled().await?;
+        Self::open(name, key_file)
+    }
+
+    /// Describes a tenant that exists.
+    pub fn open(name: &str, key_file: PathBuf) -> Result<Self> {
         let key = SigningKey::from_pem(&std::fs::read_to_string(&key_file)?)?;
-        Ok(Self { name: name.to_owned(), trunk, key_file, key })
+        Ok(Self { name: name.to_owned(), trunk: format!("{name}-web"), key_file, key })
     }
 
     /// Stores the tenant's centre from TOML that has everything but `trunk`.

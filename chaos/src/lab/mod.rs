@@ -9,6 +9,7 @@ pub mod admin;
 mod apps;
 pub mod browsers;
 pub mod config;
+pub mod desk;
 mod directory;
 pub mod host_fault;
 pub mod pki;

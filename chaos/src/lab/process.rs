@@ -196,7 +196,7 @@ fn note(change: impl FnOnce(&mut BTreeSet<i32>) -> bool) {
 pub fn check_executable(path: &Path) -> Result<()> {
     File::open(path).map(|_| ()).with_context(|| {
         format!(
-            "{} does not exist: build it first (cargo build --release -p control-plane -p meshctl -p pop-node)",
+            "{} does not exist: build it first (cargo build --release -p control-plane -p meshctl -p pop-node -p desk)",
             path.display()
         )
     })

@@ -46,6 +46,7 @@ CREATE TABLE contact (
   id TEXT PRIMARY KEY,
   data_key TEXT NOT NULL, -- sealed with the master key of its class
   profile TEXT NOT NULL, -- sealed with the data key
+  former_phones TEXT, -- sealed with the data key
   is_minor BIGINT NOT NULL,
   legal_hold BIGINT NOT NULL DEFAULT 0,
   merged_into TEXT,

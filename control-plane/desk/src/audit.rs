@@ -1,6 +1,6 @@
 //! The audit log. Rows name contacts only by id, and are chained by SHA-256 a few seconds after their commit.
 //!
-//! The head of the chain is sealed with the master key, so nobody without it can rewrite or shorten the chain.
+//! The head of the chain is sealed with the master key. A copy in the files shows a database that was set back.
 
 use std::io::Write;
 
@@ -15,6 +15,8 @@ use crate::store::{Db, args};
 use crate::{Desk, new_id, now};
 
 const HEAD: &str = "audit_head";
+const COPY_FOLDER: &str = "audit";
+pub(crate) const COPY: &str = "audit/head";
 const BATCH: i64 = 1_000;
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -63,13 +65,42 @@ pub(crate) async fn add(db: &mut Db, actor: &str, action: &str, subject: &str) -
     db.run(sql, args![new_id(), now(), actor, action, subject]).await.map(drop)
 }
 
+/// Checks that the chain still has the row that the copy of its head names.
+async fn check_copy(desk: &Desk) -> Result<()> {
+    if desk.files.paths(COPY_FOLDER).await?.is_empty() {
+        return Ok(());
+    }
+    let copy: Head = desk.keys.master.open(HEAD, str::from_utf8(&desk.files.get(COPY).await?)?)?;
+    let sql = "SELECT hash FROM audit WHERE seq = $1";
+    let hash: Option<String> = desk.store.read().await?.one(sql, args![copy.seq]).await?;
+    ensure!(
+        hash == Some(copy.hash),
+        "the audit log was rewritten or shortened at or before row {}; if you have restored the database, delete {COPY} in {}",
+        copy.seq,
+        desk.files
+    );
+    Ok(())
+}
+
+async fn save_copy(desk: &Desk, head: &Head) -> Result<()> {
+    check_copy(desk).await?;
+    desk.files.put(COPY, desk.keys.master.seal(HEAD, head)?.into_bytes()).await
+}
+
 pub(crate) async fn chain(desk: &Desk) -> Result<()> {
+    let mut newest = None;
     loop {
         let mut db = desk.store.write().await?;
         db.lock(HEAD).await?;
         let sql = "SELECT * FROM audit WHERE seq IS NULL ORDER BY id LIMIT $1";
         let rows: Vec<AuditRow> = db.all(sql, args![BATCH]).await?;
         if rows.is_empty() {
+            drop(db);
+            if let Some(head) = newest
+                && let Err(error) = save_copy(desk, &head).await
+            {
+                tracing::warn!("{error:#}");
+            }
             return Ok(());
         }
         let mut head = Head::read(desk, &mut db).await?;
@@ -83,6 +114,7 @@ pub(crate) async fn chain(desk: &Desk) -> Result<()> {
         }
         db.set_meta(HEAD, &desk.keys.master.seal(HEAD, &head)?).await?;
         db.commit().await?;
+        newest = Some(head);
     }
 }
 
@@ -125,6 +157,7 @@ pub(crate) async fn verify(
             sealed_head.seq
         );
     }
+    check_copy(desk).await?;
     Ok(head.seq)
 }
 

@@ -188,6 +188,7 @@ pub(crate) async fn restore(
     db.run("DELETE FROM credential WHERE kind <> 'token'", args![]).await?;
     audit::add(&mut db, "command", "restore", "").await?;
     db.commit().await?;
+    desk.files.remove(audit::COPY).await?;
     let erasures = privacy::replay_erasures(desk).await?;
     desk.store.purge_log().await?;
     Ok((count, erasures))

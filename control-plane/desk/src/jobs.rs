@@ -18,7 +18,8 @@ use crate::http::{Api, Context, Done, Empty, Id, List, NoParams};
 use crate::store::{Db, args};
 use crate::{Desk, HOUR, MINUTE, SECOND, connectors, new_id, now, privacy, recordings, webhooks};
 
-pub(crate) const WORKERS: usize = 4;
+/// The kind of job that each worker leaves to the others, so that a slow receiver delays no erasure.
+pub(crate) const WORKERS: [&str; 4] = ["", "", "", "webhook"];
 const RUN_TIMEOUT: Duration = Duration::from_secs(9 * 60);
 /// A running job renews its lease, so that one whose process was killed is soon claimed again.
 const LEASE: i64 = MINUTE;
@@ -56,7 +57,7 @@ impl Job {
         match self {
             Self::Webhook { name, event } => webhooks::deliver(desk, &name, &event).await,
             Self::Action(action) => connectors::run_action(desk, id, action).await,
-            Self::Erasure(erasure) => privacy::finish_erasure(desk, erasure).await,
+            Self::Erasure(erasure) => privacy::finish_erasure(desk, id, erasure).await,
             Self::DeleteRecording { id } => recordings::delete(desk, &id).await,
             Self::ResealRecording { id } => recordings::reseal(desk, &id).await,
             Self::Retention => privacy::apply_retention(desk, now()).await,
@@ -94,6 +95,14 @@ pub(crate) async fn add(desk: &Desk, db: &mut Db, job: &Job, lane: Option<&str>)
     Ok(id)
 }
 
+/// Saves what a running job has learned, for its next attempt.
+pub(crate) async fn save(desk: &Desk, id: &str, job: &Job) -> Result<()> {
+    let payload = desk.keys.master.seal(&format!("job {id}"), job)?;
+    let mut db = desk.store.write().await?;
+    db.run("UPDATE job SET payload = $2 WHERE id = $1", args![id, payload]).await?;
+    db.commit().await
+}
+
 #[derive(Deserialize)]
 pub(crate) struct Claim {
     pub(crate) id: String,
@@ -102,20 +111,21 @@ pub(crate) struct Claim {
     attempt: i64,
 }
 
-pub(crate) async fn claim(desk: &Desk, now: i64) -> Result<Option<Claim>> {
-    const DUE: &str = "SELECT id FROM job AS j WHERE run_at <= $1 AND NOT EXISTS \
+/// Claims a job that is not of the kind `skipped`.
+pub(crate) async fn claim(desk: &Desk, now: i64, skipped: &str) -> Result<Option<Claim>> {
+    const DUE: &str = "SELECT id FROM job AS j WHERE run_at <= $1 AND kind <> $2 AND NOT EXISTS \
         (SELECT 1 FROM job AS older WHERE older.lane = j.lane AND older.id < j.id AND older.run_at IS NOT NULL) \
         ORDER BY run_at LIMIT 1";
-    if desk.store.read().await?.one::<String>(DUE, args![now]).await?.is_none() {
+    if desk.store.read().await?.one::<String>(DUE, args![now, skipped]).await?.is_none() {
         return Ok(None);
     }
     let sql = format!(
         "WITH due AS MATERIALIZED ({DUE} FOR UPDATE SKIP LOCKED) \
-         UPDATE job SET run_at = $2, attempt = attempt + 1 WHERE id IN (SELECT id FROM due) \
+         UPDATE job SET run_at = $3, attempt = attempt + 1, error = NULL WHERE id IN (SELECT id FROM due) \
          RETURNING id, kind, payload, attempt"
     );
     let mut db = desk.store.write().await?;
-    let claim = db.one(&sql, args![now, now + LEASE]).await?;
+    let claim = db.one(&sql, args![now, skipped, now + LEASE]).await?;
     db.commit().await?;
     Ok(claim)
 }
@@ -152,8 +162,8 @@ async fn hold_lease(desk: &Desk, claim: &Claim) -> Result<()> {
 }
 
 /// Runs one job that is due, and returns whether there was one.
-pub(crate) async fn run_next(desk: &Desk, now: i64) -> Result<bool> {
-    let Some(claim) = claim(desk, now).await? else { return Ok(false) };
+pub(crate) async fn run_next(desk: &Desk, now: i64, skipped: &str) -> Result<bool> {
+    let Some(claim) = claim(desk, now, skipped).await? else { return Ok(false) };
     let run = async {
         let job: Job = desk.keys.master.open(&format!("job {}", claim.id), &claim.payload)?;
         let outcome = tokio::time::timeout(RUN_TIMEOUT, Box::pin(job.run(desk, &claim.id))).await;
@@ -176,10 +186,10 @@ pub(crate) async fn run_next(desk: &Desk, now: i64) -> Result<bool> {
     Ok(true)
 }
 
-pub(crate) async fn work(desk: Arc<Desk>) {
+pub(crate) async fn work(desk: Arc<Desk>, skipped: &'static str) {
     loop {
         // The maintenance task reports a database that is down.
-        if !run_next(&desk, now()).await.unwrap_or(false) {
+        if !run_next(&desk, now(), skipped).await.unwrap_or(false) {
             let _ = tokio::time::timeout(POLL_INTERVAL, desk.jobs.wake.notified()).await;
         }
     }

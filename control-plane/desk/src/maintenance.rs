@@ -15,8 +15,8 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const TICKET_DELAY: i64 = 2 * MINUTE;
 
 pub(crate) fn start(desk: &Arc<Desk>) {
-    for _ in 0..jobs::WORKERS {
-        tokio::spawn(jobs::work(desk.clone()));
+    for skipped in jobs::WORKERS {
+        tokio::spawn(jobs::work(desk.clone(), skipped));
     }
     tokio::spawn(crate::changes::share(desk.clone()));
     tokio::spawn(follow_promotion(desk.clone()));
@@ -52,6 +52,7 @@ async fn run(desk: Arc<Desk>) {
 
 pub(crate) async fn run_once(desk: &Desk, now: i64) -> Result<()> {
     audit::chain(desk).await?;
+    desk.store.retry_purge().await?;
     telemetry::set_jobs(&jobs::count(desk).await?);
     let mut db = desk.store.write().await?;
     db.lock("maintenance").await?;

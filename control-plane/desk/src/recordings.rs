@@ -151,10 +151,8 @@ pub(crate) async fn reseal(desk: &Desk, id: &str) -> Result<()> {
         let Some(wav) = read_from_mesh(desk, &stored.id).await? else { return Ok(()) };
         desk.files.put(&format!("{FOLDER}/{id}"), key.seal_bytes(id, wav)?).await?;
         let mut db = desk.store.write().await?;
-        let is_kept = db
-            .run("UPDATE recording SET place = 'file' WHERE id = $1 AND place = 'mesh'", args![id])
-            .await?
-            > 0;
+        let sql = "UPDATE recording SET place = 'file' WHERE id = $1 AND place IN ('mesh', 'file')";
+        let is_kept = db.run(sql, args![id]).await? > 0;
         db.commit().await?;
         if !is_kept {
             // It was erased meanwhile.

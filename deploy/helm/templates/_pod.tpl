@@ -1,4 +1,4 @@
-{{/* These templates take a dict: root (the chart's context), role (control, pop or gateway), name, and host (its values). */}}
+{{/* These templates take a dict: root (the chart's context), role (control, pop, gateway or desk), name, and host (its values). */}}
 
 {{- define "voxmesh.selector" -}}
 app.kubernetes.io/name: voxmesh
@@ -30,8 +30,7 @@ resources: {{ toJson . }}
 {{- end }}
 {{- end }}
 
-{{/* The part of a pod's spec that all roles share. It also takes command and probe, and ends in the list of volumes. */}}
-{{- define "voxmesh.pod" -}}
+{{- define "voxmesh.settings" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
 terminationGracePeriodSeconds: {{ add .root.Values.drainSeconds 10 }}
@@ -48,6 +47,11 @@ securityContext:
   # Otherwise each start would make the keys readable by the group.
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
+{{- end }}
+
+{{/* The spec of a pod that has a host file. It also takes command and probe, and ends in the list of volumes. */}}
+{{- define "voxmesh.pod" -}}
+{{ include "voxmesh.settings" . }}
 initContainers:
   - name: setup
     {{- include "voxmesh.container" . | nindent 4 }}

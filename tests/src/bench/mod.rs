@@ -3,6 +3,7 @@
 mod centre;
 mod console;
 mod control;
+mod desk;
 mod earlier;
 mod edge;
 mod feed;
@@ -32,7 +33,7 @@ use anyhow::Result;
 pub use table::{Figure, Table, Target};
 
 /// Name, and what it measures.
-pub const BENCHES: [(&str, &str); 15] = [
+pub const BENCHES: [(&str, &str); 16] = [
     (
         "centre",
         "routing decisions with 10,000 waiting tickets and 1,000 agents, the time from a free agent to two-way audio, and the failover and CPU of browsers ([--quick] [routing phones agents browsers legs])",
@@ -44,6 +45,10 @@ pub const BENCHES: [(&str, &str); 15] = [
     (
         "control",
         "the control plane beside etcd (about 11 min, as root; [--quick] writes allocate reads watchers size leader region)",
+    ),
+    (
+        "desk",
+        "a look-up among a million contacts, the screen pop with and without Tryton, and erasing 100,000 entries (about 6 min; [lookup pop erase])",
     ),
     (
         "edge",
@@ -98,6 +103,7 @@ pub async fn run(name: &str, arguments: &[String]) -> Option<Result<Table>> {
         "centre" => Some(centre::run(arguments).await),
         "console" => Some(console::run(arguments).await),
         "control" => Some(control::control(arguments).await),
+        "desk" => Some(desk::run(arguments).await),
         "edge" => Some(edge::run(arguments).await),
         "growth" => Some(growth::run(arguments).await),
         "guard" => Some(guard::run(arguments).await),

@@ -122,7 +122,7 @@ async fn open_link(browser: &Browser, link: &str) -> Result<Page> {
     Ok(page)
 }
 
-async fn hear_caller(page: &Page) -> Result<()> {
+pub(crate) async fn hear_caller(page: &Page) -> Result<()> {
     eventually("the agent hears the caller", TIMEOUT, async || {
         let sound: Vec<i16> = page.eval(RECORD).await?;
         Ok((likeness(&sound, Voice::English)? >= LIKENESS_MIN).then_some(()))
@@ -167,15 +167,16 @@ fn long_the_link_works_in_firefox() {
 async fn take_printed_call(demo: &Process, dir: &Path) -> Result<()> {
     let link = eventually("the demo prints a link", 2 * TIMEOUT, async || {
         let text = demo.log_tail(usize::MAX);
-        Ok(text.split_whitespace().find(|word| word.contains("#token=")).map(str::to_owned))
+        Ok(text.split_whitespace().find(|word| word.ends_with("&no-password")).map(str::to_owned))
     })
     .await?;
     let browser = BrowserOptions::new(Engine::Chromium).start(dir).await?;
     let text = demo.log_tail(usize::MAX);
     let first = text.split_whitespace().find(|word| word.contains("://")).context("no link")?;
     browser.open(first).await?.wait_for("document.body.innerText.includes('Chaos panel')").await?;
-    let page = open_link(&browser, &link).await?;
-    page.click("#answer").await?;
+    let page = browser.open(&link).await?;
+    page.click("main .button.primary").await?;
+    page.click(".button.answer").await?;
     hear_caller(&page).await
 }
 

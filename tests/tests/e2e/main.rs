@@ -16,6 +16,7 @@ mod check;
 mod console;
 mod dashboards;
 mod demo;
+mod desk;
 mod doctor;
 mod drills;
 mod erase;

@@ -87,6 +87,16 @@ fn are_installed_upgraded_and_purged() {
         )
         .await?;
 
+        site.on(
+            1,
+            "desk init --admin you@example.com --tenant acme --pop ws://127.0.0.1:1 --centre ws://127.0.0.1:1
+             systemctl enable --now voxmesh-desk",
+        )?;
+        site.retry_script(
+            "ssh root@192.0.2.1 'journalctl -u voxmesh-desk | grep \"desk is ready\"'",
+        )
+        .await?;
+
         let running = site.on(1, PIDS)?;
         site.run("make -C $SOURCE deb CARGO_TARGET_DIR=$PWD/next SUFFIX=+1")?;
         site.on(1, "apt-get install -y ./next/deb/*.deb | grep 'meshctl upgrade'")?;
@@ -100,8 +110,9 @@ fn are_installed_upgraded_and_purged() {
         site.retry_script("ssh root@192.0.2.1 'systemctl show -P NRestarts pop-node | grep 1'")
             .await?;
 
-        site.on(1, "apt-get purge -y voxmesh-pop voxmesh-control meshctl")?;
+        site.on(1, "apt-get purge -y voxmesh-desk voxmesh-pop voxmesh-control meshctl")?;
         ensure!(site.on(1, PIDS).is_err(), "a node still runs");
+        site.on(1, "test -z \"$(pidof desk)\"; ls /var/lib/voxmesh-desk/master.key")?;
         let left =
             site.on(1, "find /etc /usr ! -type d | grep -E 'mesh|pop-|control-[ps]' || :")?;
         assert_eq!(left, "");

@@ -3,7 +3,7 @@
 mod credentials;
 mod login;
 mod sso;
-mod totp;
+pub(crate) mod totp;
 pub(crate) mod users;
 
 use std::collections::BTreeSet;

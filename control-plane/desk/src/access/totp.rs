@@ -20,7 +20,7 @@ fn decode(secret: &str) -> Option<Vec<u8>> {
     (20..=64).contains(&bytes.len()).then_some(bytes)
 }
 
-fn code(key: &[u8], step: i64) -> Option<String> {
+pub(crate) fn code(key: &[u8], step: i64) -> Option<String> {
     let tag =
         hmac::sign(&hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, key), &step.to_be_bytes());
     let offset = usize::from(tag.as_ref().last()? & 0xf);

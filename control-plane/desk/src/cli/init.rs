@@ -116,6 +116,13 @@ impl Options {
     }
 }
 
+const QUEUE: &str = "
+[queues.support]
+wrap_s = 60
+# Any agent takes a caller whose language nobody available speaks, or who has waited for a minute.
+steps = [{}, { after_s = 60, any_language = true }]
+";
+
 fn menu(url: &str) -> String {
     format!(
         r#"languages = ["en"]
@@ -150,10 +157,7 @@ pub(super) async fn run(path: &Path, options: &Options) -> Result<()> {
         ("minors.key", new_secret()? + "\n"),
         ("app.secret", new_secret()? + "\n"),
         ("signing.key", SigningKey::generate()?.to_pem()),
-        (
-            "centre.toml",
-            format!("trunk = \"{}\"\n\n[queues.support]\nwrap_s = 60\n", options.trunk()),
-        ),
+        ("centre.toml", format!("trunk = \"{}\"\n{QUEUE}", options.trunk())),
         ("menu.toml", menu(&config.url)),
     ];
     // Those that exist are from an attempt that failed, or were brought from another machine.

@@ -200,7 +200,7 @@ impl<'a> Session<'a> {
         let (status, body) =
             exchange(&self.desk.client, request, self.timeout()).await.context("auth.token_url")?;
         let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let token = answer["access_token"].as_str().map(str::to_owned);
+        let token = answer.get("access_token").and_then(Value::as_str).map(str::to_owned);
         token.with_context(|| {
             format!(
                 "auth.token_url answered {status} without a token: check client_id and the secret"

@@ -36,6 +36,8 @@ pub(crate) struct ContactView {
 struct Member {
     id: String,
     profile: Profile,
+    /// Numbers that were removed from the profile. An erasure covers them too.
+    former_phones: Vec<String>,
     version: i64,
 }
 
@@ -56,6 +58,7 @@ impl ContactView {
                 members.push(Member {
                     id: member.id.clone(),
                     profile: member.profile(&cx.keys)?,
+                    former_phones: member.former_phones(&cx.keys)?,
                     version: member.version,
                 });
             }

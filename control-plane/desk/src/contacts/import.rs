@@ -171,6 +171,9 @@ impl Importer<'_> {
                     Ok(owner) if is_minor(&owner) && !self.sees_minors => {
                         errors.push(format!("line {}: you may not change this contact", row.line));
                     }
+                    Ok(Some(owner)) if owner.legal_hold => {
+                        errors.push(format!("line {}: this contact has a legal hold", row.line));
+                    }
                     Ok(owner) => {
                         self.desk.keys.of_class(is_minor(&owner) || row.is_minor == Some(true))?;
                         known += usize::from(owner.is_some());
@@ -229,6 +232,8 @@ impl Importer<'_> {
                 new.push((&row.profile, row.is_minor.unwrap_or(false)));
                 continue;
             };
+            // An earlier row may have changed it.
+            let Some(contact) = Contact::lock(db, &contact.id).await? else { continue };
             let stored = contact.profile(&self.desk.keys)?;
             let mut profile = row.profile.clone();
             profile.fill_from(stored.clone());

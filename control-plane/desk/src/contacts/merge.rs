@@ -18,11 +18,6 @@ pub(super) struct Merge {
     into: String,
 }
 
-fn check_hold(person: &Person) -> Result<()> {
-    let held = || conflict("LEGAL_HOLD", "a contact has a legal hold", "ask a privacy officer");
-    (!person.root.legal_hold).then_some(()).ok_or_else(held)
-}
-
 pub(super) async fn merge(cx: Context, Id { id }: Id, merge: Merge) -> Result<Done> {
     let mut db = cx.store.write().await?;
     db.lock("people").await?;
@@ -38,7 +33,7 @@ pub(super) async fn merge(cx: Context, Id { id }: Id, merge: Merge) -> Result<Do
         members <= MEMBERS_MAX,
         conflict("LIMIT", format!("a person may have {MEMBERS_MAX} contacts"), "undo other merges")
     );
-    check_hold(&source).and(check_hold(&target))?;
+    source.root.check_no_hold().and(target.root.check_no_hold())?;
     let (source, target) = (source.root, target.root);
     db.run("UPDATE contact SET merged_into = $2 WHERE id = $1", args![&source.id, &target.id])
         .await?;
@@ -69,7 +64,7 @@ pub(super) async fn undo(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
         person.root.id != id,
         conflict("NOT_MERGED", "this contact is not merged into another", "name one that is")
     );
-    check_hold(&person)?;
+    person.root.check_no_hold()?;
     db.run("UPDATE contact SET merged_into = NULL WHERE id = $1", args![&id]).await?;
     webhooks::emit(
         &cx,

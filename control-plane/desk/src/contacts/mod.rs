@@ -22,12 +22,14 @@ use crate::store::{Cell, Db, args, placeholders};
 use crate::{Desk, new_id, webhooks};
 
 const MEMBERS_MAX: usize = 50;
+const FORMER_PHONES_MAX: usize = 100;
 
 #[derive(Clone, Deserialize)]
 pub(crate) struct Contact {
     pub(crate) id: String,
     data_key: String,
     profile: String,
+    former_phones: Option<String>,
     pub(crate) is_minor: bool,
     pub(crate) legal_hold: bool,
     merged_into: Option<String>,
@@ -60,6 +62,18 @@ impl Contact {
 
     pub(crate) fn profile(&self, keys: &Keys) -> Result<Profile> {
         self.key(keys)?.open(&self.id, &self.profile)
+    }
+
+    /// Returns the numbers that were removed from it. The mesh's records may still have them.
+    pub(crate) fn former_phones(&self, keys: &Keys) -> Result<Vec<String>> {
+        let open = |sealed: &String| self.key(keys)?.open(&format!("{} phones", self.id), sealed);
+        self.former_phones.as_ref().map_or(Ok(Vec::new()), open)
+    }
+
+    pub(crate) fn check_no_hold(&self) -> Result<()> {
+        let held =
+            || conflict("LEGAL_HOLD", "the contact has a legal hold", "ask a privacy officer");
+        (!self.legal_hold).then_some(()).ok_or_else(held)
     }
 
     /// Creates contacts whose numbers nobody has, and returns their ids.
@@ -122,6 +136,7 @@ impl Contact {
     ) -> Result<()> {
         let Self { id, .. } = self;
         let keys = &desk.keys;
+        self.check_no_hold()?;
         if is_minor != self.is_minor {
             let merged: Option<String> =
                 db.one("SELECT id FROM contact WHERE merged_into = $1", args![id]).await?;
@@ -137,10 +152,20 @@ impl Contact {
         check_phones(keys, db, profile, Some(id)).await?;
         self.unindex(keys, db).await?;
         let key = self.key(keys)?;
-        let sql = "UPDATE contact SET data_key = $2, profile = $3, is_minor = $4, version = version + 1 WHERE id = $1";
+        let mut former = [self.profile(keys)?.phones, self.former_phones(keys)?].concat();
+        former.retain(|phone| !profile.phones.contains(phone));
+        former.truncate(FORMER_PHONES_MAX);
+        let former = key.seal(&format!("{id} phones"), &former)?;
+        let sql = "UPDATE contact SET data_key = $2, profile = $3, is_minor = $4, former_phones = $5, version = version + 1 WHERE id = $1";
         db.run(
             sql,
-            args![id, keys.of_class(is_minor)?.wrap(id, &key)?, key.seal(id, profile)?, is_minor],
+            args![
+                id,
+                keys.of_class(is_minor)?.wrap(id, &key)?,
+                key.seal(id, profile)?,
+                is_minor,
+                former
+            ],
         )
         .await?;
         let identifiers = profile.phones.iter().map(|phone| args![phone_hash(keys, phone), id]);

@@ -1,6 +1,6 @@
 //! `Idempotency-Key`: a repeated POST gets the first response for a day, and changes nothing.
 //!
-//! The responses of changes hold ids and no personal data, so an erasure need not find them.
+//! Only the responses of changes are kept. They hold no personal data, so an erasure need not find them.
 
 use anyhow::Result;
 use axum::http::StatusCode;
@@ -15,6 +15,12 @@ use crate::{Desk, now};
 pub(super) struct Key {
     id: String,
     request: String,
+}
+
+/// Returns whether a response is that of a search, or of an action that only reads.
+fn is_read(response: &str) -> bool {
+    let response: serde_json::Value = serde_json::from_str(response).unwrap_or_default();
+    ["items", "answer"].iter().any(|name| response.get(name).is_some_and(|it| !it.is_null()))
 }
 
 impl Key {
@@ -52,12 +58,12 @@ impl Key {
         };
         let mut db = desk.store.write().await?;
         match &text {
-            Ok(text) => {
+            Ok(text) if !is_read(text) => {
                 let sealed = desk.keys.master.seal(id, text)?;
                 db.run("UPDATE idempotency SET response = $2 WHERE id = $1", args![id, sealed])
                     .await?
             }
-            Err(_) => db.run("DELETE FROM idempotency WHERE id = $1", args![id]).await?,
+            _ => db.run("DELETE FROM idempotency WHERE id = $1", args![id]).await?,
         };
         db.commit().await?;
         Ok(mesh_host::http::json(&text?))

@@ -92,9 +92,10 @@ async fn ask_router(
         let message = message?;
         ensure!(!message.is_close(), "it closed the socket: {message}");
         let message: Value = serde_json::from_slice(&message.into_data()).unwrap_or_default();
-        match message["type"].as_str() {
+        let text = |name| message.get(name).and_then(Value::as_str);
+        match text("type") {
             Some("centre") => return Ok(serde_json::from_value(message)?),
-            Some("error") => bail!("{}", message["message"].as_str().unwrap_or_default()),
+            Some("error") => bail!("{}", text("message").unwrap_or_default()),
             _ => {}
         }
     }
@@ -125,11 +126,9 @@ pub(crate) async fn call_api(
         .await
         .with_context(|| node.to_owned())?;
     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-    ensure!(
-        status.is_success(),
-        "{node} answered {status}: {}",
-        body["message"].as_str().unwrap_or_default()
-    );
+    let message = body.get("message").and_then(Value::as_str).unwrap_or_default();
+    ensure!(status != 400, anyhow!("{message}").context(crate::jobs::Permanent));
+    ensure!(status.is_success(), "{node} answered {status}: {message}");
     Ok(body)
 }
 

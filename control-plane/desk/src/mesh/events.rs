@@ -215,7 +215,6 @@ pub(crate) async fn store_call(
         db.one("SELECT contact_id, source FROM call WHERE id = $1", args![call_id]).await?;
     let contact = match &known {
         Some((contact, _)) => contact.clone(),
-        // A ticket does not say who called whom, and the program's own event follows.
         None => {
             find_or_create_contact(
                 desk,

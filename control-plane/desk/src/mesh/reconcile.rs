@@ -59,12 +59,13 @@ fn read_cdrs(
                 }
                 continue;
             };
-            let is_own = cdr["app"].as_str().is_some_and(|app| apps.contains(app));
-            if is_own && cdr["role"] != "egress" && cdr["parent_call_id"].is_null() {
+            let field = |name| cdr.get(name).unwrap_or(&Value::Null);
+            let is_own = field("app").as_str().is_some_and(|app| apps.contains(app));
+            if is_own && field("role") != "egress" && field("parent_call_id").is_null() {
                 let mut call = CallReport::deserialize(&cdr)
                     .with_context(|| format!("{name}, line {number}"))?;
-                call.direction = cdr["trunk_in"].is_null().then(|| "outbound".into());
-                call.from = call.from.filter(|_| cdr["withheld"] != true);
+                call.direction = field("trunk_in").is_null().then(|| "outbound".into());
+                call.from = call.from.filter(|_| field("withheld") != true);
                 calls.entry(call.call_id.clone()).or_insert(call);
             }
         }

@@ -5,15 +5,16 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::contacts::{Contact, Person};
-use crate::error::{conflict, not_found};
+use crate::contacts::{Contact, Person, find_by_phone};
+use crate::error::{not_found, unavailable};
 use crate::http::{Context, Cursor, Done, Empty, Id, List, PAGE};
 use crate::jobs::{self, Job};
+use crate::mesh::client::Erased;
 use crate::store::{Db, args};
 use crate::{Desk, audit, mesh, new_id, now, recordings, webhooks};
 
@@ -51,11 +52,13 @@ struct Listed {
     identifiers: Vec<String>,
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct ErasureJob {
     receipt: String,
     numbers: Vec<String>,
     recordings: Vec<String>,
+    /// The calls in which the mesh has found a number.
+    calls: BTreeSet<String>,
 }
 
 /// Deletes a contact from the database, and returns the recordings that are still to be deleted.
@@ -89,7 +92,7 @@ async fn erase(
     numbers: Vec<String>,
 ) -> Result<()> {
     let mut counts = Counts::default();
-    let mut job = ErasureJob { receipt: receipt.to_owned(), numbers, recordings: Vec::new() };
+    let mut job = ErasureJob { receipt: receipt.to_owned(), numbers, ..ErasureJob::default() };
     for id in &listed.contact_ids {
         job.recordings.extend(delete_contact(desk, db, id, &mut counts).await?);
     }
@@ -107,23 +110,28 @@ async fn erase(
     ];
     db.insert("privacy_request (id, contact_id, requested_by, created_at, receipt)", vec![row])
         .await?;
-    jobs::add(desk, db, &Job::Erasure(job), Some("erasures")).await.map(drop)
+    jobs::add(desk, db, &Job::Erasure(job), None).await.map(drop)
 }
 
-async fn open_unheld(cx: &Context, db: &mut Db, id: &str) -> Result<Person> {
-    let person = Person::open(db, &cx.principal, id).await?;
-    ensure!(
-        !person.root.legal_hold,
-        conflict("LEGAL_HOLD", "this contact has a legal hold", "lift it first")
-    );
-    Ok(person)
+/// Returns a person's numbers, and the former ones that nobody else has now.
+async fn list_numbers(desk: &Desk, db: &mut Db, person: &Person) -> Result<Vec<String>> {
+    let mut numbers = BTreeSet::from_iter(person.profile(&desk.keys)?.phones);
+    for member in person.members() {
+        for phone in member.former_phones(&desk.keys)? {
+            if find_by_phone(&desk.keys, db, &phone).await?.is_none() {
+                numbers.insert(phone);
+            }
+        }
+    }
+    Ok(numbers.into_iter().collect())
 }
 
 pub(super) async fn begin(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
     let mut db = cx.store.write().await?;
     db.lock("people").await?;
-    let person = open_unheld(&cx, &mut db, &id).await?;
-    let numbers = person.profile(&cx.keys)?.phones;
+    let person = Person::open(&mut db, &cx.principal, &id).await?;
+    person.root.check_no_hold()?;
+    let numbers = list_numbers(&cx, &mut db, &person).await?;
     let listed = Listed {
         requested_by: cx.principal.id.clone(),
         erased_at: now(),
@@ -141,9 +149,12 @@ pub(super) async fn begin(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> 
     let name = format!("{FOLDER}/{receipt}");
     let put = cx.files.put(&name, cx.keys.master.seal(&name, &listed)?.into_bytes());
     let put = tokio::time::timeout(std::time::Duration::from_secs(5), put).await;
-    put.unwrap_or_else(|elapsed| Err(elapsed.into())).map_err(|error| {
-        crate::error::unavailable(&error, "check files in desk.toml, and erase again")
-    })?;
+    if let Err(error) = put.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+        drop(db);
+        // It may have arrived all the same, and the next start would then erase.
+        let _ = cx.files.remove(&name).await;
+        return Err(unavailable(&error, "check files in desk.toml, and erase again"));
+    }
     cx.commit(db, "contact.erase", &person.root.id).await?;
     cx.cards.clear();
     Ok(Done { id: receipt })
@@ -195,9 +206,9 @@ pub(crate) async fn replay(desk: &Desk) -> Result<usize> {
     Ok(repeated)
 }
 
-pub(crate) async fn finish(desk: &Desk, job: ErasureJob) -> Result<()> {
+pub(crate) async fn finish(desk: &Desk, id: &str, mut job: ErasureJob) -> Result<()> {
     let mut more = Counts::default();
-    let outcome = erase_outside(desk, &job, &mut more).await;
+    let outcome = erase_outside(desk, id, &mut job, &mut more).await;
     let mut db = desk.store.write().await?;
     let stored: Option<String> = db
         .one("SELECT receipt FROM privacy_request WHERE id = $1 FOR UPDATE", args![&job.receipt])
@@ -216,7 +227,12 @@ pub(crate) async fn finish(desk: &Desk, job: ErasureJob) -> Result<()> {
 }
 
 /// Goes on after a failure, so that one POP that is down keeps nothing else from being erased.
-async fn erase_outside(desk: &Desk, job: &ErasureJob, counts: &mut Counts) -> Result<()> {
+async fn erase_outside(
+    desk: &Desk,
+    id: &str,
+    job: &mut ErasureJob,
+    counts: &mut Counts,
+) -> Result<()> {
     let mut outcome = Ok(());
     for id in &job.recordings {
         outcome = recordings::delete(desk, id).await;
@@ -228,31 +244,50 @@ async fn erase_outside(desk: &Desk, job: &ErasureJob, counts: &mut Counts) -> Re
         counts.problem = Some("the mesh's CDRs still have the numbers, because desk.toml has no mesh.api: run meshctl erase".into());
         return outcome;
     }
-    for number in &job.numbers {
-        outcome = outcome.and(erase_in_mesh(desk, number, counts).await);
-    }
-    outcome
-}
-
-async fn erase_in_mesh(desk: &Desk, number: &str, counts: &mut Counts) -> Result<()> {
-    let erased = mesh::client::erase(desk, number).await?;
-    counts.mesh_records += erased.records;
-    // These may be older than desk, or their events may still be on their way.
-    if desk.config.recordings.is_some() && !erased.calls.is_empty() {
-        let calls = BTreeSet::from_iter(erased.calls);
-        let store = recordings::mesh_store(desk)?;
-        for entry in store.list(Some(&desk.config.mesh.tenant)).await? {
-            if !entry.is_deleted && calls.contains(&entry.call.to_string()) {
-                store.delete_with_late_parts(&entry).await?;
-                counts.recordings += 1;
+    for number in job.numbers.clone() {
+        match mesh::client::erase(desk, &number).await {
+            Ok(Erased { records, calls, incomplete_at }) => {
+                counts.mesh_records += records;
+                // The mesh names them only once.
+                job.calls.extend(calls);
+                jobs::save(desk, id, &Job::Erasure(job.clone())).await?;
+                if !incomplete_at.is_empty() {
+                    let members = incomplete_at.join(", ");
+                    outcome =
+                        Err(anyhow!("the mesh could not erase at {members}: see meshctl doctor"));
+                }
             }
+            Err(error) if error.is::<jobs::Permanent>() => {
+                counts.problem = Some(format!("{error:#}"))
+            }
+            Err(error) => outcome = Err(error),
         }
     }
-    ensure!(
-        erased.incomplete_at.is_empty(),
-        "the mesh could not erase at {}: see meshctl doctor",
-        erased.incomplete_at.join(", ")
-    );
+    outcome.and(delete_recordings_of(desk, &job.calls, counts).await)
+}
+
+/// These calls may be older than desk, or their events may still be on their way.
+async fn delete_recordings_of(
+    desk: &Desk,
+    calls: &BTreeSet<String>,
+    counts: &mut Counts,
+) -> Result<()> {
+    if desk.config.recordings.is_none() || calls.is_empty() {
+        return Ok(());
+    }
+    let store = recordings::mesh_store(desk)?;
+    for entry in store.list(Some(&desk.config.mesh.tenant)).await? {
+        let call = entry.call.to_string();
+        if entry.is_deleted || !calls.contains(&call) {
+            continue;
+        }
+        // Another contact may have had the number at that time.
+        let sql = "SELECT contact_id FROM call WHERE id = $1 AND contact_id IS NOT NULL";
+        if desk.store.read().await?.one::<String>(sql, args![call]).await?.is_none() {
+            store.delete_with_late_parts(&entry).await?;
+            counts.recordings += 1;
+        }
+    }
     Ok(())
 }
 

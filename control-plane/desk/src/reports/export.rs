@@ -71,8 +71,13 @@ pub(super) async fn report(cx: Context, selection: Selection, _: Empty) -> Resul
             names.get(&row.key).filter(|_| selection.group == Group::Agent).unwrap_or(&row.key);
         let key = row.from.map_or_else(|| name.clone(), |from| local_time(from, &zone));
         let figures = serde_json::to_value(&row.figures)?;
-        let cells = Figures::NAMES
-            .map(|name| figures[name].as_number().map(ToString::to_string).unwrap_or_default());
+        let cells = Figures::NAMES.map(|name| {
+            figures
+                .get(name)
+                .and_then(|figure| figure.as_number())
+                .map(ToString::to_string)
+                .unwrap_or_default()
+        });
         text += &line([key].into_iter().chain(cells));
     }
     cx.audit("report.export", heading).await?;

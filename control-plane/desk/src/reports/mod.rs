@@ -121,9 +121,14 @@ async fn sum_tickets(db: &mut Db, selection: &Selection) -> Result<Vec<Sums>> {
     };
     let answered = "t.result = 'answered'";
     // A survey and a repeated contact belong to a call, and count once for it.
-    let is_last = format!("{answered} AND t.ended_by <> 'transfer'");
+    let is_last = format!(
+        "{answered} AND NOT EXISTS (SELECT 1 FROM ticket AS later WHERE later.call_id = t.call_id \
+         AND later.result = 'answered' AND (LENGTH(later.id), later.id) > (LENGTH(t.id), t.id))"
+    );
     let is_repeat = format!(
-        "EXISTS (SELECT 1 FROM call AS earlier WHERE earlier.contact_id = c.contact_id \
+        "c.is_outbound = 0 AND EXISTS (SELECT 1 FROM contact AS member JOIN call AS earlier ON earlier.contact_id = member.id \
+         WHERE (member.id = COALESCE(p.merged_into, p.id) OR member.merged_into = COALESCE(p.merged_into, p.id)) \
+         AND earlier.is_outbound = 0 \
          AND earlier.started_at < c.started_at AND earlier.started_at >= c.started_at - {REPEAT_WINDOW})"
     );
     let sums = [
@@ -146,7 +151,7 @@ async fn sum_tickets(db: &mut Db, selection: &Selection) -> Result<Vec<Sums>> {
     });
     let sql = format!(
         "SELECT {key} AS key, COUNT(*) AS offered, {} FROM ticket AS t LEFT JOIN call AS c ON c.id = t.call_id \
-         LEFT JOIN survey AS s ON s.id = t.call_id WHERE {condition} GROUP BY 1",
+         LEFT JOIN contact AS p ON p.id = c.contact_id LEFT JOIN survey AS s ON s.id = t.call_id WHERE {condition} GROUP BY 1",
         sums.join(", ")
     );
     db.all(&sql, args).await

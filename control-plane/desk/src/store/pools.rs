@@ -1,5 +1,6 @@
 //! Connections to the database, and the search for the PostgreSQL server that is writable.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
@@ -7,7 +8,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use sqlx::any::{AnyConnectOptions, AnyPoolOptions};
 use sqlx::{AnyPool, ConnectOptions as _, Connection as _};
 
-use super::{Connection, Db, args};
+use super::{Connection, Db};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -69,6 +70,7 @@ impl Pools {
 pub(crate) struct Store {
     urls: Vec<String>,
     pools: RwLock<Pools>,
+    needs_purge: AtomicBool,
 }
 
 impl Store {
@@ -76,7 +78,8 @@ impl Store {
     pub(crate) async fn open(urls: &[String]) -> Result<Self> {
         sqlx::any::install_default_drivers();
         let url = find_writable(urls).await?;
-        let store = Self { urls: urls.to_vec(), pools: RwLock::new(Pools::new(url)?) };
+        let pools = RwLock::new(Pools::new(url)?);
+        let store = Self { urls: urls.to_vec(), pools, needs_purge: AtomicBool::new(false) };
         let migrated = async { store.write().await?.migrate().await };
         migrated.await.with_context(|| format!("database: {} cannot be used", describe(url)))?;
         Ok(store)
@@ -125,8 +128,19 @@ impl Store {
 
     /// Removes deleted rows from SQLite's write-ahead log.
     pub(crate) async fn purge_log(&self) -> Result<()> {
-        if self.postgres_url().is_none() {
-            self.read().await?.run("PRAGMA wal_checkpoint(TRUNCATE)", args![]).await?;
+        self.needs_purge.store(self.postgres_url().is_none(), Ordering::Relaxed);
+        self.retry_purge().await
+    }
+
+    /// A purge stops all writes while it waits for readers, so it soon gives up, and is tried again.
+    pub(crate) async fn retry_purge(&self) -> Result<()> {
+        if self.needs_purge.swap(false, Ordering::Relaxed) {
+            let mut connection = options(&self.pools().url)?.connect().await?;
+            sqlx::raw_sql("PRAGMA busy_timeout = 200").execute(&mut connection).await?;
+            let purge = sqlx::query_scalar("PRAGMA wal_checkpoint(TRUNCATE)");
+            let is_busy = purge.fetch_one(&mut connection).await.unwrap_or(1_i64) != 0;
+            self.needs_purge.fetch_or(is_busy, Ordering::Relaxed);
+            connection.close().await?;
         }
         Ok(())
     }

@@ -1,1 +1,37 @@
-//! Scenarios that run on both databases.
+//! Scenarios against a desk in this process. Each of `on_both!` runs on SQLite and on PostgreSQL.
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test may panic")]
+
+macro_rules! on_both {
+    ($($name:ident),* $(,)?) => {
+        on_both!(@ sqlite false $($name)*);
+        on_both!(@ postgres true $($name)*);
+    };
+    (@ $engine:ident $is_postgres:literal $($name:ident)*) => {
+        mod $engine {
+            $(#[tokio::test]
+            async fn $name() {
+                Box::pin(super::$name(super::Site::start($is_postgres).await)).await;
+            })*
+        }
+    };
+}
+
+mod access;
+mod backup;
+mod connectors;
+mod contacts;
+mod events;
+mod jobs;
+mod privacy;
+mod reports;
+mod site;
+
+#[test]
+fn the_openapi_document_is_current() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/desk-openapi.json");
+    let document = crate::http::api().document();
+    if std::env::var_os("REWRITE").is_some() {
+        std::fs::write(path, &document).unwrap();
+    }
+    assert!(std::fs::read_to_string(path).unwrap() == document, "run this test with REWRITE=1");
+}

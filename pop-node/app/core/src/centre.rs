@@ -37,9 +37,16 @@ pub struct TicketCall {
     pub sid: String,
     pub from: String,
     pub to: String,
+    /// The customer is then `to`.
+    #[serde(default)]
+    pub is_outbound: bool,
 }
 
 impl TicketCall {
+    pub fn shown_to(&self, is_masked: bool) -> &str {
+        if is_masked && self.is_outbound { "anonymous" } else { &self.to }
+    }
+
     pub fn shown_from(&self, is_masked: bool) -> &str {
         if is_masked { "anonymous" } else { &self.from }
     }

@@ -1,4 +1,4 @@
 //! The console in a real browser.
 
-mod pages;
+pub(crate) mod pages;
 mod panel;

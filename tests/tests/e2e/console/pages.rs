@@ -39,15 +39,19 @@ const PAGES: [[&str; 4]; 14] = [
 
 async fn log_in(browser: &Browser, console: &mut Console) -> Result<Page> {
     let page = console::open(browser, &console.link().await?).await?;
-    let axe = tests::root().join("node_modules/axe-core/axe.min.js");
-    let axe = std::fs::read_to_string(axe).context("axe-core is missing: run `npm ci`")?;
-    // The content security policy does not apply to the debugging protocol.
-    page.command("Runtime.evaluate", json!({"expression": axe})).await?;
+    load_axe(&page).await?;
     Ok(page)
 }
 
+pub(crate) async fn load_axe(page: &Page) -> Result<()> {
+    let axe = tests::root().join("node_modules/axe-core/axe.min.js");
+    let axe = std::fs::read_to_string(axe).context("axe-core is missing: run `npm ci`")?;
+    // The content security policy does not apply to the debugging protocol.
+    page.command("Runtime.evaluate", json!({"expression": axe})).await.map(drop)
+}
+
 /// Checks what is on the screen in both themes.
-async fn inspect(page: &Page, name: &str) -> Result<()> {
+pub(crate) async fn inspect(page: &Page, name: &str) -> Result<()> {
     save_screenshots(page, name).await?;
     let mut violations = Vec::<String>::new();
     for theme in THEMES {
@@ -69,7 +73,7 @@ async fn inspect(page: &Page, name: &str) -> Result<()> {
     check_no_errors(page).await.context(name.to_owned())
 }
 
-async fn visit(page: &Page, name: &str, path: &str, pattern: &str) -> Result<()> {
+pub(crate) async fn visit(page: &Page, name: &str, path: &str, pattern: &str) -> Result<()> {
     go(page, path).await?;
     has_loaded(page, pattern).await?;
     inspect(page, name).await

@@ -78,7 +78,7 @@ impl Item {
             "entered_at": ticket.entered_at, "language": ticket.language, "data": ticket.data,
             "call": call.map(|call| &call.sid),
             "from": call.map(|call| call.shown_from(is_masked)),
-            "to": call.map(|call| &call.to),
+            "to": call.map(|call| call.shown_to(is_masked)),
             "accepted": self.is_accepted, "recording_paused": self.is_recording_paused,
         })
     }

@@ -131,6 +131,8 @@ impl Program {
     fn make_caller(&self, connect: &CallConnect, turn: &Turn<'_>) -> Caller {
         let from = connect.from.as_str();
         let (mut caller, forwarder) = match from {
+            // The customer of a placed call is its callee.
+            _ if connect.hides_caller && turn.half.side == Side::Egress => (Caller::default(), ""),
             _ if connect.hides_caller => (Caller::default(), turn.half.record.to.as_str()),
             "" => (self.kept.caller.clone(), turn.half.record.to.as_str()),
             _ => {

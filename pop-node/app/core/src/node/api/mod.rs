@@ -130,7 +130,7 @@ impl Node {
                 return Ok(());
             }
             ["Erasures"] if request.is_post => {
-                let command = read_erasure(number, request)?;
+                let command = read_erasure(number, request, |e164| view.may_show(&tenant, e164))?;
                 self.shared.commands.push_back(command);
                 return Ok(());
             }
@@ -183,13 +183,22 @@ impl Node {
     }
 }
 
-fn read_erasure(id: u64, request: &Request) -> Result<Command, Reply> {
+fn read_erasure(
+    id: u64,
+    request: &Request,
+    is_own: impl Fn(&str) -> bool,
+) -> Result<Command, Reply> {
     let form = Form(&request.params);
     form.allow(&[&["Number"]])?;
     form.require("Number")?;
     let number = E164::parse(form.get("Number"));
     let number =
         number.map_err(|why| invalid(&format!("Number {why}: write it like +4930123456")))?;
+    if is_own(number.as_str()) {
+        return Err(invalid(
+            "Number is the tenant's own, and is in the records of all its callers",
+        ));
+    }
     Ok(Command::Erase { request: id, token: request.token.clone(), number })
 }
 

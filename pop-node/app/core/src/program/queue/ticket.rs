@@ -253,6 +253,7 @@ impl Program {
             "channel": ticket.channel,
             "sid": self.call_sid(),
             "call_id": self.context.call.to_string(),
+            "direction": self.direction(),
             "from": self.state.from,
             "to": self.state.to,
             "entered_at": rfc3339(ticket.entered_at),

@@ -136,3 +136,27 @@ fn a_caller_whom_the_queue_refuses_goes_to_the_next_step() {
         assert!(call.listen(10).contains(&8_000), "{reason:?}");
     }
 }
+
+#[test]
+fn a_redirect_that_fails_leads_to_the_next_step_on_any_node() {
+    let redirect = "http://app/survey".into();
+    let start = MenuStep { name: "start".into(), redirect, next: "sorry".into(), ..<_>::default() };
+    let menu = Menu {
+        languages: vec!["en".into()],
+        steps: vec![start, step("sorry", "8")],
+        ..<_>::default()
+    };
+    let source = Source::Menu(menu.encode_to_vec().into());
+    let mut call = Call::of(Program::start(context(), source, Instant::ZERO));
+    call.listen(5);
+    let mut moved = call.moved();
+    assert!(moved.request("/survey").is_some());
+    moved.report(
+        |job| matches!(job, Job::Fetch(_)),
+        Report::Failed(Reason::Timeout.because("slow")),
+    );
+    assert!(moved.listen(20).contains(&8_000));
+    call.reply("<Say>3</Say>");
+    let heard = call.listen(200);
+    assert!(heard.contains(&3_000) && !heard.contains(&8_000), "{heard:?}");
+}

@@ -70,7 +70,8 @@ fn claims(name: &str, more: &Value) -> Claims {
 
 fn call_ticket(id: &str, entered_at: u64, more: &Value) -> CallTicket {
     let base = json!({"id": id, "queue": "support", "channel": "voice", "entered_at": entered_at});
-    let call = TicketCall { sid: format!("CA{id}"), from: "+4930123".into(), to: "+49800".into() };
+    let (from, to) = ("+4930123".into(), "+49800".into());
+    let call = TicketCall { sid: format!("CA{id}"), from, to, is_outbound: id == "placed" };
     let ticket = Ticket { call: Some(call), ..serde_json::from_value(merged(base, more)).unwrap() };
     CallTicket {
         ticket,

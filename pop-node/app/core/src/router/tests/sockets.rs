@@ -306,3 +306,35 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn an_agent_sees_the_waiting_tickets_that_fit_and_a_service_the_queues() {
+    let mut scene = Scene::plain();
+    scene.log_in("ann", "agent");
+    scene.log_in("desk", "service");
+    scene.call("plain", json!({}));
+    scene.call("german", json!({"language": "de"}));
+    scene.call("vip", json!({"priority_s": 60}));
+    scene.ok("ann", json!({"type": "waiting"}));
+    let tickets = scene.received("ann", "waiting")[0]["tickets"].as_array().unwrap();
+    assert_eq!(Vec::from_iter(tickets.iter().map(|it| &it["ticket"])), ["vip", "plain"]);
+    scene.refused("desk", json!({"type": "waiting"}), "forbidden");
+    scene.ok("desk", json!({"type": "describe"}));
+    let queues = scene.received("desk", "centre")[0]["queues"].as_array().unwrap();
+    assert!(queues.iter().any(|queue| queue["name"] == "support" && queue["open"] == true));
+}
+
+#[test]
+fn a_masked_agent_gets_no_customers_number() {
+    for (id, customer) in [("inbound", "+4930123"), ("placed", "+49800")] {
+        let mut scene = Scene::plain();
+        scene.call(id, json!({}));
+        scene.hello("ann", json!({"mask": true}), Value::Null);
+        scene.ok("ann", json!({"type": "waiting"}));
+        scene.ok("ann", json!({"type": "status", "status": "available"}));
+        assert!(matches!(scene.orders_of(id).pop(), Some(Order::Offer { mask: true, .. })));
+        scene.answer(id);
+        let seen = json!(scene.texts).to_string();
+        assert!(seen.contains("anonymous") && !seen.contains(customer), "{seen}");
+    }
+}

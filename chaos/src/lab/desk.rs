@@ -1,0 +1,115 @@
+//! `desk` beside a mesh, set up by the commands that `desk init` prints.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use tokio::process::Command;
+
+use super::process::{Process, check_executable, start_in};
+use super::{AppSite, Mesh, Site, admin};
+use crate::peers::eventually;
+
+pub const ADMINISTRATOR: &str = "you@example.com";
+const PORT: u16 = 8_445;
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The directory of a deployment, and its server while that runs.
+#[derive(Debug)]
+pub struct Desk {
+    pub process: Option<Process>,
+    pub address: SocketAddr,
+    pub dir: PathBuf,
+    /// What `desk init` has printed.
+    pub instructions: String,
+    program: PathBuf,
+}
+
+impl Desk {
+    pub fn new(bin_dir: &Path, dir: PathBuf, address: SocketAddr) -> Result<Self> {
+        let program = bin_dir.join("desk");
+        check_executable(&program)?;
+        std::fs::create_dir_all(&dir)?;
+        Ok(Self { process: None, address, dir, instructions: String::new(), program })
+    }
+
+    /// Runs `desk init` for a deployment at the address of the first of `nodes`. Agents try `pops` in order.
+    pub async fn init(
+        mesh: &Mesh,
+        tenant: &str,
+        pops: &[&Site],
+        nodes: &[AppSite],
+    ) -> Result<Self> {
+        let address = SocketAddr::new(nodes.first().context("no application node")?.api.ip(), PORT);
+        let mut desk =
+            Self::new(mesh.bin_dir(), mesh.dir().join(format!("desk-{tenant}")), address)?;
+        let pops = pops.iter().map(|site| format!(" --pop {}", site.ws_url()));
+        let nodes = nodes
+            .iter()
+            .map(|node| format!(" --centre ws://{} --api http://{}", node.centre, node.api));
+        let options: String = pops.chain(nodes).collect();
+        let line =
+            format!("init --admin {ADMINISTRATOR} --tenant {tenant} --url {}{options}", desk.url());
+        desk.instructions = desk.run(&line).await?;
+        Ok(desk)
+    }
+
+    pub fn url(&self) -> String {
+        format!("http://{}", self.address)
+    }
+
+    /// Runs a command, whose words are separated by spaces, and returns what it prints.
+    pub async fn run(&self, line: &str) -> Result<String> {
+        let mut command = Command::new(&self.program);
+        command.args(["--config", "desk.toml"]).args(line.split(' '));
+        run(command.current_dir(&self.dir), &format!("desk {line}")).await
+    }
+
+    /// Changes a file of the deployment.
+    pub fn edit(&self, name: &str, change: impl FnOnce(String) -> String) -> Result<()> {
+        let path = self.dir.join(name);
+        Ok(std::fs::write(&path, change(std::fs::read_to_string(&path)?))?)
+    }
+
+    /// Runs the printed commands of `meshctl`. The number must be in the inventory.
+    pub async fn connect(&self, mesh: &Mesh, number: &str) -> Result<()> {
+        let pops: Vec<&str> = mesh.sites().iter().map(|site| site.id.as_str()).collect();
+        let is_command = |line: &&str| line.starts_with("   ") && !line.contains("#login=");
+        let commands: Vec<&str> = self.instructions.lines().filter(is_command).collect();
+        let commands =
+            commands.join("\n").replace("--pop POP", &format!("--pop {}", pops.join(",")));
+        let commands = commands.replace("allocate NUMBER", &format!("allocate {number}"));
+        let script =
+            format!("meshctl() {{ \"$MESHCTL\" --config \"$OPERATOR\" \"$@\"; }}\n{commands}");
+        let mut shell = Command::new("sh");
+        shell.args(["-ec", &script]).env("MESHCTL", mesh.bin_dir().join("meshctl"));
+        run(shell.env("OPERATOR", mesh.dir().join("operator.toml")), &commands).await?;
+        mesh.settled().await
+    }
+
+    /// Starts the server, and waits until it answers.
+    pub async fn serve(&mut self) -> Result<()> {
+        self.process = None;
+        let arguments = ["--config", "desk.toml", "serve"].map(Into::into).into();
+        let program = self.program.to_string_lossy();
+        let process = self.process.insert(start_in(&self.dir, "desk", &program, arguments)?);
+        eventually("desk answers", START_TIMEOUT, async || {
+            process.check()?;
+            Ok(admin::get(self.address, "/healthz").await.ok().map(drop))
+        })
+        .await
+    }
+
+    /// Returns a link that logs the administrator in once, and asks for no password.
+    pub async fn link(&self) -> Result<String> {
+        Ok(self.run(&format!("link {ADMINISTRATOR}")).await?.trim().to_owned() + "&no-password")
+    }
+}
+
+async fn run(command: &mut Command, what: &str) -> Result<String> {
+    let output = command.kill_on_drop(true).output().await?;
+    let [out, error] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    ensure!(output.status.success(), "{what}: {out}{error}");
+    Ok(out.into_owned())
+}

@@ -1,0 +1,171 @@
+//! Shopify and Salesforce are mocks that follow the vendors' documentation. Tryton has an end-to-end test.
+
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use serde_json::{Value, json};
+
+use super::site::{PHONE, Site, serve};
+use crate::documents::PRESETS;
+use crate::{DAY, now};
+
+on_both!(
+    the_shopify_preset_shows_orders,
+    the_salesforce_preset_renews_its_token_and_retries_a_write,
+    a_slow_or_dead_system_gives_a_notice_and_delays_no_lookup,
+    a_connector_stays_within_reach_and_the_domain,
+);
+
+type Log = Arc<Mutex<Vec<String>>>;
+
+/// `answer` gets each request as one text, and the requests so far.
+async fn mock(answer: fn(&str, &[String]) -> (u16, Value)) -> (String, Log) {
+    let log = Log::default();
+    let seen = log.clone();
+    let handle = async move |request: Request| {
+        let (head, body) = request.into_parts();
+        let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
+        let text = format!(
+            "{} {} {:?}\n{}",
+            head.method,
+            head.uri,
+            head.headers,
+            String::from_utf8_lossy(&body)
+        );
+        let mut seen = seen.lock().unwrap();
+        let (status, body) = answer(&text, &seen);
+        seen.push(text);
+        (StatusCode::from_u16(status).unwrap(), body.to_string())
+    };
+    (serve(Router::new().fallback(handle)).await, log)
+}
+
+fn preset(name: &str, url: &str) -> String {
+    let text = PRESETS.iter().find(|preset| preset.1 == name).unwrap().2;
+    text.replace("https://SHOP.myshopify.com", url)
+        .replace("https://COMPANY.my.salesforce.com", url)
+}
+
+async fn card(site: &Site, contact: &str, connector: &str) -> Value {
+    site.api.get(&format!("/v1/contacts/{contact}/cards/{connector}")).await
+}
+
+async fn the_shopify_preset_shows_orders(site: Site) {
+    let (url, log) = mock(|request, _| {
+        assert!(request.contains(r#""x-shopify-access-token": "shpat""#), "{request}");
+        let body: Value = serde_json::from_str(request.split_once('\n').unwrap().1).unwrap();
+        let money = json!({ "amount": "59.0", "currencyCode": "EUR" });
+        let order = json!({ "name": "#1001", "displayFulfillmentStatus": "ON_HOLD", "totalPriceSet": { "shopMoney": money } });
+        let customer = json!({
+            "legacyResourceId": "7", "displayName": "{{ 1 + 1 }}", "numberOfOrders": "1", "amountSpent": money,
+            "orders": { "nodes": [order] },
+        });
+        (200, json!({ "data": { "customer": (body["variables"]["phone"] == PHONE).then_some(customer) } }))
+    })
+    .await;
+    site.put("connector/shop", &preset("shopify", &url), Some("shpat")).await.ok();
+    let id = site.contact(json!({ "phones": [PHONE] })).await;
+    let rows = json!([{ "label": "Orders", "value": "1 for 59.0 EUR" }, { "label": "#1001", "value": "59.0 EUR, on hold" }]);
+    let expected =
+        json!({ "title": "{{ 1 + 1 }}", "link": format!("{url}/admin/customers/7"), "rows": rows });
+    for _ in 0..2 {
+        assert_eq!(card(&site, &id, "shop").await["card"], expected);
+    }
+    assert_eq!(log.lock().unwrap().len(), 1);
+    let unknown = site.contact(json!({ "phones": ["+493023125902"] })).await;
+    assert_eq!(card(&site, &unknown, "shop").await, json!({ "card": null, "notice": null }));
+    assert!(!site.api.get("/v1/documents").await.to_string().contains("shpat"));
+}
+
+async fn the_salesforce_preset_renews_its_token_and_retries_a_write(site: Site) {
+    let (url, log) = mock(|request, earlier| {
+        let count = |start: &str| earlier.iter().filter(|text| text.starts_with(start)).count();
+        match request.split(' ').next().unwrap() {
+            "POST" => (200, json!({ "access_token": format!("t{}", count("POST")) })),
+            _ if request.contains("Bearer t0") => (401, json!([{ "errorCode": "INVALID_SESSION_ID" }])),
+            "GET" => (200, json!({ "searchRecords": [{ "Id": "003", "Name": "Sample", "Title": null, "Email": "s@example.com", "AccountId": "001" }] })),
+            _ => (if count("PATCH") == 0 { 503 } else { 201 }, json!({})),
+        }
+    })
+    .await;
+    site.put("connector/crm", &preset("salesforce", &url), Some("s")).await.ok();
+    let id = site.contact(json!({ "phones": [PHONE] })).await;
+    assert_eq!(
+        card(&site, &id, "crm").await["card"]["rows"],
+        json!([{ "label": "E-mail", "value": "s@example.com" }])
+    );
+
+    let line = format!("POST /v1/contacts/{id}/actions/crm/opportunity");
+    site.api
+        .send(&line, json!({ "input": { "name": "x" } }))
+        .await
+        .refused(400, "input.close_date");
+    let name = "\", \"Amount\": \"1";
+    site.api
+        .send(&line, json!({ "input": { "name": name, "close_date": "2027-01-31" } }))
+        .await
+        .ok();
+    site.run_jobs(now() + DAY).await;
+    assert!(site.rows("job").await.is_empty());
+    let log = log.lock().unwrap();
+    let writes: Vec<_> = log.iter().filter(|text| text.starts_with("PATCH")).collect();
+    assert!(writes.len() == 2 && writes[0] == writes[1], "{writes:?}");
+    let sent: Value = serde_json::from_str(writes[0].split_once('\n').unwrap().1).unwrap();
+    assert_eq!([&sent["Name"], &sent["AccountId"]], [name, "001"]);
+}
+
+async fn a_slow_or_dead_system_gives_a_notice_and_delays_no_lookup(site: Site) {
+    let silent = serve(Router::new().fallback(std::future::pending::<()>)).await;
+    let (broken, _) = mock(|_, _| (200, json!({ "errors": [{ "message": "Throttled" }] }))).await;
+    let id = site.contact(json!({ "phones": [PHONE] })).await;
+    site.put(
+        "connector/never",
+        &format!("timeout_s = 30\n{}", preset("shopify", &silent)),
+        Some("s"),
+    )
+    .await
+    .ok();
+    let began = Instant::now();
+    site.hook("/mesh/lookup", &[("From", PHONE)]).await.ok();
+    assert!(began.elapsed() < Duration::from_secs(10));
+    for (url, notice) in [
+        (&*silent, "did not answer within 1s"),
+        ("http://127.0.0.1:1", "cannot be reached"),
+        (&broken, "with an error"),
+    ] {
+        site.put(
+            "connector/shop",
+            &format!("timeout_s = 1\n{}", preset("shopify", url)),
+            Some("s"),
+        )
+        .await
+        .ok();
+        let answer = card(&site, &id, "shop").await;
+        assert!(answer["notice"].as_str().unwrap().contains(notice), "{answer}");
+    }
+}
+
+async fn a_connector_stays_within_reach_and_the_domain(site: Site) {
+    let (url, log) = mock(|_, _| (200, json!({}))).await;
+    let text = preset("shopify", &url);
+    let strict = |text: String| {
+        text.replace("reach = ['127.0.0.1']", "")
+            + "[residency]\nregions = ['eu']\ntransfers = ['agreed']"
+    };
+    let site = site.sibling(&strict).await;
+    site.put("connector/shop", &text, Some("s")).await.refused(400, "region must be one of eu");
+    site.put("connector/agreed", &text, Some("s")).await.ok();
+    let id = site.contact(json!({ "phones": [PHONE] })).await;
+    assert!(card(&site, &id, "agreed").await["notice"].is_string());
+    assert!(log.lock().unwrap().is_empty());
+    site.put("connector/agreed", &preset("shopify", "http://127.0.0.1:1"), None)
+        .await
+        .refused(400, "entered again");
+    site.put("connector/agreed", &text.replace("{{ item.name }}", "{{ item."), None)
+        .await
+        .refused(400, "lookup.card.rows.label");
+    site.put("connector/agreed", "title = 'a'\nurl = 5", None).await.refused(400, "line 2");
+}

@@ -1,0 +1,346 @@
+//! A desk with its own database, its clients, and the mesh's side of the webhooks.
+
+use std::collections::BTreeMap;
+use std::io::{BufRead as _, BufReader};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use aws_lc_rs::hmac;
+use axum::Router;
+use axum::http::{HeaderMap, Request};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use http_body_util::BodyExt as _;
+use mesh_storage::http::signature;
+use serde_json::{Value, json};
+use sqlx::Connection as _;
+use tempfile::TempDir;
+use tokio::net::TcpListener;
+
+use crate::config::Config;
+use crate::keys::new_secret;
+use crate::store::{args, tables};
+use crate::{Desk, SECOND, access, http, jobs, mesh, now, rfc3339};
+
+const SECRET: &str = "the-secret-of-the-app";
+pub(super) const PHONE: &str = "+493023125901";
+pub(super) const OTHER_PHONE: &str = "+12025550123";
+/// 2026-03-02T09:00:00Z.
+pub(super) const MONDAY: i64 = 1_772_442_000_000;
+
+/// Returns the URL of a new database. The server ends with this process, which holds its input.
+pub(super) async fn new_postgres() -> String {
+    static SERVER: OnceLock<(Child, u16)> = OnceLock::new();
+    let (_, port) = SERVER.get_or_init(|| {
+        let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/tools/postgres");
+        let mut command = Command::new("setsid");
+        command.args([script, &port.to_string()]).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut server = command.spawn().unwrap();
+        let ready = BufReader::new(server.stdout.take().unwrap()).lines().next();
+        assert!(ready.is_some(), "PostgreSQL did not start");
+        (server, port)
+    });
+    let url = format!("postgres://desk@127.0.0.1:{port}");
+    let name = format!("d{}", &new_secret().unwrap()[..12]);
+    let mut admin = sqlx::PgConnection::connect(&format!("{url}/postgres")).await.unwrap();
+    let sql = sqlx::AssertSqlSafe(format!("CREATE DATABASE {name}"));
+    sqlx::raw_sql(sql).execute(&mut admin).await.unwrap();
+    format!("{url}/{name}")
+}
+
+/// Serves until the test ends, and returns the URL.
+pub(super) async fn serve(router: Router) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(mesh_host::http::serve(listener, None, http::LIMITS, router));
+    url
+}
+
+#[derive(Debug)]
+pub(super) struct Reply {
+    pub(super) status: u16,
+    pub(super) headers: HeaderMap,
+    pub(super) bytes: Vec<u8>,
+}
+
+impl Reply {
+    pub(super) fn text(&self) -> String {
+        String::from_utf8_lossy(&self.bytes).into_owned()
+    }
+
+    #[track_caller]
+    pub(super) fn ok(&self) -> Value {
+        assert!(self.status < 300, "{}: {}", self.status, self.text());
+        serde_json::from_slice(&self.bytes).unwrap_or_default()
+    }
+
+    #[track_caller]
+    pub(super) fn id(&self) -> String {
+        self.ok()["id"].as_str().unwrap().to_owned()
+    }
+
+    #[track_caller]
+    pub(super) fn refused(&self, status: u16, part: &str) {
+        let text = self.text();
+        assert!(self.status == status && text.contains(part), "{}: {text}", self.status);
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Client {
+    url: String,
+    headers: Vec<(&'static str, String)>,
+}
+
+impl Client {
+    pub(super) fn with(&self, name: &'static str, value: &str) -> Self {
+        let mut client = self.clone();
+        client.headers.push((name, value.to_owned()));
+        client
+    }
+
+    pub(super) fn with_session(&self, login: &Reply) -> Self {
+        login.ok();
+        self.with(
+            "cookie",
+            login.headers["set-cookie"].to_str().unwrap().split(';').next().unwrap(),
+        )
+    }
+
+    /// `line` is like `POST /v1/contacts`.
+    pub(super) async fn send_bytes(&self, line: &str, body: Vec<u8>) -> Reply {
+        let (method, path) = line.split_once(' ').unwrap();
+        let mut request = Request::builder().method(method).uri(format!("{}{path}", self.url));
+        for (name, value) in &self.headers {
+            request = request.header(*name, value);
+        }
+        let request = request.header("content-type", "application/json").body(body.into());
+        let client = mesh_storage::http::client(Duration::from_secs(60));
+        let (head, body) = client.execute(request.unwrap()).await.unwrap().into_parts();
+        let bytes = body.collect().await.unwrap().to_bytes().into();
+        Reply { status: head.status.as_u16(), headers: head.headers, bytes }
+    }
+
+    pub(super) async fn send(&self, line: &str, body: Value) -> Reply {
+        self.send_bytes(line, body.to_string().into()).await
+    }
+
+    pub(super) async fn ask(&self, line: &str) -> Reply {
+        self.send_bytes(line, Vec::new()).await
+    }
+
+    pub(super) async fn get(&self, path: &str) -> Value {
+        self.ask(&format!("GET {path}")).await.ok()
+    }
+
+    pub(super) async fn items(&self, path: &str) -> Vec<Value> {
+        self.get(path).await["items"].as_array().unwrap().clone()
+    }
+}
+
+pub(super) struct Site {
+    pub(super) desk: Arc<Desk>,
+    pub(super) anybody: Client,
+    /// A token with every scope.
+    pub(super) api: Client,
+    pub(super) dir: Arc<TempDir>,
+    pub(super) is_postgres: bool,
+}
+
+impl Site {
+    pub(super) async fn start(is_postgres: bool) -> Self {
+        let dir = Arc::new(tempfile::tempdir().unwrap());
+        let signing_key = mesh_identity::user_token::SigningKey::generate().unwrap().to_pem();
+        let [master, minors] = [(); 2].map(|()| new_secret().unwrap());
+        for (name, text) in [
+            ("master", master),
+            ("minors", minors),
+            ("signing", signing_key),
+            ("app", SECRET.into()),
+        ] {
+            std::fs::write(dir.path().join(name), text).unwrap();
+        }
+        let database = if is_postgres { new_postgres().await } else { "desk.sqlite".to_owned() };
+        Self::open(dir, &database, &|text| text).await.unwrap()
+    }
+
+    /// Starts an instance with the keys and files in `dir`. `edit` changes its configuration.
+    pub(super) async fn open(
+        dir: Arc<TempDir>,
+        database: &str,
+        edit: &dyn Fn(String) -> String,
+    ) -> anyhow::Result<Self> {
+        let text = edit(format!(
+            "listen = '127.0.0.1:0'\nurl = 'http://127.0.0.1:8445'\ndatabase = ['{database}']\n\
+             master_key = 'master'\nminors_key = 'minors'\nreach = ['127.0.0.1']\n\
+             [mesh]\ntenant = 'acme'\ntrunk = 'acme-web'\nsigning_key = 'signing'\nsecret_file = 'app'\n\
+             pops = ['ws://127.0.0.1:1']\ncentre = ['ws://127.0.0.1:1']\n"
+        ));
+        let desk = Desk::open(Config::parse(&text, dir.path())?).await?;
+        let anybody = Client { url: serve(http::router(&desk)?).await, headers: Vec::new() };
+        let mut db = desk.store.write().await?;
+        let scopes = <access::Scope as clap::ValueEnum>::value_variants().iter().copied().collect();
+        let token = access::create_token(&mut db, &crate::new_id(), &scopes, 1).await?;
+        db.commit().await?;
+        let api = anybody.with("authorization", &format!("Bearer {token}"));
+        Ok(Self { is_postgres: desk.store.postgres_url().is_some(), desk, anybody, api, dir })
+    }
+
+    /// Starts a second instance on the same database.
+    pub(super) async fn sibling(&self, edit: &dyn Fn(String) -> String) -> Self {
+        Self::open(self.dir.clone(), &self.desk.config.database[0], edit).await.unwrap()
+    }
+
+    /// Creates a user, who logs in by a link.
+    pub(super) async fn user(&self, name: &str, rights: Value) -> (String, Client) {
+        let user =
+            json!({ "email": format!("{name}@example.com"), "name": name, "rights": rights });
+        let id = self.api.send("POST /v1/users", user).await.id();
+        let link = self.api.ask(&format!("POST /v1/users/{id}/link")).await.ok();
+        let secret = link["secret"].as_str().unwrap().split_once('=').unwrap().1;
+        let login = self.anybody.send("POST /auth/link", json!({ "secret": secret })).await;
+        (id, self.anybody.with_session(&login))
+    }
+
+    pub(super) async fn contact(&self, profile: Value) -> String {
+        self.api.send("POST /v1/contacts", json!({ "profile": profile })).await.id()
+    }
+
+    pub(super) async fn note(&self, contact: &str, text: &str) {
+        self.api
+            .send(&format!("POST /v1/contacts/{contact}/notes"), json!({ "text": text }))
+            .await
+            .ok();
+    }
+
+    pub(super) async fn timeline(&self, contact: &str) -> Vec<Value> {
+        self.api.items(&format!("/v1/contacts/{contact}/timeline")).await
+    }
+
+    pub(super) async fn search(&self, query: &str) -> Vec<Value> {
+        let found = self.api.send("POST /v1/contact-searches", json!({ "query": query })).await;
+        found.ok()["items"].as_array().unwrap().clone()
+    }
+
+    pub(super) async fn put(&self, document: &str, text: &str, secret: Option<&str>) -> Reply {
+        let body = json!({ "text": text, "secret": secret });
+        self.api.send(&format!("PUT /v1/documents/{document}"), body).await
+    }
+
+    pub(super) async fn post_event(&self, event: &Value, secret: &str, at: i64) -> Reply {
+        let body = event.to_string();
+        let timestamp = (at / SECOND).unsigned_abs();
+        let key = [mesh::events::event_key(secret)];
+        let signed = signature::sign(&key, "id", timestamp, body.as_bytes());
+        let client = self.anybody.with("webhook-id", "id").with("webhook-signature", &signed);
+        let client = client.with("webhook-timestamp", &timestamp.to_string());
+        client.send_bytes("POST /mesh/events", body.into()).await
+    }
+
+    pub(super) async fn receive(&self, events: &[Value]) {
+        for event in events {
+            self.post_event(event, SECRET, now()).await.ok();
+        }
+    }
+
+    /// Sends a menu's request.
+    pub(super) async fn hook(&self, path: &str, fields: &[(&str, &str)]) -> Reply {
+        let fields = fields.iter().chain(&[("AccountSid", "ACacme")]);
+        let form: BTreeMap<_, _> =
+            fields.map(|(name, value)| ((*name).into(), (*value).into())).collect();
+        let text = mesh::hooks::signed_text(&format!("{}{path}", self.anybody.url), &form);
+        let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, SECRET.as_bytes());
+        let tag = STANDARD.encode(hmac::sign(&key, text.as_bytes()));
+        let body = serde_urlencoded::to_string(form).unwrap().into();
+        self.anybody
+            .with("x-twilio-signature", &tag)
+            .send_bytes(&format!("POST {path}"), body)
+            .await
+    }
+
+    /// Runs the jobs that are due at this time.
+    pub(super) async fn run_jobs(&self, at: i64) {
+        for _ in 0..20 {
+            if !jobs::run_next(&self.desk, at, "").await.unwrap() {
+                break;
+            }
+        }
+    }
+
+    pub(super) async fn sql(&self, sql: &str) {
+        let mut db = self.desk.store.write().await.unwrap();
+        db.run(sql, args![]).await.unwrap();
+        db.commit().await.unwrap();
+    }
+
+    pub(super) async fn rows(&self, table: &str) -> Vec<BTreeMap<String, Value>> {
+        let sql = format!("SELECT * FROM {table} ORDER BY id");
+        self.desk.store.read().await.unwrap().all(&sql, args![]).await.unwrap()
+    }
+
+    /// Returns every row, and every file but the keys.
+    pub(super) async fn everything(&self) -> String {
+        let mut text = String::new();
+        for table in tables() {
+            text += &serde_json::to_string(&self.rows(table).await).unwrap();
+        }
+        let mut paths: Vec<PathBuf> = vec![self.dir.path().into()];
+        while let Some(path) = paths.pop() {
+            paths.extend(path.read_dir().into_iter().flatten().map(|entry| entry.unwrap().path()));
+            text += &String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default());
+        }
+        text
+    }
+}
+
+pub(super) fn call_id(number: u32) -> String {
+    format!("{number:032x}")
+}
+
+pub(super) fn event(kind: &str, id: &str, data: Value) -> Value {
+    json!({ "specversion": "1.0", "type": kind, "id": id, "data": data })
+}
+
+/// Returns the events of a call that waited for 10 s, and talked with `anna` for 60 s. `ticket` has the fields
+/// of `ticket.ended` that differ.
+pub(super) fn call(number: u32, from: &str, at: i64, ticket: &Value) -> Vec<Value> {
+    let id = call_id(number);
+    let ticket_id = format!("CA{id}-1");
+    let with = |more: Value| {
+        let mut data = json!({ "call_id": id, "app": "line", "from": from, "to": "+493023125098" });
+        data.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        data
+    };
+    let time = |seconds: i64| rfc3339(at + seconds * SECOND);
+    let queued = with(
+        json!({ "tenant": "acme", "ticket": ticket_id, "queue": "support", "entered_at": time(2) }),
+    );
+    let mut ended = queued.clone();
+    let usual = json!({ "result": "answered", "ended_by": "caller", "agent": "anna", "wait_ms": 10_000, "talk_ms": 60_000 });
+    for more in [&usual, ticket] {
+        ended.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    }
+    let wrapped =
+        json!({ "ticket": ticket_id, "agent": ended["agent"], "code": "Sale", "wrap_ms": 20_000 });
+    let mut events = vec![
+        event(
+            "program.started",
+            &id,
+            with(json!({ "direction": "inbound", "date_created": time(0) })),
+        ),
+        event("ticket.queued", &id, queued),
+        event("ticket.ended", &id, ended.clone()),
+        event(
+            "call.ended",
+            &id,
+            with(
+                json!({ "started": time(0), "answered": time(1), "ended": time(72), "cause": "normal" }),
+            ),
+        ),
+    ];
+    events.extend((ended["result"] == "answered").then(|| event("ticket.wrapped", &id, wrapped)));
+    events
+}

@@ -1,0 +1,184 @@
+//! `desk` with a mesh, its API, and the systems beside it: PostgreSQL and Tryton.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use chaos::endpoint::{Agent, Config, Dial};
+use chaos::lab::desk::Desk;
+use chaos::lab::process::{Process, start_in};
+use chaos::lab::{Mesh, Topology, admin, bin_dir};
+use chaos::peers::eventually;
+use pop_media::codec::Codec;
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::net::TcpStream;
+use tokio::process::{Child, Command};
+
+use crate::scene::Scene;
+
+pub const HOTLINE: &str = "+493023125098";
+/// Tryton's customer has this number.
+pub const CUSTOMER: &str = "+493023125901";
+pub const TIMEOUT: Duration = Duration::from_secs(60);
+const SCOPES: &str = "contacts,notes,edit_contacts,recordings,supervise,admin,privacy,minors";
+
+/// A client with a token that has every scope.
+#[derive(Clone)]
+pub struct Api {
+    pub address: SocketAddr,
+    pub token: String,
+}
+
+impl Api {
+    pub async fn new(desk: &Desk) -> Result<Self> {
+        let token = desk.run(&format!("token test --scopes {SCOPES}")).await?.trim().to_owned();
+        Ok(Self { address: desk.address, token })
+    }
+
+    /// `line` is like `GET /v1/me`. Returns the status and the body.
+    pub async fn exchange(&self, line: &str, body: &Value) -> Result<(u16, String)> {
+        let headers =
+            format!("Authorization: Bearer {}\r\nContent-Type: application/json\r\n", self.token);
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        tokio::time::timeout(2 * TIMEOUT, admin::request(self.address, line, &headers, &body))
+            .await?
+    }
+
+    pub async fn send(&self, line: &str, body: &Value) -> Result<Value> {
+        let (status, text) = self.exchange(line, body).await?;
+        ensure!(status == 200, "{line}: {status} {text}");
+        Ok(serde_json::from_str(&text)?)
+    }
+
+    /// Returns the id of what was created or changed.
+    pub async fn post(&self, path: &str, body: &Value) -> Result<String> {
+        let done = self.send(&format!("POST {path}"), body).await?;
+        Ok(done.get("id").and_then(Value::as_str).context("no id")?.to_owned())
+    }
+
+    pub async fn get(&self, path: &str) -> Result<Value> {
+        self.send(&format!("GET {path}"), &Value::Null).await
+    }
+
+    /// Waits until the answer has something at a JSON pointer, and returns the answer.
+    pub async fn wait_for(&self, path: &str, pointer: &str) -> Result<Value> {
+        let mut last = Value::Null;
+        let found = eventually(&format!("{path} has {pointer}"), TIMEOUT, async || {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+            last = self.get(path).await?;
+            Ok(last.pointer(pointer).filter(|value| !value.is_null()).map(drop))
+        })
+        .await;
+        found.with_context(|| last.to_string()).map(|()| last)
+    }
+}
+
+/// Makes a deployment whose mesh does not exist.
+pub async fn init_alone(dir: &Path, address: &str, more_options: &str) -> Result<Desk> {
+    let desk = Desk::new(&bin_dir()?, dir.to_owned(), address.parse()?)?;
+    let mesh = "--tenant acme --pop ws://127.0.0.1:1 --centre ws://127.0.0.1:1";
+    desk.run(&format!("init --admin you@example.com --url {} {mesh}{more_options}", desk.url()))
+        .await?;
+    Ok(desk)
+}
+
+/// Starts a mesh whose `nodes` run programs, with [`HOTLINE`] in its inventory.
+pub async fn start_mesh(nodes: &[&str]) -> Result<Scene> {
+    let plan = |plan: &mut Topology| {
+        plan.control.truncate(1);
+        plan.browsers = true;
+        plan.apps.children = nodes.iter().map(|&pop| pop.into()).collect();
+    };
+    let scene = Scene::with(plan, |trunk| trunk.sources.truncate(1)).await?;
+    scene.mesh.client().import("main", &[HOTLINE.into()]).await?;
+    Ok(scene)
+}
+
+/// Runs `desk init` for the tenant acme, and lets its connectors reach loopback.
+pub async fn init(mesh: &Mesh) -> Result<Desk> {
+    let desk = Desk::init(mesh, "acme", &[mesh.site("fra1")?], mesh.apps()).await?;
+    desk.edit("desk.toml", |text| text.replace("reach = []", "reach = ['127.0.0.0/8']"))?;
+    Ok(desk)
+}
+
+/// Callers at the carrier of one POP.
+pub struct Callers {
+    pub agent: Agent,
+    pop: SocketAddr,
+}
+
+impl Callers {
+    pub fn start(mesh: &Mesh, pop: &str) -> Result<Self> {
+        let site = mesh.site(pop)?;
+        Ok(Self { agent: Agent::start(Config::new((site.carrier, 5_060).into()))?, pop: site.sip })
+    }
+
+    pub fn dial(&self, from: &str, to: &str) -> u64 {
+        self.agent.dial(Dial {
+            proxy: self.pop,
+            from: from.into(),
+            to: to.into(),
+            codecs: vec![Codec::Pcma],
+            talk: None,
+            digits: String::new(),
+            srtp: false,
+        })
+    }
+}
+
+/// Starts Debian's Tryton with the data of `tests/tools/tryton`, and connects desk to it by the preset.
+pub async fn start_tryton(dir: &Path, api: &Api) -> Result<Process> {
+    let made = std::env::var_os("VOXMESH_TRYTON").context("VOXMESH_TRYTON: use tests/run")?;
+    std::fs::copy(PathBuf::from(made).join("erp.sqlite"), dir.join("erp.sqlite"))?;
+    let address = SocketAddr::new(api.address.ip(), 8_000);
+    let config = format!(
+        "[database]\nuri = sqlite://\npath = {}\n[web]\nlisten = {address}\n",
+        dir.display()
+    );
+    std::fs::write(dir.join("trytond.conf"), config)?;
+    let arguments = ["-c", "trytond.conf", "-d", "erp"].map(Into::into).into();
+    let mut process = start_in(dir, "trytond", "trytond", arguments)?;
+    eventually("Tryton listens", TIMEOUT, async || {
+        process.check()?;
+        Ok(TcpStream::connect(address).await.ok())
+    })
+    .await?;
+    let preset =
+        std::fs::read_to_string(crate::root().join("control-plane/desk/presets/tryton.toml"))?;
+    let text = preset.replace("https://erp.example.com/tryton", &format!("http://{address}/erp"));
+    let body =
+        json!({ "text": text.replace("\"desk\"", "\"admin\""), "secret": "erp-test-password" });
+    api.send("PUT /v1/documents/connector/erp", &body).await?;
+    Ok(process)
+}
+
+/// A server of `tests/tools/postgres`, which ends when this is dropped.
+pub struct Postgres {
+    pub url: String,
+    pub pid: String,
+    _script: Child,
+}
+
+impl Postgres {
+    /// `ports` are its own, and for a standby that of the primary.
+    pub async fn start(ports: &[&str]) -> Result<Self> {
+        // In a session of its own, the script outlasts a killed test and cleans up.
+        let mut command = Command::new("setsid");
+        command.arg(crate::root().join("tests/tools/postgres")).args(ports);
+        let mut script = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let mut lines = BufReader::new(script.stdout.take().context("no output")?).lines();
+        let pid = lines.next_line().await?.context("PostgreSQL did not start")?;
+        let url =
+            format!("postgres://desk@127.0.0.1:{}/postgres", ports.first().context("no port")?);
+        Ok(Self { url, pid, _script: script })
+    }
+
+    pub async fn query(&self, sql: &str) -> Result<String> {
+        let output = Command::new("psql").args([&self.url, "-XAtc", sql]).output().await?;
+        ensure!(output.status.success(), "{sql}: {}", String::from_utf8_lossy(&output.stderr));
+        Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+    }
+}

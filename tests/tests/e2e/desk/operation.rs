@@ -1,0 +1,238 @@
+//! Single sign-on, generated requests, a change of database, and the loss of servers.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use chaos::lab::desk::Desk;
+use chaos::lab::process::{Signal, start_in};
+use chaos::lab::{admin, bin_dir};
+use chaos::peers::eventually;
+use chaos::peers::sipp::Sipp;
+use serde_json::{Value, json};
+use tests::desk::{Api, HOTLINE, Postgres, TIMEOUT, init, init_alone, start_mesh};
+use tests::scene::sum;
+use tokio::time::sleep;
+
+use crate::machine::sh;
+use crate::run;
+
+const ADDRESS: &str = "127.0.0.1:8445";
+
+#[test]
+fn the_providers_groups_decide_the_roles() {
+    run(async {
+        let dir = tempfile::tempdir()?;
+        let mut arguments = vec!["--port=9400".to_owned()];
+        for (user, group) in [("lead", "team-leads"), ("guest", "sales")] {
+            let claims = json!({ "sub": user, "email": format!("{user}@example.com"), "email_verified": true, "groups": [group] });
+            arguments.push(format!("--user-claims={claims}"));
+        }
+        let _provider =
+            start_in(dir.path(), "provider", &std::env::var("VOXMESH_OIDC")?, arguments)?;
+        let mut desk = init_alone(dir.path(), ADDRESS, "").await?;
+        std::fs::write(dir.path().join("oidc.secret"), "secret")?;
+        desk.edit("desk.toml", |text| {
+            text + "[oidc]\nissuer = 'http://127.0.0.1:9400'\nclient_id = 'desk'\n\
+                    client_secret_file = 'oidc.secret'\nroles.supervisor = ['team-leads']\n"
+        })?;
+        desk.serve().await?;
+        eventually("the provider listens", TIMEOUT, async || {
+            Ok(std::net::TcpStream::connect("127.0.0.1:9400").ok())
+        })
+        .await?;
+        let log_in = |user: &str| {
+            let curl =
+                format!("curl -s --noproxy '*' -b {0}/{user} -c {0}/{user}", dir.path().display());
+            let page = format!(
+                "$({curl} -o /dev/null -w '%{{redirect_url}}' http://{ADDRESS}/auth/login)"
+            );
+            sh(&format!(
+                "{curl} -L -o /dev/null -d sub={user} \"{page}\" && {curl} http://{ADDRESS}/v1/me"
+            ))
+        };
+        let me: Value = serde_json::from_str(&log_in("lead")?)?;
+        assert_eq!(me["user"]["rights"]["roles"], json!(["supervisor"]), "{me}");
+        assert!(log_in("guest")?.contains("NO_IDENTITY"));
+        Ok(())
+    });
+}
+
+async fn generate_requests(more_options: &str, phases: &str) -> Result<()> {
+    ensure!(
+        sh("ip -o link show up")?.lines().count() == 1,
+        "this needs a network namespace: use tests/run"
+    );
+    let dir = tempfile::tempdir()?;
+    let mut desk = init_alone(dir.path(), ADDRESS, more_options).await?;
+    desk.serve().await?;
+    let api = Api::new(&desk).await?;
+    let checks = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance";
+    let printed = sh(&format!(
+        "cd {} && NO_PROXY='*' \"$VOXMESH_SCHEMATHESIS\" run http://{ADDRESS}/v1/openapi.json \
+         -H 'Authorization: Bearer {}' --checks {checks} --exclude-path /v1/changes --suppress-health-check all \
+         --warnings off --request-timeout 60 --no-shrink --generation-database none {phases} 1>&2",
+        dir.path().display(),
+        api.token
+    ));
+    printed.with_context(|| desk.process.as_ref().map(|it| it.log_tail(10)).unwrap_or_default())?;
+    api.get("/v1/me").await.map(drop)
+}
+
+#[test]
+fn generated_requests_cause_no_server_error() {
+    run(generate_requests("", "--seed 1 --phases fuzzing --max-examples 3"));
+}
+
+#[test]
+fn long_generated_requests_cause_no_server_error_on_either_database() {
+    run(async {
+        let server = Postgres::start(&["5441"]).await?;
+        for options in [String::new(), format!(" --database {}", server.url)] {
+            generate_requests(&options, "--phases coverage,fuzzing --max-examples 20").await?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_backup_is_restored_and_copied_to_postgresql() {
+    run(async {
+        let dir = tempfile::tempdir()?;
+        let mut desk = init_alone(dir.path(), ADDRESS, "").await?;
+        desk.edit("desk.toml", |text| text.replace("#admin", "admin"))?;
+        let api = Api::new(&desk).await?;
+        std::fs::write(dir.path().join("all.csv"), "name,phone\nSample,+493023125901\n")?;
+        desk.run("import all.csv").await?;
+        desk.run("backup first.gz").await?;
+        sh(&format!("rm {}/desk.sqlite*", dir.path().display()))?;
+        desk.run("restore first.gz").await?;
+        let server = Postgres::start(&["5441"]).await?;
+        desk.run(&format!("copy --to {}", server.url)).await?;
+        desk.edit("desk.toml", |text| format!("database = ['{}']\n{text}", server.url))?;
+        desk.serve().await?;
+        assert_eq!(api.get("/v1/contacts").await?["items"][0]["profile"]["name"], "Sample");
+        desk.run("audit verify").await?;
+        let check =
+            desk.run("check").await.err().context("the check passes without a mesh")?.to_string();
+        assert!(
+            check.contains("ok       database: 127.0.0.1:5441")
+                && check.contains("FAILURE  centre"),
+            "{check}"
+        );
+        let metrics = admin::get("127.0.0.1:9445".parse()?, "/metrics").await?;
+        assert_eq!(sum(&metrics, "desk_database_up"), 1.0, "{metrics}");
+        Ok(())
+    });
+}
+
+/// Returns the id of a new contact, if desk acknowledges it within a second.
+async fn write(api: &Api) -> Option<String> {
+    let body = json!({ "profile": {} });
+    tokio::time::timeout(Duration::from_secs(1), api.post("/v1/contacts", &body)).await.ok()?.ok()
+}
+
+#[test]
+fn no_acknowledged_write_is_lost_with_an_instance_and_the_primary() {
+    run(async {
+        let primary = Postgres::start(&["5441"]).await?;
+        let standby = Postgres::start(&["5442", "5441"]).await?;
+        primary.query("ALTER SYSTEM SET synchronous_standby_names = '*'").await?;
+        primary.query("SELECT pg_reload_conf()").await?;
+        let is_sync = async || {
+            Ok((primary.query("SELECT sync_state FROM pg_stat_replication").await? == "sync")
+                .then_some(()))
+        };
+        eventually("the standby is synchronous", TIMEOUT, is_sync).await?;
+        let dir = tempfile::tempdir()?;
+        let databases = format!(" --database {},{}", standby.url, primary.url);
+        let mut first = init_alone(&dir.path().join("a"), ADDRESS, &databases).await?;
+        sh(&format!("cp -a {0}/a {0}/b", dir.path().display()))?;
+        let mut second = Desk::new(&bin_dir()?, dir.path().join("b"), "127.0.0.1:8446".parse()?)?;
+        second.edit("desk.toml", |text| text.replace("8445", "8446"))?;
+        tokio::try_join!(first.serve(), second.serve())?;
+        let lost = Api::new(&first).await?;
+        let api = Api { address: second.address, ..lost.clone() };
+
+        let keep_writing = async |api| {
+            let mut ids = Vec::new();
+            while let Some(id) = write(api).await {
+                ids.push(id);
+            }
+            ids
+        };
+        // A lost region sends no error: its server only stops answering.
+        let lose_region = async {
+            sleep(Duration::from_secs(2)).await;
+            first.process = None;
+            sh(&format!("kill -STOP {0} && pkill -STOP -P {0}", primary.pid))
+        };
+        let (ids, more_ids, stopped) =
+            tokio::join!(keep_writing(&lost), keep_writing(&api), lose_region);
+        stopped?;
+        standby.query("SELECT pg_promote()").await?;
+        let promoted = Instant::now();
+        eventually("desk takes writes again", Duration::from_secs(15), async || {
+            Ok(write(&api).await)
+        })
+        .await?;
+        println!(
+            "{} writes; service resumed after {:?}",
+            ids.len() + more_ids.len(),
+            promoted.elapsed()
+        );
+        let stored = standby.query("SELECT id FROM contact").await?;
+        assert!(!ids.is_empty() && !more_ids.is_empty());
+        assert!(ids.iter().chain(&more_ids).all(|id| stored.contains(id)));
+        api.get(&format!("/v1/contacts/{}", ids[ids.len() - 1])).await.map(drop)
+    });
+}
+
+#[test]
+fn long_a_thousand_calls_outlast_ten_kills_and_five_minutes_without_desk() {
+    run(async {
+        let scene = start_mesh(&["fra1"]).await?;
+        let mesh = &scene.mesh;
+        let mut desk = init(mesh).await?;
+        desk.connect(mesh, HOTLINE).await?;
+        desk.serve().await?;
+        let api = Api::new(&desk).await?;
+        let caller = Sipp::caller(
+            "caller",
+            (scene.carrier("fra1")?, 5_060).into(),
+            scene.sip("fra1")?,
+            HOTLINE,
+            1_000,
+        );
+        let more = ["-rp", "2000", "-l", "100"].map(Into::into).into();
+        let calls =
+            Sipp { rate: 5, hold: Duration::from_secs(6), more, ..caller }.start(mesh.dir())?;
+        for round in 0..10 {
+            sleep(Duration::from_millis(3_000 + 370 * round)).await;
+            desk.serve().await?;
+        }
+        // Frozen, it makes each request wait for its timeout. Killed, it refuses them.
+        desk.process.as_mut().context("no process")?.signal(Signal::STOP)?;
+        sleep(Duration::from_secs(150)).await;
+        desk.process = None;
+        sleep(Duration::from_secs(150)).await;
+        desk.serve().await?;
+        let back = Instant::now();
+        let outcome = calls.finish(4 * TIMEOUT).await?;
+        assert_eq!((outcome.successful, outcome.failed), (1_000, 0));
+
+        let reconcile = format!("reconcile --dry-run {}/data/fra1/cdr.jsonl", mesh.dir().display());
+        let now = std::time::UNIX_EPOCH.elapsed()?.as_millis();
+        let report = format!("/v1/report?from={}&to={now}", now - 3_600_000);
+        let mut last = String::new();
+        let agreed = eventually("desk has every call and ticket", 5 * TIMEOUT, async || {
+            sleep(Duration::from_secs(2)).await;
+            let result = desk.run(&reconcile).await.unwrap_or_else(|error| error.to_string());
+            let abandoned = api.get(&report).await?["total"]["abandoned"].take();
+            last = format!("{}; {abandoned} abandoned", result.lines().last().unwrap_or_default());
+            Ok((last == "1000 calls, 0 differences; 1000 abandoned").then_some(()))
+        })
+        .await;
+        println!("{last}, {:?} after desk came back", back.elapsed());
+        agreed
+    });
+}
