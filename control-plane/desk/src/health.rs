@@ -200,7 +200,7 @@ async fn check_centre(desk: &Desk, url: &str) -> Result<String> {
         "mesh.trunk belongs to the tenant {}, which is not mesh.tenant",
         centre.tenant
     );
-    Ok(format!("{url} has {} queues", centre.queues.len()))
+    Ok(format!("{url} answers"))
 }
 
 async fn check_pop(text: &str) -> Result<String> {

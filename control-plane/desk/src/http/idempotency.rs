@@ -44,7 +44,8 @@ impl Key {
             let earlier = db
                 .one("SELECT request, response FROM idempotency WHERE id = $1", args![id])
                 .await?;
-            return self.repeat(desk, earlier.unwrap_or_default());
+            let (request, response): (String, _) = earlier.unwrap_or_default();
+            return self.repeat(desk, &request, response);
         }
         db.commit().await?;
         let text = match work.await {
@@ -69,11 +70,7 @@ impl Key {
         Ok(mesh_host::http::json(&text?))
     }
 
-    fn repeat(
-        &self,
-        desk: &Desk,
-        (request, response): (String, Option<String>),
-    ) -> Result<Response> {
+    fn repeat(&self, desk: &Desk, request: &str, response: Option<String>) -> Result<Response> {
         match response {
             _ if request != self.request => {
                 let detail = "this Idempotency-Key was used for another request";

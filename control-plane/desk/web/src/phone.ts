@@ -31,6 +31,14 @@ export const contactOf = ({ data }: { data?: unknown }) =>
   (data as { contact?: string } | null)?.contact;
 export const callIdOf = (item: Item) => item.ticket.slice("CA".length).split("-")[0] ?? "";
 
+let answered: { ticket: string; at: number } | undefined;
+
+/** Returns when the conversation began, which an item forgets at each hold, or else when its state did. */
+export function startOf({ ticket, state, since }: Item) {
+  if (state === "active" && answered?.ticket !== ticket) answered = { ticket, at: since };
+  return answered?.ticket === ticket && state !== "wrap_up" ? answered.at : since;
+}
+
 export function command(sent: Promise<unknown>) {
   refusal.set("");
   sent.catch((error) => refusal.set(error.message));

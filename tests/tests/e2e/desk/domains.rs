@@ -61,11 +61,11 @@ fn no_event_program_recording_or_erasure_of_one_reaches_the_other() {
             let agent = Client::log_in(mesh.apps(), token).await?;
             agent.set_status("available").await?;
             let callers = Callers::start(mesh, entry)?;
+            let node = mesh.apps().iter().find(|node| node.region == region).context("no node")?;
             callers.dial(CUSTOMER, number);
             assert_eq!(agent.item("active").await?.from.as_deref(), Some("anonymous"));
-            let metrics =
-                admin::get(mesh.app(&format!("{entry}--apps"))?.admin, "/metrics").await?;
-            assert_eq!(sum(&metrics, "pop_app_programs_active"), 0.0, "{metrics}");
+            let count = sum(&admin::get(node.admin, "/metrics").await?, "pop_app_started_total");
+            assert_eq!(count, 1.0, "the program did not run at {}", node.id);
             callers.agent.hang_up_all();
             let report = eventually("the agent's call ends", TIMEOUT, async || {
                 Ok(phone.agent.reports()?.pop())
@@ -100,7 +100,11 @@ fn no_event_program_recording_or_erasure_of_one_reaches_the_other() {
         let (_, erased) = post_erasure(&eu.0, mesh, "fra1--apps", CUSTOMER).await?;
         assert_eq!(serde_json::from_str::<Value>(&erased)?["complete"], true, "{erased}");
         for (pop, app, is_kept) in [("iad1", "eu-line", false), ("fra1", "us-line", true)] {
-            let cdr = scene.cdrs(pop)?.into_iter().find(|cdr| cdr["app"] == app).context(app)?;
+            let cdr = scene
+                .cdrs(pop)?
+                .into_iter()
+                .find(|cdr| cdr["app"] == app && cdr["parent_call_id"].is_null())
+                .context(app)?;
             assert_eq!(cdr["from"] == CUSTOMER, is_kept, "{cdr}");
         }
         Ok(())

@@ -2,6 +2,8 @@
 
 mod domains;
 mod operation;
+mod page;
+mod setup;
 mod workspace;
 
 use anyhow::Result;

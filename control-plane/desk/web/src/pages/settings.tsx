@@ -37,7 +37,7 @@ const Editor = ({ text }: { text: string }) => (
     class="input editor mono"
     name="text"
     aria-label="TOML"
-    rows={22}
+    rows={24}
     spellcheck={false}
     wrap="off"
     defaultValue={text}

@@ -7,7 +7,7 @@ import { can, fetchBlob, request, type Schemas, useQuery, useSettings, useUserNa
 import { clock, duration, initials, languageName, moment, resultName } from "../format";
 import { t } from "../language";
 import { Failure, useNow } from "../page";
-import { command } from "../phone";
+import { command, startOf } from "../phone";
 
 /** The router ends a wrap-up without a disposition, so a chosen one is sent this much earlier. */
 const DISPOSITION_LEAD_MS = 1500;
@@ -59,11 +59,15 @@ const Step = (props: { icon: IconName; children: Children }) => (
 export function CallFacts({ call, item }: { call?: Schemas["Call"]; item?: Item }) {
   const nameOf = useUserNames();
   const ticket = call?.tickets.find(({ id }) => id === item?.ticket) ?? call?.tickets.at(-1);
-  const isOver = Boolean(ticket?.result);
+  const untilAnswer =
+    item?.state === "active" || item?.state === "held"
+      ? startOf(item) - item.entered_at
+      : undefined;
+  const waitedMs = ticket?.result ? ticket.wait_ms : untilAnswer;
   const facts = {
     [t("Queue")]: item?.queue ?? ticket?.queue,
     [t("Called")]: item?.to ?? (call && moment(call.started_at)),
-    [t("Waited")]: isOver && duration(ticket?.wait_ms ?? 0),
+    [t("Waited")]: waitedMs !== undefined && duration(waitedMs),
     [t("Language")]: languageName(item?.language ?? ticket?.language),
     [t("Agent")]: !item && nameOf(ticket?.agent ?? null),
     [t("Outcome")]: ticket?.disposition,
@@ -100,13 +104,13 @@ export function CallLog({
           duration(ticket.talk_ms),
         ),
       );
-      if (ticket.hold_ms > 0)
+      if (ticket.hold_ms >= 1000)
         step(answeredAt, "pause", t("On hold for {0}.", duration(ticket.hold_ms)));
     } else if (ticket.result)
       step(answeredAt, "alert", `${resultName(ticket.result)}, ${duration(ticket.wait_ms)}`);
   }
   if (item?.state === "active")
-    step(item.since, "user", t("You have been talking since {0}.", clock(item.since)));
+    step(startOf(item), "user", t("You have been talking since {0}.", clock(startOf(item))));
   if (item?.state === "held") step(item.since, "pause", t("On hold since {0}.", clock(item.since)));
   if (call?.ended_at) step(call.ended_at, "end", t("The call ended at {0}.", clock(call.ended_at)));
   if (call?.score)

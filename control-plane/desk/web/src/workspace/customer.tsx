@@ -39,7 +39,9 @@ function AnswerCard({
       </div>
       {notice && (
         <p class="small secondary">
-          <span class="status warn medium">{t("Not available")}</span> {notice}
+          <span class="status warn medium">{t("Not available")}</span>
+          <br />
+          {notice}
         </p>
       )}
       {!card && !notice && <p class="small secondary">{t("Nothing was found.")}</p>}
@@ -169,17 +171,17 @@ export function Summary({ contact, note }: { contact: Contact; note?: string }) 
       )}
       <Properties
         of={{
+          [t("Phone")]: list(profile.phones),
+          [t("E-mail")]: list(profile.emails),
+          [t("Company")]: profile.company && <bdi>{profile.company}</bdi>,
+          [t("Language")]: languageName(profile.language),
+          [t("Local time")]: localTime(contact.time_zones, now),
           ...Object.fromEntries(
             Object.entries(profile.fields).map(([name, value]) => [
               `${name} `,
               <bdi key={name}>{value}</bdi>,
             ]),
           ),
-          [t("Phone")]: list(profile.phones),
-          [t("E-mail")]: list(profile.emails),
-          [t("Company")]: profile.company && <bdi>{profile.company}</bdi>,
-          [t("Language")]: languageName(profile.language),
-          [t("Local time")]: localTime(contact.time_zones, now),
         }}
       />
       {!contact.is_minor &&

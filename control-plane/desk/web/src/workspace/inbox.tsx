@@ -7,7 +7,16 @@ import { me, useQuery, useSettings } from "../api";
 import { callerName, duration, languageName, percent, seconds, timeZone } from "../format";
 import { t } from "../language";
 import { dialog, Field, FormDialog, useNow } from "../page";
-import { command, contactOf, stateOf, statusOf, useAgent, type Waiting, waiting } from "../phone";
+import {
+  command,
+  contactOf,
+  startOf,
+  stateOf,
+  statusOf,
+  useAgent,
+  type Waiting,
+  waiting,
+} from "../phone";
 
 function StatusMenu({ agent }: { agent?: Agent }) {
   const reasons = useSettings()?.away_reasons ?? [];
@@ -101,7 +110,12 @@ export function Inbox() {
         {items.length === 0 && <p class="none muted">{t("Nothing at the moment")}</p>}
         <ul>
           {items.map((item) => (
-            <Row key={item.ticket} name={nameOf(item)} time={duration(now - item.since)} isCurrent>
+            <Row
+              key={item.ticket}
+              name={nameOf(item)}
+              time={duration(now - startOf(item))}
+              isCurrent
+            >
               <Status {...stateOf(item)} />
               {item.queue}
             </Row>

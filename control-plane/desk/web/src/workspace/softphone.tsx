@@ -7,7 +7,7 @@ import { me, useQuery } from "../api";
 import { callerName, contactName, duration } from "../format";
 import { t } from "../language";
 import { closeDialog, dialog, Field, FormDialog, useNow } from "../page";
-import { callIdOf, command, contactOf, refusal, stateOf, useAgent } from "../phone";
+import { callIdOf, command, contactOf, refusal, startOf, stateOf, useAgent } from "../phone";
 import { useCaller } from "./call";
 
 function Keypad({ call }: { call: Call }) {
@@ -146,7 +146,7 @@ function Party({ agent, item }: { agent: Agent; item: Item }) {
           {item.from?.startsWith("+") && item.from !== name ? item.from : stateOf(item).word}
         </p>
       </div>
-      <time class="push">{duration(agent.now() - item.since)}</time>
+      <time class="push">{duration(agent.now() - startOf(item))}</time>
     </>
   );
 }
