@@ -152,6 +152,11 @@ pub async fn start_tryton(dir: &Path, api: &Api) -> Result<Process> {
     let body =
         json!({ "text": text.replace("\"desk\"", "\"admin\""), "secret": "erp-test-password" });
     api.send("PUT /v1/documents/connector/erp", &body).await?;
+    // Its first answer can take longer than the connector waits.
+    eventually("the check finds Tryton", TIMEOUT, async || {
+        Ok(api.get("/v1/health").await?.to_string().contains("it answers").then_some(()))
+    })
+    .await?;
     Ok(process)
 }
 

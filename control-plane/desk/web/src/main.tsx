@@ -1,7 +1,7 @@
 import { type ComponentType, render } from "preact";
 import { useErrorBoundary, useLayoutEffect } from "preact/hooks";
 import { applyTheme, Empty, Icon, type IconName, Logo } from "ui";
-import { asProblem, sleep } from "ui/query";
+import { asProblem, refreshMatching, sleep } from "ui/query";
 import { address, followLinks, navigate, Store, useStore } from "ui/router";
 import { can, followChanges, loadMe, me, request, type Scope } from "./api";
 import { initials } from "./format";
@@ -82,6 +82,8 @@ function ScreenPop() {
   useLayoutEffect(() => {
     const isEditing = dialog.value || document.querySelector(".editor");
     if (offer && location.pathname !== "/" && !isEditing) navigate("/");
+    // The customer may be on the screen already, with the cards of an earlier call.
+    if (offer) refreshMatching("/cards/");
   }, [offer]);
   return null;
 }

@@ -121,6 +121,8 @@ async fn take_call_with_the_erp(page: &Page, callers: &Callers) -> Result<()> {
     let call = callers.dial(CUSTOMER, HOTLINE);
     shows(page, r"Ringing.*Example Trading GmbH.*Two headsets \(draft\)").await?;
     page.click(".button.answer").await?;
+    // The card did not have to wait for a second offer.
+    shows(page, r"Waited\s+0:[01]\d").await?;
     let others = ["+12025550147", "+12025550148"].map(|from| callers.dial(from, HOTLINE));
     hear_caller(page).await?;
     fill(page, ".composer textarea", "Asks whether a third headset can go into the same parcel.")

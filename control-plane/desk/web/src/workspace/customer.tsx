@@ -1,7 +1,7 @@
 // The right pane: who the customer is, what other systems know, and what happened before.
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { Button, Callout, type Children, Empty, Icon, Properties } from "ui";
-import { ONCE, type Query } from "ui/query";
+import { ONCE, type Query, SLOW } from "ui/query";
 import { url } from "ui/router";
 import { can, me, request, type Schemas, useQuery, useUserNames } from "../api";
 import { contactName, duration, languageName, localTime, recently, resultName } from "../format";
@@ -97,6 +97,10 @@ function ConnectorCard({ id, connector }: { id: string; connector: Connector }) 
     ONCE,
   );
   const answer = query.error ? { card: null, notice: query.error.message } : query.data;
+  useEffect(() => {
+    const timer = answer?.notice && setTimeout(query.refresh, SLOW);
+    return () => void (timer && clearTimeout(timer));
+  }, [query.data, query.error]);
   const again = (
     <Button
       kind="quiet square copy"
