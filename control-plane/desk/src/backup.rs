@@ -80,6 +80,7 @@ async fn begin_replacing(store: &Store) -> Result<Db> {
 }
 
 async fn insert(db: &mut Db, table: &str, mut rows: Vec<Row>) -> Result<usize> {
+    let count = rows.len();
     rows.retain(|row| table != "meta" || row.get("id").is_some_and(|id| id != "schema"));
     let columns: Vec<String> =
         rows.first().into_iter().flat_map(|row| row.keys().cloned()).collect();
@@ -94,7 +95,6 @@ async fn insert(db: &mut Db, table: &str, mut rows: Vec<Row>) -> Result<usize> {
         Some(Value::Number(number)) => Cell::from(number.as_i64()),
         _ => Cell::Null,
     };
-    let count = rows.len();
     let rows =
         rows.into_iter().map(|mut row| columns.iter().map(|name| cell(row.remove(name))).collect());
     db.insert(&format!("{table} ({})", columns.join(", ")), rows.collect()).await?;

@@ -139,6 +139,13 @@ impl Config {
             mesh.turn.is_empty() == mesh.turn_secret_file.is_none(),
             "mesh.turn and mesh.turn_secret_file need each other"
         );
+        for entry in &self.reach {
+            let has_port = entry.contains(['[', ']']) || entry.matches(':').count() == 1;
+            ensure!(
+                !has_port,
+                "reach has {entry:?}: write an address, a block or a name, without a port"
+            );
+        }
         let servers = self.database.iter().filter(|url| crate::store::is_postgres(url)).count();
         let is_file = self.database.len() == 1 && !self.database.concat().contains("://");
         ensure!(

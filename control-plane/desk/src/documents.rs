@@ -91,10 +91,11 @@ struct Preset {
     text: &'static str,
 }
 
-pub(crate) const PRESETS: [(DocumentKind, &str, &str); 5] = [
+pub(crate) const PRESETS: [(DocumentKind, &str, &str); 6] = [
     (DocumentKind::Connector, "salesforce", include_str!("../presets/salesforce.toml")),
     (DocumentKind::Connector, "shopify", include_str!("../presets/shopify.toml")),
     (DocumentKind::Connector, "tryton", include_str!("../presets/tryton.toml")),
+    (DocumentKind::Connector, "custom", include_str!("../presets/custom.toml")),
     (DocumentKind::Webhook, "webhook", include_str!("../presets/webhook.toml")),
     (DocumentKind::Settings, settings::NAME, settings::DEFAULT),
 ];

@@ -68,6 +68,12 @@ pub(crate) async fn findings(desk: &Desk) -> Vec<Finding> {
             check_database(desk),
         ),
         check("files", Failure, "check files in desk.toml", check_files(desk)),
+        check(
+            "secret",
+            Failure,
+            "restore it, or write what meshctl apps secret prints into it",
+            async { mesh::secrets(desk).map(|_| mesh.secret_file.display().to_string()) },
+        ),
         check("minors", Warning, "set minors_key in desk.toml", check_minors(desk)),
         check("jobs", Warning, "see Settings, Health for each job's error", check_jobs(desk)),
         check("agents", Warning, "add agents in Settings, Users", check_agents(desk)),
@@ -164,7 +170,6 @@ async fn check_agents(desk: &Desk) -> Result<String> {
 }
 
 async fn check_events(desk: &Desk) -> Result<String> {
-    mesh::secrets(desk)?;
     let last: Option<i64> =
         desk.store.read().await?.one("SELECT MAX(started_at) FROM call", args![]).await?.flatten();
     Ok(format!(

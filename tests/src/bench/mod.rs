@@ -48,7 +48,7 @@ pub const BENCHES: [(&str, &str); 16] = [
     ),
     (
         "desk",
-        "a look-up among a million contacts, the screen pop with and without Tryton, and erasing 100,000 entries (about 6 min; [lookup pop erase])",
+        "a look-up among a million contacts, the screen pop with and without Tryton, and erasing 100,000 entries (about 12 min; [lookup pop erase])",
     ),
     (
         "edge",

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use mesh_identity::user_token::SigningKey;
 
 use super::{ACTOR, give_to_owner};
-use crate::access::users::{Rights, UserInput};
+use crate::access::users::{Rights, User, UserInput};
 use crate::access::{Role, create_link};
 use crate::config::Config;
 use crate::keys::new_secret;
@@ -149,6 +149,12 @@ pub(super) async fn run(path: &Path, options: &Options) -> Result<()> {
     let dir = std::path::absolute(path)?.parent().map(Path::to_owned).unwrap_or_default();
     let text = options.config()?;
     let config = Config::parse(&text, &dir).context("the options are not valid")?;
+    config
+        .tls
+        .clone()
+        .map(mesh_web::tls::WebCertificate::load)
+        .transpose()
+        .context("--cert and --key")?;
     mesh_host::durable::create_dir(&dir, 0o750).with_context(|| {
         format!("{} cannot be created: use sudo, or give --config", dir.display())
     })?;
@@ -161,13 +167,22 @@ pub(super) async fn run(path: &Path, options: &Options) -> Result<()> {
         ("menu.toml", menu(&config.url)),
     ];
     // Those that exist are from an attempt that failed, or were brought from another machine.
-    for (name, content) in files.iter().filter(|(name, _)| !dir.join(name).exists()) {
+    let files: Vec<_> = files.iter().filter(|(name, _)| !dir.join(name).exists()).collect();
+    for (name, content) in &files {
         let file = dir.join(name);
         mesh_host::files::write(&file, content.as_bytes(), 0o600)
             .with_context(|| format!("{} cannot be written", file.display()))?;
     }
-    let desk = Desk::open(config).await?;
+    // A new key must not pass for the lost one of a database that exists.
+    let remove_files =
+        || files.iter().for_each(|(name, _)| drop(std::fs::remove_file(dir.join(name))));
+    let desk = Desk::open(config).await.inspect_err(|_| remove_files())?;
     let mut db = desk.store.write().await?;
+    let in_use = desk.store.describe();
+    ensure!(
+        User::all(&mut db).await?.is_empty(),
+        "{in_use} has users already: use its desk.toml, or another database"
+    );
     let roles = [Role::Agent, Role::Supervisor, Role::Administrator, Role::PrivacyOfficer].into();
     let name = email.split('@').next().unwrap_or_default().to_owned();
     let user =
@@ -187,7 +202,7 @@ fn print_next_steps(config: &Config, dir: &Path, link: &str) {
     let crate::config::Mesh { tenant, trunk, .. } = mesh;
     let file = |name| format!("'{}'", dir.join(name).display().to_string().replace('\'', r"'\''"));
     println!(
-        "Created {}. Back up master.key and minors.key now, apart from the data.\n",
+        "Created {}. Back up desk.toml, app.secret and the .key files now, apart from the data.\n",
         dir.display()
     );
     println!(
@@ -208,6 +223,6 @@ fn print_next_steps(config: &Config, dir: &Path, link: &str) {
         );
     }
     println!("   meshctl numbers allocate NUMBER --tenant {tenant} --to app/{tenant}-line\n");
-    println!("2. Run desk check, and start desk serve or the unit voxmesh-desk.\n");
+    println!("2. Start desk serve or the unit voxmesh-desk, and run desk check.\n");
     println!("3. Open this link, which works once within a day:\n\n   {link}");
 }

@@ -140,16 +140,36 @@ async fn run(Cli { config: path, command }: Cli) -> Result<bool> {
         Command::Openapi => print!("{}", http::api().document()),
         Command::Init(options) => init::run(&path, options).await?,
         _ => {
-            let desk = Desk::open(Config::load(&path)?).await?;
+            let config = Config::load(&path)?;
+            check_database_file(&config, matches!(command, Command::Restore { .. }))?;
+            let desk = Desk::open(config).await?;
             let is_well = match command {
-                Command::Serve => serve::run(desk).await.map(|()| true),
+                Command::Serve => serve::run(desk.clone()).await.map(|()| true),
                 command => run_on(&desk, command).await,
             };
+            // The main file alone is then the whole database.
+            desk.store.purge_log().await?;
             give_to_owner(&path)?;
             return is_well;
         }
     }
     Ok(true)
+}
+
+/// SQLite would create a missing file, and a mistyped path would look like a database without customers.
+fn check_database_file(config: &Config, may_create: bool) -> Result<()> {
+    for file in config.database.iter().filter(|url| !is_postgres(url) && !Path::new(url).exists()) {
+        ensure!(
+            may_create,
+            "database: {file} does not exist: correct desk.toml, or run desk restore"
+        );
+        let has_log = std::fs::metadata(format!("{file}-wal")).is_ok_and(|log| log.len() > 0);
+        ensure!(
+            !has_log,
+            "{file}-wal has the old database's newest data: move it beside that file"
+        );
+    }
+    Ok(())
 }
 
 async fn run_on(desk: &Desk, command: Command) -> Result<bool> {

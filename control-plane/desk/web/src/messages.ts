@@ -400,7 +400,7 @@ export const MESSAGES = {
     "Se crearon {0} contactos y se actualizaron {1}.",
   ],
   "{0} days": ["{0} 天", "{0} días"],
-  "{0} repeat contacts": ["重复来电 {0}", "{0} contactos repetidos"],
+  "Repeat contacts: {0}": ["重复来电 {0}", "Contactos repetidos: {0}"],
   "{0} stops working at once.": ["{0} 将立即失效。", "{0} deja de funcionar de inmediato."],
   "{0} to answer": ["平均应答 {0}", "{0} hasta responder"],
 } satisfies Record<string, [string, string]>;

@@ -31,12 +31,12 @@ export const contactOf = ({ data }: { data?: unknown }) =>
   (data as { contact?: string } | null)?.contact;
 export const callIdOf = (item: Item) => item.ticket.slice("CA".length).split("-")[0] ?? "";
 
-let answered: { ticket: string; at: number } | undefined;
-
 /** Returns when the conversation began, which an item forgets at each hold, or else when its state did. */
 export function startOf({ ticket, state, since }: Item) {
-  if (state === "active" && answered?.ticket !== ticket) answered = { ticket, at: since };
-  return answered?.ticket === ticket && state !== "wrap_up" ? answered.at : since;
+  const [known, at] = sessionStorage.getItem("answered")?.split(" ") ?? [];
+  if (state === "active" && known !== ticket)
+    sessionStorage.setItem("answered", `${ticket} ${since}`);
+  return known === ticket && state !== "wrap_up" && state !== "offered" ? Number(at) : since;
 }
 
 export function command(sent: Promise<unknown>) {

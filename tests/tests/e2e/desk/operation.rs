@@ -105,6 +105,14 @@ fn a_backup_is_restored_and_copied_to_postgresql() {
         desk.run("import all.csv").await?;
         desk.run("backup first.gz").await?;
         sh(&format!("rm {}/desk.sqlite*", dir.path().display()))?;
+        for line in ["backup empty.gz", "check"] {
+            assert!(
+                desk.run(line)
+                    .await
+                    .is_err_and(|error| error.to_string().contains("does not exist")),
+                "{line}"
+            );
+        }
         desk.run("restore first.gz").await?;
         let server = Postgres::start(&["5441"]).await?;
         desk.run(&format!("copy --to {}", server.url)).await?;
@@ -112,6 +120,10 @@ fn a_backup_is_restored_and_copied_to_postgresql() {
         desk.serve().await?;
         assert_eq!(api.get("/v1/contacts").await?["items"][0]["profile"]["name"], "Sample");
         desk.run("audit verify").await?;
+        std::fs::rename(dir.path().join("desk.toml"), dir.path().join("kept.toml"))?;
+        let again = init_alone(dir.path(), ADDRESS, "").await;
+        assert!(again.is_err_and(|error| error.to_string().contains("has users already")));
+        std::fs::rename(dir.path().join("kept.toml"), dir.path().join("desk.toml"))?;
         let check =
             desk.run("check").await.err().context("the check passes without a mesh")?.to_string();
         assert!(

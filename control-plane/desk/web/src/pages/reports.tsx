@@ -85,7 +85,7 @@ function Totals({ figures }: { figures: Schemas["Figures"] }) {
         {t("{0} abandoned", figures.abandoned)}
       </Figure>
       <Figure name={t("Handle time")} value={seconds(figures.handle_time_s)}>
-        {t("{0} repeat contacts", figures.repeat_contacts)}
+        {t("Repeat contacts: {0}", figures.repeat_contacts)}
       </Figure>
       <Figure name={t("Occupancy")} value={percent(figures.occupancy)} />
       <Figure name={t("Satisfaction")} value={percent(figures.csat)}>

@@ -214,7 +214,7 @@ function describeCall(call: Schemas["Call"], nameOf: (id: string | null) => stri
   const parts = [
     ticket.disposition,
     ticket.queue,
-    duration(ticket.talk_ms + ticket.hold_ms),
+    duration(call.tickets.reduce((sum, each) => sum + each.talk_ms + each.hold_ms, 0)),
     call.score && `${call.score}/5`,
   ];
   return { tone: "", title, text: parts.filter(Boolean).join(" · ") };

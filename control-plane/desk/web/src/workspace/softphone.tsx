@@ -1,4 +1,5 @@
 // The bar at the bottom of every page.
+import { useEffect, useState } from "preact/hooks";
 import { Button, Dialog, Icon, Status } from "ui";
 import { ONCE } from "ui/query";
 import { useStore } from "ui/router";
@@ -11,9 +12,20 @@ import { callIdOf, command, contactOf, refusal, startOf, stateOf, useAgent } fro
 import { useCaller } from "./call";
 
 function Keypad({ call }: { call: Call }) {
-  const press = (key: string) => command(Promise.resolve().then(() => call.sendDigits(key)));
+  const [sent, setSent] = useState("");
+  const press = (key: string) =>
+    command(
+      Promise.resolve()
+        .then(() => call.sendDigits(key))
+        .then(() => setSent((old) => old + key)),
+    );
+  useEffect(() => {
+    const type = ({ key }: KeyboardEvent) => /^[\d*#]$/.test(key) && press(key);
+    addEventListener("keydown", type);
+    return () => removeEventListener("keydown", type);
+  }, [call]);
   return (
-    <Dialog title={t("Keypad")} onClose={closeDialog}>
+    <Dialog title={sent.slice(-16) || t("Keypad")} onClose={closeDialog}>
       <div class="keypad padded">
         {[..."123456789*0#"].map((key) => (
           <Button key={key} kind="large" onClick={() => press(key)}>
