@@ -5,10 +5,11 @@ from decimal import Decimal
 
 from trytond.config import config
 
+# Its other modules read this when they are imported.
 config.update_etc(sys.argv[1])
 
-from trytond.pool import Pool  # noqa: E402
-from trytond.transaction import Transaction  # noqa: E402
+from trytond.pool import Pool
+from trytond.transaction import Transaction
 
 Pool.start()
 pool = Pool("erp")

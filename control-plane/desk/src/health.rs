@@ -90,20 +90,7 @@ pub(crate) async fn findings(desk: &Desk) -> Vec<Finding> {
             check_recordings(desk),
         ),
     ];
-    let fix = "check [apps] centre of the node, and that the centre's trunk has the key of mesh.signing_key";
-    checks.extend(
-        mesh.centre.iter().map(|url| check("centre", Failure, fix, check_centre(desk, url))),
-    );
-    checks.extend(mesh.pops.iter().map(|url| {
-        check(
-            "pop",
-            Warning,
-            "check [phones] listen of the POP; only browsers must reach it",
-            check_pop(url),
-        )
-    }));
-    let fix = "set mesh.api, and write the token of meshctl apps tokens create --role tenant-service to mesh.api_token_file";
-    checks.push(check("calls API", Warning, fix, check_api(desk)));
+    checks.extend(check_mesh(desk));
     if let Some(oidc) = &desk.config.oidc {
         checks.push(check("single sign-on", Failure, "check [oidc] in desk.toml", async {
             let url = oidc
@@ -129,6 +116,27 @@ pub(crate) async fn findings(desk: &Desk) -> Vec<Finding> {
         }));
     }
     join_all(checks).await
+}
+
+fn check_mesh(desk: &Desk) -> Vec<BoxFuture<'_, Finding>> {
+    use Level::{Failure, Warning};
+    let mesh = &desk.config.mesh;
+    let mut checks = Vec::new();
+    let fix = "check [apps] centre of the node, and that the centre's trunk has the key of mesh.signing_key";
+    checks.extend(
+        mesh.centre.iter().map(|url| check("centre", Failure, fix, check_centre(desk, url))),
+    );
+    checks.extend(mesh.pops.iter().map(|url| {
+        check(
+            "pop",
+            Warning,
+            "check [phones] listen of the POP; only browsers must reach it",
+            check_pop(url),
+        )
+    }));
+    let fix = "set mesh.api, and write the token of meshctl apps tokens create --role tenant-service to mesh.api_token_file";
+    checks.push(check("calls API", Warning, fix, check_api(desk)));
+    checks
 }
 
 async fn check_database(desk: &Desk) -> Result<String> {
