@@ -2,7 +2,7 @@
 #
 #   make                       builds the programs
 #   make install               builds them, then installs programs, units, user and directories
-#   make install FROM=DIR      takes the programs from DIR, and builds nothing
+#   make install FROM=DIR      takes the programs from DIR, and builds nothing; desk is optional
 #   make install DESTDIR=DIR   puts the files below DIR and makes no user: for packages
 #   make deb [FROM=DIR]        makes Debian packages in target/deb
 #   make image [FROM=DIR]      makes a container image in target/image
@@ -14,7 +14,7 @@ CARGO ?= cargo
 CARGO_TARGET_DIR ?= target
 SUDO ?= $(if $(DESTDIR)$(filter 0,$(shell id -u)),,sudo)
 
-programs = control-plane pop-node meshctl desk
+programs = control-plane pop-node meshctl
 units = control-plane.service control-signer.service pop-node.service pop-announce.service \
   voxmesh-gateway.service voxmesh-desk.service
 examples = control-plane.toml control-user.conf pop-node.toml app-node.toml gateway.toml \
@@ -35,6 +35,7 @@ image: $(if $(FROM),,all)
 
 install: $(if $(FROM),,all)
 	$(SUDO) install -D -m 755 -t "$(to)/bin" $(programs:%="$(from)/%")
+	test ! -e "$(from)/desk" || $(SUDO) install -m 755 -t "$(to)/bin" "$(from)/desk"
 	$(SUDO) install -D -m 644 -t "$(to)/lib/systemd/system" $(units:%=deploy/%)
 	$(SUDO) sed -i 's|/usr/local/bin/|$(PREFIX)/bin/|' $(units:%="$(to)/lib/systemd/system/%")
 	$(SUDO) install -D -m 644 deploy/voxmesh.sysusers "$(to)/lib/sysusers.d/voxmesh.conf"

@@ -213,6 +213,8 @@ fn a_package_is_staged_below_destdir() -> Result<()> {
     Host::alone()?.run(
         "make install DESTDIR=/var/lib/stage PREFIX=/usr
          test ! -e /etc/voxmesh -a ! -e /var/lib/voxmesh
+         mkdir /var/lib/three; cp /var/lib/stage/usr/bin/[cmp]* /var/lib/three
+         make install DESTDIR=/var/lib/without-desk FROM=/var/lib/three
          make -n install FROM= | grep -e '--profile dist'
          cd /var/lib/stage
          usr/bin/meshctl --version
