@@ -41,6 +41,12 @@ fn a_new_deployment_shows_the_erp_records_asks_the_survey_and_erases() {
         take_call_with_the_erp(&page, &callers).await?;
         check_recording(&page, &api, &contact).await?;
 
+        let reconcile = format!("reconcile --dry-run {}/data/iad1/cdr.jsonl", mesh.dir().display());
+        let agrees = async || {
+            Ok(desk.run(&reconcile).await.ok().filter(|it| it == "4 calls, 0 differences\n"))
+        };
+        eventually("desk agrees with the CDRs", TIMEOUT, agrees).await?;
+
         let receipt = api.post(&format!("/v1/contacts/{contact}/erasure"), &Value::Null).await?;
         let receipt = api.wait_for(&format!("/v1/erasures/{receipt}"), "/finished_at").await?;
         ensure!(
