@@ -60,7 +60,7 @@ impl App {
         let mut urls = vec![&self.url, &self.fallback_url, &self.status_url];
         urls.extend(self.menu.iter().map(|menu| &menu.lookup));
         for step in self.menu.iter().flat_map(|menu| &menu.steps) {
-            urls.extend([&step.voicemail, &step.redirect]);
+            urls.extend([&step.voicemail, &step.redirect, &step.callback]);
             urls.extend(step.prompts.iter().map(|prompt| &prompt.play));
         }
         urls.into_iter().filter(|url| url.starts_with("http")).cloned().collect()

@@ -6,6 +6,7 @@
 //! - [`host`]: a machine to install on, made of namespaces.
 //! - [`linear`]: judges recorded histories of clients and watchers.
 //! - [`peers`]: sipp, baresip, Kamailio and Asterisk as children of ours, and PESQ.
+//! - [`rooms`]: agents and a supervisor in browsers, with callers and guests who send tones.
 //! - [`scene`]: a mesh of the lab, provisioned for a test.
 //! - [`siege`]: real control nodes under attack, judged by [`linear`].
 //! - [`sim`]: the whole mesh in one thread, in virtual time.
@@ -19,6 +20,7 @@ pub mod desk;
 pub mod host;
 pub mod linear;
 pub mod peers;
+pub mod rooms;
 pub mod scene;
 pub mod siege;
 pub mod sim;

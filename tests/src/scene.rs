@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+pub use chaos::lab::admin::sum;
 use chaos::lab::{Mesh, Node, SIP_PORT, Topology, admin, bin_dir};
 use pop_core::view::View;
 use proto::control::{Route, RouteCandidate, Transport, Trunk};
@@ -150,17 +151,4 @@ impl Scene {
         .with_context(|| format!("{} are there", self.cdrs(pop).map_or(0, |r| r.len())))?;
         Ok(records)
     }
-}
-
-/// Sums the samples of one metric in the Prometheus text format.
-pub fn sum(text: &str, name: &str) -> f64 {
-    let samples = text.lines().filter_map(|line| {
-        let rest = line.strip_prefix(name)?;
-        let value = match rest.strip_prefix('{') {
-            Some(labelled) => labelled.rsplit_once("} ")?.1,
-            None => rest.strip_prefix(' ')?,
-        };
-        value.trim().parse::<f64>().ok()
-    });
-    samples.sum()
 }

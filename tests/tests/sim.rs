@@ -2,10 +2,12 @@
 //! `SCHEDULES=1000 cargo sim pops_` loses and drains POPs under calls so many times.
 #![allow(clippy::indexing_slicing, clippy::print_stdout, reason = "a test may panic and speak")]
 
+use std::collections::BTreeMap;
+
 use pop_core::pop::Refusal;
 use pop_media::media::DropReason;
 use tests::sim::caps::{self, Meter};
-use tests::sim::{Mutation, Plan, World, check};
+use tests::sim::{Mutation, Plan, World, check, rooms};
 
 /// Seeds that run every time: each found something once, or is there to find it again.
 const SEEDS: &[u64] = &[1, 166];
@@ -147,5 +149,21 @@ fn checkers_see_bugs() {
         let (_, complaints) = run(Plan::calm(1).with(bug));
         println!("{bug:?}: {:?}", complaints.first());
         assert!(complaints.iter().any(|c| c.contains(word)), "{bug:?} went unseen: {complaints:?}");
+    }
+}
+
+#[test]
+fn rooms_end_cleanly_whoever_hangs_up_reloads_or_loses_a_pop_or_node() {
+    let is_chosen = env_number("SEED").or(env_number("SCHEDULES")).is_some();
+    let mut stages = BTreeMap::new();
+    let mut failures = Vec::new();
+    for seed in if is_chosen { seeds() } else { (1..=10).collect() } {
+        let complaints = rooms::run(seed, &mut stages);
+        failures.extend(complaints.iter().map(|complaint| format!("SEED={seed}: {complaint}")));
+    }
+    println!("{stages:#?}");
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    for stage in rooms::STAGES.iter().filter(|_| !is_chosen) {
+        assert!(stages.contains_key(stage), "no call was ever in this stage: {stage}");
     }
 }

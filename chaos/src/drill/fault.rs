@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 
-use super::file::{Flow, MENU, QUEUE, Regions};
+use super::file::{Flow, MENU, QUEUE, ROOM, Regions};
 
 const FLAP_EVERY: Duration = Duration::from_secs(5);
 const FLAP_DOWN: Duration = Duration::from_millis(1_500);
@@ -227,7 +227,7 @@ impl Fault {
         };
         match &self.target {
             Target::All | Target::ControlPlane | Target::Leader => true,
-            Target::App(_) => flow.to == MENU || flow.to == QUEUE,
+            Target::App(_) => [MENU, QUEUE, ROOM].contains(&flow.to.as_str()),
             Target::Pop(pop) => ends.contains(&pop) || flow.to == QUEUE,
             Target::Upstream(pop, _) => ends.contains(&pop) && flow.from != flow.to,
             Target::Region(region) => in_region(region),

@@ -2,7 +2,8 @@
 //!
 //! - [`file`] reads a drill, [`fault`] is what can be done to a mesh;
 //! - `runner` builds the mesh in the lab, places the calls, does it, and watches;
-//! - `menus` does the same for callers who are in a menu, and `queues` for those in a queue;
+//! - `menus` does the same for callers who are in a menu, `queues` for those in a queue, and `rooms`
+//!   for calls with more than two parties;
 //! - [`figures`] turns packet arrivals into audio gaps and percentiles, [`verdict`] compares them with
 //!   the targets; both are pure;
 //! - `report` writes a page and JSON.
@@ -29,6 +30,7 @@ mod queues;
 mod records;
 mod report;
 mod restart;
+pub mod rooms;
 mod runner;
 mod short_calls;
 pub mod sick;
@@ -55,7 +57,7 @@ use crate::lab::{self, Topology};
 use crate::screen::Screen;
 
 /// The drills that are compiled in: name, text.
-const BUILT_IN: [(&str, &str); 32] = [
+const BUILT_IN: [(&str, &str); 33] = [
     ("app-host-kill", include_str!("../../drills/app-host-kill.toml")),
     ("app-kill", include_str!("../../drills/app-kill.toml")),
     ("app-pop-kill", include_str!("../../drills/app-pop-kill.toml")),
@@ -86,6 +88,7 @@ const BUILT_IN: [(&str, &str); 32] = [
     ("region-starved", include_str!("../../drills/region-starved.toml")),
     ("restart", include_str!("../../drills/restart.toml")),
     ("rolling-restart", include_str!("../../drills/rolling-restart.toml")),
+    ("room-node-kill", include_str!("../../drills/room-node-kill.toml")),
     ("upgrade", include_str!("../../drills/upgrade.toml")),
     ("upstream-down", include_str!("../../drills/upstream-down.toml")),
 ];
@@ -277,6 +280,9 @@ pub async fn perform(drill: Drill, settings: &Settings, screen: &mut Screen) -> 
     if drill.has_queue() {
         rows.extend(queues::judge::rows(&runs, &drill.verdict));
     }
+    if drill.has_rooms() {
+        rows.extend(rooms::rows(&runs, &drill.verdict));
+    }
     rows.extend(drill.load.browsers.is_some().then(|| browsers::row(&runs)));
     Ok(Outcome { drill, runs, rows })
 }
@@ -323,7 +329,7 @@ async fn lane(
         topology.sickness = drill.sickness;
         topology.shedding = drill.shedding;
         topology.phones = drill.load.phones.is_some();
-        topology.browsers |= drill.has_queue();
+        topology.browsers |= drill.has_queue() || drill.has_rooms();
         topology.full = drill.load.full_pop();
         topology.sip_tls |= topology.phones;
         let context =
@@ -334,6 +340,7 @@ async fn lane(
             match drill.has_menu() {
                 true => Box::pin(menus::run(drill, &context, screen)).await,
                 false if drill.has_queue() => Box::pin(queues::run(drill, &context, screen)).await,
+                false if drill.has_rooms() => Box::pin(rooms::run(drill, &context, screen)).await,
                 false if drill.load.browsers.is_some() => {
                     Box::pin(browsers::run(drill, &context, screen)).await
                 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use mio::net::UdpSocket;
 use mio::{Events, Interest, Poll, Token, Waker};
+use pop_media::codec::Codec;
 use pop_media::srtp::{KeySource, MasterKey, Profile};
 use pop_sip::sip::{self, ClientTx, DialogId, Flow, ServerTx};
 use proto::time::{Instant, earlier};
@@ -25,7 +26,8 @@ use super::secure::Secure;
 use super::session::{LocalSession, NegotiatedSession};
 use super::sound::Sound;
 use super::tls::{LISTENER, Tls};
-use super::{Config, Dial, SharedState, tape};
+use super::tones::TonePhone;
+use super::{Config, Dial, Reply, SharedState, tape};
 use crate::rng::Rng;
 use crate::speech::Voice;
 
@@ -46,6 +48,7 @@ const WAKE: Token = Token(usize::MAX);
 pub(super) enum Command {
     Dial(u64, Box<Dial>),
     CopyPacketLogs(Instant, oneshot::Sender<BTreeMap<u64, PacketLog>>),
+    AddTone(String, TonePhone),
     GiveUp,
     Press(u64, String),
     Hold(u64, bool),
@@ -65,6 +68,7 @@ pub(super) struct Shell {
     pub(super) by_server: BTreeMap<ServerTx, u64>,
     pub(super) by_dialog: BTreeMap<DialogId, u64>,
     pub(super) lines: Vec<Line>,
+    tones: BTreeMap<String, TonePhone>,
     inbox: Receiver<Command>,
     shared: Arc<Mutex<SharedState>>,
     rng: Rng,
@@ -113,6 +117,7 @@ impl Shell {
             by_client: BTreeMap::new(),
             by_server: BTreeMap::new(),
             by_dialog: BTreeMap::new(),
+            tones: BTreeMap::new(),
             inbox,
             shared,
             rng,
@@ -247,6 +252,11 @@ impl Shell {
                 });
                 let _gone = reply.send(logs.collect());
             }
+            Command::AddTone(number, phone) => {
+                let reply = Reply::Answer { ring: Duration::ZERO, codecs: vec![Codec::Pcmu] };
+                self.config.replies.entry(number.clone()).or_insert(reply);
+                self.tones.insert(number, phone);
+            }
             Command::GiveUp => {
                 let all: Vec<u64> = self.calls.keys().copied().collect();
                 let end = End::Failed("given up".into());
@@ -348,15 +358,24 @@ impl Shell {
             return;
         }
         let Some(call) = self.calls.get_mut(&number) else { return };
+        let transcoded = self.config.transcoded.contains(call.own_number());
         let Some(media) = call.media.as_mut() else { return };
-        let own = if call.side == Side::Caller { &call.from } else { &call.to };
         let voice = call.expect;
         let codec = media.agreed.codec;
-        let transcoded = self.config.transcoded.contains(own);
         let sound = transcoded.then(|| Sound::new(voice, codec)).transpose();
         match tape::index(voice, codec).and_then(|index| Ok((index, sound?))) {
             Ok((index, sound)) => media.listener.start_packet_log(index, sound),
             Err(why) => tracing::error!(error = %why, "cannot start the packet log"),
+        }
+    }
+
+    pub(super) fn start_tone(&mut self, number: u64, now: Instant) {
+        let Some(call) = self.calls.get_mut(&number) else { return };
+        let phone = self.tones.get(call.own_number());
+        if let Some((phone, media)) = phone.zip(call.media.as_mut()) {
+            phone.hearing().answers.push(now);
+            media.talker.set_tape(phone.tape());
+            media.listener.tones = Some(phone.clone());
         }
     }
 

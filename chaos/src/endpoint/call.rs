@@ -129,6 +129,10 @@ impl Call {
         }
     }
 
+    pub(super) fn own_number(&self) -> &str {
+        if self.side == Side::Caller { &self.from } else { &self.to }
+    }
+
     pub(super) fn codec(&self) -> Option<Codec> {
         self.media.as_ref().map(|m| m.agreed.codec)
     }

@@ -53,6 +53,8 @@ pub struct Item {
     pub entered_at: u64,
     pub from: Option<String>,
     pub data: Value,
+    pub dial: Option<String>,
+    pub consultation: Value,
 }
 
 type Command = (String, oneshot::Sender<Value>);
@@ -69,13 +71,18 @@ pub struct Client {
 impl Client {
     /// Logs in at the first of these nodes, and at the next one when that is lost.
     pub async fn log_in(nodes: &[AppSite], token: String) -> Result<Self> {
-        let (commands, inbox) = mpsc::channel(COMMANDS_MAX);
-        let states = States::default();
-        let session = Session { token, inbox, states: states.clone(), resume: None, heard: None };
-        let client = Self { commands, states, task: tokio::spawn(session.run(nodes.to_vec())) };
+        let client = Self::connect(nodes, token);
         let state = async || Ok(client.states().last().map(drop));
         eventually("the agent is logged in", TIMEOUT, state).await?;
         Ok(client)
+    }
+
+    /// Does not wait, and so suits a supervisor, who has no state. Commands wait for the login.
+    pub fn connect(nodes: &[AppSite], token: String) -> Self {
+        let (commands, inbox) = mpsc::channel(COMMANDS_MAX);
+        let states = States::default();
+        let session = Session { token, inbox, states: states.clone(), resume: None, heard: None };
+        Self { commands, states, task: tokio::spawn(session.run(nodes.to_vec())) }
     }
 
     /// Returns every state so far, oldest first.
@@ -145,11 +152,11 @@ impl Session {
         let hello = json!({ "id": 0, "type": "hello", "token": self.token, "resume": self.resume });
         socket.send(Message::text(hello.to_string())).await?;
         let mut replies = VecDeque::new();
-        let mut is_logged_in = false;
+        let (mut is_accepted, mut is_logged_in) = (false, false);
         let mut deadline = tokio::time::Instant::now() + SILENCE_MAX;
         loop {
             let frame = tokio::select! {
-                Some((text, reply)) = self.inbox.recv(), if is_logged_in => {
+                Some((text, reply)) = self.inbox.recv(), if is_accepted => {
                     replies.push_back(reply);
                     socket.send(Message::text(text)).await?;
                     continue;
@@ -174,6 +181,7 @@ impl Session {
                     self.resume = Some(message);
                     is_logged_in = true;
                 }
+                Some("ok") if !is_accepted => is_accepted = true,
                 Some("ok" | "error") => drop(replies.pop_front().map(|reply| reply.send(message))),
                 _ => {}
             }

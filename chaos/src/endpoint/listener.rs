@@ -13,6 +13,7 @@ use proto::time::Instant;
 use super::packet_log::{Entry, PacketLog, TalkStart};
 use super::sound::Sound;
 use super::tape::Index;
+use super::tones::TonePhone;
 
 /// Payloads kept of one call: one minute at 20 ms. Later packets are only counted.
 const KEPT_PACKETS: usize = 3_000;
@@ -110,6 +111,7 @@ pub(super) struct Listener {
     kept: BTreeMap<(u32, i64), Bytes>,
     sources: u32,
     packet_log: Option<PacketLogWriter>,
+    pub(super) tones: Option<TonePhone>,
 }
 
 /// A packet log that is being written.
@@ -147,6 +149,7 @@ impl Listener {
             kept: BTreeMap::new(),
             sources: 0,
             packet_log: None,
+            tones: None,
         }
     }
 
@@ -209,6 +212,9 @@ impl Listener {
             return;
         }
         self.jitter(packet, now);
+        if let Some(phone) = &self.tones {
+            return phone.hearing().add(packet.payload, now);
+        }
         if let Some(packet_log) = &mut self.packet_log {
             if let Some(sound) = &mut packet_log.sound {
                 // Whether it was the voice is found out when the call is over.

@@ -26,6 +26,7 @@ pub mod tape;
 #[cfg(test)]
 mod tests;
 mod tls;
+pub mod tones;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -212,6 +213,11 @@ impl Agent {
         self.lock().open += 1;
         self.send(Command::Dial(number, Box::new(dial)));
         number
+    }
+
+    /// Makes later calls in which it has this number carry a tone in place of speech. They use PCMU.
+    pub fn add_tone(&self, number: &str, phone: tones::TonePhone) {
+        self.send(Command::AddTone(number.to_owned(), phone));
     }
 
     /// Says digits (`0-9*#A-D`) in a call, as telephone events.

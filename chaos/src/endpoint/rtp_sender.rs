@@ -86,6 +86,11 @@ impl RtpSender {
         self.stride = stride.max(1);
     }
 
+    pub(super) fn set_tape(&mut self, tape: Arc<[Bytes]>) {
+        self.tape = tape;
+        self.frame = 0;
+    }
+
     pub(super) const fn due(&self) -> Instant {
         self.due
     }

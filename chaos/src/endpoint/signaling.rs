@@ -175,8 +175,7 @@ impl Shell {
         now: Instant,
     ) -> Option<Response> {
         let call = self.calls.get_mut(&number)?;
-        let own = if call.side == Side::Caller { &call.from } else { &call.to };
-        let reinvite = self.config.reinvites.get(own).copied();
+        let reinvite = self.config.reinvites.get(call.own_number()).copied();
         let refusal = match reinvite.unwrap_or(self.config.reinvite) {
             Reinvite::Follow => None,
             Reinvite::Ignore => Some(0),
@@ -275,6 +274,7 @@ impl Shell {
             call.media = media;
         }
         self.start_packet_log(number);
+        self.start_tone(number, now);
         self.endpoint.respond(tx, response, now);
     }
 
@@ -375,6 +375,7 @@ impl Shell {
                     call.media = media;
                 }
                 self.start_packet_log(number);
+                self.start_tone(number, now);
             }
             Err(why) => {
                 self.hang_up(number, now);

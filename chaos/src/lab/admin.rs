@@ -63,6 +63,19 @@ fn unchunk(mut body: &str) -> Result<String> {
     }
 }
 
+/// Sums the samples of one metric in the Prometheus text format.
+pub fn sum(text: &str, name: &str) -> f64 {
+    let samples = text.lines().filter_map(|line| {
+        let rest = line.strip_prefix(name)?;
+        let value = match rest.strip_prefix('{') {
+            Some(labelled) => labelled.rsplit_once("} ")?.1,
+            None => rest.strip_prefix(' ')?,
+        };
+        value.trim().parse::<f64>().ok()
+    });
+    samples.sum()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -76,8 +76,8 @@ pub fn has_level_10_options(trunk: &proto::control::Trunk) -> bool {
 /// Returns whether an app has fields that version 0.2.0 does not know.
 fn has_level_10_fields(app: &App) -> bool {
     let uses_centre = |step: &MenuStep| {
-        let fields = [&step.queue, &step.wait, &step.calendar, &step.redirect, &step.after];
-        step.record || fields.iter().any(|field| !field.is_empty())
+        let MenuStep { queue, wait, calendar, redirect, after, callback, record, .. } = step;
+        *record || [queue, wait, calendar, redirect, after, callback].iter().any(|f| !f.is_empty())
     };
     let mut menus = app.menu.iter();
     app.wideband

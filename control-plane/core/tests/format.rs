@@ -374,6 +374,8 @@ fn centre() -> [Kind; 3] {
         channels: [("voice".into(), c::Channel { blocks: vec!["chat".into()] })].into(),
         calendars: [(name(), calendar)].into(),
         queues: [(name(), queue)].into(),
+        app: String::new(),
+        record_outbound: true,
     };
     let steps =
         vec![c::MenuStep { queue: name(), wait: name(), calendar: name(), ..<_>::default() }];

@@ -65,6 +65,16 @@ pub(crate) async fn add(db: &mut Db, actor: &str, action: &str, subject: &str) -
     db.run(sql, args![new_id(), now(), actor, action, subject]).await.map(drop)
 }
 
+/// Adds the actor, action and subject of an event of the mesh, which may arrive twice.
+pub(crate) async fn add_once(db: &mut Db, event: &str, at: i64, row: [&str; 3]) -> Result<()> {
+    let random = Sha256::digest(event).first_chunk().copied().unwrap_or_default();
+    let id = uuid::Builder::from_unix_timestamp_millis(at.unsigned_abs(), &random).into_uuid();
+    let [actor, action, subject] = row;
+    let sql = "INSERT INTO audit (id, at, actor, action, subject) VALUES ($1, $2, $3, $4, $5) \
+               ON CONFLICT DO NOTHING";
+    db.run(sql, args![id.to_string(), at, actor, action, subject]).await.map(drop)
+}
+
 /// Checks that the chain still has the row that the copy of its head names.
 async fn check_copy(desk: &Desk) -> Result<()> {
     if desk.files.paths(COPY_FOLDER).await?.is_empty() {

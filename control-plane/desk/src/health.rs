@@ -76,6 +76,12 @@ pub(crate) async fn findings(desk: &Desk) -> Vec<Finding> {
         ),
         check("minors", Warning, "set minors_key in desk.toml", check_minors(desk)),
         check("jobs", Warning, "see Settings, Health for each job's error", check_jobs(desk)),
+        check(
+            "call-backs",
+            Warning,
+            "see the logs of desk and of the application nodes, and staff the queue",
+            crate::callbacks::check(desk),
+        ),
         check("agents", Warning, "add agents in Settings, Users", check_agents(desk)),
         check(
             "events",

@@ -8,6 +8,7 @@
 mod access;
 mod audit;
 mod backup;
+mod callbacks;
 mod changes;
 mod cli;
 mod config;

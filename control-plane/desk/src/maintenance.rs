@@ -19,6 +19,7 @@ pub(crate) fn start(desk: &Arc<Desk>) {
         tokio::spawn(jobs::work(desk.clone(), skipped));
     }
     tokio::spawn(crate::changes::share(desk.clone()));
+    tokio::spawn(crate::callbacks::submit(desk.clone()));
     tokio::spawn(follow_promotion(desk.clone()));
     tokio::spawn(run(desk.clone()));
 }

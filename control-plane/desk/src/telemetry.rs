@@ -22,6 +22,10 @@ pub(crate) fn start_metrics() -> Result<PrometheusHandle> {
     describe_counter!("desk_events_total", "Events of the mesh, by result");
     describe_counter!("desk_job_attempts_total", "Attempts of jobs, by kind and result");
     describe_counter!("desk_connector_requests_total", "Requests to CRMs, by connector and result");
+    describe_counter!(
+        "desk_callback_attempts_total",
+        "Attempts to call a customer back, by result"
+    );
     describe_counter!("desk_dropped_total", "Work that was dropped because a queue was full");
     describe_gauge!("desk_jobs", "Jobs that are pending, retrying or failed");
     describe_gauge!("desk_database_up", "Whether the last write to the database worked");
@@ -53,6 +57,10 @@ pub(crate) fn count_connector_request(connector: &str, is_ok: bool) {
     let connector = connector.to_owned();
     counter!("desk_connector_requests_total", "connector" => connector, "result" => result(is_ok))
         .increment(1);
+}
+
+pub(crate) fn count_callback(result: &str) {
+    counter!("desk_callback_attempts_total", "result" => result.to_owned()).increment(1);
 }
 
 pub(crate) fn count_drop(what: &'static str) {

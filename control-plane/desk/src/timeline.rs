@@ -41,6 +41,8 @@ pub(crate) struct Ticket {
     pub(crate) id: String,
     pub(crate) call_id: Option<String>,
     pub(crate) queue: String,
+    /// `inbound`, `outbound`, `callback` or `consultation`.
+    pub(crate) kind: String,
     language: Option<String>,
     pub(crate) entered_at: i64,
     /// Null while it lasts. `lost` if its end was never reported.

@@ -128,6 +128,8 @@ impl Page {
         t::LOG_LOST.total(pop_shell::log::lost());
         let counters = &status.counters;
         t::APP_PROGRAMS.set(status.programs.len() as f64);
+        t::APP_ROOMS.set(status.rooms as f64);
+        t::APP_ROOM_MOVES.total(counters.room_moves);
         t::APP_STARTED.total(counters.started);
         t::APP_RESUMED.total(counters.resumed);
         t::CENTRE_ROUTER_CHANGES.total(counters.router_changes);

@@ -42,6 +42,7 @@ pub(super) struct Status {
     pub(super) revision: Option<u64>,
     pub(super) links: Vec<PopId>,
     pub(super) programs: Vec<Summary>,
+    pub(super) rooms: usize,
     pub(super) counters: Counters,
     /// Tickets that no router has, by tenant.
     pub(super) unrouted: BTreeMap<String, usize>,
@@ -273,6 +274,7 @@ impl Driver {
                     revision: (!view.cluster_id().is_empty()).then_some(view.revision().0),
                     links: linked.map(|(peer, _)| peer.clone()).collect(),
                     programs: self.node.programs(),
+                    rooms: self.node.count_rooms(),
                     counters: self.node.counters().clone(),
                     unrouted: self.node.count_unrouted_tickets(),
                 });

@@ -38,7 +38,9 @@ impl Events {
 
     pub(super) fn send(&self, kind: &str, id: String, data: &Value) {
         let field = |name| data.get(name).and_then(Value::as_str);
-        let apps = self.outbox.find_subscribers(field("app"), field("tenant"));
+        // The tenant's audit log must learn of it, whichever app has the call.
+        let app = field("app").filter(|_| kind != "ticket.monitored");
+        let apps = self.outbox.find_subscribers(app, field("tenant"));
         if apps.is_empty() && !self.outbox.wants(kind) {
             return;
         }

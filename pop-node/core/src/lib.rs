@@ -19,7 +19,7 @@ mod messaging;
 pub mod node_hint;
 pub mod pop;
 mod probe;
-mod random;
+pub mod random;
 mod registrar;
 mod resources;
 pub mod route;

@@ -1,7 +1,7 @@
 //! Repeatable randomness for weights and for spreading work over time.
 
 /// The next value of a small mixing generator: enough for weights, never for secrets.
-pub(crate) const fn splitmix(state: u64) -> u64 {
+pub const fn splitmix(state: u64) -> u64 {
     let mut z = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -334,6 +334,10 @@ table! {
     APP_RESTARTS = Counter "pop_app_restarts_total" Count
         "Restarts of this POP's child process for programs";
     APP_PROGRAMS = Gauge "pop_app_programs" Count "Calls whose program runs at this node";
+    APP_ROOMS = Gauge "pop_app_rooms" Count
+        "Conferences, and calls with guests, whose audio this node mixes";
+    APP_ROOM_MOVES = Counter "pop_app_room_moves_total" Count
+        "Calls that this node sent on to the node of their room";
     APP_STARTED = Counter "pop_app_started_total" Count "Programs that began at this node";
     APP_RESUMED = Counter "pop_app_resumed_total" Count
         "Programs that resumed at this node after their node or their POP changed";

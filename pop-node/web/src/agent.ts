@@ -19,6 +19,10 @@ const SAVED_STATE_MAX_AGE_MS = 300_000;
 export type Status = "available" | "away" | "offline";
 export type TransferTarget = { queue: string } | { agent: string } | { number: string };
 
+export type PartyState =
+  "waiting" | "ringing" | "active" | "ended" | "canceled" | "busy" | "no_answer" | "failed";
+export type MonitorMode = "listen" | "whisper" | "barge";
+
 export interface Item {
   ticket: string;
   channel: string;
@@ -30,10 +34,23 @@ export interface Item {
   call: string | null;
   from: string | null;
   to: string | null;
+  /** The customer is then `to`. */
+  outbound: boolean;
   language: string | null;
   data?: unknown;
   accepted: boolean;
   recording_paused: boolean;
+  kind: "inbound" | "outbound" | "callback" | "consultation";
+  consulted_by: string | null;
+  /** The customer of an outbound call or a call-back. */
+  dial: PartyState | null;
+  consultation: {
+    to: TransferTarget;
+    state: PartyState;
+    agent: string | null;
+    held: boolean;
+  } | null;
+  monitors: { supervisor: string; mode: MonitorMode; state: PartyState }[];
 }
 
 export interface AgentState {
@@ -154,7 +171,30 @@ export class Agent extends EventTarget {
     return this.send("transfer", { ticket, to });
   }
 
-  /** Leaves an item. A call in this tab ends by BYE, which needs no router. */
+  consult(ticket: string, to: TransferTarget): Promise<void> {
+    return this.send("consult", { ticket, to });
+  }
+
+  talk(ticket: string, party: "caller" | "guest" | "all"): Promise<void> {
+    return this.send("talk", { ticket, with: party });
+  }
+
+  drop(ticket: string): Promise<void> {
+    return this.send("drop", { ticket });
+  }
+
+  /** Calls a customer. The phone answers the mesh's call by itself. */
+  async dial(to: string, options: { from?: string; queue?: string; data?: unknown } = {}) {
+    if (this.phone?.state !== "other_tab") await this.phone?.openMicrophone();
+    await this.send("dial", { ...options, to });
+  }
+
+  /** For supervisors. The first mode rings the supervisor's phone. */
+  monitor(ticket: string, mode: MonitorMode | "off"): Promise<void> {
+    return this.send("monitor", { ticket, mode });
+  }
+
+  /** Leaves an item, to a consulted guest if any. A call in this tab ends by BYE, which needs no router. */
   async end(ticket: string): Promise<void> {
     const call = this.callOf(ticket);
     if (call?.state === "active") call.hangUp();
@@ -295,9 +335,8 @@ export class Agent extends EventTarget {
     const items = this.#isCurrent ? (this.state?.items ?? []) : [];
     const item = items.find(({ ticket }) => ticket === call?.ticket);
     if (call?.ticket && call.state !== "ended") this.#handleLiveCall(call.ticket);
-    if (call?.ticket && (this.autoAnswer || (item && (item.accepted || isAnswered(item))))) {
-      call.answer();
-    }
+    const isWanted = item && (item.accepted || item.kind === "outbound" || isAnswered(item));
+    if (call?.ticket && (this.autoAnswer || isWanted)) call.answer();
     if (call?.ticket && call.ended && call !== this.#endedCall) {
       this.#endedCall = call;
       const type = call.ended.by === "local" ? "end" : "recover";

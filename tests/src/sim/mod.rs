@@ -10,6 +10,7 @@
 //! - [`operator`]: provisions the mesh through raft and remembers what was acknowledged.
 //! - [`plan`]: what happens in a run, drawn from its seed.
 //! - [`caps`]: runs with more calls than a cap allows, and how much of it they got.
+//! - [`rooms`]: POPs and application nodes without a control plane, with agents, guests and conferences.
 //! - [`check`]: what must be true at the end.
 //!
 //! Same seed, same trace: every input of every machine goes into one hash.
@@ -26,6 +27,7 @@ pub mod operator;
 mod phone;
 pub mod plan;
 pub mod pop;
+pub mod rooms;
 pub mod trace;
 mod world;
 

@@ -193,9 +193,8 @@ impl Phone {
     /// Where the far side wants RTP, and which codec it chose.
     pub(super) fn agree(&mut self, body: &[u8]) {
         let text = String::from_utf8_lossy(body);
-        let Some((port, codecs)) = audio(&text) else { return };
-        let ip = text.lines().find_map(|line| line.strip_prefix("c=IN IP4 ")?.trim().parse().ok());
-        self.remote = ip.map(|ip| SocketAddr::new(ip, port));
+        let Some((_, codecs)) = audio(&text) else { return };
+        self.remote = media_address(body);
         self.payload_type = codecs.first().copied().unwrap_or(self.payload_type);
     }
 
@@ -228,6 +227,12 @@ pub(super) fn sdp(local: SocketAddr, codecs: &[u8], direction: &str) -> Bytes {
         port = local.port(),
     );
     text.into()
+}
+
+pub(super) fn media_address(body: &[u8]) -> Option<SocketAddr> {
+    let text = String::from_utf8_lossy(body);
+    let ip = text.lines().find_map(|line| line.strip_prefix("c=IN IP4 ")?.trim().parse().ok());
+    Some(SocketAddr::new(ip?, audio(&text)?.0))
 }
 
 /// Port and payload types of the audio line.

@@ -30,6 +30,10 @@ impl Trace {
         self.hash.update(bytes);
     }
 
+    pub const fn is_printed(&self) -> bool {
+        self.print
+    }
+
     /// Lines so far.
     pub const fn lines(&self) -> u64 {
         self.lines

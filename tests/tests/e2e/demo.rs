@@ -20,7 +20,7 @@ const JUDGED_SAMPLES: usize = 24_000;
 /// Music and another voice stay below this.
 const LIKENESS_MIN: f64 = 0.8;
 /// Returns the next three seconds that the page's speaker plays, at about 8 kHz.
-const RECORD: &str = "new Promise((resolve) => {
+pub(crate) const RECORD: &str = "new Promise((resolve) => {
     if (speaker.paused || !speaker.srcObject) return resolve([]);
     const context = (globalThis.recorder ??= new AudioContext({ sampleRate: 48000 }));
     const source = context.createMediaStreamSource(speaker.srcObject);

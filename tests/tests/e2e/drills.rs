@@ -251,3 +251,16 @@ fn callers_in_menus_outlive_their_node() {
 fn callers_in_menus_outlive_their_pop() {
     keeps_callers_in_menus("app-pop-kill");
 }
+
+#[test]
+fn rooms_form_again_after_their_node_is_killed() {
+    run(async {
+        let mut drill = small("room-node-kill")?;
+        drill.load.calls = 6;
+        drill.faults.truncate(1);
+        // How fast is for the benchmark; a busy machine is slow.
+        (drill.verdict.audio_back, drill.verdict.guests_back) = Default::default();
+        assert_holds(&drill::perform(drill, &once()?, &mut Screen::stdout()).await?);
+        Ok(())
+    });
+}

@@ -45,6 +45,7 @@ mod prices;
 mod queues;
 mod recording;
 mod revoked;
+mod rooms;
 mod shutdown;
 mod sick;
 mod signaling;

@@ -17,12 +17,16 @@ use super::carriers::Carriers;
 use super::fault::{Fault, Target, Verb};
 pub use super::kinds::{Kind, Shares};
 use super::sick::RecoveryTarget;
+use crate::endpoint::prompts;
 use crate::wan::Profile;
 
 /// Stands in a flow for the menu that the drill itself serves.
 pub const MENU: &str = "app/menu";
 /// The same for its queue.
 pub const QUEUE: &str = "app/queue";
+/// The same for its calls with guests, and its conferences.
+pub const ROOM: &str = "app/room";
+const ROOMS_MAX: u32 = 60;
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Drill {
@@ -188,6 +192,8 @@ pub struct Targets {
     pub pages_back: Limits,
     /// Until a caller whose offer lost a POP is offered again.
     pub offered_again: Limits,
+    /// Until guests and participants hear and are heard again, and a caller on hold hears the music.
+    pub guests_back: Limits,
 }
 
 /// Upper limits of a distribution.
@@ -217,6 +223,9 @@ impl Drill {
             if drill.has_queue() {
                 drill.check_queue().with_context(|| format!("with a flow to {QUEUE}"))?;
             }
+            if drill.has_rooms() {
+                drill.check_rooms().with_context(|| format!("with a flow to {ROOM}"))?;
+            }
             Ok(drill)
         };
         read().with_context(|| format!("the drill {name} cannot be read"))
@@ -231,11 +240,15 @@ impl Drill {
         self.load.flows.iter().any(|flow| flow.to == QUEUE) || !self.load.agents.is_empty()
     }
 
-    fn check_app(&self) -> Result<()> {
+    pub fn has_rooms(&self) -> bool {
+        self.load.flows.iter().any(|flow| flow.to == ROOM)
+    }
+
+    fn check_app(&self, expected_codec: Codec) -> Result<()> {
         let Load { codec, shares, sipp, baresip, new, .. } = &self.load;
         let is_plain = *shares == Shares::default() && sipp + baresip == 0 && new.is_none();
         ensure!(is_plain, "[load]: remove other kinds of calls");
-        ensure!(*codec == crate::endpoint::prompts::CODEC, "[load]: write codec = \"PCMA\"");
+        ensure!(*codec == expected_codec, "[load]: write codec = {:?}", expected_codec.name());
         ensure!(!self.mesh.carriers.need_tls(), "[mesh]: carriers with TLS are not supported");
         ensure!(
             self.mesh.regions.iter().any(|r| !r.apps.is_empty()),
@@ -245,7 +258,7 @@ impl Drill {
     }
 
     fn check_queue(&self) -> Result<()> {
-        self.check_app()?;
+        self.check_app(prompts::CODEC)?;
         let Load { flows, agents, phones, packet_stride, .. } = &self.load;
         let pops: BTreeSet<_> = flows.iter().filter(|f| f.to == QUEUE).map(|f| &f.from).collect();
         ensure!(pops.len() == flows.len(), "[load]: flows: list each POP once, and only this flow");
@@ -264,8 +277,27 @@ impl Drill {
         Ok(())
     }
 
+    fn check_rooms(&self) -> Result<()> {
+        self.check_app(Codec::Pcmu)?;
+        let Load { calls, flows, phones, browsers, packet_stride, .. } = &self.load;
+        ensure!(*calls <= ROOMS_MAX, "[load]: calls: at most {ROOMS_MAX}, each with three parties");
+        ensure!(flows.iter().all(|flow| flow.to == ROOM), "[load]: remove other flows");
+        let is_plain = phones.is_none() && browsers.is_none() && *packet_stride == 1;
+        ensure!(is_plain, "[load]: remove phones, browsers and sparse_audio");
+        let is_supported = |fault: &Fault| {
+            matches!(fault.verb, Verb::Kill | Verb::Silence)
+                && matches!(fault.target, Target::App(_) | Target::Pop(_))
+                && fault.lasts.is_none()
+        };
+        ensure!(
+            self.faults.iter().all(is_supported),
+            "[[fault]]: only kill and silence of a pop or an app are supported, without for"
+        );
+        Ok(())
+    }
+
     fn check_menu(&self) -> Result<()> {
-        self.check_app()?;
+        self.check_app(prompts::CODEC)?;
         ensure!(self.load.flows.len() == 1, "[load]: remove other flows");
         for Fault { verb, target, lasts, .. } in &self.faults {
             let is_node = matches!(target, Target::App(_) | Target::Pop(_));

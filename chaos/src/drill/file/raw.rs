@@ -8,7 +8,7 @@ use pop_media::codec::Codec;
 use serde::Deserialize;
 
 use super::{
-    Abort, Drill, Flow, Limits, Load, MENU, NewCalls, QUEUE, Region, Regions, Shares, Targets,
+    Abort, Drill, Flow, Limits, Load, MENU, NewCalls, QUEUE, ROOM, Region, Regions, Shares, Targets,
 };
 use crate::drill::carriers::{Carriers, RawCarrier};
 use crate::drill::fault::{Fault, Target, Verb};
@@ -127,6 +127,8 @@ struct RawVerdict {
     pages_back: RawLimits,
     #[serde(default)]
     offered_again: RawLimits,
+    #[serde(default)]
+    guests_back: RawLimits,
 }
 
 #[derive(Deserialize, Default)]
@@ -253,7 +255,7 @@ impl RawLoad {
                 .with_context(|| format!("flows: {text:?} is not a flow; write \"fra1 > sin1\""))?;
             for pop in [from.trim()]
                 .into_iter()
-                .chain(Some(to.trim()).filter(|to| ![MENU, QUEUE].contains(to)))
+                .chain(Some(to.trim()).filter(|to| ![MENU, QUEUE, ROOM].contains(to)))
             {
                 let all = pops.iter().copied().collect::<Vec<_>>().join(", ");
                 ensure!(pops.contains(pop), "flows: no POP {pop:?} in {text:?}; there are {all}");
@@ -347,6 +349,7 @@ impl RawVerdict {
             offers_resume: self.offers_resume.checked().context("offers_resume")?,
             pages_back: self.pages_back.checked().context("pages_back")?,
             offered_again: self.offered_again.checked().context("offered_again")?,
+            guests_back: self.guests_back.checked().context("guests_back")?,
         })
     }
 }

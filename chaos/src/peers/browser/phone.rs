@@ -1,10 +1,15 @@
 //! Phones and agents in the test page. Each sends a tone and reports what it hears.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use anyhow::{Result, ensure};
+use pop_media::codec::ulaw_encode;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::page::{Page, poll};
+use crate::endpoint;
+use crate::endpoint::tones::TonePhone;
 
 /// How far a measured frequency may be from the one that was sent. Opus blurs high tones at first.
 const TOLERANCE: f64 = 0.06;
@@ -135,6 +140,19 @@ impl Phone {
 
     pub async fn hearing(&self) -> Result<Hearing> {
         self.page.eval(&format!("lab.meters[{}].report()", self.key)).await
+    }
+
+    /// Gives `tones` what the phone has decoded since the last call. The first call starts the capture.
+    pub async fn capture(&self, tones: &TonePhone) -> Result<()> {
+        let frames: Vec<(u64, Vec<i16>)> =
+            self.page.eval(&format!("lab.meters[{}].takeFrames()", self.key)).await?;
+        let (now, unix) = (endpoint::now(), UNIX_EPOCH.elapsed()?);
+        for (at_ms, samples) in frames {
+            let age = unix.saturating_sub(Duration::from_millis(at_ms));
+            let payload = Vec::from_iter(samples.into_iter().map(ulaw_encode));
+            tones.hearing().add(&payload, now.before(age));
+        }
+        Ok(())
     }
 
     pub async fn wait_for(&self, wanted: impl Fn(&PhoneState) -> bool) -> Result<PhoneState> {

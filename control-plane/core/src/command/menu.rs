@@ -88,12 +88,25 @@ fn check_step(menu: &Menu, step: &MenuStep) -> Check {
                 "{field} leads to {to:?}, a wait step: name the step with the queue"
             ));
         }
+        if menu.step(to).is_some_and(|to| !to.callback.is_empty())
+            && !is_wait_step(menu, &step.name)
+        {
+            return Err(format!(
+                "{field} leads to {to:?}, which has callback: only a key of a wait step may"
+            ));
+        }
     }
     if !step.voicemail.is_empty() {
         web_address("voicemail", &step.voicemail)?;
     }
     if !step.redirect.is_empty() {
         web_address("redirect", &step.redirect)?;
+    }
+    if !step.callback.is_empty() {
+        web_address("callback", &step.callback)?;
+        if step.name == START || !step.queue.is_empty() {
+            return Err(format!("a step with callback cannot have queue, or be {START}"));
+        }
     }
     step.dial.iter().try_for_each(|target| check_target(target))?;
     check_queue(step)?;

@@ -45,6 +45,11 @@ impl Object for Centre {
             return Err("trunk is missing: name the browser trunk that agents log in to".into());
         }
         label("trunk", &self.trunk)?;
+        if !self.app.is_empty() {
+            label("app", &self.app)?;
+        } else if self.record_outbound {
+            return Err("record_outbound needs app: name the app of outbound calls".into());
+        }
         self.regions.iter().try_for_each(|region| label("regions", region))?;
         check_names("regions", self.regions.iter(), LIST_MAX)?;
         check_names("skills", self.skills.iter(), SKILLS_MAX)?;
@@ -63,7 +68,8 @@ impl Object for Centre {
     }
 
     fn references(&self) -> Vec<Reference> {
-        vec![Reference::BrowserTrunk(self.trunk.clone())]
+        let app = (!self.app.is_empty()).then(|| Reference::App(self.app.clone()));
+        [Reference::BrowserTrunk(self.trunk.clone())].into_iter().chain(app).collect()
     }
 }
 
@@ -224,6 +230,8 @@ mod tests {
             channels: [("sms".into(), Channel { blocks: vec!["voice".into()] })].into(),
             calendars: [("riyadh".into(), calendar)].into(),
             queues: [("q".into(), queue)].into(),
+            app: "hotline".into(),
+            record_outbound: true,
         }
     }
 

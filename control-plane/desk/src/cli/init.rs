@@ -116,6 +116,11 @@ impl Options {
     }
 }
 
+fn centre(options: &Options) -> String {
+    let app = format!("# Places outbound calls and call-backs.\napp = \"{}-line\"", options.tenant);
+    format!("trunk = \"{}\"\n{app}\n{QUEUE}", options.trunk())
+}
+
 const QUEUE: &str = "
 [queues.support]
 wrap_s = 60
@@ -136,6 +141,12 @@ after = "survey"
 
 [steps.waiting]
 say.en = "You are number {{position}} in line."
+# To offer a call-back, say so above and remove the # from the next lines. The tenant needs --destinations.
+#keys = {{ 1 = "callback" }}
+
+#[steps.callback]
+#callback = "{url}/mesh/callback"
+#say.en = "We will call you back. You keep your place in line."
 
 [steps.survey]
 redirect = "{url}/mesh/survey#tt=3000"
@@ -163,7 +174,7 @@ pub(super) async fn run(path: &Path, options: &Options) -> Result<()> {
         ("minors.key", new_secret()? + "\n"),
         ("app.secret", new_secret()? + "\n"),
         ("signing.key", SigningKey::generate()?.to_pem()),
-        ("centre.toml", format!("trunk = \"{}\"\n{QUEUE}", options.trunk())),
+        ("centre.toml", centre(options)),
         ("menu.toml", menu(&config.url)),
     ];
     // Those that exist are from an attempt that failed, or were brought from another machine.
@@ -213,9 +224,9 @@ fn print_next_steps(config: &Config, dir: &Path, link: &str) {
         file("signing.key")
     );
     println!("   meshctl tenants put {tenant} --trunks {trunk}");
-    println!("   meshctl centres put {} --tenant {tenant}", file("centre.toml"));
     println!("   meshctl menus put {tenant}-line {} --tenant {tenant} \\", file("menu.toml"));
     println!("     --secret-file {} --events-url {url}/mesh/events", file("app.secret"));
+    println!("   meshctl centres put {} --tenant {tenant}", file("centre.toml"));
     if !mesh.api.is_empty() {
         println!(
             "   meshctl apps tokens create {tenant}-line --role tenant-service > {}",

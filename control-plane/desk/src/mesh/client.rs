@@ -1,27 +1,21 @@
 //! Requests to application nodes: the centre socket and the calls API. Each tries the nodes in turn.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use axum::http::Request;
-use futures_util::{SinkExt as _, StreamExt as _};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use tokio_rustls::TlsConnector;
-use url::Url;
 
+use super::socket::{Socket, text, within_timeout};
 use crate::Desk;
 use crate::config::read_secret;
 use crate::error::unavailable;
 use crate::http::{Context, Empty, NoParams, exchange};
 
-const SOCKET_TIMEOUT: Duration = Duration::from_secs(3);
 const CENTRE_LIFETIME: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
@@ -60,46 +54,19 @@ async fn ask_any(desk: &Desk) -> Result<Centre> {
 }
 
 pub(crate) async fn describe_centre(desk: &Desk, url: &str) -> Result<Centre> {
-    let token = super::tokens::sign(desk, "desk", json!({ "role": "service" }))?;
     let ask = async {
-        let parsed = Url::parse(url)?;
-        let host = parsed.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-        let stream =
-            TcpStream::connect((host.as_str(), parsed.port_or_known_default().unwrap_or(443)))
-                .await?;
-        if parsed.scheme() == "ws" {
-            return ask_router(url, stream, &token).await;
+        let mut socket = Socket::open(desk, url).await?;
+        socket.send(&json!({ "type": "describe" })).await?;
+        loop {
+            let message = socket.receive().await?;
+            match text(&message, "type") {
+                "centre" => return Ok(serde_json::from_value(message)?),
+                "error" => bail!("{}", text(&message, "message")),
+                _ => {}
+            }
         }
-        let tls = TlsConnector::from(Arc::new(mesh_storage::http::tls()?));
-        ask_router(url, tls.connect(host.try_into()?, stream).await?, &token).await
     };
-    let answer = tokio::time::timeout(SOCKET_TIMEOUT, Box::pin(ask))
-        .await
-        .unwrap_or_else(|_| Err(anyhow!("it does not answer")));
-    answer.with_context(|| url.to_owned())
-}
-
-async fn ask_router(
-    url: &str,
-    stream: impl AsyncRead + AsyncWrite + Unpin,
-    token: &str,
-) -> Result<Centre> {
-    let (mut socket, _) = tokio_tungstenite::client_async(url, stream).await?;
-    for command in [json!({ "type": "hello", "token": token }), json!({ "type": "describe" })] {
-        socket.send(command.to_string().into()).await?;
-    }
-    while let Some(message) = socket.next().await {
-        let message = message?;
-        ensure!(!message.is_close(), "it closed the socket: {message}");
-        let message: Value = serde_json::from_slice(&message.into_data()).unwrap_or_default();
-        let text = |name| message.get(name).and_then(Value::as_str);
-        match text("type") {
-            Some("centre") => return Ok(serde_json::from_value(message)?),
-            Some("error") => bail!("{}", text("message").unwrap_or_default()),
-            _ => {}
-        }
-    }
-    bail!("it closed the socket")
+    within_timeout(ask).await.with_context(|| url.to_owned())
 }
 
 /// Sends a request to the calls API of one node. With a form it is a POST.

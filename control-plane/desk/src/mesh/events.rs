@@ -12,10 +12,11 @@ use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
+use super::tokens::SUPERVISOR_SUFFIX;
 use crate::contacts::{Contact, Person, Profile, find_by_phone, phone_hash};
 use crate::error::refusal;
 use crate::store::{Db, args};
-use crate::{Desk, MINUTE, SECOND, now, recordings, telemetry, webhooks};
+use crate::{Desk, MINUTE, SECOND, audit, callbacks, now, recordings, telemetry, webhooks};
 
 const BODY_BYTES_MAX: usize = 256 << 10;
 const CLOCK_TOLERANCE: i64 = 5 * MINUTE;
@@ -69,6 +70,7 @@ struct TicketReport {
     target_s: Option<u32>,
     entered_at: Time,
     result: Option<String>,
+    kind: Option<String>,
     ended_by: Option<String>,
     agent: Option<String>,
     #[serde(default)]
@@ -77,6 +79,14 @@ struct TicketReport {
     talk_ms: u32,
     #[serde(default)]
     hold_ms: u32,
+}
+
+#[derive(Deserialize)]
+struct MonitorReport {
+    call_id: String,
+    supervisor: String,
+    mode: String,
+    at: Time,
 }
 
 #[derive(Deserialize)]
@@ -173,7 +183,7 @@ pub(crate) async fn store(desk: &Desk, event: &Event) -> Result<bool> {
         "program.started" => Some(Source::ProgramStart),
         "program.ended" => Some(Source::ProgramEnd),
         "ticket.queued" | "ticket.ended" => call_id.map(|_| Source::Ticket),
-        "ticket.wrapped" | "agent.interval" | "recording.stored" => None,
+        "ticket.wrapped" | "ticket.monitored" | "agent.interval" | "recording.stored" => None,
         _ => return Ok(false),
     };
     let contact = match source {
@@ -185,6 +195,9 @@ pub(crate) async fn store(desk: &Desk, event: &Event) -> Result<bool> {
             store_ticket(desk, &mut db, TicketReport::deserialize(data)?).await.map(|()| None)?
         }
         "ticket.wrapped" => store_wrap_up(desk, &mut db, WrapUpReport::deserialize(data)?).await?,
+        "ticket.monitored" => {
+            audit_monitoring(&mut db, id, MonitorReport::deserialize(data)?).await.map(|()| None)?
+        }
         "agent.interval" => {
             store_interval(&mut db, id, IntervalReport::deserialize(data)?).await.map(|()| None)?
         }
@@ -259,7 +272,7 @@ pub(crate) async fn store_call(
 }
 
 /// An anonymous caller gets a contact without a number. One who was erased after the call gets none.
-async fn find_or_create_contact(
+pub(crate) async fn find_or_create_contact(
     desk: &Desk,
     db: &mut Db,
     number: &Option<String>,
@@ -301,9 +314,9 @@ async fn find_or_create_contact(
 async fn store_ticket(desk: &Desk, db: &mut Db, ticket: TicketReport) -> Result<()> {
     let TicketReport { ticket: id, call_id, queue, language, result, ended_by, agent, .. } =
         &ticket;
-    let sql = "INSERT INTO ticket (id, call_id, queue, language, target_s, entered_at, result, ended_by, agent, wait_ms, talk_ms, hold_ms) \
-               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12) ON CONFLICT (id) DO UPDATE SET target_s = $5, \
-               entered_at = $6, result = $7, ended_by = $8, agent = $9, wait_ms = $10, talk_ms = $11, hold_ms = $12 \
+    let sql = "INSERT INTO ticket (id, call_id, queue, language, target_s, entered_at, result, ended_by, agent, wait_ms, talk_ms, hold_ms, kind) \
+               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) ON CONFLICT (id) DO UPDATE SET target_s = $5, \
+               entered_at = $6, result = $7, ended_by = $8, agent = $9, wait_ms = $10, talk_ms = $11, hold_ms = $12, kind = $13 \
                WHERE excluded.result IS NOT NULL AND (ticket.result IS NULL OR ticket.result = 'lost')";
     let mut values = args![
         id,
@@ -317,11 +330,22 @@ async fn store_ticket(desk: &Desk, db: &mut Db, ticket: TicketReport) -> Result<
         agent
     ];
     values.extend([ticket.wait_ms, ticket.talk_ms, ticket.hold_ms].map(|ms| i64::from(ms).into()));
+    values.push(ticket.kind.as_deref().unwrap_or("inbound").into());
     if db.run(sql, values).await? > 0 && result.is_some() {
+        if result.as_deref() == Some("answered") {
+            callbacks::cancel(db, id).await?;
+        }
         let data = json!({ "ticket": id, "call_id": call_id, "queue": queue, "result": result, "agent": agent });
         webhooks::emit(desk, db, "ticket.ended", data).await?;
     }
     Ok(())
+}
+
+async fn audit_monitoring(db: &mut Db, event: &str, report: MonitorReport) -> Result<()> {
+    let MonitorReport { call_id, supervisor, mode, at } = &report;
+    let actor = supervisor.strip_suffix(SUPERVISOR_SUFFIX).unwrap_or(supervisor);
+    let action = format!("call.{}", if mode == "off" { "monitor_end" } else { mode });
+    audit::add_once(db, event, at.0, [actor, &action, call_id]).await
 }
 
 /// Returns the ticket's call.

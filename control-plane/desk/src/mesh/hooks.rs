@@ -22,14 +22,14 @@ use crate::{DAY, Desk, connectors, now, webhooks};
 
 const BODY_BYTES_MAX: usize = 64 << 10;
 
-type Form = BTreeMap<String, String>;
+pub(crate) type Form = BTreeMap<String, String>;
 
 /// Returns the text that `X-Twilio-Signature` signs.
 pub(crate) fn signed_text(url: &str, form: &Form) -> String {
     form.iter().fold(url.to_owned(), |text, (name, value)| text + name + value)
 }
 
-async fn read_form(desk: &Desk, request: Request) -> Result<Form> {
+pub(crate) async fn read_form(desk: &Desk, request: Request) -> Result<Form> {
     let (head, body) = request.into_parts();
     let body = read_bytes(body, BODY_BYTES_MAX).await.map_err(refusal)?;
     let form: Form = url::form_urlencoded::parse(&body).into_owned().collect();
@@ -60,7 +60,7 @@ async fn read_form(desk: &Desk, request: Request) -> Result<Form> {
 }
 
 /// Returns the number of the party that is not the tenant.
-fn customer(form: &Form) -> &str {
+pub(crate) fn customer(form: &Form) -> &str {
     let is_outbound =
         form.get("Direction").is_some_and(|direction| direction.starts_with("outbound"));
     form.get(if is_outbound { "To" } else { "From" }).map_or("", String::as_str)
@@ -112,7 +112,8 @@ pub(super) async fn lookup(desk: &Arc<Desk>, request: Request) -> Result<Respons
     values.push((now() - i64::from(settings.last_agent_days) * DAY).into());
     let sql = format!(
         "SELECT agent FROM call JOIN ticket ON ticket.call_id = call.id WHERE contact_id IN ({ids}) \
-         AND started_at > ${} AND agent IS NOT NULL ORDER BY started_at DESC, entered_at DESC LIMIT 1",
+         AND started_at > ${} AND agent IS NOT NULL AND kind <> 'consultation' \
+         ORDER BY started_at DESC, entered_at DESC LIMIT 1",
         values.len()
     );
     answer.extend(

@@ -4,6 +4,7 @@ pub(crate) mod client;
 pub(crate) mod events;
 pub(crate) mod hooks;
 pub(crate) mod reconcile;
+pub(crate) mod socket;
 pub(crate) mod tokens;
 
 use std::sync::Arc;
@@ -28,7 +29,7 @@ pub(crate) fn routes(api: &mut Api) {
     api.route(
         "GET /v1/me/supervision",
         Scope::Supervise,
-        "Sign a supervisor's token for the centre socket",
+        "Sign a supervisor's token for the centre socket, and for a phone to monitor calls with",
         tokens::for_supervisor,
     );
     api.route(
@@ -53,6 +54,12 @@ pub(crate) fn webhooks() -> Router<Arc<Desk>> {
             "/mesh/lookup",
             post(async |State(desk): Shared, request: Request| {
                 timed("POST /mesh/lookup", hooks::lookup(&desk, request)).await
+            }),
+        )
+        .route(
+            "/mesh/callback",
+            post(async |State(desk): Shared, request: Request| {
+                timed("POST /mesh/callback", crate::callbacks::receive(&desk, request)).await
             }),
         )
         .route(

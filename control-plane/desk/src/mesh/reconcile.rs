@@ -107,7 +107,8 @@ pub(crate) async fn run(
         }
     }
     let ends = || cdrs.values().filter_map(|cdr| cdr.ended).map(|time| time.0);
-    let sql = "SELECT id, app FROM call WHERE started_at >= $1 AND ended_at <= $2 ORDER BY id";
+    let sql = "SELECT id, app FROM call WHERE started_at >= $1 AND ended_at <= $2 \
+               AND (is_outbound = 0 OR answered_at IS NOT NULL) ORDER BY id";
     let first = cdrs.values().map(|cdr| cdr.started.0).min();
     for (id, app) in
         desk.store.read().await?.all::<(String, String)>(sql, args![first, ends().max()]).await?

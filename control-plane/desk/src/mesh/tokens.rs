@@ -15,6 +15,8 @@ use crate::{Desk, HOUR, SECOND, now};
 
 /// Pages renew every five minutes, so agents go on working for almost this long without desk.
 const LIFETIME: i64 = HOUR;
+/// A supervisor who also takes calls has two phones, and the newest registration of a subject wins.
+pub(crate) const SUPERVISOR_SUFFIX: &str = ".supervisor";
 /// A page uses one credential for its whole shift.
 const TURN_LIFETIME: i64 = 24 * HOUR;
 
@@ -82,5 +84,6 @@ pub(super) async fn for_agent(cx: Context, _: NoParams, _: Empty) -> Result<Mesh
 }
 
 pub(super) async fn for_supervisor(cx: Context, _: NoParams, _: Empty) -> Result<MeshLogin> {
-    login(&cx, &cx.principal.user()?.id, json!({ "role": "supervisor" }))
+    let subject = format!("{}{SUPERVISOR_SUFFIX}", cx.principal.user()?.id);
+    login(&cx, &subject, json!({ "role": "supervisor" }))
 }

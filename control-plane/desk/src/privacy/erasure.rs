@@ -75,6 +75,7 @@ pub(super) async fn delete_contact(
             .await?;
     counts.recordings += hidden.len() as u64;
     counts.notes += db.run("DELETE FROM entry WHERE contact_id = $1", args![id]).await?;
+    db.run("DELETE FROM callback WHERE contact_id = $1", args![id]).await?;
     counts.calls +=
         db.run("UPDATE call SET contact_id = NULL WHERE contact_id = $1", args![id]).await?;
     counts.contacts += db.run("DELETE FROM contact WHERE id = $1", args![id]).await?;

@@ -9,6 +9,8 @@ pub(super) struct Sums {
     pub(super) key: String,
     pub(super) offered: i64,
     pub(super) answered: i64,
+    pub(super) callbacks: i64,
+    pub(super) outbound: i64,
     pub(super) in_target: i64,
     pub(super) abandoned: i64,
     pub(super) short_abandoned: i64,
@@ -40,10 +42,14 @@ pub(super) struct Figures {
     csat: Option<f64>,
     /// Answered calls of contacts who had also called in the seven days before.
     repeat_contacts: i64,
+    /// Callers who left the queue for a call-back. They count neither for nor against the service level.
+    callbacks: i64,
+    /// Outbound calls and call-backs that the customer answered. No other figure but occupancy has them.
+    outbound: i64,
 }
 
 impl Figures {
-    pub(super) const NAMES: [&str; 12] = [
+    pub(super) const NAMES: [&str; 14] = [
         "offered",
         "answered",
         "abandoned",
@@ -56,6 +62,8 @@ impl Figures {
         "surveys",
         "csat",
         "repeat_contacts",
+        "callbacks",
+        "outbound",
     ];
 }
 
@@ -63,6 +71,8 @@ impl Sums {
     pub(super) fn add(&mut self, other: &Self) {
         self.offered += other.offered;
         self.answered += other.answered;
+        self.callbacks += other.callbacks;
+        self.outbound += other.outbound;
         self.in_target += other.in_target;
         self.abandoned += other.abandoned;
         self.short_abandoned += other.short_abandoned;
@@ -79,7 +89,7 @@ impl Sums {
         let ratio = |part: i64, whole: i64| {
             (whole > 0).then(|| (part as f64 / whole as f64 * 1e4).round() / 1e4)
         };
-        let counted = self.offered - self.short_abandoned;
+        let counted = self.offered - self.short_abandoned - self.callbacks;
         Figures {
             offered: self.offered,
             answered: self.answered,
@@ -93,6 +103,8 @@ impl Sums {
             surveys: self.surveys,
             csat: ratio(self.satisfied, self.surveys),
             repeat_contacts: self.repeats,
+            callbacks: self.callbacks,
+            outbound: self.outbound,
         }
     }
 }

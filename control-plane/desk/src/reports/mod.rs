@@ -119,11 +119,12 @@ async fn sum_tickets(db: &mut Db, selection: &Selection) -> Result<Vec<Sums>> {
         Group::Disposition => format!("COALESCE({DISPOSITION}, '')"),
         _ => format!("CAST(t.entered_at - t.entered_at % {QUARTER} AS TEXT)"),
     };
-    let answered = "t.result = 'answered'";
+    let abandoned = "t.kind = 'inbound' AND t.result = 'abandoned'";
+    let answered = "t.kind = 'inbound' AND t.result = 'answered'";
     // A survey and a repeated contact belong to a call, and count once for it.
     let is_last = format!(
         "{answered} AND NOT EXISTS (SELECT 1 FROM ticket AS later WHERE later.call_id = t.call_id \
-         AND later.result = 'answered' AND (LENGTH(later.id), later.id) > (LENGTH(t.id), t.id))"
+         AND later.kind = 'inbound' AND later.result = 'answered' AND (LENGTH(later.id), later.id) > (LENGTH(t.id), t.id))"
     );
     let is_repeat = format!(
         "c.is_outbound = 0 AND EXISTS (SELECT 1 FROM contact AS member JOIN call AS earlier ON earlier.contact_id = member.id \
@@ -132,14 +133,17 @@ async fn sum_tickets(db: &mut Db, selection: &Selection) -> Result<Vec<Sums>> {
          AND earlier.started_at < c.started_at AND earlier.started_at >= c.started_at - {REPEAT_WINDOW})"
     );
     let sums = [
-        ("answered", answered.to_owned(), "1".to_owned()),
-        ("in_target", format!("{answered} AND t.wait_ms <= t.target_s * 1000"), "1".into()),
-        ("abandoned", "t.result = 'abandoned'".into(), "1".into()),
+        ("offered", "t.kind = 'inbound'".to_owned(), "1".to_owned()),
+        ("answered", answered.into(), "1".into()),
+        ("callbacks", "t.result = 'callback'".into(), "1".into()),
         (
-            "short_abandoned",
-            format!("t.result = 'abandoned' AND t.wait_ms <= {SHORT_ABANDON_MS}"),
+            "outbound",
+            "t.kind IN ('outbound', 'callback') AND t.result = 'answered'".into(),
             "1".into(),
         ),
+        ("in_target", format!("{answered} AND t.wait_ms <= t.target_s * 1000"), "1".into()),
+        ("abandoned", abandoned.into(), "1".into()),
+        ("short_abandoned", format!("{abandoned} AND t.wait_ms <= {SHORT_ABANDON_MS}"), "1".into()),
         ("wait_ms", answered.into(), "t.wait_ms".into()),
         ("handle_ms", answered.into(), format!("t.talk_ms + t.hold_ms + {WRAP_MS}")),
         ("surveys", format!("{is_last} AND s.score > 0"), "1".into()),
@@ -150,7 +154,7 @@ async fn sum_tickets(db: &mut Db, selection: &Selection) -> Result<Vec<Sums>> {
         format!("CAST(SUM(CASE WHEN {when} THEN {value} ELSE 0 END) AS BIGINT) AS {name}")
     });
     let sql = format!(
-        "SELECT {key} AS key, COUNT(*) AS offered, {} FROM ticket AS t LEFT JOIN call AS c ON c.id = t.call_id \
+        "SELECT {key} AS key, {} FROM ticket AS t LEFT JOIN call AS c ON c.id = t.call_id \
          LEFT JOIN contact AS p ON p.id = c.contact_id LEFT JOIN survey AS s ON s.id = t.call_id WHERE {condition} GROUP BY 1",
         sums.join(", ")
     );

@@ -7,6 +7,7 @@ mod pools;
 mod row;
 
 use std::borrow::Cow;
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -19,7 +20,8 @@ pub(crate) use self::pools::{Store, is_postgres};
 pub(crate) use self::row::{Cell, args, placeholders};
 
 /// Migrations only add, so that instances can be upgraded one at a time.
-const MIGRATIONS: [&str; 1] = [include_str!("../../migrations/001.sql")];
+const MIGRATIONS: [&str; 2] =
+    [include_str!("../../migrations/001.sql"), include_str!("../../migrations/002.sql")];
 pub(crate) const SCHEMA_VERSION: usize = MIGRATIONS.len();
 /// A server that is frozen sends no error.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -131,6 +133,15 @@ impl Db {
         let sql = "INSERT INTO meta (id, value) VALUES ($1, $2) \
                    ON CONFLICT (id) DO UPDATE SET value = $2 WHERE meta.value <> $2";
         Ok(self.run(sql, args![id, value]).await? > 0)
+    }
+
+    /// Takes or renews a lease that one instance holds at a time. Returns false if another one has it.
+    pub(crate) async fn lease(&mut self, id: &str, holder: &str, time: Range<i64>) -> Result<bool> {
+        let sql = "INSERT INTO meta (id, value) VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET value = $2 \
+                   WHERE meta.value < $3 OR meta.value LIKE $4";
+        let value = format!("{:015} {holder}", time.end);
+        let args = args![id, value, format!("{:015}", time.start), format!("% {holder}")];
+        Ok(self.run(sql, args).await? > 0)
     }
 
     pub(crate) async fn commit(self) -> Result<()> {

@@ -18,6 +18,7 @@ macro_rules! on_both {
 
 mod access;
 mod backup;
+mod callbacks;
 mod connectors;
 mod contacts;
 mod events;

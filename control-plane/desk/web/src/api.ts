@@ -63,8 +63,10 @@ export const loadMe = async () => me.set(await request("GET /v1/me", {}));
 export function useUserNames(): (id: string | null) => string {
   const own = useStore(me)?.user?.id;
   const users = useQuery("GET /v1/colleagues", {}, 6 * SLOW).data?.items;
-  return (id) =>
-    users?.find((user) => user.id === id)?.name ?? (id === own ? t("You") : (id ?? ""));
+  return (subject) => {
+    const id = subject?.replace(/\.supervisor$/, "");
+    return users?.find((user) => user.id === id)?.name ?? (id === own ? t("You") : (id ?? ""));
+  };
 }
 
 export const useSettings = () => useQuery("GET /v1/settings", {}, 6 * SLOW).data;

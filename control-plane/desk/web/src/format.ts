@@ -89,6 +89,11 @@ export function resultName(result: string | null): string {
     timeout: t("Waited too long"),
     closed: t("Queue closed"),
     full: t("Queue full"),
+    callback: t("Asked for a call-back"),
+    busy: t("Busy"),
+    no_answer: t("No answer"),
+    canceled: t("Canceled"),
+    failed: t("The call failed"),
   };
   return result ? (names[result] ?? t("End unknown")) : t("In progress");
 }

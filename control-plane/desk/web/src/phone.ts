@@ -9,7 +9,7 @@ import { t } from "./language";
 const RETRY_MS = 3000;
 const WAITING_INTERVAL_MS = 2000;
 
-export interface Waiting {
+export interface Waiting extends Pick<Item, "kind" | "to" | "outbound"> {
   ticket: string;
   queue: string;
   entered_at: number;
@@ -29,7 +29,18 @@ export const speaker = Object.assign(new Audio(), { id: "speaker" });
 /** The contact that desk's look-up has put into the ticket. */
 export const contactOf = ({ data }: { data?: unknown }) =>
   (data as { contact?: string } | null)?.contact;
-export const callIdOf = (item: Item) => item.ticket.slice("CA".length).split("-")[0] ?? "";
+/** Empty until an outbound call has begun. */
+export const callIdOf = (item: Item) => /^CA(\w+)/.exec(item.call || item.ticket)?.[1] ?? "";
+
+export const customerOf = (item: Waiting) => (item.outbound ? item.to : item.from);
+
+export const isDialling = ({ dial }: Item) => dial === "waiting" || dial === "ringing";
+
+/** Returns the consultation while its guest is called or talks. */
+export const consultationOf = ({ consultation }: Item) =>
+  consultation && ["waiting", "ringing", "active"].includes(consultation.state)
+    ? consultation
+    : undefined;
 
 /** Returns when the conversation began, which an item forgets at each hold, or else when its state did. */
 export function startOf({ ticket, state, since }: Item) {
@@ -53,6 +64,9 @@ export function stateOf(item: Item) {
     wrap_up: { tone: "idle", word: t("Wrap-up") },
     unconfirmed: { tone: "warn", word: t("Unconfirmed") },
   } as const;
+  if (isDialling(item) && item.state === "active")
+    return { tone: "busy", word: t("Calling") } as const;
+  if (consultationOf(item)) return { tone: "busy", word: t("Consulting") } as const;
   return states[item.state];
 }
 

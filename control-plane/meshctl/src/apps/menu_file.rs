@@ -54,6 +54,8 @@ struct Step {
     #[serde(skip_serializing_if = "is_default")]
     voicemail: String,
     #[serde(skip_serializing_if = "is_default")]
+    callback: String,
+    #[serde(skip_serializing_if = "is_default")]
     seconds: u32,
     #[serde(skip_serializing_if = "is_default")]
     next: String,
@@ -117,6 +119,7 @@ impl From<Step> for MenuStep {
             after: step.after,
             redirect: step.redirect,
             voicemail: step.voicemail,
+            callback: step.callback,
             seconds: step.seconds,
             next: step.next,
         }
@@ -145,6 +148,7 @@ impl From<MenuStep> for Step {
             after: step.after,
             redirect: step.redirect,
             voicemail: step.voicemail,
+            callback: step.callback,
             seconds: step.seconds,
             next: step.next,
         }
@@ -200,6 +204,11 @@ mod tests {
             ("next = \"message\"", "next = \"start\"", "step start: it leads back to itself"),
             ("next = \"message\"", "next = \"waiting\"", "step start: next leads to \"waiting\""),
             ("seconds = 45", "next = \"message\"", "step waiting: a wait step may have only"),
+            (
+                "voicemail =",
+                "callback =",
+                "step start: next leads to \"message\", which has callback",
+            ),
             ("{minutes}", "{seconds}", "step waiting: say.en may use only {position}"),
         ] {
             let menu = read(&examples().nth(1).unwrap().replace(right, wrong));

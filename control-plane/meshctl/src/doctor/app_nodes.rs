@@ -5,7 +5,7 @@ use mesh_host::diagnosis::facts::AppNodeFacts;
 use proto::control::apps_client::AppsClient;
 use proto::control::list_pops_response::Entry;
 use proto::control::pop_question::About;
-use proto::control::{App, FactsQuestion, ListRequest, ReadConsistency};
+use proto::control::{App, FactsQuestion, ListRequest, Menu, MenuStep, ReadConsistency};
 use serde::Serialize;
 
 use crate::connect::{LIST_BYTES_MAX, Mesh};
@@ -34,6 +34,13 @@ pub(super) struct MenuReference {
     pub(super) step: String,
     pub(super) is_queue: bool,
     pub(super) name: String,
+    /// Callers who wait in this queue can ask for a call-back.
+    pub(super) offers_callback: bool,
+}
+
+fn offers_callback(menu: &Menu, step: &MenuStep) -> bool {
+    let mut keys = menu.step(&step.wait).into_iter().flat_map(|wait| &wait.keys);
+    keys.any(|key| menu.step(&key.step).is_some_and(|next| !next.callback.is_empty()))
 }
 
 fn menu_references(app: &App) -> impl Iterator<Item = MenuReference> {
@@ -46,6 +53,7 @@ fn menu_references(app: &App) -> impl Iterator<Item = MenuReference> {
                 step: step.name.clone(),
                 is_queue,
                 name: name.clone(),
+                offers_callback: is_queue && app.menu.iter().any(|it| offers_callback(it, step)),
             }
         })
     })

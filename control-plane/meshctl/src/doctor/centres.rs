@@ -23,6 +23,7 @@ pub(super) struct CentreFacts {
     #[serde(serialize_with = "tenant_of")]
     pub(super) centre: Centre,
     pub(super) lacks_grant: bool,
+    pub(super) lacks_destinations: bool,
 }
 
 fn tenant_of<S: Serializer>(centre: &Centre, serializer: S) -> Result<S::Ok, S::Error> {
@@ -52,11 +53,15 @@ pub(super) async fn fetch(mesh: &Mesh) -> Result<Option<Vec<CentreFacts>>> {
     }
 }
 
-/// Assumes the grant if the tenant cannot be read.
+/// Assumes the grants if the tenant cannot be read.
 async fn with_grant(centre: Centre, mesh: &Mesh) -> CentreFacts {
     let tenant = tenants::get(centre.tenant.clone(), LOCAL, mesh).await.ok().flatten();
-    let trunks = tenant.map(|tenant| tenant.grants.unwrap_or_default().trunk_ids);
-    CentreFacts { lacks_grant: trunks.is_some_and(|ids| !ids.contains(&centre.trunk)), centre }
+    let grants = tenant.map(|tenant| tenant.grants.unwrap_or_default());
+    CentreFacts {
+        lacks_grant: grants.as_ref().is_some_and(|it| !it.trunk_ids.contains(&centre.trunk)),
+        lacks_destinations: grants.is_some_and(|it| it.destinations.is_empty()),
+        centre,
+    }
 }
 
 /// Returns the findings that a centre would have once it is stored, as far as the caller may read the facts.

@@ -228,7 +228,7 @@ mod tests {
         // Set by nodes, computed by meshctl, or keys in a menu file.
         let internal = "action changes first_admin key_sha256 overlay_address phone_addresses \
                         secret_sha256 sip_addresses version \
-                        language languages lookup play redirect step steps voicemail";
+                        callback language languages lookup play redirect step steps voicemail";
         let checks = "address at_most bounded country credentials host label sha256 text unique";
         let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../core/src/command");
         let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());

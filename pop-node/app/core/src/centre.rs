@@ -4,10 +4,13 @@
 //! repeating it changes nothing and a new router learns all from it. Times are Unix milliseconds.
 
 use pop_core::token::Claims;
+use pop_sip::sip::Status;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub const DATA_BYTES_MAX: usize = 2 << 10;
+/// Supervisors in one call.
+pub const MONITORS_MAX: usize = 2;
 /// The header that names the ticket in the INVITE to an agent.
 pub const TICKET_HEADER: &str = "X-Voxmesh-Ticket";
 
@@ -30,6 +33,21 @@ pub struct Ticket {
     /// For the agent's screen.
     pub data: Value,
     pub call: Option<TicketCall>,
+    pub kind: TicketKind,
+    /// The agent who asks for a consultation.
+    pub consulted_by: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TicketKind {
+    /// A customer waits, also after a transfer.
+    #[default]
+    Inbound,
+    Consultation,
+    /// An agent has dialled the customer.
+    Outbound,
+    Callback,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,6 +82,95 @@ pub struct CallTicket {
     pub is_recording_paused: bool,
     /// The latest offer that ended without an answer.
     pub failed_offer: Option<FailedOffer>,
+    #[serde(default)]
+    pub parties: Parties,
+}
+
+/// Who takes part in a call besides its agent and a caller who has called in.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Parties {
+    /// The customer of an outbound call or a call-back.
+    pub dial: Option<PartyState>,
+    /// The latest one, also when it is over.
+    pub consultation: Option<Consultation>,
+    pub monitors: Vec<Monitor>,
+}
+
+impl Parties {
+    /// Returns whether the customer has not answered.
+    pub fn is_dialling(&self) -> bool {
+        self.dial.is_some_and(|state| state != PartyState::Active)
+    }
+
+    pub fn live_consultation(&self) -> Option<&Consultation> {
+        self.consultation.as_ref().filter(|consultation| consultation.state.is_live())
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PartyState {
+    /// Not called yet.
+    Waiting,
+    Ringing,
+    Active,
+    Ended,
+    Canceled,
+    Busy,
+    NoAnswer,
+    Failed,
+}
+
+impl PartyState {
+    /// Reads the SIP status with which a call was not answered.
+    pub(crate) fn of_refusal(status: u32) -> Self {
+        match Status::from_u32(status) {
+            Some(Status::BUSY_HERE | Status::BUSY_EVERYWHERE | Status::DECLINE) => Self::Busy,
+            Some(Status::REQUEST_TIMEOUT | Status::TEMPORARILY_UNAVAILABLE) => Self::NoAnswer,
+            Some(Status::REQUEST_TERMINATED) => Self::Canceled,
+            _ => Self::Failed,
+        }
+    }
+
+    pub const fn is_live(self) -> bool {
+        matches!(self, Self::Waiting | Self::Ringing | Self::Active)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Consultation {
+    pub to: TransferTarget,
+    pub state: PartyState,
+    /// The agent who rings or has answered.
+    pub agent: Option<String>,
+    /// The guest does not hear the consulting agent.
+    pub held: bool,
+}
+
+/// Whom an agent talks with during a consultation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Audience {
+    Caller,
+    Guest,
+    All,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Monitor {
+    pub supervisor: String,
+    pub mode: MonitorMode,
+    pub state: PartyState,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MonitorMode {
+    Listen,
+    Whisper,
+    Barge,
+    Off,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -145,6 +252,12 @@ pub enum FromRouter {
         ticket: String,
         order: Order,
     },
+    /// Starts a program that carries out the `Offer`, and calls the customer when the agent has answered.
+    /// An empty `from` in the ticket's call is for the node to choose.
+    Call {
+        ticket: Box<Ticket>,
+        offer: Order,
+    },
     /// A text message for the client.
     Socket {
         socket: u64,
@@ -190,7 +303,21 @@ pub enum Order {
     Record {
         on: bool,
     },
-    /// Hangs up on the agent. The program goes on after its Enqueue.
+    /// Puts the caller on hold, and calls a guest.
+    Consult {
+        to: TransferTarget,
+    },
+    Talk {
+        with: Audience,
+    },
+    /// Hangs up on the guest, and returns the agent to the caller.
+    Drop,
+    Monitor {
+        supervisor: String,
+        phone: Option<String>,
+        mode: MonitorMode,
+    },
+    /// Hangs up on the agent. A consulted guest takes over; otherwise the program goes on after its Enqueue.
     End,
     /// Ends this ticket, and makes a new one or dials.
     Transfer {

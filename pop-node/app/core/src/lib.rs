@@ -5,6 +5,7 @@ pub mod centre;
 pub mod document;
 pub mod job;
 pub mod menu;
+mod mixer;
 pub mod node;
 pub mod program;
 pub mod recording;

@@ -12,7 +12,7 @@ use proto::time::Instant;
 
 use super::far_leg::SentReport;
 use super::leg::{FarMedia, Leg, Measurements, NegotiatedMedia};
-use super::program::Program;
+use super::program::{Mixer, Program};
 use super::{Name, Side, Turn, media};
 use crate::resources::{
     CallKey, Cdr, CdrRole, EndCause, LegSide, LegTimeline, Link, Record, Resources,
@@ -49,6 +49,8 @@ pub(crate) struct Half {
     pub(super) program: Option<Box<Program>>,
     /// A program keeps its leg apart from that of the other half.
     pub(super) is_held: bool,
+    /// What a callee hears meanwhile, if not silence.
+    pub(super) mixer: Option<Box<Mixer>>,
     pub(super) transfer: Option<Box<super::transfer::Transfer>>,
     /// The POP that last failed to take it in a drain, and the status it reported.
     pub(crate) failed_move: Option<(PopId, u32)>,
@@ -83,6 +85,7 @@ impl Half {
             record,
             program: None,
             is_held: false,
+            mixer: None,
             transfer: None,
             charge: None,
             failed_move: None,

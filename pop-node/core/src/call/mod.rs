@@ -73,7 +73,7 @@ pub(crate) use turn::{TakeoverHooks, Turn};
 pub use self::failover::is_route_failure;
 pub use self::info::read as read_key;
 pub use self::program::{
-    ProgramSummary, SCREENING_PASSED, SCREENING_SECONDS_MAX, is_custom_header,
+    ProgramSummary, SCREENING_PASSED, SCREENING_SECONDS_MAX, is_custom_header, reports_loss,
 };
 use crate::resources::{Begin, Refusal, Resources, Timing};
 pub use crate::resources::{CalledParty, Cdr, CdrRole, Details, EndCause};
@@ -160,6 +160,7 @@ impl Call {
             Input::Media(MediaInput::Opened) => {
                 half.leg.media.browser = None;
                 if half.is_held && half.program.is_none() {
+                    half.leg.disconnect(resources);
                     resources.media(MediaCommand::Hold { leg: half.leg.id, is_on: true });
                 }
             }

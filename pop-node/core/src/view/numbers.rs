@@ -2,6 +2,7 @@
 //! all numbers with the same state, tenant and candidates share.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use proto::control::{Number, NumberState, RouteCandidate};
@@ -86,6 +87,15 @@ impl Numbers {
         self.assignments.get(self.ids.get(&pack(e164)?)?).map(Arc::as_ref)
     }
 
+    /// Visits all numbers.
+    pub(super) fn list_active(&self, tenant: &str) -> Vec<String> {
+        let own = self.usage.iter().filter(|(assignment, _)| {
+            assignment.tenant == tenant && assignment.state() == NumberState::Active
+        });
+        let own: BTreeSet<u32> = own.map(|(_, usage)| usage.id).collect();
+        self.ids.iter().filter(|(_, id)| own.contains(id)).map(|(key, _)| unpack(*key)).collect()
+    }
+
     /// Returns false, and leaves the number out, unless its key is `+` and digits.
     pub(super) fn put(&mut self, number: Number) -> bool {
         let Some(key) = pack(&number.e164) else { return false };
@@ -146,7 +156,7 @@ impl Numbers {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
+    use std::collections::BTreeMap;
 
     use super::*;
     use crate::random::splitmix;

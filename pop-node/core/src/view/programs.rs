@@ -115,6 +115,11 @@ impl View {
         self.number(e164).is_some_and(|number| tenant.is_empty() || number.tenant == tenant)
     }
 
+    /// Takes time in proportion to the numbers of all tenants.
+    pub fn list_active_numbers(&self, tenant: &str) -> Vec<String> {
+        self.numbers.list_active(tenant)
+    }
+
     /// Returns whether a program of this tenant may ring this number by its routes.
     pub fn may_ring(&self, tenant: &str, e164: &str) -> bool {
         let mut given = self.programs.grants.get(tenant).into_iter().flat_map(|g| &g.destinations);

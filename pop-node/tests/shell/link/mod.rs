@@ -133,6 +133,9 @@ async fn call_messages_go_both_ways_and_streams_end_in_order() {
     let bye = CallMessage { kind: Some(Kind::Bye(CallBye::default())) };
     assert!(outbox.send(bye.clone()));
     drop(outbox);
+    // A write that crosses the end is no failure, which would be acted on before that message is read.
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    assert!(back.send(message(200)));
     assert_eq!(sin.call().await, (theirs.clone(), StreamEvent::Message(bye)));
     assert_eq!(sin.call().await, (theirs, StreamEvent::Closed));
 }

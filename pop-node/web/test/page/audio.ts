@@ -18,12 +18,14 @@ export class Meter {
   /** Chromium decodes a remote track only while an element plays it. */
   readonly #element = Object.assign(new Audio(), { muted: true, autoplay: true });
   readonly #tones: { hz: number; began_ms: number; ended_ms: number | null }[] = [];
+  readonly #frames: [number, number[]][] = [];
   #source: MediaStreamAudioSourceNode | undefined;
   #connection: RTCPeerConnection | undefined;
 
   constructor() {
     this.#analyser.connect(this.#detector).connect(context.destination);
-    this.#detector.port.onmessage = ({ data: { hz, at } }) => {
+    this.#detector.port.onmessage = ({ data: { hz, at, frame } }) => {
+      if (frame) return void this.#frames.push([at, frame]);
       const last = this.#tones.at(-1);
       if (last) last.ended_ms ??= at;
       if (hz > 0) this.#tones.push({ hz, began_ms: at, ended_ms: null });
@@ -43,6 +45,12 @@ export class Meter {
     };
     connection.addEventListener("track", ({ track }) => play(track));
     for (const { track } of connection.getReceivers()) play(track);
+  }
+
+  /** Returns the audio since the last call, as frames of 20 ms at 8 kHz with their times. */
+  takeFrames(): [number, number[]][] {
+    this.#detector.port.postMessage("capture");
+    return this.#frames.splice(0);
   }
 
   async report() {

@@ -14,13 +14,21 @@ const STEADY_WINDOWS = 3;
 
 const isSame = (a: number, b: number) => Math.abs(a - b) <= TOLERANCE * a;
 
-/** Posts `{ hz, at }` whenever the tone changes; 0 Hz stands for none. */
+/** Posts `{ hz, at }` whenever the tone changes; 0 Hz stands for none. Once asked, it posts all audio too. */
 class ToneDetector extends AudioWorkletProcessor {
   #window = new Float32Array((sampleRate * WINDOW_MS) / 1_000);
   #filled = 0;
   #hz = 0;
   #candidate = { hz: 0, windows: 0 };
   #deviations = 0;
+  #isCapturing = false;
+
+  constructor() {
+    super();
+    this.port.onmessage = () => {
+      this.#isCapturing = true;
+    };
+  }
 
   process([input]: Float32Array[][]): boolean {
     for (const sample of input?.[0] ?? new Float32Array(128)) {
@@ -28,8 +36,16 @@ class ToneDetector extends AudioWorkletProcessor {
       if (this.#filled < this.#window.length) continue;
       this.#filled = 0;
       this.#judge(this.#frequency());
+      if (this.#isCapturing) this.#postFrame();
     }
     return true;
+  }
+
+  /** Tones below 4 kHz need no filter on their way to 8 kHz. */
+  #postFrame(): void {
+    const samples = this.#window.filter((_, n) => n % (sampleRate / 8_000) === 0);
+    const frame = Array.from(samples, (x) => Math.trunc(Math.max(-1, Math.min(1, x)) * 32_767));
+    this.port.postMessage({ frame, at: Date.now() });
   }
 
   /** Measures the time between the first and the last rising zero crossing. */

@@ -13,13 +13,14 @@ mod browsers;
 mod client;
 mod legs;
 mod phones;
+mod rooms;
 mod routing;
 
 use anyhow::{Result, ensure};
 
 use super::Table;
 
-const GROUPS: [&str; 5] = ["routing", "phones", "agents", "browsers", "legs"];
+const GROUPS: [&str; 6] = ["routing", "phones", "agents", "browsers", "legs", "rooms"];
 
 pub(super) async fn run(arguments: &[String]) -> Result<Table> {
     let is_quick = arguments.iter().any(|argument| argument == "--quick");
@@ -46,6 +47,10 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
     if is_wanted("legs") {
         let measured = legs::measure(&mut table, is_quick).await;
         table.end_group("legs", measured)?;
+    }
+    if is_wanted("rooms") {
+        let measured = rooms::measure(&mut table, is_quick).await;
+        table.end_group("rooms", measured)?;
     }
     Ok(table)
 }

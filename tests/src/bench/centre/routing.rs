@@ -139,14 +139,7 @@ impl Load {
             last_agent: (rng.below(3) == 0).then(|| format!("agent{}", rng.below(AGENTS))),
             ..Ticket::default()
         };
-        let call = CallTicket {
-            ticket,
-            state: CallState::Waiting,
-            since,
-            is_admitted: false,
-            is_recording_paused: false,
-            failed_offer: None,
-        };
+        let call = CallTicket { ticket, state: CallState::Waiting, since, ..CallTicket::default() };
         self.calls.insert(call.ticket.id.clone(), call.clone());
         self.send(ToRouter::Put { ticket: Box::new(call) });
     }

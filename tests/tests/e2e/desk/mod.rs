@@ -1,8 +1,10 @@
 //! `desk` with real nodes, browsers, databases and an ERP.
 
+mod callbacks;
 mod domains;
 mod operation;
 mod page;
+mod parties;
 mod setup;
 mod workspace;
 

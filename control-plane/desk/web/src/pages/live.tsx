@@ -7,6 +7,7 @@ import { duration, seconds } from "../format";
 import { t } from "../language";
 import { Page, useNow } from "../page";
 import { stateOf, statusOf } from "../phone";
+import { Monitor, stopMonitoring } from "./monitor";
 
 const RETRY_MS = 3000;
 
@@ -79,6 +80,7 @@ export function LivePage() {
   const [refusal, setRefusal] = useState("");
   const targets = useQuery("GET /v1/centre", {}, 60_000).data?.queues;
   const nameOf = useUserNames();
+  useEffect(() => stopMonitoring, []);
   const local = useNow();
   const now = socket?.now() ?? local;
   const queues = [...centre.queues.values()];
@@ -117,6 +119,9 @@ export function LivePage() {
     [t("Work")]: ({ items: [item] }) => item && <Badge {...stateOf(item)} />,
     [t("Queue")]: ({ items }) => items[0]?.queue,
     [`#${t("Time")}`]: ({ items, since }) => duration(now - (items[0]?.since ?? since)),
+    [t("Monitor")]: ({ agent, items }) => (
+      <Monitor agent={agent} items={items} onError={setRefusal} />
+    ),
     [t("Action")]: ({ agent, status }) => (
       <Select
         label={t("Status of {0}", nameOf(agent))}

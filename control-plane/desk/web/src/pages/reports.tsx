@@ -76,6 +76,7 @@ function Totals({ figures }: { figures: Schemas["Figures"] }) {
     <dl class="card figures">
       <Figure name={t("Offered")} value={figures.offered}>
         {t("{0} answered", figures.answered)}
+        {figures.outbound > 0 && ` · ${t("{0} outbound", figures.outbound)}`}
       </Figure>
       <Figure name={t("Service level")} value={percent(figures.service_level)}>
         {figures.answer_time_s !== null &&
@@ -83,6 +84,7 @@ function Totals({ figures }: { figures: Schemas["Figures"] }) {
       </Figure>
       <Figure name={t("Abandon rate")} value={percent(figures.abandon_rate)}>
         {t("{0} abandoned", figures.abandoned)}
+        {figures.callbacks > 0 && ` · ${t("Call-backs: {0}", figures.callbacks)}`}
       </Figure>
       <Figure name={t("Handle time")} value={seconds(figures.handle_time_s)}>
         {t("Repeat contacts: {0}", figures.repeat_contacts)}

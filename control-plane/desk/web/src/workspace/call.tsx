@@ -7,7 +7,7 @@ import { can, fetchBlob, request, type Schemas, useQuery, useSettings, useUserNa
 import { clock, duration, initials, languageName, moment, resultName } from "../format";
 import { t } from "../language";
 import { Failure, useNow } from "../page";
-import { command, startOf } from "../phone";
+import { command, isDialling, startOf } from "../phone";
 
 /** The router ends a wrap-up without a disposition, so a chosen one is sent this much earlier. */
 const DISPOSITION_LEAD_MS = 1500;
@@ -66,8 +66,9 @@ export function CallFacts({ call, item }: { call?: Schemas["Call"]; item?: Item 
   const waitedMs = ticket?.result ? ticket.wait_ms : untilAnswer;
   const facts = {
     [t("Queue")]: item?.queue ?? ticket?.queue,
-    [t("Called")]: item?.to ?? (call && moment(call.started_at)),
-    [t("Waited")]: waitedMs !== undefined && duration(waitedMs),
+    [item?.dial ? t("Caller ID") : t("Called")]:
+      (item?.dial ? item.from : item?.to) ?? (call && moment(call.started_at)),
+    [t("Waited")]: waitedMs !== undefined && item?.kind !== "outbound" && duration(waitedMs),
     [t("Language")]: languageName(item?.language ?? ticket?.language),
     [t("Agent")]: !item && nameOf(ticket?.agent ?? null),
     [t("Outcome")]: ticket?.disposition,
@@ -92,7 +93,10 @@ export function CallLog({
   if (call) step(call.started_at, "phone", t("The call began at {0}.", clock(call.started_at)));
   for (const ticket of call?.tickets ?? []) {
     const answeredAt = ticket.entered_at + ticket.wait_ms;
-    step(ticket.entered_at, "inbox", t("Entered the queue {0}.", ticket.queue));
+    if (ticket.kind === "inbound")
+      step(ticket.entered_at, "inbox", t("Entered the queue {0}.", ticket.queue));
+    if (ticket.kind === "consultation")
+      step(ticket.entered_at, "user", t("A consultation was requested."));
     if (ticket.result === "answered") {
       step(
         answeredAt,
@@ -109,7 +113,7 @@ export function CallLog({
     } else if (ticket.result)
       step(answeredAt, "alert", `${resultName(ticket.result)}, ${duration(ticket.wait_ms)}`);
   }
-  if (item?.state === "active")
+  if (item?.state === "active" && !isDialling(item))
     step(startOf(item), "user", t("You have been talking since {0}.", clock(startOf(item))));
   if (item?.state === "held") step(item.since, "pause", t("On hold since {0}.", clock(item.since)));
   if (call?.ended_at) step(call.ended_at, "end", t("The call ended at {0}.", clock(call.ended_at)));

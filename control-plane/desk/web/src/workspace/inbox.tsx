@@ -10,6 +10,7 @@ import { dialog, Field, FormDialog, useNow } from "../page";
 import {
   command,
   contactOf,
+  customerOf,
   startOf,
   stateOf,
   statusOf,
@@ -48,7 +49,11 @@ const Dial = ({ agent }: { agent: Agent }) => (
   <FormDialog
     title={t("Call a number")}
     submit={t("Call")}
-    onSubmit={async ({ text }) => agent.phone?.dial(text("number").replace(/[^+\d]/g, ""))}
+    onSubmit={async ({ text }) => {
+      const number = text("number").replace(/[^+\d]/g, "");
+      // Emergency and national numbers need the trunk's dial plan.
+      await (number.startsWith("+") ? agent.dial(number) : agent.phone?.dial(number));
+    }}
   >
     <Field label={t("Number")} name="number" type="tel" hint="+4930123456" required />
   </FormDialog>
@@ -85,7 +90,7 @@ export function Inbox() {
   const queues = useQuery("GET /v1/centre", {}, 6 * SLOW).data?.queues;
   const figures = useQuery("GET /v1/me/figures", { time_zone: timeZone }, 3 * SLOW).data;
   const nameOf = (ticket: Waiting) =>
-    names?.find(({ id }) => id === contactOf(ticket))?.name || callerName(ticket.from);
+    names?.find(({ id }) => id === contactOf(ticket))?.name || callerName(customerOf(ticket));
   const local = useNow();
   const now = agent?.now() ?? local;
   const isLate = ({ queue, entered_at }: Waiting) =>
@@ -128,7 +133,13 @@ export function Inbox() {
             <Row key={ticket.ticket} name={nameOf(ticket)} time={duration(now - ticket.entered_at)}>
               {isLate(ticket) && <Status tone="danger" word={t("Over target")} />}
               <span class="truncate">
-                {[ticket.queue, languageName(ticket.language)].filter(Boolean).join(" · ")}
+                {[
+                  ticket.kind === "callback" && t("Call-back"),
+                  ticket.queue,
+                  languageName(ticket.language),
+                ]
+                  .filter(Boolean)
+                  .join(" · ")}
               </span>
             </Row>
           ))}

@@ -5,10 +5,17 @@ import type { Item } from "voxmesh";
 import { callerName, contactName } from "../format";
 import { t } from "../language";
 import { Loaded, useTitle } from "../page";
-import { callIdOf, command, contactOf, stateOf, useAgent } from "../phone";
+import { callIdOf, command, contactOf, customerOf, isDialling, stateOf, useAgent } from "../phone";
 import { CallFacts, CallLog, Composer, ErasedNotice, useCaller } from "./call";
 import { CustomerPane, useConnectors } from "./customer";
 import { Inbox } from "./inbox";
+import { Parties } from "./parties";
+
+function titleOf({ kind, dial }: Item, name: string) {
+  if (kind === "consultation") return t("Consultation about {0}", name);
+  if (kind === "callback") return t("Call-back to {0}", name);
+  return dial ? t("Call to {0}", name) : t("Call from {0}", name);
+}
 
 export function Workspace() {
   const agent = useAgent();
@@ -20,7 +27,7 @@ export function Workspace() {
   const shown = item ?? last.current;
   const id = shown && callIdOf(shown);
   const { call, contact, contactId } = useCaller(id, shown && contactOf(shown));
-  const name = contact.data ? contactName(contact.data) : callerName(shown?.from);
+  const name = contact.data ? contactName(contact.data) : callerName(shown && customerOf(shown));
   const isAvailable = agent?.state?.status === "available";
   useConnectors();
   useTitle(item?.state === "offered" ? t("Ringing") : t("Workspace"));
@@ -29,13 +36,14 @@ export function Workspace() {
       <Inbox />
       <main class="pane conversation" id="content" tabIndex={-1}>
         <header class="topbar">
-          <h1 class="truncate">{shown ? t("Call from {0}", name) : t("Workspace")}</h1>
+          <h1 class="truncate">{shown ? titleOf(shown, name) : t("Workspace")}</h1>
           <span class="push" />
           {shown && <Badge {...(item ? stateOf(item) : { tone: "idle", word: t("Ended") })} />}
         </header>
         {shown ? (
           <>
             <CallFacts call={call.data?.call} item={shown} />
+            {agent && item && <Parties agent={agent} item={item} />}
             <CallLog {...call.data} item={item} />
             <Composer key={id} contactId={contactId} callId={id} agent={agent} item={item} />
           </>
@@ -54,7 +62,11 @@ export function Workspace() {
         )}
       </main>
       <CustomerPane
-        query={contactId || !call.error ? contact : { ...contact, error: call.error }}
+        query={
+          contactId || !call.error || (item && isDialling(item))
+            ? contact
+            : { ...contact, error: call.error }
+        }
         isExpected={Boolean(shown)}
       />
     </>

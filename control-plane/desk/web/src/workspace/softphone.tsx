@@ -8,7 +8,18 @@ import { me, useQuery } from "../api";
 import { callerName, contactName, duration } from "../format";
 import { t } from "../language";
 import { closeDialog, dialog, Field, FormDialog, useNow } from "../page";
-import { callIdOf, command, contactOf, refusal, startOf, stateOf, useAgent } from "../phone";
+import {
+  callIdOf,
+  command,
+  consultationOf,
+  contactOf,
+  customerOf,
+  isDialling,
+  refusal,
+  startOf,
+  stateOf,
+  useAgent,
+} from "../phone";
 import { useCaller } from "./call";
 
 function Keypad({ call }: { call: Call }) {
@@ -37,7 +48,14 @@ function Keypad({ call }: { call: Call }) {
   );
 }
 
-function Transfer({ agent, item }: { agent: Agent; item: Item }) {
+interface TransferProps {
+  agent: Agent;
+  item: Item;
+  how: "transfer" | "consult";
+}
+
+function Transfer({ agent, item, how }: TransferProps) {
+  const title = how === "consult" ? t("Consult") : t("Transfer");
   const queues = useQuery("GET /v1/centre", {}, ONCE).data?.queues ?? [];
   const users = useQuery("GET /v1/colleagues", {}).data?.items ?? [];
   const others = users.filter((user) => user.takes_calls && user.id !== me.value?.user?.id);
@@ -49,14 +67,11 @@ function Transfer({ agent, item }: { agent: Agent; item: Item }) {
   );
   return (
     <FormDialog
-      title={t("Transfer")}
-      submit={t("Transfer")}
+      title={title}
+      submit={title}
       onSubmit={({ text }) => {
         const number = text("number").replace(/[^+\d]/g, "");
-        return agent.transfer(
-          item.ticket,
-          number ? { number } : JSON.parse(text("target") || "{}"),
-        );
+        return agent[how](item.ticket, number ? { number } : JSON.parse(text("target") || "{}"));
       }}
     >
       <label class="field">
@@ -74,6 +89,8 @@ function Transfer({ agent, item }: { agent: Agent; item: Item }) {
     </FormDialog>
   );
 }
+
+const controlsCall = (item: Item) => item.kind !== "consultation" && !isDialling(item);
 
 function Controls({ agent, item, call }: { agent: Agent; item?: Item; call?: Call }) {
   if (item?.state === "offered" || call?.state === "ringing")
@@ -96,6 +113,10 @@ function Controls({ agent, item, call }: { agent: Agent; item?: Item; call?: Cal
       </>
     );
   const isHeld = item ? item.state === "held" : call?.isHeld;
+  const isConsulting = item && consultationOf(item);
+  const isInControl = !item || (controlsCall(item) && !isConsulting);
+  const choose = (how: TransferProps["how"]) => () =>
+    item && dialog.set(<Transfer agent={agent} item={item} how={how} />);
   return (
     <>
       <Button
@@ -106,13 +127,15 @@ function Controls({ agent, item, call }: { agent: Agent; item?: Item; call?: Cal
       >
         {call?.isMuted ? t("Unmute") : t("Mute")}
       </Button>
-      <Button
-        kind={`large ${isHeld ? "pressed" : ""}`}
-        icon="pause"
-        onClick={() => (item ? command(agent.hold(item.ticket, !isHeld)) : call?.hold(!isHeld))}
-      >
-        {isHeld ? t("Resume") : t("Hold")}
-      </Button>
+      {isInControl && (
+        <Button
+          kind={`large ${isHeld ? "pressed" : ""}`}
+          icon="pause"
+          onClick={() => (item ? command(agent.hold(item.ticket, !isHeld)) : call?.hold(!isHeld))}
+        >
+          {isHeld ? t("Resume") : t("Hold")}
+        </Button>
+      )}
       <Button
         kind="large"
         icon="keys"
@@ -121,21 +144,22 @@ function Controls({ agent, item, call }: { agent: Agent; item?: Item; call?: Cal
       >
         {t("Keypad")}
       </Button>
-      {item && (
-        <Button
-          kind="large"
-          icon="forward"
-          onClick={() => dialog.set(<Transfer agent={agent} item={item} />)}
-        >
-          {t("Transfer")}
-        </Button>
+      {item && isInControl && (
+        <>
+          <Button kind="large" icon="user" onClick={choose("consult")}>
+            {t("Consult")}
+          </Button>
+          <Button kind="large" icon="forward" onClick={choose("transfer")}>
+            {t("Transfer")}
+          </Button>
+        </>
       )}
       <Button
-        kind="large destructive push"
-        icon="end"
+        kind={`large push ${isConsulting ? "primary" : "destructive"}`}
+        icon={isConsulting ? "forward" : "end"}
         onClick={() => (item ? command(agent.end(item.ticket)) : call?.hangUp())}
       >
-        {t("End call")}
+        {isConsulting ? t("Complete transfer") : t("End call")}
       </Button>
     </>
   );
@@ -143,7 +167,8 @@ function Controls({ agent, item, call }: { agent: Agent; item?: Item; call?: Cal
 
 function Party({ agent, item }: { agent: Agent; item: Item }) {
   const { contact } = useCaller(callIdOf(item), contactOf(item));
-  const name = contact.data ? contactName(contact.data) : callerName(item.from);
+  const number = customerOf(item);
+  const name = contact.data ? contactName(contact.data) : callerName(number);
   useNow();
   return (
     <>
@@ -155,7 +180,7 @@ function Party({ agent, item }: { agent: Agent; item: Item }) {
           <bdi>{name}</bdi>
         </b>
         <p class="small muted">
-          {item.from?.startsWith("+") && item.from !== name ? item.from : stateOf(item).word}
+          {number?.startsWith("+") && number !== name ? number : stateOf(item).word}
         </p>
       </div>
       <time class="push">{duration(agent.now() - startOf(item))}</time>
@@ -219,7 +244,7 @@ export function Softphone() {
             {refused || detail}
           </p>
         </div>
-        {agent && item && item.state !== "offered" && (
+        {agent && item && item.state !== "offered" && controlsCall(item) && (
           <Button
             kind={`large push ${item.recording_paused ? "pressed" : ""}`}
             icon="record"

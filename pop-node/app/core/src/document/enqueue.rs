@@ -41,19 +41,28 @@ impl Reader<'_> {
             action: self.take_hook(verb, "action", "method")?,
         })
     }
+
+    pub(super) fn read_callback(&self, verb: &mut Element) -> Result<Verb, Fault> {
+        let url = self.take_hook(verb, "url", "")?;
+        let url = url.ok_or_else(|| verb.refuse("needs the url that stores the request"))?;
+        Ok(Verb::Callback { url, action: self.take_hook(verb, "action", "method")? })
+    }
 }
 
 impl Document {
     pub(crate) fn check_for_waiting(self) -> Result<Self, Fault> {
         let is_allowed = |verb: &&Verb| {
             verb.outputs().is_some()
-                || matches!(verb, Verb::Redirect(_) | Verb::Hangup | Verb::Leave(_))
+                || matches!(
+                    verb,
+                    Verb::Redirect(_) | Verb::Hangup | Verb::Leave(_) | Verb::Callback { .. }
+                )
         };
         match self.verbs.iter().find(|verb| !is_allowed(verb)) {
             None => Ok(self),
             Some(verb) => Err(Reason::BadDocument.because(format_args!(
                 "<{}> is not allowed in a wait document: only Say, Play, Pause, Gather, Redirect, \
-                 Hangup and Leave are",
+                 Hangup, Leave and Callback are",
                 verb.name()
             ))),
         }
@@ -76,8 +85,6 @@ pub(crate) fn read_ticket(text: &str) -> Result<Ticket, String> {
     let is_name = |name: &String| is_user(name);
     let are_skills =
         |all: &Vec<String>| all.len() <= REQUIRED_SKILLS_MAX && all.iter().all(is_name);
-    let is_small =
-        |data: &Value| data.to_string().len() <= DATA_BYTES_MAX && depth(data) <= DATA_DEPTH_MAX;
     let ticket = Ticket {
         priority_s: take(fields, "priority_s", "seconds from 0 to 86400", |s: &u32| *s <= DAY_S)?
             .unwrap_or(0),
@@ -86,7 +93,7 @@ pub(crate) fn read_ticket(text: &str) -> Result<Ticket, String> {
             .unwrap_or_default(),
         last_agent: take(fields, "last_agent", USER_RULE, is_name)?,
         agent: take(fields, "agent", USER_RULE, is_name)?,
-        data: take(fields, "data", "at most 2 KiB and 32 levels of JSON", is_small)?
+        data: take(fields, "data", "at most 2 KiB and 32 levels of JSON", is_ticket_data)?
             .unwrap_or_default(),
         ..Ticket::default()
     };
@@ -109,6 +116,10 @@ fn take<T: DeserializeOwned>(
     let value = fields.remove(key).filter(|value| !value.is_null() && value != "");
     let read = |value| serde_json::from_value(value).ok().filter(&is_valid);
     value.map(|value| read(value).ok_or_else(|| format!("{key} must be {rule}"))).transpose()
+}
+
+pub(crate) fn is_ticket_data(data: &Value) -> bool {
+    data.to_string().len() <= DATA_BYTES_MAX && depth(data) <= DATA_DEPTH_MAX
 }
 
 fn depth(value: &Value) -> usize {

@@ -3,6 +3,7 @@
 //!
 //! What outlives its document (hooks, streams, recordings) is a protobuf message, for the state.
 
+mod conference;
 mod dial;
 mod enqueue;
 mod read;
@@ -15,9 +16,10 @@ use std::collections::BTreeMap;
 
 use url::Url;
 
+pub(crate) use self::conference::{Conference, ConferenceEvent, PARTICIPANTS_MAX, WaitSound};
 pub(crate) use self::dial::{CallEvent, Dial};
 pub use self::dial::{Callee, Target};
-pub(crate) use self::enqueue::{Enqueue, read_ticket};
+pub(crate) use self::enqueue::{Enqueue, is_ticket_data, read_ticket};
 use crate::job::{Fault, Prompt, Reason};
 use crate::sound::Tracks;
 
@@ -54,7 +56,13 @@ pub(crate) enum Verb {
         busy: bool,
     },
     Dial(Dial),
+    Conference(Box<Conference>),
     Enqueue(Box<Enqueue>),
+    /// Posts the ticket to `url`, and then leaves the queue as `Leave` does.
+    Callback {
+        url: Hook,
+        action: Option<Hook>,
+    },
     /// Its hook replaces the action of the Enqueue.
     Leave(Option<Hook>),
     Connect {
@@ -80,6 +88,8 @@ impl Verb {
             Self::Hangup => "Hangup",
             Self::Reject { .. } => "Reject",
             Self::Dial(_) => "Dial",
+            Self::Conference(_) => "Conference",
+            Self::Callback { .. } => "Callback",
             Self::Enqueue(_) => "Enqueue",
             Self::Leave(_) => "Leave",
             Self::Connect { .. } => "Connect",

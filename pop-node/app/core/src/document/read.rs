@@ -76,7 +76,7 @@ impl Reader<'_> {
         Ok(all)
     }
 
-    fn read_only_child<T>(
+    pub(super) fn read_only_child<T>(
         &mut self,
         parent: &mut Element,
         read: fn(&mut Self, &mut Element) -> Result<T, Fault>,
@@ -99,6 +99,10 @@ impl Reader<'_> {
             "Reject" => {
                 Verb::Reject { busy: verb.take_keyword("reason", &["rejected", "busy"])? == "busy" }
             }
+            "Dial" if verb.children.iter().any(|noun| noun.name == "Conference") => {
+                Verb::Conference(Box::new(self.read_conference(verb)?))
+            }
+            "Callback" => self.read_callback(verb)?,
             "Dial" => Verb::Dial(self.read_dial(verb)?),
             "Enqueue" => Verb::Enqueue(Box::new(self.read_enqueue(verb)?)),
             "Leave" => Verb::Leave(self.take_hook(verb, "action", "method")?),
@@ -134,7 +138,7 @@ impl Reader<'_> {
             _ => {
                 return Err(verb.refuse(
                     "is not supported. The verbs are Say, Play, Pause, Gather, Redirect, Hangup, \
-                     Reject, Dial, Enqueue, Leave, Record, Connect, Start and Stop",
+                     Reject, Dial, Enqueue, Leave, Callback, Record, Connect, Start and Stop",
                 ));
             }
         })

@@ -8,7 +8,7 @@ use super::dial::{HEADERS_BYTES_MAX, read_number};
 use super::enqueue::USER_RULE;
 use super::read::{DAY_S, Reader, read_parameter};
 use super::xml::Element;
-use super::{CallEvent, Callee, Dial, Target};
+use super::{CallEvent, Callee, Dial, Recording, Target};
 use crate::job::Fault;
 use crate::ring_tone::RingTone;
 
@@ -35,9 +35,7 @@ impl Reader<'_> {
         if verb.take("statusCallback").is_some_and(|url| !url.eq_ignore_ascii_case("false")) {
             return Err(verb.refuse("has no statusCallback: put it on <Number> or <Sip>"));
         }
-        let record = verb.take_keyword("record", &RECORD)?;
-        let recording = Some(self.take_recording(verb, "recordingTrack")?)
-            .filter(|_| !matches!(record, "do-not-record" | "false"));
+        let (recording, records_ringing) = self.take_dial_recording(verb)?;
         Ok(Dial {
             callees,
             caller_id: take_caller_id(verb)?,
@@ -46,9 +44,20 @@ impl Reader<'_> {
             ring_tone: RingTone::of(&verb.take("ringTone").unwrap_or_default()),
             answer_on_bridge: verb.take_flag("answerOnBridge", false)?,
             recording,
-            records_ringing: record.contains("ringing"),
+            records_ringing,
             action: self.take_hook(verb, "action", "method")?,
         })
+    }
+
+    /// Also returns whether the recording includes the ringing.
+    pub(super) fn take_dial_recording(
+        &self,
+        verb: &mut Element,
+    ) -> Result<(Option<Recording>, bool), Fault> {
+        let record = verb.take_keyword("record", &RECORD)?;
+        let recording = Some(self.take_recording(verb, "recordingTrack")?)
+            .filter(|_| !matches!(record, "do-not-record" | "false"));
+        Ok((recording, record.contains("ringing")))
     }
 
     fn read_callee(&mut self, noun: &mut Element) -> Result<Callee, Fault> {
@@ -57,7 +66,10 @@ impl Reader<'_> {
             "Number" => Target::Number(parse_number(noun, &text)?),
             "Sip" => Target::read_sip(&text).map_err(|why| noun.refuse(why))?,
             "Client" => self.read_client(noun, text)?,
-            _ => return Err(noun.refuse("cannot be dialled: write <Number>, <Sip> or <Client>")),
+            _ => {
+                return Err(noun
+                    .refuse("cannot be dialled: write <Number>, <Sip>, <Client> or <Conference>"));
+            }
         };
         let digits = Callee::read_digits(&noun.take("sendDigits").unwrap_or_default());
         Ok(Callee {

@@ -90,7 +90,7 @@ fn a_mistake_is_named_with_its_place() {
         ("<Dial><Sip>sip:00882123456789~p@pbx</Sip></Dial>", "a name of letters"),
         ("<Dial><Sip>sip:a@pbx?X-A=b%0D%0AFrom:c</Sip></Dial>", "on one line"),
         ("<Dial><Sip>sip:a@pbx?Remote-Party-ID=b</Sip></Dial>", "only have the headers X-"),
-        ("<Dial><Conference>a</Conference></Dial>", "cannot be dialled"),
+        ("<Dial><Queue>a</Queue></Dial>", "cannot be dialled"),
         ("<Dial><Client>a@b</Client></Dial>", "<Client> needs a user name"),
         ("<Dial><Client>a<Parameter name='b: c'/></Client></Dial>", "needs a name of letters"),
         ("<Dial><Client>a<Parameter name='b' value='&#10;'/></Client></Dial>", "on one line"),

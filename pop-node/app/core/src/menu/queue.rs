@@ -2,7 +2,7 @@
 
 use proto::control::MenuStep;
 use proto::menu::{MINUTES, POSITION};
-use quick_xml::escape::partial_escape;
+use quick_xml::escape::{escape, partial_escape};
 
 use super::{AT_START, AT_WAIT, KEY_S, MenuSession, find, or_default};
 
@@ -39,7 +39,11 @@ impl MenuSession<'_> {
     pub(super) fn wait(&mut self, step: &MenuStep, params: &[(String, String)]) -> String {
         self.typed.push_str(find(params, "Digits").unwrap_or_default());
         if let Some(key) = step.keys.iter().find(|key| key.digits == self.typed) {
-            return format!("<Leave action='{}'/>", self.write_url(&key.step, Some(AT_START)));
+            let action = self.write_url(&key.step, Some(AT_START));
+            return match self.menu.step(&key.step).map_or("", |step| &step.callback) {
+                "" => format!("<Leave action='{action}'/>"),
+                url => format!("<Callback url='{}' action='{action}'/>", escape(url)),
+            };
         }
         if self.count_missing_keys(step).is_none() {
             self.typed.clear();

@@ -14,7 +14,8 @@ use proto::call;
 use proto::id::{LegId, PopId, StreamId};
 use proto::time::{Duration, Instant};
 
-use crate::sound::{FRAME, Frame};
+use crate::mixer::JitterBuffer;
+use crate::sound::{FRAME, Frame, SILENCE};
 
 /// A placeholder address for the program. Nothing is ever sent there.
 pub(super) const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 2);
@@ -42,6 +43,8 @@ pub(super) struct Leg {
     header: Header,
     /// How and when each DTMF key last arrived, by event code.
     keys: [Option<(DtmfSource, Instant)>; 16],
+    /// What the peer has said, while it is mixed.
+    pub(super) received: Option<Box<JitterBuffer>>,
 }
 
 fn decodable_codecs(offer: &call::Media) -> impl Iterator<Item = Codec> {
@@ -68,6 +71,7 @@ impl Leg {
             direction,
             header,
             keys: [None; 16],
+            received: None,
         }
     }
 
@@ -112,6 +116,33 @@ impl Leg {
         true
     }
 
+    /// Makes it offer all codecs again.
+    pub(super) fn forget_codec(&mut self) {
+        self.codec = None;
+    }
+
+    pub(super) fn stream(&self) -> StreamId {
+        self.receive
+    }
+
+    pub(super) fn set_mixed(&mut self, is_mixed: bool) {
+        if is_mixed != self.received.is_some() {
+            self.received = is_mixed.then(Box::default);
+        }
+    }
+
+    /// Returns the peer's next frame for the mixer.
+    pub(super) fn pop(&mut self) -> Frame {
+        self.received.as_mut().map_or(SILENCE, |buffer| buffer.pop())
+    }
+
+    pub(super) fn buffer(&mut self, timestamp: u32, payload: &[u8]) {
+        if let Some(mut buffer) = self.received.take() {
+            buffer.push(timestamp, &self.decode(payload));
+            self.received = Some(buffer);
+        }
+    }
+
     pub(super) fn close(&self, media: &mut Media, now: Instant) {
         media.handle_command(&MediaCommand::CloseLeg { leg: self.id }, now);
     }
@@ -137,6 +168,9 @@ impl Leg {
     }
 
     pub(super) fn play(&mut self, frame: &Frame, media: &mut Media, now: Instant) {
+        if self.codec.is_none() {
+            return self.skip(1);
+        }
         let mut packet = [0_u8; HEADER_BYTES + FRAME];
         let (mut head, payload) = packet.split_at_mut(HEADER_BYTES);
         self.header.write(&mut head);

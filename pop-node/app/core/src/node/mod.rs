@@ -7,11 +7,16 @@
 
 mod admission;
 mod api;
+mod caller_ids;
+mod conference;
 mod ended_calls;
+mod guests;
 mod half;
 mod leg;
+mod outbound;
 mod record;
 mod rights;
+mod rooms;
 mod routing;
 mod saved;
 mod shared;
@@ -32,8 +37,9 @@ use proto::id::{CallId, Epoch, PopId, StreamId};
 use proto::time::{Duration, Instant};
 
 use self::api::FanOut;
+use self::conference::Conferences;
 use self::ended_calls::EndedCalls;
-use self::half::Half;
+use self::half::{CALLEE_LEG, Half};
 use self::leg::DtmfSource;
 pub use self::record::describe_recording;
 use self::routing::Routing;
@@ -61,7 +67,10 @@ pub struct Node {
     shared: Shared,
     halves: BTreeMap<u64, Box<Half>>,
     calls: BTreeMap<CallId, u64>,
-    /// When the next frame of each half is due.
+    /// The halves that are guests, by their parent calls.
+    guests: BTreeSet<(CallId, u64)>,
+    conferences: Conferences,
+    /// When the next frame of each half and each conference is due.
     ticks: BTreeSet<(Instant, u64)>,
     recorders: Recorders,
     listeners: BTreeMap<StreamId, Listener>,
@@ -79,6 +88,8 @@ impl Node {
             shared: Shared::new(config, now),
             halves: BTreeMap::new(),
             calls: BTreeMap::new(),
+            guests: BTreeSet::new(),
+            conferences: Conferences::default(),
             ticks: BTreeSet::new(),
             recorders: Recorders::default(),
             listeners: BTreeMap::new(),
@@ -193,8 +204,14 @@ impl Node {
     /// Passes on what the media plane has: to programs, to recorders and to POPs.
     pub fn handle_media(&mut self, now: Instant) {
         while let Some(event) = self.shared.media.poll_event() {
-            if let MediaEvent::Key { leg, key } = event {
-                self.change(leg.0, now, |half, _| half.press(key, DtmfSource::Event, now));
+            match event {
+                MediaEvent::Key { leg, key } if leg.0 & CALLEE_LEG != 0 => {
+                    self.pass_callee_key(leg.0 & !CALLEE_LEG, key)
+                }
+                MediaEvent::Key { leg, key } => {
+                    self.change(leg.0, now, |half, _| half.press(key, DtmfSource::Event, now));
+                }
+                _ => {}
             }
         }
         while let Some(tapped) = self.shared.media.poll_tapped() {
@@ -211,11 +228,15 @@ impl Node {
         }
     }
 
-    fn handle_leg_packet(&mut self, key: u64, packet: &[u8], now: Instant) {
-        if let Some(half) = self.halves.get_mut(&key)
-            && let Some(program) = half.program.as_mut().filter(|program| program.wants_audio())
-            && let Ok(Packet { header, payload }) = Packet::parse(packet)
-        {
+    fn handle_leg_packet(&mut self, leg: u64, packet: &[u8], now: Instant) {
+        let Some(half) = self.halves.get_mut(&(leg & !CALLEE_LEG)) else { return };
+        let Ok(Packet { header, payload }) = Packet::parse(packet) else { return };
+        if leg & CALLEE_LEG != 0 {
+            return half.buffer_callee(header.timestamp, payload);
+        }
+        half.leg.buffer(header.timestamp, payload);
+        let is_wanted = |program: &&mut Program| program.wants_audio() && !program.is_listening();
+        if let Some(program) = half.program.as_mut().filter(is_wanted) {
             program.handle_audio(Track::Inbound, header.timestamp, &half.leg.decode(payload), now);
             half.settle(&mut self.shared, now);
         }
@@ -230,13 +251,8 @@ impl Node {
             } else {
                 0
             };
-            let ticked = self.change(key, now, |half, shared| {
-                if skipped > 0 {
-                    shared.counters.skipped_frames += u64::from(skipped);
-                    half.leg.skip(skipped);
-                }
-                half.tick(shared, now);
-            });
+            let ticked =
+                self.tick_conference(key, now).or_else(|| self.tick_half(key, skipped, now));
             self.ticks.extend(ticked.map(|()| (due + TICK * (skipped + 1), key)));
         }
         self.shared.media.handle_timeout(now);
@@ -252,6 +268,20 @@ impl Node {
             self.ended_calls.forget(now);
             self.halves.values_mut().for_each(|half| half.replace_recorders(&self.shared));
         }
+    }
+
+    fn tick_half(&mut self, key: u64, skipped: u32, now: Instant) -> Option<()> {
+        let prompt = self.change(key, now, |half, shared| {
+            shared.counters.skipped_frames += u64::from(skipped);
+            if skipped > 0 {
+                half.leg.skip(skipped);
+            }
+            half.tick(shared, now)
+        })?;
+        self.set_conference_prompt(key, &prompt);
+        self.mix_guests(key, &prompt, now);
+        self.follow_room(key, now);
+        Some(())
     }
 
     pub fn poll_timeout(&self) -> Instant {
@@ -283,12 +313,18 @@ impl Node {
         self.halves.len()
     }
 
+    /// Counts the conferences, and the calls whose parties are mixed with guests.
+    pub fn count_rooms(&self) -> usize {
+        let parents = self.halves.values().filter(|half| half.is_mixing());
+        self.conferences.len() + parents.count()
+    }
+
     pub fn programs(&self) -> Vec<Summary> {
         let running = self.halves.values().filter(|half| !half.record.status.is_over());
         let summaries = running.map(|half| Summary {
             call: half.record.call,
             app: half.record.app.clone(),
-            verb: half.program.as_ref().map_or("", Program::verb).to_owned(),
+            verb: half.verb().to_owned(),
             owner: half
                 .owner
                 .as_ref()
@@ -309,7 +345,7 @@ impl Node {
         key
     }
 
-    /// Lets something happen to a half, if it is still there.
+    /// Lets something happen to a half, if it is still there, and then to the others in its room.
     fn change<T>(
         &mut self,
         key: u64,
@@ -319,10 +355,26 @@ impl Node {
         let half = self.halves.get_mut(&key)?;
         let result = what(half, &mut self.shared);
         half.settle(&mut self.shared, now);
-        if half.is_finished() {
+        if half.is_in_room() || !self.guests.is_empty() {
+            self.follow_guests(key, now);
+            self.follow_conference(key, now);
+        }
+        self.remove_if_finished(key, now);
+        Some(result)
+    }
+
+    /// Like `change`, for a consequence of it.
+    fn change_alone(&mut self, key: u64, now: Instant, what: impl FnOnce(&mut Half, &mut Shared)) {
+        if let Some(half) = self.halves.get_mut(&key) {
+            what(half, &mut self.shared);
+            half.settle(&mut self.shared, now);
+        }
+    }
+
+    fn remove_if_finished(&mut self, key: u64, now: Instant) {
+        if self.halves.get(&key).is_some_and(|half| half.is_finished()) {
             self.remove(key, now);
         }
-        Some(result)
     }
 
     fn remove(&mut self, key: u64, now: Instant) {
@@ -330,9 +382,12 @@ impl Node {
         half.detach(&mut self.shared, now);
         self.routing.forget_half(key, &half.record.tenant, &mut self.shared);
         self.calls.remove(&half.record.call);
+        if let Some(parent) = half.parent() {
+            self.guests.remove(&(parent, key));
+        }
         self.shared.commands.push_back(Command::Forget { program: key });
         // A screened call may go on without its program.
-        if !half.has_moved && !half.record.saved.is_screening() {
+        if !half.has_moved && !half.record.saved.is_auxiliary() {
             self.ended_calls.add(half.record, now);
         }
     }

@@ -1,6 +1,5 @@
 //! A call and its recordings as the calls API shows them.
 
-use pop_sip::sip::Status as SipStatus;
 use proto::id::CallId;
 use proto::recording::RecordingId;
 use serde_json::{Value, json};
@@ -8,6 +7,7 @@ use serde_json::{Value, json};
 use super::saved::{Recording, SavedCall};
 use super::types::ACCOUNTS;
 use crate::call_params::rfc2822;
+use crate::centre::PartyState;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Status {
@@ -35,12 +35,10 @@ impl Status {
 
     /// Returns the status of a call that was refused with this SIP status.
     pub(super) fn of_refusal(status: u32) -> Self {
-        match SipStatus::from_u32(status) {
-            Some(SipStatus::BUSY_HERE | SipStatus::BUSY_EVERYWHERE | SipStatus::DECLINE) => {
-                Self::Busy
-            }
-            Some(SipStatus::REQUEST_TIMEOUT | SipStatus::TEMPORARILY_UNAVAILABLE) => Self::NoAnswer,
-            Some(SipStatus::REQUEST_TERMINATED) => Self::Canceled,
+        match PartyState::of_refusal(status) {
+            PartyState::Busy => Self::Busy,
+            PartyState::NoAnswer => Self::NoAnswer,
+            PartyState::Canceled => Self::Canceled,
             _ => Self::Failed,
         }
     }

@@ -6,9 +6,9 @@ use prost::Message as _;
 use proto::call::SipAddress;
 use proto::recording::RecordingId;
 
-/// The first byte of a state with a ticket. It is no valid tag, so a node of 0.2.0 refuses the call and the
-/// owner asks another node.
-const HAS_TICKET: u8 = 0;
+/// The first byte of a state with a ticket, a conference or a guest. It is no valid tag, so a node of 0.2.0
+/// refuses the call and the owner asks another node.
+const NEEDS_0_3: u8 = 0;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct SavedCall {
@@ -43,15 +43,29 @@ pub(super) struct SavedCall {
     /// The number of status callbacks sent so far.
     #[prost(uint32, tag = "71")]
     pub(super) status_callbacks: u32,
+    /// The call's number among the guests of its parent, which `CallProgram.guest` names; 0 for no guest.
+    #[prost(uint32, tag = "80")]
+    pub(super) guest: u32,
+    /// The node that placed the guests of the call or its parent, and its region. They gather there if they can.
+    #[prost(string, tag = "81")]
+    pub(super) room_node: String,
+    #[prost(string, tag = "82")]
+    pub(super) room_region: String,
+    /// Moves to other nodes since the call was last at the node of its room.
+    #[prost(uint32, tag = "83")]
+    pub(super) moves: u32,
+    /// The centre has placed the call, as a guest or to a customer. The app is told nothing of it.
+    #[prost(bool, tag = "84")]
+    pub(super) is_of_centre: bool,
 }
 
 impl SavedCall {
     pub(super) fn read(state: &[u8]) -> Result<Self, prost::DecodeError> {
-        Self::decode(state.strip_prefix(&[HAS_TICKET]).unwrap_or(state))
+        Self::decode(state.strip_prefix(&[NEEDS_0_3]).unwrap_or(state))
     }
 
-    pub(super) fn write(&self, has_ticket: bool) -> Vec<u8> {
-        has_ticket.then_some(HAS_TICKET).into_iter().chain(self.encode_to_vec()).collect()
+    pub(super) fn write(&self, needs_0_3: bool) -> Vec<u8> {
+        needs_0_3.then_some(NEEDS_0_3).into_iter().chain(self.encode_to_vec()).collect()
     }
 }
 

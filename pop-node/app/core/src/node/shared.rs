@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use pop_core::pop::{CallStream, Initiator};
+use pop_core::random::splitmix;
 use pop_core::view::View;
 use pop_media::media::Media;
 use proto::call::call_message::Kind;
@@ -14,8 +15,10 @@ use proto::control::App;
 use proto::id::{Epoch, PopId, StreamId};
 use proto::time::Instant;
 
+use super::caller_ids::CallerIds;
 use super::types::{Command, Counters, NodeConfig};
 use crate::centre::ToRouter;
+use crate::document::Hook;
 use crate::job::{self, Job, JobId, Method};
 use crate::router::LinkId;
 
@@ -47,6 +50,7 @@ pub(crate) struct Shared {
     pub(super) commands: VecDeque<Command>,
     pub(super) ticket_updates: VecDeque<TicketUpdate>,
     pub(super) counters: Counters,
+    pub(super) caller_ids: CallerIds,
     /// The Unix time in ms at `Instant::ZERO`.
     pub(super) origin_ms: u64,
     numbers: u64,
@@ -65,6 +69,7 @@ impl Shared {
             commands: VecDeque::new(),
             ticket_updates: VecDeque::new(),
             counters: Counters::default(),
+            caller_ids: CallerIds::default(),
             origin_ms: 0,
             numbers: 0,
         }
@@ -80,6 +85,13 @@ impl Shared {
     pub(super) fn new_stream_id(&mut self) -> StreamId {
         let number = self.config.media.seed % (1 << 20) + self.new_number();
         StreamId((number % u64::from(u32::MAX)) as u32 + 1)
+    }
+
+    /// Returns an id that is unique in the mesh as far as the seeds of its processes differ.
+    pub(super) fn new_id(&mut self) -> [u8; 16] {
+        let seed = self.config.media.seed;
+        let low = splitmix(seed.wrapping_add(self.new_number()));
+        (u128::from(splitmix(splitmix(seed) ^ low)) << 64 | u128::from(low)).to_be_bytes()
     }
 
     pub(super) fn unix_ms(&self, at: Instant) -> u64 {
@@ -127,10 +139,21 @@ impl Shared {
         key: String,
         params: &[(&str, &str)],
     ) {
-        let Ok(url) = crate::webhook::urls::parse(url, None) else { return };
+        self.notify_hook(app, &Hook { url: url.to_owned(), get: false }, key, params);
+    }
+
+    pub(super) fn notify_hook(
+        &mut self,
+        app: &Arc<App>,
+        hook: &Hook,
+        key: String,
+        params: &[(&str, &str)],
+    ) {
+        let Ok(url) = crate::webhook::urls::parse(&hook.url, None) else { return };
+        let method = if hook.get { Method::Get } else { Method::Post };
         let params =
             params.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        let job = Box::new(Job::Notify(job::Request { url, method: Method::Post, params, key }));
+        let job = Box::new(Job::Notify(job::Request { url, method, params, key }));
         let program = self.new_number();
         self.commands.push_back(Command::Job { program, app: app.clone(), id: JobId(0), job });
         self.commands.push_back(Command::Forget { program });

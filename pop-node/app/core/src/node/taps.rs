@@ -95,6 +95,7 @@ impl Node {
         let Some(samples) = decoding.decode(tapped.codec, &tapped.payload) else { return };
         let key = listener.half;
         self.change(key, now, |half, _| {
+            half.buffer_tapped(track, tapped.at, &samples);
             if let Some(program) = &mut half.program {
                 program.handle_audio(track, tapped.at, &samples, now);
             }

@@ -188,4 +188,6 @@ pub struct Counters {
     pub skipped_frames: u64,
     /// Times that this node turned to another node for a tenant's router.
     pub router_changes: u64,
+    /// Calls that this node sent on to the node of their room.
+    pub room_moves: u64,
 }

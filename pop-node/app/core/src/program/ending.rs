@@ -48,6 +48,7 @@ impl Program {
         match self.stage {
             _ if self.is_queued() => self.hang_up_in_queue(),
             Stage::Dialling(_) => self.abandon_dial(DialStatus::Canceled),
+            Stage::InConference(_) => self.finish_conference(DialStatus::Completed),
             Stage::Streaming(_) => self.finish_connect(),
             Stage::Recording(_) => self.finish_record("hangup"),
             _ => {}

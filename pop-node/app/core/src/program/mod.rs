@@ -7,11 +7,13 @@
 //! Deliberately left out: packets, routes, sockets and what a tenant may do.
 
 mod callee;
+mod conference;
 mod dial;
 mod dialled;
 mod ending;
 mod gather;
 mod menu;
+mod music;
 mod player;
 mod queue;
 mod record;
@@ -30,11 +32,14 @@ use std::mem::{replace, take};
 
 use proto::time::{Duration, Instant};
 
+pub use self::conference::ConferenceState;
+use self::conference::Participant;
 pub use self::dialled::DialledCall;
 use self::gather::Gathering;
 use self::player::{Player, Prompts};
 use self::queue::Queueing;
-pub use self::queue::{AgentCall, AgentCallStage};
+pub use self::queue::{AgentCall, AgentCallStage, GuestCall};
+pub(crate) use self::queue::{GuestStage, Party};
 use self::record::Message;
 use self::session::Session;
 use self::state::State;
@@ -99,6 +104,7 @@ enum Stage {
     PlayingReply(crate::sound::Sound),
     Gathering(Box<Gathering>),
     Dialling(Box<crate::document::Dial>),
+    InConference(Box<Participant>),
     /// In an Enqueue, while no wait document runs.
     Queued,
     Streaming(JobId),
@@ -120,8 +126,12 @@ impl Outbox {
     }
 
     fn start(&mut self, job: Job) -> JobId {
+        self.start_as(Effect::Job, job)
+    }
+
+    fn start_as(&mut self, effect: fn(JobId, Job) -> Effect, job: Job) -> JobId {
         self.jobs += 1;
-        self.push(Effect::Job(JobId(self.jobs), job));
+        self.push(effect(JobId(self.jobs), job));
         JobId(self.jobs)
     }
 }
@@ -207,6 +217,9 @@ impl Program {
             }
             Input::Order { ticket, order } => self.follow_order(&ticket, order),
             Input::AgentCall(call) => self.follow_agent_call(&call),
+            Input::Customer(state) => self.follow_customer(state),
+            Input::Conference { state, is_recorder } => self.follow_conference(state, is_recorder),
+            Input::ConferenceEnded(status) => self.finish_conference(status),
             Input::DialAnswered { .. } | Input::DialEnded { .. } | Input::DialForbidden { .. } => {}
             Input::Update(source) => {
                 self.interrupt();
@@ -234,6 +247,11 @@ impl Program {
             self.process_audio(track);
             self.settle();
         }
+    }
+
+    /// Returns whether the caller's audio comes from a tap.
+    pub(crate) fn is_listening(&self) -> bool {
+        self.listening
     }
 
     /// Returns whether [`Self::handle_audio`] would use anything.
@@ -311,15 +329,19 @@ impl Program {
             }
         }
         self.send_ticket();
+        self.leave_unanswered_outbound();
         if take(&mut self.unsaved) && !self.has_ended() {
             self.prefetch();
             self.save();
         }
         self.flush_streams();
-        let listening = self.is_bridged() && !self.sessions.is_empty();
+        let hears_others = self.is_bridged() || self.conference().is_some();
+        let listening = hears_others && (!self.sessions.is_empty() || self.is_monitored());
         if replace(&mut self.listening, listening) != listening {
             self.outbox.push(Effect::Listen(listening));
-            self.outbound = listening.then(|| Timeline::new(self.now));
+        }
+        if (listening && !self.sessions.is_empty()) != self.outbound.is_some() {
+            self.outbound = self.outbound.is_none().then(|| Timeline::new(self.now));
         }
         if self.wants_audio() != self.inbound.is_some() {
             self.inbound = self.wants_audio().then(|| Timeline::new(self.now));
@@ -367,6 +389,8 @@ impl Program {
             Verb::Hangup => self.hang_up(self.state.callee_busy),
             Verb::Reject { busy } => self.hang_up(busy),
             Verb::Dial(dial) => self.begin_dial(dial)?,
+            Verb::Conference(conference) => self.begin_conference(*conference)?,
+            Verb::Callback { url, action } => self.request_callback(&url, action),
             Verb::Enqueue(enqueue) => self.begin_enqueue(*enqueue)?,
             Verb::Leave(action) => self.run_leave(action),
             Verb::Connect { stream, .. } => self.begin_connect(stream)?,
@@ -423,6 +447,7 @@ impl Program {
             Stage::PlayingReply(_) => Ok(self.play_audio_reply()),
             Stage::Gathering(_) => self.play_gather(),
             Stage::Dialling(_) => Ok(self.play_dial()),
+            Stage::InConference(_) => Ok(self.play_conference()),
             Stage::Streaming(_) => Ok(self.play_bot()),
             Stage::Recording(_) => Ok(self.play_record()),
             Stage::Failing => Ok(self.play_failure()),
@@ -436,6 +461,10 @@ impl Program {
     }
 
     fn prefetch(&mut self) {
+        // Its wait document keeps its own prompts ready.
+        if self.conference().is_some() {
+            return;
+        }
         let verbs = self.document.verbs.iter().skip(self.state.position as usize);
         let outputs = verbs.map_while(Verb::outputs).flatten().skip(self.state.output as usize);
         self.prompts.keep_ready(outputs, &mut self.outbox);
@@ -466,6 +495,9 @@ impl Program {
         self.idle_documents = 0;
         match &self.stage {
             Stage::Gathering(_) => self.gather_key(digit),
+            Stage::InConference(participant) if participant.leaves_on(digit) => {
+                self.finish_conference(DialStatus::Completed)
+            }
             Stage::Recording(message) if message.ends_with(digit) => {
                 self.finish_record(&digit.to_string())
             }
@@ -489,6 +521,10 @@ impl Program {
         };
         match report {
             report if self.sessions.contains_key(&job) => self.take_stream_report(job, report),
+            Report::Document { .. } | Report::Sound(_) if awaited && self.awaits_callback() => {
+                self.accept_callback()
+            }
+            report if self.awaits_wait_sound(job) => self.take_wait_sound(report),
             report if self.awaits_music(job) => self.store_music(report),
             report if self.lookup_job == Some(job) => self.finish_lookup(report),
             report if self.awaits_transcript(job) => self.finish_transcript(job, report),

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use prost::Message as _;
 
-use super::{Context, DialledCall, Effect, Program, STATE_BYTES_MAX};
+use super::{ConferenceState, Context, DialledCall, Effect, Program, STATE_BYTES_MAX};
 use crate::document::{Hook, Recording, Stream};
 use crate::job::{Fault, Reason};
 
@@ -104,6 +104,14 @@ pub(super) struct State {
     /// The number of tickets so far.
     #[prost(uint32, tag = "121")]
     pub(super) tickets: u32,
+    /// The number of guests so far.
+    #[prost(uint32, tag = "122")]
+    pub(super) guests: u32,
+    /// Set once the running Conference has been joined.
+    #[prost(message, optional, tag = "130")]
+    pub(super) conference: Option<ConferenceState>,
+    #[prost(uint64, optional, tag = "131")]
+    pub(super) joined_unix_ms: Option<u64>,
 }
 
 impl State {
@@ -136,6 +144,8 @@ impl State {
         self.recording_of_verb = None;
         self.digits.clear();
         self.ticket.clear();
+        self.conference = None;
+        self.joined_unix_ms = None;
     }
 
     pub(super) fn check_size(&self, more: usize) -> Result<(), Fault> {

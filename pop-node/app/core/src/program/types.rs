@@ -7,9 +7,9 @@ use proto::control::Centre;
 use proto::id::CallId;
 use serde_json::{Map, Value};
 
-use super::{AgentCall, DialledCall};
+use super::{AgentCall, ConferenceState, DialledCall, GuestCall};
 use crate::call_params::CallDetails;
-use crate::centre::{Order, ToRouter};
+use crate::centre::{Order, PartyState, ToRouter};
 use crate::document::Callee;
 use crate::job::{Fault, Job, JobId, Method, Report};
 use crate::sound::Tracks;
@@ -83,6 +83,15 @@ pub enum Input {
     },
     /// Within an Enqueue, this takes the place of the progress, answer and end of [`Effect::Dial`].
     AgentCall(AgentCall),
+    /// The call to the customer of an outbound ticket has changed.
+    Customer(PartyState),
+    /// The state of the conference, on joining and after each change, and whether this call records it.
+    Conference {
+        state: ConferenceState,
+        is_recorder: bool,
+    },
+    /// The conference has ended (`Completed`), is full (`Busy`) or cannot be joined (`Failed`).
+    ConferenceEnded(DialStatus),
     /// The response to [`Effect::StartRecording`], with `RecordingSid` and `RecordingUrl`.
     RecordingStarted {
         number: u32,
@@ -138,6 +147,17 @@ pub enum Effect {
     },
     /// Whether the caller hears the program while the callee of the latest attempt stays.
     Hold(bool),
+    /// Calls somebody into this call. It is never repeated, and the guest stays while the program wants it.
+    CallGuest(GuestCall),
+    /// Makes a guest the callee of this attempt.
+    JoinGuest {
+        attempt: u32,
+        guest: u32,
+    },
+    /// A fetch that is to fail if the centre could not call this caller back.
+    RequestCallback(JobId, Job),
+    /// Places the call that an outbound ticket's program has been running without.
+    CallCustomer,
     /// `Put` or `Remove`, for the tenant's router.
     Ticket(ToRouter),
     /// An event for the outbox. `id` is the same if another node reports the same event.

@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use super::sockets::SocketId;
 use super::{Clock, Name};
-use crate::centre::Ticket;
+use crate::centre::{MonitorMode, Parties, Ticket};
 
 pub(super) const ITEMS_MAX: usize = 32;
 const CLOSED_MAX: usize = 16;
@@ -46,6 +46,13 @@ impl ItemState {
     }
 }
 
+/// An agent is not told of a supervisor who only listens.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reader {
+    Agent,
+    Watcher,
+}
+
 #[derive(Debug, Clone, Default)]
 pub(super) struct Item {
     pub(super) ticket: Arc<Ticket>,
@@ -56,6 +63,7 @@ pub(super) struct Item {
     pub(super) deadline: Option<Instant>,
     pub(super) is_accepted: bool,
     pub(super) is_recording_paused: bool,
+    pub(super) parties: Parties,
     /// Whether it comes from `resume`.
     pub(super) is_resumed: bool,
 }
@@ -69,7 +77,10 @@ impl Item {
         Self { until: Some(until), deadline: Some(clock.instant(until)), ..self }
     }
 
-    fn render(&self, is_masked: bool) -> Value {
+    fn render(&self, is_masked: bool, reader: Reader) -> Value {
+        let monitors = self.parties.monitors.iter();
+        let monitors =
+            monitors.filter(|one| reader == Reader::Watcher || one.mode != MonitorMode::Listen);
         let ticket = &self.ticket;
         let call = ticket.call.as_ref();
         json!({
@@ -79,7 +90,10 @@ impl Item {
             "call": call.map(|call| &call.sid),
             "from": call.map(|call| call.shown_from(is_masked)),
             "to": call.map(|call| call.shown_to(is_masked)),
+            "outbound": call.is_some_and(|call| call.is_outbound),
             "accepted": self.is_accepted, "recording_paused": self.is_recording_paused,
+            "kind": ticket.kind, "consulted_by": ticket.consulted_by, "dial": self.parties.dial,
+            "consultation": self.parties.consultation, "monitors": Vec::from_iter(monitors),
         })
     }
 }
@@ -117,6 +131,8 @@ pub(super) struct Agent {
     pub(super) interval_since: u64,
     /// The JSON that sockets last got.
     pub(super) view: String,
+    /// The JSON for watchers, while a call is monitored.
+    pub(super) watched_view: Option<String>,
     pub(super) timer: Option<Instant>,
 }
 
@@ -254,12 +270,13 @@ impl Agent {
     }
 
     /// Renders the fields of the `agent` message other than `type` and `now`, as a JSON object.
-    pub(super) fn render(&self) -> String {
+    pub(super) fn render(&self, reader: Reader) -> String {
+        let items = self.items.iter().map(|item| item.render(self.is_masked(), reader));
         let view = json!({
             "agent": *self.name, "status": self.status, "reason": self.reason,
             "since": self.since, "idle_since": self.idle_since,
             "interval_since": self.activity.as_ref().map(|_| self.interval_since),
-            "items": Value::from_iter(self.items.iter().map(|item| item.render(self.is_masked()))),
+            "items": Value::from_iter(items),
         });
         view.to_string()
     }

@@ -15,7 +15,7 @@ use crate::centre::{Order, Refusal};
 pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause in a ticket's offers after one without a reply, so that it cannot occupy an agent.
 const NO_REPLY_PAUSE: Duration = Duration::from_secs(10);
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -47,6 +47,7 @@ impl Router {
 
     /// Updates all that follows from an entry: its agent's item, its service, its timer and the indexes.
     pub(super) fn store_ticket(&mut self, mut entry: Box<Entry>) {
+        self.settle_outbound(&mut entry);
         if let Some(assignment) = entry.assignment
             && let Some(agent) = self.change_agent(assignment.agent)
         {
@@ -54,6 +55,7 @@ impl Router {
                 until: assignment.until,
                 is_accepted: assignment.is_accepted,
                 is_recording_paused: entry.is_recording_paused,
+                parties: entry.parties.clone(),
                 ..Item::new(entry.ticket.clone(), assignment.state, assignment.since)
             });
         }
@@ -72,6 +74,8 @@ impl Router {
         let number = self.next_offer;
         self.next_offer = number.wrapping_add(1);
         self.assign_offer(entry, slot, number, self.clock.unix_ms);
+        let new_link = self.find_link_for_call(entry, slot);
+        entry.holder = new_link.map_or(entry.holder, Holder::Program);
         let Holder::Program(link) = entry.holder else { return };
         if let Some(offer) = entry.offer_mut() {
             offer.deadline = self.clock.now + REPLY_TIMEOUT;
@@ -84,7 +88,10 @@ impl Router {
             mask: agent.is_masked(),
             ring_s: self.rules.setting(&entry.ticket.queue, Queue::ring_seconds),
         };
-        self.send_order(link, &entry.id, order);
+        match new_link {
+            Some(_) => self.start_call(link, entry, order),
+            None => self.send_order(link, &entry.id, order),
+        }
     }
 
     pub(super) fn assign_offer(&self, entry: &mut Entry, agent: Slot, number: u64, since: u64) {
@@ -190,7 +197,9 @@ impl Router {
                 return;
             }
             let now = router.clock.now;
-            entry.released_until = Some(now + RELEASE_TIMEOUT);
+            // No other node resumes a call whose customer had not answered.
+            let timeout = if entry.parties.is_dialling() { REPLY_TIMEOUT } else { RELEASE_TIMEOUT };
+            entry.released_until = Some(now + timeout);
             match entry.offer_mut() {
                 // The phone may still ring, and the program's next node reports that.
                 Some(offer) if matches!(holder, Holder::Program(_)) => {
@@ -211,6 +220,9 @@ impl Router {
             }
             if entry.released_until.is_some_and(|until| until <= now) {
                 router.count_refusal("holder_lost");
+                if entry.parties.is_dialling() {
+                    return router.unassign(entry);
+                }
                 // An agent who has left too may go on at another router, which reports the wrap-up.
                 let agent = entry.assignment.and_then(|held| router.roster.get(held.agent));
                 if agent.is_some_and(|agent| !agent.is_connected()) {

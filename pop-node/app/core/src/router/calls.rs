@@ -9,7 +9,7 @@ use super::agent::ItemState;
 use super::assignment::{OfferResult, REPLY_TIMEOUT};
 use super::tickets::{Ending, Entry, FormerLink, Holder};
 use super::{LinkId, Output, Router, millis};
-use crate::centre::{CallState, CallTicket, FromRouter, OfferFailure, Order};
+use crate::centre::{CallState, CallTicket, FromRouter, OfferFailure, Order, TicketKind};
 
 /// Returns whether a `Put` from another link comes from a node that has lost the call.
 fn is_stale(entry: &Entry, link: LinkId, put: &CallTicket) -> bool {
@@ -25,7 +25,9 @@ impl Router {
 
     pub(super) fn put_call(&mut self, link: LinkId, put: Box<CallTicket>) {
         let id = put.ticket.id.clone();
-        if self.tickets.get(&id).is_some_and(|entry| entry.service.is_some()) {
+        if self.tickets.get(&id).is_some_and(|entry| entry.service.is_some())
+            && put.ticket.kind != TicketKind::Callback
+        {
             self.change_ticket(&id, |router, entry| {
                 router.end_service_ticket(entry, "conflict", "queue", None);
             });
@@ -114,6 +116,12 @@ impl Router {
         entry.paused_until = None;
         entry.is_suspended = put.state == CallState::Suspended;
         entry.is_recording_paused = put.is_recording_paused;
+        if std::mem::replace(&mut entry.parties, put.parties).consultation
+            != entry.parties.consultation
+        {
+            // The same command is a new one then.
+            entry.last_order.take_if(|(order, _)| !matches!(order, Order::End));
+        }
         if let Some(failed) = put.failed_offer
             && entry.offer().is_some_and(|offer| offer.number == failed.offer)
         {
@@ -166,6 +174,9 @@ impl Router {
     }
 
     pub(super) fn remove_call(&mut self, link: LinkId, id: &str) {
+        if self.end_called_back(id) {
+            return;
+        }
         let entry = self.tickets.get(id);
         // A node that has reconnected removes the tickets of its closed link.
         let may_remove = entry.is_none_or(|entry| match entry.holder {

@@ -2,10 +2,10 @@
 
 use pop_core::token::Role;
 use proto::centre::VOICE;
-use proto::e164::E164;
 
 use super::agent::{ItemState, Status};
 use super::assignment::{OfferResult, REPLY_TIMEOUT};
+use super::guests::check_parties;
 use super::protocol::{Action, Error};
 use super::sockets::Client;
 use super::tickets::{Entry, Holder};
@@ -54,6 +54,9 @@ impl Router {
             let is_repeated = closes && agent.closed.iter().any(|closed| closed == id);
             return is_repeated.then_some(()).ok_or(NO_TICKET);
         };
+        if item.state.is_in_progress() && check_parties(item, &action)?.is_break() {
+            return Ok(());
+        }
         match (&action, item.state) {
             (Action::Done(code), WrapUp | Unconfirmed) => {
                 self.close_item(slot, id, code.as_deref());
@@ -64,12 +67,13 @@ impl Router {
                 return Ok(());
             }
             (Action::Accept, Offered) => client.check_token(self.clock)?,
-            (Action::Transfer(to), Active | Held | Recovering) => {
+            (Action::Transfer(to), Active | Held | Recovering)
+            | (Action::Consult(to), Active | Held) => {
                 self.check_transfer(client, &item.ticket, to)?;
             }
             (Action::Decline, Offered)
-            | (Action::Hold(_) | Action::Record(_), Active | Held)
-            | (Action::End | Action::Recover, Active | Held | Recovering) => {}
+            | (Action::Hold(_) | Action::Record(_) | Action::Talk(_), Active | Held)
+            | (Action::End | Action::Recover | Action::Drop, Active | Held | Recovering) => {}
             (_, state) => return Err(Error::State(state)),
         }
         let result = self.change_ticket(id, |router, entry| match entry.holder {
@@ -103,12 +107,7 @@ impl Router {
             TransferTarget::Number(_) if ticket.channel != VOICE => {
                 Err(Error::Conflict("only a call can be transferred to a number"))
             }
-            TransferTarget::Number(number) => {
-                let number = E164::parse(number)
-                    .map_err(|_| Error::Field("to.number", "an E.164 number with its plus"))?;
-                (client.claims.may_dial(&number).then_some(()))
-                    .ok_or(Error::Forbidden("the token's dial claim does not allow this number"))
-            }
+            TransferTarget::Number(number) => client.check_number("to.number", number),
         }
     }
 
@@ -146,6 +145,9 @@ impl Router {
             Action::Hold(on) => Order::Hold { on },
             Action::Record(on) => Order::Record { on },
             Action::Transfer(to) => Order::Transfer { to },
+            Action::Consult(to) => Order::Consult { to },
+            Action::Talk(with) => Order::Talk { with },
+            Action::Drop => Order::Drop,
             Action::End => Order::End,
             Action::Recover => {
                 Order::Recover { phone: self.roster.get(slot).and_then(|agent| agent.phone()) }
@@ -175,9 +177,7 @@ impl Router {
                 self.end_service_ticket(entry, "transferred", "transfer", Some(&to));
             }
             Action::End => self.end_service_ticket(entry, "completed", "agent", None),
-            Action::Record(_) | Action::Recover | Action::Done(_) => {
-                return Err(Error::Conflict("this command is only for calls"));
-            }
+            _ => return Err(Error::Conflict("this command is only for calls")),
         }
         Ok(())
     }

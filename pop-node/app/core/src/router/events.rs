@@ -94,7 +94,7 @@ impl Router {
     fn describe_ticket(&self, ticket: &Ticket, history: &History) -> Value {
         json!({
             "ticket": ticket.id, "queue": ticket.queue, "channel": ticket.channel,
-            "app": null, "call_id": null, "sid": null, "from": null, "to": null,
+            "kind": ticket.kind, "app": null, "call_id": null, "sid": null, "from": null, "to": null,
             "entered_at": rfc3339(ticket.entered_at), "queued_at": rfc3339(history.queued_at),
             "priority_s": ticket.priority_s, "language": ticket.language, "require": ticket.require,
             "previous_ticket": null,

@@ -8,7 +8,7 @@ use proto::time::{Duration, Instant};
 
 use super::tickets::{Entry, Holder};
 use super::{BATCH_MAX, Name, Router, millis, to_u32};
-use crate::centre::{Order, Refusal, Ticket};
+use crate::centre::{Order, Refusal, Ticket, TicketKind};
 
 const SAMPLES_MIN: usize = 5;
 const SAMPLES_MAX: usize = 50;
@@ -85,7 +85,11 @@ impl Waiter {
         Self {
             place,
             entered_at: entry.ticket.entered_at,
-            waiting_since: entry.waiting_since,
+            // Nobody waits on the line for a call-back, so it never times out.
+            waiting_since: match entry.ticket.kind {
+                TicketKind::Callback => u64::MAX,
+                _ => entry.waiting_since,
+            },
             is_offered: entry.assignment.is_some(),
             holder: entry.released_until.is_none().then_some(entry.holder),
             reported: None,

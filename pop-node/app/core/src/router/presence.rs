@@ -5,10 +5,11 @@ use std::sync::Arc;
 use proto::control::Queue;
 use proto::time::Duration;
 
-use super::agent::{Agent, INTERVAL_MAX_MS, Item, ItemState, Status};
+use super::agent::{Agent, INTERVAL_MAX_MS, Item, ItemState, Reader, Status};
 use super::assignment::OfferResult;
+use super::tickets::Holder;
 use super::{Router, Slot, Timer, millis};
-use crate::centre::Ticket;
+use crate::centre::{Ticket, TicketKind};
 
 const MISSES_MAX: u32 = 2;
 /// Without it, a declined ticket would return to the same agent at once.
@@ -40,7 +41,13 @@ impl Router {
         let is_gone = agent.is_gone();
         let deadline = agent.next_deadline(clock).filter(|_| !is_gone);
         self.timers.set(Timer::Agent(slot), &mut agent.timer, deadline);
-        let view = agent.render();
+        let is_monitored = agent.items.iter().any(|item| !item.parties.monitors.is_empty());
+        let watched_view = is_monitored.then(|| agent.render(Reader::Watcher));
+        if watched_view != agent.watched_view {
+            self.watchers.note_change(&agent.name);
+            agent.watched_view = watched_view;
+        }
+        let view = agent.render(Reader::Agent);
         if view != agent.view {
             let fields = view.trim_start_matches('{');
             let text = format!(r#"{{"type":"agent","now":{},{fields}"#, clock.unix_ms);
@@ -110,8 +117,11 @@ impl Router {
         let clock = self.clock;
         let wrap_ms = millis(self.rules.setting(&ticket.queue, Queue::wrap_seconds));
         let id = ticket.id.clone();
-        let item = Item { is_resumed, ..Item::new(ticket, ItemState::WrapUp, clock.unix_ms) };
+        // A consulted agent has no customer to write about.
+        let wrap_ms = if ticket.kind == TicketKind::Consultation { 0 } else { wrap_ms };
+        let mut item = Item { is_resumed, ..Item::new(ticket, ItemState::WrapUp, clock.unix_ms) };
         if let Some(agent) = self.change_agent(slot) {
+            item.parties.dial = agent.item(&id).and_then(|old| old.parties.dial);
             agent.put_item(item.ending_at(clock.unix_ms + wrap_ms, clock));
         }
         if wrap_ms == 0 {
@@ -156,7 +166,7 @@ impl Router {
             } else if is_offline && item.deadline.is_none() {
                 // A call goes on without a socket, but nobody would answer a chat.
                 self.change_ticket(&item.ticket.id, |router, entry| {
-                    if entry.service.is_some() {
+                    if matches!(entry.holder, Holder::Service(_)) {
                         router.unassign(entry);
                     }
                 });

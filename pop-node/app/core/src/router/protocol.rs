@@ -4,26 +4,28 @@ use std::collections::BTreeSet;
 
 use pop_core::token::TokenError;
 use proto::centre::{VOICE, is_user};
+use proto::e164::E164;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 
 use super::agent::{ItemState, Status};
 use super::label;
-use crate::centre::{DATA_BYTES_MAX, Refusal, Ticket, TransferTarget};
+use crate::centre::{
+    Audience, MonitorMode, Refusal, Ticket, TicketCall, TicketKind, TransferTarget,
+};
 
 const TEXT_BYTES_MAX: usize = 64;
 const REQUIRE_MAX: usize = 16;
 const NAME: &str = "1 to 64 letters, digits, dots, hyphens or underscores";
 const TIME: &str = "a whole number of Unix milliseconds";
+pub(super) const NUMBER: &str = "an E.164 number with its plus";
 const BOOLEAN: &str = "true or false";
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Error {
     #[error("{0} must be {1}")]
     Field(&'static str, &'static str),
-    #[error("{0} is not supported")]
-    Unsupported(&'static str),
     #[error("the first message must be a hello")]
     NoHello,
     #[error(transparent)]
@@ -60,7 +62,6 @@ impl Error {
     pub(super) const fn code(&self) -> &'static str {
         match self {
             Self::Field(..) => "malformed",
-            Self::Unsupported(_) => "unsupported",
             Self::NoHello => "hello_required",
             Self::Token(error) => error.label(),
             Self::Forbidden(_) => "forbidden",
@@ -80,6 +81,8 @@ pub(super) enum Command {
     Token,
     Status { agent: Option<String>, status: Status, reason: Option<String> },
     Item { ticket: String, action: Action },
+    Dial(Dial),
+    Monitor { ticket: String, mode: MonitorMode },
     Watch { queues: Selection, agents: Selection },
     Describe,
     Waiting,
@@ -94,9 +97,19 @@ pub(super) enum Action {
     Hold(bool),
     Record(bool),
     Transfer(TransferTarget),
+    Consult(TransferTarget),
+    Talk(Audience),
+    Drop,
     End,
     Done(Option<String>),
     Recover,
+}
+
+#[derive(Debug)]
+pub(super) struct Dial {
+    pub(super) call: TicketCall,
+    pub(super) queue: Option<String>,
+    pub(super) data: Value,
 }
 
 #[derive(Debug, Deserialize)]
@@ -216,8 +229,8 @@ impl Fields {
     }
 
     fn command(mut self) -> Result<Command, Error> {
-        const TYPES: &str = "hello, token, status, accept, decline, hold, record, transfer, end, \
-                             done, recover, waiting, describe, watch, put or remove";
+        const TYPES: &str = "hello, token, status, accept, decline, hold, record, transfer, \
+                             consult, talk, drop, end, done, recover, dial, monitor, waiting, describe, watch, put or remove";
         let kind: String = self.required("type", TYPES)?;
         let action = match kind.as_str() {
             "hello" => {
@@ -249,9 +262,18 @@ impl Fields {
             "end" => Action::End,
             "done" => Action::Done(self.text("code")?),
             "recover" => Action::Recover,
-            "consult" | "talk" | "drop" => return Err(Error::Unsupported("consultation")),
-            "monitor" => return Err(Error::Unsupported("monitoring")),
-            "dial" => return Err(Error::Unsupported("outbound dialling")),
+            "consult" => Action::Consult(self.target()?),
+            "talk" => Action::Talk(self.required("with", "caller, guest or all")?),
+            "drop" => Action::Drop,
+            "monitor" => {
+                let mode = self.required("mode", "listen, whisper, barge or off")?;
+                return Ok(Command::Monitor { ticket: self.name("ticket")?, mode });
+            }
+            "dial" => {
+                let call = self.call()?;
+                let queue = self.optional_name("queue")?;
+                return Ok(Command::Dial(Dial { call, queue, data: self.data()? }));
+            }
             _ => return Err(Error::Field("type", TYPES)),
         };
         Ok(Command::Item { ticket: self.name("ticket")?, action })
@@ -266,6 +288,24 @@ impl Fields {
         }
     }
 
+    fn number(&mut self, field: &'static str) -> Result<Option<String>, Error> {
+        let text = self.optional::<String>(field, NUMBER)?;
+        let number = text.map(|text| E164::parse(&text)).transpose();
+        Ok(number.map_err(|_| Error::Field(field, NUMBER))?.map(|number| number.as_str().into()))
+    }
+
+    fn call(&mut self) -> Result<TicketCall, Error> {
+        let to = self.number("to")?.ok_or(Error::Field("to", NUMBER))?;
+        let from = self.number("from")?.unwrap_or_default();
+        Ok(TicketCall { sid: String::new(), from, to, is_outbound: true })
+    }
+
+    fn data(&mut self) -> Result<Value, Error> {
+        let data = self.0.remove("data").unwrap_or_default();
+        let is_valid = crate::document::is_ticket_data(&data);
+        is_valid.then_some(data).ok_or(Error::Field("data", "at most 2 KiB and 32 levels of JSON"))
+    }
+
     fn ticket(&mut self) -> Result<Ticket, Error> {
         Ok(Ticket {
             id: self.name("ticket")?,
@@ -277,30 +317,31 @@ impl Fields {
 
     fn put(mut self) -> Result<Put, Error> {
         const SKILLS: &str = "a list of at most 16 names of skills";
-        if self.0.get("dial").is_some_and(|dial| !dial.is_null()) {
-            return Err(Error::Unsupported("a call-back"));
-        }
+        let dial = self.optional("dial", "an object with to and from")?;
+        let call = dial.map(|fields| Self(fields).call()).transpose()?;
         let mut ticket = Ticket {
             priority_s: self.optional("priority_s", "a whole number of seconds")?.unwrap_or(0),
             language: self.optional_name("language")?,
             require: self.optional("require", SKILLS)?.unwrap_or_default(),
             last_agent: self.optional_name("last_agent")?,
             agent: self.optional_name("agent")?,
-            data: self.0.remove("data").unwrap_or_default(),
+            data: self.data()?,
+            kind: if call.is_some() { TicketKind::Callback } else { TicketKind::Inbound },
+            call,
             ..self.ticket()?
         };
-        if ticket.channel == VOICE {
-            return Err(Error::Unsupported("the channel voice in a put"));
+        if (ticket.channel == VOICE) != ticket.call.is_some() {
+            return Err(Error::Field("dial", "given if, and only if, the channel is voice"));
         }
         if ticket.require.len() > REQUIRE_MAX || !ticket.require.iter().all(|name| is_user(name)) {
             return Err(Error::Field("require", SKILLS));
         }
-        if ticket.data.to_string().len() > DATA_BYTES_MAX {
-            return Err(Error::Field("data", "at most 2 KiB of JSON"));
-        }
         let state = self.optional("state", "waiting, active or held")?;
         let assignee = match state {
             None | Some(PutState::Waiting) => None,
+            Some(_) if ticket.call.is_some() => {
+                return Err(Error::Field("state", "absent or waiting in a call-back"));
+            }
             Some(_) => {
                 Some(ticket.agent.take().ok_or(Error::Field("agent", "given with this state"))?)
             }

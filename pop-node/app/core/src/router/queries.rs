@@ -81,6 +81,9 @@ impl Router {
                 "ticket": ticket.id, "queue": ticket.queue, "channel": ticket.channel,
                 "entered_at": ticket.entered_at, "language": ticket.language, "data": ticket.data,
                 "from": ticket.call.as_ref().map(|call| call.shown_from(client.claims.mask)),
+                "to": ticket.call.as_ref().map(|call| call.shown_to(client.claims.mask)),
+                "outbound": ticket.call.as_ref().is_some_and(|call| call.is_outbound),
+                "kind": ticket.kind,
             })
         });
         let message = json!({

@@ -7,14 +7,23 @@ use serde_json::{Value, json};
 use super::agent::{ITEMS_MAX, ItemState};
 use super::assignment::OfferResult;
 use super::events::{History, merge};
+use super::outbound::NO_APP;
 use super::protocol::{Error, Put, PutState};
 use super::roster::AGENTS_MAX;
-use super::sockets::Client;
+use super::sockets::{Client, SocketId};
 use super::tickets::{Ending, Entry, Holder, ServiceTicket};
 use super::{Router, label};
-use crate::centre::{Ticket, TransferTarget};
+use crate::centre::{Ticket, TicketKind, TransferTarget};
 
-const NOT_OWNER: Error = Error::Forbidden("the ticket belongs to another service or to a call");
+pub(super) const NOT_OWNER: Error =
+    Error::Forbidden("the ticket belongs to another service or to a call");
+
+impl ServiceTicket {
+    pub(super) fn new(client: &Client, history: History) -> Box<Self> {
+        let owner = client.name.clone();
+        Box::new(Self { owner, socket: client.socket, history, message: String::new() })
+    }
+}
 
 impl Router {
     /// Checks that the id is free or the client's, and returns the last message if the ticket has ended.
@@ -32,12 +41,18 @@ impl Router {
 
     pub(super) fn put_service_ticket(&mut self, client: &Client, put: Put) -> Result<(), Error> {
         let id = put.ticket.id.clone();
+        if put.ticket.kind == TicketKind::Callback && self.put_dialled_callback(client, &id)? {
+            return Ok(());
+        }
         if let Some(message) = self.check_owner(client, &id)? {
             self.send_text(client.socket, message);
             return Ok(());
         }
         let unix_ms = self.clock.unix_ms;
         self.check_put(&put)?;
+        if let Some(call) = &put.ticket.call {
+            client.check_number("dial.to", &call.to)?;
+        }
         let known = self.tickets.get(&id).map(|entry| entry.ticket.entered_at);
         let entered_at = put.entered_at.filter(|at| *at <= unix_ms).or(known).unwrap_or(unix_ms);
         let ticket = Arc::new(Ticket { entered_at, ..put.ticket });
@@ -56,6 +71,7 @@ impl Router {
         entry.holder = Holder::Service(client.socket);
         entry.released_until = None;
         if let Some(service) = &mut entry.service {
+            service.socket = client.socket;
             service.message.clear();
         }
         if let Some(name) = put.assignee {
@@ -84,6 +100,9 @@ impl Router {
             (self.check_queue(&ticket.queue, &ticket.channel))
                 .map_err(|refusal| Error::Queue(refusal, ticket.queue.clone()))?;
         }
+        if ticket.kind == TicketKind::Callback && self.rules.centre.app.is_empty() {
+            return Err(NO_APP);
+        }
         let Some(name) = &put.assignee else { return Ok(()) };
         match self.roster.named(name) {
             Some(agent) if agent.items.len() >= ITEMS_MAX && agent.item(&ticket.id).is_none() => {
@@ -109,8 +128,7 @@ impl Router {
             self.report_queued(ticket, &history);
         }
         let mut entry = Entry::new(ticket.clone(), Holder::Service(client.socket));
-        let owner = client.name.clone();
-        entry.service = Some(Box::new(ServiceTicket { owner, history, message: String::new() }));
+        entry.service = Some(ServiceTicket::new(client, history));
         Ok(entry)
     }
 
@@ -121,9 +139,14 @@ impl Router {
         result: Option<&str>,
     ) -> Result<(), Error> {
         self.check_owner(client, id)?;
+        if self.tickets.get(id).is_some_and(|entry| matches!(entry.holder, Holder::Program(_))) {
+            return Err(Error::Conflict("the call-back is being dialled"));
+        }
         self.change_ticket(id, |router, entry| {
             let default = if entry.is_answered() { "completed" } else { "abandoned" };
-            entry.holder = Holder::Service(client.socket);
+            if let Some(service) = &mut entry.service {
+                service.socket = client.socket;
+            }
             router.end_service_ticket(entry, result.unwrap_or(default), "app", None);
         });
         Ok(())
@@ -141,13 +164,24 @@ impl Router {
         if let Some(mut service) = entry.service.take() {
             service.history.set_state(None, unix_ms);
             self.report_ended(entry, &service.history, result, ended_by, to);
-            let end = json!({"state": "ended", "since": unix_ms, "result": result, "to": to});
-            let message = merge(self.ticket_message(entry), end).to_string();
-            self.send_to_service(entry.holder, message.clone());
-            let ending = Ending::Service { owner: service.owner, message };
-            self.tickets.remember_end(entry.id.clone(), ending);
+            self.send_end(entry, *service, result, to);
         }
         self.finish(entry);
+    }
+
+    pub(super) fn send_end(
+        &mut self,
+        entry: &Entry,
+        service: ServiceTicket,
+        result: &str,
+        to: Option<&TransferTarget>,
+    ) {
+        let since = self.clock.unix_ms;
+        let end = json!({"state": "ended", "since": since, "result": result, "to": to});
+        let message = merge(self.ticket_message(entry), end).to_string();
+        self.send_to_service(service.socket, message.clone());
+        let ending = Ending::Service { owner: service.owner, message };
+        self.tickets.remember_end(entry.id.clone(), ending);
     }
 
     /// Sends a `ticket` message if the state of a service's ticket has changed.
@@ -156,7 +190,7 @@ impl Router {
         let message = self.ticket_message(entry).to_string();
         if message != service.message {
             service.message.clone_from(&message);
-            self.send_to_service(entry.holder, message);
+            self.send_to_service(service.socket, message);
         }
         entry.service = Some(service);
     }
@@ -172,10 +206,8 @@ impl Router {
         })
     }
 
-    fn send_to_service(&mut self, holder: Holder, message: String) {
-        if let Holder::Service(socket) = holder
-            && self.clients.contains_key(&socket)
-        {
+    fn send_to_service(&mut self, socket: SocketId, message: String) {
+        if self.clients.contains_key(&socket) {
             self.send_text(socket, message);
         }
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use pop_core::token::{Claims, Role, TokenError};
+use proto::e164::E164;
 use serde_json::json;
 
 use super::agent::Agent;
@@ -44,6 +45,12 @@ impl Client {
     pub(super) fn check_token(&self, clock: Clock) -> Result<(), Error> {
         let is_valid = clock.unix_ms / 1_000 < self.claims.exp;
         is_valid.then_some(()).ok_or(Error::Token(TokenError::Expired))
+    }
+
+    pub(super) fn check_number(&self, field: &'static str, number: &str) -> Result<(), Error> {
+        let number = E164::parse(number).map_err(|_| Error::Field(field, protocol::NUMBER))?;
+        (self.claims.may_dial(&number).then_some(()))
+            .ok_or(Error::Forbidden("the token's dial claim does not allow this number"))
     }
 }
 
@@ -90,6 +97,10 @@ impl Router {
                 self.set_status(client, agent.as_deref(), status, reason)
             }
             (Command::Item { ticket, action }, Role::Agent) => self.act(client, &ticket, action),
+            (Command::Dial(dial), Role::Agent) => self.dial(client, dial),
+            (Command::Monitor { ticket, mode }, Role::Supervisor) => {
+                self.monitor(client, &ticket, mode)
+            }
             (Command::Watch { queues, agents }, Role::Supervisor | Role::Service) => {
                 self.watch(client, queues, agents)
             }

@@ -11,7 +11,7 @@ use super::events::History;
 use super::line::{Line, LineId, Place, Waiter};
 use super::sockets::SocketId;
 use super::{LinkId, Name, Slot};
-use crate::centre::{CallTicket, Order, Ticket};
+use crate::centre::{CallTicket, Order, Parties, Ticket};
 
 /// Calls and other tickets count separately, so that no backlog of e-mails refuses a caller.
 const TICKETS_MAX: usize = 20_000;
@@ -57,6 +57,8 @@ pub(super) struct FormerLink {
 pub(super) struct ServiceTicket {
     /// The subject of the service's token.
     pub(super) owner: Name,
+    /// The socket of the latest `put`. A program holds a call-back while it is dialled.
+    pub(super) socket: SocketId,
     pub(super) history: History,
     /// The last `ticket` message.
     pub(super) message: String,
@@ -78,6 +80,7 @@ pub(super) struct Entry {
     pub(super) paused_until: Option<Instant>,
     pub(super) is_suspended: bool,
     pub(super) is_recording_paused: bool,
+    pub(super) parties: Parties,
     pub(super) has_last_agent_failed: bool,
     pub(super) is_over: bool,
     pub(super) last_order: Option<(Order, Instant)>,
@@ -101,6 +104,7 @@ impl Entry {
             paused_until: None,
             is_suspended: false,
             is_recording_paused: false,
+            parties: Parties::default(),
             has_last_agent_failed: false,
             is_over: false,
             last_order: None,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use proto::time::{Duration, Instant};
 
-use super::agent::Agent;
+use super::agent::{Agent, Reader};
 use super::protocol::{Error, Selection};
 use super::sockets::{Client, SocketId};
 use super::{Name, Router, Timer};
@@ -123,10 +123,10 @@ impl Router {
             && let Some(name) = watcher.changed_agents.pop_first()
         {
             let view = match self.roster.named(&name) {
-                Some(agent) => agent.view.clone(),
+                Some(agent) => agent.watched_view.as_ref().unwrap_or(&agent.view).clone(),
                 None => {
                     let reason = Some("disconnected".to_owned());
-                    Agent { reason, ..Agent::new(name, unix_ms) }.render()
+                    Agent { reason, ..Agent::new(name, unix_ms) }.render(Reader::Watcher)
                 }
             };
             bytes += view.len();

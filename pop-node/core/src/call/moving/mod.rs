@@ -281,6 +281,7 @@ impl Call {
         // Its POP may live: the half there is not its own any more.
         turn.send_final(Kind::Moved(CallMoved {}));
         turn.outdate_order(session);
+        turn.repeat_mixer_offer();
         turn.recount(|half| {
             half.link = Some(Link::Local(other));
             half.peer_leg = Some(other_leg);

@@ -9,6 +9,7 @@ use std::mem::replace;
 use pop_sip::sip::Status;
 use proto::call::call_message::Kind;
 use proto::call::{CallBye, CallOutcome, ConnectStage};
+use proto::id::{CallId, StreamId};
 use proto::time::{Duration, Instant, earlier};
 
 use super::Program;
@@ -25,6 +26,15 @@ pub(super) struct Parent {
     pub(super) record: Record,
 }
 
+/// The call to a callee, and the link to its half.
+#[derive(Debug)]
+pub(super) struct Callee {
+    pub(super) call_id: CallId,
+    pub(super) record: Record,
+    pub(super) link: Link,
+    pub(super) receive: StreamId,
+}
+
 /// When and why a callee left.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Parting {
@@ -34,7 +44,8 @@ pub(super) struct Parting {
 }
 
 /// Returns whether a BYE is about a failure or a timeout, and not about anybody's decision.
-fn reports_loss(bye: &CallBye, cause: EndCause) -> bool {
+pub fn reports_loss(bye: &CallBye) -> bool {
+    let cause = EndCause::of_other_half(&bye.reason);
     // These are Request Timeout and "recovery on timer expiry", which phones give when no RTP comes.
     let is_timeout = |(protocol, number)| {
         let mut causes = bye.causes.iter();
@@ -61,28 +72,32 @@ fn stop_waiting_for_callee(session: &mut Session, turn: &mut Turn<'_>) {
 }
 
 impl Program {
-    pub(super) fn bridge(&mut self, mut winner: Branch, turn: &mut Turn<'_>) {
+    pub(super) fn bridge_winner(&mut self, mut winner: Branch, turn: &mut Turn<'_>) {
         let Some(attempt) = winner.take_attempt(turn.resources) else { return };
         let half = &mut *turn.half;
         if let (Link::Local(callee), Some((_, leg))) = (&attempt.link, attempt.local) {
             half.peer_leg = Some(leg);
             turn.resources.pair_here(*callee, half.key, half.leg.id);
         }
-        if let Some(link) = half.link.replace(attempt.link) {
+        let Branch { index, call_id, record, .. } = winner;
+        let callee = Callee { call_id, record, link: attempt.link, receive: attempt.receive };
+        self.bridge(callee, index, turn);
+    }
+
+    pub(super) fn bridge(&mut self, callee: Callee, target: u32, turn: &mut Turn<'_>) {
+        let half = &mut *turn.half;
+        if let Some(link) = half.link.replace(callee.link) {
             self.node.secondary = Some(link);
             self.node.far = half.far.or(self.node.far);
             self.node.receive = half.receive;
         }
-        half.receive = attempt.receive;
+        half.receive = callee.receive;
         half.record.answered.get_or_insert(turn.now);
-        let record = replace(&mut half.record, winner.record);
+        let record = replace(&mut half.record, callee.record);
         self.kept.parent = Some(Parent { name: Name::of(half), record });
-        rename(Name { call_id: winner.call_id, side: Side::Ingress }, turn);
+        rename(Name { call_id: callee.call_id, side: Side::Ingress }, turn);
         self.follow_hold(turn);
-        self.report(
-            CallOutcome { target: winner.index, ..self.to_outcome(ConnectStage::Answered) },
-            turn,
-        );
+        self.report(CallOutcome { target, ..self.to_outcome(ConnectStage::Answered) }, turn);
     }
 
     /// What would end a plain call from its far side only ends the bridge.
@@ -100,7 +115,7 @@ impl Program {
                 turn.half.record.details.q850 = cause::q850(&bye.causes);
                 turn.drop_link();
                 let cause = turn.half.far_ended(&bye);
-                (cause, reports_loss(&bye, cause))
+                (cause, reports_loss(&bye))
             }
             Input::Link(LinkInput::Lost) if !may_return => (EndCause::LinkLost, true),
             Input::Timeout if session.orphaned.is_some_and(|until| until <= turn.now) => {

@@ -66,7 +66,7 @@ impl RestoredProgram {
             },
             _ => outcome,
         });
-        let kept = SavedProgram {
+        let mut kept = SavedProgram {
             app: state.app_id,
             tenant: state.tenant_id,
             orders: state.orders.filter(is_bounded),
@@ -77,6 +77,7 @@ impl RestoredProgram {
             max_forwards: state.max_forwards,
             parent,
         };
+        kept.forget_mixer();
         Some(Box::new(Self { kept, node: PopId::new(&state.node).ok()? }))
     }
 

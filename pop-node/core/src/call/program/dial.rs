@@ -92,6 +92,9 @@ impl Program {
         else {
             return;
         };
+        if let Some(join) = &connect.join {
+            return self.join_guest(connect.attempt, join, offer, turn);
+        }
         let mut branches = Vec::new();
         for (index, target) in (0..).zip(&connect.targets).take(TARGETS_MAX) {
             let Some(mut branch) = self.make_branch(index, target, &connect, turn) else {
@@ -220,6 +223,7 @@ impl Program {
 
     /// Ends an attempt that is taken back, has rung for long enough, or has no branch left.
     pub(super) fn watch_ringing(&mut self, turn: &mut Turn<'_>) {
+        self.watch_joining(turn);
         let is_wanted = self.standing_order().is_some();
         let Some(ringing) = &mut self.ringing else { return };
         let (cause, status) = if !is_wanted {
@@ -284,7 +288,7 @@ impl Program {
                 self.note_calls();
                 let winner = self.ringing.as_mut()?.branches.remove(at);
                 self.stop_ringing(EndCause::CallerCancelled, turn);
-                self.bridge(winner, turn);
+                self.bridge_winner(winner, turn);
                 return join_callee(media, state, turn);
             }
             Some(Kind::Loss(_) | Kind::Leg(_)) => {}
@@ -355,7 +359,7 @@ fn is_callee(number: &str, turn: &Turn<'_>) -> bool {
 }
 
 /// Joins the media. For a caller that still rings, the callee's answer is passed on as that of its call.
-fn join_callee(media: Media, state: &mut State, turn: &mut Turn<'_>) -> Option<Input> {
+pub(super) fn join_callee(media: Media, state: &mut State, turn: &mut Turn<'_>) -> Option<Input> {
     turn.half.leg.media.note_far(&media);
     let State::Talking(session) = state else {
         return Some(Input::Far(Kind::Answer(CallAnswer { media: Some(media) })));

@@ -19,7 +19,8 @@ use crate::resources::{CallKey, Resources};
 impl Program {
     /// Returns whether the peer is kept from its callee. That includes one who is about to be hung up on.
     pub(in crate::call) fn is_holding(&self) -> bool {
-        self.is_bridged() && self.standing_order().is_none_or(|connect| connect.held)
+        self.is_bridged()
+            && self.standing_order().is_none_or(|connect| connect.held || connect.mixer_stream != 0)
     }
 
     /// Begins or ends the hold as ordered, and lets a peer on hold hear the latest node.
@@ -53,9 +54,14 @@ impl Turn<'_> {
     pub(super) fn intercept_hold(&mut self, input: Input) -> Input {
         match &input {
             Input::Far(Kind::Program(message)) => {
-                let Some(ProgramKind::Held(is_held)) = message.kind else { return input };
-                self.half.hold_callee(is_held, self.resources);
-                self.rejoin(StreamId(0));
+                match &message.kind {
+                    Some(ProgramKind::Held(is_held)) => {
+                        self.half.hold_callee(*is_held, self.resources);
+                        self.rejoin(StreamId(0));
+                    }
+                    Some(ProgramKind::MixerOffer(offer)) => self.set_mixer(offer),
+                    _ => return input,
+                }
                 return Input::Timeout;
             }
             Input::Far(Kind::Rejoin(_)) => self.half.hold_callee(false, self.resources),
@@ -77,6 +83,7 @@ impl Turn<'_> {
 impl Half {
     fn hold_callee(&mut self, is_on: bool, resources: &mut Resources) {
         if std::mem::replace(&mut self.is_held, is_on) != is_on {
+            self.mixer = None;
             self.leg.disconnect(resources);
             resources.media(MediaCommand::Hold { leg: self.leg.id, is_on });
         }

@@ -14,14 +14,18 @@ mod branch;
 mod bridge;
 mod capsule;
 mod dial;
+mod guest;
 mod hold;
+mod mixer;
 mod node;
 mod screening;
 
 pub use address::is_custom_header;
 pub(super) use address::{with_number, write_callee};
 pub(super) use branch::Branch;
+pub use bridge::reports_loss;
 pub(crate) use capsule::RestoredProgram;
+pub(super) use mixer::Mixer;
 pub(super) use node::offer;
 use pop_sip::sip::Status;
 use prost::Message as _;
@@ -34,6 +38,7 @@ pub use screening::{SCREENING_PASSED, SCREENING_SECONDS_MAX};
 
 use self::bridge::{Parent, Parting};
 use self::dial::Ringing;
+use self::guest::Joining;
 use self::node::Node;
 use self::screening::Screening;
 use super::details::note_target;
@@ -81,6 +86,7 @@ pub(crate) struct Program {
     kept: SavedProgram,
     node: Node,
     ringing: Option<Ringing>,
+    joining: Option<Box<Joining>>,
     /// Set if the peer is a dialled callee, and the program decides whether it is joined with its caller.
     screening: Option<Screening>,
     /// Set if the callee has left, and the half is still nominally bridged.
@@ -105,8 +111,14 @@ pub(super) fn intercept(input: Input, state: &mut State, turn: &mut Turn<'_>) ->
 
 /// Does what is left to do of the orders, as far as the state allows.
 pub(super) fn follow_orders(state: &mut State, turn: &mut Turn<'_>) {
-    let Some(mut program) = turn.half.program.take() else { return };
+    let Some(mut program) = turn.half.program.take() else {
+        if matches!(state, State::Talking(_)) {
+            turn.follow_mixer();
+        }
+        return;
+    };
     program.deadline = None;
+    program.follow_guest_order(turn);
     turn.resources.history.set_app(turn.half.key.0, Some(&program.kept.app));
     match state {
         State::Hunting(hunt) => {
@@ -119,7 +131,9 @@ pub(super) fn follow_orders(state: &mut State, turn: &mut Turn<'_>) {
     }
     if matches!(state, State::Hunting(_) | State::Talking(_)) {
         program.follow_hold(turn);
+        program.offer_mixer(turn);
     }
+    program.wake_at(program.joining.as_ref().map(|joining| joining.until));
     program.wake_at(program.ringing.as_ref().map(Ringing::deadline));
     turn.half.program = Some(program);
 }
@@ -131,6 +145,7 @@ impl Program {
             kept,
             node,
             ringing: None,
+            joining: None,
             screening: None,
             parted: None,
             are_taps_due: true,
@@ -219,13 +234,19 @@ impl Program {
                 let message = message.map(|kind| *kind);
                 match self.node.secondary.as_ref() == Some(&link) {
                     true => self.handle_node(message, turn),
+                    false if self.joins_on(&link) => self.handle_guest(message, state, turn),
                     false => self.handle_branch(&link, message, state, turn),
                 }
             }
             (Input::Far(Kind::Info(_)), _) if turn.half.is_held => None,
             (input @ Input::Far(Kind::Rejoin(_)), _) if turn.half.is_held => {
                 turn.send_hold();
+                self.node.offered_mixer = None;
                 Some(input)
+            }
+            (Input::Far(Kind::Program(message)), _) if self.is_bridged() => {
+                self.pass_mixer_answer(message, turn);
+                None
             }
             (input, State::Talking(session)) if self.is_bridged() => {
                 self.watch_callee(input, session, turn)
@@ -252,6 +273,7 @@ impl Program {
     fn keep_orders(&mut self, kind: Option<ProgramKind>, turn: &mut Turn<'_>) {
         let orders = match kind {
             Some(ProgramKind::Program(orders)) if is_bounded(&orders) => orders,
+            Some(ProgramKind::MixerKeepalive(_)) => return,
             _ => return turn.resources.counters.refuse(Refusal::BadPeerMessage),
         };
         let before = self.kept.orders.as_ref();
@@ -261,6 +283,9 @@ impl Program {
         if before.is_none_or(|before| before.taps != orders.taps) {
             self.kept.taps_began.clear();
             self.are_taps_due = true;
+        }
+        if let Ok(node) = PopId::new(&orders.next_node) {
+            self.node.id = node;
         }
         self.kept.orders = Some(orders);
     }
@@ -320,7 +345,8 @@ impl Half {
     pub(crate) fn is_dialling(&self) -> bool {
         self.is_transferring()
             || self.is_screening()
-            || self.program.as_ref().is_some_and(|program| program.ringing.is_some())
+            || (self.program.as_ref())
+                .is_some_and(|program| program.ringing.is_some() || program.joining.is_some())
     }
 
     /// A bridged half belongs to two calls.
@@ -355,6 +381,7 @@ impl Half {
             return;
         }
         note_target(&mut self.record, &Target::Trunk(self.leg.trunk.clone()), resources);
+        self.record.details.parent = program.parent_of_guest();
         self.own(program);
     }
 
@@ -382,6 +409,7 @@ impl Turn<'_> {
         let has_failed = program.screening.is_none()
             && program.kept.orders.as_ref().is_some_and(|orders| orders.has_failed);
         program.stop_ringing(EndCause::CallerCancelled, self);
+        program.stop_joining(self);
         program.unbridge(cause, status, self);
         if let Some(screening) = program.screening.take() {
             screening.end(cause, self.resources);
@@ -413,6 +441,7 @@ impl Turn<'_> {
     pub(super) fn leave_program(&mut self) {
         let Some(mut program) = self.half.program.take() else { return };
         program.stop_ringing(EndCause::LinkLost, self);
+        program.stop_joining(self);
         if let Some(link) = program.node.secondary.take() {
             self.resources.close_link(link);
         }

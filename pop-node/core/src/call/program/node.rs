@@ -4,9 +4,11 @@ use pop_media::codec::Codec;
 use pop_media::media::Lane;
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as ProgramKind;
-use proto::call::{CallMoved, CallOutcome, CallSetup, Direction, Media, ProgramMessage};
+use proto::call::{
+    CallMoved, CallOutcome, CallSetup, Direction, Media, MixerOffer, ProgramMessage,
+};
 use proto::id::{PopId, StreamId};
-use proto::time::{Duration, Instant};
+use proto::time::{Duration, Instant, earlier};
 
 use super::{Program, RETRY, age_ms};
 use crate::call::leg::FarMedia;
@@ -32,6 +34,9 @@ pub(super) struct Node {
     next_round: Instant,
     /// The end of a hold that no node could lift.
     hold_until: Option<Instant>,
+    pub(super) heard_at: Instant,
+    /// What the callee was last told.
+    pub(super) offered_mixer: Option<MixerOffer>,
 }
 
 impl Node {
@@ -45,6 +50,8 @@ impl Node {
             tried: Vec::new(),
             next_round: Instant::ZERO,
             hold_until: None,
+            heard_at: Instant::ZERO,
+            offered_mixer: None,
         }
     }
 }
@@ -76,6 +83,7 @@ impl Program {
         message: Option<Kind>,
         turn: &mut Turn<'_>,
     ) -> Option<Input> {
+        self.node.heard_at = turn.now;
         match message {
             Some(Kind::Program(message)) => self.keep_orders(message.kind, turn),
             Some(Kind::Answer(answer)) => {
@@ -108,15 +116,17 @@ impl Program {
         }
         self.node.far = None;
         self.node.answer_by = None;
+        self.kept.forget_mixer();
     }
 
     /// Asks one node after the other to go on with the program, unless one runs it.
     pub(super) fn find_node(&mut self, offer: Media, turn: &mut Turn<'_>) {
-        if self.node.answer_by.is_some_and(|by| by <= turn.now) {
+        let deadline = earlier(self.node.answer_by, self.mixer_deadline());
+        if deadline.is_some_and(|by| by <= turn.now) {
             self.drop_node(turn);
         }
         if self.node_link(turn.half).is_some() {
-            return self.wake_at(self.node.answer_by);
+            return self.wake_at(deadline);
         }
         if self.node.next_round <= turn.now {
             let random = turn.resources.ids.random();

@@ -151,7 +151,11 @@ impl Transfer {
     ) {
         let call_id = match self.role {
             Some(Role::Target(id)) if id.0[..] == join.call_id[..] => id,
-            _ => return refuse(link, Status::CALL_DOES_NOT_EXIST, turn),
+            _ => match turn.half.join_id().filter(|id| id.0[..] == join.call_id[..]) {
+                Some(id) if self.is_free(session, turn) => id,
+                Some(_) => return refuse(link, Status::REQUEST_PENDING, turn),
+                None => return refuse(link, Status::CALL_DOES_NOT_EXIST, turn),
+            },
         };
         self.drop_role(EndCause::Transferred, turn);
         let reported =
@@ -175,11 +179,13 @@ impl Transfer {
             &offer,
             FarMedia::of(&media, None).map_or(agreed.codec, |own| own.codec),
         );
+        // The owner's record continues the billing of a guest's leg.
+        let billed = turn.end_guest_program();
         let joined = TransferJoin {
             call_id: join.call_id,
             media: Some(media),
             leg: turn.half.leg.id.0,
-            record: Some(record(&new)),
+            record: Some(billed.unwrap_or_else(|| record(&new))),
         };
         turn.resources.send_secondary(
             &link,

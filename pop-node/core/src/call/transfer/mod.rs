@@ -30,6 +30,7 @@ use proto::time::{Duration, Instant, earlier};
 
 use self::outbox::Outbox;
 pub(crate) use self::records::KeptLeg;
+pub(super) use self::records::continue_leg;
 pub(super) use self::released::Released;
 pub(crate) use self::replaces::find_replaced;
 use self::switch::Resume;
@@ -142,7 +143,11 @@ fn wrap(kind: TransferKind) -> Kind {
 }
 
 /// Opens a secondary link to a half of another call, at `pop`. Returns `None` if that should be here and is not.
-fn open_secondary(pop: proto::id::PopId, kind: TransferKind, turn: &mut Turn<'_>) -> Option<Link> {
+pub(super) fn open_secondary(
+    pop: proto::id::PopId,
+    kind: TransferKind,
+    turn: &mut Turn<'_>,
+) -> Option<Link> {
     let message = TransferMessage { kind: Some(kind) };
     let link = match pop == turn.resources.config.id {
         true => Link::Local(find_addressee(&message, turn.resources)?),

@@ -113,7 +113,7 @@ pub(super) fn begin(to: E164, by: TrunkId, half: &Half, now: Instant) -> Record 
 }
 
 /// Lets a record price the rest of a leg. The fee for connecting and the first interval are paid.
-pub(super) fn continue_leg(record: &mut Record, billed: RecordState) {
+pub(in crate::call) fn continue_leg(record: &mut Record, billed: RecordState) {
     record.details.side_out = billed.side_out;
     record.details.rate = billed.rate.map(|rate| CallRate {
         connect_fee: 0,
@@ -125,6 +125,10 @@ pub(super) fn continue_leg(record: &mut Record, billed: RecordState) {
 /// Returns the record of a target's half, given that of the transferee's.
 pub(super) fn of_target(reported: RecordState, half: &Half, now: Instant) -> Option<Record> {
     let mut record = read_record(reported, 0, now)?;
+    if half.join_id().is_some() {
+        record.to = half.record.to.clone();
+        record.details.parent = half.record.details.parent;
+    }
     record.trunk_in = None;
     record.trunk_out = Some(half.leg.trunk.clone());
     record.details.side_in = None;

@@ -25,6 +25,7 @@ use proto::overlay::PathId;
 use quinn::{Connection, RecvStream, SendStream, VarInt, WriteError};
 pub(super) use resume::Resumable;
 use resume::{HelloOutcome, Key, Resumed};
+use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
 pub use wire::MESSAGE_BYTES_MAX;
@@ -60,10 +61,11 @@ type Pair = (SendStream, RecvStream);
 pub struct Outbox(mpsc::Sender<CallMessage>);
 
 impl Outbox {
-    /// Never waits. Returns false if the peer takes nothing any more: the stream is of no use.
+    /// Never waits. Returns false if the peer takes nothing any more: the stream is of no use. One that has
+    /// ended says so by an event, which the caller must not put before the peer's last messages.
     #[must_use]
     pub fn send(&self, message: CallMessage) -> bool {
-        self.0.try_send(message).is_ok()
+        !matches!(self.0.try_send(message), Err(TrySendError::Full(_)))
     }
 }
 

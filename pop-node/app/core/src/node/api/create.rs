@@ -77,13 +77,14 @@ impl Node {
         };
         let call = with_node_hint(request.fresh, &self.shared.config.id);
         let mut half = Half::new(call, app, saved, &mut self.shared);
-        half.place(Placing::new(candidates, now + ring, events), &mut self.shared, now);
+        half.choose_lane();
+        half.place(Placing::new(candidates, ring, events), &mut self.shared, now);
         let body = half.record.describe();
         self.add(half, now);
         Ok(Reply { status: 201, body })
     }
 
-    fn find_candidates(
+    pub(in crate::node) fn find_candidates(
         &self,
         target: &ConnectTarget,
         call: CallId,

@@ -99,7 +99,7 @@ impl ListQuery {
     /// outdated record at another node may match.
     fn selects(&self, record: &Record) -> bool {
         record.tenant == self.tenant
-            && !record.saved.is_screening()
+            && !record.saved.is_auxiliary()
             && self.older_than.is_none_or(|last| Position::of(record) < last)
             && is(&self.from, &record.saved.from)
             && is(&self.to, &record.saved.to)

@@ -155,7 +155,10 @@ impl Node {
         let call = CallId(question.call);
         let half = self.calls.get(&call).and_then(|key| self.halves.get(key));
         let record = half.map(|half| &half.record).or_else(|| self.ended_calls.get(call));
-        let Some(record) = record.filter(|record| record.tenant == question.tenant) else {
+        // A guest's recording would have the whisper or the consultation.
+        let is_visible =
+            |record: &&Record| record.tenant == question.tenant && record.saved.guest == 0;
+        let Some(record) = record.filter(is_visible) else {
             return Answer { reply: no_call(), is_final: false };
         };
         if half.is_some_and(|half| half.suspended.is_some()) {
@@ -235,7 +238,10 @@ fn write(
                 source_of(&form.read_document()?),
             ) {
                 ("", None) => return Err(invalid("give Url, Twiml or Status")),
-                ("", Some(_)) if half.program.is_none() => {
+                ("", Some(_))
+                    if half.program.is_none()
+                        || half.record.saved.is_of_centre && !half.is_answered() =>
+                {
                     return Err(invalid("the call is not answered yet"));
                 }
                 ("", Some(source)) => half.feed(Input::Update(source), now),

@@ -43,7 +43,7 @@ impl Half {
     }
 
     /// Returns the tenant's number in the call.
-    pub(super) fn own_number(&self) -> &str {
+    pub(in crate::node) fn own_number(&self) -> &str {
         let saved = &self.record.saved;
         if saved.placed.is_some() { &saved.from } else { &saved.to }
     }

@@ -5,6 +5,9 @@
 
 mod callbacks;
 mod dial;
+mod guest;
+mod mixing;
+mod outbound;
 mod owner;
 mod placing;
 mod queue;
@@ -25,6 +28,8 @@ use proto::control::App;
 use proto::id::{CallId, LegId};
 use proto::time::{Duration, Instant};
 
+use self::mixing::Mixing;
+pub(super) use self::mixing::{CALLEE_LEG, GuestRef};
 pub(super) use self::placing::Placing;
 use self::queue::Clearing;
 use super::leg::Leg;
@@ -32,8 +37,10 @@ use super::record::{Record, Status, account};
 use super::saved::{PlacementParams, SavedCall};
 use super::shared::Shared;
 use super::types::{Command, PROGRAM_ENDED, PROGRAM_FAILED, PROGRAM_STARTED};
+use crate::centre::PartyState;
 use crate::job::{Fault, Job, JobId, Method};
-use crate::program::{Context, Effect, Input, Program, Source};
+use crate::program::{Context, Effect, GuestStage, Input, Program, Source};
+use crate::sound::{Frame, SILENCE};
 
 /// A caller whose program has not answered by then hears it ring.
 const RING_AFTER: Duration = Duration::from_secs(1);
@@ -51,7 +58,17 @@ pub(crate) struct Half {
     pub(super) suspended: Option<Instant>,
     /// The program continues on another node.
     pub(super) has_moved: bool,
-    app: Arc<App>,
+    /// How a placed call or a guest has ended, if not by an ordinary hang-up.
+    pub(super) ending: Option<GuestStage>,
+    /// The key of the conference that it is a participant of at this node.
+    pub(super) conference: Option<u64>,
+    /// When to check next that it is at the node of its room.
+    pub(super) room_check_at: Instant,
+    /// When a guest's parent call was last at this node.
+    pub(super) parent_seen_at: Instant,
+    /// Present while the call has guests.
+    pub(super) mixing: Option<Box<Mixing>>,
+    pub(super) app: Arc<App>,
     /// The owner is to carry this out. Its state is filled in when it is sent.
     orders: CallProgram,
     /// A change has not been sent to the owner yet.
@@ -59,6 +76,8 @@ pub(crate) struct Half {
     outcome: Option<CallOutcome>,
     placing: Option<Placing>,
     ring_at: Option<Instant>,
+    /// The call to the customer of an outbound ticket, until the agent has answered.
+    planned: Option<Box<Placing>>,
     clearing: Option<Clearing>,
 }
 
@@ -84,12 +103,18 @@ impl Half {
             owner: None,
             suspended: None,
             has_moved: false,
+            ending: None,
+            conference: None,
+            room_check_at: Instant::ZERO,
+            parent_seen_at: Instant::ZERO,
+            mixing: None,
             app: Arc::new(app),
             orders: CallProgram::default(),
             is_changed: false,
             outcome: None,
             placing: None,
             ring_at: None,
+            planned: None,
             clearing: None,
         }
     }
@@ -106,16 +131,47 @@ impl Half {
 
     /// Starts the program, or resumes it from the saved state.
     fn run(&mut self, shared: &mut Shared, now: Instant) {
+        if self.record.saved.guest != 0 {
+            self.suspended = None;
+            self.parent_seen_at = now;
+            return;
+        }
         // The program may end at once, and its last callback names this recording.
         self.record_from_answer(shared, now);
         self.report_recording_starts(shared);
+        if self.program.is_some() {
+            return self.feed(Input::Customer(PartyState::Active), now);
+        }
+        let context = self.make_context(shared, now);
+        let saved = &self.record.saved;
+        if !saved.program.is_empty() {
+            self.program = Some(Program::resume(context, &saved.program, now));
+            self.record.is_resumed = true;
+            self.feed(Input::Customer(PartyState::Active), now);
+            self.pass_agent_call(now);
+            return self.mute_streams(now);
+        }
+        let placed = saved.placed.clone().unwrap_or_default();
+        let source = source_of(&placed).unwrap_or_else(|| match &self.app.menu {
+            Some(menu) => Source::Menu(menu.encode_to_vec().into()),
+            None => Source::Url { url: self.app.url.clone(), method: Method::Post },
+        });
+        self.program =
+            Some(Program::start_with(context, source, placed.send_digits, placed.parent_sid, now));
+        self.ring_at = Some(now + RING_AFTER);
+        shared.counters.started += 1;
+        self.announce(PROGRAM_STARTED, "started", shared);
+    }
+
+    fn make_context(&self, shared: &Shared, now: Instant) -> Context {
         let saved = &self.record.saved;
         let placed = saved.placed.clone().unwrap_or_default();
         // The fallback and the status URL of an app are about its callers, not about whom it dials.
+        let is_dialled = saved.is_screening() || saved.is_of_centre;
         let or = |given: &str, usual: &str| {
-            if given.is_empty() && !saved.is_screening() { usual } else { given }.to_owned()
+            if given.is_empty() && !is_dialled { usual } else { given }.to_owned()
         };
-        let context = Context {
+        Context {
             call: self.record.call,
             account: account(&self.app.tenant),
             from: saved.from.clone(),
@@ -128,22 +184,7 @@ impl Half {
             sensitive: self.app.sensitive,
             unix_ms: shared.unix_ms(now),
             centre: shared.view.centre(&self.record.tenant).cloned(),
-        };
-        if !saved.program.is_empty() {
-            self.program = Some(Program::resume(context, &saved.program, now));
-            self.record.is_resumed = true;
-            self.pass_agent_call(now);
-            return self.mute_streams(now);
         }
-        let source = source_of(&placed).unwrap_or_else(|| match &self.app.menu {
-            Some(menu) => Source::Menu(menu.encode_to_vec().into()),
-            None => Source::Url { url: self.app.url.clone(), method: Method::Post },
-        });
-        self.program =
-            Some(Program::start_with(context, source, placed.send_digits, placed.parent_sid, now));
-        self.ring_at = Some(now + RING_AFTER);
-        shared.counters.started += 1;
-        self.announce(PROGRAM_STARTED, "started", shared);
     }
 
     pub(super) fn feed(&mut self, input: Input, now: Instant) {
@@ -152,10 +193,12 @@ impl Half {
         }
     }
 
-    /// The time of the next frame has come.
-    pub(super) fn tick(&mut self, shared: &mut Shared, now: Instant) {
+    /// Makes the program's next frame. It plays that, unless the leg is mixed, and returns it.
+    pub(super) fn tick(&mut self, shared: &mut Shared, now: Instant) -> Frame {
         self.refresh_centre(shared);
-        match self.program.as_mut().and_then(|program| program.tick(now)) {
+        let frame = self.program.as_mut().and_then(|program| program.tick(now));
+        match frame {
+            _ if self.leg.received.is_some() => {}
             Some(frame) => self.leg.play(&frame, &mut shared.media, now),
             None => self.leg.skip(1),
         }
@@ -169,6 +212,7 @@ impl Half {
             );
         }
         self.watch_placing(shared, now);
+        frame.unwrap_or(SILENCE)
     }
 
     pub(super) fn settle(&mut self, shared: &mut Shared, now: Instant) {
@@ -178,6 +222,7 @@ impl Half {
                 self.carry_out(effect, shared, now);
             }
         }
+        self.follow_mixing(shared, now);
         let has_failed = self.program.as_ref().is_some_and(Program::has_failed);
         let is_news = std::mem::replace(&mut self.orders.has_failed, has_failed) != has_failed;
         self.is_changed |= is_news;
@@ -189,7 +234,8 @@ impl Half {
     }
 
     fn write_orders(&self) -> CallProgram {
-        CallProgram { state: self.record.saved.write(self.is_queued()), ..self.orders.clone() }
+        let state = self.record.saved.write(self.is_queued() || self.is_in_room());
+        CallProgram { state, ..self.orders.clone() }
     }
 
     fn carry_out(&mut self, effect: Effect, shared: &mut Shared, now: Instant) {
@@ -215,14 +261,11 @@ impl Half {
             ),
             Effect::PassScreening => self.pass_screening(shared, now),
             Effect::Hangup => self.hang_up(SipStatus::TEMPORARILY_UNAVAILABLE, shared, now),
-            Effect::SendDigit(digit) => {
-                // The owner passes it on in the way that its trunk takes keys.
-                let body = format!("Signal={digit}\r\nDuration=100\r\n").into_bytes();
-                self.send_to_owner(
-                    Kind::Info(CallInfo { content_type: "application/dtmf-relay".into(), body }),
-                    shared,
-                );
-            }
+            Effect::SendDigit(digit) => self.send_digit(digit, shared),
+            Effect::CallGuest(call) => self.mixing.get_or_insert_default().calls.push(call),
+            Effect::JoinGuest { attempt, guest } => self.join_guest(attempt, guest),
+            Effect::RequestCallback(id, job) => self.request_callback(id, job, shared, now),
+            Effect::CallCustomer => self.call_customer(shared, now),
             Effect::Dial(dial) => self.dial(&dial, shared, now),
             Effect::CancelDial { attempt } => {
                 self.is_changed |=
@@ -246,6 +289,13 @@ impl Half {
         }
     }
 
+    /// The owner passes the key on in the way that its trunk takes keys.
+    pub(super) fn send_digit(&self, digit: char, shared: &mut Shared) {
+        let body = format!("Signal={digit}\r\nDuration=100\r\n").into_bytes();
+        let content_type = "application/dtmf-relay".into();
+        self.send_to_owner(Kind::Info(CallInfo { content_type, body }), shared);
+    }
+
     fn hand_over(&mut self, id: JobId, job: Job, shared: &mut Shared) {
         // A long call follows a new secret and a narrower reach.
         let is_newer = |app: &&App| app.etag != self.app.etag && app.tenant == self.app.tenant;
@@ -260,7 +310,7 @@ impl Half {
         });
     }
 
-    fn note_fault(&mut self, fault: Fault, shared: &mut Shared) {
+    pub(super) fn note_fault(&mut self, fault: Fault, shared: &mut Shared) {
         *shared.counters.faults.entry(fault.reason).or_default() += 1;
         self.record.saved.faults += 1;
         self.record.saved.last_fault = fault.to_string();
@@ -273,7 +323,7 @@ impl Half {
     }
 
     fn announce(&self, kind: &'static str, name: &str, shared: &mut Shared) {
-        if self.record.saved.is_screening() && kind != PROGRAM_FAILED {
+        if self.record.saved.is_auxiliary() && kind != PROGRAM_FAILED {
             return;
         }
         let id = format!("{}-{name}", self.record.call);
@@ -312,6 +362,9 @@ impl Half {
             (Kind::Reject(reject), Status::of_refusal(status.into()))
         };
         self.send_to_owner(word, shared);
+        if self.placing.is_some() {
+            self.ending = Some(GuestStage::Refused(status.into()));
+        }
         self.end(end, shared, now);
     }
 
@@ -325,10 +378,15 @@ impl Half {
         self.suspended = None;
         self.detach(shared, now);
         self.report_status(status.label(), shared, now);
-        self.placing = None;
+        if self.placing.take().is_some() {
+            let status = self.refusal();
+            self.feed(Input::Customer(PartyState::of_refusal(status)), now);
+        }
         self.stop_recordings(shared, now);
         self.feed(Input::Ended, now);
-        self.announce(PROGRAM_ENDED, "ended", shared);
+        if self.planned.is_none() {
+            self.announce(PROGRAM_ENDED, "ended", shared);
+        }
     }
 
     /// Closes the stream to the owner, and the media.
@@ -337,6 +395,7 @@ impl Half {
             shared.close(owner);
         }
         self.leg.close(&mut shared.media, now);
+        self.close_callee(shared, now);
     }
 }
 

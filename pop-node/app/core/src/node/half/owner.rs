@@ -8,15 +8,17 @@ use pop_sip::sip::Status as SipStatus;
 use proto::call::call_message::Kind;
 use proto::call::program_message::Kind as ProgramKind;
 use proto::call::{
-    CallProgram, CallProgress, CallSetup, Media, MediaUpdateAnswer, MediaUpdateReject,
+    CallMoved, CallProgram, CallProgress, CallSetup, Media, MediaUpdateAnswer, MediaUpdateReject,
 };
+use proto::id::PopId;
 use proto::time::Instant;
 
 use super::Half;
 use crate::node::leg::DtmfSource;
 use crate::node::record::Status;
+use crate::node::rooms::move_pause;
 use crate::node::shared::{Shared, User};
-use crate::program::Input;
+use crate::program::{GuestStage, Input};
 
 impl Half {
     /// Takes the sender of a checked setup for its owner.
@@ -43,12 +45,14 @@ impl Half {
             self.answer(shared, now);
         }
         self.outcome = call_program.outcome;
+        self.room_check_at = now + move_pause(self.record.saved.moves);
         if self.program.is_some() {
             self.suspend(now);
             self.pass_agent_call(now);
             return self.resume_program(now);
         }
-        self.orders = CallProgram { state: Vec::new(), ..call_program.kept.unwrap_or_default() };
+        let kept = call_program.kept.unwrap_or_default();
+        self.orders = CallProgram { state: Vec::new(), next_node: String::new(), ..kept };
         // The streams that listened were those of another node.
         self.listen(false, shared);
         self.run(shared, now);
@@ -63,7 +67,10 @@ impl Half {
     pub(crate) fn handle_message(&mut self, kind: Kind, shared: &mut Shared, now: Instant) {
         match kind {
             kind if self.placing.is_some() => self.follow_placing(kind, shared, now),
-            Kind::Bye(_) if self.is_answered() => self.end(Status::Completed, shared, now),
+            Kind::Bye(bye) if self.is_answered() => {
+                self.ending = Some(GuestStage::of_bye(&bye));
+                self.end(Status::Completed, shared, now);
+            }
             Kind::Bye(_) | Kind::Cancel(_) => self.end(Status::Canceled, shared, now),
             Kind::Moved(_) => self.has_moved = true,
             Kind::Update(update) => {
@@ -88,6 +95,7 @@ impl Half {
                     self.outcome = Some(outcome);
                     self.pass_outcome(shared, now);
                 }
+                Some(ProgramKind::MixerAnswer(answer)) => self.join_callee(&answer, shared, now),
                 _ => shared.count_refusal("bad_message"),
             },
             // The owner writes the record.
@@ -100,6 +108,25 @@ impl Half {
         if let Some(digit) = self.leg.admit(key, source, now) {
             self.feed(Input::Digit(digit), now);
         }
+    }
+
+    /// Has the owner go on with the program at another node.
+    pub(in crate::node) fn move_to(&mut self, node: &PopId, shared: &mut Shared, now: Instant) {
+        shared.counters.room_moves += 1;
+        self.record.saved.moves += 1;
+        self.orders.next_node = node.to_string();
+        self.is_changed = true;
+        self.settle(shared, now);
+        self.send_to_owner(Kind::Moved(CallMoved {}), shared);
+        self.has_moved = true;
+    }
+
+    pub(in crate::node) fn save_again(&mut self) {
+        self.is_changed = true;
+    }
+
+    pub(in crate::node) fn arrive_in_room(&mut self) {
+        self.is_changed |= std::mem::take(&mut self.record.saved.moves) != 0;
     }
 
     /// The stream has ended without a final message.

@@ -14,6 +14,7 @@ use super::Half;
 use crate::call_params::{CallParams, duration_params, progress_params};
 use crate::node::record::{Status, account};
 use crate::node::shared::{Shared, User};
+use crate::program::GuestStage;
 
 /// The timeout for a POP to acknowledge the call.
 const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -24,6 +25,7 @@ pub(crate) struct Placing {
     /// The trunk that is being tried.
     trunk: Option<TrunkId>,
     first_response_by: Option<Instant>,
+    ring: Duration,
     answer_by: Instant,
     /// The values of `StatusCallbackEvent`.
     events: Vec<&'static str>,
@@ -32,25 +34,41 @@ pub(crate) struct Placing {
 impl Placing {
     pub(crate) fn new(
         candidates: Vec<(PopId, TrunkId)>,
-        answer_by: Instant,
+        ring: Duration,
         events: Vec<&'static str>,
     ) -> Self {
         Self {
             candidates: candidates.into(),
             trunk: None,
             first_response_by: None,
-            answer_by,
+            ring,
+            answer_by: Instant::ZERO,
             events,
         }
     }
 }
 
 impl Half {
-    pub(crate) fn place(&mut self, placing: Placing, shared: &mut Shared, now: Instant) {
-        self.placing = Some(placing);
-        self.record.status = Status::Queued;
-        // This spreads such calls over the media threads of a POP.
+    /// Spreads placed calls over the media threads of a POP.
+    pub(crate) fn choose_lane(&mut self) {
         self.leg.lane.0 = self.record.call.0[0] % 8;
+    }
+
+    pub(crate) fn is_placing(&self) -> bool {
+        self.placing.is_some()
+    }
+
+    /// Returns the SIP status of a placed call that has ended unanswered.
+    pub(super) fn refusal(&self) -> u32 {
+        match self.ending {
+            Some(GuestStage::Refused(status)) => status,
+            _ => SipStatus::SERVICE_UNAVAILABLE.into(),
+        }
+    }
+
+    pub(crate) fn place(&mut self, placing: Placing, shared: &mut Shared, now: Instant) {
+        self.placing = Some(Placing { answer_by: now + placing.ring, ..placing });
+        self.record.status = Status::Queued;
         self.report_status("initiated", shared, now);
         self.try_next(Status::Failed, shared, now);
     }
@@ -58,6 +76,7 @@ impl Half {
     /// Tries the next way. If there is none, the call ends with `failure`.
     pub(super) fn try_next(&mut self, failure: Status, shared: &mut Shared, now: Instant) {
         self.detach(shared, now);
+        self.leg.forget_codec();
         let program = ProgramSetup {
             app_id: self.record.app.clone(),
             tenant_id: self.record.tenant.clone(),
@@ -99,11 +118,15 @@ impl Half {
         placing.first_response_by = None;
         let has_rung = self.record.status == Status::Ringing;
         match kind {
-            Kind::Progress(progress)
-                if progress.status >= u32::from(SipStatus::RINGING) && !has_rung =>
-            {
-                self.record.status = Status::Ringing;
-                self.report_status("ringing", shared, now);
+            Kind::Progress(progress) => {
+                if progress.status >= u32::from(SipStatus::RINGING) && !has_rung {
+                    self.record.status = Status::Ringing;
+                    self.report_status("ringing", shared, now);
+                }
+                // The agent of an outbound call hears the carrier's announcements.
+                if let Some(media) = progress.media.filter(|_| self.program.is_some()) {
+                    self.join(&media, shared, now);
+                }
             }
             Kind::Answer(answer) => {
                 if !self.join(&answer.media.unwrap_or_default(), shared, now) {
@@ -119,6 +142,7 @@ impl Half {
                 self.note_answer(shared.unix_ms(now));
                 self.report_status("answered", shared, now);
                 self.placing = None;
+                self.ending = None;
                 self.run(shared, now);
             }
             Kind::Reject(reject) => {
@@ -126,6 +150,7 @@ impl Half {
                 if !is_route_failure(&reject, trunk, has_rung) {
                     placing.candidates.clear();
                 }
+                self.ending = Some(GuestStage::Refused(reject.status));
                 self.try_next(Status::of_refusal(reject.status), shared, now);
             }
             Kind::Bye(_) => self.lose_owner(shared, now),
@@ -150,7 +175,8 @@ impl Half {
         let (Some(placing), Some(placed)) = (&self.placing, &record.saved.placed) else {
             return;
         };
-        if !record.status.is_over() && !placing.events.contains(&event) {
+        if record.saved.is_of_centre || !record.status.is_over() && !placing.events.contains(&event)
+        {
             return;
         }
         let url =

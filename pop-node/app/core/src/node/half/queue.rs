@@ -1,7 +1,6 @@
 //! Enqueue: passes the program's ticket to the router, and the router's orders to the program.
 
 use pop_core::view::View;
-use pop_sip::sip::Status as SipStatus;
 use proto::call::{CallOutcome, ConnectStage};
 use proto::centre::is_user;
 use proto::id::CallId;
@@ -9,7 +8,7 @@ use proto::time::{Duration, Instant};
 use serde_json::{Map, Value};
 
 use super::Half;
-use crate::centre::{OfferFailure, Order, ToRouter, TransferTarget};
+use crate::centre::{Order, ToRouter, TransferTarget};
 use crate::document::Target;
 use crate::job::Reason;
 use crate::node::rights;
@@ -41,7 +40,10 @@ impl Half {
         match (effect, &mut self.clearing) {
             (Effect::Hangup, Some(clearing)) => clearing.effects.push(effect.clone()),
             (Effect::Ticket(ToRouter::Remove { .. }), None) => {
-                let Some(attempt) = self.find_connected() else { return false };
+                // The callee stays when only a consultation ends.
+                let standing = self.orders.connect.as_ref().map(|connect| connect.attempt);
+                let leaving = self.find_connected().filter(|attempt| Some(*attempt) != standing);
+                let Some(attempt) = leaving else { return false };
                 let effects = vec![effect.clone()];
                 self.clearing = Some(Clearing { attempt, until: now + CLEARING_TIMEOUT, effects });
             }
@@ -69,11 +71,11 @@ impl Half {
         shared: &mut Shared,
         now: Instant,
     ) {
-        if self.program.as_ref().and_then(Program::ticket_id) != Some(ticket) {
+        if !self.program.as_ref().is_some_and(|program| program.has_ticket(ticket)) {
             return;
         }
         // The agent keeps a call that cannot be transferred.
-        if let Order::Transfer { to } = &order
+        if let Order::Transfer { to } | Order::Consult { to } = &order
             && let Err(why) = self.check_transfer(to, &shared.view)
         {
             let fault = Reason::Forbidden.because(format_args!("a transfer was refused: {why}"));
@@ -154,17 +156,12 @@ impl Half {
 
 fn read_outcome(outcome: &CallOutcome) -> AgentCall {
     let is_lost = outcome.is_lost;
-    let stage = match (outcome.stage(), SipStatus::from_u32(outcome.status)) {
-        (ConnectStage::Ringing, _) => AgentCallStage::Ringing,
-        (ConnectStage::Answered, _) => AgentCallStage::Answered,
-        (ConnectStage::Ended, _) => AgentCallStage::Ended { seconds: outcome.seconds, is_lost },
-        _ if is_lost => AgentCallStage::Unavailable,
-        (_, Some(SipStatus::REQUEST_TERMINATED)) => AgentCallStage::Failed(OfferFailure::Void),
-        (_, Some(SipStatus::SERVICE_UNAVAILABLE)) => AgentCallStage::Unavailable,
-        (_, Some(SipStatus::REQUEST_TIMEOUT | SipStatus::DECLINE)) => {
-            AgentCallStage::Failed(OfferFailure::Missed)
-        }
-        _ => AgentCallStage::Failed(OfferFailure::NoPhone),
+    let stage = match outcome.stage() {
+        ConnectStage::Ringing => AgentCallStage::Ringing,
+        ConnectStage::Answered => AgentCallStage::Answered,
+        ConnectStage::Ended => AgentCallStage::Ended { seconds: outcome.seconds, is_lost },
+        ConnectStage::Failed if is_lost => AgentCallStage::Unavailable,
+        ConnectStage::Failed => AgentCallStage::of_refusal(outcome.status),
     };
     let call = outcome.calls.first().and_then(|call| CallId::from_slice(&call.call_id));
     AgentCall { attempt: outcome.attempt, call, stage }

@@ -18,6 +18,11 @@ impl SavedCall {
         self.placed.as_ref().is_some_and(|placed| !placed.parent_sid.is_empty())
     }
 
+    /// Returns whether the call only serves another one, and has no events of its own.
+    pub(in crate::node) fn is_auxiliary(&self) -> bool {
+        self.is_screening() || self.guest != 0
+    }
+
     pub(super) fn is_new_screening(&self) -> bool {
         self.is_screening() && self.program.is_empty()
     }

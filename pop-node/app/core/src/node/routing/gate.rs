@@ -16,7 +16,9 @@ use proto::time::{Duration, Instant};
 use serde_json::{Map, Value, json};
 
 use crate::document::Target;
+use crate::node::outbound::check_outbound;
 use crate::node::rights;
+use crate::node::shared::Shared;
 
 pub const SOCKET_MESSAGE_BYTES_MAX: usize = 16 << 10;
 
@@ -127,15 +129,29 @@ impl SocketError {
     }
 }
 
-/// Returns the answer to a `transfer` to a number that the tenant may not call. The program would refuse
-/// it too, but only after the router's `ok`.
-pub(super) fn refuse_transfer(text: &str, tenant: &str, view: &View) -> Option<String> {
+/// Returns the answer to a `transfer`, `consult` or `dial` with a number that the tenant may not call or show.
+/// The program would refuse it too, but only after the router's `ok`.
+pub(super) fn refuse_number(
+    text: &str,
+    tenant: &str,
+    shared: &mut Shared,
+    now: Instant,
+) -> Option<String> {
     // This runs beside the audio, so other messages are not parsed again.
-    let message: Value = text.contains("transfer").then(|| serde_json::from_str(text))?.ok()?;
-    message.get("type").filter(|kind| *kind == "transfer")?;
-    let number = E164::parse(message.pointer("/to/number")?.as_str()?).ok()?;
-    let target = Target::Number(number.as_str().to_owned());
-    let why = rights::check_target(view, tenant, &target, "").err()?;
+    let message: Value = text.contains("\"to\"").then(|| serde_json::from_str(text))?.ok()?;
+    let number = |pointer| E164::parse(message.pointer(pointer)?.as_str()?).ok();
+    let why = match message.get("type")?.as_str()? {
+        "transfer" | "consult" => {
+            let target = Target::Number(number("/to/number")?.as_str().to_owned());
+            rights::check_target(&shared.view, tenant, &target, "").err()?
+        }
+        "dial" => {
+            let from = number("/from");
+            let from = from.as_ref().map_or("", E164::as_str);
+            check_outbound(tenant, number("/to")?.as_str(), from, shared, now).err()?
+        }
+        _ => return None,
+    };
     let id = message.get("id");
     Some(json!({ "id": id, "type": "error", "code": "forbidden", "message": why }).to_string())
 }

@@ -13,6 +13,7 @@ use super::pipe::Pipe;
 use super::placement::rank_region;
 use super::{ROUTER_CHANGED, Routing, TicketOrder};
 use crate::centre::{FromRouter, ToRouter};
+use crate::node::outbound::OutboundCall;
 use crate::node::shared::{Shared, User};
 use crate::node::types::{CentreCommand, Command, RouterInput};
 use crate::router::LinkId;
@@ -203,9 +204,12 @@ impl Routing {
 
     /// A router reaches only the tickets and sockets of the link's tenant.
     fn deliver(&mut self, id: LinkId, message: FromRouter, shared: &mut Shared) {
-        let tenant = self.links.get(&id).and_then(|link| self.tenants.get_mut(&link.tenant));
-        let Some(tenant) = tenant else { return };
+        let Some(name) = self.links.get(&id).map(|link| &link.tenant) else { return };
+        let Some(tenant) = self.tenants.get_mut(name) else { return };
         match message {
+            FromRouter::Call { ticket, offer } => {
+                self.calls.push_back(OutboundCall { tenant: name.clone(), ticket: *ticket, offer });
+            }
             FromRouter::Order { ticket, order } => {
                 let half = tenant.half_of(&ticket);
                 self.orders.extend(half.map(|half| TicketOrder { half, ticket, order }));

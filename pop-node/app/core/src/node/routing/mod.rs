@@ -16,14 +16,18 @@ mod tenant;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use pop_core::pop::CallStream;
+use proto::control::Pop;
+use proto::id::PopId;
 use proto::time::Instant;
 
-use self::gate::refuse_transfer;
+use self::gate::refuse_number;
 pub use self::gate::{Directory, SOCKET_MESSAGE_BYTES_MAX, SocketError, SocketGate, SocketMessage};
 use self::links::Link;
-use self::placement::Placement;
+pub(super) use self::placement::knows_routers;
+use self::placement::{Placement, rank_region};
 use self::tenant::Tenant;
 use super::Node;
+use super::outbound::OutboundCall;
 use super::shared::{Shared, TicketUpdate};
 use super::types::{CentreCommand, Command};
 use crate::centre::{FromRouter, Order, ToRouter};
@@ -47,6 +51,7 @@ pub(super) struct Routing {
     pub(super) now: Instant,
     /// They reach their halves before the next command is polled.
     pub(super) orders: VecDeque<TicketOrder>,
+    pub(super) calls: VecDeque<OutboundCall>,
     placement: Placement,
     tenants: BTreeMap<String, Tenant>,
     /// The tenant of each socket. The shell bounds them.
@@ -64,6 +69,17 @@ impl Routing {
         for name in self.tenants.keys().cloned().collect::<Vec<_>>() {
             self.review_tenant(&name, shared);
         }
+    }
+
+    /// Returns the node at which the parties of a room gather.
+    pub(super) fn choose_node(
+        &self,
+        room: &str,
+        rank: impl Fn(&PopId, &Pop) -> Option<usize>,
+        shared: &Shared,
+        now: Instant,
+    ) -> Option<PopId> {
+        self.placement.choose(room, rank, shared, now)
     }
 
     fn review_tenant(&mut self, name: &str, shared: &mut Shared) {
@@ -94,8 +110,9 @@ impl Routing {
     /// Makes the tenant's link lead to the node that is the best now.
     fn connect(&mut self, name: &str, shared: &mut Shared) {
         let centre = shared.view.centre(name).cloned();
-        let best =
-            centre.as_ref().and_then(|centre| self.placement.choose(centre, shared, self.now));
+        let best = centre.as_ref().and_then(|centre| {
+            self.placement.choose(name, |_, node| rank_region(centre, node), shared, self.now)
+        });
         let Some(tenant) = self.tenants.get(name) else { return };
         if tenant.node == best && (tenant.link.is_some() || self.now < tenant.retry_at) {
             return;
@@ -187,7 +204,7 @@ impl Node {
         let routing = &mut self.routing;
         let Some(tenant) = routing.sockets.get(&socket) else { return };
         let SocketMessage { text, claims } = message;
-        if let Some(text) = refuse_transfer(&text, tenant, &self.shared.view) {
+        if let Some(text) = refuse_number(&text, tenant, &mut self.shared, routing.now) {
             self.shared.count_refusal("forbidden_transfer");
             self.shared.commands.push_back(Command::Centre(CentreCommand::Send { socket, text }));
         } else if let Some(link) = routing.tenants.get(tenant).and_then(|tenant| tenant.link) {
@@ -226,6 +243,9 @@ impl Node {
     /// Runs when no other command is left, so that a burst of messages shares its chunks.
     pub(super) fn settle_routing(&mut self) {
         let now = self.routing.now;
+        while let Some(call) = self.routing.calls.pop_front() {
+            self.start_outbound(call, now);
+        }
         while let Some(TicketOrder { half, ticket, order }) = self.routing.orders.pop_front() {
             self.change(half, now, |half, shared| half.handle_order(&ticket, order, shared, now));
         }

@@ -1,4 +1,4 @@
-//! The choice of the node that runs a tenant's router.
+//! The choice of the node that runs a tenant's router, or mixes a room.
 //!
 //! Each node ranks the nodes in its sight by the same rule, without a vote. A node that starts or
 //! returns is on probation, so that one that keeps failing does not take the router each time. Nodes
@@ -127,28 +127,34 @@ impl Placement {
         self.started.is_none_or(|started| now < started + PROBATION)
     }
 
-    pub(super) fn choose(&self, centre: &Centre, shared: &Shared, now: Instant) -> Option<PopId> {
+    /// Returns the best node for a router or a room of this name. `rank` gives `None` for a node that may not
+    /// have it.
+    pub(super) fn choose(
+        &self,
+        name: &str,
+        rank: impl Fn(&PopId, &Pop) -> Option<usize>,
+        shared: &Shared,
+        now: Instant,
+    ) -> Option<PopId> {
         let demotions = self.demotions.as_ref().map(|(demotions, _)| demotions);
         let newer = demotions.filter(|demotions| demotions.revision > shared.view.revision().0);
         let ranked = shared.view.app_nodes().filter_map(|(id, node)| {
-            let region = rank_region(centre, node).filter(|_| knows_routers(node))?;
+            let rank = rank(id, node).filter(|_| knows_routers(node))?;
             let until = if *id == shared.config.id { now } else { (*self.peers.get(id)?)? };
             let is_new = (now < until && !self.returned.contains(id))
                 || (now < self.new_until && !self.older_nodes.contains(id));
-            let hash = rendezvous_hash(&centre.tenant, id);
+            let hash = rendezvous_hash(name, id);
             let is_last = newer.map_or(is_demoted(node), |newer| newer.nodes.contains(id.as_str()));
-            Some((is_last, is_new, region, Reverse(hash), id))
+            Some((is_last, is_new, rank, Reverse(hash), id))
         });
         ranked.min().map(|(.., id)| id.clone())
     }
 }
 
 fn send_notice(node: PopId, notice: Vec<u8>, shared: &mut Shared) {
-    if shared.view.centres().next().is_some() {
-        let stream = shared.open(node, User::Router(LinkId(0)));
-        shared.send_program_message(&stream, ProgramKind::Router(notice));
-        shared.close(stream);
-    }
+    let stream = shared.open(node, User::Router(LinkId(0)));
+    shared.send_program_message(&stream, ProgramKind::Router(notice));
+    shared.close(stream);
 }
 
 /// Returns whether a POP or node is out of reach although the control plane, as far as this node knows, hears
@@ -168,13 +174,13 @@ pub(super) fn rank_region(centre: &Centre, node: &Pop) -> Option<usize> {
 }
 
 /// Nodes of all versions must compute the same.
-fn rendezvous_hash(tenant: &str, node: &PopId) -> u64 {
-    let bytes = node.as_str().bytes().chain(tenant.bytes()).chain([0; 2]);
+fn rendezvous_hash(name: &str, node: &PopId) -> u64 {
+    let bytes = node.as_str().bytes().chain(name.bytes()).chain([0; 2]);
     bytes.fold(0, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(29)
     })
 }
 
-fn knows_routers(node: &Pop) -> bool {
+pub(in crate::node) fn knows_routers(node: &Pop) -> bool {
     !node.version.starts_with("0.1.") && !node.version.starts_with("0.2.")
 }

@@ -1,6 +1,7 @@
 //! Nodes between scripted owners, in virtual time.
 
 mod api;
+mod conference;
 mod dial;
 mod fan_out;
 mod owners;

@@ -28,6 +28,7 @@ fn waiting(id: &str, entered_at: u64) -> CallTicket {
         is_admitted: false,
         is_recording_paused: false,
         failed_offer: None,
+        parties: Default::default(),
     }
 }
 

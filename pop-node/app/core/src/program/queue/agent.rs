@@ -2,13 +2,16 @@
 //!
 //! Each call is an ordinary attempt of the owner, and at most one rings or talks at a time.
 
+use pop_sip::sip::Status;
 use proto::call::SipHeader;
 use proto::id::CallId;
 
+use super::guests::Role;
 use super::ticket::{DROP_MS, Exit};
 use super::wait::Position;
 use crate::centre::{
-    CallState, FailedOffer, OfferFailure, Order, Refusal, TICKET_HEADER, Ticket, TransferTarget,
+    Audience, CallState, FailedOffer, OfferFailure, Order, PartyState, Refusal, TICKET_HEADER,
+    Ticket, TransferTarget,
 };
 use crate::document::Target;
 use crate::job::Reason;
@@ -21,7 +24,7 @@ const RECOVERY_MS: u64 = 20_000;
 const REDIAL_MS: u64 = 1_000;
 /// A ticket that was transferred to an agent is open to the whole queue after this wait.
 const CHOSEN_AGENT_MS: u64 = 30_000;
-const TRANSFER_RING_S: u32 = 30;
+pub(super) const TRANSFER_RING_S: u32 = 30;
 
 /// The owner's report on the call to an agent, or to the number of a transfer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,8 +47,39 @@ pub enum AgentCallStage {
     },
 }
 
+impl AgentCallStage {
+    /// Reads the SIP status with which a phone was not answered.
+    pub(crate) fn of_refusal(status: u32) -> Self {
+        match Status::from_u32(status) {
+            Some(Status::REQUEST_TERMINATED) => Self::Failed(OfferFailure::Void),
+            Some(Status::SERVICE_UNAVAILABLE) => Self::Unavailable,
+            Some(Status::REQUEST_TIMEOUT | Status::DECLINE) => Self::Failed(OfferFailure::Missed),
+            _ => Self::Failed(OfferFailure::NoPhone),
+        }
+    }
+}
+
+/// Returns the user's browser, or the phone of the user's token.
+pub(super) fn find_phone(
+    user: String,
+    phone: Option<&str>,
+    ticket: &str,
+) -> Result<Target, String> {
+    let mut target = match phone.map(Target::read_phone) {
+        None => Target::Client { user, headers: Vec::new() },
+        Some(target) => target.map_err(|why| format!("the phone of {user} {why}"))?,
+    };
+    if let Target::Client { headers, .. } | Target::Sip { headers, .. } = &mut target {
+        headers.push(SipHeader { name: TICKET_HEADER.to_owned(), value: ticket.into() });
+    }
+    Ok(target)
+}
+
 impl Program {
     pub(in crate::program) fn follow_order(&mut self, ticket: &str, order: Order) {
+        if self.consultation_ticket_id() == Some(ticket) {
+            return self.follow_consultation_order(order);
+        }
         if self.ticket_id() != Some(ticket) {
             return;
         }
@@ -59,7 +93,7 @@ impl Program {
             }
             (Order::Refuse { reason }, _) if saved.is_waiting() => self.leave_refused(reason),
             (Order::Offer { offer, agent, phone, ring_s, mask }, CallState::Waiting)
-                if !self.suspended =>
+                if !self.suspended && queueing.callback.is_none() =>
             {
                 saved.current.is_admitted = true;
                 saved.is_masked = mask;
@@ -81,20 +115,28 @@ impl Program {
                 self.handle_failure(OfferFailure::Void)
             }
             (_, CallState::Waiting | CallState::Suspended | CallState::Offered { .. }) => {}
-            (Order::Hold { on: true }, CallState::Active { agent }) => {
-                saved.set_state(CallState::Held { agent }, now);
-                queueing.music.skip_gap();
-                self.outbox.push(Effect::Hold(true));
+            (Order::End | Order::Recover { .. }, _) if saved.current.parties.is_dialling() => {
+                self.finish_enqueue(&Exit::Agent)
             }
-            (Order::Hold { on: false }, CallState::Held { agent }) => {
-                saved.set_state(CallState::Active { agent }, now);
-                self.outbox.push(Effect::Hold(false));
+            _ if saved.current.parties.is_dialling() => {}
+            (Order::Hold { on: true }, _) => self.hold_caller(true),
+            (Order::Hold { on: false }, _) => self.talk_with(Audience::Caller),
+            (Order::Talk { with }, _) => self.talk_with(with),
+            (Order::Consult { to }, CallState::Active { .. } | CallState::Held { .. }) => {
+                self.consult(to)
+            }
+            (Order::Drop, _) => {
+                self.end_consultation(PartyState::Canceled);
+                self.hold_caller(false);
+            }
+            (Order::Monitor { supervisor, phone, mode }, _) => {
+                self.monitor(supervisor, phone.as_deref(), mode)
             }
             (Order::Record { on }, _) => {
                 saved.current.is_recording_paused = !on;
                 self.apply_recording_pause();
             }
-            (Order::End, _) => self.finish_enqueue(&Exit::Agent),
+            (Order::End, _) => self.release_agent(),
             (Order::Transfer { to }, _) => self.transfer(to),
             (Order::Recover { phone }, _) if saved.ring_until.is_none() => {
                 self.begin_recovery();
@@ -102,6 +144,20 @@ impl Program {
             }
             _ => {}
         }
+    }
+
+    pub(super) fn hold_caller(&mut self, is_held: bool) {
+        let now = self.unix_ms();
+        let Some(queueing) = &mut self.queueing else { return };
+        let state = match (queueing.saved.current.state.clone(), is_held) {
+            (CallState::Active { agent }, true) => CallState::Held { agent },
+            (CallState::Held { agent }, false) => CallState::Active { agent },
+            _ => return,
+        };
+        queueing.saved.set_state(state, now);
+        queueing.music.skip_gap();
+        queueing.is_changed = true;
+        self.outbox.push(Effect::Hold(is_held));
     }
 
     fn leave_refused(&mut self, reason: Refusal) {
@@ -117,16 +173,10 @@ impl Program {
     }
 
     fn ring_agent(&mut self, agent: String, phone: Option<&str>, ring_s: u32) {
-        let mut target = match phone.map(Target::read_phone) {
-            None => Target::Client { user: agent, headers: Vec::new() },
-            Some(Ok(target)) => target,
-            Some(Err(why)) => return self.handle_forbidden(&format!("the phone of {agent} {why}")),
-        };
-        if let Target::Client { headers, .. } | Target::Sip { headers, .. } = &mut target {
-            let value = self.ticket_id().unwrap_or_default().into();
-            headers.push(SipHeader { name: TICKET_HEADER.to_owned(), value });
+        match find_phone(agent, phone, self.ticket_id().unwrap_or_default()) {
+            Ok(target) => self.ring(target, ring_s),
+            Err(why) => self.handle_forbidden(&why),
         }
-        self.ring(target, ring_s);
     }
 
     fn ring(&mut self, target: Target, ring_s: u32) {
@@ -134,6 +184,9 @@ impl Program {
         let Some(queueing) = &mut self.queueing else { return };
         queueing.saved.ring_until = Some(until);
         queueing.is_changed = true;
+        if queueing.saved.current.parties.is_dialling() {
+            return self.call_guest(Role::Agent, target, ring_s);
+        }
         self.state.attempts += 1;
         self.outbox.push(Effect::Dial(Dial {
             attempt: self.state.attempts,
@@ -151,6 +204,7 @@ impl Program {
         if queueing.saved.has_call() {
             self.outbox.push(Effect::CancelDial { attempt: self.state.attempts });
         }
+        queueing.saved.guests.retain(|guest| guest.role != Role::Agent);
         queueing.saved.ring_until = None;
         queueing.redial = None;
         queueing.is_changed = true;
@@ -163,7 +217,7 @@ impl Program {
 
     pub(in crate::program) fn follow_agent_call(&mut self, report: &AgentCall) {
         let now = self.unix_ms();
-        let is_current = self.calls_agent(report.attempt);
+        let is_current = self.calls_agent(report.attempt) && self.follow_join(report.stage);
         let Some(queueing) = self.queueing.as_mut().filter(|_| is_current) else { return };
         let saved = &mut queueing.saved;
         let mut is_repeated = false;
@@ -190,13 +244,13 @@ impl Program {
                 self.handle_answer(now.saturating_sub(talked_ms));
                 match !is_forwarded && (is_lost || talked_ms < DROP_MS) {
                     true => self.begin_recovery(),
-                    false => self.finish_enqueue(&Exit::Agent),
+                    false => self.release_agent(),
                 }
             }
         }
     }
 
-    fn handle_answer(&mut self, at: u64) {
+    pub(super) fn handle_answer(&mut self, at: u64) {
         let Some(queueing) = &mut self.queueing else { return };
         let saved = &mut queueing.saved;
         if saved.ring_until.take().is_none() {
@@ -209,7 +263,9 @@ impl Program {
             && !saved.is_forwarded
         {
             saved.end_offer("answered");
-            saved.answered_at.get_or_insert(at);
+            if !saved.current.parties.is_dialling() {
+                saved.answered_at.get_or_insert(at);
+            }
             saved.agent = Some(agent.clone());
             let state = if saved.was_held {
                 CallState::Held { agent }
@@ -229,7 +285,7 @@ impl Program {
         self.handle_failure(OfferFailure::NoPhone);
     }
 
-    fn handle_failure(&mut self, failure: OfferFailure) {
+    pub(super) fn handle_failure(&mut self, failure: OfferFailure) {
         let now = self.unix_ms();
         let redial = self.queueing.as_mut().and_then(|queueing| queueing.redial.take());
         self.drop_call();
@@ -241,14 +297,8 @@ impl Program {
             return self.replace_ticket(ticket, true, served_ms);
         }
         match saved.current.state.clone() {
-            CallState::Offered { agent, offer } => {
-                saved.end_offer(match failure {
-                    OfferFailure::Missed => "missed",
-                    OfferFailure::NoPhone => "no_phone",
-                    OfferFailure::Void => "void",
-                });
-                saved.current.failed_offer = Some(FailedOffer { offer, agent, failure });
-                saved.set_state(CallState::Waiting, now);
+            CallState::Offered { .. } => {
+                saved.fail_offer(failure, now);
                 if failure != OfferFailure::Void {
                     saved.open_transfer();
                 }
@@ -262,7 +312,7 @@ impl Program {
         }
     }
 
-    fn begin_recovery(&mut self) {
+    pub(super) fn begin_recovery(&mut self) {
         let now = self.unix_ms();
         self.drop_call();
         let Some(queueing) = &mut self.queueing else { return };
@@ -294,6 +344,7 @@ impl Program {
     fn wait_again(&mut self) {
         let now = self.unix_ms();
         self.drop_call();
+        self.drop_guests();
         let Some(saved) = self.queueing.as_mut().map(|queueing| &mut queueing.saved) else {
             return;
         };
@@ -306,7 +357,7 @@ impl Program {
     }
 
     /// The node has checked the target.
-    fn transfer(&mut self, to: TransferTarget) {
+    pub(super) fn transfer(&mut self, to: TransferTarget) {
         let entered_at = self.unix_ms();
         self.close_ticket(&Exit::Transfer(to.clone()));
         let Some(queueing) = &mut self.queueing else { return };
@@ -333,6 +384,7 @@ impl Program {
 
     /// Acts on the deadlines of the ticket.
     pub(in crate::program) fn watch_queue(&mut self) {
+        self.watch_guests();
         let now = self.unix_ms();
         let Some(queueing) = &mut self.queueing else { return };
         let saved = &mut queueing.saved;

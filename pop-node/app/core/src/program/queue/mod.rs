@@ -4,7 +4,13 @@
 //! interpreter meanwhile, but neither it nor the position is saved.
 
 mod agent;
+mod callback;
+mod consultation;
+mod guests;
+mod mix;
+mod monitor;
 mod music;
+mod outbound;
 mod ticket;
 mod wait;
 
@@ -14,12 +20,16 @@ use bytes::Bytes;
 use proto::control::Queue;
 
 pub use self::agent::{AgentCall, AgentCallStage};
+use self::callback::PendingCallback;
+pub use self::guests::GuestCall;
+pub(crate) use self::guests::GuestStage;
+pub(crate) use self::mix::Party;
 use self::music::Music;
 use self::ticket::{Exit, SavedTicket};
 use self::wait::Position;
 use super::state::State;
 use super::{Effect, Program, Stage};
-use crate::centre::{CallState, Ticket, TicketCall, ToRouter};
+use crate::centre::{CallState, Ticket, TicketCall, TicketKind, ToRouter};
 use crate::document::{Document, Enqueue, Hook, Verb};
 use crate::job::{Fault, Reason};
 
@@ -42,6 +52,7 @@ pub(super) struct Queueing {
     awaits_position: bool,
     /// When to ring the agent's phone or browser again during a recovery.
     redial: Option<(u64, Option<String>)>,
+    callback: Option<PendingCallback>,
     music: Music,
 }
 
@@ -85,6 +96,7 @@ impl Program {
             next_wait_at: 0,
             awaits_position: true,
             redial: None,
+            callback: None,
             music: Music::default(),
         }));
         self.load_music();
@@ -125,6 +137,7 @@ impl Program {
     /// Queues the caller with a new ticket, after the previous one has ended.
     fn replace_ticket(&mut self, ticket: Ticket, is_admitted: bool, served_ms: u64) {
         let previous = Some(ticket.id.clone());
+        let ticket = Ticket { kind: TicketKind::Inbound, ..ticket };
         let mut saved = SavedTicket { previous, served_ms, ..self.make_ticket(ticket) };
         saved.current.is_admitted = is_admitted;
         let Some(queueing) = &mut self.queueing else { return };
@@ -149,6 +162,21 @@ impl Program {
         (!saved.is_forwarded).then_some(saved.current.ticket.id.as_str())
     }
 
+    pub(crate) fn has_ticket(&self, id: &str) -> bool {
+        self.ticket_id() == Some(id) || self.consultation_ticket_id() == Some(id)
+    }
+
+    fn saved_ticket(&self) -> Option<&SavedTicket> {
+        self.queueing.as_ref().map(|queueing| &queueing.saved)
+    }
+
+    /// Lends the ticket for a change that the router is to learn of.
+    fn change_ticket(&mut self) -> Option<&mut SavedTicket> {
+        let queueing = self.queueing.as_mut()?;
+        queueing.is_changed = true;
+        Some(&mut queueing.saved)
+    }
+
     pub(super) fn is_talking_with_agent(&self) -> bool {
         self.queueing.as_ref().is_some_and(|queueing| queueing.saved.is_talking())
     }
@@ -170,16 +198,19 @@ impl Program {
         if queueing.saved.is_forwarded {
             return;
         }
-        let mut ticket = Box::new(queueing.saved.current.clone());
-        if self.suspended && ticket.state == CallState::Waiting {
-            ticket.state = CallState::Suspended;
+        for saved in [&queueing.saved].into_iter().chain(queueing.saved.consulted.as_deref()) {
+            let mut ticket = Box::new(saved.current.clone());
+            if (self.suspended || queueing.callback.is_some()) && ticket.state == CallState::Waiting
+            {
+                ticket.state = CallState::Suspended;
+            }
+            let message = match self.suspended && ticket.state != CallState::Suspended {
+                // Another node may have the call by now, and a `Put` would take the ticket from it.
+                true => ToRouter::Release { ticket: ticket.ticket.id },
+                false => ToRouter::Put { ticket },
+            };
+            self.outbox.push(Effect::Ticket(message));
         }
-        let message = match self.suspended && ticket.state != CallState::Suspended {
-            // Another node may have the call by now, and a `Put` would take the ticket from it.
-            true => ToRouter::Release { ticket: ticket.ticket.id },
-            false => ToRouter::Put { ticket },
-        };
-        self.outbox.push(Effect::Ticket(message));
     }
 
     /// Returns the state as it is at the Enqueue, whatever the wait document is doing.
@@ -197,10 +228,14 @@ impl Program {
     }
 
     pub(super) fn run_leave(&mut self, action: Option<Hook>) {
+        self.leave_queue(action, &Exit::Leave);
+    }
+
+    fn leave_queue(&mut self, action: Option<Hook>, exit: &Exit) {
         match &mut self.queueing {
             Some(queueing) => {
                 queueing.verb.action = action.or(queueing.verb.action.take());
-                self.finish_enqueue(&Exit::Leave);
+                self.finish_enqueue(exit);
             }
             None => self.advance(),
         }

@@ -4,15 +4,13 @@ use quick_xml::escape::partial_escape;
 
 use crate::document::{Document, Output, Verb};
 use crate::job::{Job, JobId, Report};
+use crate::program::music::play_notes;
 use crate::program::player::cut_frame;
 use crate::program::{Program, Stage};
-use crate::sound::{FRAME, FRAMES_A_SECOND, Frame, SILENCE, Sound, tone};
+use crate::sound::{FRAMES_A_SECOND, Frame, SILENCE, Sound};
 
 /// A shorter silence is a gap between prompts.
 const GAP_FRAMES: u32 = FRAMES_A_SECOND;
-/// The frequencies are even, so that each note of half a second ends at a zero crossing.
-const NOTES_HZ: [usize; 8] = [392, 494, 588, 494, 440, 524, 660, 524];
-const NOTE_FRAMES: u32 = FRAMES_A_SECOND / 2;
 
 #[derive(Debug, Default)]
 pub(super) struct Music {
@@ -35,17 +33,6 @@ impl Music {
         let repeat = |sound: &Sound| cut_frame(sound, number as usize, usize::MAX);
         self.sound.as_ref().and_then(repeat).unwrap_or_else(|| play_notes(number))
     }
-}
-
-fn play_notes(number: u32) -> Frame {
-    let hz = NOTES_HZ.get((number / NOTE_FRAMES) as usize % NOTES_HZ.len());
-    let mut frame = hz.map_or(SILENCE, |hz| tone(*hz, number));
-    let first = (number % NOTE_FRAMES) as usize * FRAME;
-    for (at, sample) in (first..).zip(&mut frame) {
-        let elapsed = at as f32 / (NOTE_FRAMES as usize * FRAME) as f32;
-        *sample = (f32::from(*sample) * (0.5 - 0.4 * elapsed)) as i16;
-    }
-    frame
 }
 
 impl Program {

@@ -1,11 +1,17 @@
 //! A call's ticket as the state keeps it, and its events.
 
+use std::mem::take;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::guests::Guest;
 use crate::call_params::timestamp;
-use crate::centre::{CallState, CallTicket, Ticket, ToRouter, TransferTarget};
+use crate::centre::{
+    CallState, CallTicket, FailedOffer, OfferFailure, PartyState, Ticket, TicketKind, ToRouter,
+    TransferTarget,
+};
 use crate::job::{Fault, Reason};
 use crate::program::{Effect, Program};
 
@@ -40,6 +46,16 @@ pub(super) struct SavedTicket {
     /// The agent of the latest offer must not learn the caller's number.
     #[serde(default)]
     pub(super) is_masked: bool,
+    #[serde(default)]
+    pub(super) guests: Vec<Guest>,
+    /// The ticket of a live consultation with a queue or an agent.
+    #[serde(default)]
+    pub(super) consulted: Option<Box<SavedTicket>>,
+    #[serde(default)]
+    pub(super) consultations: u32,
+    /// The number of `ticket.monitored` events so far.
+    #[serde(default)]
+    pub(super) monitor_events: u32,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -59,6 +75,7 @@ pub(super) enum Exit {
     CallerHangup,
     AppHangup,
     Leave,
+    Callback,
     Redirect,
     Closed,
     Full,
@@ -74,6 +91,7 @@ impl Exit {
             Self::Transfer(_) => ("answered", "transfer"),
             Self::CallerHangup => ("abandoned", "caller"),
             Self::AppHangup | Self::Leave => ("left", "app"),
+            Self::Callback => ("callback", "caller"),
             Self::Redirect => ("redirected", "app"),
             Self::Closed => ("closed", "queue"),
             Self::Full => ("full", "queue"),
@@ -83,7 +101,7 @@ impl Exit {
     }
 }
 
-fn rfc3339(unix_ms: u64) -> String {
+pub(super) fn rfc3339(unix_ms: u64) -> String {
     format!("{:.3}", timestamp(unix_ms))
 }
 
@@ -125,6 +143,7 @@ impl SavedTicket {
     pub(super) fn set_state(&mut self, state: CallState, now: u64) {
         let elapsed = now.saturating_sub(self.current.since);
         match self.current.state {
+            _ if self.current.parties.is_dialling() => {}
             CallState::Active { .. } => self.talk_ms += elapsed,
             CallState::Held { .. } | CallState::Recovering { .. } => self.hold_ms += elapsed,
             _ => {}
@@ -137,6 +156,18 @@ impl SavedTicket {
         self.offer_count += 1;
         self.offers.drain(..self.offers.len().saturating_sub(OFFERS_MAX - 1));
         self.offers.push(OfferRecord { agent, at, result: "canceled".into(), call_id: None });
+    }
+
+    /// Returns the ticket to its place after an offer.
+    pub(super) fn fail_offer(&mut self, failure: OfferFailure, now: u64) {
+        let CallState::Offered { agent, offer } = self.current.state.clone() else { return };
+        self.end_offer(match failure {
+            OfferFailure::Missed => "missed",
+            OfferFailure::NoPhone => "no_phone",
+            OfferFailure::Void => "void",
+        });
+        self.current.failed_offer = Some(FailedOffer { offer, agent, failure });
+        self.set_state(CallState::Waiting, now);
     }
 
     pub(super) fn end_offer(&mut self, result: &str) {
@@ -177,6 +208,7 @@ impl SavedTicket {
             Exit::CallerHangup if is_bridged => "bridged",
             Exit::CallerHangup | Exit::AppHangup => "hangup",
             Exit::Leave => "leave",
+            Exit::Callback => "callback",
             Exit::Redirect if is_bridged => "redirected-from-bridged",
             Exit::Redirect => "redirected",
             Exit::Closed => "closed",
@@ -198,8 +230,16 @@ impl SavedTicket {
             Exit::Transfer(target) => json!(target),
             _ => Value::Null,
         };
+        let parties = &self.current.parties;
+        let result = match parties.dial {
+            Some(state) if !state.is_live() => json!(state),
+            _ if parties.is_dialling() => json!(PartyState::Canceled),
+            _ if self.answered_at.is_some() => json!("answered"),
+            _ if self.current.ticket.kind == TicketKind::Consultation => json!("canceled"),
+            _ => json!(unanswered),
+        };
         json!({
-            "result": if self.answered_at.is_some() { "answered" } else { unanswered },
+            "result": result,
             "ended_by": ended_by,
             "answered_at": self.answered_at.map(rfc3339),
             "ended_at": rfc3339(now),
@@ -211,19 +251,34 @@ impl SavedTicket {
             "offers": self.offers.iter().map(describe).collect::<Vec<_>>(),
             "recoveries": self.recoveries,
             "transfer_to": transfer,
+            "consultations": self.consultations,
         })
     }
 }
 
 impl Program {
     pub(super) fn announce_ticket(&mut self) {
-        self.push_event("ticket.queued", json!({}));
+        let event = self.saved_ticket().map(|saved| self.make_queued_event(saved));
+        self.outbox.effects.extend(event);
+    }
+
+    pub(super) fn make_queued_event(&self, saved: &SavedTicket) -> Effect {
+        self.make_event(saved, "ticket.queued", "queued", json!({}))
+    }
+
+    /// Returns the removal of a ticket and its last event.
+    pub(super) fn make_end(&self, saved: &SavedTicket, exit: &Exit) -> [Effect; 2] {
+        let ticket = saved.current.ticket.id.clone();
+        let end = saved.describe_end(exit, self.unix_ms());
+        let event = self.make_event(saved, "ticket.ended", "ended", end);
+        [Effect::Ticket(ToRouter::Remove { ticket }), event]
     }
 
     /// Ends the wait document, the call to the agent, and the ticket unless a transfer has done that.
     pub(super) fn close_ticket(&mut self, exit: &Exit) {
         let now = self.unix_ms();
         self.drop_call();
+        self.drop_guests();
         let Some(saved) = self.queueing.as_mut().map(|queueing| &mut queueing.saved) else {
             return;
         };
@@ -235,19 +290,25 @@ impl Program {
             if is_recovering && matches!(exit, Exit::CallerHangup) {
                 saved.forget_dropped_answer();
             }
-            let ticket = saved.current.ticket.id.clone();
-            let end = saved.describe_end(exit, now);
-            self.outbox.push(Effect::Ticket(ToRouter::Remove { ticket }));
-            self.push_event("ticket.ended", end);
+            let end = self.saved_ticket().map(|saved| self.make_end(saved, exit));
+            self.outbox.effects.extend(end.into_iter().flatten());
         }
         self.stop_wait_document();
     }
 
     /// Leaves out the ticket's `data`, in which erasure would not find a person.
-    fn push_event(&mut self, kind: &'static str, more: Value) {
-        let Some(saved) = self.queueing.as_ref().map(|queueing| &queueing.saved) else { return };
+    pub(super) fn make_event(
+        &self,
+        saved: &SavedTicket,
+        kind: &'static str,
+        name: &str,
+        more: Value,
+    ) -> Effect {
         let ticket = &saved.current.ticket;
+        let queue =
+            self.context.centre.as_ref().and_then(|centre| centre.queues.get(&ticket.queue));
         let common = json!({
+            "kind": ticket.kind,
             "ticket": ticket.id,
             "queue": ticket.queue,
             "channel": ticket.channel,
@@ -262,11 +323,13 @@ impl Program {
             "language": ticket.language,
             "require": ticket.require,
             "previous_ticket": saved.previous,
-            "target_s": self.find_queue().map(|queue| queue.target_seconds()),
+            "target_s": queue.map(|queue| queue.target_seconds()),
         });
-        let (Value::Object(mut data), Value::Object(more)) = (common, more) else { return };
-        data.extend(more);
-        let id = format!("{}-{}", ticket.id, kind.trim_start_matches("ticket."));
-        self.outbox.push(Effect::TicketEvent { kind, id, data });
+        let objects = [common, more].map(|mut object| object.as_object_mut().map(take));
+        let data = objects.into_iter().flatten().flatten().collect();
+        // A service chooses the id of a call-back, which other tenants may use too.
+        let sid = self.call_sid();
+        let id = format!("{}-{name}", if ticket.id.starts_with(&sid) { &ticket.id } else { &sid });
+        Effect::TicketEvent { kind, id, data }
     }
 }

@@ -75,6 +75,9 @@ impl Program {
     /// Returns the caller to the music, or to the agent.
     pub(in crate::program) fn stop_wait_document(&mut self) {
         self.apply_recording_pause();
+        if let Some(queueing) = &mut self.queueing {
+            queueing.is_changed |= queueing.callback.take().is_some();
+        }
         self.stage = Stage::Queued;
         self.frames = 0;
         self.document = Document::default();

@@ -1,6 +1,7 @@
 //! A router with well-behaved programs and recorded sockets, and the scenarios that use it.
 
 mod calls;
+mod guests;
 mod matching;
 mod partitions;
 mod reference;
@@ -80,6 +81,7 @@ fn call_ticket(id: &str, entered_at: u64, more: &Value) -> CallTicket {
         is_admitted: false,
         is_recording_paused: false,
         failed_offer: None,
+        parties: Default::default(),
     }
 }
 
@@ -159,6 +161,9 @@ impl Scene {
                 }
                 Output::Send(_, FromRouter::CloseSocket { socket, code, .. }) => {
                     self.closes.push((socket, code));
+                }
+                Output::Send(link, FromRouter::Call { ticket, offer }) => {
+                    self.orders.push((link, ticket.id, offer));
                 }
                 Output::Send(link, FromRouter::Order { ticket, order }) => {
                     self.obey(link, &ticket, &order);

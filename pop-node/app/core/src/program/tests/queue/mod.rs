@@ -1,6 +1,7 @@
 //! Enqueue, with a router and an owner that the test plays.
 
 mod agents;
+mod guests;
 mod waiting;
 
 use std::sync::Arc;

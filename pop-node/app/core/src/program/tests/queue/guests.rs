@@ -1,0 +1,73 @@
+//! What the simulation of rooms leaves out: the audit events, paused recordings and Callback.
+
+use super::*;
+use crate::centre::MonitorMode;
+use crate::job::{Fault, Reason};
+
+const CALLBACK: &str = "<Callback url='/store' action='/thanks'/>";
+
+impl Call {
+    fn monitor(&mut self, mode: MonitorMode) {
+        self.order(Order::Monitor { supervisor: "boss".into(), phone: None, mode });
+        self.program.handle_guest(1, GuestStage::Answered);
+        self.drain();
+    }
+
+    fn is_heard_by_supervisor(&self) -> bool {
+        self.program.channels(Party::Guest(1)).hears & self.program.channels(Party::Caller).speaks
+            != 0
+    }
+
+    fn answer_callback(&mut self, report: Report) {
+        let job = self.effects.iter().rev().find_map(|effect| match effect {
+            Effect::RequestCallback(job, _) => Some(*job),
+            _ => None,
+        });
+        self.send_input(Input::Report(job.unwrap(), report));
+    }
+}
+
+#[test]
+fn each_change_of_mode_is_an_event_also_when_the_call_ends() {
+    let mut call = Call::talking(PLAIN);
+    for mode in [MonitorMode::Listen, MonitorMode::Listen, MonitorMode::Whisper] {
+        call.monitor(mode);
+    }
+    call.send_input(Input::Ended);
+    let events = call.events("ticket.monitored");
+    let events = Value::from_iter(events.iter().map(|it| fields(it, "supervisor mode")));
+    assert_eq!(events, json!([["boss", "listen"], ["boss", "whisper"], ["boss", "off"]]));
+}
+
+#[test]
+fn only_a_supervisor_who_barges_hears_a_call_whose_recording_is_paused() {
+    let pauses: [fn(&mut Call); 2] = [
+        |call| call.order(Order::Record { on: false }),
+        |call| call.send_input(Input::RecordingsPaused(true)),
+    ];
+    for pause in pauses {
+        let mut call = Call::talking(PLAIN);
+        call.monitor(MonitorMode::Whisper);
+        assert!(call.is_heard_by_supervisor());
+        pause(&mut call);
+        assert!(!call.is_heard_by_supervisor());
+        call.monitor(MonitorMode::Barge);
+        assert!(call.is_heard_by_supervisor());
+    }
+}
+
+#[test]
+fn a_caller_leaves_for_a_callback_only_once_it_is_stored() {
+    let mut call = Call::waiting_with(CALLBACK);
+    assert_eq!(call.ticket().state, CallState::Suspended);
+    let fault: Fault = Reason::Timeout.because("no reply");
+    call.answer_callback(Report::Failed(fault));
+    assert_eq!(call.ticket().state, CallState::Waiting);
+    assert_eq!((call.events("ticket.ended").len(), call.count_requests("/thanks")), (0, 0));
+
+    let mut call = Call::waiting_with(CALLBACK);
+    let (url, xml) = ("http://app/store".parse().unwrap(), "<Response/>".to_owned());
+    call.answer_callback(Report::Document { url, xml });
+    assert_eq!(call.sent_params("/thanks", "QueueResult"), "callback");
+    assert_eq!(call.ended("result"), json!(["callback"]));
+}

@@ -1,0 +1,151 @@
+//! Outbound calls and call-backs. Their programs start at a node that has a socket of the agent.
+//!
+//! A call-back is a service's ticket that a program holds from each offer on. It returns to the service if
+//! the agent does not answer or the program is lost, and ends for the service when the customer answers.
+
+use std::sync::Arc;
+
+use proto::centre::VOICE;
+use serde_json::json;
+
+use super::agent::{ItemState, Status};
+use super::assignment::RELEASE_TIMEOUT;
+use super::events::History;
+use super::protocol::{Dial, Error};
+use super::services::NOT_OWNER;
+use super::sockets::Client;
+use super::tickets::{Ending, Entry, Holder, ServiceTicket};
+use super::{LinkId, Output, Router, Slot, label};
+use crate::centre::{FromRouter, Order, Parties, PartyState, Refusal, Ticket, TicketKind};
+
+pub(super) const NO_APP: Error =
+    Error::Forbidden("the centre has no app for outbound calls; see meshctl centres put");
+
+impl Router {
+    pub(super) fn dial(&mut self, client: &Client, dial: Dial) -> Result<(), Error> {
+        client.check_token(self.clock)?;
+        client.check_number("to", &dial.call.to)?;
+        if self.rules.centre.app.is_empty() {
+            return Err(NO_APP);
+        }
+        let queue = dial.queue.or_else(|| self.rules.queues.keys().next().cloned());
+        let queue = queue.unwrap_or_default();
+        if !self.rules.queues.contains_key(&queue) {
+            return Err(Error::Queue(Refusal::UnknownQueue, queue));
+        }
+        let slot = self.roster.find(&client.name).ok_or(Error::NoHello)?;
+        let agent = self.roster.get(slot).ok_or(Error::NoHello)?;
+        if let Some(item) = agent.items.iter().find(|item| item.ticket.channel == VOICE) {
+            // In a call-back, this would confirm a guess at a masked number.
+            let is_repeated = item.ticket.kind == TicketKind::Outbound
+                && item.parties.dial.is_some_and(PartyState::is_live)
+                && item.state != ItemState::WrapUp
+                && item.ticket.call.as_ref().is_some_and(|call| call.to == dial.call.to);
+            return is_repeated.then_some(()).ok_or(Error::Conflict("finish your call first"));
+        }
+        if agent.status == Status::Offline || agent.capacity(VOICE) == 0 {
+            return Err(Error::Target("is offline, or has no capacity for calls in the token"));
+        }
+        if self.tickets.is_full(VOICE) {
+            return Err(Error::Limit("calls"));
+        }
+        let ticket = Ticket {
+            id: format!("out-{:016x}", self.next_offer),
+            queue,
+            channel: VOICE.to_owned(),
+            entered_at: self.clock.unix_ms,
+            data: dial.data,
+            call: Some(dial.call),
+            kind: TicketKind::Outbound,
+            ..Ticket::default()
+        };
+        let mut entry = Entry::new(Arc::new(ticket), Holder::Service(client.socket));
+        self.start_offer(&mut entry, slot);
+        self.store_ticket(entry);
+        Ok(())
+    }
+
+    /// Returns where the program of a ticket that has none is to start.
+    pub(super) fn find_link_for_call(&self, entry: &Entry, slot: Slot) -> Option<LinkId> {
+        let needs_program =
+            matches!(entry.holder, Holder::Service(_)) && entry.ticket.call.is_some();
+        let socket = self.roster.get(slot).filter(|_| needs_program)?.sockets.keys().next_back()?;
+        Some(socket.link)
+    }
+
+    pub(super) fn start_call(&mut self, link: LinkId, entry: &mut Entry, offer: Order) {
+        entry.parties.dial = Some(PartyState::Waiting);
+        let ticket = Box::new(Ticket::clone(&entry.ticket));
+        self.outputs.push_back(Output::Send(link, FromRouter::Call { ticket, offer }));
+    }
+
+    /// Draws the consequences of a change for a ticket whose customer is to be called.
+    pub(super) fn settle_outbound(&mut self, entry: &mut Entry) {
+        let Some(dial) = entry.parties.dial else { return };
+        if entry.is_over || dial == PartyState::Active {
+            let result = match dial {
+                PartyState::Active => "answered".to_owned(),
+                PartyState::Waiting => label(PartyState::Failed),
+                PartyState::Ringing => label(PartyState::Canceled),
+                failure => label(failure),
+            };
+            if let Some(service) = entry.service.take() {
+                self.send_end(entry, *service, &result, None);
+            }
+        } else if entry.assignment.is_none() {
+            // A service that has not reached this router yet will put its call-back again.
+            let Some(service) = &entry.service else { return entry.is_over = true };
+            entry.holder = Holder::Service(service.socket);
+            let is_connected = self.clients.contains_key(&service.socket);
+            entry.released_until = (!is_connected).then(|| self.clock.now + RELEASE_TIMEOUT);
+            entry.former = None;
+            entry.parties = Parties::default();
+        }
+    }
+
+    /// Ends a call-back that its service has put again, although its call ended at the previous router. Returns
+    /// false for any other ticket.
+    pub(super) fn end_called_back(&mut self, id: &str) -> bool {
+        let is_waiting = self.tickets.get(id).is_some_and(|entry| {
+            entry.ticket.kind == TicketKind::Callback && matches!(entry.holder, Holder::Service(_))
+        });
+        if is_waiting {
+            self.change_ticket(id, |router, entry| {
+                if let Some(service) = entry.service.take() {
+                    router.send_end(entry, *service, "unknown", None);
+                }
+                router.finish(entry);
+            });
+        }
+        is_waiting
+    }
+
+    /// Takes the `put` of a call-back that a program has or has had. Returns false for any other.
+    pub(super) fn put_dialled_callback(
+        &mut self,
+        client: &Client,
+        id: &str,
+    ) -> Result<bool, Error> {
+        let Some(entry) = self.tickets.get(id) else {
+            if !matches!(self.tickets.ended.get(id), Some(Ending::Call(_))) {
+                return Ok(false);
+            }
+            let end =
+                json!({"type": "ticket", "ticket": id, "state": "ended", "result": "unknown"});
+            self.send_text(client.socket, end.to_string());
+            return Ok(true);
+        };
+        if matches!(entry.holder, Holder::Service(_)) {
+            return Ok(false);
+        }
+        let is_foreign = entry.service.as_ref().is_some_and(|service| service.owner != client.name);
+        if is_foreign || entry.ticket.kind != TicketKind::Callback {
+            return Err(NOT_OWNER);
+        }
+        let history = History::new(self.clock.unix_ms);
+        self.change_ticket(id, |_, entry| {
+            entry.service = Some(ServiceTicket::new(client, history))
+        });
+        Ok(true)
+    }
+}

@@ -1,0 +1,88 @@
+//! Who may supervise, consult and call out, and what each is told.
+
+use super::*;
+use crate::centre::{Monitor, MonitorMode, PartyState};
+
+const CUSTOMER: &str = "+4930901821";
+
+fn with_app() -> Scene {
+    let mut scene = Scene::plain();
+    scene.set_centre(Centre { app: "line".into(), ..centre(Queue::default()) });
+    scene
+}
+
+#[test]
+fn only_a_supervisor_monitors_and_the_agent_is_not_told_of_a_listener() {
+    let mut scene = Scene::plain();
+    let monitor = json!({"type": "monitor", "ticket": "c", "mode": "listen"});
+    scene.agent("ann", json!({}));
+    scene.log_in("boss", "supervisor");
+    scene.hello("masked", json!({"role": "supervisor", "mask": true}), Value::Null);
+    scene.call("c", json!({}));
+    scene.refused("boss", monitor.clone(), "not_found");
+    scene.answer("c");
+    scene.refused("ann", monitor.clone(), "forbidden");
+    scene.refused("masked", monitor.clone(), "forbidden");
+    scene.ok("boss", monitor.clone());
+    assert!(matches!(scene.orders_of("c").pop(), Some(Order::Monitor { .. })));
+
+    let monitors = [("one", MonitorMode::Listen), ("two", MonitorMode::Whisper)];
+    scene.calls.get_mut("c").unwrap().parties.monitors = monitors
+        .map(|(name, mode)| Monitor { supervisor: name.into(), mode, state: PartyState::Active })
+        .into();
+    scene.put(PROGRAMS, "c");
+    let told = json!([{"supervisor": "two", "mode": "whisper", "state": "active"}]);
+    assert_eq!(scene.view("ann")["items"][0]["monitors"], told);
+    scene.refused("boss", monitor, "limit");
+}
+
+#[test]
+fn calling_a_customer_needs_the_centres_app_and_the_tokens_prefix() {
+    let dial = json!({"type": "dial", "to": CUSTOMER});
+    let mut scene = Scene::plain();
+    scene.agent("ann", json!({"dial": ["+49"]}));
+    scene.refused("ann", dial.clone(), "forbidden");
+
+    let mut scene = with_app();
+    scene.agent("ann", json!({"dial": ["+49"]}));
+    scene.refused("ann", json!({"type": "dial", "to": "+6561234567"}), "forbidden");
+    scene.ok("ann", dial.clone());
+    scene.ok("ann", dial);
+    scene.refused("ann", json!({"type": "dial", "to": "+4930901822"}), "conflict");
+    assert_eq!(scene.orders.len(), 1);
+}
+
+#[test]
+fn a_callback_needs_the_services_prefix_and_keeps_its_number_from_a_masked_agent() {
+    let put = json!({
+        "type": "put", "ticket": "b", "queue": "support", "channel": "voice", "dial": {"to": CUSTOMER},
+    });
+    let mut scene = with_app();
+    scene.log_in("chat", "service");
+    scene.refused("chat", put.clone(), "forbidden");
+    scene.hello("desk", json!({"role": "service", "dial": ["+"]}), Value::Null);
+    scene.ok("desk", put);
+    scene.agent("ann", json!({"mask": true, "dial": ["+49"]}));
+    assert_eq!(scene.items("ann"), ["b offered"]);
+    assert!(!scene.view("ann").to_string().contains(CUSTOMER));
+    scene.refused("ann", json!({"type": "dial", "to": CUSTOMER}), "conflict");
+}
+
+#[test]
+fn a_callback_whose_call_ended_at_the_last_router_is_not_offered_again() {
+    let put = json!({
+        "type": "put", "ticket": "b", "queue": "support", "channel": "voice", "dial": {"to": CUSTOMER},
+    });
+    for is_service_first in [true, false] {
+        let mut scene = with_app();
+        scene.hello("desk", json!({"role": "service", "dial": ["+"]}), Value::Null);
+        if is_service_first {
+            scene.ok("desk", put.clone());
+        }
+        scene.hang_up("b");
+        scene.ok("desk", put.clone());
+        scene.agent("ann", json!({}));
+        assert_eq!(scene.received("desk", "ticket").pop().unwrap()["result"], "unknown");
+        assert_eq!(scene.items("ann"), [""; 0]);
+    }
+}

@@ -1,0 +1,126 @@
+//! A call-back, a consultation, supervision and an outbound call in desk's pages.
+
+use anyhow::Result;
+use chaos::endpoint::tones::{FRAME, TonePhone, has_tone};
+use chaos::endpoint::{Agent, Side};
+use chaos::peers::browser::{BrowserOptions, Engine, Page};
+use chaos::peers::eventually;
+use serde_json::json;
+use tests::console::{go, has_loaded, shows};
+use tests::desk::{Api, Callers, HOTLINE, TIMEOUT, init, start_mesh};
+
+use super::callbacks::{ask_for_callback, connect_with_callbacks};
+use super::page::{click, open, submit};
+use crate::console::pages::inspect;
+use crate::demo::RECORD;
+use crate::run;
+
+const FIRST: &str = "+12025550147";
+const SECOND: &str = "+12025550148";
+const EXPERT: &str = "+12025550149";
+const CUSTOMER_HZ: u16 = 1_100;
+const EXPERT_HZ: u16 = 1_700;
+
+#[test]
+fn a_callback_keeps_its_place_and_is_consulted_supervised_and_handed_over() {
+    run(async {
+        let scene = start_mesh(&["fra1"]).await?;
+        let mesh = &scene.mesh;
+        let mut desk = init(mesh).await?;
+        connect_with_callbacks(mesh, &desk).await?;
+        desk.serve().await?;
+        let api = Api::new(&desk).await?;
+        let rights = json!({ "roles": ["agent"], "dial": ["+1202"], "skills": { "lang.en": 1 } });
+        let user = json!({ "email": "day@example.com", "name": "Day shift", "rights": rights });
+        api.post("/v1/users", &user).await?;
+        let callers = Callers::start(mesh, "iad1")?;
+        callers.agent.add_tone(FIRST, TonePhone::new(CUSTOMER_HZ));
+        callers.agent.add_tone(EXPERT, TonePhone::new(EXPERT_HZ));
+        ask_for_callback(mesh, &callers.agent, FIRST)?;
+
+        let start = async || BrowserOptions::new(Engine::Chromium).start(mesh.dir()).await;
+        let (first_browser, second_browser) = tokio::try_join!(start(), start())?;
+        let link = desk.run("link day@example.com").await?;
+        let agent = open(&first_browser, &format!("{}&no-password", link.trim())).await?;
+        let supervisor = open(&second_browser, &desk.link().await?).await?;
+        go(&supervisor, "/live").await?;
+        await_calls(&callers.agent, &[]).await?;
+        let second = callers.dial(SECOND, HOTLINE);
+        has_loaded(&agent, "Waiting in your queues.*0147.*0148").await?;
+
+        click(&agent, "Start taking calls").await?;
+        shows(&agent, "Call-back to .*0147.*Asked for a call-back").await?;
+        inspect(&agent, "desk-callback").await?;
+        agent.click(".button.answer").await?;
+        hear(&agent, "speaker", CUSTOMER_HZ).await?;
+        callers.agent.hang_up(second);
+        supervise(&supervisor, &agent).await?;
+        consult_and_hand_over(&agent).await?;
+        await_calls(&callers.agent, &[FIRST, EXPERT]).await?;
+        callers.agent.hang_up_all();
+        dial_out(&agent, &callers.agent).await?;
+
+        go(&supervisor, "/privacy/audit").await?;
+        has_loaded(&supervisor, "call.monitor_end.*call.barge.*call.whisper.*call.listen").await?;
+        go(&supervisor, "/reports").await?;
+        has_loaded(&supervisor, "2 outbound.*Call-backs: 1").await?;
+        inspect(&supervisor, "desk-reports-outbound").await
+    });
+}
+
+/// Waits until the phones have been called at just these numbers.
+async fn await_calls(phones: &Agent, numbers: &[&str]) -> Result<()> {
+    eventually(&format!("the calls are those of {numbers:?}"), TIMEOUT, async || {
+        let called = phones.live().into_iter().filter(|call| call.side == Side::Callee);
+        let called = Vec::from_iter(called.map(|call| call.to));
+        Ok((phones.open() == 0 && called == numbers).then_some(()))
+    })
+    .await
+}
+
+/// `element` is the id of the page's audio element.
+async fn hear(page: &Page, element: &str, hz: u16) -> Result<()> {
+    let record = RECORD.replace("speaker", element).replace("144000", "48000");
+    eventually(&format!("the page plays {hz} Hz"), TIMEOUT, async || {
+        let sound: Vec<i16> = page.eval(&record).await.unwrap_or_default();
+        let frames = sound.chunks_exact(FRAME).filter(|it| has_tone(it.iter().copied(), hz));
+        Ok((frames.count() >= 25).then_some(()))
+    })
+    .await
+}
+
+async fn supervise(supervisor: &Page, agent: &Page) -> Result<()> {
+    click(supervisor, "Listen").await?;
+    hear(supervisor, "monitor", CUSTOMER_HZ).await?;
+    click(supervisor, "Whisper").await?;
+    shows(agent, "you is whispering").await?;
+    inspect(supervisor, "desk-monitor").await?;
+    inspect(agent, "desk-whisper").await?;
+    click(supervisor, "Barge").await?;
+    shows(agent, "you has joined the call").await?;
+    click(supervisor, "Off").await?;
+    agent.wait_for("!document.body.innerText.includes('has joined')").await
+}
+
+async fn consult_and_hand_over(agent: &Page) -> Result<()> {
+    click(agent, "Consult").await?;
+    submit(agent, "consult", &[("number", EXPERT)]).await?;
+    hear(agent, "speaker", EXPERT_HZ).await?;
+    inspect(agent, "desk-consulting").await?;
+    click(agent, "All three").await?;
+    hear(agent, "speaker", CUSTOMER_HZ).await?;
+    click(agent, "Complete transfer").await?;
+    click(agent, "Done").await
+}
+
+async fn dial_out(agent: &Page, phones: &Agent) -> Result<()> {
+    await_calls(phones, &[]).await?;
+    agent.click("[aria-label='Call a number']").await?;
+    submit(agent, "dial", &[("number", FIRST)]).await?;
+    hear(agent, "speaker", CUSTOMER_HZ).await?;
+    assert_eq!(phones.live()[0].from, HOTLINE);
+    shows(agent, "Call to .*0147").await?;
+    inspect(agent, "desk-outbound").await?;
+    click(agent, "End call").await?;
+    click(agent, "Done").await
+}
