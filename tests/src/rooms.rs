@@ -148,7 +148,6 @@ impl Team {
         Ok(Self { agent, colleague, supervisor, expert, stage, _browsers: [chromium, firefox] })
     }
 
-    /// The greeting must not be taken for the agent's tone, so it is quieter than that.
     pub fn add_customer(&mut self) -> Result<Party> {
         self.stage.add_party("fra1", TonePhone::new(CALLER_HZ).with_greeting(GREETING_HZ))
     }

@@ -369,12 +369,12 @@ impl Shell {
         }
     }
 
-    pub(super) fn start_tone(&mut self, number: u64, now: Instant) {
+    pub(super) fn start_tone(&mut self, number: u64) {
         let Some(call) = self.calls.get_mut(&number) else { return };
         let phone = self.tones.get(call.own_number());
         if let Some((phone, media)) = phone.zip(call.media.as_mut()) {
-            phone.hearing().answers.push(now);
             media.talker.set_tape(phone.tape());
+            phone.hearing().answers.push(media.talker.due());
             media.listener.tones = Some(phone.clone());
         }
     }

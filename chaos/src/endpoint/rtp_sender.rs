@@ -86,9 +86,11 @@ impl RtpSender {
         self.stride = stride.max(1);
     }
 
+    /// Like a phone with a microphone, it sends each frame when that has been spoken.
     pub(super) fn set_tape(&mut self, tape: Arc<[Bytes]>) {
         self.tape = tape;
         self.frame = 0;
+        self.due += PTIME;
     }
 
     pub(super) const fn due(&self) -> Instant {

@@ -274,7 +274,7 @@ impl Shell {
             call.media = media;
         }
         self.start_packet_log(number);
-        self.start_tone(number, now);
+        self.start_tone(number);
         self.endpoint.respond(tx, response, now);
     }
 
@@ -375,7 +375,7 @@ impl Shell {
                     call.media = media;
                 }
                 self.start_packet_log(number);
-                self.start_tone(number, now);
+                self.start_tone(number);
             }
             Err(why) => {
                 self.hang_up(number, now);

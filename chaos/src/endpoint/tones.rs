@@ -33,7 +33,7 @@ pub struct TonePhone {
 
 #[derive(Debug, Default)]
 pub struct Hearing {
-    /// When each call was answered, and began to send.
+    /// When each call sent its first packet, 20 ms after the answer.
     pub answers: Vec<Instant>,
     frames: Vec<(Instant, Bytes)>,
 }

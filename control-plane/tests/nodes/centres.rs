@@ -94,6 +94,39 @@ async fn a_centre_is_checked_stored_printed_and_deleted() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_doctor_finds_what_keeps_a_menu_from_its_queue_and_its_callbacks() {
+    let cluster = with_tenants().await;
+    let menu = "languages = ['en']\nsteps.start = { queue = 'suport', wait = 'wait' }\n\
+                steps.wait = { say.en = 'Press 1.', keys.1 = 'back' }\n\
+                steps.back = { say.en = 'Bye.', callback = 'https://desk.example/back' }";
+    write(&cluster, "m.toml", menu);
+    let script = "menus put line m.toml --tenant acme\nmenus put theirs m.toml --tenant rival";
+    play(&cluster, "anna", script);
+    for (settings, destinations, expected) in [
+        ("", "+49", Some("centre_no_outbound")),
+        ("app = 'theirs'", "+49", Some("centre_no_outbound")),
+        ("app = 'line'", "", Some("centre_no_outbound")),
+        ("app = 'line'\nrecord_outbound = true", "+49", Some("centre_no_recording")),
+        ("app = 'line'", "+49", None),
+    ] {
+        write(&cluster, "c.toml", &format!("{settings}\n{CENTRE}"));
+        let flag = if destinations.is_empty() { "" } else { " --destinations " };
+        let script =
+            format!("tenants put acme{flag}{destinations}\ncentres put c.toml --tenant acme");
+        play(&cluster, "anna", &script);
+        eventually(settings, async || {
+            let found = findings(&cluster);
+            let has = |code: &str| found.contains(&code.into());
+            let about_calls =
+                ["centre_no_outbound", "centre_no_recording"].into_iter().find(|it| has(it));
+            (has("menu_not_in_centre") && about_calls == expected).then_some(())
+        })
+        .await;
+    }
+    cluster.stop().await;
+}
+
 fn findings(cluster: &Cluster) -> Vec<Value> {
     let (_, out, error) = meshctl(cluster, "anna", "--output json doctor centre/acme");
     let report: Value = serde_json::from_str(&out).expect(&error);

@@ -104,8 +104,8 @@ fn check_step(menu: &Menu, step: &MenuStep) -> Check {
     }
     if !step.callback.is_empty() {
         web_address("callback", &step.callback)?;
-        if step.name == START || !step.queue.is_empty() {
-            return Err(format!("a step with callback cannot have queue, or be {START}"));
+        if step.name == START || !step.queue.is_empty() || !step.dial.is_empty() {
+            return Err(format!("a step with callback cannot have queue or dial, or be {START}"));
         }
     }
     step.dial.iter().try_for_each(|target| check_target(target))?;

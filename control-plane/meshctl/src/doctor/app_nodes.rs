@@ -1,11 +1,14 @@
 //! Collects the facts about apps and application nodes.
 
 use anyhow::Result;
+use futures_util::future::join_all;
 use mesh_host::diagnosis::facts::AppNodeFacts;
 use proto::control::apps_client::AppsClient;
 use proto::control::list_pops_response::Entry;
 use proto::control::pop_question::About;
-use proto::control::{App, FactsQuestion, ListRequest, Menu, MenuStep, ReadConsistency};
+use proto::control::{
+    App, FactsQuestion, GetAppRequest, ListRequest, Menu, MenuStep, ReadConsistency,
+};
 use serde::Serialize;
 
 use crate::connect::{LIST_BYTES_MAX, Mesh};
@@ -24,6 +27,17 @@ pub(super) struct AppNode {
     pub(super) is_too_old: bool,
     /// `None` if it is lost, or too old to report any.
     pub(super) facts: Option<AppNodeFacts>,
+}
+
+/// Each takes a request of its own.
+const MENUS_MAX: usize = 100;
+
+/// Returns `None` if it cannot be read.
+pub(super) async fn fetch_app(name: &str, mesh: &Mesh) -> Option<App> {
+    let consistency = ReadConsistency::Local.into();
+    let request = GetAppRequest { app_id: name.to_owned(), consistency, ..<_>::default() };
+    let get = async |channel, request| AppsClient::new(channel).get(request).await;
+    mesh.call(request, get).await.ok()?.app
 }
 
 /// A step of a menu that names a queue or a calendar.
@@ -99,6 +113,7 @@ pub(super) async fn fetch_apps(mesh: &Mesh) -> Result<(Vec<String>, Vec<MenuRefe
         ListRequest { consistency: ReadConsistency::Local.into(), ..ListRequest::default() };
     let mut names = Vec::new();
     let mut references = Vec::new();
+    let mut read = 0;
     loop {
         let list = async |channel, request| {
             AppsClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).list(request).await
@@ -107,7 +122,11 @@ pub(super) async fn fetch_apps(mesh: &Mesh) -> Result<(Vec<String>, Vec<MenuRefe
             Err(why) if why.is::<Refusal>() => return Ok((names, references)),
             page => page?,
         };
-        references.extend(page.apps.iter().flat_map(menu_references));
+        // The list leaves out the steps.
+        let menus = page.apps.iter().filter(|app| app.menu.is_some()).take(MENUS_MAX - read);
+        let menus = join_all(menus.map(|app| fetch_app(&app.app_id, mesh))).await;
+        read += menus.len();
+        references.extend(menus.iter().flatten().flat_map(menu_references));
         names.extend(page.apps.into_iter().map(|app| app.app_id));
         if page.next_page_token.is_empty() {
             return Ok((names, references));

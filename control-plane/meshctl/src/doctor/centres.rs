@@ -17,13 +17,17 @@ use crate::{survey, tenants};
 
 const LOCAL: Read = Read { local: true, min_revision: None, max_staleness: None };
 
-#[derive(Clone, Serialize)]
+#[derive(Default, Clone, Serialize)]
 pub(super) struct CentreFacts {
     /// Bundles have only its tenant, because a URL in it may hold a secret.
     #[serde(serialize_with = "tenant_of")]
     pub(super) centre: Centre,
     pub(super) lacks_grant: bool,
     pub(super) lacks_destinations: bool,
+    /// The app of outbound calls belongs to another tenant.
+    pub(super) has_foreign_app: bool,
+    /// They are to be recorded, but that app has no domain.
+    pub(super) lacks_domain: bool,
 }
 
 fn tenant_of<S: Serializer>(centre: &Centre, serializer: S) -> Result<S::Ok, S::Error> {
@@ -57,7 +61,13 @@ pub(super) async fn fetch(mesh: &Mesh) -> Result<Option<Vec<CentreFacts>>> {
 async fn with_grant(centre: Centre, mesh: &Mesh) -> CentreFacts {
     let tenant = tenants::get(centre.tenant.clone(), LOCAL, mesh).await.ok().flatten();
     let grants = tenant.map(|tenant| tenant.grants.unwrap_or_default());
+    let app = match centre.app.as_str() {
+        "" => None,
+        name => app_nodes::fetch_app(name, mesh).await,
+    };
     CentreFacts {
+        has_foreign_app: app.as_ref().is_some_and(|app| app.tenant != centre.tenant),
+        lacks_domain: centre.record_outbound && app.is_some_and(|app| app.domain_id.is_empty()),
         lacks_grant: grants.as_ref().is_some_and(|it| !it.trunk_ids.contains(&centre.trunk)),
         lacks_destinations: grants.is_some_and(|it| it.destinations.is_empty()),
         centre,
@@ -70,7 +80,11 @@ pub(crate) async fn warnings(centre: Centre, mesh: &Mesh) -> Vec<Warning> {
     let Ok(mesh) = mesh.at(&addresses) else { return Vec::new() };
     let mesh = &mesh.with_max_timeout(FACTS_TIMEOUT);
     let facts = with_grant(centre, mesh).await;
-    let mut found = vec![("trunk", rules::centres::missing_grant(&facts))];
+    let mut found = vec![
+        ("trunk", rules::centres::missing_grant(&facts)),
+        ("app", rules::centres::no_outbound(&facts, &[])),
+        ("record_outbound", rules::centres::no_recording(&facts)),
+    ];
     if let Ok(members) = survey::members(mesh).await {
         let question = || FactsQuestion { seconds: 1, call_id: String::new() };
         let queries =

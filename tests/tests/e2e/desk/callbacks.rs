@@ -21,6 +21,7 @@ use crate::run;
 const CALLERS: usize = 1_000;
 const AGENTS: usize = 10;
 const RING: Duration = Duration::from_millis(300);
+const MARGIN: Duration = Duration::from_millis(100);
 /// An attempt that began so long before a kill was still under way.
 const ATTEMPT: Duration = Duration::from_secs(3);
 
@@ -139,13 +140,18 @@ fn check_order(reports: &[Report], kills: &[Instant]) {
     let mut calls: BTreeMap<&str, Vec<&Report>> = BTreeMap::new();
     reports.iter().for_each(|call| calls.entry(&call.to).or_default().push(call));
     let was_hit = |at: Instant| kills.iter().any(|kill| (at - *kill).max(*kill - at) < ATTEMPT);
+    // An answer takes a moment to reach the node, and an INVITE to leave the POP.
+    let rang_at_kill = |call: &Report| {
+        let until = call.answered.unwrap_or(call.ended);
+        kills.iter().any(|kill| (until.before(RING + MARGIN)..until + MARGIN).contains(kill))
+    };
     let first_rings =
         Vec::from_iter(calls.values().map(|calls| calls[0].answered.unwrap_or(calls[0].ended)));
     let (mut twice, mut late) = (0, 0);
     assert_eq!(calls.len(), CALLERS);
     for (place, (number, calls)) in calls.iter().enumerate() {
         assert!(calls.iter().any(|call| call.answered.is_some()), "{number} was not reached");
-        assert!(calls.len() == 1 || was_hit(first_rings[place]), "{number} rang twice");
+        assert!(calls.len() == 1 || rang_at_kill(calls[0]), "{number} rang twice");
         twice += calls.len() - 1;
         // Calls that begin together are answered in any order.
         let passed_at = first_rings.iter().skip(place + 2 * AGENTS).min();

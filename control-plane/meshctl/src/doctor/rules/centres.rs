@@ -22,7 +22,11 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
         let centre = &one.centre;
         let nodes = &facts.app_nodes;
         let setup = [missing_node(centre, nodes), missing_grant(one), wrong_trunk(centre, facts)];
-        let own = setup.into_iter().flatten().chain(no_outbound(one, facts));
+        let own = setup
+            .into_iter()
+            .flatten()
+            .chain(no_outbound(one, &facts.menu_references))
+            .chain(no_recording(one));
         let own = own.chain(routers(centre, nodes));
         found.extend(own.map(|finding| finding.of_centre(&centre.tenant)));
     }
@@ -110,15 +114,15 @@ fn wrong_trunk(centre: &Centre, facts: &Facts) -> Option<Finding> {
     })
 }
 
-fn no_outbound(one: &CentreFacts, facts: &Facts) -> Option<Finding> {
+pub(in crate::doctor) fn no_outbound(
+    one: &CentreFacts,
+    menus: &[MenuReference],
+) -> Option<Finding> {
     let Centre { tenant, app, .. } = &one.centre;
-    let mut menus = facts.menu_references.iter();
-    let menu = menus.find(|menu| menu.tenant == *tenant && menu.offers_callback);
-    // The list is empty if it could not be read.
-    let is_deleted = !app.is_empty() && !facts.apps.is_empty() && !facts.apps.contains(app);
-    let name_app = "Set app in the centre to one of the tenant's apps or menus.".to_owned();
+    let menu = menus.iter().find(|menu| menu.tenant == *tenant && menu.offers_callback);
+    let name_app = "Set app in the centre to one of the tenant's own apps or menus.".to_owned();
     let (fix, evidence) = match menu {
-        _ if is_deleted => (name_app, format!("the app {app} does not exist")),
+        _ if one.has_foreign_app => (name_app, format!("{app} belongs to another tenant")),
         Some(menu) if app.is_empty() => (name_app, format!("{} offers call-backs", menu.app)),
         Some(menu) if one.lacks_destinations => (
             format!("Allow its numbers: meshctl tenants set {tenant} --destinations PREFIX,…"),
@@ -129,6 +133,16 @@ fn no_outbound(one: &CentreFacts, facts: &Facts) -> Option<Finding> {
     let sentence =
         "The centre cannot call customers, so call-backs and outbound calls are refused.";
     Some(Finding::new("centre_no_outbound", sentence, &fix).because(evidence))
+}
+
+pub(in crate::doctor) fn no_recording(one: &CentreFacts) -> Option<Finding> {
+    one.lacks_domain.then(|| {
+        let sentence =
+            "The centre's app has no recording domain, so outbound calls are not recorded.";
+        let fix = "Store the app or menu with --domain, or remove record_outbound.";
+        Finding::new("centre_no_recording", sentence, fix)
+            .because(format!("app: {}", one.centre.app))
+    })
 }
 
 fn routers(centre: &Centre, nodes: &[AppNode]) -> Vec<Finding> {
@@ -250,11 +264,7 @@ mod tests {
         };
         let report = json!({ "serves_socket": true, "routers": { "acme": router } });
         Facts {
-            centres: Some(vec![CentreFacts {
-                centre,
-                lacks_grant: false,
-                lacks_destinations: false,
-            }]),
+            centres: Some(vec![CentreFacts { centre, ..CentreFacts::default() }]),
             app_nodes: vec![node("fra1", "eu", report), node("sin1", "ap", json!({}))],
             trunks: [("web".into(), Vec::new())].into(),
             browser_trunks: ["web".into()].into(),
@@ -322,31 +332,6 @@ mod tests {
         let of_app = |app| Finding::default().of_app(app);
         let findings = [of_trunk("web"), of_app("hotline"), of_trunk("telco"), of_app("theirs")];
         assert_eq!(findings.map(|one| concerns(&one, centre, &facts)), [true, true, false, false]);
-    }
-
-    #[test]
-    fn calling_customers_needs_an_app_and_destinations() {
-        for (app, offers_callback, lacks_destinations, fix) in [
-            ("", false, true, None),
-            ("line", true, false, None),
-            ("gone", false, false, Some("Set app")),
-            ("", true, false, Some("Set app")),
-            ("line", true, true, Some("tenants set acme --destinations")),
-        ] {
-            let mut facts = Facts { apps: vec!["line".into()], ..mesh(&json!({})) };
-            let one = &mut facts.centres.as_mut().unwrap()[0];
-            (one.centre.app, one.lacks_destinations) = (app.into(), lacks_destinations);
-            facts.menu_references = vec![MenuReference {
-                tenant: "acme".into(),
-                is_queue: true,
-                name: "support".into(),
-                offers_callback,
-                ..<_>::default()
-            }];
-            let found = judge(&facts).pop();
-            assert_eq!(found.is_some(), fix.is_some(), "{app}");
-            assert!(found.zip(fix).is_none_or(|(one, fix)| one.fix.contains(fix)));
-        }
     }
 
     #[test]

@@ -207,4 +207,6 @@ pub(crate) struct Recording {
     pub(crate) url: String,
     #[prost(bool, tag = "8")]
     pub(crate) stopped: bool,
+    #[prost(string, tag = "68")]
+    pub(crate) conference_sid: String,
 }

@@ -105,14 +105,14 @@ impl Node {
     fn place_guest(&mut self, key: u64, order: GuestCall, now: Instant) -> Result<(), Fault> {
         if self.is_full() {
             self.shared.count_refusal("overload");
-            return Err(Reason::Overloaded.because("a guest was not called: this node is full"));
+            return Err(Reason::Overloaded.because("a phone was not rung: this node is full"));
         }
         let Some(parent) = self.halves.get_mut(&key) else { return Ok(()) };
         let view = &self.shared.view;
         let own = parent.own_number().to_owned();
         let tenant = &parent.record.tenant;
         let target = rights::check_target(view, tenant, &order.target, &own).map_err(|why| {
-            Reason::Forbidden.because(format_args!("a guest was not called: {why}"))
+            Reason::Forbidden.because(format_args!("a phone was not rung: {why}"))
         })?;
         let saved = SavedCall {
             from: if view.may_show(tenant, &own) { own } else { String::new() },

@@ -52,7 +52,7 @@ pub(super) fn check_target(
                 Ok(ConnectTarget { to: to.as_str().to_owned(), ..ConnectTarget::default() })
             }
             to => Err(format!(
-                "this tenant may not call {to}; see meshctl tenants put --destinations"
+                "this tenant may not call {to}; see meshctl tenants set --destinations"
             )),
         },
         Target::Client { user, headers } => {
@@ -61,7 +61,7 @@ pub(super) fn check_target(
             check_target(view, tenant, &target, own)
         }
         Target::Sip { trunk, .. } if !view.may_use_trunk(tenant, trunk) => Err(format!(
-            "this tenant may not use the trunk {trunk}; see meshctl tenants put --trunks"
+            "this tenant may not use the trunk {trunk}; see meshctl tenants set --trunks"
         )),
         Target::Sip { user, trunk, headers } => {
             let mut address = SipAddress { headers: headers.clone(), ..SipAddress::default() };

@@ -95,8 +95,11 @@ impl Program {
     pub(super) fn follow_conference(&mut self, state: ConferenceState, is_recorder: bool) {
         let Some(verb) = self.conference() else { return };
         let mut recording = verb.recording.clone().filter(|_| is_recorder && state.has_started);
-        if let Some(recording) = recording.as_mut().filter(|_| verb.is_muted) {
-            recording.tracks = Tracks::Outbound.into();
+        if let Some(recording) = &mut recording {
+            recording.conference_sid.clone_from(&state.sid);
+            if verb.is_muted {
+                recording.tracks = Tracks::Outbound.into();
+            }
         }
         if verb.recording.is_some() && !is_recorder {
             self.stop_recording_of_verb();

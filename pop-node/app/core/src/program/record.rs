@@ -235,6 +235,9 @@ impl Program {
         let key = format!("recording-{}-{status}", recording.number);
         let params =
             [name(recording), [("RecordingStatus", status), ("RecordingDuration", &seconds)]];
-        self.notify(recording.callback.as_ref(), &key, params.as_flattened());
+        let mut params = params.concat();
+        let conference = Some(recording.conference_sid.as_str()).filter(|sid| !sid.is_empty());
+        params.extend(conference.map(|sid| ("ConferenceSid", sid)));
+        self.notify(recording.callback.as_ref(), &key, &params);
     }
 }

@@ -43,8 +43,11 @@ impl Router {
                 && item.ticket.call.as_ref().is_some_and(|call| call.to == dial.call.to);
             return is_repeated.then_some(()).ok_or(Error::Conflict("finish your call first"));
         }
-        if agent.status == Status::Offline || agent.capacity(VOICE) == 0 {
-            return Err(Error::Target("is offline, or has no capacity for calls in the token"));
+        if agent.status == Status::Offline {
+            return Err(Error::Target("is offline: set the status available or away first"));
+        }
+        if agent.capacity(VOICE) == 0 {
+            return Err(Error::Target("has no capacity for voice in the token"));
         }
         if self.tickets.is_full(VOICE) {
             return Err(Error::Limit("calls"));

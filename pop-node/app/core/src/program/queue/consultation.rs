@@ -128,10 +128,10 @@ impl Program {
                 self.fail_consultation_offer(OfferFailure::Void, PartyState::Busy)
             }
             (Order::End, CallState::Active { .. }) => self.end_consultation(PartyState::Ended),
-            (Order::Recover { phone }, CallState::Active { agent }) => {
-                if self.find_guest(|it| it.role == Role::Consulted && it.is_answered).is_some() {
-                    self.ring_consulted(find_phone(agent, phone.as_deref(), &id), TRANSFER_RING_S);
-                }
+            (Order::Recover { phone }, CallState::Active { agent })
+                if self.find_guest(|it| it.role == Role::Consulted && it.is_answered).is_some() =>
+            {
+                self.ring_consulted(find_phone(agent, phone.as_deref(), &id), TRANSFER_RING_S);
             }
             _ => {}
         }
