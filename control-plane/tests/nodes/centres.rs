@@ -104,9 +104,9 @@ async fn the_doctor_finds_what_keeps_a_menu_from_its_queue_and_its_callbacks() {
     let script = "menus put line m.toml --tenant acme\nmenus put theirs m.toml --tenant rival";
     play(&cluster, "anna", script);
     for (settings, destinations, expected) in [
+        ("app = 'line'", "", Some("centre_no_outbound")),
         ("", "+49", Some("centre_no_outbound")),
         ("app = 'theirs'", "+49", Some("centre_no_outbound")),
-        ("app = 'line'", "", Some("centre_no_outbound")),
         ("app = 'line'\nrecord_outbound = true", "+49", Some("centre_no_recording")),
         ("app = 'line'", "+49", None),
     ] {

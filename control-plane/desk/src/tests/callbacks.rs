@@ -2,14 +2,15 @@
 
 use serde_json::json;
 
-use super::site::{MONDAY, PHONE, Reply, Site, call_id, event};
+use super::site::{MONDAY, PHONE, Reply, Site, call, call_id, event};
 use crate::callbacks::{check, finish};
-use crate::rfc3339;
+use crate::{HOUR, rfc3339};
 
 on_both!(
     a_second_request_keeps_the_place_and_three_misses_end_it,
     a_bad_request_stores_nothing_and_erasure_removes_a_good_one,
     a_repeated_event_of_a_supervisor_makes_one_audit_row,
+    only_inbound_tickets_count_for_the_service_level,
 );
 
 async fn request(site: &Site, ticket: &str, from: &str, task: &str) -> Reply {
@@ -56,4 +57,20 @@ async fn a_repeated_event_of_a_supervisor_makes_one_audit_row(site: Site) {
     let mut rows = site.rows("audit").await;
     rows.retain(|row| row["action"] == "call.whisper");
     assert!(rows.len() == 1 && rows[0]["actor"] == "u1" && rows[0]["subject"] == call_id(1));
+}
+
+async fn only_inbound_tickets_count_for_the_service_level(site: Site) {
+    let tickets = [
+        json!({ "target_s": 20 }),
+        json!({ "result": "callback", "agent": null }),
+        json!({ "kind": "callback" }),
+        json!({ "kind": "callback", "result": "abandoned", "agent": null }),
+        json!({ "kind": "consultation" }),
+    ];
+    for (number, ticket) in (1..).zip(&tickets) {
+        site.receive(&call(number, PHONE, MONDAY, ticket)).await;
+    }
+    let report = site.api.get(&format!("/v1/report?from={MONDAY}&to={}", MONDAY + HOUR)).await;
+    let names = ["offered", "answered", "abandoned", "callbacks", "outbound", "service_level"];
+    assert_eq!(json!(names.map(|name| &report["total"][name])), json!([2, 1, 0, 1, 1, 1.0]));
 }

@@ -43,7 +43,7 @@ async fn the_figures_are_those_of_the_definitions(site: Site) {
     let expected = json!({
         "offered": 5, "answered": 2, "abandoned": 2, "short_abandoned": 1, "service_level": 0.25,
         "abandon_rate": 0.25, "answer_time_s": 30.0, "handle_time_s": 85.0, "occupancy": 0.25,
-        "surveys": 2, "csat": 0.5, "repeat_contacts": 1,
+        "surveys": 2, "csat": 0.5, "repeat_contacts": 1, "callbacks": 0, "outbound": 0,
     });
     for (group, rows) in
         [("quarter", 1), ("hour", 1), ("day", 1), ("queue", 1), ("agent", 3), ("disposition", 2)]
