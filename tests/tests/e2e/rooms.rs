@@ -110,7 +110,8 @@ async fn transfer_warmly(team: &mut Team) -> Result<()> {
 }
 
 async fn dial_out(team: &mut Team) -> Result<()> {
-    let refused = team.agent.call("dial", json!(["+12025550147"])).await.unwrap_err();
+    let refused =
+        team.agent.call("dial", json!(["+12025550147"])).await.err().context("it rang")?;
     assert!(format!("{refused:#}").contains("--destinations"), "{refused:#}");
     let (customer, greeting_frames) = team.dial_out().await?;
     assert!(greeting_frames >= GREETING_FRAMES, "{greeting_frames} frames of the first 100 ms");

@@ -154,12 +154,9 @@ fn check_order(reports: &[Report], kills: &[Instant]) {
         assert!(calls.len() == 1 || rang_at_kill(calls[0]), "{number} rang twice");
         twice += calls.len() - 1;
         // Calls that begin together are answered in any order.
-        let passed_at = first_rings.iter().skip(place + 2 * AGENTS).min();
-        if let Some(passed_at) = passed_at.filter(|at| **at < first_rings[place]) {
-            assert!(
-                was_hit(*passed_at) || was_hit(first_rings[place.saturating_sub(1)]),
-                "{number} lost its place"
-            );
+        if first_rings.iter().skip(place + 2 * AGENTS).any(|at| *at < first_rings[place]) {
+            let neighbours = &first_rings[place.saturating_sub(AGENTS)..place];
+            assert!(neighbours.iter().any(|at| was_hit(*at)), "{number} lost its place");
             late += 1;
         }
     }
