@@ -167,7 +167,7 @@ impl World {
         });
         let is_late = self.has_lost_pop(ended.before(CDR_TOLERANCE), ended);
         let tolerance = if is_late { CDR_TOLERANCE } else { UNGUARDED };
-        (covered + tolerance < talked || is_alone && covered > talked + CDR_TOLERANCE)
+        (covered + tolerance < talked || is_alone && covered > talked + UNGUARDED)
             .then(|| format!("lasted {talked:?}, and its CDRs cover {covered:?}"))
     }
 }
