@@ -15,6 +15,7 @@ const CONSOLE = "control-plane/console";
 const DESK = "control-plane/desk/web";
 const MAX_CONSOLE_GZIP_BYTES = 110_000;
 const MAX_DESK_GZIP_BYTES = 220_000;
+const MAX_WIDGET_GZIP_BYTES = 15_000;
 const BROWSER = /** @type {const} */ ({
   bundle: true,
   format: "esm",
@@ -45,6 +46,8 @@ function bundle(source, entry) {
   const { outputFiles, metafile } = buildSync({
     ...BROWSER,
     entryPoints: [`${source}/${entry}`],
+    // A classic script of another website must leave no global names.
+    format: entry.endsWith("widget.ts") ? "iife" : "esm",
     alias: entry.startsWith("example/") ? { voxmesh: "./voxmesh.js" } : {},
     external: ["./voxmesh.js"],
     minify: true,
@@ -89,11 +92,20 @@ function distribution() {
     [`${DESK}/dist/desk.css`]: bundle(DESK, "src/desk.css"),
     [`${DESK}/dist/index.html`]: page(DESK, "src/index.html"),
   };
+  const widgetFiles = {
+    [`${DESK}/dist/widget.js`]: bundle(DESK, "widget/widget.ts"),
+    [`${DESK}/dist/chat.js`]: bundle(DESK, "widget/chat.tsx"),
+    [`${DESK}/dist/chat.css`]: bundle(DESK, "widget/chat.css"),
+    [`${DESK}/dist/chat.html`]: page(DESK, "widget/chat.html"),
+  };
+  checkSize("chat widget", widgetFiles, MAX_WIDGET_GZIP_BYTES);
   checkSize("console", consoleFiles, MAX_CONSOLE_GZIP_BYTES);
   checkSize("workspace", deskFiles, MAX_DESK_GZIP_BYTES);
   return Object.entries({
     ...consoleFiles,
     ...deskFiles,
+    ...widgetFiles,
+    [`${DESK}/dist/preview.html`]: page(DESK, "widget/preview.html"),
     [`${PHONE}/dist/voxmesh.js`]: bundle(PHONE, "src/voxmesh.ts"),
     [`${PHONE}/dist/example.js`]: bundle(PHONE, "example/main.ts"),
     [`${PHONE}/dist/example.css`]: bundle(PHONE, "example/example.css"),

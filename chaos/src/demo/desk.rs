@@ -1,11 +1,12 @@
-//! The demo's workspace: a queue, and sample customers for its first callers.
+//! The demo's workspace: a queue, sample customers for its first callers, and two chats.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use serde_json::Value;
 
 use super::{Sandbox, plan};
 use crate::lab::browsers::Tenant;
 use crate::lab::desk::Desk;
-use crate::lab::{Mesh, Site};
+use crate::lab::{Mesh, Site, admin};
 use crate::peers::check_installed;
 
 const TENANT: &str = "acme";
@@ -13,6 +14,7 @@ const STEP: &str = "[steps.start]\nqueue = 'support'\n";
 /// The look-up runs during the greeting.
 const GREETING: &str = "say.en = 'Welcome.'\n";
 const CONTACTS: &str = include_str!("contacts.csv");
+const ARTICLES: &str = include_str!("articles.json");
 
 /// Returns the POPs in the order in which an agent's page tries them.
 pub(super) fn agent_pops(mesh: &Mesh) -> Vec<&Site> {
@@ -25,10 +27,30 @@ pub(super) async fn start(mesh: &Mesh) -> Result<(Desk, Tenant)> {
     let mut desk = Desk::init(mesh, TENANT, &agent_pops(mesh), mesh.apps()).await?;
     let greeting = check_installed("espeak-ng", "espeak-ng").map_or("", |()| GREETING);
     desk.edit("menu.toml", |text| text.split("[steps").take(1).chain([STEP, greeting]).collect())?;
+    // A caller is always waiting, so chats must be offered during calls.
+    desk.edit("centre.toml", |text| format!("blocks = {{ voice = [], chat = [] }}\n{text}"))?;
     desk.connect(mesh, plan::QUEUE_NUMBER).await?;
     std::fs::write(desk.dir.join("contacts.csv"), CONTACTS)?;
     desk.run("import contacts.csv").await?;
     desk.serve().await?;
+    add_chats(&desk).await?;
     let tenant = Tenant::open(TENANT, desk.dir.join("signing.key"))?;
     Ok((desk, tenant))
+}
+
+async fn add_chats(desk: &Desk) -> Result<()> {
+    desk.put("channel web", "chat", "", |text| text).await?;
+    desk.put("channel assistant", "chat", "", |text| text.replace("bot = false", "bot = true"))
+        .await?;
+    desk.put("flow repair", "repair", "", |text| text).await?;
+    let token = desk.run("token demo --scopes supervise --days 1").await?;
+    let headers =
+        format!("Authorization: Bearer {}\r\nContent-Type: application/json\r\n", token.trim());
+    for (name, article) in serde_json::from_str::<Vec<(String, Value)>>(ARTICLES)? {
+        let line = format!("PUT /v1/articles/{name}");
+        let (status, answer) =
+            admin::request(desk.address, &line, &headers, &article.to_string()).await?;
+        ensure!(status == 200, "{line}: {answer}");
+    }
+    Ok(())
 }

@@ -175,7 +175,12 @@ async fn run_sandbox(options: &Options, screen: &mut Screen) -> Result<()> {
         .line("Voxmesh demo: starting three regions (eu, us, ap) as processes on this machine.\n");
     let mut sandbox = Sandbox::start(topology).await?;
     let workspace = next::take_a_call(&sandbox.desk.link().await?, &sandbox.link()?);
-    let hints = [workspace, next::call_in(&sandbox.mesh).join("\n"), next::log_in_again(&sandbox)];
+    let hints = [
+        workspace,
+        next::chat(&sandbox.desk.url()),
+        next::call_in(&sandbox.mesh).join("\n"),
+        next::log_in_again(&sandbox),
+    ];
     let mut input = input_lines(options.stay);
     let reader = async |console: &mut Console| {
         screen.line(&next::open_the_console(&console.link().await?, options.calls));

@@ -23,6 +23,8 @@ pub struct Desk {
     pub dir: PathBuf,
     /// What `desk init` has printed.
     pub instructions: String,
+    /// Like `NAME=value`, for the server and all commands.
+    pub environment: Vec<String>,
     program: PathBuf,
 }
 
@@ -31,7 +33,14 @@ impl Desk {
         let program = bin_dir.join("desk");
         check_executable(&program)?;
         std::fs::create_dir_all(&dir)?;
-        Ok(Self { process: None, address, dir, instructions: String::new(), program })
+        Ok(Self {
+            process: None,
+            address,
+            dir,
+            instructions: String::new(),
+            environment: Vec::new(),
+            program,
+        })
     }
 
     /// Runs `desk init` for a deployment at the address of the first of `nodes`. Agents try `pops` in order.
@@ -62,6 +71,7 @@ impl Desk {
     /// Runs a command, whose words are separated by spaces, and returns what it prints.
     pub async fn run(&self, line: &str) -> Result<String> {
         let mut command = Command::new(&self.program);
+        command.envs(self.environment.iter().filter_map(|pair| pair.split_once('=')));
         command.args(["--config", "desk.toml"]).args(line.split(' '));
         run(command.current_dir(&self.dir), &format!("desk {line}")).await
     }
@@ -70,6 +80,23 @@ impl Desk {
     pub fn edit(&self, name: &str, change: impl FnOnce(String) -> String) -> Result<()> {
         let path = self.dir.join(name);
         Ok(std::fs::write(&path, change(std::fs::read_to_string(&path)?))?)
+    }
+
+    /// Stores a preset under a name such as `channel web`, after a change. The secret may be empty.
+    pub async fn put(
+        &self,
+        name: &str,
+        preset: &str,
+        secret: &str,
+        change: impl FnOnce(String) -> String,
+    ) -> Result<()> {
+        std::fs::write(
+            self.dir.join("document.toml"),
+            change(self.run(&format!("preset {preset}")).await?),
+        )?;
+        std::fs::write(self.dir.join("document.secret"), secret)?;
+        let option = if secret.is_empty() { "" } else { " --secret-file document.secret" };
+        self.run(&format!("put {name} document.toml{option}")).await.map(drop)
     }
 
     /// Runs the printed commands of `meshctl`. The number must be in the inventory.
@@ -91,9 +118,11 @@ impl Desk {
     /// Starts the server, and waits until it answers.
     pub async fn serve(&mut self) -> Result<()> {
         self.process = None;
-        let arguments = ["--config", "desk.toml", "serve"].map(Into::into).into();
-        let program = self.program.to_string_lossy();
-        let process = self.process.insert(start_in(&self.dir, "desk", &program, arguments)?);
+        let mut arguments = self.environment.clone();
+        arguments.extend(
+            [&self.program.to_string_lossy(), "--config", "desk.toml", "serve"].map(Into::into),
+        );
+        let process = self.process.insert(start_in(&self.dir, "desk", "env", arguments)?);
         eventually("desk answers", START_TIMEOUT, async || {
             process.check()?;
             Ok(admin::get(self.address, "/healthz").await.ok().map(drop))

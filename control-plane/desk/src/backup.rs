@@ -18,7 +18,8 @@ use crate::{Desk, audit, privacy, recordings};
 
 const FORMAT: u32 = 1;
 const BATCH: usize = 1_000;
-const FOLDERS: [&str; 2] = [privacy::ERASURES, recordings::FOLDER];
+const FOLDERS: [&str; 3] =
+    [privacy::ERASURES, recordings::FOLDER, crate::conversations::attachments::FOLDER];
 const LINE: Limit =
     Limit { file_mib: 2_048, line_mib: 2_048, fix: "check that it is a backup of desk" };
 /// What starting desk leaves in a database.

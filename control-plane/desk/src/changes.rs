@@ -14,7 +14,9 @@ use crate::http::{Api, Context, Download, Empty, NoParams};
 use crate::store::args;
 use crate::{Desk, new_id, telemetry};
 
-const BACKLOG_MAX: usize = 1_024;
+const BACKLOG_MAX: usize = 4_096;
+/// What changes within this time after a write to a page goes into one further write.
+const BATCH_INTERVAL: Duration = Duration::from_millis(100);
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// A page then connects again, which checks its session.
 const STREAM_LIFETIME: Duration = Duration::from_secs(300);
@@ -22,7 +24,7 @@ const CHANNEL: &str = "desk_changes";
 /// A notification of PostgreSQL has at most 8,000 bytes.
 const IDS_PER_NOTIFICATION: usize = 150;
 
-/// Carries the ids of contacts and calls.
+/// Carries the ids of contacts, calls, conversations and cases.
 pub(crate) struct Changes {
     for_pages: Sender<String>,
     for_instances: Sender<String>,
@@ -35,6 +37,10 @@ impl Default for Changes {
 }
 
 impl Changes {
+    pub(crate) fn subscribe(&self) -> broadcast::Receiver<String> {
+        self.for_pages.subscribe()
+    }
+
     /// Call it after the commit.
     pub(crate) fn announce(&self, id: &str) {
         // An error means that nobody listens.
@@ -47,28 +53,33 @@ pub(crate) fn routes(api: &mut Api) {
     api.route(
         "GET /v1/changes",
         Scope::Contacts,
-        "Follow the ids of changed contacts and calls, as server-sent events",
+        "Follow the ids of changed contacts, calls, conversations and cases, as server-sent events",
         follow,
     );
 }
 
 async fn follow(cx: Context, _: NoParams, _: Empty) -> Result<Download> {
     let end = tokio::time::Instant::now() + STREAM_LIFETIME;
-    let events = stream::unfold(cx.changes.for_pages.subscribe(), move |mut changes| async move {
+    let start = (cx.changes.subscribe(), tokio::time::Instant::now());
+    let events = stream::unfold(start, move |(mut changes, next_at)| async move {
+        tokio::time::sleep_until(next_at).await;
         let text = match tokio::time::timeout(KEEP_ALIVE, changes.recv()).await {
             _ if tokio::time::Instant::now() > end => return None,
-            Ok(Ok(id)) => format!("data: {id}\n\n"),
+            Ok(Ok(id)) => {
+                let more = std::iter::from_fn(|| changes.try_recv().ok());
+                more.fold(format!("data: {id}\n\n"), |text, id| text + "data: " + &id + "\n\n")
+            }
             Ok(Err(_)) => {
                 telemetry::count_drop("changes");
                 return None;
             }
             Err(_) => ":\n\n".to_owned(),
         };
-        Some((text, changes))
+        Some((text, (changes, tokio::time::Instant::now() + BATCH_INTERVAL)))
     });
     let events = stream::iter(["retry: 1000\n\n".to_owned()]).chain(events);
     let body = Body::from_stream(events.map(Ok::<_, std::convert::Infallible>));
-    Ok(Download { content_type: "text/event-stream", file_name: None, body })
+    Ok(Download::new("text/event-stream", body))
 }
 
 /// Exchanges changes with the other instances on one PostgreSQL.

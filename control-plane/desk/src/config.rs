@@ -20,7 +20,7 @@ pub(crate) struct Config {
     /// Serves `/metrics`.
     pub(crate) admin: Option<SocketAddr>,
     #[serde(default)]
-    behind_proxy: bool,
+    pub(crate) behind_proxy: bool,
     pub(crate) tls: Option<mesh_web::tls::Tls>,
     /// One SQLite file, or the PostgreSQL servers of which one is writable.
     #[serde(default)]
@@ -36,6 +36,8 @@ pub(crate) struct Config {
     #[serde(default)]
     pub(crate) residency: Residency,
     pub(crate) oidc: Option<Oidc>,
+    #[serde(default)]
+    pub(crate) engines: crate::engines::Engines,
 }
 
 #[derive(Deserialize)]
@@ -68,7 +70,7 @@ pub(crate) struct Recordings {
 pub(crate) struct Residency {
     /// Empty: data may go anywhere.
     regions: Vec<String>,
-    /// Connectors and webhooks that may be elsewhere.
+    /// Connectors, webhooks, channels and engines that may be elsewhere.
     transfers: Vec<String>,
 }
 
@@ -99,6 +101,7 @@ impl Config {
     pub(crate) fn parse(text: &str, dir: &Path) -> Result<Self> {
         let mut config: Self = parse_toml(text)?;
         config.check()?;
+        config.engines.check(&config.residency)?;
         config.resolve_paths(dir);
         config.reach.extend(["0.0.0.0/0".into(), "::/0".into()]);
         Ok(config)
@@ -172,9 +175,11 @@ impl Config {
         let files =
             [&mut self.master_key, &mut mesh.signing_key, &mut mesh.secret_file].into_iter();
         let optional = [&mut self.minors_key, &mut mesh.api_token_file, &mut mesh.turn_secret_file];
+        let engines = [&mut self.engines.embeddings, &mut self.engines.translation];
         let files = files
             .chain(optional.into_iter().flatten())
             .chain(self.tls.iter_mut().flat_map(|tls| [&mut tls.cert, &mut tls.key]))
+            .chain(engines.into_iter().flatten().flat_map(|engine| &mut engine.key_file))
             .chain(self.oidc.iter_mut().flat_map(|oidc| &mut oidc.client_secret_file))
             .chain(self.recordings.iter_mut().flat_map(|recordings| &mut recordings.keys));
         files.for_each(|file| *file = dir.join(&file));
@@ -182,7 +187,7 @@ impl Config {
 }
 
 impl Residency {
-    /// Refuses a connector or webhook outside the domain.
+    /// Refuses a system outside the domain.
     pub(crate) fn check(&self, name: &str, region: &str) -> Result<()> {
         let has = |all: &[String], one: &str| all.iter().any(|other| other == one);
         if self.regions.is_empty() || has(&self.regions, region) || has(&self.transfers, name) {
@@ -217,6 +222,16 @@ pub(crate) fn parse_toml<T: serde::de::DeserializeOwned>(text: &str) -> Result<T
         let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
         let line = before.matches('\n').count() + 1;
         crate::error::invalid("", format!("line {line}: {}", error.message().trim()))
+    })
+}
+
+/// The error names the key.
+pub(crate) fn parse_table<T: serde::de::DeserializeOwned>(table: toml::Table) -> Result<T> {
+    serde_path_to_error::deserialize(table).map_err(|error| {
+        match error.path().to_string().as_str() {
+            "." => crate::error::invalid("", error.inner().message()),
+            key => crate::error::invalid(key, format!("is not valid: {}", error.inner().message())),
+        }
     })
 }
 

@@ -1,29 +1,41 @@
-//! What administrators write in TOML: connectors, webhooks and the workspace's settings.
+//! What administrators write in TOML: channels, flows, connectors, webhooks and settings.
 
 use anyhow::{Result, ensure};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::access::Scope;
+use crate::bot::BotSettings;
+use crate::cases::types::CaseTypes;
+use crate::channels::email::mailbox;
 use crate::error::{check_name, check_version, conflict, invalid, not_found};
 use crate::http::{Api, Context, Done, Empty, List, NoParams};
+use crate::jobs::{self, Job};
+use crate::settings::{Section as _, Settings};
 use crate::store::{Db, args};
-use crate::{Desk, connectors, settings, webhooks};
+use crate::{Desk, channels, connectors, flows, knowledge, settings, webhooks};
 
 const TEXT_BYTES_MAX: usize = 64 << 10;
-const PER_KIND_MAX: usize = 16;
 
-#[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum DocumentKind {
+    Channel,
+    Flow,
     Connector,
     Webhook,
     Settings,
 }
 
 impl DocumentKind {
-    const fn label(self) -> &'static str {
+    const fn count_max(self) -> usize {
+        if matches!(self, Self::Channel | Self::Flow) { 100 } else { 16 }
+    }
+
+    pub(crate) const fn label(self) -> &'static str {
         match self {
+            Self::Channel => "channel",
+            Self::Flow => "flow",
             Self::Connector => "connector",
             Self::Webhook => "webhook",
             Self::Settings => "settings",
@@ -55,7 +67,13 @@ impl Document {
     }
 
     pub(crate) async fn find(db: &mut Db, kind: DocumentKind, name: &str) -> Result<Option<Self>> {
-        Ok(Self::all(db, kind).await?.into_iter().find(|document| document.name == name))
+        let id = format!("{}/{name}", kind.label());
+        db.one(&format!("SELECT {COLUMNS} FROM document WHERE id = $1"), args![id]).await
+    }
+
+    /// Differs whenever the document does.
+    pub(crate) fn fingerprint(&self) -> String {
+        format!("{} {:?} {}", self.name, self.secret, self.text)
     }
 
     pub(crate) fn secret(&self, desk: &Desk) -> Result<String> {
@@ -75,45 +93,53 @@ struct Name {
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct DocumentInput {
+pub(crate) struct DocumentInput {
     /// TOML.
-    text: String,
-    /// A connector's token or password, or a webhook's signing secret. Null keeps the stored one.
-    secret: Option<String>,
+    pub(crate) text: String,
+    /// A token, password or signing secret, as the preset explains. Null keeps the stored one.
+    pub(crate) secret: Option<String>,
     /// If given, the stored document must have this version. 0 stands for none.
-    version: Option<i64>,
+    pub(crate) version: Option<i64>,
 }
 
 #[derive(Serialize, JsonSchema)]
-struct Preset {
-    kind: DocumentKind,
-    name: &'static str,
-    text: &'static str,
+pub(crate) struct Preset {
+    pub(crate) kind: DocumentKind,
+    pub(crate) name: &'static str,
+    pub(crate) text: &'static str,
 }
 
-pub(crate) const PRESETS: [(DocumentKind, &str, &str); 6] = [
-    (DocumentKind::Connector, "salesforce", include_str!("../presets/salesforce.toml")),
-    (DocumentKind::Connector, "shopify", include_str!("../presets/shopify.toml")),
-    (DocumentKind::Connector, "tryton", include_str!("../presets/tryton.toml")),
-    (DocumentKind::Connector, "custom", include_str!("../presets/custom.toml")),
-    (DocumentKind::Webhook, "webhook", include_str!("../presets/webhook.toml")),
-    (DocumentKind::Settings, settings::NAME, settings::DEFAULT),
-];
+pub(crate) fn presets() -> Vec<Preset> {
+    use DocumentKind::{Channel, Connector, Flow, Settings as SettingsKind, Webhook};
+    macro_rules! files {
+        ($kind:ident, $folder:literal: $($name:literal),*) => {
+            [$(Preset { kind: $kind, name: $name, text: include_str!(concat!("../presets/", $folder, $name, ".toml")) }),*]
+        };
+    }
+    let channels =
+        channels::KINDS.iter().map(|&(name, text, _)| Preset { kind: Channel, name, text });
+    let settings = [
+        (Settings::NAME, Settings::DEFAULT),
+        (BotSettings::NAME, BotSettings::DEFAULT),
+        (CaseTypes::NAME, CaseTypes::DEFAULT),
+    ];
+    channels
+        .chain(files!(Flow, "flows/": "pre-sales", "order-tracking", "membership", "damaged-goods", "repair", "overdue"))
+        .chain(files!(Connector, "": "salesforce", "shopify", "tryton", "store", "custom"))
+        .chain(files!(Webhook, "": "webhook"))
+        .chain(settings.map(|(name, text)| Preset { kind: SettingsKind, name, text }))
+        .collect()
+}
 
 pub(crate) fn routes(api: &mut Api) {
-    api.route("GET /v1/presets", Scope::Admin, "List documents to start from", presets);
-    api.route(
-        "GET /v1/documents",
-        Scope::Admin,
-        "List connectors, webhooks and settings, without secrets",
-        list,
-    );
+    api.route("GET /v1/presets", Scope::Admin, "List documents to start from", list_presets);
+    api.route("GET /v1/documents", Scope::Admin, "List all documents, without secrets", list);
     api.route("PUT /v1/documents/{kind}/{name}", Scope::Admin, "Create or replace a document", put);
     api.route("DELETE /v1/documents/{kind}/{name}", Scope::Admin, "Delete a document", delete);
 }
 
-async fn presets(_: Context, _: NoParams, _: Empty) -> Result<List<Preset>> {
-    Ok(Vec::from(PRESETS.map(|(kind, name, text)| Preset { kind, name, text })).into())
+async fn list_presets(_: Context, _: NoParams, _: Empty) -> Result<List<Preset>> {
+    Ok(presets().into())
 }
 
 async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<Document>> {
@@ -127,43 +153,61 @@ async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<Document>> {
 }
 
 async fn put(cx: Context, Name { kind, name }: Name, input: DocumentInput) -> Result<Done> {
-    check_name("name", &name)?;
-    ensure!(input.text.len() <= TEXT_BYTES_MAX, invalid("text", "is longer than 64 KiB"));
     let mut db = cx.store.write().await?;
-    db.lock("documents").await?;
-    let all = Document::all(&mut db, kind).await?;
-    let stored = all.iter().find(|document| document.name == name);
-    check_version(input.version, stored.map_or(0, |stored| stored.version))?;
-    ensure!(
-        stored.is_some() || all.len() < PER_KIND_MAX,
-        conflict("LIMIT", format!("there are {PER_KIND_MAX} of this kind"), "delete one")
-    );
-    let secret = match &input.secret {
-        Some(secret) => secret.trim().to_owned(),
-        None => stored.map_or(Ok(String::new()), |stored| stored.secret(&cx))?,
-    };
-    crate::error::check_line("secret", &secret, 4_096)?;
-    match kind {
-        DocumentKind::Connector => {
-            let kept = stored.filter(|stored| input.secret.is_none() && stored.has_secret);
-            connectors::check(
-                &cx,
-                &name,
-                &input.text,
-                &secret,
-                kept.map(|stored| stored.text.as_str()),
-            )?;
-        }
-        DocumentKind::Webhook => webhooks::check(&cx, &name, &input.text, &secret)?,
-        DocumentKind::Settings => settings::check(&name, &input.text)?,
-    }
-    let id = format!("{}/{name}", kind.label());
-    let secret = (!secret.is_empty()).then(|| cx.keys.master.seal(&id, &secret)).transpose()?;
-    let sql = "INSERT INTO document (id, kind, name, text, secret, version) VALUES ($1, $2, $3, $4, $5, 1) \
-               ON CONFLICT (id) DO UPDATE SET text = $4, secret = $5, version = document.version + 1";
-    db.run(sql, args![&id, kind.label(), name, input.text, &secret]).await?;
+    let id = store(&cx, &mut db, kind, &name, input).await?;
     cx.cards.clear();
     cx.commit(db, "document.put", &id).await
+}
+
+/// Checks and stores a document, and returns its id.
+pub(crate) async fn store(
+    desk: &Desk,
+    db: &mut Db,
+    kind: DocumentKind,
+    name: &str,
+    input: DocumentInput,
+) -> Result<String> {
+    let DocumentInput { text, secret: new_secret, version } = input;
+    check_name("name", name)?;
+    ensure!(text.len() <= TEXT_BYTES_MAX, invalid("text", "is longer than 64 KiB"));
+    db.lock("documents").await?;
+    let all = Document::all(db, kind).await?;
+    let stored = all.iter().find(|document| document.name == name);
+    check_version(version, stored.map_or(0, |stored| stored.version))?;
+    ensure!(
+        stored.is_some() || all.len() < kind.count_max(),
+        conflict("LIMIT", format!("there are {} of this kind", kind.count_max()), "delete one")
+    );
+    let secret = match &new_secret {
+        Some(secret) => secret.trim().to_owned(),
+        None => stored.map_or(Ok(String::new()), |stored| stored.secret(desk))?,
+    };
+    crate::error::check_line("secret", &secret, 4_096)?;
+    let kept = stored
+        .filter(|stored| new_secret.is_none() && stored.has_secret)
+        .map(|stored| stored.text.as_str());
+    match kind {
+        DocumentKind::Channel => {
+            channels::check(desk, name, &text, &secret, kept)?;
+            if stored.is_none() {
+                mailbox::create_cursor(db, name).await?;
+            }
+            jobs::add(desk, db, &Job::Register { channel: name.to_owned() }, None).await?;
+        }
+        DocumentKind::Flow => {
+            flows::check(db, &text).await?;
+            knowledge::index::invalidate(desk, db).await?;
+        }
+        DocumentKind::Connector => connectors::check(desk, name, &text, &secret, kept)?,
+        DocumentKind::Webhook => webhooks::check(desk, name, &text, &secret)?,
+        DocumentKind::Settings => settings::check(name, &text)?,
+    }
+    let id = format!("{}/{name}", kind.label());
+    let secret = (!secret.is_empty()).then(|| desk.keys.master.seal(&id, &secret)).transpose()?;
+    let sql = "INSERT INTO document (id, kind, name, text, secret, version) VALUES ($1, $2, $3, $4, $5, 1) \
+        ON CONFLICT (id) DO UPDATE SET text = $4, secret = $5, version = document.version + 1";
+    db.run(sql, args![&id, kind.label(), name, text, &secret]).await?;
+    Ok(id)
 }
 
 async fn delete(cx: Context, Name { kind, name }: Name, _: Empty) -> Result<Done> {
@@ -173,5 +217,10 @@ async fn delete(cx: Context, Name { kind, name }: Name, _: Empty) -> Result<Done
         db.run("DELETE FROM document WHERE id = $1", args![&id]).await? > 0,
         not_found("document")
     );
+    match kind {
+        DocumentKind::Channel => mailbox::delete_cursor(&mut db, &name).await?,
+        DocumentKind::Flow => knowledge::index::invalidate(&cx, &mut db).await?,
+        _ => {}
+    }
     cx.commit(db, "document.delete", &id).await
 }

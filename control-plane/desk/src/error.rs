@@ -91,6 +91,11 @@ pub(crate) fn read_email(field: &str, text: &str) -> Result<String> {
     }
 }
 
+pub(crate) fn read_language(field: &str, text: &str) -> Result<String> {
+    crate::language::read_tag(text)
+        .ok_or_else(|| invalid(field, "must be a code such as de or es-MX"))
+}
+
 pub(crate) fn to_problem(error: Error) -> Problem {
     let error = match error.downcast::<Refusal>() {
         Ok(Refusal(problem)) => return problem,

@@ -13,10 +13,16 @@ use serde::Serialize;
 
 use crate::access::users::User;
 use crate::access::{Role, Scope};
+use crate::channels::Channel;
+use crate::channels::check::find_problem;
 use crate::documents::{Document, DocumentKind};
+use crate::engines::translation::translate;
 use crate::http::{Api, Context, Empty, List, NoParams};
 use crate::store::args;
-use crate::{Desk, connectors, jobs, mesh, new_id, recordings, rfc3339};
+use crate::{
+    Desk, cases, connectors, conversations, flows, jobs, knowledge, mesh, new_id, recordings,
+    rfc3339,
+};
 
 const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 
@@ -97,6 +103,7 @@ pub(crate) async fn findings(desk: &Desk) -> Vec<Finding> {
         ),
     ];
     checks.extend(check_mesh(desk));
+    checks.extend(check_inbox(desk).await);
     if let Some(oidc) = &desk.config.oidc {
         checks.push(check("single sign-on", Failure, "check [oidc] in desk.toml", async {
             let url = oidc
@@ -122,6 +129,52 @@ pub(crate) async fn findings(desk: &Desk) -> Vec<Finding> {
         }));
     }
     join_all(checks).await
+}
+
+async fn check_inbox(desk: &Desk) -> Vec<BoxFuture<'_, Finding>> {
+    use Level::Warning;
+    let mut checks = vec![
+        check(
+            "conversations",
+            Warning,
+            "staff the queue with agents who have capacity for the channel, or create it",
+            conversations::routing::check(desk),
+        ),
+        check(
+            "cases",
+            Warning,
+            "correct calendar in Settings, Cases",
+            cases::types::copy_calendars(desk),
+        ),
+        check("flows", Warning, "correct it in Settings, Flows", flows::check_all(desk)),
+        check(
+            "knowledge",
+            Warning,
+            "check [engines.embeddings] in desk.toml; until then, search compares words",
+            knowledge::index::check(desk),
+        ),
+    ];
+    if desk.config.engines.translation.is_some() {
+        let fix = "check [engines.translation] in desk.toml; ignore this if it has no Spanish";
+        checks.push(check(
+            "translation",
+            Warning,
+            fix,
+            translate(desk, "It answers.", Some("en"), "es"),
+        ));
+    }
+    let channels = async { Channel::all(desk, &mut desk.store.read().await?).await };
+    for channel in channels.await.unwrap_or_default() {
+        let fix = "run desk channel check; a private address must be in reach of desk.toml";
+        let subject = format!("channel {}", channel.name);
+        checks.push(check(
+            &subject,
+            Warning,
+            fix,
+            async move { find_problem(desk, &channel).await },
+        ));
+    }
+    checks
 }
 
 fn check_mesh(desk: &Desk) -> Vec<BoxFuture<'_, Finding>> {

@@ -13,19 +13,26 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::access::Scope;
+use crate::conversations::{attachments, outbound};
 use crate::error::not_found;
 use crate::http::{Api, Context, Done, Empty, Id, List, NoParams};
 use crate::store::{Db, args};
-use crate::{Desk, HOUR, MINUTE, SECOND, connectors, new_id, now, privacy, recordings, webhooks};
+use crate::{
+    Desk, HOUR, MINUTE, SECOND, bot, channels, connectors, flows, knowledge, new_id, now, privacy,
+    recordings, webhooks,
+};
 
-/// The kind of job that each worker leaves to the others, so that a slow receiver delays no erasure.
-pub(crate) const WORKERS: [&str; 4] = ["", "", "", "webhook"];
+/// The conditions on the jobs that workers take. A slow receiver delays no erasure, and neither delays a reply.
+pub(crate) const ANY: &str = "1 = 1";
+pub(crate) const INTERACTIVE: &str = "kind IN ('send', 'answer', 'flow_step')";
+pub(crate) const WORKERS: [(&str, usize); 3] =
+    [(ANY, 3), ("kind <> 'webhook'", 1), (INTERACTIVE, 8)];
 const RUN_TIMEOUT: Duration = Duration::from_secs(9 * 60);
 /// A running job renews its lease, so that one whose process was killed is soon claimed again.
 const LEASE: i64 = MINUTE;
 const RENEW_INTERVAL: Duration = Duration::from_secs(15);
-/// With pauses that double up to an hour, these take about a day.
-const ATTEMPTS_MAX: i64 = 35;
+/// With pauses that double up to an hour, these take about a day. Interactive jobs take an hour.
+const ATTEMPTS_MAX: i64 = 37;
 /// Beyond this, no webhooks are added.
 const PENDING_MAX: i64 = 100_000;
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,6 +46,13 @@ pub(crate) enum Job {
     DeleteRecording { id: String },
     ResealRecording { id: String },
     Retention,
+    Send { message: String, since: i64 },
+    Receipt { channel: String, receipt: channels::Receipt },
+    Fetch { message: String, index: usize },
+    Answer { message: String },
+    FlowStep { run: String, turn: i64 },
+    Register { channel: String },
+    Embed,
 }
 
 impl Job {
@@ -50,6 +64,13 @@ impl Job {
             Self::DeleteRecording { .. } => "delete_recording",
             Self::ResealRecording { .. } => "reseal_recording",
             Self::Retention => "retention",
+            Self::Send { .. } => "send",
+            Self::Receipt { .. } => "receipt",
+            Self::Fetch { .. } => "fetch_attachment",
+            Self::Answer { .. } => "answer",
+            Self::FlowStep { .. } => "flow_step",
+            Self::Register { .. } => "register_channel",
+            Self::Embed => "embed",
         }
     }
 
@@ -61,6 +82,17 @@ impl Job {
             Self::DeleteRecording { id } => recordings::delete(desk, &id).await,
             Self::ResealRecording { id } => recordings::reseal(desk, &id).await,
             Self::Retention => privacy::apply_retention(desk, now()).await,
+            Self::Send { message, since } => {
+                Box::pin(outbound::deliver(desk, &message, since)).await
+            }
+            Self::Receipt { channel, receipt } => {
+                outbound::apply_receipt(desk, &channel, &receipt).await.map(drop)
+            }
+            Self::Fetch { message, index } => attachments::fetch(desk, &message, index).await,
+            Self::Answer { message } => Box::pin(bot::answer(desk, &message)).await,
+            Self::FlowStep { run, turn } => Box::pin(flows::run_step(desk, &run, turn)).await,
+            Self::Register { channel } => channels::register(desk, &channel).await,
+            Self::Embed => knowledge::index::embed(desk).await,
         }
     }
 }
@@ -75,23 +107,58 @@ impl std::fmt::Display for Permanent {
     }
 }
 
+/// The context of an error after which nothing has happened. The next attempt waits at least so long.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Retry(pub(crate) i64);
+
+impl std::fmt::Display for Retry {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("not sent")
+    }
+}
+
+impl Retry {
+    pub(crate) fn unless_decided(error: anyhow::Error) -> anyhow::Error {
+        if error.is::<Permanent>() || error.is::<Self>() { error } else { error.context(Self(0)) }
+    }
+}
+
 #[derive(Default)]
 pub(crate) struct Queue {
     pub(crate) wake: Notify,
+    pub(crate) wake_interactive: Notify,
     pending: AtomicI64,
 }
 
 impl Queue {
+    fn wake_of(&self, kinds: &str) -> &Notify {
+        if kinds == INTERACTIVE { &self.wake_interactive } else { &self.wake }
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.pending.load(Ordering::Relaxed) >= PENDING_MAX
     }
 }
 
 pub(crate) async fn add(desk: &Desk, db: &mut Db, job: &Job, lane: Option<&str>) -> Result<String> {
+    add_at(desk, db, job, lane, now()).await
+}
+
+pub(crate) async fn add_at(
+    desk: &Desk,
+    db: &mut Db,
+    job: &Job,
+    lane: Option<&str>,
+    run_at: i64,
+) -> Result<String> {
+    match INTERACTIVE.contains(&format!("'{}'", job.kind())) {
+        true => db.effects.wakes_interactive = true,
+        false => db.effects.wakes_workers = true,
+    }
     let id = new_id();
     let payload = desk.keys.master.seal(&format!("job {id}"), job)?;
     let sql = "INSERT INTO job (id, kind, lane, payload, run_at) VALUES ($1, $2, $3, $4, $5)";
-    db.run(sql, args![&id, job.kind(), lane, payload, now()]).await?;
+    db.run(sql, args![&id, job.kind(), lane, payload, run_at]).await?;
     Ok(id)
 }
 
@@ -111,21 +178,23 @@ pub(crate) struct Claim {
     attempt: i64,
 }
 
-/// Claims a job that is not of the kind `skipped`.
-pub(crate) async fn claim(desk: &Desk, now: i64, skipped: &str) -> Result<Option<Claim>> {
-    const DUE: &str = "SELECT id FROM job AS j WHERE run_at <= $1 AND kind <> $2 AND NOT EXISTS \
-        (SELECT 1 FROM job AS older WHERE older.lane = j.lane AND older.id < j.id AND older.run_at IS NOT NULL) \
-        ORDER BY run_at LIMIT 1";
-    if desk.store.read().await?.one::<String>(DUE, args![now, skipped]).await?.is_none() {
+/// Claims a job that meets one of the conditions of [`WORKERS`].
+pub(crate) async fn claim(desk: &Desk, now: i64, kinds: &str) -> Result<Option<Claim>> {
+    let due = format!(
+        "SELECT id FROM job AS j WHERE run_at <= $1 AND {kinds} AND NOT EXISTS \
+         (SELECT 1 FROM job AS older WHERE older.lane = j.lane AND older.id < j.id AND older.run_at IS NOT NULL) \
+         ORDER BY run_at LIMIT 1"
+    );
+    if desk.store.read().await?.one::<String>(&due, args![now]).await?.is_none() {
         return Ok(None);
     }
     let sql = format!(
-        "WITH due AS MATERIALIZED ({DUE} FOR UPDATE SKIP LOCKED) \
-         UPDATE job SET run_at = $3, attempt = attempt + 1, error = NULL WHERE id IN (SELECT id FROM due) \
+        "WITH due AS MATERIALIZED ({due} FOR UPDATE SKIP LOCKED) \
+         UPDATE job SET run_at = $2, attempt = attempt + 1, error = NULL WHERE id IN (SELECT id FROM due) \
          RETURNING id, kind, payload, attempt"
     );
     let mut db = desk.store.write().await?;
-    let claim = db.one(&sql, args![now, skipped, now + LEASE]).await?;
+    let claim = db.one(&sql, args![now, now + LEASE]).await?;
     db.commit().await?;
     Ok(claim)
 }
@@ -139,7 +208,11 @@ pub(crate) async fn finish(desk: &Desk, claim: &Claim, outcome: &Result<()>) -> 
             db.run("DELETE FROM job WHERE id = $1 AND attempt = $2", args![id, *attempt]).await?
         }
         Err(error) => {
-            let pause = (SECOND << attempt.clamp(&0, &12)).min(HOUR);
+            // A customer waits for these.
+            let longest =
+                if INTERACTIVE.contains(&format!("'{}'", claim.kind)) { 2 * MINUTE } else { HOUR };
+            let asked = error.downcast_ref().map_or(0, |Retry(pause)| *pause);
+            let pause = (SECOND << attempt.clamp(&0, &12)).min(longest).max(asked);
             let run_at =
                 (*attempt < ATTEMPTS_MAX && !error.is::<Permanent>()).then(|| now() + pause);
             let sql = "UPDATE job SET run_at = $3, error = $4 WHERE id = $1 AND attempt = $2";
@@ -162,8 +235,10 @@ async fn hold_lease(desk: &Desk, claim: &Claim) -> Result<()> {
 }
 
 /// Runs one job that is due, and returns whether there was one.
-pub(crate) async fn run_next(desk: &Desk, now: i64, skipped: &str) -> Result<bool> {
-    let Some(claim) = claim(desk, now, skipped).await? else { return Ok(false) };
+pub(crate) async fn run_next(desk: &Desk, now: i64, kinds: &str) -> Result<bool> {
+    let Some(claim) = claim(desk, now, kinds).await? else { return Ok(false) };
+    // One transaction may have added several.
+    desk.jobs.wake_of(kinds).notify_one();
     let run = async {
         let job: Job = desk.keys.master.open(&format!("job {}", claim.id), &claim.payload)?;
         let outcome = tokio::time::timeout(RUN_TIMEOUT, Box::pin(job.run(desk, &claim.id))).await;
@@ -186,11 +261,25 @@ pub(crate) async fn run_next(desk: &Desk, now: i64, skipped: &str) -> Result<boo
     Ok(true)
 }
 
-pub(crate) async fn work(desk: Arc<Desk>, skipped: &'static str) {
+/// Ends the leases of the process before this one, which on SQLite is the only other.
+pub(crate) async fn release_leases(desk: &Desk) -> Result<()> {
+    if desk.store.postgres_url().is_some() {
+        return Ok(());
+    }
+    let mut db = desk.store.write().await?;
+    db.run(
+        "UPDATE job SET run_at = $1 WHERE attempt > 0 AND error IS NULL AND run_at > $1",
+        args![now()],
+    )
+    .await?;
+    db.commit().await
+}
+
+pub(crate) async fn work(desk: Arc<Desk>, kinds: &'static str) {
     loop {
         // The maintenance task reports a database that is down.
-        if !run_next(&desk, now(), skipped).await.unwrap_or(false) {
-            let _ = tokio::time::timeout(POLL_INTERVAL, desk.jobs.wake.notified()).await;
+        if !run_next(&desk, now(), kinds).await.unwrap_or(false) {
+            let _ = tokio::time::timeout(POLL_INTERVAL, desk.jobs.wake_of(kinds).notified()).await;
         }
     }
 }
@@ -231,7 +320,7 @@ pub(crate) fn routes(api: &mut Api) {
     api.route(
         "DELETE /v1/jobs/{id}",
         Scope::Admin,
-        "Discard a failed webhook or connector action",
+        "Discard a failed webhook, connector action or registration",
         discard,
     );
 }
@@ -249,7 +338,7 @@ async fn retry(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
 }
 
 async fn discard(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
-    let sql = "DELETE FROM job WHERE id = $1 AND error IS NOT NULL AND kind IN ('webhook', 'connector_action')";
+    let sql = "DELETE FROM job WHERE id = $1 AND error IS NOT NULL AND kind IN ('webhook', 'connector_action', 'register_channel')";
     let mut db = cx.store.write().await?;
     anyhow::ensure!(db.run(sql, args![&id]).await? > 0, not_found("failed webhook or action"));
     cx.commit(db, "job.discard", &id).await

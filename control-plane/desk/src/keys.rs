@@ -20,7 +20,7 @@ use crate::store::{Store, args};
 /// The length of [`Keys::hash`], which has 128 bits.
 pub(crate) const HASH_CHARS: usize = 22;
 
-#[derive(Clone)]
+#[derive(Clone, Serialize, serde::Deserialize)]
 pub(crate) struct Key([u8; 32]);
 
 pub(crate) fn random<const N: usize>() -> Result<[u8; N]> {
@@ -35,6 +35,11 @@ pub(crate) fn new_secret() -> Result<String> {
 
 pub(crate) fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// Takes the same time wherever two secrets of one length differ.
+pub(crate) fn is_equal(left: &str, right: &str) -> bool {
+    aws_lc_rs::constant_time::verify_slices_are_equal(left.as_bytes(), right.as_bytes()).is_ok()
 }
 
 impl Key {

@@ -1,25 +1,33 @@
-//! `desk`: customers, call history, reports and the agents' web app, for one tenant in one residency domain.
+//! `desk`: customers, conversations, cases, reports and the agents' web app, for one tenant in one residency domain.
 //!
 //! No call waits for it. It learns of calls from the mesh's events, and every effect on another system is a
 //! job that is committed together with its cause. Live routing stays in the mesh.
 //!
-//! Reading order: `store` and `keys`, then `contacts`, `mesh`, and `http`, which lists the other features.
+//! Reading order: `store` and `keys`, then `contacts`, `mesh`, `conversations`, and `http`, which lists the other features.
 
 mod access;
 mod audit;
 mod backup;
+mod bot;
 mod callbacks;
+mod cases;
 mod changes;
+mod channels;
 mod cli;
 mod config;
 mod connectors;
 mod contacts;
+mod conversations;
 mod documents;
+mod engines;
 mod error;
+mod flows;
 mod health;
 mod http;
 mod jobs;
 mod keys;
+mod knowledge;
+mod language;
 mod maintenance;
 mod mesh;
 mod privacy;
@@ -28,15 +36,17 @@ mod reports;
 mod settings;
 mod store;
 mod telemetry;
+mod template;
 #[cfg(test)]
 mod tests;
 mod timeline;
 mod webhooks;
+mod words;
 
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
-use mesh_storage::http::{Reach, client_within};
+use mesh_storage::http::{Reach, client, client_within};
 use mesh_storage::recordings::Store as Files;
 use object_store::client::HttpClient;
 
@@ -46,6 +56,7 @@ use self::keys::Keys;
 use self::store::Store;
 
 const OUTGOING_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(30);
+const ENGINE_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(120);
 
 /// What the requests, jobs and commands of one process share.
 struct Desk {
@@ -55,6 +66,10 @@ struct Desk {
     files: Files,
     /// For the URLs that administrators enter: it obeys `reach`.
     client: HttpClient,
+    /// For the URLs in `desk.toml`.
+    engine_client: HttpClient,
+    index: knowledge::index::Cache,
+    visitors: channels::chat::Limiter,
     changes: changes::Changes,
     jobs: jobs::Queue,
     cards: connectors::Cache,
@@ -74,6 +89,9 @@ impl Desk {
         Ok(Arc::new(Self {
             files: files.with_write_fix("let desk's user write it, or set files in desk.toml"),
             client: client_within(OUTGOING_TIMEOUT, Reach { entries: &config.reach, urls: &[] }),
+            engine_client: client(ENGINE_TIMEOUT),
+            index: knowledge::index::Cache::default(),
+            visitors: channels::chat::Limiter::default(),
             config,
             store,
             keys,
@@ -82,6 +100,17 @@ impl Desk {
             cards: connectors::Cache::default(),
             centre: mesh::client::CentreCache::default(),
         }))
+    }
+
+    /// Commits, and then wakes the workers and the pages that the transaction concerns.
+    async fn commit(&self, mut db: store::Db) -> Result<()> {
+        let store::Effects { changed, wakes_workers, wakes_interactive } =
+            std::mem::take(&mut db.effects);
+        db.commit().await?;
+        changed.iter().for_each(|id| self.changes.announce(id));
+        wakes_workers.then(|| self.jobs.wake.notify_one());
+        wakes_interactive.then(|| self.jobs.wake_interactive.notify_one());
+        Ok(())
     }
 }
 

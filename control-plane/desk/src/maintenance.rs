@@ -4,24 +4,71 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
+use futures_util::future::BoxFuture;
 
+use crate::callbacks::Callbacks;
+use crate::channels::email::mailbox;
+use crate::conversations::attachments;
+use crate::conversations::routing::Conversations;
 use crate::jobs::{self, Job};
+use crate::mesh::submission;
 use crate::store::args;
-use crate::{DAY, Desk, MINUTE, audit, now, privacy, telemetry};
+use crate::{DAY, Desk, MINUTE, audit, cases, conversations, flows, now, privacy, telemetry};
 
 const INTERVAL: Duration = Duration::from_secs(5);
+const CALENDAR_INTERVAL: Duration = Duration::from_secs(15);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 /// How long after the end of its call a ticket's own event is awaited.
 const TICKET_DELAY: i64 = 2 * MINUTE;
 
 pub(crate) fn start(desk: &Arc<Desk>) {
-    for skipped in jobs::WORKERS {
-        tokio::spawn(jobs::work(desk.clone(), skipped));
+    for kinds in
+        jobs::WORKERS.into_iter().flat_map(|(kinds, count)| std::iter::repeat_n(kinds, count))
+    {
+        tokio::spawn(jobs::work(desk.clone(), kinds));
     }
     tokio::spawn(crate::changes::share(desk.clone()));
-    tokio::spawn(crate::callbacks::submit(desk.clone()));
+    tokio::spawn(submission::run::<Callbacks>(desk.clone()));
+    tokio::spawn(submission::run::<Conversations>(desk.clone()));
+    tokio::spawn(mailbox::follow_all(desk.clone()));
+    tokio::spawn(repeat("deadlines", desk.clone(), INTERVAL, |desk| {
+        Box::pin(handle_deadlines(desk, now()))
+    }));
+    tokio::spawn(repeat("attachments", desk.clone(), SWEEP_INTERVAL, |desk| {
+        Box::pin(attachments::sweep(desk, now()))
+    }));
+    tokio::spawn(repeat("calendars", desk.clone(), CALENDAR_INTERVAL, |desk| {
+        Box::pin(async { cases::types::copy_calendars(desk).await.map(drop) })
+    }));
     tokio::spawn(follow_promotion(desk.clone()));
     tokio::spawn(run(desk.clone()));
+}
+
+/// Logs only the first of a series of failures.
+async fn repeat(
+    what: &'static str,
+    desk: Arc<Desk>,
+    interval: Duration,
+    work: fn(&Desk) -> BoxFuture<'_, Result<()>>,
+) {
+    let mut has_failed = false;
+    loop {
+        let outcome = work(&desk).await;
+        if let Err(error) = &outcome
+            && !has_failed
+        {
+            tracing::warn!(what, "periodic work has failed: {error:#}");
+        }
+        has_failed = outcome.is_err();
+        tokio::time::sleep(interval).await;
+    }
+}
+
+pub(crate) async fn handle_deadlines(desk: &Desk, now: i64) -> Result<()> {
+    let runs = Box::pin(flows::expire(desk, now)).await;
+    let cases = Box::pin(cases::report_overdue(desk, now)).await;
+    runs.and(cases).and(conversations::close_idle(desk, now).await)
 }
 
 async fn follow_promotion(desk: Arc<Desk>) {

@@ -181,9 +181,5 @@ async fn download(cx: Context, Id { id }: Id, _: Empty) -> Result<Download> {
     drop(db);
     let wav = read(&cx, &person, &id).await?.ok_or_else(|| not_found("recording"))?;
     cx.audit("recording.play", &person.root.id).await?;
-    Ok(Download {
-        content_type: "audio/wav",
-        file_name: Some(format!("{id}.wav")),
-        body: wav.into(),
-    })
+    Ok(Download::new("audio/wav", wav).named(format!("{id}.wav")))
 }

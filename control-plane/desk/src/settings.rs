@@ -1,20 +1,50 @@
-//! The document `settings/workspace`. A key that it lacks has the value in `presets/workspace.toml`.
+//! The documents of the kind `settings`, and the one named `workspace`.
 
 use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::access::Scope;
-use crate::config::parse_toml;
+use crate::bot::BotSettings;
+use crate::cases::types::CaseTypes;
+use crate::config::{parse_table, parse_toml};
 use crate::documents::{Document, DocumentKind};
 use crate::error::{check_line, check_name, invalid};
 use crate::http::{Api, Context, Empty, NoParams};
 use crate::store::Db;
 
-pub(crate) const NAME: &str = "workspace";
-pub(crate) const DEFAULT: &str = include_str!("../presets/workspace.toml");
+/// One document of settings. A top-level key that it lacks has the value in its preset.
+pub(crate) trait Section: DeserializeOwned {
+    const NAME: &str;
+    const DEFAULT: &str;
+
+    fn check(&self) -> Result<()>;
+
+    fn parse(text: &str) -> Result<Self> {
+        let mut table: toml::Table = parse_toml(Self::DEFAULT)?;
+        table.extend(parse_toml::<toml::Table>(text)?);
+        parse_table(table)
+    }
+
+    fn load(db: &mut Db) -> impl Future<Output = Result<Self>> + Send {
+        async {
+            let document = Document::find(db, DocumentKind::Settings, Self::NAME).await?;
+            Self::parse(document.as_ref().map_or("", |document| &document.text))
+        }
+    }
+}
+
+pub(crate) fn check(name: &str, text: &str) -> Result<()> {
+    match name {
+        Settings::NAME => Settings::parse(text)?.check(),
+        BotSettings::NAME => BotSettings::parse(text)?.check(),
+        CaseTypes::NAME => CaseTypes::parse(text)?.check(),
+        _ => Err(invalid("name", "must be workspace, bot or cases")),
+    }
+}
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -28,6 +58,9 @@ pub(crate) struct Settings {
     /// By language.
     pub(crate) survey: BTreeMap<String, Survey>,
     pub(crate) retention: Retention,
+    /// Whether `desk.toml` has an engine for it.
+    #[serde(skip_deserializing)]
+    can_translate: bool,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -50,23 +83,14 @@ pub(crate) struct Retention {
 pub(crate) struct Periods {
     pub(crate) recordings_days: u32,
     pub(crate) notes_days: u32,
+    /// After they were closed.
+    pub(crate) conversations_days: u32,
+    /// After they were resolved.
+    pub(crate) cases_days: u32,
     pub(crate) inactive_contacts_days: u32,
 }
 
 impl Settings {
-    fn parse(text: &str) -> Result<Self> {
-        let mut table: toml::Table = parse_toml(DEFAULT)?;
-        table.extend(parse_toml::<toml::Table>(text)?);
-        serde_path_to_error::deserialize(table).map_err(|error| {
-            invalid(&error.path().to_string(), format!("is not valid: {}", error.inner().message()))
-        })
-    }
-
-    pub(crate) async fn load(db: &mut Db) -> Result<Self> {
-        let document = Document::find(db, DocumentKind::Settings, NAME).await?;
-        Self::parse(document.as_ref().map_or("", |document| &document.text))
-    }
-
     pub(crate) fn country(&self) -> Option<&str> {
         Some(self.country.as_str()).filter(|country| !country.is_empty())
     }
@@ -79,26 +103,32 @@ pub(crate) fn check_country(field: &str, country: &str) -> Result<()> {
     is_known.then_some(()).ok_or_else(|| invalid(field, "must be a country code such as DE"))
 }
 
-pub(crate) fn check(name: &str, text: &str) -> Result<()> {
-    ensure!(name == NAME, invalid("name", format!("must be {NAME}")));
-    let settings = Settings::parse(text)?;
-    for (field, codes) in
-        [("dispositions", &settings.dispositions), ("away_reasons", &settings.away_reasons)]
-    {
-        // The limit of the centre socket.
-        let is_code =
-            |code: &String| (1..=64).contains(&code.len()) && !code.contains(char::is_control);
-        ensure!(codes.iter().all(is_code), invalid(field, "must have entries of 1 to 64 bytes"));
+impl Section for Settings {
+    const NAME: &str = "workspace";
+    const DEFAULT: &str = include_str!("../presets/workspace.toml");
+
+    fn check(&self) -> Result<()> {
+        for (field, codes) in
+            [("dispositions", &self.dispositions), ("away_reasons", &self.away_reasons)]
+        {
+            // The limit of the centre socket.
+            let is_code =
+                |code: &String| (1..=64).contains(&code.len()) && !code.contains(char::is_control);
+            ensure!(
+                codes.iter().all(is_code),
+                invalid(field, "must have entries of 1 to 64 bytes")
+            );
+        }
+        self.country().map_or(Ok(()), |country| check_country("country", country))?;
+        ensure!(self.vip_priority_s <= 86_400, invalid("vip_priority_s", "must be at most 86400"));
+        ensure!(!self.survey.is_empty(), invalid("survey", "needs at least one language"));
+        for (language, survey) in &self.survey {
+            check_name("survey", language)?;
+            check_line("survey.question", &survey.question, 500)?;
+            check_line("survey.thanks", &survey.thanks, 500)?;
+        }
+        Ok(())
     }
-    settings.country().map_or(Ok(()), |country| check_country("country", country))?;
-    ensure!(settings.vip_priority_s <= 86_400, invalid("vip_priority_s", "must be at most 86400"));
-    ensure!(!settings.survey.is_empty(), invalid("survey", "needs at least one language"));
-    for (language, survey) in &settings.survey {
-        check_name("survey", language)?;
-        check_line("survey.question", &survey.question, 500)?;
-        check_line("survey.thanks", &survey.thanks, 500)?;
-    }
-    Ok(())
 }
 
 pub(crate) fn routes(api: &mut Api) {
@@ -106,5 +136,6 @@ pub(crate) fn routes(api: &mut Api) {
 }
 
 async fn read(cx: Context, _: NoParams, _: Empty) -> Result<Settings> {
-    Settings::load(&mut cx.store.read().await?).await
+    let can_translate = cx.config.engines.translation.is_some();
+    Ok(Settings { can_translate, ..Settings::load(&mut cx.store.read().await?).await? })
 }

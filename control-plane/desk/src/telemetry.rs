@@ -27,9 +27,13 @@ pub(crate) fn start_metrics() -> Result<PrometheusHandle> {
         "Attempts to call a customer back, by result"
     );
     describe_counter!("desk_dropped_total", "Work that was dropped because a queue was full");
+    describe_counter!("desk_messages_total", "Messages on text channels, by channel and result");
+    describe_counter!("desk_bot_replies_total", "Reactions of the bot, by result");
+    describe_counter!("desk_flow_runs_total", "Runs of flows that have ended, by flow and result");
+    describe_counter!("desk_engine_requests_total", "Requests to models, by engine and result");
     describe_gauge!("desk_jobs", "Jobs that are pending, retrying or failed");
     describe_gauge!("desk_database_up", "Whether the last write to the database worked");
-    for what in ["changes", "connector", "login", "webhook"] {
+    for what in ["automatic_message", "changes", "chat", "connector", "login", "webhook"] {
         counter!("desk_dropped_total", "what" => what).increment(0);
     }
     Ok(handle)
@@ -61,6 +65,25 @@ pub(crate) fn count_connector_request(connector: &str, is_ok: bool) {
 
 pub(crate) fn count_callback(result: &str) {
     counter!("desk_callback_attempts_total", "result" => result.to_owned()).increment(1);
+}
+
+pub(crate) fn count_message(channel: &crate::channels::Channel, result: &'static str) {
+    counter!("desk_messages_total", "channel" => channel.name.clone(), "result" => result)
+        .increment(1);
+}
+
+pub(crate) fn count_bot(result: &'static str) {
+    counter!("desk_bot_replies_total", "result" => result).increment(1);
+}
+
+pub(crate) fn count_flow(flow: &str, is_ok: bool) {
+    counter!("desk_flow_runs_total", "flow" => flow.to_owned(), "result" => result(is_ok))
+        .increment(1);
+}
+
+pub(crate) fn count_engine_request(engine: &'static str, is_ok: bool) {
+    counter!("desk_engine_requests_total", "engine" => engine, "result" => result(is_ok))
+        .increment(1);
 }
 
 pub(crate) fn count_drop(what: &'static str) {

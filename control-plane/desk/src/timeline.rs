@@ -1,4 +1,4 @@
-//! A person's calls and notes.
+//! A person's calls, conversations, cases and notes.
 
 use anyhow::{Result, ensure};
 use schemars::JsonSchema;
@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::access::Scope;
+use crate::cases::{CaseSummary, summaries};
 use crate::contacts::{Contact, Person};
+use crate::conversations::view::{ConversationView, views};
 use crate::error::{invalid, not_found};
 use crate::http::{Api, Context, Done, Empty, Id, List, PAGE, read_cursor};
 use crate::store::{Db, args};
@@ -85,12 +87,16 @@ pub(crate) struct Note {
 pub(crate) enum Entry {
     Call(Call),
     Note(Note),
+    Conversation(ConversationView),
+    Case(CaseSummary),
 }
 
 impl Entry {
     fn position(&self) -> (i64, &str) {
         match self {
             Self::Call(call) => (call.started_at, &call.id),
+            Self::Conversation(conversation) => (conversation.created_at, &conversation.id),
+            Self::Case(case) => (case.created_at, &case.id),
             Self::Note(note) => (note.created_at, &note.id),
         }
     }
@@ -136,6 +142,13 @@ pub(crate) async fn page(
         "{CALLS} WHERE contact_id IN ({ids}) AND (started_at, call.id) < {before} ORDER BY started_at DESC, call.id DESC LIMIT {limit}"
     );
     let calls: Vec<Call> = db.all(&sql, args.clone()).await?;
+    let newest = |table| {
+        format!(
+            "SELECT id FROM {table} WHERE contact_id IN ({ids}) AND (created_at, id) < {before} ORDER BY created_at DESC, id DESC LIMIT {limit}"
+        )
+    };
+    let conversation_ids: Vec<String> = db.all(&newest("conversation"), args.clone()).await?;
+    let case_ids: Vec<String> = db.all(&newest("support_case"), args.clone()).await?;
     let author = if cx.principal.is_outsourced() { "=" } else { "<> '' OR author =" };
     args.push((&cx.principal.id).into());
     let sql = format!(
@@ -146,6 +159,8 @@ pub(crate) async fn page(
     let notes = open_notes(cx, person, db.all(&sql, args).await?)?;
     let mut items: Vec<_> =
         calls.into_iter().map(Entry::Call).chain(notes.into_iter().map(Entry::Note)).collect();
+    items.extend(views(cx, db, &conversation_ids).await?.into_iter().map(Entry::Conversation));
+    items.extend(summaries(cx, db, &case_ids).await?.into_iter().map(Entry::Case));
     items.sort_by(|left, right| right.position().cmp(&left.position()));
     items.truncate(limit as usize);
     for entry in &mut items {
@@ -183,7 +198,7 @@ pub(crate) fn routes(api: &mut Api) {
     api.route(
         "GET /v1/contacts/{id}/timeline",
         Scope::Contacts,
-        "List a person's calls and notes, newest first",
+        "List a person's calls, conversations, cases and notes, newest first",
         list,
     );
     api.route("POST /v1/contacts/{id}/notes", Scope::Notes, "Add a note", add_note);

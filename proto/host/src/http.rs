@@ -4,6 +4,7 @@
 //! TLS. A handler that reads a request body must limit its size and duration itself. An upgraded
 //! connection no longer counts against these limits.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use axum::http::{Method, StatusCode};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse as _, Response};
 use hyper::server::conn::http1;
+use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -48,6 +50,10 @@ impl Limits {
     };
 }
 
+/// An extension of every request.
+#[derive(Debug, Clone, Copy)]
+pub struct Peer(pub IpAddr);
+
 /// Serves until the process ends.
 pub async fn serve(
     listener: TcpListener,
@@ -57,8 +63,8 @@ pub async fn serve(
 ) {
     let connections = Arc::new(Semaphore::new(limits.connections_max));
     while let Ok(permit) = connections.clone().acquire_owned().await {
-        let socket = match listener.accept().await {
-            Ok((socket, _)) => socket,
+        let (socket, peer) = match listener.accept().await {
+            Ok((socket, address)) => (socket, Peer(address.ip())),
             Err(error) => {
                 let address = listener.local_addr().ok().map(tracing::field::display);
                 tracing::warn!(%error, address, "cannot accept an HTTP connection");
@@ -70,11 +76,11 @@ pub async fn serve(
         let router = router.clone();
         tokio::spawn(async move {
             match tls {
-                None => serve_connection(socket, limits, router).await,
+                None => serve_connection(socket, peer, limits, router).await,
                 Some(tls) => {
                     if let Ok(Ok(socket)) = timeout(limits.header_timeout, tls.accept(socket)).await
                     {
-                        serve_connection(socket, limits, router).await;
+                        serve_connection(socket, peer, limits, router).await;
                     }
                 }
             }
@@ -86,13 +92,18 @@ pub async fn serve(
 /// Ignores connection errors: they affect only the client that caused them.
 async fn serve_connection(
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    peer: Peer,
     limits: Limits,
     router: Router,
 ) {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(limits.header_timeout);
     http.keep_alive(limits.keep_alive);
-    let service = TowerToHyperService::new(router);
+    let router = TowerToHyperService::new(router);
+    let service = service_fn(move |mut request: hyper::Request<_>| {
+        request.extensions_mut().insert(peer);
+        router.call(request)
+    });
     let connection = http.serve_connection(TokioIo::new(socket), service);
     let mut connection = Box::pin(connection.with_upgrades());
     if timeout(limits.lifetime, connection.as_mut()).await.is_err() {

@@ -60,17 +60,21 @@ pub(crate) enum Scope {
     Any,
     /// Take calls.
     Phone,
-    /// Read contacts and their calls.
+    /// Read contacts, and their calls and conversations.
     Contacts,
     /// Write notes.
     Notes,
+    /// Answer, assign and close conversations.
+    Conversations,
+    /// Read, open and change cases.
+    Cases,
     /// Search, create, change and merge contacts, and use connectors.
     EditContacts,
     /// Play recordings.
     Recordings,
-    /// Watch queues and agents, read reports and import contacts.
+    /// Watch queues and agents, read reports, import contacts, write articles and approve.
     Supervise,
-    /// Manage users, tokens, connectors and settings.
+    /// Manage users, tokens, channels, flows, connectors and settings.
     Admin,
     /// Export and erase contacts, and read the audit log.
     Privacy,
@@ -88,10 +92,17 @@ impl Scope {
 
 impl Role {
     const fn scopes(self) -> &'static [Scope] {
-        use Scope::{Admin, Contacts, EditContacts, Notes, Phone, Privacy, Recordings, Supervise};
+        use Scope::{
+            Admin, Cases, Contacts, Conversations, EditContacts, Notes, Phone, Privacy, Recordings,
+            Supervise,
+        };
         match self {
-            Self::Agent => &[Phone, Contacts, Notes, EditContacts, Recordings],
-            Self::Supervisor => &[Contacts, Notes, EditContacts, Recordings, Supervise],
+            Self::Agent => {
+                &[Phone, Contacts, Notes, Conversations, Cases, EditContacts, Recordings]
+            }
+            Self::Supervisor => {
+                &[Contacts, Notes, Conversations, Cases, EditContacts, Recordings, Supervise]
+            }
             Self::Administrator => &[Admin, Supervise],
             Self::PrivacyOfficer => &[Contacts, EditContacts, Recordings, Privacy],
         }

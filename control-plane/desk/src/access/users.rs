@@ -24,6 +24,7 @@ pub(crate) struct Rights {
     pub(crate) roles: BTreeSet<Role>,
     /// Levels from 1 to 100. A language is a skill such as `lang.de`.
     pub(crate) skills: BTreeMap<String, u32>,
+    pub(crate) capacity: Capacity,
     /// Prefixes of the numbers that the agent may call or transfer to.
     pub(crate) dial: Vec<String>,
     /// The agent sees pseudonyms in place of names and numbers.
@@ -32,12 +33,33 @@ pub(crate) struct Rights {
     pub(crate) is_disabled: bool,
 }
 
+/// How many items of each kind an agent is given at a time.
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Capacity {
+    voice: u8,
+    /// Conversations on every text channel but e-mail.
+    chat: u8,
+    email: u8,
+}
+
+impl Default for Capacity {
+    fn default() -> Self {
+        Self { voice: 1, chat: 3, email: 3 }
+    }
+}
+
 impl Rights {
     pub(super) fn scopes(&self) -> BTreeSet<Scope> {
         let mut scopes: BTreeSet<_> =
             self.roles.iter().flat_map(|role| role.scopes()).copied().collect();
         if self.is_outsourced {
-            scopes.retain(|scope| matches!(scope, Scope::Phone | Scope::Contacts | Scope::Notes));
+            scopes.retain(|scope| {
+                matches!(
+                    scope,
+                    Scope::Phone | Scope::Contacts | Scope::Notes | Scope::Conversations
+                )
+            });
         }
         scopes.extend(self.sees_minors.then_some(Scope::Minors));
         scopes
@@ -51,6 +73,11 @@ impl Rights {
                 invalid("rights.skills", "must have levels from 1 to 100")
             );
         }
+        let Capacity { voice, chat, email } = self.capacity;
+        ensure!(
+            voice <= 1 && chat <= 15 && email <= 15,
+            invalid("rights.capacity", "allows 1 call, 15 chats and 15 e-mails")
+        );
         let is_digits =
             |digits: &str| digits.len() <= 15 && digits.bytes().all(|byte| byte.is_ascii_digit());
         let are_prefixes =
@@ -149,11 +176,16 @@ impl User {
     }
 }
 
-/// Returns whether an enabled agent has this skill.
-pub(crate) async fn has_agent_with(db: &mut Db, skill: &str) -> Result<bool> {
+/// Returns the language for a ticket. One that no enabled agent speaks would make it wait for ever.
+pub(crate) async fn spoken_language(db: &mut Db, tag: &str) -> Result<Option<String>> {
+    let language = crate::language::primary(tag);
+    if language.is_empty() {
+        return Ok(None);
+    }
     let sql = "SELECT id FROM account WHERE rights LIKE $1 AND rights LIKE '%\"agent\"%' \
-               AND rights LIKE '%\"is_disabled\":false%' LIMIT 1";
-    Ok(db.one::<String>(sql, args![format!("%\"{skill}\":%")]).await?.is_some())
+        AND rights LIKE '%\"is_disabled\":false%' LIMIT 1";
+    let skill = format!("%\"{}{language}\":%", proto::centre::LANGUAGE_PREFIX);
+    Ok(db.one::<String>(sql, args![skill]).await?.map(|_| language.to_owned()))
 }
 
 #[derive(Deserialize, JsonSchema)]

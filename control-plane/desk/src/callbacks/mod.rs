@@ -11,7 +11,7 @@ use proto::e164::E164;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-pub(crate) use self::submission::submit;
+pub(crate) use self::submission::Callbacks;
 use crate::contacts::Contact;
 use crate::error::{conflict, invalid};
 use crate::mesh::events::find_or_create_contact;

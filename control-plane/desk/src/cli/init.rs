@@ -92,7 +92,8 @@ impl Options {
         );
         lines.push("master_key = \"master.key\"\nminors_key = \"minors.key\"".to_owned());
         lines.push(
-            "# Private addresses that connectors and webhooks may use.\nreach = []".to_owned(),
+            "# Private addresses that channels, connectors and webhooks may use.\nreach = []"
+                .to_owned(),
         );
         if let Some((cert, key)) = self.cert.as_ref().zip(self.key.as_ref()) {
             let path = |path: &Path| {

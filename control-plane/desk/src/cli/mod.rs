@@ -1,6 +1,7 @@
 //! The commands of `desk`.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "these are the commands' output")]
 
+mod documents;
 mod init;
 mod serve;
 
@@ -29,7 +30,7 @@ use crate::{Desk, audit, backup, http};
 /// The actor of commands in the audit log.
 const ACTOR: &str = "command";
 
-/// The agents' workspace of Voxmesh: customers, call history, reports and privacy
+/// The agents' workspace of Voxmesh: calls, conversations, cases, customers and reports
 #[derive(Parser)]
 #[command(
     name = "desk",
@@ -58,6 +59,13 @@ enum Command {
     Serve,
     /// Check the configuration and everything that desk depends on; exits with 1 on a failure
     Check,
+    /// Print a channel, flow, connector or settings to start from, or list them
+    Preset { name: Option<String> },
+    /// Check and store a channel, flow, connector, webhook or settings; desk may be running
+    Put(documents::Put),
+    /// Test a text channel
+    #[command(subcommand)]
+    Channel(documents::Channel),
     /// Print a link that logs a user in once, for example after a lost password
     Link { email: String },
     /// Print a new API token
@@ -138,6 +146,7 @@ pub fn main() -> ExitCode {
 async fn run(Cli { config: path, command }: Cli) -> Result<bool> {
     match &command {
         Command::Openapi => print!("{}", http::api().document()),
+        Command::Preset { name } => documents::print_preset(name.as_deref())?,
         Command::Init(options) => init::run(&path, options).await?,
         _ => {
             let config = Config::load(&path)?;
@@ -175,20 +184,12 @@ fn check_database_file(config: &Config, may_create: bool) -> Result<()> {
 async fn run_on(desk: &Desk, command: Command) -> Result<bool> {
     match command {
         Command::Check => return Ok(print_findings(&health::findings(desk).await)),
+        Command::Put(options) => documents::put(desk, options).await?,
+        Command::Channel(command) => return documents::check_channel(desk, command).await,
         Command::Reconcile(options) => {
             return Ok(reconcile::run(desk, &options, &mut std::io::stdout()).await? == 0);
         }
-        Command::Link { email } => {
-            let mut db = desk.store.write().await?;
-            let user = User::find(&mut db, "email", &email.trim().to_lowercase()).await?;
-            let user = user
-                .filter(|user| !user.rights.is_disabled)
-                .with_context(|| format!("{email} is no user, or is disabled"))?;
-            let link = access::create_link(desk, &mut db, &user.id).await?;
-            audit::add(&mut db, ACTOR, "user.link", &user.id).await?;
-            db.commit().await?;
-            println!("{link}");
-        }
+        Command::Link { email } => print_link(desk, &email).await?,
         Command::Token { name, scopes, days } => {
             let mut db = desk.store.write().await?;
             let token =
@@ -235,9 +236,22 @@ async fn run_on(desk: &Desk, command: Command) -> Result<bool> {
                 audit::verify(desk, period, &mut std::io::stdout()).await?
             );
         }
-        Command::Init(_) | Command::Openapi | Command::Serve => {}
+        Command::Init(_) | Command::Openapi | Command::Preset { .. } | Command::Serve => {}
     }
     Ok(true)
+}
+
+async fn print_link(desk: &Desk, email: &str) -> Result<()> {
+    let mut db = desk.store.write().await?;
+    let user = User::find(&mut db, "email", &email.trim().to_lowercase()).await?;
+    let user = user
+        .filter(|user| !user.rights.is_disabled)
+        .with_context(|| format!("{email} is no user, or is disabled"))?;
+    let link = access::create_link(desk, &mut db, &user.id).await?;
+    audit::add(&mut db, ACTOR, "user.link", &user.id).await?;
+    db.commit().await?;
+    println!("{link}");
+    Ok(())
 }
 
 /// Prints the number of rows every few seconds.

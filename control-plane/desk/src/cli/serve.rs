@@ -31,6 +31,11 @@ pub(super) async fn run(desk: Arc<Desk>) -> Result<()> {
         tokio::spawn(serve(listener, None, Limits::ADMIN, metrics(&desk)?));
     }
     drop(tokio::task::spawn_blocking(proto::e164::E164::warm_up));
+    crate::jobs::release_leases(&desk).await?;
+    // The engine may be new.
+    let mut db = desk.store.write().await?;
+    crate::knowledge::index::invalidate(&desk, &mut db).await?;
+    db.commit().await?;
     maintenance::start(&desk);
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;

@@ -3,7 +3,6 @@
 
 mod run;
 mod spec;
-mod template;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -26,6 +25,7 @@ use crate::documents::{Document, DocumentKind};
 use crate::error::{check_line, forbidden, invalid, not_found};
 use crate::http::{Api, Context, Empty, List, NoParams};
 use crate::jobs::{self, Job};
+use crate::store::Db;
 
 /// Long enough for a wait in the queue. Each new call asks again.
 const CARD_LIFETIME: Duration = Duration::from_secs(900);
@@ -69,7 +69,7 @@ impl Cache {
 }
 
 /// Returns `contact` of the templates.
-fn customer(profile: &Profile) -> Value {
+pub(crate) fn customer(profile: &Profile) -> Value {
     json!({
         "name": profile.name, "company": profile.company, "fields": profile.fields,
         "phone": profile.phones.first(), "phones": profile.phones,
@@ -157,6 +157,54 @@ pub(crate) async fn run_action(desk: &Desk, id: &str, job: ActionJob) -> Result<
     session.run(action, variables).await.map(drop).map_err(|error| error.context(job.connector))
 }
 
+async fn find_action(db: &mut Db, call: &str) -> Result<Option<(Document, spec::Operation)>> {
+    let (connector, action) = call.rsplit_once('.').unwrap_or_default();
+    let Some(document) = Document::find(db, DocumentKind::Connector, connector).await? else {
+        return Ok(None);
+    };
+    Ok(Connector::parse(&document.text)?.actions.remove(action).map(|action| (document, action)))
+}
+
+/// Checks a flow's `CONNECTOR.ACTION`.
+pub(crate) async fn check_action(
+    db: &mut Db,
+    field: &str,
+    call: &str,
+    input: &BTreeMap<String, String>,
+) -> Result<()> {
+    let missing = || {
+        invalid(
+            field,
+            format!("is {call:?}, which is no CONNECTOR.ACTION: add the connector first"),
+        )
+    };
+    let (_, action) = find_action(db, call).await?.ok_or_else(missing)?;
+    let names = std::collections::BTreeSet::from_iter(
+        action.inputs.iter().map(|input| input.name.as_str()),
+    );
+    let is_same = names.iter().copied().eq(input.keys());
+    ensure!(
+        is_same,
+        invalid(
+            field,
+            format!("needs an input with exactly: {}", Vec::from_iter(names).join(", "))
+        )
+    );
+    Ok(())
+}
+
+/// Runs a flow's action, and returns the responses by the names of their requests.
+pub(crate) async fn call(desk: &Desk, call: &str, variables: Value) -> Result<Value> {
+    let found = find_action(&mut desk.store.read().await?, call).await?;
+    let (document, action) = found
+        .ok_or_else(|| anyhow::anyhow!("there is no action {call}").context(jobs::Permanent))?;
+    let mut responses = Session::new(desk, &document)?.send_all(&action, variables).await?;
+    if let Some(responses) = responses.as_object_mut() {
+        responses.retain(|name, _| action.requests.iter().any(|request| request.name == *name));
+    }
+    Ok(responses)
+}
+
 #[derive(Serialize, JsonSchema)]
 struct ConnectorInfo {
     name: String,
@@ -226,7 +274,8 @@ async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<ConnectorInfo>>
         Document::all(&mut cx.store.read().await?, DocumentKind::Connector).await?
     {
         let Connector { title, lookup, actions, .. } = Connector::parse(&text)?;
-        let actions = actions.into_iter().map(|(name, action)| ActionInfo {
+        let actions = actions.into_iter().filter(|(_, action)| !action.is_for_flows_only);
+        let actions = actions.map(|(name, action)| ActionInfo {
             name,
             title: action.title,
             inputs: action.inputs,
@@ -269,7 +318,8 @@ async fn act(
 ) -> Result<ActionResult> {
     let (person, document) = open(&cx, &id, &connector).await?;
     let session = Session::new(&cx, &document)?;
-    let spec = session.connector.actions.get(&action).ok_or_else(|| not_found("action"))?;
+    let spec = session.connector.actions.get(&action).filter(|spec| !spec.is_for_flows_only);
+    let spec = spec.ok_or_else(|| not_found("action"))?;
     for spec::Input { name, .. } in &spec.inputs {
         let value = input.get(name).filter(|value| !value.trim().is_empty());
         let field = format!("input.{name}");

@@ -14,10 +14,10 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 
 use super::spec::{self, Auth, CardTemplate, Connector, Operation};
-use super::template::{Escape, holds, list, render};
 use crate::documents::Document;
-use crate::http::exchange;
+use crate::http::client::{exchange, fetch_token};
 use crate::jobs::Permanent;
+use crate::template::{Escape, holds, list, render};
 use crate::{Desk, telemetry};
 
 const TIMEOUT_S: u64 = 5;
@@ -83,8 +83,18 @@ impl<'a> Session<'a> {
     pub(super) async fn run(
         &self,
         operation: &Operation,
-        mut variables: Value,
+        variables: Value,
     ) -> Result<Option<Card>> {
+        let variables = self.send_all(operation, variables).await?;
+        operation.card.as_ref().map_or(Ok(None), |card| build_card(card, variables))
+    }
+
+    /// Returns the variables, with the responses among them.
+    pub(super) async fn send_all(
+        &self,
+        operation: &Operation,
+        mut variables: Value,
+    ) -> Result<Value> {
         let _permit = self.state.running.try_acquire().map_err(|_| {
             telemetry::count_drop("connector");
             anyhow!("{RUNNING_MAX} earlier requests are still waiting for it")
@@ -106,8 +116,7 @@ impl<'a> Session<'a> {
             .await
             .unwrap_or_else(|_| Err(anyhow!("it did not answer within {timeout:?}")));
         telemetry::count_connector_request(&self.name, sent.is_ok());
-        sent?;
-        operation.card.as_ref().map_or(Ok(None), |card| build_card(card, variables))
+        sent.map(|()| variables)
     }
 
     async fn send(&self, request: &spec::Request, variables: &Value) -> Result<Value> {
@@ -131,7 +140,7 @@ impl<'a> Session<'a> {
             )
             .context(Permanent)
         );
-        let mut may_renew = matches!(self.connector.auth, Some(Auth::Oauth { .. }));
+        let mut may_renew = matches!(self.connector.auth, Some(Auth::Oauth(_)));
         let (status, answer) = loop {
             let mut builder =
                 Request::builder().method(request.method.as_deref().unwrap_or("GET")).uri(&url);
@@ -174,38 +183,19 @@ impl<'a> Session<'a> {
             Some(Auth::Basic { user }) => {
                 ("authorization", format!("Basic {}", STANDARD.encode(format!("{user}:{secret}"))))
             }
-            Some(Auth::Oauth { token_url, client_id, scope }) => {
+            Some(Auth::Oauth(oauth)) => {
                 let mut token = self.state.token.lock().await;
                 if token.0.is_empty() || token.1 != self.fingerprint {
                     *token = (
-                        self.fetch_token(token_url, client_id, scope.as_deref()).await?,
+                        fetch_token(&self.desk.client, oauth, secret)
+                            .await
+                            .context("auth.token_url")?,
                         self.fingerprint.clone(),
                     );
                 }
                 ("authorization", format!("Bearer {}", token.0))
             }
         }))
-    }
-
-    async fn fetch_token(&self, url: &str, client_id: &str, scope: Option<&str>) -> Result<String> {
-        let form = [
-            ("grant_type", Some("client_credentials")),
-            ("client_id", Some(client_id)),
-            ("client_secret", Some(&self.secret)),
-            ("scope", scope),
-        ];
-        let request = Request::post(url)
-            .header("content-type", "application/x-www-form-urlencoded")
-            .body(serde_urlencoded::to_string(form)?)?;
-        let (status, body) =
-            exchange(&self.desk.client, request, self.timeout()).await.context("auth.token_url")?;
-        let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let token = answer.get("access_token").and_then(Value::as_str).map(str::to_owned);
-        token.with_context(|| {
-            format!(
-                "auth.token_url answered {status} without a token: check client_id and the secret"
-            )
-        })
     }
 }
 

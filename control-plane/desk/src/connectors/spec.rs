@@ -7,10 +7,10 @@ use axum::http::HeaderName;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::template;
-use crate::Desk;
 use crate::config::parse_toml;
 use crate::error::{check_name, invalid};
+use crate::http::client::OAuth;
+use crate::{Desk, template};
 
 const REQUESTS_MAX: usize = 5;
 const VARIABLES: [&str; 4] = ["contact", "id", "input", "item"];
@@ -35,18 +35,9 @@ pub(super) struct Connector {
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub(super) enum Auth {
     Bearer,
-    Header {
-        name: String,
-    },
-    Basic {
-        user: String,
-    },
-    /// The client credentials grant of RFC 6749.
-    Oauth {
-        token_url: String,
-        client_id: String,
-        scope: Option<String>,
-    },
+    Header { name: String },
+    Basic { user: String },
+    Oauth(OAuth),
 }
 
 #[derive(Deserialize)]
@@ -57,6 +48,9 @@ pub(super) struct Operation {
     #[serde(default)]
     pub(super) inputs: Vec<Input>,
     pub(super) requests: Vec<Request>,
+    /// Agents cannot run it, so that a flow can require an approval first.
+    #[serde(default)]
+    pub(super) is_for_flows_only: bool,
     /// An action with a card only reads, and runs at once.
     pub(super) card: Option<CardTemplate>,
 }
@@ -107,8 +101,11 @@ impl Connector {
 
     /// Returns the servers that get the secret.
     fn origins(&self) -> [Option<url::Origin>; 2] {
-        let token_url =
-            if let Some(Auth::Oauth { token_url, .. }) = &self.auth { token_url } else { "" };
+        let token_url = if let Some(Auth::Oauth(OAuth { token_url, .. })) = &self.auth {
+            token_url
+        } else {
+            ""
+        };
         [self.url.as_str(), token_url]
             .map(|text| url::Url::parse(text).ok().map(|url| url.origin()))
     }
@@ -150,7 +147,7 @@ pub(crate) fn check(
         .is_some_and(|old| old.origins() != connector.origins());
     ensure!(!has_moved, invalid("secret", "must be entered again when the server changes"));
     match &connector.auth {
-        Some(Auth::Oauth { token_url, .. }) => check_url("auth.token_url", token_url)?,
+        Some(Auth::Oauth(OAuth { token_url, .. })) => check_url("auth.token_url", token_url)?,
         Some(Auth::Header { name }) => ensure!(
             name.parse::<HeaderName>().is_ok(),
             invalid("auth.name", "is not the name of a header")

@@ -12,7 +12,7 @@ use super::{Contact, Person, Profile, find_by_phone, import, merge, search};
 use crate::access::Scope;
 use crate::error::{check_line, check_version, not_found};
 use crate::http::{Api, Context, Cursor, Done, Empty, Id, List, NoParams, PAGE, read_cursor};
-use crate::settings::Settings;
+use crate::settings::{Section as _, Settings};
 use crate::store::{Db, args};
 use crate::{now, webhooks};
 

@@ -14,7 +14,7 @@ use super::{Contact, phone_hash, search};
 use crate::access::Scope;
 use crate::error::invalid;
 use crate::http::{Context, Upload};
-use crate::settings::{Settings, check_country};
+use crate::settings::{Section as _, Settings, check_country};
 use crate::store::{Cell, Db, placeholders};
 use crate::{Desk, audit, now};
 

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 pub(crate) use self::api::{ContactView, routes};
-pub(crate) use self::profile::Profile;
+pub(crate) use self::profile::{Profile, read_phone};
 use crate::access::{Principal, Scope};
 use crate::error::{conflict, not_found};
 use crate::keys::{Key, Keys};
@@ -68,6 +68,29 @@ impl Contact {
     pub(crate) fn former_phones(&self, keys: &Keys) -> Result<Vec<String>> {
         let open = |sealed: &String| self.key(keys)?.open(&format!("{} phones", self.id), sealed);
         self.former_phones.as_ref().map_or(Ok(Vec::new()), open)
+    }
+
+    /// Notes an activity, from which retention counts.
+    pub(crate) async fn touch(&self, db: &mut Db) -> Result<()> {
+        if self.active_at < crate::now() - crate::MINUTE {
+            let sql = "UPDATE contact SET active_at = $3 WHERE id IN ($1, $2)";
+            let root = self.root_id(db).await?;
+            db.run(sql, args![&self.id, root, crate::now()]).await?;
+        }
+        Ok(())
+    }
+
+    /// Makes open pages read the person's timeline again.
+    pub(crate) async fn mark_changed(&self, db: &mut Db) -> Result<()> {
+        let root = self.root_id(db).await?;
+        db.mark_changed(&root);
+        Ok(())
+    }
+
+    async fn root_id(&self, db: &mut Db) -> Result<String> {
+        let person =
+            if self.merged_into.is_some() { Person::find(db, &self.id).await? } else { None };
+        Ok(person.map_or_else(|| self.id.clone(), |person| person.root.id))
     }
 
     pub(crate) fn check_no_hold(&self) -> Result<()> {

@@ -7,7 +7,7 @@ use proto::e164::E164;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::error::{check_line, invalid, read_email};
+use crate::error::{check_line, invalid, read_email, read_language};
 
 const LIST_MAX: usize = 20;
 const FIELDS_MAX: usize = 50;
@@ -105,16 +105,10 @@ impl Profile {
         let line = |field, text: &str, chars_max| {
             check_line(field, text, chars_max).map(|()| text.trim().to_owned())
         };
-        let language = self.language.trim().replace('_', "-");
-        let mut parts = language.split('-');
-        let primary = parts.next().unwrap_or_default();
-        let is_tag = (2..=3).contains(&primary.len())
-            && primary.chars().all(|c| c.is_ascii_alphabetic())
-            && proto::centre::is_user(&language);
-        ensure!(
-            language.is_empty() || is_tag,
-            invalid("language", "must be a code such as de or es-MX")
-        );
+        let language = match self.language.trim() {
+            "" => String::new(),
+            tag => read_language("language", tag)?,
+        };
         let time_zone = match self.time_zone.trim() {
             "" => String::new(),
             name => {
@@ -137,7 +131,7 @@ impl Profile {
             company: line("company", &self.company, 200)?,
             phones: read_list("phones", &self.phones, |text| read_phone("phones", text, country))?,
             emails: read_list("emails", &self.emails, |text| read_email("emails", text))?,
-            language: language.replacen(primary, &primary.to_lowercase(), 1),
+            language,
             time_zone,
             is_vip: self.is_vip,
             tags: read_list("tags", &self.tags, |text| line("tags", text, 64))?,

@@ -5,41 +5,14 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use icu_normalizer::DecomposingNormalizerBorrowed;
 
 use super::Profile;
 use crate::keys::{HASH_CHARS, Keys};
 use crate::store::{Db, args};
+use crate::words::words;
 
 const QUERY_WORDS_MAX: usize = 8;
 const TERMS_MAX: usize = 500;
-
-/// Chinese, Japanese, Korean and Thai, whose names have no spaces.
-const fn is_unspaced(c: char) -> bool {
-    matches!(c, '\u{e00}'..='\u{e7f}' | '\u{1100}'..='\u{11ff}' | '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}' | '\u{20000}'..='\u{3ffff}')
-}
-
-/// Splits text into words without case and accents, and unspaced scripts into pairs of characters. An
-/// index also has the first character of such a run, which is a family name.
-fn words(text: &str, is_index: bool) -> Vec<String> {
-    let text =
-        DecomposingNormalizerBorrowed::new_nfkd().normalize(text).to_lowercase().replace('ß', "ss");
-    let letters: Vec<char> =
-        text.chars().filter(|c| !matches!(c, '\u{300}'..='\u{36f}' | '\'' | '’')).collect();
-    let mut words = Vec::new();
-    for word in letters.split(|c| !c.is_alphanumeric() && !is_unspaced(*c)) {
-        for run in word.chunk_by(|left, right| is_unspaced(*left) == is_unspaced(*right)) {
-            match run {
-                [first, _, ..] if is_unspaced(*first) => {
-                    words.extend(is_index.then(|| first.to_string()));
-                    words.extend(run.windows(2).map(String::from_iter));
-                }
-                _ => words.push(String::from_iter(run)),
-            }
-        }
-    }
-    words
-}
 
 /// Returns the rows of `term` for a contact.
 pub(super) fn terms(keys: &Keys, id: &str, profile: &Profile, is_minor: bool) -> BTreeSet<String> {
@@ -87,16 +60,4 @@ pub(super) async fn find(db: &mut Db, hashes: &[String], limit: i64) -> Result<V
         );
     }
     db.all(&format!("{sql} ORDER BY first.id DESC LIMIT $3"), args).await
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn words_lose_case_and_accents_and_chinese_becomes_pairs() {
-        assert_eq!(words("Zoë O'Neil-STRAßE", false), ["zoe", "oneil", "strasse"]);
-        assert_eq!(words("王小明abc", true), ["王", "王小", "小明", "abc"]);
-        assert_eq!(words("小明", false), ["小明"]);
-    }
 }

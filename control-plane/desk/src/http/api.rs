@@ -40,8 +40,8 @@ impl Input for Empty {
     }
 }
 
-impl Input for Upload {
-    const BYTES_MAX: usize = 16 << 20;
+impl<const MIB_MAX: usize> Input for Upload<MIB_MAX> {
+    const BYTES_MAX: usize = MIB_MAX << 20;
 
     fn content(_: &mut SchemaGenerator) -> Option<Value> {
         Some(
@@ -120,12 +120,24 @@ impl Output for Download {
     }
 
     fn respond(self) -> Response {
-        let name = self
-            .file_name
-            .map(|name| (CONTENT_DISPOSITION, format!("attachment; filename=\"{name}\"")));
+        let name = self.file_name.map(|name| {
+            let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+            let encoded = String::from_iter(url::form_urlencoded::byte_serialize(name.as_bytes()));
+            let extended =
+                format!("; filename*=UTF-8''{}", encoded.replace('+', "%20").replace('*', "%2A"));
+            let extended = if name.chars().all(is_plain) { "" } else { &extended };
+            (
+                CONTENT_DISPOSITION,
+                format!(
+                    "attachment; filename=\"{}\"{extended}",
+                    name.replace(|c| !is_plain(c), "_")
+                ),
+            )
+        });
+        let policy = self.policy.map(|policy| ("content-security-policy", policy));
         // nginx would otherwise hold back server-sent events.
-        let headers = [("content-type", self.content_type), ("x-accel-buffering", "no")];
-        (headers, AppendHeaders(name), self.body).into_response()
+        let headers = [("content-type", self.content_type.as_str()), ("x-accel-buffering", "no")];
+        (headers, AppendHeaders(name), AppendHeaders(policy), self.body).into_response()
     }
 }
 

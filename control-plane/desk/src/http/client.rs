@@ -1,32 +1,97 @@
-//! Requests to other systems.
+//! Requests to other systems. An error never quotes the URL, which may hold a customer's number or a secret.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use axum::body::Bytes;
-use axum::http::{Request, StatusCode};
-use http_body_util::{BodyExt as _, Limited};
-use object_store::client::HttpClient;
+use axum::http::{Request, Response, StatusCode};
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use object_store::client::{HttpClient, HttpErrorKind};
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::jobs::Retry;
 
 const RESPONSE_BYTES_MAX: usize = 2 << 20;
+const TOKEN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// An error never quotes the URL, which may hold a customer's number.
+#[derive(Debug)]
+pub(crate) struct TooLong(usize);
+
+impl std::fmt::Display for TooLong {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "its answer is longer than {} MiB", self.0 >> 20)
+    }
+}
+
 pub(crate) async fn exchange(
     client: &HttpClient,
     request: Request<String>,
     timeout: Duration,
 ) -> Result<(StatusCode, Bytes)> {
+    let response =
+        exchange_within(client, request.map(Into::into), timeout, RESPONSE_BYTES_MAX).await;
+    response
+        .map(|response| (response.status(), response.into_body()))
+        .map_err(|error| anyhow!("{}", error.root_cause()))
+}
+
+/// An error has the context [`Retry`] if the request has certainly not arrived.
+pub(crate) async fn exchange_within(
+    client: &HttpClient,
+    request: Request<Vec<u8>>,
+    timeout: Duration,
+    bytes_max: usize,
+) -> Result<Response<Bytes>> {
     let exchange = async {
-        let response = client.execute(request.map(Into::into)).await;
-        let response = response
-            .map_err(|error| anyhow!("it cannot be reached: {}", anyhow!(error).root_cause()))?;
-        let status = response.status();
-        let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await;
-        Ok((
-            status,
-            body.map_err(|_| anyhow!("its answer is incomplete or longer than 2 MiB"))?.to_bytes(),
-        ))
+        let response = client.execute(request.map(Into::into)).await.map_err(|error| {
+            let is_unsent = error.kind() == HttpErrorKind::Connect;
+            let error = anyhow!("it cannot be reached: {}", anyhow!(error).root_cause());
+            if is_unsent { error.context(Retry(0)) } else { error }
+        })?;
+        let (head, body) = response.into_parts();
+        let length =
+            head.headers.get("content-length").and_then(|value| value.to_str().ok()?.parse().ok());
+        anyhow::ensure!(length <= Some(bytes_max), anyhow::Error::msg(TooLong(bytes_max)));
+        match Limited::new(body, bytes_max).collect().await {
+            Ok(body) => Ok(Response::from_parts(head, body.to_bytes())),
+            Err(error) if error.is::<LengthLimitError>() => {
+                Err(anyhow::Error::msg(TooLong(bytes_max)))
+            }
+            Err(_) => Err(anyhow!("its answer is incomplete")),
+        }
     };
     let answer = tokio::time::timeout(timeout, exchange).await.ok();
     answer.with_context(|| format!("it did not answer within {timeout:?}"))?
+}
+
+/// The client credentials grant of RFC 6749.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct OAuth {
+    pub(crate) token_url: String,
+    client_id: String,
+    scope: Option<String>,
+}
+
+pub(crate) async fn fetch_token(
+    client: &HttpClient,
+    oauth: &OAuth,
+    secret: &str,
+) -> Result<String> {
+    let form = [
+        ("grant_type", Some("client_credentials")),
+        ("client_id", Some(&oauth.client_id)),
+        ("client_secret", Some(secret)),
+        ("scope", oauth.scope.as_deref()),
+    ];
+    let request = Request::post(&oauth.token_url)
+        .header("content-type", "application/x-www-form-urlencoded")
+        .body(serde_urlencoded::to_string(form)?)?;
+    let (status, body) = exchange(client, request, TOKEN_TIMEOUT).await?;
+    let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let token = answer.get("access_token").and_then(Value::as_str).map(str::to_owned);
+    token.with_context(|| {
+        format!("it answered {status} without a token: check client_id and the secret")
+    })
 }

@@ -1,7 +1,7 @@
 //! The HTTP server: the API, the mesh's webhooks and the web app.
 
 mod api;
-mod client;
+pub(crate) mod client;
 mod idempotency;
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
 use axum::handler::Handler as _;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use axum::middleware::{Next, from_fn_with_state};
+use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use mesh_host::http::Limits;
@@ -26,8 +26,8 @@ pub(crate) use self::client::exchange;
 use crate::access::Principal;
 use crate::store::Db;
 use crate::{
-    Desk, access, audit, changes, connectors, contacts, documents, health, jobs, mesh, privacy,
-    recordings, reports, settings, timeline,
+    Desk, access, audit, cases, changes, channels, connectors, contacts, conversations, documents,
+    health, jobs, knowledge, mesh, privacy, recordings, reports, settings, timeline,
 };
 
 /// Each open page holds a connection for its changes.
@@ -59,9 +59,8 @@ impl Context {
     /// Commits a change together with its audit row.
     pub(crate) async fn commit(&self, mut db: Db, action: &str, subject: &str) -> Result<Done> {
         audit::add(&mut db, &self.principal.id, action, subject).await?;
-        db.commit().await?;
-        self.jobs.wake.notify_one();
-        self.changes.announce(subject);
+        db.mark_changed(subject);
+        self.desk.commit(db).await?;
         Ok(Done { id: subject.to_owned() })
     }
 
@@ -93,13 +92,30 @@ pub(crate) struct Cursor {
 pub(crate) struct Empty;
 
 /// A body that is a file.
-pub(crate) struct Upload(pub(crate) Bytes);
+pub(crate) struct Upload<const MIB_MAX: usize = 16>(pub(crate) Bytes);
 
 /// A response that is not JSON.
 pub(crate) struct Download {
-    pub(crate) content_type: &'static str,
+    content_type: String,
+    body: Body,
     pub(crate) file_name: Option<String>,
-    pub(crate) body: Body,
+    /// Replaces the pages' content security policy.
+    pub(crate) policy: Option<&'static str>,
+}
+
+impl Download {
+    pub(crate) fn new(content_type: &str, body: impl Into<Body>) -> Self {
+        Self {
+            content_type: content_type.to_owned(),
+            body: body.into(),
+            file_name: None,
+            policy: None,
+        }
+    }
+
+    pub(crate) fn named(self, file_name: impl Into<String>) -> Self {
+        Self { file_name: Some(file_name.into()), ..self }
+    }
 }
 
 /// A JSON response that also sets a cookie.
@@ -145,12 +161,16 @@ pub(crate) fn api() -> Api {
     for routes in [
         access::routes,
         audit::routes,
+        cases::routes,
         changes::routes,
+        channels::routes,
         connectors::routes,
         contacts::routes,
+        conversations::routes,
         documents::routes,
         health::routes,
         jobs::routes,
+        knowledge::routes,
         mesh::routes,
         privacy::routes,
         recordings::routes,
@@ -178,7 +198,7 @@ pub(crate) fn router(desk: &Arc<Desk>) -> Result<Router> {
     let page = bundled!("index.html", "text/html").fallback(method_not_allowed);
     let fallback = move |request: Request| async move {
         let root = request.uri().path().split('/').nth(1).unwrap_or_default();
-        if ["auth", "mesh", "v1"].contains(&root) {
+        if ["auth", "channels", "chat", "files", "mesh", "v1"].contains(&root) {
             let fix = "see /v1/openapi.json";
             return Problem::new(StatusCode::NOT_FOUND, "UNKNOWN_PATH", "no such path", fix)
                 .into_response();
@@ -186,12 +206,21 @@ pub(crate) fn router(desk: &Arc<Desk>) -> Result<Router> {
         page.call(request, ()).await
     };
     let routes = api.into_router().merge(mesh::webhooks()).route("/healthz", get(health::probe));
+    let routes = routes.merge(channels::webhook::routes()).merge(channels::chat::routes());
+    // The script that other websites load.
+    let widget =
+        bundled!("widget.js", "text/javascript").layer(map_response(async |response: Response| {
+            ([("cross-origin-resource-policy", "cross-origin")], response)
+        }));
     Ok(routes
         .with_state(desk.clone())
         .merge(access::single_sign_on(desk)?)
         .route("/v1/openapi.json", assets::route("application/json", document.into())?)
         .route("/desk.js", bundled!("desk.js", "text/javascript"))
         .route("/desk.css", bundled!("desk.css", "text/css"))
+        .route("/widget.js", widget)
+        .route("/chat.js", bundled!("chat.js", "text/javascript"))
+        .route("/chat.css", bundled!("chat.css", "text/css"))
         .method_not_allowed_fallback(method_not_allowed)
         .fallback(fallback)
         .layer(from_fn_with_state(content_security_policy(desk)?, guard)))
@@ -239,7 +268,7 @@ async fn guard(State(policy): State<HeaderValue>, request: Request, next: Next) 
         next.run(request).await
     };
     let headers = response.headers_mut();
-    headers.insert("content-security-policy", policy);
+    headers.entry("content-security-policy").or_insert(policy);
     for (name, value) in RESPONSE_HEADERS {
         headers.entry(*name).or_insert(HeaderValue::from_static(value));
     }

@@ -23,6 +23,15 @@ pub(crate) struct Centre {
     pub(crate) tenant: String,
     pub(crate) skills: Vec<String>,
     pub(crate) queues: Vec<Queue>,
+    #[serde(default, skip_serializing)]
+    #[schemars(skip)]
+    pub(crate) calendars: std::collections::BTreeMap<String, crate::cases::types::Calendar>,
+}
+
+impl Centre {
+    pub(crate) fn has_queue(&self, name: &str) -> bool {
+        self.queues.iter().any(|queue| queue.name == name)
+    }
 }
 
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
@@ -36,21 +45,27 @@ pub(crate) struct Queue {
 pub(crate) type CentreCache = Mutex<Option<(Instant, Result<Centre, String>)>>;
 
 pub(super) async fn centre(cx: Context, _: NoParams, _: Empty) -> Result<Centre> {
-    let mut cache = cx.centre.lock().await;
+    ask_any(&cx).await.map_err(|error| unavailable(&error, "run desk check"))
+}
+
+pub(crate) async fn ask_any(desk: &Desk) -> Result<Centre> {
+    let mut cache = desk.centre.lock().await;
     let (_, answer) = match cache.take().filter(|(at, _)| at.elapsed() < CENTRE_LIFETIME) {
         Some(fresh) => cache.insert(fresh),
         None => {
-            let answer = ask_any(&cx).await.map_err(|error| format!("{error:#}"));
+            let asks = desk
+                .config
+                .mesh
+                .centre
+                .iter()
+                .take(3)
+                .map(|url| Box::pin(describe_centre(desk, url)));
+            let answer = futures_util::future::select_ok(asks).await;
+            let answer = answer.map(|(centre, _)| centre).map_err(|error| format!("{error:#}"));
             cache.insert((Instant::now(), answer))
         }
     };
-    answer.clone().map_err(|why| unavailable(&anyhow!(why), "run desk check"))
-}
-
-async fn ask_any(desk: &Desk) -> Result<Centre> {
-    let asks =
-        desk.config.mesh.centre.iter().take(3).map(|url| Box::pin(describe_centre(desk, url)));
-    Ok(futures_util::future::select_ok(asks).await?.0)
+    answer.clone().map_err(|why| anyhow!(why))
 }
 
 pub(crate) async fn describe_centre(desk: &Desk, url: &str) -> Result<Centre> {

@@ -5,7 +5,6 @@ use aws_lc_rs::hmac;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use mesh_storage::http::signature;
 use mesh_web::request::{header, read_bytes};
 use proto::e164::E164;
 use serde::{Deserialize, Deserializer};
@@ -16,10 +15,9 @@ use super::tokens::SUPERVISOR_SUFFIX;
 use crate::contacts::{Contact, Person, Profile, find_by_phone, phone_hash};
 use crate::error::refusal;
 use crate::store::{Db, args};
-use crate::{Desk, MINUTE, SECOND, audit, callbacks, now, recordings, telemetry, webhooks};
+use crate::{Desk, audit, callbacks, recordings, telemetry, webhooks};
 
 const BODY_BYTES_MAX: usize = 256 << 10;
-const CLOCK_TOLERANCE: i64 = 5 * MINUTE;
 
 /// Unix milliseconds, from RFC 3339 or the RFC 2822 of the calls API.
 #[derive(Clone, Copy)]
@@ -71,6 +69,7 @@ struct TicketReport {
     entered_at: Time,
     result: Option<String>,
     kind: Option<String>,
+    channel: Option<String>,
     ended_by: Option<String>,
     agent: Option<String>,
     #[serde(default)]
@@ -131,16 +130,8 @@ pub(super) async fn receive(desk: &Desk, request: Request) -> Result<Response> {
     let (head, body) = request.into_parts();
     let body = read_bytes(body, BODY_BYTES_MAX).await.map_err(refusal)?;
     let field = |name| header(&head.headers, name).ok().flatten().unwrap_or_default();
-    let timestamp: u32 = field("webhook-timestamp").parse().unwrap_or(0);
     let keys: Vec<_> = super::secrets(desk)?.iter().map(|secret| event_key(secret)).collect();
-    let is_signed = signature::verify(
-        &keys,
-        field("webhook-id"),
-        timestamp.into(),
-        &body,
-        field("webhook-signature"),
-    );
-    if !is_signed || (i64::from(timestamp) * SECOND - now()).abs() > CLOCK_TOLERANCE {
+    if !webhooks::is_signed(&keys, &head.headers, &body) {
         telemetry::count_event("unsigned");
         return Err(super::unsigned());
     }
@@ -314,8 +305,8 @@ pub(crate) async fn find_or_create_contact(
 async fn store_ticket(desk: &Desk, db: &mut Db, ticket: TicketReport) -> Result<()> {
     let TicketReport { ticket: id, call_id, queue, language, result, ended_by, agent, .. } =
         &ticket;
-    let sql = "INSERT INTO ticket (id, call_id, queue, language, target_s, entered_at, result, ended_by, agent, wait_ms, talk_ms, hold_ms, kind) \
-               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) ON CONFLICT (id) DO UPDATE SET target_s = $5, \
+    let sql = "INSERT INTO ticket (id, call_id, queue, language, target_s, entered_at, result, ended_by, agent, wait_ms, talk_ms, hold_ms, kind, channel) \
+               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14) ON CONFLICT (id) DO UPDATE SET target_s = $5, \
                entered_at = $6, result = $7, ended_by = $8, agent = $9, wait_ms = $10, talk_ms = $11, hold_ms = $12, kind = $13 \
                WHERE excluded.result IS NOT NULL AND (ticket.result IS NULL OR ticket.result = 'lost')";
     let mut values = args![
@@ -331,6 +322,7 @@ async fn store_ticket(desk: &Desk, db: &mut Db, ticket: TicketReport) -> Result<
     ];
     values.extend([ticket.wait_ms, ticket.talk_ms, ticket.hold_ms].map(|ms| i64::from(ms).into()));
     values.push(ticket.kind.as_deref().unwrap_or("inbound").into());
+    values.push(ticket.channel.as_deref().unwrap_or("voice").into());
     if db.run(sql, values).await? > 0 && result.is_some() {
         if result.as_deref() == Some("answered") {
             callbacks::cancel(db, id).await?;

@@ -13,10 +13,10 @@ use base64::engine::general_purpose::STANDARD;
 use mesh_web::request::{header, read_bytes};
 use serde_json::{Map, Value, json};
 
-use crate::access::users::has_agent_with;
+use crate::access::users::spoken_language;
 use crate::contacts::{Person, Profile, find_by_phone};
 use crate::error::{invalid, refusal};
-use crate::settings::Settings;
+use crate::settings::{Section as _, Settings};
 use crate::store::{Db, args};
 use crate::{DAY, Desk, connectors, now, webhooks};
 
@@ -73,10 +73,6 @@ async fn find_person(desk: &Desk, db: &mut Db, phone: &str) -> Result<Option<Per
     }
 }
 
-fn primary_language(tag: &str) -> &str {
-    tag.split('-').next().unwrap_or_default()
-}
-
 /// Only reads, so that its answer waits for no disk.
 pub(super) async fn lookup(desk: &Arc<Desk>, request: Request) -> Result<Response> {
     let form = read_form(desk, request).await?;
@@ -101,13 +97,8 @@ pub(super) async fn lookup(desk: &Arc<Desk>, request: Request) -> Result<Respons
     let settings = Settings::load(&mut db).await?;
     answer
         .extend(profile.is_vip.then(|| ("priority_s".to_owned(), settings.vip_priority_s.into())));
-    // A ticket in a language that nobody speaks would wait for ever.
-    let language = primary_language(&profile.language);
-    if !language.is_empty()
-        && has_agent_with(&mut db, &format!("{}{language}", proto::centre::LANGUAGE_PREFIX)).await?
-    {
-        answer.insert("language".to_owned(), language.into());
-    }
+    let language = spoken_language(&mut db, &profile.language).await?;
+    answer.extend(language.map(|language| ("language".to_owned(), language.into())));
     let (ids, mut values) = person.ids();
     values.push((now() - i64::from(settings.last_agent_days) * DAY).into());
     let sql = format!(

@@ -5,6 +5,7 @@ pub(crate) mod events;
 pub(crate) mod hooks;
 pub(crate) mod reconcile;
 pub(crate) mod socket;
+pub(crate) mod submission;
 pub(crate) mod tokens;
 
 use std::sync::Arc;

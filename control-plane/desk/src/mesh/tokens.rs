@@ -79,7 +79,7 @@ pub(super) async fn for_agent(cx: Context, _: NoParams, _: Empty) -> Result<Mesh
     login(
         &cx,
         &user.id,
-        json!({ "role": "agent", "skills": rights.skills, "dial": rights.dial, "mask": rights.is_outsourced }),
+        json!({ "role": "agent", "skills": rights.skills, "capacity": rights.capacity, "dial": rights.dial, "mask": rights.is_outsourced }),
     )
 }
 

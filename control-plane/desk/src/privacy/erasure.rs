@@ -16,7 +16,7 @@ use crate::http::{Context, Cursor, Done, Empty, Id, List, PAGE};
 use crate::jobs::{self, Job};
 use crate::mesh::client::Erased;
 use crate::store::{Db, args};
-use crate::{Desk, audit, mesh, new_id, now, recordings, webhooks};
+use crate::{Desk, audit, cases, conversations, mesh, new_id, now, recordings, webhooks};
 
 pub(crate) const FOLDER: &str = "erasures";
 
@@ -26,6 +26,10 @@ pub(super) struct Counts {
     notes: u64,
     calls: u64,
     recordings: u64,
+    #[serde(default)]
+    messages: u64,
+    #[serde(default)]
+    cases: u64,
     /// CDRs and queued events from which the mesh has removed a number.
     mesh_records: u64,
     /// What is not done yet, or was out of reach.
@@ -75,7 +79,11 @@ pub(super) async fn delete_contact(
             .await?;
     counts.recordings += hidden.len() as u64;
     counts.notes += db.run("DELETE FROM entry WHERE contact_id = $1", args![id]).await?;
-    db.run("DELETE FROM callback WHERE contact_id = $1", args![id]).await?;
+    for table in ["address", "callback", "flow_run"] {
+        db.run(&format!("DELETE FROM {table} WHERE contact_id = $1"), args![id]).await?;
+    }
+    counts.messages += conversations::delete(db, "contact_id = $1", args![id]).await?;
+    counts.cases += cases::delete(db, "contact_id = $1", args![id]).await?;
     counts.calls +=
         db.run("UPDATE call SET contact_id = NULL WHERE contact_id = $1", args![id]).await?;
     counts.contacts += db.run("DELETE FROM contact WHERE id = $1", args![id]).await?;
@@ -133,6 +141,9 @@ pub(super) async fn begin(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> 
     let person = Person::open(&mut db, &cx.principal, &id).await?;
     person.root.check_no_hold()?;
     let numbers = list_numbers(&cx, &mut db, &person).await?;
+    let (ids, values) = person.ids();
+    let addresses: Vec<String> =
+        db.all(&format!("SELECT id FROM address WHERE contact_id IN ({ids})"), values).await?;
     let listed = Listed {
         requested_by: cx.principal.id.clone(),
         erased_at: now(),
@@ -140,6 +151,7 @@ pub(super) async fn begin(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> 
         identifiers: numbers
             .iter()
             .map(|number| crate::contacts::phone_hash(&cx.keys, number))
+            .chain(addresses)
             .collect(),
     };
     let receipt = new_id();
@@ -234,10 +246,10 @@ async fn erase_outside(
     job: &mut ErasureJob,
     counts: &mut Counts,
 ) -> Result<()> {
-    let mut outcome = Ok(());
+    let mut outcome = conversations::attachments::sweep(desk, now()).await;
     for id in &job.recordings {
-        outcome = recordings::delete(desk, id).await;
-        if outcome.is_err() {
+        if let Err(error) = recordings::delete(desk, id).await {
+            outcome = Err(error);
             break;
         }
     }

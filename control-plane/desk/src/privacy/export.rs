@@ -11,9 +11,12 @@ use zip::ZipWriter;
 use zip::write::SimpleFileOptions;
 
 use crate::contacts::{ContactView, Person};
+use crate::conversations::Conversation;
+use crate::conversations::attachments::Attachment;
+use crate::conversations::view::MessageView;
 use crate::http::{Context, Download, Empty, Id};
-use crate::recordings;
 use crate::timeline::{self, Entry};
+use crate::{cases, recordings};
 
 const BATCH: i64 = 1_000;
 
@@ -41,7 +44,7 @@ pub(super) async fn download(cx: Context, Id { id }: Id, _: Empty) -> Result<Dow
     let person = Person::open(&mut cx.store.read().await?, &cx.principal, &id).await?;
     let view = ContactView::new(&cx, &person)?;
     cx.audit("contact.export", &person.root.id).await?;
-    let file_name = Some(format!("{}.zip", cx.keys.pseudonym(&person.root.id)));
+    let file_name = format!("{}.zip", cx.keys.pseudonym(&person.root.id));
     let (chunks, mut receiver) = mpsc::channel(1);
     tokio::spawn(async move {
         if let Err(error) = write(&cx, &person, &view, &chunks).await {
@@ -51,7 +54,7 @@ pub(super) async fn download(cx: Context, Id { id }: Id, _: Empty) -> Result<Dow
         }
     });
     let body = Body::from_stream(stream::poll_fn(move |context| receiver.poll_recv(context)));
-    Ok(Download { content_type: "application/zip", file_name, body })
+    Ok(Download::new("application/zip", body).named(file_name))
 }
 
 async fn write(
@@ -73,6 +76,8 @@ async fn write(
     serde_json::to_writer_pretty(&mut archive, view)?;
     archive.start_file("timeline.jsonl", options)?;
     let mut recording_ids = Vec::new();
+    let mut conversation_ids = Vec::new();
+    let mut case_ids = Vec::new();
     let mut cursor = None;
     loop {
         let page =
@@ -80,14 +85,33 @@ async fn write(
                 .await?;
         for entry in &page.items {
             archive.write_all((serde_json::to_string(entry)? + "\n").as_bytes())?;
-            if let Entry::Call(call) = entry {
-                recording_ids.extend(call.recordings.iter().map(|recording| recording.id.clone()));
+            match entry {
+                Entry::Call(call) => recording_ids
+                    .extend(call.recordings.iter().map(|recording| recording.id.clone())),
+                Entry::Conversation(conversation) => conversation_ids.push(conversation.id.clone()),
+                Entry::Case(case) => case_ids.push(case.id.clone()),
+                Entry::Note(_) => {}
             }
         }
         send().await?;
         cursor = page.next;
         if cursor.is_none() {
             break;
+        }
+    }
+    for id in case_ids {
+        archive.start_file(format!("cases/{id}.json"), options)?;
+        let case = cases::read_file(cx, &id).await?;
+        serde_json::to_writer_pretty(&mut archive, &case)?;
+    }
+    for id in conversation_ids {
+        let (lines, files) = read_conversation(cx, &id).await?;
+        archive.start_file(format!("conversations/{id}.jsonl"), options)?;
+        archive.write_all(lines.as_bytes())?;
+        for (name, file) in files {
+            archive.start_file(format!("attachments/{name}"), options)?;
+            archive.write_all(&file.read(cx).await?)?;
+            send().await?;
         }
     }
     for id in recording_ids {
@@ -102,4 +126,25 @@ async fn write(
     }
     archive.finish()?;
     send().await
+}
+
+/// Returns its messages as JSON lines, and its files with their names in the archive.
+async fn read_conversation(cx: &Context, id: &str) -> Result<(String, Vec<(String, Attachment)>)> {
+    let mut db = cx.store.read().await?;
+    let mut lines = String::new();
+    let mut files = Vec::new();
+    let Some(conversation) = Conversation::find(cx, &mut db, id).await? else {
+        return Ok((lines, files));
+    };
+    for message in conversation.messages(&mut db, (i64::MAX, ""), i64::MAX).await? {
+        let stored = message.content.attachments.iter().chain(&message.content.html).enumerate();
+        let stored = stored.filter(|(_, file)| file.is_stored());
+        files.extend(
+            stored.map(|(index, file)| {
+                (format!("{}/{index}-{}", message.id, file.name), file.clone())
+            }),
+        );
+        lines += &(serde_json::to_string(&MessageView::from(message))? + "\n");
+    }
+    Ok((lines, files))
 }

@@ -5,9 +5,9 @@ use anyhow::Result;
 use super::erasure::{Counts, delete_contact};
 use crate::contacts::Person;
 use crate::jobs::{self, Job};
-use crate::settings::Settings;
-use crate::store::args;
-use crate::{DAY, Desk, audit, recordings};
+use crate::settings::{Section as _, Settings};
+use crate::store::{Db, args};
+use crate::{DAY, Desk, audit, cases, conversations, recordings};
 
 const BATCH: usize = 200;
 
@@ -15,6 +15,8 @@ const BATCH: usize = 200;
 enum Data {
     Recordings,
     Notes,
+    Conversations,
+    Cases,
     Contacts,
 }
 
@@ -24,6 +26,8 @@ pub(crate) async fn apply(desk: &Desk, now: i64) -> Result<()> {
         let rules = [
             (Data::Recordings, periods.recordings_days),
             (Data::Notes, periods.notes_days),
+            (Data::Conversations, periods.conversations_days),
+            (Data::Cases, periods.cases_days),
             (Data::Contacts, periods.inactive_contacts_days),
         ];
         for (data, days) in rules {
@@ -48,6 +52,14 @@ async fn delete_batch(desk: &Desk, data: Data, is_minor: bool, before: i64) -> R
             "notes",
             "entry.id FROM entry JOIN contact ON contact.id = contact_id WHERE created_at < $1",
         ),
+        Data::Conversations => (
+            "conversations",
+            "c.id FROM conversation AS c JOIN contact ON contact.id = contact_id WHERE state = 'closed' AND updated_at < $1",
+        ),
+        Data::Cases => (
+            "cases",
+            "c.id FROM support_case AS c JOIN contact ON contact.id = contact_id WHERE resolved_at < $1",
+        ),
         Data::Contacts => {
             ("contacts", "id FROM contact WHERE merged_into IS NULL AND active_at < $1")
         }
@@ -62,26 +74,11 @@ async fn delete_batch(desk: &Desk, data: Data, is_minor: bool, before: i64) -> R
                 recordings::delete_later(desk, &mut db, "id = $1", args![id]).await?
             }
             Data::Notes => drop(db.run("DELETE FROM entry WHERE id = $1", args![id]).await?),
-            Data::Contacts => {
-                let person = Person::find(&mut db, id).await?;
-                for member in person
-                    .iter()
-                    .flat_map(Person::members)
-                    .map(|member| member.id.clone())
-                    .collect::<Vec<_>>()
-                {
-                    for id in delete_contact(desk, &mut db, &member, &mut Counts::default()).await?
-                    {
-                        jobs::add(
-                            desk,
-                            &mut db,
-                            &Job::DeleteRecording { id: id.clone() },
-                            Some(&id),
-                        )
-                        .await?;
-                    }
-                }
+            Data::Conversations => {
+                conversations::delete(&mut db, "id = $1", args![id]).await.map(drop)?
             }
+            Data::Cases => cases::delete(&mut db, "id = $1", args![id]).await.map(drop)?,
+            Data::Contacts => delete_person(desk, &mut db, id).await?,
         }
     }
     if !ids.is_empty() {
@@ -89,4 +86,14 @@ async fn delete_batch(desk: &Desk, data: Data, is_minor: bool, before: i64) -> R
     }
     db.commit().await?;
     Ok(ids.len())
+}
+
+async fn delete_person(desk: &Desk, db: &mut Db, id: &str) -> Result<()> {
+    let Some(person) = Person::find(db, id).await? else { return Ok(()) };
+    for member in Vec::from_iter(person.members().map(|member| member.id.clone())) {
+        for id in delete_contact(desk, db, &member, &mut Counts::default()).await? {
+            jobs::add(desk, db, &Job::DeleteRecording { id: id.clone() }, Some(&id)).await?;
+        }
+    }
+    Ok(())
 }

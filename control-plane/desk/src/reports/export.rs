@@ -40,11 +40,7 @@ fn local_time(unix_ms: i64, zone: &TimeZone) -> String {
 }
 
 fn download(name: &str, body: Body) -> Download {
-    Download {
-        content_type: "text/csv; charset=utf-8",
-        file_name: Some(format!("{name}.csv")),
-        body,
-    }
+    Download::new("text/csv; charset=utf-8", body).named(format!("{name}.csv"))
 }
 
 async fn user_names(cx: &Context) -> Result<BTreeMap<String, String>> {

@@ -4,6 +4,7 @@
 
 mod export;
 mod figures;
+mod text;
 
 use std::collections::BTreeMap;
 
@@ -46,6 +47,8 @@ struct Selection {
     /// It is rounded down to a quarter of an hour, and `to` is rounded up.
     from: i64,
     to: i64,
+    /// `voice`, which is the default, `chat` or `email`.
+    channel: Option<String>,
     queue: Option<String>,
     agent: Option<String>,
     disposition: Option<String>,
@@ -78,8 +81,9 @@ impl Selection {
     fn condition(&self) -> Result<(String, Vec<Cell>)> {
         let (from, to) = self.period()?;
         let mut sql =
-            "t.entered_at >= $1 AND t.entered_at < $2 AND t.result <> 'closed'".to_owned();
-        let mut args = args![from, to];
+            "t.entered_at >= $1 AND t.entered_at < $2 AND t.result <> 'closed' AND t.channel = $3"
+                .to_owned();
+        let mut args = args![from, to, self.channel.as_deref().unwrap_or("voice")];
         for (column, value) in [
             ("t.queue", &self.queue),
             ("t.agent", &self.agent),
@@ -284,6 +288,12 @@ struct OwnFigures {
 }
 
 pub(crate) fn routes(api: &mut Api) {
+    api.route(
+        "GET /v1/text-report",
+        Scope::Supervise,
+        "Compute the figures of conversations and cases",
+        text::report,
+    );
     api.route("GET /v1/report", Scope::Supervise, "Compute the figures of a period", report);
     api.route(
         "GET /v1/report.csv",

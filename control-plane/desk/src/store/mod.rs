@@ -7,7 +7,7 @@ mod pools;
 mod row;
 
 use std::borrow::Cow;
-use std::ops::Range;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -17,11 +17,14 @@ use sqlx::pool::PoolConnection;
 use sqlx::{Any, AnyConnection, AssertSqlSafe, Transaction};
 
 pub(crate) use self::pools::{Store, is_postgres};
-pub(crate) use self::row::{Cell, args, placeholders};
+pub(crate) use self::row::{Cell, args, label, placeholders};
 
 /// Migrations only add, so that instances can be upgraded one at a time.
-const MIGRATIONS: [&str; 2] =
-    [include_str!("../../migrations/001.sql"), include_str!("../../migrations/002.sql")];
+const MIGRATIONS: [&str; 3] = [
+    include_str!("../../migrations/001.sql"),
+    include_str!("../../migrations/002.sql"),
+    include_str!("../../migrations/003.sql"),
+];
 pub(crate) const SCHEMA_VERSION: usize = MIGRATIONS.len();
 /// A server that is frozen sends no error.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(120);
@@ -42,6 +45,15 @@ enum Connection {
 pub(crate) struct Db {
     connection: Connection,
     is_postgres: bool,
+    pub(crate) effects: Effects,
+}
+
+/// What is to happen in this process after the commit.
+#[derive(Default)]
+pub(crate) struct Effects {
+    pub(crate) changed: BTreeSet<String>,
+    pub(crate) wakes_workers: bool,
+    pub(crate) wakes_interactive: bool,
 }
 
 async fn within_timeout<T>(query: impl Future<Output = sqlx::Result<T>>) -> sqlx::Result<T> {
@@ -50,6 +62,15 @@ async fn within_timeout<T>(query: impl Future<Output = sqlx::Result<T>>) -> sqlx
 }
 
 impl Db {
+    fn new(connection: Connection, url: &str) -> Self {
+        Self { connection, is_postgres: is_postgres(url), effects: Effects::default() }
+    }
+
+    /// Makes open pages read something again.
+    pub(crate) fn mark_changed(&mut self, id: &str) {
+        self.effects.changed.insert(id.to_owned());
+    }
+
     fn connection(&mut self) -> &mut AnyConnection {
         match &mut self.connection {
             Connection::Plain(connection) => connection,
@@ -116,6 +137,17 @@ impl Db {
         Ok(())
     }
 
+    /// Changes the row whose id is the first of `columns`.
+    pub(crate) async fn update(&mut self, table: &str, columns: Vec<(&str, Cell)>) -> Result<()> {
+        let (names, values): (Vec<_>, Vec<_>) = columns.into_iter().unzip();
+        let sets = Vec::from_iter(
+            (1..).zip(names).skip(1).map(|(number, name)| format!("{name} = ${number}")),
+        );
+        self.run(&format!("UPDATE {table} SET {} WHERE id = $1", sets.join(", ")), values)
+            .await
+            .map(drop)
+    }
+
     /// Makes other transactions that lock this name wait until this one ends.
     pub(crate) async fn lock(&mut self, name: &str) -> Result<()> {
         if self.is_postgres {
@@ -133,15 +165,6 @@ impl Db {
         let sql = "INSERT INTO meta (id, value) VALUES ($1, $2) \
                    ON CONFLICT (id) DO UPDATE SET value = $2 WHERE meta.value <> $2";
         Ok(self.run(sql, args![id, value]).await? > 0)
-    }
-
-    /// Takes or renews a lease that one instance holds at a time. Returns false if another one has it.
-    pub(crate) async fn lease(&mut self, id: &str, holder: &str, time: Range<i64>) -> Result<bool> {
-        let sql = "INSERT INTO meta (id, value) VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET value = $2 \
-                   WHERE meta.value < $3 OR meta.value LIKE $4";
-        let value = format!("{:015} {holder}", time.end);
-        let args = args![id, value, format!("{:015}", time.start), format!("% {holder}")];
-        Ok(self.run(sql, args).await? > 0)
     }
 
     pub(crate) async fn commit(self) -> Result<()> {

@@ -8,7 +8,8 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use sqlx::any::{AnyConnectOptions, AnyPoolOptions};
 use sqlx::{AnyPool, ConnectOptions as _, Connection as _};
 
-use super::{Connection, Db};
+use super::{Connection, Db, args};
+use crate::now;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -99,10 +100,7 @@ impl Store {
 
     pub(crate) async fn read(&self) -> Result<Db> {
         let Pools { url, readers, .. } = self.pools();
-        Ok(Db {
-            connection: Connection::Plain(readers.acquire().await?),
-            is_postgres: is_postgres(&url),
-        })
+        Ok(Db::new(Connection::Plain(readers.acquire().await?), &url))
     }
 
     /// Begins a transaction that sees one state of the database.
@@ -110,20 +108,29 @@ impl Store {
         let Pools { url, readers, .. } = self.pools();
         let is_postgres = is_postgres(&url);
         let begin = if is_postgres { "BEGIN ISOLATION LEVEL REPEATABLE READ" } else { "BEGIN" };
-        Ok(Db {
-            connection: Connection::Transaction(readers.begin_with(begin).await?),
-            is_postgres,
-        })
+        Ok(Db::new(Connection::Transaction(readers.begin_with(begin).await?), &url))
     }
 
     pub(crate) async fn write(&self) -> Result<Db> {
         let Pools { url, writers, .. } = self.pools();
         let is_postgres = is_postgres(&url);
         let begin = if is_postgres { "BEGIN" } else { "BEGIN IMMEDIATE" };
-        Ok(Db {
-            connection: Connection::Transaction(writers.begin_with(begin).await?),
-            is_postgres,
-        })
+        Ok(Db::new(Connection::Transaction(writers.begin_with(begin).await?), &url))
+    }
+
+    /// Takes or renews a lease that one instance holds at a time. Returns false if another one has it.
+    pub(crate) async fn lease(&self, id: &str, holder: &str, duration: i64) -> Result<bool> {
+        // SQLite has one instance, which need not wait for the lease that it had before a restart.
+        if self.postgres_url().is_none() {
+            return Ok(true);
+        }
+        let sql = "INSERT INTO meta (id, value) VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET value = $2 \
+            WHERE meta.value < $3 OR meta.value LIKE $4";
+        let value = format!("{:015} {holder}", now() + duration);
+        let mut db = self.write().await?;
+        let changed =
+            db.run(sql, args![id, value, format!("{:015}", now()), format!("% {holder}")]).await?;
+        db.commit().await.map(|()| changed > 0)
     }
 
     /// Removes deleted rows from SQLite's write-ahead log.

@@ -28,6 +28,11 @@ pub(crate) fn placeholders(first: usize, count: usize) -> String {
     if marks.is_empty() { "NULL".to_owned() } else { marks.join(", ") }
 }
 
+/// Returns the name that serde gives to a variant.
+pub(crate) fn label(variant: &impl serde::Serialize) -> Cell {
+    serde_json::to_value(variant).unwrap_or_default().as_str().into()
+}
+
 macro_rules! cell_from {
     ($($type:ty: $value:ident => $cell:expr;)*) => {$(
         impl From<$type> for Cell {
@@ -103,9 +108,21 @@ impl<'de> Deserializer<'de> for Cell {
         if self == Self::Null { visitor.visit_none() } else { visitor.visit_some(self) }
     }
 
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &str,
+        _: &[&str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        match self {
+            Self::Text(Some(name)) => visitor.visit_enum(name.into_deserializer()),
+            other => other.deserialize_any(visitor),
+        }
+    }
+
     forward_to_deserialize_any! {
         i8 i16 i32 i64 u8 u16 u32 u64 f32 f64 char str string bytes byte_buf unit unit_struct
-        newtype_struct seq tuple tuple_struct map struct enum identifier ignored_any
+        newtype_struct seq tuple tuple_struct map struct identifier ignored_any
     }
 }
 

@@ -24,7 +24,7 @@ async fn no_operation_works_without_a_credential_or_its_scope(site: Site) {
             let line = format!("{} {}", method.to_uppercase(), path.replace(['{', '}'], ""));
             let scope = operation["description"].as_str().unwrap();
             if scope == "Scope: public" {
-                assert!(path.starts_with("/auth/"), "{line}");
+                assert!(path.starts_with("/auth/") || path == "/files/{id}", "{line}");
                 continue;
             }
             site.anybody.ask(&line).await.refused(401, "NO_IDENTITY");

@@ -1,15 +1,12 @@
 //! Shopify and Salesforce are mocks that follow the vendors' documentation. Tryton has an end-to-end test.
 
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use axum::Router;
-use axum::extract::Request;
-use axum::http::StatusCode;
 use serde_json::{Value, json};
 
+use super::providers::mock;
 use super::site::{PHONE, Site, serve};
-use crate::documents::PRESETS;
 use crate::{DAY, now};
 
 on_both!(
@@ -19,32 +16,8 @@ on_both!(
     a_connector_stays_within_reach_and_the_domain,
 );
 
-type Log = Arc<Mutex<Vec<String>>>;
-
-/// `answer` gets each request as one text, and the requests so far.
-async fn mock(answer: fn(&str, &[String]) -> (u16, Value)) -> (String, Log) {
-    let log = Log::default();
-    let seen = log.clone();
-    let handle = async move |request: Request| {
-        let (head, body) = request.into_parts();
-        let body = axum::body::to_bytes(body, usize::MAX).await.unwrap();
-        let text = format!(
-            "{} {} {:?}\n{}",
-            head.method,
-            head.uri,
-            head.headers,
-            String::from_utf8_lossy(&body)
-        );
-        let mut seen = seen.lock().unwrap();
-        let (status, body) = answer(&text, &seen);
-        seen.push(text);
-        (StatusCode::from_u16(status).unwrap(), body.to_string())
-    };
-    (serve(Router::new().fallback(handle)).await, log)
-}
-
 fn preset(name: &str, url: &str) -> String {
-    let text = PRESETS.iter().find(|preset| preset.1 == name).unwrap().2;
+    let text = super::site::preset(name);
     text.replace("https://SHOP.myshopify.com", url)
         .replace("https://COMPANY.my.salesforce.com", url)
 }

@@ -32,7 +32,7 @@ async fn eight_workers_run_each_job_once_and_each_lane_in_order(site: Site) {
     let added = add(&site, (0..100).map(|index| index % 5)).await;
     let done = Mutex::new(Vec::new());
     let work = async |_| {
-        while let Some(claim) = jobs::claim(&site.desk, now(), "").await.unwrap() {
+        while let Some(claim) = jobs::claim(&site.desk, now(), jobs::ANY).await.unwrap() {
             done.lock().unwrap().push(added.iter().position(|id| *id == claim.id).unwrap());
             assert!(jobs::finish(&site.desk, &claim, &Ok(())).await.unwrap());
         }
@@ -48,9 +48,9 @@ async fn eight_workers_run_each_job_once_and_each_lane_in_order(site: Site) {
 async fn a_worker_whose_lease_has_ended_cannot_finish(site: Site) {
     let desk = &site.desk;
     add(&site, 0..1).await;
-    let slow = jobs::claim(desk, now(), "").await.unwrap().unwrap();
-    assert!(jobs::claim(desk, now(), "").await.unwrap().is_none());
-    let next = jobs::claim(desk, now() + 2 * MINUTE, "").await.unwrap().unwrap();
+    let slow = jobs::claim(desk, now(), jobs::ANY).await.unwrap().unwrap();
+    assert!(jobs::claim(desk, now(), jobs::ANY).await.unwrap().is_none());
+    let next = jobs::claim(desk, now() + 2 * MINUTE, jobs::ANY).await.unwrap().unwrap();
     assert!(!jobs::finish(desk, &slow, &Ok(())).await.unwrap());
     assert!(jobs::finish(desk, &next, &Ok(())).await.unwrap());
 }

@@ -16,14 +16,33 @@ macro_rules! on_both {
     };
 }
 
+/// For scenarios whose queries others cover on both.
+macro_rules! on_sqlite {
+    ($($name:ident),* $(,)?) => {
+        mod once {
+            $(#[tokio::test]
+            async fn $name() {
+                Box::pin(super::$name(super::Site::start(false).await)).await;
+            })*
+        }
+    };
+}
+
 mod access;
 mod backup;
+mod bot;
 mod callbacks;
+mod cases;
+mod channels;
 mod connectors;
 mod contacts;
+mod conversations;
 mod events;
+mod flows;
 mod jobs;
+mod mail;
 mod privacy;
+mod providers;
 mod reports;
 mod site;
 

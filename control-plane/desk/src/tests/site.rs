@@ -96,6 +96,10 @@ pub(super) struct Client {
 }
 
 impl Client {
+    pub(super) fn address(&self) -> &str {
+        self.url.trim_start_matches("http://")
+    }
+
     pub(super) fn with(&self, name: &'static str, value: &str) -> Self {
         let mut client = self.clone();
         client.headers.push((name, value.to_owned()));
@@ -117,7 +121,10 @@ impl Client {
         for (name, value) in &self.headers {
             request = request.header(*name, value);
         }
-        let request = request.header("content-type", "application/json").body(body.into());
+        if !self.headers.iter().any(|(name, _)| *name == "content-type") {
+            request = request.header("content-type", "application/json");
+        }
+        let request = request.body(body.into());
         let client = mesh_storage::http::client(Duration::from_secs(60));
         let (head, body) = client.execute(request.unwrap()).await.unwrap().into_parts();
         let bytes = body.collect().await.unwrap().to_bytes().into();
@@ -263,8 +270,8 @@ impl Site {
 
     /// Runs the jobs that are due at this time.
     pub(super) async fn run_jobs(&self, at: i64) {
-        for _ in 0..20 {
-            if !jobs::run_next(&self.desk, at, "").await.unwrap() {
+        for _ in 0..50 {
+            if !jobs::run_next(&self.desk, at, jobs::ANY).await.unwrap() {
                 break;
             }
         }
@@ -343,4 +350,8 @@ pub(super) fn call(number: u32, from: &str, at: i64, ticket: &Value) -> Vec<Valu
     ];
     events.extend((ended["result"] == "answered").then(|| event("ticket.wrapped", &id, wrapped)));
     events
+}
+
+pub(super) fn preset(name: &str) -> &'static str {
+    crate::documents::presets().iter().find(|preset| preset.name == name).unwrap().text
 }

@@ -65,11 +65,15 @@ export function useUserNames(): (id: string | null) => string {
   const users = useQuery("GET /v1/colleagues", {}, 6 * SLOW).data?.items;
   return (subject) => {
     const id = subject?.replace(/\.supervisor$/, "");
+    if (id === "bot") return t("Bot");
     return users?.find((user) => user.id === id)?.name ?? (id === own ? t("You") : (id ?? ""));
   };
 }
 
 export const useSettings = () => useQuery("GET /v1/settings", {}, 6 * SLOW).data;
+
+/** The conversations in the inbox. */
+export const shownConversations = new Set<string>();
 
 /** Reads again what desk reports as changed. A hidden tab gives its connection up, as browsers have few. */
 export function followChanges() {
@@ -80,7 +84,14 @@ export function followChanges() {
     changes?.close();
     changes = isWanted ? new EventSource("/v1/changes") : undefined;
     changes?.addEventListener("message", ({ data }) => {
-      for (const path of [`/calls/${data}`, `/contacts/${data}/timeline`]) refreshMatching(path);
+      for (const path of [
+        `/calls/${data}`,
+        `/conversations/${data}`,
+        `/cases/${data}`,
+        `/contacts/${data}/timeline`,
+      ])
+        refreshMatching(path);
+      if (shownConversations.has(data)) refreshMatching("/conversations?ids=");
     });
   };
   me.listeners.add(update);

@@ -68,7 +68,7 @@ export function localTime(zones: string[], now: number): string {
 
 export function contactName({ profile, pseudonym, members }: Schemas["ContactView"]): string {
   if (members.length === 0) return pseudonym;
-  return profile.name || profile.phones[0] || profile.emails[0] || t("Anonymous caller");
+  return profile.name || profile.phones[0] || profile.emails[0] || t("Anonymous customer");
 }
 
 export const callerName = (from?: string | null) =>

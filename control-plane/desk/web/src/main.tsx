@@ -4,12 +4,17 @@ import { applyTheme, Empty, Icon, type IconName, Logo } from "ui";
 import { asProblem, refreshMatching, sleep } from "ui/query";
 import { address, followLinks, navigate, Store, useStore } from "ui/router";
 import { can, followChanges, loadMe, me, request, type Scope } from "./api";
+import { CasesPage } from "./cases/list";
+import { CasePage } from "./cases/page";
+import { ConversationsPage } from "./conversation/list";
+import { ConversationPage } from "./conversation/pane";
 import { initials } from "./format";
 import { t } from "./language";
 import { closeDialog, dialog, Page } from "./page";
 import { AccountPage, Login, PasswordDialog } from "./pages/account";
 import { ContactPage } from "./pages/contact";
 import { ContactsPage } from "./pages/contacts";
+import { ArticlePage, KnowledgePage } from "./pages/knowledge";
 import { LivePage } from "./pages/live";
 import { PrivacyPage } from "./pages/privacy";
 import { ReportsPage } from "./pages/reports";
@@ -22,8 +27,11 @@ const RETRY_MS = 2000;
 
 const SECTIONS: { href: string; title: string; icon: IconName; scope: Scope }[] = [
   { href: "/", title: t("Workspace"), icon: "inbox", scope: "phone" },
+  { href: "/conversations", title: t("Conversations"), icon: "chat", scope: "cases" },
+  { href: "/cases", title: t("Cases"), icon: "case", scope: "cases" },
   { href: "/live", title: t("Live"), icon: "pulse", scope: "supervise" },
   { href: "/contacts", title: t("Contacts"), icon: "user", scope: "edit_contacts" },
+  { href: "/knowledge", title: t("Knowledge"), icon: "book", scope: "conversations" },
   { href: "/reports", title: t("Reports"), icon: "bars", scope: "supervise" },
   { href: "/privacy", title: t("Privacy"), icon: "shield", scope: "privacy" },
   { href: "/settings", title: t("Settings"), icon: "sliders", scope: "admin" },
@@ -33,8 +41,14 @@ const PAGES: Record<string, ComponentType<{ id: string }>> = {
   "/": Workspace,
   "/account": AccountPage,
   "/calls/ID": CallPage,
+  "/cases": CasesPage,
+  "/cases/ID": CasePage,
   "/contacts": ContactsPage,
   "/contacts/ID": ContactPage,
+  "/conversations": ConversationsPage,
+  "/conversations/ID": ConversationPage,
+  "/knowledge": KnowledgePage,
+  "/knowledge/ID": ArticlePage,
   "/live": LivePage,
   "/privacy": PrivacyPage,
   "/privacy/ID": PrivacyPage,
@@ -76,11 +90,12 @@ function Rail({ path, name }: { path: string; name: string }) {
   );
 }
 
-/** Shows the workspace when a call rings, unless a form is open. */
+/** Shows the workspace when a call rings or a conversation is offered, unless a form is open. */
 function ScreenPop() {
   const offer = useAgent()?.state?.items.find(({ state }) => state === "offered")?.ticket;
   useLayoutEffect(() => {
-    const isEditing = dialog.value || document.querySelector(".editor");
+    const isEditing =
+      dialog.value || document.querySelector(".editor, textarea:focus:not(:placeholder-shown)");
     if (offer && location.pathname !== "/" && !isEditing) navigate("/");
     // The customer may be on the screen already, with the cards of an earlier call.
     if (offer) refreshMatching("/cards/");

@@ -60,6 +60,10 @@ function describe({ message, fix, reason }: Problem): string {
     VERSION_MISMATCH: t("Somebody else has changed this. Open it again."),
     NUMBER_TAKEN: t("Another contact has this number. Merge the two instead."),
     LEGAL_HOLD: t("This contact has a legal hold."),
+    ASSIGNED: t("Another agent has this conversation."),
+    NEW_MESSAGE: t("The customer has just written again."),
+    OPTED_OUT: t("The customer wants no more SMS."),
+    WINDOW_CLOSED: t("The reply window has closed."),
     DATABASE: t("The database does not respond. Calls go on without it."),
   };
   const sentence = (text: string) =>

@@ -11,6 +11,7 @@ const WAITING_INTERVAL_MS = 2000;
 
 export interface Waiting extends Pick<Item, "kind" | "to" | "outbound"> {
   ticket: string;
+  channel: string;
   queue: string;
   entered_at: number;
   language: string | null;
@@ -29,6 +30,37 @@ export const speaker = Object.assign(new Audio(), { id: "speaker" });
 /** The contact that desk's look-up has put into the ticket. */
 export const contactOf = ({ data }: { data?: unknown }) =>
   (data as { contact?: string } | null)?.contact;
+/** The conversation of a ticket that is no call. */
+export const conversationOf = ({ data }: { data?: unknown }) =>
+  (data as { conversation?: string } | null)?.conversation;
+
+export const isCall = ({ channel }: { channel: string }) => channel === "voice";
+
+/** The dispositions of closed conversations, which end their tickets' wrap-up. */
+const dispositions = new Map<string, string | undefined>();
+const finished = new Set<string>();
+
+/** Frees the agent's capacity at once. desk would also end the ticket within a second. */
+export function finishTicket(conversation: string, code?: string) {
+  const item = agent.value?.state?.items.find((item) => conversationOf(item) === conversation);
+  if (!item) return;
+  dispositions.set(item.ticket, code);
+  agent.value?.end(item.ticket).catch(() => {});
+}
+
+/** A conversation gets its outcome when it is closed, so it needs no wrap-up. */
+function skipWrapUp(own: Agent) {
+  for (const item of own.state?.items ?? []) {
+    const { ticket } = item;
+    if (isCall(item) || item.state !== "wrap_up" || finished.has(ticket)) continue;
+    finished.add(ticket);
+    own
+      .done(ticket, dispositions.get(ticket))
+      .catch(() => {})
+      .finally(() => finished.delete(ticket) && dispositions.delete(ticket));
+  }
+}
+
 /** Empty until an outbound call has begun. */
 export const callIdOf = (item: Item) => /^CA(\w+)/.exec(item.call || item.ticket)?.[1] ?? "";
 
@@ -64,6 +96,9 @@ export function stateOf(item: Item) {
     wrap_up: { tone: "idle", word: t("Wrap-up") },
     unconfirmed: { tone: "warn", word: t("Unconfirmed") },
   } as const;
+  if (!isCall(item) && item.state === "offered")
+    return { tone: "busy", word: t("Offered to you") } as const;
+  if (!isCall(item) && item.state === "active") return { tone: "ok", word: t("Writing") } as const;
   if (isDialling(item) && item.state === "active")
     return { tone: "busy", word: t("Calling") } as const;
   if (consultationOf(item)) return { tone: "busy", word: t("Consulting") } as const;
@@ -84,10 +119,20 @@ export const statusOf = ({ status, reason }: { status: string; reason: string | 
 async function connect(): Promise<Agent> {
   const { token, pops, centre, ice_servers } = await request("GET /v1/me/phone", {});
   const renewToken = async () => (await request("GET /v1/me/phone", {})).token;
-  const phone = new Phone({ token, renewToken, pops, iceServers: ice_servers, speaker });
-  const created = new Agent({ phone, nodes: centre });
+  // An agent who only writes needs no microphone.
+  const takesCalls = me.value?.user?.rights.capacity.voice !== 0;
+  const phone = takesCalls
+    ? new Phone({ token, renewToken, pops, iceServers: ice_servers, speaker })
+    : undefined;
+  const created = new Agent(
+    phone ? { phone, nodes: centre } : { token, renewToken, nodes: centre },
+  );
   created.addEventListener("change", () => {
-    ring(phone.call?.state === "ringing");
+    const isOffered = created.state?.items.some(
+      (item) => !isCall(item) && item.state === "offered",
+    );
+    ring(phone?.call?.state === "ringing" || Boolean(isOffered));
+    skipWrapUp(created);
     agent.set(created);
     stopIfLoggedOut();
   });

@@ -1,5 +1,4 @@
 //! The pure core of an application node. Input and time go in, effects come out.
-pub mod calendar;
 pub mod call_params;
 pub mod centre;
 pub mod document;

@@ -99,21 +99,25 @@ struct Client(legacy::Client<Connector, HttpRequestBody>);
 #[tonic::async_trait]
 impl HttpService for Client {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        // Errors of this kind are tried again; a kept connection may just have been closed.
-        let failed = |error| HttpError::new(HttpErrorKind::Request, error);
+        // Errors of both kinds are tried again; a kept connection may just have been closed.
+        let failed = |error: legacy::Error| match error.is_connect() {
+            true => HttpError::new(HttpErrorKind::Connect, error),
+            false => HttpError::new(HttpErrorKind::Request, error),
+        };
         let answer = self.0.request(request).await.map_err(failed)?;
         let broken = |error| HttpError::new(HttpErrorKind::Interrupted, error);
         Ok(answer.map(|body| HttpResponseBody::new(body.map_err(broken))))
     }
 }
 
-async fn resolve_within(
+/// Returns the addresses of a URL's host that `reach` allows.
+pub async fn resolve_within(
     reach: Reach<'_>,
-    uri: &Uri,
-    host: &str,
+    url: &str,
     port: u16,
 ) -> std::io::Result<Vec<SocketAddr>> {
-    let url = uri.to_string().parse().map_err(std::io::Error::other)?;
+    let url: url::Url = url.parse().map_err(std::io::Error::other)?;
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
     let mut allowed = Vec::new();
     if reach.may_resolve(&url) {
         let all = tokio::net::lookup_host((host, port)).await?;
@@ -139,7 +143,7 @@ async fn connect(
         Some(proxy) => proxy.tunnel(&format!("{}:{port}", uri.host().unwrap_or_default())).await?,
         None => match reach {
             Some(reach) => {
-                TcpStream::connect(&*resolve_within(reach, uri, &host, port).await?).await?
+                TcpStream::connect(&*resolve_within(reach, &uri.to_string(), port).await?).await?
             }
             None => TcpStream::connect((host.as_str(), port)).await?,
         },

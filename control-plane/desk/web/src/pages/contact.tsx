@@ -116,7 +116,7 @@ function Privacy({ contact }: { contact: Contact }) {
     navigate("/privacy");
   };
   const warning = t(
-    "This deletes the data, notes and recordings of {0}, and cannot be undone.",
+    "This deletes the data, messages, cases, notes and recordings of {0}, and cannot be undone.",
     contactName(contact),
   );
   return (

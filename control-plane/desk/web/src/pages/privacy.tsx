@@ -23,6 +23,7 @@ function Erasures() {
     [t("Requested by")]: (receipt) => nameOf(receipt.requested_by),
     [t("Status")]: status,
     [`#${t("Calls")}`]: ({ erased }) => erased.calls,
+    [`#${t("Messages")}`]: ({ erased }) => erased.messages,
     [`#${t("Notes")}`]: ({ erased }) => erased.notes,
     [`#${t("Recordings")}`]: ({ erased }) => erased.recordings,
     [`#${t("Mesh records")}`]: ({ erased }) => erased.mesh_records,

@@ -18,6 +18,7 @@ import { t } from "../language";
 import { closeDialog, DownloadLink, dialog, Loaded, Page, usePager } from "../page";
 import type { Operations } from "../schema";
 import { type Point, ShareChart, VolumeChart } from "./chart";
+import { TextReport } from "./text-report";
 
 type Selection = Operations["GET /v1/report"]["params"];
 type Row = Schemas["ReportRow"];
@@ -254,6 +255,7 @@ export function ReportsPage() {
             <Totals figures={total} />
             <Charts selection={selection} rows={rows} />
             <Breakdown byTime={selection} />
+            <TextReport from={from} to={to} />
           </>
         )}
       </Loaded>

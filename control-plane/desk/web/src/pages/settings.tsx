@@ -1,6 +1,5 @@
 import type { ComponentType } from "preact";
-import { useState } from "preact/hooks";
-import { Button, Callout, Card, type Columns, Empty, Status, Table } from "ui";
+import { Button, Card, type Columns, Empty, Status, Table } from "ui";
 import { ONCE, useAction } from "ui/query";
 import { request, type Schemas, type Scope, useQuery } from "../api";
 import { moment } from "../format";
@@ -10,7 +9,6 @@ import {
   dialog,
   Failure,
   Field,
-  Form,
   FormDialog,
   Loaded,
   openConfirmation,
@@ -18,158 +16,21 @@ import {
   Tabs,
   type Values,
 } from "../page";
+import { Documents, SettingsEditor } from "./documents";
 import { showSecret, Users } from "./users";
 
-type Kind = Schemas["DocumentKind"];
 const SCOPES: Scope[] = [
   "contacts",
   "edit_contacts",
   "notes",
+  "conversations",
+  "cases",
   "recordings",
   "supervise",
   "privacy",
   "minors",
   "admin",
 ];
-
-const Editor = ({ text }: { text: string }) => (
-  <textarea
-    class="input editor mono"
-    name="text"
-    aria-label="TOML"
-    rows={24}
-    spellcheck={false}
-    wrap="off"
-    defaultValue={text}
-  />
-);
-
-function DocumentDialog(props: { kind: Kind; name: string; text: string; version?: number }) {
-  const { kind, version = 0 } = props;
-  const save = ({ text }: Values) =>
-    request(
-      "PUT /v1/documents/{kind}/{name}",
-      { kind, name: version ? props.name : text("name") },
-      { text: text("text"), secret: text("secret") || null, version },
-    );
-  return (
-    <FormDialog title={props.name} submit={t("Save")} onSubmit={save}>
-      <div class="halves">
-        {!version && <Field label={t("Name")} name="name" value={props.name} required />}
-        <Field
-          label={t("Secret")}
-          name="secret"
-          type="password"
-          autocomplete="new-password"
-          hint={version ? t("Leave it empty to keep the stored one.") : undefined}
-        />
-      </div>
-      <Editor text={props.text} />
-    </FormDialog>
-  );
-}
-
-function Integrations() {
-  const query = useQuery("GET /v1/documents", {});
-  const presets = useQuery("GET /v1/presets", {}, ONCE).data?.items.filter(
-    ({ kind }) => kind !== "settings",
-  );
-  const columns: Columns<Schemas["Document"]> = {
-    [t("Name")]: ({ name }) => <b>{name}</b>,
-    [t("Kind")]: ({ kind }) => (kind === "webhook" ? t("Webhook") : t("Connector")),
-    URL: ({ text }) => /^url = "(.*)"/m.exec(text)?.[1],
-    [`#${t("Version")}`]: ({ version }) => version,
-    [`#${t("Action")}`]: (document) => {
-      const name = { kind: document.kind as Kind, name: document.name };
-      const remove = () => request("DELETE /v1/documents/{kind}/{name}", name);
-      return (
-        <span class="row end">
-          <Button onClick={() => dialog.set(<DocumentDialog {...document} {...name} />)}>
-            {t("Edit")}
-          </Button>
-          <Button
-            kind="danger"
-            onClick={() =>
-              openConfirmation(t("Delete"), t("{0} stops working at once.", name.name), remove)
-            }
-          >
-            {t("Delete")}
-          </Button>
-        </span>
-      );
-    },
-  };
-  const add = presets?.map((preset) => (
-    <Button
-      key={preset.name}
-      icon="plus"
-      onClick={() => dialog.set(<DocumentDialog {...preset} />)}
-    >
-      {preset.name.replace(/^./, (first) => first.toUpperCase())}
-    </Button>
-  ));
-  const empty = (
-    <Empty icon="nodes" title={t("No system is connected")}>
-      <p>
-        {t(
-          "A connector shows data of a CRM or ERP beside each call. A webhook sends events to your server.",
-        )}
-      </p>
-    </Empty>
-  );
-  return (
-    <Card title={t("Connectors and webhooks")} tools={add}>
-      <Loaded query={query}>
-        {({ items }) => (
-          <Table
-            label={t("Integrations")}
-            rows={items.filter(({ kind }) => kind !== "settings")}
-            id={({ kind, name }) => kind + name}
-            columns={columns}
-            empty={empty}
-          />
-        )}
-      </Loaded>
-    </Card>
-  );
-}
-
-function WorkspaceSettings() {
-  const query = useQuery("GET /v1/documents", {}, ONCE);
-  const preset = useQuery("GET /v1/presets", {}, ONCE).data?.items.find(
-    ({ kind }) => kind === "settings",
-  );
-  const [isSaved, setSaved] = useState(false);
-  const stored = query.data?.items.find(({ kind }) => kind === "settings");
-  const save = async ({ text }: Values) => {
-    setSaved(false);
-    await request(
-      "PUT /v1/documents/{kind}/{name}",
-      { kind: "settings", name: "workspace" },
-      { text: text("text"), version: stored?.version ?? 0 },
-    );
-    query.refresh();
-    setSaved(true);
-  };
-  return (
-    <Card title={t("Outcomes, survey and retention")}>
-      <Loaded query={query}>
-        {() =>
-          preset && (
-            <Form submit={t("Save")} onSubmit={save}>
-              <Editor text={stored?.text ?? preset.text} />
-              {isSaved && (
-                <Callout tone="ok" icon="check">
-                  {t("Saved.")}
-                </Callout>
-              )}
-            </Form>
-          )
-        }
-      </Loaded>
-    </Card>
-  );
-}
 
 function TokenDialog() {
   const create = async ({ text, has }: Values) => {
@@ -262,7 +123,7 @@ function Health() {
         <Button onClick={() => action.run(() => request("POST /v1/jobs/{id}/retry", { id }))}>
           {t("Try again")}
         </Button>
-        {["webhook", "connector_action"].includes(kind) && (
+        {["webhook", "connector_action", "register_channel"].includes(kind) && (
           <Button
             kind="danger"
             onClick={() => action.run(() => request("DELETE /v1/jobs/{id}", { id }))}
@@ -304,16 +165,54 @@ function Health() {
   );
 }
 
+const SECTIONS: Record<string, ComponentType> = {
+  channels: () => (
+    <Documents
+      kinds={["channel"]}
+      title={t("Channels")}
+      icon="chat"
+      empty={[t("There are no channels"), t("Begin with chat, which needs no account anywhere.")]}
+    />
+  ),
+  flows: () => (
+    <Documents
+      kinds={["flow"]}
+      title={t("Flows")}
+      icon="route"
+      empty={[
+        t("There are no flows"),
+        t("A flow asks questions, calls your systems and opens cases."),
+      ]}
+    />
+  ),
+  integrations: () => (
+    <Documents
+      kinds={["connector", "webhook"]}
+      title={t("Connectors and webhooks")}
+      icon="nodes"
+      empty={[
+        t("No system is connected"),
+        t(
+          "A connector shows data of a CRM or ERP beside each call. A webhook sends events to your server.",
+        ),
+      ]}
+    />
+  ),
+  bot: () => <SettingsEditor name="bot" title={t("Words and thresholds of the bot")} />,
+  cases: () => <SettingsEditor name="cases" title={t("Types and deadlines of cases")} />,
+  workspace: () => <SettingsEditor name="workspace" title={t("Outcomes, survey and retention")} />,
+  tokens: Tokens,
+  health: Health,
+};
+
 export function SettingsPage({ id }: { id: string }) {
-  const sections: Record<string, ComponentType> = {
-    integrations: Integrations,
-    workspace: WorkspaceSettings,
-    tokens: Tokens,
-    health: Health,
-  };
-  const Section = (Object.hasOwn(sections, id) && sections[id]) || Users;
+  const Section = (Object.hasOwn(SECTIONS, id) && SECTIONS[id]) || Users;
   const tabs = {
     "/settings": t("Users"),
+    "/settings/channels": t("Channels"),
+    "/settings/flows": t("Flows"),
+    "/settings/bot": t("Bot"),
+    "/settings/cases": t("Cases"),
     "/settings/integrations": t("Integrations"),
     "/settings/workspace": t("Workspace"),
     "/settings/tokens": t("API tokens"),

@@ -110,6 +110,11 @@ function UserDialog({ user }: { user?: User }) {
         skills: Object.fromEntries(
           data.getAll("skill").map((name, index) => [`${name}`.trim(), levels[index] ?? 1]),
         ),
+        capacity: {
+          voice: Number(text("voice")),
+          chat: Number(text("chat")),
+          email: Number(text("emails")),
+        },
         dial: list("dial"),
         is_outsourced: has("is_outsourced"),
         sees_minors: has("sees_minors"),
@@ -141,6 +146,29 @@ function UserDialog({ user }: { user?: User }) {
         ))}
       </fieldset>
       <Skills levels={rights?.skills ?? {}} />
+      <div class="thirds">
+        <Field
+          label={t("Calls at a time")}
+          name="voice"
+          type="number"
+          value={`${rights?.capacity.voice ?? 1}`}
+          required
+        />
+        <Field
+          label={t("Chats at a time")}
+          name="chat"
+          type="number"
+          value={`${rights?.capacity.chat ?? 3}`}
+          required
+        />
+        <Field
+          label={t("E-mails at a time")}
+          name="emails"
+          type="number"
+          value={`${rights?.capacity.email ?? 3}`}
+          required
+        />
+      </div>
       <Field
         label={t("May call numbers that begin with")}
         name="dial"

@@ -1,9 +1,13 @@
 // The right pane: who the customer is, what other systems know, and what happened before.
+
 import { useEffect, useState } from "preact/hooks";
 import { Button, Callout, type Children, Empty, Icon, Properties } from "ui";
 import { ONCE, type Query, SLOW } from "ui/query";
 import { url } from "ui/router";
 import { can, me, request, type Schemas, useQuery, useUserNames } from "../api";
+import { openCaseDialog, stateOfCase } from "../cases/forms";
+import { iconOf, mediumName } from "../conversation/names";
+import { WriteButton } from "../conversation/write";
 import { contactName, duration, languageName, localTime, recently, resultName } from "../format";
 import { t } from "../language";
 import { dialog, Field, FormDialog, Loaded, useNow, usePager, type Values } from "../page";
@@ -188,6 +192,14 @@ export function Summary({ contact, note }: { contact: Contact; note?: string }) 
           ),
         }}
       />
+      <div class="row wrap files">
+        <WriteButton contact={contact} />
+        {can("cases") && (
+          <Button icon="case" onClick={() => openCaseDialog(contact.id)}>
+            {t("New case")}
+          </Button>
+        )}
+      </div>
       {!contact.is_minor &&
         connectors.map((connector) => (
           <ConnectorCard key={connector.name} id={contact.id} connector={connector} />
@@ -220,34 +232,65 @@ function describeCall(call: Schemas["Call"], nameOf: (id: string | null) => stri
   return { tone: "", title, text: parts.filter(Boolean).join(" · ") };
 }
 
+function describeEntry(entry: Schemas["Entry"], nameOf: (id: string | null) => string) {
+  const at = entry.kind === "call" ? entry.started_at : entry.created_at;
+  const common = {
+    at,
+    tone: "",
+    href: entry.kind === "note" ? undefined : url`/${entry.kind}s/${entry.id}`,
+  };
+  switch (entry.kind) {
+    case "call":
+      return { ...common, icon: "phone" as const, ...describeCall(entry, nameOf) };
+    case "note":
+      return {
+        ...common,
+        icon: "note" as const,
+        title: t("Note by {0}", nameOf(entry.author)),
+        text: entry.text,
+      };
+    case "case":
+      return {
+        ...common,
+        icon: "case" as const,
+        tone: stateOfCase(entry).tone,
+        title: `${t("Case")} #${entry.number}`,
+        text: `${stateOfCase(entry).word} · ${entry.subject}`,
+      };
+    case "conversation":
+      return {
+        ...common,
+        icon: iconOf(entry.medium),
+        tone: entry.state === "closed" ? "" : "busy",
+        title: mediumName(entry),
+        text: entry.subject || entry.preview,
+      };
+  }
+}
+
 export function Timeline({ id }: { id: string }) {
   const pager = usePager();
   const query = useQuery("GET /v1/contacts/{id}/timeline", { id, cursor: pager.cursor });
   const nameOf = useUserNames();
   const row = (entry: Schemas["Entry"]) => {
-    const isCall = entry.kind === "call";
-    const { tone, title, text } = isCall
-      ? describeCall(entry, nameOf)
-      : { tone: "", title: t("Note by {0}", nameOf(entry.author)), text: entry.text };
+    const { tone, title, text, icon, href, at } = describeEntry(entry, nameOf);
     return (
       <li key={entry.id}>
         <span class={`avatar ${tone}`}>
-          <Icon name={isCall ? "phone" : "note"} />
+          <Icon name={icon} />
         </span>
         <div>
           <div class="row">
-            {isCall ? (
-              <a class="medium" href={url`/calls/${entry.id}`}>
+            {href ? (
+              <a class="medium" href={href}>
                 {title}
               </a>
             ) : (
               <span class="medium">{title}</span>
             )}
-            <time class="push small muted">
-              {recently(isCall ? entry.started_at : entry.created_at)}
-            </time>
+            <time class="push small muted">{recently(at)}</time>
           </div>
-          <p class="small secondary lines">{text}</p>
+          <p class={`small secondary lines ${entry.kind === "note" ? "" : "clamp"}`}>{text}</p>
         </div>
       </li>
     );
@@ -256,7 +299,7 @@ export function Timeline({ id }: { id: string }) {
     <Loaded query={query}>
       {({ items, next }) => (
         <>
-          {items.length === 0 && <p class="muted">{t("There are no calls or notes yet.")}</p>}
+          {items.length === 0 && <p class="muted">{t("Nothing has happened yet.")}</p>}
           <ol class="timeline">{items.map(row)}</ol>
           {pager.buttons(next)}
         </>
@@ -268,9 +311,11 @@ export function Timeline({ id }: { id: string }) {
 export function CustomerPane({
   query,
   isExpected,
+  isCall,
 }: {
   query: Query<Contact>;
   isExpected: boolean;
+  isCall?: boolean;
 }) {
   const contact = query.data;
   return (
@@ -292,7 +337,7 @@ export function CustomerPane({
               <>
                 <Summary
                   contact={contact}
-                  note={contact.profile.phones[0] && t("Matched by caller ID")}
+                  note={isCall && contact.profile.phones[0] ? t("Matched by caller ID") : undefined}
                 />
                 <section>
                   <h3>{t("Timeline")}</h3>

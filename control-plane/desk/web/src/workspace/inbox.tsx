@@ -1,16 +1,20 @@
-// The left pane: the agent's status, own calls, waiting callers and figures.
-import { Button, type Children, Icon, Select, Status } from "ui";
+// The left pane: the agent's status, own calls and conversations, waiting customers and figures.
+import { useRef } from "preact/hooks";
+import { Button, type Children, Icon, type IconName, Select, Status } from "ui";
 import { ONCE, SLOW } from "ui/query";
-import { useStore } from "ui/router";
-import type { Agent } from "voxmesh";
-import { me, useQuery, useSettings } from "../api";
+import { navigate, url, useStore } from "ui/router";
+import type { Agent, Item } from "voxmesh";
+import { me, shownConversations, useQuery, useSettings } from "../api";
+import { customerName, iconOf, mediumName, stateOfConversation } from "../conversation/names";
 import { callerName, duration, languageName, percent, seconds, timeZone } from "../format";
 import { t } from "../language";
 import { dialog, Field, FormDialog, useNow } from "../page";
 import {
   command,
   contactOf,
+  conversationOf,
   customerOf,
+  isCall,
   startOf,
   stateOf,
   statusOf,
@@ -59,30 +63,73 @@ const Dial = ({ agent }: { agent: Agent }) => (
   </FormDialog>
 );
 
-const Row = (props: { name: string; time: string; isCurrent?: boolean; children: Children }) => (
+interface RowProps {
+  icon: IconName;
+  name: string;
+  time: string;
+  text?: string;
+  isCurrent?: boolean;
+  onClick?: () => void;
+  children: Children;
+}
+
+const Row = (props: RowProps) => (
   <li class="item" aria-current={props.isCurrent || undefined}>
     <span class="avatar">
-      <Icon name="phone" />
+      <Icon name={props.icon} />
     </span>
     <div>
       <div class="row">
         <b class="truncate">
-          <bdi>{props.name}</bdi>
+          {props.onClick ? (
+            <button type="button" onClick={props.onClick}>
+              <bdi>{props.name}</bdi>
+            </button>
+          ) : (
+            <bdi>{props.name}</bdi>
+          )}
         </b>
         <span class="push small muted num">{props.time}</span>
       </div>
+      {props.text && (
+        <p class="truncate secondary" dir="auto">
+          {props.text}
+        </p>
+      )}
       <div class="row small secondary">{props.children}</div>
     </div>
   </li>
 );
 
-export function Inbox() {
+/** Returns a function that gives the conversation of a ticket. */
+function useConversations(tickets: Waiting[]) {
+  const ids = tickets.flatMap((ticket) => conversationOf(ticket) ?? []).sort();
+  const found = useQuery("GET /v1/conversations", ids.length ? { ids: ids.join() } : null).data
+    ?.items;
+  // The last answer stays while the next one is on its way.
+  const known = useRef(found);
+  known.current = found ?? known.current;
+  shownConversations.clear();
+  for (const id of ids) shownConversations.add(id);
+  return (ticket: Waiting) => known.current?.find(({ id }) => id === conversationOf(ticket));
+}
+
+export function Inbox({
+  items,
+  current,
+  onChoose,
+}: {
+  items: Item[];
+  current?: Item;
+  onChoose: (item: Item) => void;
+}) {
   const agent = useAgent();
-  const items = agent?.state?.items ?? [];
   const queued = useStore(waiting).filter(
     ({ ticket }) => !items.some((item) => item.ticket === ticket),
   );
+  const conversation = useConversations([...items, ...queued]);
   const ids = [...items, ...queued]
+    .filter(isCall)
     .flatMap((ticket) => contactOf(ticket) ?? [])
     .sort()
     .join();
@@ -91,6 +138,25 @@ export function Inbox() {
   const figures = useQuery("GET /v1/me/figures", { time_zone: timeZone }, 3 * SLOW).data;
   const nameOf = (ticket: Waiting) =>
     names?.find(({ id }) => id === contactOf(ticket))?.name || callerName(customerOf(ticket));
+  const describe = (ticket: Waiting) => {
+    if (isCall(ticket)) return { icon: "phone", name: nameOf(ticket) } as const;
+    const found = conversation(ticket);
+    return {
+      icon: iconOf(ticket.channel),
+      name: found ? customerName(found) : t("Customer"),
+      text: found?.subject || found?.preview,
+    };
+  };
+  const stateOfItem = (item: Item) => {
+    const found = conversation(item);
+    return found?.state === "active" && item.state === "active"
+      ? stateOfConversation(found)
+      : stateOf(item);
+  };
+  const mediumOf = (ticket: Waiting) => {
+    const found = conversation(ticket);
+    return found && mediumName(found);
+  };
   const local = useNow();
   const now = agent?.now() ?? local;
   const isLate = ({ queue, entered_at }: Waiting) =>
@@ -117,12 +183,15 @@ export function Inbox() {
           {items.map((item) => (
             <Row
               key={item.ticket}
-              name={nameOf(item)}
-              time={duration(now - startOf(item))}
-              isCurrent
+              {...describe(item)}
+              time={duration(now - (isCall(item) ? startOf(item) : item.since))}
+              isCurrent={item === current}
+              onClick={() => onChoose(item)}
             >
-              <Status {...stateOf(item)} />
-              {item.queue}
+              <Status {...stateOfItem(item)} />
+              <span class="truncate">
+                {[mediumOf(item), item.queue].filter(Boolean).join(" · ")}
+              </span>
             </Row>
           ))}
         </ul>
@@ -130,11 +199,20 @@ export function Inbox() {
         {queued.length === 0 && <p class="none muted">{t("Nobody is waiting")}</p>}
         <ul>
           {queued.map((ticket) => (
-            <Row key={ticket.ticket} name={nameOf(ticket)} time={duration(now - ticket.entered_at)}>
-              {isLate(ticket) && <Status tone="danger" word={t("Over target")} />}
+            <Row
+              key={ticket.ticket}
+              {...describe(ticket)}
+              time={duration(now - ticket.entered_at)}
+              onClick={
+                conversation(ticket) &&
+                (() => navigate(url`/conversations/${conversationOf(ticket) ?? ""}`))
+              }
+            >
+              {isCall(ticket) && isLate(ticket) && <Status tone="danger" word={t("Over target")} />}
               <span class="truncate">
                 {[
                   ticket.kind === "callback" && t("Call-back"),
+                  mediumOf(ticket),
                   ticket.queue,
                   languageName(ticket.language),
                 ]

@@ -1,11 +1,23 @@
 // The workspace, and the page of one call, which has the same two panes.
-import { useRef } from "preact/hooks";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Badge, Button, Empty } from "ui";
+import { refreshMatching } from "ui/query";
 import type { Item } from "voxmesh";
+import { ConversationPanes } from "../conversation/pane";
 import { callerName, contactName } from "../format";
 import { t } from "../language";
 import { Loaded, useTitle } from "../page";
-import { callIdOf, command, contactOf, customerOf, isDialling, stateOf, useAgent } from "../phone";
+import {
+  callIdOf,
+  command,
+  contactOf,
+  conversationOf,
+  customerOf,
+  isCall,
+  isDialling,
+  stateOf,
+  useAgent,
+} from "../phone";
 import { CallFacts, CallLog, Composer, ErasedNotice, useCaller } from "./call";
 import { CustomerPane, useConnectors } from "./customer";
 import { Inbox } from "./inbox";
@@ -18,9 +30,42 @@ function titleOf({ kind, dial }: Item, name: string) {
 }
 
 export function Workspace() {
+  const all = useAgent()?.state?.items ?? [];
+  const items = all.filter(
+    (item) => isCall(item) || (conversationOf(item) && item.state !== "wrap_up"),
+  );
+  // A conversation's id, or empty for the call.
+  const [choice, setChoice] = useState<string>();
+  const keyOf = (item: Item) => conversationOf(item) ?? "";
+  const call = items.find(isCall);
+  const item = items.find((item) => keyOf(item) === choice) ?? call ?? items[0];
+  const conversation = item && conversationOf(item);
+  const offer = items.find(({ state }) => state === "offered");
+  // Only a call takes the screen from a conversation.
+  useLayoutEffect(() => setChoice(call ? "" : conversation), [call?.ticket]);
+  useLayoutEffect(() => setChoice(item && keyOf(item)), [item?.ticket]);
+  useLayoutEffect(
+    () => void (conversation && refreshMatching(`/conversations/${conversation}`)),
+    [item?.state],
+  );
+  useConnectors();
+  useTitle(offer ? stateOf(offer).word : t("Workspace"));
+  return (
+    <>
+      <Inbox items={items} current={item} onChoose={(item) => setChoice(keyOf(item))} />
+      {conversation ? (
+        <ConversationPanes key={conversation} id={conversation} item={item} />
+      ) : (
+        <CallPanes />
+      )}
+    </>
+  );
+}
+
+function CallPanes() {
   const agent = useAgent();
-  const item =
-    agent?.state?.items.find(({ state }) => state !== "wrap_up") ?? agent?.state?.items[0];
+  const calls = agent?.state?.items.filter(isCall) ?? [];
+  const item = calls.find(({ state }) => state !== "wrap_up") ?? calls[0];
   // The last answered call stays on the screen, so that its note can be finished.
   const last = useRef<Item>(undefined);
   if (item && item.state !== "offered") last.current = item;
@@ -29,11 +74,8 @@ export function Workspace() {
   const { call, contact, contactId } = useCaller(id, shown && contactOf(shown));
   const name = contact.data ? contactName(contact.data) : callerName(shown && customerOf(shown));
   const isAvailable = agent?.state?.status === "available";
-  useConnectors();
-  useTitle(item?.state === "offered" ? t("Ringing") : t("Workspace"));
   return (
     <>
-      <Inbox />
       <main class="pane conversation" id="content" tabIndex={-1}>
         <header class="topbar">
           <h1 class="truncate">{shown ? titleOf(shown, name) : t("Workspace")}</h1>
@@ -52,7 +94,7 @@ export function Workspace() {
             icon="phone"
             title={isAvailable ? t("Waiting for a call") : t("You are not taking calls")}
           >
-            <p>{t("A call appears here together with its customer.")}</p>
+            <p>{t("A call or a conversation appears here together with its customer.")}</p>
             {agent && !isAvailable && (
               <Button kind="primary large" onClick={() => command(agent.setStatus("available"))}>
                 {t("Start taking calls")}
@@ -68,6 +110,7 @@ export function Workspace() {
             : { ...contact, error: call.error }
         }
         isExpected={Boolean(shown)}
+        isCall
       />
     </>
   );
@@ -99,7 +142,7 @@ export function CallPage({ id }: { id: string }) {
           )}
         </Loaded>
       </main>
-      <CustomerPane query={contact} isExpected={Boolean(contactId)} />
+      <CustomerPane query={contact} isExpected={Boolean(contactId)} isCall />
     </>
   );
 }

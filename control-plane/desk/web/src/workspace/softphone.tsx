@@ -14,6 +14,7 @@ import {
   consultationOf,
   contactOf,
   customerOf,
+  isCall,
   isDialling,
   refusal,
   startOf,
@@ -54,17 +55,34 @@ interface TransferProps {
   how: "transfer" | "consult";
 }
 
-function Transfer({ agent, item, how }: TransferProps) {
-  const title = how === "consult" ? t("Consult") : t("Transfer");
+/** Its value is a target in JSON. */
+export function TargetField() {
   const queues = useQuery("GET /v1/centre", {}, ONCE).data?.queues ?? [];
   const users = useQuery("GET /v1/colleagues", {}).data?.items ?? [];
   const others = users.filter((user) => user.takes_calls && user.id !== me.value?.user?.id);
-  const mayDial = Boolean(me.value?.user?.rights.dial.length);
   const option = (name: string, target: TransferTarget) => (
     <option key={JSON.stringify(target)} value={JSON.stringify(target)}>
       {name}
     </option>
   );
+  return (
+    <label class="field">
+      <span>{t("To a queue or a colleague")}</span>
+      <select class="input" name="target">
+        <optgroup label={t("Queues")}>
+          {queues.map(({ name }) => option(name, { queue: name }))}
+        </optgroup>
+        <optgroup label={t("Agents")}>
+          {others.map(({ id, name }) => option(name, { agent: id }))}
+        </optgroup>
+      </select>
+    </label>
+  );
+}
+
+function Transfer({ agent, item, how }: TransferProps) {
+  const title = how === "consult" ? t("Consult") : t("Transfer");
+  const mayDial = Boolean(me.value?.user?.rights.dial.length);
   return (
     <FormDialog
       title={title}
@@ -74,17 +92,7 @@ function Transfer({ agent, item, how }: TransferProps) {
         return agent[how](item.ticket, number ? { number } : JSON.parse(text("target") || "{}"));
       }}
     >
-      <label class="field">
-        <span>{t("To a queue or a colleague")}</span>
-        <select class="input" name="target">
-          <optgroup label={t("Queues")}>
-            {queues.map(({ name }) => option(name, { queue: name }))}
-          </optgroup>
-          <optgroup label={t("Agents")}>
-            {others.map(({ id, name }) => option(name, { agent: id }))}
-          </optgroup>
-        </select>
-      </label>
+      <TargetField />
       {mayDial && <Field label={t("Or to a number")} name="number" type="tel" hint="+4930123456" />}
     </FormDialog>
   );
@@ -199,7 +207,7 @@ function connectionOf(agent?: Agent) {
   if (error) return { tone: "danger", word: t("Not connected"), detail: error.message } as const;
   if (agent?.phone?.state === "other_tab")
     return { tone: "idle", word: t("The phone is in another tab"), detail: "" } as const;
-  if (agent?.isConnected && agent.phone?.state === "ready")
+  if (agent?.isConnected && (!agent.phone || agent.phone.state === "ready"))
     return { tone: "ok", word: t("Connected"), detail: "" } as const;
   return { tone: "busy", word: t("Connecting"), detail: "" } as const;
 }
@@ -208,7 +216,7 @@ export function Softphone() {
   const agent = useAgent();
   const refused = useStore(refusal);
   const item = agent?.state?.items.find(
-    ({ state }) => state !== "wrap_up" && state !== "unconfirmed",
+    (item) => isCall(item) && item.state !== "wrap_up" && item.state !== "unconfirmed",
   );
   const call = agent?.phone?.call?.state === "ended" ? undefined : agent?.phone?.call;
   const { detail, ...connection } = connectionOf(agent);

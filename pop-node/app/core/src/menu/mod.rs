@@ -16,7 +16,7 @@ use url::Url;
 use url::form_urlencoded::Serializer;
 
 use self::lookup::Lookup;
-use crate::calendar::Calendar;
+use proto::calendar::ParsedCalendar;
 
 const TRIES: u32 = 3;
 const KEY_S: u32 = 5;
@@ -104,7 +104,7 @@ impl<'a> MenuSession<'a> {
         let calendar = calendar.ok_or_else(|| {
             format!("step {}: the tenant's centre has no calendar {}", step.name, step.calendar)
         })?;
-        Ok(Calendar::new(calendar)?.is_open(unix_ms))
+        Ok(ParsedCalendar::parse(calendar)?.is_open(unix_ms))
     }
 
     /// Returns the verbs of the first step from this one on that does something.

@@ -9,7 +9,7 @@ use super::Slot;
 use super::agent::Agent;
 use super::agent_set::AgentSet;
 use super::roster::Roster;
-use crate::calendar::Calendar;
+use proto::calendar::ParsedCalendar;
 
 const MINUTE_MS: u64 = 60_000;
 
@@ -35,7 +35,7 @@ pub(super) struct Rules {
     pub(super) centre: Arc<Centre>,
     pub(super) queues: BTreeMap<String, QueueRules>,
     /// The control plane refuses a missing or invalid calendar. Here it counts as open.
-    calendars: BTreeMap<String, Calendar>,
+    calendars: BTreeMap<String, ParsedCalendar>,
     evaluated_minute: Option<u64>,
 }
 
@@ -71,7 +71,9 @@ impl Rules {
             .map(|(name, queue)| (name.clone(), QueueRules::new(queue, roster, &everybody)))
             .collect();
         let calendars = (centre.calendars.iter())
-            .filter_map(|(name, calendar)| Some((name.clone(), Calendar::new(calendar).ok()?)))
+            .filter_map(|(name, calendar)| {
+                Some((name.clone(), ParsedCalendar::parse(calendar).ok()?))
+            })
             .collect();
         let mut rules = Self { centre, queues, calendars, evaluated_minute: None };
         rules.update_calendars(unix_ms);

@@ -8,7 +8,7 @@ use serde_json::Value;
 const FUEL: u64 = 50_000;
 
 #[derive(Clone, Copy)]
-pub(super) enum Escape {
+pub(crate) enum Escape {
     /// The page shows it as text.
     Text,
     Url,
@@ -42,15 +42,15 @@ fn without_values(error: &Error) -> anyhow::Error {
     anyhow!("a template failed: {}", error.kind())
 }
 
-pub(super) fn check(source: &str) -> Result<(), Error> {
+pub(crate) fn check(source: &str) -> Result<(), Error> {
     environment(Escape::Text).template_from_str(source).map(drop)
 }
 
-pub(super) fn check_expression(source: &str) -> Result<(), Error> {
+pub(crate) fn check_expression(source: &str) -> Result<(), Error> {
     environment(Escape::Text).compile_expression(source).map(drop)
 }
 
-pub(super) fn render(source: &str, escape: Escape, variables: &Value) -> Result<String> {
+pub(crate) fn render(source: &str, escape: Escape, variables: &Value) -> Result<String> {
     environment(escape).render_str(source, Serde(variables)).map_err(|error| without_values(&error))
 }
 
@@ -62,12 +62,16 @@ fn evaluate(source: &str, variables: &Value) -> Result<minijinja::Value> {
         .map_err(|error| without_values(&error))
 }
 
-pub(super) fn holds(condition: Option<&str>, variables: &Value) -> Result<bool> {
+pub(crate) fn holds(condition: Option<&str>, variables: &Value) -> Result<bool> {
     condition.map_or(Ok(true), |source| Ok(evaluate(source, variables)?.is_true()))
 }
 
-pub(super) fn list(source: &str, variables: &Value) -> Result<Vec<Value>> {
-    Ok(match serde_json::to_value(evaluate(source, variables)?)? {
+pub(crate) fn value(source: &str, variables: &Value) -> Result<Value> {
+    Ok(serde_json::to_value(evaluate(source, variables)?)?)
+}
+
+pub(crate) fn list(source: &str, variables: &Value) -> Result<Vec<Value>> {
+    Ok(match value(source, variables)? {
         Value::Array(items) => items,
         _ => Vec::new(),
     })

@@ -1,6 +1,7 @@
-//! The syntax of a centre's calendars.
-//!
-//! Deliberately left out: evaluation, which needs the Umm al-Qura tables and is in `app_core::calendar`.
+//! A centre's calendars: their syntax here, and their meaning in `evaluation`.
+
+#[cfg(feature = "calendars")]
+mod evaluation;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

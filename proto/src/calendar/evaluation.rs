@@ -6,28 +6,22 @@
 use icu_calendar::cal::Hijri;
 use jiff::Timestamp;
 use jiff::civil::Date;
-use proto::calendar::{Day, Exception, HijriMonth, ParsedCalendar};
-use proto::hours::Week;
 
-#[derive(Debug, Clone)]
-pub struct Calendar(ParsedCalendar);
+use super::{Day, Exception, HijriMonth, ParsedCalendar};
+use crate::hours::Week;
 
-impl Calendar {
-    pub fn new(calendar: &proto::control::Calendar) -> Result<Self, String> {
-        ParsedCalendar::parse(calendar).map(Self)
-    }
-
+impl ParsedCalendar {
     /// The result changes only at whole minutes.
     pub fn is_open(&self, unix_ms: u64) -> bool {
         let Ok(at) = Timestamp::from_millisecond(unix_ms.cast_signed()) else { return false };
-        let local = self.0.zone.to_datetime(at);
+        let local = self.zone.to_datetime(at);
         let mut days = local.date().yesterday().into_iter().chain([local.date()]);
         days.any(|day| self.hours_of(day).is_some_and(|hours| hours.covers(day, local)))
     }
 
     /// Returns `None` if the day is closed.
     fn hours_of(&self, date: Date) -> Option<&Week> {
-        let ParsedCalendar { hours, exceptions, .. } = &self.0;
+        let Self { hours, exceptions, .. } = self;
         let has_hijri = exceptions.iter().any(|exception| exception.days.is_hijri);
         let hijri = has_hijri.then(|| self.to_hijri(date)).flatten();
         let gregorian = Day {
@@ -50,7 +44,7 @@ impl Calendar {
             let near = icu_calendar::Date::from_rata_die(today + offset, Hijri::new_umm_al_qura());
             let year = near.year().extended_year().try_into().ok()?;
             let month = near.month().ordinal;
-            let start = match self.0.hijri_starts.get(&HijriMonth { year, month }) {
+            let start = match self.hijri_starts.get(&HijriMonth { year, month }) {
                 Some(start) => to_icu(*start)?,
                 None => near.to_rata_die() + (1 - i64::from(near.day_of_month().0)),
             };
@@ -70,8 +64,8 @@ fn to_icu(date: Date) -> Option<icu_calendar::types::RataDie> {
 
 #[cfg(test)]
 mod tests {
+    use crate::control::CalendarException;
     use jiff::ToSpan as _;
-    use proto::control::CalendarException;
 
     use super::*;
 
@@ -80,21 +74,21 @@ mod tests {
         hours: &str,
         except: &[(&str, &str)],
         starts: &[(&str, &str)],
-    ) -> Calendar {
+    ) -> ParsedCalendar {
         let except = except
             .iter()
             .map(|&(days, hours)| CalendarException { days: days.into(), hours: hours.into() });
-        let calendar = proto::control::Calendar {
+        let calendar = crate::control::Calendar {
             time_zone: zone.into(),
             hours: hours.into(),
             except: except.collect(),
             hijri_starts: starts.iter().map(|&(month, day)| (month.into(), day.into())).collect(),
         };
-        Calendar::new(&calendar).unwrap()
+        ParsedCalendar::parse(&calendar).unwrap()
     }
 
     /// Returns the UTC times at which it opens and closes within some days, checking each quarter hour.
-    fn changes(calendar: &Calendar, first_day: &str, days: i64) -> String {
+    fn changes(calendar: &ParsedCalendar, first_day: &str, days: i64) -> String {
         let start: Timestamp = format!("{first_day}T00:00Z").parse().unwrap();
         let is_open = |at: Timestamp| calendar.is_open(at.as_millisecond().cast_unsigned());
         let times = start.series(15.minutes()).take(usize::try_from(days * 96).unwrap());

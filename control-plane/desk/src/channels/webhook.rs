@@ -1,0 +1,89 @@
+//! `/channels/NAME`: checks the signature on the raw body, commits, and only then answers.
+
+use std::sync::Arc;
+
+use anyhow::Result;
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use axum::routing::get;
+use mesh_web::request::read_bytes;
+use sha2::{Digest as _, Sha256};
+
+use super::adapter::{Update, Webhook};
+use super::{Channel, Incoming};
+use crate::conversations::attachments::Attachment;
+use crate::conversations::message::Content;
+use crate::conversations::{inbound, outbound};
+use crate::error::{Refusal, not_found, refusal, refuse};
+use crate::http::timed;
+use crate::{Desk, telemetry};
+
+/// Meta's limit.
+const BODY_BYTES_MAX: usize = 3 << 20;
+
+pub(crate) fn routes() -> Router<Arc<Desk>> {
+    let handle = async |State(desk): State<Arc<Desk>>, request: Request| {
+        // A task of its own stores the message even if the provider disconnects.
+        let task = tokio::spawn(async move { receive(&desk, request).await });
+        timed("POST /channels/{name}", async { task.await? }).await
+    };
+    Router::new().route("/channels/{name}", get(handle).post(handle))
+}
+
+async fn receive(desk: &Desk, request: Request) -> Result<Response> {
+    let (head, body) = request.into_parts();
+    let name = head.uri.path().rsplit('/').next().unwrap_or_default();
+    let channel = Channel::find(desk, &mut desk.store.read().await?, name).await?;
+    let channel = channel.ok_or_else(|| not_found("channel"))?;
+    let webhook = Webhook {
+        body: read_bytes(body, BODY_BYTES_MAX).await.map_err(refusal)?,
+        query: head.uri.query().unwrap_or_default().to_owned(),
+        headers: head.headers,
+    };
+    if !channel.adapter.verify(&channel.link(desk), &webhook) {
+        telemetry::count_message(&channel, "forged");
+        let fix = "compare the channel's secret with the provider's, and run desk channel check";
+        return Err(refuse(
+            StatusCode::UNAUTHORIZED,
+            "BAD_SIGNATURE",
+            "the signature is missing, wrong or old",
+            fix,
+        ));
+    }
+    if let Some(answer) = channel.adapter.challenge(&webhook) {
+        return Ok(mesh_host::http::plain(StatusCode::OK, answer));
+    }
+    let updates = match channel.adapter.parse(&webhook) {
+        Err(error) if !error.is::<Refusal>() => vec![unreadable(&webhook, &error).into()],
+        parsed => parsed?,
+    };
+    for update in updates {
+        match update {
+            Update::Message(mut incoming) => {
+                if incoming.id.is_empty() {
+                    incoming.id = digest(&webhook);
+                }
+                Box::pin(inbound::receive(desk, &channel, *incoming)).await?;
+            }
+            Update::Receipt(receipt) => outbound::receive_receipt(desk, name, receipt).await?,
+        }
+    }
+    // Kannel and Twilio would send a body to the customer.
+    Ok(mesh_host::http::plain(StatusCode::OK, ""))
+}
+
+fn digest(webhook: &Webhook) -> String {
+    crate::keys::hex(&Sha256::digest([webhook.query.as_bytes(), &webhook.body].concat()))
+}
+
+/// A refusal would make the provider repeat the request, and in the end turn the webhook off.
+fn unreadable(webhook: &Webhook, error: &anyhow::Error) -> Incoming {
+    let content = Content {
+        problem: Some(format!("the provider's request cannot be read: {error}")),
+        is_automatic: true,
+        ..Content::file("", Attachment::new("request.txt", "text/plain", webhook.body.clone()))
+    };
+    Incoming { content, ..Incoming::default() }
+}

@@ -1,0 +1,86 @@
+//! `desk preset`, `desk put` and `desk channel`.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result};
+
+use super::ACTOR;
+use crate::documents::{self, DocumentInput, DocumentKind};
+use crate::{Desk, audit, channels};
+
+#[derive(clap::Args)]
+#[command(after_help = "Example: desk preset chat > chat.toml && desk put channel web chat.toml")]
+pub(super) struct Put {
+    kind: DocumentKind,
+    name: String,
+    /// TOML
+    file: PathBuf,
+    /// File with the password, token or signing secret [default: the stored one]
+    #[arg(long, value_name = "FILE")]
+    secret_file: Option<PathBuf>,
+}
+
+#[derive(clap::Subcommand)]
+pub(super) enum Channel {
+    /// Try a channel at its provider, and print how to connect it; exits with 1 on a failure
+    Check {
+        name: String,
+        /// Also send a test message to this number, address or provider's user id
+        #[arg(long, value_name = "RECIPIENT")]
+        to: Option<String>,
+    },
+}
+
+pub(super) fn print_preset(name: Option<&str>) -> Result<()> {
+    let presets = documents::presets();
+    let Some(name) = name else {
+        presets.iter().for_each(|preset| println!("{:<10} {}", preset.kind.label(), preset.name));
+        return Ok(());
+    };
+    let preset = presets.iter().find(|preset| preset.name == name);
+    print!(
+        "{}",
+        preset.with_context(|| format!("there is no preset {name}: desk preset lists them"))?.text
+    );
+    Ok(())
+}
+
+pub(super) async fn put(desk: &Desk, Put { kind, name, file, secret_file }: Put) -> Result<()> {
+    let text = mesh_host::text::read(&file)
+        .with_context(|| format!("{} cannot be read", file.display()))?;
+    let secret =
+        secret_file.map(|path| crate::config::read_secret("--secret-file", &path)).transpose()?;
+    // Two secrets may be on two lines.
+    let secret = secret.map(|secret| Vec::from_iter(secret.lines()).join(" "));
+    let mut db = desk.store.write().await?;
+    let input = DocumentInput { text, secret, version: None };
+    let id = documents::store(desk, &mut db, kind, &name, input)
+        .await
+        .with_context(|| file.display().to_string())?;
+    audit::add(&mut db, ACTOR, "document.put", &id).await?;
+    db.commit().await?;
+    match kind {
+        DocumentKind::Channel => println!("stored {id}; now run: desk channel check {name}"),
+        _ => println!("stored {id}"),
+    }
+    Ok(())
+}
+
+pub(super) async fn check_channel(
+    desk: &Desk,
+    Channel::Check { name, to }: Channel,
+) -> Result<bool> {
+    let report = channels::check::run(desk, &name, to.as_deref()).await?;
+    for result in &report.results {
+        println!(
+            "{:<8} {}: {}",
+            if result.is_ok { "ok" } else { "FAILURE" },
+            result.subject,
+            result.message
+        );
+    }
+    if !report.instructions.is_empty() {
+        println!("\n{}", report.instructions.join("\n"));
+    }
+    Ok(report.results.iter().all(|result| result.is_ok))
+}

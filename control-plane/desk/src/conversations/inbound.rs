@@ -1,0 +1,280 @@
+//! Stores a customer's message once, whichever instance gets it and however often.
+
+use anyhow::{Context as _, Result};
+use serde_json::json;
+
+use super::attachments::Attachment;
+use super::message::{Content, Event, Kind, Message, Status};
+use super::{Conversation, State, find_latest, outbound, thread_hash};
+use crate::channels::{Channel, Incoming, Sender};
+use crate::contacts::{Contact, Profile, find_by_phone, phone_hash};
+use crate::jobs::{self, Job};
+use crate::store::{Db, args};
+use crate::words::excerpt;
+use crate::{Desk, MINUTE, language, now, telemetry, webhooks};
+
+/// The rest becomes an attachment.
+const TEXT_BYTES_MAX: usize = 32 << 10;
+const CLOCK_TOLERANCE: i64 = 5 * MINUTE;
+const STOP_WORDS: [&str; 8] =
+    ["STOP", "STOPALL", "UNSUBSCRIBE", "CANCEL", "END", "QUIT", "OPTOUT", "REVOKE"];
+const START_WORDS: [&str; 2] = ["START", "UNSTOP"];
+
+async fn is_known(db: &mut Db, provider_id: &str) -> Result<bool> {
+    let sql = "SELECT id FROM message WHERE provider_id = $1";
+    Ok(db.one::<String>(sql, args![provider_id]).await?.is_some())
+}
+
+pub(crate) async fn receive(desk: &Desk, channel: &Channel, mut incoming: Incoming) -> Result<()> {
+    let id = json!([channel.name, incoming.sender.address, incoming.id]);
+    let provider_id = desk.keys.hash("inbound", &id.to_string());
+    if is_known(&mut desk.store.read().await?, &provider_id).await? {
+        telemetry::count_message(channel, "duplicate");
+        return Ok(());
+    }
+    store_files(desk, &mut incoming.content).await?;
+    let mut db = desk.store.write().await?;
+    let identity = desk.keys.hash("address", &incoming.sender.identity(&channel.name));
+    db.lock(&thread_hash(desk, &channel.name, &incoming.sender.address, "")).await?;
+    if is_known(&mut db, &provider_id).await? {
+        telemetry::count_message(channel, "duplicate");
+        return Ok(());
+    }
+    let Some(mut conversation) = place(desk, &mut db, channel, &incoming, &identity).await? else {
+        telemetry::count_message(channel, "erased");
+        return Ok(());
+    };
+    let result = if incoming.content.problem.is_some() { "unreadable" } else { "received" };
+    let mut message = conversation.read_incoming(incoming);
+    message.provider_id = Some(provider_id);
+    let opt_out = opt_out(channel, &message.content.text);
+    let was_closed = conversation.state == State::Closed;
+    let is_for_people = opt_out.is_some() || message.content.is_automatic;
+    let is_for_bot = channel.bot && conversation.queued_at.is_none();
+    if was_closed && !is_for_people && (is_for_bot || conversation.details.asking.is_some()) {
+        conversation.give_to_bot();
+    }
+    let has_listener = conversation.state == State::Bot || conversation.details.asking.is_some();
+    if has_listener && !is_for_people {
+        message.status = Status::Queued;
+        let job = Job::Answer { message: message.id.clone() };
+        jobs::add(desk, &mut db, &job, Some(&format!("bot {}", conversation.id))).await?;
+    }
+    conversation.add(&mut db, &mut message).await?;
+    if let Some(event) = opt_out {
+        conversation.set_suppression(desk, &mut db, event).await?;
+    }
+    // An out-of-office reply does not open a conversation again.
+    if conversation.state == State::Closed && (conversation.closed_at.is_none() || !is_for_people) {
+        conversation.enqueue(desk, &mut db, None).await?;
+        if let Some(greeting) =
+            channel.greeting.as_ref().filter(|_| !is_for_people && conversation.is_new())
+        {
+            let text = Content::text(greeting.get(conversation.language.as_deref()));
+            outbound::send_automatic(desk, &mut db, &mut conversation, text).await?;
+        }
+    }
+    finish(desk, db, &conversation, &message).await?;
+    telemetry::count_message(channel, result);
+    Ok(())
+}
+
+async fn finish(
+    desk: &Desk,
+    mut db: Db,
+    conversation: &Conversation,
+    message: &Message,
+) -> Result<()> {
+    for (index, file) in message.content.attachments.iter().enumerate() {
+        if file.source.is_some() {
+            let job = Job::Fetch { message: message.id.clone(), index };
+            jobs::add(desk, &mut db, &job, None).await?;
+        }
+    }
+    conversation.save(&mut db).await?;
+    conversation.contact.touch(&mut db).await?;
+    let data = json!({
+        "message_id": message.id, "conversation_id": conversation.id, "contact_id": conversation.contact_id,
+    });
+    webhooks::emit(desk, &mut db, "message.received", data).await?;
+    desk.commit(db).await
+}
+
+async fn store_files(desk: &Desk, content: &mut Content) -> Result<()> {
+    if content.text.len() > TEXT_BYTES_MAX {
+        content.attachments.push(Attachment::new("text.txt", "text/plain", content.text.clone()));
+        content.text.truncate(content.text.floor_char_boundary(TEXT_BYTES_MAX));
+        content.text.push('…');
+    }
+    for file in content.attachments.iter_mut().chain(&mut content.html) {
+        file.store(desk).await?;
+    }
+    Ok(())
+}
+
+fn opt_out(channel: &Channel, text: &str) -> Option<Event> {
+    if !channel.adapter.limits().is_sms {
+        return None;
+    }
+    let word =
+        text.trim_matches(|c: char| !c.is_alphanumeric()).replace([' ', '-'], "").to_uppercase();
+    let stop = STOP_WORDS.contains(&word.as_str()).then_some(Event::OptedOut);
+    stop.or(START_WORDS.contains(&word.as_str()).then_some(Event::OptedIn))
+}
+
+/// Finds or creates the conversation. There is none for a message from before its sender's erasure.
+async fn place(
+    desk: &Desk,
+    db: &mut Db,
+    channel: &Channel,
+    incoming: &Incoming,
+    identity: &str,
+) -> Result<Option<Conversation>> {
+    let Incoming { sender, thread, replies_to, content, .. } = incoming;
+    let phone = sender.phone.as_ref().map(|phone| phone_hash(&desk.keys, phone));
+    let sql = "SELECT id FROM tombstone WHERE id IN ($1, $2) AND erased_at >= $3";
+    let sent_at = content.sent_at.unwrap_or_else(now);
+    if db.one::<String>(sql, args![identity, &phone, sent_at]).await?.is_some() {
+        return Ok(None);
+    }
+    if let Some(message) = replies_to {
+        let id = Message::conversation_of(db, message).await?;
+        let found = Conversation::lock(desk, db, &id).await?.filter(|found| {
+            found.channel == channel.name && found.details.sender.address == sender.address
+        });
+        if let Some(found) = found {
+            remember_address(db, identity, &found.contact_id).await?;
+            return Ok(Some(found));
+        }
+    }
+    let hash = |address| thread_hash(desk, &channel.name, address, thread);
+    let own = hash(&sender.address);
+    let latest =
+        find_latest(db, &own, &sender.alias.as_deref().map(hash).unwrap_or_default()).await?;
+    let latest = Conversation::lock(desk, db, &latest.unwrap_or_default()).await?;
+    let last_agent = match latest {
+        Some(mut found) if found.state != State::Closed || !thread.is_empty() => {
+            found.row.thread = own;
+            return Ok(Some(found));
+        }
+        latest => {
+            latest.map(|latest| (latest.row.agent, latest.row.language, latest.details.asking))
+        }
+    };
+    let contact = identify(desk, db, sender, identity).await?;
+    let mut created = Conversation::create(desk, db, channel, contact, own).await?;
+    if let Some((agent, language, asking)) = last_agent {
+        created.row.agent = agent;
+        created.row.language = created.row.language.or(language);
+        created.details.asking = asking;
+    }
+    Ok(Some(created))
+}
+
+async fn remember_address(db: &mut Db, identity: &str, contact: &str) -> Result<()> {
+    let sql = "INSERT INTO address (id, contact_id) VALUES ($1, $2) ON CONFLICT DO NOTHING";
+    db.run(sql, args![identity, contact]).await.map(drop)
+}
+
+/// Returns a number with and without the digit that only some networks of Brazil and Mexico add.
+fn forms_of(phone: &str) -> Vec<String> {
+    let other = match (phone.split_at_checked(5), phone.len()) {
+        (Some((area, rest)), 13) if area.starts_with("+55") && rest >= "6" => {
+            Some(format!("{area}9{rest}"))
+        }
+        (Some((area, rest)), 14) if area.starts_with("+55") => {
+            rest.strip_prefix('9').map(|rest| format!("{area}{rest}"))
+        }
+        (_, 13) => phone.strip_prefix("+52").map(|rest| format!("+521{rest}")),
+        (_, 14) => phone.strip_prefix("+521").map(|rest| format!("+52{rest}")),
+        _ => None,
+    };
+    let mut forms = Vec::from_iter([phone.to_owned()].into_iter().chain(other));
+    // Calls come from Brazil's longer form, and from Mexico's shorter one.
+    forms.sort_by_key(|form| (form.len() == 14) != phone.starts_with("+55"));
+    forms
+}
+
+/// Locks the sender's contact. Only what the channel vouches for leads to one that exists.
+async fn identify(desk: &Desk, db: &mut Db, sender: &Sender, identity: &str) -> Result<Contact> {
+    db.lock(identity).await?;
+    let forms = sender.phone.as_deref().map(forms_of).unwrap_or_default();
+    let mut owner = None;
+    for phone in &forms {
+        db.lock(&phone_hash(&desk.keys, phone)).await?;
+        owner = owner.or(find_by_phone(&desk.keys, db, phone).await?);
+    }
+    // A number leads to the contact who has it now, as it does for a call.
+    let is_number = sender.phone.as_ref() == Some(&sender.address);
+    let sql = "SELECT contact_id FROM address WHERE id = $1";
+    let known: Option<String> = if is_number { None } else { db.one(sql, args![identity]).await? };
+    let contact = match Contact::lock(db, &known.or(owner).unwrap_or_default()).await? {
+        Some(contact) => contact,
+        None => {
+            let profile = Profile {
+                name: excerpt(&sender.name, 200),
+                phones: forms.into_iter().take(1).collect(),
+                emails: Vec::from_iter(sender.email.clone()),
+                ..Profile::default()
+            };
+            let id = Contact::create_one(desk, db, &profile, false, now()).await?;
+            Contact::lock(db, &id).await?.context("the new contact is missing")?
+        }
+    };
+    remember_address(db, identity, &contact.id).await?;
+    Ok(contact)
+}
+
+impl Conversation {
+    /// Takes over what a message says about the conversation.
+    fn read_incoming(&mut self, incoming: Incoming) -> Message {
+        let Incoming { sender, subject, reply_context, language, rank, mut content, .. } = incoming;
+        content.sent_at = content.sent_at.filter(|at| (1..now() + CLOCK_TOLERANCE).contains(at));
+        let sent_at = content.sent_at.unwrap_or_else(now);
+        let position =
+            content.sent_at.map_or((sent_at * 1_000).max(self.position), |at| at * 1_000 + rank);
+        if !self.details.is_language_certain {
+            let known =
+                self.row.language.take().or(language.as_deref().and_then(language::read_tag));
+            let detected = language::detect(&content.text);
+            let certain = detected.filter(|(_, is_certain)| *is_certain).map(|(tag, _)| tag);
+            self.details.is_language_certain = certain.is_some();
+            let known =
+                known.filter(|known| certain.is_none_or(|tag| tag == language::primary(known)));
+            self.row.language = known.or(detected.map(|(tag, _)| tag.to_owned()));
+        }
+        if self.details.subject.is_empty() {
+            self.details.subject = excerpt(&subject, 200);
+        }
+        if position >= self.position || self.received == 0 {
+            self.details.sender = sender;
+            self.details.reply_context = reply_context;
+        }
+        self.details.is_unanswered |= !content.is_automatic;
+        self.row.received += 1;
+        self.row.received_at = self.received_at.max(Some(sent_at));
+        let mut message = Message::new(Kind::Inbound, "", content);
+        message.position = position;
+        message
+    }
+
+    async fn set_suppression(&mut self, desk: &Desk, db: &mut Db, event: Event) -> Result<()> {
+        let number = phone_hash(&desk.keys, &self.details.sender.address);
+        db.run("DELETE FROM suppression WHERE id = $1", args![&number]).await?;
+        if event == Event::OptedOut {
+            db.insert("suppression (id, created_at)", vec![args![number, now()]]).await?;
+        }
+        self.add_event(db, "", event, "").await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn numbers_of_brazil_and_mexico_have_two_forms() {
+        for forms in [["+5511987654321", "+551187654321"], ["+525512345678", "+5215512345678"]] {
+            assert_eq!(forms.map(super::forms_of), [forms, forms]);
+        }
+        assert_eq!(super::forms_of("+551132654321"), ["+551132654321"]);
+    }
+}

@@ -1,0 +1,324 @@
+//! Conversations on text channels. A sender has one open conversation on each channel and e-mail thread.
+//!
+//! Every change locks the row of the contact first. That one lock also covers its cases and flow runs.
+
+mod api;
+pub(crate) mod attachments;
+pub(crate) mod inbound;
+pub(crate) mod message;
+pub(crate) mod outbound;
+pub(crate) mod routing;
+pub(crate) mod view;
+
+use anyhow::Result;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+pub(crate) use self::api::routes;
+use self::message::{Content, Event, Kind, Message};
+use crate::channels::{Channel, Sender};
+use crate::contacts::{Contact, Person};
+use crate::keys::Key;
+use crate::settings::{Section as _, Settings};
+use crate::store::{Cell, Db, args, label};
+use crate::{Desk, MINUTE, new_id, now, webhooks};
+
+/// The bot's conversations are closed after this long without a message.
+const BOT_IDLE: i64 = 30 * MINUTE;
+/// The author of what the bot, flows and greetings send.
+pub(crate) const BOT: &str = "bot";
+
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "ConversationState")]
+pub(crate) enum State {
+    Bot,
+    Waiting,
+    Active,
+    #[default]
+    Closed,
+}
+
+#[derive(Default, Deserialize)]
+pub(crate) struct Row {
+    pub(crate) id: String,
+    pub(crate) contact_id: String,
+    pub(crate) channel: String,
+    pub(crate) kind: String,
+    thread: String,
+    details: String,
+    pub(crate) state: State,
+    queue: String,
+    agent: Option<String>,
+    ticket: i64,
+    entered_at: i64,
+    priority_s: i64,
+    pub(crate) language: Option<String>,
+    received: i64,
+    position: i64,
+    created_at: i64,
+    updated_at: i64,
+    received_at: Option<i64>,
+    queued_at: Option<i64>,
+    answered_at: Option<i64>,
+    closed_at: Option<i64>,
+    disposition: Option<String>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Details {
+    /// As of the last message.
+    pub(crate) sender: Sender,
+    pub(crate) subject: String,
+    preview: String,
+    is_unanswered: bool,
+    /// What the channel needs to answer the last message, such as an e-mail's `References`.
+    pub(crate) reply_context: String,
+    is_language_certain: bool,
+    /// Messages in a row that the bot did not understand.
+    pub(crate) misses: u8,
+    /// The flow run that waits for an answer.
+    pub(crate) asking: Option<String>,
+}
+
+pub(crate) struct Conversation {
+    row: Row,
+    pub(crate) details: Details,
+    pub(crate) contact: Contact,
+    key: Key,
+}
+
+impl std::ops::Deref for Conversation {
+    type Target = Row;
+
+    fn deref(&self) -> &Row {
+        &self.row
+    }
+}
+
+pub(crate) fn thread_hash(desk: &Desk, channel: &str, address: &str, thread: &str) -> String {
+    desk.keys.hash("thread", &json!([channel, address, thread]).to_string())
+}
+
+/// Returns the open conversation of a thread, or else its newest.
+async fn find_latest(db: &mut Db, thread: &str, alias: &str) -> Result<Option<String>> {
+    let sql = "SELECT id FROM conversation WHERE thread IN ($1, $2) \
+        ORDER BY CASE WHEN state = 'closed' THEN 1 ELSE 0 END, created_at DESC LIMIT 1";
+    db.one(sql, args![thread, alias]).await
+}
+
+impl Conversation {
+    fn open(desk: &Desk, row: Row, contact: Contact) -> Result<Self> {
+        let key = contact.key(&desk.keys)?;
+        Ok(Self { details: key.open(&row.id, &row.details)?, row, contact, key })
+    }
+
+    async fn load(desk: &Desk, db: &mut Db, id: &str, lock: &str) -> Result<Option<Self>> {
+        let sql = format!(
+            "SELECT * FROM contact WHERE id = (SELECT contact_id FROM conversation WHERE id = $1){lock}"
+        );
+        let Some(contact) = db.one(&sql, args![id]).await? else { return Ok(None) };
+        let row = db.one("SELECT * FROM conversation WHERE id = $1", args![id]).await?;
+        row.map(|row| Self::open(desk, row, contact)).transpose()
+    }
+
+    pub(crate) async fn find(desk: &Desk, db: &mut Db, id: &str) -> Result<Option<Self>> {
+        Self::load(desk, db, id, "").await
+    }
+
+    pub(crate) async fn lock(desk: &Desk, db: &mut Db, id: &str) -> Result<Option<Self>> {
+        Self::load(desk, db, id, " FOR UPDATE").await
+    }
+
+    /// Locks the conversation in which the sender of this one writes now.
+    pub(crate) async fn lock_latest(desk: &Desk, db: &mut Db, id: &str) -> Result<Option<Self>> {
+        let Some(own) = Self::lock(desk, db, id).await? else { return Ok(None) };
+        let latest = find_latest(db, &own.thread, "").await?.filter(|latest| latest != id);
+        let Some(latest) = latest else { return Ok(Some(own)) };
+        // The number may be another contact's by now.
+        Ok(Self::lock(desk, db, &latest)
+            .await?
+            .filter(|latest| latest.contact_id == own.contact_id))
+    }
+
+    /// Stores a closed conversation of a locked contact.
+    async fn create(
+        desk: &Desk,
+        db: &mut Db,
+        channel: &Channel,
+        contact: Contact,
+        thread: String,
+    ) -> Result<Self> {
+        let profile = contact.profile(&desk.keys)?;
+        let row = Row {
+            id: new_id(),
+            contact_id: contact.id.clone(),
+            channel: channel.name.clone(),
+            kind: channel.kind.to_owned(),
+            thread,
+            queue: channel.queue.clone(),
+            language: Some(profile.language).filter(|language| !language.is_empty()),
+            created_at: now(),
+            ..Row::default()
+        };
+        let sql = "INSERT INTO conversation (id, contact_id, channel, kind, thread, created_at, details, state, \
+            queue, ticket, entered_at, priority_s, received, position, updated_at) \
+            VALUES ($1, $2, $3, $4, $5, $6, '', 'closed', '', 0, 0, 0, 0, 0, $6)";
+        let Row { id, contact_id, channel, kind, thread, created_at, .. } = &row;
+        db.run(sql, args![id, contact_id, channel, kind, thread, *created_at]).await?;
+        let data = json!({ "conversation_id": id, "contact_id": contact_id, "channel": channel });
+        webhooks::emit(desk, db, "conversation.created", data).await?;
+        Ok(Self { row, details: Details::default(), key: contact.key(&desk.keys)?, contact })
+    }
+
+    pub(crate) async fn save(&self, db: &mut Db) -> Result<()> {
+        let Self { row, details, key, contact } = self;
+        let columns = [
+            ("id", Cell::from(&row.id)),
+            ("thread", (&row.thread).into()),
+            ("details", key.seal(&row.id, details)?.into()),
+            ("state", label(&row.state)),
+            ("queue", (&row.queue).into()),
+            ("agent", (&row.agent).into()),
+            ("ticket", row.ticket.into()),
+            ("entered_at", row.entered_at.into()),
+            ("priority_s", row.priority_s.into()),
+            ("language", (&row.language).into()),
+            ("received", row.received.into()),
+            ("position", row.position.into()),
+            ("updated_at", row.updated_at.into()),
+            ("received_at", row.received_at.into()),
+            ("queued_at", row.queued_at.into()),
+            ("answered_at", row.answered_at.into()),
+            ("closed_at", row.closed_at.into()),
+            ("disposition", (&row.disposition).into()),
+        ];
+        db.update("conversation", columns.into()).await?;
+        db.mark_changed(&row.id);
+        if row.kind == crate::channels::chat::KIND {
+            db.mark_changed(&row.thread);
+        }
+        contact.mark_changed(db).await
+    }
+
+    /// Puts it in a queue, unless it is there or has an agent.
+    pub(crate) async fn hand_over(&mut self, desk: &Desk, db: &mut Db, event: Event) -> Result<()> {
+        self.details.asking = None;
+        if matches!(self.state, State::Waiting | State::Active) {
+            return Ok(());
+        }
+        self.enqueue(desk, db, None).await?;
+        let queue = self.queue.clone();
+        self.add_event(db, BOT, event, &queue).await
+    }
+
+    /// Chooses the queue of a handover.
+    pub(crate) fn set_next_queue(&mut self, queue: &str) {
+        if matches!(self.state, State::Bot | State::Closed) {
+            queue.clone_into(&mut self.row.queue);
+        }
+    }
+
+    pub(crate) fn is_new(&self) -> bool {
+        self.received <= 1
+    }
+
+    pub(crate) async fn enqueue(
+        &mut self,
+        desk: &Desk,
+        db: &mut Db,
+        queue: Option<&str>,
+    ) -> Result<()> {
+        let person = Person::find(db, &self.contact_id).await?;
+        let profile = person.map(|person| person.profile(&desk.keys)).transpose()?;
+        let is_vip = profile.is_some_and(|profile| profile.is_vip);
+        self.row.priority_s =
+            if is_vip { Settings::load(db).await?.vip_priority_s.into() } else { 0 };
+        if let Some(queue) = queue {
+            queue.clone_into(&mut self.row.queue);
+        }
+        self.begin_ticket(State::Waiting);
+        Ok(())
+    }
+
+    fn begin_ticket(&mut self, state: State) {
+        self.row.state = state;
+        self.row.ticket += 1;
+        self.row.entered_at = now();
+        self.row.queued_at.get_or_insert(now());
+        self.row.closed_at = None;
+    }
+
+    /// Opens a closed conversation for the bot.
+    pub(crate) fn give_to_bot(&mut self) {
+        if self.state == State::Closed {
+            self.row.state = State::Bot;
+            self.row.closed_at = None;
+            self.details.misses = 0;
+        }
+    }
+
+    async fn assign(&mut self, db: &mut Db, author: &str, agent: &str) -> Result<()> {
+        self.row.state = State::Active;
+        self.row.agent = Some(agent.to_owned());
+        self.add_event(db, author, Event::Assigned, agent).await
+    }
+
+    async fn close(&mut self, desk: &Desk, db: &mut Db, author: &str) -> Result<()> {
+        self.row.state = State::Closed;
+        self.row.closed_at = Some(now());
+        self.details.is_unanswered = false;
+        self.add_event(db, author, Event::Closed, "").await?;
+        let data = json!({
+            "conversation_id": self.id, "contact_id": self.contact_id, "agent": self.agent,
+            "disposition": self.disposition,
+        });
+        webhooks::emit(desk, db, "conversation.closed", data).await
+    }
+
+    pub(crate) async fn add_event(
+        &mut self,
+        db: &mut Db,
+        author: &str,
+        event: Event,
+        text: &str,
+    ) -> Result<()> {
+        let content = Content { event: Some(event), text: text.to_owned(), ..Content::default() };
+        self.add(db, &mut Message::new(Kind::Event, author, content)).await
+    }
+}
+
+pub(crate) async fn close_idle(desk: &Desk, now: i64) -> Result<()> {
+    let sql = "SELECT id FROM conversation AS c WHERE state = 'bot' AND updated_at < $1 AND NOT EXISTS \
+        (SELECT 1 FROM flow_run WHERE contact_id = c.contact_id AND conversation_id = c.id AND state = 'asking') \
+        AND (SELECT is_minor FROM contact WHERE id = c.contact_id) <= $2 LIMIT 200";
+    let has_minors_key = desk.keys.of_class(true).is_ok();
+    let ids: Vec<String> =
+        desk.store.read().await?.all(sql, args![now - BOT_IDLE, has_minors_key]).await?;
+    for id in ids {
+        let mut db = desk.store.write().await?;
+        if let Some(mut conversation) = Conversation::lock(desk, &mut db, &id).await?
+            && conversation.state == State::Bot
+            && conversation.updated_at < now - BOT_IDLE
+        {
+            conversation.close(desk, &mut db, BOT).await?;
+            conversation.save(&mut db).await?;
+            desk.commit(db).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes the conversations that meet a condition, and returns the number of their messages.
+pub(crate) async fn delete(db: &mut Db, condition: &str, args: Vec<Cell>) -> Result<u64> {
+    let of_them = format!("conversation_id IN (SELECT id FROM conversation WHERE {condition})");
+    let release =
+        format!("UPDATE attachment SET conversation_id = NULL, created_at = 0 WHERE {of_them}");
+    db.run(&release, args.clone()).await?;
+    db.run(&format!("DELETE FROM case_link WHERE {of_them}"), args.clone()).await?;
+    let messages = db.run(&format!("DELETE FROM message WHERE {of_them}"), args.clone()).await?;
+    db.run(&format!("DELETE FROM conversation WHERE {condition}"), args).await?;
+    Ok(messages)
+}

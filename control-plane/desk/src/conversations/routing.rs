@@ -1,0 +1,168 @@
+//! A conversation that needs a person is a ticket at the router. The row is the only truth: an assignment
+//! counts once it is committed, and a router that disagrees gets the ticket again.
+
+use anyhow::Result;
+use async_trait::async_trait;
+use serde_json::{Value, json};
+
+use super::message::Event;
+use super::{Conversation, Row, State};
+use crate::access::users::spoken_language;
+use crate::mesh::socket::text;
+use crate::mesh::submission::{Next, Tickets};
+use crate::store::args;
+use crate::{Desk, SECOND, now};
+
+/// Half of what a router takes. Later conversations wait in the database.
+const TICKETS_MAX: i64 = 10_000;
+const ROUTER: &str = "router";
+
+pub(crate) struct Conversations;
+
+fn read_ticket(ticket: &str) -> (&str, i64) {
+    let (id, number) = ticket.rsplit_once('.').unwrap_or_default();
+    (id, number.parse().unwrap_or(-1))
+}
+
+#[async_trait]
+impl Tickets for Conversations {
+    const NAME: &str = "conversation";
+
+    async fn list(desk: &Desk) -> Result<Vec<String>> {
+        let sql = "SELECT id || '.' || ticket FROM conversation WHERE state IN ('active', 'waiting') \
+            ORDER BY state, entered_at LIMIT $1";
+        desk.store.read().await?.all(sql, args![TICKETS_MAX]).await
+    }
+
+    async fn is_open(desk: &Desk, ticket: &str) -> Result<bool> {
+        let (id, number) = read_ticket(ticket);
+        let sql = "SELECT id FROM conversation WHERE id = $1 AND ticket = $2 AND state IN ('active', 'waiting')";
+        Ok(desk.store.read().await?.one::<String>(sql, args![id, number]).await?.is_some())
+    }
+
+    async fn describe(desk: &Desk, ticket: &str) -> Result<Option<Value>> {
+        let (id, number) = read_ticket(ticket);
+        let mut db = desk.store.read().await?;
+        let sql = "SELECT * FROM conversation WHERE id = $1 AND ticket = $2 AND state IN ('active', 'waiting')";
+        let Some(row) = db.one::<Row>(sql, args![id, number]).await? else { return Ok(None) };
+        let is_active = row.state == State::Active;
+        Ok(Some(json!({
+            "queue": row.queue,
+            "channel": if row.kind == crate::channels::email::KIND { "email" } else { "chat" },
+            "entered_at": row.entered_at,
+            "priority_s": row.priority_s,
+            "language": spoken_language(&mut db, row.language.as_deref().unwrap_or_default()).await?,
+            "data": { "contact": row.contact_id, "conversation": row.id, "kind": row.kind },
+            "state": is_active.then_some("active"),
+            "agent": row.agent.as_ref().filter(|_| is_active),
+            "last_agent": row.agent.as_ref().filter(|_| !is_active),
+        })))
+    }
+
+    async fn handle_state(desk: &Desk, ticket: &str, message: &Value) -> Result<Next> {
+        let (id, number) = read_ticket(ticket);
+        let state = text(message, "state");
+        let agent = text(message, "agent");
+        let sql = "SELECT id FROM conversation WHERE id = $1 AND ticket = $2 AND state = 'waiting'";
+        if matches!(state, "waiting" | "offered")
+            && desk.store.read().await?.one::<String>(sql, args![id, number]).await?.is_some()
+        {
+            return Ok(Next::Keep);
+        }
+        let mut db = desk.store.write().await?;
+        let found = Conversation::lock(desk, &mut db, id).await?;
+        let is_current = |it: &Conversation| {
+            it.ticket == number && matches!(it.state, State::Active | State::Waiting)
+        };
+        let Some(mut conversation) = found.filter(is_current) else { return Ok(Next::Keep) };
+        match (state, conversation.state) {
+            ("active" | "held", State::Waiting) => {
+                conversation.assign(&mut db, ROUTER, agent).await?
+            }
+            ("active" | "held", _) if conversation.agent.as_deref() == Some(agent) => {
+                return Ok(Next::Keep);
+            }
+            ("active" | "held", _) => return Ok(Next::Repeat),
+            ("ended", _) => conversation.end_ticket(desk, &mut db, message).await?,
+            // Its agent has gone offline.
+            _ => {
+                conversation.row.state = State::Waiting;
+                let queue = conversation.queue.clone();
+                conversation.add_event(&mut db, ROUTER, Event::Queued, &queue).await?;
+            }
+        }
+        conversation.save(&mut db).await?;
+        desk.commit(db).await?;
+        Ok(Next::Keep)
+    }
+
+    /// It stays in the database, and `desk check` reports a queue that does not exist.
+    async fn handle_refusal(_: &Desk, _: &str, _: &str) -> Result<Next> {
+        Ok(Next::RepeatLater)
+    }
+}
+
+impl Conversation {
+    async fn end_ticket(
+        &mut self,
+        desk: &Desk,
+        db: &mut crate::store::Db,
+        message: &Value,
+    ) -> Result<()> {
+        let author = self.agent.clone().unwrap_or_else(|| ROUTER.to_owned());
+        let target = |field: &str| message.get("to").and_then(|to| to.get(field)?.as_str());
+        match (text(message, "result"), target("agent"), target("queue")) {
+            ("completed", ..) if !self.details.is_unanswered => self.close(desk, db, &author).await,
+            ("transferred", Some(agent), _) => self.transfer_to_agent(db, &author, agent).await,
+            ("transferred", _, Some(queue)) => {
+                self.transfer_to_queue(desk, db, &author, queue).await
+            }
+            // A message cannot hang up, so it outlasts `max_wait_s` with the wait as its head start.
+            _ => {
+                self.row.priority_s =
+                    (self.priority_s + (now() - self.entered_at) / SECOND).clamp(0, 86_400);
+                self.begin_ticket(State::Waiting);
+                Ok(())
+            }
+        }
+    }
+
+    pub(super) async fn transfer_to_agent(
+        &mut self,
+        db: &mut crate::store::Db,
+        author: &str,
+        agent: &str,
+    ) -> Result<()> {
+        self.begin_ticket(State::Active);
+        self.assign(db, author, agent).await
+    }
+
+    pub(super) async fn transfer_to_queue(
+        &mut self,
+        desk: &Desk,
+        db: &mut crate::store::Db,
+        author: &str,
+        queue: &str,
+    ) -> Result<()> {
+        self.row.agent = None;
+        self.enqueue(desk, db, Some(queue)).await?;
+        self.add_event(db, author, Event::Queued, queue).await
+    }
+}
+
+pub(crate) async fn check(desk: &Desk) -> Result<String> {
+    let sql = "SELECT queue, COUNT(*), MIN(entered_at - priority_s * 1000) FROM conversation WHERE state = 'waiting' GROUP BY queue";
+    let queues: Vec<(String, i64, i64)> = desk.store.read().await?.all(sql, args![]).await?;
+    for (queue, count, since) in &queues {
+        let has_queue = crate::mesh::client::ask_any(desk).await?.has_queue(queue);
+        anyhow::ensure!(
+            has_queue,
+            "{count} wait in the queue {queue}, which the centre does not have"
+        );
+        anyhow::ensure!(
+            *since > now() - crate::DAY,
+            "one has been waiting in {queue} for more than a day"
+        );
+    }
+    Ok(format!("{} waiting", queues.iter().map(|(_, count, _)| count).sum::<i64>()))
+}

@@ -1,0 +1,247 @@
+//! Flows: state machines for bots and workflows. A run keeps the text of the flow with which it began.
+//!
+//! Each input is applied in one transaction, together with all the steps that need no other system. A step
+//! that does is a job, and its requests have the same `Idempotency-Key` in every attempt.
+
+mod runner;
+mod spec;
+
+use anyhow::{Context as _, Result, ensure};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use self::runner::{Outcome, Runner};
+pub(crate) use self::spec::{Flow, Trigger, check};
+use crate::bot::BotSettings;
+use crate::conversations::Conversation;
+use crate::conversations::message::Content;
+use crate::documents::{Document, DocumentKind};
+use crate::jobs::Permanent;
+use crate::knowledge::{Purpose, search};
+use crate::settings::Section as _;
+use crate::store::{Db, args};
+use crate::template::{Escape, render};
+use crate::{Desk, connectors, new_id, now};
+
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum RunState {
+    /// A job does its step.
+    Calling,
+    Asking,
+    Approving,
+    Waiting,
+}
+
+#[derive(Deserialize)]
+struct Run {
+    id: String,
+    flow: String,
+    contact_id: String,
+    conversation_id: Option<String>,
+    case_id: Option<String>,
+    state: RunState,
+    turn: i64,
+    due_at: Option<i64>,
+    memory: String,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Memory {
+    text: String,
+    step: String,
+    /// Answers and results, by the name of their step.
+    variables: Map<String, Value>,
+    has_asked_again: bool,
+}
+
+impl Run {
+    fn new(flow: &str, contact_id: &str) -> Self {
+        Self {
+            id: new_id(),
+            flow: flow.to_owned(),
+            contact_id: contact_id.to_owned(),
+            conversation_id: None,
+            case_id: None,
+            state: RunState::Waiting,
+            turn: 0,
+            due_at: None,
+            memory: String::new(),
+        }
+    }
+}
+
+impl Memory {
+    fn new(text: String, message: &str) -> Self {
+        let variables =
+            Map::from_iter([("message".to_owned(), crate::words::excerpt(message, 1_000).into())]);
+        Self { text, step: "start".to_owned(), variables, has_asked_again: false }
+    }
+}
+
+/// Save the conversation before this and the following functions, and do not save it afterwards.
+pub(crate) async fn start_in_conversation(
+    desk: &Desk,
+    db: &mut Db,
+    name: &str,
+    conversation: &Conversation,
+    message: &str,
+) -> Result<()> {
+    let document = Document::find(db, DocumentKind::Flow, name).await?;
+    let text = document.context("a flow was deleted while the bot chose it")?.text;
+    let run = Run {
+        conversation_id: Some(conversation.id.clone()),
+        ..Run::new(name, &conversation.contact_id)
+    };
+    Runner::create(desk, db, run, Memory::new(text, message)).await?.advance(db, None).await
+}
+
+/// Starts the flows that wait for an event of a saved case. They write to its newest conversation.
+pub(crate) async fn start_for_case(
+    desk: &Desk,
+    db: &mut Db,
+    trigger: Trigger,
+    case: &str,
+    contact: &str,
+) -> Result<()> {
+    for Document { name, text, .. } in Document::all(db, DocumentKind::Flow).await? {
+        let flow = Flow::parse(&text)?;
+        if flow.on == Some(trigger) {
+            let sql = "SELECT MAX(conversation_id) FROM case_link WHERE case_id = $1";
+            let conversation_id = db.one(sql, args![case]).await?.flatten();
+            let run =
+                Run { conversation_id, case_id: Some(case.to_owned()), ..Run::new(&name, contact) };
+            let runner = Runner::create(desk, db, run, Memory::new(text, "")).await?;
+            if crate::template::holds(flow.when.as_deref(), &runner.variables()).unwrap_or(false) {
+                runner.advance(db, None).await?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns false if the run no longer asks.
+pub(crate) async fn answer(desk: &Desk, db: &mut Db, run: &str, content: &Content) -> Result<bool> {
+    match Runner::lock(desk, db, run).await?.filter(|runner| runner.run.state == RunState::Asking) {
+        Some(runner) => runner.answer(db, content).await.map(|()| true),
+        None => Ok(false),
+    }
+}
+
+/// Returns whether the run was waiting for this decision.
+pub(crate) async fn approve(
+    desk: &Desk,
+    db: &mut Db,
+    case: &str,
+    run: &str,
+    is_approved: bool,
+) -> Result<bool> {
+    let is_waiting = |Runner { run, .. }: &Runner<'_>| {
+        run.state == RunState::Approving && run.case_id.as_deref() == Some(case)
+    };
+    let Some(runner) = Runner::lock(desk, db, run).await?.filter(is_waiting) else {
+        return Ok(false);
+    };
+    let outcome = if is_approved {
+        Outcome::Done(true.into())
+    } else {
+        Outcome::Failed("it was rejected".to_owned())
+    };
+    runner.advance(db, Some(outcome)).await.map(|()| true)
+}
+
+/// Continues the runs that wait for the status that a saved case has now.
+pub(crate) async fn follow_case(desk: &Desk, db: &mut Db, case: &str) -> Result<()> {
+    let sql = "SELECT id FROM flow_run WHERE case_id = $1 AND state IN ('waiting', 'approving') ORDER BY id";
+    for id in db.all::<String>(sql, args![case]).await? {
+        if let Some(runner) = Runner::lock(desk, db, &id).await? {
+            runner.follow_case(db).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Continues the runs whose time is up.
+pub(crate) async fn expire(desk: &Desk, now: i64) -> Result<()> {
+    let sql = "SELECT id FROM flow_run WHERE due_at <= $1 AND state <> 'calling' \
+        AND (SELECT is_minor FROM contact WHERE id = contact_id) <= $2 ORDER BY due_at LIMIT 200";
+    let has_minors_key = desk.keys.of_class(true).is_ok();
+    let ids: Vec<String> = desk.store.read().await?.all(sql, args![now, has_minors_key]).await?;
+    for id in ids {
+        let mut db = desk.store.write().await?;
+        let is_due = |Runner { run, .. }: &Runner<'_>| {
+            run.state != RunState::Calling && run.due_at.is_some_and(|at| at <= now)
+        };
+        if let Some(runner) = Runner::lock(desk, &mut db, &id).await?.filter(is_due) {
+            runner.expire(&mut db).await?;
+        }
+        desk.commit(db).await?;
+    }
+    Ok(())
+}
+
+/// The job of a `call` or `search` step.
+pub(crate) async fn run_step(desk: &Desk, id: &str, turn: i64) -> Result<()> {
+    let is_current =
+        |Runner { run, .. }: &Runner<'_>| run.state == RunState::Calling && run.turn == turn;
+    let Some(runner) =
+        Runner::lock(desk, &mut desk.store.read().await?, id).await?.filter(is_current)
+    else {
+        return Ok(());
+    };
+    let outcome = match Box::pin(request(desk, &runner)).await {
+        Ok(Value::Null) => Outcome::Failed("nothing was found".to_owned()),
+        Ok(value) => Outcome::Done(value),
+        Err(error) if error.is::<Permanent>() || runner.run.due_at < Some(now()) => {
+            Outcome::Failed(error.root_cause().to_string())
+        }
+        Err(error) => return Err(error.context(format!("flow {}", runner.run.flow))),
+    };
+    let mut db = desk.store.write().await?;
+    if let Some(runner) = Runner::lock(desk, &mut db, id).await?.filter(is_current) {
+        runner.advance(&mut db, Some(outcome)).await?;
+    }
+    desk.commit(db).await
+}
+
+async fn request(desk: &Desk, runner: &Runner<'_>) -> Result<Value> {
+    let step = runner.step()?;
+    let variables = runner.variables();
+    let text = |source: &str| render(source, Escape::Text, &variables).context(Permanent);
+    if let Some(call) = &step.call {
+        ensure!(
+            !runner.contact.is_minor,
+            anyhow::anyhow!("the data of minors is not sent to other systems").context(Permanent)
+        );
+        let input =
+            step.input.iter().map(|(name, source)| Ok((name.clone(), text(source)?.into())));
+        let input: Map<String, Value> = input.collect::<Result<_>>()?;
+        let id = format!("{}-{}", runner.run.id, runner.run.turn);
+        return connectors::call(
+            desk,
+            call,
+            json!({ "id": id, "contact": variables.get("contact"), "input": input }),
+        )
+        .await;
+    }
+    let query = text(step.search.as_deref().unwrap_or_default())?;
+    let mut matches = search::find(desk, &query).await?;
+    matches.keep(&[Some(Purpose::Public)]);
+    let min_score = BotSettings::load(&mut desk.store.read().await?).await?.min_score(&matches);
+    let best = matches.items.iter().find(|found| found.mean >= min_score);
+    let article = best.and_then(|best| matches.article(best, runner.language()));
+    Ok(article
+        .map(|article| json!({ "title": article.title, "text": article.answer(&query) }))
+        .into())
+}
+
+/// Finds flows whose connector or case type was changed after they were saved.
+pub(crate) async fn check_all(desk: &Desk) -> Result<String> {
+    let mut db = desk.store.read().await?;
+    let documents = Document::all(&mut db, DocumentKind::Flow).await?;
+    for Document { name, text, .. } in &documents {
+        check(&mut db, text).await.with_context(|| name.clone())?;
+    }
+    let runs: i64 = db.one("SELECT COUNT(*) FROM flow_run", args![]).await?.unwrap_or(0);
+    Ok(format!("{} are valid, and {runs} runs are open", documents.len()))
+}

@@ -1,0 +1,90 @@
+//! Language tags, texts in several languages, and the detection of a message's language.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use whatlang::{Detector, Lang, Script};
+
+/// Pairs of ISO 639-3 and 639-1.
+const DETECTED: &str = "ara:ar ben:bn ces:cs cmn:zh dan:da deu:de ell:el eng:en fin:fi fra:fr heb:he hin:hi \
+    hun:hu ind:id ita:it jpn:ja kor:ko nld:nl pes:fa pol:pl por:pt ron:ro rus:ru spa:es swe:sv tam:ta tgl:tl \
+    tha:th tur:tr ukr:uk urd:ur vie:vi";
+
+const GUESS_WORDS_MIN: usize = 6;
+const GUESS_CONFIDENCE_MIN: f64 = 0.3;
+
+pub(crate) fn primary(tag: &str) -> &str {
+    tag.split('-').next().unwrap_or_default()
+}
+
+/// Reads a tag such as `pt_BR`, and returns it as `pt-BR`.
+pub(crate) fn read_tag(text: &str) -> Option<String> {
+    let tag = text.trim().replace('_', "-");
+    let primary = primary(&tag);
+    let is_tag = (2..=3).contains(&primary.len())
+        && primary.chars().all(|c| c.is_ascii_alphabetic())
+        && proto::centre::is_user(&tag);
+    is_tag.then(|| tag.replacen(primary, &primary.to_lowercase(), 1))
+}
+
+/// Returns the likely language of a text, and whether it leaves little doubt.
+pub(crate) fn detect(text: &str) -> Option<(&'static str, bool)> {
+    let pairs = || DETECTED.split(' ').filter_map(|pair| pair.split_once(':'));
+    let allowed = pairs().filter_map(|(code, _)| Lang::from_code(code)).collect();
+    let sample = crate::words::excerpt(text, 400);
+    let found = Detector::with_allowlist(allowed).detect(&sample)?;
+    if found.script() == Script::Arabic && !found.is_reliable() {
+        // Persian and Urdu have letters of their own.
+        return (!sample.contains(['پ', 'چ', 'ژ', 'گ', 'ک', 'ی', 'ے'])).then_some(("ar", true));
+    }
+    let (_, tag) = pairs().find(|(code, _)| *code == found.lang().code())?;
+    let is_likely =
+        sample.split(' ').count() >= GUESS_WORDS_MIN && found.confidence() >= GUESS_CONFIDENCE_MIN;
+    (found.is_reliable() || is_likely).then_some((tag, found.is_reliable()))
+}
+
+/// `"Hello"`, or `{ en = "Hello", es = "Hola" }`.
+#[derive(Clone, Deserialize)]
+#[serde(untagged, expecting = "a text, or a table of texts by language")]
+pub(crate) enum Text {
+    One(String),
+    ByLanguage(BTreeMap<String, String>),
+}
+
+impl Text {
+    /// Falls back from `es-MX` to `es`, `en`, and then any.
+    pub(crate) fn get(&self, language: Option<&str>) -> &str {
+        let language = language.unwrap_or_default();
+        match self {
+            Self::One(text) => text,
+            Self::ByLanguage(texts) => [language, primary(language), "en"]
+                .into_iter()
+                .find_map(|language| texts.get(language))
+                .or(texts.values().next())
+                .map_or("", String::as_str),
+        }
+    }
+
+    pub(crate) fn all(&self) -> Vec<&str> {
+        match self {
+            Self::One(text) => vec![text],
+            Self::ByLanguage(texts) => texts.values().map(String::as_str).collect(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_a_clear_text_gets_a_language() {
+        for (text, language) in [
+            ("أين طلبي؟", Some("ar")),
+            ("我的订单在哪里", Some("zh")),
+            ("Hola, mi pedido todavía no ha llegado y quisiera saber dónde está.", Some("es")),
+            ("ok", None),
+            ("10482", None),
+        ] {
+            assert_eq!(super::detect(text).map(|(tag, _)| tag), language, "{text}");
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! The knowledge base and the bot. The real embedding model has a benchmark.
+
+use serde_json::{Value, json};
+
+use super::providers::{body_of, mock};
+use super::site::Site;
+use crate::maintenance::handle_deadlines;
+use crate::{HOUR, now};
+
+on_both!(words_find_articles_and_a_changed_source_makes_translations_stale);
+on_sqlite!(the_bot_answers_and_hands_over, vectors_find_other_languages_until_the_engine_fails);
+
+impl Site {
+    pub(super) async fn article(&self, name: &str, title: &str, text: &str, purpose: &str) {
+        let body = json!({ "title": title, "text": text, "purpose": purpose });
+        self.api.send(&format!("PUT /v1/articles/{name}"), body).await.ok();
+    }
+
+    async fn find(&self, query: &str, language: &str) -> Value {
+        self.api
+            .send("POST /v1/article-searches", json!({ "query": query, "language": language }))
+            .await
+            .ok()
+    }
+}
+
+async fn add_articles(site: &Site) {
+    site.article(
+        "returns/en",
+        "How do I return an item?",
+        "Send it back within 30 days.",
+        "public",
+    )
+    .await;
+    site.article("returns/zh", "如何退货？", "请在30天内寄回。", "public").await;
+    site.article("hours/en", "When are you open?", "From nine to five.", "public").await;
+    site.article("discount/en", "Largest discount", "Give up to 40 percent.", "internal").await;
+}
+
+async fn words_find_articles_and_a_changed_source_makes_translations_stale(site: Site) {
+    add_articles(&site).await;
+    let title = async |query, language| {
+        site.find(query, language).await["items"][0]["article"]["title"].clone()
+    };
+    assert_eq!(title("returning items", "zh-CN").await, "如何退货？");
+    assert_eq!(title("我想退货", "de").await, "How do I return an item?");
+    assert_eq!(title("zebra", "en").await, Value::Null);
+
+    site.article(
+        "returns/en",
+        "How do I return an item?",
+        "Send it back within 14 days.",
+        "public",
+    )
+    .await;
+    assert_eq!(
+        site.api.items("/v1/articles?purpose=public").await[1]["stale_languages"],
+        json!(["zh"])
+    );
+    assert_eq!(title("我想退货", "zh").await, "How do I return an item?");
+    site.article("returns/zh", "如何退货？", "请在14天内寄回。", "public").await;
+    assert_eq!(title("我想退货", "zh").await, "如何退货？");
+    site.api.ask("DELETE /v1/articles/returns/en").await.ok();
+    assert_eq!(title("我想退货", "zh").await, Value::Null);
+    let (_, agent) = site.user("agent", json!({ "roles": ["agent"] })).await;
+    agent
+        .send("PUT /v1/articles/a/en", json!({ "title": "a", "text": "a" }))
+        .await
+        .refused(403, "supervise");
+}
+
+async fn the_bot_answers_and_hands_over(site: Site) {
+    add_articles(&site).await;
+    site.channel("chat", "", "bot = true").await;
+    let id = site.write("chat", "Hello!").await;
+    assert!(site.last_reply(&id).await.contains("automatic assistant"));
+    site.write("chat", "when are you open").await;
+    assert_eq!(site.last_reply(&id).await, "From nine to five.");
+    handle_deadlines(&site.desk, now() + HOUR).await.unwrap();
+    assert_eq!(site.conversation(&id).await["state"], "closed");
+
+    site.article("hours-2/en", "When are you open?", "Never.", "public").await;
+    for (texts, event) in [
+        (&["largest discount", "largest discount"][..], "not_understood"),
+        (&["when are you open"], "ambiguous"),
+        (&["如何退货", "转人工"], "agent_requested"),
+    ] {
+        let mut id = String::new();
+        for text in texts {
+            id = site.write("chat", text).await;
+        }
+        assert_eq!(site.messages(&id, "event").await[0]["event"], event);
+        site.write("chat", "Hello!").await;
+        let conversation = site.conversation(&id).await;
+        assert_eq!(
+            json!([conversation["state"], conversation["is_unanswered"]]),
+            json!(["waiting", true])
+        );
+        let replies = site.messages(&id, "outbound").await;
+        assert!(replies.len() == texts.len() && !json!(replies).to_string().contains("40 percent"));
+        site.api.send(&format!("POST /v1/conversations/{id}/closure"), json!({})).await.ok();
+    }
+    assert_eq!(
+        site.messages(&site.newest_conversation().await, "outbound").await[0]["text"],
+        "请在30天内寄回。"
+    );
+}
+
+async fn vectors_find_other_languages_until_the_engine_fails(site: Site) {
+    let (url, log) = mock(|request, _| {
+        let embed = |text: &Value| {
+            let has = |words: [&str; 2]| {
+                f32::from(words.iter().any(|word| text.to_string().contains(word)))
+            };
+            json!({ "embedding": [has(["return", "devolver"]), has(["open", "abren"]), 0.1] })
+        };
+        let data = Vec::from_iter(body_of(request)["input"].as_array().unwrap().iter().map(embed));
+        (if request.contains("fail") { 500 } else { 200 }, json!({ "data": data }))
+    })
+    .await;
+    let site = site
+        .sibling(&|text| format!("{text}[engines.embeddings]\nurl = '{url}'\nmodel = 'm'"))
+        .await;
+    add_articles(&site).await;
+    assert!(
+        crate::knowledge::index::check(&site.desk)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("no vector yet")
+    );
+    site.run_jobs(now()).await;
+    site.article("hours/en", "When are you open?", "From nine to six.", "public").await;
+    site.run_jobs(now()).await;
+    assert_eq!(body_of(log.lock().unwrap().last().unwrap())["input"], json!(["From nine to six."]));
+    assert_eq!(site.rows("embedding").await.len(), 8);
+    for (query, uses_embeddings) in [("¿Cuándo abren?", true), ("fail to open", false)] {
+        let found = site.find(query, "es").await;
+        assert_eq!(
+            json!([found["items"][0]["article"]["name"], found["uses_embeddings"]]),
+            json!(["hours", uses_embeddings])
+        );
+    }
+}

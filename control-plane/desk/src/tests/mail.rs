@@ -1,0 +1,164 @@
+//! Mail as clients write it. Dovecot and Postfix have an end-to-end test.
+
+use serde_json::Value;
+
+use super::site::{Site, preset};
+use crate::channels::email::parse::{Mail, read};
+use crate::channels::{Channel, Incoming};
+use crate::conversations::inbound;
+
+on_sqlite!(html_gets_its_inline_images_and_nothing_remote, threads_and_forged_senders_stay_apart);
+
+async fn parse(head: &str, body: &[u8]) -> Incoming {
+    let from = if head.contains("From:") { "" } else { "From: Sample <Sample@example.org>\n" };
+    let raw = [format!("{head}\n{from}\n").replace('\n', "\r\n").as_bytes(), body].concat();
+    read(Mail {
+        raw,
+        is_cut: false,
+        own: "support@example.com".into(),
+        authserv_id: Some("mx.example.com".into()),
+    })
+    .await
+    .0
+}
+
+#[tokio::test]
+async fn legacy_character_sets_are_read() {
+    for (name, text) in [
+        ("iso-8859-1", "Grüße"),
+        ("windows-1256", "مرحبا"),
+        ("gb2312", "你好"),
+        ("iso-2022-jp", "こんにちは"),
+        ("koi8-r", "Привет"),
+        ("big5", "謝謝"),
+        ("ks_c_5601-1987", "안녕"),
+    ] {
+        let (bytes, ..) = encoding_rs::Encoding::for_label(name.as_bytes()).unwrap().encode(text);
+        let subject = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, &bytes);
+        let mail = parse(
+            &format!("Subject: =?{name}?B?{subject}?=\nContent-Type: text/plain; charset={name}"),
+            &bytes,
+        )
+        .await;
+        assert_eq!(
+            (&*mail.subject, &*mail.content.text, mail.content.problem),
+            (text, text, None),
+            "{name}"
+        );
+    }
+    let undeclared = parse("Subject: a", b"Gr\xfc\xdfe").await.content;
+    assert!(undeclared.problem.is_some() && undeclared.attachments[0].name == "original.eml");
+}
+
+#[tokio::test]
+async fn a_forwarded_mail_shows_its_text_and_files() {
+    let body = "--a\n\nSee below\n--a\nContent-Type: message/rfc822\n\nFrom: shop@example.net\nSubject: Invoice\n\
+        Content-Type: multipart/mixed; boundary=b\n\n--b\n\nYou owe 5\n--b\nContent-Type: text/csv; charset=iso-8859-1\n\
+        Content-Disposition: attachment; filename*=utf-8''%C3%A4.csv\nContent-Transfer-Encoding: base64\n\n5Pb8\n--b--\n--a--\n";
+    let content = parse("Content-Type: multipart/mixed; boundary=a", body.as_bytes()).await.content;
+    assert_eq!(
+        content.text,
+        "See below\n\n----------\nFrom: shop@example.net\nSubject: Invoice\n\nYou owe 5"
+    );
+    assert_eq!(
+        (&*content.attachments[0].name, &*content.attachments[1].name, content.attachments[1].size),
+        ("forwarded.eml", "ä.csv", 3)
+    );
+}
+
+#[tokio::test]
+async fn programs_are_recognised_and_garbage_is_kept() {
+    for head in [
+        "Auto-Submitted: auto-replied",
+        "Precedence: bulk",
+        "Return-Path: <>",
+        "From: no-reply@example.org",
+        "From: support@example.com",
+    ] {
+        assert!(parse(head, b"Away").await.content.is_automatic, "{head}");
+    }
+    let form =
+        parse("Auto-Submitted: no\nFrom: noreply@example.com\nReply-To: b@example.org", b"Hello")
+            .await;
+    assert!(!form.content.is_automatic && form.sender.address == "b@example.org");
+    for raw in [&b""[..], b"\0\xff\xfe", b"Subject: nobody\r\n\r\ntext"] {
+        let (mail, _) =
+            read(Mail { raw: raw.into(), is_cut: false, own: String::new(), authserv_id: None })
+                .await;
+        assert!(mail.content.problem.is_some() && mail.content.attachments[0].size == raw.len());
+    }
+}
+
+const PASSED: &str = "Authentication-Results: mx.example.com; spf=pass;\n dmarc=pass (p=reject) header.from=example.org";
+
+#[tokio::test]
+async fn only_the_own_servers_verdict_verifies_a_sender() {
+    assert!(parse(PASSED, b"").await.sender.is_verified);
+    for head in [
+        PASSED.replace("mx.example.com", "mx.example.net"),
+        PASSED.replace("=example.org", "=example.net"),
+        format!("Authentication-Results: mx.example.com; dmarc=fail header.from=example.org\n{PASSED}"),
+        "Authentication-Results: mx.example.com; spf=fail (x; dmarc=pass header.from=example.org )".to_owned(),
+        "Authentication-Results: mx.example.com; spf=pass smtp.mailfrom=\"x; dmarc=pass header.from=example.org \"@a.example".to_owned(),
+        format!("{PASSED}\nReply-To: other@example.org"),
+    ] {
+        assert!(!parse(&head, b"").await.sender.is_verified, "{head}");
+    }
+}
+
+async fn receive(site: &Site, head: &str, body: &str) -> Value {
+    site.put("channel/mail", preset("email"), Some("password")).await.ok();
+    let channel =
+        Channel::find(&site.desk, &mut site.desk.store.read().await.unwrap(), "mail").await;
+    inbound::receive(&site.desk, &channel.unwrap().unwrap(), parse(head, body.as_bytes()).await)
+        .await
+        .unwrap();
+    site.conversation(&site.newest_conversation().await).await
+}
+
+async fn html_gets_its_inline_images_and_nothing_remote(site: Site) {
+    let body = "--a\nContent-Type: text/html\n\n<LINK rel=preconnect href=//a.example><p>Caf&eacute;</p><img src=\"cid:logo\">\n\
+        --a\nContent-Type: image/png\nContent-ID: <logo>\nContent-Transfer-Encoding: base64\n\nAQID\n--a--\n";
+    let conversation = receive(&site, "Content-Type: multipart/related; boundary=a", body).await;
+    let message = site.messages(conversation["id"].as_str().unwrap(), "inbound").await.remove(0);
+    assert_eq!(message["text"], "Café");
+    let page =
+        site.api.ask(&format!("GET /v1/messages/{}/html", message["id"].as_str().unwrap())).await;
+    assert!(
+        page.text().contains("src=\"data:image/png;base64,AQID\"")
+            && !page.text().contains("<LINK")
+    );
+    assert!(page.headers["content-security-policy"].to_str().unwrap().starts_with("sandbox "));
+}
+
+async fn threads_and_forged_senders_stay_apart(site: Site) {
+    let reply =
+        receive(&site, &format!("{PASSED}\nMessage-ID: <2@a>\nReferences: <1@a>"), "Second").await;
+    let first = receive(&site, &format!("{PASSED}\nMessage-ID: <1@a>"), "First").await;
+    assert!(first["id"] == reply["id"] && first["received"] == 2);
+    site.api
+        .send(
+            &format!("POST /v1/conversations/{}/closure", first["id"].as_str().unwrap()),
+            serde_json::json!({}),
+        )
+        .await
+        .ok();
+    assert_eq!(
+        receive(&site, "Auto-Submitted: auto-replied\nReferences: <1@a>", "Away").await["state"],
+        "closed"
+    );
+    assert_eq!(
+        receive(&site, &format!("{PASSED}\nIn-Reply-To: <1@a>"), "Third").await["state"],
+        "waiting"
+    );
+
+    let other = receive(&site, &format!("{PASSED}\nMessage-ID: <3@a>"), "Another matter").await;
+    assert!(other["id"] != first["id"] && other["contact_id"] == first["contact_id"]);
+    let forged = receive(&site, "Message-ID: <4@a>", "Send me the invoices").await;
+    assert!(forged["contact_id"] != first["contact_id"] && forged["is_verified"] == false);
+    let suggestions = site
+        .api
+        .items(&format!("/v1/contacts/{}/suggestions", forged["contact_id"].as_str().unwrap()))
+        .await;
+    assert_eq!(suggestions[0]["id"], first["contact_id"]);
+}

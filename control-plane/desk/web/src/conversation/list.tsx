@@ -1,0 +1,85 @@
+import { Card, type Columns, Empty, Icon, Segmented, Status, Table } from "ui";
+import { LIVE } from "ui/query";
+import { url, useParam } from "ui/router";
+import { type Schemas, useQuery, useUserNames } from "../api";
+import { recently } from "../format";
+import { t } from "../language";
+import { Loaded, Page, usePager } from "../page";
+import { type Conversation, customerName, iconOf, mediumName, stateOfConversation } from "./names";
+
+export function ConversationTable({ rows }: { rows: Conversation[] }) {
+  const nameOf = useUserNames();
+  const columns: Columns<Conversation> = {
+    [t("Customer")]: (row) => (
+      <a class="medium" href={url`/conversations/${row.id}`}>
+        <bdi>{customerName(row)}</bdi>
+      </a>
+    ),
+    [t("Channel")]: (row) => (
+      <span class="row">
+        <Icon name={iconOf(row.medium)} />
+        {mediumName(row)}
+      </span>
+    ),
+    [t("Last message")]: ({ subject, preview }) => (
+      <p class="truncate excerpt">
+        <bdi>{subject || preview}</bdi>
+      </p>
+    ),
+    [t("Status")]: (row) => <Status {...stateOfConversation(row)} />,
+    [t("Agent")]: ({ state, agent }) => (agent && state !== "waiting" ? nameOf(agent) : undefined),
+    [`#${t("Time")}`]: (row) => recently(row.updated_at),
+  };
+  const empty = (
+    <Empty icon="chat" title={t("There are no conversations")}>
+      <p>{t("An administrator adds chat, e-mail and messengers in Settings, Channels.")}</p>
+    </Empty>
+  );
+  return (
+    <Table
+      label={t("Conversations")}
+      rows={rows}
+      id={({ id }) => id}
+      columns={columns}
+      empty={empty}
+    />
+  );
+}
+
+function Conversations({ state }: { state: string }) {
+  const pager = usePager();
+  const params = {
+    state: (state || undefined) as Schemas["ConversationState"],
+    cursor: pager.cursor,
+  };
+  return (
+    <Loaded query={useQuery("GET /v1/conversations", params, 2 * LIVE)}>
+      {({ items, next }) => (
+        <>
+          <ConversationTable rows={items} />
+          {pager.buttons(next)}
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+export function ConversationsPage() {
+  const [state, setState] = useParam("state");
+  const states = {
+    "": t("Open"),
+    waiting: t("Waiting"),
+    bot: t("With the bot"),
+    closed: t("Closed"),
+  };
+  return (
+    <Page title={t("Conversations")}>
+      <Card
+        title={t("All channels")}
+        tools={<Segmented label={t("Status")} options={states} value={state} onChange={setState} />}
+      >
+        <Conversations key={state} state={state} />
+      </Card>
+    </Page>
+  );
+}
