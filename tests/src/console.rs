@@ -29,13 +29,18 @@ new PerformanceObserver((tasks) => {
 
 /// Opens a tab of a laptop's size, which stays visible behind other tabs.
 pub async fn open(browser: &Browser, url: &str) -> Result<Page> {
+    let page = open_blank(browser).await?;
+    page.navigate(url).await?;
+    page.wait_for("document.querySelector('nav')").await.context("the login failed")?;
+    Ok(page)
+}
+
+pub async fn open_blank(browser: &Browser) -> Result<Page> {
     let page = browser.open("data:text/html,").await?;
     page.command("Page.enable", json!({})).await?;
     page.command("Page.addScriptToEvaluateOnNewDocument", json!({"source": OBSERVER})).await?;
     page.command("Emulation.setFocusEmulationEnabled", json!({"enabled": true})).await?;
     resize(&page, HEIGHT).await?;
-    page.navigate(url).await?;
-    page.wait_for("document.querySelector('nav')").await.context("the login failed")?;
     Ok(page)
 }
 
@@ -85,6 +90,7 @@ pub async fn set_theme(page: &Page, theme: &str) -> Result<()> {
 /// Saves the whole page as `NAME-light.png` and `NAME-dark.png`, if screenshots are wanted.
 pub async fn save_screenshots(page: &Page, name: &str) -> Result<()> {
     let Some(dir) = std::env::var_os(SCREENSHOTS).map(PathBuf::from) else { return Ok(()) };
+    page.command("Page.bringToFront", json!({})).await?;
     std::fs::create_dir_all(&dir).with_context(|| format!("cannot create {}", dir.display()))?;
     resize(page, page.eval("document.documentElement.scrollHeight").await?).await?;
     for theme in THEMES {

@@ -177,15 +177,15 @@ pub(crate) async fn answer(desk: &Desk, id: &str) -> Result<()> {
     };
     message.status = Status::Delivered;
     conversation.update(&mut db, &message).await?;
-    let content = Content { text, ..message.content };
+    message.content.text = text;
     let asking = conversation.details.asking.clone().filter(|_| !wants_agent);
     let is_answer = match asking {
-        Some(run) => flows::answer(desk, &mut db, &run, &content).await?,
+        Some(run) => flows::answer(desk, &mut db, &run, &message).await?,
         None => false,
     };
     if !is_answer && conversation.state == State::Bot {
         conversation.details.asking = None;
-        act(desk, &mut db, &settings, conversation, decision, &content.text).await?;
+        act(desk, &mut db, &settings, conversation, decision, &message.content.text).await?;
     }
     desk.commit(db).await
 }

@@ -51,6 +51,7 @@ pub(crate) enum Job {
     Fetch { message: String, index: usize },
     Answer { message: String },
     FlowStep { run: String, turn: i64 },
+    AnnounceCase { case: String, triggers: Vec<flows::Trigger> },
     Register { channel: String },
     Embed,
 }
@@ -69,6 +70,7 @@ impl Job {
             Self::Fetch { .. } => "fetch_attachment",
             Self::Answer { .. } => "answer",
             Self::FlowStep { .. } => "flow_step",
+            Self::AnnounceCase { .. } => "announce_case",
             Self::Register { .. } => "register_channel",
             Self::Embed => "embed",
         }
@@ -91,6 +93,9 @@ impl Job {
             Self::Fetch { message, index } => attachments::fetch(desk, &message, index).await,
             Self::Answer { message } => Box::pin(bot::answer(desk, &message)).await,
             Self::FlowStep { run, turn } => Box::pin(flows::run_step(desk, &run, turn)).await,
+            Self::AnnounceCase { case, triggers } => {
+                flows::announce_case(desk, id, &case, &triggers).await
+            }
             Self::Register { channel } => channels::register(desk, &channel).await,
             Self::Embed => knowledge::index::embed(desk).await,
         }

@@ -10,8 +10,25 @@ const DETECTED: &str = "ara:ar ben:bn ces:cs cmn:zh dan:da deu:de ell:el eng:en 
     hun:hu ind:id ita:it jpn:ja kor:ko nld:nl pes:fa pol:pl por:pt ron:ro rus:ru spa:es swe:sv tam:ta tgl:tl \
     tha:th tur:tr ukr:uk urd:ur vie:vi";
 
-const GUESS_WORDS_MIN: usize = 6;
-const GUESS_CONFIDENCE_MIN: f64 = 0.3;
+/// Trigrams need more than a chat message has, so these words decide for a short text in Latin letters.
+const COMMON_WORDS: [(&str, &str); 8] = [
+    ("de", "ich nicht ist und das der die mein meine habe bitte wo wie ein eine mit noch kann"),
+    ("en", "the is my i and to have not you it where how can with this please what was"),
+    (
+        "es",
+        "el la mi es y los las del donde esta hola quiero por una con como tengo gracias ha que",
+    ),
+    ("fr", "le la je est et les mon ma pas bonjour ou une avec pour merci vous jai que"),
+    ("id", "saya tidak yang dan ini belum ada dengan untuk bisa sudah mau"),
+    ("it", "il la mio mia non e che ho dove ciao una con per grazie sono come"),
+    ("nl", "ik niet is en het mijn heb een waar hoe met nog kan graag"),
+    ("pt", "o meu minha nao e os onde esta ola quero uma com como tenho obrigado que ainda"),
+];
+
+/// Returns the code of ISO 639-3, or else what it was given.
+pub(crate) fn three_letters(code: &str) -> &str {
+    DETECTED.split(' ').find_map(|pair| pair.strip_suffix(code)?.strip_suffix(':')).unwrap_or(code)
+}
 
 pub(crate) fn primary(tag: &str) -> &str {
     tag.split('-').next().unwrap_or_default()
@@ -38,9 +55,17 @@ pub(crate) fn detect(text: &str) -> Option<(&'static str, bool)> {
         return (!sample.contains(['پ', 'چ', 'ژ', 'گ', 'ک', 'ی', 'ے'])).then_some(("ar", true));
     }
     let (_, tag) = pairs().find(|(code, _)| *code == found.lang().code())?;
-    let is_likely =
-        sample.split(' ').count() >= GUESS_WORDS_MIN && found.confidence() >= GUESS_CONFIDENCE_MIN;
-    (found.is_reliable() || is_likely).then_some((tag, found.is_reliable()))
+    if found.is_reliable() { Some((tag, true)) } else { guess(&sample).map(|tag| (tag, false)) }
+}
+
+fn guess(text: &str) -> Option<&'static str> {
+    let words = crate::words::words(text, false);
+    let count =
+        |common: &str| common.split(' ').filter(|word| words.iter().any(|own| own == word)).count();
+    let mut counts = COMMON_WORDS.map(|(tag, common)| (count(common), tag));
+    counts.sort_unstable();
+    let [.., (second, _), (best, tag)] = counts;
+    (best >= 2 && best > second).then_some(tag)
 }
 
 /// `"Hello"`, or `{ en = "Hello", es = "Hola" }`.
@@ -81,6 +106,8 @@ mod tests {
             ("أين طلبي؟", Some("ar")),
             ("我的订单在哪里", Some("zh")),
             ("Hola, mi pedido todavía no ha llegado y quisiera saber dónde está.", Some("es")),
+            ("Where is my parcel?", Some("en")),
+            ("Meu pedido não chegou", Some("pt")),
             ("ok", None),
             ("10482", None),
         ] {

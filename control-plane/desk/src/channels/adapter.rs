@@ -49,8 +49,7 @@ impl Limits {
 pub(crate) struct Sender {
     /// What the channel sends to.
     pub(crate) address: String,
-    /// An address by which an earlier conversation may know the sender.
-    pub(crate) alias: Option<String>,
+
     pub(crate) name: String,
     /// Links the sender to the contact with this number.
     pub(crate) phone: Option<String>,
@@ -92,6 +91,8 @@ pub(crate) struct Incoming {
     /// The id of a message of ours.
     pub(crate) replies_to: Option<String>,
     pub(crate) reply_context: String,
+    /// It gets no automatic reply, although a person may have written it, as through a mailing list.
+    pub(crate) is_bulk: bool,
 }
 
 impl Content {

@@ -18,6 +18,8 @@ use crate::{Desk, SECOND};
 const TIMEOUT: Duration = Duration::from_secs(15);
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(120);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// WhatsApp requires this form.
+const USER_AGENT: &str = concat!("voxmesh-desk/", env!("CARGO_PKG_VERSION"));
 const REDIRECTS_MAX: usize = 3;
 /// Meta reports these limits of rate with the status 400.
 const META_RATE_CODES: [i64; 6] = [4, 17, 613, 80_007, 130_429, 131_056];
@@ -73,7 +75,7 @@ impl Link<'_> {
             .check(name, region)
             .map_err(|error| refused(error.to_string()))?;
         let timeout = if body.len() > ANSWER_BYTES_MAX { TRANSFER_TIMEOUT } else { TIMEOUT };
-        let request = request.header("user-agent", "voxmesh-desk").body(body);
+        let request = request.header("user-agent", USER_AGENT).body(body);
         let request = request.map_err(|_| refused("a URL or the secret is not valid"))?;
         exchange_within(&self.desk.client, request, timeout, ANSWER_BYTES_MAX).await
     }
@@ -96,7 +98,7 @@ impl Link<'_> {
         let invalid = || refused("its link is not valid");
         let mut url = url::Url::parse(url).map_err(|_| invalid())?;
         for _ in 0..=REDIRECTS_MAX {
-            let mut request = Request::get(url.as_str()).header("user-agent", "voxmesh-desk");
+            let mut request = Request::get(url.as_str()).header("user-agent", USER_AGENT);
             if let Some(value) = authorization.take() {
                 request = request.header("authorization", value);
             }

@@ -66,7 +66,6 @@ fn read_message(message: &Value, contacts: &[Value]) -> Update {
     let phone = number.as_ref().and_then(|number| super::kannel::read_number(number));
     let address = user.or_else(|| optional_text(contact, "/user_id")).or(phone.clone()).or(number);
     let sender = Sender {
-        alias: phone.clone(),
         phone,
         name: text(contact, "/profile/name").to_owned(),
         ..Sender::verified(&address.unwrap_or_default())

@@ -36,6 +36,11 @@ pub(crate) async fn receive(desk: &Desk, channel: &Channel, mut incoming: Incomi
     let mut db = desk.store.write().await?;
     let identity = desk.keys.hash("address", &incoming.sender.identity(&channel.name));
     db.lock(&thread_hash(desk, &channel.name, &incoming.sender.address, "")).await?;
+    // Calls, too, lock the number before its contact.
+    db.lock(&identity).await?;
+    for phone in incoming.sender.phone.iter().flat_map(|phone| forms_of(phone)) {
+        db.lock(&phone_hash(&desk.keys, &phone)).await?;
+    }
     if is_known(&mut db, &provider_id).await? {
         telemetry::count_message(channel, "duplicate");
         return Ok(());
@@ -44,38 +49,60 @@ pub(crate) async fn receive(desk: &Desk, channel: &Channel, mut incoming: Incomi
         telemetry::count_message(channel, "erased");
         return Ok(());
     };
-    let result = if incoming.content.problem.is_some() { "unreadable" } else { "received" };
+    let is_bulk = incoming.is_bulk;
     let mut message = conversation.read_incoming(incoming);
     message.provider_id = Some(provider_id);
+    Box::pin(dispatch(desk, &mut db, channel, &mut conversation, &mut message, is_bulk)).await?;
+    finish(desk, db, &conversation, &message).await?;
+    telemetry::count_message(
+        channel,
+        if message.content.problem.is_some() { "unreadable" } else { "received" },
+    );
+    Ok(())
+}
+
+/// Adds the message, and gives it to the bot or the queue unless an agent has the conversation.
+async fn dispatch(
+    desk: &Desk,
+    db: &mut Db,
+    channel: &Channel,
+    conversation: &mut Conversation,
+    message: &mut Message,
+    is_bulk: bool,
+) -> Result<()> {
     let opt_out = opt_out(channel, &message.content.text);
-    let was_closed = conversation.state == State::Closed;
-    let is_for_people = opt_out.is_some() || message.content.is_automatic;
-    let is_for_bot = channel.bot && conversation.queued_at.is_none();
-    if was_closed && !is_for_people && (is_for_bot || conversation.details.asking.is_some()) {
+    let needs_answer = opt_out.is_none() && !message.content.is_automatic;
+    let may_auto_reply = needs_answer && !is_bulk;
+    let is_asked = conversation.details.asking.is_some();
+    if may_auto_reply && (is_asked || (channel.bot && conversation.queued_at.is_none())) {
         conversation.give_to_bot();
     }
-    let has_listener = conversation.state == State::Bot || conversation.details.asking.is_some();
-    if has_listener && !is_for_people {
+    if may_auto_reply && (is_asked || conversation.state == State::Bot) {
         message.status = Status::Queued;
         let job = Job::Answer { message: message.id.clone() };
-        jobs::add(desk, &mut db, &job, Some(&format!("bot {}", conversation.id))).await?;
+        jobs::add(desk, db, &job, Some(&format!("bot {}", conversation.id))).await?;
     }
-    conversation.add(&mut db, &mut message).await?;
+    conversation.add(db, message).await?;
     if let Some(event) = opt_out {
-        conversation.set_suppression(desk, &mut db, event).await?;
+        conversation
+            .set_suppression(desk, db, event, message.content.sent_at.unwrap_or_else(now))
+            .await?;
     }
-    // An out-of-office reply does not open a conversation again.
-    if conversation.state == State::Closed && (conversation.closed_at.is_none() || !is_for_people) {
-        conversation.enqueue(desk, &mut db, None).await?;
+    let is_for_queue = match conversation.state {
+        // An out-of-office reply does not open a conversation again.
+        State::Closed => needs_answer || conversation.closed_at.is_none(),
+        State::Bot => needs_answer && is_bulk,
+        State::Waiting | State::Active => false,
+    };
+    if is_for_queue {
+        conversation.enqueue(desk, db, None).await?;
         if let Some(greeting) =
-            channel.greeting.as_ref().filter(|_| !is_for_people && conversation.is_new())
+            channel.greeting.as_ref().filter(|_| may_auto_reply && conversation.is_new())
         {
             let text = Content::text(greeting.get(conversation.language.as_deref()));
-            outbound::send_automatic(desk, &mut db, &mut conversation, text).await?;
+            outbound::send_automatic(desk, db, conversation, text).await?;
         }
     }
-    finish(desk, db, &conversation, &message).await?;
-    telemetry::count_message(channel, result);
     Ok(())
 }
 
@@ -140,33 +167,34 @@ async fn place(
     if let Some(message) = replies_to {
         let id = Message::conversation_of(db, message).await?;
         let found = Conversation::lock(desk, db, &id).await?.filter(|found| {
-            found.channel == channel.name && found.details.sender.address == sender.address
+            let known = &found.details.sender;
+            let is_same = known.is_verified == sender.is_verified || found.received == 0;
+            found.channel == channel.name && known.address == sender.address && is_same
         });
         if let Some(found) = found {
             remember_address(db, identity, &found.contact_id).await?;
             return Ok(Some(found));
         }
     }
-    let hash = |address| thread_hash(desk, &channel.name, address, thread);
+    let hash = |address: &String| thread_hash(desk, &channel.name, address, thread);
     let own = hash(&sender.address);
-    let latest =
-        find_latest(db, &own, &sender.alias.as_deref().map(hash).unwrap_or_default()).await?;
-    let latest = Conversation::lock(desk, db, &latest.unwrap_or_default()).await?;
-    let last_agent = match latest {
+    // An agent begins a conversation with the number, in the form that the contact has.
+    let number = sender.phone.as_ref().filter(|phone| channel.adapter.recipient(phone).is_some());
+    let aliases =
+        Vec::from_iter(number.iter().flat_map(|phone| forms_of(phone)).map(|form| hash(&form)));
+    let latest = find_latest(db, &own, &aliases).await?.unwrap_or_default();
+    let earlier = match Conversation::lock(desk, db, &latest).await? {
         Some(mut found) if found.state != State::Closed || !thread.is_empty() => {
             found.row.thread = own;
             return Ok(Some(found));
         }
-        latest => {
-            latest.map(|latest| (latest.row.agent, latest.row.language, latest.details.asking))
-        }
+        earlier => earlier,
     };
     let contact = identify(desk, db, sender, identity).await?;
     let mut created = Conversation::create(desk, db, channel, contact, own).await?;
-    if let Some((agent, language, asking)) = last_agent {
-        created.row.agent = agent;
-        created.row.language = created.row.language.or(language);
-        created.details.asking = asking;
+    if let Some(earlier) = earlier.filter(|earlier| earlier.contact_id == created.contact_id) {
+        created.row.language = created.row.language.or(earlier.row.language);
+        created.details.asking = earlier.details.asking;
     }
     Ok(Some(created))
 }
@@ -177,7 +205,7 @@ async fn remember_address(db: &mut Db, identity: &str, contact: &str) -> Result<
 }
 
 /// Returns a number with and without the digit that only some networks of Brazil and Mexico add.
-fn forms_of(phone: &str) -> Vec<String> {
+pub(super) fn forms_of(phone: &str) -> Vec<String> {
     let other = match (phone.split_at_checked(5), phone.len()) {
         (Some((area, rest)), 13) if area.starts_with("+55") && rest >= "6" => {
             Some(format!("{area}9{rest}"))
@@ -197,11 +225,9 @@ fn forms_of(phone: &str) -> Vec<String> {
 
 /// Locks the sender's contact. Only what the channel vouches for leads to one that exists.
 async fn identify(desk: &Desk, db: &mut Db, sender: &Sender, identity: &str) -> Result<Contact> {
-    db.lock(identity).await?;
     let forms = sender.phone.as_deref().map(forms_of).unwrap_or_default();
     let mut owner = None;
     for phone in &forms {
-        db.lock(&phone_hash(&desk.keys, phone)).await?;
         owner = owner.or(find_by_phone(&desk.keys, db, phone).await?);
     }
     // A number leads to the contact who has it now, as it does for a call.
@@ -258,12 +284,22 @@ impl Conversation {
         message
     }
 
-    async fn set_suppression(&mut self, desk: &Desk, db: &mut Db, event: Event) -> Result<()> {
-        let number = phone_hash(&desk.keys, &self.details.sender.address);
-        db.run("DELETE FROM suppression WHERE id = $1", args![&number]).await?;
-        if event == Event::OptedOut {
-            db.insert("suppression (id, created_at)", vec![args![number, now()]]).await?;
-        }
+    async fn set_suppression(
+        &mut self,
+        desk: &Desk,
+        db: &mut Db,
+        event: Event,
+        at: i64,
+    ) -> Result<()> {
+        let sql = match event {
+            Event::OptedOut => {
+                "INSERT INTO suppression (id, created_at) VALUES ($1, $2) \
+                ON CONFLICT (id) DO UPDATE SET created_at = $2 WHERE suppression.created_at < $2"
+            }
+            // An older START may arrive late.
+            _ => "DELETE FROM suppression WHERE id = $1 AND created_at <= $2",
+        };
+        db.run(sql, args![phone_hash(&desk.keys, &self.details.sender.address), at]).await?;
         self.add_event(db, "", event, "").await
     }
 }

@@ -102,11 +102,12 @@ pub(crate) fn thread_hash(desk: &Desk, channel: &str, address: &str, thread: &st
     desk.keys.hash("thread", &json!([channel, address, thread]).to_string())
 }
 
-/// Returns the open conversation of a thread, or else its newest.
-async fn find_latest(db: &mut Db, thread: &str, alias: &str) -> Result<Option<String>> {
-    let sql = "SELECT id FROM conversation WHERE thread IN ($1, $2) \
-        ORDER BY CASE WHEN state = 'closed' THEN 1 ELSE 0 END, created_at DESC LIMIT 1";
-    db.one(sql, args![thread, alias]).await
+/// Returns the open conversation of a thread, or else its newest. An alias is another hash for the thread.
+async fn find_latest(db: &mut Db, thread: &str, aliases: &[String]) -> Result<Option<String>> {
+    let sql = "SELECT id FROM conversation WHERE thread IN ($1, $2, $3) \
+        ORDER BY CASE WHEN state = 'closed' THEN 2 WHEN thread = $1 THEN 0 ELSE 1 END, created_at DESC LIMIT 1";
+    let alias = |index| aliases.get(index).map(String::as_str);
+    db.one(sql, args![thread, alias(0), alias(1)]).await
 }
 
 impl Conversation {
@@ -135,7 +136,7 @@ impl Conversation {
     /// Locks the conversation in which the sender of this one writes now.
     pub(crate) async fn lock_latest(desk: &Desk, db: &mut Db, id: &str) -> Result<Option<Self>> {
         let Some(own) = Self::lock(desk, db, id).await? else { return Ok(None) };
-        let latest = find_latest(db, &own.thread, "").await?.filter(|latest| latest != id);
+        let latest = find_latest(db, &own.thread, &[]).await?.filter(|latest| latest != id);
         let Some(latest) = latest else { return Ok(Some(own)) };
         // The number may be another contact's by now.
         Ok(Self::lock(desk, db, &latest)
@@ -303,7 +304,10 @@ pub(crate) async fn close_idle(desk: &Desk, now: i64) -> Result<()> {
             && conversation.state == State::Bot
             && conversation.updated_at < now - BOT_IDLE
         {
-            conversation.close(desk, &mut db, BOT).await?;
+            match conversation.details.is_unanswered {
+                true => conversation.hand_over(desk, &mut db, Event::Queued).await?,
+                false => conversation.close(desk, &mut db, BOT).await?,
+            }
             conversation.save(&mut db).await?;
             desk.commit(db).await?;
         }

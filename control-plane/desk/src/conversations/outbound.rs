@@ -52,7 +52,7 @@ impl Conversation {
 
     /// Tells an agent of a message that has not arrived, unless one has the conversation.
     async fn report_failure(&mut self, desk: &Desk, db: &mut Db) -> Result<()> {
-        let is_latest = find_latest(db, &self.thread, "").await?.as_ref() == Some(&self.id);
+        let is_latest = find_latest(db, &self.thread, &[]).await?.as_ref() == Some(&self.id);
         if is_latest { self.hand_over(desk, db, Event::Undelivered).await } else { Ok(()) }
     }
 }

@@ -8,13 +8,17 @@ use serde_json::{Value, json};
 use super::message::Event;
 use super::{Conversation, Row, State};
 use crate::access::users::spoken_language;
+use crate::contacts::Contact;
 use crate::mesh::socket::text;
 use crate::mesh::submission::{Next, Tickets};
-use crate::store::args;
+use crate::settings::{Section as _, Settings};
+use crate::store::{Db, args};
 use crate::{Desk, SECOND, now};
 
 /// Half of what a router takes. Later conversations wait in the database.
 const TICKETS_MAX: i64 = 10_000;
+/// In the token of each agent who may read minors.
+pub(crate) const MINORS_SKILL: &str = "desk.minors";
 const ROUTER: &str = "router";
 
 pub(crate) struct Conversations;
@@ -46,6 +50,12 @@ impl Tickets for Conversations {
         let sql = "SELECT * FROM conversation WHERE id = $1 AND ticket = $2 AND state IN ('active', 'waiting')";
         let Some(row) = db.one::<Row>(sql, args![id, number]).await? else { return Ok(None) };
         let is_active = row.state == State::Active;
+        let sql = "SELECT agent FROM conversation WHERE contact_id = $1 AND agent IS NOT NULL AND id <> $2 \
+            AND updated_at > $3 ORDER BY created_at DESC LIMIT 1";
+        let since = now() - i64::from(Settings::load(&mut db).await?.last_agent_days) * crate::DAY;
+        let earlier: Option<String> = db.one(sql, args![&row.contact_id, id, since]).await?;
+        let is_minor =
+            Contact::find(&mut db, &row.contact_id).await?.is_some_and(|contact| contact.is_minor);
         Ok(Some(json!({
             "queue": row.queue,
             "channel": if row.kind == crate::channels::email::KIND { "email" } else { "chat" },
@@ -55,7 +65,8 @@ impl Tickets for Conversations {
             "data": { "contact": row.contact_id, "conversation": row.id, "kind": row.kind },
             "state": is_active.then_some("active"),
             "agent": row.agent.as_ref().filter(|_| is_active),
-            "last_agent": row.agent.as_ref().filter(|_| !is_active),
+            "last_agent": row.agent.as_ref().or(earlier.as_ref().filter(|_| row.ticket == 1)).filter(|_| !is_active),
+            "require": is_minor.then_some([MINORS_SKILL]),
         })))
     }
 
@@ -70,7 +81,11 @@ impl Tickets for Conversations {
             return Ok(Next::Keep);
         }
         let mut db = desk.store.write().await?;
-        let found = Conversation::lock(desk, &mut db, id).await?;
+        let found = match Conversation::lock(desk, &mut db, id).await {
+            // This instance lacks the key of minors. The agent takes the conversation by answering.
+            Err(error) if error.is::<crate::error::Refusal>() => None,
+            found => found?,
+        };
         let is_current = |it: &Conversation| {
             it.ticket == number && matches!(it.state, State::Active | State::Waiting)
         };
@@ -103,12 +118,7 @@ impl Tickets for Conversations {
 }
 
 impl Conversation {
-    async fn end_ticket(
-        &mut self,
-        desk: &Desk,
-        db: &mut crate::store::Db,
-        message: &Value,
-    ) -> Result<()> {
+    async fn end_ticket(&mut self, desk: &Desk, db: &mut Db, message: &Value) -> Result<()> {
         let author = self.agent.clone().unwrap_or_else(|| ROUTER.to_owned());
         let target = |field: &str| message.get("to").and_then(|to| to.get(field)?.as_str());
         match (text(message, "result"), target("agent"), target("queue")) {
@@ -129,7 +139,7 @@ impl Conversation {
 
     pub(super) async fn transfer_to_agent(
         &mut self,
-        db: &mut crate::store::Db,
+        db: &mut Db,
         author: &str,
         agent: &str,
     ) -> Result<()> {
@@ -140,7 +150,7 @@ impl Conversation {
     pub(super) async fn transfer_to_queue(
         &mut self,
         desk: &Desk,
-        db: &mut crate::store::Db,
+        db: &mut Db,
         author: &str,
         queue: &str,
     ) -> Result<()> {

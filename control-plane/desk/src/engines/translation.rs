@@ -63,8 +63,16 @@ fn restore(translated: &str, kept: &[&str]) -> String {
 impl Engine {
     async fn run_command(&self, text: &str, from: Option<&str>, to: &str) -> Result<String> {
         let from = from.context("it needs the language of the text, which is not known")?;
-        let mut words =
-            self.command.iter().map(|word| word.replace("{from}", from).replace("{to}", to));
+        let codes = [
+            ("{from}", from),
+            ("{to}", to),
+            ("{from3}", language::three_letters(from)),
+            ("{to3}", language::three_letters(to)),
+        ];
+        let fill = |word: &String| {
+            codes.iter().fold(word.clone(), |word, (place, code)| word.replace(place, code))
+        };
+        let mut words = self.command.iter().map(fill);
         let mut command = tokio::process::Command::new(words.next().unwrap_or_default());
         command.args(words).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut child =

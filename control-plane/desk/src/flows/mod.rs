@@ -14,7 +14,7 @@ use self::runner::{Outcome, Runner};
 pub(crate) use self::spec::{Flow, Trigger, check};
 use crate::bot::BotSettings;
 use crate::conversations::Conversation;
-use crate::conversations::message::Content;
+use crate::conversations::message::Message;
 use crate::documents::{Document, DocumentKind};
 use crate::jobs::Permanent;
 use crate::knowledge::{Purpose, search};
@@ -52,6 +52,7 @@ struct Memory {
     step: String,
     /// Answers and results, by the name of their step.
     variables: Map<String, Value>,
+    asked_at: i64,
     has_asked_again: bool,
 }
 
@@ -75,7 +76,7 @@ impl Memory {
     fn new(text: String, message: &str) -> Self {
         let variables =
             Map::from_iter([("message".to_owned(), crate::words::excerpt(message, 1_000).into())]);
-        Self { text, step: "start".to_owned(), variables, has_asked_again: false }
+        Self { text, step: "start".to_owned(), variables, asked_at: 0, has_asked_again: false }
     }
 }
 
@@ -121,9 +122,9 @@ pub(crate) async fn start_for_case(
 }
 
 /// Returns false if the run no longer asks.
-pub(crate) async fn answer(desk: &Desk, db: &mut Db, run: &str, content: &Content) -> Result<bool> {
+pub(crate) async fn answer(desk: &Desk, db: &mut Db, run: &str, message: &Message) -> Result<bool> {
     match Runner::lock(desk, db, run).await?.filter(|runner| runner.run.state == RunState::Asking) {
-        Some(runner) => runner.answer(db, content).await.map(|()| true),
+        Some(runner) => runner.answer(db, message).await.map(|()| true),
         None => Ok(false),
     }
 }
@@ -159,6 +160,27 @@ pub(crate) async fn follow_case(desk: &Desk, db: &mut Db, case: &str) -> Result<
         }
     }
     Ok(())
+}
+
+/// The job that tells other flows what a flow has done to a case. It deletes itself, and so runs once.
+pub(crate) async fn announce_case(
+    desk: &Desk,
+    job: &str,
+    case: &str,
+    triggers: &[Trigger],
+) -> Result<()> {
+    let mut db = desk.store.write().await?;
+    let contact: Option<String> =
+        db.one("SELECT contact_id FROM support_case WHERE id = $1", args![case]).await?;
+    if db.run("DELETE FROM job WHERE id = $1", args![job]).await? > 0
+        && let Some(contact) = contact
+    {
+        Box::pin(follow_case(desk, &mut db, case)).await?;
+        for trigger in triggers {
+            Box::pin(start_for_case(desk, &mut db, *trigger, case, &contact)).await?;
+        }
+    }
+    desk.commit(db).await
 }
 
 /// Continues the runs whose time is up.

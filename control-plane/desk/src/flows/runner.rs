@@ -3,12 +3,12 @@
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value, json};
 
-use super::spec::{CaseChange, Flow, Step, Wait};
+use super::spec::{CaseChange, Flow, Step, Trigger, Wait};
 use super::{Memory, Run, RunState};
 use crate::bot::BotSettings;
 use crate::cases::{Approval, Case, Change, Note};
 use crate::contacts::{Contact, Person};
-use crate::conversations::message::{Content, Event};
+use crate::conversations::message::{Content, Event, Message};
 use crate::conversations::outbound::send_automatic;
 use crate::conversations::{BOT, Conversation, State};
 use crate::jobs::{self, Job};
@@ -23,6 +23,7 @@ const STEPS_AT_ONCE_MAX: usize = 50;
 const TURNS_MAX: i64 = 1_000;
 const VALUE_BYTES_MAX: usize = 64 << 10;
 const ANSWER_TIMEOUT: i64 = DAY;
+const ALBUM_PERIOD: i64 = MINUTE / 4;
 const CALL_TIMEOUT: i64 = MINUTE;
 
 pub(super) enum Outcome {
@@ -239,6 +240,7 @@ impl<'a> Runner<'a> {
         let Some(conversation) = self.conversation.as_mut().filter(|_| is_sent) else {
             return Ok(Outcome::Failed("the question could not be sent".to_owned()));
         };
+        self.memory.asked_at = now();
         conversation.give_to_bot();
         conversation.details.asking = Some(self.run.id.clone());
         let timeout =
@@ -266,7 +268,22 @@ impl<'a> Runner<'a> {
                 earlier.save(self.desk, db).await?;
             }
         }
-        self.case.as_mut().context("it has no case")?.change(db, BOT, change).await
+        let case = self.case.as_mut().context("it has no case")?;
+        let was_resolved = case.is_resolved();
+        case.change(db, BOT, change).await?;
+        let triggers = [
+            (spec.kind.is_some(), Trigger::Created),
+            (case.is_resolved() && !was_resolved, Trigger::Resolved),
+        ];
+        // A flow that an event has started starts no other, so that two cannot loop.
+        let triggers = triggers
+            .into_iter()
+            .filter(|(has_happened, _)| *has_happened && self.flow.on.is_none());
+        let job = Job::AnnounceCase {
+            case: case.id.clone(),
+            triggers: triggers.map(|(_, trigger)| trigger).collect(),
+        };
+        jobs::add(self.desk, db, &job, None).await.map(drop)
     }
 
     /// Gives the agent what the customer has answered.
@@ -332,10 +349,18 @@ impl<'a> Runner<'a> {
         Ok(())
     }
 
-    pub(super) async fn answer(mut self, db: &mut Db, content: &Content) -> Result<()> {
+    pub(super) async fn answer(mut self, db: &mut Db, message: &Message) -> Result<()> {
         let step = self.step()?;
+        let content = &message.content;
         let is_with_bot = self.conversation.as_ref().is_some_and(|it| it.state == State::Bot);
         let outcome = match step.read_answer(content) {
+            // It was written before the question, or is one more photo for the last one.
+            _ if message.created_at < self.memory.asked_at => return Ok(()),
+            None if content.text.is_empty()
+                && message.created_at < self.memory.asked_at + ALBUM_PERIOD =>
+            {
+                return Ok(());
+            }
             Some(value) => Outcome::Done(value),
             // The customer is talking to an agent.
             None if !is_with_bot => return Ok(()),

@@ -22,7 +22,7 @@ pub(super) const VARIABLES: [&str; 6] =
 const ANSWER_CHARS_MAX: usize = 1_000;
 const EXAMPLES_MAX: usize = 200;
 
-#[derive(Clone, Copy, PartialEq, Deserialize)]
+#[derive(Clone, Copy, PartialEq, serde::Serialize, Deserialize)]
 pub(crate) enum Trigger {
     #[serde(rename = "case.created")]
     Created,
@@ -221,6 +221,12 @@ impl Step {
         ensure!(
             ask.is_some() || !is_question,
             invalid(place, "has choices or expect, which need ask")
+        );
+        // Its job is tried for an hour.
+        let is_remote = call.is_some() || search.is_some();
+        ensure!(
+            !is_remote || self.timeout_minutes <= Some(60),
+            invalid(place, "may have a timeout_minutes of at most 60")
         );
         ensure!(
             call.is_some() || self.input.is_empty(),

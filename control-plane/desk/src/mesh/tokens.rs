@@ -10,6 +10,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::config::read_secret;
+use crate::conversations::routing::MINORS_SKILL;
 use crate::http::{Context, Empty, NoParams};
 use crate::{Desk, HOUR, SECOND, now};
 
@@ -76,10 +77,12 @@ fn login(desk: &Desk, subject: &str, claims: Value) -> Result<MeshLogin> {
 pub(super) async fn for_agent(cx: Context, _: NoParams, _: Empty) -> Result<MeshLogin> {
     let user = cx.principal.user()?;
     let rights = &user.rights;
+    let mut skills = rights.skills.clone();
+    skills.extend(rights.sees_minors.then(|| (MINORS_SKILL.to_owned(), 1)));
     login(
         &cx,
         &user.id,
-        json!({ "role": "agent", "skills": rights.skills, "capacity": rights.capacity, "dial": rights.dial, "mask": rights.is_outsourced }),
+        json!({ "role": "agent", "skills": skills, "capacity": rights.capacity, "dial": rights.dial, "mask": rights.is_outsourced }),
     )
 }
 

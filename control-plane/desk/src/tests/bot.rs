@@ -79,6 +79,17 @@ async fn the_bot_answers_and_hands_over(site: Site) {
     handle_deadlines(&site.desk, now() + HOUR).await.unwrap();
     assert_eq!(site.conversation(&id).await["state"], "closed");
 
+    // The bot's job does not run in time.
+    site.deliver(
+        "chat",
+        &super::providers::Text { sender: 2, ..super::providers::Text::new("Help") },
+        false,
+    )
+    .await
+    .ok();
+    handle_deadlines(&site.desk, now() + HOUR).await.unwrap();
+    assert_eq!(site.conversation(&site.newest_conversation().await).await["state"], "waiting");
+
     site.article("hours-2/en", "When are you open?", "Never.", "public").await;
     for (texts, event) in [
         (&["largest discount", "largest discount"][..], "not_understood"),

@@ -129,6 +129,23 @@ async fn a_whatsapp_sender_without_a_number_gets_an_answer(site: Site) {
     let sent = body_of(&log.lock().unwrap()[0]);
     assert_eq!(json!([sent["recipient"], sent["to"]]), json!(["BR.77", null]));
 
+    // An agent writes to the number, and the answer has both the id and the number's other form.
+    let contact = site.contact(json!({ "phones": ["+5511987654321"] })).await;
+    let begun = site
+        .api
+        .send("POST /v1/conversations", json!({ "contact_id": contact, "channel": "whatsapp" }))
+        .await
+        .id();
+    site.api
+        .send(&format!("POST /v1/conversations/{begun}/assignment"), json!({ "queue": "support" }))
+        .await
+        .ok();
+    for (user, received) in [("BR.77", 0), ("BR.78", 1)] {
+        let message = json!({ "from_user_id": user, "from": "551187654321", "id": "b", "type": "text", "text": { "body": "Oi" } });
+        site.post("whatsapp", &whatsapp(&json!({ "messages": [message] }))).await;
+        assert_eq!(site.conversation(&begun).await["received"], received);
+    }
+
     let check = site.api.send("POST /v1/channels/whatsapp/check", json!({})).await.ok();
     let token = check["instructions"][1].as_str().unwrap().rsplit(' ').next().unwrap();
     let challenge = "GET /channels/whatsapp?hub.mode=subscribe&hub.challenge=42&hub.verify_token=";
@@ -199,6 +216,7 @@ async fn stop_blocks_sms_until_start(site: Site) {
     site.channel("kannel", &url, "").await;
     let other = site.write("kannel", "Hello").await;
     site.write("twilio", " Stop.").await;
+    site.deliver("kannel", &Text { at: now() - MINUTE, ..Text::new("START") }, false).await.ok();
     site.reply(&other, json!({ "text": "Offer" })).await.refused(409, "OPTED_OUT");
     assert!(log.lock().unwrap().is_empty());
     let id = site.write("twilio", "START").await;

@@ -95,7 +95,11 @@ async fn a_lead_gets_an_article_and_a_case(site: Site) {
         ["none", "cannot use"],
         ["It is a@example.org.", "a@example.org. Your"],
     ];
+    site.put("flow/note", "on = 'case.created'\n[steps.start]\ncase.note = 'Seen'", None)
+        .await
+        .ok();
     let id = talk(&site, "chat", &lines).await;
+    assert_eq!(case(&site).await["history"][1]["text"], "Seen");
     assert_eq!(site.messages(&id, "outbound").await[1]["text"], "Our headsets cost 59.");
     assert_eq!(
         case(&site).await["fields"],
@@ -130,11 +134,14 @@ async fn a_rejected_refund_and_two_wrong_answers_go_to_an_agent(site: Site) {
 
     talk(&site, "chat", &begin).await;
     let token = super::providers::member_token(super::providers::SECRET, json!({ "sub": "M1" }));
-    site.anybody
-        .with("authorization", &format!("Bearer {token}"))
-        .send_bytes("POST /chat/chat/files?id=f&name=a.jpg", vec![1])
-        .await
-        .ok();
+    for photo in 0..4 {
+        site.anybody
+            .with("authorization", &format!("Bearer {token}"))
+            .send_bytes(&format!("POST /chat/chat/files?id={photo}&name=a.jpg"), vec![1])
+            .await
+            .ok();
+        site.run_jobs(now()).await;
+    }
     let id = talk(&site, "chat", &[["no", "Your case is 1001"]]).await;
     let found = case(&site).await;
     assert_eq!(found["approvals"][0]["text"], "Refund 59.9 EUR for order EX-1?");

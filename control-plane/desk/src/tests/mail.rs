@@ -75,7 +75,8 @@ async fn programs_are_recognised_and_garbage_is_kept() {
         "From: no-reply@example.org",
         "From: support@example.com",
     ] {
-        assert!(parse(head, b"Away").await.content.is_automatic, "{head}");
+        let mail = parse(head, b"Away").await;
+        assert!(mail.content.is_automatic != mail.is_bulk, "{head}");
     }
     let form =
         parse("Auto-Submitted: no\nFrom: noreply@example.com\nReply-To: b@example.org", b"Hello")
@@ -86,6 +87,16 @@ async fn programs_are_recognised_and_garbage_is_kept() {
             read(Mail { raw: raw.into(), is_cut: false, own: String::new(), authserv_id: None })
                 .await;
         assert!(mail.content.problem.is_some() && mail.content.attachments[0].size == raw.len());
+    }
+}
+
+#[tokio::test]
+async fn endless_forwarding_does_not_overflow_the_stack() {
+    let nested = "Content-Type: Message/RFC822\r\n\r\n".repeat(30_000);
+    let encoded = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, &nested);
+    for (head, body) in [("", nested), ("\nContent-Transfer-Encoding: base64", encoded)] {
+        let mail = parse(&format!("Content-Type: message/rfc822{head}"), body.as_bytes()).await;
+        assert!(mail.content.problem.unwrap().contains("levels") && mail.sender.name == "Sample");
     }
 }
 
@@ -144,17 +155,24 @@ async fn threads_and_forged_senders_stay_apart(site: Site) {
         .await
         .ok();
     assert_eq!(
-        receive(&site, "Auto-Submitted: auto-replied\nReferences: <1@a>", "Away").await["state"],
+        receive(
+            &site,
+            &format!("{PASSED}\nAuto-Submitted: auto-replied\nReferences: <1@a>"),
+            "Away"
+        )
+        .await["state"],
         "closed"
     );
     assert_eq!(
-        receive(&site, &format!("{PASSED}\nIn-Reply-To: <1@a>"), "Third").await["state"],
+        receive(&site, &format!("{PASSED}\nList-Id: <support>\nIn-Reply-To: <1@a>"), "Third").await
+            ["state"],
         "waiting"
     );
 
     let other = receive(&site, &format!("{PASSED}\nMessage-ID: <3@a>"), "Another matter").await;
     assert!(other["id"] != first["id"] && other["contact_id"] == first["contact_id"]);
-    let forged = receive(&site, "Message-ID: <4@a>", "Send me the invoices").await;
+    let forged =
+        receive(&site, "Message-ID: <4@a>\nReferences: <1@a>", "Send me the invoices").await;
     assert!(forged["contact_id"] != first["contact_id"] && forged["is_verified"] == false);
     let suggestions = site
         .api

@@ -1,7 +1,11 @@
 //! `desk` with real nodes, browsers, databases and an ERP.
 
 mod callbacks;
+mod channels;
+mod chat;
 mod domains;
+mod flows;
+mod mail;
 mod operation;
 mod page;
 mod parties;

@@ -35,6 +35,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(120);
 const LEASE: i64 = MINUTE;
 
+/// The client does not tell a refusal from a mail that was just deleted. The next search does.
+const MISSING: &str = "the server did not give out a mail that it had listed";
+
 type Session = async_imap::Session<TlsStream<TcpStream>>;
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -154,10 +157,8 @@ async fn store(
     let fetched =
         fetch(session, &uid.to_string(), if is_cut { "BODY.PEEK[HEADER]" } else { "BODY.PEEK[]" })
             .await?;
-    // It may have been deleted meanwhile.
-    let Some(raw) = fetched.iter().find_map(|it| it.body().or(it.header()).map(Vec::from)) else {
-        return Ok(());
-    };
+    let raw =
+        fetched.iter().find_map(|it| it.body().or(it.header()).map(Vec::from)).context(MISSING)?;
     drop(fetched);
     let mail = Mail {
         raw,
@@ -199,6 +200,7 @@ async fn read_new(
         let list = Vec::from_iter(batch.iter().map(u32::to_string)).join(",");
         let mut summaries = fetch(session, &list, "(RFC822.SIZE INTERNALDATE)").await?;
         summaries.retain(|summary| summary.size.is_some());
+        ensure!(summaries.len() >= batch.len(), MISSING);
         summaries.sort_by_key(|summary| summary.uid);
         for summary in &summaries {
             let is_old =

@@ -14,6 +14,7 @@ use crate::words::excerpt;
 
 const ATTACHMENTS_MAX: usize = 50;
 const FORWARD_DEPTH_MAX: usize = 3;
+const NESTING_MAX: usize = 12;
 const REFERENCES_MAX: usize = 20;
 
 pub(crate) struct Mail {
@@ -31,6 +32,16 @@ pub(crate) async fn read(mail: Mail) -> (Incoming, Option<Receipt>) {
     let shared = mail.clone();
     // In a task of its own, a panic of the parser cannot stop the mailbox.
     let parse = move || {
+        if is_too_deep(&shared.raw, NESTING_MAX) {
+            let header = MessageParser::default().parse_headers(&shared.raw)?;
+            let mut incoming = read_message(&shared, &header);
+            keep_original(
+                &mut incoming.content,
+                &shared,
+                "this e-mail has too many levels of forwarded mail",
+            );
+            return Some((incoming, None));
+        }
         let message = MessageParser::default().parse(&shared.raw)?;
         Some((read_message(&shared, &message), read_bounce(&shared, &message)))
     };
@@ -39,6 +50,37 @@ pub(crate) async fn read(mail: Mail) -> (Incoming, Option<Receipt>) {
         keep_original(&mut content, &mail, "this is no e-mail that desk can read");
         (Incoming { id: hex(&Sha256::digest(&mail.raw)), content, ..Incoming::default() }, None)
     })
+}
+
+/// The parser follows nested messages without a limit, and would overflow the stack. This misspells the
+/// types that nest, so that it can be given one level at a time.
+fn is_too_deep(raw: &[u8], levels_left: usize) -> bool {
+    let mut flat = raw.to_vec();
+    for (index, byte) in flat.iter_mut().enumerate() {
+        let word: &[u8] = match *byte | 0x20 {
+            b'r' => b"rfc822",
+            b'g' => b"global",
+            b'd' => b"digest",
+            _ => continue,
+        };
+        if raw.get(index..index + word.len()).is_some_and(|found| found.eq_ignore_ascii_case(word))
+        {
+            *byte = b'x';
+        }
+    }
+    if levels_left == NESTING_MAX && flat == raw {
+        return false;
+    }
+    let Some(message) = MessageParser::default().parse(&flat) else { return false };
+    let has_digest = message.parts.iter().any(|part| has_type(part, "multipart/xigest"));
+    let is_nested = |part: &&MessagePart<'_>| {
+        part.content_type().map_or(has_digest, |it| it.ctype() == "message")
+    };
+    message
+        .parts
+        .iter()
+        .filter(is_nested)
+        .any(|part| levels_left == 0 || is_too_deep(part.contents(), levels_left - 1))
 }
 
 fn keep_original(content: &mut Content, mail: &Mail, why: &str) {
@@ -116,17 +158,21 @@ fn media_type(part: &MessagePart<'_>) -> String {
 /// RFC 3834 §2, and what programs write in its place.
 fn is_automatic(mail: &Mail, message: &Message<'_>, sender: &str) -> bool {
     let value = |name| header(message, name).map(str::to_lowercase);
-    let user = sender.split('@').next().unwrap_or_default().replace(['-', '_', '.'], "");
     value("Auto-Submitted").is_some_and(|value| !value.starts_with("no"))
-        || value("Precedence")
-            .is_some_and(|value| ["bulk", "junk", "list", "auto_reply"].contains(&value.as_str()))
-        || ["X-Autoreply", "X-Autorespond", "List-Id", "List-Unsubscribe"]
-            .iter()
-            .any(|name| header(message, name).is_some())
+        || value("Precedence").is_some_and(|value| value == "auto_reply")
+        || ["X-Autoreply", "X-Autorespond"].iter().any(|name| header(message, name).is_some())
         || header(message, "Return-Path") == Some("<>")
         || has_type(message.root_part(), "multipart/report")
-        || ["", "mailerdaemon", "postmaster", "noreply", "donotreply"].contains(&user.as_str())
+        || sender.is_empty()
         || sender.eq_ignore_ascii_case(&mail.own)
+}
+
+fn is_bulk(message: &Message<'_>, sender: &str) -> bool {
+    let user = sender.split('@').next().unwrap_or_default().replace(['-', '_', '.'], "");
+    let precedence = header(message, "Precedence").unwrap_or_default().to_lowercase();
+    ["bulk", "junk", "list"].contains(&precedence.as_str())
+        || ["List-Id", "List-Unsubscribe"].iter().any(|name| header(message, name).is_some())
+        || ["mailerdaemon", "postmaster", "noreply", "donotreply"].contains(&user.as_str())
 }
 
 /// Returns the part's own bytes, which for a text are not converted to UTF-8.
@@ -241,13 +287,15 @@ fn read_message(mail: &Mail, message: &Message<'_>) -> Incoming {
         .to_string(),
     );
     let id = hex(&digest.finalize());
-    let thread = chain.first().map_or_else(|| id.clone(), |root| (*root).to_owned());
+    // A forged mail must not join the thread of a verified one.
+    let thread = format!("{} {}", sender.is_verified, chain.first().unwrap_or(&id.as_str()));
     let replies_to = chain.iter().rev().find_map(|id| own_id(mail, id));
     if chain.len() > REFERENCES_MAX {
         chain.drain(1..=chain.len() - REFERENCES_MAX);
     }
     Incoming {
         id,
+        is_bulk: is_bulk(message, &sender.address),
         sender,
         content,
         language: header(message, "Content-Language").map(str::to_owned),

@@ -140,7 +140,7 @@ async fn lock_own(cx: &Context, db: &mut Db, id: &str) -> Result<Conversation> {
 
 impl Conversation {
     async fn check_latest(&self, db: &mut Db) -> Result<()> {
-        let is_latest = find_latest(db, &self.thread, "").await?.as_ref() == Some(&self.id);
+        let is_latest = find_latest(db, &self.thread, &[]).await?.as_ref() == Some(&self.id);
         ensure!(
             is_latest,
             conflict(
@@ -199,6 +199,7 @@ async fn begin(cx: Context, _: NoParams, input: NewConversation) -> Result<Done>
             "must be a number or address of the contact that this channel can write to",
         ));
     };
+    let forms = super::inbound::forms_of(&sender.address);
     let is_email = channel.kind == crate::channels::email::KIND;
     ensure!(!is_email || !input.subject.trim().is_empty(), invalid("subject", "is empty"));
     let thread = thread_hash(
@@ -213,7 +214,11 @@ async fn begin(cx: Context, _: NoParams, input: NewConversation) -> Result<Done>
         ORDER BY created_at DESC LIMIT 20";
     for id in db.all::<String>(sql, args![&contact.id, &channel.name, &thread]).await? {
         let found = Conversation::find(&cx, &mut db, &id).await?;
-        if !is_email && found.is_some_and(|found| found.details.sender.phone == sender.phone) {
+        if !is_email
+            && found.is_some_and(|found| {
+                found.details.sender.phone.as_ref().is_some_and(|phone| forms.contains(phone))
+            })
+        {
             return Ok(Done { id });
         }
     }
@@ -249,9 +254,13 @@ async fn assign(
         (Some(agent), None) => {
             let user = User::find(&mut db, "id", &agent).await?;
             let is_agent = user.is_some_and(|user| {
-                !user.rights.is_disabled && user.rights.roles.contains(&Role::Agent)
+                let may_read = user.rights.sees_minors || !conversation.contact.is_minor;
+                may_read && !user.rights.is_disabled && user.rights.roles.contains(&Role::Agent)
             });
-            ensure!(is_agent, invalid("agent", "must be the id of an enabled agent"));
+            ensure!(
+                is_agent,
+                invalid("agent", "must be the id of an enabled agent who may read it")
+            );
             conversation.transfer_to_agent(&mut db, &cx.principal.id, &agent).await?;
         }
         (None, Some(queue)) => {

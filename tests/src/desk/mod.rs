@@ -1,11 +1,18 @@
-//! `desk` with a mesh, its API, and the systems beside it: PostgreSQL and Tryton.
+//! `desk` with a mesh, its API, and the systems beside it: PostgreSQL, Tryton, a mail server and Kannel.
+
+pub mod mail;
+pub mod sms;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use aws_lc_rs::hmac;
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chaos::endpoint::{Agent, Config, Dial};
 use chaos::lab::desk::Desk;
 use chaos::lab::process::{Process, start_in};
@@ -13,8 +20,8 @@ use chaos::lab::{Mesh, Topology, admin, bin_dir};
 use chaos::peers::eventually;
 use pop_media::codec::Codec;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::net::TcpStream;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::process::{Child, Command};
 
 use crate::scene::Scene;
@@ -23,7 +30,9 @@ pub const HOTLINE: &str = "+493023125098";
 /// Tryton's customer has this number.
 pub const CUSTOMER: &str = "+493023125901";
 pub const TIMEOUT: Duration = Duration::from_secs(60);
-const SCOPES: &str = "contacts,notes,edit_contacts,recordings,supervise,admin,privacy,minors";
+pub const CHAT_SECRET: &str = "the-secret-with-which-the-website-signs";
+const SCOPES: &str =
+    "contacts,notes,conversations,cases,edit_contacts,recordings,supervise,admin,privacy,minors";
 
 /// A client with a token that has every scope.
 #[derive(Clone)]
@@ -65,11 +74,15 @@ impl Api {
 
     /// Waits until the answer has something at a JSON pointer, and returns the answer.
     pub async fn wait_for(&self, path: &str, pointer: &str) -> Result<Value> {
+        let has = |answer: &Value| answer.pointer(pointer).is_some_and(|value| !value.is_null());
+        self.wait_until(path, has).await.with_context(|| pointer.to_owned())
+    }
+
+    pub async fn wait_until(&self, path: &str, is_ready: impl Fn(&Value) -> bool) -> Result<Value> {
         let mut last = Value::Null;
-        let found = eventually(&format!("{path} has {pointer}"), TIMEOUT, async || {
-            tokio::time::sleep(Duration::from_millis(50)).await;
+        let found = eventually(&format!("{path} is as expected"), TIMEOUT, async || {
             last = self.get(path).await?;
-            Ok(last.pointer(pointer).filter(|value| !value.is_null()).map(drop))
+            Ok(is_ready(&last).then_some(()))
         })
         .await;
         found.with_context(|| last.to_string()).map(|()| last)
@@ -82,7 +95,64 @@ pub async fn init_alone(dir: &Path, address: &str, more_options: &str) -> Result
     let mesh = "--tenant acme --pop ws://127.0.0.1:1 --centre ws://127.0.0.1:1";
     desk.run(&format!("init --admin you@example.com --url {} {mesh}{more_options}", desk.url()))
         .await?;
+    reach_loopback(&desk)?;
     Ok(desk)
+}
+
+fn reach_loopback(desk: &Desk) -> Result<()> {
+    desk.edit("desk.toml", |text| text.replace("reach = []", "reach = ['127.0.0.0/8']"))
+}
+
+/// Returns the path of something that `tests/run` has installed.
+pub fn tool(name: &str) -> Result<String> {
+    let path = bin_dir()?.with_file_name("tools").join(name);
+    ensure!(path.exists(), "{} is missing: use tests/run", path.display());
+    Ok(path.display().to_string())
+}
+
+/// Writes in the channel `web` as a member with these claims.
+pub async fn write_in_chat(desk: &Desk, claims: &Value, id: &str, text: &str) -> Result<()> {
+    let mut claims = claims.clone();
+    claims.as_object_mut().context("no claims")?.insert("exp".into(), u32::MAX.into());
+    let signed = [r#"{"alg":"HS256"}"#, &claims.to_string()]
+        .map(|part| URL_SAFE_NO_PAD.encode(part))
+        .join(".");
+    let tag =
+        hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, CHAT_SECRET.as_bytes()), signed.as_bytes());
+    let member =
+        Api { address: desk.address, token: format!("{signed}.{}", URL_SAFE_NO_PAD.encode(tag)) };
+    member.send("POST /chat/web/messages", &json!({ "id": id, "text": text })).await.map(drop)
+}
+
+/// Serves until the test ends. `answer` gets each request as text, even an empty one, and returns the media
+/// type and the body, or `None` to stay silent.
+pub async fn serve_http(
+    address: &str,
+    answer: impl Fn(&str) -> Option<(&'static str, String)> + Send + Sync + 'static,
+) -> Result<()> {
+    let listener = TcpListener::bind(address).await?;
+    let answer = Arc::new(answer);
+    tokio::spawn(async move {
+        while let Ok((mut socket, _)) = listener.accept().await {
+            let answer = answer.clone();
+            tokio::spawn(async move {
+                let mut request = Vec::new();
+                let _ = tokio::time::timeout(
+                    Duration::from_millis(200),
+                    socket.read_to_end(&mut request),
+                )
+                .await;
+                let Some((media_type, body)) = answer(&String::from_utf8_lossy(&request)) else {
+                    return socket.read_to_end(&mut request).await.map(drop);
+                };
+                let head = format!(
+                    "HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Type: {media_type}\r\n\r\n"
+                );
+                socket.write_all((head + &body).as_bytes()).await
+            });
+        }
+    });
+    Ok(())
 }
 
 /// Starts a mesh whose `nodes` run programs, with [`HOTLINE`] in its inventory.
@@ -100,7 +170,7 @@ pub async fn start_mesh(nodes: &[&str]) -> Result<Scene> {
 /// Runs `desk init` for the tenant acme, and lets its connectors reach loopback.
 pub async fn init(mesh: &Mesh) -> Result<Desk> {
     let desk = Desk::init(mesh, "acme", &[mesh.site("fra1")?], mesh.apps()).await?;
-    desk.edit("desk.toml", |text| text.replace("reach = []", "reach = ['127.0.0.0/8']"))?;
+    reach_loopback(&desk)?;
     Ok(desk)
 }
 

@@ -1,5 +1,8 @@
 //! The figures of `desk` on SQLite: the look-up, the screen pop and an erasure.
 
+mod inbox;
+mod knowledge;
+
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
@@ -16,7 +19,7 @@ use super::Target::{AtMost, Informational};
 use super::{Table, percentile};
 use crate::desk::{Api, CUSTOMER, Callers, HOTLINE, init, init_alone, start_mesh, start_tryton};
 
-const GROUPS: [&str; 3] = ["lookup", "pop", "erase"];
+const GROUPS: [&str; 7] = ["lookup", "pop", "erase", "timeline", "load", "bot", "search"];
 const ADDRESS: &str = "127.0.0.1:18445";
 const CONTACTS: u64 = 1_000_000;
 const LOOKUPS: u64 = 5_000;
@@ -62,6 +65,10 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
             _ if !arguments.is_empty() && !arguments.iter().any(|it| it == group) => continue,
             "lookup" => look_up(&mut table).await,
             "pop" => Box::pin(pop(&mut table)).await,
+            "timeline" => Box::pin(inbox::timeline(&mut table)).await,
+            "load" => inbox::load(&mut table).await,
+            "bot" => knowledge::bot(&mut table).await,
+            "search" => knowledge::search(&mut table).await,
             _ => erase(&mut table).await,
         };
         table.end_group(group, measured)?;

@@ -1,0 +1,176 @@
+//! The demo's chats, in Chromium and Firefox.
+
+use anyhow::{Result, ensure};
+use chaos::demo::Sandbox;
+use chaos::lab::{Topology, bin_dir};
+use chaos::peers::browser::{Browser, BrowserOptions, Engine, Page};
+use serde_json::json;
+use tests::console::{self, go, has_loaded, shows};
+
+use super::page::{click, fill, open, submit};
+use crate::console::pages::{inspect, load_axe, visit};
+use crate::run;
+
+const FRAME: &str = "document.querySelector('iframe').contentDocument";
+
+async fn open_widget(browser: &Browser, url: &str, language: &str) -> Result<Page> {
+    let page = console::open_blank(browser).await?;
+    page.command(
+        "Emulation.setUserAgentOverride",
+        json!({ "userAgent": "", "acceptLanguage": language }),
+    )
+    .await?;
+    page.navigate(url).await?;
+    page.click("#voxmesh-chat").await?;
+    Ok(page)
+}
+
+async fn widget_shows(page: &Page, text: &str) -> Result<()> {
+    page.wait_for(&format!("{FRAME}.body.innerText.includes({})", json!(text))).await
+}
+
+/// Types with the keyboard, and waits for a text in the widget.
+async fn write(page: &Page, text: &str, expected: &str) -> Result<()> {
+    page.wait_for(&format!("({FRAME}.querySelector('textarea').focus(), true)")).await?;
+    page.command("Input.insertText", json!({ "text": text })).await?;
+    page.run("new Promise((done) => setTimeout(done))").await?;
+    page.command("Input.dispatchKeyEvent", json!({ "type": "keyDown", "key": "Enter" })).await?;
+    widget_shows(page, expected).await
+}
+
+#[test]
+fn a_message_in_the_demos_widget_reaches_the_workspace_and_the_bot_opens_a_case() {
+    run(async {
+        let sandbox = Sandbox::start(Topology::three_regions(&bin_dir()?)).await?;
+        let url = sandbox.desk.url();
+        let browser = BrowserOptions::new(Engine::Chromium).start(sandbox.mesh.dir()).await?;
+        let agent = open(&browser, &sandbox.desk.link().await?).await?;
+        let visitor = open_widget(&browser, &format!("{url}/chat/web/preview"), "ar").await?;
+        talk_in_arabic(&agent, &visitor).await?;
+        let visitor = open_widget(&browser, &format!("{url}/chat/assistant/preview"), "en").await?;
+        repair(&agent, &visitor).await?;
+        write_an_article(&agent).await
+    });
+}
+
+async fn talk_in_arabic(agent: &Page, visitor: &Page) -> Result<()> {
+    write(visitor, "مرحبًا، طلبي رقم EX-10482 لم يصل حتى الآن. أين هو؟", "في انتظار").await?;
+    write(visitor, "<x-stranger>", "<x-stranger>").await?;
+    has_loaded(agent, "Waiting in your queues.*Visitor.*<x-stranger>.*Chat · support").await?;
+    click(agent, "Start taking calls").await?;
+    shows(agent, "offered to you.*Arabic.*EX-10482").await?;
+    click(agent, "Accept").await?;
+    agent.click("[aria-label='Saved replies and articles']").await?;
+    click(agent, "Insert").await?;
+    agent
+        .wait_for("document.querySelector('.composer textarea').value.includes('مرحبًا، سأتحقق')")
+        .await?;
+    click(agent, "Send").await?;
+    widget_shows(visitor, "سأتحقق من الأمر").await?;
+    visitor.reload().await?;
+    write(visitor, "شكرًا، أنا في الانتظار.", "سأتحقق من الأمر").await?;
+    shows(agent, "Needs a reply.*Delivered.*شكرًا").await?;
+    inspect(agent, "desk-arabic").await?;
+    load_axe(visitor).await?;
+    inspect(visitor, "widget-arabic").await?;
+    ensure!(
+        visitor
+            .eval::<bool>(&format!("!{FRAME}.querySelector('x-stranger') && {FRAME}.dir === 'rtl'"))
+            .await?
+    );
+    click(agent, "Close").await?;
+    shows(agent, "Nothing at the moment.*Waiting for a call").await
+}
+
+async fn repair(agent: &Page, visitor: &Page) -> Result<()> {
+    for [text, expected] in [
+        ["How can I return an item?", "within 30 days"],
+        ["I need a repair", "Which product"],
+        ["Espresso machine", "What is wrong"],
+        ["It leaks at the bottom", "which address"],
+        ["Example Street 1, Berlin", "Your case is 1001"],
+    ] {
+        write(visitor, text, expected).await?;
+    }
+    visit(agent, "desk-cases", "/cases", "#1001 Repair of Espresso machine.*Respond in 8 hours")
+        .await?;
+    click(agent, "#1001").await?;
+    fill(agent, "select[aria-label=Status]", "repaired").await?;
+    has_loaded(agent, "It leaks at the bottom.*set the status to Repaired").await?;
+    inspect(agent, "desk-case").await?;
+    widget_shows(visitor, "Does it work again?").await?;
+    load_axe(visitor).await?;
+    inspect(visitor, "widget-bot").await?;
+    visitor.run(&format!("{FRAME}.querySelector('.choices button + button').click()")).await?;
+    // The offer brings the workspace back.
+    shows(
+        agent,
+        "offered to you.*#1001.*within 30 days.*The flow repair handed over.*fault: It leaks",
+    )
+    .await?;
+    inspect(agent, "desk-handover").await?;
+    click(agent, "Accept").await?;
+    shows(agent, "Assigned to you\\.").await?;
+    visit(agent, "desk-conversations", "/conversations", "Visitor.*Chat.*Needs a reply").await
+}
+
+async fn write_an_article(agent: &Page) -> Result<()> {
+    go(agent, "/knowledge/returns").await?;
+    click(agent, "Edit").await?;
+    submit(agent, "article", &[("text", "Send it back within 14 days.")]).await?;
+    shows(agent, "within 14 days").await?;
+    visit(agent, "desk-knowledge", "/knowledge", "Returning an item.*Out of date: ar, es").await?;
+    visit(agent, "desk-article-arabic", "/knowledge/returns?language=ar", "The source has changed")
+        .await?;
+    go(agent, "/settings/channels").await?;
+    click(agent, "Check").await?;
+    shows(agent, "support exists.*widget.js").await?;
+    inspect(agent, "desk-channels").await
+}
+
+#[test]
+fn firefox_shows_the_widget_only_on_a_listed_website() {
+    run(async {
+        let dir = tempfile::tempdir()?;
+        let mut desk = tests::desk::init_alone(dir.path(), "127.0.0.1:8445", "").await?;
+        desk.put("channel web", "chat", "", |text| text.replace("[]", "['http://127.0.0.2:8600']"))
+            .await?;
+        desk.serve().await?;
+        let script = format!("<script src='{}/widget.js' data-channel='web'></script>", desk.url());
+        let browser = BrowserOptions::new(Engine::Firefox).start(dir.path()).await?;
+        let api = tests::desk::Api::new(&desk).await?;
+        for site in ["127.0.0.3:8600", "127.0.0.2:8600"] {
+            let script = script.clone();
+            tests::desk::serve_http(site, move |_| Some(("text/html", script.clone()))).await?;
+            let page = browser.open(&format!("http://{site}/")).await?;
+            page.wait_for("document.querySelector('#voxmesh-chat')").await?;
+            let load = "new Promise((done) => document.querySelector('iframe').onload = done)";
+            page.run(&format!("(document.querySelector('#voxmesh-chat').click(), Promise.race([{load}, new Promise((done) => setTimeout(done, 5000))]))")).await?;
+            // A click on the text field, in the frame's lower left, and the keys of the text and Enter.
+            let corner = "(({ left, bottom }) => [left + 60, bottom - 30].map(Math.round))";
+            let [x, y]: [u32; 2] = page
+                .eval(&format!(
+                    "{corner}(document.querySelector('iframe').getBoundingClientRect())"
+                ))
+                .await?;
+            let click = json!([{ "type": "pointerMove", "x": x, "y": y }, { "type": "pointerDown", "button": 0 }, { "type": "pointerUp", "button": 0 }]);
+            let keys = format!("{site}\u{e007}");
+            let keys = Vec::from_iter(keys.chars().flat_map(|key| {
+                ["keyDown", "keyUp"].map(|kind| json!({ "type": kind, "value": key }))
+            }));
+            for (kind, actions) in [("pointer", click), ("key", keys.into())] {
+                page.command(
+                    "input.performActions",
+                    json!({ "actions": [{ "type": kind, "id": kind, "actions": actions }] }),
+                )
+                .await?;
+            }
+        }
+        let list = api.wait_for("/v1/conversations", "/items/0").await?;
+        ensure!(
+            list["items"][0]["preview"] == "127.0.0.2:8600" && list["items"][1].is_null(),
+            "{list}"
+        );
+        Ok(())
+    });
+}

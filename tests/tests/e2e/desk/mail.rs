@@ -1,0 +1,215 @@
+//! E-mail with Dovecot and Postfix, when things go wrong.
+
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use chaos::lab::desk::Desk;
+use serde_json::{Value, json};
+use tests::desk::mail::MailServer;
+use tests::desk::{Api, Postgres, init_alone, serve_http};
+
+use crate::run;
+
+const DAY: Duration = Duration::from_secs(86_400);
+
+async fn start(
+    dir: &std::path::Path,
+    options: &str,
+    keys: &str,
+) -> Result<(Desk, MailServer, Api)> {
+    let mut desk = init_alone(dir, "127.0.0.1:8445", options).await?;
+    let mail = MailServer::start(&mut desk).await?;
+    desk.put("channel mail", "email", "secret", |text| MailServer::configure(&text, keys)).await?;
+    desk.serve().await?;
+    let api = Api::new(&desk).await?;
+    Ok((desk, mail, api))
+}
+
+fn text(sender: usize, number: usize) -> String {
+    format!(
+        "From: c{sender}@example.org\nMessage-ID: <{number}@example.org>\nReferences: <root{sender}@example.org>\n\n{number}"
+    )
+}
+
+/// Waits until the conversations have so many messages of customers, and returns each one's number.
+async fn wait_for_counts(api: &Api, total: u64) -> Result<Vec<u64>> {
+    let counts = |list: &Value| {
+        Vec::from_iter(
+            list["items"].as_array().into_iter().flatten().filter_map(|it| it["received"].as_u64()),
+        )
+    };
+    api.wait_until("/v1/conversations", |list| counts(list).iter().sum::<u64>() >= total)
+        .await
+        .map(|list| counts(&list))
+}
+
+async fn newest(api: &Api) -> Result<String> {
+    let list = api.get("/v1/conversations").await?;
+    Ok(format!("/v1/conversations/{}", list["items"][0]["id"].as_str().context("no conversation")?))
+}
+
+#[test]
+fn mail_is_complete_after_three_days_and_a_new_uidvalidity() {
+    run(async {
+        let dir = tempfile::tempdir()?;
+        let (mut desk, mail, api) = start(dir.path(), "", "").await?;
+        for number in 0..3 {
+            mail.send(&text(0, number)).await?;
+        }
+        wait_for_counts(&api, 3).await?;
+        desk.process = None;
+        for number in 3..8 {
+            mail.send(&text(0, number)).await?;
+        }
+        chaos::peers::eventually("Postfix delivers", tests::desk::TIMEOUT, async || {
+            Ok((mail.files("support").len() == 8).then_some(()))
+        })
+        .await?;
+        // The mailbox is moved to another server, somebody reads it, and desk starts three days later.
+        for (number, file) in (0..).zip(mail.files("support")) {
+            let moved = mail.maildir("support").join(format!("cur/{}.moved:2,S", 9 - number));
+            std::fs::rename(file, &moved)?;
+            // One is from before the channel existed.
+            let at = if number == 7 {
+                SystemTime::now() - DAY
+            } else {
+                SystemTime::now() + DAY / 3 * number
+            };
+            std::fs::File::open(moved)?.set_modified(at)?;
+        }
+        crate::machine::sh(&format!(
+            "rm {}/dovecot*index* && echo '3 V1 N1' >{0}/dovecot-uidlist",
+            mail.maildir("support").display()
+        ))?;
+        desk.environment.extend(["faketime", "-m", "-f", "+3d"].map(Into::into));
+        desk.serve().await?;
+        wait_for_counts(&api, 7).await?;
+        mail.send(&text(1, 8)).await?;
+        let counts = wait_for_counts(&api, 8).await?;
+        ensure!(counts == [1, 7], "{counts:?}");
+        Ok(())
+    });
+}
+
+#[test]
+fn auto_responders_do_not_loop_and_a_bounce_reaches_an_agent() {
+    run(async {
+        let dir = tempfile::tempdir()?;
+        serve_http("127.0.0.1:8600", |request| {
+            request
+                .contains("client_secret=secret")
+                .then(|| ("application/json", r#"{"access_token":"secret"}"#.into()))
+        })
+        .await?;
+        let keys = "greeting = 'We have your mail.'\noauth = { token_url = 'http://127.0.0.1:8600', client_id = 'desk' }";
+        let (desk, mail, api) = start(dir.path(), "", keys).await?;
+        desk.put("channel mail", "email", "secret", |text| {
+            MailServer::configure(&text, keys).replace("imaps:/", "imap:/")
+        })
+        .await?;
+        mail.send("From: polite@example.org\nAuto-Submitted: auto-replied\n\nI am away.").await?;
+        // This one answers each greeting in a new thread, and does not say that it is a program.
+        for number in 1..=21 {
+            mail.send(&format!(
+                "From: rude@example.org\nSubject: Ticket {number}\n\nWe have your mail."
+            ))
+            .await?;
+            wait_for_counts(&api, number + 1).await?;
+        }
+        let last = api.get(&newest(&api).await?).await?;
+        ensure!(last["messages"][1]["status"] == "failed", "{last}");
+        ensure!(mail.wait_for("Re: Ticket 20").await?.contains("Auto-Submitted: auto-replied"));
+
+        mail.send("From: gone@example.net\nSubject: Hello\n\nHello").await?;
+        wait_for_counts(&api, 23).await?;
+        let bounced = api.wait_for(&newest(&api).await?, "/messages/1/problem").await?;
+        ensure!(
+            bounced["messages"][1]["problem"].to_string().contains("No such mailbox"),
+            "{bounced}"
+        );
+        ensure!(wait_for_counts(&api, 23).await?.len() == 23 && mail.files("all").len() == 20);
+        Ok(())
+    });
+}
+
+#[test]
+fn an_attachment_of_25_mb_arrives_intact_in_both_directions() {
+    run(async {
+        let dir = tempfile::tempdir()?;
+        let (desk, mail, api) = start(dir.path(), "", "").await?;
+        let sh =
+            |script: &str| crate::machine::sh(&format!("cd {} && {script}", dir.path().display()));
+        let curl = format!(
+            "curl -fsS --noproxy '*' -H 'Authorization: Bearer {}' {}",
+            api.token,
+            desk.url()
+        );
+        sh("head -c 25000000 /dev/urandom >sent")?;
+        let head = "From: a@example.org\nContent-Type: application/pdf\nContent-Transfer-Encoding: base64\n\n";
+        mail.send(&(head.to_owned() + &sh("base64 sent")?)).await?;
+        wait_for_counts(&api, 1).await?;
+        let path = newest(&api).await?;
+        let id = api.get(&path).await?["messages"][0]["id"].take();
+        sh(&format!(
+            "{curl}/v1/messages/{}/attachments/0 | cmp - sent",
+            id.as_str().context("no id")?
+        ))?;
+
+        let upload: Value =
+            sh(&format!("{curl}{path}/attachments?name=back.pdf --data-binary @sent"))?.parse()?;
+        api.post(&format!("{path}/messages"), &json!({ "attachments": [upload["id"]] })).await?;
+        api.wait_until(&path, |answer| answer["messages"][1]["status"] == "sent").await?;
+        std::fs::write(dir.path().join("back.eml"), mail.wait_for("back.pdf").await?)?;
+        let read = "import email, sys; sys.stdout.buffer.write(email.message_from_binary_file(sys.stdin.buffer).get_payload(1).get_payload(decode=True))";
+        sh(&format!("python3 -c '{read}' <back.eml | cmp - sent"))?;
+
+        mail.send(&(head.to_owned() + &format!("{}\n", STANDARD.encode([0; 57])).repeat(560_000)))
+            .await?;
+        wait_for_counts(&api, 2).await?;
+        let large = api.get(&newest(&api).await?).await?;
+        ensure!(
+            large["messages"][0]["problem"].to_string().contains("larger than 40 MiB"),
+            "{large}"
+        );
+        Ok(())
+    });
+}
+
+#[test]
+fn long_a_thousand_mails_sent_three_times_appear_once_with_two_instances() {
+    run(async {
+        let dir = tempfile::tempdir()?;
+        let server = Postgres::start(&["5441"]).await?;
+        let (mut first, mail, _) =
+            start(dir.path(), &format!(" --database {}", server.url), "").await?;
+        crate::machine::sh(&format!(
+            "cd {} && mkdir second && cp *.* second",
+            dir.path().display()
+        ))?;
+        let mut second = Desk::new(
+            &chaos::lab::bin_dir()?,
+            dir.path().join("second"),
+            "127.0.0.1:8446".parse()?,
+        )?;
+        second.edit("desk.toml", |text| text.replace(":8445", ":8446"))?;
+        second.environment.clone_from(&first.environment);
+        second.serve().await?;
+        let api = Api {
+            address: second.address,
+            token: first.run("token second --scopes contacts").await?.trim().to_owned(),
+        };
+        for index in 0..3_000 {
+            let number = index * 1_237 % 1_000;
+            mail.send(&text(number % 25, number)).await?;
+            // The second instance takes the mailbox over when the lease ends.
+            first.process.take_if(|_| index == 400);
+        }
+        tokio::time::sleep(Duration::from_secs(60)).await;
+        mail.send(&text(99, 1_000)).await?;
+        let counts = wait_for_counts(&api, 1_001).await?;
+        ensure!(counts == [&[1][..], &[40; 25]].concat(), "{counts:?}");
+        Ok(())
+    });
+}
