@@ -81,7 +81,9 @@ class Provider(BaseHTTPRequestHandler):
             assert kind.from_json(body).to_dict()["messages"] == json.loads(body)["messages"]
         if vendor == "whatsapp" and not body:
             path = f"/object/{path.split('/')[-1]}{path}"
-        headers = {name: value for name, value in self.headers.items() if name != "host"}
+        # The format `url` excludes loopback addresses.
+        body = body.replace(desk.encode(), b"https://desk.example.com")
+        headers = {name: value for name, value in self.headers.items() if name not in ("host", "content-length")}
         status, answer = send(self.command, (line if vendor == "line" else whatsapp) + path, body or None, headers)
         # The URL in the specification's example leads to the vendor.
         return status, json.dumps({"url": f"{OWN}/media/1"}).encode() if path.endswith("/77") and status == 200 else answer

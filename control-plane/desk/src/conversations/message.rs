@@ -189,9 +189,9 @@ impl Conversation {
             message.position = self.position;
         }
         let Content { text, attachments, html, .. } = &message.content;
-        if matches!(message.kind, Kind::Inbound | Kind::Outbound)
-            && message.position >= self.position
-        {
+        let is_from_person =
+            matches!(message.kind, Kind::Inbound | Kind::Outbound) && message.author != super::BOT;
+        if is_from_person && message.position >= self.position {
             let name = attachments.first().map_or("", |file| &file.name);
             self.details.preview =
                 excerpt(if text.is_empty() { name } else { text }, PREVIEW_CHARS);

@@ -30,9 +30,9 @@ export const speaker = Object.assign(new Audio(), { id: "speaker" });
 /** The contact that desk's look-up has put into the ticket. */
 export const contactOf = ({ data }: { data?: unknown }) =>
   (data as { contact?: string } | null)?.contact;
-/** The conversation of a ticket that is no call. */
-export const conversationOf = ({ data }: { data?: unknown }) =>
-  (data as { conversation?: string } | null)?.conversation;
+/** It is read from the id, because a new router lacks the `data` of a ticket at first. */
+export const conversationOf = (item: { ticket: string; channel: string }) =>
+  isCall(item) ? undefined : /^([\da-f-]{36})\.\d+$/.exec(item.ticket)?.[1];
 
 export const isCall = ({ channel }: { channel: string }) => channel === "voice";
 
@@ -131,7 +131,8 @@ async function connect(): Promise<Agent> {
     const isOffered = created.state?.items.some(
       (item) => !isCall(item) && item.state === "offered",
     );
-    ring(phone?.call?.state === "ringing" || Boolean(isOffered));
+    const call = phone?.call?.state ?? "ended";
+    ring(call === "ringing" || (call === "ended" && Boolean(isOffered)));
     skipWrapUp(created);
     agent.set(created);
     stopIfLoggedOut();

@@ -49,7 +49,8 @@ fn a_message_in_the_demos_widget_reaches_the_workspace_and_the_bot_opens_a_case(
         talk_in_arabic(&agent, &visitor).await?;
         let visitor = open_widget(&browser, &format!("{url}/chat/assistant/preview"), "en").await?;
         repair(&agent, &visitor).await?;
-        write_an_article(&agent).await
+        write_an_article(&agent).await?;
+        change_the_settings(&agent).await
     });
 }
 
@@ -121,7 +122,20 @@ async fn write_an_article(agent: &Page) -> Result<()> {
     shows(agent, "within 14 days").await?;
     visit(agent, "desk-knowledge", "/knowledge", "Returning an item.*Out of date: ar, es").await?;
     visit(agent, "desk-article-arabic", "/knowledge/returns?language=ar", "The source has changed")
-        .await?;
+        .await
+}
+
+async fn change_the_settings(agent: &Page) -> Result<()> {
+    go(agent, "/reports").await?;
+    shows(agent, "Only the bot.*assistant.*web.*Repair").await?;
+    visit(agent, "desk-flows", "/settings/flows", "repair.*Flow").await?;
+    visit(agent, "desk-bot", "/settings/bot", "thresholds of the bot.*Save").await?;
+    go(agent, "/settings/cases").await?;
+    shows(agent, "deadlines of cases.*Save").await?;
+    fill(agent, "textarea", "[types.repair]\ntitel = 'Repair'").await?;
+    click(agent, "Save").await?;
+    shows(agent, "unknown field `titel`").await?;
+    inspect(agent, "desk-case-types").await?;
     go(agent, "/settings/channels").await?;
     click(agent, "Check").await?;
     shows(agent, "support exists.*widget.js").await?;
