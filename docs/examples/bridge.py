@@ -64,5 +64,5 @@ class Replies(BaseHTTPRequestHandler):
 
 threading.Thread(target=HTTPServer(("127.0.0.1", int(port)), Replies).serve_forever, daemon=True).start()
 for line in filter(None, map(str.strip, sys.stdin)):
-    content: dict[str, object] = {"attachments": [{"url": line}]} if line.startswith("http") else {"text": line}
+    content: dict[str, object] = {"attachments": [{"url": line}]} if line.startswith(("http://", "https://")) else {"text": line}
     post({"type": "message", "id": str(uuid.uuid4()), "from": {"id": "terminal"}, **content})

@@ -82,12 +82,11 @@ impl BotSettings {
 
     fn choose(&self, mut matches: Matches, text: &str, language: Option<&str>) -> Decision {
         matches.keep(&[Some(Purpose::Public), None]);
-        matches.items.sort_by(|left, right| right.mean.total_cmp(&left.mean));
         let Thresholds { min_score, min_margin } = *self.thresholds(&matches);
-        let Some(best) = matches.items.first().filter(|best| best.mean >= min_score) else {
+        let Some(best) = matches.items.first().filter(|best| best.score >= min_score) else {
             return Decision::Miss;
         };
-        if matches.items.get(1).is_some_and(|second| best.mean - second.mean < min_margin) {
+        if matches.items.get(1).is_some_and(|second| best.score - second.score < min_margin) {
             return Decision::HandOver(Event::Ambiguous);
         }
         match (matches.topic(best), matches.article(best, language)) {
@@ -158,7 +157,9 @@ pub(crate) async fn answer(desk: &Desk, id: &str) -> Result<()> {
     let is_email = before.kind == crate::channels::email::KIND;
     let text =
         if is_email { new_text(&message.content.text) } else { message.content.text.clone() };
-    let wants_agent = settings.wants_agent(&text);
+    // Such as "12 Agent Street".
+    let is_data = before.details.asking.is_some() && text.contains(char::is_numeric);
+    let wants_agent = !is_data && settings.wants_agent(&text);
     let decision = match before.state {
         State::Bot if wants_agent || !has_bot => Decision::HandOver(Event::AgentRequested),
         State::Bot if before.details.asking.is_none() && message.content.problem.is_none() => {

@@ -202,11 +202,19 @@ pub(crate) async fn store(
         DocumentKind::Webhook => webhooks::check(desk, name, &text, &secret)?,
         DocumentKind::Settings => settings::check(name, &text)?,
     }
+    let may_break_flows = matches!(kind, DocumentKind::Connector | DocumentKind::Settings)
+        && flows::check_stored(db).await.is_ok();
     let id = format!("{}/{name}", kind.label());
     let secret = (!secret.is_empty()).then(|| desk.keys.master.seal(&id, &secret)).transpose()?;
     let sql = "INSERT INTO document (id, kind, name, text, secret, version) VALUES ($1, $2, $3, $4, $5, 1) \
         ON CONFLICT (id) DO UPDATE SET text = $4, secret = $5, version = document.version + 1";
     db.run(sql, args![&id, kind.label(), name, text, &secret]).await?;
+    if may_break_flows {
+        let checked = flows::check_stored(db).await;
+        checked.map_err(|error| {
+            conflict("IN_USE", format!("it would break {error:#}"), "keep what the flow uses")
+        })?;
+    }
     Ok(id)
 }
 

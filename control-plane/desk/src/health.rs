@@ -165,7 +165,7 @@ async fn check_inbox(desk: &Desk) -> Vec<BoxFuture<'_, Finding>> {
     }
     let channels = async { Channel::all(desk, &mut desk.store.read().await?).await };
     for channel in channels.await.unwrap_or_default() {
-        let fix = "run desk channel check; a private address must be in reach of desk.toml";
+        let fix = "correct it in Settings, Channels, or at the provider; desk channel check tries it again";
         let subject = format!("channel {}", channel.name);
         checks.push(check(
             &subject,

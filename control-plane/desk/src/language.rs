@@ -49,6 +49,8 @@ pub(crate) fn detect(text: &str) -> Option<(&'static str, bool)> {
     let pairs = || DETECTED.split(' ').filter_map(|pair| pair.split_once(':'));
     let allowed = pairs().filter_map(|(code, _)| Lang::from_code(code)).collect();
     let sample = crate::words::excerpt(text, 400);
+    // Digits have a script too.
+    sample.chars().find(|c| c.is_alphabetic())?;
     let found = Detector::with_allowlist(allowed).detect(&sample)?;
     if found.script() == Script::Arabic && !found.is_reliable() {
         // Persian and Urdu have letters of their own.
@@ -70,31 +72,44 @@ fn guess(text: &str) -> Option<&'static str> {
 
 /// `"Hello"`, or `{ en = "Hello", es = "Hola" }`.
 #[derive(Clone, Deserialize)]
+#[serde(try_from = "WrittenText")]
+pub(crate) struct Text(BTreeMap<String, String>);
+
+#[derive(Deserialize)]
 #[serde(untagged, expecting = "a text, or a table of texts by language")]
-pub(crate) enum Text {
+enum WrittenText {
     One(String),
     ByLanguage(BTreeMap<String, String>),
+}
+
+impl TryFrom<WrittenText> for Text {
+    type Error = String;
+
+    fn try_from(written: WrittenText) -> Result<Self, String> {
+        let read = |(key, text): (String, String)| {
+            let tag = read_tag(&key)
+                .ok_or_else(|| format!("{key} is no language tag such as en or pt-BR"));
+            Ok((tag?, text))
+        };
+        match written {
+            WrittenText::One(text) => Ok(Self([(String::new(), text)].into())),
+            WrittenText::ByLanguage(texts) => {
+                texts.into_iter().map(read).collect::<Result<_, _>>().map(Self)
+            }
+        }
+    }
 }
 
 impl Text {
     /// Falls back from `es-MX` to `es`, `en`, and then any.
     pub(crate) fn get(&self, language: Option<&str>) -> &str {
         let language = language.unwrap_or_default();
-        match self {
-            Self::One(text) => text,
-            Self::ByLanguage(texts) => [language, primary(language), "en"]
-                .into_iter()
-                .find_map(|language| texts.get(language))
-                .or(texts.values().next())
-                .map_or("", String::as_str),
-        }
+        let found = [language, primary(language), "en"].into_iter().find_map(|tag| self.0.get(tag));
+        found.or(self.0.values().next()).map_or("", String::as_str)
     }
 
     pub(crate) fn all(&self) -> Vec<&str> {
-        match self {
-            Self::One(text) => vec![text],
-            Self::ByLanguage(texts) => texts.values().map(String::as_str).collect(),
-        }
+        self.0.values().map(String::as_str).collect()
     }
 }
 
@@ -110,6 +125,7 @@ mod tests {
             ("Meu pedido não chegou", Some("pt")),
             ("ok", None),
             ("10482", None),
+            ("١٢", None),
         ] {
             assert_eq!(super::detect(text).map(|(tag, _)| tag), language, "{text}");
         }

@@ -1,5 +1,7 @@
 //! Jinja templates, in which each inserted value is escaped for its place, so that it stays a value.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, anyhow};
 use minijinja::value::Serde;
 use minijinja::{Environment, Error, ErrorKind, UndefinedBehavior};
@@ -44,6 +46,13 @@ fn without_values(error: &Error) -> anyhow::Error {
 
 pub(crate) fn check(source: &str) -> Result<(), Error> {
     environment(Escape::Text).template_from_str(source).map(drop)
+}
+
+/// Returns what a template reads, with the attributes, as in `case.number`.
+pub(crate) fn variables(source: &str) -> Result<BTreeSet<String>, Error> {
+    let environment = environment(Escape::Text);
+    let paths = environment.template_from_str(source)?.undeclared_variables(true).into_iter();
+    Ok(paths.filter(|path| environment.globals().all(|(name, _)| name != path)).collect())
 }
 
 pub(crate) fn check_expression(source: &str) -> Result<(), Error> {

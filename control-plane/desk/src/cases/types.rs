@@ -82,7 +82,7 @@ impl CaseTypes {
 }
 
 impl CaseType {
-    pub(super) fn statuses(&self) -> Vec<&str> {
+    pub(crate) fn statuses(&self) -> Vec<&str> {
         [OPEN]
             .into_iter()
             .chain(self.statuses.iter().map(String::as_str))

@@ -1,12 +1,13 @@
 //! `desk channel check`, and the channels' findings in `desk check`.
 
 use anyhow::{Context as _, Result, ensure};
+use axum::http::StatusCode;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Channel, Outgoing, Sender};
 use crate::conversations::message::{Content, TemplateUse};
-use crate::error::not_found;
+use crate::error::refuse;
 use crate::http::{Context, Id};
 use crate::store::args;
 use crate::{DAY, Desk, mesh, new_id, now, rfc3339};
@@ -46,7 +47,14 @@ pub(super) async fn run_for_api(cx: Context, Id { id }: Id, Trial { to }: Trial)
 
 pub(crate) async fn run(desk: &Desk, name: &str, to: Option<&str>) -> Result<Report> {
     let channel = Channel::find(desk, &mut desk.store.read().await?, name).await?;
-    let channel = channel.ok_or_else(|| not_found("channel"))?;
+    let channel = channel.ok_or_else(|| {
+        refuse(
+            StatusCode::NOT_FOUND,
+            "NOT_FOUND",
+            format!("there is no channel {name}"),
+            "desk get channel lists them",
+        )
+    })?;
     let link = channel.link(desk);
     let mut results = vec![
         outcome("provider", channel.adapter.probe(&link).await),

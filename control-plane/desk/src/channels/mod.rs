@@ -27,7 +27,7 @@ use crate::access::Scope;
 use crate::config::{parse_table, parse_toml};
 use crate::conversations::message::TemplateUse;
 use crate::documents::{Document, DocumentKind};
-use crate::error::{check_line, check_name, invalid};
+use crate::error::{Refusal, check_line, check_name, invalid};
 use crate::http::{Api, Context, Empty, List, NoParams};
 use crate::language::Text;
 use crate::store::Db;
@@ -58,6 +58,8 @@ pub(crate) const KINDS: &[(&str, &str, Parse)] = kinds![
     "api" => bridge::Bridge,
 ];
 
+const COMMON_KEYS: [&str; 5] = ["kind", "queue", "bot", "greeting", "region"];
+
 #[derive(Deserialize)]
 struct CommonKeys {
     kind: String,
@@ -84,25 +86,23 @@ pub(crate) struct Channel {
 
 impl Channel {
     fn parse(name: &str, text: &str, secret: String) -> Result<Self> {
-        let (common, own): (toml::Table, toml::Table) =
-            parse_toml::<toml::Table>(text)?.into_iter().partition(|(key, _)| {
-                ["kind", "queue", "bot", "greeting", "region"].contains(&key.as_str())
-            });
+        let (common, own): (toml::Table, toml::Table) = parse_toml::<toml::Table>(text)?
+            .into_iter()
+            .partition(|(key, _)| COMMON_KEYS.contains(&key.as_str()));
         let CommonKeys { kind, queue, bot, greeting, region } = parse_table(common)?;
         let Some(&(kind, _, parse)) = KINDS.iter().find(|(name, ..)| *name == kind) else {
             let names = Vec::from_iter(KINDS.iter().map(|(name, ..)| *name)).join(", ");
             return Err(invalid("kind", format!("must be one of {names}")));
         };
-        Ok(Self {
-            name: name.to_owned(),
-            kind,
-            queue,
-            bot,
-            greeting,
-            adapter: parse(own)?,
-            region,
-            secret,
-        })
+        let adapter = parse(own).map_err(|mut error| {
+            if let Some(Refusal(problem)) = error.downcast_mut()
+                && problem.detail.contains("unknown field")
+            {
+                problem.detail = format!("{}, or `{}`", problem.detail, COMMON_KEYS.join("`, `"));
+            }
+            error
+        })?;
+        Ok(Self { name: name.to_owned(), kind, queue, bot, greeting, adapter, region, secret })
     }
 
     pub(crate) fn open(desk: &Desk, document: &Document) -> Result<Self> {

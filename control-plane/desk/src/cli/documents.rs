@@ -1,11 +1,12 @@
-//! `desk preset`, `desk put` and `desk channel`.
+//! `desk preset`, `desk get`, `desk put` and `desk channel`.
 
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result};
 
 use super::ACTOR;
-use crate::documents::{self, DocumentInput, DocumentKind};
+use crate::documents::{self, Document, DocumentInput, DocumentKind};
+use crate::error::Refusal;
 use crate::{Desk, audit, channels};
 
 #[derive(clap::Args)]
@@ -45,6 +46,19 @@ pub(super) fn print_preset(name: Option<&str>) -> Result<()> {
     Ok(())
 }
 
+pub(super) async fn print(desk: &Desk, kind: DocumentKind, name: Option<&str>) -> Result<()> {
+    let all = Document::all(&mut desk.store.read().await?, kind).await?;
+    let Some(name) = name else {
+        all.iter().for_each(|document| println!("{}", document.name));
+        return Ok(());
+    };
+    let found = all.iter().find(|document| document.name == name).with_context(|| {
+        format!("{}/{name} is not stored: start from desk preset", kind.label())
+    })?;
+    print!("{}", found.text);
+    Ok(())
+}
+
 pub(super) async fn put(desk: &Desk, Put { kind, name, file, secret_file }: Put) -> Result<()> {
     let text = mesh_host::text::read(&file)
         .with_context(|| format!("{} cannot be read", file.display()))?;
@@ -54,9 +68,15 @@ pub(super) async fn put(desk: &Desk, Put { kind, name, file, secret_file }: Put)
     let secret = secret.map(|secret| Vec::from_iter(secret.lines()).join(" "));
     let mut db = desk.store.write().await?;
     let input = DocumentInput { text, secret, version: None };
-    let id = documents::store(desk, &mut db, kind, &name, input)
-        .await
-        .with_context(|| file.display().to_string())?;
+    let id = documents::store(desk, &mut db, kind, &name, input).await.map_err(|error| {
+        let field = error.downcast_ref().and_then(|Refusal(problem)| problem.fields.first());
+        let source = match field.map(|field| &**field) {
+            Some("secret") => "--secret-file".to_owned(),
+            Some("name") => name.clone(),
+            _ => file.display().to_string(),
+        };
+        error.context(source)
+    })?;
     audit::add(&mut db, ACTOR, "document.put", &id).await?;
     db.commit().await?;
     match kind {

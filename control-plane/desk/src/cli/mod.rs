@@ -61,6 +61,8 @@ enum Command {
     Check,
     /// Print a channel, flow, connector or settings to start from, or list them
     Preset { name: Option<String> },
+    /// Print a stored channel, flow, connector, webhook or settings, or list their names
+    Get { kind: crate::documents::DocumentKind, name: Option<String> },
     /// Check and store a channel, flow, connector, webhook or settings; desk may be running
     Put(documents::Put),
     /// Test a text channel
@@ -184,6 +186,7 @@ fn check_database_file(config: &Config, may_create: bool) -> Result<()> {
 async fn run_on(desk: &Desk, command: Command) -> Result<bool> {
     match command {
         Command::Check => return Ok(print_findings(&health::findings(desk).await)),
+        Command::Get { kind, name } => documents::print(desk, kind, name.as_deref()).await?,
         Command::Put(options) => documents::put(desk, options).await?,
         Command::Channel(command) => return documents::check_channel(desk, command).await,
         Command::Reconcile(options) => {

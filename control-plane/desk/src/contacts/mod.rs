@@ -246,11 +246,21 @@ pub(crate) struct Person {
 impl Person {
     /// `id` may be that of any member.
     pub(crate) async fn find(db: &mut Db, id: &str) -> Result<Option<Self>> {
-        let Some(mut root) = Contact::find(db, id).await? else { return Ok(None) };
+        let Some(member) = Contact::find(db, id).await? else { return Ok(None) };
+        Self::of(db, member).await
+    }
+
+    pub(crate) async fn of(db: &mut Db, member: Contact) -> Result<Option<Self>> {
+        let mut root = member;
         for _ in 0..MEMBERS_MAX {
             let Some(parent) = &root.merged_into else { break };
             let Some(parent) = Contact::find(db, parent).await? else { return Ok(None) };
             root = parent;
+        }
+        // Few contacts are merged, and SQLite makes three temporary tables for the recursive query.
+        let sql = "SELECT id FROM contact WHERE merged_into = $1 LIMIT 1";
+        if db.one::<String>(sql, args![&root.id]).await?.is_none() {
+            return Ok(Some(Self { merged: Vec::new(), root }));
         }
         let sql = "WITH RECURSIVE member (id) AS (SELECT id FROM contact WHERE merged_into = $1 \
                    UNION SELECT contact.id FROM contact JOIN member ON contact.merged_into = member.id) \

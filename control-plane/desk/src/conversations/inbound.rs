@@ -28,7 +28,8 @@ async fn is_known(db: &mut Db, provider_id: &str) -> Result<bool> {
 pub(crate) async fn receive(desk: &Desk, channel: &Channel, mut incoming: Incoming) -> Result<()> {
     let id = json!([channel.name, incoming.sender.address, incoming.id]);
     let provider_id = desk.keys.hash("inbound", &id.to_string());
-    if is_known(&mut desk.store.read().await?, &provider_id).await? {
+    let has_files = !incoming.content.attachments.is_empty() || incoming.content.html.is_some();
+    if has_files && is_known(&mut desk.store.read().await?, &provider_id).await? {
         telemetry::count_message(channel, "duplicate");
         return Ok(());
     }

@@ -58,7 +58,7 @@ impl Conversation {
 
     pub(crate) async fn view(&self, cx: &Context, db: &mut Db) -> Result<ConversationView> {
         let person =
-            Person::find(db, &self.contact_id).await?.ok_or_else(|| not_found("contact"))?;
+            Person::of(db, self.contact.clone()).await?.ok_or_else(|| not_found("contact"))?;
         let sender = &self.details.sender;
         let address = sender.phone.clone().or_else(|| sender.email.clone());
         let address = address.filter(|_| !cx.principal.is_outsourced());

@@ -5,13 +5,15 @@
 
 mod runner;
 mod spec;
+mod validation;
 
 use anyhow::{Context as _, Result, ensure};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use self::runner::{Outcome, Runner};
-pub(crate) use self::spec::{Flow, Trigger, check};
+pub(crate) use self::spec::{Flow, Trigger};
+pub(crate) use self::validation::{check, check_all, check_stored};
 use crate::bot::BotSettings;
 use crate::conversations::Conversation;
 use crate::conversations::message::Message;
@@ -250,20 +252,9 @@ async fn request(desk: &Desk, runner: &Runner<'_>) -> Result<Value> {
     let mut matches = search::find(desk, &query).await?;
     matches.keep(&[Some(Purpose::Public)]);
     let min_score = BotSettings::load(&mut desk.store.read().await?).await?.min_score(&matches);
-    let best = matches.items.iter().find(|found| found.mean >= min_score);
+    let best = matches.items.iter().find(|found| found.score >= min_score);
     let article = best.and_then(|best| matches.article(best, runner.language()));
     Ok(article
         .map(|article| json!({ "title": article.title, "text": article.answer(&query) }))
         .into())
-}
-
-/// Finds flows whose connector or case type was changed after they were saved.
-pub(crate) async fn check_all(desk: &Desk) -> Result<String> {
-    let mut db = desk.store.read().await?;
-    let documents = Document::all(&mut db, DocumentKind::Flow).await?;
-    for Document { name, text, .. } in &documents {
-        check(&mut db, text).await.with_context(|| name.clone())?;
-    }
-    let runs: i64 = db.one("SELECT COUNT(*) FROM flow_run", args![]).await?.unwrap_or(0);
-    Ok(format!("{} are valid, and {runs} runs are open", documents.len()))
 }

@@ -300,8 +300,11 @@ impl<'a> Runner<'a> {
             .variables
             .iter()
             .filter(|(name, _)| !["message", "error"].contains(&name.as_str()));
-        let answers = answers
-            .filter_map(|(name, value)| Some(format!("{name}: {}", excerpt(value.as_str()?, 200))));
+        let answers = answers.filter_map(|(name, value)| match value {
+            Value::String(text) => Some(format!("{name}: {}", excerpt(text, 200))),
+            Value::Number(number) => Some(format!("{name}: {number}")),
+            _ => None,
+        });
         let lines =
             [format!("{} {why}", self.run.flow).trim().to_owned()].into_iter().chain(answers);
         conversation.add_event(db, BOT, event, &Vec::from_iter(lines).join("\n")).await?;

@@ -1,26 +1,21 @@
-//! The TOML of a flow, and its validation.
+//! The TOML of a flow, and the reading of answers.
 
 use std::collections::BTreeMap;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::cases::types::CaseTypes;
 use crate::config::{parse_table, parse_toml};
 use crate::conversations::message::Content;
 use crate::documents::{Document, DocumentKind};
-use crate::error::{check_line, check_name, invalid, read_email};
+use crate::error::read_email;
 use crate::language::Text;
-use crate::settings::Section as _;
 use crate::store::Db;
+use crate::template;
 use crate::words::{excerpt, words};
-use crate::{connectors, template};
 
-pub(super) const VARIABLES: [&str; 6] =
-    ["case", "contact", "language", "message", "sender", "error"];
 const ANSWER_CHARS_MAX: usize = 1_000;
-const EXAMPLES_MAX: usize = 200;
 
 #[derive(Clone, Copy, PartialEq, serde::Serialize, Deserialize)]
 pub(crate) enum Trigger {
@@ -61,25 +56,26 @@ pub(super) struct Step {
     /// A queue. Empty: the channel's.
     pub(super) handover: Option<String>,
     #[serde(default)]
-    expect: Expect,
+    pub(super) expect: Expect,
     #[serde(default)]
     pub(super) choices: Vec<Choice>,
     #[serde(default)]
     pub(super) input: BTreeMap<String, String>,
     pub(super) timeout_minutes: Option<u32>,
     #[serde(default)]
-    branches: Vec<Branch>,
-    next: Option<String>,
+    pub(super) branches: Vec<Branch>,
+    pub(super) next: Option<String>,
     pub(super) otherwise: Option<String>,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Expect {
+pub(super) enum Expect {
     #[default]
     Text,
     /// The one word with a digit in it, such as an order number.
     Code,
+    Number,
     Email,
     File,
 }
@@ -93,9 +89,9 @@ pub(super) struct Choice {
 
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Branch {
-    when: String,
-    next: String,
+pub(super) struct Branch {
+    pub(super) when: String,
+    pub(super) next: String,
 }
 
 #[derive(Clone, Deserialize)]
@@ -179,6 +175,13 @@ impl Step {
                         .collect(),
                 )
             }
+            Expect::Number => {
+                let text = with_ascii_digits(&answer.text);
+                let tokens = text.split(|c: char| !c.is_ascii_digit() && !".,-".contains(c));
+                let numbers = tokens.filter(|it| it.contains(|c: char| c.is_ascii_digit()));
+                let [number] = Vec::from_iter(numbers)[..] else { return None };
+                read_number(number.trim_end_matches(['.', ',', '-']))
+            }
             Expect::Email => {
                 only(tokens().filter_map(|token| read_email("", token).ok()).collect())
             }
@@ -188,78 +191,6 @@ impl Step {
                 .filter(|_| answer.problem.is_none())
                 .map(|file| file.name.as_str().into()),
         }
-    }
-
-    fn templates(&self) -> Vec<&str> {
-        let mut texts =
-            Vec::from_iter([&self.say, &self.ask].into_iter().flatten().flat_map(Text::all));
-        let case = self
-            .case
-            .iter()
-            .flat_map(|case| case.fields.values().chain(&case.subject).chain(&case.note));
-        let others = self.search.iter().chain(&self.approve).chain(self.input.values()).chain(case);
-        texts.extend(others.map(String::as_str));
-        texts
-    }
-
-    fn check(&self, place: &str, flow: &Flow) -> Result<()> {
-        let Self { say, ask, search, call, set, case, approve, wait, handover, .. } = self;
-        let kinds = [
-            say.is_some(),
-            ask.is_some(),
-            search.is_some(),
-            call.is_some(),
-            set.is_some(),
-            case.is_some(),
-            approve.is_some(),
-            wait.is_some(),
-            handover.is_some(),
-        ];
-        let rule = "must have one of say, ask, search, call, set, case, approve, wait and handover";
-        ensure!(kinds.into_iter().filter(|is_given| *is_given).count() == 1, invalid(place, rule));
-        let is_question = !self.choices.is_empty() || self.expect != Expect::Text;
-        ensure!(
-            ask.is_some() || !is_question,
-            invalid(place, "has choices or expect, which need ask")
-        );
-        // Its job is tried for an hour.
-        let is_remote = call.is_some() || search.is_some();
-        ensure!(
-            !is_remote || self.timeout_minutes <= Some(60),
-            invalid(place, "may have a timeout_minutes of at most 60")
-        );
-        ensure!(
-            call.is_some() || self.input.is_empty(),
-            invalid(place, "has input, which needs call")
-        );
-        for next in
-            self.branches.iter().map(|branch| &branch.next).chain(&self.next).chain(&self.otherwise)
-        {
-            ensure!(
-                flow.steps.contains_key(next),
-                invalid(place, format!("leads to {next:?}, which is no step"))
-            );
-        }
-        handover
-            .iter()
-            .filter(|queue| !queue.is_empty())
-            .try_for_each(|queue| check_name(&format!("{place}.handover"), queue))?;
-        set.iter()
-            .flat_map(BTreeMap::keys)
-            .try_for_each(|name| check_variable(&format!("{place}.set"), name))?;
-        let expressions = self
-            .branches
-            .iter()
-            .map(|branch| &branch.when)
-            .chain(set.iter().flat_map(BTreeMap::values));
-        let results = self
-            .templates()
-            .into_iter()
-            .map(template::check)
-            .chain(expressions.map(|it| template::check_expression(it)));
-        results
-            .collect::<Result<(), _>>()
-            .map_err(|error| invalid(place, format!("is not valid: {error}")))
     }
 }
 
@@ -274,61 +205,13 @@ fn with_ascii_digits(text: &str) -> String {
     text.chars().map(convert).collect()
 }
 
-fn check_variable(field: &str, name: &str) -> Result<()> {
-    let is_word = name.starts_with(|c: char| c.is_ascii_alphabetic())
-        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-    let rule = format!(
-        "has the name {name:?}: use letters, digits and underscores, and none of {}",
-        VARIABLES.join(", ")
-    );
-    (is_word && !VARIABLES.contains(&name)).then_some(()).ok_or_else(|| invalid(field, rule))
-}
-
-/// Also checks that the connectors and case types exist.
-pub(crate) async fn check(db: &mut Db, text: &str) -> Result<()> {
-    let flow = Flow::parse(text)?;
-    let can_start = flow.on.is_some() || !flow.keywords.is_empty() || !flow.examples.is_empty();
-    ensure!(can_start, invalid("", "nothing starts this flow: give it keywords, examples or on"));
-    ensure!(flow.steps.contains_key("start"), invalid("steps.start", "is missing"));
-    ensure!(
-        flow.examples.len() <= EXAMPLES_MAX,
-        invalid("examples", format!("has more than {EXAMPLES_MAX} entries"))
-    );
-    for example in &flow.examples {
-        check_line("examples", example, 500)?;
-        ensure!(!example.trim().is_empty(), invalid("examples", "has an empty entry"));
+/// Reads `12`, `12.5` and `12,50`. `1,000` could mean two things.
+fn read_number(token: &str) -> Option<Value> {
+    match token.split_once(['.', ',']) {
+        None => token.parse::<i64>().ok().map(Value::from),
+        Some((whole, decimals)) if decimals.len() <= 2 => {
+            format!("{whole}.{decimals}").parse::<f64>().ok().map(Value::from)
+        }
+        Some(_) => None,
     }
-    let when = flow.when.as_deref().map_or(Ok(()), template::check_expression);
-    when.map_err(|error| invalid("when", format!("is not valid: {error}")))?;
-    let types = CaseTypes::load(db).await?;
-    let opened = flow.steps.values().filter_map(|step| step.case.as_ref()?.kind.as_ref());
-    let has_case = flow.on.is_some() || opened.count() > 0;
-    for (name, step) in &flow.steps {
-        let place = format!("steps.{name}");
-        check_variable("steps", name)?;
-        step.check(&place, &flow)?;
-        if let Some(call) = &step.call {
-            connectors::check_action(db, &format!("{place}.call"), call, &step.input).await?;
-        }
-        let awaited =
-            if let Some(Wait::Status(statuses)) = &step.wait { statuses.as_slice() } else { &[] };
-        let needs_case = step.case.is_some() || step.approve.is_some() || !awaited.is_empty();
-        ensure!(
-            has_case || !needs_case,
-            invalid(&place, "needs a case: open one with case.type in an earlier step")
-        );
-        for status in step.case.iter().flat_map(|case| &case.status).chain(awaited) {
-            ensure!(
-                types.any_has_status(status),
-                invalid(
-                    &place,
-                    format!("has the status {status:?}, which no type in settings/cases has")
-                )
-            );
-        }
-        if let Some(kind) = step.case.as_ref().and_then(|case| case.kind.as_ref()) {
-            types.get(&format!("{place}.case.type"), kind)?;
-        }
-    }
-    Ok(())
 }

@@ -18,6 +18,8 @@ use crate::{Desk, new_id, words};
 const VERSION: &str = "knowledge_version";
 /// Small models read only about a hundred words.
 const PASSAGE_BYTES_MAX: usize = 500;
+/// A question is usually about one clause, which the vector of a whole passage represents poorly.
+const CLAUSE_BYTES_MAX: usize = 70;
 const EMBED_BATCH: usize = 32;
 const EMBED_TIMEOUT: Duration = Duration::from_secs(120);
 /// Words that begin alike count as one, which serves as stemming in most languages.
@@ -66,13 +68,15 @@ async fn read_sources(db: &mut Db) -> Result<(Vec<Topic>, Vec<(usize, String)>)>
     let mut texts = Vec::new();
     for versions in all.chunk_by(|left, right| left.name == right.name) {
         for Article { title, text, questions, .. } in versions {
-            let all = [title.as_str()]
-                .into_iter()
-                .chain(questions.lines())
-                .chain(words::split(text, PASSAGE_BYTES_MAX));
-            texts.extend(
-                BTreeSet::from_iter(all).into_iter().map(|text| (topics.len(), text.to_owned())),
-            );
+            let passages = words::split(text, PASSAGE_BYTES_MAX);
+            let whole = [title.as_str()].into_iter().chain(questions.lines()).chain(passages);
+            let mut all = BTreeSet::from_iter(whole.map(str::to_owned));
+            if text.len() > 2 * CLAUSE_BYTES_MAX {
+                all.extend(
+                    words::split(text, CLAUSE_BYTES_MAX).windows(2).map(|two| two.join(" ")),
+                );
+            }
+            texts.extend(all.into_iter().map(|text| (topics.len(), text)));
         }
         topics.push(Topic::Article(versions.to_vec()));
     }

@@ -26,15 +26,13 @@ const PASSAGE_WEIGHTS: [f32; 3] = [0.6, 0.25, 0.15];
 
 pub(crate) struct Match {
     topic: usize,
-    /// Of the best passage, from 0 to 1.
-    best: f32,
-    /// Of the three best passages, which is steadier if they are examples of one question.
-    pub(crate) mean: f32,
+    /// The weighted mean of the three best passages, from 0 to 1.
+    pub(crate) score: f32,
 }
 
 pub(crate) struct Matches {
     index: Arc<Index>,
-    /// By their best passage.
+    /// The best first.
     pub(crate) items: Vec<Match>,
     pub(crate) uses_vectors: bool,
 }
@@ -76,16 +74,12 @@ impl Index {
             passages.sort_by(|left, right| right.1.total_cmp(&left.1));
             let weighted =
                 passages.iter().zip(PASSAGE_WEIGHTS).map(|((_, score), weight)| score * weight);
-            let mean =
+            let score =
                 weighted.sum::<f32>() / PASSAGE_WEIGHTS.iter().take(passages.len()).sum::<f32>();
-            passages.first().filter(|(_, best)| *best > 0.0).map(|&(topic, best)| Match {
-                topic,
-                best,
-                mean,
-            })
+            passages.first().filter(|_| score > 0.0).map(|&(topic, _)| Match { topic, score })
         });
         let mut matches = Vec::from_iter(matches);
-        matches.sort_by(|left, right| right.best.total_cmp(&left.best));
+        matches.sort_by(|left, right| right.score.total_cmp(&left.score));
         matches
     }
 }
@@ -174,7 +168,7 @@ pub(super) async fn find_for_api(cx: Context, _: NoParams, query: Query) -> Resu
     let items = matches.items.iter().filter_map(|found| {
         Some(ArticleMatch {
             article: matches.article(found, query.language.as_deref())?.clone(),
-            score: found.best,
+            score: found.score,
         })
     });
     Ok(ArticleMatches {

@@ -13,6 +13,8 @@ on_sqlite!(
     an_order_needs_its_postcode_and_points_need_a_member,
     a_rejected_refund_and_two_wrong_answers_go_to_an_agent,
     a_flow_with_a_mistake_is_refused_and_a_loop_ends,
+    an_amount_is_compared_as_a_number,
+    a_case_type_stays_while_a_flow_uses_it,
 );
 
 async fn install(site: &Site) -> Log {
@@ -168,18 +170,52 @@ async fn a_flow_with_a_mistake_is_refused_and_a_loop_ends(site: Site) {
         ("approve = 'a'", "needs a case"),
         ("case.type = 'other'", "steps.start.case.type"),
         ("sai = 'a'", "steps.start.sai"),
+        ("say = '{{ strat }}'", "strat is neither a step nor a variable"),
+        ("set.a = 'case.numbr'", "case has no numbr"),
+        ("say.english = 'a'", "english is no language tag"),
+        ("ask = 'a'\nbranches = [{ when = 'start > 5', next = 'start' }]", "start is a text"),
+        ("set.a = '(1.5<=case.fields.Amount)'", "Amount is a text"),
+        ("case = { type = 'question', status = 'dispatched' }", "case.status must be one of"),
+        ("say = 'a'\nnext = 'start'", "in a loop"),
+        ("say = 'a'\n[steps.forgotten]\nsay = 'b'", "steps.forgotten is never reached"),
     ] {
         site.put("flow/a", &format!("keywords = ['go']\n[steps.start]\n{step}"), None)
             .await
             .refused(400, part);
     }
-    site.put("flow/a", "keywords = ['go']\n[steps.start]\nset.a = '1'\nnext = 'start'", None)
+    site.put("flow/a", "keywords = ['go']\n[steps.start]\nset.a = '1'\nbranches = [{ when = 'a', next = 'start' }]", None)
         .await
         .ok();
     site.channel("chat", "", "bot = true").await;
     let id = talk(&site, "chat", &[["go", "colleague"]]).await;
     assert_eq!(
         site.messages(&id, "event").await[0]["text"],
-        "a (start): it has taken 50 steps without waiting"
+        "a (start): it has taken 50 steps without waiting\na: 1"
     );
+}
+
+async fn an_amount_is_compared_as_a_number(site: Site) {
+    let flow = "keywords = ['go']
+        steps.start = { ask = 'How much?', expect = 'number', branches = [{ when = 'start > 5', next = 'much' }], next = 'little' }
+        steps.much = { say = 'Much: {{ start }}' }
+        steps.little = { say = 'Little: {{ start }}' }";
+    site.put("flow/a", flow, None).await.ok();
+    site.channel("chat", "", "bot = true").await;
+    for answers in [
+        &[["2", "Little: 2"]][..],
+        &[["It was €10,50.", "Much: 10.5"]],
+        &[["١٢", "Much: 12"]],
+        &[["The agent said 7", "Much: 7"]],
+        &[["1,000", "cannot use"], ["-6", "Little: -6"]],
+        &[["3 or 8", "cannot use"], ["an agent, please", "colleague"]],
+    ] {
+        talk(&site, "chat", &[&[["go", "How much?"]], answers].concat()).await;
+    }
+}
+
+async fn a_case_type_stays_while_a_flow_uses_it(site: Site) {
+    site.put("flow/repair", preset("repair"), None).await.ok();
+    let other = "types.other.title = 'Other'";
+    site.put("settings/cases", other, None).await.refused(409, "it would break the flow repair");
+    site.put("settings/cases", &format!("{other}\n{}", preset("cases")), None).await.ok();
 }

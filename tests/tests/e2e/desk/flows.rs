@@ -35,6 +35,14 @@ async fn start_store() -> Result<Requests> {
     Ok(requests)
 }
 
+fn start_bridge(desk: &Desk) -> Result<tokio::process::Child> {
+    let mut python = tokio::process::Command::new(tool("twilio/bin/python")?);
+    python.arg(tests::root().join("docs/examples/bridge.py"));
+    python.args([&format!("{}/channels/bridge", desk.url()), "8600"]);
+    python.envs([("BRIDGE_SECRET", SECRET), ("NO_PROXY", "*")]);
+    Ok(python.stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true).spawn()?)
+}
+
 /// Kills desk while it waits for the store.
 async fn kill_during(desk: &mut Desk, requests: &Requests, path: &str) -> Result<()> {
     let has_asked = async || {
@@ -64,15 +72,7 @@ fn the_damaged_goods_flow_survives_a_kill_at_every_step_and_refunds_once() {
         .await?;
         desk.serve().await?;
         let api = Api::new(&desk).await?;
-        let mut python = tokio::process::Command::new(tool("twilio/bin/python")?);
-        python
-            .arg(tests::root().join("docs/examples/bridge.py"))
-            .args([&format!("{}/channels/bridge", desk.url()), "8600"]);
-        python
-            .envs([("BRIDGE_SECRET", SECRET), ("NO_PROXY", "*")])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped());
-        let mut bridge = python.kill_on_drop(true).spawn()?;
+        let mut bridge = start_bridge(&desk)?;
         let mut input = bridge.stdin.take().context("no input")?;
         let mut output = BufReader::new(bridge.stdout.take().context("no output")?).lines();
         let mut expect = async |part: &str| {

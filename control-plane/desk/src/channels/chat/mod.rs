@@ -70,7 +70,7 @@ impl Adapter for Chat {
             invalid("visitors_per_minute", "must be at least 1")
         );
         let rule = format!(
-            "signs the tokens of members, so it must be empty or have {SECRET_CHARS_MIN} characters"
+            "signs the tokens of members, so it must be empty or have at least {SECRET_CHARS_MIN} characters"
         );
         ensure!(secret.is_empty() || secret.len() >= SECRET_CHARS_MIN, invalid("secret", rule));
         Ok(())

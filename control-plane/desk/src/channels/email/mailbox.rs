@@ -138,7 +138,7 @@ pub(super) async fn open(link: &Link<'_>, email: &Email) -> Result<(Session, Mai
         .ok()
         .context("it does not answer")
         .flatten()
-        .context("imap")
+        .with_context(|| email.imap.clone())
 }
 
 async fn fetch(session: &mut Session, uids: &str, items: &str) -> Result<Vec<Fetch>> {
