@@ -202,7 +202,9 @@ fn long_a_thousand_mails_sent_three_times_appear_once_with_two_instances() {
         };
         for index in 0..3_000 {
             let number = index * 1_237 % 1_000;
-            mail.send(&text(number % 25, number)).await?;
+            // Postfix would give each copy another date.
+            let date = "\nDate: Sun, 27 Dec 2026 12:00:00 +0000\n";
+            mail.send(&text(number % 25, number).replacen('\n', date, 1)).await?;
             // The second instance takes the mailbox over when the lease ends.
             first.process.take_if(|_| index == 400);
         }
