@@ -290,3 +290,40 @@ groups:
         annotations:
           summary: "{{ $value }} jobs of desk have failed for good"
           runbook: docs/guides/troubleshooting.md#voxmeshdeskjobsfailed
+
+  # Call availability of 99.99 %: see docs/guides/capacity.md#availability.
+  - name: voxmesh-availability
+    rules:
+      - record: mesh:calls_offered:rate5m
+        expr: >-
+          sum(rate(pop_trunk_attempts_total{direction="in"}[5m]) or rate(pop_calls_refused_total{reason="shed"}[5m]))
+      - record: mesh:calls_failed:rate5m
+        expr: >-
+          sum(rate(pop_calls_refused_total{reason=~"shed|no_app_node|fenced"}[5m])
+          or rate(pop_trunk_ended_total{direction="in",cause=~"link_lost|no_port|overload|shutdown"}[5m])
+          or rate(pop_takeovers_total{result="lost"}[5m]))
+          or vector(0)
+      - record: mesh:calls_failed:ratio_rate5m
+        expr: mesh:calls_failed:rate5m / (mesh:calls_offered:rate5m > 0)
+      - record: mesh:calls_failed:ratio_rate30m
+        expr: sum_over_time(mesh:calls_failed:rate5m[30m]) / (sum_over_time(mesh:calls_offered:rate5m[30m]) > 0)
+      - record: mesh:calls_failed:ratio_rate1h
+        expr: sum_over_time(mesh:calls_failed:rate5m[1h]) / (sum_over_time(mesh:calls_offered:rate5m[1h]) > 0)
+      - record: mesh:calls_failed:ratio_rate6h
+        expr: sum_over_time(mesh:calls_failed:rate5m[6h]) / (sum_over_time(mesh:calls_offered:rate5m[6h]) > 0)
+      - record: mesh:calls_failed:ratio_rate30d
+        expr: sum_over_time(mesh:calls_failed:rate5m[30d]) / (sum_over_time(mesh:calls_offered:rate5m[30d]) > 0)
+
+      # 2 % of 30 days' error budget in an hour, or 5 % in six. In a small mesh one call is more than that,
+      # so five must have failed.
+      - alert: VoxmeshAvailabilityBurn
+        expr: >-
+          (mesh:calls_failed:ratio_rate1h > 14.4 * 0.0001 and mesh:calls_failed:ratio_rate5m > 14.4 * 0.0001
+          and avg_over_time(mesh:calls_failed:rate5m[1h]) * 3600 >= 5)
+          or (mesh:calls_failed:ratio_rate6h > 6 * 0.0001 and mesh:calls_failed:ratio_rate30m > 6 * 0.0001
+          and avg_over_time(mesh:calls_failed:rate5m[6h]) * 21600 >= 5)
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "the mesh refuses or drops {{ $value | humanizePercentage }} of its calls"
+          runbook: docs/guides/troubleshooting.md#voxmeshavailabilityburn

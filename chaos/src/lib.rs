@@ -8,6 +8,7 @@
 //! - [`speech`]: the voice, and the proof that it arrived.
 //! - [`demo`]: all of it in one command.
 //! - [`live`]: a mesh that stays up, for changing links and injecting faults by hand.
+//! - [`load`]: calls through a user's own mesh.
 //! - [`drill`]: a fault under calls, written down in a file, and whether the calls survived it.
 
 pub mod demo;
@@ -15,6 +16,7 @@ pub mod drill;
 pub mod endpoint;
 pub mod lab;
 pub mod live;
+pub mod load;
 pub mod peers;
 mod quality;
 pub mod rng;

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use chaos::screen::Screen;
-use chaos::{demo, drill, lab, live};
+use chaos::{demo, drill, lab, live, load};
 use clap::{Parser, Subcommand};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -23,6 +23,8 @@ enum Command {
     Drills,
     /// Runs a long-lived mesh, in which you change links and inject faults by hand
     Lab(live::Options),
+    /// Places test calls through your own mesh, and answers them itself
+    Load(load::Options),
     /// Runs a drill, which injects a fault under live calls; exit code 0 if it meets its targets
     Run(drill::Options),
 }
@@ -50,7 +52,7 @@ async fn perform(command: &Command) -> ExitCode {
     // first: Ctrl-C on a terminal also ends the nodes, and that is no failure of theirs.
     tokio::select! {
         biased;
-        name = interrupted() => {
+        name = interrupted(), if !matches!(command, Command::Load(_)) => {
             print_error(&format!("{name}: stopping the mesh and cleaning up."));
             ExitCode::from(130)
         }
@@ -70,6 +72,7 @@ async fn execute(command: &Command, screen: &mut Screen) -> anyhow::Result<bool>
             Ok(true)
         }
         Command::Lab(options) => live::run(options, screen).await,
+        Command::Load(options) => load::run(options, screen, interrupted()).await,
         Command::Run(options) => drill::run(options, screen).await,
     }
 }

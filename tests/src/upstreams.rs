@@ -117,6 +117,13 @@ impl Upstreams {
         Ok(())
     }
 
+    pub fn set_all(&self, profile: Profile) -> Result<()> {
+        for (a, b) in OTHERS.map(|(ends, _)| ends).into_iter().chain([("fra1", "sin1")]) {
+            self.wan()?.set_both(a, b, profile);
+        }
+        self.third(profile)
+    }
+
     /// All ways between the two POPs and the third.
     fn third(&self, profile: Profile) -> Result<()> {
         for a in ["fra1", "fra1/1", "sin1", "sin1/1"] {

@@ -3,10 +3,12 @@
 #![allow(clippy::indexing_slicing, clippy::print_stdout, reason = "a test may panic and speak")]
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use pop_core::pop::Refusal;
 use pop_media::media::DropReason;
 use tests::sim::caps::{self, Meter};
+use tests::sim::scale::{self, Scenario};
 use tests::sim::{Mutation, Plan, World, check, rooms};
 
 /// Seeds that run every time: each found something once, or is there to find it again.
@@ -166,4 +168,59 @@ fn rooms_end_cleanly_whoever_hangs_up_reloads_or_loses_a_pop_or_node() {
     for stage in rooms::STAGES.iter().filter(|_| !is_chosen) {
         assert!(stages.contains_key(stage), "no call was ever in this stage: {stage}");
     }
+}
+
+fn run_at_scale(scenario: Scenario) -> scale::Report {
+    let report = scenario.run(|_| {});
+    println!("{report}");
+    assert_eq!((report.billed_twice, report.busy_pops), (0, 0));
+    assert!(report.unbilled <= report.forecast.calls_without_standby);
+    assert_eq!(report.saved + report.lost.values().sum::<usize>(), report.affected);
+    report
+}
+
+fn assert_near(name: &str, computed: f64, simulated: f64) {
+    assert!((computed / simulated - 1.0).abs() <= 0.1, "{name}: {computed} and {simulated}");
+}
+
+#[test]
+fn scale_ten_thousand_calls_lose_a_region_as_planned() {
+    let (scenario, plan) = Scenario::planned(10_000, Duration::from_secs(180));
+    let report = run_at_scale(scenario);
+    assert!(report.peak_calls >= 9_900 && report.answered_percent().iter().all(|it| *it >= 98.0));
+    assert!(report.unbilled == 0 && report.saved * 100 >= report.affected * 90);
+    assert!(report.reinvites_refused == 0 && report.peak_invites <= scenario.carrier_rate);
+    assert!(report.audio_delays.len() > 50 && report.ended_unheard == 0);
+    assert!(report.audio_delays.iter().all(|delay| *delay < Duration::from_secs(1)));
+    for (name, computed, simulated) in report.comparisons(&plan) {
+        assert_near(name, computed, simulated);
+    }
+}
+
+#[test]
+fn scale_pops_that_do_not_know_a_carriers_rate_slow_down_on_503() {
+    let (planned, _) = Scenario::planned(3_000, Duration::from_secs(40));
+    let report = run_at_scale(Scenario { knows_rate: false, carrier_rate: 60, ..planned });
+    // They begin at 13 times that rate.
+    assert!(report.reinvites_refused > 0 && report.reinvites_refused < 3 * report.legs_moved);
+    assert!(report.audio_delays.iter().all(|delay| *delay < Duration::from_secs(1)));
+    assert!(report.lost.keys().all(|cause| !cause.contains("mesh")));
+}
+
+#[test]
+fn scale_a_mesh_without_headroom_loses_the_calls_that_were_forecast() {
+    let (mut scenario, _) = Scenario::planned(3_000, Duration::from_secs(60));
+    // A call across POPs needs no room, because its lost leg joins the other.
+    scenario.demand.across_pops = 0.0;
+    let report = run_at_scale(Scenario { max_calls: 150, carrier_rate: 2_000, ..scenario });
+    assert!(report.answered_percent()[0] < 98.0);
+    let lost = report.lost["ended by the mesh: not_moved"];
+    assert_near("calls without room", report.forecast.calls_without_room as f64, lost as f64);
+}
+
+#[test]
+fn scale_slow_pops_fail_to_answer() {
+    let (mut scenario, _) = Scenario::planned(600, Duration::from_secs(20));
+    scenario.costs.setup_us_per_leg = 800_000.0;
+    assert!(scenario.run(|_| {}).answered_percent()[0] < 90.0);
 }

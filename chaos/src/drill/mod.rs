@@ -37,7 +37,7 @@ pub mod sick;
 mod svg;
 mod timeline;
 mod turn;
-mod units;
+pub(crate) mod units;
 pub mod verdict;
 
 use std::path::{Path, PathBuf};
@@ -57,7 +57,7 @@ use crate::lab::{self, Topology};
 use crate::screen::Screen;
 
 /// The drills that are compiled in: name, text.
-const BUILT_IN: [(&str, &str); 33] = [
+const BUILT_IN: [(&str, &str); 34] = [
     ("app-host-kill", include_str!("../../drills/app-host-kill.toml")),
     ("app-kill", include_str!("../../drills/app-kill.toml")),
     ("app-pop-kill", include_str!("../../drills/app-pop-kill.toml")),
@@ -68,6 +68,7 @@ const BUILT_IN: [(&str, &str); 33] = [
     ("control-plane-gone", include_str!("../../drills/control-plane-gone.toml")),
     ("disk-slow", include_str!("../../drills/disk-slow.toml")),
     ("drain", include_str!("../../drills/drain.toml")),
+    ("fifteen-pops", include_str!("../../drills/fifteen-pops.toml")),
     ("guardian-full", include_str!("../../drills/guardian-full.toml")),
     ("link-flaps", include_str!("../../drills/link-flaps.toml")),
     ("phones-pop-kill", include_str!("../../drills/phones-pop-kill.toml")),

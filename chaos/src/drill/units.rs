@@ -31,7 +31,7 @@ pub(crate) fn percent(text: &str) -> Result<f64> {
 }
 
 /// A duration, short: `83 ms`, `2.4 s`, `10.0 min`.
-pub(super) fn short(duration: Duration) -> String {
+pub(crate) fn short(duration: Duration) -> String {
     let seconds = duration.as_secs_f64();
     match seconds {
         s if s < 1.0 => format!("{:.0} ms", s * 1e3),

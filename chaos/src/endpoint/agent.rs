@@ -74,6 +74,8 @@ pub(super) struct Shell {
     rng: Rng,
     keys: KeySource,
     pub(super) next_incoming: u64,
+    /// A second, and the re-INVITEs in it.
+    pub(super) reinvites: (u64, u32),
     shown: Instant,
     stop: bool,
 }
@@ -122,6 +124,7 @@ impl Shell {
             shared,
             rng,
             next_incoming: 1,
+            reinvites: (0, 0),
             shown: Self::now(),
             stop: false,
         };
@@ -279,13 +282,13 @@ impl Shell {
 
     /// What calls do by themselves: answer, speak, hang up.
     fn advance(&mut self, now: Instant) {
-        let due: Vec<u64> = self
-            .calls
-            .iter()
-            .filter(|(_, call)| call.poll_timeout().is_some_and(|at| at <= now))
-            .map(|(number, _)| *number)
-            .collect();
-        for number in due {
+        let due =
+            self.calls.iter().filter_map(|(number, call)| Some((*number, call.poll_timeout()?)));
+        let due = Vec::from_iter(due.filter(|(_, at)| *at <= now));
+        let mut shared = self.lock();
+        due.iter().for_each(|(_, at)| shared.lateness.note(now - *at));
+        drop(shared);
+        for (number, _) in due {
             let Some(call) = self.calls.get_mut(&number) else { continue };
             match &call.state {
                 State::Ringing(_) => self.answer(number, now),

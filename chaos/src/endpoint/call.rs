@@ -96,6 +96,7 @@ pub(super) struct Call {
     pub(super) side: Side,
     pub(super) from: String,
     pub(super) to: String,
+    pub(super) has_audio: bool,
     pub(super) started: Instant,
     pub(super) ringing: Option<Duration>,
     pub(super) set_up: Option<Duration>,
@@ -124,7 +125,8 @@ impl Call {
             State::Calling { .. } | State::Ending { .. } | State::Over => None,
             State::Ringing(ringing) => Some(ringing.answer_at),
             State::Up { until, .. } => {
-                proto::time::earlier(*until, self.media.as_ref().map(|m| m.talker.due()))
+                let media = self.media.as_ref().filter(|_| self.has_audio);
+                proto::time::earlier(*until, media.map(|m| m.talker.due()))
             }
         }
     }
@@ -156,6 +158,7 @@ impl Call {
             side: self.side,
             from: self.from.clone(),
             to: self.to.clone(),
+            has_rung: self.ringing.is_some(),
             codec: self.codec(),
             received: s.received,
             bytes: s.bytes,

@@ -46,6 +46,31 @@ pub use report::{Bye, End, Hold, Live, MOVES_MAX, Move, ReceiveStatistics, Repor
 
 use crate::speech::Voice;
 
+/// Calls at once; further INVITEs get 503.
+pub const CALLS_MAX: usize = 2_000;
+/// Work that begins later than this distorts a measurement.
+pub const LATE: Duration = Duration::from_millis(40);
+
+/// Counts how often work began [`LATE`].
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Lateness {
+    pub late: u64,
+    pub all: u64,
+}
+
+impl Lateness {
+    pub fn note(&mut self, delay: Duration) {
+        self.late += u64::from(delay > LATE);
+        self.all += 1;
+    }
+}
+
+/// Both sides of a call decide this by the last two digits of the called number.
+pub fn has_audio(number: &str, percent: u8) -> bool {
+    let digits = number.get(number.len().saturating_sub(2)..);
+    digits.and_then(|digits| digits.parse::<u8>().ok()).is_none_or(|digits| digits < percent)
+}
+
 /// How an agent answers a number.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
@@ -103,6 +128,10 @@ pub struct Config {
     pub reinvite: Reinvite,
     /// What it does with them in calls in which it has this number.
     pub reinvites: BTreeMap<String, Reinvite>,
+    /// It answers 503 to more re-INVITEs a second.
+    pub reinvite_rate: Option<u32>,
+    /// The share of calls in which it sends RTP: see [`has_audio`].
+    pub audio_percent: u8,
     /// Write down when each packet was heard, in place of the sound.
     pub packet_log: bool,
     /// It sends one in this many voice packets, as if the others were silence.
@@ -129,6 +158,8 @@ impl Config {
             default_reply: Reply::default(),
             reinvite: Reinvite::Follow,
             reinvites: BTreeMap::new(),
+            reinvite_rate: None,
+            audio_percent: 100,
             packet_log: false,
             packet_stride: 1,
             transcoded: BTreeSet::new(),
@@ -182,6 +213,7 @@ struct SharedState {
     finished: Vec<FinishedCall>,
     /// Calls ordered and not finished.
     open: u64,
+    lateness: Lateness,
 }
 
 impl Agent {
@@ -273,6 +305,11 @@ impl Agent {
         mine.fold((0, 0), |(all, bad), f| {
             (all + 1, bad + usize::from(f.report.end != End::Completed))
         })
+    }
+
+    /// Returns how punctually it has sent since this was last asked.
+    pub fn take_lateness(&self) -> Lateness {
+        std::mem::take(&mut self.lock().lateness)
     }
 
     /// Throws the reports of calls that are over away.

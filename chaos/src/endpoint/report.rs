@@ -151,6 +151,8 @@ pub struct Live {
     pub from: String,
     /// Called number.
     pub to: String,
+    /// The callee has signaled ringing.
+    pub has_rung: bool,
     /// Codec, once answered.
     pub codec: Option<Codec>,
     /// Packets received.

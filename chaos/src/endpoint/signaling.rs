@@ -13,10 +13,7 @@ use proto::time::Instant;
 use super::agent::Shell;
 use super::call::{Call, PendingReinvite, Ringing, State};
 use super::report::{Bye, End, MOVES_MAX, Move, Side, Stale};
-use super::{Dial, Reinvite, Reply};
-
-/// Calls at once; further INVITEs get 503.
-const CALLS_MAX: usize = 2_000;
+use super::{CALLS_MAX, Dial, Reinvite, Reply, has_audio};
 
 /// Returns the configured status of a refusal, or 500 if the number is not a SIP status.
 fn refusal_status(code: u16) -> Status {
@@ -62,6 +59,7 @@ impl Shell {
         let call = Call {
             number,
             side: Side::Caller,
+            has_audio: has_audio(&dial.to, self.config.audio_percent),
             from: dial.from,
             to: dial.to,
             started: now,
@@ -177,7 +175,12 @@ impl Shell {
         let call = self.calls.get_mut(&number)?;
         let reinvite = self.config.reinvites.get(call.own_number()).copied();
         let refusal = match reinvite.unwrap_or(self.config.reinvite) {
-            Reinvite::Follow => None,
+            Reinvite::Follow => {
+                let second = now.as_millis() / 1_000;
+                let (began, count) = self.reinvites;
+                self.reinvites = (second, if began == second { count + 1 } else { 1 });
+                self.config.reinvite_rate.filter(|rate| self.reinvites.1 > *rate).map(|_| 503)
+            }
             Reinvite::Ignore => Some(0),
             Reinvite::Refuse(status) => Some(status),
             Reinvite::RefuseOnce(status) => call.moves.is_empty().then_some(status),
@@ -231,6 +234,7 @@ impl Shell {
         let call = Call {
             number,
             side: Side::Callee,
+            has_audio: has_audio(&to, self.config.audio_percent),
             from,
             to,
             started: now,

@@ -1,7 +1,8 @@
 //! Addresses of one mesh: an own piece of 127.0.0.0/8, so that meshes do not meet.
 //!
 //! Block `n` holds the control nodes at `127.0.(10n).11…`, the POPs at `127.0.(10n+1…).1`, the
-//! carriers at `.2`, the WAN fronts at `.9`. Block 0 is what README and the demo print.
+//! carriers at `.2`, the WAN fronts at `.9`. From the tenth POP on, the second byte counts up.
+//! Block 0 is what README and the demo print.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 
@@ -29,7 +30,9 @@ pub const BMP_PORT: u16 = 11_019;
 pub const ADMIN_PORT: u16 = 9090;
 
 const BLOCKS: u8 = 20;
-const POPS_MAX: usize = 9;
+/// The POPs of a block in each of `127.0`, `127.20`, and so on.
+const POPS_PER_ROW: usize = 9;
+pub(crate) const POPS_MAX: usize = 4 * POPS_PER_ROW;
 const CONTROLS_MAX: usize = 50;
 /// The process that binds this UDP port on the block's `.254` owns the block.
 const CLAIM_PORT: u16 = 4432;
@@ -73,7 +76,7 @@ impl Block {
 
     /// A POP's address; `index` counts from 0.
     pub(super) fn pop(&self, index: usize) -> IpAddr {
-        third(10 * self.number + 1 + narrow(index), 1)
+        self.site(index, 1)
     }
 
     /// The address of a host that only runs programs.
@@ -83,12 +86,17 @@ impl Block {
 
     /// The address of the carrier beside a POP.
     pub(super) fn carrier(&self, index: usize) -> IpAddr {
-        third(10 * self.number + 1 + narrow(index), 2)
+        self.site(index, 2)
     }
 
     /// The address of the WAN front before a POP.
     pub(super) fn front(&self, index: usize) -> IpAddr {
-        third(10 * self.number + 1 + narrow(index), 9)
+        self.site(index, 9)
+    }
+
+    fn site(&self, index: usize, host: u8) -> IpAddr {
+        let third = 10 * self.number + 1 + narrow(index % POPS_PER_ROW);
+        Ipv4Addr::new(127, 20 * narrow(index / POPS_PER_ROW), third, host).into()
     }
 
     fn address_in_use(&self, controls: usize, pops: usize) -> Option<String> {

@@ -28,6 +28,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use address::Block;
+pub(crate) use address::POPS_MAX;
 pub use address::{
     ADMIN_PORT, API_PORT, BMP_PORT, OVERLAY_PORT, PHONE_PORT, PHONE_TLS_PORT, SIP_PORT,
     SIP_TLS_PORT,

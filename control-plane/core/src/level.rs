@@ -66,6 +66,7 @@ fn has_phone_options(trunk: &proto::control::Trunk) -> bool {
 pub fn has_level_10_options(trunk: &proto::control::Trunk) -> bool {
     trunk.profile.as_ref().is_some_and(|profile| {
         profile.routing.is_some()
+            || proto::profile::failover::reinvite_rate(trunk).is_some()
             || proto::profile::phone::is_browser(trunk)
             || profile.numbers.as_ref().is_some_and(|numbers| {
                 !numbers.emergency_numbers.is_empty() || !numbers.short_codes.is_empty()
@@ -275,6 +276,7 @@ mod tests {
             ("media.t38=true", 9),
             ("phone.kind=desk", 9),
             ("phone.kind=browser", 10),
+            ("failover.invites_per_second=50", 10),
             ("routing.may_call=own", 10),
             ("routing.may_call=any", 10),
             ("numbers.emergency_numbers=1455", 10),

@@ -111,6 +111,8 @@ pub(crate) enum Command {
     /// Preview the effect of losing a POP or region
     #[command(subcommand, alias = "drill")]
     Drills(crate::calls::Drill),
+    /// Check that the live calls would survive the loss of each POP and region; exit code 1 if not
+    Capacity(crate::capacity::Capacity),
     /// Inspect the network paths between POPs
     #[command(subcommand, alias = "path")]
     Paths(crate::paths::Path),

@@ -15,7 +15,7 @@ use crate::cli::Cli;
 const GROUPS: [(&str, &[&str]); 7] = [
     ("Setup", &["init", "setup", "apply", "diff", "export", "upgrade", "completions"]),
     ("Monitoring", &["console", "serve", "status", "health", "doctor", "top", "calls", "paths"]),
-    ("Cluster", &["pops", "control", "takeovers", "drills", "dns"]),
+    ("Cluster", &["pops", "control", "takeovers", "drills", "capacity", "dns"]),
     ("Routing", &["trunks", "phones", "routes", "prices"]),
     ("Number", &["numbers", "tenants", "porting", "compliance"]),
     ("Application", &["apps", "menus", "recordings", "domains", "tickets"]),
@@ -132,8 +132,16 @@ mod tests {
         let synonyms = "add new make insert update edit change modify patch remove rm del destroy \
                         ls search describe view inspect info fetch print status key";
         let standard_terms = ["status", "control members add", "control members remove"];
-        let uncountable =
-            ["control", "porting", "compliance", "audit", "dns", "pki", "drills preview"];
+        let uncountable = [
+            "control",
+            "porting",
+            "compliance",
+            "audit",
+            "dns",
+            "pki",
+            "capacity",
+            "drills preview",
+        ];
         let root = Cli::command();
         for (name, command) in visible(&root, "") {
             let is_synonym = synonyms.split(' ').any(|verb| verb == command.get_name());

@@ -12,6 +12,7 @@ mod audit;
 mod backup;
 mod bans;
 mod calls;
+mod capacity;
 mod caps;
 mod centres;
 mod cli;
@@ -145,6 +146,10 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Phones(phones::Phones::Tokens(command)) => {
             user_tokens::run(&command, &printer).map(|()| ExitCode::SUCCESS)
         }
+        Command::Capacity(capacity::Capacity {
+            command: Some(capacity::Command::Plan(options)),
+            ..
+        }) => capacity::plan(&options, &printer).map(|()| ExitCode::SUCCESS),
         Command::Init(command) => init::run(command, &printer).map(|()| ExitCode::SUCCESS),
         Command::Setup(command) => setup::run(&command, &printer).map(|()| ExitCode::SUCCESS),
         Command::Recordings(command) => {
@@ -199,6 +204,7 @@ async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow:
         Command::Trace(args) => trace::run(args.trunk, args.options, mesh, printer).await?,
         Command::Phones(command) => phones::run(command, mesh, printer).await?,
         Command::Takeovers(command) => takeovers::run(command, mesh, printer).await?,
+        Command::Capacity(options) => return capacity::run(options, mesh, printer).await,
         Command::Drills(command) => calls::drill(command, mesh, printer).await?,
         Command::Paths(command) => paths::run(command, mesh, printer).await?,
         Command::Trunks(command) => return trunks::run(command, mesh, printer).await,

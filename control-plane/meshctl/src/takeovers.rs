@@ -18,8 +18,8 @@ pub(crate) enum Takeover {
     List,
     /// End the waiting calls immediately, each with a BYE and a CDR with the cause takeover_aborted
     ///
-    /// Calls that have already failed over continue, as do calls to short codes such as 112. `[limits]
-    /// takeover_rate` in a POP's configuration sets how many re-INVITEs per second it sends to a carrier.
+    /// Calls that have already failed over continue, as do calls to short codes such as 112. A trunk's
+    /// `failover.invites_per_second`, or else each POP's `[limits] takeover_rate`, sets how long calls wait.
     #[command(
         after_help = "Examples:\n  meshctl takeovers abort --trunk telco\n  meshctl takeovers abort --pop sin1\n  \
                       meshctl takeovers abort --all"

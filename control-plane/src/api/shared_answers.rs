@@ -51,6 +51,7 @@ const fn is_read_only(about: &About) -> bool {
             | About::Phones(_)
             | About::Sources(_)
             | About::Takeovers(_)
+            | About::Capacity(_)
             | About::Trunk(_)
     )
 }

@@ -9,6 +9,7 @@ mod admission;
 pub mod bans;
 pub mod call;
 pub mod caller;
+pub mod capacity;
 pub mod caps;
 pub mod dialplan;
 #[cfg(test)]

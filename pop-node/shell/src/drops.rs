@@ -64,6 +64,8 @@ reasons! {
     /// The kernel dropped packets of other POPs at a socket of the overlay: this process was behind.
     /// They are missing on their path, too, though it lost none.
     OverlaySocketFull = "overlay_socket_full",
+    /// The kernel had no room for packets to other POPs: the network interface is behind.
+    OverlaySendFull = "overlay_send_full",
     /// A name was to be resolved while too many others were being resolved.
     ResolverBusy = "resolver_busy",
     /// A datagram from an unknown source came while SIP messages were waiting, or among many of its

@@ -23,6 +23,7 @@ pub mod log;
 pub mod media;
 pub mod outbox;
 pub mod quality;
+pub mod quic;
 pub mod reload;
 pub mod resolve;
 pub mod run;

@@ -124,6 +124,8 @@ table! {
     CAPSULES_SENT = Counter "pop_capsules_sent_total" Count "Checkpoints sent to standby POPs";
     HALVES_ABROAD = Counter "pop_halves_guarded_abroad_total" Count
         "Call legs whose checkpoints had to be stored in another region";
+    TAKEOVER_SLOWDOWNS = Counter "pop_takeover_slowdowns_total" Count
+        "Times that failover re-INVITEs to a trunk were slowed down because of 503 responses";
     HALVES_DECLINED = Counter "pop_halves_declined_total" Count
         "Legs of failed POPs that were passed to the next standby for lack of room";
     HALVES_TAKEN = Counter "pop_halves_taken_total" Count

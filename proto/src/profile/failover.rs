@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use super::Invalid;
-use crate::control::FailoverOptions;
+use crate::control::{FailoverOptions, Trunk};
 
 /// The options of a trunk that has none.
 pub static DEFAULT: FailoverOptions = FailoverOptions {
@@ -20,7 +20,11 @@ pub static DEFAULT: FailoverOptions = FailoverOptions {
     pass_503: false,
     retry_after_max_seconds: 0,
     ignore_retry_after: false,
+    invites_per_second: 0,
 };
+
+/// The share of a carrier's rate that call failover uses. The rest is for new calls.
+pub const REINVITE_SHARE: f64 = 0.8;
 
 /// Entries of one list.
 const LIST_MAX: usize = 64;
@@ -36,6 +40,7 @@ pub fn check(options: &FailoverOptions) -> Result<(), Invalid> {
     check_range("failover.progress_seconds", options.progress_seconds, 1..=300)?;
     check_range("failover.ring_seconds", options.ring_seconds, 1..=3_600)?;
     check_range("failover.answer_seconds", options.answer_seconds, 1..=14_400)?;
+    check_range("failover.invites_per_second", options.invites_per_second, 1..=1_000_000)?;
     check_range("failover.retry_after_max_seconds", options.retry_after_max_seconds, 1..=3_600)
 }
 
@@ -99,6 +104,12 @@ pub fn answer_time(options: &FailoverOptions) -> Duration {
 pub fn rest_time(options: &FailoverOptions, asked: u32) -> Option<Duration> {
     let most = seconds(options.retry_after_max_seconds).unwrap_or(Duration::from_secs(300));
     seconds(asked).filter(|_| !options.ignore_retry_after).map(|asked| asked.min(most))
+}
+
+/// Returns the re-INVITEs per second that all POPs together may send, if the trunk limits them.
+pub fn reinvite_rate(trunk: &Trunk) -> Option<f64> {
+    let rate = trunk.profile.as_ref()?.failover.as_ref()?.invites_per_second;
+    (rate != 0).then(|| f64::from(rate) * REINVITE_SHARE)
 }
 
 #[cfg(test)]

@@ -21,6 +21,7 @@ mod phones;
 mod poor;
 mod programs;
 mod row;
+mod scale;
 mod setup;
 mod sip;
 mod survive;
@@ -33,7 +34,7 @@ use anyhow::Result;
 pub use table::{Figure, Table, Target};
 
 /// Name, and what it measures.
-pub const BENCHES: [(&str, &str); 16] = [
+pub const BENCHES: [(&str, &str); 17] = [
     (
         "centre",
         "routing decisions with 10,000 waiting tickets and 1,000 agents, the time from a free agent to two-way audio, and the failover and CPU of browsers ([--quick] [routing phones agents browsers legs])",
@@ -48,7 +49,7 @@ pub const BENCHES: [(&str, &str); 16] = [
     ),
     (
         "desk",
-        "a look-up among a million contacts, the screen pop with and without Tryton, and erasing 100,000 entries (about 12 min; [lookup pop erase])",
+        "a look-up among a million contacts, the screen pop, erasure, messages under load, and the bot and search on public data (about 30 min; [lookup pop erase timeline load bot search])",
     ),
     (
         "edge",
@@ -64,7 +65,7 @@ pub const BENCHES: [(&str, &str); 16] = [
     ),
     (
         "media",
-        "G.711 relayed beside rtpengine and bare forwarders, and between two POPs: CPU, loss, latency, memory, and the most calls on one core (about 24 min; [--quick] [relay-500 relay-900 shared-500 shared-900 srtp-800 threads memory most two-pops-100 two-pops-300 two-pops-1000 churn])",
+        "G.711 relayed beside rtpengine and bare forwarders, and between two POPs: CPU, loss, latency, memory, and the most calls on one core (about 24 min; [--quick] [relay-500 relay-900 shared-500 shared-900 srtp-800 threads threads-across memory memory-across most two-pops-100 two-pops-300 two-pops-1000 six-peers-300 churn])",
     ),
     ("mesh", "set-up time, 200 calls across two POPs, added latency, idle memory (about 3 min)"),
     (
@@ -77,7 +78,7 @@ pub const BENCHES: [(&str, &str); 16] = [
     ),
     (
         "paths",
-        "what calls hear when an upstream falls silent, is withdrawn in BGP, loses or flaps, how they sound, and what a full BGP table and a mesh of 200 POPs cost (about 13 min; [--quick] [silent withdrawn loss sound clean overhead flap feed row poor])",
+        "what calls hear when an upstream falls silent, is withdrawn in BGP, loses or flaps, how they sound, and what a full BGP table and a mesh of 200 POPs cost (about 13 min; [--quick] [silent withdrawn loss sound lossy-mesh clean overhead flap feed row poor])",
     ),
     (
         "phones",
@@ -86,6 +87,10 @@ pub const BENCHES: [(&str, &str); 16] = [
     (
         "programs",
         "the first prompt, 500 menus on one core, delay to a bot and barge-in, what recording and relaying cost a POP (under 3 min; [--quick] has a tenth of the calls; [menus bots recorded relay])",
+    ),
+    (
+        "scale",
+        "a simulation of 15 POPs that lose a region under a million calls (about 40 min and 25 GiB; [CALLS])",
     ),
     (
         "survive",
@@ -113,6 +118,7 @@ pub async fn run(name: &str, arguments: &[String]) -> Option<Result<Table>> {
         "phones" => Some(phones::run(arguments).await),
         "programs" => Some(programs::run(arguments).await),
         "micro" => Some(micro::run()),
+        "scale" => Some(scale::run(arguments)),
         "survive" => Some(survive::run(arguments).await),
         "voice" => Some(voice::run(arguments).await),
         "media" => Some(media::run(arguments).await),
@@ -151,4 +157,9 @@ fn percentile(sorted: &[f64], share: f64) -> f64 {
     )]
     let index = ((sorted.len().saturating_sub(1)) as f64 * share).round() as usize;
     sorted.get(index).copied().unwrap_or(f64::NAN)
+}
+
+/// Returns the order of the candidates. Each turn begins with another, because the first place costs more.
+fn rotate(turns: usize, candidates: usize) -> impl Iterator<Item = usize> {
+    (0..turns).flat_map(move |turn| (0..candidates).map(move |place| (turn + place) % candidates))
 }

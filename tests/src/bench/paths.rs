@@ -21,8 +21,19 @@ const OVERHEAD_CALLS: usize = 50;
 /// Both sides of each are recorded.
 const SCORED: usize = 8;
 const RATE_HZ: u32 = 8_000;
-const GROUPS: [&str; 10] =
-    ["silent", "withdrawn", "loss", "sound", "clean", "overhead", "flap", "feed", "row", "poor"];
+const GROUPS: [&str; 11] = [
+    "silent",
+    "withdrawn",
+    "loss",
+    "sound",
+    "lossy-mesh",
+    "clean",
+    "overhead",
+    "flap",
+    "feed",
+    "row",
+    "poor",
+];
 
 pub(super) async fn run(arguments: &[String]) -> Result<Table> {
     let quick = arguments.iter().any(|argument| argument == "--quick");
@@ -40,6 +51,7 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
             "withdrawn" => super::withdrawn::withdrawn(&mut table, of(2, 10)).await,
             "loss" => loss(&mut table, Duration::from_secs(of(10, 30))).await,
             "sound" => sound(&mut table).await,
+            "lossy-mesh" => lossy_mesh(&mut table).await,
             "clean" => clean(&mut table, Duration::from_secs(of(10, 60))).await,
             "overhead" => overhead(&mut table, Duration::from_secs(of(5, 20))).await,
             "feed" => super::feed::full_table(&mut table).await,
@@ -135,17 +147,8 @@ async fn loss(table: &mut Table, span: Duration) -> Result<()> {
     Ok(())
 }
 
-/// How recorded calls sound with 5 % lost on the upstream in use.
-async fn sound(table: &mut Table) -> Result<()> {
-    eprintln!("paths: recording calls with 5 % lost");
-    let stage = Upstreams::start().await?;
-    stage.call(SCORED).await?;
-    let lossy = Profile { loss: 0.05, ..Profile::delayed(WAY) };
-    stage.wan()?.set_both("fra1", "sin1", lossy);
-    for pop in ["fra1", "sin1"] {
-        let answered = |paths: &Value| !paths["copy"].is_null() || paths["primary"] != "0-0";
-        stage.until(pop, "loss is answered", answered).await?;
-    }
+/// Records the calls for 30 s, ends them, and returns the sorted PESQ of each side.
+async fn record_scores(stage: &Upstreams) -> Result<Vec<f64>> {
     let since = endpoint::now();
     tokio::time::sleep(Duration::from_secs(30)).await;
     let dir = tempfile::tempdir()?;
@@ -167,6 +170,40 @@ async fn sound(table: &mut Table) -> Result<()> {
         scores.push(quality::pesq(voice, &file)?);
     }
     scores.sort_by(f64::total_cmp);
+    Ok(scores)
+}
+
+/// How recorded calls sound with 10 % loss and 20 ms of jitter on every path.
+async fn lossy_mesh(table: &mut Table) -> Result<()> {
+    eprintln!("paths: recording calls with 10 % lost on every path");
+    let stage = Upstreams::start().await?;
+    stage.call(SCORED).await?;
+    stage.set_all(Profile {
+        loss: 0.1,
+        jitter: Duration::from_millis(20),
+        ..Profile::delayed(WAY)
+    })?;
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let scores = record_scores(&stage).await?;
+    for (label, share, target) in [("median", 0.5, 4.35), ("worst", 0.0, 4.1)] {
+        let name = format!("PESQ, PCMU, 10 % lost and 20 ms of jitter on every path, {label}");
+        table.record(&name, percentile(&scores, share), Target::AtLeast(target), "");
+    }
+    Ok(())
+}
+
+/// How recorded calls sound with 5 % lost on the upstream in use.
+async fn sound(table: &mut Table) -> Result<()> {
+    eprintln!("paths: recording calls with 5 % lost");
+    let stage = Upstreams::start().await?;
+    stage.call(SCORED).await?;
+    let lossy = Profile { loss: 0.05, ..Profile::delayed(WAY) };
+    stage.wan()?.set_both("fra1", "sin1", lossy);
+    for pop in ["fra1", "sin1"] {
+        let answered = |paths: &Value| !paths["copy"].is_null() || paths["primary"] != "0-0";
+        stage.until(pop, "loss is answered", answered).await?;
+    }
+    let scores = record_scores(&stage).await?;
     #[allow(clippy::cast_precision_loss, reason = "a few recordings")]
     let mean = scores.iter().sum::<f64>() / scores.len() as f64;
     let count = scores.len();

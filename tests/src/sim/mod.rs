@@ -11,6 +11,7 @@
 //! - [`plan`]: what happens in a run, drawn from its seed.
 //! - [`caps`]: runs with more calls than a cap allows, and how much of it they got.
 //! - [`rooms`]: POPs and application nodes without a control plane, with agents, guests and conferences.
+//! - [`scale`]: a leaner world of 15 POPs, for up to a million calls.
 //! - [`check`]: what must be true at the end.
 //!
 //! Same seed, same trace: every input of every machine goes into one hash.
@@ -28,6 +29,7 @@ mod phone;
 pub mod plan;
 pub mod pop;
 pub mod rooms;
+pub mod scale;
 pub mod trace;
 mod world;
 

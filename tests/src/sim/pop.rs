@@ -47,40 +47,46 @@ pub struct PopNode {
     pub missed: Vec<(usize, Wire, StreamEvent)>,
 }
 
+pub(super) fn config(region: usize, seed: u64) -> PopConfig {
+    PopConfig {
+        phones: Vec::new(),
+        id: pop_id(region),
+        region: format!("region-{region}"),
+        mesh: "sim".into(),
+        epoch: Epoch(0),
+        sip: vec![(Transport::Udp, pop_sip(region))],
+        advertise: pop_core::pop::Advertise::default(),
+        media_addresses: pop_sip(region).ip().into(),
+        media_ports: 20_000..=20_999,
+        media_shared: false,
+        media_threads: 2,
+        heir: None,
+        residency: false,
+        inherit: Vec::new(),
+        limits: pop_core::pop::Limits::default(),
+        timing: pop_core::pop::Timing::default(),
+        sip_timers: pop_sip::sip::TimerValues::default(),
+        seed,
+        secret: pop_core::pop::Secret([seed.to_be_bytes()[7]; 32]),
+    }
+}
+
+pub(super) fn media_config(id: &PopId, seed: u64) -> MediaConfig {
+    MediaConfig {
+        own: proto::overlay::PopTag::of(id),
+        seed: seed ^ 1,
+        flush_delay: Duration::from_millis(2),
+        datagram_bytes: 1_200,
+        cname: format!("{id}.pop.voxmesh"),
+        opus_complexity: None,
+    }
+}
+
 impl PopNode {
     pub fn new(region: usize, seed: u64) -> Self {
         let id = pop_id(region);
         let seed = chaos::rng::Rng::split(seed, id.as_str()).next_u64();
-        let config = PopConfig {
-            phones: Vec::new(),
-            id: id.clone(),
-            region: format!("region-{region}"),
-            mesh: "sim".into(),
-            epoch: Epoch(0),
-            sip: vec![(Transport::Udp, pop_sip(region))],
-            advertise: pop_core::pop::Advertise::default(),
-            media_addresses: pop_sip(region).ip().into(),
-            media_ports: 20_000..=20_999,
-            media_shared: false,
-            media_threads: 2,
-            heir: None,
-            residency: false,
-            inherit: Vec::new(),
-            limits: pop_core::pop::Limits::default(),
-            timing: pop_core::pop::Timing::default(),
-            sip_timers: pop_sip::sip::TimerValues::default(),
-            seed,
-            secret: pop_core::pop::Secret([seed.to_be_bytes()[7]; 32]),
-        };
-        let media = MediaConfig {
-            own: proto::overlay::PopTag::of(&id),
-            seed: seed ^ 1,
-            flush_delay: Duration::from_millis(2),
-            datagram_bytes: 1_200,
-            cname: format!("{id}.pop.voxmesh"),
-            opus_complexity: None,
-        };
-        let mut media = Media::new(media, Instant::ZERO);
+        let mut media = Media::new(media_config(&id, seed), Instant::ZERO);
         for other in (0..POPS.len()).filter(|other| *other != region) {
             let keys = RelayKeys::new(key_share(region, other), key_share(other, region));
             media.handle_relay_keys(&pop_id(other), Some(keys));
@@ -88,7 +94,7 @@ impl PopNode {
         Self {
             region,
             id,
-            pop: Pop::new(config, Instant::ZERO),
+            pop: Pop::new(config(region, seed), Instant::ZERO),
             media,
             sockets: BTreeMap::new(),
             accepted: BTreeMap::new(),

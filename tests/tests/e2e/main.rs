@@ -12,6 +12,7 @@ mod bfd;
 mod bgp;
 mod browsers;
 mod calls;
+mod capacity;
 mod check;
 mod console;
 mod dashboards;

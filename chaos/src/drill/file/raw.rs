@@ -14,9 +14,8 @@ use crate::drill::carriers::{Carriers, RawCarrier};
 use crate::drill::fault::{Fault, Target, Verb};
 use crate::drill::sick::RawWhole;
 use crate::drill::units::{duration, percent};
+use crate::lab::POPS_MAX;
 
-/// POPs of a drill; the lab's addresses hold no more.
-const POPS_MAX: usize = 9;
 /// Calls of a drill; an endpoint holds 2,000.
 const CALLS_MAX: u32 = 1_500;
 /// Calls to sipp, and to baresip: each is a process.

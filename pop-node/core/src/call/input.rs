@@ -79,6 +79,8 @@ pub(crate) enum TakeoverInput {
     ReturnToOwnAddress(Instant),
     /// An operator gave up the halves that wait for their re-INVITE.
     Aborted,
+    /// The carrier's rate allows the re-INVITE that had to wait.
+    MayReinvite,
     /// The flows to the devices of its account may have changed.
     PhoneMoved,
 }

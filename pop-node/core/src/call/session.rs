@@ -126,6 +126,10 @@ impl Session {
             TakeoverInput::HandoverAbandoned => return self.abandon_handover(turn),
             TakeoverInput::PeerUnreachable => return self.end_rescue(turn),
             TakeoverInput::Aborted => return self.abort_move(turn),
+            TakeoverInput::MayReinvite if self.moving_at().is_some() => {
+                return self.reinvite_here(turn);
+            }
+            TakeoverInput::MayReinvite => {}
             TakeoverInput::PhoneMoved => self.follow_phone(turn),
             TakeoverInput::HandoverFailed => self.reinvite_back(turn),
             TakeoverInput::ReturnToOwnAddress(at) => self.leave_place(at, turn),

@@ -18,6 +18,18 @@ pub(crate) trait TakeoverHooks {
     fn is_offered(&self, name: Name) -> bool;
     /// Reserves a time for a re-INVITE: carriers take only so many a second.
     fn pace(&mut self, trunk: TrunkId, limits: &Limits, now: Instant) -> Instant;
+    /// Returns whether the carrier's rate allows a re-INVITE now. If not, `MayReinvite` follows.
+    fn may_reinvite(
+        &mut self,
+        half: &Half,
+        is_retry: bool,
+        resources: &Resources,
+        now: Instant,
+    ) -> bool;
+    /// Returns when the halves that wait for this trunk will all have had their turn.
+    fn last_turn(&self, trunk: &TrunkId) -> Option<Instant>;
+    /// Notes a 503 to such a re-INVITE, and returns whether the trunk is slowed down for it.
+    fn note_overload(&mut self, trunk: &TrunkId, now: Instant) -> bool;
     /// Notes that a half may have changed, and whether it is answered and goes on.
     fn touch(&mut self, name: Name, key: CallKey, answered: bool);
     /// Notes that a half goes on under another name.

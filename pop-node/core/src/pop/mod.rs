@@ -15,6 +15,7 @@ mod checkup;
 mod diagnosis;
 mod failover;
 mod history;
+mod load;
 mod overload;
 mod phones;
 mod services;

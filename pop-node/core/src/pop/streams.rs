@@ -68,6 +68,10 @@ impl Pop {
             Some(Kind::Guard(GuardMessage { kind: Some(GuardKind::Open(open)) })) => {
                 return self.takeover().accept_feed(stream, open);
             }
+            Some(Kind::Guard(GuardMessage { kind: Some(GuardKind::RateInUse(message)) })) => {
+                self.takeover().handle_rate_in_use(&stream.peer, &message, now);
+                return self.resources.close_stream(stream);
+            }
             // Each of these stands by itself, so nothing is kept of their stream.
             Some(Kind::Phone(message)) => {
                 return self.registrar(now).handle_message(&stream.peer, message);
@@ -93,12 +97,9 @@ impl Pop {
                 return resources.counters.refuse(Refusal::BadPeerMessage);
             }
         };
-        let Some(call_id) = CallId::from_slice(&setup.call_id) else {
-            resources.counters.refuse(Refusal::BadPeerMessage);
-            resources.close_stream(stream);
-            return;
-        };
-        let Ok(lane) = u8::try_from(setup.lane) else {
+        let (Some(call_id), Ok(lane)) =
+            (CallId::from_slice(&setup.call_id), u8::try_from(setup.lane))
+        else {
             resources.counters.refuse(Refusal::BadPeerMessage);
             resources.close_stream(stream);
             return;

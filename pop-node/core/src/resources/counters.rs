@@ -170,6 +170,8 @@ pub struct PopCounters {
     pub halves_arrived: u64,
     /// Halves of lost POPs that were passed to the next guardian.
     pub halves_declined: u64,
+    /// Times that the re-INVITEs to a trunk were slowed down for its 503s.
+    pub takeover_slowdowns: u64,
     /// Halves of lost POPs that could not be saved.
     pub halves_lost: u64,
     /// The longest time from taking over to the peer's answer, in ms.

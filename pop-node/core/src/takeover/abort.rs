@@ -70,7 +70,13 @@ pub(crate) fn backlogs(
     for call in taken {
         let backlog = found.entry(call.half.leg.trunk.clone()).or_default();
         backlog.halves += 1;
-        backlog.until = backlog.until.max(call.reinvite_at());
+        let is_waiting = state.rates.is_waiting(call.half.key);
+        let at = if is_waiting {
+            state.rates.last_turn(&call.half.leg.trunk)
+        } else {
+            call.reinvite_at()
+        };
+        backlog.until = backlog.until.max(at);
     }
     for trunk in state.queue.trunks() {
         let backlog = found.entry(trunk.clone()).or_default();

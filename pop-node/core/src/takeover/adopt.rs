@@ -422,7 +422,10 @@ impl Takeover<'_> {
     /// Returns when the peer of this half may be re-INVITEd. An emergency call waits for nobody, not even for
     /// those of a POP that was lost before. Nor does a browser, because each is a peer of its own.
     pub(crate) fn pace(&mut self, restored: &RestoredHalf, now: Instant) -> Instant {
-        if self.resources.is_browser_trunk(&restored.trunk) {
+        // `rate.rs` paces a trunk that has a rate for the whole mesh.
+        if self.resources.is_browser_trunk(&restored.trunk)
+            || super::rate::mesh_rate(self.resources, &restored.trunk).is_some()
+        {
             return now;
         }
         let at = self.guard.pace(restored.trunk.clone(), &self.resources.config.limits, now);

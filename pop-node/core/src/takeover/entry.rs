@@ -5,7 +5,8 @@ use proto::id::{CallId, Epoch, PopId, TrunkId};
 use proto::time::Instant;
 
 use super::TakeoverState;
-use crate::call::{Arrival, Call, Calls, Input, Name, Phase, TakeoverHooks, TakeoverInput};
+use super::adopt::is_urgent;
+use crate::call::{Arrival, Call, Calls, Half, Input, Name, Phase, TakeoverHooks, TakeoverInput};
 use crate::resources::{CallKey, CallStream, EndCause, Limits, Refusal, Resources, StreamEvent};
 
 /// The [`TakeoverState`], with the state it borrows for one event.
@@ -33,7 +34,7 @@ impl<'a> Takeover<'a> {
         } else if self.guard.claims.deadline().is_some_and(|at| at <= now) {
             self.review_claims(now);
         } else {
-            return false;
+            return self.release_reinvite(now);
         }
         true
     }
@@ -41,6 +42,7 @@ impl<'a> Takeover<'a> {
     /// Runs last for each event, when no half has anything left to send.
     pub(crate) fn finish_event(&mut self, now: Instant) {
         self.send_declines(now);
+        self.announce_rates(now);
         self.release_addresses();
         self.notice_takeovers_done(now);
         self.notice_drain();
@@ -165,6 +167,7 @@ impl TakeoverState {
             self.ended.deadline(),
             self.declines.deadline(),
             self.queue.deadline(),
+            self.rates.deadline(),
             self.drain_at,
             self.review_half,
             self.stop_at,
@@ -212,6 +215,27 @@ impl TakeoverHooks for TakeoverState {
         let at = (*next).max(now);
         *next = at + limits.reinvite_gap();
         at
+    }
+
+    fn may_reinvite(
+        &mut self,
+        half: &Half,
+        is_retry: bool,
+        resources: &Resources,
+        now: Instant,
+    ) -> bool {
+        // Each phone and browser is a peer of its own.
+        half.leg.sip.phone.is_some()
+            || is_urgent(&half.record)
+            || self.rates.admit(half.key, &half.leg.trunk, is_retry, resources, now)
+    }
+
+    fn last_turn(&self, trunk: &TrunkId) -> Option<Instant> {
+        self.pace.get(trunk).copied().max(self.rates.last_turn(trunk))
+    }
+
+    fn note_overload(&mut self, trunk: &TrunkId, now: Instant) -> bool {
+        self.rates.note_refusal(trunk, now)
     }
 
     fn await_record_copy(&mut self, key: CallKey, call: CallId, now: Instant) {

@@ -12,7 +12,7 @@ use super::adopt::{AdoptOptions, LocalHalf, is_urgent};
 use super::drain::REOFFER_DELAY;
 use super::feed::send_guard_message;
 use super::{Owner, Takeover};
-use crate::call::{Arrival, Input, Name, RestoredHalf, TakeoverInput};
+use crate::call::{Arrival, Input, Name, RestoredHalf, TakeoverHooks as _, TakeoverInput};
 use crate::resources::Refusal;
 
 impl Takeover<'_> {
@@ -73,7 +73,7 @@ impl Takeover<'_> {
 
     /// With this many halves of its trunk queued ahead, its POP should keep it, and ask again.
     fn has_to_wait(&self, restored: &RestoredHalf, now: Instant) -> bool {
-        let next = self.guard.pace.get(&restored.trunk);
+        let next = self.guard.last_turn(&restored.trunk);
         next.is_some_and(|next| next.since(now) > REOFFER_DELAY) && !is_urgent(&restored.record)
     }
 

@@ -101,7 +101,8 @@ impl Takeover<'_> {
                 GuardKind::Open(_)
                 | GuardKind::Ack(_)
                 | GuardKind::Taken(_)
-                | GuardKind::Stopping(_),
+                | GuardKind::Stopping(_)
+                | GuardKind::RateInUse(_),
             )
             | None => {
                 self.resources.counters.refuse(Refusal::BadPeerMessage);

@@ -33,6 +33,7 @@ mod inherit;
 mod movability;
 mod notice;
 mod queue;
+mod rate;
 mod rejoin;
 mod rescue;
 mod shares;
@@ -160,7 +161,7 @@ pub(crate) struct TakeoverState {
     restarted: Option<Instant>,
     /// We are registered: there is an epoch to guard.
     pub(crate) registered: bool,
-    /// When the next re-INVITE to the peers of a trunk may leave.
+    /// When the next re-INVITE to the peers of a trunk may leave, by `takeover_rate`.
     pace: BTreeMap<TrunkId, Instant>,
     /// The halves that were offered to guardians because this POP is drained, or does not reach their peers.
     handing: BTreeMap<Name, HandoverState>,
@@ -192,6 +193,7 @@ pub(crate) struct TakeoverState {
     claims: claims::Claims,
     declines: decline::Declines,
     queue: queue::AdoptionQueue,
+    rates: rate::Rates,
     /// Held halves that another guardian has declined since the last turn.
     passed_on: BTreeSet<Name>,
     ended: ended::Ended,

@@ -134,18 +134,25 @@ impl super::TakeoverState {
         calls: &Calls,
         resources: &Resources,
     ) -> Vec<Guardian> {
-        let config = &resources.config;
         let trunks = trunks(calls, call.half.key);
-        // An heir goes on at our address, unless it has to tell the carrier of a new key or port.
-        let other = self.halves.get(&Name::of(&call.half).other());
-        let other = other.and_then(|key| calls.get(key));
-        let encrypted = call.half.leg.media.is_encrypted()
-            || other.is_some_and(|other| other.half.leg.media.is_encrypted());
-        let heir = config.heir.as_ref().filter(|_| !config.media_shared && !encrypted);
+        let heir = self.heir_in_place(call, calls, resources);
         self.guardians(Name::of(&call.half), |pop| match heir == Some(pop) {
             true => Accepted::Yes,
             false => Accepted::by_all(&resources.view, &trunks, pop),
         })
+    }
+
+    /// Returns the heir if it would go on at our address, which it cannot with a new key or port.
+    pub(crate) fn heir_in_place<'a>(
+        &self,
+        call: &Call,
+        calls: &Calls,
+        resources: &'a Resources,
+    ) -> Option<&'a PopId> {
+        let heir = resources.config.heir.as_ref().filter(|_| !resources.config.media_shared)?;
+        let other = self.halves.get(&Name::of(&call.half).other()).and_then(|key| calls.get(key));
+        let mut halves = std::iter::once(call).chain(other);
+        (!halves.any(|call| call.half.leg.media.is_encrypted())).then_some(heir)
     }
 
     /// Returns what keeps this call here, if this POP is drained.

@@ -48,8 +48,8 @@ impl Takeover<'_> {
     /// Returns whether the peer of a half can be re-INVITEd before its POP ends the call. If that POP was
     /// asked to take the other half, neither reaches both peers.
     pub(super) fn can_rescue(&self, restored: &RestoredHalf, until: Instant, now: Instant) -> bool {
-        let next = self.guard.pace.get(&restored.trunk).filter(|_| !is_urgent(&restored.record));
-        let at = next.map_or(now, |next| now.max(*next));
+        let next = self.guard.last_turn(&restored.trunk).filter(|_| !is_urgent(&restored.record));
+        let at = next.map_or(now, |next| now.max(next));
         let in_time = at + ANSWER_TIME_MIN <= until && self.resources.ports.have_room(now);
         in_time && !self.guard.is_offered(restored.name.other())
     }

@@ -6,6 +6,8 @@
 /// The best step comes first. Each has a libopus complexity and the load above which it is too much. Encoding
 /// 20 ms at 8 kHz costs about 60, 46, 30 and 18 µs.
 const STEPS: [(u8, f64); 4] = [(10, 0.60), (5, 0.75), (2, 0.85), (0, f64::INFINITY)];
+/// At 8 kHz a higher complexity does not improve PESQ by more than 0.03.
+const NARROWBAND_MAX: u8 = 5;
 /// A better step is taken only this far below its limit.
 const MARGIN: f64 = 0.20;
 
@@ -24,6 +26,11 @@ impl Complexity {
     /// Returns what to encode with, 0 to 10.
     pub fn now(self) -> u8 {
         self.fixed.or_else(|| STEPS.get(self.step).map(|(complexity, _)| *complexity)).unwrap_or(0)
+    }
+
+    /// Returns what to encode with at 8 kHz.
+    pub fn narrowband(self) -> u8 {
+        self.fixed.unwrap_or_else(|| self.now().min(NARROWBAND_MAX))
     }
 
     /// Is there CPU left for what only makes voices nicer?
@@ -73,6 +80,7 @@ mod tests {
     fn a_fixed_one_stays() {
         let mut complexity = Complexity::new(Some(200));
         complexity.handle_load(1.0);
-        assert_eq!(complexity.now(), 10);
+        assert_eq!((complexity.now(), complexity.narrowband()), (10, 10));
+        assert_eq!(Complexity::new(None).narrowband(), 5);
     }
 }

@@ -7,7 +7,8 @@
 //! call by naming its address. A peer behind NAT sends from an address that no SDP named. It must
 //! then be a trusted host (`latch`), and either its SSRC was announced (`a=ssrc`, RFC 5576 §4.1) or
 //! only one leg waits for such a host. A stream that fits two legs is dropped, because a wrong
-//! guess would put a third party into a call.
+//! guess would put a third party into a call. A stream that overtook its own SDP can still reach the
+//! one waiting leg, which gives it up when that SDP arrives.
 
 use std::collections::VecDeque;
 use std::hash::Hash;
@@ -30,6 +31,8 @@ const SEARCH_INTERVAL_MIN: Duration = Duration::from_millis(200);
 const MISS_SLOTS: usize = 1_024;
 /// The most legs with the same SSRC that are searched.
 const SAME_SSRC_MAX: usize = 64;
+/// RTP overtakes its SDP by no more. After that, naming an address does not take a stream away.
+const SDP_DELAY_MAX: Duration = Duration::from_secs(2);
 /// Late packets of a call that ended must not be heard in the next one.
 const QUARANTINE: Duration = Duration::from_secs(30);
 /// At most this many streams are in quarantine; the oldest go first.
@@ -128,6 +131,7 @@ struct LegSources {
     rtcp: Option<SocketAddr>,
     ssrc: Option<u32>,
     received: Option<StreamKey>,
+    received_since: Instant,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -183,6 +187,7 @@ impl Demux {
             ssrc: params.remote_ssrc,
             // The latch is reset, too.
             received: before.and_then(|before| before.received).filter(|_| !moved),
+            received_since: before.unwrap_or_default().received_since,
         };
         if before == Some(now) {
             return;
@@ -193,11 +198,30 @@ impl Demux {
         self.place(leg, now);
     }
 
+    /// Returns the leg that has just got a stream from this leg's address without naming it, and takes the
+    /// stream away. An untrusted address takes none from a leg with a trusted one.
+    pub(super) fn revoke_guess(&mut self, leg: LegId, now: Instant) -> Option<LegId> {
+        let LegSources { rtp, trusted, .. } = *self.legs.get(&leg)?;
+        let address = rtp?;
+        let (other, known) = self.at.0.get(&address)?.iter().find_map(|other| {
+            let known = *self.legs.get(other)?;
+            let (_, ssrc) = known.received?;
+            let is_guess = known.rtp != Some(address) && known.ssrc != Some(ssrc);
+            let is_recent = now.since(known.received_since) < SDP_DELAY_MAX;
+            (is_guess && is_recent && (trusted || !known.trusted)).then_some((*other, known))
+        })?;
+        self.wait_again(other);
+        self.place(other, LegSources { received: None, ..known });
+        Some(other)
+    }
+
     /// A packet of the stream was taken by the leg.
-    pub(super) fn note_source(&mut self, leg: LegId, source: SocketAddr, ssrc: u32) {
+    pub(super) fn note_source(&mut self, leg: LegId, stream: StreamKey, now: Instant) {
         let Some(known) = self.legs.get(&leg).copied() else { return };
         self.waiting.retain(|other| *other != leg);
-        self.place(leg, LegSources { received: Some((source, ssrc)), ..known });
+        let is_same_address = known.received.is_some_and(|(address, _)| address == stream.0);
+        let received_since = if is_same_address { known.received_since } else { now };
+        self.place(leg, LegSources { received: Some(stream), received_since, ..known });
     }
 
     /// The leg has received nothing for a while, so its peer may have moved. It keeps its stream.

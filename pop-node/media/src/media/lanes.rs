@@ -15,6 +15,8 @@ pub(super) struct Lanes {
     links: BTreeMap<LinkKey, Link>,
     /// One entry for each link that has something to send.
     bursts: BTreeSet<(Instant, LinkKey)>,
+    /// Only a full burst is due when a frame is added.
+    pub(super) is_holding: bool,
 }
 
 impl Lanes {
@@ -53,7 +55,14 @@ impl Lanes {
         frame: &Frame<'_>,
         now: Instant,
     ) -> Result<bool, DropReason> {
-        self.update(key, |link| link.push(frame, now)).ok_or(DropReason::NotConnected)?
+        let is_holding = self.is_holding;
+        let push = |link: &mut Link| Ok(link.push(frame, now)? && (!is_holding || link.is_full()));
+        self.update(key, push).ok_or(DropReason::NotConnected)?
+    }
+
+    pub(super) fn with_frames(&self) -> Vec<LinkKey> {
+        let keys = self.bursts.iter().map(|(_, key)| key);
+        keys.filter(|key| self.get(key).is_some_and(Link::has_frames)).cloned().collect()
     }
 
     pub(super) fn of_peer(&self, peer: &PopId) -> impl Iterator<Item = &Link> {

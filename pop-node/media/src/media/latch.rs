@@ -45,13 +45,16 @@ impl Latch {
         self.trusted = trusted.to_vec();
         let address = address.filter(|a| !a.ip().is_unspecified() && a.port() != 0);
         if address != self.signaled {
-            *self = Self {
-                signaled: address,
-                current: address,
-                trusted: std::mem::take(&mut self.trusted),
-                ..Self::default()
-            };
+            self.signaled = address;
+            self.reset();
         }
+    }
+
+    /// Returns to the address from the SDP.
+    pub(super) fn reset(&mut self) {
+        let trusted = std::mem::take(&mut self.trusted);
+        *self =
+            Self { signaled: self.signaled, current: self.signaled, trusted, ..Self::default() };
     }
 
     /// Sets a browser's addresses, newest last.

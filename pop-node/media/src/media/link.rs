@@ -111,10 +111,23 @@ impl Link {
     /// Adds a frame. Returns true if the burst is due now: then call [`Self::burst`].
     pub(super) fn push(&mut self, frame: &Frame<'_>, now: Instant) -> Result<bool, DropReason> {
         self.packing.push(frame)?;
-        let delay = if self.busy { self.flush_delay / 2 } else { self.flush_delay };
-        let due = self.flushed.map_or(now, |flushed| (flushed + delay).max(now));
+        let due = self.flushed.map_or(now, |flushed| (flushed + self.interval()).max(now));
         let due = *self.due.get_or_insert(due);
-        Ok(due <= now || self.packing.full() >= BURST_MAX)
+        Ok(due <= now || self.is_full())
+    }
+
+    /// Returns the time between bursts.
+    pub(super) fn interval(&self) -> Duration {
+        if self.busy { self.flush_delay / 2 } else { self.flush_delay }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.packing.full() >= BURST_MAX
+    }
+
+    /// Whether frames wait that were not deferred.
+    pub(super) const fn has_frames(&self) -> bool {
+        self.due.is_some()
     }
 
     /// Adds a frame that may wait until `latest` for other frames. [`Self::due`] says when it leaves.
@@ -125,7 +138,7 @@ impl Link {
         now: Instant,
     ) -> Result<(), DropReason> {
         self.packing.push(frame)?;
-        let due = if self.packing.full() >= BURST_MAX { now } else { latest };
+        let due = if self.is_full() { now } else { latest };
         self.deferred = earlier(self.deferred, Some(due));
         Ok(())
     }

@@ -214,7 +214,7 @@ impl Media {
                 if let Some(known) = self.legs.get_mut(leg) {
                     known.set(params, now);
                     if self.shares_port && known.browser.is_none() {
-                        self.demux.expect(*leg, params);
+                        self.expect_on_shared_port(*leg, params, now);
                     }
                 }
             }

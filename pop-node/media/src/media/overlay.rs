@@ -100,6 +100,25 @@ impl Media {
         Link::new(ends, self.config.datagram_bytes, self.config.flush_delay, lane.0, first)
     }
 
+    /// Keeps frames back until [`Self::release_bursts`], so that packets that are read together leave together.
+    pub fn hold_bursts(&mut self) {
+        self.lanes.is_holding = true;
+    }
+
+    pub fn release_bursts(&mut self) {
+        self.lanes.is_holding = false;
+    }
+
+    /// Sends the frames that wait for any POP. If there were some, it returns the time until the next burst.
+    pub fn send_bursts(&mut self, now: Instant) -> Option<Duration> {
+        let keys = self.lanes.with_frames();
+        let send = |key| {
+            self.send_burst(&key, now);
+            self.lanes.get(&key).map(Link::interval)
+        };
+        keys.into_iter().filter_map(send).min()
+    }
+
     /// All that waits for a POP leaves now.
     pub(super) fn send_burst(&mut self, key: &LinkKey, now: Instant) {
         let mut leaving = std::mem::take(&mut self.leaving);

@@ -7,7 +7,7 @@ use proto::id::LegId;
 use proto::time::Instant;
 
 use super::demux::Owner;
-use super::{DropReason, Media, Received, Timer, Verdict};
+use super::{DropReason, LegParams, Media, Received, Timer, Verdict};
 use crate::rtp::is_rtcp;
 
 /// Returns the SSRC of an RTP packet (RFC 3550 §5.1), or of the sender of an RTCP packet (§6.4).
@@ -43,7 +43,7 @@ impl Media {
         if let Some(Owner { leg, received }) = known {
             let verdict = self.handle_rtp(leg, source, packet, now);
             if !received {
-                self.note_source(leg, source, ssrc);
+                self.note_source(leg, source, ssrc, now);
             }
             return verdict;
         }
@@ -52,19 +52,27 @@ impl Media {
             Err(reason) => self.refuse(reason),
             Ok(leg) => {
                 let verdict = self.handle_rtp(leg, source, packet, now);
-                self.note_source(leg, source, ssrc);
+                self.note_source(leg, source, ssrc, now);
                 verdict
             }
         }
     }
 
+    pub(super) fn expect_on_shared_port(&mut self, id: LegId, params: &LegParams, now: Instant) {
+        self.demux.expect(id, params);
+        let mistaken = self.demux.revoke_guess(id, now);
+        if let Some(leg) = mistaken.and_then(|other| self.legs.get_mut(&other)) {
+            leg.latch.reset();
+        }
+    }
+
     /// The stream is the leg's from now on, if the leg took its packet.
-    fn note_source(&mut self, id: LegId, source: SocketAddr, ssrc: u32) {
+    fn note_source(&mut self, id: LegId, source: SocketAddr, ssrc: u32, now: Instant) {
         let Some(leg) = self.legs.get_mut(&id) else { return };
         let taken = leg.latch.current() == Some(source)
             && leg.reception.source().is_some_and(|(received, _)| received == ssrc);
         if taken {
-            self.demux.note_source(id, source, ssrc);
+            self.demux.note_source(id, (source, ssrc), now);
             if leg.silence_check.is_none() {
                 leg.silence_check = leg.silent_at();
                 self.timers.extend(leg.silence_check.map(|at| (at, id, Timer::Silence)));

@@ -63,6 +63,12 @@ async fn answer(
             Some(About::Calls(about)) => on_calls(&about, &signaling, &clock).await,
             Some(About::Phones(about)) => super::phones::list(&about, &signaling).await,
             Some(About::Takeovers(_)) => takeovers::left(&signaling, clock.now()).await,
+            Some(About::Capacity(_)) => {
+                inspect(&signaling, |pop, _| pop.load()).await.map(|load| PopAnswer {
+                    document: json!(load).to_string(),
+                    ..PopAnswer::default()
+                })
+            }
             Some(About::AbortTakeover(wanted)) => takeovers::abort(&wanted, &signaling).await,
             Some(About::Bans(about)) => bans::list(&about, &signaling, clock.now()).await,
             Some(About::LiftBan(wanted)) => bans::lift(&wanted, &signaling).await,

@@ -17,6 +17,8 @@ use crate::telemetry::{self as t, Metric};
 
 /// No trunk can have this name.
 const OTHER: &str = "_other";
+/// The causes that count against availability. A rate misses the first burst of a counter that did not begin at 0.
+const UNAVAILABLE: [&str; 4] = ["link_lost", "no_port", "overload", "shutdown"];
 
 /// Figures copied in the signaling loop and rendered outside it.
 pub(super) struct Snapshot {
@@ -105,7 +107,8 @@ impl Snapshot {
             }
         });
         each(t::TRUNK_ENDED, |out, labels, tally| {
-            for (cause, count) in &tally.causes {
+            let unseen = UNAVAILABLE.iter().filter(|cause| !tally.causes.contains_key(*cause));
+            for (cause, count) in tally.causes.iter().chain(unseen.map(|cause| (cause, &0))) {
                 out.sample(format_args!("{labels},cause=\"{cause}\""), count);
             }
         });
@@ -208,6 +211,7 @@ pub(super) fn set_call_totals(counters: &PopCounters) {
     t::HALVES_ABROAD.total(counters.halves_guarded_abroad);
     t::HALVES_TAKEN.total(counters.halves_taken);
     t::HALVES_DECLINED.total(counters.halves_declined);
+    t::TAKEOVER_SLOWDOWNS.total(counters.takeover_slowdowns);
     t::PORTS_TAKEN.total(counters.ports_taken);
     t::SIP_GLARE.total(counters.glare);
     t::SIP_INFOS_DROPPED.total(counters.infos_dropped);

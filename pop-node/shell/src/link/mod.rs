@@ -35,6 +35,7 @@ use tokio::sync::{Semaphore, mpsc, oneshot, watch};
 use crate::clock::Clock;
 use crate::drops::Drops;
 use crate::media;
+use crate::quic::{OverlaySocket, SharedRuntime};
 use crate::tls::{Credentials, TlsError};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -87,6 +88,7 @@ pub(crate) struct Context {
     stream_limits: stream_limit::StreamLimits,
     /// There is one for each upstream.
     endpoints: Vec<quinn::Endpoint>,
+    runtime: Arc<SharedRuntime>,
     registry: Arc<registry::Registry>,
     path_task: mpsc::Sender<path_task::Input>,
     events: mpsc::Sender<Event>,
@@ -118,7 +120,13 @@ impl Links {
         let Settings { own, max_calls, data_dir, events, media, drops, clock } = settings;
         let quic::Configs { server, client } = quic::configs(&credentials, max_calls)?;
         let secret = secret::Secret::keep(&data_dir, credentials.random());
-        let endpoint = |socket| quic::endpoint(server.clone(), socket, &own, &secret);
+        let runtime = Arc::new(SharedRuntime::new(peer::HANDSHAKE_TIMEOUT));
+        let sockets = sockets.into_iter().map(|socket| OverlaySocket::new(socket, drops.clone()));
+        let sockets = sockets.collect::<Result<Vec<_>, _>>()?;
+        // Without this order tokio reads them.
+        drop(media.order(media::Order::Overlay(sockets.iter().map(Arc::downgrade).collect())));
+        let endpoint =
+            |socket| quic::endpoint(server.clone(), socket, runtime.clone(), &own, &secret);
         let endpoints = sockets.into_iter().map(endpoint).collect::<Result<Vec<_>, _>>()?;
         let (path_task, inputs) = mpsc::channel(path_task::INPUTS_MAX);
         let registry = Arc::new(registry::Registry::default());
@@ -142,6 +150,7 @@ impl Links {
             max_calls,
             stream_limits: stream_limit::StreamLimits::new(max_calls),
             endpoints,
+            runtime,
             registry,
             path_task,
             events,

@@ -40,7 +40,7 @@ const HANDSHAKES_MAX: usize = 64;
 /// From this many on, a peer must first prove its address (RFC 9000 §8.1).
 const HANDSHAKES_UNPROVEN_MAX: usize = 16;
 /// A handshake, or the welcome after it, takes no longer.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// The peer prefers another process with our name: time to learn from the control plane which of us
 /// is the older one, and has to go.
@@ -210,7 +210,7 @@ async fn connect_to(
 ) -> Result<EstablishedLink, LinkError> {
     let name = pop_dns_name(certified_name(peer.as_str()));
     let client = context.client.borrow().clone();
-    let connecting = endpoint.connect_with(client, address, &name)?;
+    let connecting = context.runtime.handshake(|| endpoint.connect_with(client, address, &name))?;
     let connection = tokio::time::timeout(HANDSHAKE_TIMEOUT, connecting).await??;
     let welcome = async {
         let shown = identify(context, &connection)?;
@@ -282,7 +282,7 @@ pub(super) async fn answer(context: Arc<Context>, upstream: u8) {
 }
 
 async fn accept(context: &Context, incoming: Incoming) -> Result<EstablishedLink, LinkError> {
-    let connection = incoming.await?;
+    let connection = context.runtime.handshake(|| incoming.accept())?.await?;
     let peer = match identify(context, &connection) {
         Ok(peer) => peer,
         Err(error) => {
@@ -378,14 +378,17 @@ async fn serve(context: &Arc<Context>, linked: EstablishedLink) {
     tokio::spawn(close_when_revoked(context.clone(), connection.clone()));
     // This ends after the connection, once it has taken the streams that had arrived.
     tokio::spawn(accept_streams(context.clone(), peer.clone(), connection.clone()));
-    let broken = loop {
-        match connection.read_datagram().await {
-            Ok(datagram) => context.sort(&peer, datagram),
-            Err(error) => break error,
-        }
-    };
+    let datagrams = read_datagrams(context.clone(), peer.clone(), connection.clone());
+    context.runtime.spawn_shared(Duration::ZERO, Box::pin(datagrams));
+    let broken = connection.closed().await;
     tracing::info!(%peer, path = %Hop::direct(path), %broken, "path down");
     down(context, &peer, path, &connection).await;
+}
+
+async fn read_datagrams(context: Arc<Context>, peer: PopId, connection: Connection) {
+    while let Ok(datagram) = connection.read_datagram().await {
+        context.sort(&peer, datagram);
+    }
 }
 
 impl Context {

@@ -8,13 +8,14 @@ use proto::id::PopId;
 use quinn::congestion::{Controller, ControllerFactory};
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::{
-    AckFrequencyConfig, ClientConfig, Endpoint, IdleTimeout, ServerConfig, TokioRuntime,
+    AckFrequencyConfig, AsyncUdpSocket as _, ClientConfig, Endpoint, IdleTimeout, ServerConfig,
     TransportConfig, VarInt,
 };
 
 use super::secret::Secret;
 use super::stream::MESSAGE_BYTES_MAX;
 use super::{StartError, stream_limit};
+use crate::quic::{OverlaySocket, SharedRuntime};
 use crate::tls::Credentials;
 
 /// The idle timeout of a connection. Calls go on over another one, or wait for one.
@@ -24,8 +25,8 @@ const KEEP_ALIVE: Duration = Duration::from_secs(1);
 /// Voice older than this queue is worth nothing: QUIC drops the oldest. It holds 75 ms of 200 calls; half of
 /// it was seen to overflow when the machine gave the sending task no core for 40 ms.
 const DATAGRAM_SEND_BYTES: usize = 128 << 10;
-/// Datagrams wait here until the reading task runs.
-const DATAGRAM_RECEIVE_BYTES: usize = 256 << 10;
+/// Datagrams wait here until the reading task runs. After a stall, one read of the socket brings up to 450 KB.
+const DATAGRAM_RECEIVE_BYTES: usize = 1 << 20;
 /// One call takes this much in one direction, uncompressed with all headers.
 const CALL_BYTES_PER_SECOND: u64 = 12_000;
 /// The longest round trip between regions that the window must cover, in ms.
@@ -107,10 +108,11 @@ pub(super) fn configs(credentials: &Credentials, max_calls: u32) -> Result<Confi
 
 pub(super) fn endpoint(
     server: ServerConfig,
-    socket: std::net::UdpSocket,
+    socket: Arc<OverlaySocket>,
+    runtime: Arc<SharedRuntime>,
     own: &PopId,
     secret: &Secret,
 ) -> Result<Endpoint, StartError> {
     let config = secret.endpoint(own, socket.local_addr()?);
-    Ok(Endpoint::new(config, Some(server), socket, Arc::new(TokioRuntime))?)
+    Ok(Endpoint::new_with_abstract_socket(config, Some(server), socket, runtime)?)
 }

@@ -2,7 +2,7 @@
 //!
 //! It is one thread of its own with one epoll and no runtime. It never blocks on anything but epoll, takes no
 //! lock of ours and logs nothing per packet. Orders and datagrams come over bounded queues with one wake-up
-//! per burst; datagrams leave by `quinn::Connection::send_datagram` directly.
+//! per burst. It encrypts and sends its own datagrams, and decrypts those that it reads (`crate::quic`).
 //!
 //! Threads share nothing. A call's [`Lane`](pop_media::media::Lane) names the thread; it is in the ids of its
 //! legs, in what POPs tell each other and in each datagram, so whoever has an order or a datagram knows where
@@ -15,6 +15,8 @@ mod lateness;
 mod links;
 mod load;
 mod newest;
+mod overlay;
+mod pacing;
 mod poll;
 mod queues;
 mod shared;
@@ -25,9 +27,9 @@ mod thread;
 mod watch;
 
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
@@ -38,7 +40,7 @@ use pop_media::media::{
 };
 use pop_media::overlay::Route;
 use proto::id::{LegId, PopId};
-use proto::overlay::{self, PathId};
+use proto::overlay::{PathId, lane};
 use proto::time::{Duration, Instant};
 pub use queues::MediaQueues;
 pub use socket_drops::SocketDrops;
@@ -48,6 +50,7 @@ pub use watch::{Finding, Watch};
 
 use crate::clock::Clock;
 use crate::drops::{Drops, Reason};
+use crate::quic::OverlaySocket;
 use crate::webrtc::{self, Responder};
 
 /// Up to this many orders may wait for the thread. A call needs about ten in its life.
@@ -61,6 +64,8 @@ pub enum Order {
     Command(MediaCommand),
     /// The result of a browser's STUN or DTLS packet.
     Handshake(LegId, HandshakeStep),
+    /// The sockets of the overlay, one for each upstream.
+    Overlay(Vec<Weak<OverlaySocket>>),
     /// A path came up.
     LinkUp(PopId, PathId, quinn::Connection),
     /// A path went down.
@@ -99,11 +104,12 @@ struct ThreadQueues {
 
 impl ThreadQueues {
     fn order(&self, order: Order) -> Result<(), Busy> {
+        self.enqueue(order).inspect(|()| self.wake.wake())
+    }
+
+    fn enqueue(&self, order: Order) -> Result<(), Busy> {
         match self.orders.try_send(Box::new(order)) {
-            Ok(()) => {
-                self.wake.wake();
-                Ok(())
-            }
+            Ok(()) => Ok(()),
             Err(TrySendError::Full(order) | TrySendError::Disconnected(order)) => Err(Busy(order)),
         }
     }
@@ -145,6 +151,7 @@ impl Handle {
             Order::LinkUp(peer, path, connection) => {
                 self.all(|| Order::LinkUp(peer.clone(), path, connection.clone()))
             }
+            Order::Overlay(sockets) => self.all(|| Order::Overlay(sockets.clone())),
             Order::LinkDown(peer, path) => self.all(|| Order::LinkDown(peer.clone(), path)),
             Order::Restarted(peer) => self.all(|| Order::Restarted(peer.clone())),
             Order::RoundTrip(peer, round_trip) => {
@@ -158,6 +165,17 @@ impl Handle {
             // The threads are asked for these one by one.
             Order::Status(_) | Order::Paths(_) => Ok(()),
         }
+    }
+
+    /// Queues a command without waking its thread: [`Self::wake`] must follow. On a shared core each wake-up
+    /// interrupts the caller.
+    pub(crate) fn enqueue(&self, command: MediaCommand) -> Result<(), Busy> {
+        let inlet = self.inlet(Lane::of(command.leg()));
+        inlet.map_or(Ok(()), |inlet| inlet.enqueue(Order::Command(command)))
+    }
+
+    pub(crate) fn wake(&self, lane: Lane) {
+        self.inlet(lane).inspect(|inlet| inlet.wake.wake());
     }
 
     /// Returns the fingerprint of the certificate that browsers are shown.
@@ -203,7 +221,7 @@ impl Handle {
 
     /// Hands over a datagram of a peer. If its thread is behind, the oldest is dropped and counted.
     pub fn datagram(&self, peer: &PopId, bytes: Bytes) {
-        let Some(inlet) = self.inlet(Lane(overlay::lane(&bytes))) else { return };
+        let Some(inlet) = self.inlet(Lane(lane(&bytes))) else { return };
         let dropped = inlet.datagrams.push((peer.clone(), bytes));
         if dropped > 0 {
             self.drops.count_many(Reason::DatagramQueueFull, dropped);

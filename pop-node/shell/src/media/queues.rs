@@ -82,8 +82,12 @@ impl MediaQueues {
             Order::RoundTrip(peer, round_trip) => media.handle_round_trip(&peer, round_trip),
             Order::Route(peer, route) => media.handle_route(&peer, &route),
             Order::Paths(answer) => drop(answer.send(media.path_counts())),
-            // Only a POP gives these.
-            Order::Command(_) | Order::Handshake(..) | Order::Status(_) | Order::Stop => {}
+            // These are for media threads.
+            Order::Overlay(_)
+            | Order::Command(_)
+            | Order::Handshake(..)
+            | Order::Status(_)
+            | Order::Stop => {}
         }
     }
 

@@ -5,6 +5,7 @@ use std::net::{SocketAddr, UdpSocket};
 
 use pop_media::media::map::Map;
 use proto::id::LegId;
+use socket2::{Domain, Socket, Type};
 
 use super::poll::Poll;
 
@@ -31,28 +32,21 @@ pub(super) const PACKET_BYTES_MAX: usize = 25 * 64;
 pub(super) fn bind(local: SocketAddr, dscp: u8) -> io::Result<(UdpSocket, UdpSocket)> {
     let next = local.port().checked_add(1).ok_or(io::ErrorKind::InvalidInput)?;
     let open = |port| -> io::Result<UdpSocket> {
-        let socket = UdpSocket::bind(SocketAddr::new(local.ip(), port))?;
-        socket.set_nonblocking(true)?;
-        mark(&socket, dscp)?;
-        Ok(socket)
+        let address = SocketAddr::new(local.ip(), port);
+        let socket = Socket::new(Domain::for_address(address), Type::DGRAM.nonblocking(), None)?;
+        socket.bind(&address.into())?;
+        // The DSCP is the upper six bits of what was TOS and traffic class (RFC 2474 §3).
+        let class = u32::from(dscp) << 2;
+        if address.is_ipv6() { socket.set_tclass_v6(class) } else { socket.set_tos_v4(class) }?;
+        Ok(socket.into())
     };
     Ok((open(local.port())?, open(next)?))
-}
-
-/// The DSCP is the upper six bits of what was TOS and traffic class (RFC 2474 §3).
-fn mark(socket: &UdpSocket, dscp: u8) -> io::Result<()> {
-    let socket2 = socket2::SockRef::from(socket);
-    let class = u32::from(dscp) << 2;
-    if socket.local_addr()?.is_ipv6() {
-        socket2.set_tclass_v6(class)
-    } else {
-        socket2.set_tos_v4(class)
-    }
 }
 
 struct Pair {
     rtp: UdpSocket,
     rtcp: UdpSocket,
+    is_paced: bool,
 }
 
 pub(super) struct Sockets(Map<LegId, Pair>);
@@ -72,8 +66,18 @@ impl Sockets {
         let (rtp, rtcp) = bind(local, dscp)?;
         poll.add(&rtp, token(leg, Port::Rtp))?;
         poll.add(&rtcp, token(leg, Port::Rtcp))?;
-        self.0.insert(leg, Pair { rtp, rtcp });
+        let before = self.0.insert(leg, Pair { rtp, rtcp, is_paced: false });
+        self.set_paced(leg, before.is_some_and(|pair| pair.is_paced), poll);
         Ok(())
+    }
+
+    /// Sets whether a leg's RTP is read by the clock. It is read either way, so a failure is ignored.
+    pub(super) fn set_paced(&mut self, leg: LegId, is_paced: bool, poll: &Poll) {
+        if let Some(pair) = self.0.get_mut(&leg).filter(|pair| pair.is_paced != is_paced)
+            && poll.set_paced(&pair.rtp, token(leg, Port::Rtp), is_paced).is_ok()
+        {
+            pair.is_paced = is_paced;
+        }
     }
 
     /// Closing takes them out of epoll, too.

@@ -1,6 +1,6 @@
 //! The loop of the media thread. A turn has five parts, each bounded, in this order:
 //!
-//! 1. orders (call set-up does not wait for media) · 2. packets of legs, one a socket ·
+//! 1. QUIC packets and orders (call set-up does not wait for media) · 2. packets of legs, one a socket ·
 //! 3. datagrams of peers · 4. timers · 5. everything to send, then events for the calls.
 
 use std::collections::VecDeque;
@@ -13,27 +13,33 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use pop_media::media::{
-    HandshakePacket, Media, MediaCommand, MediaConfig, MediaEvent, MediaTransmit, Received, Verdict,
+    HandshakePacket, Media, MediaCommand, MediaConfig, MediaEvent, MediaPeer, MediaTransmit,
+    Received, Verdict,
 };
 use proto::id::{LegId, PopId};
-use proto::time::Instant;
+use proto::time::{Instant, earlier};
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
 use super::links::Links;
 use super::load::Load;
-use super::poll::{Events, Poll};
+use super::overlay::OverlayWatch;
+use super::pacing::ReadPacing;
+use super::poll::{Events, Poll, Ready};
 use super::shared::{self, Batch, Shared};
 use super::sockets::{PACKET_BYTES_MAX, Port, Sockets, leg_of};
 use super::watch::{BUSY_TURN_INTERVAL, IDLE_TURN_INTERVAL};
 use super::{Order, Status, ThreadFigures, Wake};
 use crate::clock::Clock;
 use crate::drops::{Drops, Reason};
+use crate::quic::Executor;
 
 const ORDERS_PER_TURN: usize = 256;
 const DATAGRAMS_PER_TURN: usize = 512;
 /// One turn takes this many batches of the shared port: others get theirs in between.
 const BATCHES_PER_TURN: usize = 8;
+/// A paced socket gives up to this many packets to one burst.
+const PACED_READS_MAX: usize = 4;
 /// When the queue of events to the calls was full, it is tried again after this.
 const EVENTS_RETRY: Duration = Duration::from_millis(5);
 
@@ -61,7 +67,7 @@ pub(super) struct Thread {
     inputs: Inputs,
     output: Output,
     clock: Clock,
-    /// The clock is read twice a turn: after waiting and after the packets.
+    /// The clock is read before and after waiting, and after the packets.
     now: Instant,
     media: Media,
     sockets: Sockets,
@@ -72,8 +78,11 @@ pub(super) struct Thread {
     made: Vec<(Bytes, SocketAddr)>,
     links: Links,
     reports: Vec<(Bytes, SocketAddr)>,
-    /// The sockets that are readable in this turn.
-    ready: Vec<u64>,
+    events: Events,
+    ready: Ready,
+    pacing: ReadPacing,
+    overlay: OverlayWatch,
+    quic: Executor,
     /// The calls had no room for this event.
     event: Option<MediaEvent>,
     /// Other programs have the ports of these legs. A leg has at most one entry, and its call waits for it.
@@ -109,7 +118,11 @@ impl Thread {
             sockets: Sockets::new(seed),
             now: clock.now(),
             links: Links::default(),
-            ready: Vec::new(),
+            events: Events::new(),
+            ready: Ready::default(),
+            pacing: ReadPacing::default(),
+            overlay: OverlayWatch::default(),
+            quic: Executor::new(),
             event: None,
             taken: VecDeque::new(),
             buffer: Box::new([0; PACKET_BYTES_MAX]),
@@ -120,13 +133,18 @@ impl Thread {
     }
 
     pub(super) fn run(&mut self) {
-        let mut events = Events::new();
+        // By default a timer fires 50 µs late, and so would each burst. Failing costs only that.
+        let _ = rustix::thread::set_current_timer_slack(Some(std::num::NonZeroU64::MIN));
         while !self.stopped {
+            self.now = self.clock.now();
             let sleep = self.sleep();
             self.inputs.wake.lateness.note_turn(self.now, sleep);
-            match self.poll.wait(Some(sleep), &mut events, &mut self.ready) {
+            let muted = self.poll.mute_paced(self.pacing.is_by_clock());
+            match muted
+                .and_then(|()| self.poll.wait(Some(sleep), &mut self.events, &mut self.ready))
+            {
                 Ok(()) => {}
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => self.ready.clear(),
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => {
                     // Without epoll there is no media; the supervisor starts a new process.
                     crate::log::abort(&format!(
@@ -141,6 +159,7 @@ impl Thread {
     fn turn(&mut self) {
         self.now = self.clock.now();
         self.inputs.wake.turns.fetch_add(1, Ordering::Relaxed);
+        self.read_overlay();
         // The flag is cleared before the queues are read: what is queued after this wakes us again.
         let woken = self.inputs.wake.pending.swap(false, Ordering::AcqRel);
         let queued = std::mem::take(&mut self.more) || woken;
@@ -149,6 +168,7 @@ impl Thread {
         }
         self.links.measure(&mut self.media, self.now);
         self.read_sockets();
+        self.read_paced_sockets();
         if queued {
             self.take_datagrams();
         }
@@ -160,6 +180,8 @@ impl Thread {
             self.media.handle_load(load);
         }
         self.transmit();
+        self.more |= self.quic.run();
+        self.overlay.renew_claim(&self.poll, self.now);
         self.send_events();
     }
 
@@ -167,13 +189,24 @@ impl Thread {
         if self.more {
             return Duration::ZERO;
         }
-        let timer = self.media.poll_timeout().map(|at| at.since(self.now));
+        let timer =
+            earlier(self.media.poll_timeout(), self.pacing.deadline()).map(|at| at.since(self.now));
         let retry = self.event.as_ref().map(|_| EVENTS_RETRY);
         let pulse = if self.media.legs() > 0 { BUSY_TURN_INTERVAL } else { IDLE_TURN_INTERVAL };
         timer.into_iter().chain(retry).fold(pulse, Duration::min)
     }
 
-    // Part 1 carries out orders.
+    // Part 1 reads QUIC packets and carries out orders.
+
+    fn read_overlay(&mut self) {
+        if self.ready.upstreams.is_empty() {
+            return;
+        }
+        // The datagrams for this thread need no wake-up.
+        self.inputs.wake.pending.store(true, Ordering::Release);
+        self.ready.upstreams.drain(..).for_each(|upstream| self.overlay.wake_reader(upstream));
+        self.more |= self.quic.run();
+    }
 
     fn take_orders(&mut self) {
         for _ in 0..ORDERS_PER_TURN {
@@ -194,6 +227,7 @@ impl Thread {
         match order {
             Order::Command(command) => self.command(&command, now),
             Order::Handshake(leg, step) => self.media.handle_handshake(leg, step, now),
+            Order::Overlay(sockets) => self.overlay.set(sockets, &self.poll),
             Order::LinkUp(peer, path, connection) => self.links.up(peer, path, connection),
             Order::LinkDown(peer, path) => self.links.down(peer, path),
             Order::Restarted(peer) => self.media.handle_restart(&peer),
@@ -247,10 +281,20 @@ impl Thread {
             return;
         }
         self.media.handle_command(command, now);
-        if let MediaCommand::CloseLeg { leg } = command {
-            // The RTCP BYE leaves before its socket closes.
-            self.transmit();
-            self.sockets.close(*leg);
+        match command {
+            MediaCommand::Connect { leg, to: MediaPeer::Stream(_) } => {
+                self.sockets.set_paced(*leg, true, &self.poll);
+            }
+            MediaCommand::Connect { leg, to: MediaPeer::Leg(other) } => {
+                self.sockets.set_paced(*leg, false, &self.poll);
+                self.sockets.set_paced(*other, false, &self.poll);
+            }
+            MediaCommand::CloseLeg { leg } => {
+                // The RTCP BYE leaves before its socket closes.
+                self.transmit();
+                self.sockets.close(*leg);
+            }
+            _ => {}
         }
     }
 
@@ -258,11 +302,31 @@ impl Thread {
 
     fn read_sockets(&mut self) {
         let now = self.now;
-        let mut ready = std::mem::take(&mut self.ready);
-        for token in ready.drain(..) {
+        let mut tokens = std::mem::take(&mut self.ready.tokens);
+        for token in tokens.drain(..) {
             self.read_socket(token, now);
         }
-        self.ready = ready;
+        self.ready.tokens = tokens;
+    }
+
+    fn read_paced_sockets(&mut self) {
+        if !self.pacing.is_due(std::mem::take(&mut self.ready.has_paced), self.now) {
+            return;
+        }
+        self.media.hold_bursts();
+        let is_emptied = (0..PACED_READS_MAX).any(|_| {
+            self.poll.list_paced(&mut self.events, &mut self.ready.tokens);
+            let is_empty = self.ready.tokens.is_empty();
+            self.read_sockets();
+            is_empty
+        });
+        self.media.release_bursts();
+        // Under a flood each burst waits for its own timer.
+        let interval = is_emptied.then(|| self.media.send_bursts(self.now)).flatten();
+        self.pacing.note_read(interval, self.now);
+        // They leave before the packets for legs, which take longer.
+        self.transmit();
+        self.more |= self.quic.run();
     }
 
     /// Reads one packet; what more there is, epoll reports again.
@@ -337,6 +401,7 @@ impl Thread {
         let now = self.now;
         for _ in 0..DATAGRAMS_PER_TURN {
             let Ok((peer, datagram)) = self.inputs.datagrams.try_recv() else { return };
+            self.overlay.note_datagram(&self.poll, now);
             self.media.handle_datagram(&peer, &datagram, now);
         }
         self.more = true;

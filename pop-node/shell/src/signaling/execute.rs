@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use pop_core::pop::{CallStream, InheritedAddresses, PopCommand, StreamEvent};
+use pop_media::media::Lane;
 use pop_sip::sip::Transport;
 
 use super::{COMMANDS_PER_TURN, Signaling};
@@ -22,14 +23,17 @@ impl Signaling {
                 return;
             }
         }
-        for _ in 0..COMMANDS_PER_TURN {
-            if !self.held.is_empty() {
-                return;
+        let mut unwoken = None;
+        self.more = (0..COMMANDS_PER_TURN).all(|_| {
+            let command = self.held.is_empty().then(|| self.pop.poll_command()).flatten();
+            if let Some(PopCommand::Media(command)) = &command {
+                let lane = Lane::of(command.leg());
+                let other = unwoken.replace(lane).filter(|other| *other != lane);
+                other.inspect(|other| self.outputs.media.wake(*other));
             }
-            let Some(command) = self.pop.poll_command() else { return };
-            self.carry_out(command);
-        }
-        self.more = true;
+            command.map(|command| self.carry_out(command)).is_some()
+        });
+        unwoken.inspect(|lane| self.outputs.media.wake(*lane));
     }
 
     fn carry_out(&mut self, command: PopCommand) {
@@ -49,7 +53,10 @@ impl Signaling {
                 // The stream finishes after what was sent.
                 self.streams.remove(&stream);
             }
-            PopCommand::Media(command) => self.order(media::Order::Command(command)),
+            PopCommand::Media(command) => {
+                let refused = self.outputs.media.enqueue(command).err();
+                self.held.extend(refused.map(|media::Busy(order)| *order));
+            }
             PopCommand::Resolve { query, host, port, transport } => {
                 self.resolve(Query { number: query, host, port, transport });
             }

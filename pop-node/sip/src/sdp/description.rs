@@ -156,6 +156,7 @@ impl SessionDescription {
         let mut text = String::with_capacity(512);
         // Writing to a String does not fail.
         let _ = write!(text, "{self}");
-        Bytes::from(text)
+        // A call keeps it, so it gets no spare capacity.
+        Bytes::copy_from_slice(text.as_bytes())
     }
 }

@@ -85,6 +85,8 @@ pub(super) async fn sustain_load(table: &mut Table, quick: bool) -> Result<()> {
     table.add(figure("… INVITE to 200, p99", Some(peer.p99_ms), ours.p99_ms, Informational, "ms"));
     let cpu = Some(peer.cpu_us_per_call);
     table.add(figure("… CPU for a call", cpu, ours.cpu_us_per_call, Informational, "µs"));
+    let [peers, own] = [&peer, &ours].map(|it| 1e6 / it.cpu_us_per_call);
+    table.add(figure("… set-ups a second of a full core", Some(peers), own, AtLeast(peers), "/s"));
     let sent = "pop_call_events_total{event=\"capsule_sent\"}";
     let capsules = scene.metric(&Node::pop(POP), sent).await? / f64::from(load.calls);
     let name = "… capsules sent for a call (two halves, two guardians)";

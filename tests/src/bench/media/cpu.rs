@@ -15,6 +15,8 @@ pub(in crate::bench) const CORE_GENERATOR: usize = 1;
 pub(in crate::bench) struct Usage {
     /// Time on a core, all threads, to the nanosecond.
     pub(in crate::bench) cpu: Duration,
+    /// The parts of the first two media threads, and of all other threads together.
+    pub(in crate::bench) by_thread: [Duration; 3],
     /// Resident now.
     pub(in crate::bench) rss_kib: f64,
 }
@@ -22,24 +24,34 @@ pub(in crate::bench) struct Usage {
 impl Usage {
     /// CPU since then; memory now.
     pub(in crate::bench) fn since(self, before: &Self) -> Self {
-        Self { cpu: self.cpu.saturating_sub(before.cpu), rss_kib: self.rss_kib }
+        let by_thread = std::array::from_fn(|n| self.part(n).saturating_sub(before.part(n)));
+        Self { cpu: self.cpu.saturating_sub(before.cpu), by_thread, rss_kib: self.rss_kib }
+    }
+
+    fn part(&self, thread: usize) -> Duration {
+        self.by_thread.get(thread).copied().unwrap_or_default()
     }
 }
 
 /// Reads `/proc/PID/task/*/schedstat`: exact, where `stat` counts in 10 ms.
 pub(in crate::bench) fn of(pid: u32) -> Result<Usage> {
-    let mut cpu = Duration::ZERO;
+    let [mut first, mut second, mut others] = [Duration::ZERO; 3];
     let tasks = format!("/proc/{pid}/task");
     for task in std::fs::read_dir(&tasks).with_context(|| format!("no {tasks}"))?.flatten() {
         // A thread that ended meanwhile has no file any more.
         let Ok(text) = std::fs::read_to_string(task.path().join("schedstat")) else { continue };
         let ns = text.split(' ').next().and_then(|ns| ns.parse().ok()).unwrap_or(0);
-        cpu += Duration::from_nanos(ns);
+        *match std::fs::read_to_string(task.path().join("comm")).unwrap_or_default().trim() {
+            "media0" => &mut first,
+            "media1" => &mut second,
+            _ => &mut others,
+        } += Duration::from_nanos(ns);
     }
+    let (cpu, by_thread) = (first + second + others, [first, second, others]);
     let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
     let rss = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let rss = rss.and_then(|rss| rss.trim().trim_end_matches(" kB").parse().ok());
-    Ok(Usage { cpu, rss_kib: rss.context("no VmRSS")? })
+    Ok(Usage { cpu, by_thread, rss_kib: rss.context("no VmRSS")? })
 }
 
 /// Idle time of all cores since boot, s.

@@ -5,6 +5,7 @@ use anyhow::Result;
 use super::bare::Kind;
 use super::pop::RelayMode;
 use super::{Figure, Table, Target, Turns, add, bare_turn, median, pop_turn, rtpengine_turn};
+use crate::bench::rotate;
 
 /// G.711 relayed by one POP, by rtpengine, and by a bare forwarder of the POP's kind.
 pub(super) async fn relay(
@@ -14,18 +15,22 @@ pub(super) async fn relay(
     way: RelayMode,
 ) -> Result<()> {
     let (kind, name, share) = match way {
-        RelayMode::SharedPort | RelayMode::TwoThreads => (Kind::OnePort, "one port", 0.5),
-        RelayMode::OnePop | RelayMode::Encrypted | RelayMode::TwoPops => {
+        RelayMode::SharedPort | RelayMode::TwoThreads | RelayMode::ThreadsAcross(_) => {
+            (Kind::OnePort, "one port", 0.5)
+        }
+        RelayMode::OnePop | RelayMode::Encrypted | RelayMode::Peers(_) => {
             (Kind::PortPerLeg, "port per leg", 0.6)
         }
     };
     let mut peer = Turns::default();
     let mut bare = Turns::default();
     let mut ours = Turns::default();
-    for _ in 0..turns {
-        rtpengine_turn(calls, false, &mut peer).await?;
-        bare_turn(kind, calls, &mut bare).await?;
-        pop_turn(calls, way, &mut ours).await?;
+    for candidate in rotate(turns, 3) {
+        match candidate {
+            0 => rtpengine_turn(calls, false, &mut peer).await?,
+            1 => bare_turn(kind, calls, &mut bare).await?,
+            _ => pop_turn(calls, way, &mut ours).await?,
+        }
     }
     let what = format!("relay, {name}, {calls} calls");
     for (whose, theirs, share) in [("rtpengine", &peer, share), ("bare forwarder", &bare, 1.2)] {
@@ -64,9 +69,11 @@ fn tail(table: &mut Table, what: &str, peer: Option<&Turns>, ours: &Turns) {
 pub(super) async fn srtp(table: &mut Table, turns: usize, calls: usize) -> Result<()> {
     let mut peer = Turns::default();
     let mut ours = Turns::default();
-    for _ in 0..turns {
-        rtpengine_turn(calls, true, &mut peer).await?;
-        pop_turn(calls, RelayMode::Encrypted, &mut ours).await?;
+    for candidate in rotate(turns, 2) {
+        match candidate {
+            0 => rtpengine_turn(calls, true, &mut peer).await?,
+            _ => pop_turn(calls, RelayMode::Encrypted, &mut ours).await?,
+        }
     }
     let what = format!("SRTP to RTP (AES-CM-128, SHA1-80), {calls} calls");
     for (name, unit, of, target) in [
@@ -115,20 +122,53 @@ pub(super) async fn threads(table: &mut Table, turns: usize, calls: usize) -> Re
     Ok(())
 }
 
-/// The same between two POPs, over QUIC; both POPs' CPU together.
+/// The busiest thread limits what POPs with enough cores carry between them.
+pub(super) async fn threads_across(table: &mut Table, turns: usize, calls: usize) -> Result<()> {
+    let mut one = Turns::default();
+    let mut two = Turns::default();
+    for candidate in rotate(turns, 2) {
+        match candidate {
+            0 => pop_turn(calls, RelayMode::ThreadsAcross(1), &mut one).await?,
+            _ => pop_turn(calls, RelayMode::ThreadsAcross(2), &mut two).await?,
+        }
+    }
+    let what = format!("two POPs, media threads 1 → 2, {calls} calls");
+    let before = median(&one.thread_us);
+    let name = format!("{what}: CPU of the busiest thread a packet (peer: one thread)");
+    add(table, name, Some(before), median(&two.thread_us), before / 1.5, "µs");
+    add(table, format!("{what}: lost"), None, median(&two.lost), 0.1, "%");
+    Ok(())
+}
+
+/// From one POP to `peers` others over QUIC, with the CPU of all of them, beside one hop through rtpengine.
 pub(super) async fn overlay(
     table: &mut Table,
     turns: usize,
     calls: usize,
-    target: f64,
+    peers: usize,
 ) -> Result<()> {
+    let mut peer = Turns::default();
     let mut ours = Turns::default();
-    for _ in 0..turns {
-        pop_turn(calls, RelayMode::TwoPops, &mut ours).await?;
+    for candidate in rotate(turns, 2) {
+        match candidate {
+            0 => rtpengine_turn(calls, false, &mut peer).await?,
+            _ => pop_turn(calls, RelayMode::Peers(peers), &mut ours).await?,
+        }
     }
-    let what = format!("two POPs over QUIC, {calls} calls");
-    add(table, format!("{what}: CPU of both a packet"), None, median(&ours.cpu_us), target, "µs");
+    let (what, share) = if peers == 1 { ("two POPs", 0.8) } else { ("six peer POPs", 1.1) };
+    let what = format!("{what}, {calls} calls");
+    let cpu = median(&peer.cpu_us);
+    let name = format!("{what}: CPU of all a packet (peer: rtpengine)");
+    add(table, name, Some(cpu), median(&ours.cpu_us), share * cpu, "µs");
     add(table, format!("{what}: lost"), None, median(&ours.lost), 0.1, "%");
+    add(
+        table,
+        format!("{what}: latency p50"),
+        None,
+        median(&ours.p50),
+        Target::Informational,
+        "µs",
+    );
     add(table, format!("{what}: latency p99"), None, median(&ours.p99), 3_000.0, "µs");
     tail(table, &what, None, &ours);
     Ok(())

@@ -21,11 +21,11 @@ const CHURN: usize = 100_000;
 const CHURN_WARM: usize = 12_000;
 
 /// Both systems with few calls and with many, each of which has sent media.
-pub(super) async fn memory(table: &mut Table) -> Result<()> {
+pub(super) async fn memory(table: &mut Table, way: RelayMode) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let mut engine = Rtpengine::start(dir.path()).await?;
     let sockets = Sockets::bind(PHONES.into(), PHONES.into())?;
-    let mut up = Calls::ready(CALLS.1, RelayMode::OnePop).await?;
+    let mut up = Calls::ready(CALLS.1, way).await?;
     let mut theirs = Vec::new();
     let mut kib = Vec::new();
     for calls in [CALLS.0, CALLS.1] {
@@ -48,8 +48,10 @@ pub(super) async fn memory(table: &mut Table) -> Result<()> {
         let more = f64::from(u32::try_from(CALLS.1 - CALLS.0)?);
         let peer = (many.0 - few.0) / more;
         let ours = (many.1 - few.1) / more;
-        let name = format!("memory of a call more, from {} to {}", CALLS.0, CALLS.1);
-        add(table, name, Some(peer), ours, 20.0, "KiB");
+        let (what, target) =
+            if way == RelayMode::OnePop { ("", 20.0) } else { (" across two POPs", 35.0) };
+        let name = format!("memory of a call more{what}, from {} to {}", CALLS.0, CALLS.1);
+        add(table, name, Some(peer), ours, target, "KiB");
     }
     Ok(())
 }

@@ -44,6 +44,8 @@ struct Turns {
     kib_per_call: Vec<f64>,
     /// Share of the busiest media thread in all packets.
     busiest: Vec<f64>,
+    /// CPU of the busiest thread of all processes, for each packet.
+    thread_us: Vec<f64>,
 }
 
 fn median(values: &[f64]) -> f64 {
@@ -56,6 +58,9 @@ impl Turns {
     #[allow(clippy::cast_precision_loss, reason = "counts of calls")]
     fn push(&mut self, report: &Report, calls: usize, rss_before: f64) {
         self.cpu_us.push(report.cpu_us_per_packet());
+        let threads = report.usage.iter().flat_map(|usage| usage.by_thread);
+        let share = threads.clone().max().unwrap_or_default().div_duration_f64(threads.sum());
+        self.thread_us.push(share * report.cpu_us_per_packet());
         self.lost.push(report.lost_percent());
         self.p50.push(percentile(&report.latency_us, 0.5));
         self.p99.push(percentile(&report.latency_us, 0.99));
@@ -161,23 +166,26 @@ fn add(
 }
 
 /// Groups of figures, in the order they run.
-const GROUPS: [&str; 12] = [
+const GROUPS: [&str; 15] = [
     "relay-500",
     "relay-900",
     "shared-500",
     "shared-900",
     "srtp-800",
     "threads",
+    "threads-across",
     "memory",
+    "memory-across",
     "most",
     "two-pops-100",
     "two-pops-300",
     "two-pops-1000",
+    "six-peers-300",
     "churn",
 ];
 
 /// Groups that take any number of calls: a slow machine relays fewer than are asked for here.
-const COUNTED: [&str; 4] = ["relay", "shared", "srtp", "two-pops"];
+const COUNTED: [&str; 5] = ["relay", "shared", "srtp", "two-pops", "six-peers"];
 
 /// The kind of a group and its calls, where it has a number of them.
 fn parts(group: &str) -> (&str, usize) {
@@ -192,13 +200,12 @@ async fn measure(group: &str, table: &mut Table, turns: usize) -> Result<()> {
         ("shared", calls) => figures::relay(table, turns, calls, RelayMode::SharedPort).await,
         ("srtp", calls) => figures::srtp(table, turns, calls).await,
         ("threads", _) => figures::threads(table, turns, 800).await,
-        ("memory", _) => memory::memory(table).await,
+        ("threads-across", _) => figures::threads_across(table, turns, 600).await,
+        ("memory", _) => memory::memory(table, RelayMode::OnePop).await,
+        ("memory-across", _) => memory::memory(table, RelayMode::Peers(1)).await,
         ("most", _) => most::most(table).await,
-        // A packet costs less with more calls: what holds for 100 holds up to 1,000.
-        ("two-pops", calls) => {
-            let target = if calls < 1_000 { 12.0 } else { 8.5 };
-            figures::overlay(table, turns, calls, target).await
-        }
+        ("two-pops", calls) => figures::overlay(table, turns, calls, 1).await,
+        ("six-peers", calls) => figures::overlay(table, turns, calls, 6).await,
         _ => memory::churn(table).await,
     }
 }

@@ -3,6 +3,7 @@
 use anyhow::{Context, Result};
 use chaos::lab::{Node, SIP_PORT};
 use pop_media::srtp::{Crypto, SrtpKeys};
+use proto::control::{Transport, Trunk};
 
 use super::cpu;
 use super::generator::{Sockets, Target, ssrc};
@@ -33,9 +34,12 @@ pub(super) enum RelayMode {
     SharedPort,
     /// One POP, a port for each leg, SRTP on the callers'.
     Encrypted,
-    TwoPops,
+    /// From one POP to so many others.
+    Peers(usize),
     /// One POP with two media threads, each with a port for all of its legs.
     TwoThreads,
+    /// Two POPs with so many such threads each.
+    ThreadsAcross(u8),
 }
 
 /// A mesh with calls up.
@@ -43,14 +47,37 @@ pub(super) struct Calls {
     scene: Scene,
     carriers: Carriers,
     calls: Vec<Call>,
-    /// What is called.
-    number: &'static str,
+    /// Called in turn.
+    numbers: Vec<String>,
     pub(super) sockets: Sockets,
     pub(super) targets: Vec<Target>,
     /// The POPs that carry them.
     pub(super) pids: Vec<u32>,
     /// Their memory before the first call, KiB.
     pub(super) rss_before: f64,
+}
+
+/// Returns a number for each peer POP, or else a local one. One carrier answers behind all peers.
+async fn route_to_peers(scene: &Scene, peers: usize) -> Result<Vec<String>> {
+    let mut numbers = vec![if peers == 0 { FRA } else { IAD }.to_owned()];
+    let host = scene.carrier("iad1")?.to_string();
+    for peer in 2..=peers {
+        let pop = format!("iad{peer}");
+        let trunk = Trunk {
+            trunk_id: format!("carrier-{pop}"),
+            pop_ids: vec![pop.clone()],
+            host: host.clone(),
+            port: SIP_PORT.into(),
+            transport: Transport::Udp.into(),
+            sources: vec![host.clone()],
+            ..Trunk::default()
+        };
+        scene.mesh.client().put_trunk(trunk).await?;
+        let revision = scene.route(&format!("1202555{peer}"), &[&pop]).await?;
+        scene.mesh.in_view(revision, crate::scene::SOON).await?;
+        numbers.push(format!("+1202555{peer}123"));
+    }
+    Ok(numbers)
 }
 
 impl Calls {
@@ -63,14 +90,24 @@ impl Calls {
 
     /// A mesh that takes so many calls, and has none yet.
     pub(super) async fn ready(most: usize, way: RelayMode) -> Result<Self> {
-        let (far, number) = if way == RelayMode::TwoPops { ("iad1", IAD) } else { ("fra1", FRA) };
+        let peers = match way {
+            RelayMode::Peers(peers) => peers,
+            _ => matches!(way, RelayMode::ThreadsAcross(_)).into(),
+        };
+        let shared_threads = match way {
+            RelayMode::SharedPort => Some(1),
+            RelayMode::TwoThreads => Some(2),
+            RelayMode::ThreadsAcross(threads) => Some(threads),
+            _ => None,
+        };
+        let far = if peers > 0 { "iad1" } else { "fra1" };
         let most = u32::try_from(most)? + 10;
         let scene = Scene::with(
             |topology| {
                 topology.max_calls = most;
-                topology.shared_media =
-                    matches!(way, RelayMode::SharedPort | RelayMode::TwoThreads);
-                topology.media_threads = Some(if way == RelayMode::TwoThreads { 2 } else { 1 });
+                topology.pops.extend((2..=peers).map(|n| (format!("iad{n}"), "us".to_owned())));
+                topology.shared_media = shared_threads.is_some();
+                topology.media_threads = Some(shared_threads.unwrap_or(1));
             },
             |_| {},
         )
@@ -79,7 +116,7 @@ impl Calls {
             .mesh
             .sites()
             .iter()
-            .filter(|site| site.id == "fra1" || site.id == far)
+            .filter(|site| site.id == "fra1" || (peers > 0 && site.region == "us"))
             .filter_map(|site| scene.mesh.process(&Node::pop(&site.id)))
             .map(chaos::lab::process::Process::pid)
             .collect();
@@ -92,9 +129,9 @@ impl Calls {
         let mut running = Self {
             sockets: Sockets::bind(here, there)?,
             carriers,
+            numbers: route_to_peers(&scene, peers).await?,
             scene,
             calls: Vec::new(),
-            number,
             targets: Vec::new(),
             rss_before: 0.0,
             pids,
@@ -116,7 +153,8 @@ impl Calls {
         let (caller, callee) = self.sockets.addresses(call)?;
         let here = (caller, ssrc(2 * call)?);
         let there = (callee, ssrc(2 * call + 1)?);
-        let up = self.carriers.call(call, self.number, here, there).await?;
+        let number = self.numbers.get(call % self.numbers.len()).context("no number")?;
+        let up = self.carriers.call(call, number, here, there).await?;
         let callee = up.far.context("the INVITE had no SDP")?;
         let srtp = up.key.as_deref().map(keys).transpose()?;
         self.targets.push(Target { caller: up.media, callee, srtp });

@@ -198,16 +198,27 @@ const BUSY: u64 = 100;
 async fn compared(table: &mut Table) -> Result<()> {
     let mut few = Vec::new();
     let mut peer = Vec::new();
-    for _ in 0..TURNS {
-        let dir = tempfile::tempdir()?;
-        let speakers = crowd(std::net::Ipv4Addr::LOCALHOST.into(), COMPARED)?;
-        let theirs = through_rtpengine(dir.path(), speakers, LOAD, false).await?.cost;
-        check_received(theirs.packets, COMPARED)?;
-        peer.push(theirs.us_per_packet()?);
-        few.push(transcoded(COMPARED, 10).await?.cost.us_per_packet()?);
+    for candidate in super::rotate(TURNS, 2) {
+        if candidate == 0 {
+            let dir = tempfile::tempdir()?;
+            let speakers = crowd(std::net::Ipv4Addr::LOCALHOST.into(), COMPARED)?;
+            let theirs = through_rtpengine(dir.path(), speakers, LOAD, false).await?.cost;
+            check_received(theirs.packets, COMPARED)?;
+            peer.push(theirs.us_per_packet()?);
+        } else {
+            few.push(transcoded(COMPARED, None).await?.cost.us_per_packet()?);
+        }
     }
-    let name = "PCMU ↔ Opus 8 kHz 24 kb/s, complexity 10, 25 calls each: CPU a packet (peer: rtpengine, its rate)";
-    add(table, name, Some(median(&peer)), median(&few), Target::Informational, "µs");
+    let name = "PCMU ↔ Opus 8 kHz 24 kb/s, 25 calls each: CPU a packet (peer: rtpengine, its rate)";
+    let peer = median(&peer);
+    add(table, name, Some(peer), median(&few), Target::AtMost(0.3 * peer), "µs");
+    let of = |call| tape::frames(voice_of(call), Codec::Pcmu);
+    let speakers = |at| pairs(at, Codec::Pcmu, Codec::Opus, 0.0, &of);
+    let best = Settings { complexity: Some(10), ..PLAIN };
+    let best = score(&through_pop(speakers, (PCMU, OPUS), best, TALK, true).await?)?;
+    let ours = score(&through_pop(speakers, (PCMU, OPUS), PLAIN, TALK, true).await?)?;
+    let name = "the same: PESQ (peer: complexity 10)";
+    add(table, name, Some(best), ours, Target::AtLeast(best - 0.03), "");
     Ok(())
 }
 
@@ -216,7 +227,7 @@ async fn busy(table: &mut Table) -> Result<()> {
     let mut cpu = Vec::new();
     let mut kib = Vec::new();
     for _ in 0..TURNS {
-        let ours = transcoded(BUSY, 10).await?;
+        let ours = transcoded(BUSY, Some(10)).await?;
         cpu.push(ours.cost.us_per_packet()?);
         kib.push(ours.added_kib / 100.0);
     }
@@ -238,7 +249,7 @@ async fn full_core(table: &mut Table) -> Result<()> {
     let outcome = through_pop(speakers, (PCMU, OPUS), least, TALK, true).await?;
     let name = "PCMU to Opus 24 kb/s at complexity 0, as on a full core: PESQ";
     add(table, name, None, score(&outcome)?, Target::Informational, "");
-    let cpu = transcoded(BUSY, 0).await?.cost.us_per_packet()?;
+    let cpu = transcoded(BUSY, Some(0)).await?.cost.us_per_packet()?;
     let name = "the same, both ways, 100 calls: calls a core, extrapolated";
     add(table, name, None, 1e6 / (cpu * 100.0), Target::Informational, "");
     Ok(())
@@ -272,8 +283,8 @@ async fn suppression(table: &mut Table) -> Result<()> {
     Ok(())
 }
 
-async fn transcoded(calls: u64, complexity: u8) -> Result<Outcome> {
-    let how = Settings { complexity: Some(complexity), trunk: |_| {} };
+async fn transcoded(calls: u64, complexity: Option<u8>) -> Result<Outcome> {
+    let how = Settings { complexity, trunk: |_| {} };
     let outcome = through_pop(|at| crowd(at, calls), (PCMU, OPUS), how, LOAD, false).await?;
     check_received(outcome.cost.packets, calls)?;
     Ok(outcome)

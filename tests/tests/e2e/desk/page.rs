@@ -39,7 +39,9 @@ pub(super) async fn click(page: &Page, text: &str) -> Result<()> {
 
 pub(super) async fn fill(page: &Page, selector: &str, value: &str) -> Result<()> {
     let field = format!("document.querySelector({selector:?})");
-    page.wait_for(&field).await?;
+    // A select can get its options later.
+    let has_option = format!("[...it.options].some((option) => option.value === {})", json!(value));
+    page.wait_for(&format!("[{field}].some((it) => it && (!it.options || {has_option}))")).await?;
     let announce = format!("{field}.dispatchEvent(new Event(name, {{ bubbles: true }}))");
     page.run(&format!(
         "[{field}.value = {}, ['input', 'change'].map((name) => {announce})]",

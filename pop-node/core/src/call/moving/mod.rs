@@ -58,6 +58,8 @@ pub(crate) struct Move {
     pub(in crate::call) since: Instant,
     /// The time limit counts from here, not from the wait before it.
     pub(in crate::call) first_try: Option<Instant>,
+    /// The session timer allows for a wait until then.
+    expected_turn: Instant,
     tries: u32,
     /// The port that the peer knows is closed, although the half has stayed at this POP.
     pub(in crate::call) has_new_port: bool,
@@ -136,8 +138,7 @@ impl Call {
         let AdoptParams { key, leg, from, at, is_requested, until, far, place } = taking;
         // Its own is needed in any case, should the peer have to follow after all.
         let home = restored.first_flow(resources)?;
-        let local = place.as_ref().map_or(home.local, |place| place.sip);
-        let flow = Flow { local, ..home };
+        let flow = place.as_ref().map_or(home, |place| Flow { local: place.sip, ..home });
         let call_id = restored.dialog.call_id.clone();
         let tag = restored.dialog.local.tag();
         let media = place.as_ref().map(|place| place.media);
@@ -185,6 +186,7 @@ impl Call {
             at: Some(at),
             since: now,
             first_try: None,
+            expected_turn: Instant::ZERO,
             tries: 0,
             aborted: false,
             wide: false,
@@ -359,7 +361,7 @@ impl Session {
         if moving.aborted {
             return self.fail_move(EndCause::TakeoverAborted, Status::SERVICE_UNAVAILABLE, turn);
         }
-        let first_try = *moving.first_try.get_or_insert(turn.now);
+        let first_try = moving.first_try.unwrap_or(turn.now);
         // A POP that has the half yet does not wait for longer in all.
         let since = if moving.is_requested { moving.since } else { first_try };
         let waits_for_phone = turn.half.leg.sip.phone.is_some() && !moving.is_requested;
@@ -369,6 +371,17 @@ impl Session {
         if is_late || moving.tries >= TRIES_MAX {
             return self.fail_move(EndCause::NotMoved, Status::REQUEST_TIMEOUT, turn);
         }
+        if !turn.hooks.may_reinvite(turn.half, moving.first_try.is_some(), turn.resources, turn.now)
+        {
+            moving.at = Some(turn.now + RETRY_MAX);
+            if !moving.is_requested && moving.expected_turn <= turn.now {
+                moving.expected_turn =
+                    turn.hooks.last_turn(&turn.half.leg.trunk).unwrap_or(turn.now);
+                self.liveness.await_reinvite(moving.expected_turn, turn);
+            }
+            return State::Talking(self);
+        }
+        moving.first_try = Some(first_try);
         if !matches!(self.exchange, Exchange::Idle) {
             moving.at = Some(turn.now + RETRY);
             return State::Talking(self);
@@ -412,6 +425,11 @@ impl Session {
             .headers
             .retry_after()
             .map(|after| Duration::from_secs(after.into()).min(RETRY_MAX));
+        if status == Status::SERVICE_UNAVAILABLE
+            && turn.hooks.note_overload(&turn.half.leg.trunk, turn.now)
+        {
+            turn.resources.counters.takeover_slowdowns += 1;
+        }
         let at = match status {
             Status::REQUEST_PENDING => turn.now + glare(turn),
             Status::SERVER_INTERNAL_ERROR => {
@@ -557,6 +575,7 @@ impl Move {
             at: Some(now),
             since: now,
             first_try: None,
+            expected_turn: Instant::ZERO,
             tries: 0,
             aborted: false,
             wide: false,

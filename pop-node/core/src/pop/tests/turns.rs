@@ -52,6 +52,18 @@ fn a_half_is_called_over_when_its_turn_comes_however_late() {
     }
 }
 
+#[test]
+fn a_session_does_not_expire_while_it_waits_for_the_rate_of_the_mesh() {
+    let timer = "alice puts Supported timer\nalice puts Session-Expires 90;refresher=uac\n";
+    let mut world = after(&format!("{timer}{TALK}"));
+    let now = world.now;
+    let trunk = RestoredHalf::read(capsule(&world, "fra1"), now).unwrap().trunk;
+    world.pop(&pop("sin1")).takeover().block_trunk(&trunk, now + Duration::from_secs(100), now);
+    all(&mut world, &["dies fra1", "lost fra1", "wait 101s", "alice answers pcmu", "wait 1s"]);
+    assert!(world.trace.contains("sin1 -> alice: ACK 1001"), "{}", world.trace);
+    assert!(!world.trace.contains("BYE"), "{}", world.trace);
+}
+
 /// She would hang up without it.
 #[test]
 fn a_peer_that_counts_on_our_refresh_gets_it_before_its_turn() {

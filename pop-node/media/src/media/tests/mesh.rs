@@ -329,6 +329,20 @@ fn many_calls_share_datagrams_and_none_waits_long() {
 }
 
 #[test]
+fn packets_that_are_read_together_leave_in_one_datagram() {
+    let mut mesh = Mesh::new(Duration::ZERO);
+    (1_000..1_004).for_each(|n| mesh.call(n, [Codec::Pcma, Codec::Pcma], Codec::Pcma));
+    mesh.media(0).hold_bursts();
+    (1_000..1_004).for_each(|n| mesh.rtp(0, n, rtp(Codec::Pcma, 0, &[0x55; 160]), at(5)));
+    mesh.media(0).release_bursts();
+    assert_eq!(mesh.media(0).send_bursts(at(5)), Some(Duration::from_millis(2)));
+    assert_eq!(mesh.media(0).send_bursts(at(5)), None);
+    mesh.drain(at(5));
+    mesh.run(at(6));
+    assert_eq!((mesh.datagrams, mesh.left.len()), (1, 4));
+}
+
+#[test]
 fn a_stream_is_only_its_peers() {
     let mut mesh = Mesh::new(Duration::ZERO);
     mesh.call(7, [Codec::Pcmu, Codec::Pcmu], Codec::Pcmu);

@@ -260,3 +260,22 @@ fn nothing_is_left_when_all_legs_are_closed() {
     }
     assert!(media.demux.is_empty(), "{:?}", media.demux);
 }
+
+#[test]
+fn a_stream_that_overtakes_its_sdp_leaves_the_wrong_leg_unless_the_sdp_is_much_later() {
+    for (sdp_at, is_corrected) in [(100, true), (2_100, false)] {
+        let (mut media, [a, b, c, d]) = two_calls();
+        for port in [20, 30, 40] {
+            say(&mut media, address(port), port.into(), 0);
+        }
+        assert_eq!(to(say(&mut media, address(77), 7, 0)), b, "only {a:?} waits");
+        let trusted = vec![Block::host(address(77).ip())];
+        let params =
+            LegParams { remote_rtp: Some(address(77)), trusted, ..params(Codec::Pcmu, 30) };
+        media.handle_command(&MediaCommand::SetLeg { leg: c, params }, at(sdp_at));
+        let n = sdp_at as u32 / 20;
+        assert_eq!(to(say(&mut media, address(77), 7, n)), if is_corrected { d } else { b });
+        let Verdict::Forward { dst, .. } = say(&mut media, address(20), 20, n) else { panic!() };
+        assert_eq!(dst, address(if is_corrected { 10 } else { 77 }));
+    }
+}

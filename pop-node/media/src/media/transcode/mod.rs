@@ -70,13 +70,25 @@ pub(super) struct EncodedFrame<'a> {
 pub(super) struct CpuBudget {
     /// The complexity of Opus goes from 0 to 10.
     pub(super) complexity: u8,
+    /// The same at 8 kHz.
+    pub(super) narrowband_complexity: u8,
     /// There is enough CPU to suppress noise.
     pub(super) affords_extras: bool,
 }
 
+impl CpuBudget {
+    const fn complexity_at(self, rate: u32) -> u8 {
+        if rate == 8_000 { self.narrowband_complexity } else { self.complexity }
+    }
+}
+
 impl From<Complexity> for CpuBudget {
     fn from(complexity: Complexity) -> Self {
-        Self { complexity: complexity.now(), affords_extras: complexity.affords_extras() }
+        Self {
+            complexity: complexity.now(),
+            narrowband_complexity: complexity.narrowband(),
+            affords_extras: complexity.affords_extras(),
+        }
     }
 }
 
@@ -169,11 +181,12 @@ impl Transcoder {
     pub(super) fn new(
         from: Codec,
         to: &Format,
-        CpuBudget { complexity, affords_extras }: CpuBudget,
+        budget: CpuBudget,
         suppress_noise: bool,
     ) -> Result<Self, CodecError> {
         let (input, output) = rates(from, to.codec);
         let ptime_ms = ptime_ms(to);
+        let complexity = budget.complexity_at(output);
         let config = EncoderConfig { complexity, ..EncoderConfig::for_fmtp(to.fmtp.as_deref()) };
         let resampler = match (input, output) {
             (input, output) if input < output => Resampler::Up(Upsampler::default()),
@@ -186,7 +199,7 @@ impl Transcoder {
             playout: Playout::new(from.clock_rate()),
             decoder: Decoder::new(from, input)?,
             suppressor: match suppress_noise {
-                true => Some((Box::new(NoiseSuppressor::new(input)?), !affords_extras)),
+                true => Some((Box::new(NoiseSuppressor::new(input)?), !budget.affords_extras)),
                 false => None,
             },
             resampler,
@@ -210,10 +223,10 @@ impl Transcoder {
         })
     }
 
-    pub(super) fn set_effort(&mut self, CpuBudget { complexity, affords_extras }: CpuBudget) {
-        self.encoder.set_complexity(complexity);
+    pub(super) fn set_effort(&mut self, budget: CpuBudget) {
+        self.encoder.set_complexity(budget.complexity_at(self.encoder.rate()));
         if let Some((_, is_skipped)) = &mut self.suppressor {
-            *is_skipped = !affords_extras;
+            *is_skipped = !budget.affords_extras;
         }
     }
 

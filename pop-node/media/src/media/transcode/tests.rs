@@ -5,7 +5,8 @@ fn format(codec: Codec, ptime_ms: u32) -> Format {
     Format { codec, payload_type: codec.offered_payload_type(), ptime_ms, fmtp: None }
 }
 
-const EFFORT: CpuBudget = CpuBudget { complexity: 5, affords_extras: true };
+const EFFORT: CpuBudget =
+    CpuBudget { complexity: 5, narrowband_complexity: 5, affords_extras: true };
 
 struct Run {
     /// The decoded output, and when each packet was sent, in µs.

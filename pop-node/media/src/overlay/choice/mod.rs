@@ -2,7 +2,7 @@
 //!
 //! * silent (suspect): a copy on the most disjoint other path, at once;
 //! * down: switch at once, to where the copies went, else to what is heard;
-//! * lossy: each datagram again, then a copy on another path ([`repair`]), then switch;
+//! * lossy: each datagram again, then a copy on another path, then both ([`repair`]), then switch;
 //! * another path is better, or as good and direct where the one in use is not: switch after it was
 //!   so for 5 s, not sooner than 15 s after the last switch, with penalties for going back and forth
 //!   ([`damping`]), and with copies on the old path until the new one has proven itself.
@@ -283,13 +283,14 @@ impl Choice {
             };
             return (copy.map(|copy| copy.hop.clone()), None, why);
         }
-        match self.repair.step(current, now) {
+        match self.repair.step(current, standby, now) {
             Step::Nothing => (None, None, ChangeReason::Clean),
             Step::Again => (None, Some(AGAIN_AFTER), ChangeReason::SomeLoss),
             Step::Copy if current.shaky => (copy(), None, ChangeReason::Shaky),
             // Alone there is only the same path, later.
             Step::Copy if standby.is_none() => (None, Some(AGAIN_AFTER), ChangeReason::SomeLoss),
             Step::Copy => (copy(), None, ChangeReason::Loss),
+            Step::CopyAndAgain => (copy(), Some(AGAIN_AFTER), ChangeReason::Loss),
         }
     }
 }

@@ -8,6 +8,10 @@ use super::Candidate;
 const AGAIN: f64 = 0.005;
 /// From here on only another path helps.
 const COPY: f64 = 0.02;
+/// Primary and standby together lose so much that a third copy is worth its bytes.
+const COPY_AND_AGAIN: f64 = 0.002;
+/// With more queueing the loss may be congestion, which a third copy would make worse.
+const QUEUEING_MAX: Duration = Duration::from_millis(50);
 /// Repeats would not survive this many bursts in the last 10 s.
 const BURSTS: u32 = 2;
 /// Repair is reduced only after this long below half of the limit.
@@ -19,6 +23,7 @@ pub(super) enum Step {
     Nothing,
     Again,
     Copy,
+    CopyAndAgain,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -29,12 +34,18 @@ pub(super) struct Repair {
 }
 
 impl Repair {
-    pub(super) fn step(&mut self, path: &Candidate, now: Instant) -> Step {
-        let wanted = wanted(path, 1.0);
+    pub(super) fn step(
+        &mut self,
+        path: &Candidate,
+        standby: Option<&Candidate>,
+        now: Instant,
+    ) -> Step {
+        let to_keep = wanted(path, standby, 0.5);
+        let wanted = wanted(path, standby, 1.0);
         if wanted >= self.step {
             self.step = wanted;
             self.needed = now;
-        } else if step_to_keep(path) >= self.step {
+        } else if to_keep >= self.step {
             self.needed = now;
         } else if now - self.needed >= STEP_DOWN_AFTER {
             self.step = wanted;
@@ -44,17 +55,16 @@ impl Repair {
     }
 }
 
-fn wanted(path: &Candidate, scale: f64) -> Step {
+fn wanted(path: &Candidate, standby: Option<&Candidate>, scale: f64) -> Step {
     let bursts = path.bursts >= BURSTS && path.loss >= AGAIN * scale;
-    if path.loss > COPY * scale || bursts || path.shaky {
+    let standby = standby.filter(|standby| standby.queueing.max(path.queueing) < QUEUEING_MAX);
+    if standby.is_some_and(|standby| path.loss * standby.loss > COPY_AND_AGAIN * scale) {
+        Step::CopyAndAgain
+    } else if path.loss > COPY * scale || bursts || path.shaky {
         Step::Copy
     } else if path.loss >= AGAIN * scale {
         Step::Again
     } else {
         Step::Nothing
     }
-}
-
-fn step_to_keep(path: &Candidate) -> Step {
-    wanted(path, 0.5)
 }

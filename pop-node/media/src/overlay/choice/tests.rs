@@ -107,6 +107,20 @@ fn loss_is_repaired_step_by_step_and_repairs_end_slowly() {
 }
 
 #[test]
+fn loss_on_all_paths_gets_a_third_copy_unless_they_are_congested() {
+    for (queueing, expected) in [(0, "0-0 + 1-1 *"), (60, "0-0 + 1-1")] {
+        let mut choice = Choice::default();
+        let mut paths = four();
+        run(&mut choice, &paths, 0, 1_000);
+        for path in &mut paths {
+            (path.loss, path.queueing) = (0.1, Duration::from_millis(queueing));
+        }
+        run(&mut choice, &paths, 1_000, 3_000);
+        assert_eq!(words(&choice), expected);
+    }
+}
+
+#[test]
 fn without_another_path_only_time_is_left() {
     let mut choice = Choice::default();
     let mut paths = vec![path(0, 0, 60)];

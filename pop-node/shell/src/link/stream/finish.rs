@@ -34,7 +34,7 @@ impl StreamTask {
         }
         self.unacked.extend(std::iter::from_fn(|| self.messages.try_recv().ok()));
         // A call that was given up must not ring later.
-        if matches!(self.unacked.front(), Some(CallMessage { kind: Some(Kind::Setup(_)) })) {
+        if self.unacked.front().is_some_and(|first| matches!(first.kind, Some(Kind::Setup(_)))) {
             return None;
         }
         let context = self.context.clone();
@@ -61,7 +61,7 @@ impl StreamTask {
         (send, receive): &mut Pair,
         mut buffer: BytesMut,
         path: Option<PathId>,
-        mut resumptions: Option<&mut mpsc::Receiver<Resumed>>,
+        mut resumptions: Option<&mut mpsc::Receiver<Box<Resumed>>>,
     ) -> StreamOutcome {
         // This fails only if it was finished before.
         let _ = send.finish();
@@ -89,7 +89,7 @@ impl StreamTask {
                     }
                     Err(_) => break StreamOutcome::Broken,
                 },
-                Some(resumed) = next(&mut resumptions) => return StreamOutcome::Handed(Box::new(resumed)),
+                Some(resumed) = next(&mut resumptions) => return StreamOutcome::Handed(resumed),
                 changed = self.connections.changed(), if path.is_some() && in_transit => {
                     if let Some(outcome) = self.check_path(changed.is_ok(), path) {
                         break outcome;

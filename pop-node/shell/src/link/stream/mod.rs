@@ -58,14 +58,14 @@ type Pair = (SendStream, RecvStream);
 /// Our messages of one call stream go here. Dropping it finishes the stream after them; `Failed` follows if
 /// the peer does not confirm them.
 #[derive(Debug, Clone)]
-pub struct Outbox(mpsc::Sender<CallMessage>);
+pub struct Outbox(mpsc::Sender<Box<CallMessage>>);
 
 impl Outbox {
     /// Never waits. Returns false if the peer takes nothing any more: the stream is of no use. One that has
     /// ended says so by an event, which the caller must not put before the peer's last messages.
     #[must_use]
     pub fn send(&self, message: CallMessage) -> bool {
-        !matches!(self.0.try_send(message), Err(TrySendError::Full(_)))
+        !matches!(self.0.try_send(Box::new(message)), Err(TrySendError::Full(_)))
     }
 }
 
@@ -115,15 +115,13 @@ pub(super) async fn accept(
         HelloOutcome::Unknown(mut pair) => abandon(&mut pair),
         HelloOutcome::New(begun, mut resumptions) => {
             let (outbox, messages) = mpsc::channel(OUTBOX_MAX);
-            let accepted = Event::Accepted { stream: stream.clone(), outbox: Outbox(outbox) };
-            if context.events.send(accepted).await.is_err() {
-                return;
-            }
+            let Ok(permit) = context.events.reserve().await else { return };
+            permit.send(Event::Accepted { stream: stream.clone(), outbox: Outbox(outbox) });
             let connections = context.registry.watch(&stream.peer);
             let mut exchange_messages =
                 StreamTask::new(context.clone(), stream, messages, connections);
             exchange_messages.number = key.number;
-            let end = exchange_messages.answer(&mut resumptions, *begun).await;
+            let end = exchange_messages.answer(&mut resumptions, begun).await;
             // This comes before the QUIC stream ends: the peer may use its number no more.
             context.resumable().end(&key);
             while let Ok(mut late) = resumptions.try_recv() {
@@ -165,14 +163,15 @@ struct StreamTask {
     context: Arc<Context>,
     stream: CallStream,
     number: u64,
-    messages: mpsc::Receiver<CallMessage>,
+    /// A channel allocates 32 slots at a time, so what it carries is boxed.
+    messages: mpsc::Receiver<Box<CallMessage>>,
     /// The outbox is dropped; what is left is to be sent.
     ending: bool,
     connections: watch::Receiver<Connections>,
     /// The process at the other end.
     instance: Instance,
     /// Messages sent but not yet acknowledged.
-    unacked: VecDeque<CallMessage>,
+    unacked: VecDeque<Box<CallMessage>>,
     acked: u32,
     received: u32,
     /// The number of QUIC streams tried so far: of two hellos, the one with the higher number wins.
@@ -183,7 +182,7 @@ impl StreamTask {
     fn new(
         context: Arc<Context>,
         stream: CallStream,
-        messages: mpsc::Receiver<CallMessage>,
+        messages: mpsc::Receiver<Box<CallMessage>>,
         connections: watch::Receiver<Connections>,
     ) -> Self {
         let instance = connections.borrow().instance();
@@ -203,7 +202,7 @@ impl StreamTask {
     }
 
     async fn initiate(mut self) -> StreamEnd {
-        let mut connected = self.connect_first().await;
+        let mut connected = Box::pin(self.connect_first()).await;
         if connected.is_some() {
             self.send_event(StreamEvent::Opened).await;
         }
@@ -214,15 +213,15 @@ impl StreamTask {
                 StreamOutcome::Peers => return self.closed(pair).await,
                 StreamOutcome::Broken => return self.failed(Some(pair)).await,
             }
-            connected = self.connect(false, Instant::now() + RESUME_TIMEOUT).await;
+            connected = Box::pin(self.connect(false, Instant::now() + RESUME_TIMEOUT)).await;
         }
         self.failed(None).await
     }
 
     async fn answer(
         mut self,
-        resumptions: &mut mpsc::Receiver<Resumed>,
-        begun: Resumed,
+        resumptions: &mut mpsc::Receiver<Box<Resumed>>,
+        begun: Box<Resumed>,
     ) -> StreamEnd {
         self.send_event(StreamEvent::Opened).await;
         let mut next = Some(begun);
@@ -234,7 +233,7 @@ impl StreamTask {
                     None => return self.failed(None).await,
                 },
             };
-            let Resumed { mut pair, rest, hello } = resume::newest(resumed, resumptions);
+            let Resumed { mut pair, rest, hello } = *resume::newest(resumed, resumptions);
             if !self.forget_acked(hello.received) {
                 abandon(&mut pair);
                 return self.failed(None).await;
@@ -246,7 +245,7 @@ impl StreamTask {
                 StreamOutcome::Lost => give_up(&mut pair, MOVED),
                 StreamOutcome::Handed(resumed) => {
                     give_up(&mut pair, MOVED);
-                    next = Some(*resumed);
+                    next = Some(resumed);
                 }
                 StreamOutcome::Ours => return StreamEnd(Some(pair), true),
                 StreamOutcome::Peers => return self.closed(pair).await,
@@ -255,7 +254,10 @@ impl StreamTask {
         }
     }
 
-    async fn wait_for(&mut self, resumptions: &mut mpsc::Receiver<Resumed>) -> Option<Resumed> {
+    async fn wait_for(
+        &mut self,
+        resumptions: &mut mpsc::Receiver<Box<Resumed>>,
+    ) -> Option<Box<Resumed>> {
         let deadline = Instant::now() + RESUME_TIMEOUT;
         let mut alone = None;
         loop {
@@ -356,7 +358,8 @@ impl StreamTask {
             received: self.received,
             acked: self.acked,
         };
-        write(send, &CallMessage { kind: Some(Kind::Hello(hello)) }).await
+        let written = write(send, &CallMessage { kind: Some(Kind::Hello(hello)) });
+        written.await
     }
 
     /// Sends what the peer does not have.
@@ -386,7 +389,7 @@ impl StreamTask {
         pair: &mut Pair,
         mut buffer: BytesMut,
         path: Option<PathId>,
-        mut resumptions: Option<&mut mpsc::Receiver<Resumed>>,
+        mut resumptions: Option<&mut mpsc::Receiver<Box<Resumed>>>,
     ) -> StreamOutcome {
         let (send, receive) = &mut *pair;
         // This takes what came with the hello.
@@ -395,7 +398,7 @@ impl StreamTask {
         }
         loop {
             if self.ending {
-                return self.finish(pair, buffer, path, resumptions).await;
+                return Box::pin(self.finish(pair, buffer, path, resumptions)).await;
             }
             tokio::select! {
                 message = self.messages.recv() => {
@@ -407,8 +410,8 @@ impl StreamTask {
                         self.context.drops.count(Reason::CallStreamFull);
                         return StreamOutcome::Broken;
                     }
-                    self.unacked.push_back(message.clone());
                     let _ = write(send, &message).await;
+                    self.unacked.push_back(message);
                 }
                 chunk = receive.read_chunk(MESSAGE_BYTES_MAX as usize, true) => match chunk {
                     Ok(Some(chunk)) => {
@@ -426,7 +429,7 @@ impl StreamTask {
                         return outcome;
                     }
                 }
-                Some(resumed) = next(&mut resumptions) => return StreamOutcome::Handed(Box::new(resumed)),
+                Some(resumed) = next(&mut resumptions) => return StreamOutcome::Handed(resumed),
             }
         }
     }
@@ -448,32 +451,39 @@ impl StreamTask {
     ) -> Result<(), StreamOutcome> {
         let before = self.received;
         loop {
-            match next_message(buffer) {
-                Ok(Some(CallMessage { kind: Some(Kind::Ack(ack)) })) => {
+            // The task's memory is that of its largest state, so no message is held across an await.
+            let message = match next_message(buffer) {
+                Ok(None) => break,
+                Ok(Some(message)) => Box::new(message),
+                Err(Malformed) => return Err(self.malformed()),
+            };
+            match &message.kind {
+                Some(Kind::Ack(ack)) => {
                     if !self.forget_acked(ack.received) {
                         return Err(self.malformed());
                     }
                 }
                 // This is the answer to ours, sent when the stream was new.
-                Ok(Some(CallMessage { kind: Some(Kind::Hello(hello)) })) => {
+                Some(Kind::Hello(hello)) => {
                     if hello.received != self.acked && !self.forget_acked(hello.received) {
                         return Err(self.malformed());
                     }
                 }
-                Ok(Some(message)) => {
+                _ => {
                     self.received = self.received.wrapping_add(1);
-                    self.send_event(StreamEvent::Message(message)).await;
+                    self.send_event(StreamEvent::Message(*message)).await;
                 }
-                Ok(None) if self.received == before => return Ok(()),
-                Ok(None) => {
-                    let ack = StreamAck { received: self.received };
-                    let ack = CallMessage { kind: Some(Kind::Ack(ack)) };
-                    let _ = write(send, &ack).await;
-                    return Ok(());
-                }
-                Err(Malformed) => return Err(self.malformed()),
             }
         }
+        if buffer.is_empty() {
+            *buffer = BytesMut::new();
+        }
+        if self.received != before {
+            let ack = StreamAck { received: self.received };
+            let written = write(send, &CallMessage { kind: Some(Kind::Ack(ack)) });
+            let _ = written.await;
+        }
+        Ok(())
     }
 
     fn malformed(&self) -> StreamOutcome {
@@ -491,9 +501,14 @@ impl StreamTask {
         StreamEnd(Some(pair), true)
     }
 
-    async fn send_event(&self, event: StreamEvent) {
-        // Nobody listens any more: the process is ending.
-        let _ = self.context.events.send(Event::Call { stream: self.stream.clone(), event }).await;
+    fn send_event(&self, event: StreamEvent) -> impl Future<Output = ()> {
+        let event = Box::new(Event::Call { stream: self.stream.clone(), event });
+        async move {
+            // It fails only when the process is ending.
+            if let Ok(permit) = self.context.events.reserve().await {
+                permit.send(*event);
+            }
+        }
     }
 }
 
@@ -516,7 +531,7 @@ impl Drop for Attempt {
     }
 }
 
-async fn next(resumptions: &mut Option<&mut mpsc::Receiver<Resumed>>) -> Option<Resumed> {
+async fn next(resumptions: &mut Option<&mut mpsc::Receiver<Box<Resumed>>>) -> Option<Box<Resumed>> {
     match resumptions {
         Some(resumptions) => resumptions.recv().await,
         None => std::future::pending().await,

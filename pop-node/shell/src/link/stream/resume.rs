@@ -33,7 +33,7 @@ pub(super) struct Resumed {
 
 pub(super) enum HelloOutcome {
     /// A call stream begins.
-    New(Box<Resumed>, mpsc::Receiver<Resumed>),
+    New(Box<Resumed>, mpsc::Receiver<Box<Resumed>>),
     /// One goes on: its task has the QUIC stream.
     GoesOn,
     /// A newer attempt came before this one; or too many wait.
@@ -45,7 +45,7 @@ pub(super) enum HelloOutcome {
 struct Slot {
     attempt: u32,
     /// `None` once the task has ended.
-    task: Option<mpsc::Sender<Resumed>>,
+    task: Option<mpsc::Sender<Box<Resumed>>>,
 }
 
 /// Call streams that ended stay in this table for a while, so that none begins twice.
@@ -72,7 +72,7 @@ impl Resumable {
         if attempt <= slot.attempt {
             return HelloOutcome::Late(resumed.pair);
         }
-        match task.try_send(resumed) {
+        match task.try_send(Box::new(resumed)) {
             Ok(()) => {
                 slot.attempt = attempt;
                 HelloOutcome::GoesOn
@@ -102,7 +102,10 @@ impl Resumable {
 }
 
 /// Keeps the newest of the attempts that wait, and gives the others up.
-pub(super) fn newest(mut resumed: Resumed, waiting: &mut mpsc::Receiver<Resumed>) -> Resumed {
+pub(super) fn newest(
+    mut resumed: Box<Resumed>,
+    waiting: &mut mpsc::Receiver<Box<Resumed>>,
+) -> Box<Resumed> {
     while let Ok(newer) = waiting.try_recv() {
         give_up(&mut resumed.pair, MOVED);
         resumed = newer;

@@ -27,8 +27,12 @@ pub(super) enum StreamOutcome {
     Handed(Box<Resumed>),
 }
 
-pub(super) async fn write(send: &mut SendStream, message: &CallMessage) -> Result<(), WriteError> {
-    send.write_all(&message.encode_length_delimited_to_vec()).await
+/// The future holds only the encoded message.
+pub(super) fn write<'a>(
+    send: &'a mut SendStream,
+    message: &CallMessage,
+) -> impl Future<Output = Result<(), WriteError>> + use<'a> {
+    send.write_chunk(message.encode_length_delimited_to_vec().into())
 }
 
 /// Tells whether a path took the connection with it, rather than a process closing it at its end.

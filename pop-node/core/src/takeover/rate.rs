@@ -1,0 +1,293 @@
+//! Keeps the re-INVITEs of all POPs together within a carrier's rate, and slows them down on 503.
+//!
+//! POPs that re-INVITE a trunk's peers tell all others, and share its rate equally. Until it can have heard
+//! from them, a POP assumes that all do. Nobody waits for an answer, so a partition can exceed the rate, and
+//! the carrier's 503 then corrects that. Each waiting key is of a half, which bounds the queues.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use proto::call::call_message::Kind;
+use proto::call::guard_message::Kind as GuardKind;
+use proto::call::{GuardMessage, RateInUse};
+use proto::id::{PopId, TrunkId};
+use proto::profile::failover::reinvite_rate;
+use proto::time::{Duration, Instant, earlier};
+
+use super::Takeover;
+use crate::call::{Input, TakeoverInput};
+use crate::resources::{CallKey, Link, Resources};
+
+const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(250);
+/// An announcement holds for so long, and the first ones of all POPs have arrived by then.
+const ANNOUNCEMENT_TTL: Duration = Duration::from_millis(750);
+const TRUNKS_PER_ANNOUNCEMENT: usize = 512;
+/// A late timer may catch up by so much.
+const BURST: Duration = Duration::from_millis(10);
+/// The rate is halved when a tenth of the re-INVITEs in a window get 503. Fewer than [`REFUSALS_MIN`] may all
+/// be of one call. At low rates the window is that of ten re-INVITEs.
+const REFUSAL_WINDOW: Duration = Duration::from_secs(1);
+const REFUSALS_MIN: u32 = 3;
+/// Refusals that arrive this soon after a slowdown are of requests from before it.
+const SLOWDOWN_DELAY: Duration = Duration::from_millis(500);
+const SPEED_MIN: f64 = 1.0 / 64.0;
+const RECOVERY_PER_SECOND: f64 = 0.05;
+/// The speed has recovered by then.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The reaction to 503: multiplicative decrease, additive increase.
+#[derive(Debug, Default)]
+struct Backoff {
+    /// The last slowdown, and the share of the full rate right after it.
+    slowed: Option<(Instant, f64)>,
+    window_began: Instant,
+    sent: u32,
+    refused: u32,
+}
+
+impl Backoff {
+    fn speed(&self, now: Instant) -> f64 {
+        let recovered = |(at, speed)| speed + now.since(at).as_secs_f64() * RECOVERY_PER_SECOND;
+        self.slowed.map_or(1.0, recovered).min(1.0)
+    }
+
+    /// Returns whether it slows down.
+    fn note_refusal(&mut self, gap: Duration, now: Instant) -> bool {
+        if self.slowed.is_some_and(|(at, _)| now.since(at) < SLOWDOWN_DELAY) {
+            return false;
+        }
+        if now.since(self.window_began) > REFUSAL_WINDOW.max(gap * 10) {
+            *self = Self { slowed: self.slowed, window_began: now, ..Self::default() };
+        }
+        self.refused += 1;
+        let is_overloaded = self.refused >= REFUSALS_MIN && self.refused * 10 >= self.sent;
+        if is_overloaded {
+            let slowed = Some((now, (self.speed(now) / 2.0).max(SPEED_MIN)));
+            *self = Self { slowed, ..Self::default() };
+        }
+        is_overloaded
+    }
+}
+
+#[derive(Debug, Default)]
+struct TrunkRate {
+    waiting: VecDeque<CallKey>,
+    /// The next re-INVITE may leave then.
+    next: Instant,
+    /// The time between the last two.
+    gap: Duration,
+    /// Since when this POP has wanted to send without a pause.
+    busy_since: Instant,
+    touched: Instant,
+    /// When other POPs last announced that they send.
+    others: BTreeMap<PopId, Instant>,
+    backoff: Backoff,
+}
+
+impl TrunkRate {
+    fn charge(&mut self, trunk: &TrunkId, resources: &Resources, now: Instant) {
+        let rate = match mesh_rate(resources, trunk) {
+            Some(rate) if now.since(self.busy_since) < ANNOUNCEMENT_TTL => {
+                rate / (other_pops(resources).count() + 1) as f64
+            }
+            Some(rate) => {
+                self.others.retain(|_, at| now.since(*at) < ANNOUNCEMENT_TTL);
+                rate / (self.others.len() + 1) as f64
+            }
+            None => resources.config.limits.takeover_rate.max(1).into(),
+        };
+        self.gap = Duration::from_secs_f64(1.0 / (rate * self.backoff.speed(now)));
+        let late = now.since(self.next);
+        self.next = if late > BURST { now } else { self.next } + self.gap;
+        self.backoff.sent = self.backoff.sent.saturating_add(1);
+    }
+}
+
+/// Returns the re-INVITEs a second that all POPs together may send, if the trunk limits them.
+pub(super) fn mesh_rate(resources: &Resources, trunk: &TrunkId) -> Option<f64> {
+    reinvite_rate(resources.view.trunk(trunk)?)
+}
+
+fn other_pops(resources: &Resources) -> impl Iterator<Item = &PopId> {
+    let live = resources.view.pops().filter(|(_, pop)| !pop.fenced);
+    live.map(|(id, _)| id).filter(|id| **id != resources.config.id)
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Rates {
+    /// Only trunks with a rate, and those that have answered 503.
+    trunks: BTreeMap<TrunkId, TrunkRate>,
+    /// One entry for each trunk with waiting halves.
+    due: BTreeSet<(Instant, TrunkId)>,
+    waiting: BTreeSet<CallKey>,
+    /// The half whose turn it is.
+    released: Option<CallKey>,
+    /// The trunks that were used since the last announcement.
+    used: BTreeSet<TrunkId>,
+    announce_at: Instant,
+    swept: Instant,
+}
+
+impl Rates {
+    fn trunk(&mut self, trunk: &TrunkId, now: Instant) -> &mut TrunkRate {
+        if now.since(self.swept) > IDLE_TIMEOUT {
+            self.swept = now;
+            self.trunks
+                .retain(|_, it| !it.waiting.is_empty() || now.since(it.touched) < IDLE_TIMEOUT);
+        }
+        let rate = self.trunks.entry(trunk.clone()).or_default();
+        rate.touched = now;
+        rate
+    }
+
+    /// Returns whether a half may send its re-INVITE now. If not, it gets an input when it may.
+    pub(super) fn admit(
+        &mut self,
+        key: CallKey,
+        trunk: &TrunkId,
+        is_retry: bool,
+        resources: &Resources,
+        now: Instant,
+    ) -> bool {
+        let is_shared = mesh_rate(resources, trunk).is_some();
+        let is_released = self.released.take_if(|released| *released == key).is_some();
+        if !is_shared && !self.trunks.contains_key(trunk) {
+            return true;
+        }
+        if self.waiting.contains(&key) {
+            return false;
+        }
+        self.used.extend(is_shared.then(|| trunk.clone()));
+        let rate = self.trunk(trunk, now);
+        let is_first = rate.waiting.is_empty();
+        if is_first
+            && !is_released
+            && (rate.gap.is_zero() || now.since(rate.next) > ANNOUNCEMENT_TTL)
+        {
+            rate.busy_since = now;
+            // All POPs begin at the same moment, so they take turns.
+            let rank = other_pops(resources).filter(|pop| **pop < resources.config.id).count();
+            let delay = mesh_rate(resources, trunk).map_or(0.0, |rate| rank as f64 / rate);
+            rate.next = rate.next.max(now + Duration::from_secs_f64(delay));
+        }
+        if is_released || is_first && rate.next <= now {
+            rate.charge(trunk, resources, now);
+            return true;
+        }
+        // A half has limited time from its first try.
+        if is_retry {
+            rate.waiting.push_front(key)
+        } else {
+            rate.waiting.push_back(key)
+        }
+        let next = rate.next;
+        self.waiting.insert(key);
+        self.due.extend(is_first.then(|| (next, trunk.clone())));
+        false
+    }
+
+    /// Notes a 503 to a re-INVITE, and returns whether the trunk is slowed down for it.
+    pub(super) fn note_refusal(&mut self, trunk: &TrunkId, now: Instant) -> bool {
+        let rate = self.trunk(trunk, now);
+        rate.backoff.note_refusal(rate.gap, now)
+    }
+
+    /// Returns when the last waiting half of a trunk will have its turn, at the current rate.
+    pub(super) fn last_turn(&self, trunk: &TrunkId) -> Option<Instant> {
+        let rate = self.trunks.get(trunk)?;
+        Some(rate.next + rate.gap * u32::try_from(rate.waiting.len().checked_sub(1)?).ok()?)
+    }
+
+    pub(super) fn is_waiting(&self, key: CallKey) -> bool {
+        self.waiting.contains(&key)
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let is_in_use = !self.used.is_empty() || !self.due.is_empty();
+        earlier(self.due.first().map(|(at, _)| *at), is_in_use.then_some(self.announce_at))
+    }
+}
+
+impl Takeover<'_> {
+    /// Gives the next half its turn, and returns false if none is due.
+    pub(super) fn release_reinvite(&mut self, now: Instant) -> bool {
+        let rates = &mut self.guard.rates;
+        let Some((at, trunk)) = rates.due.first().filter(|(at, _)| *at <= now).cloned() else {
+            return false;
+        };
+        rates.due.remove(&(at, trunk.clone()));
+        if let Some(key) = rates.trunk(&trunk, now).waiting.pop_front() {
+            rates.waiting.remove(&key);
+            rates.released = Some(key);
+            self.deliver(key, Input::Takeover(TakeoverInput::MayReinvite), now);
+        }
+        let rates = &mut self.guard.rates;
+        rates.released = None;
+        let rate = rates.trunks.get(&trunk).filter(|rate| !rate.waiting.is_empty());
+        rates.due.extend(rate.map(|rate| (rate.next, trunk)));
+        true
+    }
+
+    /// Tells the other POPs whose rates this one uses.
+    pub(super) fn announce_rates(&mut self, now: Instant) {
+        let rates = &mut self.guard.rates;
+        if rates.deadline().is_none() || now < rates.announce_at {
+            return;
+        }
+        rates.announce_at = now + ANNOUNCE_INTERVAL;
+        let mut trunks = std::mem::take(&mut rates.used);
+        trunks.extend(rates.due.iter().map(|(_, trunk)| trunk.clone()));
+        trunks.retain(|trunk| mesh_rate(self.resources, trunk).is_some());
+        let trunks = Vec::from_iter(trunks.iter().map(|trunk| trunk.as_str().to_owned()));
+        let pops = other_pops(self.resources).filter(|pop| self.resources.reaches(pop));
+        for pop in Vec::from_iter(pops.cloned()) {
+            for trunk_ids in trunks.chunks(TRUNKS_PER_ANNOUNCEMENT) {
+                let stream = self.resources.open_guard_stream(pop.clone());
+                let kind = Some(GuardKind::RateInUse(RateInUse { trunk_ids: trunk_ids.to_vec() }));
+                self.resources
+                    .send(&Link::Remote(stream.clone()), Kind::Guard(GuardMessage { kind }));
+                self.resources.close_stream(stream);
+            }
+        }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn block_trunk(&mut self, trunk: &TrunkId, until: Instant, now: Instant) {
+        self.guard.rates.trunk(trunk, now).next = until;
+    }
+
+    pub(crate) fn handle_rate_in_use(&mut self, pop: &PopId, message: &RateInUse, now: Instant) {
+        let trunks = message.trunk_ids.iter().filter_map(|id| TrunkId::new(id).ok());
+        for trunk in trunks.filter(|trunk| mesh_rate(self.resources, trunk).is_some()) {
+            self.guard.rates.trunk(&trunk, now).others.insert(pop.clone(), now);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_refusals_halve_the_rate_but_those_of_one_call_do_not() {
+        let mut backoff = Backoff::default();
+        for second in 1..12 {
+            assert!(!backoff.note_refusal(Duration::ZERO, Instant::from_millis(second * 1_001)));
+        }
+        let mut refuse = |ms| {
+            (0..50)
+                .filter(|_| backoff.note_refusal(Duration::ZERO, Instant::from_millis(ms)))
+                .count()
+        };
+        assert_eq!([20_000, 20_400, 21_000].map(&mut refuse), [1, 0, 1]);
+        let speeds = [21_000, 26_000, 60_000].map(|ms| backoff.speed(Instant::from_millis(ms)));
+        assert_eq!(speeds.map(|speed| (speed * 1_000.0).round()), [275.0, 525.0, 1_000.0]);
+    }
+
+    #[test]
+    fn a_pop_that_sends_one_reinvite_a_second_slows_down_too() {
+        let mut backoff = Backoff::default();
+        let gap = Duration::from_secs(1);
+        let refuse = |second: u64| backoff.note_refusal(gap, Instant::from_millis(second * 1_000));
+        assert_eq!([20, 21, 22].map(refuse), [false, false, true]);
+    }
+}
