@@ -39,8 +39,13 @@ pub(super) const CALLING: &str = "+4931";
 /// Numbers of calls that come and go begin here.
 pub(super) const SHORT_CALLS_FROM: u32 = 1_000_000;
 
+/// No site's digits begin with those of another, because routes match by prefix.
+pub(crate) fn site_digits(site: usize) -> String {
+    if site < 9 { site.to_string() } else { format!("9{site:02}") }
+}
+
 pub(super) fn numbered(base: &str, site: usize, call: u32) -> String {
-    format!("{base}{site}{call:07}")
+    format!("{base}{}{call:07}", site_digits(site))
 }
 
 /// Whether a called number is of a call that stays.
@@ -230,7 +235,7 @@ pub(crate) async fn provision(mesh: &Mesh, carriers: &Carriers) -> Result<()> {
             client.put_trunk(trunk(&over, far, Vec::new())).await?;
             candidates.push(RouteCandidate::new(&over, 2, 1));
         }
-        let prefix = format!("{}{position}", CALLED.trim_start_matches('+'));
+        let prefix = format!("{}{}", CALLED.trim_start_matches('+'), site_digits(position));
         let route = Route { route_id: format!("to-{}", site.id), prefix, candidates, policy: None };
         revision = client.put_route(route).await?;
     }
@@ -249,5 +254,6 @@ mod tests {
             }
         }
         assert_ne!(numbered(CALLED, 1, 1), numbered(CALLED, 0, 1));
+        assert!(!numbered("", 1, 1).starts_with(&site_digits(10)));
     }
 }

@@ -15,7 +15,7 @@
 //! hosts that lose power under their kernel (a silent host is a stopped process).
 
 mod account;
-mod agents;
+pub(crate) mod agents;
 mod browsers;
 pub mod carriers;
 mod external_peers;

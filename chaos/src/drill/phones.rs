@@ -11,7 +11,7 @@ use pop_sip::sip::digest::Credentials;
 use proto::control::{PhoneKind, Route, RouteCandidate};
 use proto::profile;
 
-use super::agents::{CALLED, CALLING, SHORT_CALLS_FROM, numbered};
+use super::agents::{CALLED, CALLING, SHORT_CALLS_FROM, numbered, site_digits};
 use super::file::Load;
 use crate::endpoint::register::Account;
 use crate::lab::{Mesh, Site};
@@ -51,7 +51,7 @@ pub(super) fn accounts(mesh: &Mesh, load: &Load) -> Vec<Account> {
     let pbx = account(
         PBX.to_owned(),
         SHORT_CALLS_FROM,
-        [CALLED, CALLING].map(|base| format!("{base}{home}")),
+        [CALLED, CALLING].map(|base| format!("{base}{}", site_digits(home))),
     );
     desks.chain([pbx]).collect()
 }

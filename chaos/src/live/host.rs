@@ -141,8 +141,10 @@ impl<'a> Host<'a> {
         ];
         for (position, site) in self.mesh.sites().iter().enumerate() {
             lines.push(format!(
-                "numbers:  +4930{position}0000000 and up ring at {}:5060, the carrier beside {}",
-                site.carrier, site.id
+                "numbers:  +4930{}0000000 and up ring at {}:5060, the carrier beside {}",
+                drill::agents::site_digits(position),
+                site.carrier,
+                site.id
             ));
         }
         if self.edge.is_some() {
