@@ -205,6 +205,7 @@ fn scale_pops_that_do_not_know_a_carriers_rate_slow_down_on_503() {
     assert!(report.reinvites_refused > 0 && report.reinvites_refused < 3 * report.legs_moved);
     assert!(report.audio_delays.iter().all(|delay| *delay < Duration::from_secs(1)));
     assert!(report.lost.keys().all(|cause| !cause.contains("mesh")));
+    assert_eq!(report.unbilled, 0);
 }
 
 #[test]
