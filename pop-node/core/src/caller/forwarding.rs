@@ -77,7 +77,7 @@ fn read_history(headers: &Headers, plan: DialPlan<'_>) -> Vec<Forwarding> {
             entries.iter().find(|entry| entry.params.get("index") == Some(index))
         });
         let source = parent.unwrap_or(before);
-        let escaped = source.uri.headers.as_deref().unwrap_or_default().to_ascii_lowercase();
+        let escaped = source.uri.headers.as_deref().map_or("", Text::as_str).to_ascii_lowercase();
         let escaped = escaped.replace("%3d", "=");
         let cause =
             target.uri.params.get("cause").or_else(|| escaped.split_once("cause=")?.1.get(..3));
@@ -134,6 +134,6 @@ fn history_uri(uri: &Uri, withheld: bool) -> Uri {
         uri = Uri::sip_host(uri.user(), "unknown.invalid", None);
         uri.params.set("user", Some(Text::from_static("phone")));
     }
-    uri.headers = withheld.then(|| Text::from_static("Privacy=history"));
+    uri.headers = withheld.then(|| Box::new(Text::from_static("Privacy=history")));
     uri
 }

@@ -141,7 +141,7 @@ pub(crate) struct Caps {
     /// The keys are the first revisions of the caps.
     shares: BTreeMap<u64, Share>,
     /// The keys are those of the halves, so newer calls come later.
-    tickets: BTreeMap<u64, Ticket>,
+    tickets: BTreeMap<u64, Box<Ticket>>,
     /// The number of tickets that are [`Ticket::is_watched`].
     watched: usize,
     /// The tickets that have entered since the last review without being admitted here.
@@ -237,14 +237,14 @@ impl Caps {
         if ticket.is_watched() {
             self.next_review.get_or_insert(now + REVIEW);
         }
-        self.tickets.insert(key, ticket);
+        self.tickets.insert(key, Box::new(ticket));
     }
 
     pub(crate) fn release(&mut self, key: u64, now: Instant) -> Option<Ticket> {
         let ticket = self.tickets.remove(&key)?;
         self.unreviewed.remove(&key);
         self.count(key, &ticket, -1, now);
-        Some(ticket)
+        Some(*ticket)
     }
 
     pub(crate) fn note_answer(&mut self, key: u64, now: Instant) {
@@ -285,7 +285,7 @@ impl Caps {
             for (key, mut ticket) in std::mem::take(&mut self.tickets) {
                 self.count(key, &ticket, -1, at.now);
                 self.classify(&mut ticket, at.view);
-                self.enter(key, ticket, at.now);
+                self.enter(key, *ticket, at.now);
             }
         }
         self.lease.is_urgent = true;

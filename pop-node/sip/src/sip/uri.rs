@@ -30,13 +30,13 @@ pub struct Uri {
     /// The user part keeps its escapes and has no password.
     pub user: Option<Text>,
     /// Only old phones send a password.
-    pub password: Option<Text>,
+    pub password: Option<Box<Text>>,
     /// A host name, IPv4 address or bracketed IPv6 address. It is empty for `tel:` and others.
     pub host: Text,
     pub port: Option<u16>,
     pub params: Params,
     /// What follows the `?`.
-    pub headers: Option<Text>,
+    pub headers: Option<Box<Text>>,
 }
 
 impl Uri {
@@ -205,11 +205,13 @@ fn parse_sip(whole: &Bytes, scheme: Scheme, rest: &[u8]) -> Result<Uri, Malforme
     Ok(Uri {
         scheme,
         user: user.map(|user| Text::slice(whole, user)).transpose()?,
-        password: password.map(|password| Text::slice(whole, password)).transpose()?,
+        password: password
+            .map(|password| Text::slice(whole, password).map(Box::new))
+            .transpose()?,
         host,
         port,
         params,
-        headers: headers.map(|headers| Text::slice(whole, headers)).transpose()?,
+        headers: headers.map(|headers| Text::slice(whole, headers).map(Box::new)).transpose()?,
     })
 }
 
@@ -358,7 +360,7 @@ mod tests {
         assert_eq!(full.scheme, Scheme::Sips);
         assert_eq!(full.user(), Some("+49301;phone-context=x"));
         assert_eq!(full.user_unescaped().as_deref(), Some("+49301"));
-        assert_eq!(full.password.as_deref(), Some("pw"));
+        assert_eq!(full.password.as_deref(), Some(&"pw".into()));
         assert_eq!(full.socket_addr(), "[2001:db8::1]:5071".parse().ok());
         assert_eq!(full.transport(), Some(Transport::Tls));
         assert!(full.is_loose_router());

@@ -18,7 +18,7 @@ pub(crate) struct SipPeer {
     pub(crate) tag: Text,
     pub(crate) phone: Option<Box<PhoneLeg>>,
     /// A peer that asks for none has none.
-    credentials: Option<Credentials>,
+    credentials: Option<Box<Credentials>>,
     /// It may speak from these addresses.
     peers: Vec<IpAddr>,
     closed: bool,
@@ -38,7 +38,7 @@ impl SipPeer {
             flow,
             call_id,
             tag,
-            credentials,
+            credentials: credentials.map(Box::new),
             peers: Vec::new(),
             closed: false,
         }

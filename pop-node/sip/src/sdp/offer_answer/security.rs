@@ -30,7 +30,7 @@ pub struct Security {
     /// Some offer was answered: later ones repeat what came of it.
     settled: bool,
     /// The tag of the line agreed on, and the keys.
-    agreed: Option<(u32, SrtpKeys)>,
+    agreed: Option<(u32, Box<SrtpKeys>)>,
     /// Media was encrypted at the POP where the session began, with keys that stayed there: it
     /// must be here, too.
     owed: Option<Profile>,
@@ -58,7 +58,7 @@ impl Security {
 
     /// Returns the agreed keys, or `None` if media is plain.
     pub fn keys(&self) -> Option<&SrtpKeys> {
-        self.agreed.as_ref().map(|(_, keys)| keys)
+        self.agreed.as_ref().map(|(_, keys)| &**keys)
     }
 
     pub const fn policy(&self) -> Policy {
@@ -123,7 +123,7 @@ impl Security {
         let kept = before.filter(|keys| keys.receive == theirs.key).map(|keys| keys.send);
         let send = kept.unwrap_or_else(|| self.source.next(theirs.key.profile()));
         let keys = SrtpKeys { send: send.clone(), receive: theirs.key.clone() };
-        self.agreed = Some((theirs.tag, keys));
+        self.agreed = Some((theirs.tag, Box::new(keys)));
         Some(Crypto { tag: theirs.tag, key: send })
     }
 
@@ -141,7 +141,7 @@ impl Security {
                 let wanted = (theirs.tag, theirs.key.profile());
                 let ours = self.sent.iter().find(|ours| (ours.tag, ours.key.profile()) == wanted);
                 let send = ours.ok_or(NegotiationError::Encrypted)?.key.clone();
-                Some((theirs.tag, SrtpKeys { send, receive: theirs.key.clone() }))
+                Some((theirs.tag, Box::new(SrtpKeys { send, receive: theirs.key.clone() })))
             }
         };
         self.settled = true;

@@ -45,7 +45,7 @@ const RESERVED: usize = 8;
 #[derive(Debug)]
 enum Client {
     Invite(Box<InviteClient>),
-    Other(NonInviteClient),
+    Other(Box<NonInviteClient>),
 }
 
 #[derive(Debug)]
@@ -243,7 +243,7 @@ impl Endpoint {
         let machine = if request.method == Method::Invite {
             Client::Invite(Box::new(InviteClient::new(request, flow, &mut ctx)))
         } else {
-            Client::Other(NonInviteClient::new(request.serialize(), flow, &mut ctx))
+            Client::Other(Box::new(NonInviteClient::new(request.serialize(), flow, &mut ctx)))
         };
         self.client_keys.insert(key.clone(), tx);
         self.clients
