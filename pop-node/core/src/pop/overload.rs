@@ -28,6 +28,7 @@ impl Pop {
     /// Does what `handle_sip` does, unless the message is a new call that has to wait. `backlog` counts the
     /// messages that have come after it.
     pub fn offer_sip(&mut self, flow: Flow, bytes: &Bytes, backlog: usize, now: Instant) {
+        self.resources.pace.backlog = backlog;
         let peek = || RequestPeek::at(bytes);
         if bytes.starts_with(b"INVITE ")
             && (self.knows(flow.remote.ip(), now) || self.is_phone_flow(&flow))

@@ -18,6 +18,8 @@ const CALM_ROUNDS: u32 = 30;
 const SLACK: Duration = Duration::from_millis(50);
 /// The call of another POP cannot wait here, so it may take a turn that is so far ahead.
 const ADVANCE: Duration = Duration::from_millis(200);
+/// A quarter of the shell's queue. The thread stays busy with less, so new calls still come last.
+const BACKLOG_MIN: usize = 256;
 
 #[derive(Debug, Default)]
 pub(crate) struct Pace {
@@ -28,6 +30,8 @@ pub(crate) struct Pace {
     taken: u32,
     late_samples: u32,
     calm_rounds: u32,
+    /// The SIP messages behind the last one that was read.
+    pub(crate) backlog: usize,
 }
 
 impl Pace {
@@ -49,6 +53,11 @@ impl Pace {
             self.take(now);
         }
         has_turn
+    }
+
+    /// Takeovers then slow down. They run on timers, which rank above SIP, and would crowd out their own responses.
+    pub(crate) const fn is_backlogged(&self) -> bool {
+        self.backlog >= BACKLOG_MIN
     }
 
     pub(crate) fn note_lateness(&mut self, is_late: bool, now: Instant) {

@@ -162,7 +162,7 @@ impl TakeoverState {
     /// Returns when there is something to do.
     pub(crate) fn deadline(&self) -> Option<Instant> {
         let deadlines = [
-            self.reopens_at(),
+            self.next_pump_at(),
             self.claims.deadline(),
             self.ended.deadline(),
             self.declines.deadline(),

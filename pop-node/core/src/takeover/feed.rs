@@ -3,6 +3,7 @@
 use std::collections::hash_map::DefaultHasher;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher;
+use std::ops::Bound;
 
 use prost::Message as _;
 use proto::call::call_message::Kind;
@@ -11,7 +12,7 @@ use proto::call::{
     Capsule, CapsuleAck, CapsuleEnd, GuardMessage, GuardOpen, GuardSynced, Guardian, Handover,
 };
 use proto::id::{Epoch, PopId, TrunkId};
-use proto::time::{Duration, Instant};
+use proto::time::{Duration, Instant, earlier};
 
 use super::{Accepted, FIRST_WINDOW, Takeover, WINDOW, bytes_max, choose};
 use crate::call::{Call, Calls, Name};
@@ -19,6 +20,8 @@ use crate::resources::{CallKey, CallStream, Link, Refusal, Resources};
 
 /// A stream that broke is opened again after this.
 const REOPEN: Duration = Duration::from_millis(500);
+/// A guardian that has refused capsules is offered one of them this often, and one more for each that it accepts.
+const OFFER_AGAIN: Duration = Duration::from_secs(1);
 /// Maximum number of halves reviewed in one turn: all are reviewed when POPs come and go, and calls wait
 /// meanwhile.
 const REVIEWS_PER_TURN: usize = 128;
@@ -70,6 +73,11 @@ pub(super) struct Feed {
     pending: BTreeSet<Name>,
     /// The halves it shall forget: ours, or those of a POP from which we took them.
     gone: BTreeSet<(Name, Option<PopId>)>,
+    /// The halves that it had no room for.
+    refused: BTreeSet<Name>,
+    /// They take turns, so that one which it never accepts does not block the others.
+    last_offered: Option<Name>,
+    offer_at: Option<Instant>,
     in_flight: u32,
     /// The guardian named this window on this stream.
     window: u32,
@@ -121,7 +129,7 @@ impl Takeover<'_> {
             self.review_half(key, &mut changed);
         }
         self.guard.review_half = (!self.guard.dirty.is_empty()).then_some(now);
-        if self.guard.reopens_at().is_some_and(|at| at <= now) {
+        if self.guard.next_pump_at().is_some_and(|at| at <= now) {
             self.guard.pump_all();
         }
         for guardian in std::mem::take(&mut self.guard.pump) {
@@ -198,6 +206,12 @@ impl Takeover<'_> {
         if feed.reopen_at.is_some_and(|at| at <= now) {
             feed.reopen_at = None;
         }
+        if feed.offer_at.take_if(|at| *at <= now).is_some() {
+            feed.offer_again();
+        }
+        if !feed.refused.is_empty() {
+            feed.offer_at.get_or_insert(now + OFFER_AGAIN);
+        }
         let has_link = self.resources.reaches(guardian);
         if feed.stream.is_none() && has_link && feed.reopen_at.is_none() {
             self.open_feed(guardian, &mut feed);
@@ -215,6 +229,7 @@ impl Takeover<'_> {
         let own = &self.guard.own;
         let theirs = own.iter().filter(|(_, own)| own.is_guarded_by(guardian));
         feed.pending = theirs.map(|(name, _)| *name).collect();
+        feed.refused.clear();
         feed.in_flight = 0;
         feed.window = 0;
         feed.synced = false;
@@ -275,14 +290,20 @@ impl Takeover<'_> {
 
     /// A guardian has a capsule, or forgot one.
     pub(super) fn handle_capsule_ack(&mut self, guardian: &PopId, ack: &CapsuleAck, now: Instant) {
+        let name = Name::read(ack.half.as_ref());
+        let own = name.and_then(|name| self.guard.own.get_mut(&name));
         if let Some(feed) = self.guard.feeds.get_mut(guardian) {
             feed.in_flight = feed.in_flight.saturating_sub(1);
             feed.window = ack.window;
-            if !(feed.pending.is_empty() && feed.gone.is_empty()) {
+            match name.filter(|_| own.as_ref().is_some_and(|own| own.is_guarded_by(guardian))) {
+                Some(name) if ack.version == 0 => drop(feed.refused.insert(name)),
+                Some(name) if feed.refused.remove(&name) => feed.offer_again(),
+                _ => {}
+            }
+            if !(feed.pending.is_empty() && feed.gone.is_empty() && feed.refused.is_empty()) {
                 self.guard.pump.insert(guardian.clone());
             }
         }
-        let own = Name::read(ack.half.as_ref()).and_then(|name| self.guard.own.get_mut(&name));
         let Some(own) = own.filter(|_| ack.version != 0) else { return };
         if let Some(state) = own.guardians.iter_mut().find(|state| state.pop == *guardian) {
             state.has = Some((ack.version, now));
@@ -405,6 +426,13 @@ fn named(call: &Call) -> Option<(Name, Capsule)> {
 }
 
 impl Feed {
+    fn offer_again(&mut self) {
+        let after = self.last_offered.map_or(Bound::Unbounded, Bound::Excluded);
+        let next = self.refused.range((after, Bound::Unbounded)).next().or(self.refused.first());
+        self.last_offered = next.copied();
+        self.pending.extend(self.last_offered);
+    }
+
     fn has_room(&self) -> bool {
         self.in_flight < self.window.clamp(FIRST_WINDOW, WINDOW)
     }
@@ -459,6 +487,7 @@ impl super::TakeoverState {
     pub(super) fn forget_at(&mut self, guardian: &PopId, name: Name) {
         let feed = self.feeds.entry(guardian.clone()).or_default();
         feed.pending.remove(&name);
+        feed.refused.remove(&name);
         feed.gone.insert((name, None));
         self.pump.insert(guardian.clone());
     }
@@ -496,9 +525,9 @@ impl super::TakeoverState {
         (feed.stream.as_ref() == Some(stream)).then(|| stream.peer.clone())
     }
 
-    /// Returns when a broken stream is opened again.
-    pub(super) fn reopens_at(&self) -> Option<Instant> {
-        self.feeds.values().filter_map(|feed| feed.reopen_at).min()
+    /// Returns when a broken stream is opened again, or a refused capsule is offered again.
+    pub(super) fn next_pump_at(&self) -> Option<Instant> {
+        self.feeds.values().filter_map(|feed| earlier(feed.reopen_at, feed.offer_at)).min()
     }
 
     /// Lists the guardians of a half of ours for operators.

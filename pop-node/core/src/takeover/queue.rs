@@ -17,6 +17,7 @@ use crate::resources::{EndCause, Handle};
 const HALVES_PER_TURN: usize = 128;
 /// The time between two slices. Timers rank above SIP in the shell, so without it no SIP would be read.
 const PAUSE: Duration = Duration::from_millis(5);
+const BACKLOGGED_PAUSE: Duration = Duration::from_millis(50);
 /// A turn that begins this long after a slice began is a later one.
 const NEXT_TURN: Duration = Duration::from_millis(1);
 
@@ -103,10 +104,11 @@ impl Takeover<'_> {
 
     /// Adopts the next slice of the queue, if it is due.
     pub(super) fn adopt_slice(&mut self, now: Instant) {
+        let length = if self.resources.pace.is_backlogged() { BACKLOGGED_PAUSE } else { PAUSE };
         let pause = &mut self.guard.queue.pause;
         match *pause {
             Some(Pause::Begins(at) | Pause::Ends(at)) if now < at => {}
-            Some(Pause::Begins(_)) => *pause = Some(Pause::Ends(now + PAUSE)),
+            Some(Pause::Begins(_)) => *pause = Some(Pause::Ends(now + length)),
             Some(Pause::Ends(_)) | None => self.adopt_up_to(HALVES_PER_TURN, now),
         }
     }

@@ -85,6 +85,7 @@ struct TrunkRate {
 
 impl TrunkRate {
     fn charge(&mut self, trunk: &TrunkId, resources: &Resources, now: Instant) {
+        let own_rate = f64::from(resources.config.limits.takeover_rate.max(1));
         let rate = match mesh_rate(resources, trunk) {
             Some(rate) if now.since(self.busy_since) < ANNOUNCEMENT_TTL => {
                 rate / (other_pops(resources).count() + 1) as f64
@@ -93,8 +94,9 @@ impl TrunkRate {
                 self.others.retain(|_, at| now.since(*at) < ANNOUNCEMENT_TTL);
                 rate / (self.others.len() + 1) as f64
             }
-            None => resources.config.limits.takeover_rate.max(1).into(),
+            None => own_rate,
         };
+        let rate = if resources.pace.is_backlogged() { rate.min(own_rate) } else { rate };
         self.gap = Duration::from_secs_f64(1.0 / (rate * self.backoff.speed(now)));
         let late = now.since(self.next);
         self.next = if late > BURST { now } else { self.next } + self.gap;

@@ -49,6 +49,26 @@ fn a_takeover_adopts_a_slice_a_turn_and_emergency_calls_first() {
 }
 
 #[test]
+fn a_takeover_slows_down_while_sip_messages_queue_up() {
+    let progress = [0, 256].map(|backlog| {
+        let mut world = talking(LOCAL, 150);
+        let alice = "alice".parse().unwrap();
+        let mut trunk = pop(&mut world, "iad1").view().trunk(&alice).unwrap().clone();
+        trunk.profile.get_or_insert_default().failover.get_or_insert_default().invites_per_second =
+            20_000;
+        world.publish(proto::control::resource::Kind::Trunk(trunk));
+        let (flow, now) = (world.phones["alice"].flow(), world.now);
+        pop(&mut world, "iad1").offer_sip(flow, &"\r\n\r\n".into(), backlog, now);
+        play(&mut world, "dies fra1, lost fra1, wait 40ms");
+        let early = (taken(&mut world, "iad1"), alice_got(&world, &Method::Invite));
+        play(&mut world, "wait 2s");
+        assert_eq!(alice_got(&world, &Method::Invite), 150);
+        early
+    });
+    assert!(matches!(progress, [(300, 150), (SLICE, 1..=9)]), "{progress:?}");
+}
+
+#[test]
 fn an_heir_answers_the_peer_of_a_queued_half() {
     for (request, response) in
         [("alice hangs up", "200 to BYE"), ("alice reinvites pcmu", "491 to INVITE")]

@@ -5,7 +5,8 @@ use prost::Message as _;
 use proto::call::call_message::Kind;
 use proto::call::guard_message::Kind as GuardKind;
 use proto::call::{
-    CallMessage, CallRejoin, Capsule, DialogState, GuardMessage, GuardOpen, HalfName, Handover,
+    CallMessage, CallRejoin, Capsule, CapsuleAck, DialogState, GuardMessage, GuardOpen, HalfName,
+    Handover,
 };
 use proto::id::PopId;
 use proto::time::{Duration, Instant};
@@ -94,6 +95,20 @@ fn a_half_is_said_in_little_and_read_as_it_was() {
     let age = |at: Instant, from: Instant| at.since(from);
     assert_eq!(age(later, kept.record.started), world.now.since(Instant::ZERO));
     assert!(capsule.session.unwrap().sent.windows(6).all(|w| w != b"crypto"));
+}
+
+#[test]
+fn a_refused_capsule_is_offered_again_until_it_is_accepted() {
+    let mut world = talking();
+    let sent = |world: &World| world.pops[&PopId::new("sin1").unwrap()].counters().capsules_sent;
+    let before = sent(&world);
+    let feed = CallStream { initiator: Initiator::Local, ..stream((1 << 62) + 1) };
+    let refusal = CapsuleAck { half: capsule(&world, "sin1").half, version: 0, window: 0 };
+    hears(&mut world, &feed, GuardKind::Ack(refusal));
+    for (wait, offers) in [(900, 0), (200, 1), (5_000, 1)] {
+        world.wait(Duration::from_millis(wait));
+        assert_eq!(sent(&world) - before, offers);
+    }
 }
 
 #[test]
