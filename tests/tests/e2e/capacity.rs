@@ -4,9 +4,10 @@ use std::process::Output;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use chaos::endpoint::{Agent, Config};
+use chaos::endpoint::{Agent, Config, Reply};
 use chaos::lab::{Node, SIP_PORT};
 use chaos::peers::eventually;
+use pop_media::codec::Codec;
 use serde_json::Value;
 use tests::scene::{SOON, Scene};
 use tokio::process::Command;
@@ -72,7 +73,10 @@ fn the_forecast_of_a_loss_under_load_comes_true_at_the_carriers_rate() {
 fn the_load_generator_stops_when_somebody_else_answers_and_finds_a_limit() {
     run(async {
         let scene = Scene::with(|topology| topology.max_calls = 20, |_| {}).await?;
-        let person = Agent::start(Config::new((scene.carrier("sin1")?, SIP_PORT).into()))?;
+        let mut person = Config::new((scene.carrier("sin1")?, SIP_PORT).into());
+        let rings = Reply::Answer { ring: Duration::from_secs(600), codecs: Codec::ALL.to_vec() };
+        person.replies = (0..100).map(|n| (format!("+129940000{n:02}"), rings.clone())).collect();
+        let person = Agent::start(person)?;
         let quick = "--duration 2s --hold 1s --audio 0% --prefix";
         let output = async |options: &str| {
             anyhow::Ok(load(&scene, &format!("{quick} {options}"))?.output().await?)
@@ -82,6 +86,11 @@ fn the_load_generator_stops_when_somebody_else_answers_and_finds_a_limit() {
         route(&scene, "12992", &["sin1"]).await?;
         expect(&output("+12992 --rate 50").await?, 2, "no more were placed")?;
         ensure!(person.reports()?.len() == 1);
+
+        route(&scene, "12994", &["sin1"]).await?;
+        expect(&output("+12994 --rate 50").await?, 2, "no more were placed")?;
+        let reports = person.reports()?;
+        ensure!(reports.len() == 1 && reports[0].answered.is_none() && person.live().is_empty());
 
         route(&scene, "12992", &["iad1"]).await?;
         expect(
