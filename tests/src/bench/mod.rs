@@ -90,7 +90,7 @@ pub const BENCHES: [(&str, &str); 17] = [
     ),
     (
         "scale",
-        "a simulation of 15 POPs that lose a region under a million calls (about 40 min and 25 GiB; [CALLS])",
+        "a simulation of 15 POPs that lose a region under a million calls (about 70 min and 21 GiB; [CALLS [SLOWDOWN]])",
     ),
     (
         "survive",

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use pop_core::capacity::plan;
 
 use super::Table;
 use super::Target::{AtLeast, AtMost, Informational};
@@ -13,7 +14,14 @@ use crate::sim::scale::Scenario;
 pub(super) fn run(arguments: &[String]) -> Result<Table> {
     let calls = arguments.first().map_or(Ok(1_000_000), |calls| calls.parse());
     let calls: u32 = calls.context("write a number of calls")?;
-    let (scenario, plan) = Scenario::planned(calls, Duration::from_secs(180));
+    let (mut scenario, _) = Scenario::planned(calls, Duration::from_secs(180));
+    if let Some(slowdown) = arguments.get(1) {
+        let slowdown: f64 = slowdown.parse().context("write how many times slower the POPs are")?;
+        scenario.costs.setup_us_per_leg *= slowdown;
+        scenario.costs.takeover_us_per_leg *= slowdown;
+        scenario.takeover_rate = (f64::from(scenario.takeover_rate) / slowdown).ceil() as u32;
+    }
+    let plan = plan(&scenario.demand, &scenario.costs)?;
     eprintln!("{scenario:?}\n{plan:?}");
     let mut peak_kib = 0_f64;
     let report = scenario.run(|line| {

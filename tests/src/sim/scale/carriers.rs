@@ -317,17 +317,16 @@ impl World {
     fn ring(&mut self, call: u32, pop: usize, carrier: usize, message: &Message<'_>) {
         let dialog =
             format!("{} {}", message.tag("From").unwrap_or_default(), message.header("Call-ID"));
-        let leg = &self.carriers.calls[call as usize].legs[1];
+        let [caller, leg] = &self.carriers.calls[call as usize].legs;
         let end = End { call, is_callee: true, attempt: leg.attempt + 1 };
         if leg.dialog.as_deref() == Some(&dialog) {
             return;
-        } else if !self.admit(carrier) {
-            let refusal = message.respond(
-                "503 Service Unavailable",
-                Some(End { attempt: 0, ..end }),
-                carrier,
-                "",
-            );
+        }
+        // The callee has one line, and a later attempt of the caller gets it.
+        let is_stale = message.attempt().expect("it is one of our callers") != caller.attempt;
+        if is_stale || !self.admit(carrier) {
+            let status = if is_stale { "486 Busy Here" } else { "503 Service Unavailable" };
+            let refusal = message.respond(status, Some(End { attempt: 0, ..end }), carrier, "");
             return self.send_sip(carrier, pop, refusal, Duration::ZERO);
         }
         let (remote_cseq, dialog) = (message.cseq().0, Some(dialog.into()));
@@ -446,7 +445,11 @@ impl World {
 
     pub(super) fn note_cdr(&mut self, cdr: &Cdr) {
         let call = sip::call_of_number(cdr.to.as_str()).expect("it is one of our numbers");
-        if cdr.role != CdrRole::Egress && cdr.answered.is_some() {
+        let attempt = self.carriers.calls[call as usize].legs[0].attempt;
+        // An earlier attempt that was answered too late is a call of its own to the mesh.
+        let call_id = End { call, is_callee: false, attempt }.own_call_id();
+        let is_current = cdr.details.side_in.as_ref().is_some_and(|side| side.call_id == call_id);
+        if cdr.role != CdrRole::Egress && cdr.answered.is_some() && is_current {
             let call = &mut self.carriers.calls[call as usize];
             call.billed += 1;
             call.cause = Some(cdr.cause);

@@ -18,6 +18,8 @@ pub struct Report {
     pub pop_calls_at_loss: usize,
     pub signaling_load: f64,
     pub longest_turn: Duration,
+    /// The CPU time of all signaling threads in each second after the loss.
+    pub(super) busy_after: Vec<Duration>,
     /// Calls offered and answered. Those that rang at the loss count as after it.
     pub before: (usize, usize),
     pub after: (usize, usize),
@@ -58,7 +60,19 @@ impl Report {
         self.longest_turn = self.longest_turn.max(cost);
         if now < loss_at && now + LOAD_WINDOW >= loss_at {
             self.signaling_load += cost.div_duration_f64(LOAD_WINDOW) / POPS as f64;
+        } else if now >= loss_at {
+            let second = now.since(loss_at).as_secs() as usize;
+            self.busy_after.resize(self.busy_after.len().max(second + 1), Duration::ZERO);
+            self.busy_after[second] += cost;
         }
+    }
+
+    /// Returns the CPU time until the last re-INVITE beyond the load before the loss, per moved leg.
+    pub fn takeover_us_per_leg(&self) -> f64 {
+        let seconds = self.last_reinvite_after.as_secs() as usize + 2;
+        let busy: Duration = self.busy_after.iter().take(seconds).sum();
+        let before = self.signaling_load * (POPS * seconds) as f64;
+        1e6 * (busy.as_secs_f64() - before) / self.legs_moved as f64
     }
 
     pub fn gap(&self, share: f64) -> Duration {
@@ -113,10 +127,11 @@ impl std::fmt::Display for Report {
         )?;
         writeln!(
             f,
-            "signaling: {:.1} % busy, longest turn {:.0?}, {} datagrams dropped",
+            "signaling: {:.1} % busy, longest turn {:.0?}, {} datagrams dropped, {:.0} µs per moved leg",
             self.signaling_load * 100.0,
             self.longest_turn,
-            self.sip_dropped
+            self.sip_dropped,
+            self.takeover_us_per_leg()
         )?;
         writeln!(
             f,

@@ -1,4 +1,5 @@
-//! The carriers' SIP messages, from templates. A call's number is in its called number and in our tags.
+//! The carriers' SIP messages, from templates. A call's number is in its called number and in our tags, and
+//! its attempt in the calling number.
 
 use std::fmt::Write as _;
 
@@ -75,6 +76,11 @@ impl<'a> Message<'a> {
         call_of_number(self.0.strip_prefix("INVITE sip:")?)
     }
 
+    /// Returns the caller's attempt that an INVITE to a callee belongs to.
+    pub(super) fn attempt(&self) -> Option<u8> {
+        self.header("From").split_once("+4940")?.1.get(..1)?.parse::<u8>().ok()?.checked_sub(1)
+    }
+
     /// `end` adds its tag if the request has none.
     pub(super) fn respond(
         &self,
@@ -145,7 +151,7 @@ impl Request<'_> {
             "{method} sip:{number}@{pop} SIP/2.0\r\nVia: SIP/2.0/UDP {own};branch=z9hG4bK{branch}{tag}\r\n\
              Max-Forwards: 70\r\nFrom: <sip:+4940{:08}@{own}>;tag={tag}\r\n\
              To: <sip:{number}@{pop}>{to_tag}{remote_tag}\r\nCall-ID: {call_id}\r\nCSeq: {cseq} {method}\r\n",
-            20_000_000 + end.call
+            u32::from(end.attempt + 1) * 10_000_000 + end.call
         );
         finish(text, *carrier, sdp)
     }
