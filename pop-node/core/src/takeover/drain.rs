@@ -9,7 +9,8 @@ use proto::time::{Duration, Instant};
 
 use super::Takeover;
 use super::adopt::is_urgent;
-use super::feed::{Feed, OwnHalf};
+use super::feed::Feed;
+use super::own::OwnHalf;
 use super::stop::Stop;
 use crate::call::{Input, Name, TakeoverInput};
 use crate::resources::{CallKey, Resources};

@@ -1,7 +1,7 @@
 //! Calls that outlive their POP: capsules of our halves at other POPs, and of theirs here.
 //!
 //! ```text
-//!   our answered halves ─ feed ─▶ guardians        (feed.rs; who they are: choose.rs)
+//!   our answered halves ─ feed ─▶ guardians        (own.rs, feed.rs; who they are: choose.rs)
 //!   halves of others    ─▶ held ─ their POP is lost ─▶ adopted here   (hold.rs, adopt.rs)
 //!                               its POP asks ──────▶ adopted here   (drain.rs, rescue.rs, handover.rs)
 //! ```
@@ -32,6 +32,7 @@ mod hold;
 mod inherit;
 mod movability;
 mod notice;
+mod own;
 mod queue;
 mod rate;
 mod rejoin;
@@ -54,9 +55,10 @@ use proto::id::{Epoch, PopId, TrunkId};
 use proto::time::Instant;
 
 use self::drain::HandoverState;
-use self::feed::{Feed, OwnHalf};
+use self::feed::Feed;
 use self::hold::Incoming;
 use self::inherit::InheritStates;
+use self::own::OwnHalf;
 use crate::call::{Arrival, Name, RestoredHalf};
 use crate::resources::{CallKey, CallStream, EndCause, Limits, Resources, is_lost};
 use crate::view::View;

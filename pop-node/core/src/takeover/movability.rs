@@ -7,7 +7,7 @@ use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
 
 use super::drain::{HandoverState, is_spared};
-use super::feed::trunks;
+use super::own::trunks;
 use crate::call::{Call, Calls, Name, Phase};
 use crate::resources::Resources;
 use crate::view::View;

@@ -1,0 +1,260 @@
+//! Tracks our guarded halves: their versions, their guardians, and which version each guardian has.
+
+use std::collections::hash_map::DefaultHasher;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::Hasher;
+
+use prost::Message as _;
+use proto::call::{Capsule, Guardian};
+use proto::id::{Epoch, PopId, TrunkId};
+use proto::time::Instant;
+
+use super::{Accepted, Takeover, choose};
+use crate::call::{Call, Calls, Name};
+use crate::resources::{CallKey, Link};
+
+/// The inputs from which a half's guardians were chosen. When they change, guardians are chosen again.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct ChoiceInputs {
+    /// The number of relevant changes of the view so far.
+    pops: u64,
+    /// The POP of the other half.
+    pub(super) peer: Option<PopId>,
+    /// That POP knows where this half is.
+    joined: bool,
+    /// It has a program in place of another half.
+    pub(super) alone: bool,
+}
+
+/// A half of ours that is guarded.
+#[derive(Debug)]
+pub(super) struct OwnHalf {
+    key: CallKey,
+    /// A hash that shows whether the half has changed since its last review.
+    hash: u64,
+    pub(super) version: u64,
+    pub(super) chosen: ChoiceInputs,
+    /// Only these guardians may say that they have taken it.
+    pub(super) offered_to: BTreeSet<PopId>,
+    pub(super) guardians: Vec<GuardianState>,
+    /// 1 while it [`is_safe`](Self::is_safe).
+    safe: super::gauge::Term,
+}
+
+#[derive(Debug)]
+pub(super) struct GuardianState {
+    pub(super) pop: PopId,
+    pub(super) epoch: Epoch,
+    /// The version it is known to have, and since when.
+    pub(super) has: Option<(u64, Instant)>,
+    /// It had one once: it takes the half over, as it was then at least.
+    pub(super) kept: bool,
+    /// The carrier does not accept it: it is not asked to take the half while this POP lives.
+    pub(super) ruled_out: bool,
+}
+
+/// Hashes a half without the fields that differ each time it is sent.
+fn hash(capsule: &Capsule) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(&capsule.encode_to_vec());
+    hasher.finish()
+}
+
+impl Takeover<'_> {
+    /// Checks whether a half is guarded as it is now.
+    pub(super) fn review_half(&mut self, key: CallKey, changed: &mut Capsules) {
+        // One that waits for the other half of its call is its old POP's yet: that one calls the peer back.
+        let waits = |(name, _): &(Name, Capsule)| self.guard.waiting.contains_key(name);
+        let current = self.calls.get(&key).and_then(named).filter(|half| !waits(half));
+        let Some((name, capsule)) = current else { return self.unguard(key) };
+        let joined = self.calls.get(&key).is_some_and(|call| call.half.unjoined().is_none());
+        let trunks = trunks(self.calls, key);
+        let hash = hash(&capsule);
+        let basis = ChoiceInputs {
+            pops: self.guard.pops,
+            peer: PopId::new(&capsule.peer).ok(),
+            joined,
+            alone: self.is_alone(key),
+        };
+        if self.guard.names.get(&key).is_some_and(|known| *known != name) {
+            // Its program has joined it with a callee, or goes on after one.
+            self.unguard(key);
+        }
+        self.guard.names.insert(key, name);
+        let before = self.guard.own.remove(&name).filter(|own| own.key == key);
+        let stay = before.as_ref().is_some_and(|own| own.chosen == basis);
+        if stay && before.as_ref().is_some_and(|own| own.hash == hash) {
+            self.guard.own.extend(before.map(|own| (name, own)));
+            return;
+        }
+        let unchanged = before.as_ref().filter(|own| own.hash == hash);
+        let unchanged = unchanged.map(|own| (own.version, list(&own.guardians)));
+        let (had, offered_to) =
+            before.map(|own| (own.guardians, own.offered_to)).unwrap_or_default();
+        // Both halves of a call chose at one time: their trunks may name other POPs by now.
+        let guardians = if stay { had } else { self.guardians(name, &basis, &trunks, had) };
+        let unchanged = unchanged.filter(|(_, before)| *before == list(&guardians));
+        self.guard.version += 1;
+        let version = unchanged.map_or(self.guard.version, |(version, _)| version);
+        // A guardian that had no room for an unchanged capsule is offered it again.
+        for guardian in guardians.iter().filter(|guardian| !guardian.is_fresh(version)) {
+            self.guard.store_at(&guardian.pop, name);
+        }
+        let safe = self.guard.safe.add(0);
+        let mut own = OwnHalf { key, hash, version, chosen: basis, offered_to, guardians, safe };
+        own.recount();
+        self.guard.own.insert(name, own);
+        changed.insert(key, Box::new(capsule));
+    }
+
+    /// The half is over, or another's.
+    fn unguard(&mut self, key: CallKey) {
+        let guard = &mut self.guard;
+        let Some(name) = guard.names.remove(&key) else { return };
+        let Some(own) = guard.own.remove(&name) else { return };
+        if guard.handing.contains_key(&name) {
+            guard.past_handovers.gone.push(name);
+        }
+        for guardian in own.guardians {
+            if !guard.ended.put_off(key, &guardian.pop, name) {
+                guard.forget_at(&guardian.pop, name);
+            }
+        }
+    }
+
+    /// Chooses who guards a half from now on; others that did shall forget it.
+    fn guardians(
+        &mut self,
+        name: Name,
+        ChoiceInputs { peer, joined, .. }: &ChoiceInputs,
+        trunks: &[TrunkId],
+        mut had: Vec<GuardianState>,
+    ) -> Vec<GuardianState> {
+        let view = &self.resources.view;
+        let config = &self.resources.config;
+        let at_home =
+            config.residency && choose::is_safe_at_home(view, &config.id, peer.as_ref(), trunks);
+        let own = choose::Chooser { id: &config.id, heir: config.heir.as_ref(), at_home };
+        let mut chosen = choose::guardians(view, own, peer.as_ref(), trunks, name.call_id);
+        if !joined {
+            // Should the POP of the other half be lost, too, others go on with both as they were.
+            chosen.retain(|(id, _)| Some(id) == peer.as_ref());
+        }
+        let is_abroad =
+            |id: &PopId| Some(id) != peer.as_ref() && !choose::share_region(view, &config.id, id);
+        if config.residency
+            && chosen.iter().any(|(id, _)| is_abroad(id))
+            && !had.iter().any(|had| is_abroad(&had.pop))
+        {
+            self.notice_abroad();
+        }
+        let mut guardians: Vec<GuardianState> =
+            chosen.into_iter().map(|(pop, epoch)| keep_state(pop, epoch, &mut had)).collect();
+        for state in &mut guardians {
+            state.ruled_out =
+                Accepted::by_all(&self.resources.view, trunks, &state.pop) == Accepted::No;
+        }
+        for lost in had.iter().filter(|had| !guardians.iter().any(|one| one.pop == had.pop)) {
+            self.guard.forget_at(&lost.pop, name);
+        }
+        guardians
+    }
+}
+
+/// Returns the trunk of a half, and that of the other one if it is here, too.
+pub(super) fn trunks(calls: &Calls, key: CallKey) -> Vec<TrunkId> {
+    let half = calls.get(&key).map(|call| &call.half);
+    let other = half.and_then(|half| match &half.link {
+        Some(Link::Local(other)) => Some(&calls.get(other)?.half),
+        Some(Link::Remote(_)) | None => None,
+    });
+    half.into_iter().chain(other).map(|half| half.leg.trunk.clone()).collect()
+}
+
+/// Returns the guardians as a capsule names them.
+pub(super) fn list(guardians: &[GuardianState]) -> Vec<Guardian> {
+    let guardian = |state: &GuardianState| Guardian {
+        pop_id: state.pop.as_str().to_owned(),
+        epoch: state.epoch.0,
+    };
+    guardians.iter().map(guardian).collect()
+}
+
+/// Returns a guardian as it is chosen now; it has what it had, if it is the same process.
+fn keep_state(pop: PopId, epoch: Epoch, had: &mut Vec<GuardianState>) -> GuardianState {
+    let same = had.iter().position(|had| had.pop == pop && had.epoch == epoch);
+    let new = || GuardianState { pop, epoch, has: None, kept: false, ruled_out: false };
+    same.map_or_else(new, |at| had.swap_remove(at))
+}
+
+/// Capsules built in this turn: each guardian gets a copy, which is cheaper than building another.
+pub(super) type Capsules = BTreeMap<CallKey, Box<Capsule>>;
+
+fn named(call: &Call) -> Option<(Name, Capsule)> {
+    Some((Name::of(&call.half), call.capsule()?))
+}
+
+impl OwnHalf {
+    pub(super) fn is_guarded_by(&self, guardian: &PopId) -> bool {
+        self.guardians.iter().any(|state| state.pop == *guardian)
+    }
+
+    /// Must follow each change of its version or of what its guardians have.
+    pub(super) fn recount(&mut self) {
+        self.safe.set(self.is_safe().into());
+    }
+
+    /// Some guardian has it as it is.
+    pub(super) fn is_safe(&self) -> bool {
+        self.guardians.iter().any(|state| state.is_fresh(self.version))
+    }
+
+    pub(super) fn key(&self) -> CallKey {
+        self.key
+    }
+}
+
+impl GuardianState {
+    pub(super) fn is_fresh(&self, version: u64) -> bool {
+        self.has.is_some_and(|(has, _)| has == version)
+    }
+}
+
+impl super::TakeoverState {
+    /// Returns whether a guardian may report the result of this half's handover. The report may come late.
+    pub(super) fn may_report(&self, name: Name, guardian: &PopId) -> bool {
+        self.own.get(&name).is_none_or(|own| own.offered_to.contains(guardian))
+    }
+
+    /// Lists the guardians of a half of ours for operators.
+    pub(super) fn guardians(
+        &self,
+        name: Name,
+        accepted: impl Fn(&PopId) -> Accepted,
+    ) -> Vec<super::Guardian> {
+        let Some(own) = self.own.get(&name) else { return Vec::new() };
+        let guardian = |state: &GuardianState| super::Guardian {
+            pop: state.pop.clone(),
+            fresh: state.is_fresh(own.version),
+            accepted: accepted(&state.pop),
+            since: state.has.map(|(_, since)| since),
+        };
+        own.guardians.iter().map(guardian).collect()
+    }
+
+    /// Counts the halves of ours that nobody has as they are.
+    pub(crate) fn unguarded(&self) -> usize {
+        self.halves.len().saturating_sub(self.safe.sum())
+    }
+
+    /// A guardian that takes it over has this half of ours, or had it at its last message.
+    pub(super) fn is_kept(&self, name: Name) -> bool {
+        self.holders(name).next().is_some()
+    }
+
+    /// Lists the guardians that have, or had, a capsule of this half.
+    pub(super) fn holders(&self, name: Name) -> impl Iterator<Item = (&PopId, Epoch)> {
+        let guardians = self.own.get(&name).into_iter().flat_map(|own| &own.guardians);
+        guardians.filter(|state| state.kept).map(|state| (&state.pop, state.epoch))
+    }
+}
