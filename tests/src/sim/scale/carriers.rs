@@ -68,7 +68,8 @@ pub(super) struct Call {
     was_answered: bool,
     /// The mesh ended it, so its CDR tells why.
     is_dropped: bool,
-    billed: u8,
+    /// The CDRs of each attempt. One that was answered too late is a call of its own to the mesh.
+    billed: [u8; ATTEMPTS_MAX as usize],
     cause: Option<EndCause>,
 }
 
@@ -153,7 +154,7 @@ impl World {
             began: self.now,
             was_answered: false,
             is_dropped: false,
-            billed: 0,
+            billed: <_>::default(),
             cause: None,
         });
         self.later(ANSWER_TIMEOUT, Event::NoAnswer(call));
@@ -445,14 +446,16 @@ impl World {
 
     pub(super) fn note_cdr(&mut self, cdr: &Cdr) {
         let call = sip::call_of_number(cdr.to.as_str()).expect("it is one of our numbers");
-        let attempt = self.carriers.calls[call as usize].legs[0].attempt;
-        // An earlier attempt that was answered too late is a call of its own to the mesh.
-        let call_id = End { call, is_callee: false, attempt }.own_call_id();
-        let is_current = cdr.details.side_in.as_ref().is_some_and(|side| side.call_id == call_id);
-        if cdr.role != CdrRole::Egress && cdr.answered.is_some() && is_current {
+        if cdr.role != CdrRole::Egress && cdr.answered.is_some() {
+            let call_id = &cdr.details.side_in.as_ref().expect("it had a caller").call_id;
+            let attempt = (1..=ATTEMPTS_MAX)
+                .find(|&attempt| End { call, is_callee: false, attempt }.own_call_id() == *call_id)
+                .expect("it is one of our Call-IDs");
             let call = &mut self.carriers.calls[call as usize];
-            call.billed += 1;
-            call.cause = Some(cdr.cause);
+            call.billed[usize::from(attempt - 1)] += 1;
+            if attempt == call.legs[0].attempt {
+                call.cause = Some(cdr.cause);
+            }
         }
     }
 
@@ -465,8 +468,9 @@ impl World {
                 if is_before { &mut report.before } else { &mut report.after };
             *offered += 1;
             *answered += usize::from(call.was_answered);
-            report.unbilled += usize::from(call.was_answered && call.billed == 0);
-            report.billed_twice += usize::from(call.billed > 1);
+            let last = usize::from(call.legs[0].attempt - 1);
+            report.unbilled += usize::from(call.was_answered && call.billed[last] == 0);
+            report.billed_twice += call.billed.iter().filter(|cdrs| **cdrs > 1).count();
             if call.is_dropped {
                 let cause = call.cause.map_or("unknown", EndCause::name);
                 *report.lost.entry(format!("ended by the mesh: {cause}")).or_default() += 1;
