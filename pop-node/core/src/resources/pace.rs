@@ -18,7 +18,8 @@ const CALM_ROUNDS: u32 = 30;
 const SLACK: Duration = Duration::from_millis(50);
 /// The call of another POP cannot wait here, so it may take a turn that is so far ahead.
 const ADVANCE: Duration = Duration::from_millis(200);
-/// A quarter of the shell's queue. The thread stays busy with less, so new calls still come last.
+/// A quarter of the shell's SIP queue. A much lower limit would let the queue run empty, and new calls would then
+/// get the CPU time that a takeover needs.
 const BACKLOG_MIN: usize = 256;
 
 #[derive(Debug, Default)]
