@@ -14,8 +14,8 @@ use super::moving::capsule::Name;
 use super::moving::{JUMPS_MAX, Move, raise_cseq};
 use super::reinvite::{Exchange, Mismatch};
 use super::{
-    Input, LinkInput, MediaInput, SipInput, State, TakeoverInput, Turn, cause, ending, is_of,
-    reason, status,
+    Half, Input, LinkInput, MediaInput, SipInput, State, TakeoverHooks, TakeoverInput, Turn, cause,
+    ending, is_of, reason, status,
 };
 use crate::resources::{EndCause, Refusal};
 
@@ -34,12 +34,29 @@ pub(crate) struct Session {
     pub(super) moving: Option<Box<Move>>,
     /// The other half is out of reach until then, or lost.
     pub(super) orphaned: Option<Instant>,
+    /// The callee was rung for an urgent order.
+    pub(super) is_urgent: bool,
 }
 
 /// The other half may come back, or be taken over, within this.
 const ORPHAN_TIMEOUT: Duration = Duration::from_secs(60);
+/// A POP is unseen sooner than this after the last packet that it got.
+const UNCONFIRMED_MAX: Duration = Duration::from_secs(3);
 
 impl Session {
+    /// Returns whether an urgent callee's answer may not have reached the other half, which then tries another callee
+    /// or this one again. The other half's checkpoint confirms it.
+    pub(super) fn is_unconfirmed(
+        &self,
+        half: &Half,
+        hooks: &dyn TakeoverHooks,
+        now: Instant,
+    ) -> bool {
+        self.is_urgent
+            && half.record.answered.is_some_and(|at| now.since(at) < UNCONFIRMED_MAX)
+            && !hooks.holds(Name::of(half).other())
+    }
+
     pub(super) fn deadline(&self) -> Option<Instant> {
         let own = earlier(self.exchange.deadline(), self.liveness.deadline());
         let own = earlier(own, self.realign_at());
@@ -50,6 +67,12 @@ impl Session {
         match input {
             Input::Sip(input) => self.handle_sip(input, turn),
             Input::Far(kind) => self.handle_far(kind, turn),
+            // The stream may still work, and then carries the reason.
+            Input::Link(LinkInput::Lost)
+                if self.is_unconfirmed(turn.half, turn.hooks, turn.now) =>
+            {
+                self.end(EndCause::LinkLost, Status::SERVICE_UNAVAILABLE, turn)
+            }
             Input::Link(LinkInput::Lost) => {
                 turn.drop_link();
                 if self.moving.is_none() && !turn.hooks.holds(Name::of(turn.half).other()) {

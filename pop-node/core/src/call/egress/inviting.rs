@@ -224,10 +224,17 @@ impl Inviting {
         let liveness = Liveness::new(terms, self.timer, &response.headers, turn);
         let exchange = Exchange::Idle;
         let infos = Infos::default();
-        let moving = None;
-        let orphaned = None;
-        let session =
-            Session { dialog, mismatch: None, wish, exchange, liveness, infos, moving, orphaned };
+        let session = Session {
+            dialog,
+            mismatch: None,
+            wish,
+            exchange,
+            liveness,
+            infos,
+            moving: None,
+            orphaned: None,
+            is_urgent: self.wanted.is_urgent,
+        };
         State::Talking(Box::new(session))
     }
 

@@ -420,10 +420,17 @@ impl Hunt {
         // An answer only mirrors what the caller wanted: the far party's own wish is not known.
         let wish = pop_media::media::Direction::SendRecv;
         let dialog = self.dialog;
-        let moving = None;
-        let orphaned = None;
-        let session =
-            Session { dialog, mismatch: None, wish, exchange, liveness, infos, moving, orphaned };
+        let session = Session {
+            dialog,
+            mismatch: None,
+            wish,
+            exchange,
+            liveness,
+            infos,
+            moving: None,
+            orphaned: None,
+            is_urgent: false,
+        };
         State::Talking(Box::new(session))
     }
 

@@ -206,6 +206,7 @@ impl Call {
             infos: Infos::default(),
             moving: Some(Box::new(moving)),
             orphaned: None,
+            is_urgent: false,
         };
         Some(Self { half, state: State::Talking(Box::new(session)) })
     }

@@ -324,7 +324,7 @@ impl Program {
 }
 
 impl Calls {
-    /// Gives up the callees of urgent orders that ring at or for a POP that is out of sight. Nobody guards them,
+    /// Gives up the callees of urgent orders that ring, or have just answered, at or for a POP that is out of sight. Nobody guards them,
     /// and the link takes seconds to time out.
     pub(crate) fn lose_callees(
         &mut self,
@@ -336,7 +336,11 @@ impl Calls {
         for (key, stream) in resources.index.with_peer(pop) {
             let link = Link::Remote(stream);
             let Some(call) = self.get(&key) else { continue };
-            let is_callee = matches!(&call.state, State::Inviting(callee) if callee.is_urgent());
+            let is_callee = match &call.state {
+                State::Inviting(callee) => callee.is_urgent(),
+                State::Talking(callee) => callee.is_unconfirmed(&call.half, hooks, now),
+                _ => false,
+            };
             let ringing = call.half.program.as_ref().and_then(|program| program.ringing.as_ref());
             let branches = ringing.into_iter().flat_map(|ringing| &ringing.branches);
             let mut urgent = branches.filter(|branch| branch.setup.is_urgent);

@@ -52,6 +52,20 @@ fn an_urgent_callee_stops_ringing_when_the_callers_pop_is_unseen() {
     }
 }
 
+#[test]
+fn an_urgent_callee_is_hung_up_on_if_the_answer_did_not_reach_the_callers_pop() {
+    for (is_urgent, script, is_hung_up) in [
+        (true, "dies fra1; carol answers pcmu; wait 500ms", true),
+        (true, "carol answers pcmu; wait 500ms; dies fra1", false),
+        (false, "dies fra1; carol answers pcmu; wait 500ms", false),
+    ] {
+        let mut story = Story::in_menu();
+        story.dial(CallConnect { is_urgent, ..connect(1, &[CAROL]) });
+        story.play(&format!("carol rings; wait 50ms; {script}; unseen fra1; wait 50ms"));
+        assert_eq!(story.has_got("carol", &Method::Bye), is_hung_up, "{script}");
+    }
+}
+
 impl Story {
     /// Returns the story, and the POP by which the call leaves.
     fn ring_page(homes: &[&str], holder: &str, is_urgent: bool) -> (Self, PopId) {
