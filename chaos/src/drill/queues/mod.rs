@@ -141,11 +141,14 @@ impl<'a> Runner<'a> {
                 let token = acme.token(&format!("{}-{seat}", site.id), &claims)?;
                 let page = Client::log_in(&nodes, token).await?;
                 let worker = Worker { pop: site.id.clone(), phone, rings, states: Vec::new() };
-                employees.push(Employee { worker, page, end_at: None });
+                employees.push((seat, Employee { worker, page, end_at: None }));
             }
             let config = Config { seed: context.seed, packet_log: true, ..config };
             endpoints.insert(site.id.clone(), Agent::start(config)?);
         }
+        // They begin work in this order. If a POP's agents worked in step, all could be busy for seconds.
+        employees.sort_by_key(|(seat, _)| *seat);
+        let employees = employees.into_iter().map(|(_, employee)| employee).collect();
         let (sipps, callers, measured, outages, run) = Default::default();
         Ok(Self {
             drill,
