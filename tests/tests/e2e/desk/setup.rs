@@ -1,5 +1,7 @@
 //! A deployment from `desk init` to an erasure, in Chromium and with Tryton.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result, ensure};
 use chaos::lab::desk::Desk;
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
@@ -35,7 +37,7 @@ fn a_new_deployment_shows_the_erp_records_asks_the_survey_and_erases() {
         let api = Api::new(&desk).await?;
         drop(start_tryton(mesh.dir(), &api).await?);
         let callers = Callers::start(mesh, "iad1")?;
-        take_call_without_the_erp_and_desk(&page, &callers, &mut desk).await?;
+        take_call_without_the_erp_and_desk(&page, &api, &callers, &mut desk).await?;
         let contact = name_the_caller(&page).await?;
         let _tryton = start_tryton(mesh.dir(), &api).await?;
         take_call_with_the_erp(&page, &callers).await?;
@@ -85,6 +87,7 @@ async fn set_password_and_log_in(page: &Page) -> Result<()> {
 
 async fn take_call_without_the_erp_and_desk(
     page: &Page,
+    api: &Api,
     callers: &Callers,
     desk: &mut Desk,
 ) -> Result<()> {
@@ -102,6 +105,17 @@ async fn take_call_without_the_erp_and_desk(
     eventually("the call ends", TIMEOUT, async || Ok((callers.agent.open() == 0).then_some(())))
         .await?;
     desk.serve().await?;
+    let now = std::time::UNIX_EPOCH.elapsed()?.as_millis();
+    let report = format!("/v1/report?from={}&to={now}", now - 3_600_000);
+    eventually("the mesh repeats its events", Duration::from_secs(30), async || {
+        Ok((api.get(&report).await?["total"]["answered"] == 1).then_some(()))
+    })
+    .await?;
+    // The page polls every 30 s, and its first answer may be older than those events.
+    shows(page, "Offered").await?;
+    go(page, "/account").await?;
+    shows(page, "Log out").await?;
+    go(page, "/reports").await?;
     shows(page, r"Offered\s+1\s+1 answered").await?;
     go(page, "/").await?;
     fill(page, ".composer textarea", "Ordered two headsets, to be shipped on Monday.").await?;
@@ -146,7 +160,7 @@ async fn take_call_with_the_erp(page: &Page, callers: &Callers) -> Result<()> {
     click(page, "Done").await?;
     eventually("the survey ends the call", TIMEOUT, async || {
         callers.agent.press(call, "5");
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
         Ok((callers.agent.open() == 0).then_some(()))
     })
     .await?;
