@@ -97,6 +97,12 @@ pub(super) async fn run(
     Ok(run)
 }
 
+fn has_talked(page: &Client, ticket: &str) -> bool {
+    let states = page.states();
+    let mut items = states.iter().rev().flat_map(|state| &state.items);
+    items.any(|item| item.ticket == ticket && item.state == "active")
+}
+
 /// The router runs in the first region that has a node.
 async fn provision(mesh: &Mesh, drill: &Drill, url: &str) -> Result<Tenant> {
     agents::provision(mesh, &drill.mesh.carriers).await?;
@@ -238,7 +244,9 @@ impl<'a> Runner<'a> {
                 });
                 match item {
                     Some(item) if *end_at.get_or_insert(now + self.talk) <= now => {
-                        page.send(json!({ "type": "end", "ticket": item.ticket }).to_string());
+                        // A partition can end the agent's call before the page learns of the answer.
+                        let action = if has_talked(page, &item.ticket) { "end" } else { "recover" };
+                        page.send(json!({ "type": action, "ticket": item.ticket }).to_string());
                         *end_at = Some(now + END_REPEAT);
                     }
                     Some(_) => {}
