@@ -173,8 +173,8 @@ fn rooms_end_cleanly_whoever_hangs_up_reloads_or_loses_a_pop_or_node() {
 fn run_at_scale(scenario: Scenario) -> scale::Report {
     let report = scenario.run(|_| {});
     println!("{report}");
-    assert_eq!((report.billed_twice, report.busy_pops), (0, 0));
-    assert!(report.unbilled <= report.forecast.calls_without_standby);
+    assert_eq!((report.unbilled, report.billed_twice, report.busy_pops), (0, 0, 0));
+    assert_eq!(report.dropped_elsewhere, 0);
     assert_eq!(report.saved + report.lost.values().sum::<usize>(), report.affected);
     report
 }
@@ -188,7 +188,7 @@ fn scale_ten_thousand_calls_lose_a_region_as_planned() {
     let (scenario, plan) = Scenario::planned(10_000, Duration::from_secs(180));
     let report = run_at_scale(scenario);
     assert!(report.peak_calls >= 9_900 && report.answered_percent().iter().all(|it| *it >= 98.0));
-    assert!(report.unbilled == 0 && report.saved * 100 >= report.affected * 90);
+    assert!(report.saved * 100 >= report.affected * 90);
     assert!(report.reinvites_refused == 0 && report.peak_invites <= scenario.carrier_rate);
     assert!(report.audio_delays.len() > 50 && report.ended_unheard == 0);
     assert!(report.audio_delays.iter().all(|delay| *delay < Duration::from_secs(1)));
@@ -205,7 +205,6 @@ fn scale_pops_that_do_not_know_a_carriers_rate_slow_down_on_503() {
     assert!(report.reinvites_refused > 0 && report.reinvites_refused < 3 * report.legs_moved);
     assert!(report.audio_delays.iter().all(|delay| *delay < Duration::from_secs(1)));
     assert!(report.lost.keys().all(|cause| !cause.contains("mesh")));
-    assert_eq!(report.unbilled, 0);
 }
 
 #[test]

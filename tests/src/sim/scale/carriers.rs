@@ -1,5 +1,7 @@
 //! Fifteen carriers with their callers and callees. Calls arrive at random, whatever became of earlier ones.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use chaos::rng::Rng;
 use pop_core::call::{Cdr, CdrRole, EndCause};
@@ -87,12 +89,15 @@ pub(super) struct Carriers {
     pub(super) talking: usize,
     limits: [RateLimit; POPS],
     is_down: [bool; POPS],
+    /// Callees' dialogs that a later INVITE has replaced. Their retransmissions are not new calls.
+    replaced: BTreeSet<Box<str>>,
 }
 
 impl Carriers {
     pub(super) fn new(seed: u64) -> Self {
         let rng = Rng::split(seed, "carriers");
-        Self { rng, calls: Vec::new(), talking: 0, limits: <_>::default(), is_down: <_>::default() }
+        let (limits, is_down, replaced) = <_>::default();
+        Self { rng, calls: Vec::new(), talking: 0, limits, is_down, replaced }
     }
 
     fn leg(&mut self, end: End) -> Option<&mut Leg> {
@@ -320,7 +325,7 @@ impl World {
             format!("{} {}", message.tag("From").unwrap_or_default(), message.header("Call-ID"));
         let [caller, leg] = &self.carriers.calls[call as usize].legs;
         let end = End { call, is_callee: true, attempt: leg.attempt + 1 };
-        if leg.dialog.as_deref() == Some(&dialog) {
+        if leg.dialog.as_deref() == Some(&dialog) || self.carriers.replaced.contains(&*dialog) {
             return;
         }
         // The callee has one line, and a later attempt of the caller gets it.
@@ -331,7 +336,9 @@ impl World {
             return self.send_sip(carrier, pop, refusal, Duration::ZERO);
         }
         let (remote_cseq, dialog) = (message.cseq().0, Some(dialog.into()));
-        self.carriers.calls[call as usize].legs[1] = Leg {
+        let leg = &mut self.carriers.calls[call as usize].legs[1];
+        self.carriers.replaced.extend(leg.dialog.take());
+        *leg = Leg {
             carrier: carrier as u8,
             pop: pop as u8,
             attempt: end.attempt,
