@@ -120,9 +120,13 @@ fn describe_plan(plan: &Plan, regions: u32, recovery: Duration) -> String {
 }
 
 fn find_bottleneck(plan: &Plan, recovery: Duration) -> Option<String> {
+    let recovery = recovery.as_secs_f64();
     let problem = match plan.takeover_seconds_min {
         _ if plan.signaling_load >= 1.0 => "cannot take the new calls".to_owned(),
-        seconds if seconds > recovery.as_secs_f64() => format!("need {seconds:.0} s for the move"),
+        seconds if seconds > recovery => format!("need {seconds:.0} s for the move"),
+        seconds if plan.signaling_load + seconds / recovery > 1.0 => {
+            "refuse new calls during the move".to_owned()
+        }
         _ => return None,
     };
     Some(format!("the signaling threads of so few POPs {problem}. Raise --pops."))

@@ -55,10 +55,10 @@ impl Default for UnitCosts {
             setup_us_per_leg: 400.0,
             takeover_us_per_leg: 400.0,
             relay_us_per_packet: 8.0,
-            across_us_per_packet: 12.0,
-            transcode_us_per_packet: 100.0,
-            kib_per_leg: 20.0,
-            kib_per_transcoded_call: 200.0,
+            across_us_per_packet: 20.0,
+            transcode_us_per_packet: 75.0,
+            kib_per_leg: 25.0,
+            kib_per_transcoded_call: 150.0,
             mib_per_pop: 250.0,
         }
     }
@@ -100,7 +100,7 @@ pub struct Plan {
     /// The share of its signaling thread that new calls take.
     pub signaling_load: f64,
     pub legs_to_move: f64,
-    /// The signaling threads cannot move them sooner.
+    /// The signaling threads cannot move them sooner, even though they refuse new calls for it.
     pub takeover_seconds_min: f64,
     /// What a region's carriers together must accept from the mesh, with new calls.
     pub carrier_invites_per_second: f64,
@@ -163,7 +163,7 @@ pub fn plan(demand: &Demand, costs: &UnitCosts) -> Result<Plan, PlanError> {
         overlay_mbit_per_pop: legs_per_pop * across_pops * BITS_PER_LEG / 1e6,
         signaling_load: setup_cores / survivors,
         legs_to_move,
-        takeover_seconds_min: takeover_cpu / (survivors - setup_cores).max(0.0),
+        takeover_seconds_min: takeover_cpu / survivors,
         carrier_invites_per_second: (reinvites / REINVITE_SHARE)
             .max(calls_per_second / f64::from(regions) / (1.0 - REINVITE_SHARE)),
     })
@@ -193,7 +193,7 @@ mod tests {
             (5e3, 2e5, None)
         );
         assert_eq!((fixed.carrier_mbit_per_pop, fixed.signaling_load), (16e3, 0.5));
-        assert_eq!(fixed.takeover_seconds_min.round(), 40.0);
+        assert_eq!(fixed.takeover_seconds_min.round(), 20.0);
         assert_eq!(plan(&Demand { pops: None, ..MILLION }, &costs).unwrap().pops, 33);
         let small = plan(&Demand { calls: 100, pops: None, ..MILLION }, &costs).unwrap();
         assert_eq!(
