@@ -139,8 +139,7 @@ impl Call {
         // Its own is needed in any case, should the peer have to follow after all.
         let home = restored.first_flow(resources)?;
         let flow = place.as_ref().map_or(home, |place| Flow { local: place.sip, ..home });
-        let call_id = restored.dialog.call_id.clone();
-        let tag = restored.dialog.local.tag();
+        let (call_id, tag) = (restored.dialog.call_id.clone(), restored.dialog.local.tag());
         let media = place.as_ref().map(|place| place.media);
         // The previous POP gave the peer an address of its family.
         let advertised = restored.carried.sent.audio_at(restored.carried.section);
