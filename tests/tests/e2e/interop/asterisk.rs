@@ -57,7 +57,11 @@ async fn call_pbx(stage: &mut Stage, pbx: &mut Pbx) -> Result<()> {
     hear(anna, FAX_TONE).await.context("the fax goes on in G.711")?;
 
     pbx.redirect(channel, "echo").await?;
-    hear(anna, ANNA).await.context("the echo after the fax")?;
+    if let Err(error) = hear(anna, ANNA).await {
+        let fields = [("Channel", channel.as_str()), ("Variable", "CHANNEL(appname)")];
+        let application = &pbx.act("Getvar", &fields).await?["Value"];
+        return Err(error.context(format!("the echo after the fax, in {application}()")));
+    }
     reinvite(anna, "hold").await?;
     pbx.event("Hold").await?;
     reinvite(anna, "resume").await?;
