@@ -32,13 +32,17 @@ impl Router {
                 router.end_service_ticket(entry, "conflict", "queue", None);
             });
         }
-        // The order was lost with the caller's POP, and the call was resumed from before it.
-        if let Some(Ending::Call(order)) = self.tickets.ended.get_mut(id.as_str())
-            && let Some(order) = order.take()
-            && let CallState::Active { .. } | CallState::Held { .. } | CallState::Recovering { .. } =
-                put.state
-        {
-            return self.send_order(link, &id, order);
+        // The order was lost with the caller's POP, and the call was resumed from before it. Several
+        // `Put`s can cross the repeated order, while the agent has the next call.
+        if let Some(Ending::Call(kept)) = self.tickets.ended.get_mut(id.as_str()) {
+            let is_with_agent = matches!(
+                put.state,
+                CallState::Active { .. } | CallState::Held { .. } | CallState::Recovering { .. }
+            );
+            kept.take_if(|_| !is_with_agent);
+            if let Some(order) = kept.clone() {
+                return self.send_order(link, &id, order);
+            }
         }
         self.drop_claims(&id);
         let Some(mut entry) = self.tickets.take(&id).or_else(|| self.admit_call(link, &put)) else {

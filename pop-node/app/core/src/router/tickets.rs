@@ -182,7 +182,7 @@ pub(super) type Classes = BTreeMap<Arc<Class>, BTreeMap<Place, Candidate>>;
 /// What is kept of a ticket that has ended.
 #[derive(Debug)]
 pub(super) enum Ending {
-    /// With the agent's `End` or `Transfer`, until it has been repeated.
+    /// With the agent's `End` or `Transfer`, unless the ticket has returned to the queue.
     Call(Option<Order>),
     /// With the last `ticket` message.
     Service { owner: Name, message: String },

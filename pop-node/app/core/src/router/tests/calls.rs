@@ -184,9 +184,11 @@ fn an_end_that_was_lost_with_the_callers_pop_is_repeated() {
         scene.set_state("c", state);
         scene.ok("ann", json!({"type": "end", "ticket": "c"}));
         scene.send(PROGRAMS, ToRouter::Remove { ticket: "c".into() });
+        // The second one crosses the order.
         scene.put(PROGRAMS, "c");
-        assert_eq!(scene.orders_of("c"), [&Order::End; 2]);
+        scene.put(PROGRAMS, "c");
         assert_eq!(scene.items("ann"), ["c wrap_up"]);
+        assert_eq!(scene.orders_of("c"), [&Order::End; 3]);
     }
 }
 
