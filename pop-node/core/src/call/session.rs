@@ -44,6 +44,25 @@ const ORPHAN_TIMEOUT: Duration = Duration::from_secs(60);
 const UNCONFIRMED_MAX: Duration = Duration::from_secs(3);
 
 impl Session {
+    pub(super) fn new(
+        dialog: Dialog,
+        wish: Direction,
+        exchange: Exchange,
+        liveness: Liveness,
+    ) -> Self {
+        Self {
+            dialog,
+            wish,
+            exchange,
+            liveness,
+            infos: Infos::default(),
+            mismatch: None,
+            moving: None,
+            orphaned: None,
+            is_urgent: false,
+        }
+    }
+
     /// Returns whether an urgent callee's answer may not have reached the other half, which then tries another callee
     /// or this one again. The other half's checkpoint confirms it.
     pub(super) fn is_unconfirmed(

@@ -222,20 +222,8 @@ impl Inviting {
         let wish = media::direction(&self.wanted.media);
         let terms = SessionTimerParams::as_client(&response.headers);
         let liveness = Liveness::new(terms, self.timer, &response.headers, turn);
-        let exchange = Exchange::Idle;
-        let infos = Infos::default();
-        let session = Session {
-            dialog,
-            mismatch: None,
-            wish,
-            exchange,
-            liveness,
-            infos,
-            moving: None,
-            orphaned: None,
-            is_urgent: self.wanted.is_urgent,
-        };
-        State::Talking(Box::new(session))
+        let session = Session::new(dialog, wish, Exchange::Idle, liveness);
+        State::Talking(Box::new(Session { is_urgent: self.wanted.is_urgent, ..session }))
     }
 
     fn handle_refusal(mut self: Box<Self>, response: &Response, turn: &mut Turn<'_>) -> State {

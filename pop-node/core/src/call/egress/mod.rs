@@ -31,7 +31,6 @@ use proto::id::{Epoch, TrunkId};
 use proto::profile::phone;
 use proto::time::Instant;
 
-use super::info::Infos;
 use super::leg::{FarMedia, NegotiatedMedia, SDP};
 use super::liveness::Liveness;
 use super::program::{Program, with_number};

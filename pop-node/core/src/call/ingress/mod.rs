@@ -22,7 +22,6 @@ use proto::time::Instant;
 
 pub(crate) use self::ringing::EarlyNegotiation;
 use super::failover::{self, Attempt, HuntProgress};
-use super::info::Infos;
 use super::leg::{FarMedia, SDP};
 use super::liveness::Liveness;
 use super::reinvite::{Exchange, full_offer};
@@ -416,22 +415,9 @@ impl Hunt {
         let terms = agreed.map(SessionTimerParams::as_server);
         let peer = &self.request.headers;
         let liveness = Liveness::new(terms, TimerRequest::new(&timing), peer, turn);
-        let infos = Infos::default();
         // An answer only mirrors what the caller wanted: the far party's own wish is not known.
         let wish = pop_media::media::Direction::SendRecv;
-        let dialog = self.dialog;
-        let session = Session {
-            dialog,
-            mismatch: None,
-            wish,
-            exchange,
-            liveness,
-            infos,
-            moving: None,
-            orphaned: None,
-            is_urgent: false,
-        };
-        State::Talking(Box::new(session))
+        State::Talking(Box::new(Session::new(self.dialog, wish, exchange, liveness)))
     }
 
     /// Gives up the current candidate, whose link is already closed.

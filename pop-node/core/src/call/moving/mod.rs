@@ -23,7 +23,6 @@ use proto::time::{Duration, Instant};
 
 use self::capsule::{Name, Place, RestoredHalf};
 use self::in_place::InPlace;
-use super::info::Infos;
 use super::leg::SDP;
 use super::liveness::{Liveness, RestoredTimer};
 use super::reinvite::{Draft, Exchange, full_offer};
@@ -196,17 +195,8 @@ impl Call {
             followed: false,
             in_place: place.map(|place| InPlace::new(place.theirs, restored.codec)),
         };
-        let session = Session {
-            dialog,
-            mismatch: None,
-            wish: restored.wish,
-            exchange: Exchange::Idle,
-            liveness,
-            infos: Infos::default(),
-            moving: Some(Box::new(moving)),
-            orphaned: None,
-            is_urgent: false,
-        };
+        let mut session = Session::new(dialog, restored.wish, Exchange::Idle, liveness);
+        session.moving = Some(Box::new(moving));
         Some(Self { half, state: State::Talking(Box::new(session)) })
     }
 
