@@ -76,7 +76,9 @@ impl E164 {
             return Err(E164Error::NoRegion);
         }
         let number = PHONE_NUMBER_UTIL.parse(text, region).map_err(|_| E164Error::Form)?;
-        Self::from_possible(&number)
+        let parsed = Self::from_possible(&number)?;
+        // After two trunk prefixes one remains, and no other node could read the result.
+        if *parsed.text == *text { Ok(parsed) } else { Self::parse(&parsed.text) }
     }
 
     /// What may be called, as the overlay carries it: a number, or a short code after its country
@@ -233,6 +235,14 @@ pub fn redact(text: &str, head: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_number_that_is_read_leniently_can_be_read_strictly() {
+        for text in ["+49001694", "+49 0030 123456", "+44002079460000", "+49030123456"] {
+            let read = E164::parse_in(text, None);
+            assert!(read.iter().all(|number| E164::parse(number.as_str()) == read), "{text}");
+        }
+    }
 
     #[test]
     fn strict_numbers() {

@@ -22,6 +22,7 @@ pub mod profile;
 pub mod recording;
 pub mod revoked;
 pub mod schema;
+pub mod screening;
 pub mod short_codes;
 mod sickness;
 pub mod spelling;

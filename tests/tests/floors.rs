@@ -131,13 +131,16 @@ const PROTO: &[(&str, &str)] = &[
     ("zeroes_itoa", "numbers to text"),
 ];
 
-/// SHA-2 and MD5.
+/// SHA-2, MD5 and HMAC.
 const DIGESTS: &[(&str, &str)] = &[
     ("block-buffer", "digest"),
+    ("cmov", "ctutils"),
     ("const-oid", "digest"),
     ("cpufeatures", "picks the SHA instructions of this CPU"),
     ("crypto-common", "digest"),
+    ("ctutils", "digest: compares MACs in constant time"),
     ("digest", "traits of hash functions"),
+    ("hmac", "the hashes of caller lists"),
     ("hybrid-array", "digest"),
     ("md-5", "SIP digest (RFC 2617)"),
     ("sha2", "SIP digest (RFC 8760), state hash"),
@@ -267,7 +270,7 @@ fn assert_linked(package: &str, lists: &[&[(&str, &str)]]) {
 
 #[test]
 fn proto_is_pure() {
-    assert_linked("proto", &[PROTO]);
+    assert_linked("proto", &[PROTO, DIGESTS]);
 }
 
 #[test]

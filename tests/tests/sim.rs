@@ -9,7 +9,7 @@ use pop_core::pop::Refusal;
 use pop_media::media::DropReason;
 use tests::sim::caps::{self, Meter};
 use tests::sim::scale::{self, Scenario};
-use tests::sim::{Mutation, Plan, World, check, rooms};
+use tests::sim::{Mutation, Plan, World, callers, check, rooms};
 
 /// Seeds that run every time: each found something once, or is there to find it again.
 const SEEDS: &[u64] = &[1, 166];
@@ -223,4 +223,16 @@ fn scale_slow_pops_fail_to_answer() {
     let (mut scenario, _) = Scenario::planned(600, Duration::from_secs(20));
     scenario.costs.setup_us_per_leg = 800_000.0;
     assert!(scenario.run(|_| {}).answered_percent()[0] < 90.0);
+}
+
+#[test]
+fn screening_stops_each_abuse_pattern_and_lets_honest_callers_through() {
+    let seed = seeds()[0];
+    let outcome = callers::run(seed, 1_000, true);
+    for pattern in callers::ABUSE {
+        println!("{pattern}: {:?}", outcome.count(&[pattern]));
+        // The campaigns are short here, and a rule that counts lets their first calls through.
+        assert!(outcome.percent_stopped(&[pattern]) >= 70.0, "SEED={seed}: {pattern}");
+    }
+    assert!(outcome.percent_stopped(&callers::HONEST) <= 0.1, "SEED={seed}");
 }

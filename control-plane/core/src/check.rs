@@ -1,6 +1,7 @@
 //! Checks of single fields, shared by commands and objects. A message begins with the name of its field.
 
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
 use proto::id::PopId;
 
@@ -21,11 +22,32 @@ pub(crate) fn text(name: &str, value: &str, most: usize) -> Check {
     Ok(())
 }
 
-pub(crate) fn bounded(name: &str, count: usize) -> Check {
-    if count > LIST_MAX {
-        Err(format!("{name} has {count} entries: at most {LIST_MAX}"))
-    } else {
-        Ok(())
+pub(crate) fn bounded(name: &str, entries: usize) -> Check {
+    count(name, entries, LIST_MAX)
+}
+
+pub(crate) fn count(name: &str, count: usize, count_max: usize) -> Check {
+    if count > count_max {
+        return Err(format!("{name} has {count} entries: at most {count_max}"));
+    }
+    Ok(())
+}
+
+pub(crate) fn range(name: &str, value: u32, range: RangeInclusive<u32>) -> Check {
+    if !range.contains(&value) {
+        return Err(format!("{name} is {value}: give {} to {}", range.start(), range.end()));
+    }
+    Ok(())
+}
+
+/// Accepts the URL of a sound, or nothing.
+pub(crate) fn sound(name: &str, url: &str) -> Check {
+    match url.strip_prefix("file:") {
+        Some(path) if path.split('/').any(|part| part.is_empty() || part.starts_with('.')) => {
+            Err(format!("{name} must name a file below the directory of prompts, as file:hold.wav"))
+        }
+        None if !url.is_empty() => web_address(name, url),
+        _ => text(name, url, 1024),
     }
 }
 

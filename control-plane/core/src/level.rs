@@ -18,7 +18,7 @@ use crate::{config, object};
 /// have audit rows. That level also adds apps, their tokens and nodes, domains of recordings, and the grants
 /// of tenants. Level 9 adds caps and their shares, and the destinations that are closed to a tenant.
 /// At that level POPs are also found sick, and phones register. Level 10 adds the commands for objects,
-/// centres, the trunk options of [`has_level_10_options`], wideband apps and menus with queues. At that level
+/// centres, screening, the trunk options of [`has_level_10_options`], wideband apps and menus with queues. At that level
 /// a revocation also ends app tokens, which may expire, and there are API tokens, users and groups.
 pub const LEVELS: (u32, u32) = (1, 10);
 
@@ -66,6 +66,7 @@ fn has_phone_options(trunk: &proto::control::Trunk) -> bool {
 pub fn has_level_10_options(trunk: &proto::control::Trunk) -> bool {
     trunk.profile.as_ref().is_some_and(|profile| {
         profile.routing.is_some()
+            || proto::profile::identity::signs(trunk)
             || proto::profile::failover::reinvite_rate(trunk).is_some()
             || proto::profile::phone::is_browser(trunk)
             || profile.numbers.as_ref().is_some_and(|numbers| {
@@ -159,7 +160,7 @@ fn command_level(kind: &Kind) -> u32 {
         Kind::PutCap(_) | Kind::DeleteCap(_) | Kind::LeaseCaps(_) | Kind::EditDestinations(_) => {
             CAPS
         }
-        Kind::PutObject(_) | Kind::DeleteObject(_) => OBJECTS,
+        Kind::PutObject(_) | Kind::DeleteObject(_) | Kind::EditCallers(_) => OBJECTS,
         Kind::CreateApiToken(_) | Kind::RevokeApiToken(_) | Kind::ApplyConfig(_) => OBJECTS,
     }
 }
@@ -241,7 +242,7 @@ mod tests {
              PutDomain DeleteDomain",
         ),
         (9, "PutCap DeleteCap LeaseCaps EditDestinations"),
-        (10, "PutObject DeleteObject CreateApiToken RevokeApiToken ApplyConfig"),
+        (10, "PutObject DeleteObject EditCallers CreateApiToken RevokeApiToken ApplyConfig"),
     ];
 
     /// Decodes the command with this protobuf field number and no content, if the schema has one.
@@ -277,6 +278,7 @@ mod tests {
             ("phone.kind=desk", 9),
             ("phone.kind=browser", 10),
             ("failover.invites_per_second=50", 10),
+            ("identity.sign=true", 10),
             ("routing.may_call=own", 10),
             ("routing.may_call=any", 10),
             ("numbers.emergency_numbers=1455", 10),

@@ -387,6 +387,28 @@ fn centre() -> [Kind; 3] {
     ]
 }
 
+/// A screening with every field, and a caller on a list.
+fn screening() -> [Kind; 3] {
+    use control_core::object::Object as _;
+    let rule = c::ScreeningRule { action: 3, enforce: true, limit: Some(4), window_s: Some(60) };
+    let [key, say, language, play] = ["5", "Bitte 5", "de", ""].map(String::from);
+    let screening = c::Screening {
+        tenant: "acme".into(),
+        rules: [("one_ring".into(), rule)].into(),
+        app: "mailbox".into(),
+        honeypots: vec!["+4930901820".into()],
+        emergency_callers: vec!["+4930112".into()],
+        exempt_trunks: vec!["web".into()],
+        redress_url: "https://acme.example/card".into(),
+        challenge: Some(c::Challenge { key, say, language, play }),
+    };
+    let (tenant, key) = ("acme".into(), vec![1; 16]);
+    let edit = c::CallerEdit { tenant, list: 2, key, hashes: vec![7, u64::MAX], replace: true };
+    let secrets = vec!["s".into()];
+    let app = c::App { app_id: "mailbox".into(), tenant: "acme".into(), secrets, ..<_>::default() };
+    [Kind::PutApp(app), Kind::PutObject(screening.to_any()), Kind::EditCallers(edit)]
+}
+
 /// A set with one object of each kind whose key has several parts, and a trunk with a secret.
 fn config_set() -> Kind {
     use c::config_object::Kind as Of;
@@ -497,11 +519,14 @@ fn written() -> Golden {
         .chain(sickness())
         .chain(caps())
         .chain(centre())
+        .chain(screening())
         .chain([limited_trunk(), denial(), config_set()])
         .chain(identities())
         .chain(api_tokens())
         .for_each(|kind| propose(&mut leader, &mut shell, kind));
     assert_eq!(leader.state().objects_of::<c::Centre>().count(), 1);
+    assert_eq!(leader.state().objects_of::<c::Screening>().count(), 1);
+    assert_eq!(leader.state().caller_shards("acme").count(), 2);
     let world = leader.state().config_entry(&"routes/world".parse().unwrap()).unwrap();
     assert_eq!(world.set, "main", "{world:?}");
     let hash = leader.state().hash().to_vec();

@@ -33,6 +33,7 @@ mod mesh;
 mod privacy;
 mod recordings;
 mod reports;
+mod screening;
 mod settings;
 mod store;
 mod telemetry;

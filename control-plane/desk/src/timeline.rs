@@ -29,6 +29,12 @@ pub(crate) struct Call {
     answered_at: Option<i64>,
     ended_at: Option<i64>,
     cause: Option<String>,
+    /// The result of STIR/SHAKEN, such as `TN-Validation-Passed-A`.
+    verstat: Option<String>,
+    /// `pass`, `tag`, `challenge`, `voicemail` or `reject`. Null if the call was not screened.
+    screening_action: Option<String>,
+    /// The screening rules that matched, separated by commas.
+    screening_reasons: Option<String>,
     /// The caller's answer to the survey, from 1 to 5.
     score: Option<i64>,
     #[serde(skip_deserializing)]

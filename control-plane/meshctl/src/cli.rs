@@ -156,6 +156,9 @@ pub(crate) enum Command {
     /// Control where tenants and trunks may call, to prevent toll fraud
     #[command(subcommand, alias = "destination")]
     Destinations(crate::destinations::Destinations),
+    /// Allow or block callers of a tenant
+    #[command(subcommand, alias = "caller")]
+    Callers(crate::callers::Callers),
     /// Port numbers in from and out to other carriers
     #[command(subcommand)]
     Porting(crate::porting::Porting),

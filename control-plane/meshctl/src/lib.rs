@@ -11,6 +11,7 @@ mod apps;
 mod audit;
 mod backup;
 mod bans;
+mod callers;
 mod calls;
 mod capacity;
 mod caps;
@@ -222,6 +223,7 @@ async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow:
         Command::Numbers(command) => numbers::run(command, mesh, printer).await?,
         Command::Caps(command) => caps::run(command, mesh, printer).await?,
         Command::Destinations(command) => destinations::run(command, mesh, printer).await?,
+        Command::Callers(command) => callers::run(command, mesh, printer).await?,
         Command::Tenants(command) => tenants::run(command, mesh, printer).await?,
         Command::Porting(command) => porting::run(command, mesh, printer).await?,
         Command::Compliance(command) => compliance::run(command, mesh, printer).await?,

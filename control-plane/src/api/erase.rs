@@ -2,7 +2,7 @@
 
 use control_core::replica::Replica;
 use proto::control::pop_question::About;
-use proto::control::{EraseForAppRequest, EraseRequest, EraseResponse, Erasure, TenantErasure};
+use proto::control::{AppToken, EraseForAppRequest, EraseRequest, EraseResponse, TenantErasure};
 use proto::e164::E164;
 use proto::id::PopId;
 use proto::raft::record_reads::Read;
@@ -29,7 +29,7 @@ impl Api {
         if request.erasure.as_ref().is_some_and(|erasure| erasure.begin && erasure.validate_only) {
             self.0.reads.note(&caller, "people/records");
         }
-        self.run_erasure(caller.principal(), request, About::Erasure).await
+        self.run_erasure(caller.principal(), request, None).await
     }
 
     pub(super) async fn erase_for_tenant(
@@ -37,31 +37,34 @@ impl Api {
         request: Request<EraseForAppRequest>,
     ) -> Result<EraseResponse, Failure> {
         let (_, EraseForAppRequest { request, app_token }) = authorise(request)?;
-        let hash = Sha256::digest(app_token);
+        let AppToken { principal, tenant, .. } = self.find_writing_token(&app_token).await?;
         let find = move |replica: &Replica| {
             let state = replica.state();
-            let token = state.app_tokens().find(|token| token.secret_sha256 == hash.as_slice());
-            let token = token.filter(|token| token.may_write)?;
-            let apps = state.apps(None).filter(|app| app.tenant == token.tenant);
-            let scope = TenantErasure {
-                erasure: None,
-                app_ids: apps.map(|app| app.app_id).collect(),
-                trunk_ids: state.browser_trunks(&token.tenant),
-            };
-            Some((token.principal, scope))
+            let apps = state.apps(None).filter(|app| app.tenant == tenant);
+            let app_ids = apps.map(|app| app.app_id).collect();
+            let trunk_ids = state.browser_trunks(&tenant);
+            TenantErasure { erasure: None, app_ids, trunk_ids, tenant }
+        };
+        let scope = self.0.cluster.driver().query(find).await?;
+        self.run_erasure(principal, request.unwrap_or_default(), Some(scope)).await
+    }
+
+    /// Returns the token of the calls API that has this text, if it may change calls.
+    pub(super) async fn find_writing_token(&self, text: &str) -> Result<AppToken, Failure> {
+        let hash = Sha256::digest(text);
+        let find = move |replica: &Replica| {
+            let mut tokens = replica.state().app_tokens();
+            tokens.find(|token| token.secret_sha256 == hash.as_slice() && token.may_write)
         };
         let refused = || Failure::invalid("app_token is unknown, or may not change calls");
-        let (principal, scope) = self.0.cluster.driver().query(find).await?.ok_or_else(refused)?;
-        let about =
-            |erasure| About::TenantErasure(TenantErasure { erasure: Some(erasure), ..scope });
-        self.run_erasure(principal, request.unwrap_or_default(), about).await
+        self.0.cluster.driver().query(find).await?.ok_or_else(refused)
     }
 
     async fn run_erasure(
         &self,
         principal: String,
         EraseRequest { pop_id, erasure }: EraseRequest,
-        about: impl FnOnce(Erasure) -> About,
+        scope: Option<TenantErasure>,
     ) -> Result<EraseResponse, Failure> {
         let erasure = erasure.unwrap_or_default();
         PopId::new(&pop_id).map_err(|error| Failure::invalid(format!("pop_id {error}")))?;
@@ -76,8 +79,14 @@ impl Api {
         if erasure.begin && changes {
             // This row is written first, so that nothing is erased without a trace.
             self.write_row(Read { action: "begin_erasure".into(), ..row.clone() }).await?;
+            let only = scope.as_ref().map(|scope| scope.tenant.as_str());
+            self.erase_from_lists(&row.principal, only, &erasure.e164).await?;
         }
-        let report = self.ask_pop(pop_id, about(erasure)).await?.document;
+        let about = match scope {
+            Some(scope) => About::TenantErasure(TenantErasure { erasure: Some(erasure), ..scope }),
+            None => About::Erasure(erasure),
+        };
+        let report = self.ask_pop(pop_id, about).await?.document;
         if changes && let Ok(Report { records, left, unread }) = serde_json::from_str(&report) {
             let action = if left == 0 && unread.is_empty() { "erased" } else { "erased_in_part" };
             self.write_row(Read { action: action.into(), count: records, ..row }).await?;

@@ -61,6 +61,7 @@ fn grows(kind: &Kind) -> bool {
             | Kind::DeleteCap(_)
             | Kind::LeaseCaps(_)
             | Kind::EditDestinations(_)
+            | Kind::EditCallers(_)
             | Kind::ReleaseNumber(_)
             | Kind::AdvanceClock(_)
             | Kind::InitCluster(_)

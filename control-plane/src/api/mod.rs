@@ -10,6 +10,7 @@ mod apps;
 mod audit;
 mod audited;
 mod bearer;
+mod callers;
 mod caps;
 mod centres;
 mod cluster;
@@ -207,6 +208,13 @@ async fn answer<T>(
     let code = result.as_ref().map_or_else(|failure| failure.code, |_| tonic::Code::Ok);
     telemetry::api_request(method, code, began.elapsed());
     result.map(Response::new).map_err(Status::from)
+}
+
+fn random<const N: usize>() -> Result<[u8; N], Failure> {
+    let mut bytes = [0; N];
+    let random = rustls::crypto::aws_lc_rs::default_provider().secure_random;
+    random.fill(&mut bytes).map_err(|_| Failure::internal("the random number generator failed"))?;
+    Ok(bytes)
 }
 
 fn caller(extensions: &Extensions) -> Result<Arc<Identity>, Failure> {

@@ -9,6 +9,7 @@ use proto::control::admin_server::{AdminServer, SERVICE_NAME as ADMIN};
 use proto::control::api_tokens_server::{ApiTokensServer, SERVICE_NAME as API_TOKENS};
 use proto::control::apps_server::{AppsServer, SERVICE_NAME as APPS};
 use proto::control::audit_server::{AuditServer, SERVICE_NAME as AUDIT};
+use proto::control::callers_server::{CallersServer, SERVICE_NAME as CALLERS};
 use proto::control::caps_server::{CapsServer, SERVICE_NAME as CAPS};
 use proto::control::centres_server::{CentresServer, SERVICE_NAME as CENTRES};
 use proto::control::cluster_server::{ClusterServer, SERVICE_NAME as CLUSTER};
@@ -33,7 +34,7 @@ use super::{Api, Failure, bearer, caller, holder};
 use crate::access::{self, AccessRequirement, Gate};
 use crate::driver::Progress;
 
-/// A client's request may hold 10,000 numbers with room to spare.
+/// A client's request may hold a whole list of 100,000 callers.
 pub(super) const REQUEST_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 /// All services share one port.
@@ -42,6 +43,7 @@ pub(super) struct Router {
     admin: AdminServer<Api>,
     api_tokens: ApiTokensServer<Api>,
     apps: AppsServer<Api>,
+    callers: CallersServer<Api>,
     caps: CapsServer<Api>,
     centres: CentresServer<Api>,
     cluster: ClusterServer<Api>,
@@ -70,6 +72,7 @@ impl Router {
             admin: AdminServer::new(api.clone()).max_decoding_message_size(bytes),
             api_tokens: ApiTokensServer::new(api.clone()).max_decoding_message_size(bytes),
             apps: AppsServer::new(api.clone()).max_decoding_message_size(bytes),
+            callers: CallersServer::new(api.clone()).max_decoding_message_size(bytes),
             caps: CapsServer::new(api.clone()).max_decoding_message_size(bytes),
             centres: CentresServer::new(api.clone()).max_decoding_message_size(bytes),
             cluster: ClusterServer::new(api.clone()).max_decoding_message_size(bytes),
@@ -132,6 +135,7 @@ impl Service<http::Request<Body>> for Router {
             ADMIN => self.admin.call(request),
             API_TOKENS => self.api_tokens.call(request),
             APPS => self.apps.call(request),
+            CALLERS => self.callers.call(request),
             CAPS => self.caps.call(request),
             CENTRES => self.centres.call(request),
             CLUSTER => self.cluster.call(request),

@@ -14,7 +14,7 @@ use proto::identity::{CHILD_SUFFIX, Identity, Kind};
 use tokio::time::{Instant, timeout_at};
 use tonic::Code;
 
-use super::{Api, Failure};
+use super::{Api, Failure, random};
 
 /// A new node registers and watches at the same time. It gives up a request after 3 s.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(2);
@@ -87,12 +87,7 @@ impl SecretRecipient {
             let message = "this node knows no registration of the application node yet";
             return Err(Failure::unavailable("BEHIND", message));
         }
-        let mut bytes = [0; 16];
-        let random = rustls::crypto::aws_lc_rs::default_provider().secure_random;
-        random
-            .fill(&mut bytes)
-            .map_err(|_| Failure::internal("the random number generator failed"))?;
-        let decoy = format!("withheld-{:x}", u128::from_be_bytes(bytes));
+        let decoy = format!("withheld-{:x}", u128::from_be_bytes(random()?));
         let name = caller.name.clone();
         Ok(Some(Self { name, runs_apps: request.runs_apps, registered, decoy }))
     }

@@ -324,6 +324,14 @@ impl Driver {
                     outputs.stores.fetch(wanted, answer);
                 }
             }
+            Command::ListCaller { request, token, number, list } => {
+                let Some(answer) = self.requests.remove(&request) else { return };
+                let control = outputs.control.clone();
+                tokio::spawn(async move {
+                    let reply = crate::callers::edit(&control, &token, &number, list).await;
+                    let _ = answer.send(http::reply(&reply));
+                });
+            }
             Command::Erase { request, token, number } => {
                 let Some(answer) = self.requests.remove(&request) else { return };
                 let members = self.node.view().members().map(|(id, _)| id.to_string()).collect();

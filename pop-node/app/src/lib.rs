@@ -6,6 +6,7 @@
 
 mod admin;
 mod api;
+mod callers;
 mod centre;
 mod centre_reports;
 mod driver;

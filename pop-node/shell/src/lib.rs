@@ -9,6 +9,7 @@ pub mod announce;
 pub mod app_child;
 pub mod backoff;
 pub mod bgp;
+pub mod callers;
 pub mod cdr;
 pub mod check;
 pub mod clock;

@@ -13,6 +13,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::app_child::Supervisor;
+use crate::callers::Callers;
 use crate::check::{self, Problem};
 use crate::clock::Clock;
 use crate::config::{Config, Liveness};
@@ -94,10 +95,11 @@ fn prepare(config: &Config) -> Result<(Credentials, BoundSockets, RunMarker), Pr
 
 /// Runs a POP until SIGTERM or SIGINT, and drains it.
 pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
-    let clock = Clock::start();
-    let drops = Drops::default();
+    let (clock, drops) = (Clock::start(), Drops::default());
     let (credentials, bound, _running) = prepare(&config)?;
     let prometheus = telemetry::install()?;
+    let (status, status_in) = mpsc::channel(EVENTS_MAX);
+    let callers = Callers::start(&config, &status)?;
     let outbox = start_outbox(&config)?;
     let certificates = Certificates::start(&config.sip_certificates).map_err(Problem::from)?;
 
@@ -111,7 +113,6 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
     let links = link::Links::start(credentials.clone(), bound.overlay, settings, peers_in)?;
     let bgp = station(&config, bound.bmp, links.clone(), peers.subscribe(), clock)?;
 
-    let (status, status_in) = mpsc::channel(EVENTS_MAX);
     let (control_events, control_in) = mpsc::channel(EVENTS_MAX);
     let settings = control_settings(&config, &links);
     let (ask, facts_in) = start_queries(&config, &outbox, &links, &status, clock);
@@ -127,6 +128,7 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
         phones: signaling::PhoneSockets::start(&config.phones, &drops)?,
         gauges: crate::signs::Gauges::start(&config, &socket_drops, &drops)?,
         copies,
+        callers: callers.clone(),
         udp: Udp::start(bound.udp, &sip_events, drops.clone())?,
         tcp: Tcp::start(bound.tcp, config.max_tcp_connections, sip_events, drops.clone())?,
         tls: SipTls::new(certificates.clone()),
@@ -137,7 +139,6 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
         control: control.shared.clone(),
         drops: drops.clone(),
     };
-    crate::export::start(&config, &status, clock);
     let page = admin::Page {
         pop: config.id.clone(),
         region: config.region.clone(),
@@ -153,7 +154,7 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
         socket_drops,
     };
     let page = serve(bound.admin, page)?;
-    tokio::spawn(FactCollector::new(page, config.clone(), certificates).run(facts_in));
+    tokio::spawn(FactCollector::new(page, config.clone(), certificates, callers).run(facts_in));
 
     let inputs = Inputs {
         stop: stop_signal(config.drain_seconds)?,
@@ -172,8 +173,8 @@ pub async fn run(config: Config, file: PathBuf) -> Result<(), RunError> {
     Ok(())
 }
 
-/// Starts the task that answers operator queries. Returns its queue, and the requests for facts
-/// that it passes on.
+/// Starts the tasks that query the signaling loop, for export and for operators. Returns the operators' queue,
+/// and the requests for facts that it passes on.
 fn start_queries(
     config: &Config,
     outbox: &Outbox,
@@ -181,6 +182,7 @@ fn start_queries(
     status: &mpsc::Sender<signaling::StatusRequest>,
     clock: Clock,
 ) -> (mpsc::Sender<control::OperatorQuery>, mpsc::Receiver<crate::facts::Request>) {
+    crate::export::start(config, status, clock);
     let eraser = crate::erase::Eraser::new(&config.data_dir, outbox);
     let (facts, facts_in) = mpsc::channel(1);
     (admin::ask::start(links.clone(), status.clone(), eraser, facts, clock), facts_in)

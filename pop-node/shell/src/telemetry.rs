@@ -192,6 +192,16 @@ table! {
         "Deprecated, since each event has a counter of its own: call events {event}";
     CALLS_REFUSED = Counter "pop_calls_refused_total" Count
         "Calls and messages refused or dropped before they became a call {reason}";
+    SCREENED_CALLS = Counter "pop_screened_calls_total" Count
+        "Inbound calls to tenants that screen, by what was done with them {action}";
+    SCREENING_MATCHES = Counter "pop_screening_matches_total" Count
+        "Calls that matched a screening rule, which is enforced or only reports {rule, mode}";
+    STIR_VERIFICATIONS = Counter "pop_stir_verifications_total" Count
+        "STIR/SHAKEN verifications of inbound calls {result}";
+    STIR_SIGNATURES = Counter "pop_stir_signatures_total" Count
+        "Outbound calls signed with attestation A, B or C or with div, and those with no_key to sign {kind}";
+    CALLER_CHECKS_SKIPPED = Counter "pop_caller_checks_skipped_total" Count
+        "Reputation scores missed, actions without an app, and certificate fetches and shared events over their limits {what}";
     FRAUD_ALARMS = Counter "pop_fraud_alarms_total" Count
         "Caps reached, calls to closed destinations and sudden changes; the same one once a minute {kind}";
     ANSWERS_REFUSED = Counter "pop_sdp_answers_refused_total" Count

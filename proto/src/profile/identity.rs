@@ -1,11 +1,16 @@
 //! Checks of the caller identity options.
 
 use super::Invalid;
-use crate::control::IdentityOptions;
+use crate::control::{IdentityOptions, Trunk};
 use crate::e164::E164;
 
 const ALLOWED_CALLERS_MAX: usize = 64;
 const TEXT_BYTES_MAX: usize = 253;
+
+/// Returns whether calls to the trunk get a STIR signature.
+pub fn signs(trunk: &Trunk) -> bool {
+    trunk.profile.as_ref().and_then(|profile| profile.identity.as_ref()).is_some_and(|it| it.sign)
+}
 
 /// Refuses what can never be right.
 pub fn check(options: &IdentityOptions) -> Result<(), Invalid> {
@@ -39,7 +44,7 @@ pub fn check(options: &IdentityOptions) -> Result<(), Invalid> {
     Ok(())
 }
 
-fn is_prefix(text: &str) -> bool {
+pub fn is_prefix(text: &str) -> bool {
     text.strip_prefix('+').is_some_and(|digits| {
         (1..=15).contains(&digits.len())
             && !digits.starts_with('0')

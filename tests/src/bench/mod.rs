@@ -1,5 +1,6 @@
 //! Benchmarks: measured figures beside a peer's or a bound, in the same run.
 
+mod callers;
 mod centre;
 mod console;
 mod control;
@@ -34,7 +35,11 @@ use anyhow::Result;
 pub use table::{Figure, Table, Target};
 
 /// Name, and what it measures.
-pub const BENCHES: [(&str, &str); 17] = [
+pub const BENCHES: [(&str, &str); 18] = [
+    (
+        "callers",
+        "the share of synthetic abusive and honest calls that screening stops, and the time that screening and STIR verification add (about 1 min; [SEED…])",
+    ),
     (
         "centre",
         "routing decisions with 10,000 waiting tickets and 1,000 agents, the time from a free agent to two-way audio, and the failover and CPU of browsers ([--quick] [routing phones agents browsers legs])",
@@ -105,6 +110,7 @@ pub const BENCHES: [(&str, &str); 17] = [
 /// Runs a benchmark; `None`: no such name.
 pub async fn run(name: &str, arguments: &[String]) -> Option<Result<Table>> {
     match name {
+        "callers" => Some(callers::run(arguments)),
         "centre" => Some(centre::run(arguments).await),
         "console" => Some(console::run(arguments).await),
         "control" => Some(control::control(arguments).await),

@@ -11,6 +11,7 @@ mod apply;
 mod bfd;
 mod bgp;
 mod browsers;
+mod callers;
 mod calls;
 mod capacity;
 mod check;

@@ -125,6 +125,14 @@ fn the_examples_of_each_guide_work() -> Result<()> {
         let mut reader = Reader::new()?;
         reader.run_block(GUIDE_HOST)?;
         reader.follow(&format!("guides/{name}"))?;
+        if name == "screening.md" {
+            let calls = reader.output.lines().filter(|line| ["answered", "refused"].contains(line));
+            assert_eq!(
+                Vec::from_iter(calls),
+                ["answered", "answered", "answered", "refused", "answered"]
+            );
+            assert!(reader.output.contains("pass, would reject: calls_per_caller"));
+        }
         // Also shows that the mesh came back after a restore.
         reader.host.run("timeout 60 sh -c 'until meshctl status; do sleep 0.3; done'")?;
         followed += 1;

@@ -21,7 +21,7 @@ pub use config::check_set;
 pub use menu::check_menu;
 pub use numbers::{check_block, check_blocks};
 use prost::Message as _;
-use proto::control::Pop;
+use proto::control::{CallerEdit, CallerList, Pop};
 use proto::e164::{E164, redact};
 use proto::id::PopId;
 use proto::raft::command::Kind;
@@ -72,6 +72,7 @@ fn check(command: &Command) -> Check {
         Some(Kind::PutObject(put)) => object::check_put(put).map(drop),
         Some(Kind::DeleteObject(delete)) => object::check_delete(delete).map(drop),
         Some(Kind::ApplyConfig(apply)) => config::check(apply, command),
+        Some(Kind::EditCallers(edit)) => check_caller_edit(edit),
         Some(Kind::PutCap(cap)) => caps::check_cap(cap),
         Some(Kind::DeleteCap(id)) => label("cap_id", id),
         Some(Kind::LeaseCaps(report)) => caps::check_report(report),
@@ -97,6 +98,17 @@ fn check(command: &Command) -> Check {
         ) => Err("this command is internal".into()),
         Some(kind) => numbers::check(kind),
         None => Err("the request has no command".into()),
+    }
+}
+
+fn check_caller_edit(edit: &CallerEdit) -> Check {
+    label("tenant", &edit.tenant)?;
+    match CallerList::try_from(edit.list) {
+        Err(_) => Err("list is unknown: use none, allow, block or reported".into()),
+        Ok(CallerList::None) if edit.replace => Err("replace needs a list".into()),
+        Ok(_) if edit.hashes.is_empty() && !edit.replace => Err("numbers is empty".into()),
+        Ok(_) if edit.key.len() != proto::screening::KEY_BYTES => Err("key is not valid".into()),
+        Ok(_) => Ok(()),
     }
 }
 

@@ -1,7 +1,6 @@
 //! Contact centres: queues, skills and calendars. An error begins with the path of its field.
 
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 
 use proto::calendar::ParsedCalendar;
 use proto::centre::{COLLECTION, VOICE, is_user};
@@ -9,7 +8,7 @@ use proto::control::{Calendar, Centre, Queue, QueueStep};
 use proto::spelling::suggest;
 
 use super::{Object, Reference, Scope};
-use crate::check::{Check, LIST_MAX, label, text, web_address};
+use crate::check::{Check, LIST_MAX, count, label, range, sound, text};
 
 const QUEUES_MAX: usize = 200;
 const SKILLS_MAX: usize = 500;
@@ -73,19 +72,12 @@ impl Object for Centre {
     }
 }
 
-fn check_count(field: &str, count: usize, count_max: usize) -> Check {
-    if count > count_max {
-        return Err(format!("{field} has {count} entries: at most {count_max}"));
-    }
-    Ok(())
-}
-
 fn check_names<'a>(
     field: &str,
     names: impl ExactSizeIterator<Item = &'a String>,
     count_max: usize,
 ) -> Check {
-    check_count(field, names.len(), count_max)?;
+    count(field, names.len(), count_max)?;
     let mut seen = BTreeSet::new();
     for name in names {
         if !is_user(name) || name.starts_with('.') || name.ends_with('.') {
@@ -97,13 +89,6 @@ fn check_names<'a>(
         if !seen.insert(name) {
             return Err(format!("{field} has {name:?} twice: remove one"));
         }
-    }
-    Ok(())
-}
-
-fn check_range(field: &str, value: u32, range: RangeInclusive<u32>) -> Check {
-    if !range.contains(&value) {
-        return Err(format!("{field} is {value}: give {} to {}", range.start(), range.end()));
     }
     Ok(())
 }
@@ -123,8 +108,8 @@ fn check_channels(centre: &Centre) -> Check {
 }
 
 fn check_calendar(calendar: &Calendar) -> Check {
-    check_count("except", calendar.except.len(), EXCEPTIONS_MAX)?;
-    check_count("hijri_starts", calendar.hijri_starts.len(), CORRECTIONS_MAX)?;
+    count("except", calendar.except.len(), EXCEPTIONS_MAX)?;
+    count("hijri_starts", calendar.hijri_starts.len(), CORRECTIONS_MAX)?;
     text("hours", &calendar.hours, HOURS_BYTES_MAX)?;
     for (index, exception) in calendar.except.iter().enumerate() {
         text(&format!("except[{index}].hours"), &exception.hours, HOURS_BYTES_MAX)?;
@@ -142,7 +127,7 @@ fn check_calendar_name(centre: &Centre, name: &str) -> Check {
 
 fn check_queue(centre: &Centre, queue: &Queue) -> Check {
     check_calendar_name(centre, &queue.calendar)?;
-    for (field, value, range) in [
+    for (field, value, allowed) in [
         ("priority_s", queue.priority_s, 0..=WEEK_S),
         ("target_s", queue.target_seconds(), 1..=WEEK_S),
         ("max_wait_s", queue.max_wait_s, 0..=WEEK_S),
@@ -151,10 +136,10 @@ fn check_queue(centre: &Centre, queue: &Queue) -> Check {
         ("wrap_s", queue.wrap_seconds(), 0..=HOUR_S),
         ("last_agent_s", queue.last_agent_seconds(), 0..=WEEK_S),
     ] {
-        check_range(field, value, range)?;
+        range(field, value, allowed)?;
     }
-    check_hold_music(&queue.hold_music)?;
-    check_count("steps", queue.steps.len(), STEPS_MAX)?;
+    sound("hold_music", &queue.hold_music)?;
+    count("steps", queue.steps.len(), STEPS_MAX)?;
     let mut previous_s = None;
     for (index, step) in queue.steps.iter().enumerate() {
         check_step(centre, step, previous_s).map_err(|why| format!("steps[{index}].{why}"))?;
@@ -163,20 +148,9 @@ fn check_queue(centre: &Centre, queue: &Queue) -> Check {
     Ok(())
 }
 
-fn check_hold_music(url: &str) -> Check {
-    match url.strip_prefix("file:") {
-        Some(path) if path.split('/').any(|part| part.is_empty() || part.starts_with('.')) => {
-            Err("hold_music must name a file below the directory of prompts, as file:hold.wav"
-                .into())
-        }
-        None if !url.is_empty() => web_address("hold_music", url),
-        _ => text("hold_music", url, 1024),
-    }
-}
-
 fn check_step(centre: &Centre, step: &QueueStep, previous_s: Option<u32>) -> Check {
     let after_s = step.after_s;
-    check_range("after_s", after_s, 0..=WEEK_S)?;
+    range("after_s", after_s, 0..=WEEK_S)?;
     match previous_s {
         None if after_s > 0 => {
             return Err(format!(
@@ -198,7 +172,7 @@ fn check_step(centre: &Centre, step: &QueueStep, previous_s: Option<u32>) -> Che
             let fix = suggest(name, centre.skills.iter().map(String::as_str), "add it there");
             return Err(format!("skills has {name:?}, which is not in the centre's skills: {fix}"));
         }
-        check_range(&format!("skills.{name}"), *level, 1..=100)?;
+        range(&format!("skills.{name}"), *level, 1..=100)?;
     }
     Ok(())
 }

@@ -10,17 +10,22 @@ mod collection;
 mod domain;
 #[cfg(test)]
 pub(crate) mod fixtures;
+mod screening;
 
 pub use collection::{Collection, ParsedObject, Released, check_key, delete_command, put_command};
 pub(crate) use collection::{check_delete, check_put};
 use prost::Message;
-use proto::control::{AnyObject, Centre, Domain, ObjectKey};
+use proto::control::{AnyObject, CallerShard, Centre, Domain, ObjectKey, Screening};
 use sha2::{Digest, Sha256};
 
 use crate::check::Check;
 
-/// Every kind of object.
-pub const COLLECTIONS: &[Collection] = &[Collection::of::<Centre>(), Collection::of::<Domain>()];
+/// Every kind of object that is configuration.
+pub const COLLECTIONS: &[Collection] =
+    &[Collection::of::<Centre>(), Collection::of::<Domain>(), Collection::of::<Screening>()];
+
+/// The kinds that have commands of their own, and that only watchers can read.
+const INTERNAL: &[Collection] = &[Collection::of::<CallerShard>()];
 
 /// The limit on an encoded object.
 pub const BYTES_MAX: usize = 64 * 1024;
@@ -114,8 +119,16 @@ pub(crate) fn collections() -> impl Iterator<Item = &'static Collection> {
     all
 }
 
+pub(crate) fn stored_collections() -> impl Iterator<Item = &'static Collection> {
+    collections().chain(INTERNAL)
+}
+
 pub fn collection(name: &str) -> Option<&'static Collection> {
     collections().find(|collection| collection.name == name)
+}
+
+pub(crate) fn stored_collection(name: &str) -> Option<&'static Collection> {
+    stored_collections().find(|collection| collection.name == name)
 }
 
 /// Returns the name of a collection in roles. Without a tenant it stands for the objects of all tenants.

@@ -15,6 +15,7 @@ mod access;
 pub mod api_tokens;
 mod apps;
 pub mod audit;
+mod callers;
 mod caps;
 mod compliance;
 mod config;
@@ -316,6 +317,7 @@ impl<S: Store> State<S> {
             Some(Kind::DeleteObject(delete)) => {
                 self.delete_object(&delete.key.clone().unwrap_or_default(), &delete.etag, step)
             }
+            Some(Kind::EditCallers(edit)) => self.edit_callers(edit, step),
             Some(Kind::PutCap(cap)) => self.put_cap(cap, step),
             Some(Kind::DeleteCap(cap_id)) => self.delete_cap(cap_id, step),
             Some(Kind::LeaseCaps(report)) => self.lease_caps(report, now_ms, step),

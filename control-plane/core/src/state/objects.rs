@@ -7,6 +7,7 @@
 use proto::control::{AnyObject, App, ObjectKey, Resource, Trunk, resource, resource_key};
 use proto::profile::phone;
 use proto::raft::{Done, Reason, Rejected, outcome};
+use proto::screening::{self, SHARDS_COLLECTION};
 
 use super::tenants::TenantRecord;
 use super::{Answer, State, Step, Store, refuse, rejected};
@@ -76,7 +77,7 @@ pub(super) fn etag_conflict(expected: &str, stored: &str) -> Option<&'static str
 
 /// Returns whether a stored entry is an object of a known kind, under its own name.
 pub(super) fn is_object(key: &[u8], value: &[u8]) -> bool {
-    object::collections().any(|collection| {
+    object::stored_collections().any(|collection| {
         let is_named =
             |parsed: ParsedObject| table_key(collection, &object::name(&parsed.key)) == key;
         key.starts_with(&table_key(collection, "")) && collection.parse(value).is_some_and(is_named)
@@ -85,7 +86,7 @@ pub(super) fn is_object(key: &[u8], value: &[u8]) -> bool {
 
 impl<S: Store> State<S> {
     pub fn object(&self, key: &ObjectKey) -> Option<AnyObject> {
-        let collection = object::collection(&key.collection)?;
+        let collection = object::stored_collection(&key.collection)?;
         let body = self.tables.get_raw(&table_key(collection, &object::name(key)))?;
         Some(wrap(key.clone(), body.as_ref()))
     }
@@ -104,21 +105,30 @@ impl<S: Store> State<S> {
         })
     }
 
+    /// Returns the names of all objects of a kind, without decoding any.
+    pub(super) fn object_names(&self, collection: &str) -> Vec<String> {
+        let Some(collection) = object::stored_collection(collection) else { return Vec::new() };
+        let prefix = table_key(collection, "");
+        let name = |key: &[u8]| String::from_utf8_lossy(key.split_at(prefix.len()).1).into_owned();
+        self.tables.with_prefix(prefix.clone(), None).map(|(key, _)| name(key.as_ref())).collect()
+    }
+
     /// Returns all objects of a kind, decoded.
     pub fn objects_of<T: Object>(&self) -> impl Iterator<Item = T> {
-        let objects = object::collection(T::COLLECTION).map(|kind| self.objects(kind, "", None));
+        let objects =
+            object::stored_collection(T::COLLECTION).map(|kind| self.objects(kind, "", None));
         objects.into_iter().flatten().filter_map(|object| T::decode(object.body.as_slice()).ok())
     }
 
     pub(super) fn object_resources(&self) -> impl Iterator<Item = resource::Kind> + '_ {
-        object::collections().flat_map(move |collection| {
+        object::stored_collections().flat_map(move |collection| {
             self.objects(collection, "", None).map(move |object| watched(collection, object))
         })
     }
 
     pub(super) fn put_object(&mut self, put: &AnyObject, step: &mut Step) -> Answer {
         let parsed = put.key.as_ref().and_then(|key| {
-            let collection = object::collection(&key.collection)?;
+            let collection = object::stored_collection(&key.collection)?;
             Some((collection, collection.parse(&put.body).filter(|parsed| parsed.key == *key)?))
         });
         let Some((collection, parsed)) = parsed else {
@@ -129,6 +139,7 @@ impl<S: Store> State<S> {
         check_etag(key, &put.etag, old.as_ref())?;
         references(&parsed).try_for_each(|target| self.check_exists(&target))?;
         references(&parsed).try_for_each(|target| self.check_browser_trunk(&target, key))?;
+        references(&parsed).try_for_each(|target| self.check_screening_app(&target, key))?;
         match &old {
             Some(old) => self.delete_references(collection, old),
             None => self.check_count(collection, &key.tenant)?,
@@ -143,7 +154,8 @@ impl<S: Store> State<S> {
     }
 
     pub(super) fn delete_object(&mut self, key: &ObjectKey, etag: &str, step: &mut Step) -> Answer {
-        let Some((collection, old)) = object::collection(&key.collection).zip(self.object(key))
+        let Some((collection, old)) =
+            object::stored_collection(&key.collection).zip(self.object(key))
         else {
             return refuse(Reason::NotFound, format!("there is no {}", object::describe(key)));
         };
@@ -185,12 +197,23 @@ impl<S: Store> State<S> {
         if is_own { Ok(()) } else { self.check_unreferenced(target) }
     }
 
-    pub(super) fn check_unreferenced(&self, target: &Reference) -> Result<(), Rejected> {
-        let Some((_, referrer)) = self.tables.with_prefix(reference_key(target, ""), None).next()
-        else {
+    fn check_screening_app(&self, target: &Reference, key: &ObjectKey) -> Result<(), Rejected> {
+        let Reference::App(id) = target else { return Ok(()) };
+        let is_own = || self.tables.get::<App>(id).is_some_and(|app| app.tenant == key.tenant);
+        if key.collection != screening::COLLECTION || is_own() {
             return Ok(());
-        };
-        let referrer = String::from_utf8_lossy(referrer.as_ref());
+        }
+        let message = format!("app {id} does not belong to {}: name one that does", key.tenant);
+        Err(rejected(Reason::Invalid, message))
+    }
+
+    pub(super) fn check_unreferenced(&self, target: &Reference) -> Result<(), Rejected> {
+        let rows = self.tables.with_prefix(reference_key(target, ""), None);
+        let mut referrers =
+            rows.map(|(_, name)| String::from_utf8_lossy(name.as_ref()).into_owned());
+        // Caller lists are deleted with their tenant.
+        let is_list = |name: &String| name.split('/').nth(2) == Some(SHARDS_COLLECTION);
+        let Some(referrer) = referrers.find(|name| !is_list(name)) else { return Ok(()) };
         Err(rejected(Reason::InUse, format!("{} is used by {referrer}", describe(target))))
     }
 

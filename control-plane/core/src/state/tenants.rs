@@ -175,6 +175,7 @@ impl<S: Store> State<S> {
             );
         }
         self.check_unreferenced(&Reference::Tenant(name.clone()))?;
+        self.delete_caller_lists(name, step)?;
         self.put_grants(name, &<_>::default(), step)?;
         self.delete_destinations(&format!("tenant/{name}"), step);
         self.tables.put_at(name, &TenantRecord { id: record.id, ..TenantRecord::default() });

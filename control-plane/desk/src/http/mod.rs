@@ -27,7 +27,7 @@ use crate::access::Principal;
 use crate::store::Db;
 use crate::{
     Desk, access, audit, cases, changes, channels, connectors, contacts, conversations, documents,
-    health, jobs, knowledge, mesh, privacy, recordings, reports, settings, timeline,
+    health, jobs, knowledge, mesh, privacy, recordings, reports, screening, settings, timeline,
 };
 
 /// Each open page holds a connection for its changes.
@@ -175,6 +175,7 @@ pub(crate) fn api() -> Api {
         privacy::routes,
         recordings::routes,
         reports::routes,
+        screening::routes,
         settings::routes,
         timeline::routes,
     ] {

@@ -124,12 +124,21 @@ pub(crate) struct Erased {
 
 pub(crate) async fn erase(desk: &Desk, number: &str) -> Result<Erased> {
     let form = serde_urlencoded::to_string([("Number", number)])?;
+    let answer = call_any_node(desk, "Erasures.json", Some(form), Duration::from_secs(130)).await?;
+    Ok(serde_json::from_value(answer)?)
+}
+
+/// Works like [`call_api`], for a request that may be repeated.
+pub(crate) async fn call_any_node(
+    desk: &Desk,
+    path: &str,
+    form: Option<String>,
+    timeout: Duration,
+) -> Result<Value> {
     let mut failure = anyhow!("desk.toml has no mesh.api");
     for node in &desk.config.mesh.api {
-        match call_api(desk, node, "Erasures.json", Some(form.clone()), Duration::from_secs(130))
-            .await
-        {
-            Ok(answer) => return Ok(serde_json::from_value(answer)?),
+        match call_api(desk, node, path, form.clone(), timeout).await {
+            Ok(answer) => return Ok(answer),
             Err(error) => failure = error,
         }
     }

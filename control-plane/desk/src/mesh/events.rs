@@ -57,6 +57,26 @@ pub(crate) struct CallReport {
     #[serde(alias = "end_time")]
     pub(crate) ended: Option<Time>,
     cause: Option<String>,
+    stir: Option<Stir>,
+    screening: Option<Screening>,
+}
+
+#[derive(Deserialize)]
+struct Stir {
+    verstat: String,
+}
+
+#[derive(Deserialize)]
+struct Screening {
+    action: String,
+    reasons: Vec<String>,
+}
+
+impl CallReport {
+    /// Returns whether screening has rejected the call. Desk stores it only if it knows the caller.
+    pub(crate) fn is_screened(&self) -> bool {
+        self.cause.as_deref() == Some("screened")
+    }
 }
 
 #[derive(Deserialize)]
@@ -219,6 +239,14 @@ pub(crate) async fn store_call(
         db.one("SELECT contact_id, source FROM call WHERE id = $1", args![call_id]).await?;
     let contact = match &known {
         Some((contact, _)) => contact.clone(),
+        None if report.is_screened() => {
+            let number = report.from.as_deref().unwrap_or_default();
+            let known = find_by_phone(&desk.keys, db, number).await?;
+            // This waits for an erasure that is running.
+            let known = Contact::lock(db, known.as_deref().unwrap_or_default()).await?;
+            let Some(Contact { id, .. }) = known else { return Ok(None) };
+            Some(id)
+        }
         None => {
             find_or_create_contact(
                 desk,
@@ -246,6 +274,7 @@ pub(crate) async fn store_call(
         &report.cause
     ];
     db.run(sql, values).await?;
+    store_check(db, report).await?;
     if known.is_none() {
         recordings::follow_contact(desk, db, call_id).await?;
     }
@@ -260,6 +289,21 @@ pub(crate) async fn store_call(
         .await?;
     }
     Ok(contact)
+}
+
+/// The events of tickets have no results of the caller's checks, and must not remove them.
+async fn store_check(db: &mut Db, report: &CallReport) -> Result<()> {
+    let CallReport { call_id, stir, screening, .. } = report;
+    if stir.is_none() && screening.is_none() {
+        return Ok(());
+    }
+    let verstat = stir.as_ref().map(|stir| stir.verstat.clone());
+    let action = screening.as_ref().map(|screening| screening.action.clone());
+    let reasons = screening.as_ref().map(|screening| screening.reasons.join(","));
+    let reasons = reasons.filter(|reasons| !reasons.is_empty());
+    let sql =
+        "UPDATE call SET verstat = $2, screening_action = $3, screening_reasons = $4 WHERE id = $1";
+    db.run(sql, args![call_id, &verstat, &action, &reasons]).await.map(drop)
 }
 
 /// An anonymous caller gets a contact without a number. One who was erased after the call gets none.

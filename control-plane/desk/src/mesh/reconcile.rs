@@ -129,6 +129,7 @@ async fn compare(desk: &Desk, cdr: &CallReport) -> Result<Option<&'static str>> 
     let stored: Option<(Option<i64>, Option<i64>)> =
         desk.store.read().await?.one(sql, args![&cdr.call_id]).await?;
     Ok(match stored {
+        None if cdr.is_screened() => None,
         None => Some("missing in desk"),
         Some((_, None)) => Some("desk has no end"),
         Some((answered, _)) if answered.is_some() != cdr.answered.is_some() => {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::Args;
 use jiff::civil::{DateTime, Time};
 use jiff::tz::TimeZone;
@@ -38,6 +38,9 @@ pub(crate) struct Find {
     /// Only calls with a leg that was rejected, failed or dropped
     #[arg(long)]
     failed: bool,
+    /// Only ended calls that matched a screening rule or were exempt from the rules
+    #[arg(long)]
+    screened: bool,
     /// Only calls within this period, such as 10m
     #[arg(long, value_name = "DURATION", value_parser = duration_ms)]
     since: Option<u64>,
@@ -73,6 +76,27 @@ pub(crate) struct Leg {
     pub(crate) status: Option<u16>,
     pub(crate) steps: Vec<Step>,
     pub(crate) omitted: u32,
+    /// Only the record of an ended call has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    screening: Option<Screening>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Screening {
+    tenant: String,
+    action: String,
+    reasons: Vec<String>,
+    would: Option<String>,
+}
+
+impl Screening {
+    fn words(&self) -> Option<String> {
+        let action = match &self.would {
+            Some(would) => format!("{}, would {would}", self.action),
+            None => self.action.clone(),
+        };
+        (!self.reasons.is_empty()).then(|| format!("({action}: {})", self.reasons.join(", ")))
+    }
 }
 
 impl Leg {
@@ -139,7 +163,10 @@ pub(crate) fn merge(replies: Vec<(String, PopLegs)>) -> SearchResult {
             |other: &&mut Leg| other.direction == leg.direction && other.place() == leg.place();
         match known.iter_mut().find(is_same) {
             // The POP of a dialled leg does not know which app dialled.
-            Some(same) => same.app = same.app.take().or(leg.app),
+            Some(same) => {
+                same.app = same.app.take().or(leg.app);
+                same.screening = leg.screening;
+            }
             None => known.push(leg),
         }
     }
@@ -188,11 +215,14 @@ pub(super) async fn run(find: Find, mesh: &Mesh, printer: &Printer) -> Result<()
         trunk_id: find.trunk.clone().unwrap_or_default(),
         from_ms: find.since.map_or(0, |since| unix_ms(now).saturating_sub(since)),
         only_failed: find.failed,
+        only_screened: find.screened,
         limit: find.limit,
         ..LegsQuestion::default()
     };
     narrow_to_time(&mut about, now);
     let SearchResult { mut calls, missing, unread_before } = search(mesh, about).await?;
+    // An older POP ignores the filter.
+    calls.retain(|legs| !find.screened || legs.iter().any(|leg| leg.screening.is_some()));
     if let Some(time) = &unread_before {
         note(&format!("call records from before {time} were not searched"));
     }
@@ -205,6 +235,7 @@ pub(super) async fn run(find: Find, mesh: &Mesh, printer: &Printer) -> Result<()
         {
             return Err(error);
         }
+        ensure!(!find.screened, "no such call has matched a screening rule");
         bail!(
             "no such call was found; if the caller got no SIP response, see `meshctl trunks unknown`"
         );
@@ -231,6 +262,7 @@ fn to_row(legs: &[Leg]) -> Option<Vec<String>> {
         if places.is_empty() { or_dash(app.clone().unwrap_or_default()) } else { places }
     };
     let caller = legs.iter().rfind(|leg| leg.direction == "in").or(legs.last())?;
+    let screening = caller.screening.as_ref().and_then(Screening::words);
     Some(vec![
         caller.started.clone(),
         caller.call().escape_debug().to_string(),
@@ -238,7 +270,7 @@ fn to_row(legs: &[Leg]) -> Option<Vec<String>> {
         caller.to.clone(),
         places("in"),
         places("out"),
-        caller.state(),
+        [caller.state()].into_iter().chain(screening).collect::<Vec<_>>().join(" "),
     ])
 }
 

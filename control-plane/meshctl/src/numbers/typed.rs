@@ -43,7 +43,7 @@ pub(crate) fn prefix(text: &str) -> Result<String, Infallible> {
 }
 
 /// A number, or what is wrong with it.
-pub(super) fn number(text: &str, reading: NumberFormat<'_>) -> Result<E164, String> {
+pub(crate) fn number(text: &str, reading: NumberFormat<'_>) -> Result<E164, String> {
     E164::parse(text).or_else(|_| read(text, reading)).map_err(|what| format!("{text:?} {what}"))
 }
 

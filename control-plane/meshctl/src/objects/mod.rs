@@ -29,6 +29,14 @@ use crate::table::{Layout, Printer, or_dash};
 const COLUMNS_MAX: usize = 7;
 const NAMES_MAX: usize = 3;
 
+const SCREENING_EXAMPLE: &str = r#"Example:
+  meshctl screenings put screening.toml --tenant acme
+
+with this screening.toml, whose rules only report until they have `enforce = true`:
+  [rules]
+  calls_per_caller = { action = "challenge" }
+  invalid_caller_id = { action = "reject" }"#;
+
 /// A command of any kind in [`nouns`].
 pub(crate) struct Objects {
     collection: &'static Collection,
@@ -125,6 +133,9 @@ fn noun_command(collection: &'static Collection) -> Command {
         let show = live::Show::augment_args(Command::new("show"));
         let show = show.about("Show the router's node, and the state of queues and agents");
         noun = noun.subcommand(show).mut_subcommand("put", |put| put.after_help(centres::EXAMPLE));
+    }
+    if collection.name == proto::screening::COLLECTION {
+        noun = noun.mut_subcommand("put", |put| put.after_help(SCREENING_EXAMPLE));
     }
     noun.about(collection.about).subcommand_required(true).arg_required_else_help(true)
 }

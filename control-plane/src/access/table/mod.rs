@@ -122,6 +122,15 @@ static TABLE: &[Row] = &[
     line("control.v1.Audit/EraseForApp", Own("register", "pops")),
     line("control.v1.Audit/List", Fixed("read", "audit/rows")),
     line(
+        "control.v1.Callers/Edit",
+        Named("write", of!(c::EditCallersRequest, |m| vec![format!("calls/{}", m.tenant)])),
+    ),
+    line("control.v1.Callers/EditForApp", Own("register", "pops")),
+    line(
+        "control.v1.Callers/Get",
+        Named("read", of!(c::GetCallersRequest, |m| vec![format!("calls/{}", m.tenant)])),
+    ),
+    line(
         "control.v1.Caps/Delete",
         Named("delete", of!(c::DeleteCapRequest, |m| vec![format!("caps/{}", m.cap_id)])),
     ),

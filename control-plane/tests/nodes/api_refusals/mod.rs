@@ -50,6 +50,7 @@ const ELSEWHERE: &[&str] = &[
     "ApiTokens/",
     "Apps/",
     "Audit/",
+    "Callers/EditForApp",
     "Centres/",
     "Cluster/",
     "Enrol",
@@ -99,12 +100,13 @@ macro_rules! read {
     };
 }
 
+mod callers;
 mod caps;
 mod config;
 mod numbers;
 
 fn rows() -> impl Iterator<Item = Row> {
-    [numbers::rows(), others(), checks_of_routing(), caps::rows(), config::rows()]
+    [numbers::rows(), others(), checks_of_routing(), callers::rows(), caps::rows(), config::rows()]
         .into_iter()
         .flatten()
 }

@@ -1,12 +1,15 @@
 //! The parameters that describe a call in webhooks and status callbacks, named as Twilio names them.
 
+use proto::call::CallerCheck;
 use proto::e164::E164;
+use serde_json::{Map, Value, json};
 
 /// What an app is told about a call besides its parties and its status.
 #[derive(Debug, Clone, Default)]
 pub struct CallDetails {
     /// The number that last forwarded the call, or empty.
     pub forwarded_from: String,
+    pub check: CallerCheck,
     /// The number of status callbacks sent before the program began.
     pub status_callbacks: u32,
     /// The recording that `Record=true` of the calls API began.
@@ -19,6 +22,33 @@ pub struct CallRecording {
     pub url: String,
     /// `None` while it runs.
     pub stopped_unix_ms: Option<u64>,
+}
+
+/// Returns the fields `stir` and `screening` of CDRs and events, as far as the call has them.
+pub fn describe_check(check: &CallerCheck) -> Map<String, Value> {
+    let CallerCheck { stir, verstat, tenant, action, reasons, would, .. } = check;
+    let given = |text: &String| (!text.is_empty()).then(|| text.clone());
+    let stir = given(verstat).map(|verstat| json!({ "verstat": verstat, "result": given(stir) }));
+    let screening = given(tenant).map(|tenant| {
+        json!({ "tenant": tenant, "action": action, "reasons": reasons, "would": given(would) })
+    });
+    let fields = [("stir", stir), ("screening", screening)].into_iter();
+    fields.filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
+}
+
+impl CallDetails {
+    /// Returns the parameters that are sent only if they have a value.
+    pub(crate) fn write_optional(&self) -> impl Iterator<Item = (String, String)> {
+        let check = &self.check;
+        let params = [
+            ("ForwardedFrom", self.forwarded_from.clone()),
+            ("StirVerstat", check.verstat.clone()),
+            ("ScreeningAction", check.action.clone()),
+            ("ScreeningReasons", check.reasons.join(",")),
+        ];
+        let given = params.into_iter().filter(|(_, value)| !value.is_empty());
+        given.map(|(name, value)| (name.to_owned(), value))
+    }
 }
 
 /// The parameters of every request about a call.

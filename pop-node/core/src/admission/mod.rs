@@ -33,7 +33,7 @@ pub(crate) use sick::turn_ping_away;
 use self::routing::{find_refusal, needs_transcoding, why_unread};
 use crate::call::{
     Call, EarlyNegotiation, Half, HalfParams, Hunt, Leg, LegSetup, Offer, Reliable, Side,
-    TakeoverHooks, security, timer, too_short, trunk_codecs,
+    TakeoverHooks, log_unrouted_call, security, timer, too_short, trunk_codecs,
 };
 use crate::caller::{CallerIdentification, emergency, identify};
 use crate::dialplan::DialPlan;
@@ -222,6 +222,9 @@ fn check(
             return Err((plain(request, Status::SERVICE_UNAVAILABLE), Refusal::NoAppNode));
         }
         Some(Refusal::NoRoute) => {
+            if let Some(from) = &arrival.from {
+                log_unrouted_call(resources, trunk, from, &to, now);
+            }
             return Err((plain(request, Status::NOT_FOUND), Refusal::NoRoute));
         }
         Some(Refusal::NoTransit) => {
@@ -310,6 +313,8 @@ fn call(
         silence_limit: None,
         early: EarlyNegotiation::Undescribed,
         failure: (EndCause::Unreachable, Status::SERVICE_UNAVAILABLE),
+        checks: None,
+        passport: None,
     };
     Some(Call::ingress(half, hunt, resources, hooks, now))
 }

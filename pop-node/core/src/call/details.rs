@@ -1,8 +1,8 @@
 //! Adds each attempt to the call's record, and reports its result to routing.
 
 use pop_sip::sip::{Request, Status};
-use proto::call::CallProgress;
 use proto::call::call_message::Kind;
+use proto::call::{CallProgress, SipSide};
 
 use super::Turn;
 use crate::resources::{Record, Resources, sip_side};
@@ -18,9 +18,10 @@ impl Turn<'_> {
     }
 
     /// Our INVITE has left; the other half writes the record that is billed.
-    pub(super) fn record_invite(&mut self, invite: &Request) {
+    pub(super) fn record_invite(&mut self, invite: &Request, signature: Option<&str>) {
         let to = invite.headers.to().and_then(|to| to.uri.user_unescaped());
-        let invited = Some(sip_side(invite, &to.unwrap_or_default()));
+        let signature = signature.unwrap_or_default().to_owned();
+        let invited = Some(SipSide { signature, ..sip_side(invite, &to.unwrap_or_default()) });
         self.half.record.details.side_out.clone_from(&invited);
         self.send_far(Kind::Progress(CallProgress {
             status: Status::TRYING.into(),

@@ -73,7 +73,13 @@ impl Forwards {
         setup.to = to.as_str().to_owned();
         setup.source_trunk = by.to_string();
         (setup.for_app, setup.source_app, setup.address) = Default::default();
-        setup.caller.get_or_insert_default().forwardings = history;
+        let caller = setup.caller.get_or_insert_default();
+        caller.forwardings = history;
+        // The next number may be another tenant's, who must not learn of this one's lists.
+        if let Some(check) = &mut caller.check {
+            let (stir, verstat) = (check.stir.clone(), check.verstat.clone());
+            **check = proto::call::CallerCheck { stir, verstat, ..<_>::default() };
+        }
         record.to = to;
         record.trunk_out = None;
         record.details.diverted_by = Some(by);

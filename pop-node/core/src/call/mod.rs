@@ -51,7 +51,7 @@ mod turn;
 
 pub(crate) use cap_check::read as read_charge;
 pub(crate) use half::{Half, HalfParams};
-pub(crate) use ingress::{EarlyNegotiation, Hunt, Offer};
+pub(crate) use ingress::{EarlyNegotiation, Hunt, Offer, log_unrouted_call};
 pub(crate) use input::{Input, LinkInput, MediaInput, SipInput, TakeoverInput};
 pub(crate) use leg::{Leg, LegSetup, SDP, authorize, credentials};
 pub(crate) use media::{security, trunk_codecs};
@@ -127,6 +127,12 @@ impl Call {
     pub(crate) fn egress(begin: Begin, resources: &mut Resources, now: Instant) -> Option<Self> {
         let (half, state) = egress::begin(begin, resources, now)?;
         Some(Self { half, state })
+    }
+
+    /// Returns whether the call has waited for its caller's score.
+    pub(crate) fn take_reputation(&mut self, score: Option<u32>) -> bool {
+        let State::Hunting(hunt) = &mut self.state else { return false };
+        hunt.checks.as_mut().is_some_and(|checks| checks.take_reputation(score))
     }
 
     /// Reports how much of the other half's audio is lost before it reaches our peer.

@@ -1,7 +1,7 @@
 //! Who calls: read from the INVITE of one trunk, and written into the INVITE to another.
 //!
 //! Standards: RFC 3323 and 3325 (privacy, asserted identity), RFC 5806 and 7044 (forwarding), RFC 6442
-//! (location), RFC 5031 (urn:service:sos). A STIR signature (RFC 8224) is carried, not made or checked.
+//! (location), RFC 5031 (urn:service:sos). A STIR signature is only carried here: see `stir`.
 //!
 //! Invariant: a withheld caller never stands in From. Dialogs and capsules keep only From, so no later
 //! request can show that caller, whichever POP sends it.

@@ -1,11 +1,14 @@
 //! Writes the caller's identity into an INVITE to a trunk.
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 use pop_sip::sip::{HeaderName, Headers, NameAddr, Request, Text, Uri};
 use proto::call::Caller;
-use proto::control::{CallerHeader, ForwardHeader, Trunk, Trust};
+use proto::control::{CallerHeader, ForwardHeader, ScreeningAction, Trunk, Trust};
 use proto::e164::E164;
 use proto::profile::headers::{Outgoing, apply_out};
+use proto::profile::phone::is_phone;
 
 use super::{
     NAME_MAX, REMOTE_PARTY_ID, append, edit, emergency, forwarding, header_rules, options, verstat,
@@ -34,7 +37,7 @@ impl CallerPresentation<'_> {
         let uri =
             |number: &E164| DialPlan::of(self.trunk).caller_uri(number, &home.host, home.port);
         let shown = self.number.filter(|_| !caller.withheld);
-        from.display = quoted(if caller.withheld { "Anonymous" } else { &caller.name });
+        from.display = quoted(&self.name());
         from.uri = match options.from_user.as_str() {
             "" => shown.map_or_else(anonymous, |number| verstat::add(uri(number), self.verstat())),
             // An account is often a number, and may be the very one that is withheld.
@@ -48,9 +51,7 @@ impl CallerPresentation<'_> {
         }
         self.write_identity(&mut request.headers, &uri);
         self.write_forwardings(request, &uri);
-        // Signatures and passed headers may hold any number of the call, in any encoding.
-        let has_secret = caller.withheld || caller.forwardings.iter().any(|step| step.withheld);
-        let may_see_all = self.may_see_withheld() || !has_secret;
+        let may_see_all = self.may_see_all();
         if may_see_all {
             append(&mut request.headers, &caller.signatures);
         }
@@ -65,6 +66,25 @@ impl CallerPresentation<'_> {
         }
     }
 
+    /// Signatures and passed headers may hold any number of the call, in any encoding.
+    pub(crate) fn may_see_all(&self) -> bool {
+        let caller = self.caller;
+        let has_secret = caller.withheld || caller.forwardings.iter().any(|step| step.withheld);
+        self.may_see_withheld() || !has_secret
+    }
+
+    /// A phone can show nothing else of a tag.
+    fn name(&self) -> Cow<'_, str> {
+        let name = if self.caller.withheld { "Anonymous" } else { &self.caller.name };
+        let tag = ScreeningAction::Tag.name();
+        match self.caller.check.as_ref().is_some_and(|check| check.action == tag) {
+            true if is_phone(self.trunk) => {
+                format!("Suspected spam {name}").trim().to_owned().into()
+            }
+            _ => name.into(),
+        }
+    }
+
     fn is_trusted(&self) -> bool {
         matches!(options(self.trunk).trust(), Trust::Out | Trust::Both)
     }
@@ -76,7 +96,7 @@ impl CallerPresentation<'_> {
 
     /// Other peers get none, because a carrier that screens caller IDs may reject the parameter.
     fn verstat(&self) -> &str {
-        let is_wanted = self.is_trusted() || proto::profile::phone::is_phone(self.trunk);
+        let is_wanted = self.is_trusted() || is_phone(self.trunk);
         if is_wanted { &self.caller.verstat } else { "" }
     }
 

@@ -48,7 +48,9 @@ impl Outcome {
     pub(super) const fn of(end: End) -> Self {
         match Status::new(end.status) {
             Some(Status::OK) => Self::Answered,
-            Some(Status::BUSY_HERE | Status::BUSY_EVERYWHERE | Status::DECLINE) => Self::Busy,
+            Some(
+                Status::BUSY_HERE | Status::BUSY_EVERYWHERE | Status::DECLINE | Status::REJECTED,
+            ) => Self::Busy,
             Some(Status::TEMPORARILY_UNAVAILABLE | Status::REQUEST_TERMINATED) => Self::Unanswered,
             _ => Self::Failed,
         }

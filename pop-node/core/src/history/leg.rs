@@ -227,8 +227,14 @@ impl Search {
     }
 
     pub fn is_failure(cause: &str, status: u16) -> bool {
-        let is_wanted =
-            ["callee_hung_up", "caller_cancelled", "caller_hung_up", "moved", "transferred"];
+        let is_wanted = [
+            "callee_hung_up",
+            "caller_cancelled",
+            "caller_hung_up",
+            "moved",
+            "screened",
+            "transferred",
+        ];
         let is_busy = matches!(
             Status::new(status),
             Some(Status::BUSY_HERE | Status::BUSY_EVERYWHERE | Status::DECLINE)

@@ -15,6 +15,7 @@ impl Pop {
     /// Forgets what is too old. Nothing waits for it, so it has no deadline: the shell calls it now and then.
     pub fn expire_history(&mut self, now: Instant) {
         self.resources.history.expire(&self.resources.view, now);
+        self.resources.caller_checks.log.expire(now);
     }
 
     pub fn erase_from_history(&mut self, number: &E164) {

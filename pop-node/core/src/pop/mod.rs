@@ -9,6 +9,7 @@
 //!
 //! The scenario tests are in `pop/tests`.
 
+mod callers;
 mod caps;
 mod changes;
 mod checkup;
@@ -48,9 +49,10 @@ pub use crate::probe::{
 };
 use crate::probe::{Pings, Prober, Registrations, Tests};
 pub use crate::resources::{
-    Advertise, CallStream, CallTimeline, InheritedAddresses, Initiator, LegSide, LegTimeline,
-    Limits, LinkState, MediaAddresses, Notice, PopCommand, PopConfig, PopCounters, Refusal,
-    ResolveError, Secret, StreamEvent, Timing, TlsPeer,
+    Advertise, CallStream, CallTimeline, CallerCounters, CallerLookup, CallerSettings,
+    InheritedAddresses, Initiator, LegSide, LegTimeline, Limits, LinkState, MediaAddresses, NO_KEY,
+    Notice, PopCommand, PopConfig, PopCounters, Refusal, ResolveError, Secret, StreamEvent, Timing,
+    TlsPeer,
 };
 use crate::resources::{CallKey, Handle, Link, LocalMessage, Resources};
 use crate::takeover::TakeoverState;
@@ -309,6 +311,7 @@ impl Pop {
         self.resources.endpoint.handle_timeout(now);
         self.resources.records.handle_timeout(now);
         self.resources.retry_taps(now);
+        self.resources.share_caller_events(now);
         self.registrar(now).handle_timeout();
         self.end_denied_calls(now);
         self.tests.handle_timeout(&mut self.resources, now);
@@ -335,6 +338,7 @@ impl Pop {
         let parts = earlier(parts, self.resources.taps.poll_timeout());
         let parts = earlier(parts, self.resources.phones.poll_timeout());
         let parts = earlier(parts, self.resources.caps.poll_timeout());
+        let parts = earlier(parts, self.resources.caller_checks.log.poll_timeout());
         let parts = earlier(parts, self.registrations.deadline());
         let parts = earlier(parts, self.messaging.deadline());
         earlier(earlier(calls, self.guard.deadline()), parts)

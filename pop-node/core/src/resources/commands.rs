@@ -10,7 +10,7 @@ use proto::call::CallMessage;
 use proto::call::call_message::Kind;
 use proto::id::PopId;
 
-use super::{Cdr, InheritedAddresses};
+use super::{CallerLookup, Cdr, InheritedAddresses};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Initiator {
@@ -92,6 +92,7 @@ pub enum PopCommand {
         port: u16,
         transport: Transport,
     },
+    LookUpCaller(CallerLookup),
     /// A call ended: write its record.
     Cdr(Box<Cdr>),
     /// Listen for SIP at the addresses of a lost POP, too; report failure with `handle_not_inherited`.
@@ -221,6 +222,7 @@ impl fmt::Debug for PopCommand {
             Self::Resolve { query, host, port, transport } => {
                 write!(f, "Resolve({query}, {host}:{port} {transport:?})")
             }
+            Self::LookUpCaller(_) => f.write_str("LookUpCaller"),
             Self::Cdr(cdr) => write!(f, "Cdr({cdr:?})"),
             Self::Notice(notice) => write!(f, "Notice({notice:?})"),
             Self::Inherit(heritage) => write!(f, "Inherit({})", heritage.pop),

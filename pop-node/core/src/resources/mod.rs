@@ -4,6 +4,7 @@
 //! counts and flags change through methods only.
 
 mod addresses;
+mod caller_checks;
 pub(crate) mod callers;
 mod capacity;
 mod commands;
@@ -25,6 +26,7 @@ mod tls;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+pub use caller_checks::{CallerCounters, CallerLookup, CallerSettings, NO_KEY};
 pub(crate) use capacity::{Demand, call_cost};
 pub(crate) use commands::Resolved;
 pub use commands::{
@@ -108,6 +110,7 @@ pub(crate) struct Resources {
     pub(crate) records: Records,
     pub(crate) taps: Taps,
     pub(crate) caps: Caps,
+    pub(crate) caller_checks: caller_checks::CallerChecks,
     pub(crate) symptoms: Symptoms,
 
     pub(crate) pending_byes: PendingByes,
@@ -170,6 +173,7 @@ impl Resources {
             history: History::new(config.limits.history_legs),
             taps: Taps::default(),
             caps: Caps::default(),
+            caller_checks: <_>::default(),
             symptoms: Symptoms::default(),
             records: Records::new(config.timing.report_limit),
 
@@ -259,6 +263,7 @@ impl Resources {
                 false => self.commands.push_back(PopCommand::SendSip { flow, bytes }),
             }
         }
+        self.collect_fetches();
         while let Some(alarm) = self.caps.poll_alarm() {
             if let Some(count) = self.counters.fraud_alarms.get_mut(alarm.kind as usize) {
                 *count += 1;
@@ -268,6 +273,7 @@ impl Resources {
         for cdr in self.records.take_ready() {
             self.counters.cdrs += 1;
             cdr.measure_trunk(self);
+            self.log_outcome(&cdr);
             self.commands.push_back(PopCommand::Cdr(Box::new(cdr)));
         }
     }

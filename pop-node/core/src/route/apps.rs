@@ -10,7 +10,7 @@ use crate::random::splitmix;
 use crate::view::View;
 
 /// Maximum nodes of one app that a new call tries, which leaves room for the candidates after it.
-pub(super) const NODES_MAX: usize = 4;
+pub(crate) const NODES_MAX: usize = 4;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {

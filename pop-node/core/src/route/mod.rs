@@ -27,7 +27,7 @@ pub(crate) mod tests;
 mod transit;
 
 pub use apps::Target;
-pub(crate) use apps::rank_nodes;
+pub(crate) use apps::{NODES_MAX, rank_nodes};
 pub use floor::{Demotion, Shortfall};
 pub(crate) use homes::homes_of;
 pub(crate) use permission::{is_routed, may_leave};
@@ -42,7 +42,7 @@ pub(crate) use registrant::registrant;
 pub use short::short_code;
 pub(crate) use sip_names::is_name_at;
 pub use sip_names::{is_sip_name, may_call_name};
-pub(crate) use transit::may_call;
+pub(crate) use transit::{is_inside, may_call};
 
 use self::floor::{Figure, Gauges, Subject};
 use crate::view::{Quote, View};
@@ -191,8 +191,7 @@ impl Router {
         let mut ranked_trunks: Vec<RankedTrunk> =
             drawn.filter_map(|entry| self.weigh(view, route, entry, query)).collect();
         if source.is_some_and(|source| transit::is_limited(view, source, query.to)) {
-            let outside =
-                ranked_trunks.iter_mut().filter(|entry| !transit::is_inside(view, &entry.target));
+            let outside = ranked_trunks.iter_mut().filter(|entry| !is_inside(view, &entry.target));
             outside.for_each(|entry| entry.left_out = Some(LeftOut::Transit));
         }
         let mut compared = None;
@@ -306,7 +305,7 @@ fn candidates(view: &View, ranked_trunks: &[RankedTrunk], query: Query<'_>) -> V
             Target::Trunk(trunk) => pops_of(view, trunk, query.local),
             Target::App(app) => rank_nodes(view, app, query.local, query.random)
                 .into_iter()
-                .take(apps::NODES_MAX)
+                .take(NODES_MAX)
                 .collect(),
         };
         for pop in pops {

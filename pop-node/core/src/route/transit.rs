@@ -15,7 +15,7 @@ pub(super) fn is_limited(view: &View, source: &Trunk, to: &E164) -> bool {
         && !to.is_emergency()
 }
 
-pub(super) fn is_inside(view: &View, target: &Target) -> bool {
+pub(crate) fn is_inside(view: &View, target: &Target) -> bool {
     target.trunk().is_none() || target.find_trunk(view).is_some_and(phone::is_phone)
 }
 

@@ -168,6 +168,7 @@ impl View {
             .chain(numbers)
             .chain(self.held.iter().map(ResourceKind::HeldNumbers))
             .chain(self.programs.resources())
+            .chain(self.screenings.resources())
             .chain(self.fraud.resources())
     }
 }

@@ -18,6 +18,7 @@ mod numbers;
 mod policy;
 mod prices;
 mod programs;
+mod screenings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,6 +73,7 @@ pub struct View {
     has_held_numbers: bool,
     codes: codes::DeclaredCodes,
     programs: programs::Programs,
+    screenings: screenings::Screenings,
     fraud: fraud::Fraud,
     acl: Acl,
     revoked: Revoked,
@@ -159,7 +161,10 @@ impl View {
             Some(ResourceKind::Domain(domain)) => {
                 self.programs.domains.insert(domain.domain_id.clone(), domain);
             }
-            Some(ResourceKind::Object(object)) => self.programs.put_object(&object),
+            Some(ResourceKind::Object(object)) => {
+                self.programs.put_object(&object);
+                self.screenings.put_object(&object);
+            }
             Some(ResourceKind::Grants(grants)) => self.put_grants(grants),
             Some(ResourceKind::Cap(cap)) => _ = self.fraud.caps.insert(cap.cap_id.clone(), cap),
             Some(ResourceKind::Destinations(rules)) => {
@@ -181,6 +186,7 @@ impl View {
             Some(KeyKind::DomainId(id)) => self.programs.domains.remove(&id).is_some(),
             Some(KeyKind::Object(key)) => {
                 self.programs.remove_object(&key);
+                self.screenings.remove_object(&key);
                 true
             }
             Some(KeyKind::GrantsOf(tenant)) => self.delete_grants(&tenant),

@@ -40,7 +40,7 @@ pub(super) async fn erase(
     eraser: &mut Eraser,
     signaling: &StatusSender,
 ) -> Answer {
-    erase_from_memory(wanted, signaling).await?;
+    erase_from_memory(wanted, None, signaling).await?;
     eraser.answer(wanted)
 }
 
@@ -50,16 +50,25 @@ pub(super) async fn erase_for_tenant(
     eraser: &mut Eraser,
     signaling: &StatusSender,
 ) -> Answer {
-    erase_from_memory(&wanted.erasure.clone().unwrap_or_default(), signaling).await?;
+    let erasure = wanted.erasure.clone().unwrap_or_default();
+    erase_from_memory(&erasure, Some(wanted.tenant.clone()), signaling).await?;
     eraser.answer_for_tenant(wanted)
 }
 
-async fn erase_from_memory(wanted: &Erasure, signaling: &StatusSender) -> Result<(), String> {
+async fn erase_from_memory(
+    wanted: &Erasure,
+    tenant: Option<String>,
+    signaling: &StatusSender,
+) -> Result<(), String> {
     if wanted.begin
         && !wanted.validate_only
         && let Ok(number) = E164::parse(&wanted.e164)
     {
-        inspect(signaling, move |pop, _| pop.erase_from_history(&number)).await?;
+        let erase = move |pop: &mut Pop, _| {
+            pop.erase_from_history(&number);
+            pop.forget_caller(&number, tenant.as_deref());
+        };
+        inspect(signaling, erase).await?;
     }
     Ok(())
 }
@@ -148,7 +157,12 @@ pub(super) async fn on_legs(
     search.until = moment(about.until_ms);
     search.only_failed = about.only_failed;
     let limit = about.limit as usize;
-    let most = if about.with_steps { LADDERS_MAX } else { LEGS_MAX };
+    // Only records have the result of screening.
+    let most = match (about.only_screened, about.with_steps) {
+        (true, _) => 0,
+        (_, true) => LADDERS_MAX,
+        _ => LEGS_MAX,
+    };
     let find = move |pop: &mut Pop, _| {
         let legs = pop.history().find(&search, limit).into_iter().take(most);
         (pop.id().clone(), legs.cloned().collect::<Vec<_>>())

@@ -8,6 +8,7 @@
 pub mod ask;
 mod bans;
 mod bgp;
+mod callers;
 mod exposition;
 pub mod figures;
 mod health;
@@ -406,6 +407,7 @@ fn call_metrics(status: &Status) {
     for reason in Refusal::ALL {
         t::CALLS_REFUSED.total_of("reason", reason.name(), counters.refused(*reason));
     }
+    callers::metrics(&status.callers);
     for (kind, count) in pop_core::caps::AlarmKind::ALL.iter().zip(counters.fraud_alarms) {
         t::FRAUD_ALARMS.total_of("kind", kind.name(), count);
     }

@@ -34,7 +34,7 @@ impl Failures {
     /// If this record gets a line, the result says how many of its kind got none since the last.
     fn due(&mut self, cdr: &Cdr) -> Option<u64> {
         match (cdr.cause, cdr.status) {
-            (EndCause::CalleeHungUp | EndCause::CallerCancelled | EndCause::CallerHungUp | EndCause::Transferred, _)
+            (EndCause::CalleeHungUp | EndCause::CallerCancelled | EndCause::CallerHungUp | EndCause::Screened | EndCause::Transferred, _)
             // The callee is busy, or declines.
             | (EndCause::Rejected, 486 | 600 | 603) => return None,
             _ => {}

@@ -117,7 +117,7 @@ impl Writer {
         let apps =
             Some(self.outbox.find_subscribers(Some(app), None)).filter(|all| !all.is_empty())?;
         let wall = |at| rfc3339(self.clock.wall(at));
-        let data = json!({
+        let mut data = json!({
             "call_id": cdr.call_id.to_string(),
             "app": app,
             "parent_call_id": cdr.details.parent.map(|id| id.to_string()),
@@ -130,6 +130,11 @@ impl Writer {
             "cause": cdr.cause.name(),
             "status": cdr.status,
         });
+        add_check(&mut data, cdr);
+        // The rules were those of the number that has forwarded the call.
+        if let Some(fields) = data.as_object_mut().filter(|_| cdr.details.diverted_by.is_some()) {
+            fields.remove("screening");
+        }
         let time = self.clock.wall(cdr.ended);
         Some(
             Event::new(CALL_ENDED, cdr.call_id.to_string(), time, &data.to_string()).for_apps(apps),
@@ -213,8 +218,13 @@ fn append(path: &Path, lines: &[u8]) -> io::Result<()> {
 fn to_json(cdr: &Cdr, clock: &Clock) -> Value {
     let wall = |at| rfc3339(clock.wall(at));
     let quality = |report| quality::report(report, clock);
-    let side =
-        |side: &SipSide| json!({ "call_id": side.call_id, "from": side.from, "to": side.to });
+    let side = |side: &SipSide| {
+        let mut fields = json!({ "call_id": side.call_id, "from": side.from, "to": side.to });
+        if let Some(fields) = fields.as_object_mut().filter(|_| !side.signature.is_empty()) {
+            fields.insert("signature".into(), side.signature.as_str().into());
+        }
+        fields
+    };
     let mut record = json!({
         "call_id": cdr.call_id.to_string(),
         "pop": cdr.pop.as_str(),
@@ -260,7 +270,14 @@ fn to_json(cdr: &Cdr, clock: &Clock) -> Value {
         fields.insert("quality_in".into(), cdr.quality_in.as_ref().map(quality).into());
         fields.insert("quality_out".into(), cdr.quality_out.as_ref().map(quality).into());
     }
+    add_check(&mut record, cdr);
     record
+}
+
+fn add_check(record: &mut Value, cdr: &Cdr) {
+    if let Some((fields, check)) = record.as_object_mut().zip(cdr.details.check.as_deref()) {
+        fields.extend(app_core::call_params::describe_check(check));
+    }
 }
 
 /// Returns which part of the call a POP has, in records and on the status page.

@@ -44,6 +44,7 @@ struct Record {
     parent_call_id: Option<String>,
     cause: String,
     status: u16,
+    screening: Option<Value>,
 }
 
 #[derive(Deserialize)]
@@ -81,7 +82,7 @@ impl Record {
                 "sip_call_id": side.as_ref().map_or("", |side| &side.call_id),
                 "from": self.from, "to": self.to, "app": self.app, "started": self.started,
                 "answered": self.answered, "ended": self.ended,
-                "cause": self.cause, "status": self.status,
+                "cause": self.cause, "status": self.status, "screening": self.screening,
             })
         };
         let mut legs = Vec::new();
@@ -162,7 +163,10 @@ pub(crate) fn find(data_dir: &Path, about: &LegsQuestion) -> SearchResult {
             break Some(file.newest.clone());
         }
         let text = file.read_back().unwrap_or_default();
-        let lines = text.lines().filter(|line| clues.iter().any(|clue| line.contains(clue)));
+        let lines = text.lines().filter(|line| {
+            clues.iter().any(|clue| line.contains(clue))
+                && (!about.only_screened || line.contains(r#""reasons":[""#))
+        });
         let read = lines.filter_map(|line| serde_json::from_str::<Record>(line).ok());
         records.extend(read.filter(|record| record.is_wanted(about, &search)));
         records.sort_by_cached_key(|record| Reverse(record.ended.clone()));

@@ -54,6 +54,13 @@ fn files(config: &Config) -> Vec<(&'static str, PathBuf)> {
         add("[[sip.certificate]] cert", &certificate.cert);
         add("[[sip.certificate]] key", &certificate.key);
     }
+    let stir = &config.stir;
+    stir.key.iter().for_each(|file| add("[stir] key", file));
+    stir.trust_anchors.iter().for_each(|file| add("[stir] trust_anchors", file));
+    stir.revocation_lists.iter().for_each(|file| add("[stir] revocation_lists", file));
+    for file in config.reputation.iter().filter_map(|one| one.token_file.as_ref()) {
+        add("[reputation] token_file", file);
+    }
     if let Some(apps) = &config.apps {
         for certificate in &apps.certificates {
             add("[[apps.certificate]] cert", &certificate.cert);

@@ -47,6 +47,9 @@ pub enum Problem {
     /// A file that `[apps]` names cannot be used.
     #[error("{0}")]
     Apps(String),
+    /// A file that `[stir]` or `[reputation]` names cannot be used.
+    #[error("{0}")]
+    Callers(String),
     #[error(transparent)]
     Tls(#[from] TlsError),
     #[error(transparent)]
@@ -68,6 +71,7 @@ pub fn check(config: &Config, wall: SystemTime) -> Findings {
     problems.extend(Credentials::load(config, wall).err().map(Problem::Tls));
     problems.extend(without_trace(&config.data_dir, || data_dir(config)).err());
     problems.extend(outbox::problems(&config.outbox).into_iter().map(Problem::Outbox));
+    problems.extend(crate::callers::problems(config).into_iter().map(Problem::Callers));
     problems.extend(listeners(config).into_iter().chain(media(config)).map(Problem::Bind));
     match Certificates::load(&config.sip_certificates) {
         Ok(certificates) => findings.notes.extend(sip_certificates(config, &certificates)),

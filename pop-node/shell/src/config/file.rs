@@ -27,6 +27,9 @@ pub(super) struct File {
     #[serde(default)]
     pub(super) outbox: Vec<crate::outbox::OutboxFile>,
     pub(super) apps: Option<AppsFile>,
+    #[serde(default)]
+    pub(super) stir: super::StirConfig,
+    pub(super) reputation: Option<super::ReputationConfig>,
 }
 
 /// The configuration file of a host that only runs programs.
@@ -78,6 +81,8 @@ impl From<NodeFile> for File {
             bgp: None,
             phones: None,
             sickness: <_>::default(),
+            stir: <_>::default(),
+            reputation: None,
             inherit: Vec::new(),
             limits,
             outbox,

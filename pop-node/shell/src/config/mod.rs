@@ -5,6 +5,7 @@
 
 mod advertise;
 mod apps;
+mod callers;
 mod file;
 mod media;
 mod mesh;
@@ -23,6 +24,7 @@ use std::path::{Path, PathBuf};
 
 pub(crate) use advertise::advertised_address;
 pub use apps::Apps;
+pub use callers::{ReputationConfig, StirConfig};
 use file::{File, NodeFile};
 use media::{media_addresses, media_dscp, media_ports, media_threads, opus_complexity};
 use mesh::{advertise, endpoints, heir, heritage, label, location, pop_id, upstreams};
@@ -172,6 +174,8 @@ pub struct Config {
     pub outbox: Vec<crate::outbox::Settings>,
     /// What this POP does when its host is unhealthy, from `[sickness]`.
     pub defences: pop_core::sickness::Defences,
+    pub stir: StirConfig,
+    pub reputation: Option<ReputationConfig>,
     pub max_calls: u32,
     /// `[limits] max_cost` bounds the cost of all calls, counted in relayed ones.
     pub max_cost: Option<u32>,
@@ -275,6 +279,8 @@ impl Config {
                 .ok(socket_address("admin", "listen", &file.admin.listen))
                 .unwrap_or(SocketAddr::new(loopback, 0)),
             defences: found.ok(file.sickness.read()).unwrap_or_default(),
+            stir: file.stir,
+            reputation: file.reputation,
             max_calls: file.limits.max_calls,
             max_cost: file.limits.max_cost,
             shed: file.limits.shed.unwrap_or_else(sheds_by_default),
@@ -285,12 +291,18 @@ impl Config {
             max_tcp_connections: file.limits.max_tcp_connections,
         };
         config.apps = file.apps.map(|apps| apps.read(&config, &mut found));
-        config.check_limits(&mut found);
-        config.phones =
-            file.phones.map(|phones| phones.read(&config, &mut found)).unwrap_or_default();
-        config.check_sip_tls(&mut found);
-        config.check_inherited(&mut found);
+        config.complete(file.phones, &mut found);
         (is_named.then_some(config), found.0)
+    }
+
+    /// Reads and checks what depends on other tables.
+    fn complete(&mut self, phones: Option<phones::PhonesFile>, found: &mut ConfigErrors) {
+        self.check_limits(found);
+        self.phones = phones.map(|phones| phones.read(self, found)).unwrap_or_default();
+        self.check_sip_tls(found);
+        self.check_inherited(found);
+        self.stir.check(found);
+        self.reputation.iter().for_each(|reputation| reputation.check(found));
     }
 
     /// No two sockets have one address.

@@ -15,6 +15,7 @@ use std::sync::atomic::Ordering;
 
 use mesh_host::diagnosis::facts::{
     CONNTRACK_DROPS, Counted, LinkFacts, PopFacts, ProcessFacts, RATED, RATED_BAD,
+    REPUTATION_MISSED, SCREENING_WITHOUT_APP, STIR_PREFIX,
 };
 use pop_core::pop::Refusal;
 use pop_core::symptoms::Tally;
@@ -34,6 +35,7 @@ pub(crate) use self::crashes::last_crash_unix_s;
 use self::host::Ticks;
 use crate::admin::Page;
 use crate::admin::ask::{DOCUMENT_BYTES_MAX, inspect};
+use crate::callers::Callers;
 use crate::clock::unix_ms;
 use crate::config::Config;
 use crate::drops::Reason;
@@ -77,22 +79,31 @@ pub(crate) struct FactCollector {
     page: Arc<Page>,
     config: Config,
     certificates: Arc<Certificates>,
+    callers: Arc<Callers>,
     /// Each counter has its last reading, and when it grew.
-    counters: BTreeMap<&'static str, (u64, Tally)>,
+    counters: BTreeMap<String, (u64, Tally)>,
     samples: VecDeque<Sample>,
     udp_errors: [Option<u64>; 2],
     busy_percent: u32,
 }
 
 impl FactCollector {
-    pub(crate) fn new(page: Arc<Page>, config: Config, certificates: Arc<Certificates>) -> Self {
+    pub(crate) fn new(
+        page: Arc<Page>,
+        config: Config,
+        certificates: Arc<Certificates>,
+        callers: Arc<Callers>,
+    ) -> Self {
         // The kernel began to count before this process did.
-        let counters =
-            BTreeMap::from([(CONNTRACK_DROPS, (host::conntrack_drops(), Tally::default()))]);
+        let counters = BTreeMap::from([(
+            CONNTRACK_DROPS.to_owned(),
+            (host::conntrack_drops(), Tally::default()),
+        )]);
         Self {
             page,
             config,
             certificates,
+            callers,
             counters,
             samples: VecDeque::new(),
             udp_errors: [None; 2],
@@ -116,9 +127,19 @@ impl FactCollector {
 
     async fn take_sample(&mut self) {
         let read = inspect(&self.page.signaling, |pop, _| {
-            (pop.counters().clone(), pop.guarding().unguarded, pop.unreached())
+            (
+                pop.counters().clone(),
+                pop.guarding().unguarded,
+                pop.unreached(),
+                pop.caller_counters(),
+            )
         });
-        let Ok((counters, unguarded, unreached)) = read.await else { return };
+        let Ok((counters, unguarded, unreached, callers)) = read.await else { return };
+        for (result, count) in callers.verifications {
+            self.note(&format!("{STIR_PREFIX}{result}"), count);
+        }
+        self.note(REPUTATION_MISSED, callers.reputation_missed);
+        self.note(SCREENING_WITHOUT_APP, callers.actions_without_app);
         for refusal in Refusal::ALL {
             let capsules =
                 if *refusal == Refusal::Overload { counters.capsules_without_room } else { 0 };
@@ -151,8 +172,8 @@ impl FactCollector {
         });
     }
 
-    fn note(&mut self, name: &'static str, total: u64) {
-        let (before, tally) = self.counters.entry(name).or_default();
+    fn note(&mut self, name: &str, total: u64) {
+        let (before, tally) = self.counters.entry(name.to_owned()).or_default();
         if total > *before {
             tally.add(total - *before, self.page.clock.now());
         }
@@ -166,8 +187,10 @@ impl FactCollector {
         };
         let from =
             self.page.clock.now().before(Duration::from_secs(question.seconds.into()).min(MEMORY));
+        let callers = self.callers.clone();
         let (mut facts, calls) = inspect(&self.page.signaling, move |pop, now| {
-            (calls::gather(pop, from, only, now), pop.calls_by_peer())
+            let facts = calls::gather(pop, from, only, now);
+            (PopFacts { callers: callers.facts(pop), ..facts }, pop.calls_by_peer())
         })
         .await?;
         let reports = self.page.links.paths().await.unwrap_or_default();
@@ -196,7 +219,7 @@ impl FactCollector {
                     count: tally.since(from),
                     last_seconds_ago: now.since(last).as_secs(),
                 };
-                facts.counted.insert((*name).to_owned(), counted);
+                facts.counted.insert(name.clone(), counted);
             }
         }
         if let Some(oldest) = samples.get(SAMPLES_TO_CONFIRM - 1) {

@@ -60,6 +60,7 @@ impl Signaling {
             PopCommand::Resolve { query, host, port, transport } => {
                 self.resolve(Query { number: query, host, port, transport });
             }
+            PopCommand::LookUpCaller(lookup) => self.outputs.callers.clone().look_up(lookup),
             PopCommand::Cdr(cdr) => {
                 if let Some(billed) = self.outputs.cdr.write(&cdr) {
                     self.outputs.copies.send(cdr.call_id, billed);

@@ -127,6 +127,7 @@ pub struct Status {
     pub cost_ratio: f64,
     pub bans: usize,
     pub counters: PopCounters,
+    pub callers: pop_core::pop::CallerCounters,
     pub sip: SipCounters,
     /// Figures about calls that outlive their POP.
     pub guard: GuardFigures,
@@ -161,6 +162,7 @@ pub struct Outputs {
     /// The loop needs the links to close them all.
     pub links: link::Links,
     pub resolver: resolve::Resolver,
+    pub callers: Arc<crate::callers::Callers>,
     pub cdr: cdr::Writer,
     pub copies: cdr::Copies,
     pub control: Arc<control::Shared>,
@@ -248,6 +250,7 @@ impl Signaling {
         // An alert sees no increase in a counter that begins at 1.
         telemetry::MEDIA_STALLS.total(0);
         self.pop.expect_record_copies();
+        self.pop.set_caller_settings(self.outputs.callers.settings());
         self.outputs.udp.follow_trunks(self.pop.view());
         self.outputs.cdr.outbox().follow(self.pop.view());
         self.follow_members(self.clock.now());
@@ -559,6 +562,7 @@ impl Signaling {
             cost_ratio: self.pop.cost_ratio(),
             bans: self.pop.bans(now).count(),
             counters: self.pop.counters().clone(),
+            callers: self.pop.caller_counters(),
             sip: self.pop.sip_counters().clone(),
             guard: self.pop.guarding(),
             trunks: self.pop.watched_trunks(self.clock.now()),

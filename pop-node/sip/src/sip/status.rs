@@ -195,6 +195,8 @@ statuses! {
     DOES_NOT_EXIST_ANYWHERE = 604, "Does Not Exist Anywhere";
     /// Named apart from 406, which has the same reason phrase.
     NOT_ACCEPTABLE_ANYWHERE = 606, "Not Acceptable";
+    /// RFC 8688.
+    REJECTED = 608, "Rejected";
 }
 
 /// Codes that are sent with the reason phrase of their class.

@@ -10,6 +10,10 @@ use serde::{Deserialize, Serialize};
 
 /// Names in [`PopFacts::counted`], beside those of refusals and drops in the metrics.
 pub const CONNTRACK_DROPS: &str = "conntrack_drops";
+pub const REPUTATION_MISSED: &str = "reputation_missed";
+pub const SCREENING_WITHOUT_APP: &str = "screening_without_app";
+/// The result of a verification follows.
+pub const STIR_PREFIX: &str = "stir_";
 pub const RATED: &str = "rated_intervals";
 pub const RATED_BAD: &str = "bad_intervals";
 
@@ -47,6 +51,23 @@ pub struct PopFacts {
     pub takeovers: BTreeMap<String, Counted>,
     /// By phone account; only those whose address has not logged in since.
     pub failed_logins: BTreeMap<String, FailedLogin>,
+    pub callers: CallerFacts,
+}
+
+/// What keeps screening and STIR/SHAKEN from working at a POP.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CallerFacts {
+    pub trunks_without_key: Vec<String>,
+    /// What is wrong with the certificate at `[stir] certificate_url`.
+    pub own_certificate: Option<String>,
+    /// Why the trust files could not be read again.
+    pub trust_error: Option<String>,
+    /// Revocation lists that are past their `nextUpdate`.
+    pub outdated_lists: Vec<String>,
+    pub last_fetch_error: Option<String>,
+    pub tenants_without_reputation: Vec<String>,
+    pub last_reputation_error: Option<String>,
 }
 
 impl PopFacts {

@@ -34,7 +34,7 @@ pub struct Reach<'a> {
 impl Reach<'_> {
     /// Returns whether any address of this host could be allowed; else not even DNS is asked.
     pub fn may_resolve(self, url: &Url) -> bool {
-        self.names(url) || self.entries.iter().any(|entry| Block::parse(entry).is_some())
+        self.names(url) || self.entries.iter().any(|entry| is_block(entry))
     }
 
     pub fn allows(self, url: &Url, address: IpAddr) -> bool {
@@ -62,6 +62,11 @@ impl Reach<'_> {
         self.urls.iter().filter_map(|own| own.parse().ok()).any(is_own)
             || self.entries.iter().map(|entry| entry.to_lowercase()).any(is_listed)
     }
+}
+
+/// Returns whether an entry of a [`Reach`] is an address or a block.
+pub fn is_block(entry: &str) -> bool {
+    Block::parse(entry).is_some()
 }
 
 struct Block {

@@ -268,7 +268,7 @@ impl World {
                 event.into_iter().for_each(|event| self.offer(site, Input::Media(event)));
             }
             PopCommand::Cdr(cdr) => self.note_cdr(&cdr),
-            PopCommand::Notice(_) => {}
+            PopCommand::Notice(_) | PopCommand::LookUpCaller(_) => {}
             PopCommand::Resolve { .. } | PopCommand::Inherit(_) | PopCommand::Disinherit(_) => {
                 unreachable!("trunks have addresses, and POPs no heirs")
             }

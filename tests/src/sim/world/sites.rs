@@ -123,7 +123,7 @@ impl World {
                 self.complaints.push("a name was to be resolved; trunks have addresses".into());
             }
             PopCommand::Cdr(cdr) => self.cdr(region, *cdr),
-            PopCommand::Notice(_) => {}
+            PopCommand::Notice(_) | PopCommand::LookUpCaller(_) => {}
             PopCommand::Inherit(_) | PopCommand::Disinherit(_) => {
                 self.complaints.push("addresses were inherited; no POP has an heir".into());
             }

@@ -9,6 +9,7 @@ mod mail;
 mod operation;
 mod page;
 mod parties;
+mod screening;
 mod setup;
 mod workspace;
 

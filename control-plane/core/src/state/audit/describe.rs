@@ -49,6 +49,7 @@ fn with_fixed_action(kind: &Kind, outcome: &Outcome) -> (&'static str, String) {
         Kind::ApplyConfig(apply) => ("apply_config", changed(apply)),
         Kind::CreateApiToken(create) => api_token(create),
         Kind::RevokeApiToken(id) => ("revoke_api_token", format!("api-tokens/{id}")),
+        Kind::EditCallers(edit) => ("edit_callers", callers(edit)),
         Kind::PutCap(cap) => ("put_cap", format!("caps/{}", cap.cap_id)),
         Kind::DeleteCap(id) => ("delete_cap", format!("caps/{id}")),
         Kind::LeaseCaps(report) => ("lease_caps", format!("pops/{}", report.pop_id)),
@@ -94,6 +95,10 @@ fn with_fixed_action(kind: &Kind, outcome: &Outcome) -> (&'static str, String) {
         | Kind::DeleteComplianceRecord(_) => rules(kind),
         _ => numbers(kind, outcome),
     }
+}
+
+fn callers(edit: &proto::control::CallerEdit) -> String {
+    format!("calls/{} {} x{}", edit.tenant, edit.list().name(), edit.hashes.len())
 }
 
 fn api_token(create: &CreateApiToken) -> (&'static str, String) {

@@ -224,3 +224,53 @@ fn built_in_roles_cover_the_objects_of_tenants() {
         assert_eq!(allowed.is_some(), is_allowed, "{name} {verb} {resource}");
     }
 }
+
+#[test]
+fn a_caller_is_on_one_list_and_a_list_has_a_limit() {
+    use proto::control::{CallerEdit, CallerList};
+    use proto::screening::{KEY_BYTES, LIST_MAX, find_list, hash};
+
+    const NUMBER: &str = "+12025550143";
+    let edit = |list: CallerList, hashes: Vec<u64>, key: u8| {
+        let key = vec![key; KEY_BYTES];
+        let tenant = "acme".into();
+        Kind::EditCallers(CallerEdit { tenant, list: list.into(), key, hashes, replace: false })
+    };
+    let one = || vec![hash(&[1; KEY_BYTES], NUMBER)];
+    let full = (0..LIST_MAX as u64).map(|n| n.wrapping_mul(0x9e37_79b9_7f4a_7c15)).collect();
+    let mut run = with_tenants(&["acme"]);
+    let script = [
+        (edit(CallerList::Reported, one(), 1), None),
+        (edit(CallerList::Allow, one(), 1), None),
+        (edit(CallerList::Block, full, 1), None),
+        (edit(CallerList::Block, one(), 1), Some(Reason::Limit)),
+        (edit(CallerList::Allow, one(), 2), Some(Reason::Conflict)),
+    ];
+    play(&mut run, script);
+    let shards = Vec::from_iter(run.state.caller_shards("acme"));
+    assert_eq!((find_list(&shards, NUMBER), shards.len()), (CallerList::Allow, 17));
+    assert_eq!(Vec::from_iter(run.state.find_listing_tenants(NUMBER)), ["acme"]);
+    play(&mut run, [(edit(CallerList::None, one(), 1), None)]);
+    assert!(run.state.find_listing_tenants(NUMBER).is_empty());
+    let delete = DeleteTenant { tenant: "acme".into(), ..<_>::default() };
+    play(&mut run, [(Kind::DeleteTenant(delete), None)]);
+    assert_eq!(run.state.caller_shards("acme").count(), 0);
+}
+
+#[test]
+fn a_screening_cannot_send_callers_to_another_tenants_app() {
+    use proto::control::{App, Screening};
+
+    let mut run = with_tenants(&["acme", "other"]);
+    let secrets = vec!["s".into()];
+    run.apply(Kind::PutApp(App {
+        app_id: "box".into(),
+        tenant: "acme".into(),
+        secrets,
+        ..<_>::default()
+    }));
+    let screening = |tenant: &str| {
+        put(&Screening { tenant: tenant.into(), app: "box".into(), ..<_>::default() }, "")
+    };
+    play(&mut run, [(screening("acme"), None), (screening("other"), Some(Reason::Invalid))]);
+}

@@ -8,6 +8,7 @@ import { clock, duration, initials, languageName, moment, resultName } from "../
 import { t } from "../language";
 import { Failure, useNow } from "../page";
 import { command, isDialling, startOf } from "../phone";
+import { ScreeningNotice, verification } from "./screening";
 
 /** The router ends a wrap-up without a disposition, so a chosen one is sent this much earlier. */
 const DISPOSITION_LEAD_MS = 1500;
@@ -68,12 +69,18 @@ export function CallFacts({ call, item }: { call?: Schemas["Call"]; item?: Item 
     [t("Queue")]: item?.queue ?? ticket?.queue,
     [item?.dial ? t("Caller ID") : t("Called")]:
       (item?.dial ? item.from : item?.to) ?? (call && moment(call.started_at)),
+    [t("Caller ID check")]: verification(call),
     [t("Waited")]: waitedMs !== undefined && item?.kind !== "outbound" && duration(waitedMs),
     [t("Language")]: languageName(item?.language ?? ticket?.language),
     [t("Agent")]: !item && nameOf(ticket?.agent ?? null),
     [t("Outcome")]: ticket?.disposition,
   };
-  return <Properties class="context" of={facts} />;
+  return (
+    <>
+      <Properties class="context" of={facts} />
+      <ScreeningNotice call={call} />
+    </>
+  );
 }
 
 export function CallLog({

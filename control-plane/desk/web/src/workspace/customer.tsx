@@ -11,6 +11,7 @@ import { WriteButton } from "../conversation/write";
 import { contactName, duration, languageName, localTime, recently, resultName } from "../format";
 import { t } from "../language";
 import { dialog, Field, FormDialog, Loaded, useNow, usePager, type Values } from "../page";
+import { CallerListing, screeningAction, screeningReasons } from "./screening";
 
 type Contact = Schemas["ContactView"];
 type Connector = Schemas["ConnectorInfo"];
@@ -200,6 +201,7 @@ export function Summary({ contact, note }: { contact: Contact; note?: string }) 
           </Button>
         )}
       </div>
+      <CallerListing key={contact.id} id={contact.id} />
       {!contact.is_minor &&
         connectors.map((connector) => (
           <ConnectorCard key={connector.name} id={contact.id} connector={connector} />
@@ -210,6 +212,8 @@ export function Summary({ contact, note }: { contact: Contact; note?: string }) 
 
 function describeCall(call: Schemas["Call"], nameOf: (id: string | null) => string) {
   const ticket = call.tickets.at(-1);
+  if (!ticket && call.screening_reasons && call.screening_action !== "pass")
+    return { tone: "warn", title: screeningAction(call), text: screeningReasons(call) };
   if (!ticket)
     return { tone: "", title: call.is_outbound ? t("Outgoing call") : t("Call"), text: call.app };
   if (!ticket.result) return { tone: "busy", title: t("Call in progress"), text: ticket.queue };

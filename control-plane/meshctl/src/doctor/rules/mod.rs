@@ -1,5 +1,6 @@
 //! Pure rules from facts to findings: no I/O and no clock. docs/guides/troubleshooting.md describes each one.
 
+mod callers;
 mod calls;
 pub(super) mod centres;
 mod mesh;

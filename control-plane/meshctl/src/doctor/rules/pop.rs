@@ -4,7 +4,7 @@ use mesh_host::diagnosis::facts::{CONNTRACK_DROPS, PopFacts, RATED, RATED_BAD};
 use mesh_host::diagnosis::{Finding, host};
 
 use super::calls::Calls;
-use super::{mesh, process, trunk};
+use super::{callers, mesh, process, trunk};
 use crate::doctor::bytes;
 use crate::doctor::gather::{Facts, PopStatus};
 
@@ -44,6 +44,7 @@ pub(super) fn judge(site: &PopStatus, facts: &Facts) -> Vec<Finding> {
     }
     found.extend(host::judge(&report.host, report.count(CONNTRACK_DROPS)));
     found.extend(mesh::certificate(report.certificate.as_ref(), facts));
+    found.extend(callers::judge(report));
     found.extend(capacity(report));
     found.extend(audio_quality(report));
     found.extend(risks(report, facts));

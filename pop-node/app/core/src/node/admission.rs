@@ -104,6 +104,7 @@ impl Node {
                 from,
                 to: setup.to.clone(),
                 forwarded_from: setup.caller.as_deref().map(last_forwarder).unwrap_or_default(),
+                check: setup.caller.as_ref().and_then(|caller| caller.check.clone()),
                 created_unix_ms: self.shared.unix_ms(now),
                 ..SavedCall::default()
             }

@@ -37,6 +37,7 @@ use proto::id::{CallId, Epoch, PopId, StreamId};
 use proto::time::{Duration, Instant};
 
 use self::api::FanOut;
+pub use self::api::describe_caller;
 use self::conference::Conferences;
 use self::ended_calls::EndedCalls;
 use self::half::{CALLEE_LEG, Half};

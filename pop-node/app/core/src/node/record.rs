@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::saved::{Recording, SavedCall};
 use super::types::ACCOUNTS;
-use crate::call_params::rfc2822;
+use crate::call_params::{describe_check, rfc2822};
 use crate::centre::PartyState;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -118,7 +118,7 @@ impl Record {
         let saved = &self.saved;
         let seconds =
             |end: u64| end.saturating_sub(self.answered_unix_ms.unwrap_or(end)).div_ceil(1_000);
-        json!({
+        let mut call = json!({
             "sid": self.sid(),
             "account_sid": account,
             "call_id": self.call.to_string(),
@@ -133,7 +133,11 @@ impl Record {
             "duration": self.ended_unix_ms.map(|end| seconds(end).to_string()),
             "last_error": (saved.faults > 0).then_some(&saved.last_fault),
             "uri": format!("{ACCOUNTS}{account}/Calls/{}.json", self.sid()),
-        })
+        });
+        if let Some((fields, check)) = call.as_object_mut().zip(saved.check.as_deref()) {
+            fields.extend(describe_check(check));
+        }
+        call
     }
 
     pub(super) fn describe_recording(&self, recording: &Recording) -> Value {

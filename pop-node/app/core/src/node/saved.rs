@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use prost::Message as _;
-use proto::call::SipAddress;
+use proto::call::{CallerCheck, SipAddress};
 use proto::recording::RecordingId;
 
 /// The first byte of a state with a ticket, a conference or a guest. It is no valid tag, so a node of 0.2.0
@@ -57,6 +57,8 @@ pub(super) struct SavedCall {
     /// The centre has placed the call, as a guest or to a customer. The app is told nothing of it.
     #[prost(bool, tag = "84")]
     pub(super) is_of_centre: bool,
+    #[prost(message, optional, boxed, tag = "85")]
+    pub(super) check: Option<Box<CallerCheck>>,
 }
 
 impl SavedCall {

@@ -75,6 +75,13 @@ pub enum Command {
         token: String,
         number: E164,
     },
+    /// Answer a request of the calls API by moving a caller to a list of the token's tenant.
+    ListCaller {
+        request: u64,
+        token: String,
+        number: E164,
+        list: proto::control::CallerList,
+    },
     Reply {
         request: u64,
         reply: Reply,

@@ -7,6 +7,7 @@
 //! Deliberately left out: packets, routes, sockets and what a tenant may do.
 
 mod callee;
+mod challenge;
 mod conference;
 mod dial;
 mod dialled;

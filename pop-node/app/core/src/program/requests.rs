@@ -30,6 +30,7 @@ fn post(url: &str) -> Option<Hook> {
 impl Program {
     pub(super) fn load(&mut self, source: Source) {
         self.state.menu_fallback = None;
+        self.state.postponed = None;
         self.state.menu.clear();
         match source {
             Source::Url { url, method } => {
@@ -66,6 +67,9 @@ impl Program {
     }
 
     pub(super) fn fetch(&mut self, hook: &Hook) -> Result<(), Fault> {
+        if self.pass_challenge() {
+            return Ok(());
+        }
         self.idle_documents += 1;
         if self.idle_documents > IDLE_DOCUMENTS_MAX {
             return Err(Reason::Loop
@@ -133,6 +137,10 @@ impl Program {
             return self.postpone_wait_document();
         }
         self.interrupt();
+        // A prompt that cannot be played must not keep callers out.
+        if self.leave_challenge() {
+            return;
+        }
         if let Some(next) = self.state.menu_fallback.take() {
             return self.proceed(Some(next), &[]);
         }
@@ -255,10 +263,7 @@ impl Program {
             to: &self.state.to,
         };
         let mut all = call.write();
-        let forwarded_from = &self.context.details.forwarded_from;
-        if !forwarded_from.is_empty() {
-            all.push(("ForwardedFrom".into(), forwarded_from.clone()));
-        }
+        all.extend(self.context.details.write_optional());
         let parent = self.parent_param();
         all.extend(parent.iter().chain(params).map(|&(name, value)| (name.into(), value.into())));
         Some(Request {

@@ -38,6 +38,9 @@ pub(super) struct State {
     /// Where the menu goes on if its `redirect`, which is in flight, fails.
     #[prost(message, optional, tag = "126")]
     pub(super) menu_fallback: Option<Hook>,
+    /// Set while `menu` is the challenge of call screening.
+    #[prost(message, optional, tag = "127")]
+    pub(super) postponed: Option<super::challenge::Postponed>,
     /// The number of verbs and requests so far, from which idempotency keys are derived.
     #[prost(uint32, tag = "8")]
     pub(super) step: u32,

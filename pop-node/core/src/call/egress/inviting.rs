@@ -348,7 +348,7 @@ fn attempt(
             servers.address(&mut request, addresses.len());
         }
         let tx = send(&request, turn)?;
-        turn.record_invite(&request);
+        turn.record_invite(&request, wanted.signature);
         return Some((tx, request));
     }
     None

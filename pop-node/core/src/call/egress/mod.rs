@@ -11,6 +11,7 @@ mod inviting;
 mod phones;
 mod redirect;
 mod servers;
+mod signing;
 
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
@@ -27,7 +28,7 @@ use proto::call::call_message::Kind;
 use proto::call::{CallProgress, CallReject, CallSetup, Media};
 use proto::control;
 use proto::e164::E164;
-use proto::id::{Epoch, TrunkId};
+use proto::id::{CallId, Epoch, TrunkId};
 use proto::profile::phone;
 use proto::time::Instant;
 
@@ -45,6 +46,7 @@ use crate::resources::{
     Begin, Demand, Details, EndCause, Handle, Link, Record, Refusal, Resources, is_lost,
 };
 use crate::route::may_leave;
+use crate::stir::attest;
 
 /// Maximum number of INVITEs to one address, not counting those that answer a challenge.
 const INVITES_MAX: u32 = 4;
@@ -68,6 +70,8 @@ struct ValidatedSetup {
     redirected: Option<redirect::Servers>,
     /// An emergency call has none.
     charge: Option<proto::call::CallCharge>,
+    /// What we have signed the call with.
+    signature: Option<&'static str>,
 }
 
 impl ValidatedSetup {
@@ -99,6 +103,7 @@ impl ValidatedSetup {
             media,
             codecs,
             charge: None,
+            signature: None,
         })
     }
 }
@@ -115,7 +120,7 @@ pub(super) fn begin(
         return None;
     }
     let program = Program::of_callee(&setup, &back, resources, now);
-    let (mut wanted, trunk) = match check(key, &back, setup, resources, now) {
+    let (mut wanted, trunk) = match check(key, call_id, &back, setup, resources, now) {
         Ok(checked) => checked,
         Err((status, refusal)) => {
             resources.counters.refuse(refusal);
@@ -186,6 +191,7 @@ pub(super) fn begin(
 /// What this POP cannot do now is a 503, for the other one tries its next candidate then.
 fn check(
     key: crate::resources::CallKey,
+    call_id: CallId,
     back: &Link,
     setup: CallSetup,
     resources: &mut Resources,
@@ -205,6 +211,10 @@ fn check(
         Link::Local(_) => true,
     };
     let charge = super::cap_check::read(&setup, &resources.view);
+    let callee = TrunkId::new(&setup.trunk_id).ok().and_then(|id| resources.view.trunk(&id));
+    let attestation = callee
+        .is_some_and(proto::profile::identity::signs)
+        .then(|| attest(&setup, &resources.view));
     let mut wanted = ValidatedSetup::of(setup, &resources.view)
         .ok_or((Status::SERVER_INTERNAL_ERROR, Refusal::BadPeerMessage))?;
     let is_emergency = crate::caller::emergency::is_emergency(&wanted.caller, &wanted.to);
@@ -237,7 +247,11 @@ fn check(
     if !is_emergency {
         super::cap_check::admit(key, &charge, &wanted.trunk, resources, now)?;
         wanted.charge = Some(charge);
+    } else if let Some(from) = &wanted.from {
+        resources.caller_checks.log.add_emergency(&resources.view, from, now);
     }
+    wanted.signature = attestation
+        .and_then(|level| signing::sign(&mut wanted, call_id, level, &trunk, resources, now));
     Ok((wanted, trunk))
 }
 

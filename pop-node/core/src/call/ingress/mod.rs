@@ -7,6 +7,8 @@
 mod failures;
 mod forwarding;
 mod ringing;
+mod screening;
+mod verification;
 
 use std::collections::VecDeque;
 
@@ -21,6 +23,8 @@ use proto::call::{CallAnswer, CallCancel, CallProgress, CallSetup, Media};
 use proto::time::Instant;
 
 pub(crate) use self::ringing::EarlyNegotiation;
+use self::screening::PendingChecks;
+pub(crate) use self::screening::log_unrouted_call;
 use super::failover::{self, Attempt, HuntProgress};
 use super::leg::{FarMedia, SDP};
 use super::liveness::Liveness;
@@ -127,10 +131,17 @@ pub(crate) struct Hunt {
     pub(crate) reliable: Option<Reliable>,
     /// The cause for the record and the status for the caller, if no candidate is left.
     pub(crate) failure: (EndCause, Status),
+    /// Set while the caller is being checked, before the first candidate.
+    pub(crate) checks: Option<Box<PendingChecks>>,
+    /// The verified PASSporT, which the answer uses up.
+    pub(crate) passport: Option<u64>,
 }
 
 impl Hunt {
     pub(super) fn deadline(&self) -> Option<Instant> {
+        if let Some(checks) = &self.checks {
+            return Some(checks.deadline);
+        }
         let limit = if self.waiting { self.link_limit } else { self.silence_limit };
         proto::time::earlier(self.hunt_progress.attempt.as_ref().map(Attempt::deadline), limit)
     }
@@ -142,7 +153,10 @@ impl Hunt {
             turn.half.leg.sip.flow,
             turn.half.leg.sip.options.nat(),
         );
-        self.next(turn)
+        match PendingChecks::begin(&self, turn) {
+            Some(checks) => self.check_caller(checks, turn),
+            None => self.next(turn),
+        }
     }
 
     /// Tries the next candidate, or tells the caller that there is none.
@@ -289,7 +303,10 @@ impl Hunt {
                 self.cancel_far(turn);
                 self.refuse(EndCause::Shutdown, Status::SERVICE_UNAVAILABLE, turn)
             }
-            Input::Timeout => self.timeout(turn),
+            Input::Timeout => match self.checks.take() {
+                Some(checks) => self.check_caller(checks, turn),
+                None => self.timeout(turn),
+            },
             Input::Link(LinkInput::Up) if self.waiting => self.next(turn),
             Input::Media(MediaInput::PortTaken) if self.early == EarlyNegotiation::Undescribed => {
                 if turn.half.leg.open_another(turn.resources, turn.now) {
@@ -387,6 +404,9 @@ impl Hunt {
         };
         turn.resources.counters.calls_answered += 1;
         turn.half.record.answered = Some(turn.now);
+        if let Some(id) = self.passport {
+            turn.resources.caller_checks.log.add_passport(id, turn.now);
+        }
         turn.measure_trunk(Sample::Answered);
         let answered = self.answer(far, &media, turn);
         turn.connect(far);

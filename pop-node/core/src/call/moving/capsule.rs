@@ -219,6 +219,7 @@ pub(in crate::call) fn record(record: &Record) -> RecordState {
         rate: record.details.rate.clone(),
         withheld: record.details.withheld,
         sos: record.details.is_sos,
+        check: record.details.check.clone(),
         diverted_by: trunk(&record.details.diverted_by),
         transferred_from: record
             .details
@@ -378,6 +379,7 @@ pub(in crate::call) fn read_record(
             parent: None,
             withheld: record.withheld,
             is_sos: record.sos,
+            check: record.check.clone(),
             diverted_by: trunk(&record.diverted_by)?,
             transferred_from: CallId::from_slice(&record.transferred_from),
         },

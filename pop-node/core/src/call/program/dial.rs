@@ -137,6 +137,9 @@ impl Program {
             // The customer of a placed call is its callee.
             _ if connect.hides_caller && turn.half.side == Side::Egress => (Caller::default(), ""),
             _ if connect.hides_caller => (Caller::default(), turn.half.record.to.as_str()),
+            "" if self.kept.caller.check.as_ref().is_some_and(|check| check.dials_on) => {
+                (Caller { is_transferred: true, ..self.kept.caller.clone() }, "")
+            }
             "" => (self.kept.caller.clone(), turn.half.record.to.as_str()),
             _ => {
                 let caller = Caller { number: from.to_owned(), ..Caller::default() };

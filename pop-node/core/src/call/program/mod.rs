@@ -162,8 +162,8 @@ impl Program {
         now: Instant,
     ) -> Option<Box<Self>> {
         // Locations and passed headers were given for the called number, and for no other.
-        let Caller { number, name, withheld, asserted, forwardings, signatures, verstat, .. } =
-            setup.caller.as_deref().cloned().unwrap_or_default();
+        let caller = setup.caller.as_deref().cloned().unwrap_or_default();
+        let Caller { number, name, withheld, asserted, forwardings, signatures, .. } = caller;
         let kept = SavedProgram {
             app: app.to_owned(),
             tenant: resources.view.app(app)?.tenant.clone(),
@@ -178,7 +178,8 @@ impl Program {
                 asserted,
                 forwardings,
                 signatures,
-                verstat,
+                verstat: caller.verstat,
+                check: caller.check,
                 ..Caller::default()
             },
             max_forwards: setup.max_forwards,

@@ -132,6 +132,7 @@ pub(super) fn of_target(reported: RecordState, half: &Half, now: Instant) -> Opt
     record.trunk_in = None;
     record.trunk_out = Some(half.leg.trunk.clone());
     record.details.side_in = None;
+    record.details.check = None;
     record.details.rate = None;
     Some(record)
 }

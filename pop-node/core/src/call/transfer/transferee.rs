@@ -315,6 +315,7 @@ fn make_setup(record: &Record, offer: Media, turn: &Turn<'_>) -> CallSetup {
             number,
             withheld,
             forwardings: forwarding.into_iter().collect(),
+            is_transferred: true,
             ..Caller::default()
         })),
         max_forwards: 70,

@@ -4,6 +4,7 @@
 //! writes the lower part anew. After each script nothing may be left in any POP.
 
 mod adoption;
+mod caller_checks;
 mod callers;
 mod capacity;
 mod carriers;

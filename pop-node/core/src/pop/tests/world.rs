@@ -35,6 +35,8 @@ pub(super) struct World {
     pub(super) pops: BTreeMap<PopId, Pop>,
     pub(super) phones: BTreeMap<String, Phone>,
     pub(super) cdrs: Vec<Cdr>,
+    /// The lookups of certificates and scores that nobody has answered yet.
+    pub(super) lookups: Vec<(PopId, crate::pop::CallerLookup)>,
     pub(super) nodes: Nodes,
     /// Phones that register from behind a router.
     pub(super) routers: BTreeMap<String, super::registrar::Router>,
@@ -120,6 +122,7 @@ impl World {
             pops,
             phones: numbers::phones(),
             cdrs: Vec::new(),
+            lookups: Vec::new(),
             nodes: Nodes::default(),
             routers: BTreeMap::new(),
             joined: BTreeMap::new(),
@@ -270,6 +273,7 @@ impl World {
                 let now = self.now;
                 self.pop(id).handle_resolved(query, result, now);
             }
+            PopCommand::LookUpCaller(lookup) => self.lookups.push((id.clone(), lookup)),
             PopCommand::Cdr(cdr) => {
                 self.note(&describe_cdr(&cdr));
                 self.cdrs.push(*cdr);

@@ -105,6 +105,8 @@ pub enum EndCause {
     Rejected,
     /// The peer of a leg answers nothing any more: no probe, no refresh, no PRACK.
     PeerVanished,
+    /// The tenant's screening has rejected the caller.
+    Screened,
     /// The peer should have refreshed the session and did not (RFC 4028 §10).
     SessionExpired,
     /// The POP was shut down.
@@ -140,6 +142,7 @@ impl EndCause {
             Self::RingTimeout => "ring_timeout",
             Self::Refused(refusal) => refusal.name(),
             Self::Rejected => "rejected",
+            Self::Screened => "screened",
             Self::SessionExpired => "session_expired",
             Self::Shutdown => "shutdown",
             Self::TakeoverAborted => "takeover_aborted",

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use pop_sip::sip::Request;
-use proto::call::{CallRate, SipSide};
+use proto::call::{CallRate, CallerCheck, SipSide};
 use proto::control::Trunk;
 use proto::id::CallId;
 use proto::time::Duration;
@@ -43,6 +43,8 @@ pub struct Details {
     pub diverted_by: Option<proto::id::TrunkId>,
     /// The call that ended by the transfer which began this one.
     pub transferred_from: Option<CallId>,
+    /// The results of STIR verification and screening.
+    pub check: Option<Box<CallerCheck>>,
 }
 
 impl fmt::Debug for Details {
@@ -66,6 +68,7 @@ pub(crate) fn sip_side(invite: &Request, to: &str) -> SipSide {
         call_id: cut(&invite.headers.call_id().unwrap_or_default(), CALL_ID_BYTES_MAX),
         from: cut(&from.unwrap_or_default(), NUMBER_BYTES_MAX),
         to: cut(to, NUMBER_BYTES_MAX),
+        signature: String::new(),
     }
 }
 
@@ -108,7 +111,7 @@ const fn q850_of(cause: EndCause, status: u16) -> u8 {
         (_, 404 | 485 | 604) => 1,
         (_, 486 | 600) => 17,
         (_, 480) => 18,
-        (_, 401..=403 | 407 | 603) => 21,
+        (_, 401..=403 | 407 | 603 | 608) => 21,
         (_, 410) => 22,
         (_, 482 | 483) => 25,
         (_, 502) => 38,

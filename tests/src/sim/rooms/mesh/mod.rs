@@ -30,7 +30,7 @@ const NEXT_LOSS: Duration = Duration::from_secs(12);
 
 enum Due {
     /// With the epoch of the process that it is for.
-    Input(usize, u64, Input),
+    Input(usize, u64, Box<Input>),
     Unseen(usize),
     Verdict(usize),
     LinksDown(usize),
@@ -124,7 +124,7 @@ impl Mesh {
     pub(super) fn send_udp(&mut self, udp: Udp) {
         if let Some(region) = (0..REGIONS).find(|region| pop_sip(*region).ip() == udp.to.ip()) {
             let epoch = self.member(region).record.epoch;
-            self.schedule(Duration::ZERO, Due::Input(region, epoch, Input::Udp(udp)));
+            self.schedule(Duration::ZERO, Due::Input(region, epoch, Box::new(Input::Udp(udp))));
         }
     }
 
@@ -133,7 +133,7 @@ impl Mesh {
         while let Some(entry) = self.queue.first_entry().filter(|entry| entry.key().0 <= now) {
             match entry.remove() {
                 Due::Input(to, epoch, input) if self.member(to).record.epoch == epoch => {
-                    self.deliver(to, input)
+                    self.deliver(to, *input)
                 }
                 Due::Input(..) => {}
                 Due::Unseen(lost) => {
@@ -257,7 +257,7 @@ impl Mesh {
             StreamEvent::Opened => {
                 let reply = if is_linked { StreamEvent::Opened } else { StreamEvent::Failed };
                 let reply = Input::Stream(stream.clone(), reply);
-                self.schedule(Duration::ZERO, Due::Input(from, epoch, reply));
+                self.schedule(Duration::ZERO, Due::Input(from, epoch, Box::new(reply)));
             }
             StreamEvent::Message(message) if !matches!(message.kind, Some(Kind::Guard(_))) => {
                 if self.trace.is_printed() {
@@ -277,6 +277,6 @@ impl Mesh {
     fn carry(&mut self, from: usize, peer: &PopId, input: Input) {
         let Some(to) = self.members.iter().position(|member| member.id == *peer) else { return };
         let epoch = self.member(to).record.epoch;
-        self.schedule(delay(from % REGIONS, to % REGIONS), Due::Input(to, epoch, input));
+        self.schedule(delay(from % REGIONS, to % REGIONS), Due::Input(to, epoch, Box::new(input)));
     }
 }

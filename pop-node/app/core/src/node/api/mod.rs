@@ -3,6 +3,7 @@
 //! A token sees the calls of its tenant; any other call does not exist for it. The account in the path
 //! means nothing.
 
+mod callers;
 mod create;
 mod fan_out;
 mod form;
@@ -10,12 +11,13 @@ mod list;
 mod stored;
 
 use pop_sip::sip::Status as SipStatus;
-use proto::e164::E164;
+use proto::control::{App, AppToken};
 use proto::id::CallId;
 use proto::time::Instant;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+pub use self::callers::describe_caller;
 pub(super) use self::fan_out::FanOut;
 use self::form::{Form, invalid};
 use self::list::{ListQuery, Page};
@@ -79,7 +81,7 @@ impl Node {
         }
     }
 
-    fn route_request(&mut self, number: u64, request: &Request, now: Instant) -> Result<(), Reply> {
+    fn authorise(&self, request: &Request, now: Instant) -> Result<(&AppToken, &App), Reply> {
         let view = &self.shared.view;
         if view.cluster_id().is_empty() {
             return Err(Reply::error(
@@ -109,6 +111,12 @@ impl Node {
             let why = format!("the token's app stays in the domain {domain}: ask a node there");
             return Err(Reply::error(403, &why));
         }
+        Ok((token, app))
+    }
+
+    fn route_request(&mut self, number: u64, request: &Request, now: Instant) -> Result<(), Reply> {
+        let (token, app) = self.authorise(request, now)?;
+        let view = &self.shared.view;
         let tenant = token.tenant.clone();
         let app_id = app.app_id.clone();
         let path = request.path.strip_prefix(ACCOUNTS).unwrap_or_default();
@@ -131,6 +139,12 @@ impl Node {
             }
             ["Erasures"] if request.is_post => {
                 let command = read_erasure(number, request, |e164| view.may_show(&tenant, e164))?;
+                self.shared.commands.push_back(command);
+                return Ok(());
+            }
+            ["Callers"] if !request.is_delete => {
+                let command =
+                    callers::read(number, request, |e164| view.caller_list(&tenant, e164))?;
                 self.shared.commands.push_back(command);
                 return Ok(());
             }
@@ -193,10 +207,7 @@ fn read_erasure(
 ) -> Result<Command, Reply> {
     let form = Form(&request.params);
     form.allow(&[&["Number"]])?;
-    form.require("Number")?;
-    let number = E164::parse(form.get("Number"));
-    let number =
-        number.map_err(|why| invalid(&format!("Number {why}: write it like +4930123456")))?;
+    let number = callers::read_number(form)?;
     if is_own(number.as_str()) {
         return Err(invalid(
             "Number is the tenant's own, and is in the records of all its callers",

@@ -15,6 +15,7 @@ impl Half {
         let recording = saved.recordings.iter().find(|one| one.is_from_answer);
         CallDetails {
             forwarded_from: saved.forwarded_from.clone(),
+            check: saved.check.as_deref().cloned().unwrap_or_default(),
             status_callbacks: saved.status_callbacks,
             recording: recording.and_then(|recording| {
                 Some(CallRecording {

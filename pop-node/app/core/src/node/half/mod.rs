@@ -24,7 +24,7 @@ use proto::call::program_message::Kind as ProgramKind;
 use proto::call::{
     CallAnswer, CallBye, CallCancel, CallInfo, CallOutcome, CallProgram, CallProgress, CallReject,
 };
-use proto::control::App;
+use proto::control::{App, ScreeningAction};
 use proto::id::{CallId, LegId};
 use proto::time::{Duration, Instant};
 
@@ -156,8 +156,19 @@ impl Half {
             Some(menu) => Source::Menu(menu.encode_to_vec().into()),
             None => Source::Url { url: self.app.url.clone(), method: Method::Post },
         });
-        self.program =
-            Some(Program::start_with(context, source, placed.send_digits, placed.parent_sid, now));
+        let check =
+            saved.check.as_ref().filter(|it| it.action == ScreeningAction::Challenge.name());
+        self.program = Some(match check {
+            Some(check) => {
+                let rules = shared.view.screening(&check.tenant);
+                let challenge = rules.and_then(|rules| rules.challenge.clone()).unwrap_or_default();
+                let source = if check.dials_on { dial_on(&saved.to) } else { source };
+                Program::start_with_challenge(context, &challenge, source, now)
+            }
+            None => {
+                Program::start_with(context, source, placed.send_digits, placed.parent_sid, now)
+            }
+        });
         self.ring_at = Some(now + RING_AFTER);
         shared.counters.started += 1;
         self.announce(PROGRAM_STARTED, "started", shared);
@@ -234,7 +245,8 @@ impl Half {
     }
 
     fn write_orders(&self) -> CallProgram {
-        let state = self.record.saved.write(self.is_queued() || self.is_in_room());
+        let is_challenged = self.program.as_ref().is_some_and(Program::is_challenging);
+        let state = self.record.saved.write(self.is_queued() || self.is_in_room() || is_challenged);
         CallProgram { state, ..self.orders.clone() }
     }
 
@@ -397,6 +409,11 @@ impl Half {
         self.leg.close(&mut shared.media, now);
         self.close_callee(shared, now);
     }
+}
+
+/// Returns the document that connects a challenged caller with the number that was called.
+fn dial_on(number: &str) -> Source {
+    Source::Xml(format!("<Response><Dial timeout='180'>{number}</Dial></Response>"))
 }
 
 /// Returns the first document that the calls API named, if it did.

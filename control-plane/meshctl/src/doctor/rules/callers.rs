@@ -1,0 +1,100 @@
+//! Rules about a POP's screening and STIR/SHAKEN.
+
+use mesh_host::diagnosis::Finding;
+use mesh_host::diagnosis::facts::{
+    PopFacts, REPUTATION_MISSED, SCREENING_WITHOUT_APP, STIR_PREFIX,
+};
+
+/// Strangers choose what they sign, so a few failures say nothing about the POP.
+const FAILURES_MIN: u64 = 10;
+
+pub(super) fn judge(report: &PopFacts) -> Vec<Finding> {
+    let facts = &report.callers;
+    let mut found = Vec::from_iter(facts.trunks_without_key.iter().map(|trunk| {
+        let fix = "Set [stir] key and certificate_url in the POP's configuration, and restart it.";
+        Finding::new("stir_key_missing", "Calls leave unsigned, because the POP has no key.", fix)
+            .because("the trunk has identity.sign=true".into())
+            .of_trunk(trunk)
+    }));
+    found.extend(facts.own_certificate.clone().map(|fault| {
+        let sentence = "Other networks cannot verify this POP's signatures, now or soon.";
+        let fix = "Publish a valid certificate of [stir] key at [stir] certificate_url.";
+        Finding::new("stir_certificate", sentence, fix).because(fault)
+    }));
+    let outdated = facts.outdated_lists.iter().map(|path| format!("{path} is past its nextUpdate"));
+    found.extend(facts.trust_error.iter().cloned().chain(outdated).map(|why| {
+        let sentence = "Signatures are verified with outdated trust anchors or revocation lists.";
+        let fix = "Replace the file. The POP reads it again within seconds.";
+        Finding::new("stir_trust_outdated", sentence, fix).because(why)
+    }));
+    found.extend(failing_verification(report));
+    found.extend(facts.tenants_without_reputation.iter().map(|tenant| {
+        let sentence = "A screening rule needs a reputation service, and the POP has none.";
+        let fix = "Set [reputation] url in the POP's configuration, or remove the rule.";
+        Finding::new("reputation_missing", sentence, fix)
+            .because(format!("tenant {tenant} has rules.reputation"))
+    }));
+    let missed = report.count(REPUTATION_MISSED);
+    if missed.count > 0 {
+        let sentence = "Calls went on without a score from the reputation service.";
+        let fix = "Check the service at [reputation] url, or raise timeout_ms.";
+        let why = facts.last_reputation_error.as_deref().unwrap_or("it was too slow");
+        let finding = Finding::new("reputation_unavailable", sentence, fix)
+            .because(format!("{} calls; at last {why}", missed.count));
+        found.push(finding.last_seen(missed.last_seconds_ago));
+    }
+    let tagged = report.count(SCREENING_WITHOUT_APP);
+    if tagged.count > 0 {
+        let sentence =
+            "Calls were only tagged, because no app could challenge them or take a message.";
+        let fix = "Set app in the tenant's screening, and check that an application node is up.";
+        let finding = Finding::new("screening_without_app", sentence, fix)
+            .because(format!("{} calls", tagged.count));
+        found.push(finding.last_seen(tagged.last_seconds_ago));
+    }
+    found
+}
+
+/// Reports a failure that the POP itself can cause, if it is more frequent than success.
+fn failing_verification(report: &PopFacts) -> Option<Finding> {
+    let count = |result: &str| report.count(&format!("{STIR_PREFIX}{result}"));
+    let causes = [
+        ("certificate_unavailable", "Let the POP reach HTTPS servers, and check its DNS."),
+        ("bad_certificate_url", "Add the address of the certificate server to [stir] reach."),
+        ("untrusted", "Give the current root certificates in [stir] trust_anchors."),
+        ("expired", "Check the POP's clock."),
+    ];
+    let (result, fix) = causes.into_iter().max_by_key(|(result, _)| count(result).count)?;
+    let failed = count(result);
+    let passed = count("passed").count;
+    (failed.count >= FAILURES_MIN && failed.count > passed).then(|| {
+        let finding = Finding::new("stir_failing", "Most signed calls are not verified.", fix)
+            .because(format!("{} calls were {result}, and {passed} passed", failed.count))
+            .last_seen(failed.last_seconds_ago);
+        let error = report.callers.last_fetch_error.clone();
+        error
+            .filter(|_| result == "certificate_unavailable")
+            .into_iter()
+            .fold(finding, Finding::because)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use mesh_host::diagnosis::facts::Counted;
+
+    use super::*;
+
+    #[test]
+    fn failed_verifications_are_a_finding_only_if_most_fail() {
+        let codes = |untrusted, passed| {
+            let counted = [("stir_untrusted", untrusted), ("stir_passed", passed)];
+            let counted =
+                counted.map(|(name, count)| (name.into(), Counted { count, ..<_>::default() }));
+            let report = PopFacts { counted: counted.into(), ..PopFacts::default() };
+            Vec::from_iter(judge(&report).into_iter().map(|finding| finding.code))
+        };
+        assert_eq!(codes(10, 9), ["stir_failing"]);
+        assert_eq!([codes(9, 0), codes(50, 50)].concat(), [""; 0]);
+    }
+}
