@@ -36,7 +36,7 @@ pub(crate) enum Callers {
                             meshctl callers block --file robocallers.csv --replace --tenant acme")]
     Block(Addition),
     /// Take callers off their list, so that the rules decide again
-    Remove(Edit),
+    Delete(Edit),
     /// Show the sizes of a tenant's lists, and which one has a number
     ///
     /// The lists hold only hashes, so their numbers cannot be listed.
@@ -92,7 +92,7 @@ pub(crate) async fn run(command: Callers, mesh: &Mesh, printer: &Printer) -> Res
     let (list, edit, replace) = match command {
         Callers::Allow(Addition { edit, replace }) => (CallerList::Allow, edit, replace),
         Callers::Block(Addition { edit, replace }) => (CallerList::Block, edit, replace),
-        Callers::Remove(edit) => (CallerList::None, edit, false),
+        Callers::Delete(edit) => (CallerList::None, edit, false),
         Callers::Show { number, tenant, read } => {
             let request = GetCallersRequest {
                 tenant,

@@ -19,7 +19,10 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Routing", &["trunks", "phones", "routes", "prices"]),
     ("Number", &["numbers", "tenants", "porting", "compliance"]),
     ("Application", &["apps", "menus", "recordings", "domains", "tickets"]),
-    ("Security", &["caps", "destinations", "bans", "roles", "tokens", "pki", "audit", "erase"]),
+    (
+        "Security",
+        &["caps", "destinations", "callers", "bans", "roles", "tokens", "pki", "audit", "erase"],
+    ),
 ];
 
 /// Returns [`GROUPS`], with the generated nouns among the application commands.

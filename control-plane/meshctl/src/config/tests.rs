@@ -324,6 +324,7 @@ prop_compose! {
             Kind::Object(c::Domain { domain_id: "eu".into(), place: "/r".into(), regions: vec![], public_key_pem: text }.to_any()),
             Kind::Trunk(proto::profile::phone::browser_trunk("web", "key".into(), vec!["fra1".into()])),
             Kind::Object(c::Centre { tenant: "acme".into(), trunk: "web".into(), queues, ..<_>::default() }.to_any()),
+            Kind::Object(c::Screening { tenant: "acme".into(), rules: [("one_ring".into(), c::ScreeningRule { action: 4, enforce: flags[0], limit: Some(5), window_s: None })].into(), ..<_>::default() }.to_any()),
         ]
     }
 }
