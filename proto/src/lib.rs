@@ -25,6 +25,7 @@ pub mod schema;
 pub mod screening;
 pub mod short_codes;
 mod sickness;
+pub mod sound;
 pub mod spelling;
 pub mod symptom;
 pub mod time;

@@ -22,8 +22,8 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use url::{Origin, Position, Url};
 
+use super::Access;
 use super::prompts::FILE_BYTES_MAX;
-use super::{Access, sha256_hex};
 
 /// An address gets this long if there is another to try.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -95,18 +95,8 @@ impl Answer {
 impl Body {
     /// Builds a form with a WAV file in the field `name`.
     pub(super) fn multipart(fields: &[(String, String)], name: &str, wav: &[u8]) -> Self {
-        // No content holds its own hash.
-        let boundary = sha256_hex(format!("{fields:?}{}", sha256_hex(wav)).as_bytes());
-        let part =
-            |name: &str| format!("--{boundary}\r\nContent-Disposition: form-data; name=\"{name}\"");
-        let fields: String =
-            fields.iter().map(|(name, value)| part(name) + "\r\n\r\n" + value + "\r\n").collect();
-        let head = format!(
-            "{fields}{}; filename=\"sound.wav\"\r\nContent-Type: audio/wav\r\n\r\n",
-            part(name)
-        );
-        let bytes = [head.as_bytes(), wav, format!("\r\n--{boundary}--\r\n").as_bytes()].concat();
-        Self { kind: format!("multipart/form-data; boundary={boundary}"), bytes: bytes.into() }
+        let (kind, bytes) = mesh_storage::http::multipart::with_wav(fields, name, wav);
+        Self { kind, bytes: bytes.into() }
     }
 }
 

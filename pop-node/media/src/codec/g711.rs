@@ -1,18 +1,6 @@
 //! G.711 (ITU-T G.711): µ-law and A-law, sample by sample.
 
-pub use proto::g711::{alaw_decode, ulaw_decode};
-
-pub const fn ulaw_encode(sample: i16) -> u8 {
-    let sign = if sample < 0 { 0x80 } else { 0 };
-    let magnitude = {
-        let magnitude = sample.unsigned_abs();
-        (if magnitude > 32_635 { 32_635 } else { magnitude }) + 0x84
-    };
-    // The biased magnitude has its highest bit at 7 to 14: the segment.
-    let segment = 8 - magnitude.leading_zeros() as u8;
-    let mantissa = (magnitude >> (segment + 3)) as u8 & 0x0f;
-    !(sign | segment << 4 | mantissa)
-}
+pub use proto::g711::{alaw_decode, ulaw_decode, ulaw_encode};
 
 pub const fn alaw_encode(sample: i16) -> u8 {
     let mask = if sample >= 0 { 0xd5 } else { 0x55 };

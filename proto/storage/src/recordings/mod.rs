@@ -163,6 +163,11 @@ impl Store {
         Ok(self.list_folder(&folder(tenant, id)).await?.pop())
     }
 
+    /// Tells a recording that was deleted from one that has not been uploaded, since neither is found.
+    pub async fn is_deleted(&self, tenant: &str, id: RecordingId) -> Result<bool> {
+        Ok(self.paths(&folder(tenant, id)).await?.iter().any(|path| path.ends_with(DELETED)))
+    }
+
     /// Waits about a minute for a recorder to store the end of a recording, and gives its length.
     pub async fn wait_for(&self, tenant: &str, id: RecordingId) -> Result<u32> {
         let mut found = Ok(None);

@@ -296,7 +296,7 @@ impl Reader<'_> {
             tracks: tracks_of(track).into(),
             parameters: parameters.into_iter().collect(),
             callback: self.take_hook(noun, "statusCallback", "statusCallbackMethod")?,
-            sid: String::new(),
+            ..Stream::default()
         })
     }
 

@@ -122,6 +122,9 @@ pub(crate) struct Recording {
     /// When the calls API stopped it.
     #[prost(uint64, optional, tag = "72")]
     pub(super) stopped_unix_ms: Option<u64>,
+    /// Its id has only the second.
+    #[prost(uint64, optional, tag = "73")]
+    pub(super) started_unix_ms: Option<u64>,
 }
 
 impl Recording {

@@ -12,6 +12,7 @@ use super::Node;
 use super::record::{account, describe_recording, recording_path};
 use super::shared::User;
 use super::types::{Command, PendingRecording, RECORDING_FAILED, RECORDING_STORED};
+use crate::call_params::timestamp;
 use crate::job::Reason;
 use crate::program::Input;
 use crate::recording::Decoding;
@@ -142,6 +143,9 @@ impl Node {
         let mut data = describe_recording(id, &app.tenant, call, status, length_ms);
         if let Some(fields) = data.as_object_mut() {
             fields.insert("app".into(), app.app_id.as_str().into());
+            let started_at = awaited.started_unix_ms.map(|ms| format!("{:.3}", timestamp(ms)));
+            fields.insert("started_at".into(), started_at.into());
+            fields.insert("track".into(), awaited.track.into());
         }
         self.shared.commands.push_back(Command::Event { kind, id: name, data });
     }

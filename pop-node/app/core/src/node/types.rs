@@ -126,6 +126,8 @@ pub struct PendingRecording {
     pub(super) call: CallId,
     pub(super) program: u64,
     pub(super) callback: String,
+    pub(super) started_unix_ms: Option<u64>,
+    pub(super) track: &'static str,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -187,7 +187,7 @@ impl Program {
         self.start_lookup();
         self.resume_recordings();
         for stream in self.state.forks.clone() {
-            self.open_stream(stream, false)?;
+            self.open_fork(stream)?;
         }
         if self.state.request.is_none() {
             self.document = Document::parse(&self.state.xml, self.state.url.parse().ok().as_ref())?;
@@ -270,6 +270,7 @@ impl Program {
     pub fn tick(&mut self, now: Instant) -> Option<Frame> {
         self.now = now;
         let frame = if self.suspended { SILENCE } else { self.play() };
+        self.play_interpreter();
         if !self.listening {
             self.stream_frame(Track::Outbound, &frame);
         }
@@ -335,6 +336,7 @@ impl Program {
             self.prefetch();
             self.save();
         }
+        self.announce_agent();
         self.flush_streams();
         let hears_others = self.is_bridged() || self.conference().is_some();
         let listening = hears_others && (!self.sessions.is_empty() || self.is_monitored());

@@ -52,12 +52,13 @@ impl Program {
             self.notify(action.as_ref(), &self.state.step.to_string(), params);
         } else if action.is_some() {
             let is_menu = |url: &str| url.starts_with("menu:");
-            let leaves_menu =
-                is_menu(&self.state.url) && action.as_ref().is_some_and(|hook| !is_menu(&hook.url));
-            self.state.menu_fallback = match self.current() {
-                Some(Verb::Redirect(next)) if leaves_menu => Some(next.clone()),
-                _ => None,
-            };
+            let is_to_menu = action.as_ref().is_some_and(|hook| is_menu(&hook.url));
+            if is_to_menu || is_menu(&self.state.url) {
+                self.state.menu_fallback = match self.current() {
+                    Some(Verb::Redirect(next)) if !is_to_menu => Some(next.clone()),
+                    _ => None,
+                };
+            }
             self.state.request = action;
             self.state.params =
                 params.iter().map(|&(name, value)| (name.into(), value.into())).collect();
@@ -119,7 +120,6 @@ impl Program {
                 if document.ignored > 0 {
                     self.outbox.push(Effect::Ignored(document.ignored));
                 }
-                self.state.menu_fallback = None;
                 self.document = document;
                 self.state.xml = xml;
                 self.stage = Stage::Next;

@@ -10,6 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use pop_media::codec::{ulaw_decode, ulaw_encode};
 use serde_json::{Value, json};
 
+use crate::call_params::timestamp;
 use crate::document::Stream;
 use crate::job::Job;
 use crate::sound::{FRAME, Frame, RATE, SILENCE, Track};
@@ -38,6 +39,11 @@ pub(super) struct Session {
     pub(super) complained: bool,
     /// Jobs for the socket; the program drains them after each event.
     pub(super) jobs: Vec<Job>,
+    /// Whom the caller talks with, as an agent-only stream was last told.
+    pub(super) agent: Option<String>,
+    /// An interpreter's frame of this tick.
+    pub(super) playing: Option<Box<Frame>>,
+    started_unix_ms: u64,
     call: Value,
     sequence: u64,
     inbound_chunks: u64,
@@ -52,7 +58,13 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn start(stream: Stream, two_way: bool, account: &str, call: &str) -> Self {
+    pub(super) fn start(
+        stream: Stream,
+        two_way: bool,
+        account: &str,
+        call: &str,
+        unix_ms: u64,
+    ) -> Self {
         let tracks = [Track::Inbound, Track::Outbound]
             .into_iter()
             .filter(|track| stream.tracks().has(*track));
@@ -60,6 +72,7 @@ impl Session {
             "accountSid": account,
             "callSid": call,
             "streamSid": stream.sid,
+            "startTime": format!("{:.3}", timestamp(unix_ms)),
             "tracks": tracks.map(track_name).collect::<Vec<_>>(),
             "customParameters": stream.parameters,
             "mediaFormat": { "encoding": "audio/x-mulaw", "sampleRate": RATE, "channels": 1 },
@@ -71,6 +84,9 @@ impl Session {
             closed: false,
             complained: false,
             jobs: vec![Job::Send(connected.into())],
+            agent: None,
+            playing: None,
+            started_unix_ms: unix_ms,
             call: json!({ "accountSid": account, "callSid": call }),
             sequence: 0,
             inbound_chunks: 0,
@@ -98,7 +114,7 @@ impl Session {
     }
 
     pub(super) fn send_frame(&mut self, track: Track, frame: &Frame) {
-        if !self.stream.tracks().has(track) {
+        if !self.stream.tracks().has(track) || (self.stream.is_agent_only && self.agent.is_none()) {
             return;
         }
         let chunks = match track {
@@ -114,6 +130,18 @@ impl Session {
             "media",
             &format_args!(r#"{{"track":"{track}","chunk":"{chunk}","timestamp":"{ms}","payload":"{payload}"}}"#),
         );
+    }
+
+    pub(super) fn set_agent(&mut self, agent: Option<&str>, unix_ms: u64) {
+        if !self.stream.is_agent_only || self.agent.as_deref() == agent {
+            return;
+        }
+        self.agent = agent.map(str::to_owned);
+        let elapsed = unix_ms.saturating_sub(self.started_unix_ms) / 20;
+        let chunks = elapsed.max(self.inbound_chunks).max(self.outbound_chunks);
+        self.inbound_chunks = chunks;
+        self.outbound_chunks = chunks;
+        self.send("agent", &json!({ "name": agent, "timestamp": (chunks * 20).to_string() }));
     }
 
     pub(super) fn send_digit(&mut self, digit: char) {
@@ -212,7 +240,7 @@ mod tests {
 
     #[test]
     fn the_queues_take_little_more_memory_than_they_hold() {
-        let mut session = Session::start(Stream::default(), true, "AC1", "CA1");
+        let mut session = Session::start(Stream::default(), true, "AC1", "CA1", 0);
         for _ in 0..10_000 {
             session.receive(FromBot::Media(vec![0x80; FRAME]));
             session.receive(FromBot::Mark(String::new()));
@@ -227,7 +255,7 @@ mod tests {
 
     #[test]
     fn the_marks_of_a_long_answer_return_in_order_and_in_batches() {
-        let mut session = Session::start(Stream::default(), true, "AC1", "CA1");
+        let mut session = Session::start(Stream::default(), true, "AC1", "CA1", 0);
         for number in 0..3 * MARKS_AT_ONCE {
             session.receive(FromBot::Media(vec![0x80; FRAME]));
             session.receive(FromBot::Mark(number.to_string()));

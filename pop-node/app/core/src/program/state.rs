@@ -35,7 +35,7 @@ pub(super) struct State {
     /// The JSON that the menu's `lookup` gave. Empty until it has answered or failed.
     #[prost(string, tag = "125")]
     pub(super) lookup: String,
-    /// Where the menu goes on if its `redirect`, which is in flight, fails.
+    /// Where the menu goes on if the app of its `redirect` fails or leaves.
     #[prost(message, optional, tag = "126")]
     pub(super) menu_fallback: Option<Hook>,
     /// Set while `menu` is the challenge of call screening.
@@ -115,6 +115,9 @@ pub(super) struct State {
     pub(super) conference: Option<ConferenceState>,
     #[prost(uint64, optional, tag = "131")]
     pub(super) joined_unix_ms: Option<u64>,
+    /// The number of streams that the calls API has started.
+    #[prost(uint32, tag = "132")]
+    pub(super) api_streams: u32,
 }
 
 impl State {

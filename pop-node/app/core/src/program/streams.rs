@@ -1,6 +1,7 @@
-//! Connect, Start and Stop: the call's media streams.
+//! The call's media streams: those of Connect and Start, and those of the calls API.
 
 use prost::Message as _;
+use proto::time::Instant;
 
 use super::session::Session;
 use super::{Effect, Program, Stage};
@@ -19,24 +20,67 @@ impl Program {
     }
 
     pub(super) fn start_fork(&mut self, stream: Stream) -> Result<(), Fault> {
-        if self.state.forks.len() >= FORKS_MAX {
-            return Err(Reason::Stream.because("a call may have 4 started streams: stop one first"));
-        }
-        let stream = self.name_stream(stream);
-        self.state.check_size(stream.encoded_len())?;
-        self.open_stream(stream.clone(), false)?;
-        self.state.forks.push(stream);
+        self.add_fork(self.name_stream(stream))?;
         self.advance();
         Ok(())
     }
 
+    fn add_fork(&mut self, stream: Stream) -> Result<(), Fault> {
+        if self.state.forks.len() >= FORKS_MAX {
+            return Err(Reason::Stream.because("a call may have 4 started streams: stop one first"));
+        }
+        if stream.is_interpreter && self.state.forks.iter().any(|fork| fork.is_interpreter) {
+            return Err(Reason::Stream.because("the call has an interpreter: stop that first"));
+        }
+        self.state.check_size(stream.encoded_len())?;
+        self.open_fork(stream.clone())?;
+        self.state.forks.push(stream);
+        Ok(())
+    }
+
+    pub(super) fn open_fork(&mut self, stream: Stream) -> Result<JobId, Fault> {
+        let two_way = stream.is_interpreter;
+        self.open_stream(stream, two_way)
+    }
+
     pub(super) fn stop_forks(&mut self, name: &str) {
-        let named = |stream: &Stream| name.is_empty() || stream.name == name || stream.sid == name;
-        while let Some((&job, _)) = self.sessions.iter().find(|(_, session)| named(&session.stream))
+        self.close_forks(|stream| name.is_empty() || stream.name == name || stream.sid == name);
+        self.advance();
+    }
+
+    /// Returns the last one that it has closed.
+    fn close_forks(&mut self, is_chosen: impl Fn(&Stream) -> bool) -> Option<Stream> {
+        let chosen = Vec::from_iter(self.state.forks.iter().filter(|it| is_chosen(it)).cloned());
+        while let Some((&job, _)) = self.sessions.iter().find(|(_, it)| chosen.contains(&it.stream))
         {
             self.close_stream(job, None);
         }
-        self.advance();
+        chosen.into_iter().next_back()
+    }
+
+    /// Starts a stream for the calls API in place of any with the same name, so that a request may be repeated.
+    pub(crate) fn start_api_stream(
+        &mut self,
+        stream: Stream,
+        now: Instant,
+    ) -> Result<Stream, Fault> {
+        self.now = now;
+        self.close_forks(|fork| !fork.name.is_empty() && fork.name == stream.name);
+        self.state.api_streams += 1;
+        let id =
+            u128::from_be_bytes(self.context.call.0) ^ (u128::from(self.state.api_streams) << 64);
+        let stream = Stream { sid: format!("MZ{id:032x}"), ..stream };
+        let added = self.add_fork(stream.clone());
+        self.unsaved = true;
+        self.settle();
+        added.map(|()| stream)
+    }
+
+    pub(crate) fn stop_api_stream(&mut self, name: &str, now: Instant) -> Option<Stream> {
+        self.now = now;
+        let stopped = self.close_forks(|fork| fork.name == name || fork.sid == name);
+        self.settle();
+        stopped
     }
 
     /// Another node arrives at the same name.
@@ -49,7 +93,13 @@ impl Program {
     pub(super) fn open_stream(&mut self, stream: Stream, two_way: bool) -> Result<JobId, Fault> {
         let url = url::Url::parse(&stream.url).map_err(|error| Reason::Stream.because(error))?;
         let job = self.outbox.start(Job::Open(url));
-        let session = Session::start(stream, two_way, &self.context.account, &self.call_sid());
+        let session = Session::start(
+            stream,
+            two_way,
+            &self.context.account,
+            &self.call_sid(),
+            self.unix_ms(),
+        );
         self.sessions.insert(job, session);
         Ok(job)
     }
@@ -66,7 +116,7 @@ impl Program {
 
     pub(super) fn take_stream_report(&mut self, job: JobId, report: Report) {
         let Some(session) = self.sessions.get_mut(&job) else { return };
-        let two_way = session.two_way;
+        let two_way = session.two_way && !session.stream.is_interpreter;
         match report {
             Report::Opened => {
                 let stream = session.stream.clone();
@@ -116,8 +166,43 @@ impl Program {
     /// While secrets are typed or said, streams hear silence.
     pub(super) fn stream_frame(&mut self, track: Track, frame: &Frame) {
         let muted = self.state.private || self.recordings_paused;
+        let has_interpreter = track == Track::Outbound && self.is_interpreted();
         for session in self.sessions.values_mut() {
-            session.send_frame(track, if muted { &SILENCE } else { frame });
+            if !(has_interpreter && session.stream.is_interpreter) {
+                session.send_frame(track, if muted { &SILENCE } else { frame });
+            }
+        }
+    }
+
+    /// Gives an interpreter the agent's voice from the mixer, because what the caller hears has its own too.
+    pub(crate) fn stream_agent(&mut self, frame: &Frame) {
+        let muted = self.state.private || self.recordings_paused;
+        if self.is_interpreted() {
+            for session in self.sessions.values_mut().filter(|it| it.stream.is_interpreter) {
+                session.send_frame(Track::Outbound, if muted { &SILENCE } else { frame });
+            }
+        }
+    }
+
+    pub(super) fn play_interpreter(&mut self) {
+        for session in self.sessions.values_mut().filter(|it| it.stream.is_interpreter) {
+            session.playing = Some(Box::new(session.play()));
+        }
+    }
+
+    /// Returns what the interpreter says at this tick.
+    pub(crate) fn interpreted(&self) -> Frame {
+        let playing = self.sessions.values().find_map(|session| session.playing.as_deref());
+        playing.filter(|_| self.is_interpreted()).copied().unwrap_or(SILENCE)
+    }
+
+    pub(super) fn announce_agent(&mut self) {
+        let agent = || self.talking_agent();
+        let is_news = |it: &Session| it.stream.is_agent_only && it.agent.as_deref() != agent();
+        if self.sessions.values().any(is_news) {
+            let agent = agent().map(str::to_owned);
+            let now = self.unix_ms();
+            self.sessions.values_mut().for_each(|session| session.set_agent(agent.as_deref(), now));
         }
     }
 

@@ -1,27 +1,23 @@
-//! Sound as programs have it: 16-bit samples at 8 kHz, in frames of 20 ms.
+//! The tracks, tones and sound files of programs.
 
 mod cache;
 mod file;
-pub mod language;
 #[cfg(test)]
 mod tests;
 mod timeline;
 
 use std::f32::consts::TAU;
 use std::ops::Range;
-use std::sync::Arc;
 
 pub use cache::CacheHeaders;
-pub use file::{decode, decode_labeled, encode_wav};
+pub use file::{decode, decode_labeled};
+pub use proto::sound::file::encode_wav;
+pub use proto::sound::{FRAME, Frame, RATE, Sound, language};
+pub(crate) use proto::sound::{VoiceDetector, level};
 pub(crate) use timeline::Timeline;
 
-pub const RATE: usize = 8000;
-pub const FRAME: usize = 160;
 pub(crate) const FRAMES_A_SECOND: u32 = 50;
 pub(crate) const SILENCE: Frame = [0; FRAME];
-
-pub type Frame = [i16; FRAME];
-pub type Sound = Arc<[i16]>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Track {
@@ -73,39 +69,4 @@ pub(crate) fn audible_range(samples: &[i16], samples_per_ms: usize) -> Range<usi
     first.zip(last).map_or(0..samples.len(), |(first, last)| {
         (first * frame).saturating_sub(margin)..samples.len().min((last + 1) * frame + margin)
     })
-}
-
-/// Returns the mean amplitude.
-fn level(frame: &[i16]) -> u32 {
-    frame.iter().map(|s| u32::from(s.unsigned_abs())).sum::<u32>() / frame.len().max(1) as u32
-}
-
-/// Tells speech from the noise of the line by its level.
-#[derive(Debug, Default)]
-pub(crate) struct VoiceDetector {
-    /// The mean amplitude between words: it falls at once and rises slowly.
-    noise: u32,
-    loud_frames: u32,
-    pub(crate) has_spoken: bool,
-    /// Frames since the last speech, or since the beginning.
-    pub(crate) quiet_frames: u32,
-}
-
-impl VoiceDetector {
-    /// About -43 and -30 dBFS: nothing below the minimum is speech, and everything above the
-    /// maximum is.
-    const THRESHOLD_MIN: u32 = 200;
-    const THRESHOLD_MAX: u32 = 900;
-    /// Anything shorter is a click.
-    const SPEECH_FRAMES_MIN: u32 = 4;
-
-    pub(crate) fn process_audio(&mut self, frame: &Frame) {
-        let level = level(frame);
-        self.noise = level.min(self.noise + 2);
-        let loud = level > (3 * self.noise).clamp(Self::THRESHOLD_MIN, Self::THRESHOLD_MAX);
-        self.loud_frames = if loud { self.loud_frames + 1 } else { 0 };
-        let speaks = self.loud_frames >= Self::SPEECH_FRAMES_MIN;
-        self.has_spoken |= speaks;
-        self.quiet_frames = if speaks { 0 } else { self.quiet_frames + 1 };
-    }
 }

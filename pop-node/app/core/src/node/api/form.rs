@@ -5,7 +5,7 @@ use crate::node::saved::{PlacementParams, Recording};
 use crate::node::types::Reply;
 
 /// URLs travel in the owner's capsule.
-const URL_BYTES_MAX: usize = 1_024;
+pub(super) const URL_BYTES_MAX: usize = 1_024;
 
 pub(super) fn invalid(message: &str) -> Reply {
     Reply::error(400, message)

@@ -9,6 +9,7 @@ mod fan_out;
 mod form;
 mod list;
 mod stored;
+mod streams;
 
 use pop_sip::sip::Status as SipStatus;
 use proto::control::{App, AppToken};
@@ -52,6 +53,8 @@ enum QueryTarget {
     Call,
     Recordings,
     Recording(String),
+    Streams,
+    Stream(String),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -151,6 +154,10 @@ impl Node {
             ["Calls", sid] => (sid, QueryTarget::Call),
             ["Calls", sid, "Recordings"] => (sid, QueryTarget::Recordings),
             ["Calls", sid, "Recordings", name] => (sid, QueryTarget::Recording(name.to_owned())),
+            ["Calls", sid, "Streams"] if request.is_post => (sid, QueryTarget::Streams),
+            ["Calls", sid, "Streams", name] if request.is_post && !name.is_empty() => {
+                (sid, QueryTarget::Stream(name.to_owned()))
+            }
             _ => {
                 return Err(Reply::error(
                     404,
@@ -224,6 +231,7 @@ fn find_recording<'a>(record: &'a Record, name: &str) -> Result<&'a Recording, R
 fn read(record: &Record, about: &QueryTarget) -> Result<Reply, Reply> {
     let body = match about {
         QueryTarget::Call => record.describe(),
+        QueryTarget::Streams | QueryTarget::Stream(_) => return Err(invalid("the call has ended")),
         QueryTarget::Recording(name) => record.describe_recording(find_recording(record, name)?),
         QueryTarget::Recordings => {
             let all: Vec<Value> =
@@ -261,6 +269,8 @@ fn write(
             }
             read(&half.record, about)
         }
+        QueryTarget::Streams => streams::start(half, form, now),
+        QueryTarget::Stream(name) => streams::stop(half, name, form, now),
         QueryTarget::Recordings if !half.is_answered() => {
             Err(invalid("the call is not answered yet"))
         }

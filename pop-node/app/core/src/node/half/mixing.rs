@@ -124,7 +124,7 @@ impl Half {
     /// Returns the next voices of the caller and the callee. While they talk directly, these come from the tap.
     pub(in crate::node) fn pop_voices(&mut self) -> Option<[Voice; 2]> {
         let mixing = self.mixing.as_mut()?;
-        let program = self.program.as_ref()?;
+        let program = self.program.as_mut()?;
         let tapped = mixing.tapped.each_mut().map(JitterBuffer::pop);
         let callee = mixing.callee.as_mut().map_or(SILENCE, Leg::pop);
         let [caller, callee] = match &self.leg.received {
@@ -136,6 +136,7 @@ impl Half {
             None if program.is_listening() => tapped,
             None => [SILENCE; 2],
         };
+        program.stream_agent(&callee);
         let voice = |party, frame| Voice { channels: program.channels(party), frame };
         Some([voice(Party::Caller, caller), voice(Party::Callee, callee)])
     }

@@ -223,7 +223,7 @@ impl Half {
             );
         }
         self.watch_placing(shared, now);
-        frame.unwrap_or(SILENCE)
+        frame.or_else(|| self.program.as_ref().map(Program::interpreted)).unwrap_or(SILENCE)
     }
 
     pub(super) fn settle(&mut self, shared: &mut Shared, now: Instant) {

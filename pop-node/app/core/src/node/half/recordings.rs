@@ -151,7 +151,8 @@ impl Half {
             purpose: order.encode().to_vec(),
             ..CallTap::default()
         };
-        all.push(Recording { sid: id.to_string(), ..requested });
+        let started_unix_ms = Some(shared.unix_ms(now));
+        all.push(Recording { sid: id.to_string(), started_unix_ms, ..requested });
         for node in nodes.iter().take(RECORDERS) {
             self.add_tap(node, tap.clone());
         }
@@ -218,6 +219,12 @@ impl Half {
         let Some(recording) = self.find_recording(number) else { return };
         recording.is_stopped = true;
         let id = recording.id();
+        let started_unix_ms = recording.started_unix_ms;
+        let track = match (recording.inbound, recording.outbound) {
+            (true, true) => "both",
+            (true, false) => "inbound",
+            (false, _) => "outbound",
+        };
         let callback = std::mem::take(&mut recording.callback);
         let mut orders = self.orders.taps.iter().filter_map(|tap| Order::decode(&tap.purpose));
         let Some(order) = orders.find(|order| Some(order.id) == id) else { return };
@@ -236,6 +243,8 @@ impl Half {
             call: self.record.call,
             program: self.key,
             callback,
+            started_unix_ms,
+            track,
         };
         shared.commands.push_back(Command::AwaitRecording(Box::new(awaited)));
     }

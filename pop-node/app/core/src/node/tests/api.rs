@@ -44,6 +44,26 @@ impl World {
 }
 
 #[test]
+fn any_node_starts_and_stops_a_stream_and_names_a_wrong_parameter() {
+    let mut world = World::new();
+    world.call(MENU);
+    let form = "Url=wss://app/ws&Name=own&Parameter1.Name=a&Parameter1.Value=b";
+    assert_eq!(world.ask("other", "Calls/CA/Streams", form).status, 404);
+    assert_eq!(world.ask("acme", "Calls/CA/Streams", form).body["status"], "in-progress");
+    for (form, part) in [
+        ("Url=https://app/", "Url must be a ws"),
+        ("Url=ws://app/&Track=all", "Track must be"),
+        ("Url=ws://app/&Parameter2.Value=b", "Parameter2.Name is missing"),
+        ("Url=ws://app/&Agent=true", "Agent is not supported"),
+    ] {
+        let reply = world.ask("acme", "Calls/CA/Streams", form);
+        assert!(reply.status == 400 && reply.body.to_string().contains(part), "{reply:?}");
+    }
+    let mut stop = || world.ask("acme", "Calls/CA/Streams/own", "Status=stopped").status;
+    assert_eq!([stop(), stop()], [200, 404]);
+}
+
+#[test]
 fn any_node_answers_for_a_call_but_only_to_its_tenant() {
     let mut world = World::new();
     let line = world.call(MENU);

@@ -27,8 +27,16 @@ impl Program {
     /// Returns whether the callee's media must come to the node.
     pub(crate) fn mixes_callee(&self) -> bool {
         let mut monitors = self.monitors().iter().filter(|one| one.state == PartyState::Active);
-        self.live_consultation().is_some_and(|consultation| !consultation.held)
+        self.is_interpreted()
+            || self.live_consultation().is_some_and(|consultation| !consultation.held)
             || monitors.any(|one| one.mode != MonitorMode::Listen || !self.is_talking_with_agent())
+    }
+
+    /// Returns whether an interpreter is between the caller and an agent who is the callee.
+    pub(in crate::program) fn is_interpreted(&self) -> bool {
+        self.state.forks.iter().any(|stream| stream.is_interpreter)
+            && self.talking_agent().is_some()
+            && self.find_guest(|guest| guest.role == Role::Agent).is_none()
     }
 
     /// Returns whether the caller hears the mix.
@@ -86,6 +94,7 @@ impl Program {
                 ringback(number)
             }
             (Some(Role::Consulted), Some(it)) if it.held => play_notes(number),
+            _ if self.channels(party).hears & CONVERSATION != 0 => self.interpreted(),
             _ => SILENCE,
         }
     }

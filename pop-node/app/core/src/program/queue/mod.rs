@@ -181,6 +181,13 @@ impl Program {
         self.queueing.as_ref().is_some_and(|queueing| queueing.saved.is_talking())
     }
 
+    /// Returns whom the caller talks with, which is an empty name after a transfer to a number.
+    pub(super) fn talking_agent(&self) -> Option<&str> {
+        let saved = self.saved_ticket()?;
+        let agent = saved.agent.as_deref().filter(|_| !saved.is_forwarded).unwrap_or_default();
+        (saved.is_talking() && !saved.current.parties.is_dialling()).then_some(agent)
+    }
+
     /// Makes the next `settle` save the ticket and send it to the router.
     pub(super) fn repeat_ticket(&mut self) {
         if let Some(queueing) = &mut self.queueing {
@@ -228,7 +235,10 @@ impl Program {
     }
 
     pub(super) fn run_leave(&mut self, action: Option<Hook>) {
-        self.leave_queue(action, &Exit::Leave);
+        match self.state.menu_fallback.take_if(|_| self.queueing.is_none()) {
+            Some(next) => self.proceed(Some(next), &[]),
+            None => self.leave_queue(action, &Exit::Leave),
+        }
     }
 
     fn leave_queue(&mut self, action: Option<Hook>, exit: &Exit) {

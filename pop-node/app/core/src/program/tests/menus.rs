@@ -160,3 +160,20 @@ fn a_redirect_that_fails_leads_to_the_next_step_on_any_node() {
     let heard = call.listen(200);
     assert!(heard.contains(&3_000) && !heard.contains(&8_000), "{heard:?}");
 }
+
+#[test]
+fn the_app_of_a_redirect_returns_to_the_menu_when_it_leaves_or_fails_later() {
+    let redirect = "http://app/bot".into();
+    let start = MenuStep { name: "start".into(), redirect, next: "agent".into(), ..<_>::default() };
+    let steps = vec![start, step("agent", "8")];
+    let menu = Menu { languages: vec!["en".into()], steps, ..<_>::default() };
+    for last in ["<Leave/>", "<Unknown/>"] {
+        let source = Source::Menu(menu.encode_to_vec().into());
+        let mut call = Call::of(Program::start(context(), source, Instant::ZERO));
+        call.reply("<Say>3</Say><Redirect>/turn</Redirect>");
+        call.listen(60);
+        let mut moved = call.moved();
+        moved.reply(last);
+        assert!(moved.listen(20).contains(&8_000), "{last}");
+    }
+}

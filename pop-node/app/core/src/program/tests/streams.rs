@@ -8,10 +8,10 @@ use crate::stream::FromBot;
 const CONNECT: &str = "<Connect><Stream url='/ws' statusCallback='/s'><Parameter name='a' value='\"b'/></Stream></Connect>";
 const FORK: &str = "<Start><Stream url='/ws' name='n' track='both_tracks'/></Start>";
 /// The sample that the mu-law byte 0x80 decodes to.
-const LOUD: i16 = 32_124;
+pub(super) const LOUD: i16 = 32_124;
 
 impl Call {
-    fn socket(&mut self, report: Report) {
+    pub(super) fn socket(&mut self, report: Report) {
         self.report(|job| matches!(job, Job::Open(_)), report);
     }
 
@@ -21,13 +21,13 @@ impl Call {
         }
     }
 
-    fn bot_says(&mut self, samples: usize, mark: &str) {
+    pub(super) fn bot_says(&mut self, samples: usize, mark: &str) {
         self.bot_sends(json!({ "event": "media", "media": { "payload": STANDARD.encode(vec![0x80_u8; samples]) } }));
         self.bot_sends(json!({ "event": "mark", "mark": { "name": mark } }));
     }
 
     /// Returns this string of each message that has it.
-    fn sent(&self, pointer: &str) -> Vec<String> {
+    pub(super) fn sent(&self, pointer: &str) -> Vec<String> {
         let field = |effect: &Effect| {
             let Effect::Job(_, Job::Send(text)) = effect else { return None };
             Some(serde_json::from_str::<Value>(text).ok()?.pointer(pointer)?.as_str()?.to_owned())

@@ -2,6 +2,7 @@
 
 mod agents;
 mod guests;
+mod streams;
 mod waiting;
 
 use std::sync::Arc;
