@@ -49,6 +49,7 @@ pub(super) enum Command {
     Dial(u64, Box<Dial>),
     CopyPacketLogs(Instant, oneshot::Sender<BTreeMap<u64, PacketLog>>),
     AddTone(String, TonePhone),
+    Say(String, Arc<[bytes::Bytes]>),
     GiveUp,
     Press(u64, String),
     Hold(u64, bool),
@@ -259,6 +260,12 @@ impl Shell {
                 let reply = Reply::Answer { ring: Duration::ZERO, codecs: vec![Codec::Pcmu] };
                 self.config.replies.entry(number.clone()).or_insert(reply);
                 self.tones.insert(number, phone);
+            }
+            Command::Say(number, tape) => {
+                let calls = self.calls.values_mut().filter(|call| call.own_number() == number);
+                for media in calls.filter_map(|call| call.media.as_mut()) {
+                    media.talker.change_tape(tape.clone());
+                }
             }
             Command::GiveUp => {
                 let all: Vec<u64> = self.calls.keys().copied().collect();

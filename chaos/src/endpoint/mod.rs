@@ -252,6 +252,11 @@ impl Agent {
         self.send(Command::AddTone(number.to_owned(), phone));
     }
 
+    /// Makes the calls of a number that has a tone say this at 8 kHz instead, and then be silent for five minutes.
+    pub fn say(&self, number: &str, samples: &[i16]) {
+        self.send(Command::Say(number.to_owned(), tones::to_tape(samples)));
+    }
+
     /// Says digits (`0-9*#A-D`) in a call, as telephone events.
     pub fn press(&self, number: u64, digits: &str) {
         self.send(Command::Press(number, digits.to_owned()));

@@ -88,9 +88,13 @@ impl RtpSender {
 
     /// Like a phone with a microphone, it sends each frame when that has been spoken.
     pub(super) fn set_tape(&mut self, tape: Arc<[Bytes]>) {
+        self.change_tape(tape);
+        self.due += PTIME;
+    }
+
+    pub(super) fn change_tape(&mut self, tape: Arc<[Bytes]>) {
         self.tape = tape;
         self.frame = 0;
-        self.due += PTIME;
     }
 
     pub(super) const fn due(&self) -> Instant {

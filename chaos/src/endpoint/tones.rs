@@ -24,7 +24,7 @@ pub const PERIOD: Duration = Duration::from_secs(2);
 /// A number's tone, and what its calls have received. Clones share that.
 #[derive(Debug, Clone)]
 pub struct TonePhone {
-    /// A multiple of 100, so that 20 ms tell it from the others.
+    /// A multiple of 100, so that 20 ms tell it from the others. 0 is silence.
     pub hz: u16,
     /// It is added at the start of each [`PERIOD`].
     pub greeting_hz: Option<u16>,
@@ -53,6 +53,13 @@ pub fn has_tone(frame: impl Iterator<Item = i16>, hz: u16) -> bool {
         imaginary += sample * sin;
     }
     2.0 * real.hypot(imaginary) / FRAME as f32 >= AMPLITUDE / 3.0
+}
+
+pub(super) fn to_tape(samples: &[i16]) -> Arc<[Bytes]> {
+    let encode = |frame: &[i16]| {
+        Bytes::from_iter((0..FRAME).map(|n| ulaw_encode(frame.get(n).copied().unwrap_or(0))))
+    };
+    samples.chunks(FRAME).map(encode).chain(std::iter::repeat_n(encode(&[]), 15_000)).collect()
 }
 
 impl TonePhone {
@@ -94,6 +101,11 @@ impl Hearing {
             period.contains(at) && is_it(&Vec::from_iter(payload.iter().copied().map(ulaw_decode)))
         });
         frames.map(|(at, _)| *at).collect()
+    }
+
+    /// Returns all that has arrived, and forgets it.
+    pub fn take_samples(&mut self) -> Vec<i16> {
+        self.frames.drain(..).flat_map(|(_, payload)| payload).map(ulaw_decode).collect()
     }
 
     /// Returns when the frames with this tone arrived.

@@ -175,11 +175,10 @@ impl Config {
         let files =
             [&mut self.master_key, &mut mesh.signing_key, &mut mesh.secret_file].into_iter();
         let optional = [&mut self.minors_key, &mut mesh.api_token_file, &mut mesh.turn_secret_file];
-        let engines = [&mut self.engines.embeddings, &mut self.engines.translation];
         let files = files
             .chain(optional.into_iter().flatten())
             .chain(self.tls.iter_mut().flat_map(|tls| [&mut tls.cert, &mut tls.key]))
-            .chain(engines.into_iter().flatten().flat_map(|engine| &mut engine.key_file))
+            .chain(self.engines.key_files())
             .chain(self.oidc.iter_mut().flat_map(|oidc| &mut oidc.client_secret_file))
             .chain(self.recordings.iter_mut().flat_map(|recordings| &mut recordings.keys));
         files.for_each(|file| *file = dir.join(&file));

@@ -1,4 +1,4 @@
-//! What administrators write in TOML: channels, flows, connectors, webhooks and settings.
+//! What administrators write in TOML: channels, flows, connectors, webhooks, packs and settings.
 
 use anyhow::{Result, ensure};
 use schemars::JsonSchema;
@@ -11,9 +11,10 @@ use crate::channels::email::mailbox;
 use crate::error::{check_name, check_version, conflict, invalid, not_found};
 use crate::http::{Api, Context, Done, Empty, List, NoParams};
 use crate::jobs::{self, Job};
+use crate::quality::rules::Scorecard;
 use crate::settings::{Section as _, Settings};
 use crate::store::{Db, args};
-use crate::{Desk, channels, connectors, flows, knowledge, settings, webhooks};
+use crate::{Desk, channels, connectors, flows, knowledge, packs, settings, webhooks};
 
 const TEXT_BYTES_MAX: usize = 64 << 10;
 
@@ -24,12 +25,18 @@ pub(crate) enum DocumentKind {
     Flow,
     Connector,
     Webhook,
+    Pack,
+    Market,
     Settings,
 }
 
 impl DocumentKind {
     const fn count_max(self) -> usize {
-        if matches!(self, Self::Channel | Self::Flow) { 100 } else { 16 }
+        if matches!(self, Self::Channel | Self::Flow | Self::Pack | Self::Market) {
+            100
+        } else {
+            16
+        }
     }
 
     pub(crate) const fn label(self) -> &'static str {
@@ -38,6 +45,8 @@ impl DocumentKind {
             Self::Flow => "flow",
             Self::Connector => "connector",
             Self::Webhook => "webhook",
+            Self::Pack => "pack",
+            Self::Market => "market",
             Self::Settings => "settings",
         }
     }
@@ -110,7 +119,7 @@ pub(crate) struct Preset {
 }
 
 pub(crate) fn presets() -> Vec<Preset> {
-    use DocumentKind::{Channel, Connector, Flow, Settings as SettingsKind, Webhook};
+    use DocumentKind::{Channel, Connector, Flow, Market, Pack, Settings as SettingsKind, Webhook};
     macro_rules! files {
         ($kind:ident, $folder:literal: $($name:literal),*) => {
             [$(Preset { kind: $kind, name: $name, text: include_str!(concat!("../presets/", $folder, $name, ".toml")) }),*]
@@ -122,11 +131,14 @@ pub(crate) fn presets() -> Vec<Preset> {
         (Settings::NAME, Settings::DEFAULT),
         (BotSettings::NAME, BotSettings::DEFAULT),
         (CaseTypes::NAME, CaseTypes::DEFAULT),
+        (Scorecard::NAME, Scorecard::DEFAULT),
     ];
     channels
         .chain(files!(Flow, "flows/": "pre-sales", "order-tracking", "membership", "damaged-goods", "repair", "overdue"))
         .chain(files!(Connector, "": "salesforce", "shopify", "tryton", "store", "custom"))
         .chain(files!(Webhook, "": "webhook"))
+        .chain(packs::LOCALES.iter().map(|&(name, text)| Preset { kind: Pack, name, text }))
+        .chain(packs::MARKETS.iter().map(|&(name, text)| Preset { kind: Market, name, text }))
         .chain(settings.map(|(name, text)| Preset { kind: SettingsKind, name, text }))
         .collect()
 }
@@ -156,7 +168,7 @@ async fn put(cx: Context, Name { kind, name }: Name, input: DocumentInput) -> Re
     let mut db = cx.store.write().await?;
     let id = store(&cx, &mut db, kind, &name, input).await?;
     cx.cards.clear();
-    cx.commit(db, "document.put", &id).await
+    cx.commit(db, "document.put", &id).await.inspect(|_| cx.packs.expire())
 }
 
 /// Checks and stores a document, and returns its id.
@@ -200,6 +212,8 @@ pub(crate) async fn store(
         }
         DocumentKind::Connector => connectors::check(desk, name, &text, &secret, kept)?,
         DocumentKind::Webhook => webhooks::check(desk, name, &text, &secret)?,
+        DocumentKind::Pack => packs::check_locale(name, &text)?,
+        DocumentKind::Market => packs::check_market(name, &text)?,
         DocumentKind::Settings => settings::check(name, &text)?,
     }
     let may_break_flows = matches!(kind, DocumentKind::Connector | DocumentKind::Settings)
@@ -230,5 +244,5 @@ async fn delete(cx: Context, Name { kind, name }: Name, _: Empty) -> Result<Done
         DocumentKind::Flow => knowledge::index::invalidate(&cx, &mut db).await?,
         _ => {}
     }
-    cx.commit(db, "document.delete", &id).await
+    cx.commit(db, "document.delete", &id).await.inspect(|_| cx.packs.expire())
 }

@@ -16,9 +16,15 @@ use crate::access::{Role, Scope};
 use crate::channels::Channel;
 use crate::channels::check::find_problem;
 use crate::documents::{Document, DocumentKind};
+use crate::engines::chat;
+use crate::engines::synthesis::synthesize;
+use crate::engines::transcription::{Request, transcribe_whole};
 use crate::engines::translation::translate;
 use crate::http::{Api, Context, Empty, List, NoParams};
+use crate::quality::rules::Scorecard;
+use crate::settings::Section as _;
 use crate::store::args;
+use crate::transcripts::schedule;
 use crate::{
     Desk, cases, connectors, conversations, flows, jobs, knowledge, mesh, new_id, recordings,
     rfc3339,
@@ -104,6 +110,7 @@ pub(crate) async fn findings(desk: &Desk) -> Vec<Finding> {
     ];
     checks.extend(check_mesh(desk));
     checks.extend(check_inbox(desk).await);
+    checks.extend(check_speech(desk));
     if let Some(oidc) = &desk.config.oidc {
         checks.push(check("single sign-on", Failure, "check [oidc] in desk.toml", async {
             let url = oidc
@@ -174,6 +181,42 @@ async fn check_inbox(desk: &Desk) -> Vec<BoxFuture<'_, Finding>> {
             async move { find_problem(desk, &channel).await },
         ));
     }
+    checks
+}
+
+fn check_speech(desk: &Desk) -> Vec<BoxFuture<'_, Finding>> {
+    use Level::{Failure, Warning};
+    let engines = &desk.config.engines;
+    let answers = || "it answers".to_owned();
+    let fix = "have a lawyer read them, and then set needs_legal_review = false in Settings, Packs";
+    let mut checks = vec![check("market packs", Warning, fix, crate::packs::check_reviews(desk))];
+    let fix = "check [engines.transcription] in desk.toml, and try the failed jobs again in Settings, Health";
+    checks.push(check("redaction", Warning, fix, schedule::check_backlog(desk)));
+    if engines.transcription.is_some() {
+        let fix = "check [engines.transcription] in desk.toml; new recordings cannot be played without it";
+        checks.push(check("transcription", Failure, fix, async move {
+            let request = Request { language: "en", hints: Vec::new(), timeout: CHECK_TIMEOUT };
+            transcribe_whole(desk, &request, vec![0; 4_000]).await.map(|_| answers())
+        }));
+        let fix = "set mesh.api, and let the application nodes reach url of desk.toml; see meshctl doctor";
+        checks.push(check("live transcripts", Warning, fix, schedule::check_streams(desk)));
+    }
+    if engines.synthesis.is_some() {
+        checks.push(check(
+            "synthesis",
+            Warning,
+            "check [engines.synthesis] in desk.toml",
+            async move { synthesize(desk, "It answers.", "en").await.map(|_| answers()) },
+        ));
+    }
+    checks.push(check("chat model", Warning, "check [engines.chat] in desk.toml", async move {
+        if engines.chat.is_some() {
+            return chat::probe(desk).await.map(|()| answers());
+        }
+        let card = Scorecard::load(&mut desk.store.read().await?).await?;
+        ensure!(card.questions.is_empty(), "the scorecard has questions, but there is no model");
+        Ok("there is none".to_owned())
+    }));
     checks
 }
 

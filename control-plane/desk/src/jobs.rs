@@ -23,10 +23,16 @@ use crate::{
 };
 
 /// The conditions on the jobs that workers take. A slow receiver delays no erasure, and neither delays a reply.
+#[cfg(test)]
 pub(crate) const ANY: &str = "1 = 1";
 pub(crate) const INTERACTIVE: &str = "kind IN ('send', 'answer', 'flow_step')";
-pub(crate) const WORKERS: [(&str, usize); 3] =
-    [(ANY, 3), ("kind <> 'webhook'", 1), (INTERACTIVE, 8)];
+pub(crate) const WORKERS: [(&str, usize); 5] = [
+    ("kind NOT IN ('transcribe', 'review')", 3),
+    ("kind NOT IN ('transcribe', 'review', 'webhook')", 1),
+    (INTERACTIVE, 8),
+    ("kind = 'transcribe'", 3),
+    ("kind = 'review'", 2),
+];
 const RUN_TIMEOUT: Duration = Duration::from_secs(9 * 60);
 /// A running job renews its lease, so that one whose process was killed is soon claimed again.
 const LEASE: i64 = MINUTE;
@@ -45,6 +51,7 @@ pub(crate) enum Job {
     Erasure(privacy::ErasureJob),
     DeleteRecording { id: String },
     ResealRecording { id: String },
+    RecheckRecording { id: String },
     Retention,
     Send { message: String, since: i64 },
     Receipt { channel: String, receipt: channels::Receipt },
@@ -54,6 +61,9 @@ pub(crate) enum Job {
     AnnounceCase { case: String, triggers: Vec<flows::Trigger> },
     Register { channel: String },
     Embed,
+    Transcribe { call: String },
+    Score { id: String },
+    Review { id: String },
 }
 
 impl Job {
@@ -64,6 +74,7 @@ impl Job {
             Self::Erasure(_) => "erasure",
             Self::DeleteRecording { .. } => "delete_recording",
             Self::ResealRecording { .. } => "reseal_recording",
+            Self::RecheckRecording { .. } => "recheck_recording",
             Self::Retention => "retention",
             Self::Send { .. } => "send",
             Self::Receipt { .. } => "receipt",
@@ -73,6 +84,9 @@ impl Job {
             Self::AnnounceCase { .. } => "announce_case",
             Self::Register { .. } => "register_channel",
             Self::Embed => "embed",
+            Self::Transcribe { .. } => "transcribe",
+            Self::Score { .. } => "score",
+            Self::Review { .. } => "review",
         }
     }
 
@@ -83,6 +97,9 @@ impl Job {
             Self::Erasure(erasure) => privacy::finish_erasure(desk, id, erasure).await,
             Self::DeleteRecording { id } => recordings::delete(desk, &id).await,
             Self::ResealRecording { id } => recordings::reseal(desk, &id).await,
+            Self::RecheckRecording { id } => {
+                crate::transcripts::completion::reopen(desk, &id).await
+            }
             Self::Retention => privacy::apply_retention(desk, now()).await,
             Self::Send { message, since } => {
                 Box::pin(outbound::deliver(desk, &message, since)).await
@@ -98,6 +115,11 @@ impl Job {
             }
             Self::Register { channel } => channels::register(desk, &channel).await,
             Self::Embed => knowledge::index::embed(desk).await,
+            Self::Transcribe { call } => {
+                Box::pin(crate::transcripts::completion::complete(desk, &call)).await
+            }
+            Self::Score { id } => Box::pin(crate::quality::score(desk, &id)).await,
+            Self::Review { id } => Box::pin(crate::quality::review(desk, &id)).await,
         }
     }
 }
@@ -132,12 +154,18 @@ impl Retry {
 pub(crate) struct Queue {
     pub(crate) wake: Notify,
     pub(crate) wake_interactive: Notify,
+    wake_slow: Notify,
     pending: AtomicI64,
 }
 
 impl Queue {
     fn wake_of(&self, kinds: &str) -> &Notify {
-        if kinds == INTERACTIVE { &self.wake_interactive } else { &self.wake }
+        match kinds {
+            INTERACTIVE => &self.wake_interactive,
+            // These poll, so that they use up no signal for a job that they do not take.
+            _ if kinds.starts_with("kind = ") => &self.wake_slow,
+            _ => &self.wake,
+        }
     }
 
     pub(crate) fn is_full(&self) -> bool {

@@ -6,6 +6,7 @@
 //! Reading order: `store` and `keys`, then `contacts`, `mesh`, `conversations`, and `http`, which lists the other features.
 
 mod access;
+mod assist;
 mod audit;
 mod backup;
 mod bot;
@@ -18,6 +19,7 @@ mod config;
 mod connectors;
 mod contacts;
 mod conversations;
+mod dialogue;
 mod documents;
 mod engines;
 mod error;
@@ -30,8 +32,12 @@ mod knowledge;
 mod language;
 mod maintenance;
 mod mesh;
+mod packs;
+mod phrases;
 mod privacy;
+mod quality;
 mod recordings;
+mod redaction;
 mod reports;
 mod screening;
 mod settings;
@@ -41,6 +47,7 @@ mod template;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod transcripts;
 mod webhooks;
 mod words;
 
@@ -75,6 +82,8 @@ struct Desk {
     jobs: jobs::Queue,
     cards: connectors::Cache,
     centre: mesh::client::CentreCache,
+    packs: packs::Cache,
+    wake_transcripts: tokio::sync::Notify,
 }
 
 impl Desk {
@@ -100,6 +109,8 @@ impl Desk {
             jobs: jobs::Queue::default(),
             cards: connectors::Cache::default(),
             centre: mesh::client::CentreCache::default(),
+            packs: packs::Cache::default(),
+            wake_transcripts: tokio::sync::Notify::new(),
         }))
     }
 

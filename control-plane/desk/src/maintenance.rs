@@ -31,6 +31,7 @@ pub(crate) fn start(desk: &Arc<Desk>) {
     tokio::spawn(crate::changes::share(desk.clone()));
     tokio::spawn(submission::run::<Callbacks>(desk.clone()));
     tokio::spawn(submission::run::<Conversations>(desk.clone()));
+    tokio::spawn(crate::transcripts::schedule::run(desk.clone()));
     tokio::spawn(mailbox::follow_all(desk.clone()));
     tokio::spawn(repeat("deadlines", desk.clone(), INTERVAL, |desk| {
         Box::pin(handle_deadlines(desk, now()))

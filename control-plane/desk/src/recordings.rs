@@ -1,16 +1,17 @@
-//! Recordings stay in the mesh's store, and desk opens them with the domain's private key. Those of minors
-//! move to desk's files, sealed with the contact's key.
+//! Recordings stay in the mesh's store, and desk opens them with the domain's private key. Those of minors,
+//! and redacted ones, move to desk's files, sealed with the contact's key.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use mesh_storage::recordings::{RecordingEntry, Store};
 use mesh_storage::seal::PrivateKey;
+use proto::recording::{Merged, RecordingId};
 use serde::Deserialize;
 use tokio::sync::Semaphore;
 
 use crate::Desk;
 use crate::access::Scope;
 use crate::contacts::{Contact, Person};
-use crate::error::{not_found, unavailable};
+use crate::error::{conflict, not_found, unavailable};
 use crate::http::{Api, Context, Download, Empty, Id};
 use crate::jobs::{self, Job};
 use crate::store::{Cell, Db, args};
@@ -22,13 +23,14 @@ pub(crate) const FOLDER: &str = "recordings";
 
 #[derive(Deserialize)]
 struct Stored {
-    id: String,
     place: String,
+    call_id: String,
     contact_id: Option<String>,
+    is_unchecked: bool,
 }
 
 async fn find(db: &mut Db, id: &str) -> Result<Option<Stored>> {
-    let sql = "SELECT recording.id, place, contact_id FROM recording LEFT JOIN call ON call.id = call_id WHERE recording.id = $1";
+    let sql = "SELECT place, call_id, contact_id, is_unchecked FROM recording LEFT JOIN call ON call.id = call_id WHERE recording.id = $1";
     db.one(sql, args![id]).await
 }
 
@@ -45,28 +47,47 @@ pub(crate) fn read_keys(desk: &Desk) -> Result<Vec<PrivateKey>> {
         .collect()
 }
 
+fn parse_id(id: &str) -> Result<RecordingId> {
+    id.parse().ok().context("the id of a recording is not valid")
+}
+
 async fn find_in_mesh(desk: &Desk, id: &str) -> Result<(Store, Option<RecordingEntry>)> {
     let store = mesh_store(desk)?;
-    let id = id.parse().ok().context("the id of a recording is not valid")?;
-    let entry = store.find(&desk.config.mesh.tenant, id).await?;
+    let entry = store.find(&desk.config.mesh.tenant, parse_id(id)?).await?;
     Ok((store, entry))
 }
 
-async fn read_from_mesh(desk: &Desk, id: &str) -> Result<Option<Vec<u8>>> {
+pub(crate) enum Original {
+    Merged(Merged),
+    Deleted,
+    Absent,
+}
+
+/// The caller limits how many are in memory.
+pub(crate) async fn read_original(desk: &Desk, id: &str) -> Result<Original> {
     let (store, entry) = find_in_mesh(desk, id).await?;
-    let Some(entry) = entry.filter(|entry| !entry.is_deleted) else { return Ok(None) };
-    ensure!(
-        entry.length_ms <= Some(LENGTH_MS_MAX),
-        "it is longer than four hours: use meshctl recordings download"
-    );
+    let entry = match entry {
+        Some(entry) if entry.is_deleted => return Ok(Original::Deleted),
+        Some(entry) => entry,
+        None if store.is_deleted(&desk.config.mesh.tenant, parse_id(id)?).await? => {
+            return Ok(Original::Deleted);
+        }
+        None => return Ok(Original::Absent),
+    };
+    let too_long = "it is longer than four hours: use meshctl recordings download";
+    ensure!(entry.length_ms <= Some(LENGTH_MS_MAX), anyhow!(too_long).context(jobs::Permanent));
+    Ok(Original::Merged(store.read(&entry, &read_keys(desk)?).await?.merged))
+}
+
+async fn read_from_mesh(desk: &Desk, id: &str) -> Result<Option<Vec<u8>>> {
     let _permit = OPENING.acquire().await?;
-    let merged = store.read(&entry, &read_keys(desk)?).await?.merged;
+    let Original::Merged(merged) = read_original(desk, id).await? else { return Ok(None) };
     Ok(Some(tokio::task::spawn_blocking(move || merged.to_wav()).await?))
 }
 
-/// Returns a WAV file, or `None` if the recording was deleted in the mesh.
+/// Returns a WAV file, or `None` if the recording was deleted in the mesh or is still to be redacted.
 pub(crate) async fn read(desk: &Desk, person: &Person, id: &str) -> Result<Option<Vec<u8>>> {
-    let stored = find(&mut desk.store.read().await?, id).await?;
+    let stored = find(&mut desk.store.read().await?, id).await?.filter(|it| !it.is_unchecked);
     let contact = stored.as_ref().and_then(|stored| person.member(stored.contact_id.as_ref()?));
     let fix = "check [recordings] and files in desk.toml with desk check";
     match stored.as_ref().map(|stored| stored.place.as_str()).zip(contact) {
@@ -141,25 +162,54 @@ pub(crate) async fn delete(desk: &Desk, id: &str) -> Result<()> {
     db.commit().await
 }
 
-pub(crate) async fn reseal(desk: &Desk, id: &str) -> Result<()> {
+/// What desk plays of a recording that it has checked.
+pub(crate) enum Release {
+    Original,
+    /// A WAV file. The original stays.
+    Copy(Vec<u8>),
+    /// A WAV file. A job deletes the original.
+    Replacement(Vec<u8>),
+}
+
+pub(crate) async fn release(desk: &Desk, id: &str, release: Release) -> Result<()> {
     let mut db = desk.store.read().await?;
     let Some(stored) = find(&mut db, id).await? else { return Ok(()) };
     let contact = Contact::find(&mut db, stored.contact_id.as_deref().unwrap_or_default()).await?;
     drop(db);
-    if let Some(contact) = contact.filter(|_| stored.place == "mesh") {
-        let key = contact.key(&desk.keys)?;
-        let Some(wav) = read_from_mesh(desk, &stored.id).await? else { return Ok(()) };
-        desk.files.put(&format!("{FOLDER}/{id}"), key.seal_bytes(id, wav)?).await?;
-        let mut db = desk.store.write().await?;
-        let sql = "UPDATE recording SET place = 'file' WHERE id = $1 AND place IN ('mesh', 'file')";
-        let is_kept = db.run(sql, args![id]).await? > 0;
-        db.commit().await?;
-        if !is_kept {
-            // It was erased meanwhile.
-            desk.files.remove(&format!("{FOLDER}/{id}")).await?;
-        }
+    let Some(contact) = contact else { return Ok(()) };
+    let name = format!("{FOLDER}/{id}");
+    let replaces = matches!(release, Release::Replacement(_));
+    let moves = !matches!(release, Release::Original);
+    if let Release::Copy(wav) | Release::Replacement(wav) = release {
+        desk.files.put(&name, contact.key(&desk.keys)?.seal_bytes(id, wav)?).await?;
     }
-    delete_from_mesh(desk, id).await
+    let mut db = desk.store.write().await?;
+    let sql = "UPDATE recording SET place = COALESCE($2, place), is_unchecked = 0 WHERE id = $1 AND place IN ('mesh', 'file')";
+    let is_kept = db.run(sql, args![id, moves.then_some("file")]).await? > 0;
+    match replaces {
+        true => jobs::add(desk, &mut db, &Job::ResealRecording { id: id.to_owned() }, Some(id))
+            .await
+            .map(drop)?,
+        false => follow_contact(desk, &mut db, &stored.call_id).await?,
+    }
+    db.mark_changed(&stored.call_id);
+    desk.commit(db).await?;
+    // It was erased meanwhile.
+    if is_kept { Ok(()) } else { desk.files.remove(&name).await }
+}
+
+/// Moves a recording to desk's files, or deletes the original of one that has moved.
+pub(crate) async fn reseal(desk: &Desk, id: &str) -> Result<()> {
+    let stored = find(&mut desk.store.read().await?, id).await?;
+    match stored {
+        Some(stored) if stored.place != "mesh" => delete_from_mesh(desk, id).await,
+        // One that is unchecked comes here again when it is released.
+        Some(stored) if !stored.is_unchecked => match read_from_mesh(desk, id).await? {
+            Some(wav) => release(desk, id, Release::Replacement(wav)).await,
+            None => Ok(()),
+        },
+        _ => Ok(()),
+    }
 }
 
 pub(crate) fn routes(api: &mut Api) {
@@ -173,11 +223,14 @@ pub(crate) fn routes(api: &mut Api) {
 
 async fn download(cx: Context, Id { id }: Id, _: Empty) -> Result<Download> {
     let mut db = cx.store.read().await?;
-    let contact = find(&mut db, &id)
-        .await?
-        .and_then(|stored| stored.contact_id)
-        .ok_or_else(|| not_found("recording"))?;
+    let stored = find(&mut db, &id).await?.ok_or_else(|| not_found("recording"))?;
+    let contact = stored.contact_id.ok_or_else(|| not_found("recording"))?;
     let person = Person::open(&mut db, &cx.principal, &contact).await?;
+    let fix = "wait, or see Settings, Health if it takes long";
+    ensure!(
+        !stored.is_unchecked,
+        conflict("NOT_REDACTED", "the recording has not been redacted yet", fix)
+    );
     drop(db);
     let wav = read(&cx, &person, &id).await?.ok_or_else(|| not_found("recording"))?;
     cx.audit("recording.play", &person.root.id).await?;

@@ -12,8 +12,9 @@ use crate::bot::BotSettings;
 use crate::cases::types::CaseTypes;
 use crate::config::{parse_table, parse_toml};
 use crate::documents::{Document, DocumentKind};
-use crate::error::{check_line, check_name, invalid};
+use crate::error::{check_line, check_name, invalid, read_language};
 use crate::http::{Api, Context, Empty, NoParams};
+use crate::quality::rules::Scorecard;
 use crate::store::Db;
 
 /// One document of settings. A top-level key that it lacks has the value in its preset.
@@ -42,7 +43,8 @@ pub(crate) fn check(name: &str, text: &str) -> Result<()> {
         Settings::NAME => Settings::parse(text)?.check(),
         BotSettings::NAME => BotSettings::parse(text)?.check(),
         CaseTypes::NAME => CaseTypes::parse(text)?.check(),
-        _ => Err(invalid("name", "must be workspace, bot or cases")),
+        Scorecard::NAME => Scorecard::parse(text)?.check(),
+        _ => Err(invalid("name", "must be workspace, bot, cases or quality")),
     }
 }
 
@@ -53,6 +55,10 @@ pub(crate) struct Settings {
     away_reasons: Vec<String>,
     /// The country of numbers that are written without a country code. Empty: there is none.
     pub(crate) country: String,
+    /// The language of a call or a conversation that has none of its own.
+    pub(crate) language: String,
+    /// Which greeting of the locale packs agents are shown.
+    pub(crate) register: String,
     pub(crate) vip_priority_s: u32,
     pub(crate) last_agent_days: u32,
     /// By language.
@@ -61,6 +67,12 @@ pub(crate) struct Settings {
     /// Whether `desk.toml` has an engine for it.
     #[serde(skip_deserializing)]
     can_translate: bool,
+    #[serde(skip_deserializing)]
+    can_transcribe: bool,
+    #[serde(skip_deserializing)]
+    can_interpret: bool,
+    #[serde(skip_deserializing)]
+    can_summarize: bool,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -82,6 +94,8 @@ pub(crate) struct Retention {
 #[serde(default, deny_unknown_fields)]
 pub(crate) struct Periods {
     pub(crate) recordings_days: u32,
+    /// Of calls, with their quality scores.
+    pub(crate) transcripts_days: u32,
     pub(crate) notes_days: u32,
     /// After they were closed.
     pub(crate) conversations_days: u32,
@@ -120,6 +134,8 @@ impl Section for Settings {
             );
         }
         self.country().map_or(Ok(()), |country| check_country("country", country))?;
+        let is_tag = read_language("language", &self.language)? == self.language;
+        ensure!(is_tag, invalid("language", "must be written like de or es-MX"));
         ensure!(self.vip_priority_s <= 86_400, invalid("vip_priority_s", "must be at most 86400"));
         ensure!(!self.survey.is_empty(), invalid("survey", "needs at least one language"));
         for (language, survey) in &self.survey {
@@ -136,6 +152,12 @@ pub(crate) fn routes(api: &mut Api) {
 }
 
 async fn read(cx: Context, _: NoParams, _: Empty) -> Result<Settings> {
-    let can_translate = cx.config.engines.translation.is_some();
-    Ok(Settings { can_translate, ..Settings::load(&mut cx.store.read().await?).await? })
+    let engines = &cx.config.engines;
+    Ok(Settings {
+        can_translate: engines.translation.is_some(),
+        can_transcribe: engines.transcription.is_some(),
+        can_interpret: engines.translation.is_some() && engines.synthesis.is_some(),
+        can_summarize: engines.chat.is_some(),
+        ..Settings::load(&mut cx.store.read().await?).await?
+    })
 }

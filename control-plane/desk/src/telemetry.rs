@@ -31,9 +31,24 @@ pub(crate) fn start_metrics() -> Result<PrometheusHandle> {
     describe_counter!("desk_bot_replies_total", "Reactions of the bot, by result");
     describe_counter!("desk_flow_runs_total", "Runs of flows that have ended, by flow and result");
     describe_counter!("desk_engine_requests_total", "Requests to models, by engine and result");
+    describe_counter!("desk_streams_total", "Media streams of calls, by result");
+    describe_histogram!(
+        "desk_speech_delay_seconds",
+        "Time from the pause after an utterance to its text or interpretation, by output and cause"
+    );
     describe_gauge!("desk_jobs", "Jobs that are pending, retrying or failed");
     describe_gauge!("desk_database_up", "Whether the last write to the database worked");
-    for what in ["automatic_message", "changes", "chat", "connector", "login", "webhook"] {
+    for what in [
+        "automatic_message",
+        "changes",
+        "chat",
+        "connector",
+        "login",
+        "stream",
+        "translation",
+        "utterance",
+        "webhook",
+    ] {
         counter!("desk_dropped_total", "what" => what).increment(0);
     }
     Ok(handle)
@@ -84,6 +99,16 @@ pub(crate) fn count_flow(flow: &str, is_ok: bool) {
 pub(crate) fn count_engine_request(engine: &'static str, is_ok: bool) {
     counter!("desk_engine_requests_total", "engine" => engine, "result" => result(is_ok))
         .increment(1);
+}
+
+pub(crate) fn count_stream(result: &'static str) {
+    counter!("desk_streams_total", "result" => result).increment(1);
+}
+
+pub(crate) fn time_speech(output: &'static str, total: Duration, engines: Duration) {
+    for (cause, took) in [("engines", engines), ("desk", total.saturating_sub(engines))] {
+        histogram!("desk_speech_delay_seconds", "output" => output, "cause" => cause).record(took);
+    }
 }
 
 pub(crate) fn count_drop(what: &'static str) {

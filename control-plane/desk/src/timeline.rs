@@ -11,8 +11,9 @@ use crate::contacts::{Contact, Person};
 use crate::conversations::view::{ConversationView, views};
 use crate::error::{invalid, not_found};
 use crate::http::{Api, Context, Done, Empty, Id, List, PAGE, read_cursor};
+use crate::packs::Packs;
 use crate::store::{Db, args};
-use crate::{new_id, now, webhooks};
+use crate::{new_id, now, redaction, webhooks};
 
 const NOTE_CHARS_MAX: usize = 10_000;
 const NOTES_OF_CALL_MAX: i64 = 200;
@@ -73,6 +74,10 @@ pub(crate) const DISPOSITION: &str = "(SELECT MAX(code) FROM wrap_up WHERE ticke
 pub(crate) struct Recording {
     pub(crate) id: String,
     duration_s: i64,
+    /// An utterance is this much earlier in the recording than its `started_at`.
+    started_at: i64,
+    /// It cannot be played until it has been transcribed and redacted.
+    is_unchecked: bool,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -116,7 +121,7 @@ impl Call {
             "SELECT t.*, {WRAP_MS} AS wrap_ms, {DISPOSITION} AS disposition FROM ticket AS t WHERE call_id = $1 ORDER BY entered_at, id"
         );
         self.tickets = db.all(&sql, args![&self.id]).await?;
-        let sql = "SELECT id, duration_s FROM recording WHERE call_id = $1 AND place IN ('mesh', 'file') ORDER BY id";
+        let sql = "SELECT id, duration_s, COALESCE(started_at, created_at) AS started_at, is_unchecked FROM recording WHERE call_id = $1 AND place IN ('mesh', 'file') ORDER BY id";
         self.recordings = db.all(sql, args![&self.id]).await?;
         Ok(())
     }
@@ -248,6 +253,7 @@ async fn add_note(cx: Context, Id { id }: Id, note: NewNote) -> Result<Done> {
     ensure!(is_text, invalid("text", format!("must have 1 to {NOTE_CHARS_MAX} characters")));
     let is_call = note.call_id.as_deref().is_none_or(|id| proto::id::CallId::parse(id).is_some());
     ensure!(is_call, invalid("call_id", "must be 32 hexadecimal digits"));
+    let text = redaction::text::mask(text, &*Packs::current(&cx).await?);
     let mut db = cx.store.write().await?;
     let person = Person::open(&mut db, &cx.principal, &id).await?;
     // It goes with its call if a merge is undone.

@@ -17,7 +17,7 @@ use crate::jobs::{self, Job};
 use crate::store::Db;
 use crate::{Desk, MINUTE, SECOND, new_id, now, rfc3339, telemetry};
 
-const TYPES: [&str; 16] = [
+const TYPES: [&str; 17] = [
     "call.ended",
     "case.created",
     "case.overdue",
@@ -29,6 +29,7 @@ const TYPES: [&str; 16] = [
     "contact.updated",
     "conversation.closed",
     "conversation.created",
+    "evaluation.updated",
     "message.received",
     "note.created",
     "survey.answered",

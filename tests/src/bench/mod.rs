@@ -54,7 +54,7 @@ pub const BENCHES: [(&str, &str); 18] = [
     ),
     (
         "desk",
-        "a look-up among a million contacts, the screen pop, erasure, messages under load, and the bot and search on public data (about 30 min; [lookup pop erase timeline load bot search])",
+        "a look-up among a million contacts, the screen pop, erasure, messages under load, the bot and search on public data, and speech with Whisper (about 45 min; [lookup pop erase timeline load bot search speech cards ordinary])",
     ),
     (
         "edge",

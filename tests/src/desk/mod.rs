@@ -1,7 +1,9 @@
 //! `desk` with a mesh, its API, and the systems beside it: PostgreSQL, Tryton, a mail server and Kannel.
 
+pub mod engines;
 pub mod mail;
 pub mod sms;
+pub mod speech;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -187,11 +189,15 @@ impl Callers {
     }
 
     pub fn dial(&self, from: &str, to: &str) -> u64 {
+        self.dial_with(from, to, Codec::Pcma)
+    }
+
+    pub fn dial_with(&self, from: &str, to: &str, codec: Codec) -> u64 {
         self.agent.dial(Dial {
             proxy: self.pop,
             from: from.into(),
             to: to.into(),
-            codecs: vec![Codec::Pcma],
+            codecs: vec![codec],
             talk: None,
             digits: String::new(),
             srtp: false,

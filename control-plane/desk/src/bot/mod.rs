@@ -1,5 +1,7 @@
 //! The bot. It sends only approved text: a public article, a flow's steps, or a phrase of `settings/bot`.
 
+pub(crate) mod voice;
+
 use anyhow::{Result, ensure};
 use serde::Deserialize;
 
@@ -34,6 +36,8 @@ pub(crate) struct BotSettings {
     not_understood: Text,
     pub(crate) wrong_answer: Text,
     handover: Text,
+    spoken_not_understood: Text,
+    spoken_handover: Text,
 }
 
 #[derive(Deserialize)]
@@ -45,7 +49,7 @@ struct Thresholds {
 
 impl Section for BotSettings {
     const NAME: &str = "bot";
-    const DEFAULT: &str = include_str!("../presets/bot.toml");
+    const DEFAULT: &str = include_str!("../../presets/bot.toml");
 
     fn check(&self) -> Result<()> {
         for (name, Thresholds { min_score, min_margin }) in
@@ -134,7 +138,7 @@ impl BotSettings {
 }
 
 /// Returns an e-mail's text without what it quotes and without its signature.
-fn new_text(text: &str) -> String {
+pub(crate) fn new_text(text: &str) -> String {
     let is_end = |line: &str| {
         line.starts_with(['>', '_']) || line.starts_with("--") || line.starts_with("From:")
     };

@@ -273,7 +273,7 @@ impl Case {
                 notes < HISTORY_MAX,
                 conflict("LIMIT", format!("the case has {HISTORY_MAX} notes"), "open another")
             );
-            self.record(author, Note::Text, note);
+            self.record(author, Note::Text, &crate::redaction::text::mask_cards(note));
         }
         Ok(())
     }

@@ -32,6 +32,7 @@ pub(super) async fn run(desk: Arc<Desk>) -> Result<()> {
     }
     drop(tokio::task::spawn_blocking(proto::e164::E164::warm_up));
     crate::jobs::release_leases(&desk).await?;
+    crate::transcripts::schedule::release_streams(&desk).await?;
     // The engine may be new.
     let mut db = desk.store.write().await?;
     crate::knowledge::index::invalidate(&desk, &mut db).await?;

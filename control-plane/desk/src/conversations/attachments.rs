@@ -82,6 +82,15 @@ impl Attachment {
         Self { source: Some(source.to_owned()), ..Self::named(name, media_type) }
     }
 
+    /// Changes a text that has not been stored yet.
+    pub(super) fn edit_text(&mut self, change: fn(&str) -> String) {
+        let text = self.bytes.as_deref().and_then(|bytes| str::from_utf8(bytes).ok());
+        if let Some(changed) = text.map(change) {
+            self.size = changed.len();
+            self.bytes = Some(changed.into());
+        }
+    }
+
     pub(crate) fn is_image(&self) -> bool {
         self.media_type.starts_with("image/")
     }

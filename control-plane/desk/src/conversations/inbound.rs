@@ -5,10 +5,11 @@ use serde_json::json;
 
 use super::attachments::Attachment;
 use super::message::{Content, Event, Kind, Message, Status};
-use super::{Conversation, State, find_latest, outbound, thread_hash};
+use super::{Conversation, State, find_latest, outbound, redaction, thread_hash};
 use crate::channels::{Channel, Incoming, Sender};
 use crate::contacts::{Contact, Profile, find_by_phone, phone_hash};
 use crate::jobs::{self, Job};
+use crate::packs::Packs;
 use crate::store::{Db, args};
 use crate::words::excerpt;
 use crate::{Desk, MINUTE, language, now, telemetry, webhooks};
@@ -33,6 +34,8 @@ pub(crate) async fn receive(desk: &Desk, channel: &Channel, mut incoming: Incomi
         telemetry::count_message(channel, "duplicate");
         return Ok(());
     }
+    let packs = Packs::current(desk).await?;
+    redaction::mask(&mut incoming, &packs);
     store_files(desk, &mut incoming.content).await?;
     let mut db = desk.store.write().await?;
     let identity = desk.keys.hash("address", &incoming.sender.identity(&channel.name));
@@ -50,6 +53,7 @@ pub(crate) async fn receive(desk: &Desk, channel: &Channel, mut incoming: Incomi
         telemetry::count_message(channel, "erased");
         return Ok(());
     };
+    redaction::mask_answer(&mut db, &conversation, &mut incoming.content, &packs).await?;
     let is_bulk = incoming.is_bulk;
     let mut message = conversation.read_incoming(incoming);
     message.provider_id = Some(provider_id);

@@ -7,6 +7,7 @@ pub(crate) mod attachments;
 pub(crate) mod inbound;
 pub(crate) mod message;
 pub(crate) mod outbound;
+mod redaction;
 pub(crate) mod routing;
 pub(crate) mod view;
 
@@ -19,6 +20,7 @@ pub(crate) use self::api::routes;
 use self::message::{Content, Event, Kind, Message};
 use crate::channels::{Channel, Sender};
 use crate::contacts::{Contact, Person};
+use crate::jobs::{self, Job};
 use crate::keys::Key;
 use crate::settings::{Section as _, Settings};
 use crate::store::{Cell, Db, args, label};
@@ -49,8 +51,8 @@ pub(crate) struct Row {
     thread: String,
     details: String,
     pub(crate) state: State,
-    queue: String,
-    agent: Option<String>,
+    pub(crate) queue: String,
+    pub(crate) agent: Option<String>,
     ticket: i64,
     entered_at: i64,
     priority_s: i64,
@@ -62,7 +64,7 @@ pub(crate) struct Row {
     received_at: Option<i64>,
     queued_at: Option<i64>,
     answered_at: Option<i64>,
-    closed_at: Option<i64>,
+    pub(crate) closed_at: Option<i64>,
     disposition: Option<String>,
 }
 
@@ -272,6 +274,10 @@ impl Conversation {
         self.row.closed_at = Some(now());
         self.details.is_unanswered = false;
         self.add_event(db, author, Event::Closed, "").await?;
+        if self.agent.is_some() {
+            let job = Job::Score { id: self.id.clone() };
+            jobs::add(desk, db, &job, Some(&format!("score {}", self.id))).await?;
+        }
         let data = json!({
             "conversation_id": self.id, "contact_id": self.contact_id, "agent": self.agent,
             "disposition": self.disposition,
@@ -322,6 +328,10 @@ pub(crate) async fn delete(db: &mut Db, condition: &str, args: Vec<Cell>) -> Res
         format!("UPDATE attachment SET conversation_id = NULL, created_at = 0 WHERE {of_them}");
     db.run(&release, args.clone()).await?;
     db.run(&format!("DELETE FROM case_link WHERE {of_them}"), args.clone()).await?;
+    let evaluations = format!(
+        "DELETE FROM evaluation WHERE id IN (SELECT id FROM conversation WHERE {condition})"
+    );
+    db.run(&evaluations, args.clone()).await?;
     let messages = db.run(&format!("DELETE FROM message WHERE {of_them}"), args.clone()).await?;
     db.run(&format!("DELETE FROM conversation WHERE {condition}"), args).await?;
     Ok(messages)

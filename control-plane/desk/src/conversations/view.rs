@@ -50,7 +50,7 @@ impl Conversation {
             && (!self.contact.is_minor || cx.principal.has(Scope::Minors))
     }
 
-    pub(super) fn check_readable(found: Option<Self>, cx: &Context) -> Result<Self> {
+    pub(crate) fn check_readable(found: Option<Self>, cx: &Context) -> Result<Self> {
         let found = found.ok_or_else(|| not_found("conversation"))?;
         anyhow::ensure!(found.is_readable(cx), forbidden("this conversation is not yours to read"));
         Ok(found)

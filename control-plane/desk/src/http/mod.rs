@@ -3,6 +3,7 @@
 mod api;
 pub(crate) mod client;
 mod idempotency;
+pub(crate) mod websocket;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -160,6 +161,7 @@ pub(crate) fn api() -> Api {
     let mut api = Api::default();
     for routes in [
         access::routes,
+        crate::assist::routes,
         audit::routes,
         cases::routes,
         changes::routes,
@@ -173,11 +175,13 @@ pub(crate) fn api() -> Api {
         knowledge::routes,
         mesh::routes,
         privacy::routes,
+        crate::quality::routes,
         recordings::routes,
         reports::routes,
         screening::routes,
         settings::routes,
         timeline::routes,
+        crate::transcripts::api::routes,
     ] {
         routes(&mut api);
     }

@@ -15,7 +15,7 @@ use super::tokens::SUPERVISOR_SUFFIX;
 use crate::contacts::{Contact, Person, Profile, find_by_phone, phone_hash};
 use crate::error::refusal;
 use crate::store::{Db, args};
-use crate::{Desk, audit, callbacks, recordings, telemetry, webhooks};
+use crate::{Desk, audit, callbacks, recordings, telemetry, transcripts, webhooks};
 
 const BODY_BYTES_MAX: usize = 256 << 10;
 
@@ -87,6 +87,9 @@ struct TicketReport {
     language: Option<String>,
     target_s: Option<u32>,
     entered_at: Time,
+    queued_at: Option<Time>,
+    answered_at: Option<Time>,
+    ended_at: Option<Time>,
     result: Option<String>,
     kind: Option<String>,
     channel: Option<String>,
@@ -130,6 +133,8 @@ struct RecordingReport {
     sid: String,
     call_id: String,
     date_created: Time,
+    started_at: Option<Time>,
+    track: Option<String>,
     duration: Option<String>,
 }
 
@@ -189,12 +194,15 @@ pub(crate) async fn store(desk: &Desk, event: &Event) -> Result<bool> {
     if let Some(call_id) = call_id {
         db.lock(call_id).await?;
     }
+    let transcribes = desk.config.engines.transcription.is_some();
     let source = match kind.as_str() {
         "call.ended" => Some(Source::Cdr),
         "program.started" => Some(Source::ProgramStart),
         "program.ended" => Some(Source::ProgramEnd),
         "ticket.queued" | "ticket.ended" => call_id.map(|_| Source::Ticket),
         "ticket.wrapped" | "ticket.monitored" | "agent.interval" | "recording.stored" => None,
+        // It may still arrive, and must then be redacted.
+        "recording.failed" if transcribes => None,
         _ => return Ok(false),
     };
     let contact = match source {
@@ -212,12 +220,19 @@ pub(crate) async fn store(desk: &Desk, event: &Event) -> Result<bool> {
         "agent.interval" => {
             store_interval(&mut db, id, IntervalReport::deserialize(data)?).await.map(|()| None)?
         }
-        "recording.stored" => store_recording(desk, &mut db, RecordingReport::deserialize(data)?)
-            .await
-            .map(|()| None)?,
+        "recording.stored" | "recording.failed" => {
+            store_recording(desk, &mut db, RecordingReport::deserialize(data)?)
+                .await
+                .map(|()| None)?
+        }
         _ => None,
     };
+    let is_of_ticket = matches!(source, Some(Source::Ticket));
+    if let Some(call_id) = call_id.filter(|_| transcribes && is_of_ticket && contact.is_some()) {
+        transcripts::open(desk, &mut db, call_id, kind == "ticket.queued").await?;
+    }
     db.commit().await?;
+    (transcribes && is_of_ticket).then(|| desk.wake_transcripts.notify_one());
     [call_id, contact.as_deref(), wrapped_call.as_deref()]
         .into_iter()
         .flatten()
@@ -235,6 +250,7 @@ pub(crate) async fn store_call(
     let CallReport { call_id, started: Time(started), .. } = report;
     let is_outbound =
         report.direction.as_ref().is_some_and(|direction| direction.starts_with("outbound"));
+    let customer = if is_outbound { &report.to } else { &report.from };
     let known: Option<(Option<String>, i64)> =
         db.one("SELECT contact_id, source FROM call WHERE id = $1", args![call_id]).await?;
     let contact = match &known {
@@ -247,18 +263,11 @@ pub(crate) async fn store_call(
             let Some(Contact { id, .. }) = known else { return Ok(None) };
             Some(id)
         }
-        None => {
-            find_or_create_contact(
-                desk,
-                db,
-                if is_outbound { &report.to } else { &report.from },
-                *started,
-            )
-            .await?
-        }
+        None => find_or_create_contact(desk, db, customer, *started).await?,
     };
-    let sql = "INSERT INTO call (id, contact_id, app, is_outbound, source, started_at, answered_at, ended_at, cause) \
-               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9) ON CONFLICT (id) DO UPDATE SET is_outbound = $4, \
+    let number = customer.as_ref().filter(|_| known.is_none()).and_then(|it| E164::parse(it).ok());
+    let sql = "INSERT INTO call (id, contact_id, app, is_outbound, source, started_at, answered_at, ended_at, cause, country) \
+               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) ON CONFLICT (id) DO UPDATE SET app = $3, is_outbound = $4, \
                source = $5, started_at = $6, answered_at = $7, ended_at = $8, cause = $9 \
                WHERE call.source < $5 OR (call.source = $5 AND (call.started_at > $6 OR call.ended_at > $8))";
     let time = |time: Option<Time>| time.map(|time| time.0);
@@ -271,12 +280,15 @@ pub(crate) async fn store_call(
         *started,
         time(report.answered),
         time(report.ended),
-        &report.cause
+        &report.cause,
+        &number.map(|number| number.country().to_uppercase())
     ];
     db.run(sql, values).await?;
     store_check(db, report).await?;
     if known.is_none() {
         recordings::follow_contact(desk, db, call_id).await?;
+        // Its recording may have come a day earlier.
+        db.run("UPDATE transcript SET state = 'open' WHERE id = $1", args![call_id]).await?;
     }
     let had_ended = known.is_some_and(|(_, source)| source >= Source::ProgramEnd as i64);
     if source as i64 >= Source::ProgramEnd as i64 && !had_ended {
@@ -349,9 +361,9 @@ pub(crate) async fn find_or_create_contact(
 async fn store_ticket(desk: &Desk, db: &mut Db, ticket: TicketReport) -> Result<()> {
     let TicketReport { ticket: id, call_id, queue, language, result, ended_by, agent, .. } =
         &ticket;
-    let sql = "INSERT INTO ticket (id, call_id, queue, language, target_s, entered_at, result, ended_by, agent, wait_ms, talk_ms, hold_ms, kind, channel) \
-               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14) ON CONFLICT (id) DO UPDATE SET target_s = $5, \
-               entered_at = $6, result = $7, ended_by = $8, agent = $9, wait_ms = $10, talk_ms = $11, hold_ms = $12, kind = $13 \
+    let sql = "INSERT INTO ticket (id, call_id, queue, language, target_s, entered_at, result, ended_by, agent, wait_ms, talk_ms, hold_ms, kind, channel, queued_at, wait_ended_at) \
+               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, $16) ON CONFLICT (id) DO UPDATE SET target_s = $5, \
+               entered_at = $6, result = $7, ended_by = $8, agent = $9, wait_ms = $10, talk_ms = $11, hold_ms = $12, kind = $13, wait_ended_at = $16 \
                WHERE excluded.result IS NOT NULL AND (ticket.result IS NULL OR ticket.result = 'lost')";
     let mut values = args![
         id,
@@ -367,6 +379,8 @@ async fn store_ticket(desk: &Desk, db: &mut Db, ticket: TicketReport) -> Result<
     values.extend([ticket.wait_ms, ticket.talk_ms, ticket.hold_ms].map(|ms| i64::from(ms).into()));
     values.push(ticket.kind.as_deref().unwrap_or("inbound").into());
     values.push(ticket.channel.as_deref().unwrap_or("voice").into());
+    values.push(ticket.queued_at.unwrap_or(ticket.entered_at).0.into());
+    values.push(ticket.answered_at.or(ticket.ended_at).map(|time| time.0).into());
     if db.run(sql, values).await? > 0 && result.is_some() {
         if result.as_deref() == Some("answered") {
             callbacks::cancel(db, id).await?;
@@ -413,12 +427,21 @@ async fn store_interval(db: &mut Db, id: &str, interval: IntervalReport) -> Resu
 }
 
 async fn store_recording(desk: &Desk, db: &mut Db, report: RecordingReport) -> Result<()> {
-    let RecordingReport { sid, call_id, date_created, duration } = &report;
+    let RecordingReport { sid, call_id, date_created, started_at, track, duration } = &report;
     let is_id = sid.parse::<proto::recording::RecordingId>().is_ok();
     ensure!(is_id, <serde_json::Error as serde::de::Error>::custom("sid"));
     let seconds: i64 = duration.as_ref().and_then(|text| text.parse().ok()).unwrap_or(0);
-    let sql = "INSERT INTO recording (id, call_id, duration_s, place, created_at) VALUES ($1, $2, $3, 'mesh', $4) ON CONFLICT DO NOTHING";
-    if db.run(sql, args![sid, call_id, seconds, date_created.0]).await? > 0 {
+    let is_unchecked = desk.config.engines.transcription.is_some();
+    let sql = "INSERT INTO recording (id, call_id, duration_s, place, created_at, started_at, is_unchecked, has_customer) \
+        VALUES ($1, $2, $3, 'mesh', $4, $5, $6, $7) ON CONFLICT DO NOTHING";
+    let has_customer = track.as_deref() != Some("outbound");
+    let started_at = started_at.unwrap_or(*date_created).0;
+    let values =
+        args![sid, call_id, seconds, date_created.0, started_at, is_unchecked, has_customer];
+    if db.run(sql, values).await? > 0 {
+        if is_unchecked {
+            transcripts::open(desk, db, call_id, false).await?;
+        }
         recordings::follow_contact(desk, db, call_id).await?;
     }
     Ok(())

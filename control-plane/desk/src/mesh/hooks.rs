@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use aws_lc_rs::hmac;
 use axum::extract::Request;
 use axum::http::StatusCode;
+use axum::http::request::Parts;
 use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -29,30 +30,48 @@ pub(crate) fn signed_text(url: &str, form: &Form) -> String {
     form.iter().fold(url.to_owned(), |text, (name, value)| text + name + value)
 }
 
-pub(crate) async fn read_form(desk: &Desk, request: Request) -> Result<Form> {
-    let (head, body) = request.into_parts();
-    let body = read_bytes(body, BODY_BYTES_MAX).await.map_err(refusal)?;
-    let form: Form = url::form_urlencoded::parse(&body).into_owned().collect();
+/// `scheme` is `http` or `ws`.
+pub(crate) fn check_signature(desk: &Desk, head: &Parts, form: &Form, scheme: &str) -> Result<()> {
     let field = |name| header(&head.headers, name).ok().flatten().unwrap_or_default();
     let tag = STANDARD.decode(field("x-twilio-signature")).unwrap_or_default();
     // The mesh may use another address than browsers do.
     let origins = [
-        desk.config.url.clone(),
-        format!("http://{}", field("host")),
-        format!("https://{}", field("host")),
+        desk.config.url.replacen("http", scheme, 1),
+        format!("{scheme}://{}", field("host")),
+        format!("{scheme}s://{}", field("host")),
     ];
     let is_signed = super::secrets(desk)?.iter().any(|secret| {
         let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes());
         origins.iter().any(|origin| {
-            hmac::verify(
-                &key,
-                signed_text(&format!("{origin}{}", head.uri), &form).as_bytes(),
-                &tag,
-            )
-            .is_ok()
+            let text = signed_text(&format!("{origin}{}", head.uri), form);
+            hmac::verify(&key, text.as_bytes(), &tag).is_ok()
         })
     });
-    ensure!(is_signed, super::unsigned());
+    is_signed.then_some(()).ok_or_else(super::unsigned)
+}
+
+pub(crate) fn escape(text: &str) -> String {
+    let text = text.replace(|c: char| c.is_control() || matches!(c, '\u{fffe}' | '\u{ffff}'), " ");
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
+}
+
+pub(crate) fn say(language: &str, text: &str) -> String {
+    match text.trim() {
+        "" => String::new(),
+        text => format!("<Say language=\"{language}\">{}</Say>", escape(text)),
+    }
+}
+
+pub(crate) fn twiml(verbs: &str) -> Response {
+    let document = format!("<Response>{verbs}</Response>");
+    mesh_host::http::respond(StatusCode::OK, "text/xml; charset=utf-8", document)
+}
+
+pub(crate) async fn read_form(desk: &Desk, request: Request) -> Result<Form> {
+    let (head, body) = request.into_parts();
+    let body = read_bytes(body, BODY_BYTES_MAX).await.map_err(refusal)?;
+    let form: Form = url::form_urlencoded::parse(&body).into_owned().collect();
+    check_signature(desk, &head, &form, "http")?;
     let is_own = form.get("AccountSid").and_then(|sid| sid.strip_prefix("AC"))
         == Some(&desk.config.mesh.tenant);
     ensure!(is_own, invalid("AccountSid", "is not the tenant in desk.toml"));
@@ -133,12 +152,7 @@ pub(super) async fn survey(desk: &Desk, request: Request) -> Result<Response> {
         .find_map(|language| surveys.get_key_value(language));
     let (language, survey) =
         survey.or(surveys.first_key_value()).context("the settings have no survey")?;
-    let say = |text: &str| {
-        format!(
-            "<Say language=\"{language}\">{}</Say>",
-            text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
-        )
-    };
+    let say = |text: &str| say(language, text);
     let verbs = match form
         .get("Digits")
         .and_then(|digits| digits.parse().ok())
@@ -172,9 +186,5 @@ pub(super) async fn survey(desk: &Desk, request: Request) -> Result<Response> {
             say(&survey.thanks)
         ),
     };
-    Ok(mesh_host::http::respond(
-        StatusCode::OK,
-        "text/xml; charset=utf-8",
-        format!("<Response>{verbs}</Response>"),
-    ))
+    Ok(twiml(&verbs))
 }

@@ -12,8 +12,8 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use axum::Router;
-use axum::extract::{Request, State};
-use axum::routing::post;
+use axum::extract::{Path, Request, State};
+use axum::routing::{get, post};
 
 use crate::Desk;
 use crate::access::Scope;
@@ -61,6 +61,19 @@ pub(crate) fn webhooks() -> Router<Arc<Desk>> {
             "/mesh/callback",
             post(async |State(desk): Shared, request: Request| {
                 timed("POST /mesh/callback", crate::callbacks::receive(&desk, request)).await
+            }),
+        )
+        .route(
+            "/mesh/bot",
+            post(async |State(desk): Shared, request: Request| {
+                timed("POST /mesh/bot", Box::pin(crate::bot::voice::answer(&desk, request))).await
+            }),
+        )
+        .route(
+            "/mesh/streams/{call}",
+            get(async |State(desk): Shared, Path(call): Path<String>, request: Request| {
+                let accepted = crate::transcripts::stream::accept(&desk, call, request);
+                timed("GET /mesh/streams/{call}", std::future::ready(accepted)).await
             }),
         )
         .route(

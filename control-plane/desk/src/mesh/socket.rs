@@ -1,26 +1,18 @@
 //! desk's own connection to the centre socket, with the role `service`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::{Value, json};
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_tungstenite::WebSocketStream;
-use url::Url;
 
 use crate::Desk;
+use crate::http::websocket::{WebSocket, connect};
 
 /// A node says `alive` each second.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
-
-pub(crate) struct Socket(WebSocketStream<Box<dyn Stream>>);
+pub(crate) struct Socket(WebSocket);
 
 pub(crate) fn text<'a>(message: &'a Value, field: &str) -> &'a str {
     message.get(field).and_then(Value::as_str).unwrap_or_default()
@@ -31,25 +23,10 @@ pub(super) async fn within_timeout<T>(work: impl Future<Output = Result<T>>) -> 
     outcome.unwrap_or_else(|_| Err(anyhow!("it does not answer")))
 }
 
-async fn connect(url: &str) -> Result<Socket> {
-    let parsed = Url::parse(url)?;
-    let host = parsed.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-    let port = parsed.port_or_known_default().unwrap_or(443);
-    let stream = TcpStream::connect((host.as_str(), port)).await?;
-    stream.set_nodelay(true)?;
-    let stream: Box<dyn Stream> = if parsed.scheme() == "ws" {
-        Box::new(stream)
-    } else {
-        let tls = TlsConnector::from(Arc::new(mesh_storage::http::tls()?));
-        Box::new(tls.connect(host.try_into()?, stream).await?)
-    };
-    Ok(Socket(tokio_tungstenite::client_async(url, stream).await?.0))
-}
-
 impl Socket {
     /// Connects and logs in.
     pub(crate) async fn open(desk: &Desk, url: &str) -> Result<Self> {
-        let mut socket = within_timeout(connect(url)).await?;
+        let mut socket = Self(within_timeout(connect(url, None)).await?);
         socket.send_token(desk, "hello").await?;
         loop {
             let reply = socket.receive().await?;

@@ -8,7 +8,7 @@ use axum::body::Body;
 use futures_util::stream;
 use tokio::sync::mpsc;
 use zip::ZipWriter;
-use zip::write::SimpleFileOptions;
+use zip::write::{SimpleFileOptions, StreamWriter};
 
 use crate::contacts::{ContactView, Person};
 use crate::conversations::Conversation;
@@ -99,11 +99,7 @@ async fn write(
             break;
         }
     }
-    for id in case_ids {
-        archive.start_file(format!("cases/{id}.json"), options)?;
-        let case = cases::read_file(cx, &id).await?;
-        serde_json::to_writer_pretty(&mut archive, &case)?;
-    }
+    write_cases_and_transcripts(cx, person, &case_ids, &mut archive).await?;
     for id in conversation_ids {
         let (lines, files) = read_conversation(cx, &id).await?;
         archive.start_file(format!("conversations/{id}.jsonl"), options)?;
@@ -126,6 +122,30 @@ async fn write(
     }
     archive.finish()?;
     send().await
+}
+
+async fn write_cases_and_transcripts(
+    cx: &Context,
+    person: &Person,
+    case_ids: &[String],
+    archive: &mut ZipWriter<StreamWriter<Buffer>>,
+) -> Result<()> {
+    for id in case_ids {
+        archive.start_file(format!("cases/{id}.json"), SimpleFileOptions::default())?;
+        let case = cases::read_file(cx, id).await?;
+        serde_json::to_writer_pretty(&mut *archive, &case)?;
+    }
+    let (ids, values) = person.ids();
+    let sql = format!(
+        "SELECT t.id FROM transcript AS t JOIN call ON call.id = t.id WHERE contact_id IN ({ids})"
+    );
+    let calls: Vec<String> = cx.store.read().await?.all(&sql, values).await?;
+    for id in calls {
+        let transcript = crate::transcripts::api::view(cx, &id).await?;
+        archive.start_file(format!("transcripts/{id}.json"), SimpleFileOptions::default())?;
+        serde_json::to_writer_pretty(&mut *archive, &transcript)?;
+    }
+    Ok(())
 }
 
 /// Returns its messages as JSON lines, and its files with their names in the archive.

@@ -5,6 +5,7 @@ use anyhow::Result;
 use super::erasure::{Counts, delete_contact};
 use crate::contacts::Person;
 use crate::jobs::{self, Job};
+use crate::packs::{MarketPack, Packs};
 use crate::settings::{Section as _, Settings};
 use crate::store::{Db, args};
 use crate::{DAY, Desk, audit, cases, conversations, recordings};
@@ -14,6 +15,7 @@ const BATCH: usize = 200;
 #[derive(Clone, Copy)]
 enum Data {
     Recordings,
+    Transcripts,
     Notes,
     Conversations,
     Cases,
@@ -22,31 +24,51 @@ enum Data {
 
 pub(crate) async fn apply(desk: &Desk, now: i64) -> Result<()> {
     let retention = Settings::load(&mut desk.store.read().await?).await?.retention;
+    let packs = Packs::current(desk).await?;
     for (is_minor, periods) in [(false, retention.adult), (true, retention.minor)] {
         let rules = [
             (Data::Recordings, periods.recordings_days),
+            (Data::Transcripts, periods.transcripts_days),
             (Data::Notes, periods.notes_days),
             (Data::Conversations, periods.conversations_days),
             (Data::Cases, periods.cases_days),
             (Data::Contacts, periods.inactive_contacts_days),
         ];
-        for (data, days) in rules {
-            while days > 0
-                && delete_batch(desk, data, is_minor, now - i64::from(days) * DAY).await? > 0
-            {
-            }
+        let of_markets =
+            packs.markets.iter().flat_map(|(country, MarketPack { retention, .. })| {
+                [
+                    (Data::Recordings, retention.recordings_days),
+                    (Data::Transcripts, retention.transcripts_days),
+                ]
+                .map(|(data, days)| (data, days, Some(country.as_str())))
+            });
+        let rules = rules.into_iter().map(|(data, days)| (data, days, None)).chain(of_markets);
+        for (data, days, country) in Vec::from_iter(rules) {
+            let before = now - i64::from(days) * DAY;
+            while days > 0 && delete_batch(desk, data, is_minor, before, country).await? > 0 {}
         }
     }
     desk.store.purge_log().await
 }
 
 /// Returns how many it has deleted.
-async fn delete_batch(desk: &Desk, data: Data, is_minor: bool, before: i64) -> Result<usize> {
+async fn delete_batch(
+    desk: &Desk,
+    data: Data,
+    is_minor: bool,
+    before: i64,
+    country: Option<&str>,
+) -> Result<usize> {
     let (name, select) = match data {
         Data::Recordings => (
             "recordings",
             "recording.id FROM recording JOIN call ON call.id = call_id JOIN contact ON contact.id = contact_id \
              WHERE place IN ('mesh', 'file') AND created_at < $1",
+        ),
+        Data::Transcripts => (
+            "transcripts",
+            "t.id FROM transcript AS t JOIN call ON call.id = t.id JOIN contact ON contact.id = contact_id \
+             WHERE state = 'complete' AND created_at < $1",
         ),
         Data::Notes => (
             "notes",
@@ -66,13 +88,18 @@ async fn delete_batch(desk: &Desk, data: Data, is_minor: bool, before: i64) -> R
     };
     let mut db = desk.store.write().await?;
     db.lock("people").await?;
-    let sql = format!("SELECT {select} AND is_minor = $2 AND legal_hold = 0 LIMIT {BATCH}");
-    let ids: Vec<String> = db.all(&sql, args![before, is_minor]).await?;
+    let market = if country.is_some() { "AND country = $3" } else { "" };
+    let sql =
+        format!("SELECT {select} AND is_minor = $2 AND legal_hold = 0 {market} LIMIT {BATCH}");
+    let mut values = args![before, is_minor];
+    values.extend(country.map(Into::into));
+    let ids: Vec<String> = db.all(&sql, values).await?;
     for id in &ids {
         match data {
             Data::Recordings => {
                 recordings::delete_later(desk, &mut db, "id = $1", args![id]).await?
             }
+            Data::Transcripts => crate::transcripts::delete(&mut db, "id = $1", args![id]).await?,
             Data::Notes => drop(db.run("DELETE FROM entry WHERE id = $1", args![id]).await?),
             Data::Conversations => {
                 conversations::delete(&mut db, "id = $1", args![id]).await.map(drop)?

@@ -7,7 +7,11 @@ use crate::channels::email::parse::{Mail, read};
 use crate::channels::{Channel, Incoming};
 use crate::conversations::inbound;
 
-on_sqlite!(html_gets_its_inline_images_and_nothing_remote, threads_and_forged_senders_stay_apart);
+on_sqlite!(
+    html_gets_its_inline_images_and_nothing_remote,
+    threads_and_forged_senders_stay_apart,
+    a_masked_mail_keeps_no_copy_of_its_text
+);
 
 async fn parse(head: &str, body: &[u8]) -> Incoming {
     let from = if head.contains("From:") { "" } else { "From: Sample <Sample@example.org>\n" };
@@ -125,6 +129,15 @@ async fn receive(site: &Site, head: &str, body: &str) -> Value {
         .await
         .unwrap();
     site.conversation(&site.newest_conversation().await).await
+}
+
+async fn a_masked_mail_keeps_no_copy_of_its_text(site: Site) {
+    let body =
+        "--a\nContent-Type: message/rfc822\n\nSubject: Paid\n\nWith 4111 1111 1111 1111\n--a--\n";
+    let conversation = receive(&site, "Content-Type: multipart/mixed; boundary=a", body).await;
+    let message = site.messages(conversation["id"].as_str().unwrap(), "inbound").await.remove(0);
+    assert!(message["text"].as_str().unwrap().ends_with("With ••••"));
+    assert!(!message.to_string().contains("forwarded.eml"), "{message}");
 }
 
 async fn html_gets_its_inline_images_and_nothing_remote(site: Site) {

@@ -43,8 +43,10 @@ mod jobs;
 mod mail;
 mod privacy;
 mod providers;
+mod redaction;
 mod reports;
 mod site;
+mod speech;
 
 #[test]
 fn the_openapi_document_is_current() {

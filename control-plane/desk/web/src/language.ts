@@ -3,6 +3,8 @@ import { labels } from "ui";
 import { MESSAGES } from "./messages";
 
 export const LANGUAGES = { en: "English", zh: "中文", es: "Español" };
+/** The languages that translation offers. */
+export const LANGUAGE_CODES = "ar de en es fr hi id it ja ko nl pl pt ru th tr vi zh".split(" ");
 export type Message = keyof typeof MESSAGES;
 
 const wanted = [localStorage.getItem("language") ?? "", ...navigator.languages];

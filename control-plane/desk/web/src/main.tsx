@@ -17,6 +17,7 @@ import { ContactsPage } from "./pages/contacts";
 import { ArticlePage, KnowledgePage } from "./pages/knowledge";
 import { LivePage } from "./pages/live";
 import { PrivacyPage } from "./pages/privacy";
+import { EvaluationPage, QualityPage } from "./pages/quality";
 import { ReportsPage } from "./pages/reports";
 import { SettingsPage } from "./pages/settings";
 import { runPhone, useAgent } from "./phone";
@@ -32,6 +33,7 @@ const SECTIONS: { href: string; title: string; icon: IconName; scope: Scope }[] 
   { href: "/live", title: t("Live"), icon: "pulse", scope: "supervise" },
   { href: "/contacts", title: t("Contacts"), icon: "user", scope: "edit_contacts" },
   { href: "/knowledge", title: t("Knowledge"), icon: "book", scope: "conversations" },
+  { href: "/quality", title: t("Quality"), icon: "check", scope: "supervise" },
   { href: "/reports", title: t("Reports"), icon: "bars", scope: "supervise" },
   { href: "/privacy", title: t("Privacy"), icon: "shield", scope: "privacy" },
   { href: "/settings", title: t("Settings"), icon: "sliders", scope: "admin" },
@@ -52,6 +54,8 @@ const PAGES: Record<string, ComponentType<{ id: string }>> = {
   "/live": LivePage,
   "/privacy": PrivacyPage,
   "/privacy/ID": PrivacyPage,
+  "/quality": QualityPage,
+  "/quality/ID": EvaluationPage,
   "/reports": ReportsPage,
   "/settings": SettingsPage,
   "/settings/ID": SettingsPage,

@@ -61,6 +61,25 @@ function skipWrapUp(own: Agent) {
   }
 }
 
+let transcribed = "";
+
+/** Desk hears of an outbound call only at its end, unless it is told. */
+async function beginTranscript(own: Agent) {
+  const item = own.state?.items.find((item) => item.dial && item.state === "active");
+  const id = item && callIdOf(item);
+  if (!id || id === transcribed) return;
+  transcribed = id;
+  const begin = async () => {
+    if ((await request("GET /v1/settings", {})).can_transcribe)
+      await request("POST /v1/calls/{id}/transcript", { id });
+  };
+  await begin().catch(async () => {
+    await sleep(RETRY_MS);
+    if (transcribed === id) transcribed = "";
+    beginTranscript(own);
+  });
+}
+
 /** Empty until an outbound call has begun. */
 export const callIdOf = (item: Item) => /^CA(\w+)/.exec(item.call || item.ticket)?.[1] ?? "";
 
@@ -134,6 +153,7 @@ async function connect(): Promise<Agent> {
     const call = phone?.call?.state ?? "ended";
     ring(call === "ringing" || (call === "ended" && Boolean(isOffered)));
     skipWrapUp(created);
+    beginTranscript(created);
     agent.set(created);
     stopIfLoggedOut();
   });

@@ -21,7 +21,7 @@ const LANGUAGES: [&str; 6] = ["ar", "de", "en", "es", "hi", "zh"];
 const START_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Returns what Python makes of a file in `../shared/data`.
-async fn read(file: &str, expression: &str) -> Result<Vec<(String, String)>> {
+pub(super) async fn read(file: &str, expression: &str) -> Result<Vec<(String, String)>> {
     let mut python = tokio::process::Command::new("python3");
     python.args(["-c", &format!("import csv, gzip, json, sys; print(json.dumps({expression}))")]);
     let output = python.arg(crate::root().join("../shared/data").join(file)).output().await?;

@@ -2,6 +2,7 @@
 
 mod inbox;
 mod knowledge;
+mod speech;
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
@@ -19,7 +20,8 @@ use super::Target::{AtMost, Informational};
 use super::{Table, percentile};
 use crate::desk::{Api, CUSTOMER, Callers, HOTLINE, init, init_alone, start_mesh, start_tryton};
 
-const GROUPS: [&str; 7] = ["lookup", "pop", "erase", "timeline", "load", "bot", "search"];
+const GROUPS: [&str; 10] =
+    ["lookup", "pop", "erase", "timeline", "load", "bot", "search", "speech", "cards", "ordinary"];
 const ADDRESS: &str = "127.0.0.1:18445";
 const CONTACTS: u64 = 1_000_000;
 const LOOKUPS: u64 = 5_000;
@@ -51,7 +53,7 @@ globalThis.WebSocket = class extends WebSocket {
 const MULTIPLY: &str = "import sqlite3, sys
 db = sqlite3.connect(sys.argv[1])
 each = f'WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {sys.argv[2]}) '
-db.execute(each + \"INSERT INTO call SELECT hex(randomblob(16)), contact_id, 'line', 0, 3, i, i, i, NULL FROM n, entry\")
+db.execute(each + \"INSERT INTO call (id, contact_id, app, is_outbound, source, started_at, answered_at, ended_at, cause) SELECT hex(randomblob(16)), contact_id, 'line', 0, 3, i, i, i, NULL FROM n, entry\")
 db.execute(each + 'INSERT INTO entry SELECT id || i, contact_id, NULL, author, body, i FROM n, entry WHERE i > 1')
 db.commit()";
 
@@ -69,11 +71,33 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
             "load" => inbox::load(&mut table).await,
             "bot" => knowledge::bot(&mut table).await,
             "search" => knowledge::search(&mut table).await,
+            "speech" => Box::pin(speech::delays(&mut table)).await,
+            "cards" => Box::pin(speech::cards(&mut table)).await,
+            "ordinary" => speech::ordinary(&mut table).await,
             _ => erase(&mut table).await,
         };
         table.end_group(group, measured)?;
     }
     Ok(table)
+}
+
+/// Sends a menu's request. The fields are in alphabetical order.
+async fn post_hook(desk: &Desk, path: &str, fields: &[(&str, &str)]) -> Result<String> {
+    let secret = std::fs::read_to_string(desk.dir.join("app.secret"))?;
+    let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.trim().as_bytes());
+    let mut signed = desk.url() + path;
+    let mut form = String::new();
+    for (name, value) in [("AccountSid", "ACacme")].iter().chain(fields) {
+        signed.extend([*name, *value]);
+        write!(form, "&{name}=")?;
+        value.bytes().try_for_each(|byte| write!(form, "%{byte:02x}"))?;
+    }
+    let tag = STANDARD.encode(hmac::sign(&key, signed.as_bytes()));
+    let header = format!("X-Twilio-Signature: {tag}\r\n");
+    let (status, answer) =
+        admin::request(desk.address, &format!("POST {path}"), &header, &form).await?;
+    ensure!(status == 200, "{answer}");
+    Ok(answer)
 }
 
 /// Returns the sorted times of look-ups among so many contacts, each on a new connection, and of the import.
@@ -90,19 +114,11 @@ async fn time_lookups(contacts: u64) -> Result<(Vec<f64>, Duration)> {
     desk.run("import all.csv").await?;
     let imported = began.elapsed();
     desk.serve().await?;
-    let secret = std::fs::read_to_string(dir.path().join("app.secret"))?;
-    let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.trim().as_bytes());
     let mut times = Vec::new();
     for round in 0..LOOKUPS {
         let from = number(round * 7_919 % contacts);
-        let signed = format!("{}/mesh/lookupAccountSidACacmeFrom+{from}", desk.url());
-        let header = format!(
-            "X-Twilio-Signature: {}\r\n",
-            STANDARD.encode(hmac::sign(&key, signed.as_bytes()))
-        );
-        let form = format!("AccountSid=ACacme&From=%2B{from}");
         let began = Instant::now();
-        let (_, answer) = admin::request(desk.address, "POST /mesh/lookup", &header, &form).await?;
+        let answer = post_hook(&desk, "/mesh/lookup", &[("From", &format!("+{from}"))]).await?;
         times.push(began.elapsed().as_secs_f64() * 1e3);
         ensure!(answer.contains("priority_s"), "{answer}");
     }

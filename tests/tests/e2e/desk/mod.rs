@@ -11,6 +11,7 @@ mod page;
 mod parties;
 mod screening;
 mod setup;
+mod speech;
 mod workspace;
 
 use anyhow::Result;

@@ -8,10 +8,11 @@ use tests::console;
 use crate::console::pages::{inspect, load_axe};
 
 /// A page's name, its path, and what it shows after one call and before any.
-pub(super) const PAGES: [[&str; 4]; 11] = [
+pub(super) const PAGES: [[&str; 4]; 12] = [
     ["live", "/live", r"support.*Agents.*you", "support"],
     ["contacts", "/contacts", "Erika Mustermann", "There are no contacts yet"],
     ["reports", "/reports", r"Offered\s+1\s+1 answered", "No ticket has ended"],
+    ["quality", "/quality", "No conversation has been scored", "No conversation has been scored"],
     ["erasures", "/privacy", "Nobody has been erased", "Nobody has been erased"],
     ["audit", "/privacy/audit", "note.create", "login.link"],
     ["users", "/settings", "you@example.com", "you@example.com"],

@@ -13,8 +13,11 @@ use crate::conversations::{Conversation, outbound};
 use crate::engines::translation::translate;
 use crate::error::{check_line, conflict, invalid, not_found, read_language};
 use crate::http::{Api, Context, Done, Download, Empty, Id, Upload};
+use crate::packs::Packs;
+use crate::phrases::tokens;
+use crate::settings::{Section as _, Settings};
 use crate::store::Db;
-use crate::{cases, now};
+use crate::{cases, now, redaction};
 
 const TEXT_CHARS_MAX: usize = 10_000;
 const ATTACHMENTS_MAX: usize = 10;
@@ -100,8 +103,12 @@ impl NewMessage {
         Ok(())
     }
 
-    async fn read_text(&self, cx: &Context) -> Result<Content> {
-        let text = self.text.trim();
+    async fn read_text(&self, cx: &Context, packs: &Packs) -> Result<Content> {
+        // An agent may have to send a new password, but never a card number.
+        let text = &match self.is_note {
+            true => redaction::text::mask(self.text.trim(), packs),
+            false => redaction::text::mask_cards(self.text.trim()),
+        };
         let Some(Languages { from, to }) = self.translate.as_ref().filter(|_| !text.is_empty())
         else {
             return Ok(Content::text(text));
@@ -119,9 +126,29 @@ async fn find_channel(cx: &Context, db: &mut Db, conversation: &Conversation) ->
     channel.ok_or_else(|| conflict("NO_CHANNEL", "its channel was deleted", "use another channel"))
 }
 
+async fn check_phrases(
+    db: &mut Db,
+    conversation: &Conversation,
+    content: &Content,
+    packs: &Packs,
+) -> Result<()> {
+    let own = Settings::load(db).await?.language;
+    let sent =
+        [conversation.language.as_ref().unwrap_or(&own), &own].map(|tag| (tag, &content.text));
+    for (language, text) in
+        sent.into_iter().chain(content.original.iter().map(|it| (&it.language, &it.text)))
+    {
+        if let Some(phrase) = packs.locale(language).find_forbidden(&tokens(text)) {
+            return Err(invalid("text", format!("has the forbidden phrase “{}”", phrase.text)));
+        }
+    }
+    Ok(())
+}
+
 async fn send(cx: Context, Id { id }: Id, input: NewMessage) -> Result<Done> {
     input.check()?;
-    let mut content = input.read_text(&cx).await?;
+    let packs = Packs::current(&cx).await?;
+    let mut content = input.read_text(&cx, &packs).await?;
     let mut db = cx.store.write().await?;
     let mut conversation = match input.is_note {
         true => Conversation::check_readable(Conversation::lock(&cx, &mut db, &id).await?, &cx)?,
@@ -146,6 +173,7 @@ async fn send(cx: Context, Id { id }: Id, input: NewMessage) -> Result<Done> {
             content.template = Some(template);
         }
         conversation.check_sendable(&cx, &mut db, &channel, &content).await?;
+        check_phrases(&mut db, &conversation, &content, &packs).await?;
         conversation.take(&cx, &mut db).await?;
         conversation.row.answered_at.get_or_insert(now());
         cases::mark_responded(&cx, &mut db, &id).await?;

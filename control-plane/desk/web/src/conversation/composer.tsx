@@ -9,6 +9,7 @@ import { language, t } from "../language";
 import { closeDialog, dialog, Failure, Field, FormDialog, useNow } from "../page";
 import { useArticleSearch } from "../pages/knowledge";
 import { finishTicket } from "../phone";
+import { SummaryButton } from "../workspace/assist";
 import { type Conversation, isSms, smsSegments } from "./names";
 
 const FILE_BYTES_MAX = 25 << 20;
@@ -250,6 +251,7 @@ export function MessageComposer({
             )
           }
         />
+        {isNote && <SummaryButton id={id} onDraft={insert} />}
         {templates.length > 0 && (
           <Button
             kind={isBlocked ? "primary" : ""}

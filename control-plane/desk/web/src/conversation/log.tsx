@@ -1,10 +1,11 @@
 // The messages of one conversation.
 
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { Button, Icon, type State, Status } from "ui";
 import { ONCE, refreshMatching, useAction } from "ui/query";
 import { url } from "ui/router";
 import { can, request, type Schemas, useQuery, useUserNames } from "../api";
+import { useFollow } from "../follow";
 import { clock, initials, languageName, moment, startOfDay } from "../format";
 import { language, locale, t } from "../language";
 import { Linked } from "../linked";
@@ -243,10 +244,6 @@ export function MessageLog({
   transcript: Schemas["Transcript"];
   from?: string;
 }) {
-  const log = useRef<HTMLOListElement>(null);
-  const isAtEnd = useRef(true);
-  const follow = () => isAtEnd.current && log.current?.scrollTo(0, log.current.scrollHeight);
-  useLayoutEffect(() => void follow());
   return (
     <ol
       class="log"
@@ -254,11 +251,7 @@ export function MessageLog({
       tabIndex={0}
       aria-label={t("Messages")}
       aria-live="polite"
-      ref={log}
-      onLoadCapture={follow}
-      onScroll={({ currentTarget: list }) => {
-        isAtEnd.current = list.scrollHeight - list.scrollTop - list.clientHeight < 80;
-      }}
+      {...useFollow()}
     >
       <Messages transcript={transcript} from={from} isLatest />
     </ol>

@@ -8,16 +8,15 @@ import type { Item } from "voxmesh";
 import { can, me, request, type Schemas, useQuery, useSettings, useUserNames } from "../api";
 import { openCaseDialog } from "../cases/forms";
 import { languageName } from "../format";
-import { language, t } from "../language";
+import { LANGUAGE_CODES, language, t } from "../language";
 import { dialog, FormDialog, Loaded, useTitle } from "../page";
 import { command, useAgent } from "../phone";
+import { Assist, useAssistance } from "../workspace/assist";
 import { CustomerPane } from "../workspace/customer";
 import { TargetField } from "../workspace/softphone";
 import { MessageComposer } from "./composer";
 import { MessageLog } from "./log";
 import { type Conversation, customerName, mediumName, stateOfConversation } from "./names";
-
-const LANGUAGES = "ar de en es fr hi id it ja ko nl pl pt ru th tr vi zh".split(" ");
 
 /** The customer's language by conversation, while translation is on. */
 const translated = new Map<string, string>();
@@ -95,7 +94,7 @@ function Tools({
 }) {
   const { id, contact_id, subject } = conversation;
   const codes = [
-    ...new Set([conversation.language?.split("-")[0] ?? language, ...LANGUAGES]),
+    ...new Set([conversation.language?.split("-")[0] ?? language, ...LANGUAGE_CODES]),
   ].filter((code) => code !== language);
   return (
     <>
@@ -149,6 +148,8 @@ export function ConversationPanes({
     ONCE,
   );
   const [from, setFrom] = useState(translated.get(id) ?? "");
+  const isOpen = conversation && conversation.state !== "closed";
+  const assistance = useAssistance(isOpen ? id : undefined, query.data?.messages.at(-1)?.id);
   const isOffered = item?.state === "offered";
   const mayWrite = can("conversations") && !isOffered;
   return (
@@ -190,7 +191,9 @@ export function ConversationPanes({
           </Loaded>
         )}
       </main>
-      <CustomerPane query={contact} isExpected={Boolean(conversation)} />
+      <CustomerPane query={contact} isExpected={Boolean(conversation)}>
+        <Assist assistance={assistance} />
+      </CustomerPane>
     </>
   );
 }

@@ -91,7 +91,7 @@ function DocumentDialog(props: { kind: Kind; name: string; text: string; version
     <FormDialog title={props.name} submit={t("Save")} onSubmit={save}>
       <div class="halves">
         {!version && <Field label={t("Name")} name="name" value={props.name} required />}
-        {kind !== "flow" && (
+        {!["flow", "pack", "market"].includes(kind) && (
           <Field
             label={t("Secret")}
             name="secret"
@@ -123,6 +123,8 @@ export function Documents({ kinds, title, icon, empty }: DocumentsProps) {
     webhook: t("Webhook"),
     connector: t("Connector"),
     flow: t("Flow"),
+    pack: t("Locale packs"),
+    market: t("Market packs"),
   };
   const columns: Columns<Schemas["Document"]> = {
     [t("Name")]: ({ name }) => <b>{name}</b>,

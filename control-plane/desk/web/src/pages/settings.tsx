@@ -198,6 +198,31 @@ const SECTIONS: Record<string, ComponentType> = {
       ]}
     />
   ),
+  packs: () => (
+    <div class="stack packs">
+      <Documents
+        kinds={["pack"]}
+        title={t("Locale packs")}
+        icon="globe"
+        empty={[
+          t("The built-in packs apply"),
+          t("Save one to change its vocabulary, triggers and phrases."),
+        ]}
+      />
+      <Documents
+        kinds={["market"]}
+        title={t("Market packs")}
+        icon="shield"
+        empty={[
+          t("No market pack applies"),
+          t(
+            "A market pack sets a country's recording notice and retention. It needs legal review.",
+          ),
+        ]}
+      />
+    </div>
+  ),
+  quality: () => <SettingsEditor name="quality" title={t("Scorecard")} />,
   bot: () => <SettingsEditor name="bot" title={t("Words and thresholds of the bot")} />,
   cases: () => <SettingsEditor name="cases" title={t("Types and deadlines of cases")} />,
   workspace: () => <SettingsEditor name="workspace" title={t("Outcomes, survey and retention")} />,
@@ -212,6 +237,8 @@ export function SettingsPage({ id }: { id: string }) {
     "/settings/channels": t("Channels"),
     "/settings/flows": t("Flows"),
     "/settings/bot": t("Bot"),
+    "/settings/packs": t("Packs"),
+    "/settings/quality": t("Scorecard"),
     "/settings/cases": t("Cases"),
     "/settings/integrations": t("Integrations"),
     "/settings/workspace": t("Workspace"),

@@ -4,15 +4,19 @@ import { Button, Callout, type Children, Icon, type IconName, Properties, Select
 import { ONCE, refreshMatching, useAction } from "ui/query";
 import type { Agent, Item } from "voxmesh";
 import { can, fetchBlob, request, type Schemas, useQuery, useSettings, useUserNames } from "../api";
+import { useFollow } from "../follow";
 import { clock, duration, initials, languageName, moment, resultName } from "../format";
 import { t } from "../language";
 import { Failure, useNow } from "../page";
 import { command, isDialling, startOf } from "../phone";
+import { SummaryButton } from "./assist";
 import { ScreeningNotice, verification } from "./screening";
+import { type Transcript, UtteranceTurn } from "./transcript";
 
 /** The router ends a wrap-up without a disposition, so a chosen one is sent this much earlier. */
 const DISPOSITION_LEAD_MS = 1500;
 const RETRY_MS = 1000;
+const LEAD_IN_MS = 500;
 
 /** Follows a call and its contact. `hint` is the contact that the ticket names, which saves a request. */
 export function useCaller(id: string | undefined, hint?: string) {
@@ -31,15 +35,32 @@ export function useCaller(id: string | undefined, hint?: string) {
   return { call, contact, contactId };
 }
 
-export function Player({ recording }: { recording: Schemas["Recording"] }) {
+/** A new `seek` plays from that time of the call. */
+export function Player({
+  recording,
+  seek,
+}: {
+  recording: Schemas["Recording"];
+  seek?: { at: number };
+}) {
+  const audio = useRef<HTMLAudioElement>(null);
   const [source, setSource] = useState<string>();
   const action = useAction();
   useEffect(() => () => void (source && URL.revokeObjectURL(source)), [source]);
   const load = async () =>
     setSource(URL.createObjectURL(await fetchBlob(`/v1/recordings/${recording.id}`)));
+  useEffect(() => {
+    if (seek && !source) action.run(load);
+    if (!seek || !audio.current) return;
+    audio.current.currentTime = Math.max(0, seek.at - recording.started_at - LEAD_IN_MS) / 1000;
+    audio.current.play().catch(() => {});
+  }, [seek, source]);
   if (!can("recordings")) return null;
-  // biome-ignore lint/a11y/useMediaCaption: there is no transcript
-  if (source) return <audio src={source} controls autoplay aria-label={t("Recording")} />;
+  if (recording.is_unchecked)
+    return <span class="small muted">{t("The recording can be played once it is redacted.")}</span>;
+  if (source)
+    // biome-ignore lint/a11y/useMediaCaption: the transcript is above it
+    return <audio ref={audio} src={source} controls autoplay aria-label={t("Recording")} />;
   return (
     <div>
       <Button icon="play" disabled={action.isBusy} onClick={() => action.run(load)}>
@@ -87,8 +108,11 @@ export function CallLog({
   call,
   notes = [],
   item,
-}: Partial<Schemas["CallWithNotes"]> & { item?: Item }) {
+  transcript,
+  customer,
+}: Partial<Schemas["CallWithNotes"]> & { item?: Item; transcript?: Transcript; customer: string }) {
   const nameOf = useUserNames();
+  const [seek, setSeek] = useState<{ id: string; at: number }>();
   const rows: [number, Children][] = [];
   const step = (time: number, icon: IconName, text: string) =>
     rows.push([
@@ -115,7 +139,10 @@ export function CallLog({
           duration(ticket.talk_ms),
         ),
       );
-      if (ticket.hold_ms >= 1000)
+      if (
+        ticket.hold_ms >= 1000 &&
+        !transcript?.utterances.some(({ speaker }) => speaker === "hold")
+      )
         step(answeredAt, "pause", t("On hold for {0}.", duration(ticket.hold_ms)));
     } else if (ticket.result)
       step(answeredAt, "alert", `${resultName(ticket.result)}, ${duration(ticket.wait_ms)}`);
@@ -126,6 +153,29 @@ export function CallLog({
   if (call?.ended_at) step(call.ended_at, "end", t("The call ended at {0}.", clock(call.ended_at)));
   if (call?.score)
     step(call.ended_at ?? Date.now(), "check", t("The caller rated it {0} of 5.", call.score));
+  for (const utterance of transcript?.utterances ?? []) {
+    const { id, speaker, started_at: at, ended_at } = utterance;
+    const recording = call?.recordings.find(
+      ({ started_at, duration_s, is_unchecked }) =>
+        !is_unchecked &&
+        can("recordings") &&
+        started_at <= at &&
+        at < started_at + duration_s * 1000,
+    );
+    if (speaker === "hold") step(at, "pause", t("On hold for {0}.", duration(ended_at - at)));
+    else
+      rows.push([
+        at,
+        <UtteranceTurn
+          key={id}
+          utterance={utterance}
+          customer={customer}
+          agent={nameOf(utterance.agent)}
+          origin={call?.started_at ?? at}
+          onPlay={recording && (() => setSeek({ id: recording.id, at }))}
+        />,
+      ]);
+  }
   for (const note of notes) {
     rows.push([
       note.created_at,
@@ -143,11 +193,11 @@ export function CallLog({
   }
   return (
     // biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls
-    <ol class="log" tabIndex={0} aria-label={t("Call log")}>
+    <ol class="log" tabIndex={0} aria-label={t("Call log")} {...useFollow(Boolean(item))}>
       {rows.sort(([left], [right]) => left - right).map(([, row]) => row)}
       {call?.recordings.map((recording) => (
         <li key={recording.id} class="system">
-          <Player recording={recording} />
+          <Player recording={recording} seek={seek?.id === recording.id ? seek : undefined} />
         </li>
       ))}
     </ol>
@@ -163,10 +213,11 @@ interface ComposerProps {
   callId?: string;
   agent?: Agent;
   item?: Item;
+  hasTranscript?: boolean;
 }
 
 /** Give it a key, so that it begins anew for each call. It saves its draft when it goes away. */
-export function Composer({ contactId, callId, agent, item }: ComposerProps) {
+export function Composer({ contactId, callId, agent, item, hasTranscript }: ComposerProps) {
   const key = callId ?? contactId ?? "";
   const [text, setText] = useState(drafts.get(key) ?? "");
   const [code, setCode] = useState("");
@@ -226,6 +277,12 @@ export function Composer({ contactId, callId, agent, item }: ComposerProps) {
       <div class="row">
         {item?.state === "wrap_up" && (
           <span class="small muted num">{t("Wrap-up ends in {0}", duration(leftMs))}</span>
+        )}
+        {callId && hasTranscript && (
+          <SummaryButton
+            id={callId}
+            onDraft={(draft) => edit([drafts.get(key), draft].filter(Boolean).join("\n"))}
+          />
         )}
         <span class="push" />
         {item && (

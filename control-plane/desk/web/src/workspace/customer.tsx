@@ -316,10 +316,12 @@ export function CustomerPane({
   query,
   isExpected,
   isCall,
+  children,
 }: {
   query: Query<Contact>;
   isExpected: boolean;
   isCall?: boolean;
+  children?: Children;
 }) {
   const contact = query.data;
   return (
@@ -343,6 +345,7 @@ export function CustomerPane({
                   contact={contact}
                   note={isCall && contact.profile.phones[0] ? t("Matched by caller ID") : undefined}
                 />
+                {children}
                 <section>
                   <h3>{t("Timeline")}</h3>
                   <Timeline key={contact.id} id={contact.id} />

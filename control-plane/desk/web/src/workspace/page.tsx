@@ -18,10 +18,12 @@ import {
   stateOf,
   useAgent,
 } from "../phone";
+import { Assist, PhraseAlerts, useAssistance } from "./assist";
 import { CallFacts, CallLog, Composer, ErasedNotice, useCaller } from "./call";
 import { CustomerPane, useConnectors } from "./customer";
 import { Inbox } from "./inbox";
 import { Parties } from "./parties";
+import { TranscriptBadge, TranslationButton, TriggerAlert, useTranscript } from "./transcript";
 
 function titleOf({ kind, dial }: Item, name: string) {
   if (kind === "consultation") return t("Consultation about {0}", name);
@@ -73,6 +75,11 @@ function CallPanes() {
   const id = shown && callIdOf(shown);
   const { call, contact, contactId } = useCaller(id, shown && contactOf(shown));
   const name = contact.data ? contactName(contact.data) : callerName(shown && customerOf(shown));
+  const transcript = useTranscript(id, Boolean(call.data?.call.contact_id));
+  const said = transcript?.utterances.filter(({ status }) => status === "final").length ?? 0;
+  const hasTranscript = transcript && transcript.state !== "none";
+  const assistance = useAssistance(hasTranscript ? id : undefined, said);
+  const isOver = !item || item.state === "wrap_up";
   const isAvailable = agent?.state?.status === "available";
   return (
     <>
@@ -80,14 +87,29 @@ function CallPanes() {
         <header class="topbar">
           <h1 class="truncate">{shown ? titleOf(shown, name) : t("Workspace")}</h1>
           <span class="push" />
+          <TranscriptBadge transcript={transcript} />
           {shown && <Badge {...(item ? stateOf(item) : { tone: "idle", word: t("Ended") })} />}
+          {id && !isOver && item.state !== "offered" && (
+            <TranslationButton id={id} transcript={transcript} />
+          )}
         </header>
         {shown ? (
           <>
             <CallFacts call={call.data?.call} item={shown} />
             {agent && item && <Parties agent={agent} item={item} />}
-            <CallLog {...call.data} item={item} />
-            <Composer key={id} contactId={contactId} callId={id} agent={agent} item={item} />
+            <CallLog {...call.data} item={item} transcript={transcript} customer={name} />
+            <div class="alerts">
+              {!isOver && <TriggerAlert transcript={transcript} />}
+              <PhraseAlerts assistance={assistance} isOver={isOver && said > 0} />
+            </div>
+            <Composer
+              key={id}
+              contactId={contactId}
+              callId={id}
+              agent={agent}
+              item={item}
+              hasTranscript={said > 0}
+            />
           </>
         ) : (
           <Empty
@@ -111,13 +133,17 @@ function CallPanes() {
         }
         isExpected={Boolean(shown)}
         isCall
-      />
+      >
+        <Assist assistance={assistance} />
+      </CustomerPane>
     </>
   );
 }
 
 export function CallPage({ id }: { id: string }) {
   const { call, contact, contactId } = useCaller(id);
+  const transcript = useTranscript(id, Boolean(contactId));
+  const customer = contact.data ? contactName(contact.data) : t("Customer");
   useTitle(t("Call"));
   return (
     <>
@@ -127,14 +153,20 @@ export function CallPage({ id }: { id: string }) {
             {contact.data ? t("Call with {0}", contactName(contact.data)) : t("Call")}
           </h1>
           <span class="push mono muted">{call.data && id}</span>
+          <TranscriptBadge transcript={transcript} />
         </header>
         <Loaded query={call}>
           {(data) => (
             <>
               <CallFacts call={data.call} />
-              <CallLog {...data} />
+              <CallLog {...data} transcript={transcript} customer={customer} />
               {contactId ? (
-                <Composer key={id} contactId={contactId} callId={id} />
+                <Composer
+                  key={id}
+                  contactId={contactId}
+                  callId={id}
+                  hasTranscript={Boolean(transcript?.utterances.length)}
+                />
               ) : (
                 <ErasedNotice />
               )}

@@ -1,0 +1,162 @@
+//! Recordings that are split, late or one-sided, in a real store.
+
+use mesh_storage::recordings::{MARKS, SOUND, name_part};
+use mesh_storage::seal::{PrivateKey, seal};
+use proto::id::CallId;
+use proto::recording::{Encoding, Format, RecordingId};
+use serde_json::{Value, json};
+
+use super::providers::mock;
+use super::site::{PHONE, Site, call, call_id, event};
+use crate::packs::Packs;
+use crate::transcripts::schedule::queue_completions;
+use crate::transcripts::utterance::{self, Speaker, Status, Utterance};
+use crate::{HOUR, MINUTE, SECOND, now, rfc3339};
+
+on_both!(a_slow_upload_is_played_as_far_as_it_is_checked);
+on_sqlite!(
+    a_card_number_in_two_recordings_is_silenced_in_both,
+    a_recording_of_the_agent_alone_keeps_the_customers_words,
+    digits_near_a_missing_utterance_and_their_interpretation_are_silenced,
+);
+
+const WORDS: &str = "That is all for today, thank you";
+
+/// Hears eight digits in two seconds of sound, and words in one.
+fn engine(request: &str, _: &[String]) -> (u16, Value) {
+    let length = request.split("content-length\": \"").nth(1).unwrap().split('"').next().unwrap();
+    let has_digits = length.parse::<u32>().unwrap() > 35_000;
+    (200, json!({ "text": if has_digits { "4556 7375" } else { WORDS } }))
+}
+
+struct Call {
+    site: Site,
+    key: PrivateKey,
+    began: i64,
+}
+
+impl Call {
+    async fn new(site: &Site) -> Self {
+        let place = site.dir.path().join("place");
+        std::fs::create_dir(&place).unwrap();
+        let key_file = site.dir.path().join("domain.key");
+        let key = PrivateKey::create(&key_file).unwrap();
+        let (url, _) = mock(engine).await;
+        let more = format!(
+            "[recordings]\nplace = {place:?}\nkeys = [{key_file:?}]\n[engines.transcription]\nurl = '{url}'\n"
+        );
+        let site = site.sibling(&|text| text + &more).await;
+        let began = now() - 5 * MINUTE;
+        site.receive(&call(1, PHONE, began, &json!({}))).await;
+        Self { site, key, began }
+    }
+
+    fn id(&self, number: u32) -> RecordingId {
+        RecordingId::new(CallId::parse(&call_id(1)).unwrap(), number, self.began as u64 / 1_000)
+    }
+
+    /// Each character is a second, which is loud if it is `#`.
+    fn upload(&self, number: u32, from_s: u32, seconds: &str, is_last: bool) {
+        let (call, node) = (CallId::parse(&call_id(1)).unwrap(), "fra1".parse().unwrap());
+        let name = name_part("acme", self.id(number), call, &node, from_s * 1_000).unwrap();
+        let second =
+            |c| (0..16_000).map(move |n: i16| if c == '#' { n % 16 * 500 - 4_000 } else { 0 });
+        let mut wav = Format { encoding: Encoding::Wide, channels: 1 }.header(None);
+        wav.extend(seconds.chars().flat_map(second).flat_map(i16::to_le_bytes));
+        let end = format!("end {}\n", (from_s as usize + seconds.len()) * 1_000);
+        for (ending, content) in [(SOUND, wav), (MARKS, if is_last { end.into() } else { vec![] })]
+        {
+            let name = name.clone() + ending;
+            let path = self.site.dir.path().join("place").join(&name);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, seal(self.key.public(), name.as_bytes(), &content).unwrap())
+                .unwrap();
+        }
+    }
+
+    async fn report(&self, number: u32, at_s: i64, track: &str) {
+        let sid = self.id(number).to_string();
+        let at = rfc3339(self.began + at_s * SECOND);
+        let data = json!({ "sid": sid, "call_id": call_id(1), "date_created": at, "track": track });
+        self.site.receive(&[event("recording.failed", &sid, data)]).await;
+    }
+
+    async fn hear(&self, speaker: Speaker, seconds: std::ops::Range<i64>, text: &str) {
+        let at = |second| self.began + second * SECOND;
+        let mut said = Utterance::new(speaker, at(seconds.start)..at(seconds.end));
+        said.status = if text == "?" { Status::Missing } else { Status::Final };
+        said.set_text(text, &Packs::current(&self.site.desk).await.unwrap(), "en");
+        utterance::add(&self.site.desk, &call_id(1), said).await.unwrap();
+    }
+
+    async fn complete(&self) {
+        queue_completions(&self.site.desk, now()).await.unwrap();
+        self.site.run_jobs(now() + SECOND).await;
+    }
+
+    async fn recheck(&self) {
+        self.site.run_jobs(now() + HOUR).await;
+        self.complete().await;
+    }
+
+    async fn play(&self, number: u32) -> String {
+        let reply = self.site.api.ask(&format!("GET /v1/recordings/{}", self.id(number))).await;
+        if !reply.bytes.starts_with(b"RIFF") {
+            return reply.text();
+        }
+        let second = |bytes: &[u8]| if bytes.iter().all(|byte| *byte == 0) { '.' } else { '#' };
+        reply.bytes[44..].chunks(32_000).map(second).collect()
+    }
+
+    async fn lines(&self) -> Vec<String> {
+        let transcript = self.site.api.get(&format!("/v1/calls/{}/transcript", call_id(1))).await;
+        let line = |it: &Value| format!("{}: {}", it["speaker"], it["text"]).replace('"', "");
+        transcript["utterances"].as_array().unwrap().iter().map(line).collect()
+    }
+}
+
+async fn a_slow_upload_is_played_as_far_as_it_is_checked(site: Site) {
+    let call = Call::new(&site).await;
+    call.report(1, 20, "inbound").await;
+    call.complete().await;
+    assert!(call.play(1).await.contains("NOT_REDACTED"));
+    call.upload(1, 0, ".#..", false);
+    call.recheck().await;
+    assert_eq!(call.play(1).await, ".#..");
+    call.upload(1, 4, "..##..##..", true);
+    assert_eq!(call.play(1).await, ".#..");
+    call.recheck().await;
+    assert_eq!(call.play(1).await, ".#............");
+    assert!(call.site.rows("job").await.is_empty());
+}
+
+async fn a_card_number_in_two_recordings_is_silenced_in_both(site: Site) {
+    let call = Call::new(&site).await;
+    for (number, at) in [(1, 20), (2, 26)] {
+        call.upload(number, 0, ".##.", true);
+        call.report(number, at, "inbound").await;
+    }
+    call.complete().await;
+    assert_eq!([call.play(1).await, call.play(2).await], ["....", "...."]);
+}
+
+async fn a_recording_of_the_agent_alone_keeps_the_customers_words(site: Site) {
+    let call = Call::new(&site).await;
+    call.hear(Speaker::Customer, 21..22, "Hello").await;
+    call.upload(1, 0, "....#.", true);
+    call.report(1, 20, "outbound").await;
+    call.complete().await;
+    assert_eq!(call.lines().await, ["customer: Hello".to_owned(), format!("agent: {WORDS}")]);
+}
+
+async fn digits_near_a_missing_utterance_and_their_interpretation_are_silenced(site: Site) {
+    let call = Call::new(&site).await;
+    call.hear(Speaker::Customer, 10..12, "?").await;
+    call.hear(Speaker::Customer, 18..19, "It is 123 on the back").await;
+    call.hear(Speaker::Interpreter, 27..28, "").await;
+    call.upload(1, 0, ".#.....#.", true);
+    call.report(1, 20, "outbound").await;
+    call.complete().await;
+    assert_eq!(call.lines().await[1], "customer: ••••");
+    assert_eq!(call.play(1).await, ".#.......");
+}

@@ -1,0 +1,232 @@
+//! Packs, masking, scores and the voice bot. Calls with audio are in the end-to-end tests.
+
+use serde_json::{Value, json};
+
+use super::providers::{accept, mock};
+use super::site::{PHONE, Site, call, call_id, preset};
+use crate::documents::{DocumentKind, presets};
+use crate::packs::Packs;
+use crate::transcripts::schedule::queue_completions;
+use crate::transcripts::utterance::{self, Speaker, Utterance};
+use crate::{DAY, MINUTE, SECOND, now};
+
+on_both!(
+    a_call_is_scored_overruled_exported_and_erased,
+    a_market_pack_adds_its_notice_and_retention
+);
+on_sqlite!(
+    written_secrets_and_forbidden_phrases_go_nowhere,
+    every_pack_can_be_stored_and_a_wrong_one_names_its_key,
+    new_vocabulary_reaches_another_instance_within_five_seconds,
+    the_voice_bot_leaves_after_two_misses_or_a_secret,
+    a_stream_and_a_transcript_are_only_for_those_who_may_have_them,
+);
+
+/// The model quotes the transcript for one question, and invents a quotation for the other.
+fn model(request: &str, _: &[String]) -> (u16, Value) {
+    let quote =
+        if request.contains("next steps") { "We SEND a new one" } else { "words that nobody said" };
+    let content = format!("```json\n{}\n```", json!({ "answer": "Yes", "quote": quote }));
+    (200, json!({ "choices": [{ "message": { "content": content } }] }))
+}
+
+async fn with_engines(site: &Site) -> Site {
+    let (url, _) = mock(model).await;
+    let engines = format!(
+        "[engines.transcription]\nurl = '{url}'\n[engines.chat]\nurl = '{url}'\nmodel = 'm'\n"
+    );
+    site.sibling(&|text| text + &engines).await
+}
+
+/// Stores a call whose speakers take turns, the agent first, and completes it.
+async fn talk(site: &Site, number: u32, from: &str, lines: &[&str]) -> String {
+    let began = now() - 5 * MINUTE;
+    site.receive(&call(number, from, began, &json!({}))).await;
+    let packs = Packs::current(&site.desk).await.unwrap();
+    for (index, line) in (0..).zip(lines) {
+        let at = began + (12 + 4 * index) * SECOND;
+        let speaker = if index % 2 == 0 { Speaker::Agent } else { Speaker::Customer };
+        let mut said = Utterance::new(speaker, at..at + 3 * SECOND);
+        said.set_text(line, &packs, "en");
+        utterance::add(&site.desk, &call_id(number), said).await.unwrap();
+    }
+    queue_completions(&site.desk, now()).await.unwrap();
+    site.run_jobs(now() + SECOND).await;
+    call_id(number)
+}
+
+async fn a_call_is_scored_overruled_exported_and_erased(site: Site) {
+    let site = with_engines(&site).await;
+    let questions = "questions = [{ text = 'Were the next steps clear?', weight = 2 }, { text = 'Polite?', weight = 9 }]";
+    site.put("settings/quality", questions, None).await.ok();
+    let id =
+        talk(&site, 1, PHONE, &["Hello", "My Zyxrouter is broken", "Calm down, we send a new one"])
+            .await;
+    let path = format!("/v1/evaluations/{id}");
+    let first = site.api.get(&path).await;
+    let results = Vec::from_iter(
+        first["checks"].as_array().unwrap().iter().map(|it| it["is_passed"].clone()),
+    );
+    assert_eq!(json!(results), json!([false, true, false, true, true, true, true, null]));
+    assert_eq!(first["checks"][6]["evidence"], json!(["we send a new one"]));
+    assert_eq!([&first["rule_score"], &first["evaluation"]["score"]], [50, 57]);
+
+    let overruling = json!({ "kind": "forbidden", "is_passed": true, "reason": "A quotation" });
+    let (_, agent) = site.user("anna", json!({ "roles": ["agent"] })).await;
+    agent
+        .send(&format!("POST {path}/overruling"), overruling.clone())
+        .await
+        .refused(403, "supervise");
+    site.api.send(&format!("POST {path}/overruling"), overruling).await.ok();
+    let overruled = site.api.get(&path).await;
+    site.api.ask(&format!("POST {path}/scoring")).await.ok();
+    let again = site.api.get(&path).await;
+    assert_eq!(
+        (&again["checks"], &again["rule_score"]),
+        (&overruled["checks"], &first["rule_score"])
+    );
+    assert_eq!(site.api.items("/v1/quality-report?from=0").await[0]["score_sum"], 86);
+    assert_eq!(
+        site.api.items("/v1/evaluations?agent=anna&below=87").await[0]["failed"],
+        "required"
+    );
+    assert!(site.api.items("/v1/evaluations?below=86").await.is_empty());
+
+    assert!(!site.everything().await.contains("Zyxrouter"));
+    let contact = site.search(PHONE).await[0]["id"].as_str().unwrap().to_owned();
+    let export = site.api.ask(&format!("GET /v1/contacts/{contact}/export")).await;
+    let mut archive = zip::ZipArchive::new(std::io::Cursor::new(export.bytes)).unwrap();
+    let file = archive.by_name(&format!("transcripts/{id}.json")).unwrap();
+    assert!(std::io::read_to_string(file).unwrap().contains("Zyxrouter"));
+    site.api.ask(&format!("POST /v1/contacts/{contact}/erasure")).await.ok();
+    for table in ["transcript", "utterance", "evaluation"] {
+        assert!(site.rows(table).await.is_empty(), "{table}");
+    }
+}
+
+async fn a_market_pack_adds_its_notice_and_retention(site: Site) {
+    let site = with_engines(&site).await;
+    site.put("market/DE", preset("DE"), None).await.ok();
+    let german = talk(&site, 1, PHONE, &["Hello", "This is not great"]).await;
+    let other = talk(&site, 2, "+12025550123", &["Hello"]).await;
+    let assist = site.api.get(&format!("/v1/assist/{german}")).await;
+    assert_eq!(
+        [&assist["sentiment"], &assist["required"][2]["name"]],
+        ["negative", "recording_notice"]
+    );
+    assert!(site.api.get(&format!("/v1/assist/{other}")).await["required"][2].is_null());
+    crate::privacy::apply_retention(&site.desk, now() + 181 * DAY).await.unwrap();
+    for table in ["transcript", "evaluation"] {
+        assert_eq!(
+            Vec::from_iter(site.rows(table).await.into_iter().map(|row| row["id"].clone())),
+            [other.as_str()]
+        );
+    }
+}
+
+async fn written_secrets_and_forbidden_phrases_go_nowhere(site: Site) {
+    let (url, sent) = mock(accept).await;
+    site.channel("api", &url, "").await;
+    let (_, agent) = site.user("anna", json!({ "roles": ["agent"] })).await;
+    let id = site.write("api", "Pay with 4556 7375 8689 9855 please").await;
+    let path = format!("POST /v1/conversations/{id}/messages");
+    agent.send(&path, json!({ "text": "Please CALM down!" })).await.refused(400, "calm down");
+    agent
+        .send(&path, json!({ "text": "Hello, is 4556737586899855 yours? And the password?" }))
+        .await
+        .ok();
+    site.write("api", "hunter2").await;
+    let texts = site.messages(&id, "inbound").await.into_iter().map(|it| it["text"].clone());
+    assert_eq!(Vec::from_iter(texts), ["Pay with •••• please", "••••"]);
+    let sent = sent.lock().unwrap().concat();
+    assert!(sent.contains("is •••• yours") && !sent.contains("CALM"), "{sent}");
+
+    agent.send(&format!("POST /v1/conversations/{id}/closure"), json!({})).await.ok();
+    site.run_jobs(now() + SECOND).await;
+    let evaluation = &site.api.items("/v1/evaluations").await[0];
+    assert_eq!([&evaluation["id"], &evaluation["failed"]], [&id, "required"]);
+}
+
+async fn every_pack_can_be_stored_and_a_wrong_one_names_its_key(site: Site) {
+    let mut markets = 0;
+    for it in
+        presets().iter().filter(|it| matches!(it.kind, DocumentKind::Pack | DocumentKind::Market))
+    {
+        site.put(&format!("{}/{}", it.kind.label(), it.name), it.text, None).await.ok();
+        markets += usize::from(it.text.contains("needs_legal_review = true"));
+    }
+    assert_eq!(markets, 12);
+    for (document, text, part) in [
+        ("pack/English", "", "language tag"),
+        ("pack/en", "triggers = ['?']", "triggers[0]"),
+        ("pack/en", "trigger = []", "trigger"),
+        ("pack/en", "required.greeting = []", "required.greeting"),
+        ("market/de", "needs_legal_review = true", "country code"),
+        ("market/DE", "", "needs_legal_review"),
+    ] {
+        site.put(document, text, None).await.refused(400, part);
+    }
+    let packs = Packs::current(&site.desk).await.unwrap();
+    let greetings =
+        ["formal", "informal"].map(|register| packs.locale("es-mx").greeting(register).unwrap());
+    assert!(greetings[0].starts_with("Buen día") && greetings[1].starts_with("Hola, soy"));
+    assert!(packs.locale("it").required().is_empty());
+}
+
+async fn new_vocabulary_reaches_another_instance_within_five_seconds(site: Site) {
+    let other = site.sibling(&|text| text).await;
+    let correct = async || {
+        Packs::current(&other.desk).await.unwrap().locale("es-MX").correct("La fibra Más, box mesh")
+    };
+    assert_eq!(correct().await, "La fibra Más, Voxmesh");
+    site.put("pack/es", "vocabulary = { 'Fibra+' = ['fibra mas'] }", None).await.ok();
+    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    assert_eq!(correct().await, "La Fibra+, Voxmesh");
+}
+
+async fn the_voice_bot_leaves_after_two_misses_or_a_secret(site: Site) {
+    site.article("hours/en", "When are you open?", "From 9 <Hangup/> & 5.", "public").await;
+    let sid = format!("CA{}", call_id(1));
+    let turn = async |query: &str, heard: &str| {
+        let fields = [("CallSid", sid.as_str()), ("From", PHONE), ("SpeechResult", heard)];
+        site.hook(&format!("/mesh/bot?session=1&{query}"), &fields).await.text()
+    };
+    assert!(turn("language=es", "").await.contains("Soy el asistente"));
+    for _ in 0..2 {
+        assert!(
+            turn("turn=1", "when are you open")
+                .await
+                .contains("9 &lt;Hangup/&gt; &amp; 5.</Say></Gather>")
+        );
+    }
+    assert!(turn("turn=2", "zebra").await.contains("misses=1"));
+    assert!(turn("turn=3&misses=1", "").await.ends_with("<Leave/></Response>"));
+    assert!(
+        turn("turn=4", "when are you open 4556 7375 8689").await.ends_with("<Leave/></Response>")
+    );
+    let transcript =
+        site.api.get(&format!("/v1/calls/{}/transcript", call_id(1))).await.to_string();
+    assert!(
+        transcript.matches("From 9").count() == 1 && !transcript.contains("7375 "),
+        "{transcript}"
+    );
+    assert!(turn("turn=5", "when are you open 9855").await.ends_with("<Leave/></Response>"));
+    assert!(turn("language=a%22b", "").await.contains("must be a code"));
+}
+
+async fn a_stream_and_a_transcript_are_only_for_those_who_may_have_them(site: Site) {
+    let site = with_engines(&site).await;
+    let id = talk(&site, 1, PHONE, &["Hello"]).await;
+    site.anybody.ask(&format!("GET /mesh/streams/{id}")).await.refused(401, "BAD_SIGNATURE");
+    let (_, outsourced) =
+        site.user("far", json!({ "roles": ["agent"], "is_outsourced": true })).await;
+    for path in [format!("/v1/calls/{id}/transcript"), format!("/v1/assist/{id}")] {
+        outsourced.ask(&format!("GET {path}")).await.refused(403, "not yours");
+    }
+    let (_, agent) = site.user("near", json!({ "roles": ["agent"] })).await;
+    let put = format!("PUT /v1/calls/{id}/translation");
+    agent.send(&put, json!({ "language": "es" })).await.refused(403, "another agent");
+    site.api.send(&put, json!({ "language": "es" })).await.refused(409, "ENDED");
+    let captions = json!({ "language": "es", "agent_language": "en", "mode": "captions" });
+    site.api.send(&put, captions).await.refused(409, "engines.translation");
+}

@@ -1,0 +1,13 @@
+import { useLayoutEffect, useRef } from "preact/hooks";
+
+/** Returns the properties of a log that stays at its end, unless the reader has scrolled away. */
+export function useFollow(startsAtEnd = true) {
+  const ref = useRef<HTMLOListElement>(null);
+  const isAtEnd = useRef(startsAtEnd);
+  const follow = () => isAtEnd.current && ref.current?.scrollTo(0, ref.current.scrollHeight);
+  useLayoutEffect(() => void follow());
+  const onScroll = ({ currentTarget: list }: { currentTarget: HTMLOListElement }) => {
+    isAtEnd.current = list.scrollHeight - list.scrollTop - list.clientHeight < 80;
+  };
+  return { ref, onScroll, onLoadCapture: follow };
+}
