@@ -16,6 +16,9 @@ const SECRET_WINDOW: i64 = 30 * SECOND;
 /// A short utterance this near to masked digits may be a digit that was misheard.
 const NEIGHBOUR_GAP: i64 = 3 * SECOND;
 const SHORT_WORDS_MAX: usize = 4;
+/// A group of digits may also become a sentence, which then keeps the rhythm of the other groups.
+const GROUP_GAP: i64 = 1_500;
+const GROUP_WORDS_MAX: usize = 8;
 /// An answer as short as "one moment" is not yet the secret.
 const FILLER_WORDS_MAX: usize = 2;
 /// No rule looks further than this.
@@ -50,6 +53,15 @@ fn count_digits(tokens: &[Token], packs: &Packs, language: &str) -> Vec<usize> {
     tokens.iter().zip(&counts).enumerate().map(keep).collect()
 }
 
+/// Among mostly digits, other words count as misheard ones. A lead-in of several words does not.
+fn sum_digits(counts: &[usize]) -> usize {
+    let digits: usize = counts.iter().sum();
+    let lead_in = counts.iter().take_while(|count| **count == 0).count();
+    let others =
+        counts.iter().filter(|count| **count == 0).count() - if lead_in > 1 { lead_in } else { 0 };
+    digits + if others < digits { others } else { 0 }
+}
+
 /// Returns the features of a text, and the text without what follows a trigger and without digits before it.
 pub(crate) fn read(text: &str, packs: &Packs, language: &str) -> (Features, String) {
     let tokens = tokens(text);
@@ -58,7 +70,7 @@ pub(crate) fn read(text: &str, packs: &Packs, language: &str) -> (Features, Stri
         packs.triggers().filter_map(|phrase| Some((phrase.locate(&tokens).next()?.end, phrase)));
     let first = found.min_by_key(|(end, _)| *end);
     let trigger = first.map(|(_, phrase)| phrase.text.clone());
-    let features = Features { digits: counts.iter().sum(), words: tokens.len(), trigger };
+    let features = Features { digits: sum_digits(&counts), words: tokens.len(), trigger };
     let Some((end, _)) = first else { return (features, text.to_owned()) };
     let numbers = tokens.iter().zip(counts).filter(|(_, count)| *count > 0);
     let mut places = Vec::from_iter(numbers.map(|(token, _)| (token.bytes.clone(), MASK)));
@@ -132,9 +144,10 @@ fn add_neighbours<'a>(all: impl Iterator<Item = (&'a Spoken<'a>, &'a mut bool)>)
     for (spoken, is_secret) in all {
         let [customer, other] = &mut last;
         let last = if spoken.is_customer { customer } else { other };
-        let is_near = last.is_some_and(|last| last.gap(spoken) <= NEIGHBOUR_GAP);
+        let is_within = |gap| last.is_some_and(|last| last.gap(spoken) <= gap);
         let Features { digits, words, .. } = *spoken.features;
-        let is_neighbour = is_near && (words <= SHORT_WORDS_MAX || digits > 0);
+        let is_neighbour = (is_within(NEIGHBOUR_GAP) && (words <= SHORT_WORDS_MAX || digits > 0))
+            || (is_within(GROUP_GAP) && words <= GROUP_WORDS_MAX);
         *is_secret |= is_neighbour;
         *last = (is_neighbour || (*is_secret && digits > 0)).then_some(spoken);
     }

@@ -119,6 +119,11 @@ fn twelve_digits_are_masked_without_a_trigger_with_the_misheard_ones_beside_them
          21 c* Tree
          25 c That is all that it says here",
     );
+    check("en", "0 c* Call 398-4-7-2-A-A-1-2-1-all-view-view.");
+    check(
+        "en",
+        "0 c* 4111 1111 1111\n3 c* To the side of the whole world.\n7 c So that is the one I use",
+    );
     check("zh", "0 c* 四幺幺幺幺幺幺幺\n4 c* 幺幺幺幺幺幺幺幺");
     check("es-MX", "0 c* cuarenta y uno, once, once, once\n4 c* once, once, once, once");
     check("en", "0 c My number is 202 555 0123\n4 a That is 202 555 0123\n30 c And order 10482");

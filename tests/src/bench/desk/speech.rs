@@ -124,7 +124,7 @@ pub(super) async fn delays(table: &mut Table) -> Result<()> {
 
 /// Returns a card's digits, and a recorded speaker saying them: in one breath, or in groups of four.
 fn say_card(dir: &Path, index: usize) -> Result<(String, Vec<i16>)> {
-    let mut seed = 7_919 * (index + 1);
+    let mut seed = 104_729 * (index + 1);
     let mut next = |below: usize| {
         seed = seed * 48_271 % 0x7fff_ffff;
         seed % below
