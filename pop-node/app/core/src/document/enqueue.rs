@@ -22,6 +22,8 @@ pub(crate) struct Enqueue {
     pub(crate) ticket: Ticket,
     pub(crate) wait: Option<Hook>,
     pub(crate) action: Option<Hook>,
+    /// How long the caller waits for the first agent, in silence.
+    pub(crate) connect_timeout_s: Option<u32>,
 }
 
 impl Reader<'_> {
@@ -39,6 +41,7 @@ impl Reader<'_> {
             ticket: Ticket { queue, channel: VOICE.to_owned(), ..task },
             wait: self.take_hook(verb, "waitUrl", "waitUrlMethod")?,
             action: self.take_hook(verb, "action", "method")?,
+            connect_timeout_s: verb.take_number("connectTimeout", 1..=60)?,
         })
     }
 

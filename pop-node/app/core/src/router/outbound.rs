@@ -96,6 +96,16 @@ impl Router {
                 self.send_end(entry, *service, &result, None);
             }
         } else if entry.assignment.is_none() {
+            if let Some(service) = entry.service.take_if(|service| service.is_once) {
+                // A program that was lost may have dialled without telling.
+                let is_undialled = dial == PartyState::Waiting && entry.released_until.is_none();
+                self.send_end(
+                    entry,
+                    *service,
+                    if is_undialled { "missed" } else { "unknown" },
+                    None,
+                );
+            }
             // A service that has not reached this router yet will put its call-back again.
             let Some(service) = &entry.service else { return entry.is_over = true };
             entry.holder = Holder::Service(service.socket);

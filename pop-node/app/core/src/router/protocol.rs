@@ -146,6 +146,7 @@ pub(super) struct Put {
     pub(super) assignee: Option<String>,
     pub(super) since: Option<u64>,
     pub(super) is_admitted: bool,
+    pub(super) is_once: bool,
 }
 
 #[derive(Debug)]
@@ -349,6 +350,7 @@ impl Fields {
         Ok(Put {
             ticket,
             entered_at: self.optional("entered_at", TIME)?,
+            is_once: self.optional("once", "true or false")?.unwrap_or(false),
             state,
             assignee,
             since: self.optional("since", TIME)?,

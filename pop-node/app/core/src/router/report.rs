@@ -31,6 +31,9 @@ pub struct QueueStatus {
     pub oldest_s: u32,
     pub estimate_s: Option<u32>,
     pub free: u32,
+    /// Those of them who could take a call.
+    #[serde(default)]
+    pub free_for_calls: u32,
     pub ringing: u32,
     pub talking_s: Vec<u32>,
     pub wrap_left_s: Vec<u32>,

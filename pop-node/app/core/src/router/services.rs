@@ -21,7 +21,8 @@ pub(super) const NOT_OWNER: Error =
 impl ServiceTicket {
     pub(super) fn new(client: &Client, history: History) -> Box<Self> {
         let owner = client.name.clone();
-        Box::new(Self { owner, socket: client.socket, history, message: String::new() })
+        let message = String::new();
+        Box::new(Self { owner, socket: client.socket, history, message, is_once: false })
     }
 }
 
@@ -73,6 +74,7 @@ impl Router {
         if let Some(service) = &mut entry.service {
             service.socket = client.socket;
             service.message.clear();
+            service.is_once = put.is_once;
         }
         if let Some(name) = put.assignee {
             let slot = self.roster.find_or_add(&name, unix_ms);

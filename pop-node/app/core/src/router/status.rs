@@ -74,6 +74,8 @@ impl Router {
             let Some(agent) = self.roster.get(slot) else { continue };
             status.free +=
                 u32::from(self.roster.pools.values().any(|pool| pool.free.contains(slot)));
+            let calls = self.roster.pools.get(proto::centre::VOICE);
+            status.free_for_calls += u32::from(calls.is_some_and(|pool| pool.free.contains(slot)));
             status.away += u32::from(agent.status == Status::Away);
             for item in &agent.items {
                 if item.state.is_in_progress() {

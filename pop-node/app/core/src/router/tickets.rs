@@ -62,6 +62,8 @@ pub(super) struct ServiceTicket {
     pub(super) history: History,
     /// The last `ticket` message.
     pub(super) message: String,
+    /// A call-back that ends in place of a second offer.
+    pub(super) is_once: bool,
 }
 
 #[derive(Debug)]

@@ -49,7 +49,16 @@ impl Node {
         };
         let ring =
             Duration::from_secs(ring_s.ok_or_else(|| invalid("Timeout must be 1 to 600 seconds"))?);
-        let from = rights::check_caller(view, &app.tenant, form.require("From")?);
+        let from = match form.require("From")? {
+            "nearest" => {
+                (self.shared.caller_ids.choose(view, &app.tenant, form.require("To")?, now))
+                    .ok_or_else(|| {
+                        invalid("From: this tenant has no number; see meshctl numbers allocate")
+                    })?
+            }
+            from => from,
+        };
+        let from = rights::check_caller(view, &app.tenant, from);
         let from = from.map_err(|why| invalid(&format!("From: {why}")))?;
         let target = read_target(form.require("To")?)
             .and_then(|target| rights::check_target(view, &app.tenant, &target, &from));

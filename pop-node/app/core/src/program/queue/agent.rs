@@ -386,6 +386,9 @@ impl Program {
     pub(in crate::program) fn watch_queue(&mut self) {
         self.watch_guests();
         let now = self.unix_ms();
+        if self.connect_deadline().is_some_and(|deadline| deadline <= now) {
+            return self.finish_enqueue(&Exit::Timeout);
+        }
         let Some(queueing) = &mut self.queueing else { return };
         let saved = &mut queueing.saved;
         match saved.current.state {

@@ -241,6 +241,13 @@ impl Program {
         }
     }
 
+    /// Returns when the caller leaves unless an agent has answered.
+    fn connect_deadline(&self) -> Option<u64> {
+        let Queueing { verb, saved, .. } = &**self.queueing.as_ref()?;
+        let is_first = saved.answered_at.is_none() && saved.previous.is_none();
+        Some(saved.queued_at + 1_000 * u64::from(verb.connect_timeout_s.filter(|_| is_first)?))
+    }
+
     fn leave_queue(&mut self, action: Option<Hook>, exit: &Exit) {
         match &mut self.queueing {
             Some(queueing) => {
@@ -266,6 +273,10 @@ impl Program {
         let mut params = self.describe_queue();
         let Some(queueing) = self.queueing.take() else { return };
         let Queueing { verb, saved, outer, .. } = *queueing;
+        // What follows is for a caller who got no agent.
+        let is_over = verb.connect_timeout_s.is_some()
+            && verb.action.is_none()
+            && matches!(exit, Exit::Agent);
         params.push(("QueueResult", saved.queue_result(exit).to_owned()));
         params.push(("QueueTime", (saved.wait_ms(now) / 1000).to_string()));
         params.extend(saved.agent.map(|agent| ("Agent", agent)));
@@ -278,6 +289,7 @@ impl Program {
             Exit::Redirect | Exit::Error => {
                 self.notify(verb.action.as_ref(), &format!("{}-dequeued", outer.step), &params)
             }
+            _ if is_over => self.hang_up(false),
             _ => self.proceed(verb.action, &params),
         }
     }

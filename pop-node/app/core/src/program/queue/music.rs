@@ -75,7 +75,8 @@ impl Program {
 
     /// Replaces a long silence in a queue by music, unless an app's wait document asks for the silence.
     pub(in crate::program) fn fill_silence(&mut self, frame: Frame) -> Frame {
-        let Some(queueing) = &mut self.queueing else { return frame };
+        let is_silent = self.connect_deadline().is_some();
+        let Some(queueing) = self.queueing.as_mut().filter(|_| !is_silent) else { return frame };
         let music = &mut queueing.music;
         let is_filled = matches!(self.stage, Stage::Queued | Stage::Fetching(_))
             || self.state.url.starts_with("menu:");

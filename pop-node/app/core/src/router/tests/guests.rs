@@ -69,6 +69,29 @@ fn a_callback_needs_the_services_prefix_and_keeps_its_number_from_a_masked_agent
 }
 
 #[test]
+fn a_callback_with_once_is_not_offered_again() {
+    for result in ["missed", "unknown"] {
+        let mut scene = with_app();
+        scene.hello("desk", json!({"role": "service", "dial": ["+"]}), Value::Null);
+        scene.agent("ann", json!({}));
+        let put = json!({"type": "put", "ticket": "b", "queue": "support", "channel": "voice"});
+        scene.ok("desk", merged(put, &json!({"dial": {"to": CUSTOMER}, "once": true})));
+        scene.agent("bea", json!({}));
+        match result {
+            "missed" => scene.ok("ann", json!({"type": "decline", "ticket": "b"})),
+            _ => scene.router.handle_message(
+                PAGES,
+                ToRouter::Release { ticket: "b".into() },
+                scene.now,
+            ),
+        }
+        scene.wait(8.0);
+        assert_eq!(scene.received("desk", "ticket").pop().unwrap()["result"], result);
+        assert_eq!([scene.items("ann"), scene.items("bea")], [[""; 0]; 2]);
+    }
+}
+
+#[test]
 fn a_callback_whose_call_ended_at_the_last_router_is_not_offered_again() {
     let put = json!({
         "type": "put", "ticket": "b", "queue": "support", "channel": "voice", "dial": {"to": CUSTOMER},

@@ -216,3 +216,20 @@ fn an_app_that_leaves_and_enqueues_without_end_is_stopped() {
     }
     panic!("{} tickets were made", call.events("ticket.queued").len());
 }
+
+#[test]
+fn only_a_callee_who_gets_no_agent_in_time_hears_what_follows() {
+    let verbs = "<Enqueue connectTimeout='5'>support</Enqueue><Redirect>/sorry</Redirect>";
+    let mut call = Call::enqueue(verbs);
+    call.offer(1, "anna");
+    call.pass(2);
+    assert!(!call.hears_music() && call.count_requests("/sorry") == 0);
+    call.pass(3);
+    assert_eq!((call.ended("result"), call.count_requests("/sorry")), (json!(["timeout"]), 1));
+
+    let mut call = Call::talking(verbs);
+    call.order(Order::End);
+    call.owner_reports(AgentCallStage::Ended { seconds: 10, is_lost: false });
+    call.pass(1);
+    assert_eq!((call.ended("result"), call.count_requests("/sorry")), (json!(["answered"]), 0));
+}
