@@ -62,6 +62,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("pop-core", "pop-media pop-sip proto"),
     ("app-core", "pop-core pop-media pop-sip proto"),
     ("control-core", "proto"),
+    ("desk-core", "proto"),
     ("mesh-host", "proto"),
     ("mesh-identity", "mesh-host proto"),
     ("mesh-storage", "mesh-host proto"),
@@ -80,9 +81,12 @@ const LAYERS: &[(&str, &str)] = &[
         "control-core control-plane mesh-host mesh-identity mesh-storage mesh-web mesh-workbook \
          pop-core proto",
     ),
-    ("desk", "mesh-host mesh-identity mesh-storage mesh-web mesh-workbook proto"),
+    ("desk", "desk-core mesh-host mesh-identity mesh-storage mesh-web mesh-workbook proto"),
     ("chaos", "control-core mesh-host mesh-identity mesh-storage pop-media pop-sip proto"),
-    ("tests", "app-core chaos control-core mesh-identity pop-core pop-media pop-sip proto"),
+    (
+        "tests",
+        "app-core chaos control-core desk-core mesh-identity pop-core pop-media pop-sip proto",
+    ),
 ];
 
 #[test]
@@ -294,6 +298,11 @@ fn pop_core_is_pure() {
 fn app_core_is_pure() {
     let ours = &[("pop-core", ""), ("pop-media", ""), ("pop-sip", ""), ("proto", "")];
     assert_linked("app-core", &[ours, PROTO, DIGESTS, CIPHERS, VOICE, TOKENS, PROGRAMS]);
+}
+
+#[test]
+fn desk_core_is_pure() {
+    assert_linked("desk-core", &[&[("proto", "")], PROTO, DIGESTS]);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use pop_core::pop::Refusal;
 use pop_media::media::DropReason;
 use tests::sim::caps::{self, Meter};
 use tests::sim::scale::{self, Scenario};
-use tests::sim::{Mutation, Plan, World, callers, check, rooms};
+use tests::sim::{Mutation, Plan, World, callers, check, dialler, rooms, staffing};
 
 /// Seeds that run every time: each found something once, or is there to find it again.
 const SEEDS: &[u64] = &[1, 166];
@@ -235,4 +235,37 @@ fn screening_stops_each_abuse_pattern_and_lets_honest_callers_through() {
         assert!(outcome.percent_stopped(&[pattern]) >= 70.0, "SEED={seed}: {pattern}");
     }
     assert!(outcome.percent_stopped(&callers::HONEST) <= 0.1, "SEED={seed}");
+}
+
+#[test]
+fn a_dialler_stays_below_its_ceiling_and_keeps_its_agents_busy() {
+    let mut abandoned = 0;
+    for seed in 0..env_number("SCHEDULES").unwrap_or(200) {
+        let report = dialler::run(dialler::Plan::random(seed));
+        assert!(report.worst_share <= 0.03, "seed {seed}: {report:?}");
+        abandoned += report.abandoned;
+    }
+    let usual = dialler::run(dialler::Plan::usual(1));
+    assert!(abandoned > 0 && usual.occupancy >= 0.8, "{abandoned}, {usual:?}");
+}
+
+#[test]
+fn the_router_meets_the_planned_service_level() {
+    let load =
+        desk_core::erlang::Load { calls_per_hour: 200.0, handle_s: 180.0, patience_s: Some(120.0) };
+    let agents = load.staff(staffing::TARGET_S, 0.8, 1.0);
+    let planned = load.perform(agents, staffing::TARGET_S).unwrap().service_level;
+    let measured = staffing::measure_service_level(load, agents, 30_000, 1);
+    assert!(planned >= 0.8 && (planned - measured).abs() < 0.02, "{planned}, {measured}");
+}
+
+#[test]
+fn a_roster_breaks_no_rule() {
+    for seed in seeds() {
+        let it = staffing::Workforce::new(seed).unwrap();
+        let shifts =
+            desk_core::roster::plan(staffing::MONDAY, 0, &it.teams, &it.agents, &it.demand);
+        let covered = it.check(&shifts).unwrap();
+        assert!(covered > 0.97, "{covered}");
+    }
 }

@@ -187,6 +187,8 @@ pub(crate) async fn restore(
     ensure!(input.fill_buf().context("it is damaged")?.is_empty(), "it is damaged");
     // Sessions and links that were ended since then must not come back.
     db.run("DELETE FROM credential WHERE kind <> 'token'", args![]).await?;
+    // Their leads may have been called since, or have opted out.
+    db.run("UPDATE campaign SET is_running = 0", args![]).await?;
     audit::add(&mut db, "command", "restore", "").await?;
     db.commit().await?;
     desk.files.remove(audit::COPY).await?;

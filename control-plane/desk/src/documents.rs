@@ -1,4 +1,4 @@
-//! What administrators write in TOML: channels, flows, connectors, webhooks, packs and settings.
+//! What administrators write in TOML: channels, flows, connectors, webhooks, packs, campaigns and settings.
 
 use anyhow::{Result, ensure};
 use schemars::JsonSchema;
@@ -14,7 +14,8 @@ use crate::jobs::{self, Job};
 use crate::quality::rules::Scorecard;
 use crate::settings::{Section as _, Settings};
 use crate::store::{Db, args};
-use crate::{Desk, channels, connectors, flows, knowledge, packs, settings, webhooks};
+use crate::workforce::settings::Workforce;
+use crate::{Desk, campaigns, channels, connectors, flows, knowledge, packs, settings, webhooks};
 
 const TEXT_BYTES_MAX: usize = 64 << 10;
 
@@ -27,12 +28,13 @@ pub(crate) enum DocumentKind {
     Webhook,
     Pack,
     Market,
+    Campaign,
     Settings,
 }
 
 impl DocumentKind {
     const fn count_max(self) -> usize {
-        if matches!(self, Self::Channel | Self::Flow | Self::Pack | Self::Market) {
+        if matches!(self, Self::Channel | Self::Flow | Self::Pack | Self::Market | Self::Campaign) {
             100
         } else {
             16
@@ -47,6 +49,7 @@ impl DocumentKind {
             Self::Webhook => "webhook",
             Self::Pack => "pack",
             Self::Market => "market",
+            Self::Campaign => "campaign",
             Self::Settings => "settings",
         }
     }
@@ -111,6 +114,22 @@ pub(crate) struct DocumentInput {
     pub(crate) version: Option<i64>,
 }
 
+/// A document that has no secret.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DocumentText {
+    /// TOML.
+    text: String,
+    /// If given, the stored document must have this version. 0 stands for none.
+    version: Option<i64>,
+}
+
+impl From<DocumentText> for DocumentInput {
+    fn from(input: DocumentText) -> Self {
+        Self { text: input.text, secret: None, version: input.version }
+    }
+}
+
 #[derive(Serialize, JsonSchema)]
 pub(crate) struct Preset {
     pub(crate) kind: DocumentKind,
@@ -119,7 +138,9 @@ pub(crate) struct Preset {
 }
 
 pub(crate) fn presets() -> Vec<Preset> {
-    use DocumentKind::{Channel, Connector, Flow, Market, Pack, Settings as SettingsKind, Webhook};
+    use DocumentKind::{
+        Campaign, Channel, Connector, Flow, Market, Pack, Settings as SettingsKind, Webhook,
+    };
     macro_rules! files {
         ($kind:ident, $folder:literal: $($name:literal),*) => {
             [$(Preset { kind: $kind, name: $name, text: include_str!(concat!("../presets/", $folder, $name, ".toml")) }),*]
@@ -132,6 +153,7 @@ pub(crate) fn presets() -> Vec<Preset> {
         (BotSettings::NAME, BotSettings::DEFAULT),
         (CaseTypes::NAME, CaseTypes::DEFAULT),
         (Scorecard::NAME, Scorecard::DEFAULT),
+        (Workforce::NAME, Workforce::DEFAULT),
     ];
     channels
         .chain(files!(Flow, "flows/": "pre-sales", "order-tracking", "membership", "damaged-goods", "repair", "overdue"))
@@ -139,6 +161,7 @@ pub(crate) fn presets() -> Vec<Preset> {
         .chain(files!(Webhook, "": "webhook"))
         .chain(packs::LOCALES.iter().map(|&(name, text)| Preset { kind: Pack, name, text }))
         .chain(packs::MARKETS.iter().map(|&(name, text)| Preset { kind: Market, name, text }))
+        .chain(files!(Campaign, "": "campaign"))
         .chain(settings.map(|(name, text)| Preset { kind: SettingsKind, name, text }))
         .collect()
 }
@@ -165,8 +188,17 @@ async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<Document>> {
 }
 
 async fn put(cx: Context, Name { kind, name }: Name, input: DocumentInput) -> Result<Done> {
+    replace(&cx, kind, &name, input).await
+}
+
+pub(crate) async fn replace(
+    cx: &Context,
+    kind: DocumentKind,
+    name: &str,
+    input: DocumentInput,
+) -> Result<Done> {
     let mut db = cx.store.write().await?;
-    let id = store(&cx, &mut db, kind, &name, input).await?;
+    let id = store(cx, &mut db, kind, name, input).await?;
     cx.cards.clear();
     cx.commit(db, "document.put", &id).await.inspect(|_| cx.packs.expire())
 }
@@ -214,6 +246,10 @@ pub(crate) async fn store(
         DocumentKind::Webhook => webhooks::check(desk, name, &text, &secret)?,
         DocumentKind::Pack => packs::check_locale(name, &text)?,
         DocumentKind::Market => packs::check_market(name, &text)?,
+        DocumentKind::Campaign => {
+            campaigns::spec::Campaign::parse(name, &text)?.check()?;
+            campaigns::reconsider(db, name).await?;
+        }
         DocumentKind::Settings => settings::check(name, &text)?,
     }
     let may_break_flows = matches!(kind, DocumentKind::Connector | DocumentKind::Settings)
@@ -223,6 +259,9 @@ pub(crate) async fn store(
     let sql = "INSERT INTO document (id, kind, name, text, secret, version) VALUES ($1, $2, $3, $4, $5, 1) \
         ON CONFLICT (id) DO UPDATE SET text = $4, secret = $5, version = document.version + 1";
     db.run(sql, args![&id, kind.label(), name, text, &secret]).await?;
+    if kind == DocumentKind::Campaign {
+        campaigns::check_queues(db).await?;
+    }
     if may_break_flows {
         let checked = flows::check_stored(db).await;
         checked.map_err(|error| {
@@ -233,6 +272,10 @@ pub(crate) async fn store(
 }
 
 async fn delete(cx: Context, Name { kind, name }: Name, _: Empty) -> Result<Done> {
+    remove(&cx, kind, &name).await
+}
+
+pub(crate) async fn remove(cx: &Context, kind: DocumentKind, name: &str) -> Result<Done> {
     let id = format!("{}/{name}", kind.label());
     let mut db = cx.store.write().await?;
     ensure!(
@@ -240,8 +283,9 @@ async fn delete(cx: Context, Name { kind, name }: Name, _: Empty) -> Result<Done
         not_found("document")
     );
     match kind {
-        DocumentKind::Channel => mailbox::delete_cursor(&mut db, &name).await?,
-        DocumentKind::Flow => knowledge::index::invalidate(&cx, &mut db).await?,
+        DocumentKind::Channel => mailbox::delete_cursor(&mut db, name).await?,
+        DocumentKind::Campaign => campaigns::delete(&mut db, name).await?,
+        DocumentKind::Flow => knowledge::index::invalidate(cx, &mut db).await?,
         _ => {}
     }
     cx.commit(db, "document.delete", &id).await.inspect(|_| cx.packs.expire())

@@ -13,6 +13,7 @@ use serde::Serialize;
 
 use crate::access::users::User;
 use crate::access::{Role, Scope};
+use crate::campaigns;
 use crate::channels::Channel;
 use crate::channels::check::find_problem;
 use crate::documents::{Document, DocumentKind};
@@ -110,7 +111,8 @@ pub(crate) async fn findings(desk: &Desk) -> Vec<Finding> {
     ];
     checks.extend(check_mesh(desk));
     checks.extend(check_inbox(desk).await);
-    checks.extend(check_speech(desk));
+    checks.extend(check_speech_and_campaigns(desk));
+
     if let Some(oidc) = &desk.config.oidc {
         checks.push(check("single sign-on", Failure, "check [oidc] in desk.toml", async {
             let url = oidc
@@ -184,13 +186,14 @@ async fn check_inbox(desk: &Desk) -> Vec<BoxFuture<'_, Finding>> {
     checks
 }
 
-fn check_speech(desk: &Desk) -> Vec<BoxFuture<'_, Finding>> {
+fn check_speech_and_campaigns(desk: &Desk) -> Vec<BoxFuture<'_, Finding>> {
     use Level::{Failure, Warning};
     let engines = &desk.config.engines;
     let answers = || "it answers".to_owned();
     let fix = "have a lawyer read them, and then set needs_legal_review = false in Settings, Packs";
     let mut checks = vec![check("market packs", Warning, fix, crate::packs::check_reviews(desk))];
     let fix = "check [engines.transcription] in desk.toml, and try the failed jobs again in Settings, Health";
+    checks.push(check("campaigns", Warning, "see the page Campaigns", campaigns::check(desk)));
     checks.push(check("redaction", Warning, fix, schedule::check_backlog(desk)));
     if engines.transcription.is_some() {
         let fix = "check [engines.transcription] in desk.toml; new recordings cannot be played without it";

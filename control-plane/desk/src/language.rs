@@ -101,6 +101,16 @@ impl TryFrom<WrittenText> for Text {
 }
 
 impl Text {
+    /// Returns the language of what `get` returns.
+    pub(crate) fn language_for<'a>(&'a self, wanted: &'a str) -> &'a str {
+        let mut own = self
+            .0
+            .iter()
+            .filter(|(_, text)| *text == self.get(Some(wanted)))
+            .map(|(tag, _)| tag.as_str());
+        own.find(|tag| !tag.is_empty()).unwrap_or(wanted)
+    }
+
     /// Falls back from `es-MX` to `es`, `en`, and then any.
     pub(crate) fn get(&self, language: Option<&str>) -> &str {
         let language = language.unwrap_or_default();

@@ -11,6 +11,7 @@ mod audit;
 mod backup;
 mod bot;
 mod callbacks;
+mod campaigns;
 mod cases;
 mod changes;
 mod channels;
@@ -50,6 +51,7 @@ mod timeline;
 mod transcripts;
 mod webhooks;
 mod words;
+mod workforce;
 
 use std::sync::Arc;
 

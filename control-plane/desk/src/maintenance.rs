@@ -32,6 +32,7 @@ pub(crate) fn start(desk: &Arc<Desk>) {
     tokio::spawn(submission::run::<Callbacks>(desk.clone()));
     tokio::spawn(submission::run::<Conversations>(desk.clone()));
     tokio::spawn(crate::transcripts::schedule::run(desk.clone()));
+    tokio::spawn(crate::campaigns::dialler::run(desk.clone()));
     tokio::spawn(mailbox::follow_all(desk.clone()));
     tokio::spawn(repeat("deadlines", desk.clone(), INTERVAL, |desk| {
         Box::pin(handle_deadlines(desk, now()))
@@ -41,6 +42,9 @@ pub(crate) fn start(desk: &Arc<Desk>) {
     }));
     tokio::spawn(repeat("calendars", desk.clone(), CALENDAR_INTERVAL, |desk| {
         Box::pin(async { cases::types::copy_calendars(desk).await.map(drop) })
+    }));
+    tokio::spawn(repeat("campaigns", desk.clone(), PROBE_INTERVAL, |desk| {
+        Box::pin(crate::campaigns::placing::cancel_stopped(desk))
     }));
     tokio::spawn(follow_promotion(desk.clone()));
     tokio::spawn(run(desk.clone()));

@@ -57,6 +57,8 @@ pub(crate) struct MarketPack {
     pub(crate) required: Required,
     #[serde(default)]
     pub(crate) retention: MarketRetention,
+    #[serde(default)]
+    pub(crate) calling: crate::campaigns::rules::MarketRules,
 }
 
 #[derive(Default, Deserialize)]
@@ -82,7 +84,8 @@ pub(crate) fn check_locale(name: &str, text: &str) -> Result<()> {
 
 pub(crate) fn check_market(name: &str, text: &str) -> Result<()> {
     crate::settings::check_country("name", name)?;
-    check_required(&parse_table::<MarketPack>(parse_toml(text)?)?.required)
+    let pack: MarketPack = parse_table(parse_toml(text)?)?;
+    pack.calling.check().and(check_required(&pack.required))
 }
 
 fn check_required(required: &Required) -> Result<()> {

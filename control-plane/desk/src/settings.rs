@@ -16,6 +16,7 @@ use crate::error::{check_line, check_name, invalid, read_language};
 use crate::http::{Api, Context, Empty, NoParams};
 use crate::quality::rules::Scorecard;
 use crate::store::Db;
+use crate::workforce::settings::Workforce;
 
 /// One document of settings. A top-level key that it lacks has the value in its preset.
 pub(crate) trait Section: DeserializeOwned {
@@ -44,7 +45,8 @@ pub(crate) fn check(name: &str, text: &str) -> Result<()> {
         BotSettings::NAME => BotSettings::parse(text)?.check(),
         CaseTypes::NAME => CaseTypes::parse(text)?.check(),
         Scorecard::NAME => Scorecard::parse(text)?.check(),
-        _ => Err(invalid("name", "must be workspace, bot, cases or quality")),
+        Workforce::NAME => Workforce::parse(text)?.check(),
+        _ => Err(invalid("name", "must be workspace, bot, cases, quality or workforce")),
     }
 }
 

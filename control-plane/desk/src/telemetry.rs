@@ -31,6 +31,11 @@ pub(crate) fn start_metrics() -> Result<PrometheusHandle> {
     describe_counter!("desk_bot_replies_total", "Reactions of the bot, by result");
     describe_counter!("desk_flow_runs_total", "Runs of flows that have ended, by flow and result");
     describe_counter!("desk_engine_requests_total", "Requests to models, by engine and result");
+    describe_counter!(
+        "desk_campaign_attempts_total",
+        "Attempts that have ended, by campaign and result"
+    );
+    describe_counter!("desk_leads_refused_total", "Leads that a rule has ended, by reason");
     describe_counter!("desk_streams_total", "Media streams of calls, by result");
     describe_histogram!(
         "desk_speech_delay_seconds",
@@ -80,6 +85,14 @@ pub(crate) fn count_connector_request(connector: &str, is_ok: bool) {
 
 pub(crate) fn count_callback(result: &str) {
     counter!("desk_callback_attempts_total", "result" => result.to_owned()).increment(1);
+}
+
+pub(crate) fn count_attempt(campaign: &str, result: &str) {
+    counter!("desk_campaign_attempts_total", "campaign" => campaign.to_owned(), "result" => result.to_owned()).increment(1);
+}
+
+pub(crate) fn count_lead_refusal(reason: &'static str) {
+    counter!("desk_leads_refused_total", "reason" => reason).increment(1);
 }
 
 pub(crate) fn count_message(channel: &crate::channels::Channel, result: &'static str) {

@@ -17,7 +17,8 @@ use crate::jobs::{self, Job};
 use crate::store::Db;
 use crate::{Desk, MINUTE, SECOND, new_id, now, rfc3339, telemetry};
 
-const TYPES: [&str; 17] = [
+const TYPES: [&str; 18] = [
+    "attempt.updated",
     "call.ended",
     "case.created",
     "case.overdue",

@@ -2,6 +2,7 @@
 
 pub mod engines;
 pub mod mail;
+pub mod outbound;
 pub mod sms;
 pub mod speech;
 

@@ -25,6 +25,7 @@ pub mod carrier;
 pub mod check;
 pub mod control;
 pub mod control_cluster;
+pub mod dialler;
 pub mod net;
 pub mod operator;
 mod phone;
@@ -32,6 +33,7 @@ pub mod plan;
 pub mod pop;
 pub mod rooms;
 pub mod scale;
+pub mod staffing;
 pub mod trace;
 mod world;
 

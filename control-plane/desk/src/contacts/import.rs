@@ -18,7 +18,7 @@ use crate::settings::{Section as _, Settings, check_country};
 use crate::store::{Cell, Db, placeholders};
 use crate::{Desk, audit, now};
 
-const BATCH: usize = 500;
+pub(crate) const BATCH: usize = 500;
 const ERRORS_MAX: usize = 20;
 
 #[derive(Default, Deserialize, JsonSchema, clap::Args)]
@@ -26,16 +26,16 @@ const ERRORS_MAX: usize = 20;
 pub(crate) struct Options {
     /// Country of numbers without a country code, such as DE [default: that of the settings]
     #[arg(long)]
-    country: Option<String>,
+    pub(crate) country: Option<String>,
     /// Encoding of a file that is not Unicode, such as gbk
     #[arg(long)]
-    encoding: Option<String>,
+    pub(crate) encoding: Option<String>,
     /// Sheet to read, if a workbook has several
     #[arg(long)]
-    sheet: Option<String>,
+    pub(crate) sheet: Option<String>,
     /// Leave out the hidden rows and columns of a workbook (true), or read them (false)
     #[arg(long, value_name = "BOOL")]
-    skip_hidden: Option<bool>,
+    pub(crate) skip_hidden: Option<bool>,
     /// Only check the file and count
     #[arg(long)]
     pub(crate) dry_run: bool,
@@ -73,11 +73,16 @@ fn refuse_rows(errors: &[String]) -> anyhow::Error {
     invalid("", format!("nothing was imported:\n{}{more}", errors.join("\n")))
 }
 
-fn read_rows(
-    bytes: &[u8],
-    options: &Options,
-    country: Option<&str>,
-) -> Result<(Vec<Row>, Vec<String>)> {
+impl Options {
+    pub(crate) async fn with_country(self, desk: &Desk) -> Result<Self> {
+        let settings = Settings::load(&mut desk.store.read().await?).await?;
+        let country = self.country.as_deref().or(settings.country()).map(str::to_uppercase);
+        country.as_deref().map_or(Ok(()), |country| check_country("country", country))?;
+        Ok(Self { country, ..self })
+    }
+}
+
+pub(crate) fn open_sheet(bytes: &[u8], options: &Options) -> Result<Sheet> {
     let hidden = options
         .skip_hidden
         .map(|skips| if skips { mesh_workbook::Hidden::Skip } else { mesh_workbook::Hidden::Read });
@@ -86,35 +91,40 @@ fn read_rows(
         options.encoding.as_deref(),
         &SheetOptions { sheet: options.sheet.clone(), hidden },
     );
-    let sheet = sheet.map_err(|error| {
+    sheet.map_err(|error| {
         let why = format!("{error:#}")
             .replace("--hidden read or --hidden skip", "--skip-hidden true or false");
         invalid("", format!("the file cannot be read: {why}"))
-    })?;
-    let mut rows = Vec::new();
-    let mut errors = Vec::new();
-    let mut lines = HashMap::new();
-    for row in sheet.rows(country) {
-        match row {
-            Ok(row) => {
-                let earlier = row
-                    .identifiers()
-                    .iter()
-                    .filter_map(|key| lines.insert(key.clone(), row.line))
-                    .min();
-                errors.extend(earlier.map(|earlier| {
-                    format!("line {}: it is the same contact as line {earlier}: keep one", row.line)
-                }));
-                rows.push(row);
-            }
-            Err(error) => errors.push(error),
-        }
-        if errors.len() >= ERRORS_MAX {
-            break;
-        }
-    }
+    })
+}
+
+/// Fails if a row cannot be read, or `take` returns its fault. Returns how the file was read.
+pub(crate) fn read_strictly(
+    bytes: &[u8],
+    options: &Options,
+    mut take: impl FnMut(Row) -> Option<String>,
+) -> Result<Vec<String>> {
+    let sheet = open_sheet(bytes, options)?;
+    let errors =
+        sheet.rows(options.country.as_deref()).filter_map(|row| row.map_or_else(Some, &mut take));
+    let errors = Vec::from_iter(errors.take(ERRORS_MAX));
     ensure!(errors.is_empty(), refuse_rows(&errors));
-    Ok((rows, sheet.notes))
+    Ok(sheet.notes)
+}
+
+fn read_rows(bytes: &[u8], options: &Options) -> Result<(Vec<Row>, Vec<String>)> {
+    let mut rows = Vec::new();
+    let mut lines = HashMap::new();
+    let notes = read_strictly(bytes, options, |row| {
+        let line = row.line;
+        let earlier =
+            row.identifiers().iter().filter_map(|key| lines.insert(key.clone(), line)).min();
+        rows.push(row);
+        earlier.map(|earlier| {
+            format!("line {line}: it is the same contact as line {earlier}: keep one")
+        })
+    })?;
+    Ok((rows, notes))
 }
 
 impl Row {
@@ -133,13 +143,10 @@ impl Importer<'_> {
         progress: &mut (dyn FnMut(usize) + Send),
     ) -> Result<ImportResult> {
         let store = &self.desk.store;
-        let settings = Settings::load(&mut store.read().await?).await?;
-        let country = options.country.as_deref().or(settings.country()).map(str::to_uppercase);
-        country.as_deref().map_or(Ok(()), |country| check_country("country", country))?;
+        let options = options.with_country(self.desk).await?;
         let is_dry_run = options.dry_run;
         let (rows, notes) =
-            tokio::task::spawn_blocking(move || read_rows(&bytes, &options, country.as_deref()))
-                .await??;
+            tokio::task::spawn_blocking(move || read_rows(&bytes, &options)).await??;
         let updated = self.check(&rows).await?;
         let result = ImportResult { created: rows.len() - updated, updated, notes };
         if is_dry_run {
@@ -163,28 +170,39 @@ impl Importer<'_> {
         let mut known = 0;
         let mut errors = Vec::new();
         for batch in rows.chunks(BATCH) {
-            let owners = self.find_owners(&mut self.desk.store.read().await?, batch).await?;
-            for (row, owner) in batch.iter().zip(owners) {
-                let is_minor =
-                    |owner: &Option<Contact>| owner.as_ref().is_some_and(|owner| owner.is_minor);
-                match owner {
-                    Ok(owner) if is_minor(&owner) && !self.sees_minors => {
-                        errors.push(format!("line {}: you may not change this contact", row.line));
-                    }
-                    Ok(Some(owner)) if owner.legal_hold => {
-                        errors.push(format!("line {}: this contact has a legal hold", row.line));
-                    }
-                    Ok(owner) => {
-                        self.desk.keys.of_class(is_minor(&owner) || row.is_minor == Some(true))?;
-                        known += usize::from(owner.is_some());
-                    }
-                    Err(error) => errors.push(format!("line {}: {error}", row.line)),
-                }
+            for check in self.check_batch(batch).await? {
+                check
+                    .map(|is_known| known += usize::from(is_known))
+                    .unwrap_or_else(|error| errors.push(error));
             }
             errors.truncate(ERRORS_MAX);
         }
         ensure!(errors.is_empty(), refuse_rows(&errors));
         Ok(known)
+    }
+
+    /// Returns for each row whether it has a contact already, or why it cannot be stored.
+    pub(crate) async fn check_batch(&self, rows: &[Row]) -> Result<Vec<Result<bool, String>>> {
+        let owners = self.find_owners(&mut self.desk.store.read().await?, rows).await?;
+        let is_minor = |owner: &Option<Contact>| owner.as_ref().is_some_and(|owner| owner.is_minor);
+        let mut checks = Vec::new();
+        for (row, owner) in rows.iter().zip(owners) {
+            let check = match owner {
+                Ok(owner) if is_minor(&owner) && !self.sees_minors => {
+                    Err(anyhow!("you may not change this contact"))
+                }
+                Ok(Some(owner)) if owner.legal_hold => {
+                    Err(anyhow!("this contact has a legal hold"))
+                }
+                Ok(owner) => {
+                    self.desk.keys.of_class(is_minor(&owner) || row.is_minor == Some(true))?;
+                    Ok(owner.is_some())
+                }
+                Err(error) => Err(error),
+            };
+            checks.push(check.map_err(|error| format!("line {}: {error}", row.line)));
+        }
+        Ok(checks)
     }
 
     async fn find_owners(&self, db: &mut Db, rows: &[Row]) -> Result<Vec<Result<Option<Contact>>>> {
@@ -224,7 +242,7 @@ impl Importer<'_> {
         Ok(found)
     }
 
-    async fn store_batch(&self, db: &mut Db, rows: &[Row]) -> Result<()> {
+    pub(crate) async fn store_batch(&self, db: &mut Db, rows: &[Row]) -> Result<()> {
         db.lock("people").await?;
         let mut new = Vec::new();
         for (row, owner) in rows.iter().zip(self.find_owners(db, rows).await?) {

@@ -7,7 +7,7 @@ pub(crate) mod import;
 mod merge;
 mod profile;
 mod search;
-mod sheet;
+pub(crate) mod sheet;
 
 use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;

@@ -11,7 +11,6 @@ use crate::error::{check_line, invalid, read_email, read_language};
 
 const LIST_MAX: usize = 20;
 const FIELDS_MAX: usize = 50;
-const ZONES: &str = include_str!("../../data/zones.txt");
 
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -159,16 +158,13 @@ impl Profile {
         }
     }
 
-    /// Returns the contact's own zone, or else all zones of the country of its first number.
+    /// Returns the contact's own zone, or else those of its first number.
     pub(super) fn time_zones(&self) -> Vec<String> {
         if !self.time_zone.is_empty() {
             return vec![self.time_zone.clone()];
         }
-        let Some(number) = self.phones.first().and_then(|phone| E164::parse(phone).ok()) else {
-            return Vec::new();
-        };
-        let country = format!("{} ", number.country().to_uppercase());
-        let zones = ZONES.lines().find_map(|line| line.strip_prefix(&country));
-        zones.into_iter().flat_map(|zones| zones.split(' ')).map(str::to_owned).collect()
+        let zones =
+            self.phones.first().into_iter().flat_map(|phone| desk_core::zones::of_number(phone));
+        zones.map(str::to_owned).collect()
     }
 }

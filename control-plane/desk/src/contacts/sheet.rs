@@ -59,46 +59,54 @@ fn column(heading: &str) -> Column {
     found.map_or(Column::Other, |(column, _)| *column)
 }
 
-pub(super) struct Row {
-    pub(super) line: u64,
-    pub(super) profile: Profile,
+pub(crate) struct Row {
+    pub(crate) line: u64,
+    pub(crate) profile: Profile,
     /// `None` for an empty cell, which keeps the stored value.
-    pub(super) is_vip: Option<bool>,
-    pub(super) is_minor: Option<bool>,
+    pub(crate) is_vip: Option<bool>,
+    pub(crate) is_minor: Option<bool>,
 }
 
-pub(super) struct Sheet {
+pub(crate) struct Sheet {
     text: String,
     delimiter: u8,
     /// The lines before the text.
-    skipped: u64,
+    skipped: i64,
     headings: Vec<(Column, String)>,
-    pub(super) notes: Vec<String>,
+    pub(crate) notes: Vec<String>,
+}
+
+/// Returns CSV, and how it was read.
+fn decode(
+    bytes: &[u8],
+    encoding: Option<&str>,
+    options: &SheetOptions,
+) -> Result<(String, Vec<String>)> {
+    let mut notes = Vec::new();
+    let text = if mesh_workbook::is_workbook(bytes) {
+        mesh_workbook::read(bytes, LIMIT, options)?
+    } else {
+        let find = |label: &str| encoding_rs::Encoding::for_label_no_replacement(label.as_bytes());
+        let named = encoding.map(|label| {
+            find(label)
+                .ok_or_else(|| invalid("encoding", "must be like windows-1250, shift_jis or gbk"))
+        });
+        let decoded = mesh_host::text::decode(bytes, named.transpose()?)?;
+        notes.extend(decoded.guessed_at.map(|line| {
+                format!("line {line} is not UTF-8, so the file is read as Windows-1252; if it is not that, name its encoding")
+            }));
+        decoded.text
+    };
+    Ok((text, notes))
 }
 
 impl Sheet {
-    pub(super) fn open(
+    pub(crate) fn open(
         bytes: &[u8],
         encoding: Option<&str>,
         options: &SheetOptions,
     ) -> Result<Self> {
-        let mut notes = Vec::new();
-        let mut text = if mesh_workbook::is_workbook(bytes) {
-            mesh_workbook::read(bytes, LIMIT, options)?
-        } else {
-            let find =
-                |label: &str| encoding_rs::Encoding::for_label_no_replacement(label.as_bytes());
-            let named = encoding.map(|label| {
-                find(label).ok_or_else(|| {
-                    invalid("encoding", "must be like windows-1250, shift_jis or gbk")
-                })
-            });
-            let decoded = mesh_host::text::decode(bytes, named.transpose()?)?;
-            notes.extend(decoded.guessed_at.map(|line| {
-                format!("line {line} is not UTF-8, so the file is read as Windows-1252; if it is not that, name its encoding")
-            }));
-            decoded.text
-        };
+        let (mut text, mut notes) = decode(bytes, encoding, options)?;
         let is_preamble = |line: &&str| {
             line.trim_matches([',', ';', '\t', ' ', '\n']).is_empty()
                 || line.trim_start_matches('"').starts_with("sep=")
@@ -106,6 +114,12 @@ impl Sheet {
         let preamble: Vec<usize> =
             text.split_inclusive('\n').take_while(is_preamble).map(str::len).collect();
         text.drain(..preamble.iter().sum::<usize>());
+        // Lists of numbers often have no heading.
+        let first = text.lines().next().unwrap_or_default();
+        let is_headless = first.contains(char::is_numeric)
+            && !first.contains(char::is_alphabetic)
+            && !first.contains('@');
+        text.insert_str(0, if is_headless { "phone\n" } else { "" });
         let read_headings = |delimiter| {
             let first = reader(&text, delimiter)
                 .into_records()
@@ -151,11 +165,17 @@ impl Sheet {
             .extend((!others.is_empty()).then(|| {
                 format!("these columns become custom fields: {:.500}", others.join(", "))
             }));
-        Ok(Self { text, delimiter, skipped: preamble.len() as u64, headings, notes })
+        Ok(Self {
+            text,
+            delimiter,
+            skipped: preamble.len() as i64 - i64::from(is_headless),
+            headings,
+            notes,
+        })
     }
 
     /// An error names its line.
-    pub(super) fn rows<'a>(
+    pub(crate) fn rows<'a>(
         &'a self,
         country: Option<&'a str>,
     ) -> impl Iterator<Item = Result<Row, String>> + 'a {
@@ -173,8 +193,7 @@ impl Sheet {
     fn line_of(&self, record: &csv::StringRecord) -> u64 {
         let Some(position) = record.position() else { return 0 };
         let rest = self.text.as_bytes().get(position.byte() as usize..).unwrap_or_default();
-        self.skipped
-            + position.line()
+        position.line().saturating_add_signed(self.skipped)
             + rest.iter().take_while(|byte| **byte == b'\n').count() as u64
     }
 
@@ -254,7 +273,7 @@ fn reader(text: &str, delimiter: u8) -> csv::Reader<&[u8]> {
         .from_reader(text.as_bytes())
 }
 
-fn read_flag(heading: &str, cell: &str) -> Result<bool> {
+pub(crate) fn read_flag(heading: &str, cell: &str) -> Result<bool> {
     match cell.to_lowercase().as_str() {
         "1" | "true" | "yes" | "y" | "x" | "ja" | "wahr" | "sí" | "si" | "verdadero" | "vrai"
         | "是" => Ok(true),

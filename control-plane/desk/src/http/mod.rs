@@ -163,6 +163,7 @@ pub(crate) fn api() -> Api {
         access::routes,
         crate::assist::routes,
         audit::routes,
+        crate::campaigns::routes,
         cases::routes,
         changes::routes,
         channels::routes,
@@ -182,6 +183,7 @@ pub(crate) fn api() -> Api {
         settings::routes,
         timeline::routes,
         crate::transcripts::api::routes,
+        crate::workforce::routes,
     ] {
         routes(&mut api);
     }

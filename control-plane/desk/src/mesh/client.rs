@@ -96,21 +96,25 @@ pub(crate) async fn call_api(
     let token = read_secret(
         "mesh.api_token_file",
         mesh.api_token_file.as_ref().context("desk.toml has no mesh.api")?,
-    )?;
+    )
+    .context(crate::jobs::Retry(0))?;
     let request = Request::builder()
         .method(if form.is_some() { "POST" } else { "GET" })
         .uri(format!("{}/2010-04-01/Accounts/AC{}/{path}", node.trim_end_matches('/'), mesh.tenant))
         .header("authorization", format!("Bearer {token}"))
         .header("content-type", "application/x-www-form-urlencoded")
         .body(form.unwrap_or_default())
-        .context("mesh.api_token_file must hold only the token")?;
+        .context("mesh.api_token_file must hold only the token")
+        .context(crate::jobs::Retry(0))?;
     let (status, body) = exchange(&mesh_storage::http::client(timeout), request, timeout)
         .await
         .with_context(|| node.to_owned())?;
     let body: Value = serde_json::from_slice(&body).unwrap_or_default();
     let message = body.get("message").and_then(Value::as_str).unwrap_or_default();
     ensure!(status != 400, anyhow!("{message}").context(crate::jobs::Permanent));
-    ensure!(status.is_success(), "{node} answered {status}: {message}");
+    let refusal = || anyhow!("{node} answered {status}: {message}");
+    ensure!(!status.is_client_error() && status != 503, refusal().context(crate::jobs::Retry(0)));
+    ensure!(status.is_success(), refusal());
     Ok(body)
 }
 

@@ -57,6 +57,9 @@ pub(crate) struct CallReport {
     #[serde(alias = "end_time")]
     pub(crate) ended: Option<Time>,
     cause: Option<String>,
+    /// A word of the calls API, or the SIP status of a CDR.
+    #[serde(default)]
+    status: Value,
     stir: Option<Stir>,
     screening: Option<Screening>,
 }
@@ -285,6 +288,9 @@ pub(crate) async fn store_call(
     ];
     db.run(sql, values).await?;
     store_check(db, report).await?;
+    if let Some(status) = report.status.as_str().filter(|_| matches!(source, Source::ProgramEnd)) {
+        db.run("UPDATE call SET status = $2 WHERE id = $1", args![call_id, status]).await?;
+    }
     if known.is_none() {
         recordings::follow_contact(desk, db, call_id).await?;
         // Its recording may have come a day earlier.
@@ -407,6 +413,9 @@ async fn store_wrap_up(desk: &Desk, db: &mut Db, report: WrapUpReport) -> Result
         .await?
         > 0
     {
+        if let Some(code) = code {
+            crate::campaigns::outcomes::dispose(desk, db, ticket, code).await?;
+        }
         webhooks::emit(
             desk,
             db,

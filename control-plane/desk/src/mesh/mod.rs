@@ -5,6 +5,7 @@ pub(crate) mod events;
 pub(crate) mod hooks;
 pub(crate) mod reconcile;
 pub(crate) mod socket;
+pub(crate) mod stream;
 pub(crate) mod submission;
 pub(crate) mod tokens;
 
@@ -72,8 +73,23 @@ pub(crate) fn webhooks() -> Router<Arc<Desk>> {
         .route(
             "/mesh/streams/{call}",
             get(async |State(desk): Shared, Path(call): Path<String>, request: Request| {
-                let accepted = crate::transcripts::stream::accept(&desk, call, request);
-                timed("GET /mesh/streams/{call}", std::future::ready(accepted)).await
+                let own = desk.clone();
+                let serve = async move |socket| {
+                    crate::transcripts::stream::serve(&own, &call, socket).await
+                };
+                timed("GET /mesh/streams/{call}", async { stream::accept(&desk, request, serve) })
+                    .await
+            }),
+        )
+        .route(
+            "/mesh/detection/{attempt}",
+            get(async |State(desk): Shared, Path(attempt): Path<String>, request: Request| {
+                let own = desk.clone();
+                let serve = move |socket| crate::campaigns::detection::serve(own, attempt, socket);
+                timed("GET /mesh/detection/{attempt}", async {
+                    stream::accept(&desk, request, serve)
+                })
+                .await
             }),
         )
         .route(

@@ -85,6 +85,7 @@ pub(super) async fn delete_contact(
     counts.messages += conversations::delete(db, "contact_id = $1", args![id]).await?;
     counts.cases += cases::delete(db, "contact_id = $1", args![id]).await?;
     crate::transcripts::delete(db, "contact_id = $1", args![id]).await?;
+    crate::campaigns::erase(db, id).await?;
     counts.calls +=
         db.run("UPDATE call SET contact_id = NULL WHERE contact_id = $1", args![id]).await?;
     counts.contacts += db.run("DELETE FROM contact WHERE id = $1", args![id]).await?;

@@ -99,7 +99,7 @@ async fn write(
             break;
         }
     }
-    write_cases_and_transcripts(cx, person, &case_ids, &mut archive).await?;
+    write_records(cx, person, &case_ids, &mut archive).await?;
     for id in conversation_ids {
         let (lines, files) = read_conversation(cx, &id).await?;
         archive.start_file(format!("conversations/{id}.jsonl"), options)?;
@@ -124,7 +124,15 @@ async fn write(
     send().await
 }
 
-async fn write_cases_and_transcripts(
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Lead {
+    campaign: String,
+    has_consent: bool,
+    attempts: u32,
+    result: Option<String>,
+}
+
+async fn write_records(
     cx: &Context,
     person: &Person,
     case_ids: &[String],
@@ -136,6 +144,14 @@ async fn write_cases_and_transcripts(
         serde_json::to_writer_pretty(&mut *archive, &case)?;
     }
     let (ids, values) = person.ids();
+    let sql = format!(
+        "SELECT campaign, has_consent, attempts, result FROM lead WHERE contact_id IN ({ids})"
+    );
+    let leads: Vec<Lead> = cx.store.read().await?.all(&sql, values.clone()).await?;
+    if !leads.is_empty() {
+        archive.start_file("campaigns.json", SimpleFileOptions::default())?;
+        serde_json::to_writer_pretty(&mut *archive, &leads)?;
+    }
     let sql = format!(
         "SELECT t.id FROM transcript AS t JOIN call ON call.id = t.id WHERE contact_id IN ({ids})"
     );

@@ -20,12 +20,13 @@ pub(crate) use self::pools::{Store, is_postgres};
 pub(crate) use self::row::{Cell, args, label, placeholders};
 
 /// Migrations only add, so that instances can be upgraded one at a time.
-const MIGRATIONS: [&str; 5] = [
+const MIGRATIONS: [&str; 6] = [
     include_str!("../../migrations/001.sql"),
     include_str!("../../migrations/002.sql"),
     include_str!("../../migrations/003.sql"),
     include_str!("../../migrations/004.sql"),
     include_str!("../../migrations/005.sql"),
+    include_str!("../../migrations/006.sql"),
 ];
 pub(crate) const SCHEMA_VERSION: usize = MIGRATIONS.len();
 /// A server that is frozen sends no error.

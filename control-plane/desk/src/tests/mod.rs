@@ -32,6 +32,7 @@ mod access;
 mod backup;
 mod bot;
 mod callbacks;
+mod campaigns;
 mod cases;
 mod channels;
 mod connectors;
@@ -47,6 +48,7 @@ mod redaction;
 mod reports;
 mod site;
 mod speech;
+mod workforce;
 
 #[test]
 fn the_openapi_document_is_current() {

@@ -6,33 +6,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use axum::body::Body;
-use axum::extract::Request;
-use axum::http::StatusCode;
-use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures_util::{SinkExt as _, StreamExt as _};
-use hyper_util::rt::TokioIo;
-use proto::g711::{ulaw_decode, ulaw_encode};
-use proto::sound::FRAME;
-use serde::Deserialize;
+use proto::g711::ulaw_encode;
 use serde_json::json;
-use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
-use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
-use tokio_tungstenite::tungstenite::protocol::Role;
 
 use super::Transcript;
 use super::live::{Call, Listener};
-use crate::error::{invalid, refuse};
-use crate::http::websocket::{self, Stream, WebSocket};
-use crate::mesh::events::Time;
+use crate::http::websocket::WebSocket;
+use crate::mesh::stream::{CLOSE_TIMEOUT, Event, read};
 use crate::store::args;
 use crate::{Desk, SECOND, new_id, now, telemetry};
 
-static SOCKETS: Semaphore = Semaphore::const_new(4_000);
 const LEASE: i64 = 20 * SECOND;
 const RENEW_INTERVAL: Duration = Duration::from_secs(8);
 /// The mesh answers a ping at each renewal.
@@ -40,87 +28,7 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The end of the call, which usually closes a stream, is reported within this time.
 const RESTART_DELAY: i64 = 2 * SECOND;
 
-#[derive(Deserialize)]
-#[serde(tag = "event", rename_all = "snake_case")]
-enum Event {
-    Start {
-        start: Start,
-    },
-    Agent {
-        agent: Agent,
-    },
-    Media {
-        media: Media,
-    },
-    #[serde(other)]
-    Other,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Start {
-    call_sid: String,
-    start_time: Time,
-}
-
-#[derive(Deserialize)]
-struct Agent {
-    name: Option<String>,
-    timestamp: String,
-}
-
-#[derive(Deserialize)]
-struct Media {
-    track: String,
-    timestamp: String,
-    payload: String,
-}
-
-pub(crate) fn accept(desk: &Arc<Desk>, call: String, request: Request) -> Result<Response> {
-    let (head, _) = request.into_parts();
-    crate::mesh::hooks::check_signature(desk, &head, &Default::default(), "ws")?;
-    let request = Request::from_parts(head, ());
-    let response = create_response_with_body(&request, Body::empty);
-    let response = response.map_err(|_| invalid("", "this is a WebSocket"))?;
-    let permit = SOCKETS.try_acquire().map_err(|_| {
-        telemetry::count_drop("stream");
-        refuse(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "LIMIT",
-            "there are 4,000 streams",
-            "add an instance",
-        )
-    })?;
-    let desk = desk.clone();
-    tokio::spawn(async move {
-        let _permit = permit;
-        let Ok(connection) = hyper::upgrade::on(request).await else { return };
-        let connection: Box<dyn Stream> = Box::new(TokioIo::new(connection));
-        let socket =
-            WebSocket::from_raw_socket(connection, Role::Server, Some(websocket::config())).await;
-        if let Err(error) = Box::pin(serve(&desk, &call, socket)).await {
-            tracing::warn!(call, "a stream has failed: {error:#}");
-            telemetry::count_stream("failed");
-        }
-    });
-    Ok(response)
-}
-
-/// Returns `None` at the end of the stream.
-fn read(
-    message: Option<Result<Message, tokio_tungstenite::tungstenite::Error>>,
-) -> Result<Option<Event>> {
-    match message.transpose()? {
-        None | Some(Message::Close(_)) => Ok(None),
-        // An error of serde would quote the audio.
-        Some(Message::Text(text)) => {
-            serde_json::from_str(&text).ok().context("a message is malformed")
-        }
-        Some(_) => Ok(Some(Event::Other)),
-    }
-}
-
-async fn serve(desk: &Arc<Desk>, id: &str, mut socket: WebSocket) -> Result<()> {
+pub(crate) async fn serve(desk: &Arc<Desk>, id: &str, mut socket: WebSocket) -> Result<()> {
     let start = loop {
         match read(timeout(SILENCE_TIMEOUT, socket.next()).await?)? {
             Some(Event::Start { start }) => break start,
@@ -149,7 +57,7 @@ async fn serve(desk: &Arc<Desk>, id: &str, mut socket: WebSocket) -> Result<()> 
         listened = listen(&mut socket, &mut listener, start.start_time.0) => listened,
         () = hold_lease(desk, id, &lease) => Ok(()),
     };
-    let _ = timeout(Duration::from_secs(1), socket.close(None)).await;
+    let _ = timeout(CLOSE_TIMEOUT, socket.close(None)).await;
     drop(socket);
     let mut finished = std::pin::pin!(listener.finish());
     tokio::select! {
@@ -170,8 +78,7 @@ async fn listen(socket: &mut WebSocket, listener: &mut Listener, origin: i64) ->
                 match read(message)? {
                     Some(Event::Agent { agent }) => listener.set_agent(time(&agent.timestamp)?, agent.name),
                     Some(Event::Media { media }) => {
-                        let bytes: [u8; FRAME] = STANDARD.decode(&media.payload)?.as_slice().try_into()?;
-                        listener.push(media.track == "inbound", time(&media.timestamp)?, &bytes.map(ulaw_decode));
+                        listener.push(media.track == "inbound", time(&media.timestamp)?, &media.frame()?);
                     }
                     Some(_) => {}
                     None => return Ok(()),

@@ -41,8 +41,10 @@ export function duration(ms: number): string {
 export const seconds = (value?: number | null) =>
   value == null ? undefined : duration(value * 1000);
 
-export const percent = (share?: number | null) =>
-  share == null ? undefined : share.toLocaleString(locale, { style: "percent" });
+export const percent = (share?: number | null, maximumFractionDigits = 0) =>
+  share?.toLocaleString(locale, { style: "percent", maximumFractionDigits });
+
+export const count = (value: number) => Math.round(value).toLocaleString(locale);
 
 export function languageName(code?: string | null): string {
   try {

@@ -4,6 +4,8 @@ import { applyTheme, Empty, Icon, type IconName, Logo } from "ui";
 import { asProblem, refreshMatching, sleep } from "ui/query";
 import { address, followLinks, navigate, Store, useStore } from "ui/router";
 import { can, followChanges, loadMe, me, request, type Scope } from "./api";
+import { CampaignsPage } from "./campaigns/list";
+import { CampaignPage } from "./campaigns/page";
 import { CasesPage } from "./cases/list";
 import { CasePage } from "./cases/page";
 import { ConversationsPage } from "./conversation/list";
@@ -21,6 +23,7 @@ import { EvaluationPage, QualityPage } from "./pages/quality";
 import { ReportsPage } from "./pages/reports";
 import { SettingsPage } from "./pages/settings";
 import { runPhone, useAgent } from "./phone";
+import { WorkforcePage } from "./workforce/page";
 import { CallPage, Workspace } from "./workspace/page";
 import { Softphone } from "./workspace/softphone";
 
@@ -34,6 +37,8 @@ const SECTIONS: { href: string; title: string; icon: IconName; scope: Scope }[] 
   { href: "/contacts", title: t("Contacts"), icon: "user", scope: "edit_contacts" },
   { href: "/knowledge", title: t("Knowledge"), icon: "book", scope: "conversations" },
   { href: "/quality", title: t("Quality"), icon: "check", scope: "supervise" },
+  { href: "/campaigns", title: t("Campaigns"), icon: "out", scope: "supervise" },
+  { href: "/workforce", title: t("Workforce"), icon: "calendar", scope: "supervise" },
   { href: "/reports", title: t("Reports"), icon: "bars", scope: "supervise" },
   { href: "/privacy", title: t("Privacy"), icon: "shield", scope: "privacy" },
   { href: "/settings", title: t("Settings"), icon: "sliders", scope: "admin" },
@@ -43,6 +48,8 @@ const PAGES: Record<string, ComponentType<{ id: string }>> = {
   "/": Workspace,
   "/account": AccountPage,
   "/calls/ID": CallPage,
+  "/campaigns": CampaignsPage,
+  "/campaigns/ID": CampaignPage,
   "/cases": CasesPage,
   "/cases/ID": CasePage,
   "/contacts": ContactsPage,
@@ -59,6 +66,8 @@ const PAGES: Record<string, ComponentType<{ id: string }>> = {
   "/reports": ReportsPage,
   "/settings": SettingsPage,
   "/settings/ID": SettingsPage,
+  "/workforce": WorkforcePage,
+  "/workforce/ID": WorkforcePage,
 };
 
 const notice = new Store("");

@@ -34,6 +34,9 @@ export const contactOf = ({ data }: { data?: unknown }) =>
 export const conversationOf = (item: { ticket: string; channel: string }) =>
   isCall(item) ? undefined : /^([\da-f-]{36})\.\d+$/.exec(item.ticket)?.[1];
 
+export const campaignOf = ({ data }: { data?: unknown }) =>
+  (data as { desk_campaign?: string } | null)?.desk_campaign;
+
 export const isCall = ({ channel }: { channel: string }) => channel === "voice";
 
 /** The dispositions of closed conversations, which end their tickets' wrap-up. */
@@ -59,6 +62,24 @@ function skipWrapUp(own: Agent) {
       .catch(() => {})
       .finally(() => finished.delete(ticket) && dispositions.delete(ticket));
   }
+}
+
+let answered = "";
+
+/** A lead waits for no click. A colleague's transfer or consultation, whose id ends in a higher number, still rings. */
+function answerCampaign(own: Agent) {
+  const item = own.state?.items.find((item) => item.state === "offered" && campaignOf(item));
+  const isFirst =
+    item?.kind === "callback" || (item?.kind === "inbound" && item.ticket.endsWith("-1"));
+  if (!item || !isFirst || answered === `${item.ticket} ${item.since}`) return;
+  answered = `${item.ticket} ${item.since}`;
+  command(own.accept(item.ticket));
+}
+
+/** An idle agent leaves only when no ringing call of a campaign counts on that. Without desk, it is at once. */
+export async function awaitBreak(own: Agent) {
+  if (own.state?.status !== "available" || own.state.items.some(isCall)) return;
+  await request("POST /v1/me/break", {}).catch(() => {});
 }
 
 let transcribed = "";
@@ -152,6 +173,7 @@ async function connect(): Promise<Agent> {
     );
     const call = phone?.call?.state ?? "ended";
     ring(call === "ringing" || (call === "ended" && Boolean(isOffered)));
+    answerCampaign(created);
     skipWrapUp(created);
     beginTranscript(created);
     agent.set(created);

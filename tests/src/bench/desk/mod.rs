@@ -2,6 +2,7 @@
 
 mod inbox;
 mod knowledge;
+mod outbound;
 mod speech;
 
 use std::fmt::Write as _;
@@ -20,8 +21,10 @@ use super::Target::{AtMost, Informational};
 use super::{Table, percentile};
 use crate::desk::{Api, CUSTOMER, Callers, HOTLINE, init, init_alone, start_mesh, start_tryton};
 
-const GROUPS: [&str; 10] =
-    ["lookup", "pop", "erase", "timeline", "load", "bot", "search", "speech", "cards", "ordinary"];
+const GROUPS: [&str; 14] = [
+    "lookup", "pop", "erase", "timeline", "load", "bot", "search", "speech", "cards", "ordinary",
+    "pacing", "machines", "forecast", "staffing",
+];
 const ADDRESS: &str = "127.0.0.1:18445";
 const CONTACTS: u64 = 1_000_000;
 const LOOKUPS: u64 = 5_000;
@@ -74,6 +77,13 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
             "speech" => Box::pin(speech::delays(&mut table)).await,
             "cards" => Box::pin(speech::cards(&mut table)).await,
             "ordinary" => speech::ordinary(&mut table).await,
+            "pacing" => {
+                outbound::pacing(&mut table);
+                Ok(())
+            }
+            "machines" => outbound::machines(&mut table).await,
+            "forecast" => outbound::forecast(&mut table),
+            "staffing" => outbound::staffing(&mut table),
             _ => erase(&mut table).await,
         };
         table.end_group(group, measured)?;

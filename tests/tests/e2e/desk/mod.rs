@@ -1,6 +1,7 @@
 //! `desk` with real nodes, browsers, databases and an ERP.
 
 mod callbacks;
+mod campaigns;
 mod channels;
 mod chat;
 mod domains;
@@ -12,6 +13,7 @@ mod parties;
 mod screening;
 mod setup;
 mod speech;
+mod workforce;
 mod workspace;
 
 use anyhow::Result;

@@ -4,10 +4,11 @@ import { Button, Callout, Card, Command, Logo, Properties, Segmented, ThemeSwitc
 import { asProblem, ONCE, useAction } from "ui/query";
 import { useStore } from "ui/router";
 import { encode } from "uqr";
-import { loadMe, me, request, useQuery } from "../api";
+import { can, loadMe, me, request, useQuery } from "../api";
 import { chooseLanguage, LANGUAGES, language, t } from "../language";
 import { dialog, Failure, Field, Form, FormDialog, Page, useTitle, type Values } from "../page";
 import { goOffline } from "../phone";
+import { OwnShifts } from "../workforce/roster";
 
 const LanguageSwitch = () => (
   <Segmented label={t("Language")} options={LANGUAGES} value={language} onChange={chooseLanguage} />
@@ -173,6 +174,7 @@ export function AccountPage() {
   return (
     <Page title={t("Account")} tools={leave}>
       <Failure error={action.error} />
+      {can("phone") && <OwnShifts />}
       <Card title={user.name} icon="user">
         <Properties
           class="details padded account"

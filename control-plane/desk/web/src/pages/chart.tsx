@@ -1,4 +1,4 @@
-// The charts of a report. Its table has the same figures.
+// Charts. A table beside each has its figures.
 import { Sized } from "ui";
 import type { Schemas } from "../api";
 
@@ -64,12 +64,18 @@ function Chart({ label, points, max, tick, children }: ChartProps) {
   );
 }
 
+/** Returns a round number whose half is round too. */
+function roundUp(values: number[]): number {
+  const most = Math.max(2, ...values);
+  const unit = 2 * 10 ** Math.max(0, Math.floor(Math.log10(most / 2)));
+  return Math.ceil(most / unit) * unit;
+}
+
 /** Answered tickets, and above them the others. */
 export function VolumeChart({ label, points }: { label: string; points: Point[] }) {
-  const most = Math.max(2, ...points.map(({ figures }) => figures?.offered ?? 0));
-  const unit = 2 * 10 ** Math.max(0, Math.floor(Math.log10(most / 2)));
+  const max = roundUp(points.map(({ figures }) => figures?.offered ?? 0));
   return (
-    <Chart label={label} points={points} max={Math.ceil(most / unit) * unit} tick={String}>
+    <Chart label={label} points={points} max={max} tick={String}>
       {({ x, y, step }) =>
         points.map(({ label, figures }, index) => {
           const width = Math.min(32, step * 0.7);
@@ -118,6 +124,38 @@ export function ShareChart({ label, points }: { label: string; points: Point[] }
   return (
     <Chart label={label} points={points} max={1} tick={(value) => `${value * 100}%`}>
       {(scale) => [series(scale, "service_level", ""), series(scale, "occupancy", "second")]}
+    </Chart>
+  );
+}
+
+interface WeekProps {
+  label: string;
+  /** The day of each half hour. */
+  labels: string[];
+  bars: number[];
+  line: number[];
+  /** Marks where the bars stay below the line. */
+  showsShortfall?: boolean;
+}
+
+export function WeekChart({ label, labels, bars, line, showsShortfall }: WeekProps) {
+  const isFirst = (name: string, index: number) => labels.indexOf(name) === index;
+  const days = labels.filter(isFirst).map((label) => ({ label }));
+  return (
+    <Chart label={label} points={days} max={roundUp([...bars, ...line])} tick={String}>
+      {({ x, y, step }) => {
+        const width = (step * days.length) / labels.length;
+        const steps = (values: number[]) =>
+          `M${x(-0.5)} ${y(0)}${values.map((value) => `V${y(value)}h${width}`).join("")}V${y(0)}`;
+        const missing = line.map((value, index) => Math.max(value, bars[index] ?? 0));
+        return (
+          <>
+            {showsShortfall && <path class="bar warn" d={steps(missing)} />}
+            <path class="bar" d={steps(bars)} />
+            <path class="line second" d={steps(line)} />
+          </>
+        );
+      }}
     </Chart>
   );
 }

@@ -97,27 +97,40 @@ export function ContactDialog({ member, isMinor, onSaved }: EditProps) {
   );
 }
 
+export const FileFields = ({ hint }: { hint: string }) => (
+  <>
+    <Field label={t("CSV or Excel file")} name="file" type="file" required hint={hint} />
+    <div class="thirds">
+      <Field label={t("Country")} name="country" hint="DE, CN, MX" />
+      <Field label={t("Encoding")} name="encoding" hint="gbk, shift_jis" />
+      <Field label={t("Sheet")} name="sheet" />
+    </div>
+  </>
+);
+
+export const fileOptions = ({ text }: Values) => ({
+  country: text("country"),
+  encoding: text("encoding"),
+  sheet: text("sheet"),
+});
+
 function ImportDialog() {
   const [result, setResult] = useState<Schemas["ImportResult"]>();
-  const run = async ({ text, data }: Values) => {
+  const run = async (values: Values) => {
     setResult(undefined);
-    const params = { country: text("country"), encoding: text("encoding"), sheet: text("sheet") };
-    setResult(await request("POST /v1/contact-imports", params, data.get("file") as File));
+    setResult(
+      await request(
+        "POST /v1/contact-imports",
+        fileOptions(values),
+        values.data.get("file") as File,
+      ),
+    );
   };
   return (
     <FormDialog title={t("Import contacts")} submit={t("Import")} staysOpen onSubmit={run}>
-      <Field
-        label={t("CSV or Excel file")}
-        name="file"
-        type="file"
-        required
+      <FileFields
         hint={t("The first row names the columns, such as name, phone, email and language.")}
       />
-      <div class="thirds">
-        <Field label={t("Country")} name="country" hint="DE, CN, MX" />
-        <Field label={t("Encoding")} name="encoding" hint="gbk, shift_jis" />
-        <Field label={t("Sheet")} name="sheet" />
-      </div>
       {result && (
         <Callout tone="ok" icon="check">
           <span class="lines">

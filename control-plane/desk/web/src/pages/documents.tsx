@@ -29,7 +29,7 @@ import {
 
 type Kind = Schemas["DocumentKind"];
 
-const Editor = ({ text }: { text: string }) => (
+export const Editor = ({ text }: { text: string }) => (
   <textarea
     class="input editor mono"
     name="text"

@@ -1,5 +1,5 @@
 // The left pane: the agent's status, own calls and conversations, waiting customers and figures.
-import { useRef } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import { Button, type Children, Icon, type IconName, Select, Status } from "ui";
 import { ONCE, SLOW } from "ui/query";
 import { navigate, url, useStore } from "ui/router";
@@ -10,6 +10,7 @@ import { callerName, duration, languageName, percent, seconds, timeZone } from "
 import { t } from "../language";
 import { dialog, Field, FormDialog, useNow } from "../page";
 import {
+  awaitBreak,
   command,
   contactOf,
   conversationOf,
@@ -35,16 +36,25 @@ function StatusMenu({ agent }: { agent?: Agent }) {
     offline: t("Offline"),
     [value]: statusOf(state).word,
   };
+  const [wanted, setWanted] = useState("");
+  const turns = useRef(0);
   const choose = (choice: string) => {
     const isPlain = choice === "available" || choice === "offline";
-    if (agent)
-      command(
-        isPlain ? agent.setStatus(choice) : agent.setStatus("away", choice.slice("away ".length)),
-      );
+    const change = async (own: Agent) => {
+      const turn = ++turns.current;
+      setWanted(choice);
+      if (choice !== "available") await awaitBreak(own);
+      if (turn !== turns.current) return;
+      await (isPlain
+        ? own.setStatus(choice)
+        : own.setStatus("away", choice.slice("away ".length))
+      ).finally(() => setWanted(""));
+    };
+    if (agent) command(change(agent));
   };
   return (
-    <span class={`status menu push ${statusOf(state).tone}`}>
-      <Select label={t("Status")} options={options} value={value} onChange={choose} />
+    <span class={`status menu push ${wanted ? "busy" : statusOf(state).tone}`}>
+      <Select label={t("Status")} options={options} value={wanted || value} onChange={choose} />
     </span>
   );
 }

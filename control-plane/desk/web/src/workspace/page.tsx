@@ -2,13 +2,16 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Badge, Button, Empty } from "ui";
 import { refreshMatching } from "ui/query";
+import { useStore } from "ui/router";
 import type { Item } from "voxmesh";
+import { PreviewBar, preview } from "../campaigns/preview";
 import { ConversationPanes } from "../conversation/pane";
 import { callerName, contactName } from "../format";
 import { t } from "../language";
 import { Loaded, useTitle } from "../page";
 import {
   callIdOf,
+  campaignOf,
   command,
   contactOf,
   conversationOf,
@@ -25,8 +28,11 @@ import { Inbox } from "./inbox";
 import { Parties } from "./parties";
 import { TranscriptBadge, TranslationButton, TriggerAlert, useTranscript } from "./transcript";
 
-function titleOf({ kind, dial }: Item, name: string) {
+function titleOf(item: Item, name: string) {
+  const { kind, dial } = item;
   if (kind === "consultation") return t("Consultation about {0}", name);
+  const campaign = campaignOf(item);
+  if (campaign) return `${t("Call to {0}", name)} · ${campaign}`;
   if (kind === "callback") return t("Call-back to {0}", name);
   return dial ? t("Call to {0}", name) : t("Call from {0}", name);
 }
@@ -71,9 +77,11 @@ function CallPanes() {
   // The last answered call stays on the screen, so that its note can be finished.
   const last = useRef<Item>(undefined);
   if (item && item.state !== "offered") last.current = item;
+  const lead = useStore(preview)?.contact_id ?? undefined;
+  if (lead && !item) last.current = undefined;
   const shown = item ?? last.current;
   const id = shown && callIdOf(shown);
-  const { call, contact, contactId } = useCaller(id, shown && contactOf(shown));
+  const { call, contact, contactId } = useCaller(id, shown ? contactOf(shown) : lead);
   const name = contact.data ? contactName(contact.data) : callerName(shown && customerOf(shown));
   const transcript = useTranscript(id, Boolean(call.data?.call.contact_id));
   const said = transcript?.utterances.filter(({ status }) => status === "final").length ?? 0;
@@ -85,7 +93,7 @@ function CallPanes() {
     <>
       <main class="pane conversation" id="content" tabIndex={-1}>
         <header class="topbar">
-          <h1 class="truncate">{shown ? titleOf(shown, name) : t("Workspace")}</h1>
+          <h1 class="truncate">{shown ? titleOf(shown, name) : lead ? name : t("Workspace")}</h1>
           <span class="push" />
           <TranscriptBadge transcript={transcript} />
           {shown && <Badge {...(item ? stateOf(item) : { tone: "idle", word: t("Ended") })} />}
@@ -111,6 +119,8 @@ function CallPanes() {
               hasTranscript={said > 0}
             />
           </>
+        ) : lead ? (
+          <Empty icon="out" title={t("Read about this lead, and then call or skip it")} />
         ) : (
           <Empty
             icon="phone"
@@ -124,6 +134,7 @@ function CallPanes() {
             )}
           </Empty>
         )}
+        {isAvailable && !item && <PreviewBar />}
       </main>
       <CustomerPane
         query={
@@ -131,8 +142,8 @@ function CallPanes() {
             ? contact
             : { ...contact, error: call.error }
         }
-        isExpected={Boolean(shown)}
-        isCall
+        isExpected={Boolean(shown ?? lead)}
+        isCall={!lead || Boolean(shown)}
       >
         <Assist assistance={assistance} />
       </CustomerPane>

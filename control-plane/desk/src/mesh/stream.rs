@@ -1,0 +1,119 @@
+//! The WebSockets on which the mesh sends the audio of calls.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::response::Response;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use hyper_util::rt::TokioIo;
+use proto::g711::ulaw_decode;
+use proto::sound::{FRAME, Frame};
+use serde::Deserialize;
+use tokio::sync::Semaphore;
+use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body;
+use tokio_tungstenite::tungstenite::protocol::Role;
+use tokio_tungstenite::tungstenite::{Error, Message};
+
+use super::events::Time;
+use crate::error::{invalid, refuse};
+use crate::http::websocket::{self, Stream, WebSocket};
+use crate::{Desk, telemetry};
+
+static SOCKETS: Semaphore = Semaphore::const_new(4_000);
+pub(crate) const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
+
+#[derive(Deserialize)]
+#[serde(tag = "event", rename_all = "snake_case")]
+pub(crate) enum Event {
+    Start {
+        start: Start,
+    },
+    Agent {
+        agent: Agent,
+    },
+    Media {
+        media: Media,
+    },
+    #[serde(other)]
+    Other,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Start {
+    pub(crate) call_sid: String,
+    pub(crate) start_time: Time,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Agent {
+    pub(crate) name: Option<String>,
+    pub(crate) timestamp: String,
+}
+
+#[derive(Deserialize)]
+pub(crate) struct Media {
+    pub(crate) track: String,
+    pub(crate) timestamp: String,
+    payload: String,
+}
+
+impl Media {
+    pub(crate) fn frame(&self) -> Result<Frame> {
+        let bytes: [u8; FRAME] = STANDARD.decode(&self.payload)?.as_slice().try_into()?;
+        Ok(bytes.map(ulaw_decode))
+    }
+}
+
+pub(crate) fn accept<F>(
+    desk: &Desk,
+    request: Request,
+    serve: impl FnOnce(WebSocket) -> F + Send + 'static,
+) -> Result<Response>
+where
+    F: Future<Output = Result<()>> + Send,
+{
+    let (head, _) = request.into_parts();
+    super::hooks::check_signature(desk, &head, &Default::default(), "ws")?;
+    let path = head.uri.path().to_owned();
+    let request = Request::from_parts(head, ());
+    let response = create_response_with_body(&request, Body::empty);
+    let response = response.map_err(|_| invalid("", "this is a WebSocket"))?;
+    let permit = SOCKETS.try_acquire().map_err(|_| {
+        telemetry::count_drop("stream");
+        refuse(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "LIMIT",
+            "there are 4,000 streams",
+            "add an instance",
+        )
+    })?;
+    tokio::spawn(async move {
+        let _permit = permit;
+        let Ok(connection) = hyper::upgrade::on(request).await else { return };
+        let connection: Box<dyn Stream> = Box::new(TokioIo::new(connection));
+        let socket =
+            WebSocket::from_raw_socket(connection, Role::Server, Some(websocket::config())).await;
+        if let Err(error) = Box::pin(serve(socket)).await {
+            tracing::warn!(path, "a stream has failed: {error:#}");
+            telemetry::count_stream("failed");
+        }
+    });
+    Ok(response)
+}
+
+/// Returns `None` at the end of the stream.
+pub(crate) fn read(message: Option<Result<Message, Error>>) -> Result<Option<Event>> {
+    match message.transpose()? {
+        None | Some(Message::Close(_)) => Ok(None),
+        // An error of serde would quote the audio.
+        Some(Message::Text(text)) => {
+            serde_json::from_str(&text).ok().context("a message is malformed")
+        }
+        Some(_) => Ok(Some(Event::Other)),
+    }
+}

@@ -1,0 +1,297 @@
+//! Leads, lists and rules. Calls are in the end-to-end tests.
+
+use serde_json::{Value, json};
+
+use super::site::{Site, call_id, event, preset};
+use crate::campaigns::attempts::{Attempt, Round};
+use crate::campaigns::outcomes::{Outcome, collect, finish};
+use crate::campaigns::spec::Campaign;
+use crate::{DAY, HOUR, MINUTE, now, rfc3339};
+
+on_both!(
+    bad_leads_are_reported_by_line_and_the_others_are_called_in_order,
+    a_list_that_cannot_be_read_completely_holds_every_campaign,
+    events_end_attempts_and_outcomes_decide_the_next,
+    hours_hold_in_every_zone_through_both_clock_changes,
+);
+on_sqlite!(a_market_pack_only_tightens_the_rules, a_wrong_campaign_names_its_key);
+
+const WASHINGTON: &str = "+12025550101";
+
+fn at(time: &str) -> i64 {
+    time.parse::<jiff::Timestamp>().unwrap().as_millisecond()
+}
+
+impl Site {
+    async fn campaign(&self, name: &str, text: &str, leads: &str) -> Value {
+        let text = format!("queue = '{name}'\nmessage = 'Example, 555 0100'\n{text}");
+        self.api.send(&format!("PUT /v1/campaigns/{name}"), json!({ "text": text })).await.ok();
+        self.sql("UPDATE campaign SET is_running = 1").await;
+        self.api.send_bytes(&format!("POST /v1/campaigns/{name}/leads"), leads.into()).await.ok()
+    }
+
+    async fn dial(&self, name: &str, now: i64) -> anyhow::Result<Vec<Attempt>> {
+        let campaign = Campaign::find(&mut self.desk.store.read().await?, name).await?.unwrap();
+        Round::begin(&self.desk, &campaign, now).await?.unwrap().commit(100).await
+    }
+
+    /// Returns the numbers that are called at a time. Each call ends so.
+    async fn ring(&self, name: &str, now: i64, outcome: Outcome) -> Vec<String> {
+        let attempts = self.dial(name, now).await.unwrap();
+        let mut db = self.desk.store.write().await.unwrap();
+        for attempt in &attempts {
+            finish(&self.desk, &mut db, &attempt.id, outcome).await.unwrap();
+        }
+        db.commit().await.unwrap();
+        attempts.into_iter().map(|attempt| attempt.callee.number).collect()
+    }
+
+    async fn leads(&self, name: &str) -> Vec<String> {
+        let view = self.api.get(&format!("/v1/campaigns/{name}")).await;
+        let line = |it: &Value| {
+            format!("{} {} {}", it["count"], it["state"], it["result"]).replace('"', "")
+        };
+        let mut lines = Vec::from_iter(view["leads"].as_array().unwrap().iter().map(line));
+        lines.sort();
+        lines
+    }
+}
+
+async fn bad_leads_are_reported_by_line_and_the_others_are_called_in_order(site: Site) {
+    let file = "\u{feff}sep=;\r\nName;Mobile;Opt-in\r\nA;+1 (202) 555-0102;2020-01-31\r\nB;202 555 0103;yes\r\nC;4,93E+11;yes\r\n\
+        D;+12025550102;yes\r\nE;+12025550104;perhaps\r\nF;+11115550100;yes\r\nG;+12025550105;\r\nH;+12025550101;ja\r\nI;+12025550106;2199-01-01\r\n";
+    let result = site.campaign("a", "hours = '0-24'\nmode = 'agentless'", file).await;
+    let lines = result["problems"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|it| it.as_str().unwrap().split(':').next().unwrap());
+    assert_eq!(
+        Vec::from_iter(lines),
+        [4, 5, 6, 7, 8, 11].map(|line| format!("line {line}")),
+        "{result}"
+    );
+    assert_eq!(site.ring("a", now(), Outcome::Answered).await, ["+12025550102", WASHINGTON]);
+    assert_eq!(site.leads("a").await, ["1 done no_consent", "2 done answered"]);
+
+    let again = site
+        .api
+        .send_bytes(
+            "POST /v1/campaigns/a/leads",
+            "phone,consent\n+12025550105,yes\n+12025550102,yes".into(),
+        )
+        .await;
+    assert_eq!(again.ok()["known"], 2);
+    assert_eq!(site.ring("a", now(), Outcome::Answered).await, ["+12025550105"]);
+    assert!(!site.everything().await.contains("5550102"));
+    let contact = site.search(WASHINGTON).await[0]["id"].as_str().unwrap().to_owned();
+    site.api.ask(&format!("POST /v1/contacts/{contact}/erasure")).await.ok();
+    assert_eq!(site.leads("a").await, ["2 done answered"]);
+    assert_eq!(site.api.get("/v1/campaigns").await["items"][0]["today"]["answered"], 3);
+    site.api.ask("DELETE /v1/campaigns/a").await.ok();
+    assert!(site.rows("lead").await.is_empty());
+}
+
+async fn a_list_that_cannot_be_read_completely_holds_every_campaign(site: Site) {
+    site.campaign("a", "hours = '0-24'", "+12025550101\n+12025550102\n+12025550103\n+12025550104")
+        .await;
+    let upload = async |text: &str| {
+        site.api.send_bytes("PUT /v1/do-not-call-lists/national?country=US", text.into()).await
+    };
+    upload("2025550101\n").await.ok();
+    for (text, part) in [
+        ("2025550102\n20255\n", "line 2"),
+        ("202,5550102\n", "line 1"),
+        ("phone,email\n2025550102,\n,a@example.com", "line 3"),
+        ("phone,alt phone\n2025550102,202 555 0104", "alt phone"),
+        ("phone,note\n2025550102,\"x\n2025550104,y", "line 2"),
+        ("phone\n", "no numbers"),
+        ("", "first row"),
+    ] {
+        upload(text).await.refused(400, part);
+        site.api.ask("POST /v1/campaigns/a/start").await.refused(409, "national");
+        assert!(site.dial("a", now()).await.is_err());
+    }
+    upload("Telephone\t Since\n1-202-555-0102\t2020\n202.555.0102\t2021").await.ok();
+    site.api
+        .send("POST /v1/do-not-call-requests", json!({ "number": "+1 202 555 0103" }))
+        .await
+        .ok();
+    site.api.ask("DELETE /v1/do-not-call-lists/requests").await.refused(400, "only grows");
+    assert_eq!(site.api.items("/v1/do-not-call-lists").await[0]["numbers"], 1);
+    assert_eq!(site.ring("a", now(), Outcome::Busy).await, [WASHINGTON, "+12025550104"]);
+    site.api.send("POST /v1/do-not-call-requests", json!({ "number": WASHINGTON })).await.ok();
+    assert_eq!(site.ring("a", now() + HOUR, Outcome::Busy).await, ["+12025550104"]);
+    // Two a day, and three in all.
+    for (hours, count) in [(3, 0), (25, 1), (100, 0)] {
+        assert_eq!(site.ring("a", now() + hours * HOUR, Outcome::Busy).await.len(), count);
+    }
+    assert_eq!(site.leads("a").await, ["1 done busy", "3 done do_not_call"]);
+}
+
+/// Sends the events of the call to a lead, the wrap-up first.
+async fn report(
+    site: &Site,
+    began: i64,
+    index: u32,
+    status: &str,
+    ticket: Value,
+    code: Option<&str>,
+) {
+    let id = call_id(index);
+    let ticket_id = format!("CA{id}-1");
+    let mut data = json!({ "call_id": id, "app": "line", "direction": "outbound-api", "to": format!("+1202555010{index}") });
+    let with = |data: &Value, more: Value| {
+        Value::from_iter(
+            data.as_object().unwrap().clone().into_iter().chain(more.as_object().unwrap().clone()),
+        )
+    };
+    let wrapped = json!({ "ticket": ticket_id, "agent": "anna", "code": code, "wrap_ms": 1 });
+    site.receive(&[event("ticket.wrapped", &id, wrapped)]).await;
+    let end =
+        json!({ "status": status, "date_created": rfc3339(began), "end_time": rfc3339(began + 1) });
+    site.receive(&[event("program.ended", &id, with(&data, end))]).await;
+    if ticket.is_object() {
+        data = with(
+            &data,
+            json!({ "ticket": ticket_id, "queue": "sales", "entered_at": rfc3339(began) }),
+        );
+        site.receive(&[event("ticket.ended", &id, with(&data, ticket))]).await;
+    }
+}
+
+async fn events_end_attempts_and_outcomes_decide_the_next(site: Site) {
+    let leads = String::from_iter((1..=6).map(|index| format!("+1202555010{index}\n")));
+    site.campaign("a", "hours = '0-24'\nmode = 'predictive'", &leads).await;
+    site.campaign("b", "hours = '0-24'", WASHINGTON).await;
+    site.api
+        .send("PUT /v1/campaigns/b", json!({ "text": "queue = 'a'" }))
+        .await
+        .refused(409, "same queue");
+    let began = now();
+    assert_eq!(site.dial("a", began).await.unwrap().len(), 6);
+    assert!(
+        site.dial("a", began).await.unwrap().is_empty()
+            && site.dial("b", began).await.unwrap().is_empty()
+    );
+    let report = |index, status, ticket, code| report(&site, began, index, status, ticket, code);
+    report(1, "completed", json!({ "result": "answered", "wait_ms": 900 }), Some("Do not call"))
+        .await;
+    report(2, "completed", json!({ "result": "answered", "wait_ms": 2_100 }), Some("Follow-up"))
+        .await;
+    report(3, "completed", json!({ "result": "timeout" }), None).await;
+    report(4, "completed", json!({ "result": "answered" }), Some("Voicemail")).await;
+    report(5, "busy", Value::Null, None).await;
+    collect(&site.desk, began + 4 * MINUTE).await.unwrap();
+    let ended = [
+        "1 done answered",
+        "1 done unknown",
+        "1 later abandoned",
+        "1 later answered",
+        "1 later busy",
+        "1 later machine",
+    ];
+    assert_eq!(site.leads("a").await, ended);
+    let today = &site.api.get("/v1/campaigns/a").await["campaign"]["today"];
+    assert_eq!(
+        json!([today["answered"], today["abandoned"], today["late"], today["is_suspended"]]),
+        json!([3, 2, 1, true])
+    );
+
+    report(6, "no-answer", Value::Null, None).await;
+    collect(&site.desk, now()).await.unwrap();
+    assert_eq!(
+        site.ring("a", now() + 5 * HOUR, Outcome::NotDialled).await,
+        ["+12025550105", "+12025550106"]
+    );
+    assert!(site.ring("b", now() + DAY, Outcome::Busy).await.is_empty());
+    assert_eq!(site.leads("b").await, ["1 done do_not_call"]);
+    assert_eq!(site.api.items("/v1/campaigns/a/attempts").await.len(), 8);
+
+    let mut events = super::site::call(7, "+12025550105", now(), &json!({}));
+    events.last_mut().unwrap()["data"]["code"] = "Do not call".into();
+    site.receive(&events).await;
+    assert_eq!(site.ring("a", now() + 6 * HOUR, Outcome::Busy).await, ["+12025550106"]);
+}
+
+async fn hours_hold_in_every_zone_through_both_clock_changes(site: Site) {
+    // Phoenix has no summer time. A Spanish mobile may be on the Canaries. The last one has moved to Denver.
+    let leads =
+        "phone,time zone\n+12025550101,\n+16025550101,\n+34612345678,\n+12025550102,America/Denver";
+    site.campaign("a", "hours = '9-20'\nattempts_per_day = 1", leads).await;
+    for (day, openings) in [
+        ("2027-03-13", ["14:00", "16:00", "09:00", "16:00"]),
+        ("2027-03-14", ["13:00", "16:00", "09:00", "15:00"]),
+        ("2027-03-28", ["13:00", "16:00", "08:00", "15:00"]),
+        ("2027-10-31", ["13:00", "16:00", "09:00", "15:00"]),
+        ("2027-11-07", ["14:00", "16:00", "09:00", "16:00"]),
+    ] {
+        site.sql("UPDATE lead SET due_at = 0, ready_at = 0, attempts = 0").await;
+        site.sql("DELETE FROM attempt").await;
+        let mut called = std::collections::BTreeMap::new();
+        for time in (7..=16)
+            .map(|hour| at(&format!("{day}T{hour:02}:00Z")))
+            .flat_map(|time| [time - 1, time])
+        {
+            called.extend(
+                site.ring("a", time, Outcome::Answered)
+                    .await
+                    .into_iter()
+                    .map(|it| (it, rfc3339(time)[11..16].to_owned())),
+            );
+        }
+        assert_eq!(
+            [WASHINGTON, "+16025550101", "+34612345678", "+12025550102"]
+                .map(|it| called[it].as_str()),
+            openings,
+            "{day}"
+        );
+    }
+    // No call is begun so late that it could ring after the end.
+    for (time, count) in
+        [("2027-11-08T18:57Z", 4), ("2027-11-10T18:58Z", 3), ("2027-11-13T01:00Z", 1)]
+    {
+        site.sql("UPDATE lead SET due_at = 0, ready_at = 0, attempts = 0").await;
+        assert_eq!(site.ring("a", at(time), Outcome::Answered).await.len(), count, "{time}");
+    }
+}
+
+async fn a_market_pack_only_tightens_the_rules(site: Site) {
+    for market in ["AE", "DE", "GB"] {
+        site.put(&format!("market/{market}"), preset(market), None).await.ok();
+    }
+    site.campaign(
+        "a",
+        "hours = '0-24'\nmode = 'predictive'",
+        "+97142345678\n+493023125901\n+442079460142",
+    )
+    .await;
+    // It is Ramadan, when Dubai's hours begin at 10:00.
+    for (time, count) in [("2027-02-15T05:30Z", 0), ("2027-02-15T06:00Z", 1)] {
+        assert_eq!(site.ring("a", at(time), Outcome::Answered).await.len(), count);
+    }
+    assert_eq!(
+        site.leads("a").await,
+        ["1 done answered", "1 done market_forbids", "1 done no_consent"]
+    );
+}
+
+async fn a_wrong_campaign_names_its_key(site: Site) {
+    for (text, part) in [
+        ("mode = 'power'", "mode"),
+        ("mode = 'predictive'\nmessage = 'Sorry'", "a number to call back"),
+        ("mode = 'agentless'", "or url"),
+        ("hours = '9-5'", "9-5"),
+        ("except = [{ days = 'easter' }]", "except[0]"),
+        ("ring_s = 5", "15 to 60"),
+        ("ceiling_percent = nan", "ceiling_percent"),
+        ("retry_minutes = { bussy = 1 }", "bussy"),
+        ("dispositions = { Sale = 'stop' }", "dispositions.Sale"),
+        ("queue = '<x>'", "queue"),
+        ("from = '555'", "from"),
+    ] {
+        site.api.send("PUT /v1/campaigns/a", json!({ "text": text })).await.refused(400, part);
+    }
+    site.put("campaign/a", preset("campaign"), None).await.ok();
+    site.api.ask("POST /v1/campaigns/b/stop").await.refused(404, "campaign");
+}

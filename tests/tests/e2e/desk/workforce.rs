@@ -1,0 +1,91 @@
+//! A forecast and a roster in the browser.
+
+use anyhow::Result;
+use chaos::peers::browser::{BrowserOptions, Engine};
+use jiff::ToSpan as _;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+use serde_json::json;
+use tests::console::{go, shows};
+use tests::desk::{Api, init_alone};
+
+use super::page::{click, fill, open};
+use crate::console::pages::{inspect, visit};
+use crate::run;
+
+const ZONE: &str = "America/New_York";
+const TEAMS: [(&str, &str); 3] =
+    [("boston", ZONE), ("lisbon", "Europe/Lisbon"), ("manila", "Asia/Manila")];
+
+/// `days` have their half hours from 07:00. They are moved by whole weeks, so that the last is in the last week.
+async fn plan_a_week(name: &str, days: Vec<(Date, Vec<u32>)>, agents: usize) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    let mut desk = init_alone(dir.path(), "127.0.0.1:8445", "").await?;
+    desk.serve().await?;
+    let api = Api::new(&desk).await?;
+    let zone = TimeZone::get(ZONE)?;
+    let today = jiff::Timestamp::now().to_zoned_datetime(zone.clone()).date();
+    let shift = ((today - days[days.len() - 1].0).get_days() - 1) / 7 * 7;
+    let mut items = Vec::new();
+    for (date, counts) in &days {
+        let opening = (*date + shift.days())
+            .at(7, 0, 0, 0)
+            .to_zoned_datetime(zone.clone())?
+            .timestamp()
+            .as_millisecond();
+        let all = (0..).zip(counts).map(|(index, calls)| (opening + index * 1_800_000, calls));
+        let past = all.filter(|(at, _)| *at < jiff::Timestamp::now().as_millisecond());
+        items.extend(past.map(|(at, calls)| json!({ "at": at, "calls": calls })));
+    }
+    api.send("POST /v1/forecasts/support/history", &json!({ "items": items })).await?;
+    let mut settings = format!("time_zone = '{ZONE}'\nqueues.support.handle_s = 60\n");
+    for (index, (team, zone)) in TEAMS.iter().enumerate() {
+        let shifts = [
+            ["7-15", "8-12 13-17", "10-18", "13-21"],
+            ["12-20", "13-21", "14-22", "16-24"],
+            ["20-4", "22-6", "0-8", "2-10"],
+        ][index];
+        settings += &format!(
+            "[teams.{team}]\ntime_zone = '{zone}'\nskill = '{team}'\nshifts = {shifts:?}\n"
+        );
+    }
+    for index in 0..agents {
+        let rights = json!({ "roles": ["agent"], "skills": { TEAMS[index % 3].0: 1 } });
+        api.post("/v1/users", &json!({ "email": format!("agent{index}@example.com"), "name": format!("Agent {index:03}"), "rights": rights })).await?;
+    }
+    let browser = BrowserOptions::new(Engine::Chromium).start(dir.path()).await?;
+    let page = open(&browser, &desk.link().await?).await?;
+    go(&page, "/workforce/settings").await?;
+    fill(&page, "textarea", &settings).await?;
+    click(&page, "Save").await?;
+    shows(&page, "Saved").await?;
+    let last_week = format!("/workforce?week={}", today - 7.days());
+    visit(&page, &format!("desk-{name}forecast"), &last_week, r"Forecast error\s+\d.*Erlang C")
+        .await?;
+    go(&page, &format!("/workforce/roster?week={}", today + 7.days())).await?;
+    shows(&page, r"Rostered hours\s+0\b").await?;
+    click(&page, "Roster this week").await?;
+    shows(&page, r"Covered\s+[1-9]\d.*Missing agents.*Agent 000\s+boston[\s–]+\d\d:00").await?;
+    inspect(&page, &format!("desk-{name}roster")).await?;
+    page.run("document.querySelector('[aria-label=Shifts]').scrollIntoView()").await?;
+    inspect(&page, &format!("desk-{name}shifts")).await?;
+    visit(&page, "desk-adherence", "/workforce/adherence", "Nobody was rostered").await
+}
+
+#[test]
+fn a_week_is_forecast_and_rostered_and_its_gaps_are_shown() {
+    let day = |date: Date| {
+        (date, (0..28).map(|at| 20 + at * (28 - at) / 2 + date.day() as u32).collect())
+    };
+    let days = jiff::civil::date(2026, 1, 5).series(1.day()).take(35).map(day);
+    run(plan_a_week("", days.collect(), 12));
+}
+
+mod conformance {
+    #[test]
+    fn the_calls_of_a_bank_are_forecast_and_rostered() {
+        crate::run(async {
+            super::plan_a_week("bank-", tests::desk::outbound::read_bank_calls()?, 120).await
+        });
+    }
+}
