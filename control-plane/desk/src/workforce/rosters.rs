@@ -201,6 +201,22 @@ async fn find_demand(
     Ok(demand)
 }
 
+/// A mistyped address would roster somebody who is away.
+fn check_leave(settings: &Workforce, users: &[User]) -> Result<()> {
+    if let Some(email) = settings
+        .leave
+        .keys()
+        .find(|email| !users.iter().any(|user| user.email.eq_ignore_ascii_case(email)))
+    {
+        return Err(conflict(
+            "UNKNOWN_AGENT",
+            format!("leave names {email}, who is no agent"),
+            "correct or remove the entry",
+        ));
+    }
+    Ok(())
+}
+
 pub(super) async fn plan(cx: Context, Week { week }: Week, _: Empty) -> Result<Done> {
     let monday = read_monday(&week)?;
     let week = monday.to_string();
@@ -214,17 +230,7 @@ pub(super) async fn plan(cx: Context, Week { week }: Week, _: Empty) -> Result<D
     let demand = find_demand(&mut db, &settings, &queues, &others, monday).await?;
     let users = list_agents(&mut db).await?;
     drop(db);
-    if let Some(email) = settings
-        .leave
-        .keys()
-        .find(|email| !users.iter().any(|user| user.email.eq_ignore_ascii_case(email)))
-    {
-        return Err(conflict(
-            "UNKNOWN_AGENT",
-            format!("leave names {email}, who is no agent"),
-            "correct or remove the entry",
-        ));
-    }
+    check_leave(&settings, &users)?;
     let described = users.iter().filter_map(|user| {
         Some((&user.id, describe_agent(&settings, user, &queues, &others, &week)?))
     });
