@@ -137,7 +137,9 @@ if (mode === undefined) {
   const page = '<!doctype html><title>Phones</title><script type="module" src="page.js"></script>';
   writeFileSync(`${directory}/index.html`, page);
 } else if (mode === "--unit-tests") {
-  const contents = [PHONE, CONSOLE].map((source) => `import "./${source}/test/unit";`).join("");
+  const contents = [PHONE, CONSOLE, DESK]
+    .map((source) => `import "./${source}/test/unit";`)
+    .join("");
   const outfile = "node_modules/.cache/unit.cjs";
   buildSync({ stdin: { contents, resolveDir: "." }, bundle: true, platform: "node", outfile });
 } else {

@@ -1,3 +1,4 @@
 export * from "./components";
 export * from "./icons";
 export * from "./text";
+export * from "./url";

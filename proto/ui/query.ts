@@ -23,17 +23,6 @@ export class Problem extends Error {
 export const asProblem = (error: unknown) =>
   error instanceof Problem ? error : new Problem(0, String(error));
 
-/** Fills the parameters into an operation's path, and appends the others unless they are empty. */
-export function target(operation: string, params: object): string {
-  let path = operation.slice(operation.indexOf("/"));
-  const query = new URLSearchParams();
-  for (const [name, value] of Object.entries(params)) {
-    if (path.includes(`{${name}}`)) path = path.replace(`{${name}}`, encodeURIComponent(value));
-    else if (value) query.set(name, value);
-  }
-  return query.size ? `${path}?${query}` : path;
-}
-
 /** The last good response, and the failure since then, if any. */
 export interface Query<T> {
   data?: T;

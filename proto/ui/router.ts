@@ -32,11 +32,6 @@ export function navigate(href: string) {
   readAddress();
 }
 
-/** Builds a path in which every interpolated value is one encoded component. */
-export function url(parts: TemplateStringsArray, ...values: string[]): string {
-  return String.raw({ raw: parts }, ...values.map(encodeURIComponent));
-}
-
 /** Returns a filter of the page and its setter. */
 export function useParam(name: string, fallback = ""): [string, (value: string) => void] {
   const set = (value: string) => {

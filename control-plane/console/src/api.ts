@@ -1,11 +1,11 @@
 // Requests to the gateway, typed by its OpenAPI document.
-import { visible } from "ui";
-import { asProblem, Problem, target } from "ui/query";
+import { target, visible } from "ui";
+import { asProblem, Problem } from "ui/query";
 import type { LabOperations } from "./lab";
 import { Store } from "./router";
 import type { Operations } from "./schema";
 
-export { asProblem, Problem, target };
+export { asProblem, Problem };
 
 interface AuthOperations {
   "GET /auth/methods": { params: object; body: undefined; response: { oidc: boolean } };

@@ -1,12 +1,12 @@
 // The chaos panel. Its routes exist only with `meshctl console --lab`, and are not in the public API.
+
 import { useState } from "preact/hooks";
-import { Button, Card, Icon, Properties, Segmented, type State, Status, shell } from "ui";
+import { Button, Card, Icon, Properties, Segmented, type State, Status, shell, url } from "ui";
 import { Confirm, Prediction, type Preview } from "./actions";
 import { type Problem, request } from "./api";
 import { count, moment, plural, seconds } from "./format";
 import { Failure, Loaded, More, OpenButton } from "./page";
 import { LIVE, useAction, useQuery } from "./query";
-import { url } from "./router";
 
 type Fault =
   | { kind: "kill_pop"; pop: string }

@@ -10,6 +10,7 @@ import {
   Logo,
   shell,
   ThemeSwitch,
+  url,
   visible,
 } from "ui";
 import { logIn, logOut, session } from "./api";
@@ -27,7 +28,7 @@ import { RoutingPage } from "./pages/routing";
 import { TrunkPage } from "./pages/trunk";
 import { TrunksPage } from "./pages/trunks";
 import { ONCE, SLOW, useAction, useOverview, useQuery } from "./query";
-import { address, followLinks, url, useStore } from "./router";
+import { address, followLinks, useStore } from "./router";
 import { Search } from "./search";
 import { SECTIONS } from "./sections";
 

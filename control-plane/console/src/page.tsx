@@ -1,10 +1,11 @@
 // The frame of every page, and the states that all of them share.
+
 import { useEffect, useState } from "preact/hooks";
-import { Button, Callout, type Children, Empty, Icon, Status } from "ui";
+import { Button, Callout, type Children, Empty, Icon, Status, url } from "ui";
 import type { Missing, Problem } from "./api";
 import { list, moment, percent, span, words } from "./format";
 import { ONCE, type Query } from "./query";
-import { Store, url } from "./router";
+import { Store } from "./router";
 import { Search } from "./search";
 
 /** A response that is this much overdue makes the page stale. */

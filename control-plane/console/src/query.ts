@@ -1,5 +1,6 @@
+import { target } from "ui";
 import { LIVE, type Query, SLOW, usePoll } from "ui/query";
-import { type Api, type Reply, request, target } from "./api";
+import { type Api, type Reply, request } from "./api";
 
 export {
   FAILOVER_WAIT_MS,

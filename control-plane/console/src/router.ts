@@ -1,6 +1,6 @@
 import { followLinks as follow, Store } from "ui/router";
 
-export { address, navigate, Store, url, useParam, useStore } from "ui/router";
+export { address, navigate, Store, useParam, useStore } from "ui/router";
 
 /** The text that is searched for. It may be a telephone number, so it stays out of the history. */
 export const privateSearch = new Store("");

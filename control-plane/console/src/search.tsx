@@ -1,10 +1,9 @@
 import { useState } from "preact/hooks";
-import { Dialog, Icon, type IconName, Input } from "ui";
+import { Dialog, Icon, type IconName, Input, url } from "ui";
 import { matches } from "./format";
 import { closeDialog } from "./page";
 import { useTrunks } from "./pages/trunks";
 import { SLOW, useOverview } from "./query";
-import { url } from "./router";
 import { SECTIONS } from "./sections";
 
 interface Result {

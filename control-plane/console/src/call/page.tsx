@@ -10,6 +10,7 @@ import {
   type State,
   Status,
   Table,
+  url,
 } from "ui";
 import { type Call, send } from "../api";
 import { clock, decimal, moment, percent, plural, seconds, words } from "../format";
@@ -17,7 +18,6 @@ import { Failure, Loaded, More, Page, PopLink } from "../page";
 import { talkTime } from "../pages/calls";
 import { FindingList } from "../pages/findings";
 import { FAILOVER_WAIT_MS, LIVE, ONCE, useAction, useQuery } from "../query";
-import { url } from "../router";
 import { callState } from "../status";
 import { Ladder } from "./ladder";
 import { type Leg, mergeFailovers, startOf } from "./layout";

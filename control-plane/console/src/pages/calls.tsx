@@ -113,9 +113,8 @@ export function CallsPage() {
   const found = query.data;
   const note =
     found &&
-    (found.more
-      ? `${found.calls.length} calls. Narrow the search to see older ones.`
-      : plural(found.calls.length, "call"));
+    plural(found.calls.length, "call") +
+      (found.more ? ". Narrow the search to see older ones." : "");
   const tools = (
     <Segmented
       label="Calls to show"

@@ -1,10 +1,10 @@
 import { useState } from "preact/hooks";
-import { Button, Card, Command, Empty, Properties, Segmented, Select, shell } from "ui";
+import { Button, Card, Command, Empty, Properties, Segmented, Select, shell, url } from "ui";
 import type { Finding } from "../api";
 import { plural, span, words } from "../format";
 import { anyOf, CallLink, Loaded, Page, PopLink, TrunkLink, withCode } from "../page";
 import { usePopIds, useQuery } from "../query";
-import { url, useParam } from "../router";
+import { useParam } from "../router";
 import { useTrunkIds } from "./trunks";
 
 const PAGE_SIZE = 25;
@@ -188,7 +188,7 @@ export function FindingsPage() {
             )}
             {findings.length <= limit && total > findings.length && (
               <p class="muted">
-                {total - findings.length} more are not shown. Choose a POP or trunk.
+                {plural(total - findings.length, "more finding")} not shown. Choose a POP or trunk.
               </p>
             )}
           </>

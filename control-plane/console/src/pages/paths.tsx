@@ -9,12 +9,13 @@ import {
   Status,
   shell,
   Table,
+  url,
 } from "ui";
 import type { Link } from "../api";
 import { count, millis, percent, span, words } from "../format";
 import { anyOf, isAppNode, Loaded, More, Page, PopLink } from "../page";
 import { LIVE, ONCE, useOverview, usePopIds, useQuery } from "../query";
-import { url, useParam } from "../router";
+import { useParam } from "../router";
 import { reportedState } from "../status";
 
 const REASONS: Record<string, string> = {

@@ -12,13 +12,14 @@ import {
   Status,
   shell,
   Table,
+  url,
 } from "ui";
 import { DrainDialog, Prediction, SteerDialog } from "../actions";
 import type { Overview, Pop } from "../api";
 import { count, matches, percent, plural, span, words } from "../format";
 import { Figure, Loaded, More, OpenButton, Page, PopLink, share, TrunkLink } from "../page";
 import { ONCE, SLOW, useOverview, useQuery } from "../query";
-import { url, useParam } from "../router";
+import { useParam } from "../router";
 import { popState, worstFirst } from "../status";
 import { FindingList } from "./findings";
 import { LinkTable } from "./paths";

@@ -11,6 +11,7 @@ import {
   Status,
   shell,
   Table,
+  url,
 } from "ui";
 import { Confirm } from "../actions";
 import { asProblem, Problem, type Reply, request } from "../api";
@@ -28,7 +29,7 @@ import {
   share,
 } from "../page";
 import { sleep, useQuery } from "../query";
-import { url, useParam } from "../router";
+import { useParam } from "../router";
 import { reportedState } from "../status";
 import { addressOf, useTrunks } from "./trunks";
 
@@ -263,7 +264,9 @@ function Statistics({ trunk, pops, max_calls }: Reply<"GET /v1/trunks/{trunk_id}
             Registration: ({ registration }) =>
               registration && (
                 <span class="long">
-                  <Status {...reportedState(registration.state)} /> {registration.finding}
+                  <Status {...reportedState(registration.state)} />
+                  <br />
+                  {registration.finding}
                 </span>
               ),
           }}

@@ -1,5 +1,6 @@
 // Requests to desk, typed by its OpenAPI document.
-import { Problem, type Query, refreshMatching, SLOW, target, usePoll } from "ui/query";
+import { target } from "ui";
+import { Problem, type Query, refreshMatching, SLOW, usePoll } from "ui/query";
 import { Store, useStore } from "ui/router";
 import { t } from "./language";
 import type { Operations, Schemas } from "./schema";
@@ -13,6 +14,16 @@ const REQUEST_TIMEOUT_MS = 120_000;
 /** `undefined` until the first answer, and `null` while nobody is logged in. */
 export const me = new Store<Schemas["Me"] | null | undefined>(undefined);
 export const can = (scope: Scope) => me.value?.scopes.includes(scope) ?? false;
+
+/** Runs `forget` when another user logs in in this tab. An expired session alone loses nothing. */
+export function onUserChange(forget: () => void) {
+  let last: string | undefined;
+  me.listeners.add(() => {
+    const id = me.value?.user?.id ?? last;
+    if (last && id !== last) forget();
+    last = id;
+  });
+}
 
 async function send(method: string, path: string, body?: unknown, abort?: AbortSignal) {
   const isJson = body !== undefined && !(body instanceof Blob);

@@ -1,6 +1,8 @@
 // The English text of a message is its key, so tsc finds a message that lacks its translations.
+
 import { labels } from "ui";
 import { MESSAGES } from "./messages";
+import { fill } from "./template";
 
 export const LANGUAGES = { en: "English", zh: "中文", es: "Español" };
 /** The languages that translation offers. */
@@ -13,14 +15,10 @@ export const language =
 /** Dates follow the browser's region if it has this language. */
 export const locale = navigator.languages.find((tag) => tag.startsWith(language)) ?? language;
 
-/** Translates a message, and fills in `{0}`, `{1}` and so on. */
+/** Translates a message, and fills in its values. */
 export function t(message: Message, ...values: (string | number)[]): string {
   const [zh, es] = MESSAGES[message];
-  const text = { zh, es }[language as "zh" | "es"] ?? message;
-  // Isolation keeps a right-to-left name from reordering the sentence.
-  const fill = (value: string | number = "") =>
-    /[\u0590-\u08ff\u202a-\u202e]/.test(`${value}`) ? `\u2068${value}\u2069` : `${value}`;
-  return text.replace(/\{(\d)\}/g, (_, index) => fill(values[index]));
+  return fill({ zh, es }[language as "zh" | "es"] ?? message, values);
 }
 
 export function chooseLanguage(code: string) {

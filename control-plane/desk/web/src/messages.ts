@@ -749,9 +749,9 @@ export const MESSAGES = {
   "There are no flows": ["没有流程", "No hay flujos"],
   "There are no leads yet": ["还没有线索", "Aún no hay contactos"],
   "There are no tokens": ["没有令牌", "No hay tokens"],
-  "There are only {0} days of history.": [
+  "There {0|is|are} only {0} {0|day|days} of history.": [
     "只有 {0} 天的历史数据。",
-    "Solo hay {0} días de historial.",
+    "Solo hay {0} {0|día|días} de historial.",
   ],
   "There were too many attempts. Try again later.": [
     "尝试次数过多，请稍后再试。",
@@ -856,19 +856,18 @@ export const MESSAGES = {
   ],
   "You have been talking since {0}.": ["你从 {0} 开始通话。", "Está hablando desde las {0}."],
   "You may not see this": ["你无权查看此内容", "No tiene permiso para ver esto"],
-  "{0} abandoned": ["已放弃 {0}", "{0} abandonadas"],
-  "{0} answered": ["已接听 {0}", "{0} atendidas"],
+  "{0} abandoned": ["已放弃 {0}", "{0} {0|abandonada|abandonadas}"],
+  "{0} answered": ["已接听 {0}", "{0} {0|atendida|atendidas}"],
   "{0} answered after {1} and talked for {2}.": [
     "{0} 在 {1} 后接听，通话 {2}。",
     "{0} respondió tras {1} y habló durante {2}.",
   ],
-  "{0} answers": ["{0} 份评价", "{0} respuestas"],
+  "{0} {0|answer|answers}": ["{0} 份评价", "{0} {0|respuesta|respuestas}"],
   "{0} approved: {1}": ["{0} 已批准：{1}", "{0} aprobó: {1}"],
-  "{0} contacts were created and {1} updated.": [
+  "{0} {0|contact was|contacts were} created and {1} updated.": [
     "已创建 {0} 个联系人，更新 {1} 个。",
-    "Se crearon {0} contactos y se actualizaron {1}.",
+    "Se {0|creó|crearon} {0} {0|contacto|contactos} y se {1|actualizó|actualizaron} {1}.",
   ],
-  "{0} days": ["{0} 天", "{0} días"],
   "{0} has joined the call.": ["{0} 已加入通话。", "{0} se ha unido a la llamada."],
   "{0} is consulting you.": ["{0} 正在向你咨询。", "{0} le está consultando."],
   "{0} is larger than 25 MB.": ["{0} 超过 25 MB。", "{0} supera los 25 MB."],
@@ -876,13 +875,13 @@ export const MESSAGES = {
     "{0} 正在耳语，来电者听不到。",
     "{0} le susurra. El cliente no lo oye.",
   ],
-  "{0} late": ["{0} 次延迟接通", "{0} tardías"],
-  "{0} leads were added, {1} were known, and {2} were left out.": [
+  "{0} late": ["{0} 次延迟接通", "{0} {0|tardía|tardías}"],
+  "{0} {0|lead was|leads were} added, {1} {1|was|were} known, and {2} {2|was|were} left out.": [
     "新增 {0} 条线索，{1} 条已存在，{2} 条被略过。",
-    "Se añadieron {0} contactos, {1} ya estaban y {2} se omitieron.",
+    "Se {0|añadió|añadieron} {0} {0|contacto|contactos}, {1} ya {1|estaba|estaban} y {2} se {2|omitió|omitieron}.",
   ],
-  "{0} machines": ["{0} 次答录机", "{0} contestadores"],
-  "{0} outbound": ["{0} 次外呼", "{0} salientes"],
+  "{0} {0|machine|machines}": ["{0} 次答录机", "{0} {0|contestador|contestadores}"],
+  "{0} outbound": ["{0} 次外呼", "{0} {0|saliente|salientes}"],
   "{0} rejected: {1}": ["{0} 已拒绝：{1}", "{0} rechazó: {1}"],
   "{0} ringing": ["{0} 个振铃中", "{0} sonando"],
   "{0} set the status to {1}.": ["{0} 将状态改为{1}。", "{0} cambió el estado a {1}."],

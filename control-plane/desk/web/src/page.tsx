@@ -251,6 +251,24 @@ export const Field = ({
   </label>
 );
 
+export const Choice = (props: {
+  label: string;
+  name: string;
+  value: string;
+  options: string[][];
+}) => (
+  <label class="field">
+    <span>{props.label}</span>
+    <select class="input" name={props.name}>
+      {props.options.map(([value, text]) => (
+        <option key={value} value={value} selected={value === props.value}>
+          {text}
+        </option>
+      ))}
+    </select>
+  </label>
+);
+
 export const Check = (props: { label: string; name: string; checked?: boolean }) => (
   <label class="row check">
     <input type="checkbox" name={props.name} defaultChecked={props.checked} />

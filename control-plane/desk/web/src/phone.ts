@@ -1,9 +1,10 @@
 // The agent's phone and status, which outlast the pages.
+
 import { sleep } from "ui/query";
 import { ring } from "ui/ring";
 import { Store, useStore } from "ui/router";
 import { Agent, type Item, Phone } from "voxmesh";
-import { can, me, request } from "./api";
+import { can, me, onUserChange, request } from "./api";
 import { t } from "./language";
 
 const RETRY_MS = 3000;
@@ -21,6 +22,7 @@ export interface Waiting extends Pick<Item, "kind" | "to" | "outbound"> {
 
 const agent = new Store<Agent | undefined>(undefined);
 export const waiting = new Store<Waiting[]>([]);
+onUserChange(() => waiting.set([]));
 /** Why the last command failed. */
 export const refusal = new Store("");
 export const useAgent = () => useStore(agent);

@@ -211,5 +211,9 @@ document.documentElement.lang = language;
 document.dir = /^(ar|fa|he|ur)\b/.test(language) ? "rtl" : "ltr";
 addEventListener("keydown", ({ key }) => key === "Escape" && parent.postMessage("close", "*"));
 addEventListener("focus", () => document.querySelector("textarea")?.focus());
-update({});
-follow();
+// Only a listed website can frame this page. Outside a frame, the secret is that of a link's author,
+// who could read the conversation.
+if (parent !== window) {
+  update({});
+  follow();
+}

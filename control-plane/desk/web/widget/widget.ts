@@ -3,12 +3,15 @@
 
 import { pickWords } from "./words";
 
-const script = document.currentScript as HTMLScriptElement;
+const script = document.currentScript;
+// An <img name="currentScript"> in the website's user content would otherwise choose the origin.
+if (!(script instanceof HTMLScriptElement)) throw new Error("widget.js needs a classic script tag");
 const { origin } = new URL(script.src);
 const { channel = "", token, language: wanted = document.documentElement.lang } = script.dataset;
 const language = wanted && wanted !== "auto" ? wanted : navigator.language;
 const words = pickWords(language);
-const side = script.dataset.side ?? (document.dir === "rtl" ? "left" : "right");
+const isLeft = script.dataset.side ? script.dataset.side === "left" : document.dir === "rtl";
+const side = isLeft ? "left" : "right";
 const key = `voxmesh-chat:${origin}/${channel}`;
 
 /** Browsers may refuse storage. The conversation then lasts as long as the page. */
@@ -68,8 +71,8 @@ button.addEventListener("click", () => {
   show(!isOpen);
   if (isOpen) frame?.focus();
 });
-addEventListener("message", ({ source, data }) => {
-  if (source !== frame?.contentWindow) return;
+addEventListener("message", ({ source, origin: sender, data }) => {
+  if (source !== frame?.contentWindow || sender !== origin) return;
   if (data === "news" && !isOpen) show(false, true);
   if (data === "close") {
     show(false);

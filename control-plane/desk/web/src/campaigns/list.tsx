@@ -1,8 +1,9 @@
 // All campaigns, and the do-not-call lists that they obey.
+
 import { useState } from "preact/hooks";
-import { Button, Callout, Card, type Columns, Empty, Status, Table } from "ui";
+import { Button, Callout, Card, type Columns, Empty, Status, Table, url } from "ui";
 import { LIVE, useAction } from "ui/query";
-import { navigate, url } from "ui/router";
+import { navigate } from "ui/router";
 import { can, request, type Schemas, useQuery } from "../api";
 import { count, moment } from "../format";
 import { t } from "../language";
@@ -92,7 +93,9 @@ function DoNotCallLists() {
     [t("Status")]: ({ problem }) =>
       problem ? (
         <p class="long">
-          <Status tone="danger" word={t("Incomplete, so no campaign dials")} /> {problem}
+          <Status tone="danger" word={t("Incomplete, so no campaign dials")} />
+          <br />
+          {problem}
         </p>
       ) : (
         <Status tone="ok" word={t("OK")} />

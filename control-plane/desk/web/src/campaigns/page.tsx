@@ -1,4 +1,5 @@
 // One campaign, live.
+
 import { useState } from "preact/hooks";
 import {
   Badge,
@@ -12,9 +13,10 @@ import {
   Status,
   Table,
   type Tone,
+  url,
 } from "ui";
 import { LIVE } from "ui/query";
-import { navigate, url } from "ui/router";
+import { navigate } from "ui/router";
 import { can, request, type Schemas, useQuery, useUserNames } from "../api";
 import { count, formatTime, percent } from "../format";
 import { t } from "../language";
@@ -40,7 +42,7 @@ function LeadsDialog({ id }: { id: string }) {
           <span class="lines">
             {[
               t(
-                "{0} leads were added, {1} were known, and {2} were left out.",
+                "{0} {0|lead was|leads were} added, {1} {1|was|were} known, and {2} {2|was|were} left out.",
                 result.added,
                 result.known,
                 result.skipped,
@@ -64,7 +66,7 @@ function Today({ campaign }: { campaign: Campaign }) {
         {modeName(mode)}
       </Figure>
       <Figure name={t("Answered")} value={count(today.answered)}>
-        {t("{0} machines", today.machines)}
+        {t("{0} {0|machine|machines}", today.machines)}
       </Figure>
       {mode === "predictive" && (
         <Figure

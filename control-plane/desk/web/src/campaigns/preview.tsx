@@ -1,8 +1,9 @@
 // The lead that an agent looks at before its call.
+
 import { Button } from "ui";
 import { useAction } from "ui/query";
 import { Store } from "ui/router";
-import { request, useQuery } from "../api";
+import { onUserChange, request, useQuery } from "../api";
 import { t } from "../language";
 import { Failure } from "../page";
 
@@ -10,6 +11,7 @@ import { Failure } from "../page";
 export const preview = new Store<
   { campaign: string; lead: string | null; contact_id: string | null } | undefined
 >(undefined);
+onUserChange(() => preview.set(undefined));
 
 export function PreviewBar() {
   const campaigns = useQuery("GET /v1/me/campaigns", {}).data?.items ?? [];

@@ -1,5 +1,5 @@
-import { Card, type Columns, Empty, Input, Segmented, Status, Table } from "ui";
-import { url, useParam } from "ui/router";
+import { Card, type Columns, Empty, Input, Segmented, Status, Table, url } from "ui";
+import { useParam } from "ui/router";
 import { me, useQuery, useUserNames } from "../api";
 import { recently } from "../format";
 import { t } from "../language";

@@ -3,7 +3,7 @@
 import { useRef, useState } from "preact/hooks";
 import { Button, Dialog, Input, Segmented, Select } from "ui";
 import { ONCE, useAction } from "ui/query";
-import { me, request, type Schemas, useQuery, useSettings } from "../api";
+import { me, onUserChange, request, type Schemas, useQuery, useSettings } from "../api";
 import { languageName, moment } from "../format";
 import { language, t } from "../language";
 import { closeDialog, dialog, Failure, Field, FormDialog, useNow } from "../page";
@@ -22,6 +22,7 @@ interface Draft {
 
 /** By conversation. They outlast a change of page. */
 const drafts = new Map<string, Draft>();
+onUserChange(() => drafts.clear());
 addEventListener(
   "beforeunload",
   (event) => [...drafts.values()].some(({ text }) => text.trim()) && event.preventDefault(),

@@ -1,6 +1,6 @@
-import { Card, type Columns, Empty, Icon, Segmented, Status, Table } from "ui";
+import { Card, type Columns, Empty, Icon, Segmented, Status, Table, url } from "ui";
 import { LIVE } from "ui/query";
-import { url, useParam } from "ui/router";
+import { useParam } from "ui/router";
 import { type Schemas, useQuery, useUserNames } from "../api";
 import { recently } from "../format";
 import { t } from "../language";

@@ -1,9 +1,8 @@
 // The messages of one conversation.
 
 import { useEffect, useState } from "preact/hooks";
-import { Button, Icon, type State, Status } from "ui";
+import { Button, Icon, type State, Status, url } from "ui";
 import { ONCE, refreshMatching, useAction } from "ui/query";
-import { url } from "ui/router";
 import { can, request, type Schemas, useQuery, useUserNames } from "../api";
 import { useFollow } from "../follow";
 import { clock, initials, languageName, moment, startOfDay } from "../format";

@@ -1,9 +1,8 @@
 // One conversation and its customer, as the two right panes.
 
 import { useState } from "preact/hooks";
-import { Badge, Button, Callout, Properties, Select } from "ui";
+import { Badge, Button, Callout, Properties, Select, url } from "ui";
 import { ONCE } from "ui/query";
-import { url } from "ui/router";
 import type { Item } from "voxmesh";
 import { can, me, request, type Schemas, useQuery, useSettings, useUserNames } from "../api";
 import { openCaseDialog } from "../cases/forms";

@@ -1,5 +1,5 @@
-import { Button } from "ui";
-import { navigate, url } from "ui/router";
+import { Button, url } from "ui";
+import { navigate } from "ui/router";
 import { can, request, type Schemas, useQuery } from "../api";
 import { t } from "../language";
 import { dialog, Field, FormDialog } from "../page";

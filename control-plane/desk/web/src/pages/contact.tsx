@@ -1,7 +1,7 @@
 import { useState } from "preact/hooks";
-import { Button, Card, Dialog, Input, Table } from "ui";
+import { Button, Card, Dialog, Input, Table, url } from "ui";
 import { ONCE, refreshMatching, useAction } from "ui/query";
-import { navigate, url } from "ui/router";
+import { navigate } from "ui/router";
 import { can, request, type Schemas, useQuery } from "../api";
 import { contactName } from "../format";
 import { t } from "../language";

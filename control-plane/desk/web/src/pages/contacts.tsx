@@ -1,8 +1,8 @@
 import { useEffect, useState } from "preact/hooks";
-import { Button, Callout, Card, type Children, type Columns, Empty, Input, Table } from "ui";
+import { Button, Callout, Card, type Children, type Columns, Empty, Input, Table, url } from "ui";
 import { ONCE } from "ui/query";
-import { navigate, Store, url, useStore } from "ui/router";
-import { can, request, type Schemas, useQuery } from "../api";
+import { navigate, Store, useStore } from "ui/router";
+import { can, onUserChange, request, type Schemas, useQuery } from "../api";
 import { contactName, languageName, moment } from "../format";
 import { t } from "../language";
 import { Check, dialog, Field, FormDialog, Loaded, Page, usePager, type Values } from "../page";
@@ -12,6 +12,7 @@ const TYPING_PAUSE_MS = 250;
 
 /** It may be a telephone number, so it stays out of the address. */
 const search = new Store("");
+onUserChange(() => search.set(""));
 
 interface EditProps {
   member?: Schemas["Member"];
@@ -135,7 +136,11 @@ function ImportDialog() {
         <Callout tone="ok" icon="check">
           <span class="lines">
             {[
-              t("{0} contacts were created and {1} updated.", result.created, result.updated),
+              t(
+                "{0} {0|contact was|contacts were} created and {1} updated.",
+                result.created,
+                result.updated,
+              ),
               ...result.notes,
             ].join("\n")}
           </span>

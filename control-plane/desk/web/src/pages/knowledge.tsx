@@ -1,12 +1,24 @@
 import { useEffect, useState } from "preact/hooks";
-import { Button, Callout, Card, type Columns, Empty, Input, Segmented, Status, Table } from "ui";
+import {
+  Button,
+  Callout,
+  Card,
+  type Columns,
+  Empty,
+  Input,
+  Segmented,
+  Status,
+  Table,
+  url,
+} from "ui";
 import { ONCE } from "ui/query";
-import { navigate, url, useParam } from "ui/router";
+import { navigate, useParam } from "ui/router";
 import { can, request, type Schemas, useQuery } from "../api";
 import { languageName, recently } from "../format";
 import { language, t } from "../language";
 import { Linked } from "../linked";
 import {
+  Choice,
   dialog,
   Field,
   FormDialog,
@@ -95,20 +107,12 @@ function ArticleDialog({ article, source = article }: { article?: Article; sourc
             required
           />
         )}
-        <label class="field">
-          <span>{t("Use")}</span>
-          <select class="input" name="purpose">
-            {Object.entries(purposeNames()).map(([value, name]) => (
-              <option
-                key={value}
-                value={value}
-                selected={value === (source?.purpose ?? "internal")}
-              >
-                {name}
-              </option>
-            ))}
-          </select>
-        </label>
+        <Choice
+          label={t("Use")}
+          name="purpose"
+          value={source?.purpose ?? "internal"}
+          options={Object.entries(purposeNames())}
+        />
       </div>
       <Field label={t("Title")} name="title" value={shown?.title} required />
       <Area

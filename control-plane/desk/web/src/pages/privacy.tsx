@@ -1,6 +1,6 @@
-import { Card, type Columns, Command, Empty, Input, Status, Table } from "ui";
+import { Card, type Columns, Command, Empty, Input, Status, Table, url } from "ui";
 import { LIVE } from "ui/query";
-import { url, useParam } from "ui/router";
+import { useParam } from "ui/router";
 import { type Schemas, useQuery, useUserNames } from "../api";
 import { moment } from "../format";
 import { t } from "../language";

@@ -12,9 +12,10 @@ import {
   Segmented,
   Status,
   Table,
+  url,
 } from "ui";
 import { useAction } from "ui/query";
-import { url, useParam } from "ui/router";
+import { useParam } from "ui/router";
 import { request, type Schemas, useQuery, useUserNames } from "../api";
 import { mediumName } from "../conversation/names";
 import { duration, moment, percent, recently, startOfDay } from "../format";

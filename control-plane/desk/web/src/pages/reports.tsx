@@ -1,6 +1,18 @@
-import { Button, Card, type Columns, Dialog, Empty, Figure, Segmented, Select, Table } from "ui";
-import { SLOW, target } from "ui/query";
-import { url, useParam } from "ui/router";
+import {
+  Button,
+  Card,
+  type Columns,
+  Dialog,
+  Empty,
+  Figure,
+  Segmented,
+  Select,
+  Table,
+  target,
+  url,
+} from "ui";
+import { SLOW } from "ui/query";
+import { useParam } from "ui/router";
 import { can, type Schemas, useQuery, useUserNames } from "../api";
 import {
   clock,
@@ -92,7 +104,7 @@ function Totals({ figures }: { figures: Schemas["Figures"] }) {
       </Figure>
       <Figure name={t("Occupancy")} value={percent(figures.occupancy)} />
       <Figure name={t("Satisfaction")} value={percent(figures.csat)}>
-        {t("{0} answers", figures.surveys)}
+        {t("{0} {0|answer|answers}", figures.surveys)}
       </Figure>
     </dl>
   );
@@ -216,9 +228,7 @@ export function ReportsPage() {
     <div class="row push">
       <Segmented
         label={t("Period")}
-        options={
-          { 1: t("Today"), 7: t("{0} days", 7), 30: t("{0} days", 30) } as Record<string, string>
-        }
+        options={{ 1: t("Today"), 7: t("7 days"), 30: t("30 days") } as Record<string, string>}
         value={days}
         onChange={choosePeriod}
       />

@@ -1,9 +1,19 @@
 // The middle pane: what has happened in one call, its notes, and the wrap-up.
+
 import { useEffect, useRef, useState } from "preact/hooks";
-import { Button, Callout, type Children, Icon, type IconName, Properties, Select } from "ui";
+import { Button, Callout, type Children, Icon, type IconName, Properties, Select, url } from "ui";
 import { ONCE, refreshMatching, useAction } from "ui/query";
 import type { Agent, Item } from "voxmesh";
-import { can, fetchBlob, request, type Schemas, useQuery, useSettings, useUserNames } from "../api";
+import {
+  can,
+  fetchBlob,
+  onUserChange,
+  request,
+  type Schemas,
+  useQuery,
+  useSettings,
+  useUserNames,
+} from "../api";
 import { useFollow } from "../follow";
 import { clock, duration, initials, languageName, moment, resultName } from "../format";
 import { t } from "../language";
@@ -48,7 +58,7 @@ export function Player({
   const action = useAction();
   useEffect(() => () => void (source && URL.revokeObjectURL(source)), [source]);
   const load = async () =>
-    setSource(URL.createObjectURL(await fetchBlob(`/v1/recordings/${recording.id}`)));
+    setSource(URL.createObjectURL(await fetchBlob(url`/v1/recordings/${recording.id}`)));
   useEffect(() => {
     if (seek && !source) action.run(load);
     if (!seek || !audio.current) return;
@@ -206,6 +216,7 @@ export function CallLog({
 
 /** Notes that are not saved yet, by call or contact. They outlast a change of page. */
 const drafts = new Map<string, string>();
+onUserChange(() => drafts.clear());
 addEventListener("beforeunload", (event) => drafts.size > 0 && event.preventDefault());
 
 interface ComposerProps {

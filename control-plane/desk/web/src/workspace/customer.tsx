@@ -1,9 +1,8 @@
 // The right pane: who the customer is, what other systems know, and what happened before.
 
 import { useEffect, useState } from "preact/hooks";
-import { Button, Callout, type Children, Empty, Icon, Properties } from "ui";
+import { Button, Callout, type Children, Empty, Icon, Properties, url } from "ui";
 import { ONCE, type Query, SLOW } from "ui/query";
-import { url } from "ui/router";
 import { can, me, request, type Schemas, useQuery, useUserNames } from "../api";
 import { openCaseDialog, stateOfCase } from "../cases/forms";
 import { iconOf, mediumName } from "../conversation/names";

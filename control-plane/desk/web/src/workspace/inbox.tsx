@@ -1,8 +1,9 @@
 // The left pane: the agent's status, own calls and conversations, waiting customers and figures.
+
 import { useRef, useState } from "preact/hooks";
-import { Button, type Children, Icon, type IconName, Select, Status } from "ui";
+import { Button, type Children, Icon, type IconName, Select, Status, url } from "ui";
 import { ONCE, SLOW } from "ui/query";
-import { navigate, url, useStore } from "ui/router";
+import { navigate, useStore } from "ui/router";
 import type { Agent, Item } from "voxmesh";
 import { me, shownConversations, useQuery, useSettings } from "../api";
 import { customerName, iconOf, mediumName, stateOfConversation } from "../conversation/names";

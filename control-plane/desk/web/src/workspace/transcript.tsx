@@ -1,11 +1,12 @@
 // A call's transcript: its rows, its state, its alerts and its translation.
+
 import { useEffect } from "preact/hooks";
 import { Badge, Button, Callout, Icon } from "ui";
 import { refreshMatching } from "ui/query";
 import { request, type Schemas, useQuery, useSettings } from "../api";
 import { duration, initials, languageName } from "../format";
 import { LANGUAGE_CODES, language, t } from "../language";
-import { dialog, FormDialog, useNow } from "../page";
+import { Choice, dialog, FormDialog, useNow } from "../page";
 
 export type Transcript = Schemas["CallTranscript"];
 type Utterance = Schemas["UtteranceView"];
@@ -105,21 +106,6 @@ export function UtteranceTurn({ utterance, customer, agent, origin, onPlay }: Tu
         <Words utterance={utterance} />
       </div>
     </li>
-  );
-}
-
-function Choice(props: { label: string; name: string; value: string; options: string[][] }) {
-  return (
-    <label class="field">
-      <span>{props.label}</span>
-      <select class="input" name={props.name} defaultValue={props.value}>
-        {props.options.map(([value, text]) => (
-          <option key={value} value={value}>
-            {text}
-          </option>
-        ))}
-      </select>
-    </label>
   );
 }
 

@@ -1,0 +1,2 @@
+import "./text.test";
+import "./widget.test";
