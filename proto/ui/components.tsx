@@ -1,6 +1,7 @@
 // Components that know nothing about the mesh. Their styles are in base.css and components.css.
 import type { ComponentChildren as Children } from "preact";
 import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { Store, useStore } from "./hooks";
 import { Icon, type IconName } from "./icons";
 
 export type { Children };
@@ -77,6 +78,15 @@ export function Empty(props: { icon: IconName; title: string; tone?: Tone; child
   );
 }
 
+export const Skeleton = ({ label }: { label: string }) => (
+  <div class="skeleton" role="status">
+    <span class="hidden">{label}</span>
+    <i />
+    <i />
+    <i />
+  </div>
+);
+
 interface ButtonProps {
   kind?: string;
   icon?: IconName;
@@ -152,6 +162,11 @@ export function Segmented<T extends string>({ label, options, value, onChange }:
   );
 }
 
+export const optionsOf = (names: string[]) => Object.fromEntries(names.map((name) => [name, name]));
+
+/** Options that offer some names, or none of them. */
+export const anyOf = (any: string, names: string[]) => ({ "": any, ...optionsOf(names) });
+
 export function Select({ label, options, value, onChange }: ChoiceProps<string>) {
   // A value from a link may be one that the list lacks.
   const all = Object.hasOwn(options, value) ? options : { ...options, [value]: value };
@@ -193,8 +208,13 @@ export function Input({ label, placeholder = label, value, onInput }: InputProps
   );
 }
 
+/** The open dialog. It lives outside the page, so that a refresh cannot remove it. */
+export const dialog = new Store<Children>(null);
+export const closeDialog = () => dialog.set(null);
+export const OpenDialog = () => <>{useStore(dialog)}</>;
+
 /** A modal dialog. The browser traps the focus in it, and returns it afterwards. */
-export function Dialog(props: { title: string; onClose: () => void; children: Children }) {
+export function Dialog(props: { title: string; children: Children }) {
   const ref = useRef<HTMLDialogElement>(null);
   const id = useId();
   useLayoutEffect(() => {
@@ -209,17 +229,12 @@ export function Dialog(props: { title: string; onClose: () => void; children: Ch
       class="card"
       aria-labelledby={id}
       // `close` is queued: the next key, or the next dialog, may come before it.
-      onCancel={props.onClose}
-      onClose={(event) => event.currentTarget.isConnected && props.onClose()}
+      onCancel={closeDialog}
+      onClose={(event) => event.currentTarget.isConnected && closeDialog()}
     >
       <header>
         <h2 id={id}>{props.title}</h2>
-        <Button
-          kind="quiet square push"
-          icon="close"
-          label={labels.close}
-          onClick={props.onClose}
-        />
+        <Button kind="quiet square push" icon="close" label={labels.close} onClick={closeDialog} />
       </header>
       {props.children}
     </dialog>
@@ -237,10 +252,28 @@ export const Scroll = ({ label, children }: { label: string; children: Children 
 /** A heading and the cell of a row. Headings that begin with `#` are of right-aligned columns. */
 export type Columns<T> = Record<string, (row: T) => Children>;
 
-interface TableProps<T> {
+/** A button without its handler is disabled. */
+export const Pager = (props: {
+  onPrevious?: () => void;
+  onNext?: () => void;
+  children?: Children;
+}) => (
+  <div class="row pager">
+    {props.children}
+    <Button kind="push" disabled={!props.onPrevious} onClick={() => props.onPrevious?.()}>
+      {labels.previous}
+    </Button>
+    <Button disabled={!props.onNext} onClick={() => props.onNext?.()}>
+      {labels.next}
+    </Button>
+  </div>
+);
+
+export interface TableProps<T> {
   label: string;
   rows: T[];
-  id: (row: T) => string | number;
+  /** Default: the field `id`. */
+  id?: (row: T) => string | number;
   columns: Columns<T>;
   empty?: Children;
   pageSize?: number;
@@ -269,7 +302,7 @@ export function Table<T>({ label, rows, id, columns, empty, pageSize = 50 }: Tab
           </thead>
           <tbody>
             {shown.map((row) => (
-              <tr key={id(row)}>
+              <tr key={id ? id(row) : (row as { id: string }).id}>
                 {Object.entries(columns).map(([name, cell]) => (
                   <td key={name} class={align(name)}>
                     {cell(row) ?? <span class="muted">–</span>}
@@ -281,17 +314,14 @@ export function Table<T>({ label, rows, id, columns, empty, pageSize = 50 }: Tab
         </table>
       </Scroll>
       {last > 0 && (
-        <div class="row pager">
+        <Pager
+          onPrevious={page > 0 ? () => setPage(page - 1) : undefined}
+          onNext={page < last ? () => setPage(page + 1) : undefined}
+        >
           <span class="muted small">
             {page * pageSize + 1}–{page * pageSize + shown.length} {labels.of} {rows.length}
           </span>
-          <Button kind="push" disabled={page === 0} onClick={() => setPage(page - 1)}>
-            {labels.previous}
-          </Button>
-          <Button disabled={page === last} onClick={() => setPage(page + 1)}>
-            {labels.next}
-          </Button>
-        </div>
+        </Pager>
       )}
     </>
   );

@@ -1,6 +1,7 @@
 // Polling. Components that ask for the same address share one request, the next request starts
 // only after the last one has ended, and a hidden tab sends none.
 import { useLayoutEffect, useState } from "preact/hooks";
+import { target } from "./url";
 
 export const LIVE = 2000;
 export const SLOW = 10_000;
@@ -100,7 +101,7 @@ document.addEventListener("visibilitychange", () => {
 });
 
 /** Fetches at once whatever is polled, to show the effect of an action. */
-export function refreshAll() {
+function refreshAll() {
   for (const poller of pollers.values()) {
     const isPolled = [...poller.subscribers].some((each) => each.interval !== ONCE);
     if (isPolled && !poller.result.error) poller.refresh();
@@ -113,7 +114,7 @@ export function refreshMatching(text: string) {
 }
 
 /** Follows what `load` returns for a key. With an empty key it asks nothing. */
-export function usePoll<T>(
+function usePoll<T>(
   key: string,
   load: (abort: AbortSignal) => Promise<T>,
   interval: number,
@@ -141,6 +142,43 @@ export function usePoll<T>(
   const poller = pollers.get(key);
   const result = { updatedAt: 0, ...poller?.result, interval, refresh: () => poller?.refresh() };
   return result as Query<T>;
+}
+
+type Operation = { params: object; body: unknown; response: unknown };
+type Exchange = (
+  method: string,
+  path: string,
+  body: unknown,
+  abort?: AbortSignal,
+) => Promise<unknown>;
+
+/** Returns the functions that call an API, whose operations have keys such as "GET /v1/pops". */
+export function createClient<Api extends Record<keyof Api, Operation>>(
+  exchange: Exchange,
+  defaultInterval: number,
+) {
+  function request<K extends keyof Api & string>(
+    operation: K,
+    params: Api[K]["params"],
+    body?: Api[K]["body"] | Blob,
+    abort?: AbortSignal,
+  ): Promise<Api[K]["response"]> {
+    const method = operation.slice(0, operation.indexOf(" "));
+    return exchange(method, target(operation, params), body, abort);
+  }
+
+  /** Follows the response of an operation. With `null` as parameters it asks nothing. */
+  function useQuery<K extends keyof Api & string>(
+    operation: K,
+    params: Api[K]["params"] | null,
+    interval = defaultInterval,
+    body?: Api[K]["body"],
+  ): Query<Api[K]["response"]> {
+    const key = params ? target(operation, params) + (JSON.stringify(body) ?? "") : "";
+    return usePoll(key, (abort) => request(operation, params ?? {}, body, abort), interval);
+  }
+
+  return { request, useQuery };
 }
 
 /** Runs one action at a time, and remembers its failure. */

@@ -1,27 +1,6 @@
 // Pages are paths, and their filters are query parameters.
-import { useLayoutEffect, useState } from "preact/hooks";
+import { Store, useStore } from "./hooks";
 import { visible } from "./text";
-
-/** A value outside the component tree. Components that `use` it follow its changes. */
-export class Store<T> {
-  readonly listeners = new Set<() => void>();
-  constructor(public value: T) {}
-
-  set(value: T) {
-    this.value = value;
-    for (const listener of this.listeners) listener();
-  }
-}
-
-export function useStore<T>(store: Store<T>): T {
-  const [, setVersion] = useState(0);
-  useLayoutEffect(() => {
-    const listener = () => setVersion((version) => version + 1);
-    store.listeners.add(listener);
-    return () => void store.listeners.delete(listener);
-  }, [store]);
-  return store.value;
-}
 
 export const address = new Store(new URL(location.href));
 

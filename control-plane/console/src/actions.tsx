@@ -5,16 +5,17 @@ import {
   Callout,
   type Children,
   Command,
+  closeDialog,
   Dialog,
   Meter,
   Properties,
   Status,
   shell,
 } from "ui";
-import { type Reply, request } from "./api";
+import { LIVE, ONCE, useAction } from "ui/query";
+import { type Reply, request, useQuery } from "./api";
 import { count, plural, sum, words } from "./format";
-import { CallLink, closeDialog, Failure, Loaded } from "./page";
-import { LIVE, ONCE, useAction, useQuery } from "./query";
+import { CallLink, Failure, Loaded } from "./page";
 
 export type Preview = Reply<"GET /v1/drills/preview">;
 
@@ -44,7 +45,7 @@ export function Confirm({
   const { run, isBusy, error } = useAction();
   const confirm = () => run(() => action().then(() => staysOpen || closeDialog()));
   return (
-    <Dialog title={title} onClose={closeDialog}>
+    <Dialog title={title}>
       <div class="stack padded">
         {children}
         <Failure error={error} />

@@ -1,11 +1,8 @@
 // Requests to the gateway, typed by its OpenAPI document.
-import { target, visible } from "ui";
-import { asProblem, Problem } from "ui/query";
+import { Store, visible } from "ui";
+import { asProblem, createClient, LIVE, Problem, SLOW } from "ui/query";
 import type { LabOperations } from "./lab";
-import { Store } from "./router";
 import type { Operations } from "./schema";
-
-export { asProblem, Problem };
 
 interface AuthOperations {
   "GET /auth/methods": { params: object; body: undefined; response: { oidc: boolean } };
@@ -13,7 +10,7 @@ interface AuthOperations {
   "DELETE /auth/session": { params: object; body: undefined; response: unknown };
 }
 
-export type Api = Operations & AuthOperations & LabOperations;
+type Api = Operations & AuthOperations & LabOperations;
 export type Reply<K extends keyof Api> = Api[K]["response"];
 export type Overview = Reply<"GET /v1/overview">;
 export type Pop = Overview["pops"][number];
@@ -69,15 +66,13 @@ export async function send(
   throw new Problem(response.status, detail, advice);
 }
 
-export async function request<K extends keyof Api>(
-  operation: K,
-  params: Api[K]["params"],
-  body?: Api[K]["body"],
-  abort?: AbortSignal,
-): Promise<Reply<K>> {
-  const method = operation.slice(0, operation.indexOf(" "));
-  return parse((await send(method, target(operation, params), body, abort)) || "{}");
-}
+export const { request, useQuery } = createClient<Api>(
+  async (...args) => parse((await send(...args)) || "{}"),
+  LIVE,
+);
+
+export const useOverview = (interval = LIVE) => useQuery("GET /v1/overview", {}, interval);
+export const usePopIds = () => useOverview(SLOW).data?.pops.map((pop) => pop.id) ?? [];
 
 /** Redeems the login link in the address, if there is one, and finds out whether a session exists. */
 export async function logIn() {

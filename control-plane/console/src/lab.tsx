@@ -1,12 +1,22 @@
 // The chaos panel. Its routes exist only with `meshctl console --lab`, and are not in the public API.
-
 import { useState } from "preact/hooks";
-import { Button, Card, Icon, Properties, Segmented, type State, Status, shell, url } from "ui";
+import {
+  Button,
+  Card,
+  Icon,
+  optionsOf,
+  Properties,
+  Segmented,
+  type State,
+  Status,
+  shell,
+  url,
+} from "ui";
+import { LIVE, type Problem, useAction } from "ui/query";
 import { Confirm, Prediction, type Preview } from "./actions";
-import { type Problem, request } from "./api";
+import { request, useQuery } from "./api";
 import { count, moment, plural, seconds } from "./format";
 import { Failure, Loaded, More, OpenButton } from "./page";
-import { LIVE, useAction, useQuery } from "./query";
 
 type Fault =
   | { kind: "kill_pop"; pop: string }
@@ -74,7 +84,7 @@ function FaultDialog({ kind, faults }: { kind: Fault["kind"]; faults: Fault[] })
     const lab = await request("POST /lab/faults", {}, fault);
     predicted = { at: lab.result?.fault.at_ms, preview: preview.data };
   };
-  const options = Object.fromEntries(faults.map((each) => [nameOf(each), nameOf(each)]));
+  const options = optionsOf(faults.map(nameOf));
   const command = isKill ? shell`meshctl drills preview ${`${scope}-loss`} ${name}` : undefined;
   const isWaiting = isKill && !preview.data && !preview.error;
   return (

@@ -5,17 +5,23 @@ import {
   Button,
   Callout,
   Command,
+  closeDialog,
+  dialog,
   Empty,
   Icon,
   Logo,
+  OpenDialog,
   shell,
   ThemeSwitch,
   url,
+  useStore,
   visible,
 } from "ui";
-import { logIn, logOut, session } from "./api";
+import { ONCE, SLOW, useAction } from "ui/query";
+import { address, followLinks } from "ui/router";
+import { logIn, logOut, session, useOverview, useQuery } from "./api";
 import { CallPage } from "./call/page";
-import { closeDialog, dialog, Failure, Page } from "./page";
+import { Failure, Page, privateSearch } from "./page";
 import { AccessPage } from "./pages/access";
 import { AuditPage } from "./pages/audit";
 import { CallsPage } from "./pages/calls";
@@ -27,8 +33,6 @@ import { PopPage, PopsPage } from "./pages/pops";
 import { RoutingPage } from "./pages/routing";
 import { TrunkPage } from "./pages/trunk";
 import { TrunksPage } from "./pages/trunks";
-import { ONCE, SLOW, useAction, useOverview, useQuery } from "./query";
-import { address, followLinks, useStore } from "./router";
 import { Search } from "./search";
 import { SECTIONS } from "./sections";
 
@@ -134,8 +138,6 @@ function Sidebar({ path }: { path: string }) {
   );
 }
 
-const OpenDialog = () => <>{useStore(dialog)}</>;
-
 function Shell() {
   const path = useStore(address).pathname;
   const main = useRef<HTMLElement>(null);
@@ -229,6 +231,9 @@ addEventListener("keydown", (event) => {
 // A link that is pasted into an open tab changes only the fragment.
 addEventListener("hashchange", () => location.hash.startsWith("#login=") && logIn());
 applyTheme();
-followLinks();
+followLinks((link, href) => {
+  // A search outlasts a visit to one of its calls, for the Back button.
+  if (!href.startsWith("/calls/")) privateSearch.set(link.dataset.search ?? "");
+});
 logIn();
 render(<App />, document.body);

@@ -1,19 +1,28 @@
 // The frame of every page, and the states that all of them share.
-
-import { useEffect, useState } from "preact/hooks";
-import { Button, Callout, type Children, Empty, Icon, Status, url } from "ui";
-import type { Missing, Problem } from "./api";
+import { useEffect } from "preact/hooks";
+import {
+  Button,
+  Callout,
+  type Children,
+  dialog,
+  Empty,
+  Icon,
+  Skeleton,
+  Status,
+  Store,
+  url,
+  useNow,
+} from "ui";
+import { ONCE, type Problem, type Query } from "ui/query";
+import type { Missing } from "./api";
 import { list, moment, percent, span, words } from "./format";
-import { ONCE, type Query } from "./query";
-import { Store } from "./router";
 import { Search } from "./search";
 
 /** A response that is this much overdue makes the page stale. */
 const STALE_AFTER_MS = 10_000;
 
-/** The open dialog. It lives outside the page, so that a refresh cannot remove it. */
-export const dialog = new Store<Children>(null);
-export const closeDialog = () => dialog.set(null);
+/** The text that is searched for. It may be a telephone number, so it stays out of the history. */
+export const privateSearch = new Store("");
 
 export const OpenButton = (props: { kind?: string; opens: Children; children: Children }) => (
   <Button kind={props.kind} onClick={() => dialog.set(props.opens)}>
@@ -22,12 +31,7 @@ export const OpenButton = (props: { kind?: string; opens: Children; children: Ch
 );
 
 function Freshness({ query }: { query: Query<unknown> }) {
-  const [, setNow] = useState(0);
-  useEffect(() => {
-    const timer = setInterval(() => setNow(Date.now()), 1000);
-    return () => clearInterval(timer);
-  }, []);
-  const age = Date.now() - query.updatedAt;
+  const age = useNow() - query.updatedAt;
   if (!query.data)
     return query.error ? (
       <Status tone="danger" word="No data" />
@@ -147,15 +151,7 @@ export function Loaded<T extends object>({ query, what, showsMissing, children }
   const { data, error } = query;
   if (error && (!data || error.status === 403))
     return <Unavailable error={error} what={what} retry={query.refresh} />;
-  if (!data)
-    return (
-      <div class="skeleton" role="status">
-        <span class="hidden">Loading {what}</span>
-        <i />
-        <i />
-        <i />
-      </div>
-    );
+  if (!data) return <Skeleton label={`Loading ${what}`} />;
   return (
     <>
       {error && (
@@ -196,13 +192,5 @@ export const More = (props: { href: string; children: Children }) => (
   </a>
 );
 
-export { Figure } from "ui";
-
 /** The props of a `Figure` that shows a share of 1. */
 export const share = (value: number | null) => ({ value: percent(value)?.slice(0, -1), unit: "%" });
-
-/** Options of a `Select` that offers some names, or none of them. */
-export const anyOf = (any: string, names: string[]) => ({
-  "": any,
-  ...Object.fromEntries(names.map((name) => [name, name])),
-});

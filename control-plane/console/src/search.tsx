@@ -1,9 +1,9 @@
 import { useState } from "preact/hooks";
-import { Dialog, Icon, type IconName, Input, url } from "ui";
+import { closeDialog, Dialog, Icon, type IconName, Input, url } from "ui";
+import { SLOW } from "ui/query";
+import { useOverview } from "./api";
 import { matches } from "./format";
-import { closeDialog } from "./page";
 import { useTrunks } from "./pages/trunks";
-import { SLOW, useOverview } from "./query";
 import { SECTIONS } from "./sections";
 
 interface Result {
@@ -74,7 +74,7 @@ export function Search() {
   };
 
   return (
-    <Dialog title="Search" onClose={closeDialog}>
+    <Dialog title="Search">
       <form class="palette nav" onSubmit={openFirst} onKeyDown={moveFocus}>
         <Input label="Number, call ID, SIP Call-ID, POP or trunk" value={text} onInput={setText} />
         {results.map((result) => (

@@ -1,8 +1,8 @@
 import { Card, Command, Empty, Scroll, Segmented, Sized, shell } from "ui";
-import type { Call } from "../api";
+import { SLOW } from "ui/query";
+import { useParam } from "ui/router";
+import { type Call, useOverview } from "../api";
 import { plural, preciseClock } from "../format";
-import { SLOW, useOverview } from "../query";
-import { useParam } from "../router";
 import { type Lane, ladder, lifetime, type Row, startOf } from "./layout";
 
 const HEADER = 48;

@@ -12,12 +12,12 @@ import {
   Table,
   url,
 } from "ui";
-import { type Call, send } from "../api";
+import { FAILOVER_WAIT_MS, LIVE, ONCE, useAction } from "ui/query";
+import { type Call, send, useQuery } from "../api";
 import { clock, decimal, moment, percent, plural, seconds, words } from "../format";
 import { Failure, Loaded, More, Page, PopLink } from "../page";
 import { talkTime } from "../pages/calls";
 import { FindingList } from "../pages/findings";
-import { FAILOVER_WAIT_MS, LIVE, ONCE, useAction, useQuery } from "../query";
 import { callState } from "../status";
 import { Ladder } from "./ladder";
 import { type Leg, mergeFailovers, startOf } from "./layout";

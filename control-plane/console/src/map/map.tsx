@@ -1,9 +1,9 @@
 import { useState } from "preact/hooks";
 import { Button, Card, Segmented, type Size, Sized, Status, type Tone, url } from "ui";
+import { navigate, useParam } from "ui/router";
 import type { Link, Overview, Pop } from "../api";
 import { count, list, millis, percent, plural, span, sum } from "../format";
 import { More } from "../page";
-import { navigate, useParam } from "../router";
 import { popState, worstFirst } from "../status";
 import {
   arc,

@@ -1,10 +1,10 @@
 import { Card, Command, Empty, Input, Properties, Status, shell, Table } from "ui";
+import { SLOW } from "ui/query";
+import { useParam } from "ui/router";
 import { Confirm } from "../actions";
-import { request } from "../api";
+import { request, useQuery } from "../api";
 import { matches, moment, span, words } from "../format";
 import { Loaded, OpenButton, Page } from "../page";
-import { SLOW, useQuery } from "../query";
-import { useParam } from "../router";
 
 /** The doctor warns this long before a program's token expires. */
 const EXPIRY_WARNING_MS = 14 * 86_400_000;

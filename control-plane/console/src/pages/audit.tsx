@@ -1,13 +1,24 @@
-import { useEffect, useState } from "preact/hooks";
-import { Button, Card, type Columns, Command, Empty, Input, Segmented, Status, Table } from "ui";
-import type { Reply } from "../api";
+import { useState } from "preact/hooks";
+import {
+  Button,
+  Card,
+  type Columns,
+  Command,
+  Empty,
+  Input,
+  Segmented,
+  Status,
+  Table,
+  useSettled,
+} from "ui";
+import { LIVE, ONCE } from "ui/query";
+import { useParam } from "ui/router";
+import { type Reply, useQuery } from "../api";
 import { count, moment } from "../format";
 import { Loaded, Page } from "../page";
-import { LIVE, ONCE, useQuery } from "../query";
-import { useParam } from "../router";
 
 const PAGE_SIZE = 50;
-const TYPING_PAUSE_MS = 300;
+
 /** `REASON_DENIED` in raft.proto. */
 const DENIED = 20;
 
@@ -26,16 +37,6 @@ const COLUMNS: Columns<Reply<"GET /v1/audit">["rows"][number]> = {
     ),
   "#Entry": (row) => <span class="muted">{count(row.sequence)}</span>,
 };
-
-/** Returns a value once it has stopped changing. */
-function useSettled(value: string): string {
-  const [settled, setSettled] = useState(value);
-  useEffect(() => {
-    const timer = setTimeout(() => setSettled(value), TYPING_PAUSE_MS);
-    return () => clearTimeout(timer);
-  }, [value]);
-  return settled;
-}
 
 export function AuditPage() {
   const [principal, setPrincipal] = useParam("principal");

@@ -1,5 +1,6 @@
 import { useEffect, useState } from "preact/hooks";
 import {
+  anyOf,
   Badge,
   Card,
   type Columns,
@@ -11,12 +12,13 @@ import {
   Status,
   shell,
   Table,
+  useStore,
 } from "ui";
-import type { Call } from "../api";
+import { LIVE, ONCE } from "ui/query";
+import { useParam } from "ui/router";
+import { type Call, usePopIds, useQuery } from "../api";
 import { clock, moment, plural, words } from "../format";
-import { anyOf, CallLink, Loaded, Page, PopLink, TrunkLink } from "../page";
-import { LIVE, ONCE, usePopIds, useQuery } from "../query";
-import { privateSearch, useParam, useStore } from "../router";
+import { CallLink, Loaded, Page, PopLink, privateSearch, TrunkLink } from "../page";
 import { callState } from "../status";
 import { useTrunkIds } from "./trunks";
 

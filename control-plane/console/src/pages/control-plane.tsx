@@ -1,8 +1,7 @@
-import { Badge, Callout, Card, type Columns, Command, type State, Status, Table } from "ui";
-import type { Overview } from "../api";
+import { Badge, Callout, Card, type Columns, Command, Figure, type State, Status, Table } from "ui";
+import { type Overview, useQuery } from "../api";
 import { count, list, millis, span, words } from "../format";
-import { Figure, Loaded, Page } from "../page";
-import { useQuery } from "../query";
+import { Loaded, Page } from "../page";
 
 type ControlPlane = Overview["control"];
 

@@ -1,10 +1,9 @@
 import { useState } from "preact/hooks";
-import { Button, Card, Command, Empty, Properties, Segmented, Select, shell, url } from "ui";
-import type { Finding } from "../api";
+import { anyOf, Button, Card, Command, Empty, Properties, Segmented, Select, shell, url } from "ui";
+import { useParam } from "ui/router";
+import { type Finding, usePopIds, useQuery } from "../api";
 import { plural, span, words } from "../format";
-import { anyOf, CallLink, Loaded, Page, PopLink, TrunkLink, withCode } from "../page";
-import { usePopIds, useQuery } from "../query";
-import { useParam } from "../router";
+import { CallLink, Loaded, Page, PopLink, TrunkLink, withCode } from "../page";
 import { useTrunkIds } from "./trunks";
 
 const PAGE_SIZE = 25;

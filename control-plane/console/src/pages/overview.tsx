@@ -1,10 +1,9 @@
-import { Badge, Card, type State, Status } from "ui";
-import type { Overview } from "../api";
+import { Badge, Card, Figure, type State, Status } from "ui";
+import { type Overview, useOverview, useQuery } from "../api";
 import { count, list, plural, span, sum } from "../format";
 import { ChaosPanel } from "../lab";
 import { MeshMap } from "../map/map";
-import { Figure, Loaded, More, Page, share } from "../page";
-import { useOverview, useQuery } from "../query";
+import { Loaded, More, Page, share } from "../page";
 import { worstFirst } from "../status";
 import { quorumState } from "./control-plane";
 import { FindingList } from "./findings";

@@ -1,4 +1,5 @@
 import {
+  anyOf,
   Callout,
   Card,
   type Columns,
@@ -11,11 +12,11 @@ import {
   Table,
   url,
 } from "ui";
-import type { Link } from "../api";
+import { LIVE, ONCE } from "ui/query";
+import { useParam } from "ui/router";
+import { type Link, useOverview, usePopIds, useQuery } from "../api";
 import { count, millis, percent, span, words } from "../format";
-import { anyOf, isAppNode, Loaded, More, Page, PopLink } from "../page";
-import { LIVE, ONCE, useOverview, usePopIds, useQuery } from "../query";
-import { useParam } from "../router";
+import { isAppNode, Loaded, More, Page, PopLink } from "../page";
 import { reportedState } from "../status";
 
 const REASONS: Record<string, string> = {

@@ -5,6 +5,7 @@ import {
   type Columns,
   Command,
   Empty,
+  Figure,
   Input,
   Meter,
   Properties,
@@ -14,12 +15,12 @@ import {
   Table,
   url,
 } from "ui";
+import { ONCE, SLOW } from "ui/query";
+import { useParam } from "ui/router";
 import { DrainDialog, Prediction, SteerDialog } from "../actions";
-import type { Overview, Pop } from "../api";
+import { type Overview, type Pop, useOverview, useQuery } from "../api";
 import { count, matches, percent, plural, span, words } from "../format";
-import { Figure, Loaded, More, OpenButton, Page, PopLink, share, TrunkLink } from "../page";
-import { ONCE, SLOW, useOverview, useQuery } from "../query";
-import { useParam } from "../router";
+import { Loaded, More, OpenButton, Page, PopLink, share, TrunkLink } from "../page";
 import { popState, worstFirst } from "../status";
 import { FindingList } from "./findings";
 import { LinkTable } from "./paths";
@@ -80,7 +81,7 @@ export function PopTable({
     "#Good audio": (pop) => percent(pop.good_audio),
     "#Action": action,
   };
-  return <Table label="POPs" rows={pops} id={(pop) => pop.id} columns={columns} empty={empty} />;
+  return <Table label="POPs" rows={pops} columns={columns} empty={empty} />;
 }
 
 function Failovers({ takeovers, waiting }: Pick<Overview, "takeovers" | "waiting">) {

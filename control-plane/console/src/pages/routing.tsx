@@ -1,4 +1,5 @@
 import {
+  anyOf,
   Callout,
   Card,
   Command,
@@ -8,12 +9,14 @@ import {
   Select,
   shell,
   Table,
+  useStore,
   visible,
 } from "ui";
+import { ONCE, SLOW } from "ui/query";
+import { useParam } from "ui/router";
+import { usePopIds, useQuery } from "../api";
 import { list, matches, plural, words } from "../format";
-import { anyOf, Loaded, Page, PopLink, TrunkLink } from "../page";
-import { ONCE, SLOW, usePopIds, useQuery } from "../query";
-import { privateSearch, useParam, useStore } from "../router";
+import { Loaded, Page, PopLink, privateSearch, TrunkLink } from "../page";
 import { PrivateSearch } from "./calls";
 import { useTrunkIds } from "./trunks";
 

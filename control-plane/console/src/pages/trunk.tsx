@@ -5,6 +5,7 @@ import {
   Card,
   Command,
   Empty,
+  Figure,
   Input,
   Properties,
   Segmented,
@@ -13,23 +14,13 @@ import {
   Table,
   url,
 } from "ui";
+import { asProblem, Problem, sleep } from "ui/query";
+import { useParam } from "ui/router";
 import { Confirm } from "../actions";
-import { asProblem, Problem, type Reply, request } from "../api";
+import { type Reply, request, useQuery } from "../api";
 import { messageText } from "../call/layout";
 import { count, list, moment, percent, seconds, sum, words } from "../format";
-import {
-  CallLink,
-  Failure,
-  Figure,
-  Incomplete,
-  Loaded,
-  OpenButton,
-  Page,
-  PopLink,
-  share,
-} from "../page";
-import { sleep, useQuery } from "../query";
-import { useParam } from "../router";
+import { CallLink, Failure, Incomplete, Loaded, OpenButton, Page, PopLink, share } from "../page";
 import { reportedState } from "../status";
 import { addressOf, useTrunks } from "./trunks";
 

@@ -1,9 +1,9 @@
 import { Card, type Columns, Command, Empty, Input, Status, Table } from "ui";
-import type { Reply } from "../api";
+import { SLOW } from "ui/query";
+import { useParam } from "ui/router";
+import { type Reply, useQuery } from "../api";
 import { count, list, matches, moment, percent, plural, span } from "../format";
 import { Failure, Incomplete, Loaded, OpenButton, Page, PopLink, TrunkLink } from "../page";
-import { SLOW, useQuery } from "../query";
-import { useParam } from "../router";
 import { TestDialog } from "./trunk";
 
 type Trunk = Reply<"GET /v1/trunks">["trunks"][number];
@@ -114,16 +114,7 @@ export function TrunksPage() {
         footer={<Command text="meshctl trunks list" />}
       >
         <Loaded query={trunks} what="trunks">
-          {() => (
-            <Table
-              label="Trunks"
-              rows={rows}
-              id={(row) => row.id}
-              columns={columns}
-              empty={empty}
-              pageSize={25}
-            />
-          )}
+          {() => <Table label="Trunks" rows={rows} columns={columns} empty={empty} pageSize={25} />}
         </Loaded>
       </Card>
       <UnknownSources />

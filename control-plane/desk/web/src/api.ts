@@ -1,7 +1,6 @@
 // Requests to desk, typed by its OpenAPI document.
-import { target } from "ui";
-import { Problem, type Query, refreshMatching, SLOW, usePoll } from "ui/query";
-import { Store, useStore } from "ui/router";
+import { Store, useStore } from "ui";
+import { createClient, Problem, refreshMatching, SLOW } from "ui/query";
 import { t } from "./language";
 import type { Operations, Schemas } from "./schema";
 
@@ -43,30 +42,12 @@ async function send(method: string, path: string, body?: unknown, abort?: AbortS
   throw new Problem(response.status, problem.detail, fix, problem.reason);
 }
 
-export async function request<K extends keyof Operations>(
-  operation: K,
-  params: Operations[K]["params"],
-  body?: Operations[K]["body"] | Blob,
-  abort?: AbortSignal,
-): Promise<Reply<K>> {
-  const method = operation.slice(0, operation.indexOf(" "));
-  return (await send(method, target(operation, params), body, abort)).json();
-}
+export const { request, useQuery } = createClient<Operations>(
+  async (...args) => (await send(...args)).json(),
+  SLOW,
+);
 
 export const fetchBlob = async (path: string) => (await send("GET", path)).blob();
-
-/** Follows the response of an operation. With `null` as parameters it asks nothing. */
-export function useQuery<K extends keyof Operations>(
-  operation: K,
-  params: Operations[K]["params"] | null,
-  interval = SLOW,
-  body?: Operations[K]["body"],
-): Query<Reply<K>> {
-  const key = params ? target(operation, params) + (JSON.stringify(body) ?? "") : "";
-  const load = (abort: AbortSignal) =>
-    request(operation, params as Operations[K]["params"], body, abort);
-  return usePoll(key, load, interval);
-}
 
 export const loadMe = async () => me.set(await request("GET /v1/me", {}));
 

@@ -2,6 +2,7 @@ import type { Schemas } from "./api";
 import { language, locale, t } from "./language";
 
 export const DAY_MS = 86_400_000;
+export const PERIODS: Record<string, string> = { 1: t("Today"), 7: t("7 days"), 30: t("30 days") };
 export const timeZone = Intl.DateTimeFormat().resolvedOptions().timeZone;
 
 const formats = new Map<string, Intl.DateTimeFormat>();

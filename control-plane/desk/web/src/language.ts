@@ -1,5 +1,4 @@
 // The English text of a message is its key, so tsc finds a message that lacks its translations.
-
 import { labels } from "ui";
 import { MESSAGES } from "./messages";
 import { fill } from "./template";

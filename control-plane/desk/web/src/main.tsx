@@ -1,8 +1,19 @@
 import { type ComponentType, render } from "preact";
 import { useErrorBoundary, useLayoutEffect } from "preact/hooks";
-import { applyTheme, Empty, Icon, type IconName, Logo } from "ui";
+import {
+  applyTheme,
+  closeDialog,
+  dialog,
+  Empty,
+  Icon,
+  type IconName,
+  Logo,
+  OpenDialog,
+  Store,
+  useStore,
+} from "ui";
 import { asProblem, refreshMatching, sleep } from "ui/query";
-import { address, followLinks, navigate, Store, useStore } from "ui/router";
+import { address, followLinks, navigate } from "ui/router";
 import { can, followChanges, loadMe, me, request, type Scope } from "./api";
 import { CampaignsPage } from "./campaigns/list";
 import { CampaignPage } from "./campaigns/page";
@@ -12,7 +23,7 @@ import { ConversationsPage } from "./conversation/list";
 import { ConversationPage } from "./conversation/pane";
 import { initials } from "./format";
 import { t } from "./language";
-import { closeDialog, dialog, Page } from "./page";
+import { Page } from "./page";
 import { AccountPage, Login, PasswordDialog } from "./pages/account";
 import { ContactPage } from "./pages/contact";
 import { ContactsPage } from "./pages/contacts";
@@ -115,8 +126,6 @@ function ScreenPop() {
   }, [offer]);
   return null;
 }
-
-const OpenDialog = () => <>{useStore(dialog)}</>;
 
 function Shell({ name }: { name: string }) {
   const wanted = useStore(address).pathname;

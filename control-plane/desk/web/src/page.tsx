@@ -1,23 +1,8 @@
-// The frame of a page, forms, and the states that all pages share.
-import { useEffect, useState } from "preact/hooks";
-import { Button, Callout, type Children, Dialog, Empty, Icon } from "ui";
-import { type Problem, type Query, useAction } from "ui/query";
-import { Store } from "ui/router";
+// The frame of a page, and the states that all pages share.
+import { useEffect } from "preact/hooks";
+import { Button, Callout, type Children, Empty, Icon, Skeleton } from "ui";
+import type { Problem, Query } from "ui/query";
 import { t } from "./language";
-
-/** The open dialog. It lives outside the page, so that a refresh cannot remove it. */
-export const dialog = new Store<Children>(null);
-export const closeDialog = () => dialog.set(null);
-
-/** Renders again each second, and returns the time. */
-export function useNow(): number {
-  const [, setTicks] = useState(0);
-  useEffect(() => {
-    const timer = setInterval(() => setTicks((ticks) => ticks + 1), 1000);
-    return () => clearInterval(timer);
-  }, []);
-  return Date.now();
-}
 
 export function useTitle(title: string) {
   useEffect(() => {
@@ -101,15 +86,7 @@ export function Loaded<T>({
         <Button onClick={query.refresh}>{t("Try again")}</Button>
       </Empty>
     );
-  if (!data)
-    return (
-      <div class="skeleton" role="status">
-        <span class="hidden">{t("Loading")}</span>
-        <i />
-        <i />
-        <i />
-      </div>
-    );
+  if (!data) return <Skeleton label={t("Loading")} />;
   return (
     <>
       {error && <Callout tone="warn">{describe(error)}</Callout>}
@@ -117,164 +94,6 @@ export function Loaded<T>({
     </>
   );
 }
-
-/** The cursor of a list, and the buttons that move it. */
-export function usePager() {
-  const [cursors, setCursors] = useState<string[]>([]);
-  const buttons = (next: string | null) =>
-    (next || cursors.length > 0) && (
-      <div class="row pager">
-        <Button
-          kind="push"
-          disabled={cursors.length === 0}
-          onClick={() => setCursors(cursors.slice(0, -1))}
-        >
-          {t("Previous")}
-        </Button>
-        <Button disabled={!next} onClick={() => setCursors([...cursors, next ?? ""])}>
-          {t("Next")}
-        </Button>
-      </div>
-    );
-  return { cursor: cursors.at(-1), buttons };
-}
-
-export interface Values {
-  text(name: string): string;
-  /** A text that is separated by commas. */
-  list(name: string): string[];
-  has(name: string): boolean;
-  data: FormData;
-}
-
-interface FormProps {
-  submit: string;
-  isDangerous?: boolean;
-  onSubmit: (values: Values) => Promise<unknown>;
-  children?: Children;
-}
-
-export function Form({ submit, isDangerous, onSubmit, children }: FormProps) {
-  const action = useAction();
-  const handle = (event: SubmitEvent) => {
-    event.preventDefault();
-    const data = new FormData(event.currentTarget as HTMLFormElement);
-    const text = (name: string) => `${data.get(name) ?? ""}`;
-    const list = (name: string) =>
-      text(name)
-        .split(/[,，\n]/)
-        .map((item) => item.trim())
-        .filter(Boolean);
-    if (!action.isBusy)
-      action.run(() => onSubmit({ text, list, has: (name) => data.has(name), data }));
-  };
-  return (
-    <form class="stack padded" onSubmit={handle}>
-      {children}
-      <Failure error={action.error} />
-      <button
-        type="submit"
-        class={`button large push ${isDangerous ? "destructive" : "primary"}`}
-        aria-disabled={action.isBusy}
-      >
-        {submit}
-      </button>
-    </form>
-  );
-}
-
-/** It closes after `onSubmit`, unless it `staysOpen` or that has opened another dialog. */
-export function FormDialog({
-  title,
-  staysOpen,
-  onSubmit,
-  ...rest
-}: FormProps & { title: string; staysOpen?: boolean }) {
-  const submit = async (values: Values) => {
-    const own = dialog.value;
-    await onSubmit(values);
-    if (dialog.value === own && !staysOpen) closeDialog();
-  };
-  return (
-    <Dialog title={title} onClose={closeDialog}>
-      <Form {...rest} onSubmit={submit} />
-    </Dialog>
-  );
-}
-
-export const openConfirmation = (title: string, text: string, run: () => Promise<unknown>) =>
-  dialog.set(
-    <FormDialog title={title} submit={title} isDangerous onSubmit={run}>
-      <p>{text}</p>
-    </FormDialog>,
-  );
-
-interface FieldProps {
-  label: string;
-  name: string;
-  value?: string;
-  hint?: string;
-  type?: string;
-  required?: boolean;
-  autocomplete?: string;
-  options?: string[];
-}
-
-export const Field = ({
-  label,
-  hint,
-  value,
-  options,
-  type = "text",
-  autocomplete = "off",
-  ...rest
-}: FieldProps) => (
-  <label class="field">
-    <span>{label}</span>
-    <input
-      class="input"
-      dir="auto"
-      defaultValue={value}
-      list={options && `${rest.name}-options`}
-      autocomplete={autocomplete}
-      type={type as "text"}
-      {...rest}
-    />
-    {options && (
-      <datalist id={`${rest.name}-options`}>
-        {options.map((option) => (
-          <option key={option} value={option} />
-        ))}
-      </datalist>
-    )}
-    {hint && <span class="small muted">{hint}</span>}
-  </label>
-);
-
-export const Choice = (props: {
-  label: string;
-  name: string;
-  value: string;
-  options: string[][];
-}) => (
-  <label class="field">
-    <span>{props.label}</span>
-    <select class="input" name={props.name}>
-      {props.options.map(([value, text]) => (
-        <option key={value} value={value} selected={value === props.value}>
-          {text}
-        </option>
-      ))}
-    </select>
-  </label>
-);
-
-export const Check = (props: { label: string; name: string; checked?: boolean }) => (
-  <label class="row check">
-    <input type="checkbox" name={props.name} defaultChecked={props.checked} />
-    {props.label}
-  </label>
-);
 
 export const DownloadLink = (props: { href: string; children: Children }) => (
   <a class="button" href={props.href} download>

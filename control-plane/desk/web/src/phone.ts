@@ -1,8 +1,7 @@
 // The agent's phone and status, which outlast the pages.
-
+import { Store, useStore } from "ui";
 import { sleep } from "ui/query";
 import { ring } from "ui/ring";
-import { Store, useStore } from "ui/router";
 import { Agent, type Item, Phone } from "voxmesh";
 import { can, me, onUserChange, request } from "./api";
 import { t } from "./language";

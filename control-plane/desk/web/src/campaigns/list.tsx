@@ -1,24 +1,21 @@
 // All campaigns, and the do-not-call lists that they obey.
-
-import { useState } from "preact/hooks";
-import { Button, Callout, Card, type Columns, Empty, Status, Table, url } from "ui";
+import { Button, Card, type Columns, dialog, Empty, Status, url } from "ui";
 import { LIVE, useAction } from "ui/query";
 import { navigate } from "ui/router";
 import { can, request, type Schemas, useQuery } from "../api";
+import {
+  DangerButton,
+  Editor,
+  Field,
+  FileFields,
+  FormDialog,
+  fileOptions,
+  type Values,
+} from "../form";
 import { count, moment } from "../format";
 import { t } from "../language";
-import {
-  dialog,
-  Failure,
-  Field,
-  FormDialog,
-  Loaded,
-  openConfirmation,
-  Page,
-  type Values,
-} from "../page";
-import { FileFields, fileOptions } from "../pages/contacts";
-import { Editor } from "../pages/documents";
+import { ListTable } from "../list";
+import { Failure, Page } from "../page";
 import { abandonment, type Campaign, modeName, stateOf } from "./names";
 
 export function CampaignDialog(props: { name?: string; text: string; version?: number }) {
@@ -69,20 +66,11 @@ function ListDialog({ name }: { name?: string }) {
 }
 
 function RequestDialog() {
-  const [isSaved, setSaved] = useState(false);
-  const add = async ({ text }: Values) => {
-    setSaved(false);
-    await request("POST /v1/do-not-call-requests", {}, { number: text("number") });
-    setSaved(true);
-  };
+  const add = ({ text }: Values) =>
+    request("POST /v1/do-not-call-requests", {}, { number: text("number") });
   return (
-    <FormDialog title={t("Add a number")} submit={t("Save")} staysOpen onSubmit={add}>
+    <FormDialog title={t("Add a number")} submit={t("Save")} staysOpen confirms onSubmit={add}>
       <Field label={t("Phone")} name="number" type="tel" required />
-      {isSaved && (
-        <Callout tone="ok" icon="check">
-          {t("Saved.")}
-        </Callout>
-      )}
     </FormDialog>
   );
 }
@@ -107,14 +95,11 @@ function DoNotCallLists() {
       return id === "requests" ? undefined : (
         <span class="row end">
           <Button onClick={() => dialog.set(<ListDialog name={id} />)}>{t("Replace")}</Button>
-          <Button
-            kind="danger"
-            onClick={() =>
-              openConfirmation(t("Delete"), t("The numbers of {0} may then be called.", id), remove)
-            }
-          >
-            {t("Delete")}
-          </Button>
+          <DangerButton
+            title={t("Delete")}
+            warning={t("The numbers of {0} may then be called.", id)}
+            run={remove}
+          />
         </span>
       );
     },
@@ -131,17 +116,12 @@ function DoNotCallLists() {
   );
   return (
     <Card title={t("Do-not-call lists")} tools={tools}>
-      <Loaded query={useQuery("GET /v1/do-not-call-lists", {})}>
-        {({ items }) => (
-          <Table
-            label={t("Do-not-call lists")}
-            rows={items}
-            id={({ id }) => id}
-            columns={columns}
-            empty={<Empty icon="shield" title={t("No number is suppressed")} />}
-          />
-        )}
-      </Loaded>
+      <ListTable
+        query={useQuery("GET /v1/do-not-call-lists", {})}
+        label={t("Do-not-call lists")}
+        columns={columns}
+        empty={<Empty icon="shield" title={t("No number is suppressed")} />}
+      />
     </Card>
   );
 }
@@ -184,17 +164,13 @@ export function CampaignsPage() {
   return (
     <Page title={t("Campaigns")} tools={add}>
       <Card title={t("Campaigns")}>
-        <Loaded query={query}>
-          {({ items }) => (
-            <Table
-              label={t("Campaigns")}
-              rows={items}
-              id={({ name }) => name}
-              columns={columns}
-              empty={empty}
-            />
-          )}
-        </Loaded>
+        <ListTable
+          query={query}
+          label={t("Campaigns")}
+          id={({ name }) => name}
+          columns={columns}
+          empty={empty}
+        />
       </Card>
       <DoNotCallLists />
     </Page>

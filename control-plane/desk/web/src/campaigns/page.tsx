@@ -1,5 +1,4 @@
 // One campaign, live.
-
 import { useState } from "preact/hooks";
 import {
   Badge,
@@ -7,6 +6,7 @@ import {
   Callout,
   Card,
   type Columns,
+  dialog,
   Empty,
   Figure,
   Meter,
@@ -18,10 +18,11 @@ import {
 import { LIVE } from "ui/query";
 import { navigate } from "ui/router";
 import { can, request, type Schemas, useQuery, useUserNames } from "../api";
+import { DangerButton, FileFields, FormDialog, fileOptions, type Values } from "../form";
 import { count, formatTime, percent } from "../format";
 import { t } from "../language";
-import { dialog, FormDialog, Loaded, openConfirmation, Page, usePager, type Values } from "../page";
-import { FileFields, fileOptions } from "../pages/contacts";
+import { ListTable, usePages } from "../list";
+import { Loaded, Page } from "../page";
 import { CampaignDialog, StartStop } from "./list";
 import { abandonment, type Campaign, modeName, outcomeName, stateOf } from "./names";
 
@@ -128,7 +129,6 @@ function Leads({ id, leads }: { id: string; leads: Schemas["LeadCount"][] }) {
 }
 
 function Attempts({ id }: { id: string }) {
-  const pager = usePager();
   const nameOf = useUserNames();
   const columns: Columns<Schemas["AttemptView"]> = {
     [t("Call")]: ({ placed_at, call_id, result }) => {
@@ -150,22 +150,12 @@ function Attempts({ id }: { id: string }) {
   };
   return (
     <Card title={t("Attempts")}>
-      <Loaded
-        query={useQuery("GET /v1/campaigns/{id}/attempts", { id, cursor: pager.cursor }, LIVE)}
-      >
-        {({ items, next }) => (
-          <>
-            <Table
-              label={t("Attempts")}
-              rows={items}
-              id={({ id }) => id}
-              columns={columns}
-              empty={<Empty icon="phone" title={t("Nobody has been called")} />}
-            />
-            {pager.buttons(next)}
-          </>
-        )}
-      </Loaded>
+      <ListTable
+        query={usePages("GET /v1/campaigns/{id}/attempts", { id }, LIVE)}
+        label={t("Attempts")}
+        columns={columns}
+        empty={<Empty icon="phone" title={t("Nobody has been called")} />}
+      />
     </Card>
   );
 }
@@ -179,18 +169,11 @@ export function CampaignPage({ id }: { id: string }) {
     <>
       <Badge {...stateOf(view.campaign)} />
       <span class="row push">
-        <Button
-          kind="danger"
-          onClick={() =>
-            openConfirmation(
-              t("Delete"),
-              t("Its leads are deleted, and their contacts stay."),
-              remove,
-            )
-          }
-        >
-          {t("Delete")}
-        </Button>
+        <DangerButton
+          title={t("Delete")}
+          warning={t("Its leads are deleted, and their contacts stay.")}
+          run={remove}
+        />
         <Button
           onClick={() =>
             dialog.set(<CampaignDialog name={id} text={view.text} version={view.version} />)

@@ -1,8 +1,6 @@
 // The lead that an agent looks at before its call.
-
-import { Button } from "ui";
+import { Button, Store } from "ui";
 import { useAction } from "ui/query";
-import { Store } from "ui/router";
 import { onUserChange, request, useQuery } from "../api";
 import { t } from "../language";
 import { Failure } from "../page";

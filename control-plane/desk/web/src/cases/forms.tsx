@@ -1,11 +1,10 @@
 // What the pages of cases, conversations and contacts share.
-
 import { useState } from "preact/hooks";
-import { Select, type State } from "ui";
+import { dialog, Select, type State } from "ui";
 import { ONCE, SLOW } from "ui/query";
 import { me, request, type Schemas, useQuery } from "../api";
+import { Field, FormDialog, type Values } from "../form";
 import { locale, t } from "../language";
-import { dialog, Field, FormDialog, type Values } from "../page";
 
 export type Case = Schemas["CaseSummary"];
 

@@ -1,20 +1,19 @@
-import { Card, type Columns, Empty, Input, Segmented, Status, Table, url } from "ui";
+import { Card, type Columns, Empty, Input, Segmented, Status, url } from "ui";
 import { useParam } from "ui/router";
-import { me, useQuery, useUserNames } from "../api";
+import { me, useUserNames } from "../api";
 import { recently } from "../format";
 import { t } from "../language";
-import { Loaded, Page, usePager } from "../page";
+import { ListTable, usePages } from "../list";
+import { Page } from "../page";
 import { type Case, deadlineOf, stateOfCase, useCaseTypes } from "./forms";
 
 function Cases({ view, number }: { view: string; number: string }) {
-  const pager = usePager();
   const types = useCaseTypes();
   const nameOf = useUserNames();
-  const query = useQuery("GET /v1/cases", {
+  const query = usePages("GET /v1/cases", {
     view: (view === "own" ? "open" : view) as "open",
     assignee: view === "own" ? me.value?.user?.id : undefined,
     number: Number(number.replace(/\D/g, "").slice(0, 15)),
-    cursor: pager.cursor,
   });
   const columns: Columns<Case> = {
     [t("Case")]: ({ id, number, subject }) => (
@@ -39,22 +38,7 @@ function Cases({ view, number }: { view: string; number: string }) {
       <p>{t("Open one from a conversation or a contact, or let a flow do it.")}</p>
     </Empty>
   );
-  return (
-    <Loaded query={query}>
-      {({ items, next }) => (
-        <>
-          <Table
-            label={t("Cases")}
-            rows={items}
-            id={({ id }) => id}
-            columns={columns}
-            empty={empty}
-          />
-          {pager.buttons(next)}
-        </>
-      )}
-    </Loaded>
-  );
+  return <ListTable query={query} label={t("Cases")} columns={columns} empty={empty} />;
 }
 
 export function CasesPage() {
@@ -76,7 +60,7 @@ export function CasesPage() {
   return (
     <Page title={t("Cases")}>
       <Card title={t("Cases")} tools={tools}>
-        <Cases key={view + number} view={view} number={number} />
+        <Cases view={view} number={number} />
       </Card>
     </Page>
   );

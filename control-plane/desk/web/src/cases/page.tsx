@@ -1,14 +1,14 @@
 // One case and its customer.
-
 import { useState } from "preact/hooks";
-import { Badge, Button, Card, Icon, Properties, Select, Status } from "ui";
+import { Badge, Button, Card, dialog, Icon, Properties, Select, Status } from "ui";
 import { ONCE, useAction } from "ui/query";
 import { can, request, type Schemas, useQuery, useUserNames } from "../api";
 import { ConversationTable } from "../conversation/list";
+import { Field, FormDialog } from "../form";
 import { initials, moment } from "../format";
 import { t } from "../language";
 import { Linked } from "../linked";
-import { dialog, Failure, Field, FormDialog, Loaded, useTitle } from "../page";
+import { Failure, Loaded, useTitle } from "../page";
 import { CustomerPane } from "../workspace/customer";
 import { CaseFields, deadlineOf, readFields, stateOfCase, statusName, useCaseTypes } from "./forms";
 

@@ -1,12 +1,12 @@
 // Replies and notes, with saved replies, articles, templates and files.
-
 import { useRef, useState } from "preact/hooks";
-import { Button, Dialog, Input, Segmented, Select } from "ui";
+import { anyOf, Button, closeDialog, Dialog, dialog, Input, Segmented, Select, useNow } from "ui";
 import { ONCE, useAction } from "ui/query";
 import { me, onUserChange, request, type Schemas, useQuery, useSettings } from "../api";
+import { Field, FormDialog } from "../form";
 import { languageName, moment } from "../format";
 import { language, t } from "../language";
-import { closeDialog, dialog, Failure, Field, FormDialog, useNow } from "../page";
+import { Failure } from "../page";
 import { useArticleSearch } from "../pages/knowledge";
 import { finishTicket } from "../phone";
 import { SummaryButton } from "../workspace/assist";
@@ -53,7 +53,7 @@ function InsertDialog({
     closeDialog();
   };
   return (
-    <Dialog title={t("Saved replies and articles")} onClose={closeDialog}>
+    <Dialog title={t("Saved replies and articles")}>
       <div class="padded stack articles">
         <Input label={t("Search in any language")} value={query} onInput={setQuery} />
         <Failure error={found.error ?? saved.error} />
@@ -266,10 +266,7 @@ export function MessageComposer({
           <>
             <Select
               label={t("Outcome")}
-              options={{
-                "": t("No outcome"),
-                ...Object.fromEntries(dispositions.map((name) => [name, name])),
-              }}
+              options={anyOf(t("No outcome"), dispositions)}
               value={code}
               onChange={setCode}
             />

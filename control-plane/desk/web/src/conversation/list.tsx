@@ -1,10 +1,11 @@
 import { Card, type Columns, Empty, Icon, Segmented, Status, Table, url } from "ui";
 import { LIVE } from "ui/query";
 import { useParam } from "ui/router";
-import { type Schemas, useQuery, useUserNames } from "../api";
+import { type Schemas, useUserNames } from "../api";
 import { recently } from "../format";
 import { t } from "../language";
-import { Loaded, Page, usePager } from "../page";
+import { usePages } from "../list";
+import { Loaded, Page } from "../page";
 import { type Conversation, customerName, iconOf, mediumName, stateOfConversation } from "./names";
 
 export function ConversationTable({ rows }: { rows: Conversation[] }) {
@@ -35,37 +36,16 @@ export function ConversationTable({ rows }: { rows: Conversation[] }) {
       <p>{t("An administrator adds chat, e-mail and messengers in Settings, Channels.")}</p>
     </Empty>
   );
-  return (
-    <Table
-      label={t("Conversations")}
-      rows={rows}
-      id={({ id }) => id}
-      columns={columns}
-      empty={empty}
-    />
-  );
-}
-
-function Conversations({ state }: { state: string }) {
-  const pager = usePager();
-  const params = {
-    state: (state || undefined) as Schemas["ConversationState"],
-    cursor: pager.cursor,
-  };
-  return (
-    <Loaded query={useQuery("GET /v1/conversations", params, 2 * LIVE)}>
-      {({ items, next }) => (
-        <>
-          <ConversationTable rows={items} />
-          {pager.buttons(next)}
-        </>
-      )}
-    </Loaded>
-  );
+  return <Table label={t("Conversations")} rows={rows} columns={columns} empty={empty} />;
 }
 
 export function ConversationsPage() {
   const [state, setState] = useParam("state");
+  const query = usePages(
+    "GET /v1/conversations",
+    { state: (state || undefined) as Schemas["ConversationState"] },
+    2 * LIVE,
+  );
   const states = {
     "": t("Open"),
     waiting: t("Waiting"),
@@ -78,7 +58,14 @@ export function ConversationsPage() {
         title={t("All channels")}
         tools={<Segmented label={t("Status")} options={states} value={state} onChange={setState} />}
       >
-        <Conversations key={state} state={state} />
+        <Loaded query={query}>
+          {({ items }) => (
+            <>
+              <ConversationTable rows={items} />
+              {query.pager}
+            </>
+          )}
+        </Loaded>
       </Card>
     </Page>
   );

@@ -1,5 +1,4 @@
 // The messages of one conversation.
-
 import { useEffect, useState } from "preact/hooks";
 import { Button, Icon, type State, Status, url } from "ui";
 import { ONCE, refreshMatching, useAction } from "ui/query";

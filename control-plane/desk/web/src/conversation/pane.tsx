@@ -1,14 +1,14 @@
 // One conversation and its customer, as the two right panes.
-
 import { useState } from "preact/hooks";
-import { Badge, Button, Callout, Properties, Select, url } from "ui";
+import { Badge, Button, Callout, dialog, Properties, Select, url } from "ui";
 import { ONCE } from "ui/query";
 import type { Item } from "voxmesh";
 import { can, me, request, type Schemas, useQuery, useSettings, useUserNames } from "../api";
 import { openCaseDialog } from "../cases/forms";
+import { FormDialog } from "../form";
 import { languageName } from "../format";
 import { LANGUAGE_CODES, language, t } from "../language";
-import { dialog, FormDialog, Loaded, useTitle } from "../page";
+import { Loaded, useTitle } from "../page";
 import { command, useAgent } from "../phone";
 import { Assist, useAssistance } from "../workspace/assist";
 import { CustomerPane } from "../workspace/customer";

@@ -1,8 +1,8 @@
-import { Button, url } from "ui";
+import { Button, dialog, url } from "ui";
 import { navigate } from "ui/router";
 import { can, request, type Schemas, useQuery } from "../api";
+import { Field, FormDialog } from "../form";
 import { t } from "../language";
-import { dialog, Field, FormDialog } from "../page";
 import { mediumName } from "./names";
 
 /** Begins an e-mail, SMS or WhatsApp conversation, if a channel can reach the contact. */

@@ -1,12 +1,23 @@
 // Logging in, and one's own account.
 import { useState } from "preact/hooks";
-import { Button, Callout, Card, Command, Logo, Properties, Segmented, ThemeSwitch } from "ui";
+import {
+  Button,
+  Callout,
+  Card,
+  Command,
+  dialog,
+  Logo,
+  Properties,
+  Segmented,
+  ThemeSwitch,
+  useStore,
+} from "ui";
 import { asProblem, ONCE, useAction } from "ui/query";
-import { useStore } from "ui/router";
 import { encode } from "uqr";
 import { can, loadMe, me, request, useQuery } from "../api";
+import { Field, Form, FormDialog, type Values } from "../form";
 import { chooseLanguage, LANGUAGES, language, t } from "../language";
-import { dialog, Failure, Field, Form, FormDialog, Page, useTitle, type Values } from "../page";
+import { Failure, Page, useTitle } from "../page";
 import { goOffline } from "../phone";
 import { OwnShifts } from "../workforce/roster";
 

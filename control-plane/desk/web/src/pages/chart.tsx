@@ -64,6 +64,8 @@ function Chart({ label, points, max, tick, children }: ChartProps) {
   );
 }
 
+export const legend = (kind: string, name: string) => <span class={`key ${kind}`}>{name}</span>;
+
 /** Returns a round number whose half is round too. */
 function roundUp(values: number[]): number {
   const most = Math.max(2, ...values);

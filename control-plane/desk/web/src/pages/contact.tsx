@@ -1,19 +1,12 @@
 import { useState } from "preact/hooks";
-import { Button, Card, Dialog, Input, Table, url } from "ui";
+import { Button, Card, closeDialog, Dialog, dialog, Input, Table, url } from "ui";
 import { ONCE, refreshMatching, useAction } from "ui/query";
 import { navigate } from "ui/router";
 import { can, request, type Schemas, useQuery } from "../api";
+import { DangerButton } from "../form";
 import { contactName } from "../format";
 import { t } from "../language";
-import {
-  closeDialog,
-  DownloadLink,
-  dialog,
-  Failure,
-  Loaded,
-  openConfirmation,
-  Page,
-} from "../page";
+import { DownloadLink, Failure, Loaded, Page } from "../page";
 import { Composer } from "../workspace/call";
 import { Summary, Timeline } from "../workspace/customer";
 import { ContactDialog, contactColumns, useSearch } from "./contacts";
@@ -37,12 +30,7 @@ function Candidates({ into, rows }: { into: string; rows: Contact[] }) {
   return (
     <>
       <Failure error={action.error} />
-      <Table
-        label={t("Contacts")}
-        rows={rows.filter(({ id }) => id !== into)}
-        id={({ id }) => id}
-        columns={columns}
-      />
+      <Table label={t("Contacts")} rows={rows.filter(({ id }) => id !== into)} columns={columns} />
     </>
   );
 }
@@ -51,7 +39,7 @@ function MergeDialog({ into }: { into: string }) {
   const [text, setText] = useState("");
   const { found } = useSearch(text);
   return (
-    <Dialog title={t("Merge another contact into this one")} onClose={closeDialog}>
+    <Dialog title={t("Merge another contact into this one")}>
       <div class="padded stack">
         <Input label={t("Name, number or e-mail address")} value={text} onInput={setText} />
         <Failure error={found.error} />
@@ -91,12 +79,7 @@ function Identity({ contact }: { contact: Contact }) {
       {contact.members.length > 1 && (
         <Card title={t("Merged contacts")}>
           <Failure error={action.error} />
-          <Table
-            label={t("Merged contacts")}
-            rows={contact.members.slice(1)}
-            id={({ id }) => id}
-            columns={columns}
-          />
+          <Table label={t("Merged contacts")} rows={contact.members.slice(1)} columns={columns} />
         </Card>
       )}
       {suggestions.length > 0 && (
@@ -135,13 +118,7 @@ function Privacy({ contact }: { contact: Contact }) {
         >
           {legal_hold ? t("Lift the legal hold") : t("Place a legal hold")}
         </Button>
-        <Button
-          kind="danger"
-          disabled={legal_hold}
-          onClick={() => openConfirmation(t("Erase"), warning, erase)}
-        >
-          {t("Erase")}
-        </Button>
+        <DangerButton title={t("Erase")} warning={warning} disabled={legal_hold} run={erase} />
         <a class="small medium" href={url`/privacy/audit?subject=${id}`}>
           {t("Audit log")}
         </a>

@@ -1,14 +1,28 @@
-import { useEffect, useState } from "preact/hooks";
-import { Button, Callout, Card, type Children, type Columns, Empty, Input, Table, url } from "ui";
+import { useState } from "preact/hooks";
+import {
+  Button,
+  Callout,
+  Card,
+  type Children,
+  type Columns,
+  dialog,
+  Empty,
+  Input,
+  Store,
+  url,
+  useSettled,
+  useStore,
+} from "ui";
 import { ONCE } from "ui/query";
-import { navigate, Store, useStore } from "ui/router";
+import { navigate } from "ui/router";
 import { can, onUserChange, request, type Schemas, useQuery } from "../api";
+import { Check, Field, FileFields, FormDialog, fileOptions, type Values } from "../form";
 import { contactName, languageName, moment } from "../format";
 import { t } from "../language";
-import { Check, dialog, Field, FormDialog, Loaded, Page, usePager, type Values } from "../page";
+import { ListTable, usePages } from "../list";
+import { Page } from "../page";
 
 type Contact = Schemas["ContactView"];
-const TYPING_PAUSE_MS = 250;
 
 /** It may be a telephone number, so it stays out of the address. */
 const search = new Store("");
@@ -98,23 +112,6 @@ export function ContactDialog({ member, isMinor, onSaved }: EditProps) {
   );
 }
 
-export const FileFields = ({ hint }: { hint: string }) => (
-  <>
-    <Field label={t("CSV or Excel file")} name="file" type="file" required hint={hint} />
-    <div class="thirds">
-      <Field label={t("Country")} name="country" hint="DE, CN, MX" />
-      <Field label={t("Encoding")} name="encoding" hint="gbk, shift_jis" />
-      <Field label={t("Sheet")} name="sheet" />
-    </div>
-  </>
-);
-
-export const fileOptions = ({ text }: Values) => ({
-  country: text("country"),
-  encoding: text("encoding"),
-  sheet: text("sheet"),
-});
-
 function ImportDialog() {
   const [result, setResult] = useState<Schemas["ImportResult"]>();
   const run = async (values: Values) => {
@@ -162,11 +159,7 @@ export const contactColumns = (): Columns<Contact> => ({
 
 /** Searches once the typing has paused. */
 export function useSearch(text: string) {
-  const [query, setQuery] = useState(text.trim());
-  useEffect(() => {
-    const timer = setTimeout(() => setQuery(text.trim()), TYPING_PAUSE_MS);
-    return () => clearTimeout(timer);
-  }, [text]);
+  const query = useSettled(text.trim());
   return {
     query,
     found: useQuery("POST /v1/contact-searches", query ? {} : null, ONCE, { query }),
@@ -176,8 +169,7 @@ export function useSearch(text: string) {
 export function ContactsPage() {
   const text = useStore(search);
   const { query, found } = useSearch(text);
-  const pager = usePager();
-  const all = useQuery("GET /v1/contacts", query ? null : { cursor: pager.cursor });
+  const all = usePages("GET /v1/contacts", query ? null : {});
   const columns: Columns<Contact> = {
     ...contactColumns(),
     [t("Company")]: ({ profile }) => <bdi>{profile.company}</bdi>,
@@ -228,20 +220,12 @@ export function ContactsPage() {
           />
         }
       >
-        <Loaded query={query ? found : all}>
-          {({ items, next }) => (
-            <>
-              <Table
-                label={t("Contacts")}
-                rows={items}
-                id={(contact) => contact.id}
-                columns={columns}
-                empty={empty}
-              />
-              {!query && pager.buttons(next)}
-            </>
-          )}
-        </Loaded>
+        <ListTable
+          query={query ? found : all}
+          label={t("Contacts")}
+          columns={columns}
+          empty={empty}
+        />
       </Card>
     </Page>
   );

@@ -1,13 +1,12 @@
 // What administrators write in TOML.
-
 import { useState } from "preact/hooks";
 import {
   Button,
-  Callout,
   Card,
   type Columns,
   Command,
   Dialog,
+  dialog,
   Empty,
   type IconName,
   Status,
@@ -15,37 +14,17 @@ import {
 } from "ui";
 import { ONCE } from "ui/query";
 import { request, type Schemas, useQuery } from "../api";
+import { DangerButton, Editor, Field, Form, FormDialog, type Values } from "../form";
 import { t } from "../language";
-import {
-  closeDialog,
-  dialog,
-  Field,
-  Form,
-  FormDialog,
-  Loaded,
-  openConfirmation,
-  type Values,
-} from "../page";
+import { Loaded } from "../page";
 
 type Kind = Schemas["DocumentKind"];
-
-export const Editor = ({ text }: { text: string }) => (
-  <textarea
-    class="input editor mono"
-    name="text"
-    aria-label="TOML"
-    rows={24}
-    spellcheck={false}
-    wrap="off"
-    defaultValue={text}
-  />
-);
 
 function CheckDialog({ id }: { id: string }) {
   const [to, setTo] = useState<string>();
   const query = useQuery("POST /v1/channels/{id}/check", { id }, ONCE, { to });
   return (
-    <Dialog title={id} onClose={closeDialog}>
+    <Dialog title={id}>
       <div class="padded stack articles">
         <Loaded query={query}>
           {({ results, instructions }) => (
@@ -144,14 +123,11 @@ export function Documents({ kinds, title, icon, empty }: DocumentsProps) {
           <Button onClick={() => dialog.set(<DocumentDialog {...document} {...name} />)}>
             {t("Edit")}
           </Button>
-          <Button
-            kind="danger"
-            onClick={() =>
-              openConfirmation(t("Delete"), t("{0} stops working at once.", name.name), remove)
-            }
-          >
-            {t("Delete")}
-          </Button>
+          <DangerButton
+            title={t("Delete")}
+            warning={t("{0} stops working at once.", name.name)}
+            run={remove}
+          />
         </span>
       );
     },
@@ -191,30 +167,22 @@ export function SettingsEditor({ name, title }: { name: string; title: string })
   const isOwn = (document: { kind: string; name: string }) =>
     document.kind === "settings" && document.name === name;
   const preset = useQuery("GET /v1/presets", {}, ONCE).data?.items.find(isOwn);
-  const [isSaved, setSaved] = useState(false);
   const stored = query.data?.items.find(isOwn);
   const save = async ({ text }: Values) => {
-    setSaved(false);
     await request(
       "PUT /v1/documents/{kind}/{name}",
       { kind: "settings", name },
       { text: text("text"), version: stored?.version ?? 0 },
     );
     query.refresh();
-    setSaved(true);
   };
   return (
     <Card title={title}>
       <Loaded query={query}>
         {() =>
           preset && (
-            <Form submit={t("Save")} onSubmit={save}>
+            <Form submit={t("Save")} confirms onSubmit={save}>
               <Editor text={stored?.text ?? preset.text} />
-              {isSaved && (
-                <Callout tone="ok" icon="check">
-                  {t("Saved.")}
-                </Callout>
-              )}
             </Form>
           )
         }

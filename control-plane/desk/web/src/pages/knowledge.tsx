@@ -1,38 +1,30 @@
-import { useEffect, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import {
   Button,
   Callout,
   Card,
   type Columns,
+  dialog,
   Empty,
   Input,
   Segmented,
   Status,
   Table,
   url,
+  useSettled,
 } from "ui";
 import { ONCE } from "ui/query";
 import { navigate, useParam } from "ui/router";
 import { can, request, type Schemas, useQuery } from "../api";
+import { Choice, DangerButton, Field, FormDialog, type Values } from "../form";
 import { languageName, recently } from "../format";
 import { language, t } from "../language";
 import { Linked } from "../linked";
-import {
-  Choice,
-  dialog,
-  Field,
-  FormDialog,
-  Loaded,
-  openConfirmation,
-  Page,
-  usePager,
-  type Values,
-} from "../page";
+import { usePages } from "../list";
+import { Loaded, Page } from "../page";
 
 type Article = Schemas["Article"];
 type Entry = Partial<Schemas["ArticleEntry"]> & { article: Article };
-
-const TYPING_PAUSE_MS = 300;
 
 const purposeNames = () => ({
   public: t("For customers and the bot"),
@@ -41,11 +33,7 @@ const purposeNames = () => ({
 });
 
 export function useArticleSearch(text: string, language: string) {
-  const [query, setQuery] = useState("");
-  useEffect(() => {
-    const timer = setTimeout(() => setQuery(text.trim()), TYPING_PAUSE_MS);
-    return () => clearTimeout(timer);
-  }, [text]);
+  const query = useSettled(text.trim());
   return useQuery("POST /v1/article-searches", query ? {} : null, ONCE, { query, language });
 }
 
@@ -145,20 +133,15 @@ export function ArticlePage({ id }: { id: string }) {
   };
   const tools = article && can("supervise") && (
     <div class="row push">
-      <Button
-        kind="danger"
-        onClick={() =>
-          openConfirmation(
-            t("Delete"),
-            article.is_source
-              ? t("This deletes the article in all languages.")
-              : t("This deletes one translation."),
-            () => remove(article),
-          )
+      <DangerButton
+        title={t("Delete")}
+        warning={
+          article.is_source
+            ? t("This deletes the article in all languages.")
+            : t("This deletes one translation.")
         }
-      >
-        {t("Delete")}
-      </Button>
+        run={() => remove(article)}
+      />
       <Button icon="globe" onClick={() => dialog.set(<ArticleDialog source={versions[0]} />)}>
         {t("Add a translation")}
       </Button>
@@ -263,8 +246,7 @@ function Articles({ rows }: { rows: Entry[] }) {
 
 export function KnowledgePage() {
   const [text, setText] = useState("");
-  const pager = usePager();
-  const all = useQuery("GET /v1/articles", { language, cursor: pager.cursor });
+  const all = usePages("GET /v1/articles", { language });
   const found = useArticleSearch(text, language);
   const tools = can("supervise") && (
     <Button kind="primary push" icon="plus" onClick={() => dialog.set(<ArticleDialog />)}>
@@ -292,10 +274,10 @@ export function KnowledgePage() {
           </Loaded>
         ) : (
           <Loaded query={all}>
-            {({ items, next }) => (
+            {({ items }) => (
               <>
                 <Articles rows={items} />
-                {pager.buttons(next)}
+                {all.pager}
               </>
             )}
           </Loaded>

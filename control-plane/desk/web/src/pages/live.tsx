@@ -1,11 +1,22 @@
 // Queues and agents as the router has them. The page talks to the centre socket itself.
 import { useEffect, useState } from "preact/hooks";
-import { Badge, Callout, Card, type Columns, Empty, Figure, Select, Status, Table } from "ui";
+import {
+  Badge,
+  Callout,
+  Card,
+  type Columns,
+  Empty,
+  Figure,
+  Select,
+  Status,
+  Table,
+  useNow,
+} from "ui";
 import { Agent, type AgentState } from "voxmesh";
 import { request, useQuery, useUserNames } from "../api";
 import { duration, seconds } from "../format";
 import { t } from "../language";
-import { Page, useNow } from "../page";
+import { Page } from "../page";
 import { stateOf, statusOf } from "../phone";
 import { Monitor, stopMonitoring } from "./monitor";
 

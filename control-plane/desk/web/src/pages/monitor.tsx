@@ -1,5 +1,4 @@
 // Listen, whisper and barge. The supervisor's phone, and with it the microphone, opens at the first use.
-
 import { Segmented } from "ui";
 import { sleep } from "ui/query";
 import { Agent, type Item, type MonitorMode, Phone } from "voxmesh";

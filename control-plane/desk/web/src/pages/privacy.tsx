@@ -1,14 +1,14 @@
-import { Card, type Columns, Command, Empty, Input, Status, Table, url } from "ui";
+import { Card, type Columns, Command, Empty, Input, Status, url } from "ui";
 import { LIVE } from "ui/query";
 import { useParam } from "ui/router";
-import { type Schemas, useQuery, useUserNames } from "../api";
+import { type Schemas, useUserNames } from "../api";
 import { moment } from "../format";
 import { t } from "../language";
-import { Loaded, Page, Tabs, usePager } from "../page";
+import { ListTable, usePages } from "../list";
+import { Page, Tabs } from "../page";
 
 function Erasures() {
-  const pager = usePager();
-  const query = useQuery("GET /v1/erasures", { cursor: pager.cursor }, LIVE);
+  const query = usePages("GET /v1/erasures", {}, LIVE);
   const nameOf = useUserNames();
   const status = ({ finished_at, erased }: Schemas["Receipt"]) => {
     if (erased.problem) return <Status tone="warn" word={t("Incomplete")} />;
@@ -41,20 +41,7 @@ function Erasures() {
   );
   return (
     <Card title={t("Erasures")}>
-      <Loaded query={query}>
-        {({ items, next }) => (
-          <>
-            <Table
-              label={t("Erasures")}
-              rows={items}
-              id={({ id }) => id}
-              columns={columns}
-              empty={empty}
-            />
-            {pager.buttons(next)}
-          </>
-        )}
-      </Loaded>
+      <ListTable query={query} label={t("Erasures")} columns={columns} empty={empty} />
     </Card>
   );
 }
@@ -66,8 +53,7 @@ function AuditLog({
   subject: string;
   onSubject: (subject: string) => void;
 }) {
-  const pager = usePager();
-  const query = useQuery("GET /v1/audit", { subject, cursor: pager.cursor });
+  const query = usePages("GET /v1/audit", { subject });
   const nameOf = useUserNames();
   const columns: Columns<Schemas["AuditRow"]> = {
     [`#${t("Row")}`]: (row) => row.seq,
@@ -89,20 +75,12 @@ function AuditLog({
       tools={<Input label={t("Id of a contact")} value={subject} onInput={onSubject} />}
       footer={<Command text="desk audit verify" />}
     >
-      <Loaded query={query}>
-        {({ items, next }) => (
-          <>
-            <Table
-              label={t("Audit log")}
-              rows={items}
-              id={({ id }) => id}
-              columns={columns}
-              empty={<Empty icon="search" title={t("Nothing was found.")} />}
-            />
-            {pager.buttons(next)}
-          </>
-        )}
-      </Loaded>
+      <ListTable
+        query={query}
+        label={t("Audit log")}
+        columns={columns}
+        empty={<Empty icon="search" title={t("Nothing was found.")} />}
+      />
     </Card>
   );
 }

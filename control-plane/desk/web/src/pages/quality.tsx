@@ -5,6 +5,7 @@ import {
   Callout,
   Card,
   type Columns,
+  dialog,
   Empty,
   Figure,
   Meter,
@@ -18,9 +19,11 @@ import { useAction } from "ui/query";
 import { useParam } from "ui/router";
 import { request, type Schemas, useQuery, useUserNames } from "../api";
 import { mediumName } from "../conversation/names";
-import { duration, moment, percent, recently, startOfDay } from "../format";
+import { Field, FormDialog } from "../form";
+import { duration, moment, PERIODS, percent, recently, startOfDay } from "../format";
 import { t } from "../language";
-import { dialog, Failure, Field, FormDialog, Loaded, Page, usePager } from "../page";
+import { ListTable, usePages } from "../list";
+import { Failure, Loaded, Page } from "../page";
 import { phraseName } from "../workspace/assist";
 
 type Evaluation = Schemas["Evaluation"];
@@ -118,7 +121,6 @@ function Agents({ from, onChoose }: { from: number; onChoose: (agent: string) =>
 
 function Evaluations(filter: { from: number; agent: string; below?: number }) {
   const nameOf = useUserNames();
-  const pager = usePager();
   const columns: Columns<Evaluation> = {
     [t("Conversation")]: (row) => (
       <a class="medium" href={url`/quality/${row.id}`}>
@@ -138,20 +140,12 @@ function Evaluations(filter: { from: number; agent: string; below?: number }) {
     </Empty>
   );
   return (
-    <Loaded query={useQuery("GET /v1/evaluations", { ...filter, cursor: pager.cursor })}>
-      {({ items, next }) => (
-        <>
-          <Table
-            label={t("Conversations")}
-            rows={items}
-            id={({ id }) => id}
-            columns={columns}
-            empty={empty}
-          />
-          {pager.buttons(next)}
-        </>
-      )}
-    </Loaded>
+    <ListTable
+      query={usePages("GET /v1/evaluations", filter)}
+      label={t("Conversations")}
+      columns={columns}
+      empty={empty}
+    />
   );
 }
 
@@ -161,10 +155,9 @@ export function QualityPage() {
   const [agent, setAgent] = useParam("agent");
   const [low, setLow] = useParam("low");
   const from = startOfDay(Date.now(), 1 - (Number(days) || 7));
-  const periods = { "1": t("Today"), "7": t("7 days"), "30": t("30 days") };
   const period = (
     <span class="push">
-      <Segmented label={t("Period")} options={periods} value={days || "7"} onChange={setDays} />
+      <Segmented label={t("Period")} options={PERIODS} value={days || "7"} onChange={setDays} />
     </span>
   );
   const tools = (
@@ -186,12 +179,7 @@ export function QualityPage() {
     <Page title={t("Quality")} tools={period}>
       <Agents from={from} onChoose={setAgent} />
       <Card title={t("Conversations")} tools={tools}>
-        <Evaluations
-          key={`${from} ${agent} ${low}`}
-          from={from}
-          agent={agent}
-          below={low ? LOW : undefined}
-        />
+        <Evaluations from={from} agent={agent} below={low ? LOW : undefined} />
       </Card>
     </Page>
   );

@@ -1,8 +1,10 @@
 import {
+  anyOf,
   Button,
   Card,
   type Columns,
   Dialog,
+  dialog,
   Empty,
   Figure,
   Segmented,
@@ -20,6 +22,7 @@ import {
   duration,
   formatTime,
   moment,
+  PERIODS,
   percent,
   resultName,
   seconds,
@@ -27,9 +30,10 @@ import {
   timeZone,
 } from "../format";
 import { t } from "../language";
-import { closeDialog, DownloadLink, dialog, Loaded, Page, usePager } from "../page";
+import { ListTable, usePages } from "../list";
+import { DownloadLink, Loaded, Page } from "../page";
 import type { Operations } from "../schema";
-import { type Point, ShareChart, VolumeChart } from "./chart";
+import { legend, type Point, ShareChart, VolumeChart } from "./chart";
 import { TextReport } from "./text-report";
 
 type Selection = Operations["GET /v1/report"]["params"];
@@ -40,8 +44,7 @@ const toInput = (time: number) => new Date(time).toLocaleDateString("sv");
 const fromInput = (date: string) => new Date(`${date}T00:00`).getTime() || startOfDay(Date.now());
 
 function Tickets({ selection }: { selection: Selection }) {
-  const pager = usePager();
-  const query = useQuery("GET /v1/tickets", { ...selection, cursor: pager.cursor });
+  const query = usePages("GET /v1/tickets", selection);
   const nameOf = useUserNames();
   const columns: Columns<Schemas["TicketRow"]> = {
     [t("Time")]: ({ call_id, entered_at }) =>
@@ -60,22 +63,14 @@ function Tickets({ selection }: { selection: Selection }) {
     [`#${t("Score")}`]: (ticket) => ticket.score,
   };
   return (
-    <Dialog title={t("Tickets")} onClose={closeDialog}>
+    <Dialog title={t("Tickets")}>
       <div class="tickets">
-        <Loaded query={query}>
-          {({ items, next }) => (
-            <>
-              <Table
-                label={t("Tickets")}
-                rows={items}
-                id={({ id }) => id}
-                columns={columns}
-                empty={<Empty icon="search" title={t("Nothing was found.")} />}
-              />
-              {pager.buttons(next)}
-            </>
-          )}
-        </Loaded>
+        <ListTable
+          query={query}
+          label={t("Tickets")}
+          columns={columns}
+          empty={<Empty icon="search" title={t("Nothing was found.")} />}
+        />
       </div>
       <footer>
         <DownloadLink href={target("GET /v1/tickets.csv", selection)}>CSV</DownloadLink>
@@ -121,15 +116,18 @@ function Charts({ selection, rows }: { selection: Selection; rows: Row[] }) {
     const label = isByDay ? formatTime(from, { day: "numeric", month: "short" }) : clock(from);
     points.push({ label, figures: rows.find((row) => row.from === from)?.figures });
   }
-  const key = (kind: string, name: string) => <span class={`key ${kind}`}>{name}</span>;
+
   return (
     <div class="halves">
-      <Card title={t("Tickets")} tools={[key("", t("Answered")), key("warn", t("Not answered"))]}>
+      <Card
+        title={t("Tickets")}
+        tools={[legend("", t("Answered")), legend("warn", t("Not answered"))]}
+      >
         <VolumeChart label={t("Tickets")} points={points} />
       </Card>
       <Card
         title={t("Service level")}
-        tools={[key("", t("Service level")), key("second", t("Occupancy"))]}
+        tools={[legend("", t("Service level")), legend("second", t("Occupancy"))]}
       >
         <ShareChart label={t("Service level")} points={points} />
       </Card>
@@ -226,12 +224,7 @@ export function ReportsPage() {
   const days = last === today ? `${Math.round((to - from) / DAY_MS)}` : "";
   const tools = (
     <div class="row push">
-      <Segmented
-        label={t("Period")}
-        options={{ 1: t("Today"), 7: t("7 days"), 30: t("30 days") } as Record<string, string>}
-        value={days}
-        onChange={choosePeriod}
-      />
+      <Segmented label={t("Period")} options={PERIODS} value={days} onChange={choosePeriod} />
       <input
         class="input"
         type="date"
@@ -248,10 +241,10 @@ export function ReportsPage() {
       />
       <Select
         label={t("Queue")}
-        options={{
-          "": t("All queues"),
-          ...Object.fromEntries(queues.map(({ name }) => [name, name])),
-        }}
+        options={anyOf(
+          t("All queues"),
+          queues.map(({ name }) => name),
+        )}
         value={queue}
         onChange={setQueue}
       />

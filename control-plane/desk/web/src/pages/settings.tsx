@@ -1,21 +1,12 @@
 import type { ComponentType } from "preact";
-import { Button, Card, type Columns, Empty, Status, Table } from "ui";
+import { Button, Card, type Columns, dialog, Empty, Status, Table } from "ui";
 import { ONCE, useAction } from "ui/query";
 import { request, type Schemas, type Scope, useQuery } from "../api";
+import { Check, DangerButton, Field, FormDialog, type Values } from "../form";
 import { moment } from "../format";
 import { t } from "../language";
-import {
-  Check,
-  dialog,
-  Failure,
-  Field,
-  FormDialog,
-  Loaded,
-  openConfirmation,
-  Page,
-  Tabs,
-  type Values,
-} from "../page";
+import { ListTable } from "../list";
+import { Failure, Page, Tabs } from "../page";
 import { Documents, SettingsEditor } from "./documents";
 import { showSecret, Users } from "./users";
 
@@ -64,16 +55,11 @@ function Tokens() {
     [t("Scopes")]: ({ scopes }) => scopes.join(", "),
     [t("Expires")]: (token) => moment(token.expires_at),
     [`#${t("Action")}`]: ({ name }) => (
-      <Button
-        kind="danger"
-        onClick={() =>
-          openConfirmation(t("Revoke"), t("{0} stops working at once.", name), () =>
-            request("DELETE /v1/tokens/{id}", { id: name }),
-          )
-        }
-      >
-        {t("Revoke")}
-      </Button>
+      <DangerButton
+        title={t("Revoke")}
+        warning={t("{0} stops working at once.", name)}
+        run={() => request("DELETE /v1/tokens/{id}", { id: name })}
+      />
     ),
   };
   const add = (
@@ -83,17 +69,13 @@ function Tokens() {
   );
   return (
     <Card title={t("API tokens")} tools={add} footer={<a href="/v1/openapi.json">OpenAPI</a>}>
-      <Loaded query={query}>
-        {({ items }) => (
-          <Table
-            label={t("API tokens")}
-            rows={items}
-            id={({ name }) => name}
-            columns={columns}
-            empty={<Empty icon="lock" title={t("There are no tokens")} />}
-          />
-        )}
-      </Loaded>
+      <ListTable
+        query={query}
+        label={t("API tokens")}
+        id={({ name }) => name}
+        columns={columns}
+        empty={<Empty icon="lock" title={t("There are no tokens")} />}
+      />
     </Card>
   );
 }
@@ -144,21 +126,17 @@ function Health() {
           </Button>
         }
       >
-        <Loaded query={query}>
-          {({ items }) => (
-            <Table
-              label={t("Health")}
-              rows={items}
-              id={({ subject, message }) => subject + message}
-              columns={columns}
-            />
-          )}
-        </Loaded>
+        <ListTable
+          query={query}
+          label={t("Health")}
+          id={({ subject, message }) => subject + message}
+          columns={columns}
+        />
       </Card>
       {jobs.length > 0 && (
         <Card title={t("Failed jobs")}>
           <Failure error={action.error} />
-          <Table label={t("Failed jobs")} rows={jobs} id={({ id }) => id} columns={jobColumns} />
+          <Table label={t("Failed jobs")} rows={jobs} columns={jobColumns} />
         </Card>
       )}
     </>

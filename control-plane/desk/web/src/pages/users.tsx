@@ -1,18 +1,11 @@
 import { useState } from "preact/hooks";
-import { Button, Card, type Columns, Command, Dialog, Status, Table } from "ui";
+import { Button, Card, type Columns, Command, Dialog, dialog, Status } from "ui";
 import { ONCE, useAction } from "ui/query";
 import { loadMe, request, type Schemas, useQuery } from "../api";
+import { Check, Field, FormDialog, type Values } from "../form";
 import { t } from "../language";
-import {
-  Check,
-  closeDialog,
-  dialog,
-  Failure,
-  Field,
-  FormDialog,
-  Loaded,
-  type Values,
-} from "../page";
+import { ListTable } from "../list";
+import { Failure } from "../page";
 
 type User = Schemas["User"];
 type Role = Schemas["Role"];
@@ -26,7 +19,7 @@ const roleNames = (): Record<Role, string> => ({
 
 export const showSecret = (title: string, text: string, secret: string) =>
   dialog.set(
-    <Dialog key={secret} title={title} onClose={closeDialog}>
+    <Dialog key={secret} title={title}>
       <div class="padded stack">
         <p>{text}</p>
         <Command text={secret} />
@@ -230,11 +223,7 @@ export function Users() {
   return (
     <Card title={t("Users")} tools={add}>
       <Failure error={action.error} />
-      <Loaded query={query}>
-        {({ items }) => (
-          <Table label={t("Users")} rows={items} id={({ id }) => id} columns={columns} />
-        )}
-      </Loaded>
+      <ListTable query={query} label={t("Users")} columns={columns} />
     </Card>
   );
 }

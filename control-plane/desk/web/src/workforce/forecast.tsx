@@ -1,11 +1,11 @@
-import { Callout, Card, type Columns, Empty, Figure, Select, Table } from "ui";
+import { Callout, Card, type Columns, Empty, Figure, optionsOf, Select, Table } from "ui";
 import { ONCE } from "ui/query";
 import { useParam } from "ui/router";
 import { type Schemas, useQuery } from "../api";
 import { count, percent, seconds } from "../format";
 import { t } from "../language";
 import { Loaded } from "../page";
-import { WeekChart } from "../pages/chart";
+import { legend, WeekChart } from "../pages/chart";
 import { clockIn, dayName, dayOf, useWeek } from "./week";
 
 type Interval = Schemas["ForecastInterval"];
@@ -48,7 +48,7 @@ function Week({
     },
   };
   const labels = dates.map(dayName);
-  const key = (kind: string, name: string) => <span class={`key ${kind}`}>{name}</span>;
+
   return (
     <>
       {history_days < 14 && (
@@ -70,7 +70,7 @@ function Week({
       </dl>
       <Card
         title={t("Tickets in each half hour")}
-        tools={[key("", t("Actual")), key("second", t("Forecast"))]}
+        tools={[legend("", t("Actual")), legend("second", t("Forecast"))]}
       >
         <WeekChart
           label={t("Forecast")}
@@ -108,7 +108,7 @@ export function Forecast({ queues, time_zone }: Schemas["WorkforceView"]) {
         <span class="push">
           <Select
             label={t("Queue")}
-            options={Object.fromEntries(queues.map((name) => [name, name]))}
+            options={optionsOf(queues)}
             value={queue}
             onChange={setQueue}
           />

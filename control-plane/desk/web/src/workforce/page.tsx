@@ -1,12 +1,12 @@
-import { useState } from "preact/hooks";
-import { Callout, Card, type Columns, Empty, Meter, Segmented, Table } from "ui";
+import { Card, type Columns, Empty, Meter, Segmented } from "ui";
 import { ONCE } from "ui/query";
 import { useParam } from "ui/router";
 import { request, type Schemas, useQuery, useUserNames } from "../api";
-import { duration, percent, startOfDay } from "../format";
+import { Editor, Form, type Values } from "../form";
+import { duration, PERIODS, percent, startOfDay } from "../format";
 import { t } from "../language";
-import { Form, Loaded, Page, Tabs, type Values } from "../page";
-import { Editor } from "../pages/documents";
+import { ListTable } from "../list";
+import { Loaded, Page, Tabs } from "../page";
 import { Forecast } from "./forecast";
 import { Roster } from "./roster";
 
@@ -27,44 +27,31 @@ function Adherence() {
     [`#${t("Worked in shifts")}`]: (row) => duration(row.adherent_ms),
     [`#${t("Worked outside")}`]: (row) => duration(row.extra_ms),
   };
-  const options = { "1": t("Today"), "7": t("7 days"), "30": t("30 days") };
   return (
     <Card
       title={t("Adherence")}
-      tools={<Segmented label={t("Period")} options={options} value={days} onChange={setDays} />}
+      tools={<Segmented label={t("Period")} options={PERIODS} value={days} onChange={setDays} />}
     >
-      <Loaded query={useQuery("GET /v1/adherence", period)}>
-        {({ items }) => (
-          <Table
-            label={t("Adherence")}
-            rows={items}
-            id={({ agent }) => agent}
-            columns={columns}
-            empty={<Empty icon="user" title={t("Nobody was rostered or has worked")} />}
-          />
-        )}
-      </Loaded>
+      <ListTable
+        query={useQuery("GET /v1/adherence", period)}
+        label={t("Adherence")}
+        id={({ agent }) => agent}
+        columns={columns}
+        empty={<Empty icon="user" title={t("Nobody was rostered or has worked")} />}
+      />
     </Card>
   );
 }
 
 function Settings({ text, version, onSaved }: Schemas["WorkforceView"] & { onSaved: () => void }) {
-  const [isSaved, setSaved] = useState(false);
   const save = async (values: Values) => {
-    setSaved(false);
     await request("PUT /v1/workforce", {}, { text: values.text("text"), version });
     onSaved();
-    setSaved(true);
   };
   return (
     <Card title={t("Goals, teams and leave")}>
-      <Form submit={t("Save")} onSubmit={save}>
+      <Form submit={t("Save")} confirms onSubmit={save}>
         <Editor text={text} />
-        {isSaved && (
-          <Callout tone="ok" icon="check">
-            {t("Saved.")}
-          </Callout>
-        )}
       </Form>
     </Card>
   );

@@ -1,10 +1,11 @@
 import { Button, Card, type Columns, Empty, Figure, Status, Table } from "ui";
 import { ONCE, useAction } from "ui/query";
 import { request, type Schemas, useQuery } from "../api";
+import { openConfirmation } from "../form";
 import { clock, count, formatTime, percent } from "../format";
 import { t } from "../language";
-import { Failure, Loaded, openConfirmation } from "../page";
-import { WeekChart } from "../pages/chart";
+import { Failure, Loaded } from "../page";
+import { legend, WeekChart } from "../pages/chart";
 import { clockIn, dayName, dayOf, SLOT_MS, useWeek } from "./week";
 
 type Roster = Schemas["Roster"];
@@ -36,7 +37,7 @@ function Coverage({ roster, zone }: { roster: Roster; zone: string }) {
     all.reduce((sum, row) => sum + value(row), 0) / 2;
   const needed = hours((row) => row.needed);
   const missing = hours((row) => Math.max(0, row.needed - row.rostered));
-  const key = (kind: string, name: string) => <span class={`key ${kind}`}>{name}</span>;
+
   const columns: Columns<Gap> = {
     [t("Day")]: ({ from }) => dayName(dayOf(from, zone)),
     [t("Period")]: ({ from, to }) =>
@@ -61,7 +62,11 @@ function Coverage({ roster, zone }: { roster: Roster; zone: string }) {
         <Card
           key={queue}
           title={queue}
-          tools={[key("", t("Rostered")), key("warn", t("Uncovered")), key("second", t("Needed"))]}
+          tools={[
+            legend("", t("Rostered")),
+            legend("warn", t("Uncovered")),
+            legend("second", t("Needed")),
+          ]}
         >
           <WeekChart
             label={queue}

@@ -1,10 +1,9 @@
-// Agent assist: the sentiment, the phrases to say and articles.
 import { useEffect } from "preact/hooks";
-import { Badge, Button, Callout, type Children, Dialog, Status } from "ui";
+import { Badge, Button, Callout, type Children, Dialog, dialog, Status } from "ui";
 import { ONCE, useAction } from "ui/query";
 import { can, me, request, type Schemas, useQuery, useSettings } from "../api";
 import { t } from "../language";
-import { closeDialog, dialog, Failure } from "../page";
+import { Failure } from "../page";
 
 type Assistance = Schemas["Assistance"];
 
@@ -41,7 +40,7 @@ export function PhraseAlerts({ assistance, isOver }: { assistance?: Assistance; 
 
 const showArticle = ({ title, text }: Schemas["Article"]) =>
   dialog.set(
-    <Dialog title={title} onClose={closeDialog}>
+    <Dialog title={title}>
       <p class="padded lines prose" dir="auto">
         {text}
       </p>
@@ -105,7 +104,7 @@ export function SummaryButton({ id, onDraft }: { id: string; onDraft: (text: str
       void (
         action.error &&
         dialog.set(
-          <Dialog title={t("Draft a summary")} onClose={closeDialog}>
+          <Dialog title={t("Draft a summary")}>
             <div class="padded">
               <Failure error={action.error} />
             </div>

@@ -1,7 +1,17 @@
 // The middle pane: what has happened in one call, its notes, and the wrap-up.
-
 import { useEffect, useRef, useState } from "preact/hooks";
-import { Button, Callout, type Children, Icon, type IconName, Properties, Select, url } from "ui";
+import {
+  anyOf,
+  Button,
+  Callout,
+  type Children,
+  Icon,
+  type IconName,
+  Properties,
+  Select,
+  url,
+  useNow,
+} from "ui";
 import { ONCE, refreshMatching, useAction } from "ui/query";
 import type { Agent, Item } from "voxmesh";
 import {
@@ -17,7 +27,7 @@ import {
 import { useFollow } from "../follow";
 import { clock, duration, initials, languageName, moment, resultName } from "../format";
 import { t } from "../language";
-import { Failure, useNow } from "../page";
+import { Failure } from "../page";
 import { command, isDialling, startOf } from "../phone";
 import { SummaryButton } from "./assist";
 import { ScreeningNotice, verification } from "./screening";
@@ -46,13 +56,7 @@ export function useCaller(id: string | undefined, hint?: string) {
 }
 
 /** A new `seek` plays from that time of the call. */
-export function Player({
-  recording,
-  seek,
-}: {
-  recording: Schemas["Recording"];
-  seek?: { at: number };
-}) {
+function Player({ recording, seek }: { recording: Schemas["Recording"]; seek?: { at: number } }) {
   const audio = useRef<HTMLAudioElement>(null);
   const [source, setSource] = useState<string>();
   const action = useAction();
@@ -299,10 +303,7 @@ export function Composer({ contactId, callId, agent, item, hasTranscript }: Comp
         {item && (
           <Select
             label={t("Outcome")}
-            options={{
-              "": t("No outcome"),
-              ...Object.fromEntries(dispositions.map((name) => [name, name])),
-            }}
+            options={anyOf(t("No outcome"), dispositions)}
             value={code}
             onChange={setCode}
           />

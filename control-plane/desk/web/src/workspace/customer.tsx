@@ -1,15 +1,16 @@
 // The right pane: who the customer is, what other systems know, and what happened before.
-
 import { useEffect, useState } from "preact/hooks";
-import { Button, Callout, type Children, Empty, Icon, Properties, url } from "ui";
+import { Button, Callout, type Children, dialog, Empty, Icon, Properties, url, useNow } from "ui";
 import { ONCE, type Query, SLOW } from "ui/query";
 import { can, me, request, type Schemas, useQuery, useUserNames } from "../api";
 import { openCaseDialog, stateOfCase } from "../cases/forms";
 import { iconOf, mediumName } from "../conversation/names";
 import { WriteButton } from "../conversation/write";
+import { Field, FormDialog, type Values } from "../form";
 import { contactName, duration, languageName, localTime, recently, resultName } from "../format";
 import { t } from "../language";
-import { dialog, Field, FormDialog, Loaded, useNow, usePager, type Values } from "../page";
+import { usePages } from "../list";
+import { Loaded } from "../page";
 import { CallerListing, screeningAction, screeningReasons } from "./screening";
 
 type Contact = Schemas["ContactView"];
@@ -272,8 +273,7 @@ function describeEntry(entry: Schemas["Entry"], nameOf: (id: string | null) => s
 }
 
 export function Timeline({ id }: { id: string }) {
-  const pager = usePager();
-  const query = useQuery("GET /v1/contacts/{id}/timeline", { id, cursor: pager.cursor });
+  const query = usePages("GET /v1/contacts/{id}/timeline", { id });
   const nameOf = useUserNames();
   const row = (entry: Schemas["Entry"]) => {
     const { tone, title, text, icon, href, at } = describeEntry(entry, nameOf);
@@ -300,11 +300,11 @@ export function Timeline({ id }: { id: string }) {
   };
   return (
     <Loaded query={query}>
-      {({ items, next }) => (
+      {({ items }) => (
         <>
           {items.length === 0 && <p class="muted">{t("Nothing has happened yet.")}</p>}
           <ol class="timeline">{items.map(row)}</ol>
-          {pager.buttons(next)}
+          {query.pager}
         </>
       )}
     </Loaded>

@@ -1,15 +1,25 @@
 // The left pane: the agent's status, own calls and conversations, waiting customers and figures.
-
 import { useRef, useState } from "preact/hooks";
-import { Button, type Children, Icon, type IconName, Select, Status, url } from "ui";
+import {
+  Button,
+  type Children,
+  dialog,
+  Icon,
+  type IconName,
+  Select,
+  Status,
+  url,
+  useNow,
+  useStore,
+} from "ui";
 import { ONCE, SLOW } from "ui/query";
-import { navigate, useStore } from "ui/router";
+import { navigate } from "ui/router";
 import type { Agent, Item } from "voxmesh";
 import { me, shownConversations, useQuery, useSettings } from "../api";
 import { customerName, iconOf, mediumName, stateOfConversation } from "../conversation/names";
+import { Field, FormDialog } from "../form";
 import { callerName, duration, languageName, percent, seconds, timeZone } from "../format";
 import { t } from "../language";
-import { dialog, Field, FormDialog, useNow } from "../page";
 import {
   awaitBreak,
   command,

@@ -1,8 +1,7 @@
 // The workspace, and the page of one call, which has the same two panes.
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { Badge, Button, Empty } from "ui";
+import { Badge, Button, Empty, useStore } from "ui";
 import { refreshMatching } from "ui/query";
-import { useStore } from "ui/router";
 import type { Item } from "voxmesh";
 import { PreviewBar, preview } from "../campaigns/preview";
 import { ConversationPanes } from "../conversation/pane";

@@ -1,5 +1,4 @@
 // Who else is in the agent's call: a consulted guest, supervisors, or a customer who is being called.
-
 import { Button, Callout, Segmented, Status } from "ui";
 import type { Agent, Item } from "voxmesh";
 import { useUserNames } from "../api";

@@ -1,13 +1,12 @@
 // The bar at the bottom of every page.
 import { useEffect, useState } from "preact/hooks";
-import { Button, Dialog, Icon, Status } from "ui";
+import { Button, Dialog, dialog, Icon, Status, useNow, useStore } from "ui";
 import { ONCE } from "ui/query";
-import { useStore } from "ui/router";
 import type { Agent, Call, Item, TransferTarget } from "voxmesh";
 import { me, useQuery } from "../api";
+import { Field, FormDialog } from "../form";
 import { callerName, contactName, duration } from "../format";
 import { t } from "../language";
-import { closeDialog, dialog, Field, FormDialog, useNow } from "../page";
 import {
   callIdOf,
   command,
@@ -37,7 +36,7 @@ function Keypad({ call }: { call: Call }) {
     return () => removeEventListener("keydown", type);
   }, [call]);
   return (
-    <Dialog title={sent.slice(-16) || t("Keypad")} onClose={closeDialog}>
+    <Dialog title={sent.slice(-16) || t("Keypad")}>
       <div class="keypad padded">
         {[..."123456789*0#"].map((key) => (
           <Button key={key} kind="large" onClick={() => press(key)}>

@@ -1,12 +1,11 @@
 // A call's transcript: its rows, its state, its alerts and its translation.
-
 import { useEffect } from "preact/hooks";
-import { Badge, Button, Callout, Icon } from "ui";
+import { Badge, Button, Callout, dialog, Icon, useNow } from "ui";
 import { refreshMatching } from "ui/query";
 import { request, type Schemas, useQuery, useSettings } from "../api";
+import { Choice, FormDialog } from "../form";
 import { duration, initials, languageName } from "../format";
 import { LANGUAGE_CODES, language, t } from "../language";
-import { Choice, dialog, FormDialog, useNow } from "../page";
 
 export type Transcript = Schemas["CallTranscript"];
 type Utterance = Schemas["UtteranceView"];

@@ -1,0 +1,199 @@
+import { useState } from "preact/hooks";
+import { Button, Callout, type Children, closeDialog, Dialog, dialog } from "ui";
+import { useAction } from "ui/query";
+import { t } from "./language";
+import { Failure } from "./page";
+
+export interface Values {
+  text(name: string): string;
+  /** A text that is separated by commas. */
+  list(name: string): string[];
+  has(name: string): boolean;
+  data: FormData;
+}
+
+interface FormProps {
+  submit: string;
+  isDangerous?: boolean;
+  /** Says "Saved." after `onSubmit`. */
+  confirms?: boolean;
+  onSubmit: (values: Values) => Promise<unknown>;
+  children?: Children;
+}
+
+export function Form({ submit, isDangerous, confirms, onSubmit, children }: FormProps) {
+  const action = useAction();
+  const [isSaved, setSaved] = useState(false);
+  const handle = (event: SubmitEvent) => {
+    event.preventDefault();
+    const data = new FormData(event.currentTarget as HTMLFormElement);
+    const text = (name: string) => `${data.get(name) ?? ""}`;
+    const list = (name: string) =>
+      text(name)
+        .split(/[,，\n]/)
+        .map((item) => item.trim())
+        .filter(Boolean);
+    if (action.isBusy) return;
+    action.run(async () => {
+      setSaved(false);
+      await onSubmit({ text, list, has: (name) => data.has(name), data });
+      setSaved(true);
+    });
+  };
+  return (
+    <form class="stack padded" onSubmit={handle}>
+      {children}
+      {confirms && isSaved && (
+        <Callout tone="ok" icon="check">
+          {t("Saved.")}
+        </Callout>
+      )}
+      <Failure error={action.error} />
+      <button
+        type="submit"
+        class={`button large push ${isDangerous ? "destructive" : "primary"}`}
+        aria-disabled={action.isBusy}
+      >
+        {submit}
+      </button>
+    </form>
+  );
+}
+
+/** It closes after `onSubmit`, unless it `staysOpen` or that has opened another dialog. */
+export function FormDialog({
+  title,
+  staysOpen,
+  onSubmit,
+  ...rest
+}: FormProps & { title: string; staysOpen?: boolean }) {
+  const submit = async (values: Values) => {
+    const own = dialog.value;
+    await onSubmit(values);
+    if (dialog.value === own && !staysOpen) closeDialog();
+  };
+  return (
+    <Dialog title={title}>
+      <Form {...rest} onSubmit={submit} />
+    </Dialog>
+  );
+}
+
+export const openConfirmation = (title: string, text: string, run: () => Promise<unknown>) =>
+  dialog.set(
+    <FormDialog title={title} submit={title} isDangerous onSubmit={run}>
+      <p>{text}</p>
+    </FormDialog>,
+  );
+
+/** A button that asks before it runs. `title` is its text, and that of the confirmation. */
+export const DangerButton = (props: {
+  title: string;
+  warning: string;
+  disabled?: boolean;
+  run: () => Promise<unknown>;
+}) => (
+  <Button
+    kind="danger"
+    disabled={props.disabled}
+    onClick={() => openConfirmation(props.title, props.warning, props.run)}
+  >
+    {props.title}
+  </Button>
+);
+
+interface FieldProps {
+  label: string;
+  name: string;
+  value?: string;
+  hint?: string;
+  type?: string;
+  required?: boolean;
+  autocomplete?: string;
+  options?: string[];
+}
+
+export const Field = ({
+  label,
+  hint,
+  value,
+  options,
+  type = "text",
+  autocomplete = "off",
+  ...rest
+}: FieldProps) => (
+  <label class="field">
+    <span>{label}</span>
+    <input
+      class="input"
+      dir="auto"
+      defaultValue={value}
+      list={options && `${rest.name}-options`}
+      autocomplete={autocomplete}
+      type={type as "text"}
+      {...rest}
+    />
+    {options && (
+      <datalist id={`${rest.name}-options`}>
+        {options.map((option) => (
+          <option key={option} value={option} />
+        ))}
+      </datalist>
+    )}
+    {hint && <span class="small muted">{hint}</span>}
+  </label>
+);
+
+export const Choice = (props: {
+  label: string;
+  name: string;
+  value: string;
+  options: string[][];
+}) => (
+  <label class="field">
+    <span>{props.label}</span>
+    <select class="input" name={props.name}>
+      {props.options.map(([value, text]) => (
+        <option key={value} value={value} selected={value === props.value}>
+          {text}
+        </option>
+      ))}
+    </select>
+  </label>
+);
+
+export const Check = (props: { label: string; name: string; checked?: boolean }) => (
+  <label class="row check">
+    <input type="checkbox" name={props.name} defaultChecked={props.checked} />
+    {props.label}
+  </label>
+);
+
+export const Editor = ({ text }: { text: string }) => (
+  <textarea
+    class="input editor mono"
+    name="text"
+    aria-label="TOML"
+    rows={24}
+    spellcheck={false}
+    wrap="off"
+    defaultValue={text}
+  />
+);
+
+export const FileFields = ({ hint }: { hint: string }) => (
+  <>
+    <Field label={t("CSV or Excel file")} name="file" type="file" required hint={hint} />
+    <div class="thirds">
+      <Field label={t("Country")} name="country" hint="DE, CN, MX" />
+      <Field label={t("Encoding")} name="encoding" hint="gbk, shift_jis" />
+      <Field label={t("Sheet")} name="sheet" />
+    </div>
+  </>
+);
+
+export const fileOptions = ({ text }: Values) => ({
+  country: text("country"),
+  encoding: text("encoding"),
+  sheet: text("sheet"),
+});
