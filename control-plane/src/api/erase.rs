@@ -11,6 +11,7 @@ use sha2::{Digest as _, Sha256};
 use tonic::Request;
 
 use super::{Api, Failure, authorise};
+use crate::driver::wall_ms;
 use crate::hex::hex;
 
 #[derive(Deserialize)]
@@ -49,14 +50,17 @@ impl Api {
         self.run_erasure(principal, request.unwrap_or_default(), Some(scope)).await
     }
 
-    /// Returns the token of the calls API that has this text, if it may change calls.
+    /// Returns the token of the calls API that has this text, if it may change calls and has not expired.
     pub(super) async fn find_writing_token(&self, text: &str) -> Result<AppToken, Failure> {
         let hash = Sha256::digest(text);
+        let now_ms = wall_ms();
         let find = move |replica: &Replica| {
             let mut tokens = replica.state().app_tokens();
-            tokens.find(|token| token.secret_sha256 == hash.as_slice() && token.may_write)
+            let token = tokens.find(|token| token.secret_sha256 == hash.as_slice());
+            token.filter(|token| token.may_write && !(1..=now_ms).contains(&token.expires_ms))
         };
-        let refused = || Failure::invalid("app_token is unknown, or may not change calls");
+        let refused =
+            || Failure::invalid("app_token is unknown, has expired, or may not change calls");
         self.0.cluster.driver().query(find).await?.ok_or_else(refused)
     }
 

@@ -122,6 +122,7 @@ async fn a_token_is_worth_its_roles_and_no_more() {
     anyone_may_end_their_own_session_only(&cluster).await;
     a_revocation_ends_tokens_and_sessions(&cluster).await;
     app_tokens_may_expire(&cluster);
+    a_node_acts_for_a_tenant_only_with_its_valid_app_token(&cluster).await;
     the_doctor_warns_before_a_token_expires(&cluster).await;
     tokens_cannot_renew_watch_or_act_as_nodes(&cluster).await;
     every_rpc_gives_a_token_and_a_certificate_the_same_decision(&cluster).await;
@@ -281,6 +282,43 @@ fn app_tokens_may_expire(cluster: &Cluster) {
     meshctl(cluster, "apps put support --url https://app.example/voice");
     meshctl(cluster, "apps tokens create support --ttl 1d");
     assert!(meshctl(cluster, "apps tokens list support")[0]["expires_ms"].is_u64());
+}
+
+async fn a_node_acts_for_a_tenant_only_with_its_valid_app_token(cluster: &Cluster) {
+    meshctl(cluster, "tenants put acme");
+    meshctl(cluster, "tenants put rival");
+    meshctl(cluster, "apps put hotline --url https://app.example/voice --tenant acme");
+    let create = |flags: &str| {
+        let created = meshctl(cluster, &format!("apps tokens create hotline {flags}"));
+        created["token"].as_str().unwrap().to_owned()
+    };
+    let brief = create("--role tenant-service --ttl 3s");
+    let valid = create("--ttl 1d");
+    let roleless = create("--principal service/roleless");
+    let node = Caller("fra1", None);
+    let block = async |who: &Caller, app_token: &str| {
+        let request = c::EditCallersForAppRequest {
+            app_token: app_token.into(),
+            list: c::CallerList::Block.into(),
+            number: "+493023125001".into(),
+        };
+        verdict(ask(cluster, who, "Callers/EditForApp", request.encode_to_vec()).await)
+    };
+    assert_eq!(block(&PORTAL, &valid).await, "PERMISSION_DENIED");
+    assert_eq!(block(&node, &valid).await, "OK");
+    for (tenant, blocked) in [("acme", 1), ("rival", 0)] {
+        let request = c::GetCallersRequest { tenant: tenant.into(), ..<_>::default() };
+        let answer = ask(cluster, &ANNA, "Callers/Get", request.encode_to_vec()).await.unwrap();
+        assert_eq!(c::GetCallersResponse::decode(answer.as_slice()).unwrap().blocked, blocked);
+    }
+    let is_expired = async || (block(&node, &brief).await == "INVALID").then_some(());
+    eventually("the app token expires", is_expired).await;
+    for app_token in [brief, roleless, "unknown".into()] {
+        assert_eq!(block(&node, &app_token).await, "INVALID");
+        let request = c::EraseForAppRequest { request: None, app_token }.encode_to_vec();
+        let refusal = ask(cluster, &node, "Audit/EraseForApp", request).await.unwrap_err();
+        assert!(refusal.message().starts_with("app_token"), "{refusal}");
+    }
 }
 
 async fn the_doctor_warns_before_a_token_expires(cluster: &Cluster) {
