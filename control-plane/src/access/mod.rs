@@ -119,9 +119,11 @@ impl Gate {
 
     /// Checks whether the caller may do this.
     pub fn check(&self, caller: &Identity, verb: &str, resource: &str) -> Result<(), Denied> {
-        match self.policy.check(caller, verb, resource) {
-            Some(_) => Ok(()),
-            None => Err(Denied::new(caller, verb, resource)),
-        }
+        check(&self.policy, caller, verb, resource)
     }
+}
+
+pub fn check(policy: &Policy, caller: &Identity, verb: &str, resource: &str) -> Result<(), Denied> {
+    let grant = policy.check(caller, verb, resource);
+    grant.map(drop).ok_or_else(|| Denied::new(caller, verb, resource))
 }

@@ -1,9 +1,7 @@
 //! `ApiTokens`: the tokens of programs, sessions and login links. `bearer` authenticates with them.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
-use control_core::access::Policy;
 use control_core::replica::Replica;
 use control_core::state::StateCopy;
 use control_core::state::api_tokens::ttl_ms_max;
@@ -19,8 +17,8 @@ use tonic::Request;
 
 use super::bearer::token_of;
 use super::read::Freshness;
-use super::{Answer, Api, Failure, answer, authorise};
-use crate::access::Denied;
+use super::{Answer, Api, Failure, answer, authorise, gate};
+use crate::access;
 use crate::driver::wall_ms;
 
 const PROGRAM_TTL_MS: u64 = 90 * 86_400_000;
@@ -78,6 +76,7 @@ impl ApiTokens for Api {
     async fn revoke(&self, request: Request<RevokeApiTokenRequest>) -> Answer<WriteResponse> {
         answer("ApiTokens.Revoke", async {
             let presented = token_of(request.extensions());
+            let gate = gate(&request)?;
             let (caller, RevokeApiTokenRequest { options, token_id }) = authorise(request)?;
             let id = token_id.clone();
             let inspect = move |replica: &Replica| replica.state().api_token(&id);
@@ -88,7 +87,7 @@ impl ApiTokens for Api {
                 });
             if !is_own {
                 let principal = token.as_ref().map_or("*", |token| &token.principal);
-                check_grant(&self.current_policy(), &caller, format!("api-tokens/{principal}"))?;
+                gate.check(&caller, "grant", &format!("api-tokens/{principal}"))?;
             }
             self.write(&caller, options, command::Kind::RevokeApiToken(token_id)).await
         })
@@ -99,7 +98,7 @@ impl ApiTokens for Api {
         answer("ApiTokens.Whoami", async {
             let token = token_of(request.extensions());
             let (caller, _) = authorise(request)?;
-            let policy = self.current_policy();
+            let policy = self.0.cluster.driver().progress().borrow().policy.clone();
             let roles: BTreeSet<_> = policy.roles_of(&*caller).iter().map(|(id, _)| *id).collect();
             Ok(WhoamiResponse {
                 mesh: self.0.mesh.clone(),
@@ -114,10 +113,6 @@ impl ApiTokens for Api {
 }
 
 impl Api {
-    fn current_policy(&self) -> Arc<Policy> {
-        self.0.cluster.driver().progress().borrow().policy.clone()
-    }
-
     /// Refuses a token with a role that the caller neither has nor may grant.
     async fn check_not_stronger(&self, caller: &Identity, token: &ApiToken) -> Result<(), Failure> {
         // Validation refuses other principals.
@@ -127,7 +122,7 @@ impl Api {
         let inspect = |replica: &Replica| replica.state().policy().clone();
         let (policy, _) = self.0.cluster.read(Freshness::Linearizable, inspect).await?;
         for (role_id, _) in policy.roles_of(&holder).difference(&policy.roles_of(caller)) {
-            check_grant(&policy, caller, format!("roles/{role_id}"))?;
+            access::check(&policy, caller, "grant", &format!("roles/{role_id}"))?;
         }
         Ok(())
     }
@@ -149,12 +144,5 @@ impl Api {
             }
             _ => Err(Failure::internal("unexpected outcome of creating an API token")),
         }
-    }
-}
-
-fn check_grant(policy: &Policy, caller: &Identity, resource: String) -> Result<(), Denied> {
-    match policy.check(caller, "grant", &resource) {
-        Some(_) => Ok(()),
-        None => Err(Denied { principal: caller.principal(), verb: "grant".into(), resource }),
     }
 }

@@ -13,8 +13,7 @@ use tonic::Request;
 
 use super::objects::normalise;
 use super::read::{Reads, given, page, paged};
-use super::{Answer, Api, Failure, answer, authorise};
-use crate::access::Gate;
+use super::{Answer, Api, Failure, answer, authorise, gate};
 
 #[tonic::async_trait]
 impl Apps for Api {
@@ -37,7 +36,7 @@ impl Apps for Api {
 
     async fn get(&self, request: Request<GetAppRequest>) -> Answer<GetAppResponse> {
         answer("Apps.Get", async {
-            let gate = request.extensions().get::<Gate>().cloned();
+            let gate = gate(&request)?;
             let (caller, r) = authorise(request)?;
             let id = r.app_id.clone();
             let inspect = move |replica: &Replica| {
@@ -48,12 +47,11 @@ impl Apps for Api {
             let ((app, tokens), header) = self.0.cluster.read(r.freshness()?, inspect).await?;
             let mut app =
                 app.ok_or_else(|| Failure::not_found(format!("there is no app {:?}", r.app_id)))?;
-            match gate.filter(|_| r.reveal) {
-                Some(gate) => {
-                    gate.check(&caller, "reveal", &format!("apps/{}", app.app_id))?;
-                    self.0.reads.note(&caller, &format!("apps/{}/secrets", app.app_id));
-                }
-                None => app.secrets.clear(),
+            if r.reveal {
+                gate.check(&caller, "reveal", &format!("apps/{}", app.app_id))?;
+                self.0.reads.note(&caller, &format!("apps/{}/secrets", app.app_id));
+            } else {
+                app.secrets.clear();
             }
             Ok(GetAppResponse { header: Some(header), app: Some(app), tokens })
         })

@@ -16,8 +16,7 @@ use tonic::{Code, Request};
 
 use super::read::{Freshness, Reads};
 use super::transfer::{BackupParts, PIECES, send_backup};
-use super::{Answer, Api, Failure, answer, authorise};
-use crate::access::Gate;
+use super::{Answer, Api, Failure, answer, authorise, gate};
 use crate::driver::Driver;
 
 #[tonic::async_trait]
@@ -26,10 +25,9 @@ impl Cluster for Api {
 
     async fn backup(&self, request: Request<BackupRequest>) -> Answer<BackupParts> {
         answer("Cluster.Backup", async {
-            let gate = request.extensions().get::<Gate>().cloned();
+            let gate = gate(&request)?;
             let (caller, _) = authorise(request)?;
             // It holds the passwords of trunks.
-            let gate = gate.ok_or_else(|| Failure::denied(&caller))?;
             gate.check(&caller, "reveal", "trunks")?;
             let permit = self.0.backups.clone().try_acquire_owned();
             let permit = permit.map_err(|_| Failure::overloaded())?;

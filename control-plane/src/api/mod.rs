@@ -21,13 +21,13 @@ mod enrollment;
 mod erase;
 mod failure;
 mod growth;
-mod history;
 mod members;
 mod numbers;
 mod objects;
 mod peer;
 mod pops;
 mod porting;
+mod questions;
 mod read;
 mod reads;
 mod router;
@@ -232,9 +232,12 @@ fn holder(extensions: &Extensions) -> Result<&Holder, Failure> {
 /// Returns the caller and its request, if its roles allow what it names (`crate::access`).
 fn authorise<T: 'static>(request: Request<T>) -> Result<(Arc<Identity>, T), Failure> {
     let identity = caller(request.extensions())?;
-    let gate = request.extensions().get::<Gate>().cloned();
-    let gate = gate.ok_or_else(|| Failure::denied(&identity))?;
-    let message = request.into_inner();
-    gate.admit_message(&identity, &message)?;
-    Ok((identity, message))
+    gate(&request)?.admit_message(&identity, request.get_ref())?;
+    Ok((identity, request.into_inner()))
+}
+
+/// Returns the gate that admitted a request, for the checks that only its handler can make.
+fn gate<T>(request: &Request<T>) -> Result<Gate, Failure> {
+    let identity = caller(request.extensions())?;
+    request.extensions().get::<Gate>().cloned().ok_or_else(|| Failure::denied(&identity))
 }

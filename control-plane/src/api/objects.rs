@@ -12,16 +12,14 @@ use proto::control::{
 use tonic::Request;
 
 use super::read::{self, Freshness, given, page};
-use super::{Answer, Api, Failure, answer, authorise};
-use crate::access::Gate;
+use super::{Answer, Api, Failure, answer, authorise, gate};
 
 #[tonic::async_trait]
 impl Objects for Api {
     async fn put(&self, request: Request<PutObjectRequest>) -> Answer<ObjectResponse> {
         answer("Objects.Put", async {
-            let gate = request.extensions().get::<Gate>().cloned();
+            let gate = gate(&request)?;
             let (caller, r) = authorise(request)?;
-            let gate = gate.ok_or_else(|| Failure::denied(&caller))?;
             let object = r.object.ok_or_else(|| Failure::invalid("object is missing"))?;
             let (command, parsed) =
                 object::put_command(normalise(object)?).map_err(Failure::invalid)?;

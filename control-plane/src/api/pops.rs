@@ -21,7 +21,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Status, Streaming};
 
 use super::read::Reads;
-use super::{Answer, Api, Failure, answer, authorise, caller};
+use super::{Answer, Api, Failure, answer, authorise, caller, gate};
 use crate::liveness::HeartStreamId;
 use crate::pop_queries::QueryError;
 use crate::telemetry;
@@ -112,36 +112,11 @@ impl Pops for Api {
 
     async fn ask(&self, request: Request<AskPopRequest>) -> Answer<AskPopResponse> {
         answer("Pops.Ask", async {
+            let gate = gate(&request)?;
             let (caller, AskPopRequest { pop_id, question, max_age_ms }) = authorise(request)?;
             let about = question.and_then(|question| question.about);
-            let about = about
-                .ok_or_else(|| Failure::invalid("question is missing"))?;
-            // Who may read may not do that.
-            if matches!(about, About::AbortTakeover(_)) {
-                return Err(Failure::invalid(
-                    "question.abort_takeover ends calls, so it is no question: call Pops.AbortTakeover",
-                ));
-            }
-            if matches!(about, About::LiftBan(_)) {
-                return Err(Failure::invalid("question.lift_ban ends a ban: call Pops.LiftBan"));
-            }
-            if matches!(about, About::Erasure(_) | About::TenantErasure(_)) {
-                return Err(Failure::invalid("question.erasure changes records: call Audit.Erase"));
-            }
-            if matches!(about, About::Route(_)) {
-                return Err(Failure::invalid(
-                    "question.route shows routes and prices: call Routing.ExplainRoute",
-                ));
-            }
-            if matches!(about, About::Centre(_)) {
-                return Err(Failure::invalid("question.centre shows tickets: call Centres.Query"));
-            }
-            if matches!(about, About::TestCall(_)) {
-                return Err(Failure::invalid(
-                    "question.test_call places a call, so it is no question: call Routing.TestTrunk",
-                ));
-            }
-            self.admit_history(&caller, &about)?;
+            let about = about.ok_or_else(|| Failure::invalid("question is missing"))?;
+            self.admit_question(&gate, &caller, &about)?;
             let max_age = Duration::from_millis(max_age_ms.into());
             let ask = self.ask_pop(pop_id.clone(), about.clone());
             let (answer, age) = self.0.answers.get(&pop_id, &about, max_age, ask).await?;

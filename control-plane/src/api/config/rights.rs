@@ -11,7 +11,7 @@ use proto::raft::command::Kind;
 use tonic::Request;
 
 use crate::access::{self, Gate};
-use crate::api::{Failure, authorise};
+use crate::api::{Failure, authorise, gate};
 
 pub(super) struct Rights {
     gate: Gate,
@@ -20,9 +20,8 @@ pub(super) struct Rights {
 
 impl Rights {
     pub(super) fn of<T: 'static>(request: Request<T>) -> Result<(Self, T), Failure> {
-        let gate = request.extensions().get::<Gate>().cloned();
+        let gate = gate(&request)?;
         let (caller, message) = authorise(request)?;
-        let gate = gate.ok_or_else(|| Failure::denied(&caller))?;
         Ok((Self { gate, caller }, message))
     }
 
