@@ -1,8 +1,11 @@
-//! Static files with compression and etags.
+//! Static files with compression and etags, and the fallback to a single-page app.
 
 use std::io::Write as _;
 
 use anyhow::Result;
+use axum::Router;
+use axum::extract::Request;
+use axum::handler::Handler as _;
 use axum::http::header::{
     ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_TYPE, ETAG, IF_NONE_MATCH, VARY,
 };
@@ -16,6 +19,8 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use sha2::{Digest as _, Sha256};
 
+use crate::Problem;
+
 pub fn route(content_type: &'static str, content: Bytes) -> Result<MethodRouter> {
     let mut gzip = GzEncoder::new(Vec::new(), Compression::default());
     gzip.write_all(&content)?;
@@ -23,6 +28,28 @@ pub fn route(content_type: &'static str, content: Bytes) -> Result<MethodRouter>
     let etag = format!("W/\"{}\"", URL_SAFE_NO_PAD.encode(Sha256::digest(&content)));
     let asset = Asset { content_type, gzipped: gzip.finish()?.into(), content, etag };
     Ok(get(async move |headers: HeaderMap| asset.respond(&headers)))
+}
+
+/// Serves `page` at every other path, except under the `reserved` first segments. Call it after adding the routes.
+pub fn with_page(router: Router, page: MethodRouter, reserved: &'static [&'static str]) -> Router {
+    let page = page.fallback(method_not_allowed);
+    let fallback = move |request: Request| async move {
+        let root = request.uri().path().split('/').nth(1).unwrap_or_default();
+        if reserved.contains(&root) {
+            let fix = "see /v1/openapi.json";
+            return Problem::new(StatusCode::NOT_FOUND, "UNKNOWN_PATH", "no such path", fix)
+                .into_response();
+        }
+        page.call(request, ()).await
+    };
+    router.method_not_allowed_fallback(method_not_allowed).fallback(fallback)
+}
+
+/// axum adds `Allow`.
+async fn method_not_allowed(request: Request) -> Problem {
+    let detail = format!("this path has no method {}", request.method());
+    let fix = "use a method in the Allow header";
+    Problem::new(StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", detail, fix)
 }
 
 #[derive(Clone)]

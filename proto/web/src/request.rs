@@ -40,7 +40,7 @@ pub async fn read_json<T: DeserializeOwned>(request: Request) -> Result<T, Probl
 
 pub async fn read_bytes(body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
     let too_large = || {
-        let detail = format!("the body is larger than {} MiB", bytes_max >> 20);
+        let detail = format!("the body is larger than {} KiB", bytes_max >> 10);
         Problem::new(StatusCode::PAYLOAD_TOO_LARGE, "TOO_LARGE", detail, "split the request")
     };
     if body.size_hint().lower() > bytes_max as u64 {
@@ -102,6 +102,16 @@ pub fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     let mut pairs =
         pairs.filter_map(|pair| str::from_utf8(pair.trim_ascii()).ok()?.split_once('='));
     pairs.find(|(key, _)| *key == name).map(|(_, value)| value)
+}
+
+/// Refuses a write that a page of another site has sent (CSRF).
+pub fn check_same_site(request: &Request) -> Result<(), Problem> {
+    if request.method().is_safe() || !is_cross_site(request.headers()) {
+        return Ok(());
+    }
+    let detail = "a page of another site sent this request";
+    let fix = "send it from a page of this site or from a program";
+    Err(Problem::new(StatusCode::FORBIDDEN, "CROSS_SITE", detail, fix))
 }
 
 /// Programs send neither header. Another port or subdomain counts as another site.

@@ -21,7 +21,6 @@ use std::time::Duration;
 
 use anyhow::Result;
 use axum::extract::{Request, State};
-use axum::handler::Handler as _;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
@@ -85,26 +84,15 @@ pub(crate) fn router<F: Future<Output = Result<Mesh, Problem>> + Send + 'static>
             Ok::<_, Problem>(next.run(request).await)
         }
     };
-    let page = assets::page()?.fallback(method_not_allowed);
-    let fallback = move |request: Request| async move {
-        let root = request.uri().path().split('/').nth(1).unwrap_or_default();
-        if RESERVED.contains(&root) {
-            let fix = "see /v1/openapi.json";
-            return Problem::new(StatusCode::NOT_FOUND, "UNKNOWN_PATH", "no such path", fix)
-                .into_response();
-        }
-        page.call(request, ()).await
-    };
     let document = openapi::format(&openapi::document()?);
-    Ok(api
+    let routes = api
         .route_layer(from_fn(admit))
         .merge(public)
         .merge(assets::routes()?)
         .route("/v1/openapi.json", assets::route("application/json", document.into())?)
-        .route("/healthz", get(async || "ok\n"))
-        .method_not_allowed_fallback(method_not_allowed)
-        .fallback(fallback)
-        .layer(from_fn_with_state(counters, guard)))
+        .route("/healthz", get(async || "ok\n"));
+    let routes = mesh_web::assets::with_page(routes, assets::page()?, RESERVED);
+    Ok(routes.layer(from_fn_with_state(counters, guard)))
 }
 
 /// Serves until the process ends.
@@ -128,19 +116,10 @@ pub(crate) fn local<T: Send + 'static, F: Future<Output = T> + 'static>(
     }
 }
 
-/// axum adds `Allow`.
-async fn method_not_allowed(request: Request) -> Problem {
-    let detail = format!("this path has no method {}", request.method());
-    let fix = "use a method in the Allow header";
-    Problem::new(StatusCode::METHOD_NOT_ALLOWED, "METHOD_NOT_ALLOWED", detail, fix)
-}
-
 async fn guard(State(counters): State<Counters>, request: Request, next: Next) -> Response {
     let is_read = request.method().is_safe();
-    let mut response = if !is_read && http::is_cross_site(request.headers()) {
-        let detail = "a page of another site sent this request";
-        let fix = "send it from the console or from a program";
-        Problem::new(StatusCode::FORBIDDEN, "CROSS_SITE", detail, fix).into_response()
+    let mut response = if let Err(problem) = http::check_same_site(&request) {
+        problem.into_response()
     } else {
         tokio::time::timeout(REQUEST_TIMEOUT, next.run(request)).await.unwrap_or_else(|_| {
             let detail = format!("the request took longer than {REQUEST_TIMEOUT:?}");
