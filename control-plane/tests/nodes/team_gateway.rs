@@ -273,4 +273,5 @@ fn a_login_link_works_once(site: &Site) {
     let cookie = open().cookie("session");
     assert_eq!(site.curl("/v1/whoami", &["-H", &cookie]).json()["principal"], "user/anna");
     assert_eq!(open().status(), "401");
+    assert_eq!(site.curl("/auth/session", &["-d", &" ".repeat(5_000)]).status(), "413");
 }

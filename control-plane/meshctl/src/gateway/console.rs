@@ -20,12 +20,11 @@ use axum::routing::{get, post};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::Args;
-use serde::Deserialize;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use tokio::net::TcpListener;
 
-use super::{Problem, http};
+use super::{Problem, http, read_link_secret};
 use crate::connect::Mesh;
 use crate::table::Printer;
 
@@ -140,14 +139,8 @@ fn router(mesh: Mesh, logins: SharedLogins, private: Router) -> Result<Router> {
     Ok(super::router(authenticate, public, private)?.layer(from_fn(check_host)))
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Login {
-    secret: String,
-}
-
 async fn log_in(State(logins): State<SharedLogins>, request: Request) -> Result<Response, Problem> {
-    let Login { secret } = http::read_json(request).await?;
+    let secret = read_link_secret(request).await?;
     let mut logins = lock(&logins);
     let now = SystemTime::now();
     if !logins.links.remove(&secret, now) {

@@ -29,6 +29,7 @@ use axum::{Extension, Router};
 use mesh_host::http::Limits;
 use mesh_web::RESPONSE_HEADERS;
 pub(crate) use mesh_web::request as http;
+use serde::Deserialize;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -47,6 +48,8 @@ const LIMITS: Limits = Limits {
 /// API requests in progress. Further ones get a 429.
 const REQUESTS_MAX: usize = 128;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// Anybody can send a login on each connection.
+const LOGIN_BYTES_MAX: usize = 4 << 10;
 /// The first path segments that are not pages of the console.
 const RESERVED: &[&str] = &["auth", "lab", "v1"];
 
@@ -114,6 +117,20 @@ pub(crate) fn local<T: Send + 'static, F: Future<Output = T> + 'static>(
             failed => std::panic::resume_unwind(Box::new(failed.and_then(Result::err))),
         }
     }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct LoginLink {
+    secret: String,
+}
+
+/// Reads the body of `POST /auth/session`.
+async fn read_link_secret(request: Request) -> Result<String, Problem> {
+    let (head, body) = request.into_parts();
+    let body = http::read_bytes(body, LOGIN_BYTES_MAX).await?;
+    let link: LoginLink = http::read_json(Request::from_parts(head, body.into())).await?;
+    Ok(link.secret)
 }
 
 async fn guard(State(counters): State<Counters>, request: Request, next: Next) -> Response {

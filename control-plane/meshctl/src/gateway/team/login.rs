@@ -20,14 +20,13 @@ use proto::control::api_tokens_client::ApiTokensClient;
 use proto::control::{
     ApiToken, ApiTokenKind, ExchangeApiTokenRequest, WhoamiRequest, WriteOptions,
 };
-use serde::Deserialize;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
 use super::config::Oidc;
 use crate::api_tokens::{self, Secret};
 use crate::connect::{Mesh, new_request_id};
-use crate::gateway::{Problem, http, local};
+use crate::gateway::{Problem, http, local, read_link_secret};
 
 const SESSION_COOKIE: &str = "__Host-session";
 const LOGIN_COOKIE: &str = "__Host-login";
@@ -217,19 +216,13 @@ fn local_path(encoded: &str) -> String {
     path.filter(is_local).unwrap_or_else(|| "/".into())
 }
 
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Link {
-    secret: String,
-}
-
 async fn exchange_link(State(team): State<Arc<Team>>, request: Request) -> Answer {
     team.check_host(request.headers())?;
-    let link: Link = http::read_json(request).await?;
+    let secret = read_link_secret(request).await?;
     let Secret { text, sha256 } = Secret::new()?;
     let request = ExchangeApiTokenRequest { options: new_options(), secret_sha256: sha256 };
     let ask = async |channel, request| ApiTokensClient::new(channel).exchange(request).await;
-    team.with_token(&link.secret)?.call(request, ask).await?;
+    team.with_token(&secret)?.call(request, ask).await?;
     let cookie = set_cookie(SESSION_COOKIE, &text, SESSION_SECONDS);
     Ok(([(SET_COOKIE, cookie)], http::json(&json!({}))).into_response())
 }
