@@ -13,7 +13,7 @@ pub mod config;
 pub mod dns;
 pub mod driver;
 mod health_metrics;
-mod hex;
+pub mod hex;
 pub mod hub;
 pub mod liveness;
 pub mod pace;

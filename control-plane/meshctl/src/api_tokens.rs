@@ -1,10 +1,9 @@
 //! Tokens for the HTTP API: `meshctl tokens create --api`, `tokens list --api`, and the calls that the
 //! gateway shares.
 
-use std::time::UNIX_EPOCH;
-
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
+use control_plane::driver::wall_ms;
 use proto::control::access_client::AccessClient;
 use proto::control::api_tokens_client::ApiTokensClient;
 use proto::control::{
@@ -18,6 +17,8 @@ use crate::cli::{Read, Write};
 use crate::connect::{LIST_BYTES_MAX, Mesh, new_request_id, options, options_of};
 use crate::refusal::Refusal;
 use crate::table::{Printer, note, or_dash};
+use crate::tokens::make_secret;
+use crate::values::moment;
 
 #[derive(Args)]
 pub(crate) struct Program {
@@ -40,8 +41,7 @@ pub(crate) struct Secret {
 
 impl Secret {
     pub(crate) fn new() -> Result<Self> {
-        let hex = crate::tokens::random()?.map(|byte| format!("{byte:02x}")).concat();
-        let text = format!("vxa1-{hex}");
+        let text = format!("vxa1-{}", make_secret()?);
         Ok(Self { sha256: Sha256::digest(&text).to_vec(), text })
     }
 }
@@ -84,7 +84,7 @@ pub(crate) async fn create(
         mesh.call(BindRequest { options, binding: Some(binding) }, ask).await?;
     }
     let (text, token) = issue(token, ttl_ms, options(write), mesh).await?;
-    let expires = time(token.expires_ms);
+    let expires = moment(token.expires_ms);
     if write.dry_run {
         return printer
             .done(&document(&token), &format!("a token for {principal} until {expires}"));
@@ -120,7 +120,7 @@ pub(crate) async fn lifetimes(mesh: &Mesh) -> Vec<Lifetime> {
     let local = ReadOptions { consistency: ReadConsistency::Local.into(), ..<_>::default() };
     let tokens = fetch(Some(local), mesh).await.unwrap_or_default().into_iter();
     let lifetime = |token: ApiToken| Lifetime {
-        left_seconds: token.expires_ms.saturating_sub(now_ms()) / 1_000,
+        left_seconds: token.expires_ms.saturating_sub(wall_ms()) / 1_000,
         total_seconds: token.expires_ms.saturating_sub(token.created_ms) / 1_000,
         token_id: token.token_id,
         principal: token.principal,
@@ -136,7 +136,7 @@ pub(crate) async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<(
             token.token_id.clone(),
             kind_name(token).into(),
             token.principal.clone(),
-            time(token.expires_ms),
+            moment(token.expires_ms),
             token.created_by.clone(),
             or_dash(token.groups.join(",")),
         ]
@@ -186,14 +186,4 @@ fn document(token: &ApiToken) -> Value {
         "expires_ms": token.expires_ms,
         "created_by": token.created_by,
     })
-}
-
-pub(crate) fn now_ms() -> u64 {
-    u64::try_from(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
-}
-
-/// Formats Unix milliseconds as in RFC 3339.
-pub(crate) fn time(unix_ms: u64) -> String {
-    let at = unix_ms.try_into().ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    format!("{:.0}", at.unwrap_or(jiff::Timestamp::MAX))
 }

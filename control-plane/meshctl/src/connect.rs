@@ -267,6 +267,11 @@ pub(crate) fn options_of(write: &Write, request_id: String) -> WriteOptions {
     WriteOptions { request_id, validate_only: write.dry_run }
 }
 
+/// Returns the options of a write that has no flags of its own.
+pub(crate) fn new_options() -> Option<WriteOptions> {
+    Some(WriteOptions { request_id: new_request_id(), validate_only: false })
+}
+
 /// 128 random bits: std's hasher keys come from the system's random source.
 pub(crate) fn new_request_id() -> String {
     use std::hash::{BuildHasher, RandomState};

@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
+use control_plane::hex::hex;
 use mesh_identity::token::Token;
 use proto::control::tokens_client::TokensClient;
 use proto::control::{
@@ -152,6 +153,11 @@ pub(crate) fn random() -> Result<[u8; 32]> {
     let source = rustls::crypto::aws_lc_rs::default_provider().secure_random;
     source.fill(&mut bytes).ok().context("the system's random number generator failed")?;
     Ok(bytes)
+}
+
+/// Returns 256 random bits in hexadecimal.
+pub(crate) fn make_secret() -> Result<String> {
+    Ok(hex(&random()?))
 }
 
 async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {

@@ -1,8 +1,7 @@
 //! Values of arguments: durations, moments, tags, types of numbers.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
 use clap::{Args, ValueEnum};
+use control_plane::driver::wall_ms;
 use proto::control::{
     AddressRule, ComplianceKind, ComplianceStatus, EndUserType, Expect, NumberCompliance,
     NumberState, NumberType, PortEvent, PortState, ReadConsistency, ReadOptions, Shelf, Tag,
@@ -30,17 +29,12 @@ pub(crate) fn duration_ms(text: &str) -> Result<u64, String> {
 /// A moment: RFC 3339, or "+3d" from now; as Unix milliseconds.
 pub(crate) fn moment_ms(text: &str) -> Result<u64, String> {
     if let Some(ahead) = text.strip_prefix('+') {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        return Ok(unix_ms(now).saturating_add(duration_ms(ahead)?));
+        return Ok(wall_ms().saturating_add(duration_ms(ahead)?));
     }
     let wrong = |_| format!("{text:?} is not a time like 2027-01-31T10:00:00Z or +3d");
     let moment = OffsetDateTime::parse(text, &Rfc3339).map_err(wrong)?;
     u64::try_from(moment.unix_timestamp_nanos() / 1_000_000)
         .map_err(|_| format!("{text:?} is before 1970"))
-}
-
-fn unix_ms(since: Duration) -> u64 {
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// Formats a log timestamp, or a dash for 0.

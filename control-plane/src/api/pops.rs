@@ -1,7 +1,7 @@
 //! `Pops`: registration, heartbeats, list.
 
 use std::pin::Pin;
-use std::time::{Duration, Instant, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use proto::control::list_pops_response::Entry;
 use proto::control::pop_question::About;
@@ -22,6 +22,7 @@ use tonic::{Code, Request, Status, Streaming};
 
 use super::read::Reads;
 use super::{Answer, Api, Failure, answer, authorise, caller, gate};
+use crate::driver::wall_ms;
 use crate::liveness::HeartStreamId;
 use crate::pop_queries::QueryError;
 use crate::telemetry;
@@ -366,7 +367,7 @@ impl HeartStream {
             );
             return Err(Failure::unavailable("POP_SILENT", message));
         }
-        let unix_ms = UNIX_EPOCH.elapsed().map_or(0, |time| time.as_millis() as u64);
+        let unix_ms = wall_ms();
         telemetry::heartbeat();
         self.api.0.liveness.heard(beat, named.as_ref(), Instant::now());
         Ok(HeartbeatResponse { revision: revision.0, unix_ms, questions: Vec::new() })

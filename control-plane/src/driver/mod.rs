@@ -21,7 +21,7 @@ use std::time::{Duration, Instant};
 use answers::{Answer, Answers, Delivery};
 use bytes::Bytes;
 use clock::Clocks;
-pub(crate) use clock::wall_ms;
+pub use clock::wall_ms;
 use control_core::replica::{
     HaltReason, Persist, Position, ProposeError, ReadError, Replica, ReplicaCommand, Role,
     TransferError,

@@ -23,6 +23,7 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
+use crate::driver::wall_ms;
 use crate::problem::Problem;
 
 const CA_VALIDITY: Duration = Duration::from_secs(10 * 365 * 86_400);
@@ -114,7 +115,7 @@ pub fn issue(ca: &Path, request: &Request, out: &Path) -> Result<IssuedCertifica
         &identity,
         &request.ips,
         request.days,
-        serial_number(now_ms(), key.public_key_raw()),
+        serial_number(wall_ms(), key.public_key_raw()),
     )
     .map_err(failed)?;
     let cert = params.signed_by(&key, &issuer).map_err(failed)?;
@@ -131,7 +132,7 @@ pub fn issue(ca: &Path, request: &Request, out: &Path) -> Result<IssuedCertifica
 pub fn issue_text(ca: &Path, identity: &Identity, days: u32) -> Result<String, Problem> {
     let (_, issuer) = authority(ca)?;
     let key = KeyPair::generate().map_err(failed)?;
-    let params = leaf_params(identity, &[], days, serial_number(now_ms(), key.public_key_raw()))
+    let params = leaf_params(identity, &[], days, serial_number(wall_ms(), key.public_key_raw()))
         .map_err(failed)?;
     let cert = params.signed_by(&key, &issuer).map_err(failed)?;
     Ok(format!("{}{}", key.serialize_pem(), cert.pem()))
@@ -180,11 +181,6 @@ fn leaf_params(
     params.use_authority_key_identifier_extension = true;
     validity(&mut params, Duration::from_secs(u64::from(days) * 86_400));
     Ok(params)
-}
-
-fn now_ms() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(now.as_millis()).unwrap_or_default()
 }
 
 fn validity(params: &mut CertificateParams, length: Duration) {

@@ -15,7 +15,8 @@ use rustix::fs::Mode;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::{Authority, BACKDATE, VerifiedCsr, now_ms};
+use super::{Authority, BACKDATE, VerifiedCsr};
+use crate::driver::wall_ms;
 
 /// An order and its answer are far smaller.
 const MESSAGE_BYTES_MAX: u64 = 128 * 1024;
@@ -72,7 +73,7 @@ fn fulfil(authority: &Authority, order: &SigningRequest) -> anyhow::Result<Strin
     ensure!(identity.mesh == authority.mesh(), "its key belongs to mesh {}", authority.mesh());
     ensure!(*days <= DAYS_MAX, "certificates can be valid for at most {DAYS_MAX} days");
     // No revocation would reach a certificate that is dated far ahead.
-    let first_issued_ms = (now_ms() + BACKDATE.as_secs() * 1_000).min(*first_issued_ms);
+    let first_issued_ms = (wall_ms() + BACKDATE.as_secs() * 1_000).min(*first_issued_ms);
     Ok(authority.sign(&identity, &VerifiedCsr::read(csr)?, *days, first_issued_ms)?)
 }
 

@@ -120,7 +120,7 @@ async fn print_secret(args: &Secret, mesh: &Mesh, printer: &Printer) -> Result<(
         ensure!(stored > 1, "app {} has no next secret: create one with --next", args.name);
         app.secrets.remove(0);
     } else if args.next && stored == 1 {
-        app.secrets.push(store::make_secret()?);
+        app.secrets.push(crate::tokens::make_secret()?);
     }
     let secret = app.secrets.get(usize::from(args.next)).cloned().unwrap_or_default();
     let secret = if args.events { control_core::secrets::event_secret(&secret) } else { secret };

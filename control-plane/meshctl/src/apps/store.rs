@@ -16,6 +16,7 @@ use crate::cli::{Pages, Read, Write};
 use crate::connect::{LIST_BYTES_MAX, Mesh, options};
 use crate::refusal::Refusal;
 use crate::table::{Layout, Printer, or_dash};
+use crate::tokens::make_secret;
 
 #[derive(Args)]
 pub(crate) struct Settings {
@@ -123,10 +124,6 @@ async fn check_nodes(mesh: &Mesh) -> Vec<Warning> {
         }];
     }
     Vec::new()
-}
-
-pub(crate) fn make_secret() -> Result<String> {
-    Ok(crate::tokens::random()?.map(|byte| format!("{byte:02x}")).concat())
 }
 
 pub(super) async fn fetch(name: &str, reveal: bool, mesh: &Mesh) -> Result<GetAppResponse> {

@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
+use control_plane::driver::wall_ms;
 use proto::control::access_client::AccessClient;
 use proto::control::apps_client::AppsClient;
 use proto::control::{
@@ -10,11 +11,11 @@ use proto::control::{
 use serde_json::{Value, json};
 
 use super::store::{fetch, print_deleted};
-use crate::api_tokens::{self, Secret};
+use crate::api_tokens::Secret;
 use crate::cli::Write;
 use crate::connect::{Mesh, new_request_id, options, options_of};
 use crate::table::{Printer, note};
-use crate::values::duration_ms;
+use crate::values::{duration_ms, moment};
 
 #[derive(Subcommand)]
 pub(crate) enum Tokens {
@@ -87,7 +88,7 @@ async fn create(args: Create, mesh: &Mesh, printer: &Printer) -> Result<()> {
             .await?;
     }
     let Secret { text, sha256: secret_sha256 } = Secret::new()?;
-    let expires_ms = ttl.map_or(0, |ttl| api_tokens::now_ms().saturating_add(ttl));
+    let expires_ms = ttl.map_or(0, |ttl| wall_ms().saturating_add(ttl));
     let id = proto::apps::token_id(&secret_sha256);
     let token = Some(AppToken {
         app_id: app.clone(),
@@ -118,8 +119,7 @@ async fn create(args: Create, mesh: &Mesh, printer: &Printer) -> Result<()> {
 
 fn row(token: AppToken) -> Vec<String> {
     let word = |may: bool| if may { "yes" } else { "no" }.to_owned();
-    let expires =
-        if token.expires_ms == 0 { "never".into() } else { api_tokens::time(token.expires_ms) };
+    let expires = if token.expires_ms == 0 { "never".into() } else { moment(token.expires_ms) };
     vec![token.token_id, token.principal, word(token.may_read), word(token.may_write), expires]
 }
 

@@ -1,6 +1,7 @@
 //! `meshctl compliance records`
 
 use anyhow::Result;
+use control_plane::hex::hex;
 use proto::control::compliance_client::ComplianceClient;
 use proto::control::{
     ComplianceRecord, DeleteComplianceRecordRequest, GetComplianceRecordRequest,
@@ -87,12 +88,11 @@ fn row(record: &ComplianceRecord) -> Vec<String> {
 }
 
 fn document(record: &ComplianceRecord) -> Value {
-    let hash: String = record.content_hash.iter().map(|byte| format!("{byte:02x}")).collect();
     json!({
         "id": record.record_id, "tenant": record.tenant, "kind": Kind::word(record.kind),
         "status": Status::word(record.status), "country": record.country,
         "type": any(Type::word(record.r#type)), "area": record.area,
-        "end_user": any(EndUser::word(record.end_user_type)), "content_hash": hash,
+        "end_user": any(EndUser::word(record.end_user_type)), "content_hash": hex(&record.content_hash),
         "valid_until_ms": record.valid_until_ms, "etag": record.etag,
     })
 }

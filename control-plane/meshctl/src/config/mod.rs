@@ -28,7 +28,6 @@ use proto::control::config_client::ConfigClient;
 use proto::control::config_object::Kind;
 use proto::control::{
     ApplyConfigRequest, ConfigChange, ConfigEntry, ListConfigRequest, PlanConfigRequest,
-    WriteOptions,
 };
 use serde::Serialize;
 use tonic::{Code, Status};
@@ -36,7 +35,7 @@ use tonic::{Code, Status};
 use self::expect::Verdicts;
 use self::files::Files;
 use self::plan::{Action, Plan};
-use crate::connect::{Channel, LIST_BYTES_MAX, Mesh, new_request_id};
+use crate::connect::{Channel, LIST_BYTES_MAX, Mesh, new_options};
 use crate::refusal::Refusal;
 use crate::table::{Printer, note};
 use crate::values::counted;
@@ -176,7 +175,7 @@ async fn carry_out(args: &Apply, files: &Files, report: &mut Report, mesh: &Mesh
     for (number, changes) in (1..).zip(parts) {
         let size = changes.len();
         let request = ApplyConfigRequest {
-            options: Some(WriteOptions { request_id: new_request_id(), validate_only: false }),
+            options: new_options(),
             mesh: files.name("mesh"),
             set: files.name("set"),
             changes,
@@ -214,7 +213,7 @@ fn changes(plan: &Plan, files: &Files) -> Result<Vec<ConfigChange>> {
             && step.action == Action::Create
             && app.secrets.is_empty()
         {
-            app.secrets.push(crate::apps::store::make_secret()?);
+            app.secrets.push(crate::tokens::make_secret()?);
         }
         let etag = step.before.as_ref().map_or(ABSENT, |entry| &entry.etag).to_owned();
         changes.push(ConfigChange { key: step.key.clone(), etag, object });

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use axum::Router;
 use axum::extract::{Request, State};
 use axum::http::uri::Authority;
@@ -63,10 +63,7 @@ struct Secrets(VecDeque<([u8; 32], SystemTime)>);
 
 impl Secrets {
     fn issue(&mut self, expiry: SystemTime) -> Result<String> {
-        let mut bytes = [0; 32];
-        aws_lc_rs::rand::fill(&mut bytes)
-            .map_err(|_| anyhow!("the random number generator failed"))?;
-        let secret = URL_SAFE_NO_PAD.encode(bytes);
+        let secret = URL_SAFE_NO_PAD.encode(crate::tokens::random()?);
         if self.0.len() >= SECRETS_MAX {
             self.0.pop_front();
         }

@@ -6,6 +6,7 @@
 
 use anyhow::{Context, Result, bail, ensure};
 use control_core::command::IMPORT_MAX;
+use control_plane::hex::hex;
 use prost::Message;
 use proto::control::known_numbers::Standing;
 use proto::control::{Block, ImportBlocksRequest};
@@ -180,6 +181,5 @@ fn refuse_conflicts(known: &[ExistingRange]) -> Result<()> {
 fn batch_id(run: &str, request: &ImportBlocksRequest) -> String {
     let hash =
         Sha256::new().chain_update(run).chain_update([0]).chain_update(request.encode_to_vec());
-    let hex: String = hash.finalize().iter().take(20).map(|byte| format!("{byte:02x}")).collect();
-    format!("import-{hex}")
+    format!("import-{:.40}", hex(&hash.finalize()))
 }

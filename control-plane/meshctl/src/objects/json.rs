@@ -8,6 +8,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use anyhow::{Context, Result, bail};
+use control_plane::hex::hex;
 use prost::Message as _;
 use prost_reflect::{
     DescriptorPool, DynamicMessage, EnumDescriptor, EnumValueDescriptor, FieldDescriptor, Kind,
@@ -95,7 +96,7 @@ fn from_field(field: &Field, kind: &Kind, which: Fields) -> Value {
         Field::F32(value) => (*value).into(),
         Field::F64(value) => (*value).into(),
         Field::String(value) => value.clone().into(),
-        Field::Bytes(bytes) => bytes.iter().map(|b| format!("{b:02x}")).collect::<String>().into(),
+        Field::Bytes(bytes) => hex(bytes).into(),
         Field::EnumNumber(number) => {
             let value = kind.as_enum().and_then(|values| values.get_value(*number));
             value.map_or_else(|| (*number).into(), |value| short_name(&value).into())

@@ -25,7 +25,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::config::Oidc;
 use crate::api_tokens::{self, Secret};
-use crate::connect::{Mesh, new_request_id};
+use crate::connect::{Mesh, new_options};
 use crate::gateway::{Problem, http, local, read_link_secret};
 
 const SESSION_COOKIE: &str = "__Host-session";
@@ -236,10 +236,6 @@ async fn log_out(State(team): State<Arc<Team>>, headers: HeaderMap) -> Response 
         Ok::<_, Problem>(StatusCode::NO_CONTENT)
     };
     ([(SET_COOKIE, set_cookie(SESSION_COOKIE, "", 0))], ended.await).into_response()
-}
-
-fn new_options() -> Option<WriteOptions> {
-    Some(WriteOptions { request_id: new_request_id(), validate_only: false })
 }
 
 fn not_logged_in() -> Problem {

@@ -15,7 +15,7 @@ use control_plane::tls::Credentials;
 use mesh_host::files::{self, WatchedFiles};
 use mesh_identity::renew::{keep_fresh, obstacle};
 use mesh_web::tls::WebCertificate;
-use proto::control::{ApiToken, ApiTokenKind, WriteOptions};
+use proto::control::{ApiToken, ApiTokenKind};
 use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
@@ -23,7 +23,7 @@ use tokio::sync::watch;
 
 use self::config::Config;
 use self::login::Team;
-use crate::connect::{Mesh, new_request_id};
+use crate::connect::{Mesh, new_options};
 use crate::table::{Printer, note};
 
 /// Long enough for a leader election.
@@ -124,9 +124,8 @@ pub(super) async fn print_link(
     };
     let principal = format!("user/{name}");
     let token = ApiToken { kind: ApiTokenKind::Login.into(), principal, ..ApiToken::default() };
-    let options = WriteOptions { request_id: new_request_id(), validate_only: false };
     let (secret, ApiToken { principal, .. }) =
-        crate::api_tokens::issue(token, 0, Some(options), mesh).await?;
+        crate::api_tokens::issue(token, 0, new_options(), mesh).await?;
     let link = format!("{url}/#login={secret}");
     printer.done(&json!({ "url": url, "link": link, "principal": principal }), &link)?;
     note(&format!(
