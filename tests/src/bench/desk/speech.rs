@@ -29,6 +29,7 @@ const CARDS: usize = 100;
 const LINES: usize = 4;
 const SPEAKERS: [&str; 4] = ["george", "jackson", "lucas", "nicolas"];
 const COMPLETION_TIMEOUT: Duration = Duration::from_secs(1_800);
+const SCORING_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the milliseconds that a part has added to an output so far, and how often.
 async fn spent(centre: &Centre, output: &str, cause: &str) -> Result<(f64, f64)> {
@@ -177,8 +178,22 @@ async fn take_cards(
 }
 
 const SCORING: &str = "import sqlite3, sys
-sql = 'SELECT COUNT(*), MAX(scored_at - completed_at) FROM transcript JOIN evaluation USING (id)'
+sql = 'SELECT COUNT(scored_at), IFNULL(MAX(scored_at - completed_at), 0) FROM transcript JOIN evaluation USING (id)'
 print(list(sqlite3.connect(sys.argv[1]).execute(sql).fetchone()))";
+
+/// Returns the number of scores and the slowest one's milliseconds, once all calls have one or the time is up.
+async fn await_scores(database: &Path) -> Result<[f64; 2]> {
+    let deadline = Instant::now() + SCORING_TIMEOUT;
+    loop {
+        let mut python = tokio::process::Command::new("python3");
+        let output = python.args(["-c", SCORING]).arg(database).output().await?;
+        let [count, slowest]: [f64; 2] = serde_json::from_slice(&output.stdout)?;
+        if count >= CARDS as f64 || Instant::now() >= deadline {
+            return Ok([count, slowest]);
+        }
+        tokio::time::sleep(Duration::from_millis(500)).await;
+    }
+}
 
 pub(super) async fn cards(table: &mut Table) -> Result<()> {
     let dir = tempfile::tempdir()?;
@@ -223,11 +238,7 @@ pub(super) async fn cards(table: &mut Table) -> Result<()> {
     centre.check_absent(&Vec::from_iter(
         calls.iter().flat_map(|(_, digits, _)| [digits.clone(), grouped(digits)]),
     ))?;
-    tokio::time::sleep(Duration::from_secs(5)).await;
-    let mut python = tokio::process::Command::new("python3");
-    let output =
-        python.args(["-c", SCORING]).arg(centre.desk.dir.join("desk.sqlite")).output().await?;
-    let [count, slowest]: [f64; 2] = serde_json::from_slice(&output.stdout)?;
+    let [count, slowest] = await_scores(&centre.desk.dir.join("desk.sqlite")).await?;
     table.record("calls with a score, of 100", count, AtLeast(100.0), "");
     table.record("from the transcript to its score, slowest", slowest / 1e3, AtMost(60.0), "s");
     Ok(())
