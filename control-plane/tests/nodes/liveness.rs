@@ -28,7 +28,7 @@ use crate::cluster::{Cluster, Node, eventually};
 /// As POPs do.
 const BEAT: Duration = Duration::from_millis(500);
 
-async fn register(cluster: &Cluster) -> u64 {
+pub(crate) async fn register(cluster: &Cluster) -> u64 {
     register_as(cluster, "fra1", "register").await
 }
 

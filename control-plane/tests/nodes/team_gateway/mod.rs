@@ -1,5 +1,7 @@
 //! `meshctl serve` in front of real nodes, with curl as the browser and oidc-provider-mock as the provider.
 
+mod routes;
+
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::PathBuf;
@@ -152,6 +154,7 @@ async fn a_team_logs_in_at_its_gateway() {
     the_check_names_the_key_and_refuses_an_operators_certificate(&site);
     let mut gateway = start(&mut site.command("", ""), address).await;
     the_gateway_never_falls_back_to_its_own_identity(&site);
+    routes::each_route_admits_only_its_callers(&site).await;
     meshctl(&site.cluster, "roles unbind service/console admin");
     let cookie = the_session_cookie_is_strict_and_carries_the_groups(&site);
     a_wrong_state_nonce_client_or_address_gives_no_session(&site);
@@ -207,10 +210,6 @@ fn the_gateway_never_falls_back_to_its_own_identity(site: &Site) {
         let header = format!("Authorization: Bearer vxa1-{}", "0".repeat(digits));
         assert_eq!(site.curl("/v1/pops", &["-H", &header]).status(), "401", "{digits}");
     }
-    let created = meshctl(&site.cluster, "tokens create --api ci --role viewer");
-    let bearer = format!("Authorization: Bearer {}", created["token"].as_str().unwrap());
-    assert_eq!(site.curl("/v1/pops", &["-H", &bearer]).status(), "200");
-    assert_eq!(site.curl("/v1/audit", &["-H", &bearer]).status(), "403");
 }
 
 fn the_session_cookie_is_strict_and_carries_the_groups(site: &Site) -> String {
