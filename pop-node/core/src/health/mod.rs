@@ -74,6 +74,8 @@ pub(crate) struct Health {
     changes: VecDeque<Change>,
     /// Where in its interval the last new trunk begins, as a fraction of 2^64.
     phase: u64,
+    /// When this POP last read a SIP message with a long queue behind it.
+    backlogged_at: Option<Instant>,
 }
 
 impl Health {
@@ -138,7 +140,22 @@ impl Health {
         others.sort_by_key(|address| known.get(address).is_some_and(|a| a.fault.is_some()));
     }
 
+    pub(crate) fn note_backlog(&mut self, now: Instant) {
+        self.backlogged_at = Some(now);
+    }
+
+    /// Returns whether the response to a request may have been delayed or dropped in this POP's own queue.
+    pub(crate) fn may_have_missed_response(&self, sent: Instant) -> bool {
+        self.backlogged_at.is_some_and(|at| at >= sent)
+    }
+
     pub(crate) fn note(&mut self, trunk: &TrunkId, address: SocketAddr, sign: Sign, now: Instant) {
+        if let Sign::CallFailed { fault: Fault::Silent, sent }
+        | Sign::PingFailed { fault: Fault::Silent, sent } = sign
+            && self.may_have_missed_response(sent)
+        {
+            return;
+        }
         let Some(watched) = self.trunks.get_mut(trunk) else { return };
         let known = watched.addresses.as_mut().and_then(|all| all.get_mut(&address));
         let Some(known) = known else { return };

@@ -29,6 +29,9 @@ impl Pop {
     /// messages that have come after it.
     pub fn offer_sip(&mut self, flow: Flow, bytes: &Bytes, backlog: usize, now: Instant) {
         self.resources.pace.backlog = backlog;
+        if self.resources.pace.is_backlogged() {
+            self.resources.health.note_backlog(now);
+        }
         let peek = || RequestPeek::at(bytes);
         if bytes.starts_with(b"INVITE ")
             && (self.knows(flow.remote.ip(), now) || self.is_phone_flow(&flow))

@@ -93,7 +93,9 @@ pub(super) fn observe(invite: ClientTx, input: &Input, wait: &mut Wait, turn: &m
             Sign::CallFailed { fault: (*reason).into(), sent }
         }
         Input::Timeout if !wait.has_response() && wait.deadline() <= turn.now => {
-            turn.note_unanswered(invite);
+            if !turn.resources.health.may_have_missed_response(sent) {
+                turn.note_unanswered(invite);
+            }
             Sign::CallFailed { fault: Fault::Silent, sent }
         }
         _ => return,

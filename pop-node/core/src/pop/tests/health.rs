@@ -89,6 +89,19 @@ fn rfc3261_options_judge_with_hysteresis() {
 }
 
 #[test]
+fn timeouts_do_not_count_while_the_pop_has_a_sip_backlog() {
+    let mut story = Story::new("bob", WATCHED);
+    story.answer_ping("bob", 200).play(NEAR).sees("bob: INVITE");
+    for _ in 0..40 {
+        let flow = story.0.phones["alice"].flow();
+        let now = story.0.now;
+        story.0.pop(&PopId::new("fra1").unwrap()).offer_sip(flow, &"\r\n\r\n".into(), 256, now);
+        assert_eq!(story.play("wait 1s").health("bob"), "up");
+    }
+    assert!(story.play("wait 45s").health("bob").starts_with("down"));
+}
+
+#[test]
 fn an_address_that_only_dns_names_is_heard() {
     let mut story = Story::new("bob", &format!("{WATCHED} host=mostly-v6.example sources="));
     assert_eq!(story.answer_ping("bob", 200).health("bob"), "up");
