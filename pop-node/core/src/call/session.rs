@@ -41,7 +41,7 @@ pub(crate) struct Session {
 /// The other half may come back, or be taken over, within this.
 const ORPHAN_TIMEOUT: Duration = Duration::from_secs(60);
 /// A POP is unseen sooner than this after the last packet that it got.
-const UNCONFIRMED_MAX: Duration = Duration::from_secs(3);
+pub(super) const UNCONFIRMED_MAX: Duration = Duration::from_secs(3);
 
 impl Session {
     pub(super) fn new(

@@ -2,7 +2,7 @@
 
 use pop_sip::sip::{ClientTx, Dialog, Flow, Request, Response, ServerTx};
 use proto::call::call_message::Kind;
-use proto::id::{CallId, TrunkId};
+use proto::id::{CallId, PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::{Arrival, Half, Name};
@@ -12,6 +12,8 @@ use crate::resources::{CallKey, EndCause, Limits, Resources};
 pub(crate) trait TakeoverHooks {
     /// Returns whether this POP has a capsule of that half.
     fn holds(&self, name: Name) -> bool;
+    /// Returns whether a POP has acknowledged a capsule of this half of ours.
+    fn is_acknowledged_by(&self, name: Name, pop: &PopId) -> bool;
     /// Returns whether this POP has or guards a half of that call.
     fn knows_call(&self, call: CallId) -> bool;
     /// Returns whether another POP was asked to take this half, and has not reported the result.

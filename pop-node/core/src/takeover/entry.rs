@@ -181,6 +181,11 @@ impl TakeoverHooks for TakeoverState {
         self.held.contains_key(&name)
     }
 
+    fn is_acknowledged_by(&self, name: Name, pop: &PopId) -> bool {
+        let mut guardians = self.own.get(&name).into_iter().flat_map(|own| &own.guardians);
+        guardians.any(|state| state.pop == *pop && state.kept)
+    }
+
     fn knows_call(&self, call_id: CallId) -> bool {
         let name = Name { call_id, side: crate::call::Side::Ingress };
         [name, name.other()].iter().any(|name| self.halves.contains_key(name) || self.holds(*name))

@@ -15,8 +15,8 @@ use proto::time::{Duration, Instant, earlier};
 use super::Program;
 use super::branch::Branch;
 use crate::call::reinvite::Exchange;
-use crate::call::session::Session;
-use crate::call::{Input, LinkInput, Name, Side, Turn, cause};
+use crate::call::session::{Session, UNCONFIRMED_MAX};
+use crate::call::{Half, Input, LinkInput, Name, Side, TakeoverHooks, Turn, cause};
 use crate::resources::{EndCause, LegSide, Link, Record};
 
 /// The call that owns the program.
@@ -100,6 +100,21 @@ impl Program {
         self.report(CallOutcome { target, ..self.to_outcome(ConnectStage::Answered) }, turn);
     }
 
+    /// Returns whether an urgent callee has just answered at a POP that may lack this half's checkpoint. Such a POP
+    /// hangs up when it loses the link (`Session::is_unconfirmed`), so waiting for it would only leave the caller in silence.
+    pub(super) fn has_unconfirmed_callee(
+        &self,
+        half: &Half,
+        hooks: &dyn TakeoverHooks,
+        now: Instant,
+    ) -> bool {
+        self.is_bridged()
+            && self.standing_order().is_some_and(|order| order.is_urgent && order.join.is_none())
+            && half.record.answered.is_some_and(|at| now.since(at) < UNCONFIRMED_MAX)
+            && half.record.moved_from.is_none()
+            && half.peer().is_some_and(|peer| !hooks.is_acknowledged_by(Name::of(half), peer))
+    }
+
     /// What would end a plain call from its far side only ends the bridge.
     pub(super) fn watch_callee(
         &mut self,
@@ -117,7 +132,11 @@ impl Program {
                 let cause = turn.half.far_ended(&bye);
                 (cause, reports_loss(&bye))
             }
-            Input::Link(LinkInput::Lost) if !may_return => (EndCause::LinkLost, true),
+            Input::Link(LinkInput::Lost)
+                if !may_return || self.has_unconfirmed_callee(turn.half, turn.hooks, turn.now) =>
+            {
+                (EndCause::LinkLost, true)
+            }
             Input::Timeout if session.orphaned.is_some_and(|until| until <= turn.now) => {
                 (EndCause::LinkLost, true)
             }

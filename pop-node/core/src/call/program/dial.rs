@@ -344,10 +344,14 @@ impl Calls {
                 State::Talking(callee) => callee.is_unconfirmed(&call.half, hooks, now),
                 _ => false,
             };
-            let ringing = call.half.program.as_ref().and_then(|program| program.ringing.as_ref());
+            let program = call.half.program.as_ref();
+            let is_caller = call.half.link.as_ref() == Some(&link)
+                && program.is_some_and(|it| it.has_unconfirmed_callee(&call.half, hooks, now));
+            let ringing = program.and_then(|program| program.ringing.as_ref());
             let branches = ringing.into_iter().flat_map(|ringing| &ringing.branches);
             let mut urgent = branches.filter(|branch| branch.setup.is_urgent);
             if is_callee
+                || is_caller
                 || urgent.any(|branch| branch.record.answered.is_none() && branch.uses_link(&link))
             {
                 self.deliver(key, self.to_input(key, link, None), resources, hooks, now);

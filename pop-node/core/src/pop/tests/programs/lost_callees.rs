@@ -66,6 +66,21 @@ fn an_urgent_callee_is_hung_up_on_if_the_answer_did_not_reach_the_callers_pop() 
     }
 }
 
+#[test]
+fn a_caller_does_not_wait_for_an_urgent_callee_whose_pop_missed_the_confirmation() {
+    for (is_urgent, delay, expected) in [
+        (true, "10ms", ("near", "1 Ended 0 lost")),
+        (true, "100ms", ("nobody", "1 Answered 0")),
+        (false, "10ms", ("nobody", "1 Answered 0")),
+    ] {
+        let mut story = Story::in_menu();
+        story.dial(CallConnect { is_urgent, ..connect(1, &[CAROL]) });
+        story.play(&format!("carol rings; wait 50ms; carol answers pcmu; wait {delay}; dies sin1"));
+        story.play("wait 500ms; unseen sin1; wait 100ms");
+        assert_eq!((&*story.heard(), &*story.outcome()), expected, "{is_urgent} {delay}");
+    }
+}
+
 impl Story {
     /// Returns the story, and the POP by which the call leaves.
     fn ring_page(homes: &[&str], holder: &str, is_urgent: bool) -> (Self, PopId) {
