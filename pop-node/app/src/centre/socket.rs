@@ -136,6 +136,9 @@ impl Client<'_> {
                     if self.heard_at.elapsed() > CLIENT_TIMEOUT {
                         return Err(SocketError::Silent.into());
                     }
+                    if self.gate.has_lost_key(&self.shared.directory.borrow()) {
+                        return Err(End::Closed(ROUTER_CHANGED, "trunk_changed".into()));
+                    }
                     self.write(Message::text(r#"{"type":"alive"}"#)).await?;
                     self.write(Message::Ping(Vec::new().into())).await?;
                 }

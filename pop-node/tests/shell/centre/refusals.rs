@@ -19,6 +19,7 @@ async fn a_bad_token_is_refused_with_its_reason_and_none_is_logged() {
         (stranger.sign(&claims(json!({}))).unwrap(), "token_foreign"),
         (mesh.token(json!({ "exp": 1 })), "token_expired"),
         (mesh.token(json!({ "aud": "twin-web" })), "no_centre"),
+        (mesh.token(json!({ "role": null })), "forbidden"),
     ] {
         let mut client = mesh.connect(0).await;
         client.send(json!({ "id": 4, "type": "hello", "token": token })).await;

@@ -272,6 +272,7 @@ impl Router {
         } else if self.expire_tickets() < BATCH_MAX {
             // While expired tickets remain, the tick stays due.
             self.tick_at = now + TICK;
+            self.close_expired_sockets();
             self.report_positions();
         }
     }

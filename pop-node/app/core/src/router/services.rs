@@ -53,6 +53,10 @@ impl Router {
         self.check_put(&put)?;
         if let Some(call) = &put.ticket.call {
             client.check_number("dial.to", &call.to)?;
+            let known = self.tickets.get(&id).and_then(|entry| entry.ticket.call.as_ref());
+            if known.is_none_or(|known| known.to != call.to) {
+                client.check_token(self.clock)?;
+            }
         }
         let known = self.tickets.get(&id).map(|entry| entry.ticket.entered_at);
         let entered_at = put.entered_at.filter(|at| *at <= unix_ms).or(known).unwrap_or(unix_ms);

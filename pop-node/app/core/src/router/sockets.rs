@@ -14,6 +14,8 @@ use crate::centre::FromRouter;
 
 const SOCKETS_MAX: usize = 10_000;
 const SOCKETS_PER_SUBJECT_MAX: usize = 8;
+/// How long a socket outlives its token, so that open items can be finished while the token's issuer is down.
+const EXPIRY_GRACE_S: u64 = 3_600;
 
 // RFC 6455 §7.4.1 and the IANA registry.
 const POLICY_VIOLATION: u16 = 1008;
@@ -198,6 +200,15 @@ impl Router {
         for socket in self.clients.keys().copied().collect::<Vec<_>>() {
             self.close_socket(socket, SERVICE_RESTART, "trunk_changed");
         }
+    }
+
+    pub(super) fn close_expired_sockets(&mut self) {
+        let cutoff = (self.clock.unix_ms / 1_000).saturating_sub(EXPIRY_GRACE_S);
+        let expired = self.clients.values().filter(|client| client.claims.exp <= cutoff);
+        for socket in Vec::from_iter(expired.map(|client| client.socket)) {
+            self.close_socket(socket, POLICY_VIOLATION, TokenError::Expired.label());
+        }
+        self.settle_agents();
     }
 
     pub(super) fn forget_socket(&mut self, socket: SocketId) {

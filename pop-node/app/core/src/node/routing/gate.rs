@@ -4,7 +4,7 @@
 //! router gets their claims. What a message means is left to the router, except for the tenant's right to
 //! call a number, which only the view has.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pop_core::token::{self, Claims, Role, TokenError};
@@ -12,6 +12,7 @@ use pop_core::view::View;
 use proto::control::{Centre, Trunk};
 use proto::e164::E164;
 use proto::id::TrunkId;
+use proto::profile::phone;
 use proto::time::{Duration, Instant};
 use serde_json::{Map, Value, json};
 
@@ -57,6 +58,11 @@ impl Directory {
         self.centres.get(tenant)
     }
 
+    fn token_keys(&self, tenant: &str) -> &[String] {
+        let trunk = self.centre(tenant).and_then(|centre| self.trunks.get(&centre.trunk)?.as_ref());
+        trunk.and_then(|(trunk, _)| phone::of(trunk)).map_or(&[], |options| &options.token_keys)
+    }
+
     fn verify(&self, token: &str, unix_s: u64) -> Result<(Claims, &str), SocketError> {
         let mut tenant = None;
         let find_trunk = |name: &str| {
@@ -66,6 +72,8 @@ impl Directory {
         };
         let verified = token::verify(token, find_trunk, unix_s);
         match (verified, tenant) {
+            // Any visitor of a tenant's page may have such a token.
+            (Ok(Claims { role: None, .. }), Some(_)) => Err(SocketError::NoRole),
             (Ok(claims), Some(tenant)) => Ok((claims, tenant)),
             (Ok(_) | Err(TokenError::Foreign), None) => Err(SocketError::NoCentre),
             (Err(error), _) => Err(SocketError::Token(error)),
@@ -79,6 +87,8 @@ pub enum SocketError {
     Token(TokenError),
     #[error("the token's aud must be the trunk of one centre, the same for all tokens of a socket")]
     NoCentre,
+    #[error("the token needs the role agent, supervisor or service")]
+    NoRole,
     #[error("the first message must be a hello, within 5 seconds")]
     NoHello,
     #[error("a message must be a JSON object with a string type")]
@@ -101,6 +111,7 @@ impl SocketError {
         match self {
             Self::Token(error) => error.label(),
             Self::NoCentre => "no_centre",
+            Self::NoRole => "forbidden",
             Self::NoHello => "hello_required",
             Self::Malformed => "malformed",
             Self::Binary => "binary",
@@ -167,7 +178,10 @@ pub struct SocketMessage {
 #[derive(Debug, Default)]
 pub struct SocketGate {
     tenant: Option<String>,
-    is_service: bool,
+    /// The role of the first token. The router refuses any other.
+    role: Option<Role>,
+    /// The keys that may have signed a token of this socket.
+    keys: BTreeSet<String>,
     /// When the frames so far would all have been due at the allowed rate.
     due: Instant,
 }
@@ -180,12 +194,18 @@ impl SocketGate {
 
     /// Counts a frame of any kind against the rate.
     pub fn count_frame(&mut self, now: Instant) -> Result<(), SocketError> {
-        let rate = if self.is_service { SERVICE_RATE } else { USER_RATE };
+        let rate = if self.role == Some(Role::Service) { SERVICE_RATE } else { USER_RATE };
         self.due = self.due.max(now) + rate.interval;
         if self.due.since(now) > rate.interval * rate.burst {
             return Err(SocketError::TooFast);
         }
         Ok(())
+    }
+
+    /// Returns whether the socket must log in again, because one of its tokens may have been signed by a removed key.
+    pub fn has_lost_key(&self, directory: &Directory) -> bool {
+        let current = directory.token_keys(self.tenant().unwrap_or_default());
+        self.keys.iter().any(|key| !current.contains(key))
     }
 
     /// An error comes with the id of the message.
@@ -210,7 +230,8 @@ impl SocketGate {
         if self.tenant.get_or_insert_with(|| tenant.to_owned()) != tenant {
             return Err((SocketError::NoCentre, id));
         }
-        self.is_service = claims.role == Some(Role::Service);
+        self.role = self.role.or(claims.role);
+        self.keys.extend(directory.token_keys(tenant).iter().cloned());
         Ok(SocketMessage {
             text: Value::Object(fields).to_string(),
             claims: Some(Box::new(claims)),
@@ -221,6 +242,38 @@ impl SocketGate {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const KEY: &str = "\
+        MFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAElDM3MCDT7wKCayvrm+reqd8SsLNxaW/ACALBvtNsojPUKqKN\
+        wmt39q79hWMg793LeOLhyU2WVMOxAoKWopyZwQ==";
+    /// An agent's token for the trunk `web`, signed with that key.
+    const TOKEN: &str = "\
+        eyJhbGciOiJFUzI1NiIsImtpZCI6IjEiLCJ0eXAiOiJKV1QifQ.eyJhdWQiOiJ3ZWIiLCJzdWIiOiJ1MTciL\
+        CJleHAiOjE4MDAwMDM2MDAsImlhdCI6MTgwMDAwMDAwMCwicm9sZSI6ImFnZW50Iiwic2tpbGxzIjp7Imxhb\
+        mcuZGUiOjV9fQ._3fEI2EQZf3NHwHiltRZMaOeNDw8MPbTUq3N8jeC4fP8f7yMHEj6r6f1gDP-gI2ry7GTD1\
+        cXMRaoF2PcRGsQAw";
+
+    fn directory(keys: &[&str]) -> Directory {
+        let mut trunk = phone::browser_trunk("web", String::new(), Vec::new());
+        proto::profile::set(&mut trunk, &format!("phone.token_keys={}", keys.join(","))).unwrap();
+        let centre = Centre { tenant: "acme".into(), trunk: "web".into(), ..Centre::default() };
+        Directory {
+            centres: [("acme".into(), Arc::new(centre))].into(),
+            trunks: [("web".into(), Some((trunk, "acme".into())))].into(),
+        }
+    }
+
+    #[test]
+    fn a_socket_ends_when_a_key_is_removed_but_not_when_one_is_added() {
+        let new_key = proto::token_key::encode(&[4; 65]);
+        let hello = json!({ "type": "hello", "token": TOKEN }).to_string();
+        let mut gate = SocketGate::default();
+        gate.check(&hello, &directory(&[KEY]), 1_800_000_000).unwrap();
+        assert!(!gate.has_lost_key(&directory(&[KEY, &new_key])));
+        assert!(gate.has_lost_key(&directory(&[&new_key])));
+        let again = SocketGate::default().check(&hello, &directory(&[&new_key]), 1_800_000_000);
+        assert_eq!(again.unwrap_err().0, SocketError::Token(TokenError::Foreign));
+    }
 
     #[test]
     fn a_burst_passes_and_then_twenty_frames_a_second() {

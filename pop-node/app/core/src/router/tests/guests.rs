@@ -69,6 +69,23 @@ fn a_callback_needs_the_services_prefix_and_keeps_its_number_from_a_masked_agent
 }
 
 #[test]
+fn an_expired_token_repeats_a_callback_but_names_no_new_number() {
+    let chat = json!({"type": "put", "ticket": "t", "queue": "support", "channel": "chat"});
+    let callback = |id: &str, to: &str| {
+        merged(chat.clone(), &json!({"ticket": id, "channel": "voice", "dial": {"to": to}}))
+    };
+    let mut scene = with_app();
+    let token = json!({"role": "service", "dial": ["+"], "exp": START / 1_000 + 10});
+    scene.hello("desk", token, Value::Null);
+    scene.ok("desk", chat.clone());
+    scene.ok("desk", callback("b", CUSTOMER));
+    scene.wait(10.0);
+    scene.ok("desk", callback("b", CUSTOMER));
+    scene.refused("desk", callback("b", "+4930901822"), "token_expired");
+    scene.refused("desk", callback("t", CUSTOMER), "token_expired");
+}
+
+#[test]
 fn a_callback_with_once_is_not_offered_again() {
     for result in ["missed", "unknown"] {
         let mut scene = with_app();

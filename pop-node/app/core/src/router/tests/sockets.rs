@@ -82,6 +82,20 @@ fn an_expired_token_stops_new_work_but_no_item() {
 }
 
 #[test]
+fn a_socket_is_closed_an_hour_after_its_token_has_expired() {
+    let mut scene = Scene::plain();
+    scene.agent("ann", json!({"exp": START / 1_000 + 10}));
+    scene.agent("ann", json!({"exp": START / 1_000 + 9_000}));
+    scene.wait(3_600.0);
+    assert_eq!(scene.closes, []);
+    scene.wait(11.0);
+    assert_eq!(scene.closes, [(0, 1008)]);
+    scene.call("c", json!({}));
+    assert_eq!(scene.items("ann"), ["c offered"]);
+    assert!(!json!(scene.texts[0]).to_string().contains("+4930123"));
+}
+
+#[test]
 fn resume_is_bounded_and_claims_no_ticket() {
     let mut scene = Scene::plain();
     scene.agent("bea", json!({}));
