@@ -5,6 +5,7 @@ mod conference;
 mod dial;
 mod fan_out;
 mod owners;
+mod permissions;
 mod queue;
 mod routing;
 mod stored;
@@ -37,7 +38,7 @@ fn id(name: &str) -> PopId {
 fn token(text: &str, tenant: &str, may_write: bool) -> Thing {
     let secret_sha256 = Sha256::digest(text).to_vec();
     let token_id = proto::apps::token_id(&secret_sha256);
-    let app_id = "support".to_owned();
+    let app_id = if tenant == "acme" { "support" } else { tenant }.to_owned();
     Thing::AppToken(AppToken {
         token_id,
         app_id,
@@ -60,6 +61,12 @@ fn snapshot() -> ViewUpdate {
             tenant: "acme".into(),
             url: "http://app.test/".into(),
             status_url: "http://app.test/status".into(),
+            domain_id: "eu".into(),
+            ..App::default()
+        }),
+        Thing::App(App {
+            app_id: "other".into(),
+            tenant: "other".into(),
             domain_id: "eu".into(),
             ..App::default()
         }),

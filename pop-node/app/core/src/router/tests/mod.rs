@@ -4,6 +4,7 @@ mod calls;
 mod guests;
 mod matching;
 mod partitions;
+mod permissions;
 mod reference;
 mod services;
 mod simulation;

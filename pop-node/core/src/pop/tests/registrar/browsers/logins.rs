@@ -36,6 +36,53 @@ fn each_refusal_is_named_to_the_page_in_a_counter_and_to_the_operator() {
 }
 
 #[test]
+fn every_method_outside_a_call_needs_a_valid_token_of_its_user_and_trunk() {
+    let mut office = Office::with_browsers(&[]);
+    office.load_page("page", "u17", "sin1");
+    let tokens = [
+        None,
+        Some(Claims { aud: "desk".into(), ..claims("u17") }),
+        Some(claims("u18")),
+        Some(Claims { exp: NOW_S - 1, ..claims("u17") }),
+        Some(claims("u17")),
+    ];
+    // A registered socket may send OPTIONS without a token, so REGISTER comes last.
+    let names = "ACK BYE CANCEL INFO INVITE MESSAGE NOTIFY OPTIONS PRACK PUBLISH REFER SUBSCRIBE UPDATE X REGISTER";
+    for name in names.split(' ') {
+        let mut method = Method::Ack;
+        let outcomes = tokens.each_ref().map(|claims| {
+            let bearer = claims.as_ref().map(|it| format!("\nAuthorization: Bearer {}", sign(it)));
+            let lines = format!("Contact: <sip:a@b>{}", bearer.unwrap_or_default());
+            let request = office.write_register("page", &lines).serialize();
+            let text = String::from_utf8_lossy(&request).replace("REGISTER", name);
+            let bytes = Bytes::from(text.replacen("sip:mesh", "sip:+41446681800@mesh", 1));
+            let Ok(Message::Request(request)) = parse(&bytes, Transport::Wss) else { panic!() };
+            method = request.method;
+            match parse(&office.exchange("page", &bytes), Transport::Wss) {
+                Ok(Message::Response(response)) => response.status.code(),
+                _ => 0,
+            }
+        });
+        let with_token = |status| [401, 401, 403, 401, status];
+        let expected = match method {
+            Method::Ack => [0; 5],
+            Method::Cancel => [481; 5],
+            Method::Options | Method::Register => with_token(200),
+            // The token has no `dial` claim.
+            Method::Invite => with_token(403),
+            Method::Bye | Method::Info | Method::Prack | Method::Update => with_token(481),
+            Method::Message
+            | Method::Notify
+            | Method::Publish
+            | Method::Refer
+            | Method::Subscribe => with_token(405),
+            Method::Other(_) => with_token(501),
+        };
+        assert_eq!(outcomes, expected, "{name}");
+    }
+}
+
+#[test]
 fn a_token_counts_only_on_a_websocket_and_a_password_only_elsewhere() {
     let mut office = Office::with_browsers(&[]);
     office.plug_in("phone", "web", "sin1");
