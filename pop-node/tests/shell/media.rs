@@ -4,9 +4,7 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use pop_media::codec::Codec;
-use pop_media::media::{
-    Direction, Format, Lane, LegParams, MediaCommand, MediaConfig, MediaEvent, MediaPeer,
-};
+use pop_media::media::{Format, Lane, LegParams, MediaCommand, MediaConfig, MediaEvent, MediaPeer};
 use pop_shell::clock::Clock;
 use pop_shell::drops::{Drops, Reason};
 use pop_shell::media::{self, Handle, Order, ThreadFigures, ThreadSettings};
@@ -54,27 +52,7 @@ pub(crate) fn order(media: &Handle, command: MediaCommand) {
 }
 
 pub(crate) fn params(remote: SocketAddr) -> LegParams {
-    LegParams {
-        remote_rtp: Some(remote),
-        remote_rtcp: None,
-        remote_ssrc: None,
-        trusted: Vec::new(),
-        rtcp_mux: false,
-        rtcp_xr: false,
-        codec: Format { codec: Codec::Pcmu, payload_type: 0, ptime_ms: 20, fmtp: None },
-        others: Vec::new(),
-        telephone_event: None,
-        other_events: Vec::new(),
-        offered_codec: None,
-        keys_by_info: false,
-        comfort_noise: None,
-        redundant: None,
-        offered_redundant: None,
-        copies: false,
-        suppress_noise: false,
-        direction: Direction::SendRecv,
-        srtp: None,
-    }
+    LegParams::new(remote, Format { codec: Codec::Pcmu, payload_type: 0, ptime_ms: 20, fmtp: None })
 }
 
 /// A phone on loopback with its leg at the POP.

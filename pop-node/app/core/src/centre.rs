@@ -14,6 +14,11 @@ pub const MONITORS_MAX: usize = 2;
 /// The header that names the ticket in the INVITE to an agent.
 pub const TICKET_HEADER: &str = "X-Voxmesh-Ticket";
 
+// WebSocket close codes, from RFC 6455 §7.4.1 and the IANA registry.
+pub const POLICY_VIOLATION: u16 = 1008;
+pub const SERVICE_RESTART: u16 = 1012;
+pub const TRY_AGAIN_LATER: u16 = 1013;
+
 /// A request for an agent.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]

@@ -10,7 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use anyhow::Result;
-use app_core::node::{CentreCommand, Directory, Node, RouterInput, SocketMessage, TRY_AGAIN_LATER};
+use app_core::centre::TRY_AGAIN_LATER;
+use app_core::node::{CentreCommand, Directory, Node, RouterInput, SocketMessage};
 use app_core::router::{LinkId, Output};
 use pop_core::view::{View, ViewUpdate};
 use pop_shell::clock::Clock;

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use app_core::node::{ROUTER_CHANGED, SOCKET_MESSAGE_BYTES_MAX, SocketError, SocketGate};
+use app_core::centre::SERVICE_RESTART;
+use app_core::node::{SOCKET_MESSAGE_BYTES_MAX, SocketError, SocketGate};
 use futures_util::{SinkExt as _, StreamExt as _};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
@@ -20,7 +21,7 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 use super::{CentreInput, Shared};
 
 const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-/// Of `alive` messages and of pings.
+/// The interval of `alive` messages and pings.
 const ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// A client may be silent, or block a write, this long.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -67,7 +68,7 @@ impl SocketQueue {
 enum End {
     /// The client closed the socket, or the connection broke.
     Gone,
-    /// With the id of the refused message.
+    /// The error, and the id of the refused message.
     Refused(SocketError, Value),
     Closed(u16, String),
 }
@@ -87,7 +88,7 @@ struct Client<'a> {
     socket: WebSocketStream<TokioIo<Upgraded>>,
     shared: &'a Shared,
     gate: SocketGate,
-    /// It goes to the driver with the first valid `hello`.
+    /// Passed to the driver with the first valid `hello`.
     queue: Option<SocketQueue>,
     heard_at: Instant,
 }
@@ -130,14 +131,14 @@ impl Client<'_> {
                         self.write(Message::text(text)).await?;
                     }
                     Some(Outgoing::Close(code, reason)) => return Err(End::Closed(code, reason)),
-                    None => return Err(End::Closed(ROUTER_CHANGED, "stopping".into())),
+                    None => return Err(End::Closed(SERVICE_RESTART, "stopping".into())),
                 },
                 _ = ticks.tick(), if has_hello => {
                     if self.heard_at.elapsed() > CLIENT_TIMEOUT {
                         return Err(SocketError::Silent.into());
                     }
                     if self.gate.has_lost_key(&self.shared.directory.borrow()) {
-                        return Err(End::Closed(ROUTER_CHANGED, "trunk_changed".into()));
+                        return Err(End::Closed(SERVICE_RESTART, "trunk_changed".into()));
                     }
                     self.write(Message::text(r#"{"type":"alive"}"#)).await?;
                     self.write(Message::Ping(Vec::new().into())).await?;

@@ -413,18 +413,8 @@ fn details(arrival: &Arrival) -> Details {
 
 fn record(arrival: &Arrival, to: E164, now: Instant) -> Record {
     Record {
-        from: arrival.from.clone(),
-        to,
         trunk_in: arrival.trunk_id.clone(),
-        trunk_out: None,
-        peer: None,
-        started: now,
-        ringing: None,
-        answered: None,
-        attempts: 0,
-        moved_from: None,
-        other_from: None,
-        details: details(arrival),
+        ..Record::new(arrival.from.clone(), to, details(arrival), now)
     }
 }
 

@@ -121,6 +121,31 @@ pub struct LegParams {
 }
 
 impl LegParams {
+    /// Returns plain RTP in both directions, with one format and no options.
+    pub fn new(remote_rtp: SocketAddr, codec: Format) -> Self {
+        Self {
+            remote_rtp: Some(remote_rtp),
+            codec,
+            remote_rtcp: None,
+            remote_ssrc: None,
+            trusted: Vec::new(),
+            rtcp_mux: false,
+            rtcp_xr: false,
+            others: Vec::new(),
+            telephone_event: None,
+            other_events: Vec::new(),
+            offered_codec: None,
+            keys_by_info: false,
+            comfort_noise: None,
+            redundant: None,
+            offered_redundant: None,
+            copies: false,
+            suppress_noise: false,
+            direction: Direction::SendRecv,
+            srtp: None,
+        }
+    }
+
     /// Returns the codec of the first audio format that `fits`.
     pub(super) fn audio(&self, fits: impl Fn(&Format) -> bool) -> Option<Codec> {
         let mut formats = std::iter::once(&self.codec).chain(&self.others);

@@ -37,15 +37,6 @@ impl DialogId {
             remote_tag: request.headers.from_tag().unwrap_or_default(),
         })
     }
-
-    /// Returns the dialog that a received response belongs to; `None` without a To tag.
-    pub fn of_response(response: &Response) -> Option<Self> {
-        Some(Self {
-            call_id: response.headers.call_id()?,
-            local_tag: response.headers.from_tag().unwrap_or_default(),
-            remote_tag: response.headers.to_tag()?,
-        })
-    }
 }
 
 impl fmt::Debug for DialogId {

@@ -41,7 +41,7 @@ pub struct Callee {
 pub enum Target {
     /// The digits keep the plus if it was written, and are routed as the tenant's calls are.
     Number(String),
-    /// It is written `sip:USER@TRUNK?NAME=VALUE`.
+    /// Written as `sip:USER@TRUNK?NAME=VALUE`.
     Sip { user: String, trunk: String, headers: Vec<SipHeader> },
     /// A user of the tenant's browser trunk.
     Client { user: String, headers: Vec<SipHeader> },

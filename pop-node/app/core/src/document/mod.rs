@@ -177,7 +177,7 @@ pub(crate) struct Stream {
     /// Assigned when the stream starts.
     #[prost(string, tag = "6")]
     pub(crate) sid: String,
-    /// It gets audio only while the caller talks with an agent.
+    /// Gets audio only while the caller talks with an agent.
     #[prost(bool, tag = "7")]
     pub(crate) is_agent_only: bool,
     /// The caller and the agent both hear what it sends.

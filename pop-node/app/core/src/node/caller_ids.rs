@@ -16,7 +16,7 @@ struct Numbers {
     listed_at: Instant,
 }
 
-/// It has an entry for each tenant with a centre that has called out.
+/// The numbers of each tenant with a centre that has called out.
 #[derive(Debug, Default)]
 pub(super) struct CallerIds(BTreeMap<String, Numbers>);
 

@@ -5,9 +5,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use pop_media::codec::{Codec, alaw_decode, alaw_encode, ulaw_decode, ulaw_encode};
-use pop_media::media::{
-    Direction, Format, Lane, LegParams, Media, MediaCommand, MediaPeer, Received, Stream,
-};
+use pop_media::media::{Format, Lane, LegParams, Media, MediaCommand, MediaPeer, Received, Stream};
 use pop_media::rtp::telephone_event::{Event, Key};
 use pop_media::rtp::{HEADER_BYTES, Header};
 use proto::call;
@@ -207,26 +205,6 @@ impl Leg {
 }
 
 pub(super) fn params(codec: Format) -> LegParams {
-    LegParams {
-        remote_rtp: Some(PEER),
-        remote_rtcp: None,
-        remote_ssrc: None,
-        trusted: Vec::new(),
-        rtcp_mux: false,
-        rtcp_xr: false,
-        codec,
-        others: Vec::new(),
-        telephone_event: None,
-        other_events: Vec::new(),
-        offered_codec: None,
-        // So the media plane makes one key of the many packets of an event.
-        keys_by_info: true,
-        comfort_noise: None,
-        redundant: None,
-        offered_redundant: None,
-        copies: false,
-        suppress_noise: false,
-        direction: Direction::SendRecv,
-        srtp: None,
-    }
+    // So the media plane makes one key of the many packets of an event.
+    LegParams { keys_by_info: true, ..LegParams::new(PEER, codec) }
 }

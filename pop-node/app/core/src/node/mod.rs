@@ -45,8 +45,7 @@ use self::leg::DtmfSource;
 pub use self::record::describe_recording;
 use self::routing::Routing;
 pub use self::routing::{
-    Directory, ROUTER_CHANGED, SOCKET_MESSAGE_BYTES_MAX, SocketError, SocketGate, SocketMessage,
-    TRY_AGAIN_LATER,
+    Directory, SOCKET_MESSAGE_BYTES_MAX, SocketError, SocketGate, SocketMessage,
 };
 use self::shared::{Shared, User};
 use self::taps::Listener;

@@ -26,7 +26,7 @@ pub(super) struct OutboundCall {
 }
 
 #[derive(Debug)]
-pub(super) struct Checked {
+pub(super) struct PermittedCall {
     app: App,
     from: String,
     target: ConnectTarget,
@@ -59,7 +59,7 @@ pub(super) fn check_outbound(
     from: &str,
     shared: &mut Shared,
     now: Instant,
-) -> Result<Checked, String> {
+) -> Result<PermittedCall, String> {
     let view = &shared.view;
     let app = find_app(tenant, view)?;
     if !shared.may_run(&app.app_id, &shared.config.id) {
@@ -75,7 +75,7 @@ pub(super) fn check_outbound(
     };
     let from = rights::check_caller(view, tenant, from)?;
     let target = rights::check_target(view, tenant, &Target::Number(to.to_owned()), &from)?;
-    Ok(Checked { app: app.clone(), from, target })
+    Ok(PermittedCall { app: app.clone(), from, target })
 }
 
 impl Node {
@@ -117,7 +117,7 @@ impl Node {
         now: Instant,
     ) -> Result<(Half, Placing), String> {
         let numbers = ticket.call.clone().unwrap_or_default();
-        let Checked { app, from, target } =
+        let PermittedCall { app, from, target } =
             check_outbound(tenant, &numbers.to, &numbers.from, &mut self.shared, now)?;
         if self.is_full() {
             return Err("this node is at its call limit".to_owned());

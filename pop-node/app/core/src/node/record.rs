@@ -70,9 +70,9 @@ pub(super) struct Record {
     pub(super) status: Status,
     pub(super) answered_unix_ms: Option<u64>,
     pub(super) ended_unix_ms: Option<u64>,
-    /// It ended here without its POP, and may go on at a node that was out of reach.
+    /// Whether it ended here without its POP, and may go on at a node that was out of reach.
     pub(super) may_have_moved: bool,
-    /// It began at another node, which may still have an outdated record.
+    /// Whether it began at another node, which may still have an outdated record.
     pub(super) is_resumed: bool,
     pub(super) saved: SavedCall,
 }

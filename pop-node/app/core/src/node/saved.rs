@@ -93,7 +93,7 @@ pub(super) struct PlacementParams {
     pub(super) fallback_url: String,
     #[prost(string, tag = "5")]
     pub(super) status_url: String,
-    /// It is to be recorded from its answer on.
+    /// The recording that starts with the answer.
     #[prost(message, optional, tag = "6")]
     pub(super) record: Option<Recording>,
 }
@@ -116,7 +116,7 @@ pub(crate) struct Recording {
     /// The callback wants to know of the start, and has not been told yet.
     #[prost(bool, tag = "70")]
     pub(super) is_start_due: bool,
-    /// It is that of `Record=true`.
+    /// Whether `Record=true` started it.
     #[prost(bool, tag = "71")]
     pub(super) is_from_answer: bool,
     /// When the calls API stopped it.

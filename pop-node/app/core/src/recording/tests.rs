@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use pop_core::view::ViewUpdate;
 use pop_media::codec::{Codec, Encoder, EncoderConfig, Relayed, alaw_decode};
 use pop_media::media::{
-    Age, Direction, Format as Payload, LegParams, Media, MediaCommand, MediaConfig, MediaPeer,
-    MediaTransmit, Tap, TelephoneEvent, Verdict,
+    Age, Format as Payload, LegParams, Media, MediaCommand, MediaConfig, MediaPeer, MediaTransmit,
+    Tap, TelephoneEvent, Verdict,
 };
 use pop_media::rtp::{Header, red};
 use proto::call::CallTap;
@@ -37,32 +37,10 @@ fn address(leg: u32) -> SocketAddr {
 }
 
 fn params(leg: u32, codec: Codec) -> LegParams {
-    LegParams {
-        remote_rtp: Some(address(leg)),
-        remote_rtcp: None,
-        remote_ssrc: None,
-        trusted: Vec::new(),
-        rtcp_mux: false,
-        rtcp_xr: false,
-        codec: Payload {
-            codec,
-            payload_type: codec.offered_payload_type(),
-            ptime_ms: 20,
-            fmtp: None,
-        },
-        others: Vec::new(),
-        telephone_event: Some(TelephoneEvent { payload_type: EVENT, clock_rate: 8_000 }),
-        other_events: Vec::new(),
-        offered_codec: None,
-        keys_by_info: false,
-        comfort_noise: None,
-        redundant: None,
-        offered_redundant: None,
-        copies: false,
-        suppress_noise: false,
-        direction: Direction::SendRecv,
-        srtp: None,
-    }
+    let format =
+        Payload { codec, payload_type: codec.offered_payload_type(), ptime_ms: 20, fmtp: None };
+    let telephone_event = Some(TelephoneEvent { payload_type: EVENT, clock_rate: 8_000 });
+    LegParams { telephone_event, ..LegParams::new(address(leg), format) }
 }
 
 /// Returns the byte that fills the packet which a leg's peer says at this time. It is never silence.

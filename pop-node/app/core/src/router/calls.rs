@@ -1,4 +1,4 @@
-//! The tickets of calls. The program's word about its ticket always wins over the router's.
+//! The tickets of calls. The state that a program reports always overrides the router's.
 //!
 //! While a program moves, two nodes can have it. The new one takes the ticket over, and what the old
 //! one puts afterwards counts only if the new one loses the call in turn.

@@ -10,6 +10,7 @@ use super::agent::{Activity, Item, ItemState};
 use super::assignment::OfferResult;
 use super::tickets::Entry;
 use super::{Output, Router, Slot};
+use crate::call_params::rfc3339;
 use crate::centre::{Ticket, TransferTarget};
 
 pub const TICKET_QUEUED: &str = "ticket.queued";
@@ -57,11 +58,6 @@ impl History {
         self.state = state;
         self.state_since = self.state_since.max(since);
     }
-}
-
-fn rfc3339(unix_ms: u64) -> String {
-    let time = jiff::Timestamp::from_millisecond(unix_ms.cast_signed()).unwrap_or_default();
-    format!("{time:.3}")
 }
 
 pub(super) fn merge(mut object: Value, more: Value) -> Value {

@@ -82,7 +82,7 @@ impl Router {
         self.outputs.push_back(Output::Send(link, FromRouter::Call { ticket, offer }));
     }
 
-    /// Draws the consequences of a change for a ticket whose customer is to be called.
+    /// Ends a call-back for its service, or returns it to the service, after a change of its ticket.
     pub(super) fn settle_outbound(&mut self, entry: &mut Entry) {
         let Some(dial) = entry.parties.dial else { return };
         if entry.is_over || dial == PartyState::Active {

@@ -350,7 +350,7 @@ impl Fields {
         Ok(Put {
             ticket,
             entered_at: self.optional("entered_at", TIME)?,
-            is_once: self.optional("once", "true or false")?.unwrap_or(false),
+            is_once: self.optional("once", BOOLEAN)?.unwrap_or(false),
             state,
             assignee,
             since: self.optional("since", TIME)?,

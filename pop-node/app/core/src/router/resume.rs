@@ -1,6 +1,6 @@
 //! Restores an agent from the last `agent` message of another router, and keeps `unconfirmed` items.
 //!
-//! That message is the client's word. It can change only that agent, and never assigns a ticket.
+//! That message cannot be verified. It can change only that agent, and never assigns a ticket.
 //!
 //! In a partition an agent's call may go on where this router cannot see it, and not every phone refuses
 //! a second call. Such an item therefore lasts until the partition is over or the agent says `done`.

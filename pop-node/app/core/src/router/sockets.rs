@@ -10,17 +10,12 @@ use super::agent::Agent;
 use super::protocol::{self, Command, Error, Resume};
 use super::tickets::Holder;
 use super::{Clock, LinkId, Name, Output, Router, Slot};
-use crate::centre::FromRouter;
+use crate::centre::{FromRouter, POLICY_VIOLATION, SERVICE_RESTART, TRY_AGAIN_LATER};
 
 const SOCKETS_MAX: usize = 10_000;
 const SOCKETS_PER_SUBJECT_MAX: usize = 8;
 /// How long a socket outlives its token, so that open items can be finished while the token's issuer is down.
 const EXPIRY_GRACE_S: u64 = 3_600;
-
-// RFC 6455 §7.4.1 and the IANA registry.
-const POLICY_VIOLATION: u16 = 1008;
-const SERVICE_RESTART: u16 = 1012;
-const TRY_AGAIN_LATER: u16 = 1013;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SocketId {

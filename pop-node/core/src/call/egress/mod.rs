@@ -157,22 +157,19 @@ pub(super) fn begin(
         Kind::Progress(CallProgress { status: Status::TRYING.into(), media: None, invited: None }),
     );
     let record = Record {
-        from: wanted.from.clone(),
-        to: wanted.to.clone(),
-        trunk_in: None,
         trunk_out: Some(wanted.trunk.clone()),
         peer: back.peer().cloned(),
-        started: now,
-        ringing: None,
-        answered: None,
         attempts: 1,
-        moved_from: None,
-        other_from: None,
-        details: Details {
-            withheld: wanted.caller.withheld,
-            is_sos: !wanted.caller.service.is_empty(),
-            ..<_>::default()
-        },
+        ..Record::new(
+            wanted.from.clone(),
+            wanted.to.clone(),
+            Details {
+                withheld: wanted.caller.withheld,
+                is_sos: !wanted.caller.service.is_empty(),
+                ..<_>::default()
+            },
+            now,
+        )
     };
     let params = HalfParams { key, call_id, side: Side::Egress, link: Some(back), peer_leg };
     let mut half = Half::new(params, leg, record, resources);

@@ -178,20 +178,12 @@ impl Program {
         let caller = self.make_caller(connect, turn);
         let app = Some(self.kept.app.clone());
         let parent = Some(turn.half.call_id);
-        let record = Record {
-            from: E164::parse(&caller.number).ok(),
-            to: to.clone(),
-            trunk_in: None,
-            trunk_out: None,
-            peer: None,
-            started: turn.now,
-            ringing: None,
-            answered: None,
-            attempts: 0,
-            moved_from: None,
-            other_from: None,
-            details: Details { withheld: caller.withheld, app, parent, ..Details::default() },
-        };
+        let record = Record::new(
+            E164::parse(&caller.number).ok(),
+            to.clone(),
+            Details { withheld: caller.withheld, app, parent, ..Details::default() },
+            turn.now,
+        );
         let call_id = turn.resources.ids.new_call_id();
         let setup = CallSetup {
             call_id: call_id.0.to_vec(),

@@ -79,18 +79,9 @@ impl Program {
             ..Details::default()
         };
         let new = Record {
-            from: own.from.clone(),
-            to: own.to.clone(),
-            trunk_in: None,
-            trunk_out: None,
             peer: Some(pop.clone()).filter(|pop| *pop != turn.resources.config.id),
-            started: turn.now,
-            ringing: None,
-            answered: None,
             attempts: 1,
-            moved_from: None,
-            other_from: None,
-            details,
+            ..Record::new(own.from.clone(), own.to.clone(), details, turn.now)
         };
         let receive = turn.resources.ids.new_stream_id();
         let request = TransferJoin {

@@ -96,20 +96,7 @@ pub(super) fn begin(to: E164, by: TrunkId, half: &Half, now: Instant) -> Record 
         transferred_from: Some(half.call_id),
         ..Details::default()
     };
-    Record {
-        from,
-        to,
-        trunk_in: Some(half.leg.trunk.clone()),
-        trunk_out: None,
-        peer: None,
-        started: now,
-        ringing: None,
-        answered: None,
-        attempts: 0,
-        moved_from: None,
-        other_from: None,
-        details,
-    }
+    Record { trunk_in: Some(half.leg.trunk.clone()), ..Record::new(from, to, details, now) }
 }
 
 /// Lets a record price the rest of a leg. The fee for connecting and the first interval are paid.

@@ -254,6 +254,23 @@ pub(crate) struct Record {
 }
 
 impl Record {
+    pub(crate) fn new(from: Option<E164>, to: E164, details: Details, started: Instant) -> Self {
+        Self {
+            from,
+            to,
+            trunk_in: None,
+            trunk_out: None,
+            peer: None,
+            started,
+            ringing: None,
+            answered: None,
+            attempts: 0,
+            moved_from: None,
+            other_from: None,
+            details,
+        }
+    }
+
     /// A call that a program places has no ingress, so the attempt that is answered is the one to bill.
     pub(crate) fn is_answered_for_app(&self) -> bool {
         self.details.app.is_some() && self.answered.is_some()

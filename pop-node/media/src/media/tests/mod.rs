@@ -58,32 +58,9 @@ fn media(seed: u64) -> Media {
 }
 
 fn params(codec: Codec, port: u16) -> LegParams {
-    LegParams {
-        remote_rtp: Some(address(port)),
-        remote_rtcp: None,
-        remote_ssrc: None,
-        trusted: Vec::new(),
-        rtcp_mux: false,
-        rtcp_xr: false,
-        codec: Format {
-            codec,
-            payload_type: codec.offered_payload_type(),
-            ptime_ms: 20,
-            fmtp: None,
-        },
-        others: Vec::new(),
-        telephone_event: Some(EVENT),
-        other_events: Vec::new(),
-        offered_codec: None,
-        keys_by_info: false,
-        comfort_noise: None,
-        redundant: None,
-        offered_redundant: None,
-        copies: false,
-        suppress_noise: false,
-        direction: Direction::SendRecv,
-        srtp: None,
-    }
+    let format =
+        Format { codec, payload_type: codec.offered_payload_type(), ptime_ms: 20, fmtp: None };
+    LegParams { telephone_event: Some(EVENT), ..LegParams::new(address(port), format) }
 }
 
 /// Returns the parameters of a peer that may speak any of these codecs, and hears the first.

@@ -70,7 +70,6 @@ fn uac_turns_the_record_route_round() {
     assert_eq!(again.headers.cseq().map(|cseq| cseq.number), Some(8));
     assert_eq!(again.uri.to_string(), "sip:bob@192.0.2.2");
     assert!(again.headers.has(&HeaderName::Contact));
-    assert_eq!(Some(dialog.id()), DialogId::of_response(&response(OK)));
 }
 
 #[test]

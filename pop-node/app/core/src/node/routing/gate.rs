@@ -16,6 +16,7 @@ use proto::profile::phone;
 use proto::time::{Duration, Instant};
 use serde_json::{Map, Value, json};
 
+use crate::centre::{POLICY_VIOLATION, TRY_AGAIN_LATER};
 use crate::document::Target;
 use crate::node::outbound::check_outbound;
 use crate::node::rights;
@@ -128,8 +129,8 @@ impl SocketError {
             Self::Silent => 1001,
             Self::Binary => 1003,
             Self::TooLarge => 1009,
-            Self::TooFast | Self::TooSlow => 1013,
-            _ => 1008,
+            Self::TooFast | Self::TooSlow => TRY_AGAIN_LATER,
+            _ => POLICY_VIOLATION,
         }
     }
 

@@ -11,8 +11,8 @@ use proto::time::Duration;
 
 use super::pipe::Pipe;
 use super::placement::rank_region;
-use super::{ROUTER_CHANGED, Routing, TicketOrder};
-use crate::centre::{FromRouter, ToRouter};
+use super::{Routing, TicketOrder};
+use crate::centre::{FromRouter, SERVICE_RESTART, ToRouter};
 use crate::node::outbound::OutboundCall;
 use crate::node::shared::{Shared, User};
 use crate::node::types::{CentreCommand, Command, RouterInput};
@@ -121,7 +121,7 @@ impl Routing {
         tenant.link = None;
         tenant.retry_at = self.now + RETRY_DELAY;
         for socket in std::mem::take(&mut tenant.sockets) {
-            self.close_socket(socket, ROUTER_CHANGED, "router_changed", shared);
+            self.close_socket(socket, SERVICE_RESTART, "router_changed", shared);
         }
     }
 

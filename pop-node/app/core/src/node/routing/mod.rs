@@ -30,13 +30,8 @@ use super::Node;
 use super::outbound::OutboundCall;
 use super::shared::{Shared, TicketUpdate};
 use super::types::{CentreCommand, Command};
-use crate::centre::{FromRouter, Order, ToRouter};
+use crate::centre::{FromRouter, Order, TRY_AGAIN_LATER, ToRouter};
 use crate::router::LinkId;
-
-/// The WebSocket close code "Service Restart".
-pub const ROUTER_CHANGED: u16 = 1012;
-/// The WebSocket close code "Try Again Later".
-pub const TRY_AGAIN_LATER: u16 = 1013;
 
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct TicketOrder {
@@ -49,7 +44,7 @@ pub(super) struct TicketOrder {
 pub(super) struct Routing {
     /// The time of the node's last input.
     pub(super) now: Instant,
-    /// They reach their halves before the next command is polled.
+    /// Orders that reach their halves before the next command is polled.
     pub(super) orders: VecDeque<TicketOrder>,
     pub(super) calls: VecDeque<OutboundCall>,
     placement: Placement,

@@ -34,7 +34,7 @@ pub(crate) enum GuestStage {
     Refused(u32),
     HungUp,
     Lost,
-    /// It has become the callee of the parent call.
+    /// The guest has become the callee of the parent call.
     Joined,
 }
 

@@ -129,7 +129,8 @@ impl Program {
         self.state.tickets += 1;
         let sid = self.call_sid();
         let id = format!("{sid}-{}", self.state.tickets);
-        let (from, to) = (self.state.from.clone(), self.state.to.clone());
+        let from = self.state.from.clone();
+        let to = self.state.to.clone();
         let call = TicketCall { sid, from, to, is_outbound: self.state.outbound };
         SavedTicket::new(Ticket { id, call: Some(call), ..ticket }, self.unix_ms())
     }

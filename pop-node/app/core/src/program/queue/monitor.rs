@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::agent::{TRANSFER_RING_S, find_phone};
 use super::guests::{GuestStage, Role};
-use super::ticket::rfc3339;
+use crate::call_params::rfc3339;
 use crate::centre::{MONITORS_MAX, Monitor, MonitorMode, PartyState};
 use crate::job::Reason;
 use crate::program::Program;

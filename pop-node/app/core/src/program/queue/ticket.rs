@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::guests::Guest;
-use crate::call_params::timestamp;
+use crate::call_params::rfc3339;
 use crate::centre::{
     CallState, CallTicket, FailedOffer, OfferFailure, PartyState, Ticket, TicketKind, ToRouter,
     TransferTarget,
@@ -99,10 +99,6 @@ impl Exit {
             Self::Error => ("error", "queue"),
         }
     }
-}
-
-pub(super) fn rfc3339(unix_ms: u64) -> String {
-    format!("{:.3}", timestamp(unix_ms))
 }
 
 impl SavedTicket {

@@ -60,7 +60,10 @@ impl Rule {
             scene.hello(name, token, Value::Null);
         }
         scene.ok("ann", json!({"type": "status", "status": "available"}));
-        scene.ok("desk", json!({"type": "put", "ticket": "t", "queue": "support", "channel": "chat"}));
+        scene.ok(
+            "desk",
+            json!({"type": "put", "ticket": "t", "queue": "support", "channel": "chat"}),
+        );
         scene.call("c", json!({}));
         if !matches!(self.command["type"].as_str(), Some("accept" | "decline")) {
             scene.answer("c");
@@ -87,7 +90,8 @@ fn every_type_that_the_parser_knows_has_a_rule() {
 fn no_command_works_without_a_login_to_this_centre() {
     for rule in rules() {
         let mut scene = rule.set_up();
-        let expected = if rule.command["type"] == "hello" { "token_malformed" } else { "hello_required" };
+        let expected =
+            if rule.command["type"] == "hello" { "token_malformed" } else { "hello_required" };
         scene.open("stranger");
         assert_eq!(rule.send(&mut scene, "stranger"), expected, "{}", rule.command);
         for (name, role) in USERS {
