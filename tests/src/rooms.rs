@@ -53,7 +53,7 @@ pub async fn open_stage() -> Result<Stage> {
         format!("recording keygen {dir}/eu.key"),
         format!("domains put eu --place {dir}/place --public-key {dir}/eu.key.pub"),
     ] {
-        mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await?;
+        mesh.meshctl_line(&line).await?;
     }
     Stage::open(mesh, "--domain eu").await
 }

@@ -1,12 +1,12 @@
 //! The demo's workspace: a queue, sample customers for its first callers, and two chats.
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use serde_json::Value;
 
 use super::{Sandbox, plan};
 use crate::lab::browsers::Tenant;
-use crate::lab::desk::Desk;
-use crate::lab::{Mesh, Site, admin};
+use crate::lab::desk::{Api, Desk};
+use crate::lab::{Mesh, Site};
 use crate::peers::check_installed;
 
 const TENANT: &str = "acme";
@@ -43,14 +43,10 @@ async fn add_chats(desk: &Desk) -> Result<()> {
     desk.put("channel assistant", "chat", "", |text| text.replace("bot = false", "bot = true"))
         .await?;
     desk.put("flow repair", "repair", "", |text| text).await?;
-    let token = desk.run("token demo --scopes supervise --days 1").await?;
-    let headers =
-        format!("Authorization: Bearer {}\r\nContent-Type: application/json\r\n", token.trim());
+    let token = desk.run("token demo --scopes supervise --days 1").await?.trim().to_owned();
+    let api = Api { address: desk.address, token };
     for (name, article) in serde_json::from_str::<Vec<(String, Value)>>(ARTICLES)? {
-        let line = format!("PUT /v1/articles/{name}");
-        let (status, answer) =
-            admin::request(desk.address, &line, &headers, &article.to_string()).await?;
-        ensure!(status == 200, "{line}: {answer}");
+        api.send(&format!("PUT /v1/articles/{name}"), &article).await?;
     }
     Ok(())
 }

@@ -48,15 +48,7 @@ impl QueueCallers {
     fn add(&mut self) -> String {
         self.placed += 1;
         let from = format!("{}{:02}", plan::numbers(0).carrier, self.placed % 100);
-        self.agent.dial(Dial {
-            proxy: self.pop,
-            from: from.clone(),
-            to: plan::QUEUE_NUMBER.into(),
-            codecs: vec![Codec::Pcma],
-            talk: None,
-            digits: String::new(),
-            srtp: false,
-        });
+        self.agent.dial(Dial::new(self.pop, &from, plan::QUEUE_NUMBER, Codec::Pcma));
         from
     }
 

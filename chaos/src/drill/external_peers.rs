@@ -159,15 +159,7 @@ impl ExternalPeer {
         let address = SocketAddr::new(site.carrier, FIRST_PORT + u16::from(number));
         let config = Config { packet_log: true, echoed, transcoded, ..Config::new(address) };
         let caller = Agent::start(config)?;
-        let number = caller.dial(Dial {
-            proxy: site.sip,
-            from: from.clone(),
-            to: to.clone(),
-            codecs: vec![Codec::Pcmu],
-            talk: None,
-            digits: String::new(),
-            srtp: false,
-        });
+        let number = caller.dial(Dial::new(site.sip, &from, &to, Codec::Pcmu));
         Ok(Self { flow: flow.clone(), from, to, caller, number, far })
     }
 

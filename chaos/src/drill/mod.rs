@@ -4,6 +4,7 @@
 //! - `runner` builds the mesh in the lab, places the calls, does it, and watches;
 //! - `menus` does the same for callers who are in a menu, `queues` for those in a queue, and `rooms`
 //!   for calls with more than two parties;
+//! - `domains` adds whole contact centres to the calls of `runner`;
 //! - [`figures`] turns packet arrivals into audio gaps and percentiles, [`verdict`] compares them with
 //!   the targets; both are pure;
 //! - `report` writes a page and JSON.
@@ -18,6 +19,7 @@ mod account;
 pub(crate) mod agents;
 mod browsers;
 pub mod carriers;
+mod domains;
 mod external_peers;
 pub mod fault;
 pub mod figures;
@@ -27,6 +29,7 @@ mod kinds;
 mod menus;
 mod phones;
 mod queues;
+mod recordings;
 mod records;
 mod report;
 mod restart;
@@ -56,43 +59,19 @@ use verdict::{Row, Run};
 use crate::lab::{self, Topology};
 use crate::screen::Screen;
 
+macro_rules! built_in {
+    ($($name:literal)*) => { [$(($name, include_str!(concat!("../../drills/", $name, ".toml")))),*] };
+}
+
 /// The drills that are compiled in: name, text.
-const BUILT_IN: [(&str, &str); 34] = [
-    ("app-host-kill", include_str!("../../drills/app-host-kill.toml")),
-    ("app-kill", include_str!("../../drills/app-kill.toml")),
-    ("app-pop-kill", include_str!("../../drills/app-pop-kill.toml")),
-    ("browsers-pop-kill", include_str!("../../drills/browsers-pop-kill.toml")),
-    ("browsers-pop-silent", include_str!("../../drills/browsers-pop-silent.toml")),
-    ("carriers", include_str!("../../drills/carriers.toml")),
-    ("clock-jump", include_str!("../../drills/clock-jump.toml")),
-    ("control-plane-gone", include_str!("../../drills/control-plane-gone.toml")),
-    ("disk-slow", include_str!("../../drills/disk-slow.toml")),
-    ("drain", include_str!("../../drills/drain.toml")),
-    ("fifteen-pops", include_str!("../../drills/fifteen-pops.toml")),
-    ("guardian-full", include_str!("../../drills/guardian-full.toml")),
-    ("link-flaps", include_str!("../../drills/link-flaps.toml")),
-    ("phones-pop-kill", include_str!("../../drills/phones-pop-kill.toml")),
-    ("pop-kill", include_str!("../../drills/pop-kill.toml")),
-    ("pop-lossy", include_str!("../../drills/pop-lossy.toml")),
-    ("pop-pause", include_str!("../../drills/pop-pause.toml")),
-    ("pop-silent", include_str!("../../drills/pop-silent.toml")),
-    ("pop-starved", include_str!("../../drills/pop-starved.toml")),
-    ("profiles", include_str!("../../drills/profiles.toml")),
-    ("queue-agent-pop-kill", include_str!("../../drills/queue-agent-pop-kill.toml")),
-    ("queue-control-plane-gone", include_str!("../../drills/queue-control-plane-gone.toml")),
-    ("queue-node-kill", include_str!("../../drills/queue-node-kill.toml")),
-    ("queue-partition", include_str!("../../drills/queue-partition.toml")),
-    ("queue-pop-kill", include_str!("../../drills/queue-pop-kill.toml")),
-    ("queue-region-loss", include_str!("../../drills/queue-region-loss.toml")),
-    ("region-loss", include_str!("../../drills/region-loss.toml")),
-    ("region-loss-leader", include_str!("../../drills/region-loss-leader.toml")),
-    ("region-starved", include_str!("../../drills/region-starved.toml")),
-    ("restart", include_str!("../../drills/restart.toml")),
-    ("rolling-restart", include_str!("../../drills/rolling-restart.toml")),
-    ("room-node-kill", include_str!("../../drills/room-node-kill.toml")),
-    ("upgrade", include_str!("../../drills/upgrade.toml")),
-    ("upstream-down", include_str!("../../drills/upstream-down.toml")),
-];
+const BUILT_IN: [(&str, &str); 35] = built_in! {
+    "app-host-kill" "app-kill" "app-pop-kill" "browsers-pop-kill" "browsers-pop-silent" "carriers"
+    "clock-jump" "control-plane-gone" "disk-slow" "drain" "fifteen-pops" "global-day"
+    "guardian-full" "link-flaps" "phones-pop-kill" "pop-kill" "pop-lossy" "pop-pause" "pop-silent"
+    "pop-starved" "profiles" "queue-agent-pop-kill" "queue-control-plane-gone" "queue-node-kill"
+    "queue-partition" "queue-pop-kill" "queue-region-loss" "region-loss" "region-loss-leader"
+    "region-starved" "restart" "rolling-restart" "room-node-kill" "upgrade" "upstream-down"
+};
 
 /// Runs at once: each is a mesh and its calls.
 pub const TOGETHER_MAX: u8 = 3;
@@ -252,6 +231,14 @@ pub struct Settings {
     pub from: Option<PathBuf>,
 }
 
+impl Settings {
+    /// One run of the programs beside the running one, which leaves no files.
+    pub fn once() -> Result<Self> {
+        let bin_dir = lab::bin_dir()?;
+        Ok(Self { seed: 1, repeat: 1, together: 1, keep_dir: None, bin_dir, from: None })
+    }
+}
+
 /// Runs a drill, `settings.repeat` times. An error means that it could not be run, not that calls were lost.
 pub async fn perform(drill: Drill, settings: &Settings, screen: &mut Screen) -> Result<Outcome> {
     let upgrades = drill.faults.iter().any(|step| step.verb == fault::Verb::Upgrade);
@@ -283,6 +270,9 @@ pub async fn perform(drill: Drill, settings: &Settings, screen: &mut Screen) -> 
     }
     if drill.has_rooms() {
         rows.extend(rooms::rows(&runs, &drill.verdict));
+    }
+    if drill.has_domains() {
+        rows.extend(domains::judge::rows(&runs, &drill.verdict));
     }
     rows.extend(drill.load.browsers.is_some().then(|| browsers::row(&runs)));
     Ok(Outcome { drill, runs, rows })
@@ -330,7 +320,7 @@ async fn lane(
         topology.sickness = drill.sickness;
         topology.shedding = drill.shedding;
         topology.phones = drill.load.phones.is_some();
-        topology.browsers |= drill.has_queue() || drill.has_rooms();
+        topology.browsers |= drill.has_queue() || drill.has_rooms() || drill.has_domains();
         topology.full = drill.load.full_pop();
         topology.sip_tls |= topology.phones;
         let context =
@@ -345,7 +335,7 @@ async fn lane(
                 false if drill.load.browsers.is_some() => {
                     Box::pin(browsers::run(drill, &context, screen)).await
                 }
-                false => runner::run(drill, &context, turn, screen).await,
+                false => Box::pin(runner::run(drill, &context, turn, screen)).await,
             }
         });
         let run =

@@ -58,6 +58,11 @@ fn enter(index: &mut RecordIndex, pop: &str, text: &str) -> Result<()> {
     Ok(())
 }
 
+/// Returns the id of a calling number's call, or nothing if it has no record.
+pub(super) fn call_id<'a>(index: &'a RecordIndex, from: &str) -> &'a str {
+    index.get(from).and_then(|records| records.calls.first()).map_or("", String::as_str)
+}
+
 /// Calls without exactly one record, each with what is there. A calling number comes with the POPs
 /// that it tried: each of them is a call.
 pub(super) fn complaints<'a>(

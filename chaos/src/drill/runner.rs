@@ -13,6 +13,7 @@ use tokio::task::JoinHandle;
 
 use super::account::{self, RunObservations};
 use super::agents::{self, Agents, is_standing};
+use super::domains::Centres;
 use super::external_peers::{self, ExternalPeer};
 use super::fault::{Fault, Target, Verb};
 use super::file::{Drill, Flow, Kind};
@@ -96,8 +97,10 @@ pub(super) async fn run(
     screen: &mut Screen,
 ) -> Result<Run> {
     let mut runner = Runner::open(drill, context).await?;
+    let mut centres = Centres::open(&runner.mesh, drill, screen).await?;
     let flows = runner.call(screen).await?;
     runner.put_on_hold(&flows).await?;
+    centres.fill().await?;
     let new = runner.start_short_calls();
     runner.monitor = Some(runner.start_monitor()?);
     let up = endpoint::now();
@@ -107,8 +110,11 @@ pub(super) async fn run(
             tokio::time::sleep(TICK).await;
         }
         runner.perform(&step, screen).await?;
+        centres.lose(&step.fault.target, runner.first())?;
     }
-    let end = runner.watch(screen, &flows, &mut turn).await?;
+    let notes = runner.notes.clone();
+    let (end, ()) =
+        tokio::try_join!(runner.watch(screen, &flows, &mut turn), centres.recover(&notes))?;
     let twice = held_twice(&runner.mesh).await;
     let short_calls = match new {
         None => Vec::new(),
@@ -118,9 +124,19 @@ pub(super) async fn run(
         }
     };
     runner.hang_up(&flows).await?;
+    centres.empty(screen).await?;
     let mut run = runner.facts(&flows, &short_calls, end).await?;
     run.twice = twice;
+    centres.judge(&runner.mesh, &mut run).await?;
     runner.close().await?;
+    Ok(run)
+}
+
+/// Adds crashes and the logs since `fault` to a run, and stops its mesh.
+pub(super) async fn finish(mut mesh: Mesh, mut run: Run, fault: SystemTime) -> Result<Run> {
+    run.crashed.extend(mesh.check().err().map(|why| why.to_string()));
+    run.logs = timeline::logged(&mesh.dir().join("log"), fault);
+    tokio::task::spawn_blocking(move || mesh.stop_all(Duration::from_secs(2))).await?;
     Ok(run)
 }
 

@@ -38,9 +38,13 @@ pub(super) struct Timeline(Arc<Mutex<Vec<TimelineEntry>>>);
 
 impl Timeline {
     pub(super) fn add(&self, who: &str, what: impl Into<String>) {
+        self.add_at(endpoint::now(), who, what);
+    }
+
+    pub(super) fn add_at(&self, at: Instant, who: &str, what: impl Into<String>) {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if all.len() < EVENTS_MAX {
-            all.push(TimelineEntry { at: endpoint::now(), who: who.to_owned(), what: what.into() });
+            all.push(TimelineEntry { at, who: who.to_owned(), what: what.into() });
         }
     }
 

@@ -78,6 +78,8 @@ pub struct Run {
     pub twice: Vec<String>,
     /// What went wrong for callers in a menu, or at a sick host.
     pub flaws: Vec<Defect>,
+    /// How many things were checked for flaws, by the name of the row.
+    pub checked: Vec<(&'static str, usize)>,
     /// How long a queue took to recover, by the name of the row.
     pub delays: Vec<(&'static str, Duration)>,
     /// Processes that exited unexpectedly.
@@ -230,6 +232,16 @@ pub fn reasons(runs: &[Run]) -> BTreeMap<(Lost, Kind), usize> {
 
 pub(super) fn none(name: &str, ours: usize) -> Row {
     Row { name: name.into(), ours: ours as f64, unit: "", target: Some(Bound::AtMost(0.0)) }
+}
+
+/// Returns the row that allows no flaw of its name.
+pub(super) fn no_flaws(runs: &[Run], row: &str) -> Row {
+    none(row, runs.iter().flat_map(|run| &run.flaws).filter(|flaw| flaw.row == row).count())
+}
+
+pub(super) fn delays(runs: &[Run], row: &str) -> Vec<Duration> {
+    let delays = runs.iter().flat_map(|run| &run.delays);
+    delays.filter(|(name, _)| *name == row).map(|(_, delay)| *delay).collect()
 }
 
 /// Nothing of nothing is no success.

@@ -195,6 +195,22 @@ pub struct Dial {
     pub srtp: bool,
 }
 
+impl Dial {
+    /// A call without encryption or digits, which lasts until it is hung up.
+    pub fn new(proxy: SocketAddr, from: &str, to: &str, codec: Codec) -> Self {
+        let (from, to) = (from.to_owned(), to.to_owned());
+        Self {
+            proxy,
+            from,
+            to,
+            codecs: vec![codec],
+            talk: None,
+            digits: String::new(),
+            srtp: false,
+        }
+    }
+}
+
 /// A running agent; its calls end when it is dropped (without a word: as a crash would).
 #[derive(Debug)]
 pub struct Agent {

@@ -400,6 +400,11 @@ impl Mesh {
         run_meshctl(self.meshctl_command(args), args).await
     }
 
+    /// The same, with words that are separated by spaces.
+    pub async fn meshctl_line(&self, line: &str) -> Result<String> {
+        self.meshctl(&Vec::from_iter(line.split_whitespace())).await
+    }
+
     /// The same, to be awaited without the mesh.
     pub fn meshctl_later(&self, args: &[&str]) -> impl Future<Output = Result<String>> + use<> {
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();

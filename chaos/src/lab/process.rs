@@ -188,6 +188,19 @@ pub fn kill_all() {
     });
 }
 
+/// Signals a process and its descendants. Each is stopped first, so that it starts no more.
+pub(crate) fn signal_tree(id: i32, signal: Signal) {
+    let Some(pid) = Pid::from_raw(id) else { return };
+    let _gone = kill_process(pid, Signal::STOP);
+    for thread in std::fs::read_dir(format!("/proc/{id}/task")).into_iter().flatten().flatten() {
+        let children = std::fs::read_to_string(thread.path().join("children")).unwrap_or_default();
+        for child in children.split_whitespace().filter_map(|child| child.parse().ok()) {
+            signal_tree(child, signal);
+        }
+    }
+    let _gone = kill_process(pid, signal);
+}
+
 fn note(change: impl FnOnce(&mut BTreeSet<i32>) -> bool) {
     change(&mut CHILD_PIDS.lock().unwrap_or_else(PoisonError::into_inner));
 }

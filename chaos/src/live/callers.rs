@@ -132,15 +132,7 @@ impl<'a> Callers<'a> {
         // The called numbers below 10 accept only one codec each.
         let from = format!("{}{:02}", caller.prefix, self.placed % 100);
         let to = format!("{}{}", callee.prefix, 10 + self.placed / 100 % 90);
-        caller.agent.dial(Dial {
-            proxy: caller.site.sip,
-            from: from.clone(),
-            to: to.clone(),
-            codecs: vec![Codec::Pcmu],
-            talk: None,
-            digits: String::new(),
-            srtp: false,
-        });
+        caller.agent.dial(Dial::new(caller.site.sip, &from, &to, Codec::Pcmu));
         self.placed += 1;
         let now = endpoint::now();
         Some(Call { numbers: (from, to), placed: now, heard: now })

@@ -2,6 +2,7 @@
 
 pub mod baresip;
 pub mod browser;
+pub mod postgres;
 pub mod sipp;
 
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! `desk` with a mesh, its API, and the systems beside it: PostgreSQL, Tryton, a mail server and Kannel.
+//! `desk` with a mesh, and the systems beside it: Tryton, a mail server and Kannel.
 
 pub mod engines;
 pub mod mail;
@@ -8,7 +8,6 @@ pub mod speech;
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,15 +16,15 @@ use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chaos::endpoint::{Agent, Config, Dial};
+pub use chaos::lab::desk::Api;
 use chaos::lab::desk::Desk;
 use chaos::lab::process::{Process, start_in};
-use chaos::lab::{Mesh, Topology, admin, bin_dir};
+use chaos::lab::{Mesh, Topology, bin_dir};
 use chaos::peers::eventually;
 use pop_media::codec::Codec;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::process::{Child, Command};
 
 use crate::scene::Scene;
 
@@ -34,63 +33,6 @@ pub const HOTLINE: &str = "+493023125098";
 pub const CUSTOMER: &str = "+493023125901";
 pub const TIMEOUT: Duration = Duration::from_secs(60);
 pub const CHAT_SECRET: &str = "the-secret-with-which-the-website-signs";
-const SCOPES: &str =
-    "contacts,notes,conversations,cases,edit_contacts,recordings,supervise,admin,privacy,minors";
-
-/// A client with a token that has every scope.
-#[derive(Clone)]
-pub struct Api {
-    pub address: SocketAddr,
-    pub token: String,
-}
-
-impl Api {
-    pub async fn new(desk: &Desk) -> Result<Self> {
-        let token = desk.run(&format!("token test --scopes {SCOPES}")).await?.trim().to_owned();
-        Ok(Self { address: desk.address, token })
-    }
-
-    /// `line` is like `GET /v1/me`. Returns the status and the body.
-    pub async fn exchange(&self, line: &str, body: &Value) -> Result<(u16, String)> {
-        let headers =
-            format!("Authorization: Bearer {}\r\nContent-Type: application/json\r\n", self.token);
-        let body = if body.is_null() { String::new() } else { body.to_string() };
-        tokio::time::timeout(2 * TIMEOUT, admin::request(self.address, line, &headers, &body))
-            .await?
-    }
-
-    pub async fn send(&self, line: &str, body: &Value) -> Result<Value> {
-        let (status, text) = self.exchange(line, body).await?;
-        ensure!(status == 200, "{line}: {status} {text}");
-        Ok(serde_json::from_str(&text)?)
-    }
-
-    /// Returns the id of what was created or changed.
-    pub async fn post(&self, path: &str, body: &Value) -> Result<String> {
-        let done = self.send(&format!("POST {path}"), body).await?;
-        Ok(done.get("id").and_then(Value::as_str).context("no id")?.to_owned())
-    }
-
-    pub async fn get(&self, path: &str) -> Result<Value> {
-        self.send(&format!("GET {path}"), &Value::Null).await
-    }
-
-    /// Waits until the answer has something at a JSON pointer, and returns the answer.
-    pub async fn wait_for(&self, path: &str, pointer: &str) -> Result<Value> {
-        let has = |answer: &Value| answer.pointer(pointer).is_some_and(|value| !value.is_null());
-        self.wait_until(path, has).await.with_context(|| pointer.to_owned())
-    }
-
-    pub async fn wait_until(&self, path: &str, is_ready: impl Fn(&Value) -> bool) -> Result<Value> {
-        let mut last = Value::Null;
-        let found = eventually(&format!("{path} is as expected"), TIMEOUT, async || {
-            last = self.get(path).await?;
-            Ok(is_ready(&last).then_some(()))
-        })
-        .await;
-        found.with_context(|| last.to_string()).map(|()| last)
-    }
-}
 
 /// Makes a deployment whose mesh does not exist.
 pub async fn init_alone(dir: &Path, address: &str, more_options: &str) -> Result<Desk> {
@@ -194,15 +136,7 @@ impl Callers {
     }
 
     pub fn dial_with(&self, from: &str, to: &str, codec: Codec) -> u64 {
-        self.agent.dial(Dial {
-            proxy: self.pop,
-            from: from.into(),
-            to: to.into(),
-            codecs: vec![codec],
-            talk: None,
-            digits: String::new(),
-            srtp: false,
-        })
+        self.agent.dial(Dial::new(self.pop, from, to, codec))
     }
 }
 
@@ -235,32 +169,4 @@ pub async fn start_tryton(dir: &Path, api: &Api) -> Result<Process> {
     })
     .await?;
     Ok(process)
-}
-
-/// A server of `tests/tools/postgres`, which ends when this is dropped.
-pub struct Postgres {
-    pub url: String,
-    pub pid: String,
-    _script: Child,
-}
-
-impl Postgres {
-    /// `ports` are its own, and for a standby that of the primary.
-    pub async fn start(ports: &[&str]) -> Result<Self> {
-        // In a session of its own, the script outlasts a killed test and cleans up.
-        let mut command = Command::new("setsid");
-        command.arg(crate::root().join("tests/tools/postgres")).args(ports);
-        let mut script = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let mut lines = BufReader::new(script.stdout.take().context("no output")?).lines();
-        let pid = lines.next_line().await?.context("PostgreSQL did not start")?;
-        let url =
-            format!("postgres://desk@127.0.0.1:{}/postgres", ports.first().context("no port")?);
-        Ok(Self { url, pid, _script: script })
-    }
-
-    pub async fn query(&self, sql: &str) -> Result<String> {
-        let output = Command::new("psql").args([&self.url, "-XAtc", sql]).output().await?;
-        ensure!(output.status.success(), "{sql}: {}", String::from_utf8_lossy(&output.stderr));
-        Ok(String::from_utf8(output.stdout)?.trim().to_owned())
-    }
 }

@@ -107,7 +107,7 @@ impl Centre {
             format!("menus put acme-line {dir}/menu.toml --domain all"),
             "tenants set acme --destinations +656,+1202".to_owned(),
         ] {
-            mesh.meshctl(&Vec::from_iter(line.split(' '))).await?;
+            mesh.meshctl_line(&line).await?;
         }
         mesh.settled().await?;
         let api = Api::new(&desk).await?;

@@ -29,12 +29,8 @@ async fn one_pop(shared_media: bool) -> Result<Scene> {
     Ok(Scene { mesh: Mesh::start(&plan).await?, revision: 0 })
 }
 
-async fn meshctl(scene: &Scene, line: &str) -> Result<String> {
-    scene.mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await
-}
-
 async fn json(scene: &Scene, line: &str) -> Result<Value> {
-    Ok(serde_json::from_str(&meshctl(scene, &format!("--output json {line}")).await?)?)
+    Ok(serde_json::from_str(&scene.mesh.meshctl_line(&format!("--output json {line}")).await?)?)
 }
 
 /// Changes something, and waits until the POPs know.
@@ -47,7 +43,7 @@ async fn put(scene: &Scene, line: &str) -> Result<()> {
 async fn expect_output(scene: &Scene, line: &str, wanted: &str) -> Result<()> {
     let mut printed = String::new();
     let found = eventually(wanted, TIMEOUT, async || {
-        printed = meshctl(scene, line).await.unwrap_or_else(|error| error.to_string());
+        printed = scene.mesh.meshctl_line(line).await.unwrap_or_else(|error| error.to_string());
         Ok(printed.contains(wanted).then_some(()))
     })
     .await;
@@ -59,13 +55,8 @@ async fn expect_output(scene: &Scene, line: &str, wanted: &str) -> Result<()> {
 async fn dial(scene: &Scene, caller: &Agent, from: &str, to: &str) -> Result<(End, Value)> {
     let before = scene.cdrs("fra1")?.len();
     let number = caller.dial(Dial {
-        proxy: scene.sip("fra1")?,
-        from: from.to_owned(),
-        to: to.to_owned(),
-        codecs: vec![Codec::Pcmu],
         talk: Some(Duration::from_millis(500)),
-        digits: String::new(),
-        srtp: false,
+        ..Dial::new(scene.sip("fra1")?, from, to, Codec::Pcmu)
     });
     let over = async || Ok(caller.reports()?.into_iter().find(|report| report.number == number));
     let report = eventually("the call is over", TIMEOUT, over).await?;

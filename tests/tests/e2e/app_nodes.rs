@@ -41,10 +41,6 @@ fn the_twilio_client_steers_a_call_from_any_node_and_a_child_follows_its_pop() {
     });
 }
 
-async fn operate(mesh: &Mesh, line: &str) -> Result<String> {
-    mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await
-}
-
 async fn output(command: &mut Command) -> Result<String> {
     let output = command.kill_on_drop(true).output().await?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -56,7 +52,7 @@ async fn set_up(mesh: &mut Mesh, web: &WebServer) -> Result<String> {
     let dir = mesh.dir().display().to_string();
     let carrier = mesh.site("fra1")?.carrier;
     let url = &web.url;
-    operate(mesh, &format!("recording keygen {dir}/key")).await?;
+    mesh.meshctl_line(&format!("recording keygen {dir}/key")).await?;
     std::fs::create_dir(mesh.dir().join("place"))?;
     std::fs::write(mesh.dir().join("secret"), format!("whsec_{}", "abcd".repeat(11)))?;
     for node in mesh.apps() {
@@ -82,9 +78,9 @@ async fn set_up(mesh: &mut Mesh, web: &WebServer) -> Result<String> {
          numbers allocate {FRA} --tenant acme --to app/desk"
     );
     for line in lines.lines() {
-        operate(mesh, line.trim()).await?;
+        mesh.meshctl_line(line.trim()).await?;
     }
-    let token = operate(mesh, "apps token create desk --role tenant-service").await?;
+    let token = mesh.meshctl_line("apps token create desk --role tenant-service").await?;
     mesh.in_view(mesh.client().pops().await?.header.unwrap_or_default().revision, TIMEOUT).await?;
     Ok(token.trim().to_owned())
 }
@@ -143,7 +139,7 @@ async fn place_call(
 async fn find_failed_call(mesh: &Mesh, web: &WebServer, token: &str) -> Result<()> {
     let sid = run_client("calls_list.py", mesh, web, token).await?;
     let id = &sid[2..];
-    let find = async || Ok(operate(mesh, "calls find --failed").await.ok());
+    let find = async || Ok(mesh.meshctl_line("calls find --failed").await.ok());
     let table = eventually("a failed call", TIMEOUT, find).await?;
     for word in [id, "app/desk", "app_failed"] {
         ensure!(table.contains(word), "no {word} in {table}");

@@ -117,15 +117,7 @@ fn every_panel_has_data() {
         let agent = |pop| Agent::start(Config::new(SocketAddr::new(scene.carrier(pop)?, SIP_PORT)));
         let caller = agent("fra1")?;
         let _callee = agent("iad1")?;
-        let dial = Dial {
-            proxy: scene.sip("fra1")?,
-            from: FRA.into(),
-            to: IAD.into(),
-            codecs: vec![Codec::Pcmu],
-            talk: None,
-            digits: String::new(),
-            srtp: false,
-        };
+        let dial = Dial::new(scene.sip("fra1")?, FRA, IAD, Codec::Pcmu);
         caller.dial(dial.clone());
         let mut empty: Vec<Value> = read_boards()?.values().flat_map(panels).cloned().collect();
         let all_shown = eventually("all panels have data", TIMEOUT, async || {

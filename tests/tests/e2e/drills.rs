@@ -7,7 +7,6 @@ use chaos::drill::fault::{Fault, Target};
 use chaos::drill::file::{Kind, Limits};
 use chaos::drill::verdict::Event;
 use chaos::drill::{self, Settings};
-use chaos::lab::bin_dir;
 use chaos::screen::Screen;
 
 use crate::run;
@@ -17,17 +16,6 @@ fn small(name: &str) -> Result<drill::Drill> {
     drill.load.calls = 10;
     drill.verdict.two_way = Duration::from_secs(4);
     Ok(drill)
-}
-
-fn once() -> Result<Settings> {
-    Ok(Settings {
-        seed: 1,
-        repeat: 1,
-        together: 1,
-        keep_dir: None,
-        bin_dir: bin_dir()?,
-        from: None,
-    })
 }
 
 #[track_caller]
@@ -45,7 +33,7 @@ fn an_upstream_fails_and_every_call_survives() {
         let mut drill = small("upstream-down")?;
         // How fast is for the benchmark; a busy machine is slow.
         drill.verdict.gap = Limits::default();
-        let outcome = drill::perform(drill, &once()?, &mut Screen::stdout()).await?;
+        let outcome = drill::perform(drill, &Settings::once()?, &mut Screen::stdout()).await?;
         assert_holds(&outcome);
         let calls = &outcome.runs[0].calls;
         let touched: Vec<_> = calls.iter().filter(|call| call.touched).collect();
@@ -73,7 +61,7 @@ fn a_killed_pop_costs_no_call() {
         drill.verdict.audio_back = Limits::default();
         drill.load.shares.transcoded = 35.0;
         drill.faults[0].at = Duration::from_secs(1);
-        let outcome = drill::perform(drill, &once()?, &mut Screen::stdout()).await?;
+        let outcome = drill::perform(drill, &Settings::once()?, &mut Screen::stdout()).await?;
         assert_holds(&outcome);
         let (guests, ours): (Vec<_>, Vec<_>) = outcome.runs[0]
             .calls
@@ -107,7 +95,7 @@ fn the_next_guardian_saves(legs: u32) {
         drill.load.calls = legs / 4 * 5;
         // On a slow machine, POPs of a debug build shed calls that come faster.
         drill.load.per_second = 25;
-        let outcome = drill::perform(drill, &once()?, &mut Screen::stdout()).await?;
+        let outcome = drill::perform(drill, &Settings::once()?, &mut Screen::stdout()).await?;
         assert_holds(&outcome);
         let events = &outcome.runs[0].events;
         let all_by_one_pop = format!("last of {legs} re-INVITEs from ");
@@ -138,7 +126,7 @@ fn calls_of_registered_phones_survive_their_pop() {
         drill.verdict.new_calls = None;
         drill.verdict.audio_back = Limits::default();
         drill.faults[0].at = Duration::from_secs(1);
-        let outcome = drill::perform(drill, &once()?, &mut Screen::stdout()).await?;
+        let outcome = drill::perform(drill, &Settings::once()?, &mut Screen::stdout()).await?;
         assert_holds(&outcome);
         assert!(outcome.runs[0].calls.iter().all(|call| call.touched && call.moves > 0));
         Ok(())
@@ -153,7 +141,7 @@ fn a_call_of_each_flow_moves(name: &str) {
         drill.verdict.new_calls = None;
         drill.verdict.audio_back = Limits::default();
         drill.faults[0].at = Duration::from_secs(1);
-        let outcome = drill::perform(drill, &once()?, &mut Screen::stdout()).await?;
+        let outcome = drill::perform(drill, &Settings::once()?, &mut Screen::stdout()).await?;
         let failed: Vec<_> = outcome.rows.iter().filter(|row| !row.holds()).collect();
         assert!(outcome.holds(), "{failed:?}");
         let calls = &outcome.runs[0].calls;
@@ -171,7 +159,7 @@ fn a_restarted_pop_costs_no_call() {
         drill.verdict.new_calls = None;
         drill.verdict.gap = Limits::default();
         drill.faults[0].at = Duration::from_secs(1);
-        let outcome = drill::perform(drill, &once()?, &mut Screen::stdout()).await?;
+        let outcome = drill::perform(drill, &Settings::once()?, &mut Screen::stdout()).await?;
         assert_holds(&outcome);
         let touched = outcome.runs[0].calls.iter().filter(|call| call.touched);
         assert_eq!(touched.map(|call| call.moves).collect::<Vec<_>>(), [1; 8]);
@@ -188,7 +176,7 @@ fn an_upgrade_that_changes_no_version_fails() {
         drill.load.new = None;
         drill.faults[0].at = Duration::ZERO;
         for (from, words) in [(None, "--from DIR"), (Some(bin_dir()?), "as before")] {
-            let settings = Settings { from, ..once()? };
+            let settings = Settings { from, ..Settings::once()? };
             let outcome = drill::perform(drill.clone(), &settings, &mut Screen::stdout()).await;
             let why = format!("{:#}", outcome.unwrap_err());
             assert!(why.contains(words), "{why}");
@@ -212,7 +200,7 @@ fn calls_that_nobody_can_save_are_not_called_saved() {
             drill.faults.push(Fault { target, ..drill.faults[0].clone() });
         }
         drill.abort.silent_for = Duration::from_secs(2);
-        let outcome = drill::perform(drill, &once()?, &mut Screen::stdout()).await?;
+        let outcome = drill::perform(drill, &Settings::once()?, &mut Screen::stdout()).await?;
         assert!(!outcome.holds());
         let calls = &outcome.runs[0].calls;
         assert_eq!(calls.len(), 10);
@@ -229,7 +217,7 @@ fn keeps_callers_in_menus(name: &'static str) {
     run(async move {
         let mut drill = small(name)?;
         drill.verdict.audio_back = Limits::default();
-        let outcome = drill::perform(drill, &once()?, &mut Screen::stdout()).await?;
+        let outcome = drill::perform(drill, &Settings::once()?, &mut Screen::stdout()).await?;
         assert_eq!(outcome.runs[0].flaws, []);
         assert_holds(&outcome);
         assert!(outcome.runs[0].calls.iter().all(|call| call.touched));
@@ -260,7 +248,7 @@ fn rooms_form_again_after_their_node_is_killed() {
         drill.faults.truncate(1);
         // How fast is for the benchmark; a busy machine is slow.
         (drill.verdict.audio_back, drill.verdict.guests_back) = Default::default();
-        assert_holds(&drill::perform(drill, &once()?, &mut Screen::stdout()).await?);
+        assert_holds(&drill::perform(drill, &Settings::once()?, &mut Screen::stdout()).await?);
         Ok(())
     });
 }

@@ -16,16 +16,12 @@ use tokio::time::timeout;
 use crate::machine::{TIMEOUT, logged, prepare, sh};
 use crate::run;
 
-async fn meshctl_text(scene: &Scene, line: &str) -> Result<String> {
-    scene.mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await
-}
-
 async fn meshctl_json(scene: &Scene, line: &str) -> Result<Value> {
-    Ok(serde_json::from_str(&meshctl_text(scene, &format!("{line} --output json")).await?)?)
+    Ok(serde_json::from_str(&scene.mesh.meshctl_line(&format!("{line} --output json")).await?)?)
 }
 
 async fn is_refused(scene: &Scene, line: &str, why: &str) -> Result<()> {
-    let printed = format!("{:?}", meshctl_text(scene, line).await);
+    let printed = format!("{:?}", scene.mesh.meshctl_line(line).await);
     ensure!(printed.starts_with("Err") && printed.contains(why), "{line}: {printed}");
     Ok(())
 }
@@ -45,7 +41,9 @@ async fn start(homer: &UdpSocket, collector: &WebServer) -> Result<Scene> {
     let scene = Scene { mesh, revision: 0 };
     let pbx = scene.carrier("fra1")?;
     let carrier = scene.carrier("iad1")?;
-    meshctl_text(&scene, &format!("trunks put pbx --pop fra1 --source {pbx} --max-calls 7"))
+    scene
+        .mesh
+        .meshctl_line(&format!("trunks put pbx --pop fra1 --source {pbx} --max-calls 7"))
         .await?;
     let put = format!("trunks put carrier-iad1 --pop iad1 --host {carrier} --set");
     let put: Vec<_> = put.split(' ').chain(["headers.rules=out set X-Account: hunter2"]).collect();
@@ -88,10 +86,10 @@ async fn find_and_draw(scene: &Scene, record: &Value) -> Result<()> {
         let calls = &meshctl_json(scene, &format!("call find {what}")).await?["calls"];
         ensure!(calls[0]["call_id"] == record["call_id"] && calls[1].is_null(), "{what}: {calls}");
     }
-    let failed = meshctl_text(scene, "call find --failed").await?;
+    let failed = scene.mesh.meshctl_line("call find --failed").await?;
     ensure!(failed.contains("404 no_route") && !failed.contains(IAD), "{failed}");
     is_refused(scene, "call find 2020-01-01T10:00", "no such call").await?;
-    let ladder = meshctl_text(scene, &format!("call ladder {far_id}")).await?;
+    let ladder = scene.mesh.meshctl_line(&format!("call ladder {far_id}")).await?;
     let bare = ladder.replace(['-', ' '], "");
     let rungs =
         ["INVITESDP>fra1", "iad1INVITESDP>", "iad1<200INVITESDP", "<200INVITESDPfra1", "iad1BYE>"];
@@ -101,7 +99,7 @@ async fn find_and_draw(scene: &Scene, record: &Value) -> Result<()> {
 }
 
 async fn check_figures(scene: &Scene) -> Result<()> {
-    let shown = meshctl_text(scene, "trunks show pbx").await?;
+    let shown = scene.mesh.meshctl_line("trunks show pbx").await?;
     ensure!(["limit 7", "50 %", "200:1 404:1"].iter().all(|part| shown.contains(part)), "{shown}");
     let text = admin::get(scene.mesh.admin(&Node::pop("fra1"))?, "/metrics").await?;
     for line in [
@@ -174,19 +172,19 @@ async fn check_exports(homer: &UdpSocket, collector: &WebServer, records: &[Valu
 }
 
 async fn lose_rights(scene: &Scene) -> Result<()> {
-    meshctl_text(scene, "roles put desk --grant read:pops/*,trunks/* --grant grant:*").await?;
-    meshctl_text(scene, "roles put calls --grant read:calls/*").await?;
+    scene.mesh.meshctl_line("roles put desk --grant read:pops/*,trunks/* --grant grant:*").await?;
+    scene.mesh.meshctl_line("roles put calls --grant read:calls/*").await?;
     for binding in ["other admin", "lab desk", "lab calls", "lab tenant-service --tenant acme"] {
-        meshctl_text(scene, &format!("roles bind operator/{binding}")).await?;
+        scene.mesh.meshctl_line(&format!("roles bind operator/{binding}")).await?;
     }
-    meshctl_text(scene, "roles unbind operator/* admin").await?;
-    meshctl_text(scene, "call find").await?;
+    scene.mesh.meshctl_line("roles unbind operator/* admin").await?;
+    scene.mesh.meshctl_line("call find").await?;
     is_refused(scene, "trace --trunk pbx --whole --for 60s", "may not reveal calls/*").await?;
-    meshctl_text(scene, "roles unbind operator/lab calls").await?;
+    scene.mesh.meshctl_line("roles unbind operator/lab calls").await?;
     is_refused(scene, "call find", "may not read calls/*").await?;
     is_refused(scene, "trace --trunk pbx --for 60s", "may not read calls/*").await?;
-    meshctl_text(scene, "trunks show pbx").await?;
-    meshctl_text(scene, "roles bind operator/lab admin").await.map(drop)
+    scene.mesh.meshctl_line("trunks show pbx").await?;
+    scene.mesh.meshctl_line("roles bind operator/lab admin").await.map(drop)
 }
 
 #[test]
@@ -209,13 +207,13 @@ fn a_call_is_traced_found_drawn_counted_and_erased() {
         let copies = format!("cat {:?}/data/iad1/copies/fra1/*", scene.mesh.dir());
         let are_copied = async || Ok(sh(&copies).ok().filter(|text| text.lines().count() == 2));
         eventually("both records are copied", TIMEOUT, are_copied).await?;
-        meshctl_text(&scene, &format!("erase {IAD}")).await?;
+        scene.mesh.meshctl_line(&format!("erase {IAD}")).await?;
         let all = meshctl_json(&scene, "call find").await?.to_string();
         ensure!(all.contains("erased") && !all.contains("5550123"), "{all}");
 
         scene.mesh.kill(&Node::pop("fra1"))?;
         let find =
-            async || Ok(meshctl_text(&scene, "call find +33123456789 --timeout 2").await.ok());
+            async || Ok(scene.mesh.meshctl_line("call find +33123456789 --timeout 2").await.ok());
         let found = eventually("the call of the lost POP is found", TIMEOUT, find).await?;
         ensure!(found.contains("pbx@fra1"), "{found}");
         Ok(())

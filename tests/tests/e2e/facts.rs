@@ -116,7 +116,7 @@ async fn the_audit_log_is_searched(mesh: &Mesh) -> Result<()> {
     mesh.meshctl(&["trunks", "delete", "t0007"]).await.expect_err("it is gone");
     let find = async |flags: &str, field: &str| {
         let line = format!("--output json audit list {flags}");
-        let printed = mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await?;
+        let printed = mesh.meshctl_line(&line).await?;
         let rows: Vec<Value> = serde_json::from_str(&printed)?;
         anyhow::Ok(rows.iter().map(|row| row[field].clone()).collect::<Vec<_>>())
     };

@@ -27,7 +27,7 @@ const LATER: &str = "languages = ['en']\nsteps.start.play.en = 'WEB/4.wav'";
 
 /// Runs a command, and waits until all nodes know what it changed.
 async fn operate(mesh: &Mesh, line: &str) -> Result<()> {
-    mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await?;
+    mesh.meshctl_line(&line).await?;
     mesh.in_view(mesh.client().pops().await?.header.unwrap_or_default().revision, TIMEOUT).await
 }
 
@@ -48,7 +48,7 @@ async fn look_as_operator(mesh: &Mesh) -> Result<()> {
         (format!("routes explain {NUMBER} --pop fra1"), "app/desk at fra1--apps"),
         ("drill preview pop-loss fra1".into(), "No node would be left"),
     ] {
-        let printed = mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await?;
+        let printed = mesh.meshctl_line(&line).await?;
         ensure!(printed.contains(wanted), "{line}: {printed}");
     }
     Ok(())

@@ -38,15 +38,7 @@ impl Caller {
         let address = SocketAddr::new(scene.carrier("fra1")?, SIP_PORT);
         let config = Config { packet_log: echoed, echoed, ..Config::new(address) };
         let agent = Agent::start(config)?;
-        let number = agent.dial(Dial {
-            proxy: scene.sip("fra1")?,
-            from: FRA.to_owned(),
-            to: IAD.to_owned(),
-            codecs: vec![Codec::Pcmu],
-            talk: None,
-            digits: String::new(),
-            srtp: false,
-        });
+        let number = agent.dial(Dial::new(scene.sip("fra1")?, FRA, IAD, Codec::Pcmu));
         let caller = Self { agent, number };
         caller.hears(100, SOON).await.context("before the fault")?;
         Ok(caller)

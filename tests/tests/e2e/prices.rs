@@ -14,12 +14,8 @@ use crate::run;
 
 const TIMEOUT: Duration = Duration::from_secs(40);
 
-async fn meshctl(scene: &Scene, line: &str) -> Result<String> {
-    scene.mesh.meshctl(&line.split_whitespace().collect::<Vec<_>>()).await
-}
-
 async fn document(scene: &Scene, line: &str) -> Result<Value> {
-    Ok(serde_json::from_str(&meshctl(scene, &format!("{line} --output json")).await?)?)
+    Ok(serde_json::from_str(&scene.mesh.meshctl_line(&format!("{line} --output json")).await?)?)
 }
 
 async fn import(scene: &Scene, trunk: &str, csv: &str) -> Result<Value> {
@@ -31,10 +27,12 @@ async fn import(scene: &Scene, trunk: &str, csv: &str) -> Result<Value> {
 /// Three carriers; the cheapest is for Sundays, once its list begins.
 async fn provision(scene: &mut Scene) -> Result<()> {
     let host = scene.carrier("fra1")?;
-    meshctl(scene, &format!("trunks put pbx --pop fra1 --source {host} --default-region DE"))
+    scene
+        .mesh
+        .meshctl_line(&format!("trunks put pbx --pop fra1 --source {host} --default-region DE"))
         .await?;
     for trunk in ["dear", "cheap", "sunday"] {
-        meshctl(scene, &format!("trunks put {trunk} --pop fra1 --host {host}")).await?;
+        scene.mesh.meshctl_line(&format!("trunks put {trunk} --pop fra1 --host {host}")).await?;
     }
     let america: String = (120..130).map(|n| format!("{n}0000-{n}9999,0.0{n}\n")).collect();
     let large = import(scene, "dear", &format!("Code,Rate (EUR)\n49,0.02\n{america}")).await?;
@@ -55,7 +53,7 @@ async fn provision(scene: &mut Scene) -> Result<()> {
 
 async fn explain(scene: &Scene) -> Result<()> {
     let ask = "routes explain 03012345678 --from pbx --at";
-    let saturday = meshctl(scene, &format!("{ask} 2090-01-07T22:59:00Z")).await?;
+    let saturday = scene.mesh.meshctl_line(&format!("{ask} 2090-01-07T22:59:00Z")).await?;
     for printed in ["1. cheap at fra1", "costs 0.03125", "2. dear", "not sunday: outside its hours"]
     {
         assert!(saturday.contains(printed), "{saturday}");

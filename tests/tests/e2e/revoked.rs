@@ -39,15 +39,7 @@ fn a_revoked_pop_loses_its_links_and_its_call_goes_on() {
             })
             .await
         };
-        caller.dial(Dial {
-            proxy: scene.sip("fra1")?,
-            from: FRA.to_owned(),
-            to: IAD.to_owned(),
-            codecs: vec![Codec::Pcmu],
-            talk: None,
-            digits: String::new(),
-            srtp: false,
-        });
+        caller.dial(Dial::new(scene.sip("fra1")?, FRA, IAD, Codec::Pcmu));
         talk().await?;
         eventually("its half is guarded", MOVED, async || {
             let unguarded = scene.metric(&Node::pop("iad1"), "pop_unguarded_halves").await?;

@@ -75,15 +75,7 @@ impl Story {
     }
 
     fn dial(&self, from: &str) -> Result<()> {
-        self.caller.dial(Dial {
-            proxy: self.scene.sip("fra1")?,
-            from: from.to_owned(),
-            to: IAD.to_owned(),
-            codecs: vec![Codec::Pcmu],
-            talk: None,
-            digits: String::new(),
-            srtp: false,
-        });
+        self.caller.dial(Dial::new(self.scene.sip("fra1")?, from, IAD, Codec::Pcmu));
         Ok(())
     }
 

@@ -26,15 +26,7 @@ fn short(name: &str) -> Result<Drill> {
 }
 
 async fn perform(drill: Drill) -> Result<Outcome> {
-    let settings = Settings {
-        seed: 1,
-        repeat: 1,
-        together: 1,
-        keep_dir: None,
-        bin_dir: bin_dir()?,
-        from: None,
-    };
-    Box::pin(drill::perform(drill, &settings, &mut Screen::none())).await
+    Box::pin(drill::perform(drill, &Settings::once()?, &mut Screen::none())).await
 }
 
 fn story(outcome: &Outcome) -> String {

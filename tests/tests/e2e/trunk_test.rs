@@ -46,7 +46,7 @@ async fn carrier(scene: &Scene, port: u16, scenario: Scenario, echoes: bool) -> 
 async fn test(scene: &Scene, port: u16, put: &str, test: &str) -> Result<(Option<i32>, String)> {
     let host = scene.carrier("fra1")?;
     let put = format!("trunks put t{port} --pop fra1 --host {host} --port {port} {put}");
-    scene.mesh.meshctl(&put.split_whitespace().collect::<Vec<_>>()).await?;
+    scene.mesh.meshctl_line(&put).await?;
     let test = format!("trunks test t{port} {test}");
     let test: Vec<&str> = test.split_whitespace().collect();
     let output = scene.mesh.meshctl_command(&test).output().await?;
@@ -105,20 +105,19 @@ fn a_trunk_that_fails_is_told_why_and_what_to_do() {
     });
 }
 
-async fn meshctl(scene: &Scene, line: &str) -> Result<String> {
-    scene.mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await
-}
-
 #[test]
 fn the_operator_sees_health_and_certificates() {
     run(async {
         let scene = scene().await?;
         a_watched_trunk_goes_down_and_up(&scene).await?;
-        meshctl(&scene, "trunks put dot --pop fra1 --host carrier.invalid.").await?;
+        scene.mesh.meshctl_line("trunks put dot --pop fra1 --host carrier.invalid.").await?;
         assert_eq!(check(&scene, "dot", "dns").await?, ["unresolved", "failed"]);
         // The POP's own listener is a peer with a certificate of a private authority.
         let ip = scene.sip("fra1")?.ip();
-        meshctl(&scene, &format!("trunks put own --pop fra1 --host {ip} --transport tls")).await?;
+        scene
+            .mesh
+            .meshctl_line(&format!("trunks put own --pop fra1 --host {ip} --transport tls"))
+            .await?;
         assert_eq!(check(&scene, "own", "tls").await?, ["tls", "failed"]);
         let roots = format!("tls.roots={}", scene.mesh.sip_roots()?);
         scene.mesh.meshctl(&["trunks", "set", "own", &roots]).await?;
@@ -129,8 +128,8 @@ fn the_operator_sees_health_and_certificates() {
 
 async fn a_trunk_known_by_its_address_is_told_so(scene: &Scene) -> Result<()> {
     let put = "trunks put --pop fra1 --host carrier.invalid. --source";
-    meshctl(scene, &format!("{put} 127.9.9.1 closed --inbound-auth anna:secret")).await?;
-    meshctl(scene, &format!("{put} 127.9.9.2 open")).await?;
+    scene.mesh.meshctl_line(&format!("{put} 127.9.9.1 closed --inbound-auth anna:secret")).await?;
+    scene.mesh.meshctl_line(&format!("{put} 127.9.9.2 open")).await?;
     assert_eq!(check(scene, "open", "auth").await?[1], "warning");
     assert_eq!(check(scene, "closed", "auth").await?[1], Value::Null);
     let config = scene.mesh.config(&Node::pop("fra1"));
@@ -154,7 +153,10 @@ async fn a_watched_trunk_goes_down_and_up(scene: &Scene) -> Result<()> {
     let ip = scene.carrier("fra1")?;
     let pop = Node::pop("fra1");
     let options = "--set health.interval_seconds=1 --set health.down_after=1";
-    meshctl(scene, &format!("trunks put watched --pop fra1 --host {ip} {options}")).await?;
+    scene
+        .mesh
+        .meshctl_line(&format!("trunks put watched --pop fra1 --host {ip} {options}"))
+        .await?;
     let becomes = async |state: &str, up: f64| {
         eventually(state, 6 * SOON, async || {
             let process = scene.mesh.process(&pop).context("no POP")?;

@@ -211,15 +211,7 @@ fn a_call_outlives_its_region_and_every_view_shows_it() {
         let caller = agent("fra1")?;
         let _callee = agent("iad1")?;
         let trace = console.shows("trunks/carrier-fra1/trace", json!({ "/missing": [] })).await?;
-        caller.dial(Dial {
-            proxy: scene.sip("fra1")?,
-            from: FRA.to_owned(),
-            to: IAD.to_owned(),
-            codecs: vec![Codec::Pcmu],
-            talk: None,
-            digits: String::new(),
-            srtp: false,
-        });
+        caller.dial(Dial::new(scene.sip("fra1")?, FRA, IAD, Codec::Pcmu));
         let call = a_call_is_on_every_page(&console, &trace).await?;
         mistakes_are_refused(&console).await?;
         tabs_share_answers(&console, &scene).await?;

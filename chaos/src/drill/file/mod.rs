@@ -3,6 +3,7 @@
 //! TOML, read by people first. Everything is checked when it is read, and a complaint names the
 //! file, the field, and what would be right.
 
+mod domain;
 mod raw;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use pop_media::codec::Codec;
 
+pub use self::domain::Domain;
 use self::raw::RawDrill;
 pub(crate) use self::raw::RawMesh;
 use super::carriers::Carriers;
@@ -109,6 +111,7 @@ pub struct Load {
     pub phones: Option<String>,
     /// The number of a queue's agents whose phones are beside each POP.
     pub agents: BTreeMap<String, u8>,
+    pub domains: Vec<Domain>,
     /// Calls that come and go all the time.
     pub new: Option<NewCalls>,
     /// The POP that has no media ports beyond those of its own calls.
@@ -194,6 +197,8 @@ pub struct Targets {
     pub offered_again: Limits,
     /// Until guests and participants hear and are heard again, and a caller on hold hears the music.
     pub guests_back: Limits,
+    /// From the promotion of the standby database until `desk` works again.
+    pub desk_back: Limits,
 }
 
 /// Upper limits of a distribution.
@@ -226,6 +231,9 @@ impl Drill {
             if drill.has_rooms() {
                 drill.check_rooms().with_context(|| format!("with a flow to {ROOM}"))?;
             }
+            if drill.has_domains() {
+                drill.check_domains().context("[[load.domain]]")?;
+            }
             Ok(drill)
         };
         read().with_context(|| format!("the drill {name} cannot be read"))
@@ -242,6 +250,10 @@ impl Drill {
 
     pub fn has_rooms(&self) -> bool {
         self.load.flows.iter().any(|flow| flow.to == ROOM)
+    }
+
+    pub const fn has_domains(&self) -> bool {
+        !self.load.domains.is_empty()
     }
 
     fn check_app(&self, expected_codec: Codec) -> Result<()> {

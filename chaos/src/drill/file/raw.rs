@@ -8,7 +8,8 @@ use pop_media::codec::Codec;
 use serde::Deserialize;
 
 use super::{
-    Abort, Drill, Flow, Limits, Load, MENU, NewCalls, QUEUE, ROOM, Region, Regions, Shares, Targets,
+    Abort, Domain, Drill, Flow, Limits, Load, MENU, NewCalls, QUEUE, ROOM, Region, Regions, Shares,
+    Targets,
 };
 use crate::drill::carriers::{Carriers, RawCarrier};
 use crate::drill::fault::{Fault, Target, Verb};
@@ -77,6 +78,8 @@ struct RawLoad {
     phones: Option<String>,
     #[serde(default)]
     agents: BTreeMap<String, u8>,
+    #[serde(default)]
+    domain: Vec<Domain>,
     new: Option<RawNew>,
     full: Option<String>,
     #[serde(default)]
@@ -128,6 +131,8 @@ struct RawVerdict {
     offered_again: RawLimits,
     #[serde(default)]
     guests_back: RawLimits,
+    #[serde(default)]
+    desk_back: RawLimits,
 }
 
 #[derive(Deserialize, Default)]
@@ -294,6 +299,7 @@ impl RawLoad {
             browsers: self.browsers,
             phones: self.phones,
             agents: self.agents,
+            domains: self.domain,
             new: new.transpose()?,
             full: self.full,
             packet_stride: if self.sparse_audio { SPARSE_STRIDE } else { 1 },
@@ -349,6 +355,7 @@ impl RawVerdict {
             pages_back: self.pages_back.checked().context("pages_back")?,
             offered_again: self.offered_again.checked().context("offered_again")?,
             guests_back: self.guests_back.checked().context("guests_back")?,
+            desk_back: self.desk_back.checked().context("desk_back")?,
         })
     }
 }

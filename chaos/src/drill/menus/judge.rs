@@ -5,7 +5,8 @@ use std::time::Duration;
 use proto::recording::Merged;
 
 use super::program::{GREETING, Script, THANKS};
-use crate::drill::verdict::{Defect, Row, Run, none};
+use crate::drill::recordings;
+use crate::drill::verdict::{Defect, Row, Run, no_flaws};
 use crate::lab::web::Request;
 
 const PROMPT: &str = "callers who heard a wrong prompt, or missed one";
@@ -13,15 +14,8 @@ const KEYS: &str = "callers whose keys did not arrive as pressed";
 const STEPS: &str = "calls in which a step was done twice";
 const RECORDING: &str = "recordings neither whole nor with a marked gap";
 
-/// Longer than a key, during which the caller's voice pauses, and than any pause on his tape.
-const HOLE_MS: u32 = 400;
-/// The beginning of a recording is a few trips between POP and node after the answer.
-const MARGIN: Duration = Duration::from_secs(1);
-
 pub(in crate::drill) fn rows(runs: &[Run]) -> [Row; 4] {
-    let flaws = || runs.iter().flat_map(|run| &run.flaws);
-    [PROMPT, KEYS, STEPS, RECORDING]
-        .map(|row| none(row, flaws().filter(|flaw| flaw.row == row).count()))
+    [PROMPT, KEYS, STEPS, RECORDING].map(|row| no_flaws(runs, row))
 }
 
 /// All that is known of one call.
@@ -31,7 +25,7 @@ pub(super) struct Evidence<'a> {
     pub(super) requests: &'a [Request],
     pub(super) recordings: Vec<Merged>,
     pub(super) talked: Duration,
-    /// How long he heard nothing, if his POP was lost. Else the recording must be whole.
+    /// How long the caller heard nothing, if the POP was lost.
     pub(super) outage: Option<Duration>,
 }
 
@@ -59,41 +53,13 @@ impl Evidence<'_> {
                 STEPS,
                 requests.iter().any(is_repeated).then(|| format!("the program got {requested:?}")),
             ),
-            (RECORDING, self.check_recording().err()),
+            (RECORDING, recordings::check(&self.recordings, self.talked, self.outage).err()),
         ];
         let from = script.calling_number();
         checks
             .into_iter()
             .filter_map(|(row, words)| Some(Defect { row, words: format!("{from}: {}", words?) }))
             .collect()
-    }
-
-    fn check_recording(&self) -> Result<(), String> {
-        let [recording] = self.recordings.as_slice() else {
-            return Err(format!("{} recordings", self.recordings.len()));
-        };
-        let length = Duration::from_millis(recording.length_ms.into());
-        if !recording.has_end || length.abs_diff(self.talked) > MARGIN {
-            return Err(format!("a recording of {length:?} for a call of {:?}", self.talked));
-        }
-        // What he says is never interrupted, unlike what he hears.
-        let gaps: Vec<_> = recording.gaps.iter().filter(|gap| gap.channel == 0).collect();
-        let lengths = gaps.iter().map(|gap| gap.to_ms.saturating_sub(gap.from_ms));
-        let marked = Duration::from_millis(lengths.filter(|ms| *ms > HOLE_MS).map(u64::from).sum());
-        if marked > self.outage.map_or(Duration::ZERO, |outage| outage + MARGIN) {
-            return Err(format!("the recording has longer gaps than the fault explains: {gaps:?}"));
-        }
-        let mut hole_ms = 0;
-        // A millisecond is eight samples of each of two channels, and silence in A-law is 8 or -8.
-        for (ms, samples) in (0..).zip(recording.samples.chunks(16)) {
-            let is_silent = samples.iter().step_by(2).all(|sample| sample.unsigned_abs() <= 8);
-            let is_marked = gaps.iter().any(|gap| (gap.from_ms..gap.to_ms).contains(&ms));
-            hole_ms = if is_silent && !is_marked { hole_ms + 1 } else { 0 };
-            if hole_ms > HOLE_MS {
-                return Err(format!("the recording has an unmarked gap at {ms} ms"));
-            }
-        }
-        Ok(())
     }
 }
 

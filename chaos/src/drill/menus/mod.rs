@@ -21,9 +21,9 @@ use super::fault::Target;
 use super::figures::{self, Arrivals, WatchPeriod};
 use super::file::{Drill, Flow, Kind, MENU};
 use super::injector::FaultInjector;
-use super::runner::{RunContext, held_twice};
+use super::runner::{RunContext, finish, held_twice};
 use super::verdict::{CallResult, Event, Run};
-use super::{account, agents, records, short_calls, timeline};
+use super::{account, agents, records, short_calls};
 use crate::endpoint::prompts::{CODEC, Prompts};
 use crate::endpoint::{self, Agent, Bye, Config, Dial, Report};
 use crate::lab::web::{Request, WebServer};
@@ -81,11 +81,7 @@ pub(super) async fn run(
     runner.run.twice = held_twice(&runner.mesh).await;
     runner.leave_menu().await;
     runner.judge(watch).await?;
-    let Runner { mut mesh, mut run, .. } = runner;
-    run.crashed.extend(mesh.check().err().map(|why| why.to_string()));
-    run.logs = timeline::logged(&mesh.dir().join("log"), wall);
-    tokio::task::spawn_blocking(move || mesh.stop_all(Duration::from_secs(2))).await?;
-    Ok(run)
+    finish(runner.mesh, runner.run, wall).await
 }
 
 /// Whether it came true in time.

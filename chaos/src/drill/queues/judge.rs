@@ -7,7 +7,7 @@ use proto::time::Instant;
 
 use super::RING;
 use crate::drill::file::Targets;
-use crate::drill::verdict::{Defect, Row, Run, limits, none};
+use crate::drill::verdict::{Defect, Row, Run, delays, limits, no_flaws, none};
 use crate::endpoint::centre::{Item, State};
 use crate::endpoint::{End, Report};
 
@@ -23,9 +23,7 @@ const RINGING: &str = "interrupted offers are repeated";
 const MARGIN: Duration = Duration::from_millis(500);
 
 pub(in crate::drill) fn rows(runs: &[Run], targets: &Targets) -> Vec<Row> {
-    let flaws = || runs.iter().flat_map(|run| &run.flaws);
-    let count = |row| none(row, flaws().filter(|flaw| flaw.row == row).count());
-    let mut rows = Vec::from([LOST, PLACE, TWO_CALLS, AWAY].map(count));
+    let mut rows = Vec::from([LOST, PLACE, TWO_CALLS, AWAY].map(|row| no_flaws(runs, row)));
     let spared = runs.iter().flat_map(|run| &run.calls).filter(|call| !call.touched);
     let silent = spared.filter(|call| !call.audio_result.silent.is_zero());
     rows.push(none("conversations at other POPs that fell silent", silent.count()));
@@ -34,8 +32,7 @@ pub(in crate::drill) fn rows(runs: &[Run], targets: &Targets) -> Vec<Row> {
         (SOCKETS, &targets.pages_back),
         (RINGING, &targets.offered_again),
     ] {
-        let delays = runs.iter().flat_map(|run| &run.delays).filter(|(name, _)| *name == row);
-        limits(&mut rows, row, delays.map(|(_, delay)| *delay).collect(), target);
+        limits(&mut rows, row, delays(runs, row), target);
     }
     rows
 }

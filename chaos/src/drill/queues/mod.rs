@@ -18,9 +18,9 @@ use super::agents::{self, CALLED, CALLING, numbered};
 use super::figures::{self, Arrivals, WatchPeriod};
 use super::file::{Drill, Flow, Kind, QUEUE};
 use super::injector::FaultInjector;
-use super::runner::{RunContext, held_twice};
+use super::runner::{RunContext, finish, held_twice};
 use super::verdict::{CallResult, Event, Run};
-use super::{account, records, short_calls, timeline};
+use super::{account, records, short_calls};
 use crate::endpoint::centre::Client;
 use crate::endpoint::prompts::{CODEC, Prompts};
 use crate::endpoint::{self, Agent, Bye, Config, Dial, Reply, Report, Side};
@@ -90,11 +90,7 @@ pub(super) async fn run(
     screen.line(&format!("  {}the agents empty the queue", context.label));
     runner.empty_queue().await;
     runner.judge(&line, watch).await?;
-    let Runner { mut mesh, mut run, .. } = runner;
-    run.crashed.extend(mesh.check().err().map(|why| why.to_string()));
-    run.logs = timeline::logged(&mesh.dir().join("log"), wall);
-    tokio::task::spawn_blocking(move || mesh.stop_all(Duration::from_secs(2))).await?;
-    Ok(run)
+    finish(runner.mesh, runner.run, wall).await
 }
 
 fn has_talked(page: &Client, ticket: &str) -> bool {
@@ -112,7 +108,7 @@ async fn provision(mesh: &Mesh, drill: &Drill, url: &str) -> Result<Tenant> {
         format!("apps put queue --tenant acme --url {url}/start"),
         format!("routes put queue --prefix {} --to app/queue", NUMBER.replace('+', "")),
     ] {
-        mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await?;
+        mesh.meshctl_line(&line).await?;
     }
     let regions: Vec<_> = drill.mesh.regions.iter().map(|region| &region.name).collect();
     let queue = format!("{{ wrap_s = 0, hold_music = '{url}/0.wav' }}");
@@ -204,15 +200,12 @@ impl<'a> Runner<'a> {
             let from = numbered(CALLING, 0, self.measured.len().try_into()?);
             self.measured.insert(from.clone());
             self.callers.insert(from.clone(), flow.from.clone());
-            self.endpoints.get(&flow.from).context("no endpoint")?.dial(Dial {
-                proxy: self.mesh.site(&flow.from)?.sip,
-                from,
-                to: NUMBER.into(),
-                codecs: vec![CODEC],
-                talk: None,
-                digits: String::new(),
-                srtp: false,
-            });
+            self.endpoints.get(&flow.from).context("no endpoint")?.dial(Dial::new(
+                self.mesh.site(&flow.from)?.sip,
+                &from,
+                NUMBER,
+                CODEC,
+            ));
         }
         self.await_tickets().await
     }

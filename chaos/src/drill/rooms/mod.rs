@@ -15,9 +15,9 @@ use self::stage::{Employee, HOTLINE, Party, Stage, conference_number};
 use super::figures::{AudioResult, Lost};
 use super::file::{Drill, Flow, Kind, Targets};
 use super::injector::FaultInjector;
-use super::runner::{RunContext, held_twice};
-use super::verdict::{CallResult, Defect, Event, Row, Run, limits, none};
-use super::{records, short_calls, timeline};
+use super::runner::{RunContext, finish, held_twice};
+use super::verdict::{CallResult, Defect, Event, Row, Run, delays, limits, no_flaws};
+use super::{records, short_calls};
 use crate::endpoint::tones::TonePhone;
 use crate::endpoint::{self, End, Report};
 use crate::lab::Mesh;
@@ -75,11 +75,8 @@ struct Room {
 }
 
 pub(super) fn rows(runs: &[Run], targets: &Targets) -> Vec<Row> {
-    let flaws = || runs.iter().flat_map(|run| &run.flaws);
-    let count = |row| none(row, flaws().filter(|flaw| flaw.row == row).count());
-    let mut rows = Vec::from([OVERHEARD, LEFT].map(count));
-    let delays = runs.iter().flat_map(|run| &run.delays).map(|(_, delay)| *delay);
-    limits(&mut rows, GUESTS, delays.collect(), &targets.guests_back);
+    let mut rows = Vec::from([OVERHEARD, LEFT].map(|row| no_flaws(runs, row)));
+    limits(&mut rows, GUESTS, delays(runs, GUESTS), &targets.guests_back);
     rows
 }
 
@@ -125,11 +122,7 @@ pub(super) async fn run(
     let index = records::read(&stage.mesh.dir().join("data"), &pops)?;
     let callers = rooms.iter().flat_map(Room::callers).map(|party| (party.number.as_str(), 1));
     run.records = records::complaints(&index, callers);
-    let Stage { mut mesh, .. } = stage;
-    run.crashed.extend(mesh.check().err().map(|why| why.to_string()));
-    run.logs = timeline::logged(&mesh.dir().join("log"), wall);
-    tokio::task::spawn_blocking(move || mesh.stop_all(Duration::from_secs(2))).await?;
-    Ok(run)
+    finish(stage.mesh, run, wall).await
 }
 
 async fn end_calls(stage: &Stage, rooms: &[Room], run: &mut Run) -> Result<Vec<Report>> {

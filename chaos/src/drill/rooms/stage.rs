@@ -101,7 +101,7 @@ impl Stage {
             format!("numbers import {OWN_NUMBER} --pool berlin"),
             format!("numbers allocate {OWN_NUMBER} --tenant acme --to app/line"),
         ] {
-            mesh.meshctl(&line.split_whitespace().collect::<Vec<_>>()).await?;
+            mesh.meshctl_line(&line).await?;
         }
         let regions = Vec::from_iter(mesh.apps().iter().map(|node| &node.region));
         let centre = format!("app = 'line'\nregions = {regions:?}\nqueues.support.wrap_s = 0");
@@ -139,15 +139,12 @@ impl Stage {
     }
 
     pub fn dial(&self, party: &Party, to: &str) -> Result<()> {
-        self.endpoint(&party.pop)?.dial(Dial {
-            proxy: self.mesh.site(&party.pop)?.sip,
-            from: party.number.clone(),
-            to: to.to_owned(),
-            codecs: vec![Codec::Pcmu],
-            talk: None,
-            digits: String::new(),
-            srtp: false,
-        });
+        self.endpoint(&party.pop)?.dial(Dial::new(
+            self.mesh.site(&party.pop)?.sip,
+            &party.number,
+            to,
+            Codec::Pcmu,
+        ));
         Ok(())
     }
 

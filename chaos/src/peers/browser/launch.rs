@@ -4,7 +4,6 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use rustix::process::{Pid, Signal, kill_process};
 
 use super::{BrowserOptions, Engine};
 use crate::lab::process::{Process, start_in};
@@ -108,15 +107,4 @@ pub(super) fn open_in<T: Send>(
     };
     let opened = std::thread::scope(|scope| scope.spawn(enter_and_open).join());
     opened.ok().context("the thread in the namespace panicked")?
-}
-
-/// Kills a process and its descendants. Each is stopped first, so that it starts no more.
-pub(super) fn kill_tree(id: i32) {
-    let Some(pid) = Pid::from_raw(id) else { return };
-    let _gone = kill_process(pid, Signal::STOP);
-    for thread in std::fs::read_dir(format!("/proc/{id}/task")).into_iter().flatten().flatten() {
-        let children = std::fs::read_to_string(thread.path().join("children")).unwrap_or_default();
-        children.split_whitespace().filter_map(|child| child.parse().ok()).for_each(kill_tree);
-    }
-    let _gone = kill_process(pid, Signal::KILL);
 }

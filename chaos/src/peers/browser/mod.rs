@@ -21,7 +21,7 @@ pub use self::phone::{CallState, Hearing, Library, Phone, PhoneOptions, PhoneSta
 use self::remote::Remote;
 use self::site::Site;
 use super::eventually;
-use crate::lab::process::Process;
+use crate::lab::process::{Process, Signal, signal_tree};
 
 const START_TIMEOUT: Duration = Duration::from_secs(90);
 
@@ -93,7 +93,7 @@ struct ProcessTree(Process);
 impl Drop for ProcessTree {
     fn drop(&mut self) {
         if self.0.ended().is_none() {
-            launch::kill_tree(self.0.pid().cast_signed());
+            signal_tree(self.0.pid().cast_signed(), Signal::KILL);
         }
     }
 }
@@ -111,7 +111,18 @@ pub struct Browser {
 impl Browser {
     /// Opens a new tab in front of the others.
     pub async fn open(&self, url: &str) -> Result<Page> {
-        let page = Page::new(self.engine, self.remote.clone()).await?;
+        let page = Page::new(self.engine, self.remote.clone(), json!({})).await?;
+        page.navigate(url).await?;
+        Ok(page)
+    }
+
+    /// Opens a tab of Chromium that has its own cookies, stays visible, and runs `script` before each document.
+    pub async fn open_private(&self, url: &str, script: &str) -> Result<Page> {
+        let context = self.remote.send(None, "Target.createBrowserContext", json!({})).await?;
+        let page = Page::new(self.engine, self.remote.clone(), context).await?;
+        page.command("Page.enable", json!({})).await?;
+        page.command("Page.addScriptToEvaluateOnNewDocument", json!({"source": script})).await?;
+        page.command("Emulation.setFocusEmulationEnabled", json!({"enabled": true})).await?;
         page.navigate(url).await?;
         Ok(page)
     }

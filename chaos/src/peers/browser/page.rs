@@ -22,11 +22,19 @@ pub struct Page {
 }
 
 impl Page {
-    pub(super) async fn new(engine: Engine, remote: Arc<Remote>) -> Result<Self> {
+    /// `target` has further parameters for Chromium.
+    pub(super) async fn new(
+        engine: Engine,
+        remote: Arc<Remote>,
+        mut target: Value,
+    ) -> Result<Self> {
         let id = match engine {
             Engine::Chromium => {
-                let blank = json!({"url": "about:blank"});
-                let target = remote.send(None, "Target.createTarget", blank).await?;
+                target
+                    .as_object_mut()
+                    .context("no object")?
+                    .insert("url".into(), "about:blank".into());
+                let target = remote.send(None, "Target.createTarget", target).await?;
                 let params = json!({"targetId": text_at(&target, "/targetId")?, "flatten": true});
                 text_at(&remote.send(None, "Target.attachToTarget", params).await?, "/sessionId")?
             }

@@ -35,7 +35,7 @@ pub(super) async fn new_postgres() -> String {
     static SERVER: OnceLock<(Child, u16)> = OnceLock::new();
     let (_, port) = SERVER.get_or_init(|| {
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/tools/postgres");
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../chaos/src/peers/postgres.sh");
         let mut command = Command::new("setsid");
         command.args([script, &port.to_string()]).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut server = command.spawn().unwrap();

@@ -110,7 +110,7 @@ impl Stage {
     }
 
     async fn operate(&self, line: &str) -> Result<()> {
-        self.scene.mesh.meshctl(&line.split_whitespace().collect::<Vec<_>>()).await?;
+        self.scene.mesh.meshctl_line(line).await?;
         self.scene.mesh.settled().await
     }
 

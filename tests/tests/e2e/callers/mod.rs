@@ -38,7 +38,7 @@ fn configure(mesh: &Mesh, pop: &str, table: &str) -> Result<()> {
 async fn operate(mesh: &Mesh, lines: &str) -> Result<String> {
     let mut printed = String::new();
     for line in lines.lines() {
-        printed = mesh.meshctl(&line.split_whitespace().collect::<Vec<_>>()).await?;
+        printed = mesh.meshctl_line(line).await?;
     }
     mesh.settled().await.map(|()| printed)
 }

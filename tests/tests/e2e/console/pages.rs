@@ -214,15 +214,7 @@ fn place_calls(scene: &Scene) -> Result<Vec<Agent>> {
     }
     let calls = [[FRA, IAD], ["+12025550142", SIN], ["+6561230042", "+493012340042"]];
     for ((carrier, site), [from, to]) in carriers.iter().zip(scene.mesh.sites()).zip(calls) {
-        carrier.dial(Dial {
-            proxy: site.sip,
-            from: from.into(),
-            to: to.into(),
-            codecs: vec![Codec::Pcmu],
-            talk: None,
-            digits: String::new(),
-            srtp: false,
-        });
+        carrier.dial(Dial::new(site.sip, from, to, Codec::Pcmu));
     }
     Ok(carriers)
 }

@@ -15,7 +15,6 @@ use proto::time::Instant;
 use serde_json::{Value, json};
 use tests::desk::{HOTLINE, TIMEOUT, init, start_mesh};
 
-use super::meshctl;
 use crate::run;
 
 const CALLERS: usize = 1_000;
@@ -33,26 +32,21 @@ pub(super) async fn connect_with_callbacks(mesh: &Mesh, desk: &Desk) -> Result<(
     };
     desk.edit("menu.toml", |text| text.lines().map(uncomment).collect())?;
     desk.connect(mesh, HOTLINE).await?;
-    meshctl(mesh, "tenants set acme --destinations +1202,+656").await?;
+    mesh.meshctl_line("tenants set acme --destinations +1202,+656").await?;
     mesh.settled().await
 }
 
 /// Presses 1 until the menu takes it.
 pub(super) fn ask_for_callback(mesh: &Mesh, phones: &Agent, from: &str) -> Result<()> {
     phones.dial(Dial {
-        proxy: mesh.site("iad1")?.sip,
-        from: from.into(),
-        to: HOTLINE.into(),
-        codecs: vec![Codec::Pcmu],
-        talk: None,
         digits: "1".repeat(30),
-        srtp: false,
+        ..Dial::new(mesh.site("iad1")?.sip, from, HOTLINE, Codec::Pcmu)
     });
     Ok(())
 }
 
 async fn list_customers(mesh: &Mesh) -> Result<Vec<Value>> {
-    Ok(serde_json::from_str(&meshctl(mesh, "tickets list --output json").await?)?)
+    Ok(serde_json::from_str(&mesh.meshctl_line("tickets list --output json").await?)?)
 }
 
 #[test]

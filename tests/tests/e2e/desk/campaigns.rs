@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use chaos::endpoint::centre::Client;
 use chaos::endpoint::tones::TonePhone;
 use chaos::endpoint::{Agent, Config, Reply};
+use chaos::lab::Mesh;
 use chaos::lab::browsers::Tenant;
 use chaos::lab::desk::Desk;
-use chaos::lab::{Mesh, admin};
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use chaos::peers::eventually;
 use chaos::peers::sipp::{Scenario, Sipp};
@@ -23,7 +23,6 @@ use tests::desk::{Api, HOTLINE, TIMEOUT, init, start_mesh, tool};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::meshctl;
 use super::page::{click, fill, open, submit};
 use crate::console::pages::{inspect, visit};
 use crate::run;
@@ -55,9 +54,9 @@ impl Centre {
         })?;
         desk.connect(&mesh, HOTLINE).await?;
         mesh.client().import("main", &[LOCAL.into()]).await?;
-        meshctl(&mesh, &format!("numbers allocate {LOCAL} --tenant acme --to app/acme-line"))
+        mesh.meshctl_line(&format!("numbers allocate {LOCAL} --tenant acme --to app/acme-line"))
             .await?;
-        meshctl(&mesh, "tenants set acme --destinations +1202,+656").await?;
+        mesh.meshctl_line("tenants set acme --destinations +1202,+656").await?;
         mesh.settled().await?;
         desk.serve().await?;
         Ok(Self { api: Api::new(&desk).await?, mesh, desk })
@@ -108,13 +107,6 @@ impl Centre {
         Ok(tasks)
     }
 
-    async fn upload(&self, line: &str, text: &str) -> Result<()> {
-        let header = format!("Authorization: Bearer {}\r\n", self.api.token);
-        let (status, answer) = admin::request(self.api.address, line, &header, text).await?;
-        ensure!(status == 200, answer);
-        Ok(())
-    }
-
     async fn start(
         &self,
         name: &str,
@@ -128,11 +120,12 @@ impl Centre {
             )
             .await?;
         let rows = String::from_iter(numbers.map(|number| format!("{number};yes\r\n")));
-        self.upload(
-            &format!("POST /v1/campaigns/{name}/leads"),
-            &format!("Phone;Consent\r\n{rows}"),
-        )
-        .await?;
+        self.api
+            .upload(
+                &format!("POST /v1/campaigns/{name}/leads"),
+                &format!("Phone;Consent\r\n{rows}"),
+            )
+            .await?;
         self.order(name, "start").await
     }
 
@@ -158,7 +151,7 @@ async fn dial_through_kills(mode: &str) -> Result<()> {
     let leads = centre.phones("iad1", answer_after(1_200), &[(number(1), Reply::Refuse(486))])?;
     let _phones = centre.phones("sin1", answer_after(0), &[])?;
     let _agents = centre.staff(4, Duration::from_millis(200)).await?;
-    centre.upload("PUT /v1/do-not-call-lists/national?country=US", "(202) 555-1000\n").await?;
+    centre.api.upload("PUT /v1/do-not-call-lists/national?country=US", "(202) 555-1000\n").await?;
     centre
         .start(
             "spring",
@@ -210,6 +203,21 @@ fn no_lead_of_a_progressive_campaign_rings_twice_although_desk_and_nodes_are_kil
 #[test]
 fn no_lead_of_a_predictive_campaign_rings_twice_although_desk_and_nodes_are_killed() {
     run(dial_through_kills("predictive"));
+}
+
+#[test]
+fn no_lead_is_lost_at_a_node_that_is_frozen() {
+    run(async {
+        let centre = Centre::open(&["fra1", "iad1"], 0).await?;
+        let _leads = centre.phones("iad1", answer_after(0), &[])?;
+        let pid = centre.mesh.apps()[0].status().await?["pid"].take();
+        crate::machine::sh(&format!("kill -STOP {pid}"))?;
+        centre.start("notice", "mode = 'agentless'", (0..3).map(number)).await?;
+        let have_answered = |view: &Value| count_leads(view, "result", "answered") == 3;
+        let answered = centre.api.wait_until("/v1/campaigns/notice", have_answered).await;
+        drop(crate::machine::sh(&format!("kill -CONT {pid}")));
+        answered.map(drop)
+    });
 }
 
 async fn await_call(leads: &Agent, number: &str) -> Result<()> {

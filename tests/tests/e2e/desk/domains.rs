@@ -10,8 +10,6 @@ use serde_json::{Value, json};
 use tests::desk::{Api, CUSTOMER, Callers, HOTLINE, TIMEOUT, start_mesh};
 use tests::scene::{SIN, sum};
 
-use super::{meshctl, record};
-
 const US_HOTLINE: &str = "+12025550198";
 
 async fn deploy(mesh: &Mesh, region: &str, pop: &str, number: &str) -> Result<(Desk, Api)> {
@@ -19,8 +17,8 @@ async fn deploy(mesh: &Mesh, region: &str, pop: &str, number: &str) -> Result<(D
     let mut desk = Desk::init(mesh, region, &[mesh.site(pop)?], &[node]).await?;
     desk.edit("centre.toml", |text| format!("regions = ['{region}']\n{text}"))?;
     desk.connect(mesh, number).await?;
-    record(mesh, &desk, region, region).await?;
-    meshctl(mesh, &format!("tenants set {region} --destinations +656")).await?;
+    desk.record(mesh, region, region).await?;
+    mesh.meshctl_line(&format!("tenants set {region} --destinations +656")).await?;
     desk.serve().await?;
     let api = Api::new(&desk).await?;
     Ok((desk, api))
@@ -115,7 +113,7 @@ async fn reseal_for_a_minor(api: &Api, contact: &str, recording: &str, mesh: &Me
     let minor = json!({ "profile": { "phones": [CUSTOMER] }, "is_minor": true });
     api.send(&format!("PUT /v1/contacts/{contact}"), &minor).await?;
     eventually("the recording leaves the mesh's store", TIMEOUT, async || {
-        Ok((!meshctl(mesh, "recording list --output json").await?.contains(recording))
+        Ok((!mesh.meshctl_line("recording list --output json").await?.contains(recording))
             .then_some(()))
     })
     .await?;

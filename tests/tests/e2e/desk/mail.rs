@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use chaos::lab::desk::Desk;
 use serde_json::{Value, json};
 use tests::desk::mail::MailServer;
-use tests::desk::{Api, Postgres, init_alone, serve_http};
+use tests::desk::{Api, init_alone, serve_http};
 
 use crate::run;
 
@@ -181,7 +181,7 @@ fn an_attachment_of_25_mb_arrives_intact_in_both_directions() {
 fn long_a_thousand_mails_sent_three_times_appear_once_with_two_instances() {
     run(async {
         let dir = tempfile::tempdir()?;
-        let server = Postgres::start(&["5441"]).await?;
+        let server = Postgres::start().await?;
         let (mut first, mail, _) =
             start(dir.path(), &format!(" --database {}", server.url), "").await?;
         crate::machine::sh(&format!(

@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use chaos::lab::desk::Desk;
+use chaos::lab::admin;
 use chaos::lab::process::{Signal, start_in};
-use chaos::lab::{admin, bin_dir};
 use chaos::peers::eventually;
+use chaos::peers::postgres::Postgres;
 use chaos::peers::sipp::Sipp;
 use serde_json::{Value, json};
-use tests::desk::{Api, HOTLINE, Postgres, TIMEOUT, init, init_alone, start_mesh};
+use tests::desk::{Api, HOTLINE, TIMEOUT, init, init_alone, start_mesh};
 use tests::scene::sum;
 use tokio::time::sleep;
 
@@ -86,7 +86,7 @@ fn generated_requests_cause_no_server_error() {
 #[test]
 fn long_generated_requests_cause_no_server_error_on_either_database() {
     run(async {
-        let server = Postgres::start(&["5441"]).await?;
+        let server = Postgres::start().await?;
         for options in [String::new(), format!(" --database {}", server.url)] {
             generate_requests(&options, "--phases coverage,fuzzing --max-examples 20").await?;
         }
@@ -114,7 +114,7 @@ fn a_backup_is_restored_and_copied_to_postgresql() {
             );
         }
         desk.run("restore first.gz").await?;
-        let server = Postgres::start(&["5441"]).await?;
+        let server = Postgres::start().await?;
         desk.run(&format!("copy --to {}", server.url)).await?;
         desk.edit("desk.toml", |text| format!("database = ['{}']\n{text}", server.url))?;
         desk.serve().await?;
@@ -127,7 +127,7 @@ fn a_backup_is_restored_and_copied_to_postgresql() {
         let check =
             desk.run("check").await.err().context("the check passes without a mesh")?.to_string();
         assert!(
-            check.contains("ok       database: 127.0.0.1:5441")
+            check.contains(&format!("ok       database: 127.0.0.1:{}", server.port))
                 && check.contains("FAILURE  centre"),
             "{check}"
         );
@@ -146,24 +146,21 @@ async fn write(api: &Api) -> Option<String> {
 #[test]
 fn no_acknowledged_write_is_lost_with_an_instance_and_the_primary() {
     run(async {
-        let primary = Postgres::start(&["5441"]).await?;
-        let standby = Postgres::start(&["5442", "5441"]).await?;
-        primary.query("ALTER SYSTEM SET synchronous_standby_names = '*'").await?;
-        primary.query("SELECT pg_reload_conf()").await?;
-        let is_sync = async || {
-            Ok((primary.query("SELECT sync_state FROM pg_stat_replication").await? == "sync")
-                .then_some(()))
-        };
-        eventually("the standby is synchronous", TIMEOUT, is_sync).await?;
+        let primary = Postgres::start().await?;
+        let standby = primary.add_standby().await?;
         let dir = tempfile::tempdir()?;
         let databases = format!(" --database {},{}", standby.url, primary.url);
         let mut first = init_alone(&dir.path().join("a"), ADDRESS, &databases).await?;
-        sh(&format!("cp -a {0}/a {0}/b", dir.path().display()))?;
-        let mut second = Desk::new(&bin_dir()?, dir.path().join("b"), "127.0.0.1:8446".parse()?)?;
-        second.edit("desk.toml", |text| text.replace("8445", "8446"))?;
+        let mut second = first.add_instance(dir.path().join("b"), "127.0.0.1:8446".parse()?)?;
         tokio::try_join!(first.serve(), second.serve())?;
         let lost = Api::new(&first).await?;
         let api = Api { address: second.address, ..lost.clone() };
+
+        // The primary freezes while this request waits for its query.
+        let lock = "BEGIN; LOCK do_not_call_list; SELECT pg_sleep(60)";
+        drop(tokio::time::timeout(Duration::from_secs(1), primary.query(lock)).await);
+        let reader = api.clone();
+        let interrupted = tokio::spawn(async move { reader.get("/v1/do-not-call-lists").await });
 
         let keep_writing = async |api| {
             let mut ids = Vec::new();
@@ -176,11 +173,10 @@ fn no_acknowledged_write_is_lost_with_an_instance_and_the_primary() {
         let lose_region = async {
             sleep(Duration::from_secs(2)).await;
             first.process = None;
-            sh(&format!("kill -STOP {0} && pkill -STOP -P {0}", primary.pid))
+            primary.freeze();
         };
-        let (ids, more_ids, stopped) =
+        let (ids, more_ids, ()) =
             tokio::join!(keep_writing(&lost), keep_writing(&api), lose_region);
-        stopped?;
         standby.query("SELECT pg_promote()").await?;
         let promoted = Instant::now();
         eventually("desk takes writes again", Duration::from_secs(15), async || {
@@ -192,6 +188,7 @@ fn no_acknowledged_write_is_lost_with_an_instance_and_the_primary() {
             ids.len() + more_ids.len(),
             promoted.elapsed()
         );
+        assert!(tokio::time::timeout(Duration::from_secs(1), interrupted).await??.is_err());
         let stored = standby.query("SELECT id FROM contact").await?;
         assert!(!ids.is_empty() && !more_ids.is_empty());
         assert!(ids.iter().chain(&more_ids).all(|id| stored.contains(id)));

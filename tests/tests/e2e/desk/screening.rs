@@ -7,7 +7,6 @@ use tests::console::{go, has_loaded, shows};
 use tests::desk::{Api, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, start_mesh};
 use tests::peers::eventually;
 
-use super::meshctl;
 use super::page::{click, open};
 use crate::console::pages::inspect;
 
@@ -59,7 +58,7 @@ fn a_reported_caller_is_marked_on_the_next_call_and_one_click_undoes_a_block() {
         inspect(&page, "desk-blocked").await?;
         click(&page, "Undo").await?;
         shows(&page, "Block caller").await?;
-        let shown = meshctl(mesh, &format!("callers show {CUSTOMER} --tenant acme")).await?;
+        let shown = mesh.meshctl_line(&format!("callers show {CUSTOMER} --tenant acme")).await?;
         assert!(shown.contains("is on no list"), "{shown}");
         Ok(())
     });

@@ -22,7 +22,7 @@ fn a_new_deployment_shows_the_erp_records_asks_the_survey_and_erases() {
         let mesh = &scene.mesh;
         let mut desk = init(mesh).await?;
         desk.connect(mesh, HOTLINE).await?;
-        super::record(mesh, &desk, "acme", "eu").await?;
+        desk.record(mesh, "acme", "eu").await?;
         desk.serve().await?;
         let check = desk.run("check").await?;
         ensure!(check.matches("warning").count() == 1, "{check}");
@@ -55,7 +55,7 @@ fn a_new_deployment_shows_the_erp_records_asks_the_survey_and_erases() {
             receipt["erased"]["recordings"] == 2 && receipt["erased"]["problem"].is_null(),
             "{receipt}"
         );
-        let listed = super::meshctl(mesh, "recording list --output json").await?;
+        let listed = mesh.meshctl_line("recording list --output json").await?;
         ensure!(
             serde_json::from_str::<Vec<Value>>(&listed)?.len() == 2,
             "only the others' stay: {listed}"

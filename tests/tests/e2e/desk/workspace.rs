@@ -72,7 +72,7 @@ async fn import_and_merge(page: &Page, contact: &str) -> Result<()> {
     let files = format!("((all) => (all.items.add({file}), all.files))(new DataTransfer())");
     page.wait_for(&format!("document.querySelector('[type=file]').files = {files}")).await?;
     submit(page, "import", &[]).await?;
-    shows(page, "1 contacts were created").await?;
+    shows(page, "1 contact was created").await?;
     go(page, contact).await?;
     shows(page, "Perhaps the same person").await?;
     page.click("table .button").await?;

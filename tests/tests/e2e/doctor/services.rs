@@ -19,7 +19,7 @@ use crate::run;
 
 /// Runs a command, and waits until all nodes know what it changed.
 async fn operate(mesh: &Mesh, line: &str) -> Result<()> {
-    mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await?;
+    mesh.meshctl_line(line).await?;
     mesh.in_view(mesh.client().pops().await?.header.unwrap_or_default().revision, TIMEOUT).await
 }
 
@@ -32,15 +32,7 @@ fn one_pop() -> Result<Topology> {
 
 /// Calls a number, and waits until the app has hung up.
 async fn call(mesh: &Mesh, agent: &Agent, to: &str) -> Result<()> {
-    let number = agent.dial(Dial {
-        proxy: mesh.site("fra1")?.sip,
-        from: "+493023125911".into(),
-        to: to.into(),
-        codecs: vec![Codec::Pcmu],
-        talk: None,
-        digits: String::new(),
-        srtp: false,
-    });
+    let number = agent.dial(Dial::new(mesh.site("fra1")?.sip, "+493023125911", to, Codec::Pcmu));
     let ended = async || Ok(agent.reports()?.iter().position(|report| report.number == number));
     eventually("the end of the call", TIMEOUT, ended).await.map(drop)
 }

@@ -109,7 +109,7 @@ impl Ward {
     }
 
     pub(super) async fn order(&self, words: &str) -> Result<String> {
-        self.mesh.meshctl(&words.split_whitespace().collect::<Vec<_>>()).await
+        self.mesh.meshctl_line(words).await
     }
 
     async fn line(&mut self, pop: &str, quirk: Quirk, flags: &str) -> Result<Line> {

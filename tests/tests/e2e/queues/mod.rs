@@ -69,15 +69,7 @@ async fn start_app(mesh: &Mesh, host: IpAddr, secret: &str) -> Result<Process> {
 }
 
 fn dial(mesh: &Mesh, from: &str, to: &str) -> Result<Dial> {
-    Ok(Dial {
-        proxy: mesh.site("fra1")?.sip,
-        from: from.into(),
-        to: to.into(),
-        codecs: vec![Codec::Pcmu],
-        talk: None,
-        digits: String::new(),
-        srtp: false,
-    })
+    Ok(Dial::new(mesh.site("fra1")?.sip, from, to, Codec::Pcmu))
 }
 
 struct Employee {

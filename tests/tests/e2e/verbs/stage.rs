@@ -77,7 +77,7 @@ impl Stage {
     }
 
     async fn meshctl(&self, line: &str) -> Result<String> {
-        self.mesh.meshctl(&line.split(' ').collect::<Vec<_>>()).await
+        self.mesh.meshctl_line(line).await
     }
 
     /// Changes something, and waits until the nodes know.

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# tests/tools/postgres PORT [PRIMARY_PORT]: runs Debian's PostgreSQL on 127.0.0.1 in a temporary directory,
+# postgres.sh PORT [PRIMARY_PORT]: runs Debian's PostgreSQL on 127.0.0.1 in a temporary directory,
 # as a standby if a primary is named. Prints its process id when it is ready. The user desk needs no
 # password. When standard input ends, it stops the server and removes the directory.
 set -euo pipefail

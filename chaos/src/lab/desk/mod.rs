@@ -1,5 +1,7 @@
 //! `desk` beside a mesh, set up by the commands that `desk init` prints.
 
+mod api;
+
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use tokio::process::Command;
 
+pub use self::api::Api;
 use super::process::{Process, check_executable, start_in};
 use super::{AppSite, Mesh, Site, admin};
 use crate::peers::eventually;
@@ -113,6 +116,40 @@ impl Desk {
         shell.args(["-ec", &script]).env("MESHCTL", mesh.bin_dir().join("meshctl"));
         run(shell.env("OPERATOR", mesh.dir().join("operator.toml")), &commands).await?;
         mesh.settled().await
+    }
+
+    /// Makes the menu record in a domain, and gives desk the place and the key. Call it after `connect`.
+    ///
+    /// Returns the place.
+    pub async fn record(&self, mesh: &Mesh, tenant: &str, regions: &str) -> Result<PathBuf> {
+        let place = std::path::absolute(mesh.dir().join(format!("place-{tenant}")))?;
+        let (dir, path) = (self.dir.display(), place.display());
+        self.edit("menu.toml", |text| text.replace("\nqueue =", "\nrecord = true\nqueue ="))?;
+        self.edit("desk.toml", |text| {
+            text + &format!("[recordings]\nplace = '{path}'\nkeys = ['domain.key']\n")
+        })?;
+        std::fs::create_dir(&place)?;
+        for line in [
+            format!("recording keygen {dir}/domain.key"),
+            format!(
+                "domains put {tenant} --place {path} --public-key {dir}/domain.key.pub --regions {regions}"
+            ),
+            format!("menus put {tenant}-line {dir}/menu.toml --domain {tenant} --stay-in-domain"),
+        ] {
+            mesh.meshctl_line(&line).await?;
+        }
+        mesh.settled().await.map(|()| place)
+    }
+
+    /// Copies the configuration and the keys for a further instance behind the same URL.
+    pub fn add_instance(&self, dir: PathBuf, address: SocketAddr) -> Result<Self> {
+        let instance = Self::new(self.program.parent().context("no directory")?, dir, address)?;
+        for entry in self.dir.read_dir()?.flatten().filter(|entry| entry.path().is_file()) {
+            std::fs::copy(entry.path(), instance.dir.join(entry.file_name()))?;
+        }
+        let listen = |address| format!("listen = \"{address}\"");
+        instance.edit("desk.toml", |text| text.replace(&listen(self.address), &listen(address)))?;
+        Ok(instance)
     }
 
     /// Starts the server, and waits until it answers.

@@ -1,0 +1,46 @@
+// Runs before the workspace, and works it as an agent would. Its microphone echoes its speaker, so a
+// caller who hears their own tone is heard in both directions.
+const audio = new AudioContext();
+const microphone = audio.createMediaStreamDestination();
+navigator.mediaDevices.getUserMedia = async () => microphone.stream.clone();
+
+const REPLY_INTERVAL_MS = 1500;
+const drill = { replies: 0, closesChats: false };
+globalThis.drill = drill;
+const answered = new WeakSet();
+let echo;
+let typedAt = 0;
+
+function click(text) {
+  const buttons = [...document.querySelectorAll("button")];
+  const button = buttons.find((it) => it.innerText.trim() === text && !it.disabled);
+  button?.click();
+  return Boolean(button);
+}
+drill.click = click;
+
+function chat(field) {
+  if (field.value) {
+    click("Send");
+  } else if (drill.closesChats && answered.has(field)) {
+    click("Close");
+  } else if (Date.now() > typedAt + REPLY_INTERVAL_MS) {
+    typedAt = Date.now();
+    answered.add(field);
+    drill.replies += 1;
+    field.value = String(drill.replies);
+    field.dispatchEvent(new Event("input", { bubbles: true }));
+  }
+}
+
+setInterval(() => {
+  const stream = document.querySelector("#speaker")?.srcObject;
+  if (stream && stream !== echo?.mediaStream) {
+    echo?.disconnect();
+    echo = audio.createMediaStreamSource(stream);
+    echo.connect(microphone);
+  }
+  for (const text of ["Answer", "Accept", "Done"]) click(text);
+  const field = document.querySelector("textarea[aria-label=Reply]");
+  if (field) chat(field);
+}, 300);

@@ -1,0 +1,87 @@
+//! A domain's chat visitors. Like the widget, each repeats a message under its id until desk acknowledges it.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use serde_json::{Value, json};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{sleep, timeout};
+
+use crate::lab::desk::Api;
+
+const PATH: &str = "/chat/web/messages";
+/// The rate at which a visitor may write for ever.
+const INTERVAL: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// The texts that a visitor sees, which are numbers.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Chat {
+    pub(super) own: Vec<u32>,
+    pub(super) replies: Vec<u32>,
+}
+
+pub(super) struct Visitors {
+    /// In the order in which they began.
+    all: Vec<Api>,
+    /// Each returns its position, and how many messages it has written.
+    writers: JoinSet<(usize, u32)>,
+    stop: watch::Sender<bool>,
+}
+
+async fn write(visitor: &Api, number: u32) -> Result<()> {
+    let message = json!({ "id": format!("m{number}"), "text": number.to_string() });
+    timeout(REQUEST_TIMEOUT, visitor.send(&format!("POST {PATH}"), &message)).await?.map(drop)
+}
+
+impl Visitors {
+    pub(super) fn new(api: &Api, count: u8) -> Self {
+        let all =
+            (0..count).map(|index| Api { address: api.address, token: format!("{index:032x}") });
+        Self { all: all.collect(), writers: JoinSet::new(), stop: watch::Sender::new(false) }
+    }
+
+    pub(super) async fn start(&mut self) -> Result<()> {
+        for (position, visitor) in self.all.iter().cloned().enumerate() {
+            write(&visitor, 1).await.context("a chat does not begin")?;
+            let mut stop = self.stop.subscribe();
+            self.writers.spawn(async move {
+                let mut written = 1;
+                while timeout(INTERVAL, stop.changed()).await.is_err() {
+                    written += 1;
+                    while write(&visitor, written).await.is_err() {
+                        sleep(RETRY_PAUSE).await;
+                    }
+                }
+                (position, written)
+            });
+        }
+        Ok(())
+    }
+
+    /// Waits until desk has acknowledged every message, and returns how many each visitor has written.
+    pub(super) async fn stop(&mut self) -> Vec<u32> {
+        self.stop.send_replace(true);
+        let mut counts = std::mem::take(&mut self.writers).join_all().await;
+        counts.sort_unstable();
+        counts.into_iter().map(|(_, written)| written).collect()
+    }
+
+    pub(super) async fn read(&self) -> Result<Vec<Chat>> {
+        let mut chats = Vec::new();
+        for visitor in &self.all {
+            let answer = timeout(REQUEST_TIMEOUT, visitor.get(PATH)).await??;
+            let messages = answer.pointer("/state/messages").and_then(Value::as_array);
+            let mut chat = Chat::default();
+            for message in messages.context("no messages")? {
+                let is_own = message.get("is_own") == Some(&Value::Bool(true));
+                let text = message.get("text").and_then(Value::as_str).unwrap_or_default();
+                if is_own { &mut chat.own } else { &mut chat.replies }.push(text.parse()?);
+            }
+            chats.push(chat);
+        }
+        Ok(chats)
+    }
+}

@@ -1,0 +1,192 @@
+//! Reads what a domain has stored, and adds it to a run together with what its callers heard.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use mesh_storage::recordings::Store;
+use mesh_storage::seal::PrivateKey;
+use proto::time::Instant;
+use tokio::time::sleep;
+
+use super::callers::{Caller, Stage};
+use super::judge::{self, HISTORY, LEADS, RECORDINGS};
+use super::{Centre, Outage, add_findings};
+use crate::drill::figures::{self, WatchPeriod};
+use crate::drill::file::Kind;
+use crate::drill::recordings;
+use crate::drill::records::{self, RecordIndex};
+use crate::drill::verdict::{CallResult, Run};
+use crate::endpoint::{self, Bye, Report, Side};
+use crate::lab::Mesh;
+
+/// An outbox waits long before it repeats what desk did not take.
+const STORE_TIMEOUT: Duration = Duration::from_secs(75);
+/// An attempt that was stored this long before the fault may not have been placed.
+const PLACING_MS: u128 = 1_000;
+
+impl Centre<'_> {
+    pub(super) async fn judge(
+        &mut self,
+        mesh: &Mesh,
+        outage: &Outage,
+        watch: WatchPeriod,
+        run: &mut Run,
+    ) -> Result<()> {
+        let reports = self.callers.take_reports().await?;
+        let mut ends = Vec::new();
+        for caller in &self.callers.all {
+            let is_own = |it: &&Report| it.side == Side::Caller && it.from == caller.number;
+            let report = reports.iter().find(is_own).context("a call did not end")?;
+            let call = self.judge_audio(caller, report, outage, watch);
+            ends.push((
+                report.ended,
+                (caller.site.region == outage.region).then_some(call.audio_result.silent),
+            ));
+            run.calls.push(call);
+        }
+
+        let pops = Vec::from_iter(mesh.sites().iter().map(|site| site.id.clone()));
+        let numbers = || self.callers.all.iter().map(|caller| (caller.number.as_str(), 1));
+        let called = Vec::from_iter(reports.iter().filter_map(|it| self.campaign.lead_of(&it.to)));
+        let deadline = endpoint::now() + STORE_TIMEOUT;
+        loop {
+            let index = records::read(&mesh.dir().join("data"), &pops)?;
+            let mut cdrs = records::complaints(&index, numbers());
+            let billed = index.get(&self.hotline).map_or(0, |records| records.billed.len());
+            let words =
+                format!("{}: {billed} records of {} calls to leads", self.hotline, called.len());
+            cdrs.extend((billed != called.len()).then_some(words));
+            let (calls, history) = self.check_history(mesh, &index, outage).await?;
+            let recordings = self.check_recordings(mesh, &index, &ends).await?;
+            if cdrs.len() + history.len() + recordings.len() == 0 || endpoint::now() >= deadline {
+                run.records.extend(cdrs);
+                add_findings(&mut self.run, HISTORY, calls, history);
+                add_findings(&mut self.run, RECORDINGS, ends.len(), recordings);
+                break;
+            }
+            sleep(Duration::from_secs(3)).await;
+        }
+
+        let sql = format!(
+            "SELECT count(*) FROM attempt WHERE call_id IS NULL AND placed_at BETWEEN {} AND {}",
+            outage.unix_ms - PLACING_MS,
+            outage.unix_ms + PLACING_MS
+        );
+        let interrupted = self.deployment.query(&sql).await?.parse()?;
+        let leads = judge::check_leads(&called, self.domain.leads.into(), interrupted);
+        add_findings(&mut self.run, LEADS, self.domain.leads.into(), leads);
+        run.crashed.extend(self.deployment.find_crashes());
+        run.flaws.append(&mut self.run.flaws);
+        run.checked.append(&mut self.run.checked);
+        run.delays.append(&mut self.run.delays);
+        Ok(())
+    }
+
+    fn judge_audio(
+        &self,
+        caller: &Caller,
+        report: &Report,
+        outage: &Outage,
+        watch: WatchPeriod,
+    ) -> CallResult {
+        let ear = caller.heard(caller.stage, &(Instant::ZERO..watch.end));
+        let is_clean = matches!(report.bye, Some(Bye::Sent(Some(200..300))));
+        let stage = match caller.stage {
+            Stage::Menu => "menu",
+            Stage::Queue => "queue",
+            Stage::Agent => "agent",
+        };
+        CallResult {
+            from: report.from.clone(),
+            to: report.to.clone(),
+            flow: format!("{} > {}/{stage}", caller.site.id, self.domain.name),
+            kind: Kind::Plain,
+            touched: caller.site.region == outage.region
+                || self.domain.regions.contains(&outage.region),
+            audio_result: figures::audio_result([&ear; 2], report.ended < watch.end, watch),
+            bye_error: (!is_clean).then(|| format!("{:?}, BYE {:?}", report.end, report.bye)),
+            moves: report.moves.iter().filter(|one| one.answer == 200).count(),
+            ends: Vec::new(),
+            stale: report.stale.len(),
+        }
+    }
+
+    /// Returns the number of the tenant's CDRs, and how desk differs from them and from the callers.
+    async fn check_history(
+        &self,
+        mesh: &Mesh,
+        index: &RecordIndex,
+        outage: &Outage,
+    ) -> Result<(usize, Vec<String>)> {
+        let mut line = "reconcile --dry-run".to_owned();
+        let mut held_back = String::new();
+        for site in mesh.sites() {
+            let file =
+                std::path::absolute(mesh.dir().join("data").join(&site.id).join("cdr.jsonl"))?;
+            line += &format!(" {}", file.display());
+            if site.region == outage.region {
+                held_back += &std::fs::read_to_string(file)?;
+            }
+        }
+        let printed = self
+            .deployment
+            .desk
+            .run(&line)
+            .await
+            .unwrap_or_else(|why| why.to_string().replace(&format!("desk {line}: "), ""));
+        let calls = printed.lines().find_map(|line| line.split_once(" calls, ")?.0.parse().ok());
+        // The last events of a lost POP wait on its disk until it returns.
+        let differences = printed.lines().filter(|line| {
+            line.split_once(": ").is_some_and(|(id, _)| id.len() == 32 && !held_back.contains(id))
+        });
+        let mut found = Vec::from_iter(differences.map(str::to_owned));
+        let sql = "SELECT id, (SELECT string_agg(COALESCE(result, 'open'), ',') FROM ticket WHERE call_id = call.id), \
+                   (SELECT count(*) FROM recording WHERE call_id = call.id) FROM call WHERE is_outbound = 0";
+        let stored = self.deployment.query(sql).await?;
+        let mut rows = BTreeSet::from_iter(stored.lines());
+        for caller in &self.callers.all {
+            let id = records::call_id(index, &caller.number);
+            if !rows.remove(format!("{id}|answered|1").as_str()) {
+                found.push(format!(
+                    "{}: desk lacks {id} with one ticket and one recording",
+                    caller.number
+                ));
+            }
+        }
+        found.extend(
+            rows.iter().map(|row| format!("desk has the call, tickets and recordings {row}")),
+        );
+        Ok((calls.with_context(|| printed.clone())?, found))
+    }
+
+    /// `ends` has, for each caller, the end of its call and its silence if it lost its POP.
+    async fn check_recordings(
+        &self,
+        mesh: &Mesh,
+        index: &RecordIndex,
+        ends: &[(Instant, Option<Duration>)],
+    ) -> Result<Vec<String>> {
+        let store = Store::open(&self.deployment.recordings.display().to_string())?;
+        let keys = [PrivateKey::read(&self.deployment.desk.dir.join("domain.key"))?];
+        let stored = store.list(None).await?;
+        let is_inside =
+            |node: &str| mesh.app(node).is_ok_and(|it| self.domain.regions.contains(&it.region));
+        let outside =
+            stored.iter().flat_map(|entry| &entry.parts).filter(|part| !is_inside(&part.node));
+        let mut found =
+            Vec::from_iter(outside.map(|part| format!("{}: outside its domain", part.name)));
+        for (caller, (ended, outage)) in self.callers.all.iter().zip(ends) {
+            let id = records::call_id(index, &caller.number);
+            let mut own = Vec::new();
+            for entry in stored.iter().filter(|entry| entry.call.to_string() == id) {
+                own.extend(store.read(entry, &keys).await.ok().map(|opened| opened.merged));
+            }
+            let length = *ended - caller.queued_at.unwrap_or(*ended);
+            let outage = outage.filter(|_| caller.stage != Stage::Menu);
+            let checked = recordings::check(&own, length, outage);
+            found.extend(checked.err().map(|why| format!("{}: {why}", caller.number)));
+        }
+        Ok(found)
+    }
+}

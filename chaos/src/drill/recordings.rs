@@ -1,0 +1,43 @@
+//! Checks that a call has one recording, whose only gaps are marked and explained by the fault. Pure.
+
+use std::time::Duration;
+
+use proto::recording::Merged;
+
+/// Longer than a key, during which the caller's voice pauses, and than any pause in its speech.
+const HOLE_MS: u32 = 400;
+/// The beginning of a recording is a few trips between POP and node after the answer.
+const MARGIN: Duration = Duration::from_secs(1);
+
+/// `outage` is how long the caller heard nothing, if the POP was lost. Otherwise the recording must be whole.
+pub(super) fn check(
+    recordings: &[Merged],
+    talked: Duration,
+    outage: Option<Duration>,
+) -> Result<(), String> {
+    let [recording] = recordings else {
+        return Err(format!("{} recordings", recordings.len()));
+    };
+    let length = Duration::from_millis(recording.length_ms.into());
+    if !recording.has_end || length.abs_diff(talked) > MARGIN {
+        return Err(format!("a recording of {length:?} for a call of {talked:?}"));
+    }
+    // Only what the caller says is never interrupted.
+    let gaps: Vec<_> = recording.gaps.iter().filter(|gap| gap.channel == 0).collect();
+    let lengths = gaps.iter().map(|gap| gap.to_ms.saturating_sub(gap.from_ms));
+    let marked = Duration::from_millis(lengths.filter(|ms| *ms > HOLE_MS).map(u64::from).sum());
+    if marked > outage.map_or(Duration::ZERO, |outage| outage + MARGIN) {
+        return Err(format!("the recording has longer gaps than the fault explains: {gaps:?}"));
+    }
+    let mut hole_ms = 0;
+    // A millisecond is eight samples of each of two channels, and silence in A-law is 8 or -8.
+    for (ms, samples) in (0..).zip(recording.samples.chunks(16)) {
+        let is_silent = samples.iter().step_by(2).all(|sample| sample.unsigned_abs() <= 8);
+        let is_marked = gaps.iter().any(|gap| (gap.from_ms..gap.to_ms).contains(&ms));
+        hole_ms = if is_silent && !is_marked { hole_ms + 1 } else { 0 };
+        if hole_ms > HOLE_MS {
+            return Err(format!("the recording has an unmarked gap at {ms} ms"));
+        }
+    }
+    Ok(())
+}
