@@ -7,7 +7,7 @@ use serde::Serialize;
 use crate::access::Scope;
 use crate::dialogue::{Dialogue, Turn};
 use crate::engines::chat;
-use crate::error::{conflict, unavailable};
+use crate::error::{conflict, no_engine, unavailable};
 use crate::http::{Api, Context, Empty, Id};
 use crate::knowledge::{Article, Purpose, search};
 use crate::packs::{Locale, Packs};
@@ -146,8 +146,7 @@ async fn read(cx: Context, Id { id }: Id, _: Empty) -> Result<Assistance> {
 async fn summarize(cx: Context, Id { id }: Id, _: Empty) -> Result<Summary> {
     cx.principal.require(Scope::Contacts)?;
     let dialogue = Dialogue::open(&cx, &id).await?;
-    let fix = "add [engines.chat] to desk.toml";
-    ensure!(cx.config.engines.chat.is_some(), conflict("NO_ENGINE", "there is no chat model", fix));
+    ensure!(cx.config.engines.chat.is_some(), no_engine("chat"));
     let text = dialogue.to_prompt();
     ensure!(!text.is_empty(), conflict("EMPTY", "nothing has been said yet", "try again later"));
     let task = format!(

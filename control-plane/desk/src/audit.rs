@@ -82,7 +82,7 @@ async fn check_copy(desk: &Desk) -> Result<()> {
     }
     let copy: Head = desk.keys.master.open(HEAD, str::from_utf8(&desk.files.get(COPY).await?)?)?;
     let sql = "SELECT hash FROM audit WHERE seq = $1";
-    let hash: Option<String> = desk.store.read().await?.one(sql, args![copy.seq]).await?;
+    let hash: Option<String> = desk.store.one(sql, args![copy.seq]).await?;
     ensure!(
         hash == Some(copy.hash),
         "the audit log was rewritten or shortened at or before row {}; if you have restored the database, delete {COPY} in {}",
@@ -187,6 +187,6 @@ async fn list(cx: Context, filter: Filter, _: Empty) -> Result<List<AuditRow>> {
     let subject = if filter.subject.is_some() { "subject = $2" } else { "$2 = ''" };
     let sql = format!("SELECT * FROM audit WHERE id < $1 AND {subject} ORDER BY id DESC LIMIT $3");
     let args = args![filter.cursor.unwrap_or("~".into()), filter.subject.unwrap_or_default(), PAGE];
-    let rows = cx.store.read().await?.all(&sql, args).await?;
+    let rows = cx.store.all(&sql, args).await?;
     Ok(List::page(rows, |row: &AuditRow| row.id.clone()))
 }

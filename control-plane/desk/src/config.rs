@@ -234,6 +234,16 @@ pub(crate) fn parse_table<T: serde::de::DeserializeOwned>(table: toml::Table) ->
     })
 }
 
+/// Takes each top-level key that `text` lacks from `preset`.
+pub(crate) fn parse_with_defaults<T: serde::de::DeserializeOwned>(
+    preset: &str,
+    text: &str,
+) -> Result<T> {
+    let mut table: toml::Table = parse_toml(preset)?;
+    table.extend(parse_toml::<toml::Table>(text)?);
+    parse_table(table)
+}
+
 /// Reads a file that `key` names, without surrounding white space.
 pub(crate) fn read_secret(key: &str, path: &Path) -> Result<String> {
     let text = mesh_host::text::read(path)

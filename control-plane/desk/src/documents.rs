@@ -178,13 +178,7 @@ async fn list_presets(_: Context, _: NoParams, _: Empty) -> Result<List<Preset>>
 }
 
 async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<Document>> {
-    Ok(cx
-        .store
-        .read()
-        .await?
-        .all(&format!("SELECT {COLUMNS} FROM document ORDER BY id"), args![])
-        .await?
-        .into())
+    Ok(cx.store.all(&format!("SELECT {COLUMNS} FROM document ORDER BY id"), args![]).await?.into())
 }
 
 async fn put(cx: Context, Name { kind, name }: Name, input: DocumentInput) -> Result<Done> {
@@ -248,7 +242,7 @@ pub(crate) async fn store(
         DocumentKind::Market => packs::check_market(name, &text)?,
         DocumentKind::Campaign => {
             campaigns::spec::Campaign::parse(name, &text)?.check()?;
-            campaigns::reconsider(db, name).await?;
+            campaigns::reschedule_leads(db, name).await?;
         }
         DocumentKind::Settings => settings::check(name, &text)?,
     }

@@ -1,5 +1,7 @@
 //! Errors that are the client's to fix. They travel in `anyhow::Error`, and any other error is ours.
 
+use std::ops::RangeInclusive;
+
 use anyhow::{Error, Result};
 use axum::http::StatusCode;
 use mesh_web::Problem;
@@ -48,6 +50,15 @@ pub(crate) fn forbidden(detail: impl Into<String>) -> Error {
     refuse(StatusCode::FORBIDDEN, "FORBIDDEN", detail, "ask an administrator")
 }
 
+pub(crate) fn bad_signature(fix: &str) -> Error {
+    refuse(StatusCode::UNAUTHORIZED, "BAD_SIGNATURE", "the signature is missing, wrong or old", fix)
+}
+
+pub(crate) fn no_engine(name: &str) -> Error {
+    let fix = format!("add [engines.{name}] to desk.toml");
+    conflict("NO_ENGINE", format!("there is no engine for {name}"), &fix)
+}
+
 /// For a failure of the mesh, a bucket or a CRM.
 pub(crate) fn unavailable(error: &Error, fix: &str) -> Error {
     refuse(StatusCode::FAILED_DEPENDENCY, "DEPENDENCY_FAILED", format!("{error:#}"), fix)
@@ -68,6 +79,22 @@ pub(crate) fn check_line(field: &str, text: &str, chars_max: usize) -> Result<()
         return Err(invalid(field, format!("must be one line of at most {chars_max} characters")));
     }
     Ok(())
+}
+
+pub(crate) fn check_text(field: &str, text: &str, chars_max: usize) -> Result<()> {
+    let is_text = (1..=chars_max).contains(&text.chars().count()) && !text.contains('\0');
+    is_text
+        .then_some(())
+        .ok_or_else(|| invalid(field, format!("must have 1 to {chars_max} characters")))
+}
+
+pub(crate) fn check_range<T: PartialOrd + std::fmt::Display>(
+    field: &str,
+    value: T,
+    range: RangeInclusive<T>,
+) -> Result<()> {
+    let outside = || invalid(field, format!("must be from {} to {}", range.start(), range.end()));
+    range.contains(&value).then_some(()).ok_or_else(outside)
 }
 
 pub(crate) fn check_name(field: &str, name: &str) -> Result<()> {

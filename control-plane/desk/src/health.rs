@@ -11,8 +11,8 @@ use futures_util::future::{BoxFuture, join_all};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use crate::access::Scope;
 use crate::access::users::User;
-use crate::access::{Role, Scope};
 use crate::campaigns;
 use crate::channels::Channel;
 use crate::channels::check::find_problem;
@@ -21,6 +21,7 @@ use crate::engines::chat;
 use crate::engines::synthesis::synthesize;
 use crate::engines::transcription::{Request, transcribe_whole};
 use crate::engines::translation::translate;
+use crate::http::client::connect_tcp;
 use crate::http::{Api, Context, Empty, List, NoParams};
 use crate::quality::rules::Scorecard;
 use crate::settings::Section as _;
@@ -274,17 +275,14 @@ async fn check_jobs(desk: &Desk) -> Result<String> {
 
 async fn check_agents(desk: &Desk) -> Result<String> {
     let users = User::all(&mut desk.store.read().await?).await?;
-    let count = users
-        .iter()
-        .filter(|user| !user.rights.is_disabled && user.rights.roles.contains(&Role::Agent))
-        .count();
+    let count = users.iter().filter(|user| user.rights.is_agent()).count();
     ensure!(count > 0, "no user has the role agent");
     Ok(format!("{count} can take calls"))
 }
 
 async fn check_events(desk: &Desk) -> Result<String> {
     let last: Option<i64> =
-        desk.store.read().await?.one("SELECT MAX(started_at) FROM call", args![]).await?.flatten();
+        desk.store.one("SELECT MAX(started_at) FROM call", args![]).await?.flatten();
     Ok(format!(
         "the last call began at {}",
         rfc3339(last.context("the mesh has reported no call yet")?)
@@ -294,7 +292,7 @@ async fn check_events(desk: &Desk) -> Result<String> {
 async fn check_recordings(desk: &Desk) -> Result<String> {
     if desk.config.recordings.is_none() {
         let any: Option<String> =
-            desk.store.read().await?.one("SELECT id FROM recording LIMIT 1", args![]).await?;
+            desk.store.one("SELECT id FROM recording LIMIT 1", args![]).await?;
         ensure!(
             any.is_none(),
             "calls are recorded, but desk can neither play nor erase the recordings"
@@ -322,13 +320,7 @@ async fn check_centre(desk: &Desk, url: &str) -> Result<String> {
 }
 
 async fn check_pop(text: &str) -> Result<String> {
-    let url = url::Url::parse(text)?;
-    let address = format!(
-        "{}:{}",
-        url.host_str().unwrap_or_default(),
-        url.port_or_known_default().unwrap_or(443)
-    );
-    tokio::net::TcpStream::connect(address).await.with_context(|| text.to_owned())?;
+    connect_tcp(text).await.with_context(|| text.to_owned())?;
     Ok(format!("{text} takes connections"))
 }
 

@@ -198,9 +198,7 @@ pub(crate) async fn add_at(
 /// Saves what a running job has learned, for its next attempt.
 pub(crate) async fn save(desk: &Desk, id: &str, job: &Job) -> Result<()> {
     let payload = desk.keys.master.seal(&format!("job {id}"), job)?;
-    let mut db = desk.store.write().await?;
-    db.run("UPDATE job SET payload = $2 WHERE id = $1", args![id, payload]).await?;
-    db.commit().await
+    desk.store.run("UPDATE job SET payload = $2 WHERE id = $1", args![id, payload]).await.map(drop)
 }
 
 #[derive(Deserialize)]
@@ -218,7 +216,7 @@ pub(crate) async fn claim(desk: &Desk, now: i64, kinds: &str) -> Result<Option<C
          (SELECT 1 FROM job AS older WHERE older.lane = j.lane AND older.id < j.id AND older.run_at IS NOT NULL) \
          ORDER BY run_at LIMIT 1"
     );
-    if desk.store.read().await?.one::<String>(&due, args![now]).await?.is_none() {
+    if !desk.store.exists(&due, args![now]).await? {
         return Ok(None);
     }
     let sql = format!(
@@ -259,10 +257,9 @@ pub(crate) async fn finish(desk: &Desk, claim: &Claim, outcome: &Result<()>) -> 
 async fn hold_lease(desk: &Desk, claim: &Claim) -> Result<()> {
     loop {
         tokio::time::sleep(RENEW_INTERVAL).await;
-        let mut db = desk.store.write().await?;
         let sql = "UPDATE job SET run_at = $3 WHERE id = $1 AND attempt = $2";
-        let is_held = db.run(sql, args![&claim.id, claim.attempt, now() + LEASE]).await? > 0;
-        db.commit().await?;
+        let is_held =
+            desk.store.run(sql, args![&claim.id, claim.attempt, now() + LEASE]).await? > 0;
         anyhow::ensure!(is_held, "another worker has taken the job over");
     }
 }
@@ -299,13 +296,13 @@ pub(crate) async fn release_leases(desk: &Desk) -> Result<()> {
     if desk.store.postgres_url().is_some() {
         return Ok(());
     }
-    let mut db = desk.store.write().await?;
-    db.run(
-        "UPDATE job SET run_at = $1 WHERE attempt > 0 AND error IS NULL AND run_at > $1",
-        args![now()],
-    )
-    .await?;
-    db.commit().await
+    desk.store
+        .run(
+            "UPDATE job SET run_at = $1 WHERE attempt > 0 AND error IS NULL AND run_at > $1",
+            args![now()],
+        )
+        .await
+        .map(drop)
 }
 
 pub(crate) async fn work(desk: Arc<Desk>, kinds: &'static str) {
@@ -327,7 +324,7 @@ pub(crate) struct Counts {
 pub(crate) async fn count(desk: &Desk) -> Result<Counts> {
     let sql = "SELECT COUNT(run_at) AS pending, COUNT(*) - COUNT(run_at) AS failed, \
                COUNT(CASE WHEN error IS NOT NULL THEN run_at END) AS retrying FROM job";
-    let counts: Counts = desk.store.read().await?.one(sql, args![]).await?.unwrap_or_default();
+    let counts: Counts = desk.store.one(sql, args![]).await?.unwrap_or_default();
     desk.jobs.pending.store(counts.pending, Ordering::Relaxed);
     Ok(counts)
 }
@@ -360,7 +357,7 @@ pub(crate) fn routes(api: &mut Api) {
 
 async fn list_failed(cx: Context, _: NoParams, _: Empty) -> Result<List<FailedJob>> {
     let sql = "SELECT id, kind, attempt, run_at, error FROM job WHERE error IS NOT NULL ORDER BY id DESC LIMIT 100";
-    Ok(cx.store.read().await?.all(sql, args![]).await?.into())
+    Ok(cx.store.all(sql, args![]).await?.into())
 }
 
 async fn retry(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use serde::Deserialize;
 
 use crate::Desk;
-use crate::config::{parse_table, parse_toml};
+use crate::config::{parse_table, parse_toml, parse_with_defaults};
 use crate::documents::{Document, DocumentKind};
 use crate::error::invalid;
 use crate::language::{Text, primary, read_tag};
@@ -68,12 +68,9 @@ pub(crate) struct MarketRetention {
     pub(crate) transcripts_days: u32,
 }
 
-/// A top-level key that the text lacks has the built-in value.
 fn parse_locale(name: &str, text: &str) -> Result<LocalePack> {
     let built_in = LOCALES.iter().find(|(own, _)| *own == name).map_or("", |(_, text)| text);
-    let mut table: toml::Table = parse_toml(built_in)?;
-    table.extend(parse_toml::<toml::Table>(text)?);
-    parse_table(table)
+    parse_with_defaults(built_in, text)
 }
 
 pub(crate) fn check_locale(name: &str, text: &str) -> Result<()> {

@@ -22,14 +22,14 @@ const LENGTH_MS_MAX: u32 = 4 * 3_600_000;
 pub(crate) const FOLDER: &str = "recordings";
 
 #[derive(Deserialize)]
-struct Stored {
+struct RecordingRow {
     place: String,
     call_id: String,
     contact_id: Option<String>,
     is_unchecked: bool,
 }
 
-async fn find(db: &mut Db, id: &str) -> Result<Option<Stored>> {
+async fn find(db: &mut Db, id: &str) -> Result<Option<RecordingRow>> {
     let sql = "SELECT place, call_id, contact_id, is_unchecked FROM recording LEFT JOIN call ON call.id = call_id WHERE recording.id = $1";
     db.one(sql, args![id]).await
 }
@@ -157,9 +157,10 @@ async fn delete_from_mesh(desk: &Desk, id: &str) -> Result<()> {
 pub(crate) async fn delete(desk: &Desk, id: &str) -> Result<()> {
     desk.files.remove(&format!("{FOLDER}/{id}")).await?;
     delete_from_mesh(desk, id).await?;
-    let mut db = desk.store.write().await?;
-    db.run("UPDATE recording SET place = 'deleted' WHERE id = $1", args![id]).await?;
-    db.commit().await
+    desk.store
+        .run("UPDATE recording SET place = 'deleted' WHERE id = $1", args![id])
+        .await
+        .map(drop)
 }
 
 /// What desk plays of a recording that it has checked.

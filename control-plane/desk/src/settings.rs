@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::access::Scope;
 use crate::bot::BotSettings;
 use crate::cases::types::CaseTypes;
-use crate::config::{parse_table, parse_toml};
+use crate::config::parse_with_defaults;
 use crate::documents::{Document, DocumentKind};
 use crate::error::{check_line, check_name, invalid, read_language};
 use crate::http::{Api, Context, Empty, NoParams};
@@ -26,9 +26,7 @@ pub(crate) trait Section: DeserializeOwned {
     fn check(&self) -> Result<()>;
 
     fn parse(text: &str) -> Result<Self> {
-        let mut table: toml::Table = parse_toml(Self::DEFAULT)?;
-        table.extend(parse_toml::<toml::Table>(text)?);
-        parse_table(table)
+        parse_with_defaults(Self::DEFAULT, text)
     }
 
     fn load(db: &mut Db) -> impl Future<Output = Result<Self>> + Send {

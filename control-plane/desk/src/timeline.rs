@@ -9,8 +9,8 @@ use crate::access::Scope;
 use crate::cases::{CaseSummary, summaries};
 use crate::contacts::{Contact, Person};
 use crate::conversations::view::{ConversationView, views};
-use crate::error::{invalid, not_found};
-use crate::http::{Api, Context, Done, Empty, Id, List, PAGE, read_cursor};
+use crate::error::{check_text, invalid, not_found};
+use crate::http::{Api, Context, Done, Empty, Id, List, PAGE, Page, read_cursor, write_cursor};
 use crate::packs::Packs;
 use crate::store::{Db, args};
 use crate::{new_id, now, redaction, webhooks};
@@ -180,14 +180,7 @@ pub(crate) async fn page(
         }
     }
     let last = items.last().filter(|_| items.len() as i64 == limit).map(Entry::position);
-    Ok(List { next: last.map(|(time, id)| format!("{time}_{id}")), items })
-}
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Page {
-    id: String,
-    cursor: Option<String>,
+    Ok(List { next: last.map(|(time, id)| write_cursor(time, id)), items })
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -235,9 +228,7 @@ async fn read_call(cx: Context, Id { id }: Id, _: Empty) -> Result<CallWithNotes
         .ok_or_else(|| not_found("call"))?;
     call.add_details(&mut db).await?;
     let person = Person::find(&mut db, call.contact_id.as_deref().unwrap_or_default()).await?;
-    let Some(person) =
-        person.filter(|person| !person.root.is_minor || cx.principal.has(Scope::Minors))
-    else {
+    let Some(person) = person.filter(|person| person.root.is_readable(&cx.principal)) else {
         call.recordings.clear();
         return Ok(CallWithNotes { call, notes: Vec::new() });
     };
@@ -249,8 +240,7 @@ async fn read_call(cx: Context, Id { id }: Id, _: Empty) -> Result<CallWithNotes
 
 async fn add_note(cx: Context, Id { id }: Id, note: NewNote) -> Result<Done> {
     let text = note.text.trim();
-    let is_text = (1..=NOTE_CHARS_MAX).contains(&text.chars().count()) && !text.contains('\0');
-    ensure!(is_text, invalid("text", format!("must have 1 to {NOTE_CHARS_MAX} characters")));
+    check_text("text", text, NOTE_CHARS_MAX)?;
     let is_call = note.call_id.as_deref().is_none_or(|id| proto::id::CallId::parse(id).is_some());
     ensure!(is_call, invalid("call_id", "must be 32 hexadecimal digits"));
     let text = redaction::text::mask(text, &*Packs::current(&cx).await?);

@@ -29,6 +29,12 @@ pub(crate) fn words(text: &str, is_index: bool) -> Vec<String> {
     words
 }
 
+/// Reads a digit of the Latin, full-width, Arabic, Persian, Devanagari, Bengali or Thai script.
+pub(crate) fn digit(c: char) -> Option<u32> {
+    let zeros = ['0', '０', '٠', '۰', '०', '০', '๐'].into_iter();
+    zeros.filter_map(|zero| u32::from(c).checked_sub(zero.into())).find(|value| *value < 10)
+}
+
 pub(crate) fn has_phrase(text: &[String], phrase: &str) -> bool {
     let phrase = words(phrase, false);
     !phrase.is_empty() && text.windows(phrase.len()).any(|part| part == phrase)

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::{SESSION_COOKIE, Scope, set_cookie};
-use crate::error::{check_name, conflict, invalid, not_found};
+use crate::error::{check_name, check_range, conflict, invalid, not_found};
 use crate::http::{Api, Context, Done, Empty, Id, List, NoParams};
 use crate::keys::{hex, new_secret};
 use crate::store::{Db, args};
@@ -111,7 +111,7 @@ pub(crate) async fn create_token(
 ) -> Result<String> {
     check_name("name", name)?;
     ensure!(!scopes.is_empty(), invalid("scopes", "must name at least one scope"));
-    ensure!((1..=3_650).contains(&days), invalid("days", "must be from 1 to 3650"));
+    check_range("days", days, 1..=3_650)?;
     db.lock("tokens").await?;
     let sql = "SELECT COUNT(*), COUNT(CASE WHEN name = $1 THEN 1 END) FROM credential WHERE kind = 'token'";
     let (all, same): (i64, i64) = db.one(sql, args![name]).await?.unwrap_or_default();
@@ -156,7 +156,7 @@ pub(super) fn routes(api: &mut Api) {
 async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<Token>> {
     let sql = "SELECT * FROM credential WHERE kind = 'token' ORDER BY name";
     let mut tokens = Vec::new();
-    for row in cx.store.read().await?.all(sql, args![]).await? {
+    for row in cx.store.all(sql, args![]).await? {
         let Credential { name, scopes, created_at, expires_at, .. } = row;
         tokens.push(Token { name, scopes: serde_json::from_str(&scopes)?, created_at, expires_at });
     }

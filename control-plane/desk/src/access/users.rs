@@ -99,6 +99,10 @@ impl Rights {
         Ok(())
     }
 
+    pub(crate) fn is_agent(&self) -> bool {
+        !self.is_disabled && self.roles.contains(&Role::Agent)
+    }
+
     fn is_administrator(&self) -> bool {
         !self.is_disabled && self.scopes().contains(&Scope::Admin)
     }
@@ -262,11 +266,8 @@ pub(super) fn routes(api: &mut Api) {
 
 async fn list_names(cx: Context, _: NoParams, _: Empty) -> Result<List<Colleague>> {
     let users = User::all(&mut cx.store.read().await?).await?.into_iter();
-    let colleague = |User { id, name, rights, .. }| Colleague {
-        id,
-        name,
-        takes_calls: !rights.is_disabled && rights.roles.contains(&Role::Agent),
-    };
+    let colleague =
+        |User { id, name, rights, .. }| Colleague { id, name, takes_calls: rights.is_agent() };
     Ok(users.map(colleague).collect::<Vec<_>>().into())
 }
 

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::{BotSettings, Decision, MISSES_MAX};
 use crate::conversations::message::Event;
 use crate::error::{invalid, read_language};
-use crate::mesh::events::{CallReport, Source, store_call};
+use crate::mesh::calls::{CallReport, Source, store_call};
 use crate::mesh::hooks::{Form, escape, read_form, say, twiml};
 use crate::packs::Packs;
 use crate::redaction::{MASK, text};

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 pub(crate) use self::submission::Callbacks;
 use crate::contacts::Contact;
 use crate::error::{conflict, invalid};
-use crate::mesh::events::find_or_create_contact;
+use crate::mesh::calls::find_or_create_contact;
 use crate::mesh::hooks::{Form, customer, read_form};
 use crate::store::{Db, args};
 use crate::{DAY, Desk, MINUTE, SECOND, now};
@@ -109,7 +109,7 @@ pub(crate) async fn check(desk: &Desk) -> Result<String> {
     let sql = "SELECT COUNT(due_at), COUNT(CASE WHEN due_at < $1 THEN 1 END), \
                COUNT(CASE WHEN result NOT IN ('busy', 'no_answer', 'canceled', 'unknown') AND entered_at > $1 THEN 1 END) \
                FROM callback";
-    let counts = desk.store.read().await?.one(sql, args![now() - DAY]).await?;
+    let counts = desk.store.one(sql, args![now() - DAY]).await?;
     let (waiting, overdue, failed): (i64, i64, i64) = counts.unwrap_or_default();
     ensure!(overdue == 0, "{overdue} have been waiting for more than a day");
     ensure!(failed == 0, "{failed} of the last day could not be dialled");

@@ -7,17 +7,11 @@ use serde_json::{Value, json};
 use super::{CallbackRequest, finish};
 use crate::contacts::Contact;
 use crate::mesh::socket::text;
-use crate::mesh::submission::{Next, Tickets};
+use crate::mesh::submission::{Next, Tickets, read_ticket};
 use crate::store::args;
 use crate::{Desk, now};
 
 pub(crate) struct Callbacks;
-
-/// Returns the id of the call-back and the number of its attempt.
-fn read_ticket(ticket: &str) -> (&str, i64) {
-    let (id, attempt) = ticket.rsplit_once('.').unwrap_or_default();
-    (id, attempt.parse().unwrap_or(0))
-}
 
 #[async_trait]
 impl Tickets for Callbacks {
@@ -26,13 +20,13 @@ impl Tickets for Callbacks {
     async fn list(desk: &Desk) -> Result<Vec<String>> {
         let sql =
             "SELECT id || '.' || attempt FROM callback WHERE due_at <= $1 ORDER BY entered_at, id";
-        desk.store.read().await?.all(sql, args![now()]).await
+        desk.store.all(sql, args![now()]).await
     }
 
     async fn is_open(desk: &Desk, ticket: &str) -> Result<bool> {
         let (id, _) = read_ticket(ticket);
         let sql = "SELECT id FROM callback WHERE id = $1 AND due_at IS NOT NULL";
-        Ok(desk.store.read().await?.one::<String>(sql, args![id]).await?.is_some())
+        desk.store.exists(sql, args![id]).await
     }
 
     /// Returns `None` for a call-back that was just erased, or whose key this instance lacks.

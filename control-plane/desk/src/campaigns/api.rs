@@ -11,7 +11,7 @@ use super::{do_not_call, leads};
 use crate::access::Scope;
 use crate::documents::{self, Document, DocumentKind, DocumentText};
 use crate::error::{conflict, not_found, unavailable};
-use crate::http::{Api, Context, Done, Empty, Id, List, NoParams, PAGE};
+use crate::http::{Api, Context, Done, Empty, Id, List, NoParams, PAGE, Page, write_cursor};
 use crate::store::{Db, args};
 use crate::{mesh, now};
 
@@ -169,7 +169,7 @@ async fn set_running(cx: &Context, name: &str, is_running: bool) -> Result<Done>
     ensure!(db.run(sql, args![name, is_running]).await? > 0, not_found("campaign"));
     if is_running {
         super::check_queues(&mut db).await?;
-        super::reconsider(&mut db, name).await?;
+        super::reschedule_leads(&mut db, name).await?;
     }
     cx.commit(db, if is_running { "campaign.start" } else { "campaign.stop" }, name).await
 }
@@ -187,13 +187,6 @@ struct AttemptView {
     disposition: Option<String>,
 }
 
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Page {
-    id: String,
-    cursor: Option<String>,
-}
-
 async fn list_attempts(
     cx: Context,
     Page { id, cursor }: Page,
@@ -204,6 +197,6 @@ async fn list_attempts(
         "SELECT a.*, ticket.agent FROM attempt AS a LEFT JOIN ticket ON ticket.id = ticket_id WHERE campaign = $1 \
          AND placed_at <= $2 AND (placed_at < $2 OR a.id < $3) ORDER BY placed_at DESC, a.id DESC LIMIT {PAGE}"
     );
-    let items = cx.store.read().await?.all(&sql, args![id, time, before]).await?;
-    Ok(List::page(items, |it: &AttemptView| format!("{}_{}", it.placed_at, it.id)))
+    let items = cx.store.all(&sql, args![id, time, before]).await?;
+    Ok(List::page(items, |it: &AttemptView| write_cursor(it.placed_at, &it.id)))
 }

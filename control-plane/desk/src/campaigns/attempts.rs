@@ -4,7 +4,7 @@ use anyhow::Result;
 use serde::Deserialize;
 
 use super::do_not_call;
-use super::rules::{Area, Facts, MarketRules, Verdict, judge};
+use super::rules::{Area, LeadHistory, MarketRules, Verdict, apply_rules};
 use super::spec::Campaign;
 use crate::contacts::{Person, phone_hash};
 use crate::packs::Packs;
@@ -69,14 +69,14 @@ impl<'a> Round<'a> {
         let mut db = desk.store.write().await?;
         db.lock("dialler").await?;
         let sql = "SELECT id FROM campaign WHERE id = $1 AND is_running = 1";
-        if db.one::<String>(sql, args![&campaign.name]).await?.is_none() {
+        if !db.exists(sql, args![&campaign.name]).await? {
             return Ok(None);
         }
         do_not_call::check_complete(&mut db).await?;
         Ok(Some(Self { desk, db, campaign, packs, now }))
     }
 
-    async fn read_facts(&mut self, lead: &Lead) -> Result<Option<Facts>> {
+    async fn read_history(&mut self, lead: &Lead) -> Result<Option<LeadHistory>> {
         let of_number = "FROM attempt WHERE attempt.number = lead.number";
         let sql = format!(
             "SELECT has_consent, attempts, \
@@ -93,7 +93,7 @@ impl<'a> Round<'a> {
 
     /// Applies the rules. A lead that may not be called is postponed or ended.
     pub(super) async fn check(&mut self, lead: Lead) -> Result<Option<Callee>> {
-        let Some(facts) = self.read_facts(&lead).await? else { return Ok(None) };
+        let Some(history) = self.read_history(&lead).await? else { return Ok(None) };
         let (number, profile) =
             read_number(self.desk, &mut self.db, &lead).await?.unwrap_or_default();
         let area = Area::of(&number, &profile.time_zone);
@@ -101,7 +101,7 @@ impl<'a> Round<'a> {
         let market = self.packs.markets.get(&area.country).map_or(&none, |pack| &pack.calling);
         let verdict = match number.is_empty() {
             true => Verdict::Never("not_allowed"),
-            false => judge(self.campaign, market, &area, &facts, self.now)?,
+            false => apply_rules(self.campaign, market, &area, &history, self.now)?,
         };
         let key = area.key(&self.desk.keys);
         let (due_at, result) = match verdict {

@@ -40,13 +40,7 @@ pub(crate) async fn serve(desk: Arc<Desk>, attempt: String, mut socket: WebSocke
     let deadline = Instant::now() + TIMEOUT;
     // A call that moves to another node opens its stream again, in the middle of a conversation.
     let sql = "SELECT id FROM attempt WHERE id = $1 AND result IS NULL AND COALESCE(connected_at, $2) >= $2";
-    let is_new = desk
-        .store
-        .read()
-        .await?
-        .one::<String>(sql, args![&attempt, now() - SECOND])
-        .await?
-        .is_some();
+    let is_new = desk.store.exists(sql, args![&attempt, now() - SECOND]).await?;
     let machine = match is_new {
         true => timeout_at(deadline, find_machine(&mut socket)).await.unwrap_or(Ok(None))?,
         false => None,

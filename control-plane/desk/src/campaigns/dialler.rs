@@ -102,7 +102,7 @@ struct Dialler {
 async fn has_work(desk: &Desk) -> Result<bool> {
     let sql = "SELECT id FROM campaign WHERE is_running = 1 UNION ALL SELECT id FROM attempt \
         WHERE (result IS NULL OR result = 'unknown') AND (result IS NULL OR placed_at > $1) LIMIT 1";
-    Ok(desk.store.read().await?.one::<String>(sql, args![now() - DAY]).await?.is_some())
+    desk.store.exists(sql, args![now() - DAY]).await
 }
 
 pub(crate) async fn run(desk: Arc<Desk>) {
@@ -125,10 +125,9 @@ pub(crate) async fn run(desk: Arc<Desk>) {
 }
 
 async fn report_outage(desk: &Desk, problem: &str) -> Result<()> {
-    let mut db = desk.store.write().await?;
-    db.run("UPDATE campaign SET problem = $1, free = 0 WHERE is_running = 1", args![problem])
+    desk.store
+        .run("UPDATE campaign SET problem = $1, free = 0 WHERE is_running = 1", args![problem])
         .await?;
-    db.commit().await?;
     outcomes::collect(desk, now()).await
 }
 
@@ -236,7 +235,7 @@ impl Dialler {
 
     async fn handle_refusal(&mut self, attempt: &str, message: String) -> Result<()> {
         let sql = "SELECT campaign FROM attempt WHERE id = $1";
-        let name = self.desk.store.read().await?.one(sql, args![attempt]).await?;
+        let name = self.desk.store.one(sql, args![attempt]).await?;
         self.campaigns.entry(name.unwrap_or_default()).or_default().refusal =
             Some((now(), message));
         finish(&self.desk, attempt, Outcome::NotDialled).await
@@ -290,8 +289,7 @@ impl Dialler {
         let sql = "SELECT a.id FROM attempt AS a LEFT JOIN campaign ON campaign.id = a.campaign \
             WHERE (result IS NULL OR result = 'unknown') AND result IS NULL AND waiting_agent IS NULL \
             AND a.id = ticket_id AND connected_at IS NULL AND (COALESCE(is_running, 0) = 0 OR placed_at < $1)";
-        let due: Vec<String> =
-            self.desk.store.read().await?.all(sql, args![now() - OFFER_TIMEOUT]).await?;
+        let due: Vec<String> = self.desk.store.all(sql, args![now() - OFFER_TIMEOUT]).await?;
         for id in BTreeSet::from_iter(due.clone()).difference(&self.withdrawn) {
             self.socket
                 .send(&json!({ "type": "remove", "ticket": id, "result": "not_dialled" }))
@@ -304,8 +302,7 @@ impl Dialler {
     async fn submit_previews(&mut self) -> Result<()> {
         let sql = "SELECT a.id, waiting_agent, placed_at FROM attempt AS a \
             WHERE (result IS NULL OR result = 'unknown') AND waiting_agent IS NOT NULL";
-        let waiting: Vec<(String, String, i64)> =
-            self.desk.store.read().await?.all(sql, args![]).await?;
+        let waiting: Vec<(String, String, i64)> = self.desk.store.all(sql, args![]).await?;
         for (id, agent, placed_at) in waiting {
             let mut db = self.desk.store.write().await?;
             let sql = "UPDATE attempt SET waiting_agent = NULL WHERE id = $1 AND waiting_agent IS NOT NULL";
@@ -364,15 +361,7 @@ impl Dialler {
         let (count, allows_breaks) = self.count_wanted(campaign, leaving).await?;
         let sql = "SELECT id FROM lead WHERE campaign = $1 AND due_at <= $2 LIMIT 1";
         let desk = self.desk.clone();
-        if count == 0
-            || desk
-                .store
-                .read()
-                .await?
-                .one::<String>(sql, args![&campaign.name, now()])
-                .await?
-                .is_none()
-        {
+        if count == 0 || !desk.store.exists(sql, args![&campaign.name, now()]).await? {
             return Ok(allows_breaks);
         }
         let round = Round::begin(&desk, campaign, now()).await?;

@@ -67,13 +67,7 @@ pub(super) async fn add_request(db: &mut Db, number: &str) -> Result<()> {
 }
 
 async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<DoNotCallList>> {
-    Ok(cx
-        .store
-        .read()
-        .await?
-        .all("SELECT * FROM do_not_call_list ORDER BY id", args![])
-        .await?
-        .into())
+    Ok(cx.store.all("SELECT * FROM do_not_call_list ORDER BY id", args![]).await?.into())
 }
 
 #[derive(Deserialize, JsonSchema)]

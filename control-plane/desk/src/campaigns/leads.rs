@@ -10,7 +10,6 @@ use serde::Serialize;
 use super::do_not_call::FileOptions;
 use super::rules::Area;
 use super::spec::Campaign;
-use crate::access::Scope;
 use crate::contacts::import::{BATCH, Importer, Options, open_sheet};
 use crate::contacts::sheet::{Row, read_flag};
 use crate::contacts::{find_by_phone, phone_hash};
@@ -178,11 +177,7 @@ pub(super) async fn upload(
         }),
     );
     cx.audit("campaign.import", campaign).await?;
-    let importer = Importer {
-        desk: &cx,
-        actor: &cx.principal.id,
-        sees_minors: cx.principal.has(Scope::Minors),
-    };
+    let importer = Importer::for_request(&cx);
     let mut rows = rows.into_iter().peekable();
     while rows.peek().is_some() {
         let batch = Vec::from_iter(rows.by_ref().take(BATCH));

@@ -55,7 +55,7 @@ pub(crate) async fn check_queues(db: &mut Db) -> Result<()> {
 }
 
 /// Makes the dialler look at each lead's hours again.
-pub(crate) async fn reconsider(db: &mut Db, name: &str) -> Result<()> {
+pub(crate) async fn reschedule_leads(db: &mut Db, name: &str) -> Result<()> {
     db.run("INSERT INTO campaign (id) VALUES ($1) ON CONFLICT DO NOTHING", args![name]).await?;
     let sql = "UPDATE lead SET due_at = ready_at WHERE campaign = $1 AND due_at > ready_at AND agent IS NULL";
     db.run(sql, args![name]).await.map(drop)

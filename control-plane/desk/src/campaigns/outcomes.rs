@@ -49,7 +49,7 @@ struct Row {
 
 /// An attempt without a result, with its call and its first ticket.
 #[derive(Deserialize)]
-struct Open {
+struct OpenAttempt {
     id: String,
     campaign: String,
     mode: Mode,
@@ -75,9 +75,9 @@ pub(super) fn read_result(word: &str) -> Outcome {
     }
 }
 
-impl Open {
+impl OpenAttempt {
     /// After `ringing_max`, a predictive call can no longer get an agent, and must not hold up others.
-    fn judge(&self, now: i64, ringing_max: i64) -> Option<Outcome> {
+    fn infer_outcome(&self, now: i64, ringing_max: i64) -> Option<Outcome> {
         let has_agent = self.connected_at.is_some();
         let is_talking = has_agent || self.mode == Mode::Agentless && self.call_id.is_some();
         let timeout =
@@ -115,15 +115,15 @@ pub(crate) async fn collect(desk: &Desk, now: i64) -> Result<()> {
           AND a.ticket_id IS NULL AND c.is_outbound = 1 AND c.started_at BETWEEN a.placed_at - 2000 AND a.placed_at + 30000 LIMIT 1)) \
         LEFT JOIN ticket AS t ON t.id = COALESCE(a.ticket_id, 'CA' || call.id || '-1') \
         WHERE (a.result IS NULL OR a.result = 'unknown') AND (a.placed_at > $1 OR a.result IS NULL)";
-    let open: Vec<Open> = desk.store.read().await?.all(sql, args![now - DAY]).await?;
+    let open: Vec<OpenAttempt> = desk.store.all(sql, args![now - DAY]).await?;
     let running = Campaign::list_running(&mut desk.store.read().await?).await?;
-    let judge = |open: &Open| {
+    let new_outcome = |open: &OpenAttempt| {
         let campaign = running.iter().find(|it| it.name == open.campaign);
         let ringing_max =
             campaign.map_or(RINGING_TIMEOUT, |it| i64::from(it.ring_s + it.connect_s + 1) * SECOND);
-        open.judge(now, ringing_max).filter(|new| Some(*new) != open.result)
+        open.infer_outcome(now, ringing_max).filter(|new| Some(*new) != open.result)
     };
-    let ended = open.iter().filter_map(|it| Some((it, judge(it)?)));
+    let ended = open.iter().filter_map(|it| Some((it, new_outcome(it)?)));
     let ended = Vec::from_iter(ended);
     if ended.is_empty() {
         return Ok(());

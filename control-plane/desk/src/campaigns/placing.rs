@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use super::attempts::Attempt;
 use super::outcomes::{self, Outcome};
 use super::spec::{Campaign, Mode};
+use crate::http::client::connect_tcp;
 use crate::jobs::{Permanent, Retry};
 use crate::mesh::client::{call_any_node, call_api};
 use crate::mesh::hooks::{escape, say};
@@ -72,15 +73,7 @@ async fn find_node(desk: &Desk) -> Result<&str> {
     for _ in nodes {
         let index = PREFERRED_NODE.load(Ordering::Relaxed);
         let node = nodes.get(index % nodes.len()).context("no node")?;
-        let url = url::Url::parse(node)?;
-        let address = format!(
-            "{}:{}",
-            url.host_str().unwrap_or_default(),
-            url.port_or_known_default().unwrap_or(0)
-        );
-        if let Ok(Ok(_)) =
-            tokio::time::timeout(CONNECT_TIMEOUT, tokio::net::TcpStream::connect(address)).await
-        {
+        if let Ok(Ok(_)) = tokio::time::timeout(CONNECT_TIMEOUT, connect_tcp(node)).await {
             return Ok(node);
         }
         PREFERRED_NODE.fetch_max(index + 1, Ordering::Relaxed);
@@ -132,7 +125,7 @@ pub(super) async fn place(desk: &Desk, campaign: &Campaign, attempt: &Attempt) -
         Err(_) => {}
     }
     let sql = "SELECT id FROM campaign WHERE id = $1 AND is_running = 1";
-    let is_running = db.one::<String>(sql, args![&campaign.name]).await?.is_some();
+    let is_running = db.exists(sql, args![&campaign.name]).await?;
     desk.commit(db).await?;
     let call = call?;
     if is_running { Ok(()) } else { end_call(desk, &call, "canceled").await }
@@ -142,7 +135,7 @@ pub(super) async fn place(desk: &Desk, campaign: &Campaign, attempt: &Attempt) -
 pub(crate) async fn cancel_stopped(desk: &Desk) -> Result<()> {
     let sql = "SELECT call_id FROM attempt AS a LEFT JOIN campaign ON campaign.id = a.campaign \
         WHERE (result IS NULL OR result = 'unknown') AND placed_at > $1 AND call_id IS NOT NULL AND COALESCE(is_running, 0) = 0";
-    let calls: Vec<String> = desk.store.read().await?.all(sql, args![now() - RINGING_MAX]).await?;
+    let calls: Vec<String> = desk.store.all(sql, args![now() - RINGING_MAX]).await?;
     let cancel = |call: String| async move { drop(end_call(desk, &call, "canceled").await) };
     futures_util::stream::iter(calls).for_each_concurrent(CANCELS_AT_ONCE, cancel).await;
     Ok(())

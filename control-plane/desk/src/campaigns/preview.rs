@@ -107,7 +107,7 @@ async fn reserve(cx: Context, Id { id }: Id, input: PreviewInput) -> Result<Prev
 async fn call(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
     let sql = "SELECT * FROM lead WHERE id = $1 AND agent = $2";
     let values = args![&id, &cx.principal.id];
-    let lead: Option<Lead> = cx.store.read().await?.one(sql, values.clone()).await?;
+    let lead: Option<Lead> = cx.store.one(sql, values.clone()).await?;
     let campaign = find_own(&cx, &lead.ok_or_else(|| not_found("reserved lead"))?.campaign).await?;
     let refusal = || conflict("NOT_ALLOWED", "this lead may not be called now", "take the next");
     let mut round = Round::begin(&cx, &campaign, now()).await?.ok_or_else(refusal)?;
@@ -138,10 +138,9 @@ impl Breaks {
 
     pub(super) async fn grant(&self, desk: &Desk) -> Result<()> {
         for (agent, _) in self.0.iter().filter(|(_, granted_at)| granted_at.is_none()) {
-            let mut db = desk.store.write().await?;
-            db.run("UPDATE break_request SET granted_at = $2 WHERE id = $1", args![agent, now()])
+            desk.store
+                .run("UPDATE break_request SET granted_at = $2 WHERE id = $1", args![agent, now()])
                 .await?;
-            db.commit().await?;
         }
         Ok(())
     }
@@ -153,19 +152,14 @@ async fn ask_for_break(cx: Context, _: NoParams, _: Empty) -> Result<Done> {
         return Ok(Done { id });
     }
     let asked_at = now();
-    let mut db = cx.store.write().await?;
     let sql = "INSERT INTO break_request (id, asked_at) VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET asked_at = $2, granted_at = NULL";
-    db.run(sql, args![&id, asked_at]).await?;
-    db.commit().await?;
+    cx.store.run(sql, args![&id, asked_at]).await?;
     let sql = "SELECT id FROM break_request WHERE id = $1 AND granted_at IS NULL \
         AND EXISTS (SELECT 1 FROM attempt WHERE (result IS NULL OR result = 'unknown') AND result IS NULL \
         AND mode = 'predictive' AND connected_at IS NULL)";
-    while now() < asked_at + BREAK_TIMEOUT
-        && cx.store.read().await?.one::<String>(sql, args![&id]).await?.is_some()
-    {
+    while now() < asked_at + BREAK_TIMEOUT && cx.store.exists(sql, args![&id]).await? {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    let mut db = cx.store.write().await?;
-    db.run("UPDATE break_request SET granted_at = $2 WHERE id = $1", args![&id, now()]).await?;
-    db.commit().await.map(|()| Done { id })
+    let sql = "UPDATE break_request SET granted_at = $2 WHERE id = $1";
+    cx.store.run(sql, args![&id, now()]).await.map(|_| Done { id })
 }

@@ -122,7 +122,7 @@ impl Area {
 
 /// What is known of a lead just before its call.
 #[derive(Deserialize)]
-pub(super) struct Facts {
+pub(super) struct LeadHistory {
     pub(super) is_suppressed: bool,
     pub(super) has_consent: bool,
     pub(super) attempts: u32,
@@ -154,20 +154,20 @@ fn find_opening(hours: &[CallingHours], area: &Area, now: i64) -> Result<i64> {
         * MINUTE)
 }
 
-pub(super) fn judge(
+pub(super) fn apply_rules(
     campaign: &Campaign,
     market: &MarketRules,
     area: &Area,
-    facts: &Facts,
+    history: &LeadHistory,
     now: i64,
 ) -> Result<Verdict> {
     let is_predictive = campaign.mode == Mode::Predictive;
     let needs_consent =
         campaign.needs_consent || market.needs_consent || campaign.mode == Mode::Agentless;
     let refusals = [
-        (facts.is_suppressed, "do_not_call"),
-        (needs_consent && !facts.has_consent, "no_consent"),
-        (facts.attempts >= campaign.attempts, "attempt_limit"),
+        (history.is_suppressed, "do_not_call"),
+        (needs_consent && !history.has_consent, "no_consent"),
+        (history.attempts >= campaign.attempts, "attempt_limit"),
         (is_predictive && market.forbids_predictive, "market_forbids"),
         (!area.is_known(), "no_time_zone"),
     ];
@@ -177,11 +177,11 @@ pub(super) fn judge(
     let opens_at = find_opening(&[campaign.hours()?, market.hours()?], area, now)?;
     let daily = market.attempts_per_day.unwrap_or(u32::MAX).min(campaign.attempts_per_day);
     let paused_until =
-        facts.abandoned_at.map(|at| at + i64::from(market.abandoned_pause_hours) * HOUR);
+        history.abandoned_at.map(|at| at + i64::from(market.abandoned_pause_hours) * HOUR);
     Ok(match paused_until.filter(|until| now < *until && !campaign.mode.is_agent_first()) {
         _ if now < opens_at => Verdict::ClosedUntil(opens_at),
         Some(until) => Verdict::Wait(until),
-        None if facts.attempts_today >= daily || facts.open_attempts > 0 => {
+        None if history.attempts_today >= daily || history.open_attempts > 0 => {
             Verdict::Wait(now + HOUR)
         }
         None => Verdict::Call,

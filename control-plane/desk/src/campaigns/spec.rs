@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::rules::{CallingHours, Exception};
 use crate::config::{parse_table, parse_toml};
 use crate::documents::{Document, DocumentKind};
-use crate::error::{check_name, invalid};
+use crate::error::{check_name, check_range, invalid};
 use crate::language::Text;
 use crate::store::{Db, args};
 
@@ -130,11 +130,9 @@ impl Campaign {
             ("ring_s", self.ring_s, 15..=60),
             ("connect_s", self.connect_s, 1..=10),
         ] {
-            let why = format!("must be from {} to {}", range.start(), range.end());
-            ensure!(range.contains(&value), invalid(key, why));
+            check_range(key, value, range)?;
         }
-        let is_share = (0.0..=10.0).contains(&self.ceiling_percent);
-        ensure!(is_share, invalid("ceiling_percent", "must be from 0 to 10"));
+        check_range("ceiling_percent", self.ceiling_percent, 0.0..=10.0)?;
         let is_short = |text: &str| text.chars().count() <= MESSAGE_CHARS_MAX;
         ensure!(
             self.message.all().into_iter().all(is_short),

@@ -7,13 +7,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::types::CaseTypes;
-use super::{Approval, Case, CaseEvent, Change, Note};
+use super::{Approval, Case, CaseEvent, Change, EventKind};
 use crate::access::Scope;
 use crate::contacts::{Contact, Person};
 use crate::conversations::view::{ConversationView, views};
 use crate::error::{Refusal, check_version, conflict, not_found};
 use crate::flows::{self, Trigger};
-use crate::http::{Api, Context, Done, Empty, Id, List, NoParams, PAGE, read_cursor};
+use crate::http::{Api, Context, Done, Empty, Id, List, NoParams, PAGE, read_cursor, write_cursor};
 use crate::now;
 use crate::settings::Section as _;
 use crate::store::{Db, args};
@@ -61,10 +61,7 @@ pub(crate) struct CaseSummary {
 impl Case {
     fn check_readable(found: Option<Self>, cx: &Context) -> Result<Self> {
         let case = found.ok_or_else(|| not_found("case"))?;
-        if case.contact.is_minor {
-            cx.principal.require(Scope::Minors)?;
-        }
-        Ok(case)
+        case.contact.check_readable(&cx.principal).map(|()| case)
     }
 
     async fn summary(&self, cx: &Context, db: &mut Db) -> Result<CaseSummary> {
@@ -179,7 +176,7 @@ async fn list(cx: Context, filter: Filter, _: Empty) -> Result<List<CaseSummary>
         conditions.join(" AND ")
     );
     let page =
-        List::page(db.all(&sql, args).await?, |(id, at): &(String, i64)| format!("{at}_{id}"));
+        List::page(db.all(&sql, args).await?, |(id, at): &(String, i64)| write_cursor(*at, id));
     let ids: Vec<_> = page.items.into_iter().map(|(id, _)| id).collect();
     Ok(List { items: summaries(&cx, &mut db, &ids).await?, next: page.next })
 }
@@ -294,7 +291,11 @@ async fn decide(
         .ok_or_else(decided)?
         .text
         .clone();
-    case.record(&cx.principal.id, if is_approved { Note::Approved } else { Note::Rejected }, &text);
+    case.record(
+        &cx.principal.id,
+        if is_approved { EventKind::Approved } else { EventKind::Rejected },
+        &text,
+    );
     case.mark_responded();
     case.save(&cx, &mut db).await?;
     ensure!(Box::pin(flows::approve(&cx, &mut db, &id, &approval, is_approved)).await?, decided());

@@ -18,7 +18,7 @@ use crate::conversations::BOT;
 use crate::error::{check_line, conflict, invalid};
 use crate::flows::{self, Trigger};
 use crate::settings::Section as _;
-use crate::store::{Cell, Db, args};
+use crate::store::{Cell, Db, FOR_UPDATE, args};
 use crate::{Desk, new_id, now, webhooks};
 
 const FIELDS_MAX: usize = 50;
@@ -28,7 +28,7 @@ const HISTORY_MAX: usize = 500;
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 #[schemars(rename = "CaseEventKind")]
-pub(crate) enum Note {
+pub(crate) enum EventKind {
     Created,
     Status,
     /// The text is the user's id, or empty.
@@ -45,7 +45,7 @@ pub(crate) enum Note {
 struct CaseEvent {
     at: i64,
     author: String,
-    kind: Note,
+    kind: EventKind,
     text: String,
 }
 
@@ -120,10 +120,9 @@ pub(crate) struct Change {
 
 impl Case {
     async fn load(desk: &Desk, db: &mut Db, id: &str, lock: &str) -> Result<Option<Self>> {
-        let sql = format!(
-            "SELECT * FROM contact WHERE id = (SELECT contact_id FROM support_case WHERE id = $1){lock}"
-        );
-        let Some(contact) = db.one::<Contact>(&sql, args![id]).await? else { return Ok(None) };
+        let Some(contact) = Contact::of_row(db, "support_case", id, lock).await? else {
+            return Ok(None);
+        };
         let Some(row) =
             db.one::<Row>("SELECT * FROM support_case WHERE id = $1", args![id]).await?
         else {
@@ -138,7 +137,7 @@ impl Case {
     }
 
     pub(crate) async fn lock(desk: &Desk, db: &mut Db, id: &str) -> Result<Option<Self>> {
-        Self::load(desk, db, id, " FOR UPDATE").await
+        Self::load(desk, db, id, FOR_UPDATE).await
     }
 
     /// Opens a case of a locked contact.
@@ -174,7 +173,7 @@ impl Case {
         let sealed = contact.key(&desk.keys)?.seal(&row.id, &details)?;
         db.run(sql, args![&row.id, row.number, &contact.id, kind, created_at, sealed]).await?;
         let mut case = Self { row, details, contact, event: Some("case.created") };
-        case.record(author, Note::Created, "");
+        case.record(author, EventKind::Created, "");
         case.set_alarm(0);
         Ok(case)
     }
@@ -189,11 +188,17 @@ impl Case {
         json!({ "number": self.number, "type": self.kind, "status": self.status, "subject": subject, "fields": fields })
     }
 
-    pub(crate) fn record(&mut self, author: &str, kind: Note, text: &str) {
+    pub(crate) fn record(&mut self, author: &str, kind: EventKind, text: &str) {
         let history = &mut self.details.history;
         // Notes are refused at the limit, and other entries make room.
         let oldest = history.iter().position(|event| {
-            matches!(event.kind, Note::Status | Note::Assigned | Note::Overdue | Note::FlowFailed)
+            matches!(
+                event.kind,
+                EventKind::Status
+                    | EventKind::Assigned
+                    | EventKind::Overdue
+                    | EventKind::FlowFailed
+            )
         });
         oldest.filter(|_| history.len() >= HISTORY_MAX).map(|index| history.remove(index));
         history.push(CaseEvent {
@@ -240,7 +245,7 @@ impl Case {
         }
         status.clone_into(&mut self.row.status);
         self.row.resolved_at = self.is_resolved().then(now);
-        self.record(author, Note::Status, status);
+        self.record(author, EventKind::Status, status);
         if author != BOT {
             self.mark_responded();
         }
@@ -268,12 +273,12 @@ impl Case {
                 invalid("note", format!("has more than {NOTE_CHARS_MAX} characters"))
             );
             let notes =
-                self.details.history.iter().filter(|event| event.kind == Note::Text).count();
+                self.details.history.iter().filter(|event| event.kind == EventKind::Text).count();
             ensure!(
                 notes < HISTORY_MAX,
                 conflict("LIMIT", format!("the case has {HISTORY_MAX} notes"), "open another")
             );
-            self.record(author, Note::Text, &crate::redaction::text::mask_cards(note));
+            self.record(author, EventKind::Text, &crate::redaction::text::mask_cards(note));
         }
         Ok(())
     }
@@ -294,7 +299,7 @@ impl Case {
                 invalid("assignee", "must be the id of an enabled user")
             );
             self.row.assignee = user.map(|user| user.id);
-            self.record(author, Note::Assigned, &assignee);
+            self.record(author, EventKind::Assigned, &assignee);
         }
         if let Some(link) = &change.link {
             let owner: Option<String> =
@@ -362,7 +367,7 @@ pub(crate) async fn report_overdue(desk: &Desk, now: i64) -> Result<()> {
     let sql = "SELECT id FROM support_case WHERE alarm_at <= $1 \
         AND (SELECT is_minor FROM contact WHERE id = contact_id) <= $2 ORDER BY alarm_at LIMIT 200";
     let has_minors_key = desk.keys.of_class(true).is_ok();
-    let ids: Vec<String> = desk.store.read().await?.all(sql, args![now, has_minors_key]).await?;
+    let ids: Vec<String> = desk.store.all(sql, args![now, has_minors_key]).await?;
     for id in ids {
         let mut db = desk.store.write().await?;
         let found = Case::lock(desk, &mut db, &id).await?;
@@ -370,7 +375,7 @@ pub(crate) async fn report_overdue(desk: &Desk, now: i64) -> Result<()> {
             continue;
         };
         case.event = Some("case.overdue");
-        case.record("desk", Note::Overdue, "");
+        case.record("desk", EventKind::Overdue, "");
         case.set_alarm(now);
         case.save(desk, &mut db).await?;
         Box::pin(flows::start_for_case(desk, &mut db, Trigger::Overdue, &id, &case.contact_id))

@@ -14,7 +14,7 @@ use crate::{DAY, Desk, mesh, new_id, now, rfc3339};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Trial {
+pub(super) struct CheckInput {
     /// Also sends a test message to this number, address or provider's user id.
     to: Option<String>,
 }
@@ -40,7 +40,11 @@ fn outcome(subject: &'static str, result: Result<String>) -> Outcome {
     Outcome { subject, is_ok, message: result.unwrap_or_else(|error| format!("{error:#}")) }
 }
 
-pub(super) async fn run_for_api(cx: Context, Id { id }: Id, Trial { to }: Trial) -> Result<Report> {
+pub(super) async fn run_for_api(
+    cx: Context,
+    Id { id }: Id,
+    CheckInput { to }: CheckInput,
+) -> Result<Report> {
     cx.audit("channel.check", &id).await?;
     run(&cx, &id, to.as_deref().filter(|to| !to.is_empty())).await
 }

@@ -4,8 +4,8 @@ use anyhow::Result;
 use async_trait::async_trait;
 use aws_lc_rs::hmac;
 use axum::body::Bytes;
+use axum::http::StatusCode;
 use axum::http::request::Builder;
-use axum::http::{Request, StatusCode};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
@@ -85,8 +85,7 @@ fn write_content(link: &Link<'_>, message: &Outgoing<'_>) -> Value {
 
 impl Line {
     fn request(&self, link: &Link<'_>, path: &str) -> Builder {
-        let url = format!("{}/v2/bot/{path}", self.url.trim_end_matches('/'));
-        Request::get(url).header("authorization", link.bearer())
+        link.request(&self.url, &format!("v2/bot/{path}"))
     }
 
     async fn push(&self, link: &Link<'_>, message: &Outgoing<'_>) -> Result<Value> {

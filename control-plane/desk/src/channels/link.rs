@@ -49,6 +49,12 @@ impl Link<'_> {
         format!("Bearer {token}")
     }
 
+    /// Begins a GET with the access token.
+    pub(super) fn request(&self, base: &str, path: &str) -> Builder {
+        Request::get(format!("{}/{path}", base.trim_end_matches('/')))
+            .header("authorization", self.bearer())
+    }
+
     /// For a provider that does not sign. It changes with the secret.
     pub(super) fn token(&self) -> String {
         self.desk.keys.hash("channel", &format!("{} {}", self.channel.name, self.secret()))

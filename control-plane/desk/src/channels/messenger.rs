@@ -2,8 +2,6 @@
 
 use anyhow::Result;
 use async_trait::async_trait;
-use axum::http::Request;
-use axum::http::request::Builder;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -22,13 +20,6 @@ pub(super) struct Messenger<const IS_INSTAGRAM: bool> {
     /// Meta has approved the app for the tag `HUMAN_AGENT`.
     #[serde(default)]
     human_agent: bool,
-}
-
-impl<const IS_INSTAGRAM: bool> Messenger<IS_INSTAGRAM> {
-    fn request(&self, link: &Link<'_>, path: &str) -> Builder {
-        Request::get(format!("{}/{path}", self.url.trim_end_matches('/')))
-            .header("authorization", link.bearer())
-    }
 }
 
 fn read_content(message: &Value) -> Content {
@@ -136,15 +127,16 @@ impl<const IS_INSTAGRAM: bool> Adapter for Messenger<IS_INSTAGRAM> {
             }
         };
         Ok(optional_text(
-            &link.post(self.request(link, "me/messages"), &body).await?,
+            &link.post(link.request(&self.url, "me/messages"), &body).await?,
             "/message_id",
         ))
     }
 
     async fn probe(&self, link: &Link<'_>) -> Result<String> {
         let name = if IS_INSTAGRAM { "username" } else { "name" };
-        let account =
-            link.get(self.request(link, &format!("{}?fields={name}", self.account_id))).await?;
+        let account = link
+            .get(link.request(&self.url, &format!("{}?fields={name}", self.account_id)))
+            .await?;
         Ok(text(&account, &format!("/{name}")).to_owned())
     }
 

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
-use axum::routing::get;
 use mesh_web::request::read_bytes;
 use sha2::{Digest as _, Sha256};
 
@@ -16,20 +15,24 @@ use super::{Channel, Incoming};
 use crate::conversations::attachments::Attachment;
 use crate::conversations::message::Content;
 use crate::conversations::{inbound, outbound};
-use crate::error::{Refusal, not_found, refusal, refuse};
-use crate::http::timed;
+use crate::error::{Refusal, bad_signature, not_found, refusal};
+use crate::http::raw_routes;
 use crate::{Desk, telemetry};
 
 /// Meta's limit.
 const BODY_BYTES_MAX: usize = 3 << 20;
 
 pub(crate) fn routes() -> Router<Arc<Desk>> {
-    let handle = async |State(desk): State<Arc<Desk>>, request: Request| {
-        // A task of its own stores the message even if the provider disconnects.
-        let task = tokio::spawn(async move { receive(&desk, request).await });
-        timed("POST /channels/{name}", async { task.await? }).await
-    };
-    Router::new().route("/channels/{name}", get(handle).post(handle))
+    raw_routes! {
+        "GET /channels/{name}" => receive_in_task,
+        "POST /channels/{name}" => receive_in_task,
+    }
+}
+
+/// Stores the message even if the provider disconnects.
+async fn receive_in_task(desk: &Arc<Desk>, request: Request) -> Result<Response> {
+    let desk = desk.clone();
+    tokio::spawn(async move { receive(&desk, request).await }).await?
 }
 
 async fn receive(desk: &Desk, request: Request) -> Result<Response> {
@@ -45,12 +48,7 @@ async fn receive(desk: &Desk, request: Request) -> Result<Response> {
     if !channel.adapter.verify(&channel.link(desk), &webhook) {
         telemetry::count_message(&channel, "forged");
         let fix = "compare the channel's secret with the provider's, and run desk channel check";
-        return Err(refuse(
-            StatusCode::UNAUTHORIZED,
-            "BAD_SIGNATURE",
-            "the signature is missing, wrong or old",
-            fix,
-        ));
+        return Err(bad_signature(fix));
     }
     if let Some(answer) = channel.adapter.challenge(&webhook) {
         return Ok(mesh_host::http::plain(StatusCode::OK, answer));

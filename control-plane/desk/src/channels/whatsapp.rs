@@ -3,8 +3,6 @@
 use anyhow::Result;
 use async_trait::async_trait;
 use axum::body::Bytes;
-use axum::http::Request;
-use axum::http::request::Builder;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -23,13 +21,6 @@ pub(super) struct WhatsApp {
     phone_number_id: String,
     #[serde(default)]
     templates: Vec<Template>,
-}
-
-impl WhatsApp {
-    fn request(&self, link: &Link<'_>, path: &str) -> Builder {
-        Request::get(format!("{}/{path}", self.url.trim_end_matches('/')))
-            .header("authorization", link.bearer())
-    }
 }
 
 fn read_content(message: &Value) -> Content {
@@ -163,19 +154,20 @@ impl Adapter for WhatsApp {
         let body = json!({
             "messaging_product": "whatsapp", "recipient_type": "individual", key: to, "type": kind, kind: content,
         });
-        let request = self.request(link, &format!("{}/messages", self.phone_number_id));
+        let request = link.request(&self.url, &format!("{}/messages", self.phone_number_id));
         Ok(optional_text(&link.post(request, &body).await?, "/messages/0/id"))
     }
 
     async fn fetch(&self, link: &Link<'_>, source: &str) -> Result<(String, Bytes)> {
         let id: String = url::form_urlencoded::byte_serialize(source.as_bytes()).collect();
-        let media =
-            link.get(self.request(link, &id).header("content-type", "application/json")).await?;
+        let media = link
+            .get(link.request(&self.url, &id).header("content-type", "application/json"))
+            .await?;
         link.download(text(&media, "/url"), Some(&link.bearer())).await
     }
 
     async fn probe(&self, link: &Link<'_>) -> Result<String> {
-        let number = link.get(self.request(link, &self.phone_number_id)).await?;
+        let number = link.get(link.request(&self.url, &self.phone_number_id)).await?;
         Ok(format!(
             "{} {}",
             text(&number, "/verified_name"),

@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::config::parse_toml;
-use crate::error::{check_name, invalid};
+use crate::error::{check_name, check_range, invalid};
 use crate::http::client::OAuth;
 use crate::{Desk, template};
 
@@ -135,10 +135,7 @@ pub(crate) fn check(
     let connector = Connector::parse(text)?;
     check_url("url", &connector.url)?;
     desk.config.residency.check(name, &connector.region)?;
-    ensure!(
-        (1..=30).contains(&connector.timeout_s.unwrap_or(1)),
-        invalid("timeout_s", "must be from 1 to 30")
-    );
+    check_range("timeout_s", connector.timeout_s.unwrap_or(1), 1..=30)?;
     ensure!(connector.auth.is_none() || !secret.is_empty(), invalid("secret", "is missing"));
     // Otherwise an administrator could send a secret that only another one knows to any server.
     let has_moved = kept_from

@@ -11,7 +11,9 @@ use super::profile::read_phone;
 use super::{Contact, Person, Profile, find_by_phone, import, merge, search};
 use crate::access::Scope;
 use crate::error::{check_line, check_version, not_found};
-use crate::http::{Api, Context, Cursor, Done, Empty, Id, List, NoParams, PAGE, read_cursor};
+use crate::http::{
+    Api, Context, Cursor, Done, Empty, Id, List, NoParams, PAGE, read_cursor, write_cursor,
+};
 use crate::settings::{Section as _, Settings};
 use crate::store::{Db, args};
 use crate::{now, webhooks};
@@ -167,8 +169,7 @@ async fn views(cx: &Context, db: &mut Db, ids: &[String]) -> Result<Vec<ContactV
     let mut views = Vec::new();
     for id in ids {
         let person = Person::find(db, id).await?;
-        let person =
-            person.filter(|person| !person.root.is_minor || cx.principal.has(Scope::Minors));
+        let person = person.filter(|person| person.root.is_readable(&cx.principal));
         if let Some(person) = person.filter(|person| roots.insert(person.root.id.clone())) {
             views.push(ContactView::new(cx, &person)?);
         }
@@ -182,9 +183,7 @@ async fn list(cx: Context, Cursor { cursor }: Cursor, _: Empty) -> Result<List<C
                ORDER BY active_at DESC, id DESC LIMIT $3";
     let mut db = cx.store.read().await?;
     let ids: Vec<String> = db.all(sql, args![time, id, PAGE]).await?;
-    Ok(List::page(views(&cx, &mut db, &ids).await?, |view| {
-        format!("{}_{}", view.active_at, view.id)
-    }))
+    Ok(List::page(views(&cx, &mut db, &ids).await?, |view| write_cursor(view.active_at, &view.id)))
 }
 
 /// The query is in a body, so that no proxy logs it.

@@ -54,11 +54,7 @@ pub(super) async fn upload(
     options: Options,
     Upload(bytes): Upload,
 ) -> Result<ImportResult> {
-    let importer = Importer {
-        desk: &cx,
-        actor: &cx.principal.id,
-        sees_minors: cx.principal.has(Scope::Minors),
-    };
+    let importer = Importer::for_request(&cx);
     importer.run(bytes.into(), options, &mut |_| ()).await
 }
 
@@ -134,7 +130,11 @@ impl Row {
     }
 }
 
-impl Importer<'_> {
+impl<'a> Importer<'a> {
+    pub(crate) fn for_request(cx: &'a Context) -> Self {
+        Self { desk: cx, actor: &cx.principal.id, sees_minors: cx.principal.has(Scope::Minors) }
+    }
+
     /// `progress` gets the number of rows that are done.
     pub(crate) async fn run(
         &self,

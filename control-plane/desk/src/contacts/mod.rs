@@ -56,6 +56,17 @@ impl Contact {
         db.one("SELECT * FROM contact WHERE id = $1 FOR UPDATE", args![id]).await
     }
 
+    /// Reads the contact of a row in another table. `lock` is empty or [`crate::store::FOR_UPDATE`].
+    pub(crate) async fn of_row(
+        db: &mut Db,
+        table: &str,
+        id: &str,
+        lock: &str,
+    ) -> Result<Option<Self>> {
+        let owner = format!("SELECT contact_id FROM {table} WHERE id = $1");
+        db.one(&format!("SELECT * FROM contact WHERE id = ({owner}){lock}"), args![id]).await
+    }
+
     pub(crate) fn key(&self, keys: &Keys) -> Result<Key> {
         keys.of_class(self.is_minor)?.unwrap(&self.id, &self.data_key)
     }
@@ -91,6 +102,15 @@ impl Contact {
         let person =
             if self.merged_into.is_some() { Person::find(db, &self.id).await? } else { None };
         Ok(person.map_or_else(|| self.id.clone(), |person| person.root.id))
+    }
+
+    /// Holds for the whole person, because only contacts of one class can be merged.
+    pub(crate) fn check_readable(&self, principal: &Principal) -> Result<()> {
+        if self.is_minor { principal.require(Scope::Minors) } else { Ok(()) }
+    }
+
+    pub(crate) fn is_readable(&self, principal: &Principal) -> bool {
+        self.check_readable(principal).is_ok()
     }
 
     pub(crate) fn check_no_hold(&self) -> Result<()> {
@@ -259,7 +279,7 @@ impl Person {
         }
         // Few contacts are merged, and SQLite makes three temporary tables for the recursive query.
         let sql = "SELECT id FROM contact WHERE merged_into = $1 LIMIT 1";
-        if db.one::<String>(sql, args![&root.id]).await?.is_none() {
+        if !db.exists(sql, args![&root.id]).await? {
             return Ok(Some(Self { merged: Vec::new(), root }));
         }
         let sql = "WITH RECURSIVE member (id) AS (SELECT id FROM contact WHERE merged_into = $1 \
@@ -271,10 +291,7 @@ impl Person {
     /// Finds a person whom the caller may see.
     pub(crate) async fn open(db: &mut Db, principal: &Principal, id: &str) -> Result<Self> {
         let person = Self::find(db, id).await?.ok_or_else(|| not_found("contact"))?;
-        if person.root.is_minor {
-            principal.require(Scope::Minors)?;
-        }
-        Ok(person)
+        person.root.check_readable(principal).map(|()| person)
     }
 
     pub(crate) fn members(&self) -> impl Iterator<Item = &Contact> {

@@ -103,10 +103,9 @@ impl Attachment {
     pub(crate) async fn store(&mut self, desk: &Desk) -> Result<()> {
         let Some(bytes) = self.bytes.take() else { return Ok(()) };
         let id = new_id();
-        let mut db = desk.store.write().await?;
-        db.run("INSERT INTO attachment (id, created_at) VALUES ($1, $2)", args![&id, now()])
+        desk.store
+            .run("INSERT INTO attachment (id, created_at) VALUES ($1, $2)", args![&id, now()])
             .await?;
-        db.commit().await?;
         let sealed = self.key.insert(Key::generate()?).seal_bytes(&id, bytes.into())?;
         desk.files.put(&format!("{FOLDER}/{id}"), sealed).await?;
         self.id = id;
@@ -143,9 +142,9 @@ pub(super) async fn upload(
 ) -> Result<String> {
     file.store(desk).await?;
     let sealed = desk.keys.master.seal(&format!("{conversation} {}", file.id), &file)?;
-    let mut db = desk.store.write().await?;
-    db.run("UPDATE attachment SET upload = $2 WHERE id = $1", args![&file.id, sealed]).await?;
-    db.commit().await?;
+    desk.store
+        .run("UPDATE attachment SET upload = $2 WHERE id = $1", args![&file.id, sealed])
+        .await?;
     Ok(file.id)
 }
 
@@ -167,7 +166,7 @@ pub(crate) async fn sweep(desk: &Desk, now: i64) -> Result<()> {
     loop {
         let sql =
             "SELECT id FROM attachment WHERE conversation_id IS NULL AND created_at < $1 LIMIT 100";
-        let ids: Vec<String> = desk.store.read().await?.all(sql, args![now - DAY]).await?;
+        let ids: Vec<String> = desk.store.all(sql, args![now - DAY]).await?;
         if ids.is_empty() {
             return Ok(());
         }

@@ -23,7 +23,7 @@ const START_WORDS: [&str; 2] = ["START", "UNSTOP"];
 
 async fn is_known(db: &mut Db, provider_id: &str) -> Result<bool> {
     let sql = "SELECT id FROM message WHERE provider_id = $1";
-    Ok(db.one::<String>(sql, args![provider_id]).await?.is_some())
+    db.exists(sql, args![provider_id]).await
 }
 
 pub(crate) async fn receive(desk: &Desk, channel: &Channel, mut incoming: Incoming) -> Result<()> {
@@ -166,7 +166,7 @@ async fn place(
     let phone = sender.phone.as_ref().map(|phone| phone_hash(&desk.keys, phone));
     let sql = "SELECT id FROM tombstone WHERE id IN ($1, $2) AND erased_at >= $3";
     let sent_at = content.sent_at.unwrap_or_else(now);
-    if db.one::<String>(sql, args![identity, &phone, sent_at]).await?.is_some() {
+    if db.exists(sql, args![identity, &phone, sent_at]).await? {
         return Ok(None);
     }
     if let Some(message) = replies_to {

@@ -23,7 +23,7 @@ use crate::contacts::{Contact, Person};
 use crate::jobs::{self, Job};
 use crate::keys::Key;
 use crate::settings::{Section as _, Settings};
-use crate::store::{Cell, Db, args, label};
+use crate::store::{Cell, Db, FOR_UPDATE, args, label};
 use crate::{Desk, MINUTE, new_id, now, webhooks};
 
 /// The bot's conversations are closed after this long without a message.
@@ -119,10 +119,9 @@ impl Conversation {
     }
 
     async fn load(desk: &Desk, db: &mut Db, id: &str, lock: &str) -> Result<Option<Self>> {
-        let sql = format!(
-            "SELECT * FROM contact WHERE id = (SELECT contact_id FROM conversation WHERE id = $1){lock}"
-        );
-        let Some(contact) = db.one(&sql, args![id]).await? else { return Ok(None) };
+        let Some(contact) = Contact::of_row(db, "conversation", id, lock).await? else {
+            return Ok(None);
+        };
         let row = db.one("SELECT * FROM conversation WHERE id = $1", args![id]).await?;
         row.map(|row| Self::open(desk, row, contact)).transpose()
     }
@@ -132,7 +131,7 @@ impl Conversation {
     }
 
     pub(crate) async fn lock(desk: &Desk, db: &mut Db, id: &str) -> Result<Option<Self>> {
-        Self::load(desk, db, id, " FOR UPDATE").await
+        Self::load(desk, db, id, FOR_UPDATE).await
     }
 
     /// Locks the conversation in which the sender of this one writes now.
@@ -302,8 +301,7 @@ pub(crate) async fn close_idle(desk: &Desk, now: i64) -> Result<()> {
         (SELECT 1 FROM flow_run WHERE contact_id = c.contact_id AND conversation_id = c.id AND state = 'asking') \
         AND (SELECT is_minor FROM contact WHERE id = c.contact_id) <= $2 LIMIT 200";
     let has_minors_key = desk.keys.of_class(true).is_ok();
-    let ids: Vec<String> =
-        desk.store.read().await?.all(sql, args![now - BOT_IDLE, has_minors_key]).await?;
+    let ids: Vec<String> = desk.store.all(sql, args![now - BOT_IDLE, has_minors_key]).await?;
     for id in ids {
         let mut db = desk.store.write().await?;
         if let Some(mut conversation) = Conversation::lock(desk, &mut db, &id).await?

@@ -42,7 +42,7 @@ impl Conversation {
         }
         let sql = "SELECT id FROM suppression WHERE id = $1";
         if channel.adapter.limits().is_sms
-            && db.one::<String>(sql, args![phone_hash(&desk.keys, address)]).await?.is_some()
+            && db.exists(sql, args![phone_hash(&desk.keys, address)]).await?
         {
             let fix = "use another channel until the customer sends START";
             return Err(conflict("OPTED_OUT", "the customer has sent STOP", fix));

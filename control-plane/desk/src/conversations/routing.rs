@@ -10,7 +10,7 @@ use super::{Conversation, Row, State};
 use crate::access::users::spoken_language;
 use crate::contacts::Contact;
 use crate::mesh::socket::text;
-use crate::mesh::submission::{Next, Tickets};
+use crate::mesh::submission::{Next, Tickets, read_ticket};
 use crate::settings::{Section as _, Settings};
 use crate::store::{Db, args};
 use crate::{Desk, SECOND, now};
@@ -23,11 +23,6 @@ const ROUTER: &str = "router";
 
 pub(crate) struct Conversations;
 
-fn read_ticket(ticket: &str) -> (&str, i64) {
-    let (id, number) = ticket.rsplit_once('.').unwrap_or_default();
-    (id, number.parse().unwrap_or(-1))
-}
-
 #[async_trait]
 impl Tickets for Conversations {
     const NAME: &str = "conversation";
@@ -35,13 +30,13 @@ impl Tickets for Conversations {
     async fn list(desk: &Desk) -> Result<Vec<String>> {
         let sql = "SELECT id || '.' || ticket FROM conversation WHERE state IN ('active', 'waiting') \
             ORDER BY state, entered_at LIMIT $1";
-        desk.store.read().await?.all(sql, args![TICKETS_MAX]).await
+        desk.store.all(sql, args![TICKETS_MAX]).await
     }
 
     async fn is_open(desk: &Desk, ticket: &str) -> Result<bool> {
         let (id, number) = read_ticket(ticket);
         let sql = "SELECT id FROM conversation WHERE id = $1 AND ticket = $2 AND state IN ('active', 'waiting')";
-        Ok(desk.store.read().await?.one::<String>(sql, args![id, number]).await?.is_some())
+        desk.store.exists(sql, args![id, number]).await
     }
 
     async fn describe(desk: &Desk, ticket: &str) -> Result<Option<Value>> {
@@ -76,7 +71,7 @@ impl Tickets for Conversations {
         let agent = text(message, "agent");
         let sql = "SELECT id FROM conversation WHERE id = $1 AND ticket = $2 AND state = 'waiting'";
         if matches!(state, "waiting" | "offered")
-            && desk.store.read().await?.one::<String>(sql, args![id, number]).await?.is_some()
+            && desk.store.exists(sql, args![id, number]).await?
         {
             return Ok(Next::Keep);
         }
@@ -162,7 +157,7 @@ impl Conversation {
 
 pub(crate) async fn check(desk: &Desk) -> Result<String> {
     let sql = "SELECT queue, COUNT(*), MIN(entered_at - priority_s * 1000) FROM conversation WHERE state = 'waiting' GROUP BY queue";
-    let queues: Vec<(String, i64, i64)> = desk.store.read().await?.all(sql, args![]).await?;
+    let queues: Vec<(String, i64, i64)> = desk.store.all(sql, args![]).await?;
     for (queue, count, since) in &queues {
         let has_queue = crate::mesh::client::ask_any(desk).await?.has_queue(queue);
         anyhow::ensure!(

@@ -8,7 +8,6 @@ use serde::Serialize;
 
 use super::message::{Event, Kind, Message, Status, Translation};
 use super::{Conversation, State};
-use crate::access::Scope;
 use crate::contacts::Person;
 use crate::error::{forbidden, not_found};
 use crate::http::Context;
@@ -46,8 +45,7 @@ impl Conversation {
     /// An outsourced agent may read only those that are or were assigned to that agent.
     pub(crate) fn is_readable(&self, cx: &Context) -> bool {
         let is_own = self.agent.as_ref() == Some(&cx.principal.id);
-        (is_own || !cx.principal.is_outsourced())
-            && (!self.contact.is_minor || cx.principal.has(Scope::Minors))
+        (is_own || !cx.principal.is_outsourced()) && self.contact.is_readable(&cx.principal)
     }
 
     pub(crate) fn check_readable(found: Option<Self>, cx: &Context) -> Result<Self> {

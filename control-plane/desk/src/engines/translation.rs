@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 
 use super::Engine;
-use crate::error::{conflict, invalid, unavailable};
+use crate::error::{invalid, no_engine, unavailable};
 use crate::{Desk, language};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -97,10 +97,8 @@ pub(crate) async fn translate(
     from: Option<&str>,
     to: &str,
 ) -> Result<String> {
-    let fix = "add [engines.translation] to desk.toml";
-    let engine = desk.config.engines.translation.as_ref();
     let engine =
-        engine.ok_or_else(|| conflict("NO_ENGINE", "there is no engine for translation", fix))?;
+        desk.config.engines.translation.as_ref().ok_or_else(|| no_engine("translation"))?;
     let (from, to) = (from.map(language::primary), language::primary(to));
     if from == Some(to) || text.trim().is_empty() {
         return Ok(text.to_owned());

@@ -190,7 +190,7 @@ pub(crate) async fn expire(desk: &Desk, now: i64) -> Result<()> {
     let sql = "SELECT id FROM flow_run WHERE due_at <= $1 AND state <> 'calling' \
         AND (SELECT is_minor FROM contact WHERE id = contact_id) <= $2 ORDER BY due_at LIMIT 200";
     let has_minors_key = desk.keys.of_class(true).is_ok();
-    let ids: Vec<String> = desk.store.read().await?.all(sql, args![now, has_minors_key]).await?;
+    let ids: Vec<String> = desk.store.all(sql, args![now, has_minors_key]).await?;
     for id in ids {
         let mut db = desk.store.write().await?;
         let is_due = |Runner { run, .. }: &Runner<'_>| {

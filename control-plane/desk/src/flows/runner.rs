@@ -6,14 +6,14 @@ use serde_json::{Value, json};
 use super::spec::{CaseChange, Flow, Step, Trigger, Wait};
 use super::{Memory, Run, RunState};
 use crate::bot::BotSettings;
-use crate::cases::{Approval, Case, Change, Note};
+use crate::cases::{Approval, Case, Change, EventKind};
 use crate::contacts::{Contact, Person};
 use crate::conversations::message::{Content, Event, Message};
 use crate::conversations::outbound::send_automatic;
 use crate::conversations::{BOT, Conversation, State};
 use crate::jobs::{self, Job};
 use crate::settings::Section as _;
-use crate::store::{Db, args, label};
+use crate::store::{Db, FOR_UPDATE, args, label};
 use crate::template::{self, Escape};
 use crate::words::excerpt;
 use crate::{DAY, Desk, MINUTE, connectors, now, telemetry};
@@ -73,8 +73,9 @@ impl<'a> Runner<'a> {
     }
 
     pub(super) async fn lock(desk: &'a Desk, db: &mut Db, id: &str) -> Result<Option<Self>> {
-        let sql = "SELECT * FROM contact WHERE id = (SELECT contact_id FROM flow_run WHERE id = $1) FOR UPDATE";
-        let Some(contact) = db.one::<Contact>(sql, args![id]).await? else { return Ok(None) };
+        let Some(contact) = Contact::of_row(db, "flow_run", id, FOR_UPDATE).await? else {
+            return Ok(None);
+        };
         let Some(run) = db.one::<Run>("SELECT * FROM flow_run WHERE id = $1", args![id]).await?
         else {
             return Ok(None);
@@ -207,7 +208,7 @@ impl<'a> Runner<'a> {
             }
             Step { wait: Some(Wait::Status(_)), .. } => {
                 let wait = Outcome::Wait(RunState::Waiting, timeout.map(|timeout| now() + timeout));
-                Ok(self.judge_case(step).unwrap_or(wait))
+                Ok(self.outcome_of_case(step).unwrap_or(wait))
             }
             Step { handover: Some(queue), .. } => {
                 let queue = Some(queue.as_str()).filter(|queue| !queue.is_empty());
@@ -318,7 +319,7 @@ impl<'a> Runner<'a> {
         telemetry::count_flow(&self.run.flow, false);
         let why = format!("({}): {error:#}", self.memory.step);
         if let Some(case) = &mut self.case {
-            case.record(BOT, Note::FlowFailed, &format!("{} {why}", self.run.flow));
+            case.record(BOT, EventKind::FlowFailed, &format!("{} {why}", self.run.flow));
         }
         self.hand_over(db, None, Event::FlowFailed, &why).await
     }
@@ -385,7 +386,7 @@ impl<'a> Runner<'a> {
         self.advance(db, Some(outcome)).await
     }
 
-    fn judge_case(&self, step: &Step) -> Option<Outcome> {
+    fn outcome_of_case(&self, step: &Step) -> Option<Outcome> {
         let Some(case) = &self.case else { return Some(Outcome::End) };
         match &step.wait {
             Some(Wait::Status(awaited)) if awaited.contains(&case.status) => {
@@ -398,7 +399,7 @@ impl<'a> Runner<'a> {
     }
 
     pub(super) async fn follow_case(self, db: &mut Db) -> Result<()> {
-        match self.judge_case(&self.step()?) {
+        match self.outcome_of_case(&self.step()?) {
             Some(outcome) => self.advance(db, Some(outcome)).await,
             None => Ok(()),
         }

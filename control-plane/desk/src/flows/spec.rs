@@ -13,7 +13,7 @@ use crate::error::read_email;
 use crate::language::Text;
 use crate::store::Db;
 use crate::template;
-use crate::words::{excerpt, words};
+use crate::words::{digit, excerpt, words};
 
 const ANSWER_CHARS_MAX: usize = 1_000;
 
@@ -194,15 +194,10 @@ impl Step {
     }
 }
 
-/// Arabic, Persian, Devanagari and full-width digits.
 fn with_ascii_digits(text: &str) -> String {
-    let convert = |c: char| {
-        let mut values = [0x660, 0x6f0, 0x966, 0xff10]
-            .into_iter()
-            .filter_map(|zero| u32::from(c).checked_sub(zero));
-        values.find_map(|value| char::from_digit(value, 10)).unwrap_or(c)
-    };
-    text.chars().map(convert).collect()
+    text.chars()
+        .map(|c| digit(c).and_then(|value| char::from_digit(value, 10)).unwrap_or(c))
+        .collect()
 }
 
 /// Reads `12`, `12.5` and `12,50`. `1,000` could mean two things.

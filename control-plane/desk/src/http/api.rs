@@ -9,7 +9,7 @@ use axum::body::{Body, Bytes};
 use axum::extract::{FromRequestParts as _, RawPathParams, Request, State};
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, SET_COOKIE};
 use axum::http::{HeaderMap, Method, StatusCode};
-use axum::response::{AppendHeaders, IntoResponse, Response};
+use axum::response::{AppendHeaders, IntoResponse as _, Response};
 use axum::routing::{MethodFilter, on};
 use futures_util::future::BoxFuture;
 use mesh_web::{Problem, request};
@@ -215,16 +215,13 @@ impl Api {
         if let Value::Object(methods) = self.paths.entry(path).or_insert_with(|| json!({})) {
             methods.insert(method.to_lowercase(), entry);
         }
-        let filter = method.parse::<Method>().ok().and_then(|method| method.try_into().ok());
+        let name = operation.name;
         let operation = Arc::new(operation);
-        let handle = move |State(desk): State<Arc<Desk>>, request: Request| async move {
-            let name = operation.name;
+        self.router = add_route(std::mem::take(&mut self.router), name, move |desk, request| {
+            let operation = operation.clone();
             // A task of its own finishes a change even if its client disconnects.
-            let task = tokio::spawn(async move { operation.run(desk, request).await });
-            timed(name, async { task.await? }).await
-        };
-        self.router = std::mem::take(&mut self.router)
-            .route(path, on(filter.unwrap_or(MethodFilter::GET), handle));
+            async move { tokio::spawn(async move { operation.run(desk, request).await }).await? }
+        });
     }
 
     pub(crate) fn document(&self) -> String {
@@ -248,16 +245,40 @@ impl Api {
     }
 }
 
-/// Turns an error into its response, and records the time.
-pub(crate) async fn timed(
-    route: &'static str,
-    work: impl Future<Output = Result<Response>>,
-) -> Response {
-    let began = Instant::now();
-    let response = work.await.unwrap_or_else(|error| to_problem(error).into_response());
-    telemetry::time_request(route, response.status().as_u16(), began.elapsed());
-    response
+/// Adds a route, whose `name` is like `GET /v1/me`, and records its times. Only [`Api::route`] checks credentials.
+pub(crate) fn add_route<F>(
+    router: Router<Arc<Desk>>,
+    name: &'static str,
+    handler: impl Fn(Arc<Desk>, Request) -> F + Clone + Send + Sync + 'static,
+) -> Router<Arc<Desk>>
+where
+    F: Future<Output = Result<Response>> + Send + 'static,
+{
+    let (method, path) = name.split_once(' ').unwrap_or_default();
+    let filter = method.parse::<Method>().ok().and_then(|method| method.try_into().ok());
+    let handle = move |State(desk): State<Arc<Desk>>, request: Request| {
+        let work = Box::pin(handler(desk, request));
+        async move {
+            let began = Instant::now();
+            let response = work.await.unwrap_or_else(|error| to_problem(error).into_response());
+            telemetry::time_request(name, response.status().as_u16(), began.elapsed());
+            response
+        }
+    };
+    router.route(path, on(filter.unwrap_or(MethodFilter::GET), handle))
 }
+
+/// Builds a router from handlers that take the desk and the request, and authenticate it themselves.
+macro_rules! raw_routes {
+    ($($name:literal => $handler:path),* $(,)?) => {{
+        let router = axum::Router::new();
+        $(let router = $crate::http::add_route(router, $name, |desk, request| async move {
+            $handler(&desk, request).await
+        });)*
+        router
+    }};
+}
+pub(crate) use raw_routes;
 
 impl Operation {
     async fn run(&self, desk: Arc<Desk>, request: Request<Body>) -> Result<Response> {

@@ -9,6 +9,7 @@ use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use object_store::client::{HttpClient, HttpErrorKind};
 use serde::Deserialize;
 use serde_json::Value;
+use tokio::net::TcpStream;
 
 use crate::jobs::Retry;
 
@@ -63,6 +64,12 @@ pub(crate) async fn exchange_within(
     };
     let answer = tokio::time::timeout(timeout, exchange).await.ok();
     answer.with_context(|| format!("it did not answer within {timeout:?}"))?
+}
+
+pub(crate) async fn connect_tcp(url: &str) -> Result<TcpStream> {
+    let url = url::Url::parse(url)?;
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
+    Ok(TcpStream::connect((host, url.port_or_known_default().unwrap_or(443))).await?)
 }
 
 /// The client credentials grant of RFC 6749.

@@ -22,7 +22,7 @@ use mesh_web::{Problem, RESPONSE_HEADERS, assets, request};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::api::{Api, timed};
+pub(crate) use self::api::{Api, add_route, raw_routes};
 pub(crate) use self::client::exchange;
 use crate::access::Principal;
 use crate::store::Db;
@@ -89,6 +89,14 @@ pub(crate) struct Cursor {
     pub(crate) cursor: Option<String>,
 }
 
+/// A page of a list that belongs to one object.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Page {
+    pub(crate) id: String,
+    pub(crate) cursor: Option<String>,
+}
+
 /// A request without a body.
 pub(crate) struct Empty;
 
@@ -148,6 +156,10 @@ impl<T> List<T> {
         let next = items.last().filter(|_| items.len() as i64 >= PAGE).map(cursor);
         Self { items, next }
     }
+}
+
+pub(crate) fn write_cursor(time: i64, id: &str) -> String {
+    format!("{time}_{id}")
 }
 
 /// Reads a cursor of the form `TIME_ID`, for lists that begin with the newest.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
@@ -24,8 +23,7 @@ pub(crate) fn config() -> WebSocketConfig {
 pub(crate) async fn connect(url: &str, authorization: Option<String>) -> Result<WebSocket> {
     let parsed = Url::parse(url)?;
     let host = parsed.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-    let port = parsed.port_or_known_default().unwrap_or(443);
-    let stream = TcpStream::connect((host.as_str(), port)).await?;
+    let stream = super::client::connect_tcp(url).await?;
     stream.set_nodelay(true)?;
     let stream: Box<dyn Stream> = if parsed.scheme() == "ws" {
         Box::new(stream)

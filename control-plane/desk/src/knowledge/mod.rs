@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::access::Scope;
 use crate::error::{
-    check_line, check_name, check_version, conflict, invalid, not_found, read_language,
+    check_line, check_name, check_text, check_version, conflict, invalid, not_found, read_language,
 };
 use crate::http::{Api, Context, Done, Empty, Id, List, PAGE};
 use crate::store::{Db, args, label};
@@ -182,8 +182,7 @@ impl ArticleInput {
         check_line("title", &title, 200)?;
         ensure!(!title.is_empty(), invalid("title", "is empty"));
         let text = self.text.trim().replace("\r\n", "\n");
-        let is_text = (1..=TEXT_CHARS_MAX).contains(&text.chars().count()) && !text.contains('\0');
-        ensure!(is_text, invalid("text", format!("must have 1 to {TEXT_CHARS_MAX} characters")));
+        check_text("text", &text, TEXT_CHARS_MAX)?;
         let questions =
             Vec::from_iter(self.questions.lines().map(str::trim).filter(|line| !line.is_empty()));
         ensure!(

@@ -119,14 +119,14 @@ pub(crate) async fn call_api(
 }
 
 #[derive(Deserialize)]
-pub(crate) struct Erased {
+pub(crate) struct MeshErasure {
     pub(crate) records: u64,
     pub(crate) calls: Vec<String>,
     /// The POPs and nodes that may still have the number.
     pub(crate) incomplete_at: Vec<String>,
 }
 
-pub(crate) async fn erase(desk: &Desk, number: &str) -> Result<Erased> {
+pub(crate) async fn erase(desk: &Desk, number: &str) -> Result<MeshErasure> {
     let form = serde_urlencoded::to_string([("Number", number)])?;
     let answer = call_any_node(desk, "Erasures.json", Some(form), Duration::from_secs(130)).await?;
     Ok(serde_json::from_value(answer)?)

@@ -6,81 +6,17 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use mesh_web::request::{header, read_bytes};
-use proto::e164::E164;
-use serde::{Deserialize, Deserializer};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
+use super::calls::{CallReport, Source, Time, store_call};
 use super::tokens::SUPERVISOR_SUFFIX;
-use crate::contacts::{Contact, Person, Profile, find_by_phone, phone_hash};
 use crate::error::refusal;
 use crate::store::{Db, args};
 use crate::{Desk, audit, callbacks, recordings, telemetry, transcripts, webhooks};
 
 const BODY_BYTES_MAX: usize = 256 << 10;
-
-/// Unix milliseconds, from RFC 3339 or the RFC 2822 of the calls API.
-#[derive(Clone, Copy)]
-pub(crate) struct Time(pub(crate) i64);
-
-impl<'de> Deserialize<'de> for Time {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let text = String::deserialize(deserializer)?;
-        let time = text
-            .parse()
-            .or_else(|_| jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(&text));
-        time.map(|time: jiff::Timestamp| Self(time.as_millisecond()))
-            .map_err(serde::de::Error::custom)
-    }
-}
-
-/// What a report about a call comes from. The times of a later variant replace those of an earlier one.
-#[derive(Clone, Copy)]
-pub(crate) enum Source {
-    Ticket,
-    ProgramStart,
-    ProgramEnd,
-    Cdr,
-}
-
-#[derive(Deserialize)]
-pub(crate) struct CallReport {
-    pub(crate) call_id: String,
-    pub(crate) app: String,
-    pub(crate) direction: Option<String>,
-    pub(crate) from: Option<String>,
-    to: Option<String>,
-    #[serde(alias = "date_created", alias = "entered_at")]
-    pub(crate) started: Time,
-    #[serde(alias = "start_time")]
-    pub(crate) answered: Option<Time>,
-    #[serde(alias = "end_time")]
-    pub(crate) ended: Option<Time>,
-    cause: Option<String>,
-    /// A word of the calls API, or the SIP status of a CDR.
-    #[serde(default)]
-    status: Value,
-    stir: Option<Stir>,
-    screening: Option<Screening>,
-}
-
-#[derive(Deserialize)]
-struct Stir {
-    verstat: String,
-}
-
-#[derive(Deserialize)]
-struct Screening {
-    action: String,
-    reasons: Vec<String>,
-}
-
-impl CallReport {
-    /// Returns whether screening has rejected the call. Desk stores it only if it knows the caller.
-    pub(crate) fn is_screened(&self) -> bool {
-        self.cause.as_deref() == Some("screened")
-    }
-}
 
 #[derive(Deserialize)]
 struct TicketReport {
@@ -241,127 +177,6 @@ pub(crate) async fn store(desk: &Desk, event: &Event) -> Result<bool> {
         .flatten()
         .for_each(|id| desk.changes.announce(id));
     Ok(true)
-}
-
-/// Returns the call's contact.
-pub(crate) async fn store_call(
-    desk: &Desk,
-    db: &mut Db,
-    report: &CallReport,
-    source: Source,
-) -> Result<Option<String>> {
-    let CallReport { call_id, started: Time(started), .. } = report;
-    let is_outbound =
-        report.direction.as_ref().is_some_and(|direction| direction.starts_with("outbound"));
-    let customer = if is_outbound { &report.to } else { &report.from };
-    let known: Option<(Option<String>, i64)> =
-        db.one("SELECT contact_id, source FROM call WHERE id = $1", args![call_id]).await?;
-    let contact = match &known {
-        Some((contact, _)) => contact.clone(),
-        None if report.is_screened() => {
-            let number = report.from.as_deref().unwrap_or_default();
-            let known = find_by_phone(&desk.keys, db, number).await?;
-            // This waits for an erasure that is running.
-            let known = Contact::lock(db, known.as_deref().unwrap_or_default()).await?;
-            let Some(Contact { id, .. }) = known else { return Ok(None) };
-            Some(id)
-        }
-        None => find_or_create_contact(desk, db, customer, *started).await?,
-    };
-    let number = customer.as_ref().filter(|_| known.is_none()).and_then(|it| E164::parse(it).ok());
-    let sql = "INSERT INTO call (id, contact_id, app, is_outbound, source, started_at, answered_at, ended_at, cause, country) \
-               VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10) ON CONFLICT (id) DO UPDATE SET app = $3, is_outbound = $4, \
-               source = $5, started_at = $6, answered_at = $7, ended_at = $8, cause = $9 \
-               WHERE call.source < $5 OR (call.source = $5 AND (call.started_at > $6 OR call.ended_at > $8))";
-    let time = |time: Option<Time>| time.map(|time| time.0);
-    let values = args![
-        call_id,
-        &contact,
-        &report.app,
-        is_outbound,
-        source as i64,
-        *started,
-        time(report.answered),
-        time(report.ended),
-        &report.cause,
-        &number.map(|number| number.country().to_uppercase())
-    ];
-    db.run(sql, values).await?;
-    store_check(db, report).await?;
-    if let Some(status) = report.status.as_str().filter(|_| matches!(source, Source::ProgramEnd)) {
-        db.run("UPDATE call SET status = $2 WHERE id = $1", args![call_id, status]).await?;
-    }
-    if known.is_none() {
-        recordings::follow_contact(desk, db, call_id).await?;
-        // Its recording may have come a day earlier.
-        db.run("UPDATE transcript SET state = 'open' WHERE id = $1", args![call_id]).await?;
-    }
-    let had_ended = known.is_some_and(|(_, source)| source >= Source::ProgramEnd as i64);
-    if source as i64 >= Source::ProgramEnd as i64 && !had_ended {
-        webhooks::emit(
-            desk,
-            db,
-            "call.ended",
-            json!({ "call_id": call_id, "contact_id": contact }),
-        )
-        .await?;
-    }
-    Ok(contact)
-}
-
-/// The events of tickets have no results of the caller's checks, and must not remove them.
-async fn store_check(db: &mut Db, report: &CallReport) -> Result<()> {
-    let CallReport { call_id, stir, screening, .. } = report;
-    if stir.is_none() && screening.is_none() {
-        return Ok(());
-    }
-    let verstat = stir.as_ref().map(|stir| stir.verstat.clone());
-    let action = screening.as_ref().map(|screening| screening.action.clone());
-    let reasons = screening.as_ref().map(|screening| screening.reasons.join(","));
-    let reasons = reasons.filter(|reasons| !reasons.is_empty());
-    let sql =
-        "UPDATE call SET verstat = $2, screening_action = $3, screening_reasons = $4 WHERE id = $1";
-    db.run(sql, args![call_id, &verstat, &action, &reasons]).await.map(drop)
-}
-
-/// An anonymous caller gets a contact without a number. One who was erased after the call gets none.
-pub(crate) async fn find_or_create_contact(
-    desk: &Desk,
-    db: &mut Db,
-    number: &Option<String>,
-    at: i64,
-) -> Result<Option<String>> {
-    // The mesh overwrites an erased number with these.
-    if number.as_ref().is_some_and(|number| number.starts_with("xxx")) {
-        return Ok(None);
-    }
-    let phone = number
-        .as_ref()
-        .and_then(|number| E164::parse(number).ok())
-        .map(|number| number.as_str().to_owned());
-    if let Some(phone) = &phone {
-        let hash = phone_hash(&desk.keys, phone);
-        db.lock(&hash).await?;
-        let known = find_by_phone(&desk.keys, db, phone).await?;
-        // This waits for an erasure that is running.
-        let known = Contact::lock(db, known.as_deref().unwrap_or_default()).await?;
-        let erased_at: Option<i64> =
-            db.one("SELECT erased_at FROM tombstone WHERE id = $1", args![hash]).await?;
-        if erased_at.is_some_and(|erased_at| at <= erased_at) {
-            return Ok(None);
-        }
-        if let Some(Contact { id, .. }) = known {
-            let root = Person::find(db, &id).await?.map(|person| person.root.id);
-            db.run(
-                "UPDATE contact SET active_at = $3 WHERE id IN ($1, $2) AND active_at < $3",
-                args![&id, &root, at],
-            )
-            .await?;
-            return Ok(Some(id));
-        }
-    }
-    let profile = Profile { phones: Vec::from_iter(phone), ..Profile::default() };
-    Contact::create_one(desk, db, &profile, false, at).await.map(Some)
 }
 
 async fn store_ticket(desk: &Desk, db: &mut Db, ticket: TicketReport) -> Result<()> {

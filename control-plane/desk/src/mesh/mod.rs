@@ -1,5 +1,6 @@
 //! Everything that desk exchanges with the mesh.
 
+pub(crate) mod calls;
 pub(crate) mod client;
 pub(crate) mod events;
 pub(crate) mod hooks;
@@ -13,13 +14,13 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use axum::Router;
-use axum::extract::{Path, Request, State};
-use axum::routing::{get, post};
+use axum::extract::Request;
+use axum::response::Response;
 
 use crate::Desk;
 use crate::access::Scope;
 use crate::config::read_secret;
-use crate::http::{Api, timed};
+use crate::http::{Api, raw_routes};
 
 pub(crate) fn routes(api: &mut Api) {
     api.route(
@@ -44,60 +45,23 @@ pub(crate) fn routes(api: &mut Api) {
 
 /// The requests of the mesh are signed with an app's secret.
 pub(crate) fn webhooks() -> Router<Arc<Desk>> {
-    type Shared = State<Arc<Desk>>;
-    Router::new()
-        .route(
-            "/mesh/events",
-            post(async |State(desk): Shared, request: Request| {
-                timed("POST /mesh/events", events::receive(&desk, request)).await
-            }),
-        )
-        .route(
-            "/mesh/lookup",
-            post(async |State(desk): Shared, request: Request| {
-                timed("POST /mesh/lookup", hooks::lookup(&desk, request)).await
-            }),
-        )
-        .route(
-            "/mesh/callback",
-            post(async |State(desk): Shared, request: Request| {
-                timed("POST /mesh/callback", crate::callbacks::receive(&desk, request)).await
-            }),
-        )
-        .route(
-            "/mesh/bot",
-            post(async |State(desk): Shared, request: Request| {
-                timed("POST /mesh/bot", Box::pin(crate::bot::voice::answer(&desk, request))).await
-            }),
-        )
-        .route(
-            "/mesh/streams/{call}",
-            get(async |State(desk): Shared, Path(call): Path<String>, request: Request| {
-                let own = desk.clone();
-                let serve = async move |socket| {
-                    crate::transcripts::stream::serve(&own, &call, socket).await
-                };
-                timed("GET /mesh/streams/{call}", async { stream::accept(&desk, request, serve) })
-                    .await
-            }),
-        )
-        .route(
-            "/mesh/detection/{attempt}",
-            get(async |State(desk): Shared, Path(attempt): Path<String>, request: Request| {
-                let own = desk.clone();
-                let serve = move |socket| crate::campaigns::detection::serve(own, attempt, socket);
-                timed("GET /mesh/detection/{attempt}", async {
-                    stream::accept(&desk, request, serve)
-                })
-                .await
-            }),
-        )
-        .route(
-            "/mesh/survey",
-            post(async |State(desk): Shared, request: Request| {
-                timed("POST /mesh/survey", hooks::survey(&desk, request)).await
-            }),
-        )
+    raw_routes! {
+        "POST /mesh/events" => events::receive,
+        "POST /mesh/lookup" => hooks::lookup,
+        "POST /mesh/survey" => hooks::survey,
+        "POST /mesh/callback" => crate::callbacks::receive,
+        "POST /mesh/bot" => crate::bot::voice::answer,
+        "GET /mesh/streams/{call}" => accept_audio,
+        "GET /mesh/detection/{attempt}" => accept_greeting,
+    }
+}
+
+async fn accept_audio(desk: &Arc<Desk>, request: Request) -> Result<Response> {
+    stream::accept(desk, request, crate::transcripts::stream::serve).await
+}
+
+async fn accept_greeting(desk: &Arc<Desk>, request: Request) -> Result<Response> {
+    stream::accept(desk, request, crate::campaigns::detection::serve).await
 }
 
 /// Reads the file each time, so that a secret can be changed without a restart.
@@ -110,10 +74,5 @@ pub(crate) fn secrets(desk: &Desk) -> Result<Vec<String>> {
 
 fn unsigned() -> anyhow::Error {
     let fix = "give the app the secret in mesh.secret_file, and check both clocks";
-    crate::error::refuse(
-        axum::http::StatusCode::UNAUTHORIZED,
-        "BAD_SIGNATURE",
-        "the signature is missing, wrong or old",
-        fix,
-    )
+    crate::error::bad_signature(fix)
 }

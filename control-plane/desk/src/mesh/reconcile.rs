@@ -9,7 +9,7 @@ use mesh_host::input::Limit;
 use serde::Deserialize as _;
 use serde_json::Value;
 
-use super::events::{CallReport, Source, store_call};
+use super::calls::{CallReport, Source, store_call};
 use crate::store::args;
 use crate::{Desk, SECOND, audit};
 
@@ -81,13 +81,7 @@ pub(crate) async fn run(
 ) -> Result<usize> {
     let mut apps = BTreeSet::from_iter(options.app.iter().cloned());
     if apps.is_empty() {
-        apps.extend(
-            desk.store
-                .read()
-                .await?
-                .all::<String>("SELECT DISTINCT app FROM call", args![])
-                .await?,
-        );
+        apps.extend(desk.store.all::<String>("SELECT DISTINCT app FROM call", args![]).await?);
     }
     ensure!(!apps.is_empty(), "desk has no calls yet: name the tenant's apps with --app");
     let cdrs = read_cdrs(&options.files, &apps, out)?;
@@ -110,9 +104,7 @@ pub(crate) async fn run(
     let sql = "SELECT id, app FROM call WHERE started_at >= $1 AND ended_at <= $2 \
                AND (is_outbound = 0 OR answered_at IS NOT NULL) ORDER BY id";
     let first = cdrs.values().map(|cdr| cdr.started.0).min();
-    for (id, app) in
-        desk.store.read().await?.all::<(String, String)>(sql, args![first, ends().max()]).await?
-    {
+    for (id, app) in desk.store.all::<(String, String)>(sql, args![first, ends().max()]).await? {
         if apps.contains(&app) && !cdrs.contains_key(&id) {
             differences += 1;
             writeln!(out, "{id}: desk has it, but these files do not")?;
@@ -127,7 +119,7 @@ pub(crate) async fn run(
 async fn compare(desk: &Desk, cdr: &CallReport) -> Result<Option<&'static str>> {
     let sql = "SELECT answered_at, ended_at FROM call WHERE id = $1";
     let stored: Option<(Option<i64>, Option<i64>)> =
-        desk.store.read().await?.one(sql, args![&cdr.call_id]).await?;
+        desk.store.one(sql, args![&cdr.call_id]).await?;
     Ok(match stored {
         None if cdr.is_screened() => None,
         None => Some("missing in desk"),

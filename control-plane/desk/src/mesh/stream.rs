@@ -1,10 +1,11 @@
 //! The WebSockets on which the mesh sends the audio of calls.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use axum::body::Body;
-use axum::extract::Request;
+use axum::extract::{FromRequestParts as _, Path, Request};
 use axum::http::StatusCode;
 use axum::response::Response;
 use base64::Engine as _;
@@ -18,7 +19,7 @@ use tokio_tungstenite::tungstenite::handshake::server::create_response_with_body
 use tokio_tungstenite::tungstenite::protocol::Role;
 use tokio_tungstenite::tungstenite::{Error, Message};
 
-use super::events::Time;
+use super::calls::Time;
 use crate::error::{invalid, refuse};
 use crate::http::websocket::{self, Stream, WebSocket};
 use crate::{Desk, telemetry};
@@ -69,16 +70,19 @@ impl Media {
     }
 }
 
-pub(crate) fn accept<F>(
-    desk: &Desk,
+/// `serve` gets the id in the path.
+pub(crate) async fn accept<F>(
+    desk: &Arc<Desk>,
     request: Request,
-    serve: impl FnOnce(WebSocket) -> F + Send + 'static,
+    serve: impl FnOnce(Arc<Desk>, String, WebSocket) -> F + Send + 'static,
 ) -> Result<Response>
 where
     F: Future<Output = Result<()>> + Send,
 {
-    let (head, _) = request.into_parts();
+    let (mut head, _) = request.into_parts();
     super::hooks::check_signature(desk, &head, &Default::default(), "ws")?;
+    let id = Path::<String>::from_request_parts(&mut head, &()).await;
+    let Path(id) = id.map_err(|_| invalid("", "the path is not UTF-8"))?;
     let path = head.uri.path().to_owned();
     let request = Request::from_parts(head, ());
     let response = create_response_with_body(&request, Body::empty);
@@ -92,13 +96,14 @@ where
             "add an instance",
         )
     })?;
+    let desk = desk.clone();
     tokio::spawn(async move {
         let _permit = permit;
         let Ok(connection) = hyper::upgrade::on(request).await else { return };
         let connection: Box<dyn Stream> = Box::new(TokioIo::new(connection));
         let socket =
             WebSocket::from_raw_socket(connection, Role::Server, Some(websocket::config())).await;
-        if let Err(error) = Box::pin(serve(socket)).await {
+        if let Err(error) = Box::pin(serve(desk, id, socket)).await {
             tracing::warn!(path, "a stream has failed: {error:#}");
             telemetry::count_stream("failed");
         }

@@ -43,6 +43,12 @@ pub(crate) trait Tickets {
     async fn handle_refusal(desk: &Desk, ticket: &str, code: &str) -> Result<Next>;
 }
 
+/// Reads `ID.NUMBER`, where the number counts the tickets of one call-back or conversation.
+pub(crate) fn read_ticket(ticket: &str) -> (&str, i64) {
+    let (id, number) = ticket.rsplit_once('.').unwrap_or_default();
+    (id, number.parse().unwrap_or(-1))
+}
+
 /// The tickets that were submitted, and when to do so again.
 type Submitted = BTreeMap<String, i64>;
 

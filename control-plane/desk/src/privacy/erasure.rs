@@ -14,7 +14,7 @@ use crate::contacts::{Contact, Person, find_by_phone};
 use crate::error::{not_found, unavailable};
 use crate::http::{Context, Cursor, Done, Empty, Id, List, PAGE};
 use crate::jobs::{self, Job};
-use crate::mesh::client::Erased;
+use crate::mesh::client::MeshErasure;
 use crate::store::{Db, args};
 use crate::{Desk, audit, cases, conversations, mesh, new_id, now, recordings, webhooks};
 
@@ -49,7 +49,7 @@ pub(super) struct Receipt {
 
 /// An entry of the list in the files. It has only ids and keyed hashes.
 #[derive(Serialize, Deserialize)]
-struct Listed {
+struct ErasureRecord {
     requested_by: String,
     erased_at: i64,
     contact_ids: Vec<String>,
@@ -99,24 +99,24 @@ async fn erase(
     desk: &Desk,
     db: &mut Db,
     receipt: &str,
-    listed: &Listed,
+    record: &ErasureRecord,
     numbers: Vec<String>,
 ) -> Result<()> {
     let mut counts = Counts::default();
     let mut job = ErasureJob { receipt: receipt.to_owned(), numbers, ..ErasureJob::default() };
-    for id in &listed.contact_ids {
+    for id in &record.contact_ids {
         job.recordings.extend(delete_contact(desk, db, id, &mut counts).await?);
     }
-    for hash in &listed.identifiers {
+    for hash in &record.identifiers {
         let sql = "INSERT INTO tombstone (id, erased_at) VALUES ($1, $2) \
                    ON CONFLICT (id) DO UPDATE SET erased_at = $2 WHERE tombstone.erased_at < $2";
-        db.run(sql, args![hash, listed.erased_at]).await?;
+        db.run(sql, args![hash, record.erased_at]).await?;
     }
     let row = args![
         receipt,
-        listed.contact_ids.first().map(String::as_str),
-        &listed.requested_by,
-        listed.erased_at,
+        record.contact_ids.first().map(String::as_str),
+        &record.requested_by,
+        record.erased_at,
         serde_json::to_string(&counts)?
     ];
     db.insert("privacy_request (id, contact_id, requested_by, created_at, receipt)", vec![row])
@@ -146,7 +146,7 @@ pub(super) async fn begin(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> 
     let (ids, values) = person.ids();
     let addresses: Vec<String> =
         db.all(&format!("SELECT id FROM address WHERE contact_id IN ({ids})"), values).await?;
-    let listed = Listed {
+    let record = ErasureRecord {
         requested_by: cx.principal.id.clone(),
         erased_at: now(),
         contact_ids: person.members().map(|member| member.id.clone()).collect(),
@@ -157,12 +157,12 @@ pub(super) async fn begin(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> 
             .collect(),
     };
     let receipt = new_id();
-    erase(&cx, &mut db, &receipt, &listed, numbers).await?;
-    webhooks::emit(&cx, &mut db, "contact.erased", json!({ "contact_ids": listed.contact_ids }))
+    erase(&cx, &mut db, &receipt, &record, numbers).await?;
+    webhooks::emit(&cx, &mut db, "contact.erased", json!({ "contact_ids": record.contact_ids }))
         .await?;
     // The one write to the files inside a transaction: no erasure may be committed without being listed.
     let name = format!("{FOLDER}/{receipt}");
-    let put = cx.files.put(&name, cx.keys.master.seal(&name, &listed)?.into_bytes());
+    let put = cx.files.put(&name, cx.keys.master.seal(&name, &record)?.into_bytes());
     let put = tokio::time::timeout(std::time::Duration::from_secs(5), put).await;
     if let Err(error) = put.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         drop(db);
@@ -177,8 +177,7 @@ pub(super) async fn begin(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> 
 
 /// Repeats each listed erasure that the database does not know, and returns their number.
 pub(crate) async fn replay(desk: &Desk) -> Result<usize> {
-    let known: Vec<String> =
-        desk.store.read().await?.all("SELECT id FROM privacy_request", args![]).await?;
+    let known: Vec<String> = desk.store.all("SELECT id FROM privacy_request", args![]).await?;
     let known = BTreeSet::from_iter(known);
     let mut repeated = 0;
     for path in desk.files.paths(FOLDER).await? {
@@ -187,32 +186,28 @@ pub(crate) async fn replay(desk: &Desk) -> Result<usize> {
             continue;
         }
         let name = format!("{FOLDER}/{receipt}");
-        let listed: Listed =
+        let record: ErasureRecord =
             desk.keys.master.open(&name, str::from_utf8(&desk.files.get(&name).await?)?)?;
         let mut db = desk.store.write().await?;
         db.lock("people").await?;
-        if db
-            .one::<String>("SELECT id FROM privacy_request WHERE id = $1", args![receipt])
-            .await?
-            .is_some()
-        {
+        if db.exists("SELECT id FROM privacy_request WHERE id = $1", args![receipt]).await? {
             continue;
         }
         let mut numbers = Vec::new();
-        for id in &listed.contact_ids {
+        for id in &record.contact_ids {
             let profile = Contact::find(&mut db, id)
                 .await?
                 .and_then(|contact| contact.profile(&desk.keys).ok());
             numbers.extend(profile.unwrap_or_default().phones);
         }
         // The mesh may have new calls of these numbers by now, so only an erasure that was just cut off goes on.
-        numbers.retain(|_| now() < listed.erased_at + crate::HOUR);
-        erase(desk, &mut db, receipt, &listed, numbers).await?;
+        numbers.retain(|_| now() < record.erased_at + crate::HOUR);
+        erase(desk, &mut db, receipt, &record, numbers).await?;
         audit::add(
             &mut db,
             "desk",
             "contact.erase",
-            listed.contact_ids.first().map_or("", String::as_str),
+            record.contact_ids.first().map_or("", String::as_str),
         )
         .await?;
         db.commit().await?;
@@ -261,7 +256,7 @@ async fn erase_outside(
     }
     for number in job.numbers.clone() {
         match mesh::client::erase(desk, &number).await {
-            Ok(Erased { records, calls, incomplete_at }) => {
+            Ok(MeshErasure { records, calls, incomplete_at }) => {
                 counts.mesh_records += records;
                 // The mesh names them only once.
                 job.calls.extend(calls);
@@ -298,7 +293,7 @@ async fn delete_recordings_of(
         }
         // Another contact may have had the number at that time.
         let sql = "SELECT contact_id FROM call WHERE id = $1 AND contact_id IS NOT NULL";
-        if desk.store.read().await?.one::<String>(sql, args![call]).await?.is_none() {
+        if !desk.store.exists(sql, args![call]).await? {
             store.delete_with_late_parts(&entry).await?;
             counts.recordings += 1;
         }
@@ -312,7 +307,7 @@ async fn select(cx: &Context, condition: &str, id: &str) -> Result<Vec<Receipt>>
          WHERE {condition} ORDER BY id DESC LIMIT {PAGE}"
     );
     let mut receipts = Vec::new();
-    for row in cx.store.read().await?.all(&sql, args![id]).await? {
+    for row in cx.store.all(&sql, args![id]).await? {
         let (id, contact_id, requested_by, created_at, finished_at, counts): (
             _,
             _,

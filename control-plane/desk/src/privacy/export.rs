@@ -147,7 +147,7 @@ async fn write_records(
     let sql = format!(
         "SELECT campaign, has_consent, attempts, result FROM lead WHERE contact_id IN ({ids})"
     );
-    let leads: Vec<Lead> = cx.store.read().await?.all(&sql, values.clone()).await?;
+    let leads: Vec<Lead> = cx.store.all(&sql, values.clone()).await?;
     if !leads.is_empty() {
         archive.start_file("campaigns.json", SimpleFileOptions::default())?;
         serde_json::to_writer_pretty(&mut *archive, &leads)?;
@@ -155,7 +155,7 @@ async fn write_records(
     let sql = format!(
         "SELECT t.id FROM transcript AS t JOIN call ON call.id = t.id WHERE contact_id IN ({ids})"
     );
-    let calls: Vec<String> = cx.store.read().await?.all(&sql, values).await?;
+    let calls: Vec<String> = cx.store.all(&sql, values).await?;
     for id in calls {
         let transcript = crate::transcripts::api::view(cx, &id).await?;
         archive.start_file(format!("transcripts/{id}.json"), SimpleFileOptions::default())?;

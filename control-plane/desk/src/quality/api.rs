@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::{Check, CheckKind, Overruling, Sheet, total};
 use crate::access::Scope;
-use crate::contacts::{Contact, Person};
+use crate::contacts::Contact;
 use crate::error::{check_line, invalid, not_found};
-use crate::http::{Api, Context, Done, Empty, Id, List, PAGE, read_cursor};
+use crate::http::{Api, Context, Done, Empty, Id, List, PAGE, read_cursor, write_cursor};
 use crate::now;
 use crate::store::{Db, args};
 
@@ -81,8 +81,8 @@ async fn list(cx: Context, filter: Filter, _: Empty) -> Result<List<Evaluation>>
     );
     let values =
         args![filter.from.unwrap_or(0), time, id, &filter.agent, filter.below.unwrap_or(i64::MAX)];
-    let items = cx.store.read().await?.all(&sql, values).await?;
-    Ok(List::page(items, |it: &Evaluation| format!("{}_{}", it.ended_at, it.id)))
+    let items = cx.store.all(&sql, values).await?;
+    Ok(List::page(items, |it: &Evaluation| write_cursor(it.ended_at, &it.id)))
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -111,7 +111,7 @@ async fn report(cx: Context, Period { from, to }: Period, _: Empty) -> Result<Li
         COUNT(CASE WHEN failed LIKE '%required%' THEN 1 END) AS missing_phrases, \
         COUNT(CASE WHEN failed LIKE '%forbidden%' THEN 1 END) AS forbidden_phrases \
         FROM evaluation WHERE ended_at >= $1 AND ended_at < $2 GROUP BY agent ORDER BY agent";
-    Ok(cx.store.read().await?.all(sql, args![from, to.unwrap_or(i64::MAX)]).await?.into())
+    Ok(cx.store.all(sql, args![from, to.unwrap_or(i64::MAX)]).await?.into())
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -125,11 +125,9 @@ struct EvaluationWithChecks {
 /// Checks quote the customer, so they need the right to read the contact.
 async fn open(cx: &Context, db: &mut Db, id: &str) -> Result<Contact> {
     cx.principal.require(Scope::Contacts)?;
-    let contact: Option<String> =
-        db.one("SELECT contact_id FROM evaluation WHERE id = $1", args![id]).await?;
-    let contact = contact.ok_or_else(|| not_found("evaluation"))?;
-    let person = Person::open(db, &cx.principal, &contact).await?;
-    person.member(&contact).cloned().ok_or_else(|| not_found("contact"))
+    let contact =
+        Contact::of_row(db, "evaluation", id, "").await?.ok_or_else(|| not_found("evaluation"))?;
+    contact.check_readable(&cx.principal).map(|()| contact)
 }
 
 async fn read(cx: Context, Id { id }: Id, _: Empty) -> Result<EvaluationWithChecks> {

@@ -9,9 +9,3 @@ pub(crate) mod text;
 pub(crate) const MASK: &str = "••••";
 /// So many digits are taken for a card number without a checksum, because a digit may be wrong or missing.
 const CARD_DIGITS_MIN: usize = 12;
-
-/// Reads a digit of the Latin, full-width, Arabic, Persian, Devanagari, Bengali or Thai script.
-fn digit(c: char) -> Option<u32> {
-    let zeros = ['0', '０', '٠', '۰', '०', '০', '๐'].into_iter();
-    zeros.filter_map(|zero| u32::from(c).checked_sub(zero.into())).find(|value| *value < 10)
-}

@@ -4,10 +4,11 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::{CARD_DIGITS_MIN, MASK, digit};
+use super::{CARD_DIGITS_MIN, MASK};
 use crate::SECOND;
 use crate::packs::Packs;
 use crate::phrases::{Token, replace, tokens};
+use crate::words::digit;
 
 /// The digits of one card number are said within this time.
 const CARD_WINDOW: i64 = 20 * SECOND;
@@ -86,20 +87,20 @@ impl Features {
     }
 }
 
-pub(crate) struct Spoken<'a> {
+pub(crate) struct SpeechSpan<'a> {
     pub(crate) is_customer: bool,
     pub(crate) time: Range<i64>,
     pub(crate) features: &'a Features,
 }
 
-impl Spoken<'_> {
+impl SpeechSpan<'_> {
     fn gap(&self, other: &Self) -> i64 {
         (self.time.start - other.time.end).max(other.time.start - self.time.end)
     }
 }
 
 /// Returns for each utterance whether it has part of twelve digits that one speaker says within the window.
-fn find_card_numbers(all: &[Spoken<'_>]) -> Vec<bool> {
+fn find_card_numbers(all: &[SpeechSpan<'_>]) -> Vec<bool> {
     let mut found = vec![false; all.len()];
     for (index, first) in all.iter().enumerate().filter(|(_, it)| it.features.has_digits()) {
         let later = all.iter().enumerate().skip(index);
@@ -114,12 +115,12 @@ fn find_card_numbers(all: &[Spoken<'_>]) -> Vec<bool> {
 }
 
 /// Returns for each utterance whether it is secret. They are in the order of their starts.
-pub(crate) fn find_secrets(all: &[Spoken<'_>]) -> Vec<bool> {
+pub(crate) fn find_secrets(all: &[SpeechSpan<'_>]) -> Vec<bool> {
     let mut secret = find_card_numbers(all);
     let mut digits_until = i64::MIN;
     let mut answer_until = i64::MIN;
     for (spoken, is_secret) in all.iter().zip(&mut secret) {
-        let Spoken { is_customer, time, features } = spoken;
+        let SpeechSpan { is_customer, time, features } = spoken;
         let has_trigger = features.trigger.is_some();
         let is_answer = *is_customer && time.start <= answer_until;
         if is_answer && features.words > FILLER_WORDS_MAX {
@@ -139,8 +140,8 @@ pub(crate) fn find_secrets(all: &[Spoken<'_>]) -> Vec<bool> {
     secret
 }
 
-fn add_neighbours<'a>(all: impl Iterator<Item = (&'a Spoken<'a>, &'a mut bool)>) {
-    let mut last = [None::<&Spoken<'_>>; 2];
+fn add_neighbours<'a>(all: impl Iterator<Item = (&'a SpeechSpan<'a>, &'a mut bool)>) {
+    let mut last = [None::<&SpeechSpan<'_>>; 2];
     for (spoken, is_secret) in all {
         let [customer, other] = &mut last;
         let last = if spoken.is_customer { customer } else { other };

@@ -1,4 +1,4 @@
-use super::speech::{Spoken, find_secrets, read};
+use super::speech::{SpeechSpan, find_secrets, read};
 use super::text::{mask, mask_answer};
 use crate::packs::Packs;
 
@@ -82,7 +82,7 @@ fn check(language: &str, script: &str) {
         };
         (second.parse::<i64>().unwrap() * 1_000, speaker, read(text, &packs, language).0)
     }));
-    let spoken = Vec::from_iter(lines.iter().map(|(at, speaker, features)| Spoken {
+    let spoken = Vec::from_iter(lines.iter().map(|(at, speaker, features)| SpeechSpan {
         is_customer: speaker.starts_with('c'),
         time: *at..at + 2_000,
         features,

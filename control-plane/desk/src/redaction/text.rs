@@ -2,9 +2,10 @@
 
 use std::ops::Range;
 
-use super::{CARD_DIGITS_MIN, MASK, digit};
+use super::{CARD_DIGITS_MIN, MASK};
 use crate::packs::Packs;
 use crate::phrases::{replace, tokens};
+use crate::words::digit;
 
 /// A secret is among this many words after its trigger, or in an answer of as many.
 const WORDS_MAX: usize = 4;

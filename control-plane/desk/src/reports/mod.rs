@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use self::figures::{Figures, Sums};
 use crate::access::Scope;
 use crate::error::invalid;
-use crate::http::{Api, Context, Empty, List, PAGE, read_cursor};
+use crate::http::{Api, Context, Empty, List, PAGE, read_cursor, write_cursor};
 use crate::store::{Cell, Db, args};
 use crate::timeline::{DISPOSITION, Ticket, WRAP_MS};
 use crate::{DAY, HOUR, MINUTE, now};
@@ -269,7 +269,7 @@ async fn select_tickets(
 
 impl TicketRow {
     fn cursor(&self) -> String {
-        format!("{}_{}", self.ticket.entered_at, self.ticket.id)
+        write_cursor(self.ticket.entered_at, &self.ticket.id)
     }
 }
 

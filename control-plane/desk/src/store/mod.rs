@@ -32,6 +32,8 @@ pub(crate) const SCHEMA_VERSION: usize = MIGRATIONS.len();
 /// A server that is frozen sends no error.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(120);
 const INSERT_CELLS_MAX: usize = 4_000;
+/// Locks the rows of a query until the commit. SQLite has one writer, and needs no such lock.
+pub(crate) const FOR_UPDATE: &str = " FOR UPDATE";
 
 /// Returns the names of all tables.
 pub(crate) fn tables() -> impl Iterator<Item = &'static str> {
@@ -84,7 +86,7 @@ impl Db {
     fn query(&self, sql: &str, args: Vec<Cell>) -> sqlx::query::Query<'static, Any, AnyArguments> {
         let sql = match self.is_postgres {
             true => Cow::Borrowed(sql),
-            false => sql.replace(" FOR UPDATE SKIP LOCKED", "").replace(" FOR UPDATE", "").into(),
+            false => sql.replace(" FOR UPDATE SKIP LOCKED", "").replace(FOR_UPDATE, "").into(),
         };
         args.into_iter().fold(sqlx::query(AssertSqlSafe(sql.into_owned())), Cell::bind)
     }
@@ -115,6 +117,10 @@ impl Db {
         args: Vec<Cell>,
     ) -> Result<Option<T>> {
         self.fetch(sql, args).await?.first().map(row::read).transpose()
+    }
+
+    pub(crate) async fn exists(&mut self, sql: &str, args: Vec<Cell>) -> Result<bool> {
+        Ok(!self.fetch(sql, args).await?.is_empty())
     }
 
     /// Inserts many rows. `target` is like `term (id)`.

@@ -5,10 +5,11 @@ use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
+use serde::de::DeserializeOwned;
 use sqlx::any::{AnyConnectOptions, AnyPoolOptions};
 use sqlx::{AnyPool, ConnectOptions as _, Connection as _};
 
-use super::{Connection, Db, args};
+use super::{Cell, Connection, Db, args};
 use crate::now;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -118,6 +119,33 @@ impl Store {
         Ok(Db::new(Connection::Transaction(writers.begin_with(begin).await?), &url))
     }
 
+    /// Commits one statement, and returns the number of changed rows.
+    pub(crate) async fn run(&self, sql: &str, args: Vec<Cell>) -> Result<u64> {
+        let mut db = self.write().await?;
+        let changed = db.run(sql, args).await?;
+        db.commit().await.map(|()| changed)
+    }
+
+    pub(crate) async fn all<T: DeserializeOwned>(
+        &self,
+        sql: &str,
+        args: Vec<Cell>,
+    ) -> Result<Vec<T>> {
+        self.read().await?.all(sql, args).await
+    }
+
+    pub(crate) async fn one<T: DeserializeOwned>(
+        &self,
+        sql: &str,
+        args: Vec<Cell>,
+    ) -> Result<Option<T>> {
+        self.read().await?.one(sql, args).await
+    }
+
+    pub(crate) async fn exists(&self, sql: &str, args: Vec<Cell>) -> Result<bool> {
+        self.read().await?.exists(sql, args).await
+    }
+
     /// Takes or renews a lease that one instance holds at a time. Returns false if another one has it.
     pub(crate) async fn lease(&self, id: &str, holder: &str, duration: i64) -> Result<bool> {
         // SQLite has one instance, which need not wait for the lease that it had before a restart.
@@ -127,10 +155,8 @@ impl Store {
         let sql = "INSERT INTO meta (id, value) VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET value = $2 \
             WHERE meta.value < $3 OR meta.value LIKE $4";
         let value = format!("{:015} {holder}", now() + duration);
-        let mut db = self.write().await?;
-        let changed =
-            db.run(sql, args![id, value, format!("{:015}", now()), format!("% {holder}")]).await?;
-        db.commit().await.map(|()| changed > 0)
+        Ok(self.run(sql, args![id, value, format!("{:015}", now()), format!("% {holder}")]).await?
+            > 0)
     }
 
     /// Removes deleted rows from SQLite's write-ahead log.

@@ -278,14 +278,12 @@ impl Site {
     }
 
     pub(super) async fn sql(&self, sql: &str) {
-        let mut db = self.desk.store.write().await.unwrap();
-        db.run(sql, args![]).await.unwrap();
-        db.commit().await.unwrap();
+        self.desk.store.run(sql, args![]).await.unwrap();
     }
 
     pub(super) async fn rows(&self, table: &str) -> Vec<BTreeMap<String, Value>> {
         let sql = format!("SELECT * FROM {table} ORDER BY id");
-        self.desk.store.read().await.unwrap().all(&sql, args![]).await.unwrap()
+        self.desk.store.all(&sql, args![]).await.unwrap()
     }
 
     /// Returns every row, and every file but the keys.

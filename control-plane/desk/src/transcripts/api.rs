@@ -9,13 +9,15 @@ use serde::{Deserialize, Serialize};
 use super::utterance::{self, Speaker, Status, Utterance};
 use super::{Transcript, TranslationMode, WHOLE_CALL};
 use crate::access::Scope;
-use crate::contacts::{Contact, Person};
+use crate::contacts::Contact;
 use crate::conversations::message::Translation;
-use crate::error::{conflict, forbidden, invalid, not_found, read_language, unavailable};
+use crate::error::{
+    conflict, forbidden, invalid, no_engine, not_found, read_language, unavailable,
+};
 use crate::http::{Api, Context, Done, Empty, Id};
 use crate::language::primary;
+use crate::mesh::calls::{CallReport, Source, store_call};
 use crate::mesh::client::call_any_node;
-use crate::mesh::events::{CallReport, Source, store_call};
 use crate::store::{Db, args, label};
 
 pub(crate) fn routes(api: &mut Api) {
@@ -98,17 +100,17 @@ impl From<Utterance> for UtteranceView {
 
 /// Returns the contact of a call whose transcript the caller may read. An outsourced agent reads only its own.
 pub(crate) async fn check_readable(cx: &Context, db: &mut Db, call: &str) -> Result<Contact> {
-    let contact: Option<Option<String>> =
-        db.one("SELECT contact_id FROM call WHERE id = $1", args![call]).await?;
-    let id = contact.flatten().ok_or_else(|| not_found("call"))?;
-    let person = Person::open(db, &cx.principal, &id).await?;
+    let contact = Contact::of_row(db, "call", call, "").await?.ok_or_else(|| not_found("call"))?;
+    contact.check_readable(&cx.principal)?;
     if cx.principal.is_outsourced() {
         let sql = "SELECT id FROM transcript WHERE id = $1 AND agent = $2 \
             UNION SELECT id FROM ticket WHERE call_id = $1 AND agent = $2";
-        let own: Option<String> = db.one(sql, args![call, &cx.principal.id]).await?;
-        ensure!(own.is_some(), forbidden("this call is not yours to read"));
+        ensure!(
+            db.exists(sql, args![call, &cx.principal.id]).await?,
+            forbidden("this call is not yours to read")
+        );
     }
-    person.member(&id).cloned().ok_or_else(|| not_found("contact"))
+    Ok(contact)
 }
 
 pub(crate) async fn view(cx: &Context, call: &str) -> Result<CallTranscript> {
@@ -138,16 +140,9 @@ async fn read(cx: Context, Id { id }: Id, _: Empty) -> Result<CallTranscript> {
     view(&cx, &id).await
 }
 
-fn require_engine(is_there: bool, name: &str) -> Result<()> {
-    let fix = format!("add [engines.{name}] to desk.toml");
-    is_there
-        .then_some(())
-        .ok_or_else(|| conflict("NO_ENGINE", format!("there is no engine for {name}"), &fix))
-}
-
 /// The mesh reports an outbound call only at its end, so desk asks for it.
 async fn begin(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
-    require_engine(cx.config.engines.transcription.is_some(), "transcription")?;
+    ensure!(cx.config.engines.transcription.is_some(), no_engine("transcription"));
     ensure!(
         proto::id::CallId::parse(&id).is_some(),
         invalid("id", "must be 32 hexadecimal digits")
@@ -187,11 +182,9 @@ async fn set_translation(cx: Context, Id { id }: Id, input: TranslationInput) ->
         invalid("agent_language", "must differ from language")
     );
     let engines = &cx.config.engines;
-    require_engine(engines.translation.is_some() || input.mode.is_none(), "translation")?;
-    require_engine(
-        engines.synthesis.is_some() || input.mode != Some(TranslationMode::Interpreter),
-        "synthesis",
-    )?;
+    ensure!(engines.translation.is_some() || input.mode.is_none(), no_engine("translation"));
+    let speaks = input.mode == Some(TranslationMode::Interpreter);
+    ensure!(engines.synthesis.is_some() || !speaks, no_engine("synthesis"));
     let mut db = cx.store.write().await?;
     check_readable(&cx, &mut db, &id).await?;
     let transcript =

@@ -27,14 +27,14 @@ const UPLOAD_TIMEOUT: i64 = DAY;
 const RECHECK_PAUSE_MIN: i64 = 5 * MINUTE;
 
 #[derive(Deserialize)]
-struct Unchecked {
+struct RecordingRow {
     id: String,
     started_at: i64,
     duration_s: i64,
     has_customer: bool,
 }
 
-impl Unchecked {
+impl RecordingRow {
     fn age(&self) -> i64 {
         now() - self.started_at - self.duration_s * SECOND
     }
@@ -60,14 +60,13 @@ struct Completion<'a> {
 pub(crate) async fn complete(desk: &Desk, call: &str) -> Result<()> {
     let mut db = desk.store.read().await?;
     let Some(transcript) = Transcript::find(&mut db, call).await? else { return Ok(()) };
-    let sql = "SELECT * FROM contact WHERE id = (SELECT contact_id FROM call WHERE id = $1)";
-    let contact: Option<Contact> = db.one(sql, args![call]).await?;
+    let contact = Contact::of_row(&mut db, "call", call, "").await?;
     let languages = transcript.languages(desk, &mut db, call).await?;
     let sql = "SELECT agent, queued_at, wait_ended_at, talk_ms + hold_ms AS served_ms FROM ticket \
         WHERE call_id = $1 AND kind <> 'consultation' AND queued_at IS NOT NULL ORDER BY queued_at";
     let tickets = db.all(sql, args![call]).await?;
     let sql = "SELECT * FROM recording WHERE call_id = $1 AND is_unchecked = 1 AND place = 'mesh' ORDER BY id";
-    let unchecked: Vec<Unchecked> = db.all(sql, args![call]).await?;
+    let unchecked: Vec<RecordingRow> = db.all(sql, args![call]).await?;
     drop(db);
     let unreadable = match contact {
         Some(contact) => {
@@ -111,7 +110,7 @@ impl Completion<'_> {
     }
 
     /// Returns the error of a recording that cannot be read, which does not hold up the others.
-    async fn check_all(&self, unchecked: &[Unchecked]) -> Result<Option<anyhow::Error>> {
+    async fn check_all(&self, unchecked: &[RecordingRow]) -> Result<Option<anyhow::Error>> {
         // A secret may begin in one recording and end in the next, so all are transcribed first.
         for row in unchecked.iter().skip(1) {
             if let Ok(Original::Merged(merged)) =
@@ -136,7 +135,7 @@ impl Completion<'_> {
         Ok(unreadable)
     }
 
-    async fn check_later(&self, row: &Unchecked) -> Result<()> {
+    async fn check_later(&self, row: &RecordingRow) -> Result<()> {
         let job = Job::RecheckRecording { id: row.id.clone() };
         let at = now() + (2 * row.age()).max(RECHECK_PAUSE_MIN);
         let mut db = self.desk.store.write().await?;
@@ -144,7 +143,7 @@ impl Completion<'_> {
         self.desk.commit(db).await
     }
 
-    async fn redact(&self, row: &Unchecked, mut recording: Recording) -> Result<()> {
+    async fn redact(&self, row: &RecordingRow, mut recording: Recording) -> Result<()> {
         let all = self.load().await?;
         let may_wait = row.age() < UPLOAD_TIMEOUT && !self.contact.is_minor;
         let redact = move || match (recording.silence(&all), recording.may_grow()) {
@@ -181,8 +180,8 @@ impl Completion<'_> {
         Ok(if is_aligned { kept } else { Vec::new() })
     }
 
-    async fn transcribe_all(&self, row: &Unchecked, merged: Merged) -> Result<Recording> {
-        let Unchecked { started_at, has_customer, .. } = *row;
+    async fn transcribe_all(&self, row: &RecordingRow, merged: Merged) -> Result<Recording> {
+        let RecordingRow { started_at, has_customer, .. } = *row;
         let (recording, channels) =
             spawn_blocking(move || Recording::new(merged, started_at, has_customer)).await?;
         let kept = self.remove_unreliable(&recording).await?;

@@ -61,7 +61,7 @@ struct Track {
     speaking: Option<(Utterance, mpsc::Sender<Vec<i16>>, Recognition)>,
 }
 
-pub(super) struct Listener {
+pub(super) struct Transcriber {
     call: Arc<Call>,
     customer: Track,
     other: Track,
@@ -77,7 +77,7 @@ pub(super) struct Listener {
     writer: JoinHandle<()>,
 }
 
-impl Listener {
+impl Transcriber {
     pub(super) fn start(call: Call) -> Self {
         let call = Arc::new(call);
         let (work, to_store) = mpsc::channel(TO_STORE_MAX);
@@ -227,7 +227,7 @@ impl Call {
         utterance::add(&self.desk, &self.id, utterance).await
     }
 
-    async fn carry_out(&self, work: Work) -> Result<Option<(Utterance, Delay)>> {
+    async fn handle_work(&self, work: Work) -> Result<Option<(Utterance, Delay)>> {
         let (mut utterance, recognition, ended) = match work {
             Work::Speech(utterance, recognition, ended) => (utterance, recognition, ended),
             Work::Span(span) => {
@@ -275,7 +275,7 @@ impl Call {
                         let [customer, agent] = &mut finished;
                         utterance.id.clone_into(if utterance.speaker == Speaker::Customer { customer } else { agent });
                     }
-                    self.carry_out(work).await
+                    self.handle_work(work).await
                 }
                 Some((utterance, text)) = interim => {
                     let [customer, agent] = &finished;

@@ -31,10 +31,8 @@ pub(crate) async fn release_streams(desk: &Desk) -> Result<()> {
     if desk.store.postgres_url().is_some() {
         return Ok(());
     }
-    let mut db = desk.store.write().await?;
     let sql = "UPDATE transcript SET stream = NULL, stream_at = 0 WHERE state = 'open' AND stream_at IS NOT NULL";
-    db.run(sql, args![]).await?;
-    db.commit().await
+    desk.store.run(sql, args![]).await.map(drop)
 }
 
 async fn start_streams(desk: &Arc<Desk>, now: i64) -> Result<()> {
@@ -42,7 +40,7 @@ async fn start_streams(desk: &Arc<Desk>, now: i64) -> Result<()> {
         "SELECT t.id FROM transcript AS t JOIN call ON call.id = t.id WHERE state = 'open' AND created_at > $2 \
          AND stream_at <= $1 AND ended_at IS NULL AND contact_id IS NOT NULL LIMIT {BATCH}"
     );
-    if desk.store.read().await?.one::<String>(&due, args![now, now - DAY]).await?.is_none() {
+    if !desk.store.exists(&due, args![now, now - DAY]).await? {
         return Ok(());
     }
     let sql = format!(
@@ -92,7 +90,7 @@ pub(crate) async fn queue_completions(desk: &Desk, now: i64) -> Result<()> {
          AND (stream IS NULL OR stream_at < $1) AND (created_at < $2 OR (ended_at IS NOT NULL \
          AND NOT EXISTS (SELECT 1 FROM ticket WHERE call_id = t.id AND result IS NULL))) LIMIT {BATCH}"
     );
-    if desk.store.read().await?.one::<String>(&due, args![now, now - DAY]).await?.is_none() {
+    if !desk.store.exists(&due, args![now, now - DAY]).await? {
         return Ok(());
     }
     let sql = format!(
@@ -113,8 +111,7 @@ pub(crate) async fn check_streams(desk: &Desk) -> Result<String> {
     );
     let sql = "SELECT has_streamed FROM transcript WHERE stream_at IS NOT NULL AND created_at < $1 \
         ORDER BY created_at DESC LIMIT 5";
-    let last: Vec<(bool,)> =
-        desk.store.read().await?.all(sql, args![now() - CONNECT_TIMEOUT]).await?;
+    let last: Vec<(bool,)> = desk.store.all(sql, args![now() - CONNECT_TIMEOUT]).await?;
     let count = last.iter().filter(|(has_streamed,)| *has_streamed).count();
     ensure!(
         count > 0 || last.is_empty(),
@@ -127,8 +124,7 @@ pub(crate) async fn check_streams(desk: &Desk) -> Result<String> {
 pub(crate) async fn check_backlog(desk: &Desk) -> Result<String> {
     let sql = "SELECT COUNT(*) FROM recording LEFT JOIN call ON call.id = call_id \
         WHERE is_unchecked = 1 AND place = 'mesh' AND (ended_at < $1 OR created_at < $2)";
-    let late: Option<i64> =
-        desk.store.read().await?.one(sql, args![now() - HOUR / 4, now() - 4 * HOUR]).await?;
+    let late: Option<i64> = desk.store.one(sql, args![now() - HOUR / 4, now() - 4 * HOUR]).await?;
     let late = late.unwrap_or(0);
     ensure!(
         late == 0,

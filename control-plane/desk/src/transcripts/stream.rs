@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
 
 use super::Transcript;
-use super::live::{Call, Listener};
+use super::live::{Call, Transcriber};
 use crate::http::websocket::WebSocket;
 use crate::mesh::stream::{CLOSE_TIMEOUT, Event, read};
 use crate::store::args;
@@ -28,7 +28,9 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The end of the call, which usually closes a stream, is reported within this time.
 const RESTART_DELAY: i64 = 2 * SECOND;
 
-pub(crate) async fn serve(desk: &Arc<Desk>, id: &str, mut socket: WebSocket) -> Result<()> {
+pub(crate) async fn serve(desk: Arc<Desk>, id: String, mut socket: WebSocket) -> Result<()> {
+    let desk = &desk;
+    let id = id.as_str();
     let start = loop {
         match read(timeout(SILENCE_TIMEOUT, socket.next()).await?)? {
             Some(Event::Start { start }) => break start,
@@ -52,14 +54,14 @@ pub(crate) async fn serve(desk: &Arc<Desk>, id: &str, mut socket: WebSocket) -> 
         languages,
         translation: transcript.translation,
     };
-    let mut listener = Listener::start(call);
+    let mut transcriber = Transcriber::start(call);
     let listened = tokio::select! {
-        listened = listen(&mut socket, &mut listener, start.start_time.0) => listened,
+        listened = listen(&mut socket, &mut transcriber, start.start_time.0) => listened,
         () = hold_lease(desk, id, &lease) => Ok(()),
     };
     let _ = timeout(CLOSE_TIMEOUT, socket.close(None)).await;
     drop(socket);
-    let mut finished = std::pin::pin!(listener.finish());
+    let mut finished = std::pin::pin!(transcriber.finish());
     tokio::select! {
         () = &mut finished => {}
         () = hold_lease(desk, id, &lease) => finished.await,
@@ -67,7 +69,7 @@ pub(crate) async fn serve(desk: &Arc<Desk>, id: &str, mut socket: WebSocket) -> 
     release(desk, id, &lease).await.and(listened)
 }
 
-async fn listen(socket: &mut WebSocket, listener: &mut Listener, origin: i64) -> Result<()> {
+async fn listen(socket: &mut WebSocket, transcriber: &mut Transcriber, origin: i64) -> Result<()> {
     let time = |timestamp: &str| timestamp.parse().map(|ms: u32| origin + i64::from(ms));
     let mut pings = tokio::time::interval(RENEW_INTERVAL);
     let mut deadline = tokio::time::Instant::now() + SILENCE_TIMEOUT;
@@ -76,16 +78,16 @@ async fn listen(socket: &mut WebSocket, listener: &mut Listener, origin: i64) ->
             message = socket.next() => {
                 deadline = tokio::time::Instant::now() + SILENCE_TIMEOUT;
                 match read(message)? {
-                    Some(Event::Agent { agent }) => listener.set_agent(time(&agent.timestamp)?, agent.name),
+                    Some(Event::Agent { agent }) => transcriber.set_agent(time(&agent.timestamp)?, agent.name),
                     Some(Event::Media { media }) => {
-                        listener.push(media.track == "inbound", time(&media.timestamp)?, &media.frame()?);
+                        transcriber.push(media.track == "inbound", time(&media.timestamp)?, &media.frame()?);
                     }
                     Some(_) => {}
                     None => return Ok(()),
                 }
                 continue;
             }
-            sound = listener.next_interpretation() => {
+            sound = transcriber.next_interpretation() => {
                 let payload = STANDARD.encode(Vec::from_iter(sound.iter().copied().map(ulaw_encode)));
                 json!({ "event": "media", "media": { "payload": payload } }).to_string().into()
             }
@@ -100,15 +102,10 @@ async fn listen(socket: &mut WebSocket, listener: &mut Listener, origin: i64) ->
 
 /// Returns when another socket has the call. While the database is down, the stream goes on.
 async fn hold_lease(desk: &Desk, id: &str, lease: &str) {
-    let renew = async || {
-        let mut db = desk.store.write().await?;
-        let sql = "UPDATE transcript SET stream_at = $3 WHERE id = $1 AND stream = $2";
-        let is_held = db.run(sql, args![id, lease, now() + LEASE]).await? > 0;
-        db.commit().await.map(|()| is_held)
-    };
+    let sql = "UPDATE transcript SET stream_at = $3 WHERE id = $1 AND stream = $2";
     loop {
         tokio::time::sleep(RENEW_INTERVAL).await;
-        if !renew().await.unwrap_or(true) {
+        if matches!(desk.store.run(sql, args![id, lease, now() + LEASE]).await, Ok(0)) {
             return;
         }
     }

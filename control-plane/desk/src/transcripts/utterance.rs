@@ -11,8 +11,8 @@ use crate::conversations::message::Translation;
 use crate::keys::Key;
 use crate::packs::Packs;
 use crate::redaction::MASK;
-use crate::redaction::speech::{self, Features, Spoken};
-use crate::store::{Db, args, label};
+use crate::redaction::speech::{self, Features, SpeechSpan};
+use crate::store::{Db, FOR_UPDATE, args, label};
 use crate::{Desk, new_id};
 
 /// About ten hours.
@@ -146,9 +146,7 @@ pub(crate) async fn load(
 /// Keeps the call's contact from being erased until the commit. There is no key if it has been.
 async fn lock_key(desk: &Desk, db: &mut Db, call: &str) -> Result<Option<Key>> {
     db.mark_changed(&format!("{call}/transcript"));
-    let sql =
-        "SELECT * FROM contact WHERE id = (SELECT contact_id FROM call WHERE id = $1) FOR UPDATE";
-    let contact: Option<Contact> = db.one(sql, args![call]).await?;
+    let contact = Contact::of_row(db, "call", call, FOR_UPDATE).await?;
     contact.map(|contact| contact.key(&desk.keys)).transpose()
 }
 
@@ -161,7 +159,7 @@ pub(crate) async fn add(desk: &Desk, call: &str, new: Utterance) -> Result<Optio
     all.retain(|other| other.id != new.id && other.is_speech() && other.status != Status::Interim);
     let id = new.id.clone();
     all.insert(all.partition_point(|other| other.started_at <= new.started_at), new);
-    let spoken = all.iter().map(|it| Spoken {
+    let spoken = all.iter().map(|it| SpeechSpan {
         is_customer: it.speaker == Speaker::Customer,
         time: it.time(),
         features: if it.status == Status::Missing {

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use super::demand::{forecast, list_queues};
 use super::read_monday;
 use super::settings::Workforce;
-use crate::access::Role;
 use crate::access::users::User;
 use crate::error::{conflict, invalid};
 use crate::http::{Context, Done, Empty, List, NoParams};
@@ -98,7 +97,7 @@ async fn load_staying(db: &mut Db, monday: Date, slot: i64) -> Result<Vec<Shift>
 
 async fn list_agents(db: &mut Db) -> Result<Vec<User>> {
     let mut users = User::all(db).await?;
-    users.retain(|user| user.rights.roles.contains(&Role::Agent) && !user.rights.is_disabled);
+    users.retain(|user| user.rights.is_agent());
     Ok(users)
 }
 
@@ -283,11 +282,5 @@ pub(super) async fn plan(cx: Context, Week { week }: Week, _: Empty) -> Result<D
 
 pub(super) async fn list_own(cx: Context, _: NoParams, _: Empty) -> Result<List<Shift>> {
     let sql = "SELECT * FROM shift WHERE started_at > $1 AND ended_at > $2 AND agent = $3 ORDER BY started_at LIMIT 100";
-    Ok(cx
-        .store
-        .read()
-        .await?
-        .all(sql, args![now() - 2 * DAY, now(), &cx.principal.id])
-        .await?
-        .into())
+    Ok(cx.store.all(sql, args![now() - 2 * DAY, now(), &cx.principal.id]).await?.into())
 }

@@ -12,7 +12,7 @@ use proto::hours::{Week, time_zone};
 use serde::Deserialize;
 
 use crate::access::users::User;
-use crate::error::{check_name, invalid};
+use crate::error::{check_name, check_range, invalid};
 use crate::settings::Section;
 
 const SHIFTS_MAX: usize = 48;
@@ -206,10 +206,7 @@ impl Section for Workforce {
             );
         }
         for (key, value, range) in numbers {
-            ensure!(
-                range.contains(&value),
-                invalid(&key, format!("must be from {} to {}", range.start(), range.end()))
-            );
+            check_range(&key, value, range)?;
         }
         ensure!(
             self.factors.iter().all(|it| (0.0..=20.0).contains(&it.factor)),

@@ -9,10 +9,9 @@ use std::sync::Arc;
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use axum::Router;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::{get, post};
 use serde::Deserialize;
 
 pub(crate) use self::limits::Limiter;
@@ -20,7 +19,7 @@ use super::adapter::{Limits, refused};
 use super::{Adapter, Channel, Link, Outgoing};
 use crate::Desk;
 use crate::error::{invalid, not_found};
-use crate::http::timed;
+use crate::http::raw_routes;
 use crate::language::Text;
 
 pub(crate) const KIND: &str = "chat";
@@ -97,20 +96,13 @@ impl Adapter for Chat {
 }
 
 pub(crate) fn routes() -> Router<Arc<Desk>> {
-    macro_rules! handler {
-        ($name:literal, $function:expr) => {
-            async |State(desk): State<Arc<Desk>>, request: Request| {
-                timed($name, Box::pin($function(&desk, request))).await
-            }
-        };
+    raw_routes! {
+        "GET /chat/{name}" => show_page,
+        "GET /chat/{name}/preview" => show_page,
+        "GET /chat/{name}/messages" => visitor::read,
+        "POST /chat/{name}/messages" => visitor::write,
+        "POST /chat/{name}/files" => visitor::upload,
     }
-    let messages = get(handler!("GET /chat/{name}/messages", visitor::read))
-        .post(handler!("POST /chat/{name}/messages", visitor::write));
-    Router::new()
-        .route("/chat/{name}", get(handler!("GET /chat/{name}", show_page)))
-        .route("/chat/{name}/preview", get(handler!("GET /chat/{name}/preview", show_page)))
-        .route("/chat/{name}/messages", messages)
-        .route("/chat/{name}/files", post(handler!("POST /chat/{name}/files", visitor::upload)))
 }
 
 async fn find_channel(desk: &Desk, path: &str) -> Result<Channel> {

@@ -19,7 +19,7 @@ use crate::channels::{Channel, Incoming, Receipt, Sender, Target};
 use crate::conversations::attachments::{Attachment, public_path};
 use crate::conversations::message::{Content, Kind, Message, Status};
 use crate::conversations::{Conversation, inbound, outbound, thread_hash};
-use crate::error::{check_name, invalid, not_found, refusal, refuse};
+use crate::error::{check_name, check_text, invalid, not_found, refusal, refuse};
 use crate::store::{Db, args};
 use crate::{Desk, MINUTE, SECOND, now};
 
@@ -94,9 +94,7 @@ impl Visitor {
     async fn admit(&self, desk: &Desk) -> Result<()> {
         desk.visitors.take(format!("messages {}", self.thread), MESSAGES_OF_VISITOR)?;
         let sql = "SELECT id FROM conversation WHERE thread = $1 LIMIT 1";
-        if self.sender.is_verified
-            || desk.store.read().await?.one::<String>(sql, args![&self.thread]).await?.is_some()
-        {
+        if self.sender.is_verified || desk.store.exists(sql, args![&self.thread]).await? {
             return Ok(());
         }
         desk.visitors.take(format!("visitors {}", self.client), VISITORS_OF_ADDRESS)?;
@@ -216,8 +214,7 @@ pub(super) async fn write(desk: &Desk, request: Request) -> Result<Response> {
     let body = read_bytes(body, BODY_BYTES_MAX).await.map_err(refusal)?;
     let NewMessage { id, text } =
         serde_json::from_slice(&body).map_err(|error| invalid("", error))?;
-    let is_text = (1..=TEXT_CHARS_MAX).contains(&text.trim().chars().count());
-    ensure!(is_text, invalid("text", format!("must have 1 to {TEXT_CHARS_MAX} characters")));
+    check_text("text", text.trim(), TEXT_CHARS_MAX)?;
     visitor.store(desk, id, Content::text(text.trim())).await
 }
 

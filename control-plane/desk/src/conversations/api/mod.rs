@@ -8,12 +8,14 @@ use serde::{Deserialize, Serialize};
 
 use super::view::{ConversationView, MessageView, views};
 use super::{Conversation, State, attachments, find_latest, thread_hash};
+use crate::access::Scope;
 use crate::access::users::User;
-use crate::access::{Role, Scope};
 use crate::channels::{Channel, Template};
 use crate::contacts::{Contact, Person};
 use crate::error::{check_line, check_name, conflict, forbidden, invalid, not_found};
-use crate::http::{Api, Context, Done, Empty, Id, List, NoParams, PAGE, read_cursor};
+use crate::http::{
+    Api, Context, Done, Empty, Id, List, NoParams, PAGE, Page, read_cursor, write_cursor,
+};
 use crate::store::{Db, args, label};
 use crate::{cases, new_id};
 
@@ -79,16 +81,9 @@ async fn list(cx: Context, filter: Filter, _: Empty) -> Result<List<Conversation
     let sql = "SELECT id, updated_at FROM conversation WHERE state IN ($4, $5, $6) AND (updated_at, id) < ($1, $2) \
         ORDER BY updated_at DESC, id DESC LIMIT $3";
     let page =
-        List::page(db.all(sql, args).await?, |(id, at): &(String, i64)| format!("{at}_{id}"));
+        List::page(db.all(sql, args).await?, |(id, at): &(String, i64)| write_cursor(*at, id));
     let ids: Vec<_> = page.items.into_iter().map(|(id, _)| id).collect();
     Ok(List { items: views(&cx, &mut db, &ids).await?, next: page.next })
-}
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-struct Page {
-    id: String,
-    cursor: Option<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -114,7 +109,7 @@ async fn read(cx: Context, Page { id, cursor }: Page, _: Empty) -> Result<Transc
     let channel = Channel::find(&cx, &mut db, &conversation.channel).await.ok().flatten();
     Ok(Transcript {
         conversation: conversation.view(&cx, &mut db).await?,
-        next: oldest.map(|message| format!("{}_{}", message.position, message.id)),
+        next: oldest.map(|message| write_cursor(message.position, &message.id)),
         messages: messages.into_iter().map(Into::into).collect(),
         reply_until: channel.as_ref().and_then(|channel| conversation.window_end(channel, false)),
         templates: channel.map(|channel| channel.adapter.templates().to_vec()).unwrap_or_default(),
@@ -255,7 +250,7 @@ async fn assign(
             let user = User::find(&mut db, "id", &agent).await?;
             let is_agent = user.is_some_and(|user| {
                 let may_read = user.rights.sees_minors || !conversation.contact.is_minor;
-                may_read && !user.rights.is_disabled && user.rights.roles.contains(&Role::Agent)
+                may_read && user.rights.is_agent()
             });
             ensure!(
                 is_agent,
