@@ -79,7 +79,7 @@ struct Desk {
     /// For the URLs in `desk.toml`.
     engine_client: HttpClient,
     index: knowledge::index::Cache,
-    visitors: channels::chat::Limiter,
+    admission: http::limits::Admission,
     changes: changes::Changes,
     jobs: jobs::Queue,
     cards: connectors::Cache,
@@ -103,7 +103,7 @@ impl Desk {
             client: client_within(OUTGOING_TIMEOUT, Reach { entries: &config.reach, urls: &[] }),
             engine_client: client(ENGINE_TIMEOUT),
             index: knowledge::index::Cache::default(),
-            visitors: channels::chat::Limiter::default(),
+            admission: http::limits::Admission::default(),
             config,
             store,
             keys,

@@ -45,6 +45,7 @@ pub(crate) fn start_metrics() -> Result<PrometheusHandle> {
     describe_gauge!("desk_database_up", "Whether the last write to the database worked");
     for what in [
         "automatic_message",
+        "body",
         "changes",
         "chat",
         "connector",

@@ -15,6 +15,7 @@ use super::credentials::{Credential, Kind, begin_session};
 use super::users::User;
 use super::{SESSION_COOKIE, Scope, set_cookie, totp};
 use crate::error::{invalid, refuse};
+use crate::http::limits::Rate;
 use crate::http::{Api, Context, Done, Empty, NoParams, WithCookie};
 use crate::store::args;
 use crate::{Desk, MINUTE, SECOND, now, telemetry};
@@ -22,6 +23,8 @@ use crate::{Desk, MINUTE, SECOND, now, telemetry};
 const PASSWORD_CHARS: std::ops::RangeInclusive<usize> = 12..=256;
 const FREE_ATTEMPTS: i64 = 5;
 const PAUSE_MAX: i64 = 15 * MINUTE;
+/// Of one client, whichever accounts it tries.
+const WRONG_PASSWORDS: Rate = Rate { burst: 30, interval_ms: 5 * SECOND };
 /// A session of a link may set the password without the old one for this long.
 const RESET_WINDOW: i64 = 60 * MINUTE;
 /// Anybody can make the server hash, which takes 19 MiB and a core.
@@ -168,6 +171,7 @@ async fn methods(cx: Context, _: NoParams, _: Empty) -> Result<LoginMethods> {
 }
 
 async fn log_in(cx: Context, _: NoParams, login: Login) -> Result<WithCookie> {
+    cx.admission.logins.take(cx.client_address.clone(), WRONG_PASSWORDS)?;
     let email = login.email.trim().to_lowercase();
     let user = User::find(&mut cx.store.read().await?, "email", &email).await?;
     let stored = user.as_ref().and_then(|user| user.secrets.password.clone());
@@ -175,6 +179,7 @@ async fn log_in(cx: Context, _: NoParams, login: Login) -> Result<WithCookie> {
     let user = user.filter(|user| is_right && !user.rights.is_disabled);
     let user =
         user.ok_or_else(|| login_failed("LOGIN_FAILED", "the address or the password is wrong"))?;
+    cx.admission.logins.refund(&cx.client_address, WRONG_PASSWORDS);
     let mut db = cx.store.write().await?;
     if let Some(sealed) = &user.secrets.totp {
         let secret: String = cx.keys.master.open(&user.id, sealed)?;

@@ -179,6 +179,11 @@ impl Principal {
         self.user.as_ref().ok_or_else(|| forbidden("this is for users, not for API tokens"))
     }
 
+    /// Returns whether it may act on the calls and conversations of any agent.
+    pub(crate) fn acts_for_others(&self) -> bool {
+        self.user.is_none() || self.has(Scope::Supervise)
+    }
+
     pub(crate) fn is_outsourced(&self) -> bool {
         self.user.as_ref().is_some_and(|user| user.rights.is_outsourced)
     }

@@ -7,7 +7,6 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
-use mesh_web::request::read_bytes;
 use sha2::{Digest as _, Sha256};
 
 use super::adapter::{Update, Webhook};
@@ -15,7 +14,7 @@ use super::{Channel, Incoming};
 use crate::conversations::attachments::Attachment;
 use crate::conversations::message::Content;
 use crate::conversations::{inbound, outbound};
-use crate::error::{Refusal, bad_signature, not_found, refusal};
+use crate::error::{Refusal, bad_signature, not_found};
 use crate::http::raw_routes;
 use crate::{Desk, telemetry};
 
@@ -41,7 +40,7 @@ async fn receive(desk: &Desk, request: Request) -> Result<Response> {
     let channel = Channel::find(desk, &mut desk.store.read().await?, name).await?;
     let channel = channel.ok_or_else(|| not_found("channel"))?;
     let webhook = Webhook {
-        body: read_bytes(body, BODY_BYTES_MAX).await.map_err(refusal)?,
+        body: desk.admission.read_body(body, BODY_BYTES_MAX).await?,
         query: head.uri.query().unwrap_or_default().to_owned(),
         headers: head.headers,
     };

@@ -19,7 +19,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
-use super::{Context, Done, Download, Empty, Upload, WithCookie, idempotency};
+use super::{Context, Done, Download, Empty, Upload, WithCookie, idempotency, limits};
 use crate::access::{Principal, Scope};
 use crate::error::{invalid, refusal, refuse, to_problem};
 use crate::{Desk, telemetry};
@@ -290,7 +290,10 @@ impl Operation {
         let query = head.uri.query().unwrap_or_default().to_owned();
         let query =
             url::form_urlencoded::Serializer::for_suffix(query, 0).extend_pairs(&path).finish();
-        let body = request::read_bytes(body, self.bytes_max).await.map_err(refusal)?;
+        let body = match self.scope {
+            Scope::Public => desk.admission.read_body(body, self.bytes_max).await?,
+            _ => request::read_bytes(body, self.bytes_max).await.map_err(refusal)?,
+        };
         let key = request::header(&head.headers, "Idempotency-Key").map_err(refusal)?;
         let key = key.filter(|_| head.method == Method::POST && self.scope != Scope::Public);
         let key = key.map(|key| {
@@ -301,11 +304,9 @@ impl Operation {
                 &[self.name.as_bytes(), query.as_bytes(), &body],
             )
         });
-        let work = (self.handler)(
-            Context { desk: desk.clone(), principal, headers: head.headers },
-            &query,
-            body,
-        )?;
+        let client_address = limits::client(&desk, &head);
+        let cx = Context { desk: desk.clone(), principal, headers: head.headers, client_address };
+        let work = (self.handler)(cx, &query, body)?;
         match key {
             Some(key) => key.run_once(&desk, work).await,
             None => work.await,

@@ -17,10 +17,12 @@ pub(super) struct Key {
     request: String,
 }
 
-/// Returns whether a response is that of a search, or of an action that only reads.
+/// Returns whether a response is that of a search, a summary, or an action that only reads.
 fn is_read(response: &str) -> bool {
     let response: serde_json::Value = serde_json::from_str(response).unwrap_or_default();
-    ["items", "answer"].iter().any(|name| response.get(name).is_some_and(|it| !it.is_null()))
+    ["items", "text", "answer"]
+        .iter()
+        .any(|name| response.get(name).is_some_and(|it| !it.is_null()))
 }
 
 impl Key {

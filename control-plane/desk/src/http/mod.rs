@@ -3,6 +3,7 @@
 mod api;
 pub(crate) mod client;
 mod idempotency;
+pub(crate) mod limits;
 pub(crate) mod websocket;
 
 use std::sync::Arc;
@@ -46,6 +47,8 @@ pub(crate) struct Context {
     pub(crate) desk: Arc<Desk>,
     pub(crate) principal: Principal,
     pub(crate) headers: HeaderMap,
+    /// The key of its rate limits.
+    pub(crate) client_address: String,
 }
 
 impl std::ops::Deref for Context {

@@ -17,6 +17,8 @@ use crate::error::unavailable;
 use crate::http::{Context, Empty, NoParams, exchange};
 
 const CENTRE_LIFETIME: Duration = Duration::from_secs(5);
+/// The router says nothing about an agent who is not logged in.
+const AGENT_STATE_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 pub(crate) struct Centre {
@@ -82,6 +84,33 @@ pub(crate) async fn describe_centre(desk: &Desk, url: &str) -> Result<Centre> {
         }
     };
     within_timeout(ask).await.with_context(|| url.to_owned())
+}
+
+/// Asks the router whether an agent has answered a call, and is still in it.
+pub(crate) async fn is_in_call(desk: &Desk, agent: &str, call: &str) -> Result<bool> {
+    let mut opened = Err(anyhow!("mesh.centre is empty"));
+    for url in &desk.config.mesh.centre {
+        opened = Socket::open_as(desk, url, format!("desk.{agent}")).await;
+        if opened.is_ok() {
+            break;
+        }
+    }
+    let mut socket = opened?;
+    socket.send(&json!({ "type": "watch", "agents": [agent] })).await?;
+    let is_it = |item: &Value| {
+        text(item, "call").strip_prefix("CA") == Some(call)
+            && matches!(text(item, "state"), "active" | "held" | "recovering")
+    };
+    let read = async {
+        loop {
+            let message = socket.receive().await?;
+            ensure!(text(&message, "type") != "error", "{}", text(&message, "message"));
+            if let Some(Value::Array(items)) = message.pointer("/agents/0/items") {
+                return Ok(items.iter().any(is_it));
+            }
+        }
+    };
+    tokio::time::timeout(AGENT_STATE_TIMEOUT, read).await.unwrap_or(Ok(false))
 }
 
 /// Sends a request to the calls API of one node. With a form it is a POST.

@@ -5,14 +5,13 @@ use aws_lc_rs::hmac;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use mesh_web::request::{header, read_bytes};
+use mesh_web::request::header;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::calls::{CallReport, Source, Time, store_call};
 use super::tokens::SUPERVISOR_SUFFIX;
-use crate::error::refusal;
 use crate::store::{Db, args};
 use crate::{Desk, audit, callbacks, recordings, telemetry, transcripts, webhooks};
 
@@ -92,7 +91,7 @@ pub(crate) fn event_key(secret: &str) -> hmac::Key {
 
 pub(super) async fn receive(desk: &Desk, request: Request) -> Result<Response> {
     let (head, body) = request.into_parts();
-    let body = read_bytes(body, BODY_BYTES_MAX).await.map_err(refusal)?;
+    let body = desk.admission.read_body(body, BODY_BYTES_MAX).await?;
     let field = |name| header(&head.headers, name).ok().flatten().unwrap_or_default();
     let keys: Vec<_> = super::secrets(desk)?.iter().map(|secret| event_key(secret)).collect();
     if !webhooks::is_signed(&keys, &head.headers, &body) {

@@ -11,12 +11,12 @@ use axum::http::request::Parts;
 use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use mesh_web::request::{header, read_bytes};
+use mesh_web::request::header;
 use serde_json::{Map, Value, json};
 
 use crate::access::users::spoken_language;
 use crate::contacts::{Person, Profile, find_by_phone};
-use crate::error::{invalid, refusal};
+use crate::error::invalid;
 use crate::settings::{Section as _, Settings};
 use crate::store::{Db, args};
 use crate::{DAY, Desk, connectors, now, webhooks};
@@ -69,7 +69,7 @@ pub(crate) fn twiml(verbs: &str) -> Response {
 
 pub(crate) async fn read_form(desk: &Desk, request: Request) -> Result<Form> {
     let (head, body) = request.into_parts();
-    let body = read_bytes(body, BODY_BYTES_MAX).await.map_err(refusal)?;
+    let body = desk.admission.read_body(body, BODY_BYTES_MAX).await?;
     let form: Form = url::form_urlencoded::parse(&body).into_owned().collect();
     check_signature(desk, &head, &form, "http")?;
     let is_own = form.get("AccountSid").and_then(|sid| sid.strip_prefix("AC"))

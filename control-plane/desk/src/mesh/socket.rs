@@ -12,7 +12,10 @@ use crate::http::websocket::{WebSocket, connect};
 /// A node says `alive` each second.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(crate) struct Socket(WebSocket);
+pub(crate) struct Socket {
+    connection: WebSocket,
+    subject: String,
+}
 
 pub(crate) fn text<'a>(message: &'a Value, field: &str) -> &'a str {
     message.get(field).and_then(Value::as_str).unwrap_or_default()
@@ -26,7 +29,12 @@ pub(super) async fn within_timeout<T>(work: impl Future<Output = Result<T>>) -> 
 impl Socket {
     /// Connects and logs in.
     pub(crate) async fn open(desk: &Desk, url: &str) -> Result<Self> {
-        let mut socket = Self(within_timeout(connect(url, None)).await?);
+        Self::open_as(desk, url, "desk".to_owned()).await
+    }
+
+    /// A router limits the sockets of each subject.
+    pub(super) async fn open_as(desk: &Desk, url: &str, subject: String) -> Result<Self> {
+        let mut socket = Self { connection: within_timeout(connect(url, None)).await?, subject };
         socket.send_token(desk, "hello").await?;
         loop {
             let reply = socket.receive().await?;
@@ -39,17 +47,18 @@ impl Socket {
     }
 
     pub(crate) async fn send_token(&mut self, desk: &Desk, command: &str) -> Result<()> {
-        let token = super::tokens::sign(desk, "desk", json!({ "role": "service", "dial": ["+"] }))?;
+        let token =
+            super::tokens::sign(desk, &self.subject, json!({ "role": "service", "dial": ["+"] }))?;
         self.send(&json!({ "type": command, "token": token })).await
     }
 
     pub(crate) async fn send(&mut self, command: &Value) -> Result<()> {
-        within_timeout(async { Ok(self.0.send(command.to_string().into()).await?) }).await
+        within_timeout(async { Ok(self.connection.send(command.to_string().into()).await?) }).await
     }
 
     /// Returns null for a ping.
     pub(crate) async fn receive(&mut self) -> Result<Value> {
-        let next = async { Ok(self.0.next().await.context("it closed the socket")??) };
+        let next = async { Ok(self.connection.next().await.context("it closed the socket")??) };
         let message = within_timeout(next).await?;
         ensure!(!message.is_close(), "it closed the socket: {message}");
         Ok(serde_json::from_slice(&message.into_data()).unwrap_or_default())

@@ -7,7 +7,7 @@ use crate::access::totp;
 use crate::now;
 
 on_both!(
-    no_operation_works_without_a_credential_or_its_scope,
+    a_token_works_until_it_is_revoked,
     a_password_and_a_code_log_in_until_the_user_is_disabled,
     guessing_is_throttled,
     an_outsourced_agent_sees_pseudonyms,
@@ -16,33 +16,8 @@ on_both!(
 
 const PASSWORD: &str = "correct horse battery";
 
-async fn no_operation_works_without_a_credential_or_its_scope(site: Site) {
-    let (_, nobody) = site.user("nobody", json!({})).await;
-    let document = site.anybody.get("/v1/openapi.json").await;
-    for (path, methods) in document["paths"].as_object().unwrap() {
-        for (method, operation) in methods.as_object().unwrap() {
-            let line = format!("{} {}", method.to_uppercase(), path.replace(['{', '}'], ""));
-            let scope = operation["description"].as_str().unwrap();
-            if scope == "Scope: public" {
-                assert!(path.starts_with("/auth/") || path == "/files/{id}", "{line}");
-                continue;
-            }
-            site.anybody.ask(&line).await.refused(401, "NO_IDENTITY");
-            if scope != "Scope: any" {
-                nobody.ask(&line).await.refused(403, "needs the scope");
-            }
-        }
-    }
-    nobody
-        .with("sec-fetch-site", "cross-site")
-        .ask("DELETE /auth/session")
-        .await
-        .refused(403, "CROSS_SITE");
-    let token = json!({ "name": "bi", "scopes": ["supervise"], "days": 1 });
-    let secret = site.api.send("POST /v1/tokens", token).await.ok();
-    let program = site
-        .anybody
-        .with("authorization", &format!("Bearer {}", secret["secret"].as_str().unwrap()));
+async fn a_token_works_until_it_is_revoked(site: Site) {
+    let program = site.program("bi", json!(["supervise"])).await;
     assert_eq!(program.get("/v1/me").await["scopes"], json!(["supervise"]));
     site.api.ask("DELETE /v1/tokens/bi").await.ok();
     program.ask("GET /v1/me").await.refused(401, "NO_IDENTITY");
@@ -79,10 +54,15 @@ async fn a_password_and_a_code_log_in_until_the_user_is_disabled(site: Site) {
 }
 
 async fn guessing_is_throttled(site: Site) {
-    for status in [401, 401, 401, 401, 401, 429] {
-        let login = json!({ "email": "who@example.com", "password": PASSWORD });
-        assert_eq!(site.anybody.send("POST /auth/password", login).await.status, status);
+    let guess = async |user: &str| {
+        let login = json!({ "email": format!("{user}@example.com"), "password": PASSWORD });
+        site.anybody.send("POST /auth/password", login).await.status
+    };
+    for attempt in 0..40 {
+        assert_eq!(guess("who").await, if attempt < 5 { 401 } else { 429 });
     }
+    // The client may just have earned one more attempt.
+    assert!([guess("other").await, guess("third").await].contains(&429));
 }
 
 async fn an_outsourced_agent_sees_pseudonyms(site: Site) {

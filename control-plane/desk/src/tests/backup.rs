@@ -3,11 +3,13 @@ use super::site::{OTHER_PHONE, PHONE, Site, new_postgres};
 use crate::store::{Store, tables};
 use crate::{audit, backup};
 
-on_both!(an_erasure_holds_after_a_restore, a_copy_to_postgresql_has_every_row);
+on_both!(a_restore_repeats_erasures_and_stops_campaigns, a_copy_to_postgresql_has_every_row);
 
-async fn an_erasure_holds_after_a_restore(site: Site) {
+async fn a_restore_repeats_erasures_and_stops_campaigns(site: Site) {
     let erased = plant(&site, 1, PHONE).await;
     let kept = plant(&site, 2, OTHER_PHONE).await;
+    site.put("campaign/a", "", None).await.ok();
+    site.sql("UPDATE campaign SET is_running = 1").await;
     let mut file = Vec::new();
     backup::write(&site.desk, &mut file, &mut |_| ()).await.unwrap();
     assert!(!String::from_utf8_lossy(&file).contains("Planted"));
@@ -32,6 +34,7 @@ async fn an_erasure_holds_after_a_restore(site: Site) {
     restored.api.ask(&format!("GET /v1/contacts/{erased}")).await.refused(404, "NOT_FOUND");
     assert_eq!(restored.search("planted").await.len(), 1);
     assert_eq!(restored.timeline(&kept).await, site.timeline(&kept).await);
+    assert_eq!(restored.api.items("/v1/campaigns").await[0]["is_running"], false);
     audit::chain(&restored.desk).await.unwrap();
     audit::verify(&restored.desk, 0..0, &mut Vec::new()).await.unwrap();
 }

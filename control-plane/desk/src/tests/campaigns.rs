@@ -14,7 +14,11 @@ on_both!(
     events_end_attempts_and_outcomes_decide_the_next,
     hours_hold_in_every_zone_through_both_clock_changes,
 );
-on_sqlite!(a_market_pack_only_tightens_the_rules, a_wrong_campaign_names_its_key);
+on_sqlite!(
+    a_market_pack_only_tightens_the_rules,
+    a_wrong_campaign_names_its_key,
+    a_skipped_row_still_withdraws_consent
+);
 
 const WASHINGTON: &str = "+12025550101";
 
@@ -294,4 +298,13 @@ async fn a_wrong_campaign_names_its_key(site: Site) {
     }
     site.put("campaign/a", preset("campaign"), None).await.ok();
     site.api.ask("POST /v1/campaigns/b/stop").await.refused(404, "campaign");
+}
+
+async fn a_skipped_row_still_withdraws_consent(site: Site) {
+    let leads = format!("phone,consent\n{WASHINGTON},yes\n+12025550102,yes");
+    site.campaign("a", "hours = '0-24'\nneeds_consent = true", &leads).await;
+    let twice = format!("phone,consent\n{WASHINGTON},yes\n{WASHINGTON},no");
+    let result = site.api.send_bytes("POST /v1/campaigns/a/leads", twice.into()).await.ok();
+    assert_eq!(result["skipped"], 1);
+    assert_eq!(site.ring("a", now(), Outcome::Answered).await, ["+12025550102"]);
 }

@@ -226,16 +226,19 @@ async fn floods_and_large_files_are_refused(site: Site) {
         .await
         .refused(400, "text");
 
-    // The answer comes before any of the body is sent.
-    let mut socket = tokio::net::TcpStream::connect(site.anybody.address()).await.unwrap();
-    let head = format!(
-        "POST /chat/chat/files?id=c HTTP/1.1\r\nHost: a\r\nAuthorization: Bearer {:032x}\r\nContent-Length: 11000000\r\n\r\n",
-        2
-    );
-    tokio::io::AsyncWriteExt::write_all(&mut socket, head.as_bytes()).await.unwrap();
-    let mut status = [0; 12];
-    tokio::io::AsyncReadExt::read_exact(&mut socket, &mut status).await.unwrap();
-    assert_eq!(&status, b"HTTP/1.1 413");
+    visitor(&site, 2)
+        .send_head("POST /chat/chat/files?id=c", 11_000_000)
+        .await
+        .refused(413, "TOO_LARGE");
+
+    let member = site
+        .anybody
+        .with("authorization", &format!("Bearer {}", member_token(SECRET, json!({ "sub": "7" }))));
+    let mut answered = 0;
+    while answered < 400 && member.send_head("GET /chat/chat/messages", 0).await.status == 200 {
+        answered += 1;
+    }
+    assert!((200..400).contains(&answered), "{answered}");
 }
 
 async fn an_agent_begins_a_conversation_and_the_answer_comes_back_to_it(site: Site) {

@@ -46,6 +46,7 @@ mod privacy;
 mod providers;
 mod redaction;
 mod reports;
+mod routes;
 mod site;
 mod speech;
 mod workforce;

@@ -16,6 +16,7 @@ use crate::{HOUR, MINUTE, SECOND, now, rfc3339};
 on_both!(a_slow_upload_is_played_as_far_as_it_is_checked);
 on_sqlite!(
     a_card_number_in_two_recordings_is_silenced_in_both,
+    a_late_recording_silences_those_that_were_released,
     a_recording_of_the_agent_alone_keeps_the_customers_words,
     digits_near_a_missing_utterance_and_their_interpretation_are_silenced,
 );
@@ -138,6 +139,23 @@ async fn a_card_number_in_two_recordings_is_silenced_in_both(site: Site) {
     }
     call.complete().await;
     assert_eq!([call.play(1).await, call.play(2).await], ["....", "...."]);
+}
+
+async fn a_late_recording_silences_those_that_were_released(site: Site) {
+    // Of a recording that may still grow, desk plays a copy.
+    for (site, is_last) in [(site, true), (Site::start(false).await, false)] {
+        let call = Call::new(&site).await;
+        call.upload(1, 0, ".##.", is_last);
+        call.report(1, 20, "inbound").await;
+        call.complete().await;
+        assert_eq!(call.play(1).await, ".##.");
+        call.upload(2, 0, ".##.", true);
+        call.report(2, 26, "inbound").await;
+        call.complete().await;
+        assert_eq!([call.play(1).await, call.play(2).await], ["....", "...."]);
+        call.recheck().await;
+        assert_eq!(call.play(1).await, "....");
+    }
 }
 
 async fn a_recording_of_the_agent_alone_keeps_the_customers_words(site: Site) {

@@ -17,7 +17,8 @@ use mesh_storage::http::signature;
 use serde_json::{Value, json};
 use sqlx::Connection as _;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::config::Config;
 use crate::keys::new_secret;
@@ -96,8 +97,22 @@ pub(super) struct Client {
 }
 
 impl Client {
-    pub(super) fn address(&self) -> &str {
-        self.url.trim_start_matches("http://")
+    /// Sends a head that announces so many bytes, and none of them.
+    pub(super) async fn send_head(&self, line: &str, length: usize) -> Reply {
+        let mut head = format!(
+            "{line} HTTP/1.1\r\nhost: desk\r\nconnection: close\r\ncontent-length: {length}\r\n"
+        );
+        head.extend(self.headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")));
+        let mut socket = TcpStream::connect(self.url.trim_start_matches("http://")).await.unwrap();
+        socket.write_all((head + "\r\n").as_bytes()).await.unwrap();
+        let mut bytes = Vec::new();
+        socket.read_to_end(&mut bytes).await.unwrap();
+        let status = str::from_utf8(&bytes[9..12]).unwrap().parse().unwrap();
+        Reply { status, headers: HeaderMap::new(), bytes }
+    }
+
+    pub(super) fn with_headers_of(&self, other: &Self) -> Self {
+        Self { url: self.url.clone(), headers: other.headers.clone() }
     }
 
     pub(super) fn with(&self, name: &'static str, value: &str) -> Self {
@@ -199,6 +214,13 @@ impl Site {
     /// Starts a second instance on the same database.
     pub(super) async fn sibling(&self, edit: &dyn Fn(String) -> String) -> Self {
         Self::open(self.dir.clone(), &self.desk.config.database[0], edit).await.unwrap()
+    }
+
+    /// Returns a client with an API token.
+    pub(super) async fn program(&self, name: &str, scopes: Value) -> Client {
+        let token = json!({ "name": name, "scopes": scopes, "days": 1 });
+        let secret = self.api.send("POST /v1/tokens", token).await.ok()["secret"].take();
+        self.anybody.with("authorization", &format!("Bearer {}", secret.as_str().unwrap()))
     }
 
     /// Creates a user, who logs in by a link.

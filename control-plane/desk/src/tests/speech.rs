@@ -1,5 +1,6 @@
 //! Packs, masking, scores and the voice bot. Calls with audio are in the end-to-end tests.
 
+use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::{Value, json};
 
 use super::providers::{accept, mock};
@@ -8,7 +9,7 @@ use crate::documents::{DocumentKind, presets};
 use crate::packs::Packs;
 use crate::transcripts::schedule::queue_completions;
 use crate::transcripts::utterance::{self, Speaker, Utterance};
-use crate::{DAY, MINUTE, SECOND, now};
+use crate::{DAY, MINUTE, SECOND, now, rfc3339};
 
 on_both!(
     a_call_is_scored_overruled_exported_and_erased,
@@ -20,6 +21,7 @@ on_sqlite!(
     new_vocabulary_reaches_another_instance_within_five_seconds,
     the_voice_bot_leaves_after_two_misses_or_a_secret,
     a_stream_and_a_transcript_are_only_for_those_who_may_have_them,
+    only_the_agent_in_a_call_begins_its_transcript,
 );
 
 /// The model quotes the transcript for one question, and invents a quotation for the other.
@@ -93,6 +95,8 @@ async fn a_call_is_scored_overruled_exported_and_erased(site: Site) {
     assert!(site.api.items("/v1/evaluations?below=86").await.is_empty());
 
     assert!(!site.everything().await.contains("Zyxrouter"));
+    site.api.with("idempotency-key", "1").ask(&format!("POST /v1/assist/{id}/summary")).await.ok();
+    assert!(site.rows("idempotency").await.is_empty());
     let contact = site.search(PHONE).await[0]["id"].as_str().unwrap().to_owned();
     let export = site.api.ask(&format!("GET /v1/contacts/{contact}/export")).await;
     let mut archive = zip::ZipArchive::new(std::io::Cursor::new(export.bytes)).unwrap();
@@ -229,4 +233,47 @@ async fn a_stream_and_a_transcript_are_only_for_those_who_may_have_them(site: Si
     site.api.send(&put, json!({ "language": "es" })).await.refused(409, "ENDED");
     let captions = json!({ "language": "es", "agent_language": "en", "mode": "captions" });
     site.api.send(&put, captions).await.refused(409, "engines.translation");
+}
+
+/// Serves a centre socket at which `agent` is in call 1 and is offered call 2, and other agents have nothing.
+async fn mock_router(agent: String) -> String {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("ws://{}", listener.local_addr().unwrap());
+    let items = [(1, "active"), (2, "offered")]
+        .map(|(number, state)| json!({ "call": format!("CA{}", call_id(number)), "state": state }));
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let mut socket = tokio_tungstenite::accept_async(stream).await.unwrap();
+            while let Some(Ok(command)) = socket.next().await {
+                let command: Value =
+                    serde_json::from_slice(&command.into_data()).unwrap_or_default();
+                let own = if command["agents"][0] == agent { &items[..] } else { &[] };
+                let kind = if command["type"] == "watch" { "agents" } else { "ok" };
+                let reply = json!({ "type": kind, "agents": [{ "items": own }] });
+                socket.send(reply.to_string().into()).await.unwrap();
+            }
+        }
+    });
+    url
+}
+
+async fn only_the_agent_in_a_call_begins_its_transcript(site: Site) {
+    let (id, anna) = site.user("anna", json!({ "roles": ["agent"] })).await;
+    let (api, _) = mock(|_, _| {
+        let call = json!({ "call_id": call_id(1), "app": "line", "direction": "outbound-api", "to": PHONE, "date_created": rfc3339(now()) });
+        (200, call)
+    }).await;
+    let router = mock_router(id).await;
+    let mesh = format!(
+        "centre = ['{router}']\napi = ['{api}']\napi_token_file = 'app'\n[engines.transcription]\nurl = '{api}'"
+    );
+    let site = site.sibling(&|text| text.replace("centre = ['ws://127.0.0.1:1']", &mesh)).await;
+    let anna = site.anybody.with_headers_of(&anna);
+    let (_, bert) = site.user("bert", json!({ "roles": ["agent"] })).await;
+    let begin = |number| format!("POST /v1/calls/{}/transcript", call_id(number));
+    bert.ask(&begin(1)).await.refused(403, "not in this call");
+    anna.ask(&begin(2)).await.refused(403, "not in this call");
+    assert!(site.rows("transcript").await.is_empty());
+    anna.ask(&begin(1)).await.ok();
+    assert_eq!(site.rows("transcript").await.len(), 1);
 }

@@ -7,7 +7,8 @@ use crate::{DAY, HOUR, MINUTE, now, rfc3339};
 
 on_both!(
     tickets_give_a_forecast_and_a_roster_with_its_gaps,
-    adherence_is_a_scripted_days_own_count
+    adherence_is_a_scripted_days_own_count,
+    rostering_a_week_again_keeps_the_shifts_that_have_begun,
 );
 on_sqlite!(wrong_settings_name_their_key);
 
@@ -61,6 +62,29 @@ async fn tickets_give_a_forecast_and_a_roster_with_its_gaps(site: Site) {
     assert_eq!(json!(client.items("/v1/me/shifts").await), planned["shifts"]);
     assert_eq!(planned["shifts"][0]["agent"], anna);
     site.api.ask(&format!("POST /v1/rosters/{}", next - 21.days())).await.refused(400, "is over");
+}
+
+async fn rostering_a_week_again_keeps_the_shifts_that_have_begun(site: Site) {
+    let hour = now() / HOUR * HOUR;
+    let today = date(hour);
+    let monday = today - today.weekday().to_monday_zero_offset().days();
+    let items =
+        (8..22).map(|days| json!({ "at": hour / DAY * DAY - days * DAY + 9 * HOUR, "calls": 9 }));
+    site.api
+        .send("POST /v1/forecasts/support/history", json!({ "items": Vec::from_iter(items) }))
+        .await
+        .ok();
+    configure(&site, "teams.a = { time_zone = 'UTC', shifts = ['8-16'], days_max = 1 }").await.ok();
+    let (anna, _) = site.user("anna", json!({ "roles": ["agent"] })).await;
+    // Her shift goes on after a break, and that of an agent who has left has not begun.
+    for (id, agent, from) in
+        [(1, anna.as_str(), hour), (2, &anna, hour + 3 * HOUR), (3, "left", hour + 3 * HOUR)]
+    {
+        let to = from + 2 * HOUR;
+        site.sql(&format!("INSERT INTO shift VALUES ('{id}', '{monday}', '{today}', '{agent}', 'support', {from}, {to})")).await;
+    }
+    site.api.ask(&format!("POST /v1/rosters/{today}")).await.ok();
+    assert_eq!(Vec::from_iter(site.rows("shift").await.iter().map(|row| &row["id"])), ["1", "2"]);
 }
 
 async fn adherence_is_a_scripted_days_own_count(site: Site) {

@@ -17,7 +17,7 @@ use crate::error::{
 use crate::http::{Api, Context, Done, Empty, Id};
 use crate::language::primary;
 use crate::mesh::calls::{CallReport, Source, store_call};
-use crate::mesh::client::call_any_node;
+use crate::mesh::client::{call_any_node, is_in_call};
 use crate::store::{Db, args, label};
 
 pub(crate) fn routes(api: &mut Api) {
@@ -147,6 +147,13 @@ async fn begin(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
         proto::id::CallId::parse(&id).is_some(),
         invalid("id", "must be 32 hexadecimal digits")
     );
+    if !cx.principal.acts_for_others() {
+        let is_own = is_in_call(&cx, &cx.principal.id, &id).await;
+        ensure!(
+            is_own.map_err(|error| unavailable(&error, "run desk check"))?,
+            forbidden("you are not in this call")
+        );
+    }
     let call =
         call_any_node(&cx, &format!("Calls/CA{id}.json"), None, Duration::from_secs(2)).await;
     let report: CallReport =

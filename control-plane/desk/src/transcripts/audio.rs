@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use proto::recording::{Cause, Merged};
+use anyhow::{Context as _, Result};
+use proto::recording::{Cause, Encoding, Format, Merged};
 
 use super::segmenter::{FRAME_MS, LEAD_IN_FRAMES, find_speech};
 use super::utterance::{Speaker, Status, Utterance};
@@ -174,4 +175,35 @@ impl Recording {
         }
         is_changed
     }
+}
+
+/// Silences a file of [`Merged::to_wav`], and keeps its marks of gaps. Returns `None` if that changes nothing.
+pub(super) fn silence_wav(
+    mut wav: Vec<u8>,
+    origin: i64,
+    has_customer: bool,
+    all: &[Utterance],
+) -> Result<Option<Vec<u8>>> {
+    let (format, data) = split_wav(&mut wav).context("a recording is no WAV file of desk")?;
+    let length_ms = u32::try_from(data.len() / format.bytes_per_ms())?;
+    let (pairs, _) = data.as_chunks_mut::<2>();
+    let samples = pairs.iter().copied().map(i16::from_le_bytes).collect();
+    let merged = Merged { format, samples, length_ms, gaps: Vec::new(), has_end: true };
+    let (mut recording, _) = Recording::new(merged, origin, has_customer);
+    recording.silence(all);
+    let mut is_changed = false;
+    for (pair, sample) in pairs.iter_mut().zip(recording.merged.samples) {
+        is_changed |= std::mem::replace(pair, sample.to_le_bytes()) != sample.to_le_bytes();
+    }
+    Ok(is_changed.then_some(wav))
+}
+
+fn split_wav(wav: &mut [u8]) -> Option<(Format, &mut [u8])> {
+    let (header, rest) = wav.split_first_chunk_mut::<44>()?;
+    let formats = [Encoding::Narrow, Encoding::Wide]
+        .map(|encoding| [1, 2].map(|channels| Format { encoding, channels }));
+    // The lengths are before and after these bytes.
+    let fits = |format: &Format| format.header(None).get(8..40) == header.get(8..40);
+    let format = formats.into_iter().flatten().find(fits)?;
+    Some((format, rest.get_mut(..u32::from_le_bytes(*header.last_chunk()?) as usize)?))
 }

@@ -3,6 +3,7 @@
 //! Each utterance is committed by itself, so another attempt goes on where this one has failed.
 
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -10,10 +11,10 @@ use proto::recording::Merged;
 use serde::Deserialize;
 use tokio::task::spawn_blocking;
 
-use super::audio::{Channel, Recording};
+use super::audio::{Channel, Recording, silence_wav};
 use super::utterance::{self, Speaker, Status, Utterance};
 use super::{Languages, Transcript, WHOLE_CALL};
-use crate::contacts::Contact;
+use crate::contacts::{Contact, Person};
 use crate::engines::transcription::{Request, transcribe_whole};
 use crate::jobs::{self, Job};
 use crate::packs::Packs;
@@ -32,6 +33,8 @@ struct RecordingRow {
     started_at: i64,
     duration_s: i64,
     has_customer: bool,
+    is_unchecked: bool,
+    place: String,
 }
 
 impl RecordingRow {
@@ -65,12 +68,17 @@ pub(crate) async fn complete(desk: &Desk, call: &str) -> Result<()> {
     let sql = "SELECT agent, queued_at, wait_ended_at, talk_ms + hold_ms AS served_ms FROM ticket \
         WHERE call_id = $1 AND kind <> 'consultation' AND queued_at IS NOT NULL ORDER BY queued_at";
     let tickets = db.all(sql, args![call]).await?;
-    let sql = "SELECT * FROM recording WHERE call_id = $1 AND is_unchecked = 1 AND place = 'mesh' ORDER BY id";
-    let unchecked: Vec<RecordingRow> = db.all(sql, args![call]).await?;
+    let sql = "SELECT * FROM recording WHERE call_id = $1 AND place IN ('mesh', 'file') AND started_at IS NOT NULL \
+               ORDER BY id";
+    let rows: Vec<RecordingRow> = db.all(sql, args![call]).await?;
+    let (unchecked, released): (Vec<_>, Vec<_>) =
+        rows.into_iter().partition(|row| row.is_unchecked);
     drop(db);
     let unreadable = match contact {
         Some(contact) => {
-            Completion { desk, call, contact, languages, tickets }.check_all(&unchecked).await?
+            let completion = Completion { desk, call, contact, languages, tickets };
+            let unreadable = completion.check_all(&unchecked).await?;
+            unreadable.or(completion.redact_again(&released).await.err())
         }
         None => None,
     };
@@ -156,6 +164,30 @@ impl Completion<'_> {
         let is_provisional = matches!(release, Release::Copy(_));
         recordings::release(self.desk, &row.id, release).await?;
         if is_provisional { self.check_later(row).await } else { Ok(()) }
+    }
+
+    /// A later recording or utterance may have shown that digits in a released one are secret.
+    async fn redact_again(&self, released: &[RecordingRow]) -> Result<()> {
+        if released.is_empty() {
+            return Ok(());
+        }
+        let all = Arc::new(self.load().await?);
+        let person = Person::find(&mut self.desk.store.read().await?, &self.contact.id).await?;
+        let Some(person) = person.filter(|_| all.iter().any(|it| it.content.is_masked)) else {
+            return Ok(());
+        };
+        for row in released {
+            let Some(wav) = recordings::read(self.desk, &person, &row.id).await? else { continue };
+            let RecordingRow { started_at, has_customer, .. } = *row;
+            let all = all.clone();
+            let silenced = spawn_blocking(move || silence_wav(wav, started_at, has_customer, &all));
+            let Some(wav) = silenced.await?? else { continue };
+            // The original of a file is deleted already, or will be checked again.
+            let release =
+                if row.place == "mesh" { Release::Replacement(wav) } else { Release::Copy(wav) };
+            recordings::release(self.desk, &row.id, release).await?;
+        }
+        Ok(())
     }
 
     /// Deletes the utterances that the recording will give anew, and returns those that it need not.

@@ -1,7 +1,6 @@
 //! Web chat. The widget is a page of desk in an iframe, and needs no cookie: a visitor is known by a random
 //! secret, or by a token that the website has signed.
 
-mod limits;
 mod visitor;
 
 use std::sync::Arc;
@@ -14,7 +13,6 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use serde::Deserialize;
 
-pub(crate) use self::limits::Limiter;
 use super::adapter::{Limits, refused};
 use super::{Adapter, Channel, Link, Outgoing};
 use crate::Desk;

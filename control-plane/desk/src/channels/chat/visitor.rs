@@ -12,7 +12,6 @@ use mesh_web::request::{bearer, header, parameter, read_bytes};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::limits::{Rate, client, throttled};
 use super::{Chat, find_channel};
 use crate::channels::bridge::Author;
 use crate::channels::{Channel, Incoming, Receipt, Sender, Target};
@@ -20,6 +19,7 @@ use crate::conversations::attachments::{Attachment, public_path};
 use crate::conversations::message::{Content, Kind, Message, Status};
 use crate::conversations::{Conversation, inbound, outbound, thread_hash};
 use crate::error::{check_name, check_text, invalid, not_found, refusal, refuse};
+use crate::http::limits::{Rate, client, throttled};
 use crate::store::{Db, args};
 use crate::{Desk, MINUTE, SECOND, now};
 
@@ -33,6 +33,7 @@ const VISITORS_PER_MINUTE: u32 = 300;
 const REQUESTS_OF_ADDRESS: Rate = Rate { burst: 300, interval_ms: SECOND / 10 };
 const VISITORS_OF_ADDRESS: Rate = Rate { burst: 10, interval_ms: 30 * SECOND };
 const FILES_OF_ADDRESS: Rate = Rate { burst: 20, interval_ms: MINUTE };
+const REQUESTS_OF_MEMBER: Rate = Rate { burst: 200, interval_ms: SECOND / 2 };
 const MESSAGES_OF_VISITOR: Rate = Rate { burst: 60, interval_ms: 2 * SECOND };
 
 struct Visitor {
@@ -70,7 +71,8 @@ impl Visitor {
         let token = bearer(&head.headers).unwrap_or_default();
         let is_anonymous =
             (32..=64).contains(&token.len()) && token.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let throttle = || desk.visitors.take(format!("requests {client}"), REQUESTS_OF_ADDRESS);
+        let throttle =
+            || desk.admission.visitors.take(format!("requests {client}"), REQUESTS_OF_ADDRESS);
         if is_anonymous {
             throttle()?;
         }
@@ -82,26 +84,24 @@ impl Visitor {
             false => read_member(&channel, token).or_else(|error| throttle().and(Err(error)))?,
         };
         let language = language.or_else(|| parameter(&head.uri, "language"));
-        Ok(Self {
-            thread: thread_hash(desk, &channel.name, &sender.address, ""),
-            channel,
-            sender,
-            language,
-            client,
-        })
+        let thread = thread_hash(desk, &channel.name, &sender.address, "");
+        if !is_anonymous {
+            desk.admission.visitors.take(format!("requests {thread}"), REQUESTS_OF_MEMBER)?;
+        }
+        Ok(Self { thread, channel, sender, language, client })
     }
 
     async fn admit(&self, desk: &Desk) -> Result<()> {
-        desk.visitors.take(format!("messages {}", self.thread), MESSAGES_OF_VISITOR)?;
+        desk.admission.visitors.take(format!("messages {}", self.thread), MESSAGES_OF_VISITOR)?;
         let sql = "SELECT id FROM conversation WHERE thread = $1 LIMIT 1";
         if self.sender.is_verified || desk.store.exists(sql, args![&self.thread]).await? {
             return Ok(());
         }
-        desk.visitors.take(format!("visitors {}", self.client), VISITORS_OF_ADDRESS)?;
+        desk.admission.visitors.take(format!("visitors {}", self.client), VISITORS_OF_ADDRESS)?;
         let chat = self.channel.settings::<Chat>();
         let burst =
             chat.and_then(|chat| chat.visitors_per_minute).unwrap_or(VISITORS_PER_MINUTE).into();
-        desk.visitors.take(
+        desk.admission.visitors.take(
             format!("channel {}", self.channel.name),
             Rate { burst, interval_ms: MINUTE / burst },
         )
@@ -185,7 +185,7 @@ pub(super) async fn read(desk: &Desk, request: Request) -> Result<Response> {
                 let receipt = Receipt { target, status: Status::Delivered, problem: None };
                 outbound::apply_receipt(desk, &visitor.channel.name, &receipt).await?;
             }
-            let _permit = desk.visitors.waiting.try_acquire().map_err(|_| throttled())?;
+            let _permit = desk.admission.waiting.try_acquire().map_err(|_| throttled("chat"))?;
             let changed =
                 async { while changes.recv().await.is_ok_and(|id| id != visitor.thread) {} };
             if tokio::time::timeout_at(end, changed).await.is_ok() {
@@ -221,9 +221,9 @@ pub(super) async fn write(desk: &Desk, request: Request) -> Result<Response> {
 pub(super) async fn upload(desk: &Desk, request: Request) -> Result<Response> {
     let (head, body) = request.into_parts();
     let visitor = Visitor::identify(desk, &head).await?;
-    desk.visitors.take(format!("files {}", visitor.client), FILES_OF_ADDRESS)?;
+    desk.admission.visitors.take(format!("files {}", visitor.client), FILES_OF_ADDRESS)?;
     visitor.admit(desk).await?;
-    let _permit = desk.visitors.uploads.try_acquire().map_err(|_| throttled())?;
+    let _permit = desk.admission.uploads.try_acquire().map_err(|_| throttled("chat"))?;
     let bytes = read_bytes(body, FILE_BYTES_MAX).await.map_err(refusal)?;
     ensure!(!bytes.is_empty(), invalid("", "the file is empty"));
     let media_type = header(&head.headers, "Content-Type").map_err(refusal)?.unwrap_or_default();

@@ -123,7 +123,7 @@ async fn lock_own(cx: &Context, db: &mut Db, id: &str) -> Result<Conversation> {
     let is_free = conversation.state != State::Active
         || conversation.agent.as_ref() == Some(&cx.principal.id);
     ensure!(
-        is_free || cx.principal.user.is_none() || cx.principal.has(Scope::Supervise),
+        is_free || cx.principal.acts_for_others(),
         conflict(
             "ASSIGNED",
             "another agent has this conversation",

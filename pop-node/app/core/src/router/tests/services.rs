@@ -22,6 +22,22 @@ fn states(scene: &Scene) -> Vec<&str> {
 }
 
 #[test]
+fn an_agent_who_takes_only_chats_is_not_free_for_calls() {
+    let mut scene = with_desk();
+    scene.agent("bea", json!({"capacity": {"chat": 1}}));
+    scene.ok("desk", json!({"type": "watch", "queues": ["support"]}));
+    let free = |scene: &mut Scene| {
+        scene.wait(2.0);
+        let queue = &scene.received("desk", "queues").pop().unwrap()["queues"][0];
+        json!([queue["free"], queue["free_for_calls"]])
+    };
+    assert_eq!(free(&mut scene), json!([2, 1]));
+    scene.call("c", json!({}));
+    scene.answer("c");
+    assert_eq!(free(&mut scene)[1], 0);
+}
+
+#[test]
 fn an_agent_with_three_chats_gets_no_fourth_and_no_call() {
     let mut scene = with_desk();
     for id in ["1", "2", "3", "4"] {

@@ -1,27 +1,31 @@
-//! Rate limits for visitors, kept in each instance's memory, by the generic cell rate algorithm.
+//! Limits for requests that anybody can send. Each instance keeps its own, in memory.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::Result;
+use axum::body::{Body, Bytes, HttpBody as _};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use mesh_host::http::Peer;
+use mesh_web::request::read_bytes;
 use tokio::sync::Semaphore;
 
-use crate::error::refuse;
+use crate::error::{refusal, refuse};
 use crate::{Desk, SECOND, now, telemetry};
 
 const KEYS_MAX: usize = 100_000;
 /// Leaves half of the server's connections to staff, providers and the mesh.
 const WAITING_MAX: usize = 4_000;
 const UPLOADS_MAX: usize = 8;
+const SMALL_BODY_BYTES: u64 = 64 << 10;
+const LARGE_BODIES_MAX: usize = 64;
 
 #[derive(Clone, Copy)]
-pub(super) struct Rate {
-    pub(super) burst: i64,
-    pub(super) interval_ms: i64,
+pub(crate) struct Rate {
+    pub(crate) burst: i64,
+    pub(crate) interval_ms: i64,
 }
 
 #[derive(Default)]
@@ -31,24 +35,45 @@ struct Buckets {
     pruned_at: i64,
 }
 
-pub(crate) struct Limiter {
+/// The generic cell rate algorithm, for each key.
+pub(crate) struct RateLimiter {
+    /// The label of its drops.
+    what: &'static str,
     buckets: Mutex<Buckets>,
-    pub(super) waiting: Semaphore,
-    pub(super) uploads: Semaphore,
 }
 
-impl Default for Limiter {
+pub(crate) struct Admission {
+    pub(crate) logins: RateLimiter,
+    pub(crate) visitors: RateLimiter,
+    pub(crate) waiting: Semaphore,
+    pub(crate) uploads: Semaphore,
+    pub(crate) large_bodies: Semaphore,
+}
+
+impl Default for Admission {
     fn default() -> Self {
         Self {
-            buckets: Mutex::default(),
+            logins: RateLimiter { what: "login", buckets: Mutex::default() },
+            visitors: RateLimiter { what: "chat", buckets: Mutex::default() },
             waiting: Semaphore::new(WAITING_MAX),
             uploads: Semaphore::new(UPLOADS_MAX),
+            large_bodies: Semaphore::new(LARGE_BODIES_MAX),
         }
     }
 }
 
-pub(super) fn throttled() -> anyhow::Error {
-    telemetry::count_drop("chat");
+impl Admission {
+    /// Reads a body whose sender is not known yet. Otherwise every connection could hold `bytes_max` in memory.
+    pub(crate) async fn read_body(&self, body: Body, bytes_max: usize) -> Result<Bytes> {
+        let is_large = body.size_hint().upper().is_none_or(|bytes| bytes > SMALL_BODY_BYTES);
+        let permit = is_large.then(|| self.large_bodies.try_acquire()).transpose();
+        let _permit = permit.map_err(|_| throttled("body"))?;
+        read_bytes(body, bytes_max).await.map_err(refusal)
+    }
+}
+
+pub(crate) fn throttled(what: &'static str) -> anyhow::Error {
+    telemetry::count_drop(what);
     refuse(
         StatusCode::TOO_MANY_REQUESTS,
         "THROTTLED",
@@ -57,8 +82,15 @@ pub(super) fn throttled() -> anyhow::Error {
     )
 }
 
-impl Limiter {
-    pub(super) fn take(&self, key: String, rate: Rate) -> Result<()> {
+impl RateLimiter {
+    pub(crate) fn refund(&self, key: &str, rate: Rate) {
+        let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(full_at) = buckets.full_at.get_mut(key) {
+            *full_at -= rate.interval_ms;
+        }
+    }
+
+    pub(crate) fn take(&self, key: String, rate: Rate) -> Result<()> {
         let now = now();
         let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
         if buckets.full_at.len() >= KEYS_MAX && now > buckets.pruned_at + SECOND {
@@ -70,7 +102,7 @@ impl Limiter {
         if full_at > now + rate.burst * rate.interval_ms
             || (known.is_none() && buckets.full_at.len() >= KEYS_MAX)
         {
-            return Err(throttled());
+            return Err(throttled(self.what));
         }
         buckets.full_at.insert(key, full_at);
         Ok(())
@@ -78,7 +110,7 @@ impl Limiter {
 }
 
 /// Returns the client's IPv4 address or IPv6 network.
-pub(super) fn client(desk: &Desk, head: &Parts) -> String {
+pub(crate) fn client(desk: &Desk, head: &Parts) -> String {
     // The proxy appends the address that it sees.
     let forwarded = head.headers.get_all("x-forwarded-for").into_iter().next_back();
     let forwarded =

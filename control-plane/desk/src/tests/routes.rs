@@ -1,0 +1,171 @@
+//! Who may use each route. A route that `routes.txt` lacks fails the test.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use super::providers::{SECRET, Text, accept, member_token, mock};
+use super::site::{Client, PHONE, Site, preset};
+use crate::http;
+
+on_sqlite!(
+    every_route_admits_only_whom_the_table_names,
+    a_credential_of_one_channel_or_tenant_opens_no_other,
+    few_large_bodies_of_strangers_are_read_at_once,
+);
+
+/// No operation knows it, so a request that is admitted gets 400 and has no effect.
+const QUERY: &str = "unknown_parameter=1";
+
+struct Decision {
+    scope: &'static str,
+    users: Vec<&'static str>,
+    /// Such as `GET /v1/me`.
+    routes: Vec<String>,
+}
+
+fn read_table() -> Vec<Decision> {
+    let read = |block: &'static str| {
+        let mut lines = block.lines();
+        let (scope, users) = lines.next().unwrap().split_once(':').unwrap();
+        let routes = lines.flat_map(|line| {
+            let (methods, path) = line.split_once(' ').unwrap();
+            methods.split(',').map(move |method| format!("{method} {path}"))
+        });
+        Decision { scope, users: users.split_whitespace().collect(), routes: routes.collect() }
+    };
+    include_str!("routes.txt").split("\n\n").skip(1).map(read).collect()
+}
+
+fn request_line(route: &str) -> String {
+    let route =
+        route.replace("/chat/{name}", "/chat/chat").replace("/channels/{name}", "/channels/api");
+    format!("{}?{QUERY}", route.replace(['{', '}'], ""))
+}
+
+/// axum lists its paths only in its debug output, and their methods only in `Allow`.
+async fn list_routes(site: &Site) -> BTreeSet<String> {
+    let router = format!("{:?}", http::router(&site.desk).unwrap());
+    let (router, _) = router.split_once("fallback_router").unwrap();
+    let mut routes = BTreeSet::new();
+    for path in router.split('"').filter(|text| text.starts_with('/')) {
+        let reply =
+            site.anybody.send_head(&request_line(&format!("OPTIONS {path}")), 0).await.text();
+        let methods = reply.lines().find_map(|line| line.strip_prefix("allow: ")).unwrap();
+        let methods = methods.split(',').map(str::trim).filter(|method| *method != "HEAD");
+        routes.extend(methods.map(|method| format!("{method} {path}")));
+    }
+    routes
+}
+
+async fn expect(client: &Client, line: &str, status: u16, part: &str) {
+    let reply = client.send_head(line, 0).await;
+    assert!(reply.status == status && reply.text().contains(part), "{line}: {}", reply.text());
+}
+
+async fn check_change(client: &Client, line: &str) {
+    for (name, value) in [("sec-fetch-site", "same-site"), ("origin", "https://other.example")] {
+        expect(&client.with(name, value), line, 403, "CROSS_SITE").await;
+    }
+    assert_eq!(client.send_head(line, (64 << 20) + 1).await.status, 413, "{line}");
+}
+
+async fn every_route_admits_only_whom_the_table_names(site: Site) {
+    let (url, _) = mock(accept).await;
+    let site =
+        site.sibling(&|text| format!("{text}[oidc]\nissuer = '{url}'\nclient_id = 'desk'")).await;
+    site.channel("chat", "", "").await;
+    site.channel("api", &url, "").await;
+    let table = read_table();
+    let decided = BTreeSet::from_iter(table.iter().flat_map(|it| it.routes.clone()));
+    assert_eq!(Vec::from_iter(list_routes(&site).await.symmetric_difference(&decided)), [""; 0]);
+
+    let mut users = Vec::new();
+    for name in ["nobody", "agent", "outsourced", "supervisor", "administrator", "privacy_officer"]
+    {
+        let rights = match name {
+            "nobody" => json!({}),
+            "outsourced" => json!({ "roles": ["agent"], "is_outsourced": true }),
+            role => json!({ "roles": [role] }),
+        };
+        users.push((name, site.user(name, rights).await.1));
+    }
+    let other = Site::start(false).await;
+    let (_, foreign_user) = other.user("agent", json!({ "roles": ["agent"] })).await;
+    let strangers =
+        [&site.anybody, &other.api, &foreign_user].map(|it| site.anybody.with_headers_of(it));
+    let visitor = site.anybody.with("authorization", &format!("Bearer {:032x}", 1));
+    let all_scopes = site.api.get("/v1/me").await["scopes"].take();
+
+    for Decision { scope, users: admitted, routes } in table {
+        let others = all_scopes.as_array().unwrap().iter().filter(|it| **it != scope);
+        let program = site.program(scope, others.cloned().collect()).await;
+        for line in routes.iter().map(|route| request_line(route)) {
+            match scope {
+                "public" => assert!(site.anybody.send_head(&line, 0).await.status <= 400, "{line}"),
+                "signed" => {
+                    for client in [&site.anybody, &site.api, &users[1].1] {
+                        expect(client, &line, 401, "BAD_SIGNATURE").await;
+                    }
+                }
+                _ => {
+                    for client in strangers.iter().chain([&visitor]) {
+                        expect(client, &line, 401, "NO_IDENTITY").await;
+                    }
+                    let users =
+                        users.iter().map(|(name, client)| (client, admitted.contains(name)));
+                    for (client, is_admitted) in users.chain([(&program, scope == "any")]) {
+                        let (status, part) = if is_admitted {
+                            (400, "unknown_parameter")
+                        } else {
+                            (403, "needs the scope")
+                        };
+                        expect(client, &line, status, part).await;
+                    }
+                }
+            }
+            if !line.starts_with("GET") {
+                check_change(if scope == "signed" { &visitor } else { &site.api }, &line).await;
+            }
+        }
+    }
+}
+
+async fn a_credential_of_one_channel_or_tenant_opens_no_other(site: Site) {
+    site.channel("chat", "", "").await;
+    let id = site.write("chat", "Mine").await;
+    let sent = site.reply(&id, json!({ "text": "Yours" })).await.id();
+    site.put("channel/shop", preset("chat"), Some(&SECRET.replace('M', "N"))).await.ok();
+    let member = |key: &str| {
+        site.anybody
+            .with("authorization", &format!("Bearer {}", member_token(key, json!({ "sub": "M1" }))))
+    };
+    member(SECRET).ask("GET /chat/shop/messages").await.refused(401, "BAD_SIGNATURE");
+    let namesake = member(&SECRET.replace('M', "N")).get("/chat/shop/messages").await;
+    assert_eq!(namesake["state"]["messages"], json!([]));
+
+    let (url, _) = mock(accept).await;
+    site.channel("api", &url, "").await;
+    site.post("api", &json!({ "type": "status", "id": sent, "status": "failed" })).await;
+    assert_eq!(site.messages(&id, "outbound").await[0]["status"], "sent");
+    // Meta signs the webhooks of all of an app's accounts with one secret.
+    for (kind, key) in [("whatsapp", "phone_number_id"), ("messenger", "account_id")] {
+        site.channel(kind, &url, &format!("{key} = '1'")).await;
+        site.deliver(kind, &Text::new("For another account"), false).await.ok();
+    }
+    assert_eq!(site.rows("conversation").await.len(), 1);
+
+    let other = site.sibling(&|text| text.replace("tenant = 'acme'", "tenant = 'other'")).await;
+    for path in ["/mesh/bot", "/mesh/callback", "/mesh/lookup", "/mesh/survey"] {
+        other.hook(path, &[("From", PHONE)]).await.refused(400, "AccountSid");
+    }
+}
+
+async fn few_large_bodies_of_strangers_are_read_at_once(site: Site) {
+    site.channel("api", &mock(accept).await.0, "").await;
+    let _reading = site.desk.admission.large_bodies.try_acquire_many(64).unwrap();
+    for path in ["/auth/password", "/channels/api", "/mesh/events"] {
+        site.anybody.send_head(&format!("POST {path}"), 100_000).await.refused(429, "THROTTLED");
+    }
+    site.write("api", "A small one still arrives").await;
+}
