@@ -7,6 +7,8 @@ use crate::g711::{alaw_decode, ulaw_decode};
 
 /// The POP needs a round trip to the recorders before sound flows. Up to this long, that is no gap.
 const SETTING_UP_MS: u32 = 100;
+/// The parts of two recorders that both saw the end may differ by this much.
+const END_MARGIN_MS: u32 = 1_000;
 
 /// A part, opened.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,6 +47,14 @@ impl Sound<'_> {
         let length = u32::try_from(self.bytes.len() / self.format.bytes_per_ms());
         self.part.from_ms.saturating_add(length.unwrap_or(u32::MAX))
     }
+
+    /// A recorder that has missed the end goes on writing silence, which is no part of the call.
+    fn is_padding_after(&self, end_ms: u32) -> bool {
+        let start = end_ms.saturating_sub(self.part.from_ms) as usize * self.format.bytes_per_ms();
+        let mut rest = self.bytes.iter().skip(start);
+        self.end_ms() > end_ms.saturating_add(END_MARGIN_MS)
+            && rest.all(|byte| *byte == self.format.encoding.silence())
+    }
 }
 
 pub fn merge(parts: &[Part]) -> Result<Merged, Unreadable> {
@@ -62,13 +72,15 @@ pub fn merge(parts: &[Part]) -> Result<Merged, Unreadable> {
         Mark::Gap(_) => None,
     });
     let end_ms = ends.max();
-    let length_ms = sounds.iter().map(Sound::end_ms).chain(end_ms).max().unwrap_or(0);
+    let counted =
+        sounds.iter().filter(|sound| !end_ms.is_some_and(|end| sound.is_padding_after(end)));
+    let length_ms = counted.map(Sound::end_ms).chain(end_ms).max().unwrap_or(0);
     let length_ms = length_ms.min(LENGTH_MS_MAX);
     let mut gaps: Vec<Gap> = (0..channels).flat_map(|n| find_gaps(&sounds, n, length_ms)).collect();
     gaps.sort();
     let format = Format { encoding, channels };
     let samples = vec![0; length_ms as usize * format.bytes_per_ms() / 2];
-    let has_end = end_ms.is_some_and(|end| end.saturating_add(1_000) >= length_ms);
+    let has_end = end_ms.is_some_and(|end| end.saturating_add(END_MARGIN_MS) >= length_ms);
     let mut merged = Merged { format, samples, length_ms, gaps, has_end };
     sounds.iter().for_each(|sound| merged.overlay(sound));
     Ok(merged)
@@ -166,4 +178,26 @@ fn add_chunk(riff: &mut Vec<u8>, name: &[u8; 4], content: &[u8]) {
     riff.extend((content.len() as u32).to_le_bytes());
     riff.extend(content);
     riff.resize(riff.len().next_multiple_of(2), 0);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn part(node: &str, seconds: &[u8], marks: Vec<Mark>) -> Part {
+        let mut wav = Format { encoding: Encoding::Ulaw, channels: 1 }.header(None);
+        wav.extend(seconds.iter().flat_map(|byte| [*byte; 8_000]));
+        Part { node: node.into(), from_ms: 0, wav, marks }
+    }
+
+    #[test]
+    fn after_the_end_only_sound_makes_a_recording_longer() {
+        let silence = Encoding::Ulaw.silence();
+        for (last, expected) in [(silence, (2_000, true)), (1, (5_000, false))] {
+            let ended = part("near", &[1, 1], vec![Mark::End { length_ms: 2_000 }]);
+            let cut_off = part("far", &[1, silence, silence, silence, last], Vec::new());
+            let merged = merge(&[ended, cut_off]).unwrap();
+            assert_eq!((merged.length_ms, merged.has_end), expected);
+        }
+    }
 }
