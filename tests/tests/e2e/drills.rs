@@ -7,6 +7,7 @@ use chaos::drill::fault::{Fault, Target};
 use chaos::drill::file::{Kind, Limits};
 use chaos::drill::verdict::Event;
 use chaos::drill::{self, Settings};
+use chaos::lab::bin_dir;
 use chaos::screen::Screen;
 
 use crate::run;

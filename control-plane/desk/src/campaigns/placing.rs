@@ -4,13 +4,14 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
+use axum::http::Request;
 use futures_util::StreamExt as _;
 use serde_json::{Value, json};
 
 use super::attempts::Attempt;
 use super::outcomes::{self, Outcome};
 use super::spec::{Campaign, Mode};
-use crate::http::client::connect_tcp;
+use crate::http::exchange;
 use crate::jobs::{Permanent, Retry};
 use crate::mesh::client::{call_any_node, call_api};
 use crate::mesh::hooks::{escape, say};
@@ -18,7 +19,8 @@ use crate::settings::{Section as _, Settings};
 use crate::store::args;
 use crate::{Desk, MINUTE, now};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// For TCP, TLS and a request.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 const RINGING_MAX: i64 = 2 * MINUTE;
@@ -67,13 +69,16 @@ impl Attempt {
     }
 }
 
-/// Returns a node that accepts connections, because a request that fails cannot be sent to another.
+/// Returns a node that answers, because a request that fails cannot be sent to another.
 async fn find_node(desk: &Desk) -> Result<&str> {
     let nodes = &desk.config.mesh.api;
     for _ in nodes {
         let index = PREFERRED_NODE.load(Ordering::Relaxed);
         let node = nodes.get(index % nodes.len()).context("no node")?;
-        if let Ok(Ok(_)) = tokio::time::timeout(CONNECT_TIMEOUT, connect_tcp(node)).await {
+        // The host of a frozen node still accepts connections.
+        let probe = Request::get(node).body(String::new())?;
+        if exchange(&mesh_storage::http::client(PROBE_TIMEOUT), probe, PROBE_TIMEOUT).await.is_ok()
+        {
             return Ok(node);
         }
         PREFERRED_NODE.fetch_max(index + 1, Ordering::Relaxed);

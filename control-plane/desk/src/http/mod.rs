@@ -13,13 +13,12 @@ use anyhow::Result;
 use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::{Request, State};
-use axum::handler::Handler as _;
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::http::{HeaderMap, HeaderValue};
 use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use mesh_host::http::Limits;
-use mesh_web::{Problem, RESPONSE_HEADERS, assets, request};
+use mesh_web::{RESPONSE_HEADERS, assets, request};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -217,16 +216,6 @@ macro_rules! bundled {
 pub(crate) fn router(desk: &Arc<Desk>) -> Result<Router> {
     let api = api();
     let document = api.document();
-    let page = bundled!("index.html", "text/html").fallback(method_not_allowed);
-    let fallback = move |request: Request| async move {
-        let root = request.uri().path().split('/').nth(1).unwrap_or_default();
-        if ["auth", "channels", "chat", "files", "mesh", "v1"].contains(&root) {
-            let fix = "see /v1/openapi.json";
-            return Problem::new(StatusCode::NOT_FOUND, "UNKNOWN_PATH", "no such path", fix)
-                .into_response();
-        }
-        page.call(request, ()).await
-    };
     let routes = api.into_router().merge(mesh::webhooks()).route("/healthz", get(health::probe));
     let routes = routes.merge(channels::webhook::routes()).merge(channels::chat::routes());
     // The script that other websites load.
@@ -234,7 +223,7 @@ pub(crate) fn router(desk: &Arc<Desk>) -> Result<Router> {
         bundled!("widget.js", "text/javascript").layer(map_response(async |response: Response| {
             ([("cross-origin-resource-policy", "cross-origin")], response)
         }));
-    Ok(routes
+    let routes = routes
         .with_state(desk.clone())
         .merge(access::single_sign_on(desk)?)
         .route("/v1/openapi.json", assets::route("application/json", document.into())?)
@@ -242,20 +231,10 @@ pub(crate) fn router(desk: &Arc<Desk>) -> Result<Router> {
         .route("/desk.css", bundled!("desk.css", "text/css"))
         .route("/widget.js", widget)
         .route("/chat.js", bundled!("chat.js", "text/javascript"))
-        .route("/chat.css", bundled!("chat.css", "text/css"))
-        .method_not_allowed_fallback(method_not_allowed)
-        .fallback(fallback)
-        .layer(from_fn_with_state(content_security_policy(desk)?, guard)))
-}
-
-async fn method_not_allowed(request: Request) -> Problem {
-    let detail = format!("this path has no method {}", request.method());
-    Problem::new(
-        StatusCode::METHOD_NOT_ALLOWED,
-        "METHOD_NOT_ALLOWED",
-        detail,
-        "use a method in the Allow header",
-    )
+        .route("/chat.css", bundled!("chat.css", "text/css"));
+    let reserved = &["auth", "channels", "chat", "files", "mesh", "v1"];
+    let routes = assets::with_page(routes, bundled!("index.html", "text/html"), reserved);
+    Ok(routes.layer(from_fn_with_state(content_security_policy(desk)?, guard)))
 }
 
 fn content_security_policy(desk: &Desk) -> Result<HeaderValue> {
@@ -277,17 +256,9 @@ fn content_security_policy(desk: &Desk) -> Result<HeaderValue> {
 }
 
 async fn guard(State(policy): State<HeaderValue>, request: Request, next: Next) -> Response {
-    let mut response = if !request.method().is_safe() && request::is_cross_site(request.headers()) {
-        let detail = "a page of another site sent this request";
-        Problem::new(
-            StatusCode::FORBIDDEN,
-            "CROSS_SITE",
-            detail,
-            "send it from desk or from a program",
-        )
-        .into_response()
-    } else {
-        next.run(request).await
+    let mut response = match request::check_same_site(&request) {
+        Ok(()) => next.run(request).await,
+        Err(problem) => problem.into_response(),
     };
     let headers = response.headers_mut();
     headers.entry("content-security-policy").or_insert(policy);

@@ -55,6 +55,8 @@ struct WrapUpReport {
     agent: String,
     code: Option<String>,
     wrap_ms: u32,
+    #[serde(default)]
+    resumed: bool,
 }
 
 #[derive(Deserialize)]
@@ -220,7 +222,16 @@ async fn audit_monitoring(db: &mut Db, event: &str, report: MonitorReport) -> Re
 
 /// Returns the ticket's call.
 async fn store_wrap_up(desk: &Desk, db: &mut Db, report: WrapUpReport) -> Result<Option<String>> {
-    let WrapUpReport { ticket, agent, code, wrap_ms } = &report;
+    let WrapUpReport { ticket, agent, code, wrap_ms, resumed } = &report;
+    // The router cannot verify a resumed item, so a page could name a colleague's call.
+    if *resumed {
+        let call = ticket.strip_prefix("CA").and_then(|rest| rest.split('-').next());
+        let sql = "SELECT agent FROM ticket WHERE (id = $1 OR call_id = $2) AND agent IS NOT NULL";
+        let agents: Vec<String> = db.all(sql, args![ticket, call]).await?;
+        if !agents.is_empty() && !agents.contains(agent) {
+            return Ok(None);
+        }
+    }
     let sql = "INSERT INTO wrap_up (id, ticket_id, agent, code, wrap_ms) VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING";
     if db
         .run(sql, args![format!("{ticket} {agent}"), ticket, agent, code, i64::from(*wrap_ms)])

@@ -13,8 +13,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde::de::DeserializeOwned;
 use sqlx::any::{AnyArguments, AnyRow};
-use sqlx::pool::PoolConnection;
-use sqlx::{Any, AnyConnection, AssertSqlSafe, Transaction};
+use sqlx::pool::{CloseEvent, PoolConnection};
+use sqlx::{Any, AnyConnection, AnyPool, AssertSqlSafe, Transaction};
 
 pub(crate) use self::pools::{Store, is_postgres};
 pub(crate) use self::row::{Cell, args, label, placeholders};
@@ -49,6 +49,7 @@ enum Connection {
 /// A connection, or a transaction that is rolled back unless it is committed.
 pub(crate) struct Db {
     connection: Connection,
+    pool: AnyPool,
     is_postgres: bool,
     pub(crate) effects: Effects,
 }
@@ -61,14 +62,26 @@ pub(crate) struct Effects {
     pub(crate) wakes_interactive: bool,
 }
 
-async fn within_timeout<T>(query: impl Future<Output = sqlx::Result<T>>) -> sqlx::Result<T> {
+/// Also fails as soon as the pool is closed, which happens when another server has been promoted.
+async fn within_timeout<T>(
+    mut closed: CloseEvent,
+    query: impl Future<Output = sqlx::Result<T>>,
+) -> sqlx::Result<T> {
     let timed_out = |_| Err(std::io::Error::from(std::io::ErrorKind::TimedOut).into());
-    tokio::time::timeout(QUERY_TIMEOUT, query).await.unwrap_or_else(timed_out)
+    closed.do_until(tokio::time::timeout(QUERY_TIMEOUT, query)).await?.unwrap_or_else(timed_out)
 }
 
 impl Db {
-    fn new(connection: Connection, url: &str) -> Self {
-        Self { connection, is_postgres: is_postgres(url), effects: Effects::default() }
+    /// With the statement `begin`, it is a transaction.
+    async fn open(pool: AnyPool, is_postgres: bool, begin: Option<&'static str>) -> Result<Self> {
+        let connection = within_timeout(pool.close_event(), async {
+            Ok(match begin {
+                Some(begin) => Connection::Transaction(pool.begin_with(begin).await?),
+                None => Connection::Plain(pool.acquire().await?),
+            })
+        });
+        let connection = Box::pin(connection).await?;
+        Ok(Self { connection, pool, is_postgres, effects: Effects::default() })
     }
 
     /// Makes open pages read something again.
@@ -94,12 +107,14 @@ impl Db {
     /// Returns the number of changed rows.
     pub(crate) async fn run(&mut self, sql: &str, args: Vec<Cell>) -> Result<u64> {
         let query = self.query(sql, args);
-        Ok(within_timeout(query.execute(self.connection())).await?.rows_affected())
+        Ok(within_timeout(self.pool.close_event(), query.execute(self.connection()))
+            .await?
+            .rows_affected())
     }
 
     async fn fetch(&mut self, sql: &str, args: Vec<Cell>) -> Result<Vec<AnyRow>> {
         let query = self.query(sql, args);
-        Ok(within_timeout(query.fetch_all(self.connection())).await?)
+        Ok(within_timeout(self.pool.close_event(), query.fetch_all(self.connection())).await?)
     }
 
     /// Reads rows into structs by column name, into tuples by position, or into single values.
@@ -178,7 +193,9 @@ impl Db {
 
     pub(crate) async fn commit(self) -> Result<()> {
         match self.connection {
-            Connection::Transaction(transaction) => Ok(within_timeout(transaction.commit()).await?),
+            Connection::Transaction(transaction) => {
+                Ok(within_timeout(self.pool.close_event(), transaction.commit()).await?)
+            }
             Connection::Plain(_) => Ok(()),
         }
     }

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use sqlx::any::{AnyConnectOptions, AnyPoolOptions};
 use sqlx::{AnyPool, ConnectOptions as _, Connection as _};
 
-use super::{Cell, Connection, Db, args};
+use super::{Cell, Db, args};
 use crate::now;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -101,7 +101,7 @@ impl Store {
 
     pub(crate) async fn read(&self) -> Result<Db> {
         let Pools { url, readers, .. } = self.pools();
-        Ok(Db::new(Connection::Plain(readers.acquire().await?), &url))
+        Db::open(readers, is_postgres(&url), None).await
     }
 
     /// Begins a transaction that sees one state of the database.
@@ -109,14 +109,14 @@ impl Store {
         let Pools { url, readers, .. } = self.pools();
         let is_postgres = is_postgres(&url);
         let begin = if is_postgres { "BEGIN ISOLATION LEVEL REPEATABLE READ" } else { "BEGIN" };
-        Ok(Db::new(Connection::Transaction(readers.begin_with(begin).await?), &url))
+        Db::open(readers, is_postgres, Some(begin)).await
     }
 
     pub(crate) async fn write(&self) -> Result<Db> {
         let Pools { url, writers, .. } = self.pools();
         let is_postgres = is_postgres(&url);
         let begin = if is_postgres { "BEGIN" } else { "BEGIN IMMEDIATE" };
-        Ok(Db::new(Connection::Transaction(writers.begin_with(begin).await?), &url))
+        Db::open(writers, is_postgres, Some(begin)).await
     }
 
     /// Commits one statement, and returns the number of changed rows.
@@ -187,7 +187,13 @@ impl Store {
         let others: Vec<_> = self.urls.iter().filter(|url| **url != current).cloned().collect();
         let url = find_writable(&others).await?;
         tracing::warn!(database = describe(url), "changed to another database server");
-        *self.pools.write().unwrap_or_else(PoisonError::into_inner) = Pools::new(url)?;
+        let new = Pools::new(url)?;
+        let old = std::mem::replace(
+            &mut *self.pools.write().unwrap_or_else(PoisonError::into_inner),
+            new,
+        );
+        // This ends the queries at once. The returned futures would wait for a server that may be frozen.
+        drop([old.readers.close(), old.writers.close()]);
         Ok(())
     }
 }

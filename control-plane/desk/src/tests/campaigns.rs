@@ -11,6 +11,7 @@ use crate::{DAY, HOUR, MINUTE, now, rfc3339};
 on_both!(
     bad_leads_are_reported_by_line_and_the_others_are_called_in_order,
     a_list_that_cannot_be_read_completely_holds_every_campaign,
+    a_resumed_wrap_up_counts_only_for_the_agent_of_the_call,
     events_end_attempts_and_outcomes_decide_the_next,
     hours_hold_in_every_zone_through_both_clock_changes,
 );
@@ -161,6 +162,24 @@ async fn report(
             json!({ "ticket": ticket_id, "queue": "sales", "entered_at": rfc3339(began) }),
         );
         site.receive(&[event("ticket.ended", &id, with(&data, ticket))]).await;
+    }
+}
+
+async fn a_resumed_wrap_up_counts_only_for_the_agent_of_the_call(site: Site) {
+    let (id, entered_at) = (call_id(1), rfc3339(now()));
+    let ticket = json!({
+        "ticket": format!("CA{id}-1"), "call_id": id, "app": "line", "from": "+12025550101",
+        "queue": "sales", "entered_at": entered_at, "result": "answered", "agent": "anna",
+    });
+    site.receive(&[event("ticket.ended", &id, ticket)]).await;
+    for (agent, is_stored) in [("other", false), ("anna", true)] {
+        let wrapped =
+            json!({ "ticket": format!("CA{id}-1"), "agent": agent, "wrap_ms": 1, "resumed": true });
+        site.receive(&[event("ticket.wrapped", agent, wrapped)]).await;
+        assert_eq!(
+            site.desk.store.exists("SELECT id FROM wrap_up", vec![]).await.unwrap(),
+            is_stored
+        );
     }
 }
 

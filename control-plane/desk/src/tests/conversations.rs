@@ -12,6 +12,7 @@ on_both!(
     one_person_has_one_timeline_and_an_undone_merge_restores_both,
     the_first_assignment_counts_and_no_message_is_closed_unread,
     messages_and_files_are_encrypted_exported_and_erased,
+    a_draft_that_is_sent_again_arrives_once,
 );
 on_sqlite!(
     a_visitor_sees_replies_and_files_but_no_notes,
@@ -60,6 +61,17 @@ async fn one_person_has_one_timeline_and_an_undone_merge_restores_both(site: Sit
         (kinds(&site, &contact).await.len(), kinds(&site, &other).await),
         (3, vec!["telegram".to_owned()])
     );
+}
+
+async fn a_draft_that_is_sent_again_arrives_once(site: Site) {
+    site.channel("api", &mock(accept).await.0, "").await;
+    let (_, agent) = site.user("agent", json!({ "roles": ["agent"] })).await;
+    let line = format!("POST /v1/conversations/{}/messages", site.write("api", "Hello").await);
+    let send =
+        async |draft| agent.send(&line, json!({ "text": "Yes", "draft_id": draft })).await.ok();
+    let first = send("a").await;
+    assert_eq!(send("a").await, first);
+    assert_ne!(send("b").await, first);
 }
 
 async fn the_first_assignment_counts_and_no_message_is_closed_unread(site: Site) {

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use chaos::lab::desk::Desk;
+use chaos::peers::postgres::Postgres;
 use serde_json::{Value, json};
 use tests::desk::mail::MailServer;
 use tests::desk::{Api, init_alone, serve_http};

@@ -16,7 +16,7 @@ use crate::http::{Api, Context, Done, Download, Empty, Id, Upload};
 use crate::packs::Packs;
 use crate::phrases::tokens;
 use crate::settings::{Section as _, Settings};
-use crate::store::Db;
+use crate::store::{Db, args};
 use crate::{cases, now, redaction};
 
 const TEXT_CHARS_MAX: usize = 10_000;
@@ -85,11 +85,13 @@ struct NewMessage {
     /// Only staff see a note.
     #[serde(default)]
     is_note: bool,
+    /// Any text that the client has chosen. For a day, a message with the same one is not sent again.
+    draft_id: Option<String>,
 }
 
 impl NewMessage {
     fn check(&self) -> Result<()> {
-        let Self { text, attachments, template, translate, is_note } = self;
+        let Self { text, attachments, template, translate, is_note, .. } = self;
         let is_text = text.chars().count() <= TEXT_CHARS_MAX && !text.contains('\0');
         ensure!(is_text, invalid("text", format!("must have at most {TEXT_CHARS_MAX} characters")));
         ensure!(
@@ -154,6 +156,15 @@ async fn send(cx: Context, Id { id }: Id, input: NewMessage) -> Result<Done> {
         true => Conversation::check_readable(Conversation::lock(&cx, &mut db, &id).await?, &cx)?,
         false => lock_own(&cx, &mut db, &id).await?,
     };
+    // Unlike an Idempotency-Key, it commits with the message, so the outcome of a repetition is never unknown.
+    let draft =
+        input.draft_id.as_ref().map(|draft| cx.keys.hash("draft", &format!("{id} {draft}")));
+    if let Some(draft) = &draft
+        && let Some(id) =
+            db.one("SELECT request FROM idempotency WHERE id = $1", args![draft]).await?
+    {
+        return Ok(Done { id });
+    }
     for upload in &input.attachments {
         content.attachments.push(attachments::find_upload(&cx, &mut db, &id, upload).await?);
     }
@@ -179,6 +190,10 @@ async fn send(cx: Context, Id { id }: Id, input: NewMessage) -> Result<Done> {
         cases::mark_responded(&cx, &mut db, &id).await?;
         conversation.send(&cx, &mut db, &channel, &cx.principal.id, content).await?
     };
+    if let Some(draft) = draft {
+        let sql = "INSERT INTO idempotency (id, request, created_at) VALUES ($1, $2, $3)";
+        db.run(sql, args![draft, &message, now()]).await?;
+    }
     conversation.save(&mut db).await?;
     conversation.contact.touch(&mut db).await?;
     cx.commit(db, if input.is_note { "conversation.note" } else { "message.send" }, &id).await?;

@@ -18,6 +18,8 @@ interface Draft {
   text: string;
   isNote: boolean;
   files: { id: string; name: string }[];
+  /** The last request that got no answer, and that desk may have carried out. */
+  attempt?: { json: string; id: string };
 }
 
 /** By conversation. They outlast a change of page. */
@@ -123,7 +125,7 @@ export function MessageComposer({
 }) {
   const { conversation, reply_until, templates } = transcript;
   const { id } = conversation;
-  const current = () => drafts.get(id) ?? { text: "", isNote: false, files: [] };
+  const current = (): Draft => drafts.get(id) ?? { text: "", isNote: false, files: [] };
   const [{ text, isNote, files }, setDraft] = useState<Draft>(current);
   const [code, setCode] = useState("");
   const picker = useRef<HTMLInputElement>(null);
@@ -138,9 +140,17 @@ export function MessageComposer({
   const send = async () => {
     const translate = to && !isNote ? { from: language, to } : undefined;
     const body = { text, attachments: files.map((file) => file.id), is_note: isNote, translate };
-    await request("POST /v1/conversations/{id}/messages", { id }, body);
+    const json = JSON.stringify(body);
+    const earlier = current().attempt;
+    const attempt = earlier?.json === json ? earlier : { json, id: crypto.randomUUID() };
+    edit({ attempt });
+    await request(
+      "POST /v1/conversations/{id}/messages",
+      { id },
+      { ...body, draft_id: attempt.id },
+    );
     // The agent may have typed on meanwhile.
-    edit({ text: current().text.replace(text, ""), files: [] });
+    edit({ text: current().text.replace(text, ""), files: [], attempt: undefined });
   };
   const submit = () => !isEmpty && !isBlocked && !action.isBusy && action.run(send);
   const upload = async (chosen: File[]) => {
