@@ -13,7 +13,7 @@ let typedAt = 0;
 
 function click(text) {
   const buttons = [...document.querySelectorAll("button")];
-  const button = buttons.find((it) => it.innerText.trim() === text && !it.disabled);
+  const button = buttons.find((it) => it.textContent.trim() === text);
   button?.click();
   return Boolean(button);
 }

@@ -21,6 +21,7 @@ const FIRST_CALLER_HZ: u16 = 1_000;
 /// Above the numbers of the carriers' calls.
 const FIRST_NUMBER: u32 = 500_000;
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
+const END_TIMEOUT: Duration = Duration::from_secs(8);
 /// A tone counts as heard if this much of the last half second had it.
 const FRAMES_MIN: usize = 10;
 
@@ -149,7 +150,7 @@ impl Callers {
     pub(super) async fn take_reports(&self) -> Result<Vec<Report>> {
         let endpoints = || self.endpoints.values();
         let have_ended = async || Ok(endpoints().all(|it| it.live().is_empty()).then_some(()));
-        if eventually("the calls end", STEP_TIMEOUT, have_ended).await.is_err() {
+        if eventually("the calls end", END_TIMEOUT, have_ended).await.is_err() {
             endpoints().for_each(Agent::give_up);
             eventually("the calls are given up", STEP_TIMEOUT, have_ended).await?;
         }

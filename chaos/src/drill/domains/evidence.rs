@@ -17,13 +17,13 @@ use crate::drill::file::Kind;
 use crate::drill::recordings;
 use crate::drill::records::{self, RecordIndex};
 use crate::drill::verdict::{CallResult, Run};
-use crate::endpoint::{self, Bye, Report, Side};
+use crate::endpoint::{self, Bye, End, Report, Side};
 use crate::lab::Mesh;
 
 /// An outbox waits long before it repeats what desk did not take.
 const STORE_TIMEOUT: Duration = Duration::from_secs(75);
-/// An attempt that was stored this long before the fault may not have been placed.
-const PLACING_MS: u128 = 1_000;
+/// A campaign's call that began this close to the fault may not have been placed, or its answer not reported.
+const PLACING: Duration = Duration::from_secs(1);
 
 impl Centre<'_> {
     pub(super) async fn judge(
@@ -48,7 +48,15 @@ impl Centre<'_> {
 
         let pops = Vec::from_iter(mesh.sites().iter().map(|site| site.id.clone()));
         let numbers = || self.callers.all.iter().map(|caller| (caller.number.as_str(), 1));
-        let called = Vec::from_iter(reports.iter().filter_map(|it| self.campaign.lead_of(&it.to)));
+        // The mesh places a call again if its POP is lost before it has reported the answer.
+        let is_cut_off = |call: &Report| {
+            call.end != End::Completed
+                && call
+                    .answered
+                    .is_some_and(|at| at + PLACING > outage.began && at < outage.began + PLACING)
+        };
+        let calls = reports.iter().filter(|call| !is_cut_off(call));
+        let called = Vec::from_iter(calls.filter_map(|it| self.campaign.lead_of(&it.to)));
         let deadline = endpoint::now() + STORE_TIMEOUT;
         loop {
             let index = records::read(&mesh.dir().join("data"), &pops)?;
@@ -70,8 +78,8 @@ impl Centre<'_> {
 
         let sql = format!(
             "SELECT count(*) FROM attempt WHERE call_id IS NULL AND placed_at BETWEEN {} AND {}",
-            outage.unix_ms - PLACING_MS,
-            outage.unix_ms + PLACING_MS
+            outage.unix_ms - PLACING.as_millis(),
+            outage.unix_ms + PLACING.as_millis()
         );
         let interrupted = self.deployment.query(&sql).await?.parse()?;
         let leads = judge::check_leads(&called, self.domain.leads.into(), interrupted);
