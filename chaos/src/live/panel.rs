@@ -27,13 +27,13 @@ pub(super) struct Panel<'a> {
     faults: Vec<InjectedFault>,
     /// Both ends and the earlier profile of each degraded direction.
     degraded: Vec<(String, String, Profile)>,
-    killed: Killed,
+    killed: Outage,
     measurement: Option<Measurement>,
 }
 
 /// The POPs that the last fault killed, and the calls that they had.
 #[derive(Debug, Default)]
-struct Killed {
+struct Outage {
     pops: Vec<String>,
     call_ids: BTreeSet<String>,
 }
@@ -76,7 +76,7 @@ impl<'a> Host<'a> {
             PanelFault::KillPop { pop } => self.kill(&format!("pop {pop}")).await?,
             PanelFault::KillRegion { region } => self.kill(&format!("region {region}")).await?,
             PanelFault::DegradeLink { from, to } => {
-                self.degrade(from, to).map(|()| Killed::default())?
+                self.degrade(from, to).map(|()| Outage::default())?
             }
         };
         let at = endpoint::now();
@@ -98,7 +98,7 @@ impl<'a> Host<'a> {
         Ok(())
     }
 
-    async fn kill(&mut self, what: &str) -> Result<Killed> {
+    async fn kill(&mut self, what: &str) -> Result<Outage> {
         let target = Target::parse(what, &self.regions)?;
         let mut nodes = self.injector.nodes(self.mesh, &target, None).await;
         nodes.retain(|node| self.mesh.is_running(node));
@@ -115,7 +115,7 @@ impl<'a> Host<'a> {
             ids.extend(call_ids(self.mesh.site(pop)?, &[]).await);
         }
         self.injector.inject(self.mesh, Verb::Kill, &target, &nodes, false)?;
-        Ok(Killed { pops, call_ids: ids })
+        Ok(Outage { pops, call_ids: ids })
     }
 
     fn degrade(&mut self, from: &str, to: &str) -> Result<()> {

@@ -56,7 +56,7 @@ fn number(value: f64, format: &str) -> String {
     if rounded.abs() >= 1e15 {
         return format!("{rounded:E}").replace('E', "E+");
     }
-    let Shown { before, zeros, after } = Shown::of(format);
+    let NumberLayout { before, zeros, after } = NumberLayout::of(format);
     let mut digits = rounded.to_string();
     let whole = digits.find('.').unwrap_or(digits.len());
     // "1.125" could be read as a number with a thousands separator.
@@ -68,14 +68,14 @@ fn number(value: f64, format: &str) -> String {
 
 /// What a number format adds to a positive number (ECMA-376 part 1, §18.8.31).
 #[derive(Default)]
-struct Shown {
+struct NumberLayout {
     before: String,
     /// The least number of digits before the decimal point.
     zeros: usize,
     after: String,
 }
 
-impl Shown {
+impl NumberLayout {
     fn of(format: &str) -> Self {
         let mut shown = Self::default();
         let mut has_digits = false;

@@ -27,7 +27,7 @@ pub(super) fn write_page(prompts: &Prompts, request: &Request) -> Vec<u8> {
     format!("<Response>{verbs}</Response>").into_bytes()
 }
 
-/// The part of one caller, by the number of his call.
+/// What one caller does, by the number of its call.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Script(pub(super) u32);
 
@@ -36,17 +36,17 @@ impl Script {
         format!("+49319{:07}", self.0)
     }
 
-    /// The key that he presses, and the prompt that it leads to.
+    /// The key that it presses, and the prompt that it leads to.
     pub(super) const fn choice(self) -> usize {
         1 + self.0 as usize % 3
     }
 
-    /// The fault comes in the middle of his code. His first key has ended the prompt.
+    /// The fault comes in the middle of its code, whose first key has ended the prompt.
     pub(super) const fn is_typing(self) -> bool {
         self.0 % 4 == 3
     }
 
-    /// What he types of his code before the fault, and after it.
+    /// What it types of its code before the fault, and after it.
     pub(super) fn code(self) -> [String; 2] {
         let mut before = (1_234 + self.0).to_string();
         let after = before.split_off(if self.is_typing() { 2 } else { 0 });

@@ -243,7 +243,7 @@ async fn call(mesh: &Mesh, rpc: MethodDescriptor, message: Bytes) -> Result<Dyna
         let mut client =
             tonic::client::Grpc::new(channel).max_decoding_message_size(LIST_BYTES_MAX);
         client.ready().await.map_err(|error| Status::unknown(format!("{error}")))?;
-        client.unary(request, path.clone(), Encoded).await
+        client.unary(request, path.clone(), PassthroughCodec).await
     };
     let mut reply = mesh.call(message, ask).await?;
     // A node sends passwords to whoever may reveal them. They do not belong in a browser.
@@ -283,9 +283,9 @@ fn respond(operation: &Operation, reply: DynamicMessage) -> Result<Response, Pro
 }
 
 /// A gRPC codec for messages that are already encoded.
-struct Encoded;
+struct PassthroughCodec;
 
-impl Codec for Encoded {
+impl Codec for PassthroughCodec {
     type Encode = Bytes;
     type Decode = Bytes;
     type Encoder = Self;
@@ -300,7 +300,7 @@ impl Codec for Encoded {
     }
 }
 
-impl Encoder for Encoded {
+impl Encoder for PassthroughCodec {
     type Item = Bytes;
     type Error = Status;
 
@@ -310,7 +310,7 @@ impl Encoder for Encoded {
     }
 }
 
-impl Decoder for Encoded {
+impl Decoder for PassthroughCodec {
     type Item = Bytes;
     type Error = Status;
 

@@ -100,7 +100,7 @@ impl<'a> PendingLegs<'a> {
 type Room = [f64; 3];
 
 #[derive(Default)]
-struct Taken {
+struct TakeoverLoad {
     room: Room,
     is_full: bool,
     reinvites: BTreeMap<String, f64>,
@@ -132,7 +132,7 @@ pub fn forecast(pops: &BTreeMap<String, PopLoad>, lost: &BTreeSet<String>) -> Fo
     let is_stranded =
         |it: &mut PendingLegs<'_>| it.standbys.as_slice().first().is_none_or(|it| it.is_ruled_out);
     let stranded: f64 = pending.extract_if(.., is_stranded).map(|it| calls(&it)).sum();
-    let mut taken: BTreeMap<&str, Taken> = BTreeMap::new();
+    let mut taken: BTreeMap<&str, TakeoverLoad> = BTreeMap::new();
     let mut without_room = 0.0;
     while !pending.is_empty() {
         let mut offers: BTreeMap<&str, Vec<(&Standby, PendingLegs<'_>)>> = BTreeMap::new();
@@ -165,7 +165,7 @@ pub fn forecast(pops: &BTreeMap<String, PopLoad>, lost: &BTreeSet<String>) -> Fo
     }
 }
 
-impl Taken {
+impl TakeoverLoad {
     /// Takes the same share of every group, and returns what is left of them.
     fn take<'a>(
         &mut self,
@@ -197,7 +197,7 @@ impl Taken {
 
 fn reinvite_seconds(
     pops: &BTreeMap<String, PopLoad>,
-    taken: &BTreeMap<&str, Taken>,
+    taken: &BTreeMap<&str, TakeoverLoad>,
 ) -> BTreeMap<String, f64> {
     let mesh_rates = BTreeMap::from_iter(pops.values().flat_map(|load| &load.mesh_rates));
     let mut seconds = BTreeMap::new();

@@ -34,7 +34,7 @@ impl Certificate {
 }
 
 #[derive(Debug)]
-struct Cached {
+struct CacheEntry {
     result: Result<Certificate, Failure>,
     until: Instant,
 }
@@ -50,7 +50,7 @@ struct Fetch {
 pub(crate) struct Certificates {
     /// How long calls wait for a fetch.
     pub(crate) timeout: Duration,
-    cached: BTreeMap<String, Cached>,
+    cached: BTreeMap<String, CacheEntry>,
     fetches: BTreeMap<String, Fetch>,
     unsent: Vec<String>,
     /// The start of the present second, and the fetches in it.
@@ -119,12 +119,12 @@ impl Certificates {
         let Some(fetch) = self.fetches.remove(&url) else { return Vec::new() };
         if self.cached.len() >= CACHED_MAX {
             // Failures go first, so that URLs of nothing cannot displace certificates.
-            let rank = |(_, cached): &(&String, &Cached)| (cached.result.is_ok(), cached.until);
+            let rank = |(_, cached): &(&String, &CacheEntry)| (cached.result.is_ok(), cached.until);
             let first = self.cached.iter().min_by_key(rank).map(|(url, _)| url.clone());
             self.cached.remove(&first.unwrap_or_default());
         }
         let until = now + if result.is_ok() { VALID_FOR } else { FAILED_FOR };
-        self.cached.insert(url, Cached { result, until });
+        self.cached.insert(url, CacheEntry { result, until });
         fetch.waiters
     }
 

@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use mesh_host::diagnosis::Finding;
-use mesh_host::diagnosis::facts::Counted;
+use mesh_host::diagnosis::facts::EventCount;
 use mesh_host::running::Running;
 use mesh_host::service::without_trace;
 use pop_core::pop::InheritedAddresses;
@@ -93,7 +93,7 @@ pub fn check(config: &Config, wall: SystemTime) -> Findings {
 /// Runs those rules of `meshctl doctor` that need no calls. Cores are judged since the machine started.
 fn machine(config: &Config) -> Vec<String> {
     let host = host::collect(config, &Ticks::default(), &Ticks::read());
-    let mut found = mesh_host::diagnosis::host::judge(&host, Counted::default());
+    let mut found = mesh_host::diagnosis::host::judge(&host, EventCount::default());
     let renewed = Some(config.tls.cert.as_path()).filter(|cert| *cert == config.tls.key);
     found.extend(
         renewed

@@ -24,13 +24,13 @@ pub struct ViewFile {
 
 /// The state of the files after a successful write.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Stored {
+pub(super) struct FileState {
     checksum: CopyChecksum,
     copy_bytes: u64,
     journal_bytes: u64,
 }
 
-impl Stored {
+impl FileState {
     /// A journal grows to the size of its copy, so that each of its bytes pays for a fixed share of the next.
     pub(super) fn has_room(&self, bytes: usize) -> bool {
         self.copy_bytes > SMALL_COPY_BYTES && self.journal_bytes + bytes as u64 <= self.copy_bytes
@@ -69,7 +69,7 @@ impl ViewFile {
     }
 
     /// Replaces the copy and drops its journal. A crash leaves the old view or the new one.
-    pub(super) fn save(&self, view: &View) -> io::Result<Stored> {
+    pub(super) fn save(&self, view: &View) -> io::Result<FileState> {
         let beside = self.path.with_extension("new");
         // A file that was left behind may have another mode.
         remove(&beside)?;
@@ -79,11 +79,11 @@ impl ViewFile {
         fs::rename(&beside, &self.path)?;
         durable::sync_name(&self.path)?;
         remove(&self.journal)?;
-        Ok(Stored { checksum, copy_bytes: file.metadata()?.len(), journal_bytes: 0 })
+        Ok(FileState { checksum, copy_bytes: file.metadata()?.len(), journal_bytes: 0 })
     }
 
     /// Adds encoded events to the journal. After a failure only [`Self::save`] may follow.
-    pub(super) fn append(&self, stored: Stored, events: &[Vec<u8>]) -> io::Result<Stored> {
+    pub(super) fn append(&self, stored: FileState, events: &[Vec<u8>]) -> io::Result<FileState> {
         // The journal is of no use if somebody has deleted the copy, or the records before these.
         fs::metadata(&self.path)?;
         let is_new = stored.journal_bytes == 0;
@@ -97,7 +97,7 @@ impl ViewFile {
         if is_new {
             durable::sync_name(&self.journal)?;
         }
-        Ok(Stored { journal_bytes: file.metadata()?.len(), ..stored })
+        Ok(FileState { journal_bytes: file.metadata()?.len(), ..stored })
     }
 }
 

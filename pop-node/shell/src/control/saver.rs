@@ -12,7 +12,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{JoinHandle, block_in_place, spawn_blocking};
 use tokio::time::Instant;
 
-use super::disk::{Stored, ViewFile};
+use super::disk::{FileState, ViewFile};
 
 const SAVE_AFTER: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_secs(10);
@@ -39,12 +39,12 @@ struct Pending {
 pub(super) struct Saver {
     file: ViewFile,
     /// It is `None` at first, so that nothing is appended to the torn journal of an earlier process.
-    stored: Option<Stored>,
+    stored: Option<FileState>,
     /// `None` means that the whole view must be written.
     pending: Option<Pending>,
     /// `None` means that nothing has changed since the last write began.
     due: Option<Instant>,
-    writing: Option<JoinHandle<io::Result<Stored>>>,
+    writing: Option<JoinHandle<io::Result<FileState>>>,
 }
 
 impl Saver {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mesh_host::diagnosis::facts::{
-    Case, Counted, FailedLogin, PopFacts, Reflection, SymptomFacts, TrunkFacts,
+    Case, EventCount, FailedLogin, PopFacts, Reflection, SymptomFacts, TrunkFacts,
 };
 use pop_core::bans::Ban;
 use pop_core::call::EndCause;
@@ -65,11 +65,11 @@ pub(super) fn gather(pop: &Pop, from: Instant, only: Option<CallId>, now: Instan
     }
 }
 
-fn takeovers(pop: &Pop, from: Instant, now: Instant) -> BTreeMap<String, Counted> {
+fn takeovers(pop: &Pop, from: Instant, now: Instant) -> BTreeMap<String, EventCount> {
     let recent = pop.calls_taken_over().filter_map(|(lost, calls)| {
         let last = calls.last().filter(|last| *last >= from)?;
         let last_seconds_ago = now.since(last).as_secs();
-        Some((lost.to_string(), Counted { count: calls.since(from), last_seconds_ago }))
+        Some((lost.to_string(), EventCount { count: calls.since(from), last_seconds_ago }))
     });
     recent.collect()
 }
@@ -106,10 +106,12 @@ fn count_leg(trunk: &mut TrunkFacts, leg: &LegHistory, from: Instant, now: Insta
     let Some(end) = leg.end.filter(|_| outcome != Outcome::Answered) else { return };
     if leg.direction == Direction::In {
         let ago = now.since(end.at).as_secs();
-        let first = Counted { count: 0, last_seconds_ago: ago };
+        let first = EventCount { count: 0, last_seconds_ago: ago };
         let cause = trunk.causes.entry(end.cause.to_owned()).or_insert(first);
-        *cause =
-            Counted { count: cause.count + 1, last_seconds_ago: cause.last_seconds_ago.min(ago) };
+        *cause = EventCount {
+            count: cause.count + 1,
+            last_seconds_ago: cause.last_seconds_ago.min(ago),
+        };
     } else if outcome == Outcome::Failed {
         trunk.failed += 1;
         if trunk.statuses.len() < LISTED_MAX || trunk.statuses.contains_key(&end.status) {
@@ -189,7 +191,7 @@ fn add_standing(
         // A connection is closed before it can say anything.
         let count = if source.transport.is_reliable() { source.count } else { source.invites };
         if count > 0 {
-            let counted = Counted { count, last_seconds_ago: now.since(source.last).as_secs() };
+            let counted = EventCount { count, last_seconds_ago: now.since(source.last).as_secs() };
             trunks
                 .entry(nearest.trunk)
                 .or_default()

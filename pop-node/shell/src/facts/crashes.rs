@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use mesh_host::diagnosis::facts::Counted;
+use mesh_host::diagnosis::facts::EventCount;
 
 use crate::clock::unix_ms;
 
@@ -64,14 +64,14 @@ pub(crate) fn last_crash_unix_s() -> Option<u64> {
     CRASHES.get()?.last().copied()
 }
 
-pub(super) fn report(period: Duration) -> Counted {
+pub(super) fn report(period: Duration) -> EventCount {
     count(CRASHES.get().map_or(&[], Vec::as_slice), period, unix_ms() / 1_000)
 }
 
-fn count(crashes: &[u64], period: Duration, unix_s: u64) -> Counted {
+fn count(crashes: &[u64], period: Duration, unix_s: u64) -> EventCount {
     // The clock may have been set back since.
     let ages = crashes.iter().map(|at| unix_s.abs_diff(*at)).filter(|age| *age <= period.as_secs());
-    Counted { count: ages.clone().count() as u64, last_seconds_ago: ages.min().unwrap_or(0) }
+    EventCount { count: ages.clone().count() as u64, last_seconds_ago: ages.min().unwrap_or(0) }
 }
 
 #[cfg(test)]

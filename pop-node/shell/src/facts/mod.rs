@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use mesh_host::diagnosis::facts::{
-    CONNTRACK_DROPS, Counted, LinkFacts, PopFacts, ProcessFacts, RATED, RATED_BAD,
+    CONNTRACK_DROPS, EventCount, LinkFacts, PopFacts, ProcessFacts, RATED, RATED_BAD,
     REPUTATION_MISSED, SCREENING_WITHOUT_APP, STIR_PREFIX,
 };
 use pop_core::pop::Refusal;
@@ -215,7 +215,7 @@ impl FactCollector {
         let samples = &self.samples;
         for (name, (_, tally)) in &self.counters {
             if let Some(last) = tally.last().filter(|last| *last >= from) {
-                let counted = Counted {
+                let counted = EventCount {
                     count: tally.since(from),
                     last_seconds_ago: now.since(last).as_secs(),
                 };

@@ -33,7 +33,7 @@ pub struct PopFacts {
     pub unguarded: usize,
     pub view_is_stale: bool,
     /// The counters that grew in the requested period.
-    pub counted: BTreeMap<String, Counted>,
+    pub counted: BTreeMap<String, EventCount>,
     pub trunks: BTreeMap<String, TrunkFacts>,
     /// The number of trunks that did not fit into the answer.
     pub trunks_left_out: usize,
@@ -48,7 +48,7 @@ pub struct PopFacts {
     pub host: Host,
     pub process: ProcessFacts,
     /// The calls that failed over to this POP, by the POP that they came from.
-    pub takeovers: BTreeMap<String, Counted>,
+    pub takeovers: BTreeMap<String, EventCount>,
     /// By phone account; only those whose address has not logged in since.
     pub failed_logins: BTreeMap<String, FailedLogin>,
     pub callers: CallerFacts,
@@ -71,7 +71,7 @@ pub struct CallerFacts {
 }
 
 impl PopFacts {
-    pub fn count(&self, name: &str) -> Counted {
+    pub fn count(&self, name: &str) -> EventCount {
         self.counted.get(name).copied().unwrap_or_default()
     }
 }
@@ -91,7 +91,7 @@ pub struct LinkFacts {
 
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Counted {
+pub struct EventCount {
     pub count: u64,
     pub last_seconds_ago: u64,
 }
@@ -101,7 +101,7 @@ pub struct Counted {
 #[serde(default)]
 pub struct ProcessFacts {
     /// Starts that followed a process which did not shut down.
-    pub crashes: Counted,
+    pub crashes: EventCount,
     pub failures: Vec<Failure>,
 }
 
@@ -211,7 +211,7 @@ pub struct TrunkFacts {
     /// Failed calls, by SIP status.
     pub statuses: BTreeMap<u16, u64>,
     /// Unanswered calls from this trunk, by cause.
-    pub causes: BTreeMap<String, Counted>,
+    pub causes: BTreeMap<String, EventCount>,
     /// The number of calls that were checked for symptoms.
     pub examined: u64,
     pub symptoms: BTreeMap<String, SymptomFacts>,
@@ -222,7 +222,7 @@ pub struct TrunkFacts {
     /// Each sentence is about one of its addresses that is banned.
     pub bans: Vec<String>,
     /// INVITEs from unknown addresses for which this trunk is the closest match.
-    pub strangers: BTreeMap<String, Counted>,
+    pub strangers: BTreeMap<String, EventCount>,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -1,11 +1,11 @@
 //! Rules about the machine of a POP. They need no running process, so `pop-node check` has them too.
 
 use super::Finding;
-use super::facts::{Counted, Host};
+use super::facts::{EventCount, Host};
 use crate::service::USER;
 
 /// `conntrack_drops` is what the kernel dropped lately for want of an entry.
-pub fn judge(host: &Host, conntrack_drops: Counted) -> Vec<Finding> {
+pub fn judge(host: &Host, conntrack_drops: EventCount) -> Vec<Finding> {
     let mut found = Vec::new();
     found.extend(interrupts(host));
     found.extend(conntrack(host, conntrack_drops));
@@ -50,7 +50,7 @@ fn interrupts(host: &Host) -> Option<Finding> {
     })
 }
 
-fn conntrack(host: &Host, drops: Counted) -> Option<Finding> {
+fn conntrack(host: &Host, drops: EventCount) -> Option<Finding> {
     let count = host.conntrack_count;
     let max = host.conntrack_max;
     (drops.count > 0 || (max > 0 && count >= max - max / 10)).then(|| {

@@ -81,7 +81,7 @@ fn failing_verification(report: &PopFacts) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use mesh_host::diagnosis::facts::Counted;
+    use mesh_host::diagnosis::facts::EventCount;
 
     use super::*;
 
@@ -90,7 +90,7 @@ mod tests {
         let codes = |untrusted, passed| {
             let counted = [("stir_untrusted", untrusted), ("stir_passed", passed)];
             let counted =
-                counted.map(|(name, count)| (name.into(), Counted { count, ..<_>::default() }));
+                counted.map(|(name, count)| (name.into(), EventCount { count, ..<_>::default() }));
             let report = PopFacts { counted: counted.into(), ..PopFacts::default() };
             Vec::from_iter(judge(&report).into_iter().map(|finding| finding.code))
         };

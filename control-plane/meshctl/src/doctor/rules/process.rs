@@ -1,7 +1,7 @@
 //! Rules about crashes, application nodes, and work that fails while its node is well.
 
 use mesh_host::diagnosis::Finding;
-use mesh_host::diagnosis::facts::{Activity, Counted, Failure};
+use mesh_host::diagnosis::facts::{Activity, EventCount, Failure};
 use mesh_host::diagnosis::host::upload_fix;
 use proto::identity::certified_name;
 
@@ -50,7 +50,7 @@ fn missing_app_nodes(facts: &Facts) -> Vec<Finding> {
     found
 }
 
-fn crashed(name: &str, crashes: Counted, facts: &Facts) -> Option<Finding> {
+fn crashed(name: &str, crashes: EventCount, facts: &Facts) -> Option<Finding> {
     if crashes.count == 0 {
         return None;
     }

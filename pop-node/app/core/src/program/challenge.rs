@@ -11,7 +11,7 @@ const PASSED: &str = "passed";
 
 /// The first document of the app, as the state keeps it during the challenge. One field is set.
 #[derive(Clone, PartialEq, prost::Message)]
-pub(super) struct Postponed {
+pub(super) struct PostponedDocument {
     #[prost(string, tag = "1")]
     url: String,
     #[prost(string, tag = "2")]
@@ -49,9 +49,9 @@ impl Program {
         let mut program = Self::new(context, now);
         program.load(Source::Menu(write_menu(challenge).encode_to_vec().into()));
         program.state.postponed = Some(match source {
-            Source::Url { url, .. } => Postponed { url, ..Postponed::default() },
-            Source::Xml(xml) => Postponed { xml, ..Postponed::default() },
-            Source::Menu(menu) => Postponed { menu, ..Postponed::default() },
+            Source::Url { url, .. } => PostponedDocument { url, ..PostponedDocument::default() },
+            Source::Xml(xml) => PostponedDocument { xml, ..PostponedDocument::default() },
+            Source::Menu(menu) => PostponedDocument { menu, ..PostponedDocument::default() },
         });
         program.settle();
         program
@@ -76,7 +76,9 @@ impl Program {
 
     /// Goes on with the app, and returns whether there was a challenge.
     pub(super) fn leave_challenge(&mut self) -> bool {
-        let Some(Postponed { url, xml, menu }) = self.state.postponed.take() else { return false };
+        let Some(PostponedDocument { url, xml, menu }) = self.state.postponed.take() else {
+            return false;
+        };
         self.typed_ahead.clear();
         self.state.url.clear();
         self.load(match (url.is_empty(), xml.is_empty()) {

@@ -40,7 +40,7 @@ pub(super) struct State {
     pub(super) menu_fallback: Option<Hook>,
     /// Set while `menu` is the challenge of call screening.
     #[prost(message, optional, tag = "127")]
-    pub(super) postponed: Option<super::challenge::Postponed>,
+    pub(super) postponed: Option<super::challenge::PostponedDocument>,
     /// The number of verbs and requests so far, from which idempotency keys are derived.
     #[prost(uint32, tag = "8")]
     pub(super) step: u32,

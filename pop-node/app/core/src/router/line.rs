@@ -62,7 +62,7 @@ impl Place {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Reported {
+struct PositionReport {
     position: u32,
     estimate_s: Option<u32>,
     at: Instant,
@@ -77,7 +77,7 @@ pub(super) struct Waiter {
     pub(super) is_offered: bool,
     /// `None` while it is released.
     holder: Option<Holder>,
-    reported: Option<Reported>,
+    reported: Option<PositionReport>,
 }
 
 impl Waiter {
@@ -266,7 +266,7 @@ impl Router {
         let waiting = to_u32(line.waiters.len());
         let Some(waiter) = line.waiters.get_mut(index) else { return };
         let Some(Holder::Program(link)) = waiter.holder else { return };
-        waiter.reported = Some(Reported { position, estimate_s, at: self.clock.now });
+        waiter.reported = Some(PositionReport { position, estimate_s, at: self.clock.now });
         let id = waiter.place.id.clone();
         self.send_order(link, &id, Order::Position { position, estimate_s, waiting });
     }

@@ -1,13 +1,13 @@
 //! Bad input, one kind after the other, while another call goes on: each has its counter and its
 //! effect, and the other call hears nothing of it.
 
-use Counted::{Changed, Dropped};
+use ExpectedCounter::{Changed, Dropped};
 
 use super::*;
 use crate::rtp::rtcp;
 
 #[derive(Clone, Copy)]
-enum Counted {
+enum ExpectedCounter {
     Changed(StreamChange, u64),
     Dropped(DropReason, u64),
 }
@@ -17,7 +17,7 @@ struct Case {
     /// The packets in order, with their sources.
     packets: fn() -> Vec<(SocketAddr, Vec<u8>)>,
     on_rtcp: bool,
-    counted: Counted,
+    counted: ExpectedCounter,
     /// How many reach the far side.
     heard: usize,
 }

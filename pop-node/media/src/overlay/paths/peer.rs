@@ -6,7 +6,7 @@ use proto::overlay::PathId;
 use proto::time::{Duration, Instant, earlier};
 
 use super::PATHS_MAX;
-use super::timers::Scheduled;
+use super::timers::PeerDeadlines;
 use crate::overlay::choice::Choice;
 use crate::overlay::explain::{Change, ChangeReason};
 use crate::overlay::history::History;
@@ -51,7 +51,7 @@ pub(super) struct Peer {
     pub(super) reached: bool,
     /// How long its probes were overdue on all paths at once.
     pub(super) paused: Duration,
-    pub(super) scheduled: Scheduled,
+    pub(super) scheduled: PeerDeadlines,
 }
 
 impl Peer {

@@ -9,7 +9,7 @@ use super::peer::Peer;
 
 /// The times under which a peer is listed in [`Timers`].
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Scheduled {
+pub(super) struct PeerDeadlines {
     next: Option<Instant>,
     calls_until: Option<Instant>,
 }
@@ -24,15 +24,15 @@ pub(super) struct Timers {
 impl Timers {
     /// Updates the entries of a peer. It must follow every change of the peer or its paths.
     pub(super) fn schedule(&mut self, id: &PopId, peer: &mut Peer) {
-        let new = Scheduled { next: peer.next(), calls_until: peer.calls_until() };
+        let new = PeerDeadlines { next: peer.next(), calls_until: peer.calls_until() };
         self.replace(id, std::mem::replace(&mut peer.scheduled, new), new);
     }
 
     pub(super) fn remove(&mut self, id: &PopId, peer: &Peer) {
-        self.replace(id, peer.scheduled, Scheduled::default());
+        self.replace(id, peer.scheduled, PeerDeadlines::default());
     }
 
-    fn replace(&mut self, id: &PopId, old: Scheduled, new: Scheduled) {
+    fn replace(&mut self, id: &PopId, old: PeerDeadlines, new: PeerDeadlines) {
         let lists = [
             (&mut self.next, old.next, new.next),
             (&mut self.calls_until, old.calls_until, new.calls_until),
