@@ -18,7 +18,7 @@ use super::figures::Day;
 use super::outcomes::{self, Outcome, read_result};
 use super::spec::{Campaign, Mode};
 use super::{placing, preview};
-use crate::mesh::socket::{Socket, text};
+use crate::mesh::socket::{SUBJECT, Socket, text};
 use crate::store::args;
 use crate::{DAY, Desk, MINUTE, SECOND, new_id, now};
 
@@ -110,12 +110,10 @@ pub(crate) async fn run(desk: Arc<Desk>) {
     let mut failures = 0_usize;
     loop {
         let began = now();
-        let nodes = &desk.config.mesh.centre;
-        let Some(url) = nodes.get(failures % nodes.len().max(1)) else { return };
-        if let Err(error) = Box::pin(serve(&desk, url, &holder)).await {
+        if let Err(error) = Box::pin(serve(&desk, &holder)).await {
             failures += 1;
             if began + LEASE < now() || failures.is_power_of_two() {
-                tracing::warn!(url, "the dialler has stopped: {error:#}");
+                tracing::warn!("the dialler has stopped: {error:#}");
             }
             let _ =
                 report_outage(&desk, &format!("the router cannot be followed: {error:#}")).await;
@@ -137,11 +135,11 @@ async fn is_leader(desk: &Desk, holder: &str) -> bool {
         && desk.store.lease("dialler_lease", holder, LEASE).await.unwrap_or(false)
 }
 
-async fn serve(desk: &Arc<Desk>, url: &str, holder: &str) -> Result<()> {
+async fn serve(desk: &Arc<Desk>, holder: &str) -> Result<()> {
     if !is_leader(desk, holder).await {
         return Ok(());
     }
-    let mut socket = Socket::open(desk, url).await?;
+    let mut socket = Socket::open_any(desk, SUBJECT).await?;
     socket.send(&json!({ "type": "watch", "id": "watch", "queues": true, "agents": true })).await?;
     let mut dialler = Dialler {
         desk: desk.clone(),

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::socket::{Socket, text, within_timeout};
+use super::socket::{SUBJECT, Socket, text, within_timeout};
 use crate::Desk;
 use crate::config::read_secret;
 use crate::error::unavailable;
@@ -72,7 +72,7 @@ pub(crate) async fn ask_any(desk: &Desk) -> Result<Centre> {
 
 pub(crate) async fn describe_centre(desk: &Desk, url: &str) -> Result<Centre> {
     let ask = async {
-        let mut socket = Socket::open(desk, url).await?;
+        let mut socket = Socket::open(desk, url, SUBJECT).await?;
         socket.send(&json!({ "type": "describe" })).await?;
         loop {
             let message = socket.receive().await?;
@@ -88,14 +88,7 @@ pub(crate) async fn describe_centre(desk: &Desk, url: &str) -> Result<Centre> {
 
 /// Asks the router whether an agent has answered a call, and is still in it.
 pub(crate) async fn is_in_call(desk: &Desk, agent: &str, call: &str) -> Result<bool> {
-    let mut opened = Err(anyhow!("mesh.centre is empty"));
-    for url in &desk.config.mesh.centre {
-        opened = Socket::open_as(desk, url, format!("desk.{agent}")).await;
-        if opened.is_ok() {
-            break;
-        }
-    }
-    let mut socket = opened?;
+    let mut socket = Socket::open_any(desk, &format!("{SUBJECT}.{agent}")).await?;
     socket.send(&json!({ "type": "watch", "agents": [agent] })).await?;
     let is_it = |item: &Value| {
         text(item, "call").strip_prefix("CA") == Some(call)

@@ -11,6 +11,9 @@ use crate::http::websocket::{WebSocket, connect};
 
 /// A node says `alive` each second.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
+const ATTEMPT_DELAY: Duration = Duration::from_millis(300);
+/// A router limits the sockets of each subject, so what is asked for a user has another one.
+pub(crate) const SUBJECT: &str = "desk";
 
 pub(crate) struct Socket {
     connection: WebSocket,
@@ -27,13 +30,22 @@ pub(super) async fn within_timeout<T>(work: impl Future<Output = Result<T>>) -> 
 }
 
 impl Socket {
-    /// Connects and logs in.
-    pub(crate) async fn open(desk: &Desk, url: &str) -> Result<Self> {
-        Self::open_as(desk, url, "desk".to_owned()).await
+    /// Logs in at the first node that accepts. The attempts overlap, so a silent node costs no timeout (RFC 8305).
+    pub(crate) async fn open_any(desk: &Desk, subject: &str) -> Result<Self> {
+        let attempts = (0..).zip(&desk.config.mesh.centre).map(|(position, url)| {
+            Box::pin(async move {
+                tokio::time::sleep(ATTEMPT_DELAY * position).await;
+                Self::open(desk, url, subject).await.with_context(|| url.clone())
+            })
+        });
+        // The configuration has at least one node.
+        let attempts: Vec<_> = attempts.collect();
+        Ok(futures_util::future::select_ok(attempts).await?.0)
     }
 
-    /// A router limits the sockets of each subject.
-    pub(super) async fn open_as(desk: &Desk, url: &str, subject: String) -> Result<Self> {
+    /// Connects and logs in.
+    pub(super) async fn open(desk: &Desk, url: &str, subject: &str) -> Result<Self> {
+        let subject = subject.to_owned();
         let mut socket = Self { connection: within_timeout(connect(url, None)).await?, subject };
         socket.send_token(desk, "hello").await?;
         loop {

@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use serde_json::{Value, json};
 use tokio::time::{Instant, timeout_at};
 
-use super::socket::{Socket, TIMEOUT, text};
+use super::socket::{SUBJECT, Socket, TIMEOUT, text};
 use crate::{Desk, MINUTE, SECOND, new_id, now};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
@@ -57,11 +57,7 @@ pub(crate) async fn run<T: Tickets>(desk: Arc<Desk>) {
     let mut failures = 0_usize;
     loop {
         let began = now();
-        let nodes = &desk.config.mesh.centre;
-        let outcome = match nodes.get(failures % nodes.len().max(1)) {
-            Some(url) => serve::<T>(&desk, url, &mut lease).await.with_context(|| url.clone()),
-            None => return,
-        };
+        let outcome = serve::<T>(&desk, &mut lease).await;
         let has_lasted = began + LEASE <= now();
         failures = if outcome.is_ok() {
             0
@@ -78,7 +74,7 @@ pub(crate) async fn run<T: Tickets>(desk: Arc<Desk>) {
         // A new router makes its first offers after a second.
         let pause = match failures {
             0 => POLL_INTERVAL,
-            failures if failures <= nodes.len() => RECONNECT_PAUSE,
+            1 | 2 => RECONNECT_PAUSE,
             _ => Duration::from_secs(1),
         };
         tokio::time::sleep(pause).await;
@@ -104,12 +100,12 @@ async fn list_own<T: Tickets>(desk: &Desk, lease: &mut Lease) -> Result<Vec<Stri
 }
 
 /// Runs until there are no tickets any more, or the socket fails.
-async fn serve<T: Tickets>(desk: &Desk, url: &str, lease: &mut Lease) -> Result<()> {
+async fn serve<T: Tickets>(desk: &Desk, lease: &mut Lease) -> Result<()> {
     let mut tickets = list_own::<T>(desk, lease).await?;
     if tickets.is_empty() {
         return Ok(());
     }
-    let mut socket = Socket::open(desk, url).await?;
+    let mut socket = Socket::open_any(desk, SUBJECT).await?;
     let mut submitted = Submitted::new();
     let mut token_at = now();
     let mut silence = Duration::ZERO;

@@ -67,6 +67,8 @@ export const useSettings = () => useQuery("GET /v1/settings", {}, 6 * SLOW).data
 /** The conversations in the inbox. */
 export const shownConversations = new Set<string>();
 
+const catchUp = () => refreshMatching("/conversations");
+
 /** Reads again what desk reports as changed. A hidden tab gives its connection up, as browsers have few. */
 export function followChanges() {
   let changes: EventSource | undefined;
@@ -75,6 +77,10 @@ export function followChanges() {
     if (isWanted && changes && changes.readyState !== EventSource.CLOSED) return;
     changes?.close();
     changes = isWanted ? new EventSource("/v1/changes") : undefined;
+    // What changed during an error is not repeated.
+    changes?.addEventListener("error", ({ target }) =>
+      target?.addEventListener("open", catchUp, { once: true }),
+    );
     changes?.addEventListener("message", ({ data }) => {
       for (const path of [
         `/calls/${data}`,
