@@ -10,7 +10,7 @@ use super::fault::{Target, Verb};
 use super::figures::percentile;
 use super::file::Drill;
 use super::records::RecordIndex;
-use super::timeline::{day_ms, stamped};
+use super::timeline::{DAY_MS, day_ms, stamped};
 use super::units::{duration, percent};
 use super::verdict::{Bound, Defect, Row, Run, none};
 use crate::endpoint::Report;
@@ -21,7 +21,6 @@ use crate::lab::{Mesh, Node, Topology};
 pub const WHOLE: &str = "calls are whole again";
 const MOVED_TWICE: &str = "sides that were moved more than once";
 const MISDATED: &str = "records dated in the future";
-const DAY_MS: u128 = 86_400_000;
 
 /// The percentage of affected calls that must have recovered after this time.
 #[derive(Debug, Clone, Copy, PartialEq)]

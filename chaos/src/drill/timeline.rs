@@ -16,6 +16,7 @@ use crate::lab::provision::Client;
 
 /// Interval at which the list of POPs and each node's metrics are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(super) const DAY_MS: u128 = 86_400_000;
 /// Events kept; later ones are dropped.
 const EVENTS_MAX: usize = 2_000;
 /// Lines of logs kept.
@@ -165,7 +166,7 @@ pub(super) fn logged(dir: &Path, since: SystemTime) -> Vec<String> {
 }
 
 pub(super) fn day_ms(at: SystemTime) -> u128 {
-    at.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis()) % 86_400_000
+    at.duration_since(UNIX_EPOCH).map_or(0, |d| d.as_millis()) % DAY_MS
 }
 
 /// The time of day of a line that begins with RFC 3339 in UTC, in ms.

@@ -27,7 +27,7 @@ const LATER: &str = "languages = ['en']\nsteps.start.play.en = 'WEB/4.wav'";
 
 /// Runs a command, and waits until all nodes know what it changed.
 async fn operate(mesh: &Mesh, line: &str) -> Result<()> {
-    mesh.meshctl_line(&line).await?;
+    mesh.meshctl_line(line).await?;
     mesh.in_view(mesh.client().pops().await?.header.unwrap_or_default().revision, TIMEOUT).await
 }
 

@@ -7,6 +7,7 @@ use anyhow::{Context, Result};
 use mesh_storage::recordings::Store;
 use mesh_storage::seal::PrivateKey;
 use proto::time::Instant;
+use serde_json::Value;
 use tokio::time::sleep;
 
 use super::callers::{Caller, Stage};
@@ -16,14 +17,15 @@ use crate::drill::figures::{self, WatchPeriod};
 use crate::drill::file::Kind;
 use crate::drill::recordings;
 use crate::drill::records::{self, RecordIndex};
+use crate::drill::timeline::{DAY_MS, stamped};
 use crate::drill::verdict::{CallResult, Run};
 use crate::endpoint::{self, Bye, End, Report, Side};
 use crate::lab::Mesh;
 
 /// An outbox waits long before it repeats what desk did not take.
 const STORE_TIMEOUT: Duration = Duration::from_secs(75);
-/// A campaign's call that began this close to the fault may not have been placed, or its answer not reported.
-const PLACING: Duration = Duration::from_secs(1);
+/// What the lost region did this close to the fault may not have left it.
+const MARGIN: Duration = Duration::from_secs(1);
 
 impl Centre<'_> {
     pub(super) async fn judge(
@@ -49,14 +51,15 @@ impl Centre<'_> {
         let pops = Vec::from_iter(mesh.sites().iter().map(|site| site.id.clone()));
         let numbers = || self.callers.all.iter().map(|caller| (caller.number.as_str(), 1));
         // The mesh places a call again if its POP is lost before it has reported the answer.
-        let is_cut_off = |call: &Report| {
-            call.end != End::Completed
-                && call
-                    .answered
-                    .is_some_and(|at| at + PLACING > outage.began && at < outage.began + PLACING)
+        let is_cut_off = |call: &&Report| {
+            let is_near = |at| at + MARGIN > outage.began && at < outage.began + MARGIN;
+            call.end != End::Completed && call.answered.is_some_and(is_near)
         };
-        let calls = reports.iter().filter(|call| !is_cut_off(call));
-        let called = Vec::from_iter(calls.filter_map(|it| self.campaign.lead_of(&it.to)));
+        let (cut_off, whole) = reports.iter().partition::<Vec<_>, _>(is_cut_off);
+        let [mut excused, called] = [cut_off, whole].map(|calls| {
+            Vec::from_iter(calls.iter().filter_map(|it| self.campaign.lead_of(&it.to)))
+        });
+        let expected = called.len()..=called.len() + excused.len();
         let deadline = endpoint::now() + STORE_TIMEOUT;
         loop {
             let index = records::read(&mesh.dir().join("data"), &pops)?;
@@ -64,7 +67,7 @@ impl Centre<'_> {
             let billed = index.get(&self.hotline).map_or(0, |records| records.billed.len());
             let words =
                 format!("{}: {billed} records of {} calls to leads", self.hotline, called.len());
-            cdrs.extend((billed != called.len()).then_some(words));
+            cdrs.extend((!expected.contains(&billed)).then_some(words));
             let (calls, history) = self.check_history(mesh, &index, outage).await?;
             let recordings = self.check_recordings(mesh, &index, &ends).await?;
             if cdrs.len() + history.len() + recordings.len() == 0 || endpoint::now() >= deadline {
@@ -76,19 +79,30 @@ impl Centre<'_> {
             sleep(Duration::from_secs(3)).await;
         }
 
-        let sql = format!(
-            "SELECT count(*) FROM attempt WHERE call_id IS NULL AND placed_at BETWEEN {} AND {}",
-            outage.unix_ms - PLACING.as_millis(),
-            outage.unix_ms + PLACING.as_millis()
-        );
-        let interrupted = self.deployment.query(&sql).await?.parse()?;
-        let leads = judge::check_leads(&called, self.domain.leads.into(), interrupted);
+        excused.extend(self.find_interrupted_leads(outage).await?);
+        let leads = judge::check_leads(&called, self.domain.leads.into(), &excused);
         add_findings(&mut self.run, LEADS, self.domain.leads.into(), leads);
         run.crashed.extend(self.deployment.find_crashes());
         run.flaws.append(&mut self.run.flaws);
         run.checked.append(&mut self.run.checked);
         run.delays.append(&mut self.run.delays);
         Ok(())
+    }
+
+    /// desk never repeats an attempt that it has stored and perhaps placed.
+    async fn find_interrupted_leads(&self, outage: &Outage) -> Result<Vec<u32>> {
+        let sql = format!(
+            "SELECT contact_id FROM attempt WHERE call_id IS NULL AND abs(placed_at - {}) < {}",
+            outage.unix_ms,
+            MARGIN.as_millis()
+        );
+        let mut leads = Vec::new();
+        for id in self.deployment.query(&sql).await?.lines() {
+            let contact = self.deployment.api.get(&format!("/v1/contacts/{id}")).await?;
+            let number = contact.pointer("/profile/phones/0").and_then(Value::as_str);
+            leads.extend(self.campaign.lead_of(number.context("a lead has no number")?));
+        }
+        Ok(leads)
     }
 
     fn judge_audio(
@@ -129,12 +143,18 @@ impl Centre<'_> {
     ) -> Result<(usize, Vec<String>)> {
         let mut line = "reconcile --dry-run".to_owned();
         let mut held_back = String::new();
+        let is_recent = |cdr: &&str| {
+            let ended = cdr
+                .split_once("\"ended\":\"")
+                .and_then(|(_, rest)| stamped(rest.split('"').next()?));
+            ended.is_some_and(|at| (outage.unix_ms - at) % DAY_MS < MARGIN.as_millis())
+        };
         for site in mesh.sites() {
             let file =
                 std::path::absolute(mesh.dir().join("data").join(&site.id).join("cdr.jsonl"))?;
             line += &format!(" {}", file.display());
             if site.region == outage.region {
-                held_back += &std::fs::read_to_string(file)?;
+                held_back.extend(std::fs::read_to_string(file)?.lines().filter(is_recent));
             }
         }
         let printed = self
@@ -188,7 +208,10 @@ impl Centre<'_> {
             let id = records::call_id(index, &caller.number);
             let mut own = Vec::new();
             for entry in stored.iter().filter(|entry| entry.call.to_string() == id) {
-                own.extend(store.read(entry, &keys).await.ok().map(|opened| opened.merged));
+                match store.read(entry, &keys).await {
+                    Ok(opened) => own.push(opened.merged),
+                    Err(why) => found.push(format!("{}: {why:#}", caller.number)),
+                }
             }
             let length = *ended - caller.queued_at.unwrap_or(*ended);
             let outage = outage.filter(|_| caller.stage != Stage::Menu);

@@ -54,11 +54,10 @@ pub(super) fn check_chat_order(chats: &[Chat]) -> Vec<String> {
     found
 }
 
-/// `called` has a lead's number for each of its calls. desk never repeats an attempt that it had stored but
-/// perhaps not placed, so as many leads as were `interrupted` may have none.
-pub(super) fn check_leads(called: &[u32], leads: u32, interrupted: usize) -> Vec<String> {
-    let skipped = (1..=leads).filter(|lead| !called.contains(lead));
-    let all = Vec::from_iter(called.iter().copied().chain(skipped.take(interrupted)));
+/// `called` has a lead's number for each of its calls. Those that are `excused` may have none.
+pub(super) fn check_leads(called: &[u32], leads: u32, excused: &[u32]) -> Vec<String> {
+    let skipped = excused.iter().filter(|lead| !called.contains(lead));
+    let all = Vec::from_iter(called.iter().chain(skipped).copied());
     find_miscounted("call to lead", &all, leads)
 }
 
@@ -82,10 +81,10 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupted_attempt_excuses_one_skipped_lead_but_no_second_call() {
-        assert!(check_leads(&[1, 3], 3, 1).is_empty());
-        assert_eq!(check_leads(&[1], 3, 1), ["call to lead 3: found 0 times"]);
-        assert_eq!(check_leads(&[1, 2, 2, 3], 3, 1), ["call to lead 2: found 2 times"]);
+    fn an_excused_lead_may_be_skipped_but_not_called_twice() {
+        assert!(check_leads(&[1, 3], 3, &[2]).is_empty());
+        assert_eq!(check_leads(&[1], 3, &[2]), ["call to lead 3: found 0 times"]);
+        assert_eq!(check_leads(&[1, 2, 2, 3], 3, &[2]), ["call to lead 2: found 2 times"]);
     }
 
     #[test]

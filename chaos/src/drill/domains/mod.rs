@@ -245,8 +245,12 @@ impl<'a> Centre<'a> {
         let open = "SELECT id FROM conversation WHERE state <> 'closed' \
                     UNION SELECT id FROM lead WHERE due_at IS NOT NULL";
         time_of(async || Ok(self.deployment.query(open).await?.is_empty())).await;
+        let mut left = Vec::from_iter(
+            self.deployment.query(open).await?.lines().map(|id| format!("{id}: not finished")),
+        );
         let chats = self.visitors.read().await?;
-        add_findings(&mut self.run, PLACES, chats.len(), judge::check_chat_order(&chats));
+        left.extend(judge::check_chat_order(&chats));
+        add_findings(&mut self.run, PLACES, chats.len(), left);
         let replies: u32 = self.chat_agent.eval("drill.replies").await?;
         let messages = (replies + self.written.iter().sum::<u32>()).try_into()?;
         add_findings(
