@@ -49,7 +49,9 @@ export function finishTicket(conversation: string, code?: string) {
   const item = agent.value?.state?.items.find((item) => conversationOf(item) === conversation);
   if (!item) return;
   dispositions.set(item.ticket, code);
-  agent.value?.end(item.ticket).catch(() => {});
+  // A new router does not hear from desk of a ticket that has been closed meanwhile.
+  const isUnconfirmed = item.state === "unconfirmed";
+  agent.value?.[isUnconfirmed ? "done" : "end"](item.ticket).catch(() => {});
 }
 
 /** A conversation gets its outcome when it is closed, so it needs no wrap-up. */
