@@ -243,7 +243,8 @@ impl<'a> Centre<'a> {
         let waited = self.domain.waiting + self.domain.in_menu;
         add_findings(&mut self.run, PLACES, waited.into(), passed);
         let open = "SELECT id FROM conversation WHERE state <> 'closed' \
-                    UNION SELECT id FROM lead WHERE due_at IS NOT NULL";
+                    UNION SELECT id FROM lead WHERE due_at IS NOT NULL \
+                    UNION SELECT id FROM attempt WHERE result IS NULL AND to_timestamp(placed_at / 1000) > now() - interval '10 s'";
         time_of(async || Ok(self.deployment.query(open).await?.is_empty())).await;
         let mut left = Vec::from_iter(
             self.deployment.query(open).await?.lines().map(|id| format!("{id}: not finished")),
