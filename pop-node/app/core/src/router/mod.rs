@@ -248,6 +248,9 @@ impl Router {
         for id in self.tickets.select(|entry| entry.is_at(link)) {
             self.release_call(link, &id);
         }
+        if self.is_partitioned() {
+            self.withdraw_unseen_offers();
+        }
         self.settle_agents();
     }
 

@@ -12,12 +12,16 @@ use proto::control::Queue;
 use proto::time::Duration;
 
 use super::agent::{Activity, Agent, INTERVAL_MAX_MS, ITEMS_MAX, Item, ItemState, Status};
+use super::assignment::OfferResult;
 use super::protocol::{Resume, ResumedItem};
-use super::tickets::Entry;
+use super::tickets::{Entry, Holder};
 use super::{Name, Router, Slot, millis};
+use crate::centre::Order;
 
 /// How long an item waits for its program or service to reach this router, also after a partition.
 const UNCONFIRMED_MS: u64 = 15_000;
+/// How long a link may be down before its router learns of it.
+const LOSS_NOTICED_MS: u64 = 3_000;
 const AGE_MAX_MS: u64 = 24 * 3_600_000;
 
 impl Router {
@@ -110,6 +114,28 @@ impl Router {
 
     pub(super) fn note_partition(&mut self) {
         self.partitioned_until = self.clock.now + Duration::from_millis(UNCONFIRMED_MS);
+        self.withdraw_unseen_offers();
+    }
+
+    /// A page that was cut off before it got an offer is free at the other router, while another
+    /// POP may still reach the agent's phone.
+    pub(super) fn withdraw_unseen_offers(&mut self) {
+        let unix_ms = self.clock.unix_ms;
+        let is_unseen = |item: &&Item| {
+            item.state == ItemState::Offered && unix_ms < item.since + LOSS_NOTICED_MS
+        };
+        let agents = self.roster.iter().filter(|(_, agent)| agent.offline_at.is_some());
+        let items = agents.flat_map(|(_, agent)| &agent.items).filter(is_unseen);
+        for id in Vec::from_iter(items.map(|item| item.ticket.id.clone())) {
+            self.change_ticket(&id, |router, entry| {
+                if let (Holder::Program(link), Some(offer), None) =
+                    (entry.holder, entry.offer(), entry.released_until)
+                {
+                    router.send_order(link, &id, Order::Withdraw { offer: offer.number });
+                    router.end_offer(entry, OfferResult::Void);
+                }
+            });
+        }
     }
 
     pub(super) fn is_partitioned(&self) -> bool {

@@ -71,6 +71,31 @@ fn an_agent_who_leaves_in_a_partition_is_forgotten() {
 }
 
 #[test]
+fn an_offer_that_the_page_may_not_have_got_is_withdrawn() {
+    for (rung_s, is_partitioned, is_noticed_first, is_withdrawn) in [
+        (1.5, true, false, true),
+        (1.5, true, true, true),
+        (4.0, true, false, false),
+        (1.5, false, false, false),
+    ] {
+        let mut scene = Scene::plain();
+        scene.agent("ann", json!({}));
+        scene.call("c", json!({}));
+        scene.wait(rung_s);
+        if is_noticed_first {
+            scene.send(PROGRAMS, ToRouter::Partitioned);
+        }
+        assert_eq!(scene.ringing("c"), Some("ann"));
+        scene.router.handle_link_closed(PAGES, scene.now);
+        if is_partitioned && !is_noticed_first {
+            scene.send(PROGRAMS, ToRouter::Partitioned);
+        }
+        scene.wait(0.1);
+        assert_eq!(scene.ringing("c").is_none(), is_withdrawn);
+    }
+}
+
+#[test]
 fn a_phone_on_the_other_side_does_not_set_its_agent_away() {
     let mut scene = Scene::plain();
     scene.agent("ann", json!({}));
