@@ -42,7 +42,7 @@ pub const BENCHES: [(&str, &str); 18] = [
     ),
     (
         "centre",
-        "routing decisions with 10,000 waiting tickets and 1,000 agents, the time from a free agent to two-way audio, and the failover and CPU of browsers ([--quick] [routing phones agents browsers legs])",
+        "routing decisions with 10,000 waiting tickets and 1,000 agents, the time from a free agent to two-way audio, the failover and CPU of browsers, and conferences ([--quick] [routing phones agents browsers legs rooms])",
     ),
     (
         "console",
@@ -54,7 +54,7 @@ pub const BENCHES: [(&str, &str); 18] = [
     ),
     (
         "desk",
-        "a look-up among a million contacts, the screen pop, erasure, messages under load, the bot and search on public data, and speech with Whisper (about 45 min; [lookup pop erase timeline load bot search speech cards ordinary])",
+        "a look-up among a million contacts, the screen pop, erasure, messages under load, the bot and search on public data, speech with Whisper, campaigns and planning (about 55 min; [lookup pop erase timeline load bot search speech cards ordinary pacing machines forecast staffing])",
     ),
     (
         "edge",
