@@ -100,7 +100,7 @@ fn find_browser_trunk(view: &View, tenant: &str) -> Result<String, String> {
         .filter(|(id, trunk)| phone::is_browser(trunk) && view.may_use_trunk(tenant, id.as_str()));
     match (browsers.next(), browsers.next()) {
         (Some((id, _)), None) => Ok(id.as_str().to_owned()),
-        (None, _) => Err("this tenant has no browser trunk; see meshctl phones add".to_owned()),
+        (None, _) => Err("this tenant has no browser trunk; see meshctl phones create".to_owned()),
         _ => Err("this tenant has several browser trunks: write <Sip>sip:USER@TRUNK</Sip>".into()),
     }
 }
