@@ -70,8 +70,10 @@ pub(crate) fn should_fail_over(
 }
 
 /// Returns whether a call that a program places tries the next candidate after this refusal of `trunk`.
+/// It always does if the POP itself refused: another may already know a phone that has just registered.
 pub fn is_route_failure(refusal: &CallReject, trunk: Option<&Trunk>, has_rung: bool) -> bool {
-    should_fail_over(refusal, FailoverContext { has_rung, is_urgent: false }, options(trunk))
+    EndCause::of_reject(&refusal.reason) != EndCause::Rejected
+        || should_fail_over(refusal, FailoverContext { has_rung, is_urgent: false }, options(trunk))
 }
 
 /// Returns the status that the caller gets for a failure: never one that asks it to act on a trunk

@@ -322,7 +322,7 @@ fn candidates(view: &View, ranked_trunks: &[RankedTrunk], query: Query<'_>) -> V
 }
 
 /// Returns the POPs that reach a trunk, `local` first.
-pub(crate) fn pops_of(view: &View, trunk: &TrunkId, local: &PopId) -> Vec<PopId> {
+pub fn pops_of(view: &View, trunk: &TrunkId, local: &PopId) -> Vec<PopId> {
     let named = view.trunk(trunk).into_iter().flat_map(|trunk| &trunk.pop_ids);
     let mut pops: Vec<PopId> = match view.trunk(trunk).filter(|trunk| phone::is_phone(trunk)) {
         Some(account) => homes_of(view, account),

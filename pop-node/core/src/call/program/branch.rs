@@ -150,9 +150,7 @@ impl Branch {
         let cause = EndCause::of_reject(&reject.reason);
         self.failure = (cause, status(reject.status, Status::SERVER_INTERNAL_ERROR));
         let trunk = attempt.candidate.target.find_trunk(&turn.resources.view);
-        if cause != EndCause::Rejected
-            || failover::is_route_failure(reject, trunk, attempt.has_rung)
-        {
+        if failover::is_route_failure(reject, trunk, attempt.has_rung) {
             turn.resources.counters.candidates_failed += 1;
             return self.try_next(turn);
         }

@@ -1,7 +1,7 @@
 //! Placing a call: parses the request, checks the tenant's permissions, and selects routes.
 
 use pop_core::node_hint::with_node_hint;
-use pop_core::route::trunk_candidates;
+use pop_core::route::{pops_of, trunk_candidates};
 use proto::call::ConnectTarget;
 use proto::control::App;
 use proto::id::{CallId, PopId, TrunkId};
@@ -100,15 +100,14 @@ impl Node {
         now: Instant,
     ) -> Option<Vec<(PopId, TrunkId)>> {
         let view = &self.shared.view;
+        let near = PopId::new(certified_name(self.shared.config.id.as_str())).ok()?;
         if target.trunk_id.is_empty() {
             let to = view.parse_called(&target.to)?;
-            let near = PopId::new(certified_name(self.shared.config.id.as_str())).ok()?;
             let random = u128::from_be_bytes(call.0) as u64;
             return Some(trunk_candidates(view, &to, &near, random, self.shared.unix_ms(now)));
         }
         let trunk = TrunkId::new(&target.trunk_id).ok()?;
-        let pops = view.trunk(&trunk)?.pop_ids.iter().filter_map(|pop| PopId::new(pop).ok());
-        Some(pops.map(|pop| (pop, trunk.clone())).collect())
+        Some(pops_of(view, &trunk, &near).into_iter().map(|pop| (pop, trunk.clone())).collect())
     }
 }
 

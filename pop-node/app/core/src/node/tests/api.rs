@@ -2,6 +2,7 @@
 
 use pop_core::node_hint::with_node_hint;
 use proto::call::{CallAnswer, CallProgress, CallReject, Caller, Forwarding};
+use proto::control::PhoneKind;
 
 use super::*;
 
@@ -108,6 +109,44 @@ fn a_placed_call_tries_the_next_pop_and_can_begin_at_any_node() {
     let Kind::Setup(first) = world.received(&line).remove(0) else { panic!("no setup") };
     let line = world.set_up("fra2", 0, setup(first.program.unwrap().kept));
     assert_eq!(world.kept(&line).verb, "Gather");
+}
+
+#[test]
+fn a_phone_is_sought_at_each_of_its_homes_and_at_no_other_pop() {
+    let mut world = World::new();
+    world.nodes[QUERIED].view_mut().apply(snapshot_with_pbx()).unwrap();
+    world.nodes[QUERIED].handle_link(id("ams1"), LinkState::Up, world.now);
+    world.ask("acme", "Calls", "From=%2B4930901820&To=sip:desk@pbx");
+    let mut asked = [(); 2].map(|()| {
+        let line = world.last_opened();
+        let reason = "unreachable".into();
+        let reject = CallReject { status: 480, reason, ..CallReject::default() };
+        world.send_kind(&line, Kind::Reject(reject));
+        line.stream.peer
+    });
+    asked.sort();
+    assert_eq!(asked, [id("fra1"), id("fra2")]);
+    assert_eq!(world.posted("/status", "CallStatus"), ["no-answer"]);
+}
+
+/// ams1 is named first, but takes no phones.
+fn snapshot_with_pbx() -> ViewUpdate {
+    let mut update = snapshot();
+    let ViewUpdate::Snapshot { resources, .. } = &mut update else { unreachable!() };
+    for resource in resources.iter_mut() {
+        match &mut resource.kind {
+            Some(Thing::Pop(pop)) => pop.phone_addresses = vec!["udp:192.0.2.2:5070".into()],
+            Some(Thing::Grants(grants)) => grants.trunk_ids = vec!["pbx".into()],
+            _ => {}
+        }
+    }
+    let mut pbx = Trunk { trunk_id: "pbx".into(), ..Trunk::default() };
+    pbx.pop_ids = ["ams1", "fra1", "fra2"].map(String::from).into();
+    pbx.profile.get_or_insert_default().phone.get_or_insert_default().set_kind(PhoneKind::Pbx);
+    let ams1 = Pop { pop_id: "ams1".into(), epoch: 2, ..Pop::default() };
+    let added = [Thing::Trunk(pbx), Thing::Pop(ams1)];
+    resources.extend(added.map(|kind| Resource { kind: Some(kind) }));
+    update
 }
 
 #[test]
