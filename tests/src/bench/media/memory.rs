@@ -15,10 +15,10 @@ use super::{PHONES, Sockets, Table, add, cpu};
 const CALLS: (usize, usize) = (100, 900);
 /// Seconds until transactions are forgotten and both systems have tidied up.
 const REST: u16 = 40;
-/// Calls that come and go one after the other; the first ones fill caches, pools, and the 32 s for which
-/// transactions are remembered.
+/// Calls that come and go one after the other.
 const CHURN: usize = 100_000;
-const CHURN_WARM: usize = 12_000;
+/// These first fill pools, the call history of 40,000 legs, and the 32 s for which transactions are remembered.
+const CHURN_WARM: usize = 25_000;
 
 /// Both systems with few calls and with many, each of which has sent media.
 pub(super) async fn memory(table: &mut Table, way: RelayMode) -> Result<()> {
