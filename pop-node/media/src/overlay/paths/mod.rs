@@ -142,7 +142,7 @@ impl Paths {
     pub fn handle_hint(&mut self, peer: &PopId, path: PathId, hint: Hint, now: Instant) {
         let Some(state) = self.peers.get_mut(peer) else { return };
         if let Some(known) = state.paths.get_mut(&path) {
-            if known.apply_hint(hint) {
+            if known.apply_hint(hint, now) {
                 state.choice.forget(&known.hop);
             }
             state.decide = now;
@@ -234,6 +234,7 @@ impl Paths {
         let Some(state) = self.peers.get_mut(peer) else { return };
         state.decide =
             now + if state.has_calls(now) { DECIDE_INTERVAL } else { DECIDE_INTERVAL_IDLE };
+        state.clear_suspicions_if_unseen(now);
         for path in state.paths.values_mut() {
             path.observe(now);
             let deadline = path.health.deadline().filter(|at| *at > now);

@@ -9,6 +9,7 @@ use super::PATHS_MAX;
 use super::timers::PeerDeadlines;
 use crate::overlay::choice::Choice;
 use crate::overlay::explain::{Change, ChangeReason};
+use crate::overlay::health::Health;
 use crate::overlay::history::History;
 use crate::overlay::peer::Path;
 use crate::visits::count_visit;
@@ -62,6 +63,14 @@ impl Peer {
             path.up && (lately || path.due().is_some_and(|due| now < due))
         };
         self.reached && !self.paths.values().any(seen)
+    }
+
+    /// When all paths fail together, the first to be overdue is suspected although it is not at fault.
+    pub(super) fn clear_suspicions_if_unseen(&mut self, now: Instant) {
+        if self.is_unseen(now) {
+            let is_suspect = |path: &&mut Path| matches!(path.health.health(), Health::Suspect(_));
+            self.paths.values_mut().filter(is_suspect).for_each(|path| path.silent = None);
+        }
     }
 
     /// Ends a pause. Called for a probe before its path handles it.

@@ -15,6 +15,9 @@ use crate::overlay::peer::Path;
 const FAST: Duration = Duration::from_millis(25);
 const STANDBY: Duration = Duration::from_millis(50);
 const SUSPECT: Duration = Duration::from_millis(100);
+/// With calls, the other paths are probed at this interval. A POP is unreachable only once all its
+/// paths are overdue, so a longer one would delay a failover.
+const UNUSED: Duration = Duration::from_millis(450);
 /// Without calls, the path that they would take is probed at this interval.
 const IDLE: Duration = Duration::from_millis(250);
 /// Any other path is probed at this interval.
@@ -30,6 +33,9 @@ impl Paths {
     pub(super) fn mark_silent_paths(&mut self, peer: &PopId, now: Instant) -> bool {
         let Some(state) = self.peers.get_mut(peer) else { return false };
         state.listened = now;
+        if state.is_unseen(now) {
+            return false;
+        }
         let newest = state.paths.values().filter_map(|path| path.received_at).max();
         let mut alarmed = false;
         for path in state.paths.values_mut().filter(|path| path.up && path.silent.is_none()) {
@@ -138,9 +144,10 @@ pub(super) fn set_intervals(peer: &mut Peer, candidates: &[Candidate], busy: u32
             }
             (_, false) if matches!(path.health.health(), Health::Suspect(_)) => SUSPECT,
             (true, true) if is_suspect => SUSPECT,
+            (true, true) => (UNUSED * crowd).min(SLOW),
             (true, false) => IDLE,
             (false, true) if used => IDLE,
-            (false, false) | (_, true) => SLOW,
+            (false, _) => SLOW,
         };
         // A probe that was scheduled at the idle rate is now due earlier.
         path.next_probe = path.next_probe.min(now + path.interval);

@@ -336,16 +336,14 @@ fn when_one_direction_dies_only_that_one_moves() {
 
 #[test]
 fn when_everything_is_silent_no_path_is_to_blame() {
-    let mut world = World::new(4, &two_disjoint());
-    for wire in world.wires.values_mut() {
-        wire.dead = [true; 2];
+    for seed in 0..50 {
+        let mut world = World::new(seed, &two_disjoint());
+        world.wires.values_mut().for_each(|wire| wire.dead = [true; 2]);
+        world.run(Duration::from_secs(2));
+        world.wires.values_mut().for_each(|wire| wire.dead = [false; 2]);
+        world.run(Duration::from_secs(10));
+        assert!(world.ends.iter().all(|end| end.switches == 0), "seed {seed}");
     }
-    world.run(Duration::from_secs(2));
-    for wire in world.wires.values_mut() {
-        wire.dead = [false; 2];
-    }
-    world.run(Duration::from_secs(10));
-    assert!(world.ends.iter().all(|end| end.switches == 0));
 }
 
 #[test]
@@ -524,13 +522,17 @@ fn hints_that_come_together_are_decided_on_together() {
 
 #[test]
 fn what_was_measured_on_a_route_says_nothing_about_the_next_one() {
-    let mut world = World::new(17, &two_disjoint());
-    world.wires.get_mut(&id(0, 0)).unwrap().loss = 400;
+    (0..50).for_each(change_a_lossy_route);
+}
+
+fn change_a_lossy_route(seed: u64) {
+    let mut world = World::new(seed, &two_disjoint());
+    world.wires.get_mut(&id(0, 0)).unwrap().loss = 800;
     world.run(Duration::from_secs(20));
     let path = |world: &World| world.pops[0].report(world.now).remove(0).paths[0].sending.clone();
     assert!(path(&world).loss > 0.01 && path(&world).rtt.is_some(), "{:?}", path(&world));
     let peer = world.ids[1].clone();
-    let before = world.primary(0);
+    let (before, health) = (world.primary(0), path(&world).health);
     // What BGP says beside that changes nothing.
     let mut hint = crate::bgp::Hint { risk: 1.0, ..Default::default() };
     world.pops[0].handle_hint(&peer, id(0, 0), hint.clone(), world.now);
@@ -541,7 +543,7 @@ fn what_was_measured_on_a_route_says_nothing_about_the_next_one() {
     wire.delay += Duration::from_millis(8);
     world.pops[0].handle_hint(&peer, id(0, 0), hint.clone(), world.now);
     let seen = path(&world);
-    assert_eq!((seen.rtt, seen.loss, seen.bursts, seen.health), (None, 0.0, 0, Health::Good));
+    assert_eq!((seen.rtt, seen.loss, seen.bursts, seen.health), (None, 0.0, 0, health));
     world.reset();
     // It is not the mean of both ways: 16 ms more at once, also if a probe was under way.
     let mut first = None;
@@ -552,7 +554,7 @@ fn what_was_measured_on_a_route_says_nothing_about_the_next_one() {
     assert!(first.is_some_and(|rtt| rtt >= Duration::from_millis(55)), "{first:?}");
     world.run(Duration::from_millis(1_500));
     let seen = path(&world);
-    assert!(seen.loss < 0.005, "{seen:?}");
+    assert!(seen.loss < 0.005, "seed {seed}: {seen:?}");
     assert_eq!((world.primary(0), world.ends[0].switches), (before, 0), "no switch by itself");
     // The same change told again is no other one.
     world.pops[0].handle_hint(&peer, id(0, 0), hint, world.now);
@@ -716,6 +718,17 @@ fn a_pop_is_out_of_sight_when_no_path_brings_anything() {
     assert_eq!(unseen(&world, 0), ["sin1"]);
     world.pops[0].handle_restart(&peer, now);
     assert_eq!(unseen(&world, 0), [""; 0]);
+}
+
+#[test]
+fn paths_that_no_call_uses_do_not_delay_noticing_a_lost_pop() {
+    for seed in 0..10 {
+        let wires: Vec<_> = (0..9).map(|n| (id(n / 3, n % 3), wire(10 + u64::from(n)))).collect();
+        let mut world = World::new(seed, &wires);
+        world.wires.values_mut().for_each(|wire| wire.dead = [true; 2]);
+        world.run(Duration::from_millis(750));
+        assert_eq!(unseen(&world, 0), ["sin1"], "seed {seed}");
+    }
 }
 
 #[test]
