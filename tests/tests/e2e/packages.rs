@@ -242,7 +242,7 @@ fn three_hosts_come_from_the_release_under_calls() {
                 site.on(n, &format!("for id in $({PIDS}); do readlink /proc/$id/exe; done"))?;
             assert_eq!(programs, "/usr/bin/pop-node\n/usr/bin/control-plane\n");
         }
-        site.run("meshctl pops --output json | jq -e 'all(.cordoned | not)'; meshctl upgrade | grep '^0 nodes'")?;
+        site.run("meshctl pops --output json | jq -e 'all(.cordoned | not)'; meshctl upgrade | grep '^nothing to do'")?;
         agents[0].hang_up_all();
         eventually("all calls end", TIMEOUT, async || Ok(agents[1].live().is_empty().then_some(())))
             .await
