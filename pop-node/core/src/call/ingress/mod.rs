@@ -308,8 +308,9 @@ impl Hunt {
                 None => self.timeout(turn),
             },
             Input::Link(LinkInput::Up) if self.waiting => self.next(turn),
-            Input::Media(MediaInput::PortTaken) if self.early == EarlyNegotiation::Undescribed => {
-                if turn.half.leg.open_another(turn.resources, turn.now) {
+            Input::Media(MediaInput::PortTaken) => {
+                let may_change = self.early == EarlyNegotiation::Undescribed;
+                if may_change && turn.half.leg.open_another(turn.resources, turn.now) {
                     return State::Hunting(self);
                 }
                 turn.resources.counters.refuse(Refusal::NoPort);

@@ -28,7 +28,7 @@ use super::liveness::{Liveness, RestoredTimer};
 use super::reinvite::{Draft, Exchange, full_offer};
 use super::session::Session;
 use super::{Call, Half, HalfParams, Leg, LegSetup, Side, State, TakeoverHooks, Turn};
-use crate::resources::{CallKey, EndCause, Link, Resources};
+use crate::resources::{CallKey, EndCause, Link, Refusal, Resources};
 
 /// The POP before may have sent requests its capsule knows nothing of, and may send some yet: ours
 /// must be above those (RFC 3261 §12.2.2), and those of a POP that takes over from us above ours.
@@ -338,7 +338,10 @@ impl Session {
             }
             (true, None) => State::Talking(self),
             // The peer was told the port already.
-            (false, None) => self.end(EndCause::NoMedia, Status::SERVICE_UNAVAILABLE, turn),
+            (false, None) => {
+                turn.resources.counters.refuse(Refusal::NoPort);
+                self.end(EndCause::NoMedia, Status::SERVICE_UNAVAILABLE, turn)
+            }
         }
     }
 

@@ -5,11 +5,13 @@ use pop_media::media::{LegParams, MediaEvent, TelephoneEvent};
 use pop_media::rtp::telephone_event::Key;
 use proto::control::Trunk;
 use proto::control::resource::Kind;
-use proto::id::{PopId, Revision};
+use proto::id::{LegId, PopId, Revision};
 
+use super::capacity::{play, pop};
 use super::carriers::tell;
 use super::numbers;
 use super::world::World;
+use crate::resources::Refusal;
 use crate::view::ViewUpdate;
 
 fn world_with(trunk_id: &str, change: &dyn Fn(&mut Trunk)) -> World {
@@ -256,4 +258,22 @@ fn rfc8866_media_may_be_at_a_host_name() {
     expect(world, "carol reinvites pcmu\ncarol acks", &[found]);
     assert!(!world.trace.contains("resolves") && !world.trace.contains("nowhere"));
     expect(world, "dies sin1\nwait 1s\nlost sin1\ncarol answers pcmu", &[found]);
+}
+
+/// The callee can be faster than a busy media thread.
+#[test]
+fn a_call_whose_announced_port_cannot_be_opened_ends_and_is_counted() {
+    for (reply, end) in [("progresses", "503 to INVITE"), ("answers", "BYE")] {
+        let mut world = World::new();
+        play(&mut world, &format!("alice calls +6561234567 pcmu, wait 20ms, carol {reply} pcmu"));
+        play(&mut world, "wait 20ms");
+        let now = world.now;
+        pop(&mut world, "fra1").handle_media_event(MediaEvent::PortTaken { leg: LegId(2) }, now);
+        world.drain();
+        if reply == "answers" {
+            play(&mut world, "alice acks");
+        }
+        assert!(world.trace.contains(&format!("fra1 -> alice: {end}")), "{}", world.trace);
+        assert_eq!(pop(&mut world, "fra1").counters().refused(Refusal::NoPort), 1, "{reply}");
+    }
 }
