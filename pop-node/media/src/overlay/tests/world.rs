@@ -11,14 +11,14 @@ use crate::overlay::*;
 
 /// Both directions of the path are alike.
 #[derive(Debug, Clone)]
-pub struct Wire {
-    pub delay: Duration,
+pub(super) struct Wire {
+    pub(super) delay: Duration,
     /// The loss, in 1/10,000.
-    pub loss: u32,
+    pub(super) loss: u32,
     /// How many of 10,000 come 5 ms late and are overtaken.
-    pub reorder: u32,
+    pub(super) reorder: u32,
     /// Nothing passes from POP 0, from POP 1.
-    pub dead: [bool; 2],
+    pub(super) dead: [bool; 2],
 }
 
 #[derive(Debug)]
@@ -28,57 +28,57 @@ enum Packet {
 }
 
 #[derive(Default)]
-pub struct End {
-    pub route: Option<Route>,
+pub(super) struct End {
+    pub(super) route: Option<Route>,
     lane: u16,
     sequences: BTreeMap<PathId, u16>,
-    pub sent: u64,
+    pub(super) sent: u64,
     window: LaneWindow,
-    pub received: BTreeMap<PathId, PathStats>,
+    pub(super) received: BTreeMap<PathId, PathStats>,
     /// When new data last arrived, the longest gap, and how much arrived.
     last: Option<Instant>,
-    pub gap: Duration,
-    pub arrived: u64,
-    pub datagrams_sent: u64,
-    pub switches: u64,
+    pub(super) gap: Duration,
+    pub(super) arrived: u64,
+    pub(super) datagrams_sent: u64,
+    pub(super) switches: u64,
 }
 
-pub struct World {
-    pub now: Instant,
-    pub ids: [PopId; 2],
-    pub pops: [Paths; 2],
-    pub ends: [End; 2],
-    pub wires: BTreeMap<PathId, Wire>,
+pub(super) struct World {
+    pub(super) now: Instant,
+    pub(super) ids: [PopId; 2],
+    pub(super) pops: [Paths; 2],
+    pub(super) ends: [End; 2],
+    pub(super) wires: BTreeMap<PathId, Wire>,
     /// A POP that forwards to the other one. Its wire stands for the whole path.
-    pub relay: Option<PopId>,
+    pub(super) relay: Option<PopId>,
     flying: BTreeMap<(Instant, u64), (usize, PathId, Packet)>,
     count: u64,
     random: u64,
     media: Instant,
     asked: Instant,
-    pub probe_bytes: u64,
+    pub(super) probe_bytes: u64,
 }
 
 const MEDIA_EVERY: Duration = Duration::from_millis(4);
 const ASK_EVERY: Duration = Duration::from_millis(100);
 
-pub fn wire(ms: u64) -> Wire {
+pub(super) fn wire(ms: u64) -> Wire {
     Wire { delay: Duration::from_millis(ms), loss: 0, reorder: 0, dead: [false; 2] }
 }
 
-pub fn id(lower: u8, higher: u8) -> PathId {
+pub(super) fn id(lower: u8, higher: u8) -> PathId {
     PathId::direct(lower, higher).unwrap()
 }
 
 impl World {
-    pub fn new(seed: u64, wires: &[(PathId, Wire)]) -> Self {
+    pub(super) fn new(seed: u64, wires: &[(PathId, Wire)]) -> Self {
         let mut world = Self::empty(seed, wires);
         world.run(Duration::from_secs(10));
         world.reset();
         world
     }
 
-    pub fn empty(seed: u64, wires: &[(PathId, Wire)]) -> Self {
+    pub(super) fn empty(seed: u64, wires: &[(PathId, Wire)]) -> Self {
         let ids: [PopId; 2] = ["fra1".parse().unwrap(), "sin1".parse().unwrap()];
         let pops = ids.clone().map(|own| Paths::new(PathsConfig { own, seed }));
         let mut world = Self {
@@ -105,7 +105,7 @@ impl World {
     }
 
     /// Forgets what was counted.
-    pub fn reset(&mut self) {
+    pub(super) fn reset(&mut self) {
         for end in &mut self.ends {
             end.gap = Duration::ZERO;
             end.arrived = 0;
@@ -205,7 +205,7 @@ impl World {
         }
     }
 
-    pub fn run(&mut self, span: Duration) {
+    pub(super) fn run(&mut self, span: Duration) {
         let end = self.now + span;
         loop {
             for n in 0..2 {
@@ -240,11 +240,11 @@ impl World {
         }
     }
 
-    pub fn primary(&self, n: usize) -> String {
+    pub(super) fn primary(&self, n: usize) -> String {
         self.ends[n].route.as_ref().unwrap().primary.to_string()
     }
 
-    pub fn residual_loss(&self, n: usize) -> f64 {
+    pub(super) fn residual_loss(&self, n: usize) -> f64 {
         let sent = self.ends[1 - n].sent;
         #[allow(clippy::cast_precision_loss, reason = "small")]
         let lost = sent.saturating_sub(self.ends[n].arrived) as f64 / sent as f64;
