@@ -179,12 +179,14 @@ fn parse_tel(whole: &Bytes, rest: &[u8]) -> Result<Uri, Malformed> {
     Ok(opaque(Scheme::Tel, Text::slice(whole, number)?, params))
 }
 
+/// The user part may hold ";", "?" and "/" (RFC 4475 §3.1.1.2): it ends at "@" and nowhere else.
+fn split_userinfo(text: &[u8]) -> Option<(&[u8], &[u8])> {
+    lex::split_once(text, b'@').filter(|(userinfo, _)| !has_replaces(userinfo))
+}
+
 fn parse_sip(whole: &Bytes, scheme: Scheme, rest: &[u8]) -> Result<Uri, Malformed> {
-    // The user part may hold ";", "?" and "/" (RFC 4475 §3.1.1.2): it ends at "@" and nowhere else.
-    let (userinfo, rest) = match lex::split_once(rest, b'@') {
-        Some((userinfo, rest)) if !has_replaces(userinfo) => (Some(userinfo), rest),
-        _ => (None, rest),
-    };
+    let (userinfo, rest) =
+        split_userinfo(rest).map_or((None, rest), |(info, rest)| (Some(info), rest));
     let (user, password) = match userinfo.map(|info| (info, lex::split_once(info, b':'))) {
         Some((_, Some((user, password)))) => (Some(user), Some(password)),
         Some((user, None)) => (Some(user), None),
@@ -192,6 +194,10 @@ fn parse_sip(whole: &Bytes, scheme: Scheme, rest: &[u8]) -> Result<Uri, Malforme
     };
     // Gateways write "sip:@host" where they have no number.
     let user = user.filter(|user| !user.is_empty());
+    // Written without its first "@", this would name another host.
+    if user.is_none() && split_userinfo(rest).is_some() {
+        return Err(Malformed::Uri);
+    }
     let password = user.and(password);
     let (rest, headers) = match lex::split_once(rest, b'?') {
         Some((rest, headers)) => (rest, Some(headers)),
@@ -419,6 +425,8 @@ mod tests {
             "sip:a@h:70000",
             "sip:a@[::1",
             "sip:a@h;;x",
+            "sip:@h;x@other",
+            "sip::secret@h?x=1@other",
             "tel:;x",
             "1sip:h",
             "<sip:h>",
