@@ -8,6 +8,7 @@ use chaos::lab::{AppSite, Topology, bin_dir};
 use chaos::peers::browser::{
     BrowserOptions, CallState, Engine, Hearing, Library, Page, Phone, PhoneOptions,
 };
+use chaos::peers::eventually;
 use chaos::wan::Profile;
 use serde_json::{Value, json};
 
@@ -17,6 +18,7 @@ use crate::bench::{Table, percentile};
 /// Both are above the notes of the hold music.
 const CALLER_HZ: u16 = 2_900;
 const AGENT_HZ: u16 = 2_200;
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) async fn measure(table: &mut Table, is_quick: bool) -> Result<()> {
     for engine in [Engine::Chromium, Engine::Firefox] {
@@ -51,6 +53,7 @@ async fn take_calls(sandbox: &Sandbox, engine: Engine, calls: u8) -> Result<(Vec
     for _ in 0..calls {
         caller.call(QUEUE_NUMBER).await?;
         caller.wait_for_hearing(|heard| heard.level_db > -50.0).await?;
+        wait_for_ticket(sandbox).await?;
         let free_ms = u64::try_from(UNIX_EPOCH.elapsed()?.as_millis())?;
         agent.agent("setStatus('available')").await?;
         answers.push(time_to_audio(&caller, &agent, free_ms).await?);
@@ -68,6 +71,17 @@ async fn take_calls(sandbox: &Sandbox, engine: Engine, calls: u8) -> Result<(Vec
         agent.agent(&format!("done({ticket})")).await?;
     }
     Ok((answers, reloads))
+}
+
+/// The menu's greeting comes before the queue, and is not part of the measured time.
+async fn wait_for_ticket(sandbox: &Sandbox) -> Result<()> {
+    eventually("the caller waits", QUEUE_TIMEOUT, async || {
+        let list = sandbox.mesh.meshctl(&["tickets", "list", "--output", "json"]).await?;
+        let tickets: Vec<Value> = serde_json::from_str(&list)?;
+        let is_caller = |it: &Value| it["state"] == "waiting" && it["channel"] == "voice";
+        Ok(tickets.iter().any(is_caller).then_some(()))
+    })
+    .await
 }
 
 async fn add_phone(
