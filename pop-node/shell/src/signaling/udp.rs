@@ -12,7 +12,7 @@ use proto::control::Trunk;
 use proto::id::TrunkId;
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, coop};
 
 use super::SipEvent;
 use super::gate::Gate;
@@ -117,10 +117,7 @@ async fn read(
                 tokio::time::sleep(BATCH_DELAY).await;
                 continue;
             }
-            Some(received) => {
-                tokio::task::coop::consume_budget().await;
-                received
-            }
+            Some(received) => received,
             None => socket.recv_buf_from(&mut block).await,
         };
         match received {
@@ -131,13 +128,17 @@ async fn read(
             Ok((_, remote)) => {
                 let flow = Flow::udp(local, remote);
                 let event = SipEvent::Message { flow, bytes: block.split().freeze() };
-                if events.send(event).await.is_err() {
+                // Only a full queue stops the reading. Otherwise a loop on the same thread would find
+                // its queue empty, and admit new calls while datagrams age in the socket.
+                if coop::unconstrained(events.send(event)).await.is_err() {
                     return;
                 }
+                continue;
             }
             // This is an ICMP error of something sent before: the socket is fine.
             Err(error) => tracing::debug!(%local, %error, "receiving SIP"),
         }
+        coop::consume_budget().await;
     }
 }
 
@@ -171,5 +172,20 @@ mod tests {
         let last = std::iter::from_fn(|| queue.try_recv().ok()).last();
         assert!(matches!(last, Some(SipEvent::Message { bytes, .. }) if bytes == "INVITE"));
         assert_eq!(drops.get(Reason::UdpUnknownSource), 40);
+    }
+
+    #[tokio::test]
+    async fn an_overloaded_loop_on_the_readers_thread_sees_the_whole_backlog() {
+        let bind = |ip| std::net::UdpSocket::bind((ip, 0)).unwrap();
+        let (own, carrier) = (bind("127.0.0.1"), bind("127.0.0.2"));
+        own.set_nonblocking(true).unwrap();
+        for _ in 0..200 {
+            carrier.send_to(b"INVITE", own.local_addr().unwrap()).unwrap();
+        }
+        let (events, mut queue) = mpsc::channel(1_024);
+        let udp = Udp::start(vec![own], &events, Drops::default()).unwrap();
+        udp.tick(true);
+        let backlog = tokio::spawn(async move { queue.recv().await.map(|_| queue.len()) });
+        assert_eq!(backlog.await.unwrap(), Some(199));
     }
 }
