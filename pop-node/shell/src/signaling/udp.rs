@@ -128,8 +128,8 @@ async fn read(
             Ok((_, remote)) => {
                 let flow = Flow::udp(local, remote);
                 let event = SipEvent::Message { flow, bytes: block.split().freeze() };
-                // Only a full queue stops the reading. Otherwise a loop on the same thread would find
-                // its queue empty, and admit new calls while datagrams age in the socket.
+                // While shedding, this must not yield before the queue is full. A loop on the same thread
+                // would find its queue empty, and admit new calls while datagrams wait in the socket.
                 if coop::unconstrained(events.send(event)).await.is_err() {
                     return;
                 }
