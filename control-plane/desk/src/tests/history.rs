@@ -10,6 +10,7 @@ use super::site::{MONDAY, PHONE, Reply, Site, call};
 on_both!(
     hourly_history_is_spread_over_its_half_hours,
     a_stray_row_does_not_shorten_the_others,
+    sparse_half_hours_are_stored_as_they_are_posted,
     times_are_read_as_they_are_meant_or_refused,
     a_pilots_calls_do_not_replace_the_history,
     files_of_every_form_give_the_same_history,
@@ -62,12 +63,23 @@ async fn hourly_history_is_spread_over_its_half_hours(site: Site) {
 async fn a_stray_row_does_not_shorten_the_others(site: Site) {
     for (step, stray) in [(60, 30), (180, 90)] {
         let minutes = [0, stray, step, 2 * step, 3 * step, 4 * step];
-        let items = minutes.into_iter().map(|minutes| (MONDAY + minutes * MINUTE, 120.0));
-        post(&site, "support", items).await.refused(400, "interval_minutes is needed");
+        let rows = minutes.map(|minutes| format!("{},120", rfc3339(MONDAY + minutes * MINUTE)));
+        let file = format!("Start,Calls\n{}", rows.join("\n"));
+        upload(&site, "", file).await.refused(400, "interval_minutes is needed");
     }
     let with_gap = [0, 30, 60, 120].into_iter().map(|minutes| (MONDAY + minutes * MINUTE, 8.0));
     post(&site, "support", with_gap).await.ok();
     assert_eq!(stored(&site).await, json!([[0, 8], [30, 8], [60, 8], [120, 8]]));
+}
+
+async fn sparse_half_hours_are_stored_as_they_are_posted(site: Site) {
+    for minutes in [&[0, 60][..], &[0, 30, 120, 240, 360], &[0, 120, 240, 360], &[0, 1_440]] {
+        let items = minutes.iter().map(|minutes| (MONDAY + *minutes * MINUTE, 3.0));
+        post(&site, "support", items).await.ok();
+        let expected = Value::from_iter(minutes.iter().map(|minutes| json!([minutes, 3])));
+        assert_eq!(stored(&site).await, expected);
+        site.api.ask("DELETE /v1/forecasts/support/history").await.ok();
+    }
 }
 
 async fn times_are_read_as_they_are_meant_or_refused(site: Site) {

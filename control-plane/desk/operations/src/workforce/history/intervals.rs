@@ -16,10 +16,26 @@ use crate::workforce::demand::{slot_of, slot_start};
 const MINUTES_MAX: u32 = 240;
 /// A day may have 23 hours.
 const DAY_MIN: Duration = Duration::from_hours(23);
+const REGULAR_STEPS_MIN: usize = 7;
 
 pub(super) struct Volume {
     pub(super) at: Timestamp,
     pub(super) calls: i64,
+}
+
+fn count_steps(starts: &BTreeSet<Timestamp>) -> BTreeMap<Duration, usize> {
+    let mut steps = BTreeMap::new();
+    for (one, next) in starts.iter().zip(starts.iter().skip(1)) {
+        *steps.entry(next.since(*one)).or_default() += 1;
+    }
+    steps
+}
+
+/// Whether the shortest step between two starts is the most frequent, and too frequent for chance.
+pub(super) fn is_regular(volumes: &[Volume]) -> bool {
+    let steps = count_steps(&volumes.iter().map(|volume| volume.at).collect());
+    let shortest = steps.values().next().copied().unwrap_or(0);
+    shortest >= REGULAR_STEPS_MIN && steps.values().all(|count| *count <= shortest)
 }
 
 /// Returns the given length, or else the shortest step between two starts, which must be the most frequent.
@@ -34,10 +50,7 @@ pub(super) fn find_length(
             .map(|()| Some(minutes * MINUTE));
     }
     let starts = BTreeSet::from_iter(volumes.iter().map(|volume| volume.at));
-    let mut steps = BTreeMap::<Duration, usize>::new();
-    for (one, next) in starts.iter().zip(starts.iter().skip(1)) {
-        *steps.entry(next.since(*one)).or_default() += 1;
-    }
+    let steps = count_steps(&starts);
     let Some((&step, &repeats)) = steps.first_key_value() else { return Ok(None) };
     let why = format!(
         "is needed, because only some rows are {} minutes apart: give the length of all, or import each length separately",

@@ -125,7 +125,7 @@ struct Item {
 struct Volumes {
     /// Those of one half hour are added up, and replace what was imported for it.
     items: Vec<Item>,
-    /// The length of an interval, up to 240. Lengths of up to an hour are detected.
+    /// The length of an interval, up to 240. The default is half an hour, unless the items are an hourly series.
     interval_minutes: Option<u32>,
 }
 
@@ -145,7 +145,11 @@ async fn import(cx: Context, QueueName { queue }: QueueName, input: Volumes) -> 
     };
     let volumes = input.items.into_iter().enumerate().map(read).collect::<Result<Vec<_>>>()?;
     let zone = check_queue(&cx, &queue).await?.zone()?;
-    let length = intervals::find_length(&volumes, input.interval_minutes, &zone)?;
+    // Programs for 0.3.0 post half hours, and may leave out those without calls.
+    let length = match input.interval_minutes {
+        None if !intervals::is_regular(&volumes) => None,
+        minutes => intervals::find_length(&volumes, minutes, &zone)?,
+    };
     store(&cx, &queue, spread(&volumes, length)).await
 }
 
