@@ -22,10 +22,29 @@ pub struct Running {
 impl Running {
     /// Finds what was started as `PROGRAM --config FILE`, where the file has this `data_dir` in `table`.
     pub fn find(table: &str, data_dir: &Path) -> Self {
+        Self::matching(|process| data_dir_of(process, table).is_some_and(|dir| dir == data_dir))
+    }
+
+    /// Finds what was started as `meshctl COMMAND`, with this configuration file among its arguments.
+    pub fn find_meshctl(command: &str, config: &Path) -> Self {
+        let config = fs::canonicalize(config).ok();
+        Self::matching(|process| {
+            let line = fs::read_to_string(process.join("cmdline")).unwrap_or_default();
+            let words: Vec<&str> = line.split(['\0', '=']).collect();
+            let is_config = |word: &&str| {
+                config.is_some() && fs::canonicalize(process.join("cwd").join(word)).ok() == config
+            };
+            words.first().is_some_and(|program| program.ends_with("meshctl"))
+                && words.contains(&command)
+                && words.iter().any(is_config)
+        })
+    }
+
+    fn matching(is_wanted: impl Fn(&Path) -> bool) -> Self {
         let entries = |dir: PathBuf| fs::read_dir(dir).into_iter().flatten().flatten();
         let open = entries("/proc".into())
             .map(|process| process.path())
-            .filter(|process| data_dir_of(process, table).is_some_and(|dir| dir == data_dir))
+            .filter(|process| is_wanted(process))
             .flat_map(|process| entries(process.join("fd")))
             .filter_map(|descriptor| fs::read_link(descriptor.path()).ok());
         Self { open: open.collect() }

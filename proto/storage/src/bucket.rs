@@ -74,6 +74,7 @@ fn configure(environment: &Environment, is_ec2: bool) -> Result<AmazonS3Builder>
         }
     }
     Ok(builder.with_http_connector(Connector {
+        tls: None,
         timeout: STALL_TIMEOUT,
         proxy: Proxy::for_buckets,
         reach: None,

@@ -29,7 +29,7 @@ use tonic::codegen::{BoxFuture, Service};
 
 use self::progress::{Io, StallGuard};
 pub use self::proxy::Proxy;
-pub use self::reach::{Reach, is_block};
+pub use self::reach::{Block, Reach, is_block};
 
 /// Idle connections that are kept: as many as a webhook is sent requests at once.
 const IDLE_MAX: usize = 64;
@@ -46,6 +46,8 @@ pub(crate) struct Connector {
     pub(crate) proxy: fn() -> Option<Proxy>,
     /// The entries and URLs of a [`Reach`].
     pub(crate) reach: Option<Arc<[Vec<String>; 2]>>,
+    /// Replaces the configuration of [`tls`].
+    pub(crate) tls: Option<Arc<ClientConfig>>,
 }
 
 impl Connector {
@@ -66,13 +68,18 @@ impl HttpConnector for Connector {
 
 /// A client that waits so long for a connection, and for its next byte. It follows no redirection.
 pub fn client(timeout: Duration) -> HttpClient {
-    Connector { timeout, proxy: Proxy::from_env, reach: None }.client()
+    Connector { timeout, proxy: Proxy::from_env, reach: None, tls: None }.client()
+}
+
+/// A [`client`] for servers with a private CA.
+pub fn client_with_tls(timeout: Duration, tls: ClientConfig) -> HttpClient {
+    Connector { timeout, proxy: Proxy::from_env, reach: None, tls: Some(Arc::new(tls)) }.client()
 }
 
 /// A [`client`] that connects only where `reach` allows. It uses no proxy, which would resolve names itself.
 pub fn client_within(timeout: Duration, reach: Reach<'_>) -> HttpClient {
     let reach = Some(Arc::new([reach.entries.to_vec(), reach.urls.to_vec()]));
-    Connector { timeout, proxy: || None, reach }.client()
+    Connector { timeout, proxy: || None, reach, tls: None }.client()
 }
 
 impl Service<Uri> for Connector {
@@ -85,10 +92,10 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let Self { timeout, proxy, reach } = self.clone();
+        let Self { timeout, proxy, reach, tls } = self.clone();
         Box::pin(async move {
             let reach = reach.as_deref().map(|[entries, urls]| Reach { entries, urls });
-            let io = tokio::time::timeout(timeout, connect(&uri, proxy(), reach)).await??;
+            let io = tokio::time::timeout(timeout, connect(&uri, proxy(), reach, tls)).await??;
             Ok(TokioIo::new(StallGuard::new(io, timeout)))
         })
     }
@@ -136,6 +143,7 @@ async fn connect(
     uri: &Uri,
     proxy: Option<Proxy>,
     reach: Option<Reach<'_>>,
+    config: Option<Arc<ClientConfig>>,
 ) -> std::io::Result<Box<dyn Io>> {
     let secure = uri.scheme_str() == Some("https");
     let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
@@ -155,9 +163,12 @@ async fn connect(
         return Ok(Box::new(stream));
     }
     let name = ServerName::try_from(host).map_err(std::io::Error::other)?;
-    // Read for each new connection, so that a changed CA needs no restart.
-    let config = tokio::task::spawn_blocking(tls).await??;
-    let tls = TlsConnector::from(Arc::new(config)).connect(name, stream).await?;
+    let config = match config {
+        Some(config) => config,
+        // Read for each new connection, so that a changed CA needs no restart.
+        None => Arc::new(tokio::task::spawn_blocking(tls).await??),
+    };
+    let tls = TlsConnector::from(config).connect(name, stream).await?;
     Ok(Box::new(tls))
 }
 

@@ -69,13 +69,15 @@ pub fn is_block(entry: &str) -> bool {
     Block::parse(entry).is_some()
 }
 
-struct Block {
+/// An address, or a block in CIDR notation.
+#[derive(Debug, Clone, Copy)]
+pub struct Block {
     network: IpAddr,
     length: u32,
 }
 
 impl Block {
-    fn parse(entry: &str) -> Option<Self> {
+    pub fn parse(entry: &str) -> Option<Self> {
         let whole = if entry.contains(':') { 128 } else { 32 };
         let (network, length) = match entry.split_once('/') {
             Some((network, length)) => (network, length.parse().ok()?),
@@ -84,7 +86,7 @@ impl Block {
         (length <= whole).then_some(Self { network: network.parse().ok()?, length })
     }
 
-    fn contains(&self, address: IpAddr) -> bool {
+    pub fn contains(&self, address: IpAddr) -> bool {
         let common_bits = match (self.network, address) {
             (IpAddr::V4(one), IpAddr::V4(other)) => {
                 (one.to_bits() ^ other.to_bits()).leading_zeros()
