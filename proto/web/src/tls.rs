@@ -23,7 +23,7 @@ pub struct Tls {
 }
 
 impl Tls {
-    fn read(&self) -> Result<Arc<CertifiedKey>> {
+    pub fn read(&self) -> Result<Arc<CertifiedKey>> {
         let pem = text::read(&self.cert)
             .with_context(|| format!("tls.cert: {} cannot be read", self.cert.display()))?;
         let chain = CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect::<Vec<_>>();

@@ -126,9 +126,11 @@ impl Flow {
         Self::new(Transport::Tcp, local, remote)
     }
 
-    /// Returns true if this flow is plain and the other one is not.
+    /// Returns true if this flow is plain and the other one is not. A plain WebSocket exists only on loopback,
+    /// behind a proxy that ends TLS, so a page may move there from a secure one.
     pub fn is_weaker_than(&self, other: &Self) -> bool {
-        other.transport.is_encrypted() && !self.transport.is_encrypted()
+        let are_websockets = self.transport.is_websocket() && other.transport.is_websocket();
+        other.transport.is_encrypted() && !self.transport.is_encrypted() && !are_websockets
     }
 
     /// Returns where the peer takes new connections, given the next hop of its dialog. What we dialed once
