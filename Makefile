@@ -6,6 +6,7 @@
 #   make install DESTDIR=DIR   puts the files below DIR and makes no user: for packages
 #   make deb [FROM=DIR]        makes Debian packages in target/deb
 #   make image [FROM=DIR]      makes a container image in target/image
+#   make release [FROM=DIR]    makes packages, an archive, the image and checksums in target/publish
 #
 # Installing asks sudo where it needs to. It changes no configuration and restarts nothing.
 
@@ -16,13 +17,13 @@ SUDO ?= $(if $(DESTDIR)$(filter 0,$(shell id -u)),,sudo)
 
 programs = control-plane pop-node meshctl
 units = control-plane.service control-signer.service pop-node.service pop-announce.service \
-  voxmesh-gateway.service voxmesh-desk.service
+  voxmesh-gateway.service voxmesh-desk.service voxmesh-proxy.service
 examples = control-plane.toml control-user.conf pop-node.toml app-node.toml gateway.toml \
-  overlay-qos.nft prometheus.yml alerts.yml grafana/*.json
+  proxy.toml nginx.conf Caddyfile overlay-qos.nft prometheus.yml alerts.yml grafana/*.json
 from = $(or $(FROM),$(CARGO_TARGET_DIR)/dist)
 to = $(DESTDIR)$(PREFIX)
 
-.PHONY: all deb image install
+.PHONY: all deb image install release
 
 all:
 	$(CARGO) build --locked --profile dist -p control-plane -p meshctl -p pop-node -p desk
@@ -32,6 +33,9 @@ deb: $(if $(FROM),,all)
 
 image: $(if $(FROM),,all)
 	deploy/image "$(from)" "$(CARGO_TARGET_DIR)/image"
+
+release: $(if $(FROM),,all)
+	deploy/release "$(from)" "$(CARGO_TARGET_DIR)/publish"
 
 install: $(if $(FROM),,all)
 	$(SUDO) install -D -m 755 -t "$(to)/bin" $(programs:%="$(from)/%")

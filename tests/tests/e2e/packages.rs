@@ -75,6 +75,7 @@ fn are_installed_upgraded_and_purged() {
             1,
             "apt-get install -y ./deb/*.deb
              test $(systemctl is-enabled pop-node) = disabled
+             test $(systemctl is-enabled voxmesh-proxy) = disabled; id voxmesh-proxy
              test $(stat -c %U /var/lib/voxmesh) = voxmesh",
         )?;
         site.on(1, NEEDRESTART)?;
@@ -110,7 +111,7 @@ fn are_installed_upgraded_and_purged() {
         site.retry_script("ssh root@192.0.2.1 'systemctl show -P NRestarts pop-node | grep 1'")
             .await?;
 
-        site.on(1, "apt-get purge -y voxmesh-desk voxmesh-pop voxmesh-control meshctl")?;
+        site.on(1, "apt-get purge -y voxmesh voxmesh-desk voxmesh-pop voxmesh-control meshctl")?;
         ensure!(site.on(1, PIDS).is_err(), "a node still runs");
         site.on(1, "test -z \"$(pidof desk)\"; ls /var/lib/voxmesh-desk/master.key")?;
         let left =
