@@ -1,5 +1,5 @@
 # A mesh on one machine, for trying Voxmesh: three control nodes, two POPs, the console and the workspace.
-# See docs/guides/containers.md.
+# See docs/guides/compose-mesh.md. For a contact centre, use centre/compose.yaml.
 name: voxmesh
 
 x-container: &container
@@ -7,6 +7,7 @@ x-container: &container
   # The image is your own, and not the one that has this name on a public registry.
   pull_policy: never
   read_only: true
+  tmpfs: [/tmp]
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
 
@@ -48,7 +49,7 @@ services:
     <<: *container
     profiles: [tools]
     entrypoint: [meshctl]
-    volumes: ["operator:/var/lib/voxmesh", "desk:/var/lib/voxmesh-desk:ro"]
+    volumes: ["operator:/var/lib/voxmesh", "desk:/var/lib/voxmesh-desk:ro", "${VOXMESH_FILES:-.}:/files:ro"]
 
   setup-control-1:
     <<: *setup

@@ -3,7 +3,8 @@
 {{- $command := "meshctl serve /var/lib/voxmesh/gateway/gateway.toml" }}
 {{- /* A TCP probe works both with TLS and behind a proxy. */}}
 {{- $probe := dict "tcpSocket" (dict "port" 8443) }}
-{{- $pod := dict "root" . "role" "gateway" "host" .Values.gateway "command" $command "probe" $probe }}
+{{- $flags := dig "ingress" "host" "" .Values.gateway | empty | ternary list (list "--behind-proxy") }}
+{{- $pod := dict "root" . "role" "gateway" "host" .Values.gateway "command" $command "probe" $probe "flags" $flags "port" 8443 }}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -30,12 +31,5 @@ metadata:
   annotations: { helm.sh/resource-policy: keep }
 spec: {{- include "voxmesh.claim" $pod | nindent 2 }}
 ---
-apiVersion: v1
-kind: Service
-metadata:
-  name: {{ $name }}
-spec:
-  type: {{ .Values.gateway.serviceType }}
-  selector: {{- include "voxmesh.selector" $pod | nindent 4 }}
-  ports: [{ name: web, port: 443, targetPort: 8443 }]
+{{ include "voxmesh.web" $pod }}
 {{- end }}

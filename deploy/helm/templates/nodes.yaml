@@ -5,8 +5,16 @@
 {{- $pop := dict "hosts" .Values.pops "program" "pop-node" "admin" 9091 }}
 {{- $taken := dict }}
 {{- range $role, $kind := dict "control" $control "pop" $pop }}
+{{- $selector := include "voxmesh.selector" (dict "root" $ "role" $role) }}
 {{- range $host := $kind.hosts }}
-{{- range $key := list (print "the name " $host.name) (printf "the %s ports of node %s" $role $host.node) (printf "the %s identity in secret %s" $role $host.secret) }}
+{{- if and (eq $role "control") (eq (empty $host.node) (empty $host.service)) }}
+{{- fail (printf "%s needs a fixed address: set either node or service" $host.name) }}
+{{- end }}
+{{- if and (eq $role "pop") $host.service }}
+{{- fail (printf "%s cannot have a service, because a POP uses its node's network" $host.name) }}
+{{- end }}
+{{- $ports := empty $host.node | ternary "" (printf "the %s ports of node %s" $role $host.node) }}
+{{- range $key := list (print "the name " $host.name) $ports (printf "the %s identity in secret %s" $role $host.secret) | compact }}
 {{- if hasKey $taken $key }}
 {{- fail (printf "%s and %s both use %s: each needs its own" (get $taken $key) $host.name $key) }}
 {{- end }}
@@ -17,9 +25,15 @@
 {{- fail (printf "%s is longer than the 52 characters that a StatefulSet's name may have: shorten the release name" $name) }}
 {{- end }}
 {{- $command := printf "%s --config /var/lib/voxmesh/%s/%s.toml" $kind.program $role $kind.program }}
+{{- $flags := empty $host.node | ternary (list "--address=$(POD_IP)") list }}
+{{- $get := dict "port" $kind.admin "path" "/healthz" }}
+{{- if or $.Values.metrics $host.service }}
+{{- $flags = append $flags "--metrics-address=$(POD_IP)" }}
+{{- else }}
 {{- /* The admin page listens on the node's loopback address, which the kubelet reaches. */}}
-{{- $probe := dict "httpGet" (dict "host" "127.0.0.1" "port" $kind.admin "path" "/healthz") }}
-{{- $pod := dict "root" $ "role" $role "name" $host.name "host" $host "command" $command "probe" $probe }}
+{{- $_ := set $get "host" "127.0.0.1" }}
+{{- end }}
+{{- $pod := dict "root" $ "role" $role "name" $host.name "host" $host "command" $command "probe" (dict "httpGet" $get) "flags" $flags "admin" $kind.admin }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -34,30 +48,54 @@ spec:
   selector:
     matchLabels: {{- include "voxmesh.selector" $pod | nindent 6 }}
   template:
-    metadata:
-      labels: {{- include "voxmesh.selector" $pod | nindent 8 }}
+    metadata: {{- include "voxmesh.metadata" $pod | nindent 6 }}
     spec:
+      {{- if not $host.service }}
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
+      {{- end }}
       affinity:
+        {{- with $host.node }}
         nodeAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             nodeSelectorTerms:
-              - matchFields: [{ key: metadata.name, operator: In, values: [{{ $host.node | quote }}] }]
+              - matchFields: [{ key: metadata.name, operator: In, values: [{{ . | quote }}] }]
+        {{- else }}
+        # On one node, POPs would need the same ports, and control nodes would fail together.
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- $selector | nindent 18 }}
+        {{- end }}
       {{- include "voxmesh.pod" $pod | nindent 6 }}
   volumeClaimTemplates:
     - metadata: { name: data }
       spec: {{- include "voxmesh.claim" $pod | nindent 8 }}
+{{- with $host.service }}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  annotations: {{ $host.serviceAnnotations | default dict | toJson }}
+spec:
+  {{- toYaml . | nindent 2 }}
+  selector: {{- include "voxmesh.selector" $pod | nindent 4 }}
+  # No member is ready before they have reached each other and elected a leader.
+  publishNotReadyAddresses: true
+  ports: [{ name: api, port: 7000 }, { name: join, port: 7001 }]
 {{- end }}
 {{- end }}
-{{- if .Values.controlNodes }}
+{{- if $kind.hosts }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}-control
+  name: {{ $.Release.Name }}-{{ $role }}
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{- include "voxmesh.selector" (dict "root" . "role" "control") | nindent 6 }}
+    matchLabels: {{- $selector | nindent 6 }}
+{{- end }}
 {{- end }}
