@@ -40,6 +40,7 @@ class Api(BaseHTTPRequestHandler):
         else:
             self.answer(404, {"message": "Not Found"})
 
+    do_HEAD = do_GET
     do_PATCH = do_POST
 
     def address_string(self) -> str:
