@@ -9,10 +9,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
 use control_plane::tls::Credentials;
 use mesh_host::files::{self, WatchedFiles};
+use mesh_host::running::Running;
 use mesh_identity::renew::{keep_fresh, obstacle};
 use mesh_web::tls::WebCertificate;
 use proto::control::{ApiToken, ApiTokenKind};
@@ -24,6 +25,7 @@ use tokio::sync::watch;
 use self::config::Config;
 use self::login::Team;
 use crate::connect::{Mesh, new_options};
+use crate::listen;
 use crate::table::{Printer, note};
 
 /// Long enough for a leader election.
@@ -35,7 +37,7 @@ const CONTROL_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) struct Serve {
     /// Configuration file, such as the example gateway.toml
     file: PathBuf,
-    /// Check the file, the certificates and the identity provider, then exit
+    /// Check the file, the certificates, the port and the identity provider, then exit
     #[arg(long)]
     check: bool,
 }
@@ -49,11 +51,14 @@ pub(crate) async fn run(args: Serve, printer: &Printer) -> Result<()> {
         control.check(oidc.is_some())?;
         let tls = config.tls.clone().map(WebCertificate::load).transpose()?;
         let mesh = Mesh::new(&control.endpoints, control.files(), CONTROL_TIMEOUT)?;
+        let mesh = mesh.learning(&control.files().cert);
         let team = Arc::new(Team::new(mesh.clone(), url.clone(), oidc.clone())?);
         anyhow::Ok((config, tls, mesh, team))
     };
     let (config, tls, mesh, team) = prepare().with_context(|| format!("{file} is not valid"))?;
     if args.check {
+        let running = Running::find_meshctl("serve", &args.file);
+        listen::check("listen", config.listen, &running, false)?;
         if let Some(oidc) = &config.oidc {
             let login = mesh_web::oidc::Login::new()?;
             oidc.client(&config.url)?.authorization_url(&login).await.context("oidc.issuer")?;
@@ -69,12 +74,14 @@ pub(crate) async fn run(args: Serve, printer: &Printer) -> Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let listener = TcpListener::bind(config.listen).await;
-    let listener = listener.with_context(|| format!("listen: cannot use {}", config.listen))?;
+    let listener =
+        listener.map_err(|error| anyhow!(listen::explain("listen", config.listen, &error)))?;
     tracing::info!(listen = %listener.local_addr()?, url = config.url, "the gateway is ready");
     let acceptor = tls.clone().map(WebCertificate::acceptor).transpose()?;
     tokio::select! {
         () = super::serve(listener, acceptor, router) => {}
         ended = keep_certificates(&config, tls.as_deref(), &mesh) => ended?,
+        never = mesh.follow_members(Duration::ZERO) => match never {},
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }

@@ -1,0 +1,185 @@
+//! When the certificate of one name is ordered, and how it is stored.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use mesh_identity::renew::Validity;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::order::{self, Failure, IssuedCertificate};
+use super::{Acme, store};
+use crate::doctor::span;
+use crate::proxy::Proxy;
+use crate::proxy::certificates::Problem;
+
+/// The wall clock may jump, so it is read again after this long. It also paces lookups and failed writes.
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(20);
+/// Seconds between attempts that did not reach the CA.
+const UNREACHABLE_DELAYS: [u64; 7] = [5, 10, 20, 60, 120, 300, 600];
+/// Seconds between refused orders. Let's Encrypt allows five failed validations of a name per hour.
+const REFUSED_DELAYS: [u64; 9] = [60, 300, 1_200, 3_600, 7_200, 14_400, 28_800, 57_600, 86_400];
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(7 * 86_400);
+
+pub(super) struct Renewal {
+    proxy: Arc<Proxy>,
+    name: String,
+    path: PathBuf,
+    validity: Option<Validity>,
+    /// A certificate in use that could not be written yet.
+    unsaved: Option<String>,
+    backoff: Backoff,
+    next_order: Instant,
+}
+
+#[derive(Default)]
+struct Backoff {
+    unreachable: usize,
+    refused: usize,
+}
+
+impl Backoff {
+    fn next_delay(&mut self, failure: &Failure) -> Duration {
+        let (count, delays) = match failure.is_rate_limited {
+            true => (&mut self.refused, &REFUSED_DELAYS[..]),
+            false => (&mut self.unreachable, &UNREACHABLE_DELAYS[..]),
+        };
+        let seconds = delays.get(*count).or(delays.last()).copied().unwrap_or_default();
+        *count += 1;
+        Duration::from_secs(seconds).max(failure.retry_after.min(RETRY_AFTER_MAX))
+    }
+}
+
+impl Renewal {
+    pub(super) fn load(proxy: Arc<Proxy>, name: String, path: PathBuf) -> Self {
+        let mut validity = None;
+        match crate::text::read(&path).and_then(|pem| order::parse(&pem)) {
+            Ok(certificate) => {
+                validity = Some(certificate.validity);
+                proxy.certificates.set(&name, certificate, None);
+            }
+            Err(error) if path.exists() => {
+                tracing::warn!(path = %path.display(), "replacing a stored certificate: {error:#}");
+            }
+            Err(_) => {}
+        }
+        let next_order = Instant::now();
+        Self { proxy, name, path, validity, unsaved: None, backoff: Backoff::default(), next_order }
+    }
+
+    pub(super) async fn run(mut self, mut retry: watch::Receiver<()>) {
+        let proxy = self.proxy.clone();
+        let Some(acme) = &proxy.acme else { return };
+        loop {
+            if self.unsaved.is_some() {
+                let problem = self.save();
+                proxy.certificates.set_problem(&self.name, problem);
+            }
+            if self.time_to_order().is_zero() {
+                self.renew(acme).await;
+            }
+            let pause = self.time_to_order().min(CHECK_INTERVAL);
+            match tokio::time::timeout(pause, retry.changed()).await {
+                Ok(Ok(())) => {
+                    self.next_order = Instant::now();
+                    self.proxy.certificates.set_problem(&self.name, None);
+                }
+                Ok(Err(_)) => return,
+                Err(_) => {}
+            }
+        }
+    }
+
+    fn time_to_order(&self) -> Duration {
+        let until_due = self.validity.map_or(Duration::ZERO, |validity| {
+            let left = u64::try_from(validity.left(SystemTime::now())).unwrap_or(0);
+            Duration::from_secs(left).saturating_sub(lifetime(validity) / 3)
+        });
+        until_due.max(self.next_order.saturating_duration_since(Instant::now()))
+    }
+
+    async fn renew(&mut self, acme: &Acme) {
+        let proxy = self.proxy.clone();
+        let Proxy { config, certificates, metrics, .. } = &*proxy;
+        let name = self.name.clone();
+        if config.console_name.as_ref() == Some(&name) && !resolves(&name).await {
+            let text = format!(
+                "{name} does not resolve. To use the console there, add a DNS record with this \
+                 host's public address."
+            );
+            let problem = if self.validity.is_some() { Problem::Failed } else { Problem::Waiting };
+            certificates.set_problem(&name, Some(problem(text)));
+            self.next_order = Instant::now() + CHECK_INTERVAL;
+            return;
+        }
+        let outcome = acme.order(&name).await;
+        metrics.count_order(outcome.is_ok());
+        match outcome {
+            Ok(IssuedCertificate { certificate, pem }) => {
+                tracing::info!(name, "got a new certificate");
+                self.validity = Some(certificate.validity);
+                self.unsaved = Some(pem);
+                self.backoff = Backoff::default();
+                // With a clock that is far ahead, each new certificate would be due at once.
+                self.next_order = Instant::now() + lifetime(certificate.validity) / 3;
+                certificates.set(&name, certificate, self.save());
+            }
+            Err(failure) => {
+                let delay = self.backoff.next_delay(&failure);
+                tracing::error!(name, retry_in = span(delay.as_secs()), "{}", failure.text);
+                self.next_order = Instant::now() + delay;
+                certificates.set_problem(&name, Some(Problem::Failed(failure.text)));
+            }
+        }
+    }
+
+    fn save(&mut self) -> Option<Problem> {
+        let Err(error) = store(&self.path, self.unsaved.as_ref()?) else {
+            self.unsaved = None;
+            return None;
+        };
+        let text = format!(
+            "The certificate of {} is in use, but cannot be written to {}: {error}. Free some space \
+             or correct the owner of data_dir, before a restart orders it again.",
+            self.name,
+            self.path.display()
+        );
+        tracing::error!("{text}");
+        Some(Problem::Failed(text))
+    }
+}
+
+fn lifetime(validity: Validity) -> Duration {
+    let seconds = u64::try_from(validity.not_after - validity.not_before).unwrap_or(0);
+    // The lower bound keeps a CA with absurd dates from being asked in a loop.
+    Duration::from_secs(seconds.max(3))
+}
+
+async fn resolves(name: &str) -> bool {
+    let lookup = tokio::time::timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((name, 80))).await;
+    lookup.is_ok_and(|found| found.is_ok_and(|mut addresses| addresses.next().is_some()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refused_orders_stay_below_five_an_hour_and_obey_retry_after() {
+        let failure = |is_rate_limited, seconds| Failure {
+            text: String::new(),
+            is_rate_limited,
+            retry_after: Duration::from_secs(seconds),
+        };
+        let mut backoff = Backoff::default();
+        let mut delay = |failure| backoff.next_delay(&failure).as_secs();
+        let delays: Vec<u64> = (0..20).map(|_| delay(failure(true, 0))).collect();
+        assert!(delays.windows(4).all(|gaps| gaps.iter().sum::<u64>() > 3_600), "{delays:?}");
+        assert_eq!(delays.last(), Some(&86_400));
+        assert_eq!(delay(failure(false, 0)), 5);
+        assert_eq!(delay(failure(false, 9_000)), 9_000);
+        assert_eq!(delay(failure(true, u64::MAX)), RETRY_AFTER_MAX.as_secs());
+    }
+}
