@@ -162,6 +162,16 @@ async fn ensure_new(name: &str, mesh: &Mesh) -> Result<()> {
     }
 }
 
+/// A plain WebSocket listener is on loopback, where browsers reach it through the host's proxy.
+fn public_addresses(pop: proto::control::Pop) -> Vec<String> {
+    let proxied = pop.web_url.strip_prefix("http").map(|rest| rest.replacen("://", ":", 1));
+    let public = |address: String| match &proxied {
+        Some(rest) if address.starts_with("ws:") => format!("ws{rest}/sip"),
+        _ => address,
+    };
+    pop.phone_addresses.into_iter().map(public).collect()
+}
+
 async fn create(args: &CreateAccount, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let name = &args.name;
     let key = args.signing_key.as_deref().map(KeyFile::read_or_generate).transpose()?;
@@ -177,7 +187,7 @@ async fn create(args: &CreateAccount, mesh: &Mesh, printer: &Printer) -> Result<
         .filter_map(|entry| entry.pop);
     let servers: Vec<String> = pops
         .filter(|pop| args.pop.contains(&pop.pop_id))
-        .flat_map(|pop| pop.phone_addresses)
+        .flat_map(public_addresses)
         .filter(|address| phone::is_websocket(address) == args.browser)
         .collect();
     let password = account.inbound_auth.clone().unwrap_or_default().password;

@@ -17,6 +17,8 @@ const DEFAULT_CONNECTIONS: usize = 20_000;
 pub(super) struct PhonesFile {
     listen: Vec<String>,
     max_connections: Option<usize>,
+    #[serde(default)]
+    behind_proxy: bool,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -24,6 +26,8 @@ pub struct Phones {
     pub listen: Vec<SipListen>,
     /// Connections of carriers do not count.
     pub max_connections: usize,
+    /// `X-Forwarded-For` names the client on the `ws:` listeners.
+    pub behind_proxy: bool,
 }
 
 impl PhonesFile {
@@ -56,7 +60,12 @@ impl PhonesFile {
             let problem = "is 0, so no phone could ever connect".into();
             refuse("max_connections", problem, "give more than there are phones on TCP and TLS");
         }
-        Phones { listen, max_connections: self.max_connections.unwrap_or(DEFAULT_CONNECTIONS) }
+        if self.behind_proxy && !self.listen.iter().any(|one| one.starts_with("ws:")) {
+            let problem = "is set, but listen has no ws: address".into();
+            refuse("behind_proxy", problem, "add \"ws:127.0.0.1:8080\" to listen for the proxy");
+        }
+        let max_connections = self.max_connections.unwrap_or(DEFAULT_CONNECTIONS);
+        Phones { listen, max_connections, behind_proxy: self.behind_proxy }
     }
 }
 

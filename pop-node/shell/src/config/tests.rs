@@ -22,6 +22,18 @@ fn the_shipped_example_is_good() {
 }
 
 #[test]
+fn a_web_url_is_an_origin() {
+    let with = |url: &str| parse(&GOOD.replace("[pop]\n", &format!("[pop]\nweb_url = {url:?}\n")));
+    assert_eq!(with("https://US.example.com:443/").unwrap().web_url, "https://us.example.com");
+    assert_eq!(with("http://localhost:8000").unwrap().web_url, "http://localhost:8000");
+    for wrong in
+        ["us.example.com", "wss://a.example", "https://a.example/sip", "https://a;b", "https://u@a"]
+    {
+        assert!(with(wrong).unwrap_err().to_string().contains("[pop] web_url"), "{wrong}");
+    }
+}
+
+#[test]
 fn a_location_is_given_in_degrees() {
     let text = GOOD.replace("# location =", "location =");
     let location = parse(&text.replace("8.68", "-74")).unwrap().location.unwrap();
@@ -54,6 +66,8 @@ fn phones_need_ports_of_their_own() {
         let refusal = with(listen).unwrap_err().to_string();
         assert!(refusal.starts_with("[phones] listen") && refusal.contains(why), "{refusal}");
     }
+    let unused = format!("{GOOD}\n[phones]\nlisten = ['tcp:127.0.0.1:5070']\nbehind_proxy = true");
+    assert!(parse(&unused).unwrap_err().to_string().starts_with("[phones] behind_proxy"));
 }
 
 #[test]

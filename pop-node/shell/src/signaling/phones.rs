@@ -31,7 +31,7 @@ impl PhoneSockets {
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let mut udp = Udp::start(Vec::new(), &sender, drops.clone())?;
         let mut tcp =
-            Tcp::start(Vec::new(), config.max_connections, sender, drops.clone())?.for_phones();
+            Tcp::start(Vec::new(), config.max_connections, sender, drops.clone())?.for_phones(config.behind_proxy);
         for listen in &config.listen {
             match sockets::phones(*listen)? {
                 SipSocket::Udp(socket) => udp.open(socket)?,

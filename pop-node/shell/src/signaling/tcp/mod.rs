@@ -5,6 +5,7 @@
 //! peer opened carries its own dialogs only: nothing proves whom it leads to.
 
 mod connection;
+mod forwarded;
 #[cfg(test)]
 mod tests;
 mod websocket;
@@ -42,6 +43,7 @@ pub struct Tcp {
     by_remote: BTreeMap<Flow, u64>,
     by_host: BTreeSet<(IpAddr, u64)>,
     handshakes_max: usize,
+    is_behind_proxy: bool,
     next: u64,
     max: usize,
     listeners: BTreeMap<SocketAddr, AbortHandle>,
@@ -85,6 +87,7 @@ impl Tcp {
             by_remote,
             by_host: BTreeSet::new(),
             handshakes_max: HANDSHAKES_MAX,
+            is_behind_proxy: false,
             next: 1,
             max,
             listeners: waiting,
@@ -99,8 +102,8 @@ impl Tcp {
 
     /// Their connections are numbered apart from those of carriers. When a POP is lost, all phones of an
     /// office shake hands at once, from one address.
-    pub(super) fn for_phones(self) -> Self {
-        Self { next: 1 << 40, handshakes_max: 16 * HANDSHAKES_MAX, ..self }
+    pub(super) fn for_phones(self, is_behind_proxy: bool) -> Self {
+        Self { next: 1 << 40, handshakes_max: 16 * HANDSHAKES_MAX, is_behind_proxy, ..self }
     }
 
     /// Another POP may name a connection of the process before this one, so the number alone proves nothing.
@@ -116,7 +119,12 @@ impl Tcp {
     ) -> io::Result<()> {
         let listener = TcpListener::from_std(listener)?;
         let local = listener.local_addr()?;
-        let acceptor = tokio::spawn(accept(listener, transport, local, self.events.clone()));
+        let events = self.events.clone();
+        let acceptor = if self.is_behind_proxy && transport == Transport::Ws {
+            tokio::spawn(accept_forwarded(listener, local, events, self.drops.clone()))
+        } else {
+            tokio::spawn(accept(listener, transport, local, events))
+        };
         self.listeners.insert(local, acceptor.abort_handle());
         Ok(())
     }
@@ -269,14 +277,41 @@ async fn accept(
     events: mpsc::Sender<SipEvent>,
 ) {
     loop {
+        let (socket, remote) = next_connection(&listener, local).await;
+        let event = SipEvent::Accepted { flow: Flow::new(transport, local, remote), socket };
+        if events.send(event).await.is_err() {
+            return;
+        }
+    }
+}
+
+async fn accept_forwarded(
+    listener: TcpListener,
+    local: SocketAddr,
+    events: mpsc::Sender<SipEvent>,
+    drops: Drops,
+) {
+    let pending = Arc::new(Semaphore::new(forwarded::PENDING_MAX));
+    while let Ok(permit) = pending.clone().acquire_owned().await {
+        let (socket, peer) = next_connection(&listener, local).await;
+        let events = events.clone();
+        let drops = drops.clone();
+        tokio::spawn(async move {
+            let Some(remote) = forwarded::client(&socket, peer).await else {
+                return drops.count(Reason::WebSocketRefused);
+            };
+            let flow = Flow::new(Transport::Ws, local, remote);
+            // Nobody listens any more: the process is ending.
+            let _ = events.send(SipEvent::Accepted { flow, socket }).await;
+            drop(permit);
+        });
+    }
+}
+
+async fn next_connection(listener: &TcpListener, local: SocketAddr) -> (TcpStream, SocketAddr) {
+    loop {
         match listener.accept().await {
-            Ok((socket, remote)) => {
-                let event =
-                    SipEvent::Accepted { flow: Flow::new(transport, local, remote), socket };
-                if events.send(event).await.is_err() {
-                    return;
-                }
-            }
+            Ok(accepted) => return accepted,
             Err(error) => {
                 // The process is most likely out of files: the next try must not spin.
                 tracing::warn!(%local, %error, "cannot accept SIP over TCP");
