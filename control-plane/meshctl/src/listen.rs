@@ -5,21 +5,20 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use mesh_host::running::Running;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Fails unless the port is free or held by the `running` service. `has_capability` says that the service may
-/// use ports below 1024, even if this process may not.
+/// Fails unless the port is free, or `is_own`: held by the running service. `has_capability` says that the service
+/// may use ports below 1024, even if this process may not.
 pub(crate) fn check(
     key: &str,
     address: SocketAddr,
-    running: &Running,
+    is_own: bool,
     has_capability: bool,
 ) -> Result<()> {
     let error = match TcpListener::bind(address) {
         Ok(_) => return Ok(()),
-        Err(_) if running.holds_tcp(address) => return Ok(()),
+        Err(error) if is_own && error.kind() != ErrorKind::AddrNotAvailable => return Ok(()),
         Err(error) if has_capability && error.kind() == ErrorKind::PermissionDenied => {
             match TcpStream::connect_timeout(&local(address), CONNECT_TIMEOUT) {
                 Ok(_) => ErrorKind::AddrInUse.into(),
@@ -47,6 +46,11 @@ pub(crate) fn explain(key: &str, address: SocketAddr, error: &io::Error) -> Stri
         _ => error.to_string(),
     };
     format!("{key}: cannot use {address}: {cause}")
+}
+
+pub(crate) fn overlap(one: SocketAddr, other: SocketAddr) -> bool {
+    let is_any = one.ip().is_unspecified() || other.ip().is_unspecified();
+    one.port() == other.port() && (is_any || one.ip() == other.ip())
 }
 
 /// Returns where this host reaches its own listener.

@@ -54,7 +54,7 @@ pub(super) enum Problem {
 }
 
 /// What is wrong with a server's certificate, whoever signed it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
 pub(crate) enum Defect {
     WrongName,
     Expired { seconds_ago: u64 },

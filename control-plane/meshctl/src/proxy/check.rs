@@ -12,6 +12,7 @@ use super::acme;
 use super::admin::{self, CertificateStatus};
 use super::certificates::{self, Certificates};
 use super::config::{Config, STATE_DIR};
+use crate::listen;
 use crate::table::note;
 
 /// `User=` of the unit.
@@ -109,6 +110,8 @@ async fn check_ports(file: &Path, config: &Config) -> Result<()> {
     }
     let running = Running::find_meshctl("proxy", file);
     let has_capability = id(&["-un"]).as_deref() == Some(USER);
-    let mut listeners = config.listeners().filter(|(_, address)| !held.contains(address));
-    listeners.try_for_each(|(key, at)| crate::listen::check(key, at, &running, has_capability))
+    config.listeners().try_for_each(|(key, at)| {
+        let is_own = held.iter().any(|held| listen::overlap(*held, at)) || running.holds_tcp(at);
+        listen::check(key, at, is_own, has_capability)
+    })
 }

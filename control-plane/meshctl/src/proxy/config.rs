@@ -11,7 +11,7 @@ use rustls::pki_types::ServerName;
 use serde::{Deserialize, Deserializer};
 use url::Url;
 
-use crate::text;
+use crate::{listen, text};
 
 /// `StateDirectory=` of the unit.
 pub(super) const STATE_DIR: &str = "/var/lib/voxmesh-proxy";
@@ -172,11 +172,9 @@ impl Config {
                  address such as 127.0.0.1:{}",
                 address.port()
             );
-            let overlaps = |other: &SocketAddr| {
-                let is_any = address.ip().is_unspecified() || other.ip().is_unspecified();
-                other.port() == address.port() && (is_any || other.ip() == address.ip())
-            };
-            if let Some((other, _)) = taken.iter().find(|(_, other)| overlaps(other)) {
+            if let Some((other, _)) =
+                taken.iter().find(|(_, other)| listen::overlap(*other, address))
+            {
                 bail!("{other} and {key} both use port {}: give each its own", address.port());
             }
             taken.push((key, address));

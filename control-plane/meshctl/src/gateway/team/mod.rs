@@ -58,7 +58,7 @@ pub(crate) async fn run(args: Serve, printer: &Printer) -> Result<()> {
     let (config, tls, mesh, team) = prepare().with_context(|| format!("{file} is not valid"))?;
     if args.check {
         let running = Running::find_meshctl("serve", &args.file);
-        listen::check("listen", config.listen, &running, false)?;
+        listen::check("listen", config.listen, running.holds_tcp(config.listen), false)?;
         if let Some(oidc) = &config.oidc {
             let login = mesh_web::oidc::Login::new()?;
             oidc.client(&config.url)?.authorization_url(&login).await.context("oidc.issuer")?;
