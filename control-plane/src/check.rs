@@ -48,6 +48,23 @@ pub fn check(config: &Config, now: SystemTime) -> Vec<Problem> {
     problems
 }
 
+/// Returns the files that the node reads at its start, each with its key.
+pub fn files(config: &Config) -> Vec<(&'static str, PathBuf)> {
+    let ca_key = config.ca.as_ref().and_then(|ca| match &ca.key {
+        CaKey::File(key) => Some(key),
+        CaKey::Signer(_) => None,
+    });
+    let files = [
+        ("tls.ca", Some(&config.tls.ca)),
+        ("tls.cert", Some(&config.tls.cert)),
+        ("tls.key", Some(&config.tls.key)),
+        ("ca.key", ca_key),
+        ("backup.seal_with", config.backup.as_ref().and_then(|backup| backup.seal_with.as_ref())),
+        ("dns.dnssec_key", config.dns.as_ref().and_then(|dns| dns.dnssec_key.as_ref())),
+    ];
+    files.into_iter().filter_map(|(key, path)| Some((key, path?.clone()))).collect()
+}
+
 /// Returns the node's certificate, if it may use it now.
 pub fn credentials(config: &Config, now: SystemTime) -> Result<Credentials, Problem> {
     let credentials = Credentials::load(&config.tls)?;

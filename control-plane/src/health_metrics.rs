@@ -46,7 +46,11 @@ pub(crate) fn note_backup(lag: Duration, is_late: bool) {
     vitals.backup_is_late = is_late;
 }
 
-pub(crate) fn facts(disk: &Health, issues_certificates: bool) -> ControlFacts {
+pub(crate) fn facts(
+    disk: &Health,
+    issues_certificates: bool,
+    moved_to: Option<String>,
+) -> ControlFacts {
     let certificate = mesh_identity::renew::facts();
     let vitals = vitals();
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
@@ -63,5 +67,6 @@ pub(crate) fn facts(disk: &Health, issues_certificates: bool) -> ControlFacts {
         issues_certificates,
         backup_lag_seconds: vitals.backup_lag.map(|lag| lag.as_secs()),
         backup_is_late: vitals.backup_is_late,
+        moved_to,
     }
 }

@@ -49,9 +49,12 @@ enum Command {
         /// data in /var/lib/voxmesh-control, for the unit's user]
         #[arg(long, value_name = "DIR")]
         dir: Option<PathBuf>,
-        /// The address that the other nodes reach [default: the one that leads to the mesh]
+        /// The address of this machine to listen on [default: the one that leads to the mesh]
         #[arg(long, value_name = "IP")]
         address: Option<IpAddr>,
+        /// The address that other hosts reach, if this machine is behind 1:1 NAT as in a cloud
+        #[arg(long, value_name = "IP", value_parser = mesh_identity::first::public_address)]
+        public: Option<IpAddr>,
         /// Then start the unit, now and at each boot
         #[arg(long, conflicts_with = "dir")]
         start: bool,
@@ -84,8 +87,8 @@ fn main() -> ExitCode {
     }
     match (cli.command, cli.run) {
         (Some(Command::Check { config }), _) => check_file(&File { config }),
-        (Some(Command::Join { token, dir, address, start }), _) => {
-            match join(&token, dir, address, start) {
+        (Some(Command::Join { token, dir, address, public, start }), _) => {
+            match join(&token, dir, address, public, start) {
                 Ok(text) => {
                     eprint_lines(text);
                     ExitCode::SUCCESS
@@ -124,12 +127,12 @@ fn check_file(file: &File) -> ExitCode {
     let cert = &config.tls.cert;
     let key = &config.tls.key;
     let paths = Paths { config: &file.config, cert, key, data_dir: &config.node.data_dir };
-    if let Some(advice) = paths.advice(Service::Control) {
-        eprint_lines(format_args!("note: {advice}"));
-    }
+    let service = paths.examine(Service::Control, &check::files(&config));
+    service.notes.iter().for_each(|note| eprint_lines(format_args!("note: {note}")));
+    service.problems.iter().for_each(eprint_lines);
     problems.extend(check::check(&config, SystemTime::now()));
     problems.iter().for_each(eprint_lines);
-    if !problems.is_empty() {
+    if !problems.is_empty() || !service.problems.is_empty() {
         return ExitCode::FAILURE;
     }
     let id = config.node.id;
@@ -142,12 +145,13 @@ fn join(
     token: &str,
     dir: Option<PathBuf>,
     address: Option<IpAddr>,
+    public: Option<IpAddr>,
     start: bool,
 ) -> anyhow::Result<String> {
     let token = token.parse()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let layout = Layout::new(Service::Control, dir);
-    Ok(runtime.block_on(place::enter(&token, &layout, address, start))?)
+    Ok(runtime.block_on(place::enter(&token, &layout, address, public, start))?)
 }
 
 fn run_file(file: &File) -> ExitCode {

@@ -191,7 +191,7 @@ impl Ready {
             cluster: Cluster::new(driver.clone(), peers.clone(), health),
             hub,
             liveness,
-            mesh: self.config.node.mesh.clone(),
+            config: self.config.clone(),
             issuing,
             incarnations: others,
             inbox,
@@ -199,6 +199,7 @@ impl Ready {
         });
         tokio::spawn(api.clone().audit_reads());
         tokio::spawn(api.clone().name_first_admin(self.config.node.first_admin.clone()));
+        tokio::spawn(api.clone().store_own_address());
         serve_joins(self.join, &rotation, &api);
         let connections = accept_mesh(self.api, &self.config, &rotation);
         let mut serving = tokio::spawn(api.serve(connections));
@@ -439,6 +440,7 @@ fn joining(config: &Config, incarnation: &str) -> ClusterMember {
         address: address.unwrap_or_else(|| config.api.to_string()),
         region: config.node.region.clone(),
         incarnation: incarnation.to_owned(),
+        auto_promote: config.node.auto_promote,
         priority: config.node.priority,
         ..ClusterMember::default()
     }

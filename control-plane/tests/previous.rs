@@ -96,7 +96,7 @@ async fn level(cluster: &Cluster, level: u32) {
     for node in cluster.alive() {
         eventually(&format!("node {} is at level {level}", node.id), async || {
             let local = ReadConsistency::Local.into();
-            let request = ListMembersRequest { consistency: local, read: None };
+            let request = ListMembersRequest { consistency: local, ..<_>::default() };
             let mut client = ClusterClient::new(cluster.channel(node, "anna"));
             let answer = client.list_members(request).await.ok()?.into_inner();
             (answer.feature_level == level).then_some(())

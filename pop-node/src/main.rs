@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::SystemTime;
 
 use clap::{Args, Parser, Subcommand};
-use mesh_host::service::{Paths, Service};
+use mesh_host::service::Service;
 use mesh_identity::place::{self, Layout};
 use pop_media::bgp::Prefix;
 use pop_shell::announce::{self, Router};
@@ -64,9 +64,12 @@ enum Command {
         /// data below /var/lib/voxmesh, for the unit's user]
         #[arg(long, value_name = "DIR")]
         dir: Option<PathBuf>,
-        /// The address that carriers and other POPs reach [default: the one that leads to the mesh]
+        /// The address of this machine to listen on [default: the one that leads to the mesh]
         #[arg(long, value_name = "IP")]
         address: Option<IpAddr>,
+        /// The address that carriers and other hosts reach, if this machine is behind 1:1 NAT as in a cloud
+        #[arg(long, value_name = "IP", value_parser = mesh_identity::first::public_address)]
+        public: Option<IpAddr>,
         /// Then start the unit, now and at each boot
         #[arg(long, conflicts_with = "dir")]
         start: bool,
@@ -128,8 +131,8 @@ fn main() -> ExitCode {
     }
     match (cli.command, cli.run) {
         (Some(Command::Check { config, peer }), _) => check_file(&File { config }, peer.as_deref()),
-        (Some(Command::Join { token, dir, address, start }), _) => {
-            join(&token, dir, address, start)
+        (Some(Command::Join { token, dir, address, public, start }), _) => {
+            join(&token, dir, address, public, start)
         }
         (Some(Command::Announce(options)), _) => announce(options),
         (Some(Command::App { file, supervised }), _) => {
@@ -161,10 +164,9 @@ fn check_file(file: &File, peer: Option<&str>) -> ExitCode {
         // They could be about what stands in for a wrong value.
         findings.notes.clear();
     }
-    let cert = &config.tls.cert;
-    let key = &config.tls.key;
-    let paths = Paths { config: &file.config, cert, key, data_dir: &config.data_dir };
-    findings.notes.extend(paths.advice(Service::Pop));
+    let service = check::access::examine(&config, &file.config);
+    findings.notes.extend(service.notes);
+    findings.problems.extend(service.problems.into_iter().map(check::Problem::Service));
     findings.notes.iter().for_each(|note| print_lines(format_args!("note: {note}")));
     findings.problems.iter().for_each(print_lines);
     let seen = peer.filter(|_| mistakes.is_empty()).map(|peer| check::peer::compare(&config, peer));
@@ -179,11 +181,17 @@ fn check_file(file: &File, peer: Option<&str>) -> ExitCode {
     }
 }
 
-fn join(token: &str, dir: Option<PathBuf>, address: Option<IpAddr>, start: bool) -> ExitCode {
+fn join(
+    token: &str,
+    dir: Option<PathBuf>,
+    address: Option<IpAddr>,
+    public: Option<IpAddr>,
+    start: bool,
+) -> ExitCode {
     let joined = token.parse().map_err(anyhow::Error::from).and_then(|token| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let layout = Layout::new(Service::Pop, dir);
-        Ok(runtime.block_on(place::enter(&token, &layout, address, start))?)
+        Ok(runtime.block_on(place::enter(&token, &layout, address, public, start))?)
     });
     match joined {
         Ok(text) => {

@@ -1,6 +1,6 @@
 //! Feature levels keep a command out of the log until every member can apply it.
 
-use proto::control::{App, MenuStep, ObjectKey};
+use proto::control::{App, MemberChange, MenuStep, ObjectKey};
 use proto::raft::command::Kind;
 
 use crate::access::is_user_or_group;
@@ -20,11 +20,18 @@ use crate::{config, object};
 /// At that level POPs are also found sick, and phones register. Level 10 adds the commands for objects,
 /// centres, screening, the trunk options of [`has_level_10_options`], wideband apps and menus with queues. At that level
 /// a revocation also ends app tokens, which may expire, and there are API tokens, users and groups.
-/// Level 11 adds `failover.reinvite` and the results of failover tests.
+/// Level 11 adds `failover.reinvite` and the results of failover tests, the `web_url` of POPs, and the automatic
+/// promotion of learners.
 pub const LEVELS: (u32, u32) = (1, 11);
 
 /// The level that adds the results of failover tests.
 pub const FAILOVER_TESTS: u32 = 11;
+
+/// The level that adds the `web_url` of POPs.
+pub const WEB_URLS: u32 = 11;
+
+/// The level that adds the automatic promotion of learners.
+pub const AUTO_PROMOTE: u32 = 11;
 
 /// The level that adds the commands for objects of any kind.
 pub const OBJECTS: u32 = 10;
@@ -98,6 +105,11 @@ fn has_level_10_fields(app: &App) -> bool {
         || app.stay_in_domain
         || !app.events_url.is_empty()
         || menus.any(|menu| !menu.lookup.is_empty() || menu.steps.iter().any(uses_centre))
+}
+
+fn asks_for_promotion(change: &MemberChange) -> bool {
+    use proto::control::member_change::Kind::{AddLearner, Update};
+    matches!(&change.kind, Some(AddLearner(member) | Update(member)) if member.auto_promote)
 }
 
 /// Returns the lowest feature level at which the log may hold a command.
@@ -197,6 +209,8 @@ fn fields_level(kind: &Kind) -> u32 {
         Kind::ApplyConfig(apply) => config::commands(apply).map(|c| level_of(&c)).fold(1, u32::max),
         Kind::PutObject(put) => level_of_kind(&put.key),
         Kind::DeleteObject(delete) => level_of_kind(&delete.key),
+        Kind::ChangeMembers(all) if all.changes.iter().any(asks_for_promotion) => AUTO_PROMOTE,
+        Kind::RegisterPop(pop) if !pop.web_url.is_empty() => WEB_URLS,
         Kind::RegisterPop(pop) if pop.location.is_some() => 10,
         Kind::RegisterPop(pop) if proto::profile::phone::takes_browsers(pop) => 10,
         Kind::PutApp(app) if has_level_10_fields(app) => 10,
@@ -311,6 +325,18 @@ mod tests {
             let kinds = [Kind::PutTrunk(trunk), Kind::UpdateTrunk(update)];
             assert_eq!(kinds.each_ref().map(level_of), [level; 2], "{setting}");
         }
+    }
+
+    #[test]
+    fn automatic_promotion_and_a_web_url_need_level_11() {
+        let member = proto::control::ClusterMember { auto_promote: true, ..<_>::default() };
+        let kind = Some(proto::control::member_change::Kind::AddLearner(member));
+        let join = proto::raft::ChangeMembers { changes: vec![MemberChange { kind }] };
+        let pop = proto::control::Pop { web_url: "https://a".into(), ..<_>::default() };
+        assert_eq!(
+            [Kind::ChangeMembers(join), Kind::RegisterPop(pop)].each_ref().map(level_of),
+            [11; 2]
+        );
     }
 
     #[test]

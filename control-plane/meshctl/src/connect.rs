@@ -1,12 +1,14 @@
 //! Connecting to control nodes: settings from flags, environment and file, and failover between nodes.
 
 use std::io::Write as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, anyhow};
 use control_plane::config::TlsFiles;
+use mesh_identity::members::ControlNodes;
 use proto::control::WriteOptions;
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
@@ -16,6 +18,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::{Code, Request, Response, Status};
 
 use crate::cli::{Connection, Write};
+use crate::host::{Layout, identities};
 use crate::pool::Pool;
 use crate::refusal::{Refusal, describe, reason};
 
@@ -23,6 +26,8 @@ use crate::refusal::{Refusal, describe, reason};
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(7);
 /// A list of trunks or routes comes in one message.
 pub(crate) const LIST_BYTES_MAX: usize = 256 << 20;
+/// How long a finished command waits for the list of members.
+const LEARN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause after all nodes have been tried.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// How long to retry when no reachable node has heartbeats from the POP, which may be down.
@@ -71,7 +76,9 @@ impl Interceptor for Bearer {
 /// A client of the control nodes. Its clones share their connections.
 #[derive(Clone)]
 pub(crate) struct Mesh {
-    endpoints: Arc<[String]>,
+    nodes: Arc<ControlNodes>,
+    /// Whether to learn the members. Endpoints from a flag, the environment or [`Mesh::at`] are meant exactly.
+    learns: bool,
     pool: Arc<Pool>,
     bearer: Bearer,
     timeout: Duration,
@@ -94,14 +101,46 @@ impl Mesh {
     pub(crate) fn open(given: &Connection) -> Result<Self> {
         let file = file(given)?;
         let files = tls_files(given)?;
+        identities::renew_operator(&files);
+        let is_explicit = chosen(given, Vec::new()).is_ok();
         let endpoints = chosen(given, file.endpoints)?;
-        Self::new(&endpoints, files, Duration::from_secs(given.timeout))
+        let mesh = Self::new(&endpoints, files, Duration::from_secs(given.timeout))?;
+        Ok(match config_path(given).filter(|_| !is_explicit) {
+            Some(config) => mesh.learning(&config),
+            None => mesh,
+        })
+    }
+
+    /// Returns a client that also uses the members, and stores them for the owner of the file `beside`.
+    pub(crate) fn learning(self, beside: &Path) -> Self {
+        let nodes = ControlNodes::open(&self.nodes.addresses(), members_file(beside));
+        Self { nodes: Arc::new(nodes), learns: true, ..self }
+    }
+
+    /// Learns the members from the node that last responded.
+    pub(crate) async fn learn_members(&self) {
+        let mut nodes = self.nodes_without_token().filter(|_| self.learns);
+        if let Some((address, channel)) = nodes.find(|(address, _)| self.pool.is_preferred(address))
+        {
+            // The next command tries again.
+            let _ = tokio::time::timeout(LEARN_TIMEOUT, self.nodes.learn(&address, channel)).await;
+        }
+    }
+
+    /// Keeps the members current from `delay` on, and never returns.
+    pub(crate) async fn follow_members(&self, delay: Duration) -> std::convert::Infallible {
+        tokio::time::sleep(delay).await;
+        if self.learns {
+            self.nodes.follow(|address| self.pool.channel(address).ok()).await;
+        }
+        std::future::pending().await
     }
 
     pub(crate) fn new(endpoints: &[String], files: TlsFiles, timeout: Duration) -> Result<Self> {
         let pool = Arc::new(Pool::new(files)?);
         Self {
-            endpoints: Arc::default(),
+            nodes: Arc::new(ControlNodes::open(&[], None)),
+            learns: false,
             pool,
             bearer: Bearer(None),
             timeout,
@@ -114,7 +153,11 @@ impl Mesh {
     /// Returns a client with the same identity and different endpoints.
     pub(crate) fn at(&self, endpoints: &[String]) -> Result<Self> {
         endpoints.iter().try_for_each(|address| self.pool.channel(address).map(drop))?;
-        Ok(Self { endpoints: endpoints.into(), ..self.clone() })
+        Ok(Self {
+            nodes: Arc::new(ControlNodes::open(endpoints, None)),
+            learns: false,
+            ..self.clone()
+        })
     }
 
     /// Returns a client that acts as the holder of an API token.
@@ -158,8 +201,13 @@ impl Mesh {
         self.pool.prefer(address);
     }
 
+    /// Records that this node has responded outside of [`Mesh::call`].
+    pub(crate) fn note_response(&self, address: &str) {
+        self.pool.prefer_by_default(address);
+    }
+
     /// The nodes, each by its address.
-    pub(crate) fn nodes(&self) -> impl Iterator<Item = (&str, Channel)> {
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = (String, Channel)> {
         let add_token = |(address, channel)| (address, Channel::new(channel, self.bearer.clone()));
         self.nodes_without_token().map(add_token)
     }
@@ -167,11 +215,12 @@ impl Mesh {
     /// The nodes for requests that only a certificate may make.
     pub(crate) fn nodes_without_token(
         &self,
-    ) -> impl Iterator<Item = (&str, tonic::transport::Channel)> {
-        // `at` has refused the addresses that have no channel.
-        self.endpoints
-            .iter()
-            .filter_map(|address| Some((address.as_str(), self.pool.channel(address).ok()?)))
+    ) -> impl Iterator<Item = (String, tonic::transport::Channel)> {
+        // `at` has refused the endpoints that have no channel.
+        self.nodes.addresses().into_iter().filter_map(|address| {
+            let channel = self.pool.channel(&address).ok()?;
+            Some((address, channel))
+        })
     }
 
     /// Tries each node, first the one that last responded, until one responds or time runs out. `ask`
@@ -213,7 +262,7 @@ impl Mesh {
                         failures.push(format!("{address} ({})", describe(&status)));
                     }
                     answer => {
-                        self.pool.prefer(address);
+                        self.pool.prefer(&address);
                         return Ok(answer.map_err(|status| Refusal::of(&status))?.into_inner());
                     }
                 }
@@ -305,10 +354,30 @@ pub(crate) fn default_config() -> Option<PathBuf> {
     Some(Path::new(&dir).join("voxmesh/meshctl.toml"))
 }
 
-fn file(given: &Connection) -> Result<File> {
+fn config_path(given: &Connection) -> Option<PathBuf> {
     let config = given.config.clone().or_else(|| variable("VOXMESH_CONFIG").map(Into::into));
     let config = config.or_else(|| default_config().filter(|path| path.exists()));
-    config.map_or_else(|| Ok(File::default()), |path| read(&path))
+    config.or_else(|| Some(Layout::installed()?.operator_config()).filter(|path| path.exists()))
+}
+
+fn file(given: &Connection) -> Result<File> {
+    config_path(given).map_or_else(|| Ok(File::default()), |path| read(&path))
+}
+
+/// Returns where the members are stored: beside the file, or in a directory of this user's if the file's own
+/// is read-only or somebody else's.
+fn members_file(beside: &Path) -> Option<PathBuf> {
+    let beside = std::path::absolute(beside).ok()?;
+    let is_ours = beside.parent()?.metadata().ok()?.uid() == rustix::process::geteuid().as_raw();
+    if is_ours && mesh_identity::renew::obstacle(&beside).is_none() {
+        return Some(beside.with_extension("members.json"));
+    }
+    let cache =
+        || variable("XDG_CACHE_HOME").or_else(|| Some(format!("{}/.cache", variable("HOME")?)));
+    let dir = variable("STATE_DIRECTORY").or_else(|| Some(format!("{}/voxmesh", cache()?)))?;
+    let digest = Sha256::digest(beside.as_os_str().as_encoded_bytes());
+    let name: String = digest.iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+    Some(Path::new(&dir).join(format!("{name}.members.json")))
 }
 
 /// The caller's certificate files, also for commands that ask no node.
@@ -341,7 +410,7 @@ fn missing_setting(flag: &str, absent_config: Option<&Path>) -> anyhow::Error {
     let Some(path) = absent_config else { return anyhow!("{flag} is not given: use {sources}") };
     anyhow!(
         "there is no configuration at {}: copy its directory from a workstation that operates the \
-         mesh, or use {sources}. `meshctl init` sets up a new mesh",
+         mesh, or use {sources}. `meshctl up` or `meshctl init` sets up a new mesh",
         path.display()
     )
 }

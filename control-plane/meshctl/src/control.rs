@@ -163,11 +163,23 @@ async fn members(command: Members, mesh: &Mesh, printer: &Printer) -> Result<()>
         Members::Set(new) => {
             (format!("node {} is at {}", new.id, new.address), Update(member(&new)), new.write)
         }
+        // The leader may have been quicker than a script that joins and promotes.
+        Members::Promote(one) if is_voter(one.id, mesh).await => {
+            let sentence = format!("node {} votes", one.id);
+            return printer.done(&json!({ "done": sentence }), &sentence);
+        }
         Members::Promote(one) => (format!("node {} votes", one.id), Promote(one.id), one.write),
         Members::Demote(one) => (format!("node {} learns", one.id), Demote(one.id), one.write),
         Members::Remove(one) => (format!("node {} is removed", one.id), Remove(one.id), one.write),
     };
     change(&sentence, vec![kinds], &write, mesh, printer).await
+}
+
+async fn is_voter(id: u64, mesh: &Mesh) -> bool {
+    let ask = async |channel, request| ClusterClient::new(channel).list_members(request).await;
+    let request = ListMembersRequest { addresses_only: true, ..<_>::default() };
+    let members = mesh.call(request, ask).await.map(|answer| answer.members).unwrap_or_default();
+    members.iter().any(|member| member.node_id == id && member.role() == MemberRole::Voter)
 }
 
 fn member(new: &MemberArgs) -> ClusterMember {
@@ -222,7 +234,7 @@ async fn change(
 }
 
 async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
-    let request = ListMembersRequest { read: read.options(), consistency: 0 };
+    let request = ListMembersRequest { read: read.options(), ..<_>::default() };
     let ask = async |channel, request| ClusterClient::new(channel).list_members(request).await;
     let answer = mesh.call(request, ask).await?;
     let members: Vec<MemberDoc> = answer.members.iter().map(document).collect();

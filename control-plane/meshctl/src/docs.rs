@@ -289,6 +289,7 @@ pub(crate) struct PopDoc {
     pub(crate) view_revision: u64,
     pub(crate) overlay_address: String,
     pub(crate) sip_addresses: Vec<String>,
+    pub(crate) web_url: Option<String>,
     pub(crate) version: String,
 }
 
@@ -324,6 +325,7 @@ impl From<proto::control::list_pops_response::Entry> for PopDoc {
             view_revision: entry.view_revision,
             overlay_address: pop.overlay_address,
             sip_addresses: pop.sip_addresses,
+            web_url: Some(pop.web_url).filter(|url| !url.is_empty()),
             version: pop.version,
         }
     }

@@ -71,6 +71,13 @@ impl Pool {
         address.clone_into(&mut self.lock().preferred);
     }
 
+    pub(crate) fn prefer_by_default(&self, address: &str) {
+        let mut state = self.lock();
+        if state.preferred.is_empty() {
+            address.clone_into(&mut state.preferred);
+        }
+    }
+
     pub(crate) fn is_preferred(&self, address: &str) -> bool {
         self.lock().preferred == address
     }

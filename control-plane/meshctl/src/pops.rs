@@ -30,8 +30,8 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the call count may stall before the POP is asked why; also the timeout of that request.
 const STALL_TIMEOUT: Duration = Duration::from_secs(3);
 
-const HEAD: [&str; 9] =
-    ["POP", "REGION", "STATE", "CALLS", "EPOCH", "VIEW", "OVERLAY", "SIP", "VERSION"];
+const HEAD: [&str; 10] =
+    ["POP", "REGION", "STATE", "CALLS", "EPOCH", "VIEW", "OVERLAY", "SIP", "VERSION", "WEB"];
 
 #[derive(Subcommand)]
 pub(crate) enum Pop {
@@ -148,7 +148,9 @@ async fn list(read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
     let entries = entries(mesh, read).await?.pops;
     let pops: Vec<PopDoc> = entries.into_iter().map(Into::into).collect();
     let rows: Vec<Vec<String>> = pops.iter().map(row).collect();
-    printer.list(&pops, &HEAD, &rows)
+    let has_web = pops.iter().any(|pop| pop.web_url.is_some());
+    let head: Vec<&str> = HEAD.into_iter().filter(|column| has_web || *column != "WEB").collect();
+    printer.list(&pops, &head, &rows)
 }
 
 async fn show(name: &str, read: Read, mesh: &Mesh, printer: &Printer) -> Result<()> {
@@ -190,6 +192,7 @@ fn row(pop: &PopDoc) -> Vec<String> {
         or_dash(&pop.overlay_address),
         or_dash(pop.sip_addresses.join(" ")),
         or_dash(&pop.version),
+        or_dash(pop.web_url.as_deref().unwrap_or_default()),
     ]
 }
 

@@ -49,7 +49,7 @@ struct MemberDoc {
 pub(crate) struct NodeDoc {
     pub(crate) address: String,
     pub(crate) node_id: Option<u64>,
-    priority: Option<i64>,
+    pub(crate) priority: Option<i64>,
     pub(crate) role: Option<String>,
     leader_id: Option<u64>,
     pub(crate) term: Option<u64>,
@@ -87,7 +87,12 @@ pub(crate) async fn survey_within(mesh: &Mesh, timeout: Duration) -> Result<Docu
         let unqueried: Vec<String> = unqueried.map(|member| member.address).collect();
         found.extend(query_all(&mesh.at(&unqueried)?, timeout).await);
     }
-    let learners = learners(mesh, &found, timeout).await.unwrap_or_default();
+    if let Some((address, _)) = found.iter().find(|(_, answer)| answer.is_ok()) {
+        mesh.note_response(address);
+    }
+    let listed = best(&found).into_iter().flat_map(|answer| &answer.members);
+    let mut learners = learners(mesh, &found, timeout).await.unwrap_or_default();
+    learners.extend(listed.filter(|member| member.learner).map(|member| member.node_id));
     Ok(document(&found, &learners))
 }
 
@@ -108,7 +113,7 @@ async fn query_all(mesh: &Mesh, timeout: Duration) -> Vec<NodeResponse> {
     let mut answers = Vec::new();
     for (address, channel) in mesh.nodes() {
         // Queried concurrently, so that several dead nodes cost one timeout.
-        answers.push((address.to_owned(), tokio::spawn(fetch_status(channel, timeout))));
+        answers.push((address, tokio::spawn(fetch_status(channel, timeout))));
     }
     let mut found = Vec::new();
     for (address, answer) in answers {
@@ -128,7 +133,7 @@ async fn fetch_status(channel: Channel, timeout: Duration) -> Result<StatusRespo
     }
 }
 
-/// Returns the non-voting members. Without the leader's answer, all count as voters.
+/// Asks the leader for the non-voting members, which the status of 0.3.0 and older does not name.
 async fn learners(mesh: &Mesh, found: &[NodeResponse], timeout: Duration) -> Option<Vec<u64>> {
     let leads = |one: &&NodeResponse| one.1.as_ref().is_ok_and(|answer| answer.role == "leader");
     let (address, _) = found.iter().find(leads)?;
@@ -168,6 +173,9 @@ fn document(found: &[NodeResponse], learners: &[u64]) -> Document {
     };
     for node in &mut nodes {
         node.is_learner = node.node_id.is_some_and(|id| learners.contains(&id));
+        if node.is_learner && node.role.is_some() {
+            node.role = Some("learner".into());
+        }
     }
     let voters = nodes.iter().filter(|node| !node.is_learner);
     let majority = voters.clone().filter(|node| node.role.is_some()).count() > voters.count() / 2;
@@ -291,6 +299,9 @@ mod tests {
     fn learners_neither_make_nor_break_the_majority() {
         let leader = || (String::from("a"), answer(1, "leader"));
         assert!(document(&[leader()], &[2, 3]).healthy);
+        let shown = document(&[leader(), ("c".into(), answer(3, "follower"))], &[2, 3]).nodes;
+        let roles: Vec<_> = shown.iter().map(|node| node.role.as_deref()).collect();
+        assert_eq!(roles, [Some("leader"), None, Some("learner")]);
         assert!(!document(&[leader(), ("c".into(), answer(3, "follower"))], &[3]).healthy);
     }
 

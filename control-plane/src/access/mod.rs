@@ -44,7 +44,9 @@ impl Row {
             Nothing | ControlNode => false,
             PerObject(_) => true,
             Fixed(verb, _) | Own(verb, _) | Named(verb, _) => !matches!(verb, "register" | "watch"),
-            AccessRequirement::Identity => self.rpc.starts_with("control.v1.ApiTokens/"),
+            AccessRequirement::Identity => {
+                self.rpc.starts_with("control.v1.ApiTokens/") || self.rpc.ends_with("/ListMembers")
+            }
         }
     }
 }

@@ -26,9 +26,13 @@ impl Admin for Api {
                     region: member.region.clone(),
                     match_index: known.map_or(0, |(_, index)| *index),
                     priority: member.priority,
+                    learner: member.role() == MemberRole::Learner,
                 }
             });
-            let facts = crate::health_metrics::facts(driver.health(), self.0.issuing.is_some());
+            let own = all.iter().find(|member| member.node_id == status.id.0);
+            let moved_to = own.and_then(|own| self.0.config.moved_from(&own.address));
+            let facts =
+                crate::health_metrics::facts(driver.health(), self.0.issuing.is_some(), moved_to);
             Ok(StatusResponse {
                 facts: serde_json::to_string(&facts).unwrap_or_default(),
                 header: Some(header),

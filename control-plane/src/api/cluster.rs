@@ -115,6 +115,12 @@ impl Cluster {
         }
     }
 
+    /// Returns whether the log may hold commands of this feature level.
+    pub(super) async fn has_level(&self, needed: u32) -> Result<bool, Failure> {
+        let (level, _) = self.read(Freshness::Linearizable, Replica::feature_level).await?;
+        Ok(level >= needed)
+    }
+
     /// The leader checks this too, but one of an older version would drop the fields that it does
     /// not know and acknowledge the rest. The level never falls.
     pub(super) async fn check_level(&self, needed: u32) -> Result<(), Failure> {

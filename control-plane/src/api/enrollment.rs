@@ -108,13 +108,17 @@ impl Api {
             node_id: m.node_id,
             address: m.address.clone(),
             region: m.region.clone(),
+            learner: m.role() == MemberRole::Learner,
             ..Member::default()
         });
+        let feature_level =
+            self.0.cluster.driver().query(|replica| replica.feature_level()).await?;
         Ok(CertificateResponse {
             certificate_pem,
             ca_pem: issuing.ca_pem.clone(),
             identity: identity.to_uri(),
             members: members.collect(),
+            feature_level,
         })
     }
 }

@@ -1,12 +1,14 @@
 //! `Cluster`: who the control nodes are, who leads, which commands the log may hold.
 
+use std::time::Duration;
+
 use control_core::replica::{MembersError, Replica, TransferError};
 use proto::control::cluster_server::Cluster;
 use proto::control::member_change::Kind::{AddLearner, Update};
 use proto::control::{
     BackupRequest, ChangeMembersRequest, ChangeMembersResponse, ClusterMember, ListMembersRequest,
     ListMembersResponse, MemberChange, RaiseFeatureLevelRequest, RaiseFeatureLevelResponse,
-    TransferLeaderRequest, TransferLeaderResponse,
+    TransferLeaderRequest, TransferLeaderResponse, WriteOptions,
 };
 use proto::id::NodeId;
 use proto::raft::{ChangeMembers, command};
@@ -18,6 +20,8 @@ use super::read::{Freshness, Reads};
 use super::transfer::{BackupParts, PIECES, send_backup};
 use super::{Answer, Api, Failure, answer, authorise, gate};
 use crate::driver::Driver;
+
+const ADDRESS_RETRY: Duration = Duration::from_millis(200);
 
 #[tonic::async_trait]
 impl Cluster for Api {
@@ -49,14 +53,27 @@ impl Cluster for Api {
         request: Request<ListMembersRequest>,
     ) -> Answer<ListMembersResponse> {
         answer("Cluster.ListMembers", async {
-            let (_, request) = authorise(request)?;
+            let gate = gate(&request)?;
+            let (caller, request) = authorise(request)?;
+            if !request.addresses_only {
+                gate.check(&caller, "read", "cluster/members")?;
+            }
             let inspect = |replica: &Replica| {
                 let state = replica.state();
                 let members: Vec<ClusterMember> = state.members().collect();
                 (members, state.conf().is_joint(), replica.feature_level())
             };
             let (found, header) = self.0.cluster.read(request.freshness()?, inspect).await?;
-            let (members, joint, feature_level) = found;
+            let (mut members, joint, feature_level) = found;
+            if request.addresses_only {
+                let brief = |ClusterMember { node_id, address, role, .. }| ClusterMember {
+                    node_id,
+                    address,
+                    role,
+                    ..<_>::default()
+                };
+                members = members.into_iter().map(brief).collect();
+            }
             Ok(ListMembersResponse { header: Some(header), members, joint, feature_level })
         })
         .await
@@ -104,6 +121,34 @@ impl Cluster for Api {
 }
 
 impl Api {
+    /// Stores a changed `node.address` after the start, if this node is the only voter. With more voters, the
+    /// others would first have to reach it.
+    pub async fn store_own_address(self) {
+        let Some(address) = self.0.config.node.address.clone() else { return };
+        let id = self.0.config.node.id.0;
+        let inspect = move |replica: &Replica| (replica.voters(), replica.state().member(id));
+        while let Ok((voters, own)) = self.0.cluster.driver().query(inspect).await {
+            if voters != [id] || own.as_ref().is_some_and(|own| own.address == address) {
+                return;
+            }
+            if let Some(own) = own {
+                let kind = Some(Update(ClusterMember { address: address.clone(), ..own }));
+                let change = ChangeMembers { changes: vec![MemberChange { kind }] };
+                let options =
+                    WriteOptions { request_id: crate::run::random_id(), ..<_>::default() };
+                let kind = command::Kind::ChangeMembers(change);
+                match self.0.cluster.write_as(format!("control/{id}"), Some(options), kind).await {
+                    Ok(_) => return tracing::info!(address, "stored this node's new address"),
+                    Err(failure) if failure.code == Code::Unavailable => {}
+                    Err(failure) => {
+                        return tracing::error!(why = failure.message, "cannot store node.address");
+                    }
+                }
+            }
+            tokio::time::sleep(ADDRESS_RETRY).await;
+        }
+    }
+
     /// Version 0.1.0 could restore a voter without a record of where it is. The state takes an
     /// update of such a one and changes nothing.
     async fn check_recorded(&self, changes: &[MemberChange]) -> Result<(), Failure> {

@@ -58,7 +58,7 @@ use tonic::{Extensions, Request, Response, Status};
 
 use crate::accept::{Caller, Connection};
 use crate::access::Gate;
-use crate::config::CaConfig;
+use crate::config::{CaConfig, Config};
 use crate::hub::Hub;
 use crate::liveness::Liveness;
 use crate::pki::signer::Signer;
@@ -88,6 +88,7 @@ struct Shared {
     questions: crate::pop_queries::PopQueries,
     answers: shared_answers::SharedAnswers,
     mesh: String,
+    config: Config,
     issuing: Option<CertificateIssuer>,
     reads: reads::Reads,
     /// Other nodes came with these data directories.
@@ -117,7 +118,7 @@ pub struct Parts {
     pub cluster: Cluster,
     pub hub: Arc<Hub>,
     pub liveness: Arc<Liveness>,
-    pub mesh: String,
+    pub config: Config,
     /// Only nodes that let new machines in have this.
     pub issuing: Option<CertificateIssuer>,
     /// Other nodes are known to have these data directories.
@@ -129,7 +130,7 @@ pub struct Parts {
 
 impl Api {
     pub fn new(parts: Parts) -> Self {
-        let Parts { cluster, hub, liveness, mesh, issuing, incarnations, inbox, stop } = parts;
+        let Parts { cluster, hub, liveness, config, issuing, incarnations, inbox, stop } = parts;
         let inbox = Arc::new(inbox);
         let backups = Arc::new(Semaphore::new(transfer::BACKUPS_MAX));
         let incarnations = Mutex::new(incarnations);
@@ -140,7 +141,8 @@ impl Api {
             liveness,
             questions: crate::pop_queries::PopQueries::default(),
             answers: shared_answers::SharedAnswers::default(),
-            mesh,
+            mesh: config.node.mesh.clone(),
+            config,
             issuing,
             reads,
             incarnations,

@@ -198,10 +198,23 @@ impl Api {
     }
 
     /// Lets a new node in as a learner, or recognises one that was let in before.
-    async fn admit_learner(&self, caller: &Identity, member: ClusterMember) -> Result<(), Failure> {
+    async fn admit_learner(
+        &self,
+        caller: &Identity,
+        mut member: ClusterMember,
+    ) -> Result<(), Failure> {
         let id = member.node_id;
         if caller.name != id.to_string() || member.incarnation.is_empty() {
             return Err(Failure::invalid("member.node_id or incarnation is not the caller's"));
+        }
+        if member.auto_promote
+            && !self.0.cluster.has_level(control_core::level::AUTO_PROMOTE).await?
+        {
+            tracing::warn!(
+                id,
+                "older members cannot store auto_promote: promote this node by hand"
+            );
+            member.auto_promote = false;
         }
         let members = self.0.cluster.driver().members();
         let known = members.borrow().iter().find(|m| m.node_id == id).cloned();

@@ -39,13 +39,19 @@ impl Pops for Api {
     async fn register(&self, request: Request<RegisterPopRequest>) -> Answer<RegisterPopResponse> {
         answer("Pops.Register", async {
             let (caller, request) = authorise(request)?;
-            let pop = request.pop.ok_or_else(|| Failure::invalid("pop is missing"))?;
+            let mut pop = request.pop.ok_or_else(|| Failure::invalid("pop is missing"))?;
             if caller.kind == Kind::Pop && caller.region != pop.region {
                 let message = format!(
                     "pop.region is \"{}\", your certificate says \"{}\"",
                     pop.region, caller.region
                 );
                 return Err(Failure::forbidden(message));
+            }
+            // Calls must not wait for an upgrade. The POP sends it again when the level has risen.
+            if !pop.web_url.is_empty()
+                && !self.0.cluster.has_level(control_core::level::WEB_URLS).await?
+            {
+                pop.web_url.clear();
             }
             let kind = command::Kind::RegisterPop(pop);
             let (outcome, header) = self.0.cluster.write(&caller, request.options, kind).await?;

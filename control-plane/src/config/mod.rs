@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use control_core::liveness::TTL;
+use mesh_host::diagnosis::facts::is_private;
 use proto::id::NodeId;
 
 use crate::archive::Target;
@@ -82,8 +83,10 @@ pub struct Node {
     pub priority: i64,
     /// A cluster can be joined at each `host:port`. The list is empty for one of its first members.
     pub join: Vec<String>,
-    /// Others reach the API of a joining node at this `host:port`. The default is `api.listen`.
+    /// Others reach the API at this `host:port`. The default is its entry in `members`, or `api.listen`.
     pub address: Option<String>,
+    /// A joining node asks for a vote.
+    pub auto_promote: bool,
     /// The newest feature level that this node may use, to hold an upgrade back.
     pub feature_level_max: Option<u32>,
     /// The operator who becomes the administrator of a mesh that has never named one.
@@ -217,6 +220,19 @@ impl Config {
     /// Returns this node's own entry in `members`.
     pub fn own_member(&self) -> Option<&Member> {
         self.members.iter().find(|m| m.id == self.node.id)
+    }
+
+    /// Returns the address of this configuration, if the cluster has stored another one for this node.
+    pub fn moved_from(&self, stored: &str) -> Option<String> {
+        if let Some(address) = &self.node.address {
+            return Some(address.clone()).filter(|address| address != stored);
+        }
+        let listen = self.api.to_string();
+        let own = self.own_member().map_or(listen.clone(), |own| own.address.clone());
+        // `members set` may have stored a name or a public address that leads here through NAT.
+        let is_outer = !is_private(stored.parse::<SocketAddr>().ok()?.ip());
+        let may_lead_here = self.api.ip().is_unspecified() || is_outer && is_private(self.api.ip());
+        (!(stored == own || stored == listen || may_lead_here)).then_some(own)
     }
 
     /// Returns all members but this node.

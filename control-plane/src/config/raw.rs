@@ -46,6 +46,8 @@ struct RawNode {
     #[serde(default)]
     join: Vec<String>,
     address: Option<String>,
+    #[serde(default)]
+    auto_promote: bool,
     feature_level_max: Option<u32>,
     first_admin: Option<String>,
 }
@@ -144,7 +146,7 @@ impl File {
             problems.push(Problem::new("node.data_dir", "is empty", fix));
             return None;
         }
-        let RawNode { priority, join, address, feature_level_max, .. } = self.node;
+        let RawNode { priority, join, address, auto_promote, feature_level_max, .. } = self.node;
         let any_port = SocketAddr::from(([127, 0, 0, 1], 0));
         let config = Config {
             node: Node {
@@ -155,6 +157,7 @@ impl File {
                 priority,
                 join,
                 address,
+                auto_promote,
                 feature_level_max,
                 first_admin,
             },

@@ -1,9 +1,15 @@
 //! Real processes come and go: a node joins, takes a dead one's place, leadership moves.
 
+use std::fs;
 use std::process::Command;
 
+use proto::control::cluster_client::ClusterClient;
 use proto::control::numbers_client::NumbersClient;
-use proto::control::{GetNumberRequest, ImportNumbersRequest, WriteOptions};
+use proto::control::pops_client::PopsClient;
+use proto::control::{
+    GetNumberRequest, ImportNumbersRequest, ListMembersRequest, Pop, RegisterPopRequest,
+    WriteOptions,
+};
 use serde_json::Value;
 
 use crate::cluster::{Cluster, eventually};
@@ -79,4 +85,82 @@ async fn a_new_node_takes_the_place_of_a_dead_one() {
     let level = meshctl(&cluster, "members list").unwrap()["feature_level"].as_u64();
     assert_eq!(level, Some(control_core::level::LEVELS.1.into()));
     cluster.kill_all();
+}
+
+/// Runs `meshctl` with a configuration file, and a home directory of its own.
+fn with_file(cluster: &Cluster, dir: &str, arguments: &str) -> bool {
+    let mut command = Command::new(crate::cluster::meshctl_program());
+    command.env_clear().env("HOME", cluster.path().join("home"));
+    command.arg("--config").arg(cluster.path().join(dir).join("meshctl.toml"));
+    command.args(["--timeout", "3"]).args(arguments.split(' ')).output().unwrap().status.success()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn meshctl_outlives_the_only_node_in_its_file() {
+    let mut cluster = Cluster::start().await;
+    let first = cluster.alive().next().unwrap().api;
+    let file = |at| {
+        format!(
+            "endpoints = ['{at}']\nca = '../ca.pem'\ncert = '../anna.pem'\nkey = '../anna.key'\n"
+        )
+    };
+    for dir in ["own", "foreign", "damaged", "explicit"] {
+        fs::create_dir(cluster.path().join(dir)).unwrap();
+        fs::write(cluster.path().join(dir).join("meshctl.toml"), file(first)).unwrap();
+    }
+    std::os::unix::fs::chown(cluster.path().join("foreign"), Some(65_534), None).expect("root");
+    fs::write(cluster.path().join("damaged/meshctl.members.json"), "{").unwrap();
+    assert!(with_file(&cluster, "own", "status") && with_file(&cluster, "foreign", "pops"));
+    assert!(with_file(&cluster, "damaged", "pops"));
+    assert!(with_file(&cluster, "explicit", &format!("--endpoint {first} pops")));
+    for dir in ["foreign", "explicit"] {
+        assert_eq!(cluster.path().join(dir).read_dir().unwrap().count(), 1, "{dir} is untouched");
+    }
+
+    cluster.kill(1);
+    cluster.leader().await;
+    for dir in ["own", "foreign", "damaged"] {
+        eventually(dir, async || with_file(&cluster, dir, "pops").then_some(())).await;
+    }
+    assert!(!with_file(&cluster, "own", &format!("--endpoint {first} pops")), "it means that node");
+    let elsewhere = crate::cluster::free_address(first.ip());
+    fs::write(cluster.path().join("own/meshctl.toml"), file(elsewhere)).unwrap();
+    assert!(!with_file(&cluster, "own", "pops"), "new endpoints may be another cluster's");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_without_a_role_gets_the_addresses_and_no_more() {
+    let cluster = Cluster::start().await;
+    let list = async |addresses_only| {
+        let request = ListMembersRequest { addresses_only, ..<_>::default() };
+        let channel = cluster.channel(cluster.alive().next().unwrap(), "portal");
+        ClusterClient::new(channel).list_members(request).await.map(|it| it.into_inner().members)
+    };
+    assert_eq!(list(false).await.unwrap_err().code(), tonic::Code::PermissionDenied);
+    let members = list(true).await.unwrap();
+    let shown: Vec<_> = members.iter().map(|it| (it.address.clone(), it.region.as_str())).collect();
+    assert_eq!(shown, cluster.alive().map(|node| (node.api.to_string(), "")).collect::<Vec<_>>());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn below_level_11_a_pop_registers_without_its_web_url() {
+    let mut cluster = Cluster::start().await;
+    let register = async |cluster: &Cluster, web_url: &str| {
+        let (pop_id, region) = ("fra1".into(), "eu".into());
+        let overlay_address = "127.0.0.9:4433".into();
+        let pop =
+            Pop { pop_id, region, overlay_address, web_url: web_url.into(), ..<_>::default() };
+        let options = Some(WriteOptions { request_id: web_url.into(), ..<_>::default() });
+        let mut client = PopsClient::new(cluster.channel(cluster.alive().next().unwrap(), "fra1"));
+        let answer = client.register(RegisterPopRequest { options, pop: Some(pop) }).await;
+        answer.map(|answer| answer.into_inner().pop.unwrap().web_url)
+    };
+    let url = "https://eu.example.com";
+    let level = || meshctl(&cluster, "members list").unwrap()["feature_level"].as_u64();
+    eventually("level 11", async || level().filter(|level| *level >= 11)).await;
+    assert_eq!(register(&cluster, url).await.unwrap(), url);
+    let refused = register(&cluster, "https://a;b").await.unwrap_err();
+    assert!(refused.message().contains("web_url"), "{refused}");
+    cluster.start_anew_at_level(10).await;
+    assert_eq!(register(&cluster, url).await.unwrap(), "");
 }

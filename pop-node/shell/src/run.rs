@@ -382,6 +382,7 @@ pub fn link_settings(
     let (events, events_in) = mpsc::channel(EVENTS_MAX);
     let settings = link::Settings {
         own: config.id.clone(),
+        local_routes: config.child_routes(),
         max_calls: config.max_calls,
         data_dir: config.data_dir.clone(),
         events,
@@ -400,6 +401,7 @@ pub fn control_settings(config: &Config, links: &link::Links) -> control::Settin
         sip_addresses: config.public_sip_addresses(),
         phone_addresses: config.public_phone_addresses(),
         location: config.location.clone(),
+        web_url: if config.is_pop { config.web_url.clone() } else { String::new() },
         version: env!("CARGO_PKG_VERSION").to_owned(),
         // The control plane fills in the rest.
         ..<_>::default()
@@ -407,6 +409,7 @@ pub fn control_settings(config: &Config, links: &link::Links) -> control::Settin
     control::Settings {
         pop,
         endpoints: config.control.clone(),
+        nat: config.nat(),
         data_dir: config.data_dir.clone(),
         unseen: links.unseen(),
         outages_ms: Some(links.outages_ms()),

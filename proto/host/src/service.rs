@@ -6,6 +6,7 @@
 //! A control node gets its own user from a drop-in that is written when it joins. The unit itself
 //! names the POP's user, so an upgrade locks no node out of files that it had.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, lchown};
@@ -125,6 +126,41 @@ impl Account {
         Some(Self { uid: id("-u")?, gid: id("-g")? })
     }
 
+    /// Returns the owner of `path`, or of the nearest directory above it that exists.
+    pub fn owner(path: &Path) -> Option<Self> {
+        let found = path.ancestors().find_map(|dir| dir.metadata().ok())?;
+        Some(Self { uid: found.uid(), gid: found.gid() })
+    }
+
+    /// Returns a sentence for each existing file that this user cannot read, given with its key in the
+    /// configuration. Only root can ask as another user; anybody else gets no answer.
+    pub fn unreadable(self, files: &[(&str, PathBuf)]) -> Vec<String> {
+        /// Prints the user's name, then each argument that it cannot read.
+        const SCRIPT: &str =
+            r#"id -un; for file; do test -r "$file" || printf '%s\n' "$file"; done"#;
+        if self.uid == 0 {
+            return Vec::new();
+        }
+        // Asking as that user accounts for parent directories, supplementary groups and ACLs.
+        let output = Command::new("setpriv")
+            .args([format!("--reuid={}", self.uid), format!("--regid={}", self.gid)])
+            .args(["--init-groups", "sh", "-c", SCRIPT, "sh"])
+            .args(files.iter().map(|(_, path)| path).filter(|path| path.exists()))
+            .output();
+        let printed = output.map(|output| output.stdout).unwrap_or_default();
+        let printed = String::from_utf8_lossy(&printed);
+        let Some((user, denied)) = printed.split_once('\n') else { return Vec::new() };
+        let denied: BTreeSet<&str> = denied.lines().collect();
+        let sentence = |path: &str| {
+            let (key, _) = files.iter().find(|(_, file)| file == Path::new(path))?;
+            Some(format!(
+                "{key} {path} cannot be read by {user}, so the service would fail; \
+                 run `chown {user} {path}`, and let {user} enter the directories above it"
+            ))
+        };
+        denied.into_iter().filter_map(sentence).collect()
+    }
+
     /// Makes it the owner of a file or directory.
     pub fn take(self, path: &Path) -> io::Result<()> {
         lchown(path, Some(self.uid), Some(self.gid))
@@ -143,6 +179,14 @@ impl Account {
     }
 }
 
+/// Each sentence names the commands that mend the fault.
+#[derive(Debug, Default)]
+pub struct Examined {
+    /// The service would not start.
+    pub problems: Vec<String>,
+    pub notes: Vec<String>,
+}
+
 /// The paths of a configuration that matter to a unit.
 #[derive(Debug, Clone, Copy)]
 pub struct Paths<'a> {
@@ -154,10 +198,28 @@ pub struct Paths<'a> {
 }
 
 impl Paths<'_> {
-    /// What would go wrong under the shipped unit, and the commands that mend it. It is advice and
-    /// no refusal, because the node may be started in another way.
-    pub fn advice(&self, service: Service) -> Option<String> {
-        self.below_etc(service).or_else(|| self.not_owned(service))
+    /// Finds what would go wrong under the shipped unit. `files` are the others that the node reads, each
+    /// with its key in the configuration.
+    pub fn examine(&self, service: Service, files: &[(&str, PathBuf)]) -> Examined {
+        let unit_config = Path::new(CONFIG_DIR).join(format!("{}.toml", service.program()));
+        let real = |path: &Path| path.canonicalize().ok();
+        let is_units = real(self.config).is_some_and(|config| Some(config) == real(&unit_config));
+        // With any other file, the node may be started in another way.
+        let account = is_units.then(|| Account::find(service.installed().0)).flatten();
+        let mut found = Examined::default();
+        let misplaced =
+            self.below_etc(service).map(|text| (text, self.data_dir.starts_with("/etc")));
+        if let Some((text, is_fatal)) = misplaced.or_else(|| Some((self.not_owned(service)?, true)))
+        {
+            let is_fatal = is_fatal && account.is_some();
+            let list = if is_fatal { &mut found.problems } else { &mut found.notes };
+            list.push(text);
+        }
+        let mut files = files.to_vec();
+        files.extend(account.map(|_| ("--config", unit_config)));
+        let user = account.or_else(|| Account::owner(self.data_dir));
+        found.problems.extend(user.map(|user| user.unreadable(&files)).unwrap_or_default());
+        found
     }
 
     /// The directory in which the certificate is replaced, if it renews itself.

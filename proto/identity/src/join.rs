@@ -52,6 +52,8 @@ pub struct JoinResult {
     pub pem: String,
     pub ca_pem: String,
     pub members: Vec<Member>,
+    /// Of the mesh; 0 if its nodes are too old to say.
+    pub feature_level: u32,
 }
 
 /// A new key, as PEM; keep it until the certificate is there.
@@ -66,10 +68,19 @@ pub(crate) fn request_of(key: &KeyPair) -> Result<Vec<u8>, rcgen::Error> {
 
 /// Asks the token's nodes in turn.
 pub async fn join(token: &Token, key_pem: &str) -> Result<JoinResult, JoinError> {
+    join_at(token, token.endpoints(), key_pem).await
+}
+
+/// Asks `endpoints` in place of the token's nodes. They must still show the token's authority.
+pub async fn join_at(
+    token: &Token,
+    endpoints: &[String],
+    key_pem: &str,
+) -> Result<JoinResult, JoinError> {
     let key = KeyPair::from_pem(key_pem)?;
     let request = JoinRequest { secret: token.secret().to_vec(), csr: request_of(&key)? };
     let mut failures = Vec::new();
-    for endpoint in token.endpoints() {
+    for endpoint in endpoints {
         match ask(token, endpoint, request.clone()).await {
             Ok(answer) => {
                 let joined = take(answer, &key)?;
@@ -137,7 +148,13 @@ pub(crate) fn take(answer: CertificateResponse, key: &KeyPair) -> Result<JoinRes
     let identity = Identity::parse_uri(&answer.identity)
         .map_err(|_| JoinError::Answer("it names no identity"))?;
     let pem = format!("{}{}", key.serialize_pem(), answer.certificate_pem);
-    Ok(JoinResult { identity, pem, ca_pem: answer.ca_pem, members: answer.members })
+    Ok(JoinResult {
+        identity,
+        pem,
+        ca_pem: answer.ca_pem,
+        feature_level: answer.feature_level,
+        members: answer.members,
+    })
 }
 
 fn provider() -> Arc<CryptoProvider> {

@@ -2,6 +2,7 @@
 //!
 //! `join` turns a `token` into a certificate, `place` stores it with a `first` configuration, and `renew` replaces
 //! it. `dial` connects with the current one. `revocation` tracks revoked certificates, and `cut` ends their connections.
+//! `known_members` and `members` remember where the control nodes are.
 //!
 //! Deliberately not here: issuing, which is the control plane's.
 
@@ -9,6 +10,8 @@ pub mod cut;
 pub mod dial;
 pub mod first;
 pub mod join;
+pub mod known_members;
+pub mod members;
 pub mod place;
 pub mod renew;
 pub mod revocation;

@@ -15,8 +15,8 @@ use mesh_host::files;
 use mesh_host::service::{Account, CONFIG_DIR, DROP_IN, SIGNER_DIR, SIGNER_USER, Service};
 use proto::identity::Identity;
 
-use crate::first;
-use crate::join::{JoinError, join, new_key};
+use crate::first::{self, Addresses};
+use crate::join::{JoinError, join_at, new_key};
 use crate::token::Token;
 
 /// Why a machine did not get its files.
@@ -37,6 +37,12 @@ pub enum PlaceError {
     /// A slip, or the wrong machine.
     #[error("{0} is not an address of this machine: `ip address` lists them")]
     Elsewhere(IpAddr),
+    #[error(
+        "{0} is not an address of this machine: `ip address` lists them. Behind NAT, use --public {0}"
+    )]
+    NotLocal(IpAddr),
+    #[error("this machine has no address that --public {0} could lead to: give it with --address")]
+    NoLocal(IpAddr),
     #[error(transparent)]
     Start(io::Error),
 }
@@ -161,27 +167,37 @@ pub async fn enter(
     token: &Token,
     layout: &Layout,
     address: Option<IpAddr>,
+    public: Option<IpAddr>,
     start: bool,
 ) -> Result<String, PlaceError> {
-    address.map_or(Ok(()), check_address)?;
+    if let Some(ip) = address {
+        check_address(ip).map_err(|_| PlaceError::NotLocal(ip))?;
+    }
+    let nat = public.map(|public| behind_nat(address, public, token.endpoints())).transpose()?;
+    let route = |endpoint: &String| nat.map_or_else(|| endpoint.clone(), |at| at.route(endpoint));
+    let endpoints: Vec<String> = token.endpoints().iter().map(route).collect();
     let service = layout.service;
     let place = layout.prepare()?;
     // Both programs look here, so a token that was given to the wrong one is not lost. Only
     // root writes here, so no node can slip in a key that it knows.
     let pending = layout.dir.as_deref().unwrap_or(Path::new(CONFIG_DIR)).join("join.key");
-    let joined = join(token, &pending_key(&pending)?).await?;
+    let joined = join_at(token, &endpoints, &pending_key(&pending)?).await?;
     let identity = &joined.identity;
     let members = &joined.members;
     if identity.kind != service.kind() {
         return Err(PlaceError::OtherProgram(identity.principal()));
     }
-    let ip = address.or_else(|| own_address(members)).unwrap_or(IpAddr::from([192, 0, 2, 1]));
+    let ip = address.or_else(|| members.iter().find_map(|member| own_address(&member.address)));
+    let at_host = nat.unwrap_or(Addresses::new(ip.unwrap_or(IpAddr::from([192, 0, 2, 1])), None));
+    let wants_vote = first::wants_vote(members, joined.feature_level);
     let pem = layout.identity(identity);
     let config = layout.config();
     place.put(&pem, &joined.pem, 0o600)?;
     let written = place.configure(&match service {
-        Service::Control => first::joiner(layout, identity, ip, members),
-        Service::Pop => first::pop(layout, identity, ip, members, first::PopOptions::default()),
+        Service::Control => first::joiner(layout, identity, at_host, members, wants_vote),
+        Service::Pop => {
+            first::pop(layout, identity, at_host, members, first::PopOptions::default())
+        }
     })?;
     place.put(&layout.ca(), &joined.ca_pem, 0o644)?;
     fs::remove_file(&pending).map_err(at(&pending))?;
@@ -225,13 +241,23 @@ pub fn check_address(ip: IpAddr) -> Result<(), PlaceError> {
     if is_ours { Ok(()) } else { Err(PlaceError::Elsewhere(ip)) }
 }
 
-/// The address of this machine that the mesh is reached from, without asking anybody.
-fn own_address(members: &[proto::control::Member]) -> Option<IpAddr> {
-    members.iter().find_map(|member| {
-        let local = if member.address.starts_with('[') { "[::]:0" } else { "0.0.0.0:0" };
-        let socket = UdpSocket::bind(local).ok()?;
-        // Connecting a UDP socket only looks at the routes.
-        socket.connect(&member.address).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    })
+/// Pairs `public` with the given address, or with the one of its family that leads to the mesh.
+fn behind_nat(
+    address: Option<IpAddr>,
+    public: IpAddr,
+    mesh: &[String],
+) -> Result<Addresses, PlaceError> {
+    let is_same_family = |local: &IpAddr| local.is_ipv4() == public.is_ipv4();
+    let routed = || mesh.iter().filter_map(|endpoint| own_address(endpoint)).find(is_same_family);
+    let local = address.or_else(routed).filter(is_same_family);
+    Ok(Addresses::new(local.ok_or(PlaceError::NoLocal(public))?, Some(public)))
+}
+
+/// The address of this machine that leads to `endpoint`, without asking anybody.
+pub fn own_address(endpoint: &str) -> Option<IpAddr> {
+    let local = if endpoint.starts_with('[') { "[::]:0" } else { "0.0.0.0:0" };
+    let socket = UdpSocket::bind(local).ok()?;
+    // Connecting a UDP socket only looks at the routes.
+    socket.connect(endpoint).ok()?;
+    Some(socket.local_addr().ok()?.ip())
 }

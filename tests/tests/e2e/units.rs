@@ -187,6 +187,40 @@ fn check_mends_a_machine_that_joined_below_etc() -> Result<()> {
 }
 
 #[test]
+fn check_fails_for_a_file_that_the_units_user_cannot_read() -> Result<()> {
+    let host = Host::switch("192.0.2.1")?;
+    host.run(
+        "make install
+         meshctl init --mesh acme --host one,eu,192.0.2.1 --with apps
+         meshctl setup acme/one.host --no-start
+         mkdir -m 700 /etc/letsencrypt-test
+         cd /etc/letsencrypt-test
+         openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=a \\
+           -keyout key.pem -out cert.pem
+         printf '[[sip.certificate]]\\ncert = \"%s/cert.pem\"\\nkey = \"%s/key.pem\"\\n' $PWD $PWD \\
+           >> /etc/voxmesh/pop-node.toml",
+    )?;
+    let printed = host.refused("pop-node check")?;
+    let named = "[[sip.certificate]] key /etc/letsencrypt-test/key.pem cannot be read by voxmesh";
+    assert!(printed.contains(named) && !printed.contains("can start"), "{printed}");
+    let printed = host.run("chown -R voxmesh /etc/letsencrypt-test; pop-node check")?;
+    assert!(!printed.contains("speech engine"), "{printed}");
+    let printed = host.run("echo '[apps.speech.say]\ncommand = [\"mute\"]' >> /etc/voxmesh/pop-node.toml; pop-node check")?;
+    assert!(printed.contains("note: the speech engine mute is not installed"), "{printed}");
+
+    host.run("control-plane check")?;
+    for file in ["/var/lib/voxmesh-control/ca.pem", "/etc/voxmesh/control-plane.toml"] {
+        let printed =
+            host.refused(&format!("chown root: {file}; chmod 600 {file}; control-plane check"))?;
+        assert!(
+            printed.contains(&format!("{file} cannot be read by voxmesh-control")),
+            "{printed}"
+        );
+    }
+    Ok(())
+}
+
+#[test]
 fn check_tests_a_change_beside_the_running_node_and_says_all() -> Result<()> {
     let mut pair = Pair::start()?;
     pair.first.run(&pair.join_line("--pop fra1")?)?;

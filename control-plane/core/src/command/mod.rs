@@ -153,7 +153,18 @@ fn check_pop(pop: &Pop, principal: &str) -> Check {
             return Err("location needs a latitude within ±90° and a longitude within ±180°".into());
         }
     }
+    check_web_url(&pop.web_url)?;
     text("version", &pop.version, 64)
+}
+
+/// It becomes part of desk's content security policy, so it may hold nothing but an origin.
+fn check_web_url(url: &str) -> Check {
+    let host = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
+    if url.is_empty() || host.is_some_and(|host| !host.is_empty() && host.chars().all(is_plain)) {
+        return text("web_url", url, 300);
+    }
+    Err("web_url must be like https://us.voice.example.com, without a path".into())
 }
 
 fn number(e164: &str) -> Check {

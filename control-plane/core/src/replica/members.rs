@@ -196,7 +196,7 @@ impl Replica {
         if voters.contains(&own) { Ok(()) } else { self.hand_over_before_removal(&voters) }
     }
 
-    fn check_caught_up(&self, id: u64) -> Result<(), ProposeError> {
+    pub(super) fn check_caught_up(&self, id: u64) -> Result<(), ProposeError> {
         let node = NodeId(id);
         if !self.is_recently_active(id) {
             return Err(MembersError::Unreachable { node }.into());

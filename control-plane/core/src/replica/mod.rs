@@ -20,6 +20,7 @@ mod examine;
 mod log;
 mod members;
 mod prefer;
+mod promote;
 mod proposals;
 mod reads;
 mod receive;
@@ -105,6 +106,7 @@ pub struct Replica {
     last_contact: BTreeMap<u64, u64>,
     levels: BTreeMap<u64, (u32, u32)>,
     level_due: u64,
+    healthy_learners: promote::HealthyLearners,
     /// The values last reported by [`ReplicaCommand::Role`].
     announced_role: (Option<NodeId>, u64, Role),
     /// The last log time stamped by this leader.
@@ -150,6 +152,7 @@ impl Replica {
         }
         self.advance_clock();
         self.raise_level();
+        self.promote_learners();
         self.hand_over_if_removed();
         self.prefer();
         self.watch_snapshots();

@@ -76,6 +76,7 @@ impl Replica {
             last_contact: BTreeMap::new(),
             levels: BTreeMap::new(),
             level_due: 0,
+            healthy_learners: BTreeMap::new(),
             announced_role,
             stamped_ms: 0,
             wall_ms: 0,

@@ -135,7 +135,18 @@ impl<S: Store> State<S> {
                 Some(member_change::Kind::Update(new)) => {
                     if let Some(old) = self.member(new.node_id) {
                         let incarnation = old.incarnation;
-                        self.tables.put(&ClusterMember { incarnation, ..new.clone() });
+                        let is_learner = self.conf().learners.contains(&new.node_id);
+                        let auto_promote = is_learner && (old.auto_promote || new.auto_promote);
+                        self.tables.put(&ClusterMember {
+                            incarnation,
+                            auto_promote,
+                            ..new.clone()
+                        });
+                    }
+                }
+                Some(member_change::Kind::Promote(id)) => {
+                    if let Some(old) = self.member(*id).filter(|old| old.auto_promote) {
+                        self.tables.put(&ClusterMember { auto_promote: false, ..old });
                     }
                 }
                 _ => {}

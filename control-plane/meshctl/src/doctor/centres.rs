@@ -76,7 +76,7 @@ async fn with_grant(centre: Centre, mesh: &Mesh) -> CentreFacts {
 
 /// Returns the findings that a centre would have once it is stored, as far as the caller may read the facts.
 pub(crate) async fn warnings(centre: Centre, mesh: &Mesh) -> Vec<Warning> {
-    let addresses: Vec<_> = mesh.nodes().map(|(address, _)| address.to_owned()).collect();
+    let addresses: Vec<_> = mesh.nodes().map(|(address, _)| address).collect();
     let Ok(mesh) = mesh.at(&addresses) else { return Vec::new() };
     let mesh = &mesh.with_max_timeout(FACTS_TIMEOUT);
     let facts = with_grant(centre, mesh).await;

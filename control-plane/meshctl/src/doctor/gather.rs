@@ -16,7 +16,7 @@ use proto::control::{
 };
 use serde::Serialize;
 
-use super::app_nodes::{self, AppNode, MenuReference};
+use super::app_nodes::{self, AppKind, AppNode, MenuReference};
 use super::centres::{self, CentreFacts};
 use crate::connect::{LIST_BYTES_MAX, Mesh, Unreachable};
 use crate::pop_state::PopState;
@@ -42,14 +42,19 @@ pub(crate) struct Facts {
     pub(super) app_nodes: Vec<AppNode>,
     /// The names of apps and menus.
     pub(super) apps: Vec<String>,
+    pub(super) app_kinds: BTreeMap<String, AppKind>,
     pub(super) menu_references: Vec<MenuReference>,
     /// `None` if they cannot be read.
     pub(super) centres: Option<Vec<CentreFacts>>,
     #[serde(skip)]
     pub(super) api_tokens: Vec<crate::api_tokens::Lifetime>,
+    /// Only `meshctl doctor` collects these.
+    pub(super) web: super::web::WebFacts,
     pub(super) browser_trunks: BTreeSet<String>,
     /// The POPs of each trunk.
     pub(super) trunks: BTreeMap<String, Vec<String>>,
+    /// The trunks from which carriers call.
+    pub(super) inbound_trunks: BTreeSet<String>,
     /// The trunks that are phone accounts.
     pub(crate) accounts: BTreeSet<String>,
     /// The trunks that may use every route although nobody has chosen that.
@@ -85,10 +90,12 @@ impl Facts {
     /// Copies what `fetch_settings` has added to other facts.
     pub(crate) fn copy_settings(&mut self, other: &Self) {
         self.apps.clone_from(&other.apps);
+        self.app_kinds.clone_from(&other.app_kinds);
         self.menu_references.clone_from(&other.menu_references);
         self.centres.clone_from(&other.centres);
         self.browser_trunks.clone_from(&other.browser_trunks);
         self.trunks.clone_from(&other.trunks);
+        self.inbound_trunks.clone_from(&other.inbound_trunks);
         self.accounts.clone_from(&other.accounts);
         self.transit_trunks.clone_from(&other.transit_trunks);
         self.tls_trunks.clone_from(&other.tls_trunks);
@@ -113,6 +120,10 @@ pub(super) struct Member {
     pub(super) address: String,
     /// `None` if the node does not answer.
     pub(super) role: Option<String>,
+    pub(super) is_learner: bool,
+    pub(super) region: String,
+    #[serde(skip)]
+    pub(super) priority: i64,
     pub(super) version: String,
     pub(super) clock: Option<Offset>,
     pub(super) facts: Option<ControlFacts>,
@@ -130,6 +141,7 @@ pub(crate) struct PopStatus {
     pub(crate) is_draining: bool,
     pub(crate) sickness: Option<String>,
     pub(super) signs: String,
+    pub(super) web_url: String,
     /// As of its last heartbeat.
     pub(crate) calls: u32,
     pub(super) clock: Option<Offset>,
@@ -190,7 +202,10 @@ pub(crate) async fn fetch_settings(mesh: &Mesh, facts: &mut Facts) {
         facts.add_missing("trunks or destinations", why);
     }
     match apps {
-        Ok(apps) => (facts.apps, facts.menu_references) = apps,
+        Ok(apps) => {
+            (facts.app_kinds, facts.menu_references) = apps;
+            facts.apps = facts.app_kinds.keys().cloned().collect();
+        }
         Err(why) => facts.add_missing("apps", why),
     }
     match centres {
@@ -273,6 +288,9 @@ pub(crate) fn add_members(
             name,
             address: node.address.clone(),
             role: node.role.clone(),
+            is_learner: node.is_learner,
+            region: node.region.clone(),
+            priority: node.priority.unwrap_or(0),
             version: node.version.clone().unwrap_or_default(),
             clock: report.as_ref().map(|report| Offset::of(report.unix_ms, request_ms)),
             facts: report,
@@ -308,6 +326,7 @@ fn site(entry: Entry) -> PopStatus {
         calls: entry.calls,
         name: pop.pop_id,
         version: pop.version,
+        web_url: pop.web_url,
         ..PopStatus::default()
     }
 }
@@ -351,6 +370,8 @@ async fn fetch_lists(mesh: &Mesh, facts: &mut Facts) -> Result<()> {
     facts.accounts = accounts.map(|trunk| trunk.trunk_id.clone()).collect();
     let browsers = trunks.iter().filter(|trunk| proto::profile::phone::is_browser(trunk));
     facts.browser_trunks = browsers.map(|trunk| trunk.trunk_id.clone()).collect();
+    let inbound = trunks.iter().filter(|trunk| !trunk.sources.is_empty());
+    facts.inbound_trunks = inbound.map(|trunk| trunk.trunk_id.clone()).collect();
     let open = trunks.iter().filter(|trunk| proto::profile::has_transit_by_default(trunk));
     facts.transit_trunks = open.map(|trunk| trunk.trunk_id.clone()).collect();
     let tls = trunks.iter().filter(|trunk| {

@@ -7,6 +7,7 @@ pub(crate) mod gather;
 pub(crate) mod health;
 mod rules;
 pub(crate) mod top;
+mod web;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -60,6 +61,7 @@ pub(crate) async fn run(args: Doctor, mesh: &Mesh, printer: &Printer) -> Result<
     let call = args.subject.as_deref().and_then(CallId::parse).map(|id| id.to_string());
     let mut facts = gather(mesh, args.since.seconds, call).await?;
     facts.api_tokens = crate::api_tokens::lifetimes(mesh).await;
+    facts.web = web::gather(mesh, &facts.pops).await;
     facts.subject.clone_from(&args.subject);
     let Diagnosis { findings, is_whole } = diagnose(&facts)?;
     if let Some(path) = &args.bundle {
@@ -76,6 +78,8 @@ pub(crate) async fn run(args: Doctor, mesh: &Mesh, printer: &Printer) -> Result<
         facts.pops.len() > 1 && facts.subject.as_ref().is_none_or(|it| *it == one.trunk)
     });
     text.extend(summarize(&failover).into_iter().map(|line| line + "\n"));
+    let notes = if facts.subject.is_none() { rules::single_points(&facts) } else { Vec::new() };
+    text += &describe_notes(&notes);
     text += &match (findings.is_empty(), &facts.call) {
         (true, Some(id)) => {
             format!("Nothing found. `meshctl calls ladder {id}` shows its messages.")
@@ -84,7 +88,7 @@ pub(crate) async fn run(args: Doctor, mesh: &Mesh, printer: &Printer) -> Result<
         (false, _) => "The troubleshooting guide explains each code.".to_owned(),
     };
     printer.done(
-        &json!({ "findings": findings, "missing": facts.missing, "failover": failover }),
+        &json!({ "findings": findings, "notes": notes, "missing": facts.missing, "failover": failover }),
         &text,
     )?;
     Ok(if findings.is_empty() && is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
@@ -191,6 +195,14 @@ fn describe(finding: &Finding) -> String {
         text += &format!("    calls: {}\n", finding.calls.join(" "));
     }
     text + &format!("  Fix: {}\n\n", finding.fix)
+}
+
+fn describe_notes(notes: &[Finding]) -> String {
+    let describe = |Finding { code, sentence, evidence, fix, .. }: &Finding| {
+        format!("  {code}: {sentence} ({})\n    {fix}\n", evidence.join("; "))
+    };
+    let notes: String = notes.iter().map(describe).collect();
+    if notes.is_empty() { notes } else { format!("What depends on one host:\n{notes}\n") }
 }
 
 fn name_missing(facts: &Facts) -> String {

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use anyhow::{Context, Error, Result, anyhow, bail, ensure};
 use mesh_host::service::Service;
+use mesh_identity::first::{Addresses, public_address};
 use proto::id::PopId;
 
 #[derive(Clone, Debug)]
@@ -14,10 +15,19 @@ pub(super) struct Host {
     pub(super) name: String,
     pub(super) region: String,
     pub(super) address: IpAddr,
+    public: Option<IpAddr>,
     only: Option<Service>,
 }
 
 impl Host {
+    pub(super) fn addresses(&self) -> Addresses {
+        Addresses::new(self.address, self.public)
+    }
+
+    pub(super) fn advertised(&self) -> IpAddr {
+        self.addresses().advertised()
+    }
+
     pub(super) fn runs(&self, service: Service) -> bool {
         self.only.is_none_or(|only| only == service)
     }
@@ -37,15 +47,23 @@ impl FromStr for Host {
                  ,pop or ,control"
             ),
         };
+        let (address, public) =
+            address.split_once('=').map_or((address, None), |(a, b)| (a, Some(b)));
+        let parse = |text| public_address(text).map_err(|why| anyhow!("\"{text}\": {why}"));
+        let public = public.map(parse).transpose()?;
         let ip = address.parse::<IpAddr>().ok().filter(|ip| !ip.is_unspecified());
         let address = ip.with_context(|| {
             format!(
                 "\"{address}\" is not a host's IP address: use one that `ip address` shows on that host"
             )
         })?;
+        ensure!(
+            public.is_none_or(|public| public.is_ipv4() == address.is_ipv4()),
+            "the local and the public address must both be IPv4 or both be IPv6"
+        );
         let name = label(name)?;
         ensure!(name != "ca", "the name \"ca\" is reserved for the CA's files: choose another");
-        Ok(Self { name, region: label(region)?, address, only })
+        Ok(Self { name, region: label(region)?, address, public, only })
     }
 }
 
@@ -91,7 +109,7 @@ pub(super) fn check_locations(hosts: &[Host], locations: &[Location]) -> Result<
 }
 
 /// Checks that a name is valid in a certificate.
-pub(super) fn label(text: &str) -> Result<String> {
+pub(crate) fn label(text: &str) -> Result<String> {
     PopId::new(text).map(|_| text.to_owned()).map_err(|error| anyhow!("\"{text}\" {error}"))
 }
 
@@ -110,10 +128,11 @@ pub(super) fn check(hosts: &[Host]) -> Result<()> {
 }
 
 fn check_new(host: &Host, earlier: &[Host]) -> Result<()> {
-    for Host { name, address, .. } in earlier {
+    // Hosts in different private networks may have the same local address.
+    for (name, address) in earlier.iter().map(|other| (&other.name, other.advertised())) {
         ensure!(*name != host.name, "two hosts are called {name}: host names must be unique");
         ensure!(
-            *address != host.address,
+            address != host.advertised(),
             "{name} already has the address {address}: each host needs its own"
         );
     }
@@ -125,6 +144,7 @@ pub(super) fn query_all() -> Result<Vec<Host>> {
     writeln!(
         io::stderr(),
         "Give name, region and address of each host, such as: fra1 eu 192.0.2.1\n\
+         Behind NAT, add the public address: fra1 eu 10.0.0.5=203.0.113.5\n\
          Each becomes a control node and a POP, unless you add \"control\" or \"pop\".\n\
          Three control nodes survive the loss of one. An empty line ends the list."
     )?;

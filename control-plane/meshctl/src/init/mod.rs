@@ -10,12 +10,13 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use control_plane::config::CA_DAYS;
 use control_plane::pki::{self, LEAF_DAYS};
-use hosts::{Host, Location, label};
+pub(crate) use hosts::label;
+use hosts::{Host, Location};
 use mesh_host::durable;
 use mesh_host::files;
 use mesh_host::service::Service;
 use mesh_identity::first;
-use mesh_identity::place::Layout;
+use mesh_identity::place::{Layout, check_address};
 use proto::control::Member;
 use proto::identity::{Identity, Kind};
 use serde_json::json;
@@ -33,7 +34,7 @@ pub(crate) struct Init {
     #[arg(long, value_parser = label)]
     mesh: Option<String>,
     /// A host, such as fra1,eu,192.0.2.1; repeatable. It runs a control node and a POP, unless ROLE is
-    /// control or pop [default: prompt]
+    /// control or pop. Behind 1:1 NAT, write ADDRESS as LOCAL=PUBLIC, such as 10.0.0.5=203.0.113.5 [default: prompt]
     #[arg(long = "host", value_name = "NAME,REGION,ADDRESS[,ROLE]")]
     hosts: Vec<Host>,
     /// Your name, as the first administrator
@@ -48,7 +49,7 @@ pub(crate) struct Init {
     /// A POP's position on the console's map, in degrees, such as fra1=Frankfurt,50.11,8.68; repeatable
     #[arg(long = "location", value_name = "NAME=CITY,LATITUDE,LONGITUDE")]
     locations: Vec<Location>,
-    /// Also write gateway.host, for a console that browsers reach at this URL; see `meshctl setup --dir`
+    /// Also write gateway.host, for a console that browsers reach at this URL
     #[arg(long, value_name = "URL", value_parser = gateway::url)]
     gateway: Option<url::Url>,
     /// Succeed without a change if DIR already has the files of these hosts
@@ -107,14 +108,18 @@ pub(crate) fn run(init: Init, printer: &Printer) -> Result<()> {
     let plan = Plan::begin(mesh, out, &hosts, &init)?;
     let usual = default_config().filter(|path| !path.exists());
     let config = usual.clone().unwrap_or_else(|| plan.out.join("meshctl.toml"));
-    plan.write_operator(&init.operator, &config)?;
+    plan.write_operator(&init.operator, &config, own_host(&hosts))?;
     let flag =
         if usual.is_some() { String::new() } else { format!(" --config {}", config.display()) };
     let mut documents = Vec::new();
     let mut commands = Vec::new();
     for host in &hosts {
         let file = plan.write_host(host)?;
-        commands.push(format!("  ssh root@{} meshctl setup - < {}", host.address, file.display()));
+        commands.push(format!(
+            "  ssh root@{} meshctl setup - < {}",
+            host.advertised(),
+            file.display()
+        ));
         documents.push(json!({ "name": host.name, "address": host.address, "file": file }));
     }
     let gateway = init.gateway.map(|url| plan.write_gateway(&url)).transpose()?;
@@ -128,7 +133,12 @@ pub(crate) fn run(init: Init, printer: &Printer) -> Result<()> {
         out = out.display(),
     );
     let for_gateway = gateway.as_ref().map(|file| {
-        format!("\nOn the gateway's host, first run: meshctl setup --dir DIR {}", file.display())
+        format!(
+            "\nBefore that, run `meshctl setup {}` on the gateway's host. To log in there:\n  \
+             meshctl{flag} roles bind user/{} admin\n  meshctl{flag} console --at URL",
+            file.display(),
+            init.operator
+        )
     });
     let document = json!({
         "mesh": mesh, "out": out, "config": config, "hosts": documents, "gateway": gateway,
@@ -143,7 +153,7 @@ impl Plan {
         write(&out.join(".gitignore"), "*\n")?;
         let ca = crate::text::read(&pki::init(&mesh, &out)?)?;
         let voters = hosts.iter().filter(|host| host.runs(Service::Control));
-        let issuers = voters.clone().take(ISSUERS).map(|host| host.address).collect();
+        let issuers = voters.clone().take(ISSUERS).map(Host::advertised).collect();
         let members = voters.zip(1..).map(|(host, node_id)| Member {
             node_id,
             address: api(host),
@@ -186,7 +196,7 @@ impl Plan {
         let layout = Layout::new(service, None);
         let mut config = match service {
             Service::Control => {
-                first::founder(&layout, &identity, host.address, &self.members, &self.admin)
+                first::founder(&layout, &identity, host.addresses(), &self.members, &self.admin)
             }
             Service::Pop => {
                 let location = self.locations.iter().find(|location| location.host == host.name);
@@ -194,7 +204,7 @@ impl Plan {
                     location: location.map(|location| location.toml.clone()),
                     shared_port: self.features.contains(&Feature::SharedPort),
                 };
-                first::pop(&layout, &identity, host.address, &self.near(host), options)
+                first::pop(&layout, &identity, host.addresses(), &self.near(host), options)
             }
         };
         if service == Service::Pop && self.features.contains(&Feature::Phones) {
@@ -204,7 +214,7 @@ impl Plan {
             config += first::APPS;
         }
         let mut ca_key = None;
-        if service == Service::Control && self.issuers.contains(&host.address) {
+        if service == Service::Control && self.issuers.contains(&host.advertised()) {
             config += &first::authority(host.address, &self.issuers);
             ca_key = Some(crate::text::read(&self.out.join("ca.key"))?);
         }
@@ -220,19 +230,34 @@ impl Plan {
     }
 
     /// Writes meshctl's configuration, and beside it the files that it names.
-    fn write_operator(&self, name: &str, config: &Path) -> Result<()> {
+    fn write_operator(&self, name: &str, config: &Path, own: Option<&Host>) -> Result<()> {
         let region = &self.members.first().context("there is no control node")?.region;
         let identity = Identity::new(&self.mesh, region, Kind::Operator, name)?;
         let ca = format!("{}-ca.pem", self.mesh);
         let pem = format!("{}-operator-{name}.pem", self.mesh);
         write(&config.with_file_name(&ca), &self.ca)?;
         write(&config.with_file_name(&pem), &pki::issue_text(&self.out, &identity, LEAF_DAYS)?)?;
-        let endpoints: Vec<_> = self.members.iter().map(|member| &member.address).collect();
+        let route = |at: &String| own.map_or_else(|| at.clone(), |own| own.addresses().route(at));
+        let endpoints: Vec<_> = self.members.iter().map(|member| route(&member.address)).collect();
+        let hint = own.map(|own| {
+            format!("# On another machine, replace {} with {}.\n", own.address, own.advertised())
+        });
+        let hint = hint.unwrap_or_default();
         write(
             config,
-            &format!("endpoints = {endpoints:?}\nca = {ca:?}\ncert = {pem:?}\nkey = {pem:?}\n"),
+            &format!(
+                "{hint}endpoints = {endpoints:?}\nca = {ca:?}\ncert = {pem:?}\nkey = {pem:?}\n"
+            ),
         )
     }
+}
+
+/// Returns the control host behind NAT that this machine is. Hosts in different networks may share their local
+/// address, and then nothing tells them apart.
+fn own_host(hosts: &[Host]) -> Option<&Host> {
+    let mut local = hosts.iter().filter(|host| check_address(host.address).is_ok());
+    let own = local.next().filter(|_| local.next().is_none())?;
+    (own.runs(Service::Control) && own.addresses().public.is_some()).then_some(own)
 }
 
 fn host_file(out: &Path, name: &str) -> PathBuf {
@@ -240,7 +265,7 @@ fn host_file(out: &Path, name: &str) -> PathBuf {
 }
 
 fn api(host: &Host) -> String {
-    SocketAddr::new(host.address, first::API_PORT).to_string()
+    SocketAddr::new(host.advertised(), first::API_PORT).to_string()
 }
 
 /// Writes a new file that only its owner can read, and makes its directory.

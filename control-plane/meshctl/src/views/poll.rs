@@ -56,14 +56,13 @@ impl Poll {
             let request =
                 ListPopsRequest { consistency: ReadConsistency::Local.into(), read: None };
             let mut client = PopsClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX);
-            (address.to_owned(), client.list(request).await)
+            (address, client.list(request).await)
         });
         let mut requests: FuturesUnordered<_> = requests.collect();
         let mut deadline = Instant::now() + FIRST_NODE_TIMEOUT;
         let mut lists = Vec::new();
         let mut refusal = None;
-        let silent =
-            mesh.nodes().map(|(address, _)| (address.to_owned(), "no answer in time".into()));
+        let silent = mesh.nodes().map(|(address, _)| (address, "no answer in time".into()));
         let mut failures: BTreeMap<String, String> = silent.collect();
         while let Ok(Some((address, outcome))) = timeout_at(deadline, requests.next()).await {
             match outcome {

@@ -161,7 +161,8 @@ static TABLE: &[Row] = &[
     line("control.v1.Centres/Query", Named("read", of!(c::CentreQuestion, |m| centre(&m.tenant)))),
     line("control.v1.Cluster/Backup", Fixed("operate", "cluster/tables")),
     line("control.v1.Cluster/ChangeMembers", Fixed("operate", "cluster/members")),
-    line("control.v1.Cluster/ListMembers", Fixed("read", "cluster/members")),
+    // More than the addresses takes `read` on `cluster/members`.
+    line("control.v1.Cluster/ListMembers", AccessRequirement::Identity),
     line("control.v1.Cluster/RaiseFeatureLevel", Fixed("operate", "cluster/feature-level")),
     line("control.v1.Cluster/TransferLeader", Fixed("operate", "cluster/leader")),
     line(

@@ -178,6 +178,31 @@ async fn a_team_logs_in_at_its_gateway() {
     assert!(gateway.0.wait().unwrap().success());
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_gateway_outlives_the_only_node_in_its_file() {
+    let [address, provider] = [(); 2].map(|()| free_address(Ipv4Addr::LOCALHOST.into()));
+    let mut site = Site { cluster: Cluster::start().await, address, provider };
+    let create = async || attempt(&site.cluster, "tokens create --api x --role viewer").ok();
+    let created: Value = serde_json::from_str(&eventually("a token", create).await).unwrap();
+    let bearer = format!("Authorization: Bearer {}", created["token"].as_str().unwrap());
+    let identity = Identity::new("demo", "eu", Kind::Service, "console").unwrap();
+    let pem = pki::issue_text(&site.file("ca"), &identity, 30).unwrap();
+    fs::write(site.file("console.pem"), pem).unwrap();
+    fs::write(site.file("secret"), "s3cret\n").unwrap();
+    site.issue_web_certificate("ca");
+    let mut gateway = start(&mut site.command("", ""), address).await;
+    let stored = async || site.file("console.members.json").exists().then_some(());
+    eventually("it stores the members", stored).await;
+
+    site.cluster.kill(1);
+    let answers =
+        async || (site.curl("/v1/pops", &["-H", &bearer]).status() == "200").then_some(());
+    eventually("it asks another node", answers).await;
+    gateway.0.kill().and_then(|()| gateway.0.wait()).unwrap();
+    let _gateway = start(&mut site.command("", ""), address).await;
+    eventually("also after a restart", answers).await;
+}
+
 fn the_check_names_the_key_and_refuses_an_operators_certificate(site: &Site) {
     assert!(site.command("", "").arg("--check").status().unwrap().success());
     for (from, to, named) in [

@@ -1,49 +1,21 @@
-//! Finds files that root can read during a check, but the service's user cannot.
+//! The files that a POP reads. Root can read them during a check, but the service's user may not.
 
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+
+use mesh_host::service::{Examined, Paths, Service};
 
 use crate::config::Config;
 
-/// Prints the user's name, then each argument that it cannot read.
-const SCRIPT: &str = r#"id -un; for file; do test -r "$file" || printf '%s\n' "$file"; done"#;
-
-/// Takes the owner of `data_dir` for the service's user. The results are notes, because root may run the
-/// node itself.
-pub(super) fn unreadable_files(config: &Config) -> Vec<String> {
-    let owner = config.data_dir.ancestors().find_map(|dir| dir.metadata().ok());
-    let is_root = rustix::process::geteuid().is_root();
-    let Some(owner) = owner.filter(|owner| is_root && owner.uid() != 0) else { return Vec::new() };
-    let mut files = files(config);
-    files.retain(|(_, path)| path.exists());
-    // Asking as that user accounts for parent directories, supplementary groups and ACLs.
-    let output = Command::new("setpriv")
-        .args([format!("--reuid={}", owner.uid()), format!("--regid={}", owner.gid())])
-        .args(["--init-groups", "sh", "-c", SCRIPT, "sh"])
-        .args(files.iter().map(|(_, path)| path))
-        .output();
-    let printed = output.map(|output| output.stdout).unwrap_or_default();
-    let printed = String::from_utf8_lossy(&printed);
-    let Some((user, denied)) = printed.split_once('\n') else { return Vec::new() };
-    files.retain(|(_, path)| denied.lines().any(|line| Path::new(line) == path));
-    let note = |(key, path): (&str, PathBuf)| {
-        let path = path.display();
-        format!(
-            "{key} {path} cannot be read by {user}, who owns data_dir, so the service would fail; \
-             run `chown {user} {path}`, and let {user} enter the directories above it"
-        )
-    };
-    files.into_iter().map(note).collect()
+/// Finds what would keep the service's user from running the POP of `file`.
+pub fn examine(config: &Config, file: &Path) -> Examined {
+    let (cert, key) = (&config.tls.cert, &config.tls.key);
+    let paths = Paths { config: file, cert, key, data_dir: &config.data_dir };
+    paths.examine(Service::Pop, &files(config))
 }
 
 fn files(config: &Config) -> Vec<(&'static str, PathBuf)> {
     let mut files = Vec::new();
-    let mut add = |key: &'static str, path: &Path| {
-        if !files.iter().any(|(_, known)| known == path) {
-            files.push((key, path.to_owned()));
-        }
-    };
+    let mut add = |key: &'static str, path: &Path| files.push((key, path.to_owned()));
     add("[tls] ca", &config.tls.ca);
     add("[tls] cert", &config.tls.cert);
     add("[tls] key", &config.tls.key);
@@ -95,7 +67,9 @@ mod tests {
         let mut config = Config::parse(&text, "file".as_ref()).unwrap();
         config.data_dir = dir.path().join("pop/data");
         let set_mode = |path: &Path, mode| fs::set_permissions(path, Permissions::from_mode(mode));
-        let is_named = || unreadable_files(&config).concat().contains("[[outbox]] secret_file");
+        let is_named = || {
+            examine(&config, "file".as_ref()).problems.concat().contains("[[outbox]] secret_file")
+        };
         fs::create_dir(dir.path().join("pop")).unwrap();
         fs::write(&secret, "whsec_").unwrap();
         set_mode(&secret, 0o600).unwrap();

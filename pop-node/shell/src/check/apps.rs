@@ -2,6 +2,7 @@
 
 use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
 
 use mesh_host::running::Running;
 use mesh_storage::seal::PrivateKey;
@@ -42,10 +43,26 @@ pub fn examine(config: &Config, findings: &mut Findings) {
             "[apps] prompts {path} is not a readable directory, so file: prompts would fail"
         ));
     }
+    findings.notes.extend(missing_speech(apps));
     if apps.certificates.is_empty() && apps.api.is_some_and(|api| !api.ip().is_loopback()) {
         let note = "[apps] api accepts tokens over plain HTTP; add [[apps.certificate]], or keep it on a private network";
         findings.notes.push(note.to_owned());
     }
+}
+
+fn missing_speech(apps: &Apps) -> Option<String> {
+    let say = &apps.speech.say;
+    let program = say.command.first().map_or("espeak-ng", String::as_str);
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let mut files = std::env::split_paths(&path).map(|dir| dir.join(program));
+    let is_found =
+        files.any(|file| file.is_file()) || program.contains('/') && Path::new(program).is_file();
+    (say.url.is_none() && !is_found).then(|| {
+        format!(
+            "the speech engine {program} is not installed, so menus cannot speak; install it, or set \
+             [apps.speech] say"
+        )
+    })
 }
 
 pub fn bind(key: &'static str, address: SocketAddr) -> Result<TcpListener, BindError> {

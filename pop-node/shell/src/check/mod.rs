@@ -3,7 +3,7 @@
 //! Each finding is one sentence that names the thing and the fix. It binds every listening
 //! address for a moment, except those that this POP holds itself because it runs.
 
-mod access;
+pub mod access;
 pub mod apps;
 pub mod peer;
 
@@ -41,6 +41,9 @@ pub enum Problem {
          runs pop-node"
     )]
     DataDir { path: PathBuf, source: io::Error },
+    /// The service's user lacks access.
+    #[error("{0}")]
+    Service(String),
     /// The secret of an outbox cannot be used.
     #[error("{0}")]
     Outbox(String),
@@ -78,7 +81,6 @@ pub fn check(config: &Config, wall: SystemTime) -> Findings {
         Err(error) => problems.push(error.into()),
     }
     apps::examine(config, &mut findings);
-    findings.notes.extend(access::unreadable_files(config));
     findings.notes.extend(half_advertised(config));
     findings.notes.extend(missing_media_family(config));
     findings.notes.extend(forgeable_trunks(config));

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use pop_sip::sip::{
     CSeq, Flow, HeaderName, MAX_MESSAGE_BYTES, Message, Method, NameAddr, Request, Text, Transport,
-    Uri, Via, parse,
+    Uri, Via, is_public, parse,
 };
 
 use crate::config::{Config, advertised_address};
@@ -34,7 +34,12 @@ pub fn compare(config: &Config, peer: &str) -> Result<String, String> {
         ask(local, remote)
             .ok_or_else(|| format!("{peer} does not answer OPTIONS from {local}; {fix}"))
     };
-    let seen = see(sip)?;
+    let reported = see(sip)?;
+    if reported.is_none() && is_public(remote.ip()) && !is_public(sip) {
+        return Ok(without_report(config, peer, sip));
+    }
+    // A server may leave it out if it saw the address that Via names (RFC 3261 §18.2.1).
+    let seen = reported.unwrap_or(sip);
     let mut wrong = Vec::new();
     let name = config.advertised_name();
     if let Some(name) = name
@@ -54,7 +59,7 @@ pub fn compare(config: &Config, peer: &str) -> Result<String, String> {
             "media",
             &config.advertise.media,
             media,
-            if media == sip { seen } else { see(media)? },
+            if media == sip { seen } else { see(media)?.unwrap_or(media) },
         );
     }
     match wrong.is_empty() {
@@ -63,8 +68,29 @@ pub fn compare(config: &Config, peer: &str) -> Result<String, String> {
     }
 }
 
-/// Any response will do, a refusal too.
-fn ask(local: IpAddr, remote: SocketAddr) -> Option<IpAddr> {
+/// Judges the configuration alone. A peer on the internet cannot have seen the private address `sip`, although
+/// it reports no other.
+fn without_report(config: &Config, peer: &str, sip: IpAddr) -> String {
+    let media = config.media_addresses.of_family(sip).unwrap_or(sip);
+    let named = config.advertised_name().is_some();
+    let tables = [("sip", &config.advertise.sip, sip), ("media", &config.advertise.media, media)];
+    let warnings = tables.into_iter().filter_map(|(table, hosts, local)| {
+        let advertised = advertised_address(hosts, local).unwrap_or(local);
+        (!(is_public(advertised) || named && table == "sip")).then(|| {
+            format!(
+                "\nwarning: [{table}] advertises the private address {advertised} to a peer on the \
+                 internet, so calls would fail; put this host's public address into [{table}] advertise"
+            )
+        })
+    });
+    format!(
+        "{peer} answers, but does not report the address that it sees{}",
+        String::from_iter(warnings)
+    )
+}
+
+/// Returns the source address that the response reports, if any. A refusal will do, too.
+fn ask(local: IpAddr, remote: SocketAddr) -> Option<Option<IpAddr>> {
     let socket = UdpSocket::bind((local, 0)).ok()?;
     socket.connect(remote).ok()?;
     socket.set_read_timeout(Some(INTERVAL)).ok()?;
@@ -76,10 +102,7 @@ fn ask(local: IpAddr, remote: SocketAddr) -> Option<IpAddr> {
         let bytes = Bytes::copy_from_slice(buffer.get(..length)?);
         let Ok(Message::Response(response)) = parse(&bytes, Transport::Udp) else { return None };
         let via = response.headers.via()?;
-        // A server may leave it out if it saw the address that Via names (RFC 3261 §18.2.1).
-        via.params
-            .get("received")
-            .map_or(Some(local), |seen| seen.trim_matches(['[', ']']).parse().ok())
+        Some(via.params.get("received").and_then(|seen| seen.trim_matches(['[', ']']).parse().ok()))
     })
 }
 
@@ -96,4 +119,26 @@ fn options(flow: &Flow) -> Request {
     headers.push(HeaderName::CallId, token);
     headers.push(HeaderName::CSeq, &CSeq { number: 1, method: Method::Options });
     request
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_private_address_for_a_peer_on_the_internet_is_a_warning() {
+        let example =
+            include_str!("../../../../deploy/pop-node.toml").replace("192.0.2.1", "10.0.0.5");
+        let warnings = |advertised: usize| {
+            let text = example.replacen(
+                "# advertise = \"203.0.113.5",
+                "advertise = \"198.18.0.5",
+                advertised,
+            );
+            let config = Config::parse(&text, "file".as_ref()).unwrap();
+            let report = without_report(&config, "carrier", [10, 0, 0, 5].into());
+            ["sip", "media"].map(|table| report.contains(&format!("warning: [{table}] advertises")))
+        };
+        assert_eq!([0, 1, 2].map(warnings), [[true, true], [false, true], [false, false]]);
+    }
 }

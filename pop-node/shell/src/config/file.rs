@@ -102,6 +102,7 @@ pub(super) struct Pop {
     #[serde(default)]
     pub(super) residency: bool,
     pub(super) location: Option<Location>,
+    pub(super) web_url: Option<String>,
 }
 
 #[derive(Deserialize)]

@@ -1,16 +1,20 @@
 //! Validation of `[pop]`, `[[inherit]]`, `[overlay]` and `[control]`: identities and addresses in
 //! the mesh.
 
-use std::net::SocketAddr;
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use mesh_identity::first::Addresses;
+use mesh_identity::place::check_address;
 use pop_core::pop::InheritedAddresses;
 use proto::control::Location;
 use proto::id::PopId;
+use url::Url;
 
 use super::file::{Inherit, Overlay, Pop};
 use super::media::media_addresses;
 use super::sip::sip_listen;
-use super::{ConfigError, socket_address};
+use super::{Config, ConfigError, socket_address};
 
 pub(super) fn pop_id(id: &str) -> Result<PopId, ConfigError> {
     let fix = "use the name in this POP's certificate, such as \"fra1\"";
@@ -27,6 +31,57 @@ pub(super) fn location(pop: &Pop) -> Result<Option<Location>, ConfigError> {
     let fix = "write it as { city = \"Frankfurt\", latitude = 50.11, longitude = 8.68 }";
     let refused = |problem| ConfigError::Value { table: "pop", key: "location", problem, fix };
     mesh_identity::first::location(&at.city, at.latitude, at.longitude).map(Some).map_err(refused)
+}
+
+pub(super) fn web_url(pop: &Pop) -> Result<String, ConfigError> {
+    let Some(text) = &pop.web_url else { return Ok(String::new()) };
+    let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    let origin = url.and_then(|url| {
+        let origin = url.origin().ascii_serialization();
+        (url.as_str() == format!("{origin}/")).then_some(origin)
+    });
+    origin.filter(|origin| is_plain_origin(origin)).ok_or_else(|| ConfigError::Value {
+        table: "pop",
+        key: "web_url",
+        problem: format!("is {text:?}"),
+        fix: "write this host's address for browsers, without a path, such as \"https://us.voice.example.com\"",
+    })
+}
+
+/// The control plane refuses anything else, and the POP could then not register.
+fn is_plain_origin(origin: &str) -> bool {
+    origin.len() <= 300
+        && origin.chars().all(|c| c.is_ascii_alphanumeric() || "-._:/[]".contains(c))
+}
+
+impl Config {
+    /// Returns this host's addresses, if the overlay advertises one that the host does not have.
+    pub fn nat(&self) -> Option<Addresses> {
+        self.overlay_listen.iter().zip(&self.overlay_advertise).find_map(|(listen, advertised)| {
+            let public = advertised.parse::<SocketAddr>().ok()?.ip();
+            check_address(public)
+                .is_err()
+                .then(|| Addresses::new(dialable(*listen).ip(), Some(public)))
+        })
+    }
+
+    /// Maps the advertised addresses of this POP's own application node to those that it listens on, unless
+    /// they are this host's. NAT may not lead from a host to its own public address.
+    pub fn child_routes(&self) -> BTreeMap<String, String> {
+        let Some(child) = self.app_node().filter(|_| self.is_pop) else { return BTreeMap::new() };
+        let is_local =
+            |at: &str| at.parse().is_ok_and(|at: SocketAddr| check_address(at.ip()).is_ok());
+        let listens = child.overlay_listen.iter().map(|listen| dialable(*listen).to_string());
+        child.overlay_advertise.into_iter().zip(listens).filter(|(at, _)| !is_local(at)).collect()
+    }
+}
+
+fn dialable(listen: SocketAddr) -> SocketAddr {
+    match listen {
+        _ if !listen.ip().is_unspecified() => listen,
+        SocketAddr::V4(_) => (Ipv4Addr::LOCALHOST, listen.port()).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::LOCALHOST, listen.port()).into(),
+    }
 }
 
 pub(super) fn heir(pop: &Pop) -> Result<Option<PopId>, ConfigError> {

@@ -27,7 +27,7 @@ pub use apps::Apps;
 pub use callers::{ReputationConfig, StirConfig};
 use file::{File, NodeFile};
 use media::{media_addresses, media_dscp, media_ports, media_threads, opus_complexity};
-use mesh::{advertise, endpoints, heir, heritage, label, location, pop_id, upstreams};
+use mesh::{advertise, endpoints, heir, heritage, label, location, pop_id, upstreams, web_url};
 pub use phones::Phones;
 use pop_core::pop::{Advertise, InheritedAddresses, MediaAddresses};
 use pop_sip::sip::Transport;
@@ -130,6 +130,8 @@ pub struct Config {
     pub region: String,
     pub mesh: String,
     pub location: Option<proto::control::Location>,
+    /// The origin at which browsers reach this host's proxy, or empty.
+    pub web_url: String,
     /// `[pop] data_dir` holds the view copy and CDRs.
     pub data_dir: PathBuf,
     /// `[pop] heir` is the POP that has our addresses when we are lost.
@@ -248,6 +250,7 @@ impl Config {
             phones: Phones::default(),
             residency: file.pop.residency,
             location: found.ok(location(&file.pop)).flatten(),
+            web_url: found.ok(web_url(&file.pop)).unwrap_or_default(),
             heir: found.ok(heir(&file.pop)).flatten(),
             inherit: file.inherit.iter().filter_map(|one| found.ok(heritage(one))).collect(),
             region: region.unwrap_or_default(),

@@ -1,4 +1,4 @@
-//! Publishes `[pop] location`.
+//! Publishes `[pop] location`, and a `web_url` that the registration could not store.
 //!
 //! A location needs a feature level that a mesh may not have yet, and calls must not wait for that. So it is
 //! not part of the registration, but a second request that changes nothing else.
@@ -13,16 +13,18 @@ use tonic::transport::Channel;
 
 use super::{REQUEST_TIMEOUT, Shared};
 
-const FEATURE_LEVEL: u32 = 10;
+pub(super) const LOCATION_LEVEL: u32 = 10;
+pub(super) const WEB_URL_LEVEL: u32 = 11;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Returns once the location of `pop` is stored for its epoch.
-pub(super) async fn publish(shared: &Shared, pop: Pop, request_id: String) {
+/// Returns once the location of `pop` is stored for its epoch, at feature level `level` or above.
+pub(super) async fn publish(shared: &Shared, pop: Pop, level: u32, request_id: String) {
     let options = Some(WriteOptions { request_id, ..<_>::default() });
     let request = RegisterPopRequest { options, pop: Some(pop) };
     loop {
         for channel in shared.channels() {
-            match tokio::time::timeout(REQUEST_TIMEOUT, send(channel, request.clone())).await {
+            match tokio::time::timeout(REQUEST_TIMEOUT, send(channel, request.clone(), level)).await
+            {
                 Ok(Ok(true)) => return,
                 Ok(Err(status)) => {
                     let why = super::status_message(&status);
@@ -36,10 +38,10 @@ pub(super) async fn publish(shared: &Shared, pop: Pop, request_id: String) {
 }
 
 /// Sends nothing below the level: an older node would drop the location and take the rest for a registration.
-async fn send(channel: Channel, request: RegisterPopRequest) -> Result<bool, Status> {
-    let list = ListMembersRequest { consistency: ReadConsistency::Local.into(), read: None };
+async fn send(channel: Channel, request: RegisterPopRequest, level: u32) -> Result<bool, Status> {
+    let list = ListMembersRequest { consistency: ReadConsistency::Local.into(), ..<_>::default() };
     let members = ClusterClient::new(channel.clone()).list_members(list).await?;
-    if members.get_ref().feature_level < FEATURE_LEVEL {
+    if members.get_ref().feature_level < level {
         return Ok(false);
     }
     PopsClient::new(channel).register(request).await.map(|_| true)

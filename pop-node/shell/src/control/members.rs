@@ -1,7 +1,6 @@
 //! Follows the members of the control plane, and keeps one heartbeat task for each of them.
 //!
-//! Every node is queried for its id and member list. A list that differs from ours is accepted only
-//! after a linearizable read, so a node that is behind, removed or cut off cannot mislead a POP.
+//! Every node is queried for its id and member list.
 //! What was learnt is kept in `members.json`: at the next start all endpoints may be gone.
 
 use std::collections::BTreeMap;
@@ -10,14 +9,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use proto::control::cluster_client::ClusterClient;
-use proto::control::{ListMembersRequest, ReadConsistency};
+use mesh_identity::first::Addresses;
+use mesh_identity::known_members::{KnownMembers, NodeIds};
+use mesh_identity::members::ask;
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
-use tonic::transport::Channel;
 
-use super::known_members::{KnownMembers, Member, NodeIds};
-use super::{Event, Node, Nodes, REQUEST_TIMEOUT, Settings, Shared, heartbeat};
+use super::{Event, Node, Nodes, Settings, Shared, heartbeat};
 use crate::tls::Credentials;
 
 /// The interval between two rounds of questions.
@@ -28,7 +26,9 @@ pub(super) struct Members {
     credentials: Credentials,
     pop_id: String,
     events: mpsc::Sender<Event>,
+    /// The configured ones, then the local address of a member on this host.
     endpoints: Vec<String>,
+    nat: Option<Addresses>,
     roster: KnownMembers,
     file: PathBuf,
     /// The nodes in use and their heartbeat tasks, by address.
@@ -49,11 +49,13 @@ impl Members {
             credentials,
             pop_id: settings.pop.pop_id.clone(),
             events,
-            endpoints: settings.endpoints.clone(),
+            endpoints: Vec::new(),
+            nat: settings.nat,
             roster: load(&file),
             file,
             open: BTreeMap::new(),
         };
+        this.set_endpoints(&settings.endpoints);
         this.roster.note(&this.endpoints, &NodeIds::new());
         this.connect();
         tokio::spawn(this.run());
@@ -64,7 +66,8 @@ impl Members {
         let mut answered = NodeIds::new();
         let mut saved = self.roster.clone();
         while !self.shared.is_fenced() {
-            self.endpoints = endpoints.borrow_and_update().clone();
+            let configured = endpoints.borrow_and_update().clone();
+            self.set_endpoints(&configured);
             answered =
                 self.query_all(self.roster.addresses_to_query(&self.endpoints, &answered)).await;
             self.roster.note(&self.endpoints, &answered);
@@ -79,10 +82,21 @@ impl Members {
                 }
             }
             if tokio::time::timeout(POLL_INTERVAL, endpoints.changed()).await.is_ok()
-                && *endpoints.borrow() != self.endpoints
+                && *endpoints.borrow() != configured
             {
                 // New endpoints are asked even while all members answer.
                 answered.clear();
+            }
+        }
+    }
+
+    fn set_endpoints(&mut self, configured: &[String]) {
+        self.endpoints = configured.to_vec();
+        let Some(nat) = self.nat else { return };
+        for member in &self.roster.members {
+            let local = nat.route(&member.address);
+            if local != member.address && !self.endpoints.contains(&local) {
+                self.endpoints.push(local);
             }
         }
     }
@@ -153,34 +167,6 @@ impl Members {
         let bytes = serde_json::to_vec(&self.roster)?;
         tokio::task::spawn_blocking(move || mesh_host::files::write(&file, &bytes, 0o644)).await?
     }
-}
-
-/// Returns the node's id, and the members if a majority confirms that they are other than `known`.
-async fn ask(channel: Channel, known: Vec<Member>) -> Option<(u64, Option<Vec<Member>>)> {
-    let is_changed = |members: &Vec<Member>| !members.is_empty() && *members != known;
-    let (id, members) = list(channel.clone(), ReadConsistency::Local).await?;
-    if !is_changed(&members) {
-        return Some((id, None));
-    }
-    let confirmed = list(channel, ReadConsistency::Linearizable).await;
-    Some((id, confirmed.map(|(_, members)| members).filter(is_changed)))
-}
-
-pub(super) async fn list(
-    channel: Channel,
-    consistency: ReadConsistency,
-) -> Option<(u64, Vec<Member>)> {
-    let request = ListMembersRequest { consistency: consistency.into(), read: None };
-    let mut client = ClusterClient::new(channel);
-    let answer = tokio::time::timeout(REQUEST_TIMEOUT, client.list_members(request)).await.ok()?;
-    let answer = answer.inspect_err(|status| {
-        tracing::debug!(
-            why = super::status_message(status),
-            "cannot list the members of the control plane"
-        );
-    });
-    let answer = answer.ok()?.into_inner();
-    Some((answer.header?.node_id, Member::present(answer.members)))
 }
 
 fn load(file: &Path) -> KnownMembers {

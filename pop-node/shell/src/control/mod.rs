@@ -7,7 +7,6 @@
 
 mod disk;
 mod heartbeat;
-mod known_members;
 mod location;
 mod members;
 mod resign;
@@ -227,6 +226,8 @@ pub struct Settings {
     pub pop: Pop,
     /// The client begins with these control nodes.
     pub endpoints: Vec<String>,
+    /// This host's addresses, if it is behind NAT.
+    pub nat: Option<mesh_identity::first::Addresses>,
     /// The disk copy is kept here.
     pub data_dir: PathBuf,
     /// A path led to these POPs and none does now.
@@ -369,12 +370,19 @@ impl Register {
         let _ = self.events.send(Event::Fenced).await;
     }
 
-    /// Corrects the location that the mesh has kept from the previous registration.
+    /// Corrects the location that the mesh has kept from the previous registration, and adds a `web_url` that
+    /// its feature level was too low for.
     async fn locate(&self, registered: &Pop) -> std::convert::Infallible {
-        if registered.location != self.pop.location {
-            let location = Some(self.pop.location.clone().unwrap_or_default());
-            let pop = Pop { epoch: registered.epoch, location, ..self.pop.clone() };
-            location::publish(&self.shared, pop, hex(&self.credentials.random::<16>())).await;
+        let location = Some(self.pop.location.clone().unwrap_or_default());
+        let pop = Pop { epoch: registered.epoch, location, ..self.pop.clone() };
+        for (level, is_missing) in [
+            (location::LOCATION_LEVEL, registered.location != self.pop.location),
+            (location::WEB_URL_LEVEL, registered.web_url != self.pop.web_url),
+        ] {
+            if is_missing {
+                let request_id = hex(&self.credentials.random::<16>());
+                location::publish(&self.shared, pop.clone(), level, request_id).await;
+            }
         }
         std::future::pending().await
     }

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tonic::transport::Channel;
 
-use super::{Shared, members, node};
+use super::{Shared, node};
 use crate::config::Config;
 use crate::tls::Credentials;
 
@@ -101,7 +101,10 @@ async fn keep_open(config: Arc<Config>, at: String, publish: watch::Sender<Optio
             && let Ok(node) = node(&at, &credentials)
         {
             publish.send_replace(Some(node.channel.clone()));
-            while members::list(node.channel.clone(), ReadConsistency::Local).await.is_some() {
+            while mesh_identity::members::list(node.channel.clone(), ReadConsistency::Local)
+                .await
+                .is_some()
+            {
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
         }

@@ -77,6 +77,7 @@ pub enum Event {
 pub(crate) struct Context {
     own: PopId,
     own_tag: PopTag,
+    local_routes: BTreeMap<String, String>,
     /// Identifies this process to its peers.
     instance: Instance,
     /// The key shares for all peers are made from this.
@@ -117,7 +118,8 @@ impl Links {
         settings: Settings,
         peers: watch::Receiver<Vec<Peer>>,
     ) -> Result<Self, StartError> {
-        let Settings { own, max_calls, data_dir, events, media, drops, clock } = settings;
+        let Settings { own, local_routes, max_calls, data_dir, events, media, drops, clock } =
+            settings;
         let quic::Configs { server, client } = quic::configs(&credentials, max_calls)?;
         let secret = secret::Secret::keep(&data_dir, credentials.random());
         let runtime = Arc::new(SharedRuntime::new(peer::HANDSHAKE_TIMEOUT));
@@ -143,6 +145,7 @@ impl Links {
         let context = Arc::new(Context {
             own_tag: PopTag::of(&own),
             own,
+            local_routes,
             instance: credentials.random(),
             relay_secret: credentials.random(),
             credentials,
@@ -273,6 +276,8 @@ fn replace(old: &quinn::Connection) {
 
 pub struct Settings {
     pub own: PopId,
+    /// Advertised addresses of peers on this host, and where to dial them instead.
+    pub local_routes: BTreeMap<String, String>,
     /// Determines window sizes and stream counts.
     pub max_calls: u32,
     /// The secret of stateless resets is kept here.
@@ -332,6 +337,7 @@ fn wanted(context: &Context, peers: &[Peer]) -> BTreeMap<(PopId, peer::Upstreams
     let higher = peers.iter().filter(|peer| peer.id > context.own);
     let addresses = higher.flat_map(|peer| {
         let addresses = peer.address.split(',').take(usize::from(PathId::UPSTREAMS_MAX));
+        let addresses = addresses.map(|at| context.local_routes.get(at).map_or(at, String::as_str));
         (0_u8..)
             .zip(addresses)
             .map(|(theirs, address)| (peer.id.clone(), theirs, address.to_owned()))

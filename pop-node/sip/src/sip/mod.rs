@@ -42,6 +42,7 @@ pub use endpoint::{
 pub use flow::{Flow, Transport, TrunkTag};
 pub use header::{Header, HeaderName, HeaderValue, Headers};
 pub use message::{Message, Method, Request, Response};
+pub use nat::is_public;
 pub use params::Params;
 pub use parse::{MAX_HEADERS, MAX_MESSAGE_BYTES, Malformed, ParseError, parse};
 pub use status::{Status, StatusClass};

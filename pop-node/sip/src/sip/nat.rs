@@ -80,7 +80,7 @@ impl Dialog {
 }
 
 /// Returns whether the internet routes to this address (RFC 6890).
-fn is_public(address: IpAddr) -> bool {
+pub fn is_public(address: IpAddr) -> bool {
     match address.to_canonical() {
         IpAddr::V4(ip) => {
             let is_special =

@@ -271,6 +271,7 @@ impl Follower {
             pop: wire::Pop { pop_id: "fra1".to_owned(), ..wire::Pop::default() },
             endpoints: endpoints.iter().map(ToString::to_string).collect(),
             data_dir: mesh.directory.path().to_owned(),
+            nat: None,
             unseen,
             outages_ms: Some(watch::channel([("sin1".to_owned(), 300)].into()).1),
         };

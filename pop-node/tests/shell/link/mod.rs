@@ -54,6 +54,7 @@ impl Pop {
         let (peers, peers_in) = watch::channel(Vec::new());
         let settings = Settings {
             own: id.clone(),
+            local_routes: <_>::default(),
             max_calls: 100,
             data_dir: mesh.directory.path().to_owned(),
             events: sender,

@@ -128,6 +128,9 @@ pub struct RouterFacts {
     pub queues: BTreeMap<String, QueueFacts>,
     /// Agents who are away because their phones could not be reached.
     pub no_phone: Vec<String>,
+    /// Available agents whose latest offers have not reached their phones, with the number of those offers.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub phone_failures: BTreeMap<String, u32>,
     /// Skills in tokens that the centre does not list, each with an agent who has it.
     pub unknown_skills: BTreeMap<String, String>,
 }
@@ -306,6 +309,8 @@ pub struct ControlFacts {
     /// There is none without `[backup]`.
     pub backup_lag_seconds: Option<u64>,
     pub backup_is_late: bool,
+    /// The address of its configuration, if the mesh has stored another one.
+    pub moved_to: Option<String>,
 }
 
 /// Returns whether the internet has no route to an address.

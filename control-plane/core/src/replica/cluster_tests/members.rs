@@ -14,12 +14,12 @@ use crate::replica::{MembersError, ProposeError, Role};
 /// Many elections and rounds fit in.
 const LONG: u64 = 3_000;
 
-fn member(id: u64) -> ClusterMember {
+pub(super) fn member(id: u64) -> ClusterMember {
     let address = format!("10.0.0.{id}:7000");
     ClusterMember { node_id: id, address, region: "eu".into(), ..ClusterMember::default() }
 }
 
-fn change(kinds: &[member_change::Kind]) -> Kind {
+pub(super) fn change(kinds: &[member_change::Kind]) -> Kind {
     let changes = kinds.iter().map(|k| MemberChange { kind: Some(k.clone()) }).collect();
     Kind::ChangeMembers(ChangeMembers { changes })
 }
@@ -28,7 +28,7 @@ fn add(id: u64) -> Kind {
     change(&[member_change::Kind::AddLearner(member(id))])
 }
 
-fn started(faults: super::sim::Faults) -> Sim {
+pub(super) fn started(faults: super::sim::Faults) -> Sim {
     let mut sim = Sim::new(11, faults);
     sim.members_change = true;
     load(&mut sim, 200);
@@ -37,7 +37,7 @@ fn started(faults: super::sim::Faults) -> Sim {
 }
 
 /// Has it done, whichever node leads.
-fn done(sim: &mut Sim, kind: Kind) {
+pub(super) fn done(sim: &mut Sim, kind: Kind) {
     sim.request(kind);
     let at = sim.requests.len() - 1;
     sim.until(LONG, |sim| sim.requests[at].answer.is_some());
@@ -46,7 +46,7 @@ fn done(sim: &mut Sim, kind: Kind) {
 }
 
 /// Checks that all of `voters` know themselves as the voters, and that the change is over.
-fn voters(sim: &mut Sim, voters: &[u64]) {
+pub(super) fn voters(sim: &mut Sim, voters: &[u64]) {
     sim.until(LONG, |sim| {
         voters.iter().filter(|id| sim.nodes[id].replica.is_some()).all(|id| {
             let conf = sim.replica(*id).state().conf();

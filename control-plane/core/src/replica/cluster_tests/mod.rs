@@ -7,6 +7,7 @@ mod failover;
 mod levels;
 mod load;
 mod members;
+mod promotion;
 mod reads;
 mod sim;
 mod snapshots;

@@ -2,9 +2,10 @@
 
 use mesh_host::diagnosis::facts::{Certificate, ControlFacts};
 use mesh_host::diagnosis::{Finding, host};
+use mesh_identity::first::VOTERS_WANTED;
 
 use crate::api_tokens::Lifetime;
-use crate::doctor::gather::{Facts, Offset};
+use crate::doctor::gather::{Facts, Member, Offset};
 use crate::doctor::{bytes, span};
 
 const CLOCK_OFF_MS: i64 = 1_000;
@@ -29,8 +30,10 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
             let finding = Finding::new("member_down", "The control node is unreachable.", fix);
             own.push(finding.because(format!("{}: {why}", member.address)));
         }
+        own.extend(moved(member));
         found.extend(own.into_iter().map(|one| one.at(&member.name)));
     }
+    found.extend(waiting_learners(facts));
     found.extend(clocks(facts));
     found.extend(facts.api_tokens.iter().filter_map(api_token));
     let is_alive =
@@ -70,6 +73,43 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
         found.push(Finding { trunk: subject.strip_prefix("trunk/").map(str::to_owned), ..finding });
     }
     found
+}
+
+fn id(member: &Member) -> &str {
+    member.name.trim_start_matches("control-")
+}
+
+fn moved(member: &Member) -> Option<Finding> {
+    let address = member.facts.as_ref()?.moved_to.as_ref()?;
+    let Member { region, priority, .. } = member;
+    let fix = format!(
+        "Store the new one: meshctl control members set {} --address {address} --region {region} \
+         --priority {priority}",
+        id(member)
+    );
+    let sentence = "The member list has another address than the control node's configuration, so \
+        other hosts may not find it.";
+    Some(Finding::new("member_moved", sentence, &fix).because(format!("it runs at {address}")))
+}
+
+/// Reports a mesh that has enough control nodes to survive the loss of one, but not enough voters.
+fn waiting_learners(facts: &Facts) -> Option<Finding> {
+    let voters = facts.members.iter().filter(|member| !member.is_learner).count();
+    let missing = VOTERS_WANTED.saturating_sub(voters);
+    let learners = facts.members.iter().filter(|member| member.is_learner && member.role.is_some());
+    let learners: Vec<&str> = learners.take(missing).map(id).collect();
+    if missing == 0 || learners.len() < missing {
+        return None;
+    }
+    let commands = learners.iter().map(|id| format!("meshctl control members promote {id}"));
+    let fix = format!(
+        "Nodes that joined with auto_promote get a vote after ten seconds. Otherwise: {}",
+        commands.collect::<Vec<_>>().join(" && ")
+    );
+    let sentence =
+        "Control nodes are waiting for a vote, so losing one host would still stop failover.";
+    let evidence = format!("{voters} of {} members can vote", facts.members.len());
+    Some(Finding::new("learners_waiting", sentence, &fix).because(evidence))
 }
 
 /// A token that was meant to be brief is reported only in the second half of its life.

@@ -3,18 +3,22 @@
 mod callers;
 mod calls;
 pub(super) mod centres;
+mod desk;
 mod mesh;
 mod phones;
 mod pop;
 mod process;
+mod redundancy;
 #[cfg(test)]
 mod tests;
 mod tls;
 mod trunk;
+mod web;
 
 use std::cmp::Reverse;
 
 use mesh_host::diagnosis::Finding;
+pub(super) use redundancy::single_points;
 pub(super) use tls::certificate_names;
 pub(super) use trunk::{doubtful_failover, open_transit};
 
@@ -29,6 +33,7 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
     findings.extend(process::judge(facts));
     findings.extend(centres::judge(facts));
     findings.extend(phones::judge(facts));
+    findings.extend(web::judge(&facts.web));
     findings.sort_by_key(|one| Reverse(one.calls_hurt));
     findings
 }

@@ -142,6 +142,34 @@ fn failing_work_is_reported_unless_a_retry_has_not_failed_yet() {
 }
 
 #[test]
+fn a_stopped_desk_is_named_once_and_no_fix_names_what_a_menu_lacks() {
+    let judge_all = |failures: serde_json::Value| {
+        let mut facts = mesh(json!({}), json!({ "process": { "failures": failures } }));
+        let desk = Some("https://desk.example.com".to_owned());
+        facts
+            .app_kinds
+            .insert("line".into(), crate::doctor::app_nodes::AppKind { is_menu: true, desk });
+        let found = judge(&facts);
+        let is_misleading = |fix: &str| fix.contains("[[outbox]]") || fix.contains("apps set");
+        assert!(!found.iter().any(|one| is_misleading(&one.fix)), "{found:?}");
+        found.iter().map(|one| one.code).collect::<Vec<_>>().join(" ")
+    };
+    let events = |detail| json!({ "activity": "delivery", "subject": "app.line", "count": 2, "detail": detail });
+    let call = |detail| json!({ "activity": "app", "subject": "line", "count": 1, "cause": "unreachable", "detail": detail });
+    let lookup = call("lookup: https://desk.example.com: connection refused");
+    for (failures, codes) in [
+        (json!([lookup, events("connection refused")]), "desk_unreachable"),
+        (json!([events("the webhook answered 502 Bad Gateway to event 1")]), "desk_unreachable"),
+        (json!([events("the webhook answered 401 Unauthorized to event 1")]), "desk_refusing"),
+        (json!([events("the webhook answered 500 to event 1")]), "outbox_failing"),
+        (json!([call("https://sounds.example.com: connection refused")]), "app_failing"),
+        (json!([{ "activity": "backlog", "subject": "app.line", "count": 1 }]), "outbox_backlog"),
+    ] {
+        assert_eq!(judge_all(failures), codes);
+    }
+}
+
+#[test]
 fn a_crash_is_reported_with_the_calls_that_other_pops_took() {
     let mut facts = mesh(json!({}), json!({ "process": { "crashes": { "count": 1 } } }));
     assert_eq!(codes(&facts), "node_crashed");
@@ -217,6 +245,77 @@ fn an_api_token_is_reported_14_days_before_it_expires() {
     }
 }
 
+fn with_members(voters: usize, learners: usize) -> Facts {
+    let member = |index: usize| Member {
+        name: format!("control-{}", index + 1),
+        role: Some("follower".into()),
+        is_learner: index >= voters,
+        facts: Some(from_value(json!({ "issues_certificates": index < 2 })).unwrap()),
+        ..Member::default()
+    };
+    Facts { members: (0..voters + learners).map(member).collect(), ..mesh(json!({}), json!({})) }
+}
+
+fn notes(facts: &Facts) -> String {
+    let describe =
+        |one: mesh_host::diagnosis::Finding| format!("{} {}", one.code, one.evidence.concat());
+    super::single_points(facts).into_iter().map(describe).collect::<Vec<_>>().join("; ")
+}
+
+#[test]
+fn learners_are_a_finding_only_if_their_votes_would_make_three() {
+    for (voters, learners, finding, note) in [
+        (1, 0, "", "few_voters control-1; one_signer control-1"),
+        (1, 1, "", "few_voters control-1"),
+        (1, 2, "learners_waiting", "few_voters control-1"),
+        (2, 1, "learners_waiting", "few_voters control-1, control-2"),
+        (3, 2, "", ""),
+    ] {
+        let facts = with_members(voters, learners);
+        assert_eq!((&*codes(&facts), &*notes(&facts)), (finding, note), "{voters} + {learners}");
+    }
+    assert!(super::single_points(&with_members(1, 1))[0].sentence.starts_with("Two hosts do not"));
+    assert!(
+        judge(&with_members(1, 3))[0]
+            .fix
+            .ends_with("promote 2 && meshctl control members promote 3")
+    );
+}
+
+#[test]
+fn trunks_centres_and_carriers_with_one_host_are_notes() {
+    let mut facts = with_members(3, 0);
+    let node = |name: &str, region: &str| AppNode {
+        name: name.into(),
+        region: region.into(),
+        ..<_>::default()
+    };
+    facts.app_nodes = vec![node("fra1-apps", "eu"), node("iad1-apps", "us")];
+    let centre = |regions: &[&str]| {
+        let regions = regions.iter().map(|&region| region.into()).collect();
+        let centre = proto::control::Centre { tenant: "acme".into(), regions, ..<_>::default() };
+        Some(vec![crate::doctor::centres::CentreFacts { centre, ..<_>::default() }])
+    };
+    facts.centres = centre(&["eu"]);
+    facts.trunks = ["carrier", "phone", "web"].map(|id| (id.into(), vec!["fra1".into()])).into();
+    facts.accounts = ["phone".into(), "web".into()].into();
+    facts.browser_trunks = ["web".into()].into();
+    facts.inbound_trunks = ["carrier".into()].into();
+    assert_eq!(
+        notes(&facts),
+        "trunk_one_pop carrier at fra1, web at fra1; centre_one_node acme at fra1-apps"
+    );
+
+    facts.centres = centre(&["eu", "us"]);
+    facts.trunks.values_mut().for_each(|pops| pops.push("iad1".into()));
+    assert_eq!(notes(&facts), "carrier_addresses carrier");
+    for site in &mut facts.pops {
+        site.facts =
+            Some(from_value(json!({ "trunks": { "carrier": { "attempts": 1 } } })).unwrap());
+    }
+    assert_eq!(notes(&facts), "");
+}
+
 #[test]
 fn the_runbook_has_a_heading_for_each_code_and_no_other() {
     let rules = [
@@ -227,8 +326,10 @@ fn the_runbook_has_a_heading_for_each_code_and_no_other() {
         include_str!("pop.rs"),
         include_str!("callers.rs"),
         include_str!("process.rs"),
+        include_str!("redundancy.rs"),
         include_str!("tls.rs"),
         include_str!("trunk.rs"),
+        include_str!("web.rs"),
         include_str!("../../../../../proto/host/src/diagnosis/host.rs"),
     ];
     let rules = rules.concat().replace(" add(", "Finding::new(");

@@ -153,8 +153,10 @@ impl Leg {
         let session_id = u64::from_be_bytes(resources.ids.unguessable());
         let mut session =
             LocalSession::new(session_id, advertised.ip(), advertised.port(), security);
-        session.webrtc = (policy == Policy::WebRtc)
-            .then(|| Box::new(WebRtc::new(resources.dtls_fingerprint, resources.ids.key_source())));
+        session.webrtc = (policy == Policy::WebRtc).then(|| {
+            let webrtc = WebRtc::new(resources.dtls_fingerprint, resources.ids.key_source());
+            Box::new(webrtc.with_local_address(local.ip(), flow.remote.ip()))
+        });
         let media = MediaSession {
             allowed,
             treatment,

@@ -166,6 +166,18 @@ fn routers_on_both_sides_are_told_with_their_fixes() {
     assert_checks(&tested(&mut world, "bob", ""), &expected);
 }
 
+#[test]
+fn a_private_address_for_a_peer_on_the_internet_is_a_warning() {
+    let mut report = tested(&mut World::new(), "bob", "bob answers pcmu");
+    let nat = |report: &TestReport| {
+        let check = report.checks().into_iter().find(|check| check.topic == "nat").unwrap();
+        format!("{}: {}", check.grade.name(), check.finding)
+    };
+    assert!(nat(&report).starts_with("ok"), "both are private: {}", nat(&report));
+    report.flow.as_mut().unwrap().remote = "198.18.0.9:5060".parse().unwrap();
+    assert!(nat(&report).starts_with("warning: the POP advertises the private address 127.0.1.1"));
+}
+
 /// Nobody would hang up there.
 #[test]
 fn no_other_pop_goes_on_with_a_test_call() {

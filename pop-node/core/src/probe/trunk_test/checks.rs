@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 use pop_media::codec::Codec;
-use pop_sip::sip::{Method, Response, Status};
+use pop_sip::sip::{Method, Response, Status, is_public};
 
 use super::{TestReport, TestVerdict};
 use crate::call::{Input, Leg, SipInput};
@@ -185,6 +185,7 @@ impl TestReport {
 
     fn check_own_address(&self) -> Option<Finding> {
         self.response.as_ref()?;
+        let is_peer_public = self.flow.is_some_and(|flow| is_public(flow.remote.ip()));
         Some(match (self.observed.sent_by, self.observed.received) {
             (Some(advertised), Some(observed)) if advertised != observed.to_canonical() => {
                 let fix =
@@ -195,6 +196,13 @@ impl TestReport {
                 )
             }
             (_, Some(observed)) => (Grade::Ok, format!("the peer sees the POP at {observed}")),
+            (Some(advertised), None) if is_peer_public && !is_public(advertised) => (
+                Grade::Warning,
+                format!(
+                    "the POP advertises the private address {advertised} to a peer on the internet, so \
+                     calls would be silent: set advertise to its public address in [sip] and [media]"
+                ),
+            ),
             (_, None) => {
                 (Grade::Ok, "the peer reports no address other than the advertised one".into())
             }

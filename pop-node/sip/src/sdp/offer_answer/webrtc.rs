@@ -3,7 +3,7 @@
 //! We are always ICE-lite and the DTLS server, so the browser's candidates and password are not read: its
 //! checks show where it is. No header extension is negotiated, because one stream needs none.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use pop_media::media::{BrowserParams, Fingerprint, IceCredentials};
 use pop_media::srtp::{KeySource, SrtpKeys};
@@ -14,8 +14,10 @@ use crate::sdp::description::{Attribute, MediaDescription, SessionDescription, v
 pub(super) const PROTOCOL: &str = "UDP/TLS/RTP/SAVPF";
 /// The stream and track of our audio (RFC 8830). If they changed, a page would hear nothing.
 const MSID: &str = "voxmesh audio";
-/// The priority of the only host candidate (RFC 8445 §5.1.2.1).
+/// The priority of the advertised address's candidate (RFC 8445 §5.1.2.1).
 const PRIORITY: u32 = 2_130_706_431;
+/// The same with the next lower local preference.
+const LOCAL_PRIORITY: u32 = PRIORITY - 256;
 const MID_BYTES_MAX: usize = 32;
 /// The limit is from RFC 8839 §5.4.
 const UFRAG_BYTES_MAX: usize = 256;
@@ -120,6 +122,8 @@ pub struct WebRtc {
     is_bundled: bool,
     /// The browser's user name and fingerprint.
     remote: Option<(String, Fingerprint)>,
+    /// Our address behind NAT, for a browser that may be behind the same NAT.
+    local: Option<IpAddr>,
 }
 
 fn draw_credentials(source: &mut KeySource) -> IceCredentials {
@@ -153,8 +157,16 @@ impl WebRtc {
             mid: Some("0".to_owned()),
             is_bundled: true,
             remote: None,
+            local: None,
             source,
         }
+    }
+
+    /// Offers `local` beside the advertised address, unless the browser is on the internet. NAT without
+    /// hairpinning does not lead from inside to the advertised address.
+    #[must_use]
+    pub fn with_local_address(self, local: IpAddr, browser: IpAddr) -> Self {
+        Self { local: (!crate::sip::is_public(browser)).then_some(local), ..self }
     }
 
     pub fn params(&self, is_expected: bool) -> BrowserParams {
@@ -211,6 +223,17 @@ impl WebRtc {
             Attribute::with("ice-ufrag", &ice.ufrag),
             Attribute::with("ice-pwd", &ice.password),
             Attribute::with("candidate", candidate),
+        ]);
+        let is_other =
+            |local: &IpAddr| *local != address.ip() && local.is_ipv4() == address.is_ipv4();
+        audio.attributes.extend(self.local.filter(is_other).map(|local| {
+            let port = address.port();
+            Attribute::with(
+                "candidate",
+                format!("2 1 udp {LOCAL_PRIORITY} {local} {port} typ host"),
+            )
+        }));
+        audio.attributes.extend([
             Attribute::flag("end-of-candidates"),
             Attribute::with("fingerprint", write_fingerprint(&self.fingerprint)),
             Attribute::with("setup", setup),

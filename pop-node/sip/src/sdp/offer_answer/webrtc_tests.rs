@@ -104,6 +104,23 @@ fn our_offer_has_telephone_events_at_both_rates_and_needs_an_active_answer() {
 }
 
 #[test]
+fn only_a_browser_that_is_not_on_the_internet_learns_our_address_behind_nat() {
+    let candidates = |local: &str, browser: &str| {
+        let mut session = session(1);
+        let webrtc = session.webrtc.take().unwrap();
+        let webrtc = webrtc.with_local_address(local.parse().unwrap(), browser.parse().unwrap());
+        session.webrtc = Some(Box::new(webrtc));
+        let offer = parse(session.offer(&opus())).to_string();
+        let lines = offer.lines().filter(|line| line.starts_with("a=candidate"));
+        lines.map(str::to_owned).collect::<Vec<_>>()
+    };
+    let local = "a=candidate:2 1 udp 2130706175 10.0.0.5 20000 typ host";
+    assert_eq!(candidates("10.0.0.5", "10.0.0.9"), [TRANSPORT[4], local]);
+    assert_eq!(candidates("10.0.0.5", "198.18.0.9"), [TRANSPORT[4]]);
+    assert_eq!(candidates("198.51.100.1", "10.0.0.9"), [TRANSPORT[4]], "no NAT");
+}
+
+#[test]
 fn an_unusable_offer_is_refused_by_name() {
     for browser in BROWSERS {
         let offer = fixture(browser, "offer");

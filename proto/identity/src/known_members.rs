@@ -1,8 +1,8 @@
-//! Which control nodes there are, and at which address this POP reaches each of them.
+//! Which control nodes there are, and at which address this client reaches each of them.
 //!
 //! A configured endpoint that answers as a member is used in place of that member's own address: the members
-//! may know each other by a network that POPs are not on. No member is dialed at two addresses, or it would
-//! count twice towards the lease. Asking is left to `members`.
+//! may know each other by a network that the client is not on. No member is dialed at two addresses, or it would
+//! count twice towards a POP's lease. Asking is left to `members`.
 
 use std::collections::BTreeMap;
 
@@ -13,19 +13,19 @@ use serde::{Deserialize, Serialize};
 const MEMBERS_MAX: usize = 64;
 
 /// The id of the node that answered at each address.
-pub(super) type NodeIds = BTreeMap<String, u64>;
+pub type NodeIds = BTreeMap<String, u64>;
 
 /// A control node, as the cluster knows it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Member {
-    pub(super) id: u64,
-    pub(super) address: String,
-    pub(super) votes: bool,
+pub struct Member {
+    pub id: u64,
+    pub address: String,
+    pub votes: bool,
 }
 
 impl Member {
     /// Returns those of a list that were not removed.
-    pub(super) fn present(all: Vec<ClusterMember>) -> Vec<Self> {
+    pub fn present(all: Vec<ClusterMember>) -> Vec<Self> {
         let present = all.into_iter().filter(|member| member.role() != MemberRole::Removed);
         let member = |member: ClusterMember| {
             let votes = member.role() == MemberRole::Voter;
@@ -35,17 +35,17 @@ impl Member {
     }
 }
 
-/// The cluster members that a POP has learnt; empty until a cluster has named them.
+/// The cluster members that a client has learnt; empty until a cluster has named them.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct KnownMembers {
-    pub(super) members: Vec<Member>,
+pub struct KnownMembers {
+    pub members: Vec<Member>,
     /// Where each member answered last.
     reached: BTreeMap<u64, String>,
 }
 
 impl KnownMembers {
     /// Records which member responded at which address. One that did not respond keeps its address.
-    pub(super) fn note(&mut self, endpoints: &[String], answered: &NodeIds) {
+    pub fn note(&mut self, endpoints: &[String], answered: &NodeIds) {
         let place = |member: &Member| {
             let known = || endpoints.iter().chain([&member.address]);
             let now = known().find(|at| answered.get(*at) == Some(&member.id));
@@ -58,7 +58,7 @@ impl KnownMembers {
 
     /// Returns the addresses to work with, those of `endpoints` first and in their order, and whether the
     /// node there votes.
-    pub(super) fn dialed(&self, endpoints: &[String]) -> Vec<(String, bool)> {
+    pub fn dialed(&self, endpoints: &[String]) -> Vec<(String, bool)> {
         let mut dialed = BTreeMap::new();
         if self.members.is_empty() {
             dialed.extend(endpoints.iter().map(|at| (at.clone(), true)));
@@ -75,19 +75,20 @@ impl KnownMembers {
         dialed
     }
 
+    /// Returns where a member answered last.
+    pub fn reached(&self, id: u64) -> Option<&str> {
+        self.reached.get(&id).map(String::as_str)
+    }
+
     /// Returns how many nodes are a majority of the voters.
-    pub(super) fn majority(&self, endpoints: &[String]) -> usize {
+    pub fn majority(&self, endpoints: &[String]) -> usize {
         let voters = self.members.iter().filter(|member| member.votes).count();
         let voters = if self.members.is_empty() { endpoints.len() } else { voters };
         voters / 2 + 1
     }
 
     /// Returns the addresses in use, and the other possible addresses of unresponsive members.
-    pub(super) fn addresses_to_query(
-        &self,
-        endpoints: &[String],
-        answered: &NodeIds,
-    ) -> Vec<String> {
+    pub fn addresses_to_query(&self, endpoints: &[String], answered: &NodeIds) -> Vec<String> {
         let is_silent = |member: &&Member| !answered.values().any(|id| *id == member.id);
         let silent: Vec<&Member> = self.members.iter().filter(is_silent).collect();
         let mut all = if silent.is_empty() { Vec::new() } else { endpoints.to_vec() };
