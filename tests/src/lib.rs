@@ -1,6 +1,7 @@
 //! What the whole-mesh tests share.
 //!
 //! - [`bench`]: benchmarks, run by `tests/bench`.
+//! - [`cloud`]: servers behind NAT with the packages, and a CA.
 //! - [`console`]: the console in Chromium.
 //! - [`desk`]: desk with a mesh, PostgreSQL and Tryton.
 //! - [`host`]: a machine to install on, made of namespaces.
@@ -14,6 +15,7 @@
 //! - [`upstreams`]: two POPs with two upstreams each, calls between them, and what fails.
 
 pub mod bench;
+pub mod cloud;
 pub mod console;
 pub mod container;
 pub mod desk;

@@ -66,6 +66,13 @@ pub(crate) enum Output {
 
 #[derive(Subcommand)]
 pub(crate) enum Command {
+    /// Run a complete contact centre on this host, or apply changed settings to it
+    Up(Box<crate::up::Up>),
+    /// Add and test a carrier for the contact centre, with its numbers and outbound routes
+    Connect(Box<crate::carrier::Connect>),
+    /// Run a program that ends with `meshctl up --dir`
+    #[command(hide = true)]
+    Supervised(crate::up::supervisor::Supervised),
     /// Create a mesh: its CA, a file for each host, and your own configuration
     Init(crate::init::Init),
     /// Install a host's keys and configuration and start its services (run as root)
@@ -88,6 +95,8 @@ pub(crate) enum Command {
     Console(crate::gateway::console::Console),
     /// Serve the web console and the HTTP API for a team, with TLS and single sign-on
     Serve(crate::gateway::team::Serve),
+    /// Serve this host's workspace, phones, calls API and console on one HTTPS port
+    Proxy(crate::proxy::Command),
     /// Manage control nodes: membership, leadership, backup and recovery
     #[command(subcommand)]
     Control(crate::control::Control),

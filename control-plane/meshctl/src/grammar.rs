@@ -13,7 +13,10 @@ use crate::cli::Cli;
 
 /// The headings of the top-level help, each with its commands.
 const GROUPS: [(&str, &[&str]); 7] = [
-    ("Setup", &["init", "setup", "apply", "diff", "export", "upgrade", "completions"]),
+    (
+        "Setup",
+        &["up", "connect", "init", "setup", "apply", "diff", "export", "upgrade", "completions"],
+    ),
     ("Monitoring", &["console", "serve", "status", "health", "doctor", "top", "calls", "paths"]),
     ("Cluster", &["pops", "control", "takeovers", "drills", "capacity", "dns"]),
     ("Routing", &["trunks", "phones", "routes", "prices"]),

@@ -15,6 +15,7 @@ mod callers;
 mod calls;
 mod capacity;
 mod caps;
+mod carrier;
 mod centres;
 mod cli;
 mod compliance;
@@ -30,8 +31,10 @@ mod erase;
 mod excerpt;
 mod gateway;
 mod grammar;
+mod host;
 mod hours;
 mod init;
+mod listen;
 mod numbers;
 mod objects;
 mod paths;
@@ -43,6 +46,7 @@ mod pop_state;
 mod pops;
 mod porting;
 mod prices;
+mod proxy;
 mod recording;
 mod refusal;
 mod remarks;
@@ -53,6 +57,7 @@ mod route_explain;
 mod route_policy;
 mod routes;
 mod rows;
+mod script;
 mod setup;
 mod status;
 mod survey;
@@ -64,6 +69,7 @@ mod tokens;
 mod trace;
 mod trunk_test;
 mod trunks;
+mod up;
 mod upgrade;
 mod user_tokens;
 mod values;
@@ -82,6 +88,9 @@ use connect::{Mesh, Unreachable};
 use control::Control;
 use refusal::Refusal;
 use table::Printer;
+
+/// A command that runs longer, such as `console`, follows the members meanwhile.
+const LONG_COMMAND: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// Runs the command line of this process.
 pub fn main() -> ExitCode {
@@ -125,71 +134,77 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "meshctl", &mut script);
             printer.raw(&script)?;
-            Ok(ExitCode::SUCCESS)
         }
         Command::Control(Control::Data(command)) if command.is_offline() => {
             data::run(&command, &cli.connection, &printer)?;
-            Ok(ExitCode::SUCCESS)
         }
         Command::Pki(command @ (Pki::Init { .. } | Pki::Issue { .. })) => {
             pki::run(&command, &cli.connection, &printer)?;
-            Ok(ExitCode::SUCCESS)
         }
         Command::Trunks(cli::Trunks::Options { word }) => {
-            trunks::explain(word.as_deref(), &printer).map(|()| ExitCode::SUCCESS)
+            trunks::explain(word.as_deref(), &printer)?
         }
-        Command::Prices(prices::Prices::Check(file)) => {
-            prices::check(&file, &printer).map(|()| ExitCode::SUCCESS)
-        }
-        Command::Menus(apps::menus::Menus::Check { file }) => {
-            apps::menus::check(&file, &printer).map(|()| ExitCode::SUCCESS)
-        }
-        Command::Phones(phones::Phones::Tokens(command)) => {
-            user_tokens::run(&command, &printer).map(|()| ExitCode::SUCCESS)
-        }
+        Command::Prices(prices::Prices::Check(file)) => prices::check(&file, &printer)?,
+        Command::Menus(apps::menus::Menus::Check { file }) => apps::menus::check(&file, &printer)?,
+        Command::Phones(phones::Phones::Tokens(command)) => user_tokens::run(&command, &printer)?,
         Command::Capacity(capacity::Capacity {
             command: Some(capacity::Command::Plan(options)),
             ..
-        }) => capacity::plan(&options, &printer).map(|()| ExitCode::SUCCESS),
-        Command::Init(command) => init::run(command, &printer).map(|()| ExitCode::SUCCESS),
-        Command::Setup(command) => setup::run(&command, &printer).map(|()| ExitCode::SUCCESS),
+        }) => capacity::plan(&options, &printer)?,
+        Command::Up(command) => local_runtime()?.block_on(up::run(*command, &printer))?,
+        Command::Supervised(command) => command.exec()?,
+        Command::Init(command) => init::run(command, &printer)?,
+        Command::Setup(command) => setup::run(&command, &printer)?,
         Command::Recordings(command) => {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(recording::run(command, &cli.connection, &printer))?;
-            Ok(ExitCode::SUCCESS)
         }
+        Command::Proxy(command) => proxy::run(&command, &printer)?,
         Command::Serve(command) => {
-            let mut runtime = tokio::runtime::Builder::new_current_thread();
-            let runtime = runtime.enable_all().build_local(<_>::default())?;
-            runtime.block_on(gateway::team::run(command, &printer)).map(|()| ExitCode::SUCCESS)
+            local_runtime()?.block_on(gateway::team::run(command, &printer))?
         }
         Command::Dns(command) => {
             dns::run(&command, &cli.connection, &printer)?;
-            Ok(ExitCode::SUCCESS)
         }
         Command::Audit(Audit::Verify { file: Some(dir), expect_last, signed: true }) => {
             let ca = connect::ca_file(&cli.connection)?;
             audit::verify_signed(&dir, &ca, expect_last.as_deref(), &printer)?;
-            Ok(ExitCode::SUCCESS)
         }
         Command::Audit(Audit::Verify { file: Some(file), expect_last, .. }) => {
             audit::verify_file(&file, expect_last.as_deref(), &printer)?;
-            Ok(ExitCode::SUCCESS)
         }
-        command => {
-            let mut runtime = tokio::runtime::Builder::new_current_thread();
-            let runtime = runtime.enable_all().build_local(<_>::default())?;
-            // Lazy connections belong to a runtime from the start.
-            let _entered = runtime.enter();
-            let mesh = Mesh::open(&cli.connection)?;
-            runtime.block_on(run_online(command, &mesh, &printer))
-        }
+        command => return connect_and_run(command, &cli.connection, &printer),
     }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn local_runtime() -> io::Result<tokio::runtime::LocalRuntime> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build_local(<_>::default())
+}
+
+fn connect_and_run(
+    command: Command,
+    connection: &cli::Connection,
+    printer: &Printer,
+) -> anyhow::Result<ExitCode> {
+    let runtime = local_runtime()?;
+    // Lazy connections belong to a runtime from the start.
+    let _entered = runtime.enter();
+    let mesh = Mesh::open(connection)?;
+    runtime.block_on(async {
+        let outcome = tokio::select! {
+            outcome = run_online(command, &mesh, printer) => outcome,
+            never = mesh.follow_members(LONG_COMMAND) => match never {},
+        };
+        mesh.learn_members().await;
+        outcome
+    })
 }
 
 async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow::Result<ExitCode> {
     match command {
         Command::Control(command) => return control::run(command, mesh, printer).await,
+        Command::Connect(args) => return carrier::run(*args, mesh, printer).await,
         Command::Doctor(args) => return doctor::run(args, mesh, printer).await,
         Command::Health(since) => return doctor::health::run(since, mesh, printer).await,
         Command::Top(args) => doctor::top::run(args, mesh, printer).await?,
@@ -234,9 +249,12 @@ async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow:
         Command::Completions { .. }
         | Command::Dns(_)
         | Command::Init(_)
+        | Command::Proxy(_)
         | Command::Recordings(_)
         | Command::Serve(_)
-        | Command::Setup(_) => {}
+        | Command::Setup(_)
+        | Command::Supervised(_)
+        | Command::Up(_) => {}
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -196,7 +196,6 @@ fn a_mesh_runs_from_a_directory_without_root() -> Result<()> {
         (format!("{setup} < other/a.host"), "another node or mesh"),
         (format!("{setup} --only gateway < acme/a.host"), "does not have the role"),
         (format!("{user} meshctl setup --dir /etc/x - < acme/a.host"), "cannot be written"),
-        ("meshctl setup acme/gateway.host".to_owned(), "add --dir"),
         (format!("{init} --host b,eu,::1,pop"), "acme is not empty"),
         (format!("{new} --location b=Oslo,60,11"), "no such host runs a POP"),
         (format!("{new} --location a=Oslo,160,11"), "not from -90 to 90"),
@@ -206,6 +205,24 @@ fn a_mesh_runs_from_a_directory_without_root() -> Result<()> {
         assert!(printed.contains(expected), "{command}: {printed}");
     }
     host.run("test ! -e new").map(drop)
+}
+
+#[test]
+fn setup_installs_the_gateway_for_its_unit() -> Result<()> {
+    let host = Host::alone()?;
+    let init = "meshctl init --host a,eu,127.0.0.1 --gateway https://localhost:8443 --mesh";
+    let printed = host.run(&format!("make install; {init} acme"))?;
+    assert!(printed.contains("meshctl roles bind user/admin admin"), "{printed}");
+    host.run(
+        "umask 077; meshctl setup acme/gateway.host --no-start
+         echo '# mine' >> /etc/voxmesh/gateway.toml
+         meshctl setup acme/gateway.host --no-start; grep '# mine' /etc/voxmesh/gateway.toml",
+    )?;
+    let mut gateway = [Unit::shipped("voxmesh-gateway")?.on_shared_machine().start(&host)?];
+    retry_script(&host, "curl -fsk https://localhost:8443/auth/methods", &mut gateway)?;
+    let printed = host.refused(&format!("{init} other; meshctl setup other/gateway.host"))?;
+    assert!(printed.contains("already has another gateway"), "{printed}");
+    Ok(())
 }
 
 #[test]

@@ -35,7 +35,13 @@ struct Files {
     keys: Vec<(PathBuf, String)>,
 }
 
-pub(super) fn run(setup: &Setup, host: HostFile, dir: &Path, printer: &Printer) -> Result<()> {
+pub(super) fn run(setup: &Setup, mut host: HostFile, dir: &Path, printer: &Printer) -> Result<()> {
+    for node in &mut host.nodes {
+        node.config = setup.listen.adapt_node(&node.config, host.address)?;
+    }
+    if let Some(gateway) = &mut host.gateway {
+        gateway.config = setup.listen.adapt_gateway(&gateway.config)?;
+    }
     let nodes = host.nodes.into_iter().map(|node| Files::of_node(node, dir));
     let mut all = nodes.collect::<Result<Vec<_>>>()?;
     all.extend(host.gateway.map(|gateway| Files::of_gateway(gateway, dir)));

@@ -4,6 +4,8 @@
 //! a join would have provided.
 
 mod directory;
+mod gateway;
+mod listen;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -35,6 +37,8 @@ pub(crate) struct Setup {
     /// Replace an existing configuration with that of the host file; keys and data stay
     #[arg(long, requires = "dir")]
     replace_config: bool,
+    #[command(flatten)]
+    listen: listen::Listen,
 }
 
 /// All that one host needs, its keys too.
@@ -76,7 +80,9 @@ pub(crate) fn run(setup: &Setup, printer: &Printer) -> Result<()> {
     if let Some(dir) = &setup.dir {
         return directory::run(setup, host, &std::path::absolute(dir)?, printer);
     }
-    ensure!(host.gateway.is_none(), "{name} is the file of a gateway: add --dir DIR");
+    if let Some(gateway) = &host.gateway {
+        return gateway::install(gateway, &host.ca, !setup.no_start, printer);
+    }
     check_address(host.address).context("this file is for another host")?;
     for node in &host.nodes {
         place(node, &host.ca)?;

@@ -3,6 +3,7 @@
 mod paged;
 
 use std::io::{self, Write};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use anyhow::Result;
 pub(crate) use paged::Layout;
@@ -11,11 +12,40 @@ use serde::Serialize;
 use crate::cli::Output;
 
 /// Prints in the chosen form.
-pub(crate) struct Printer(Output);
+pub(crate) struct Printer(Output, Option<Mutex<Captured>>);
+
+#[derive(Default)]
+struct Captured {
+    json: Vec<u8>,
+    sentence: String,
+}
 
 impl Printer {
     pub(crate) fn new(output: Output) -> Self {
-        Self(output)
+        Self(output, None)
+    }
+
+    /// Returns a printer that keeps a command's result instead of printing it.
+    pub(crate) fn capturing() -> Self {
+        Self(Output::Json, Some(Mutex::default()))
+    }
+
+    /// Returns the JSON and the sentence that were kept.
+    pub(crate) fn into_captured(self) -> Result<(serde_json::Value, String)> {
+        let Captured { json, sentence } =
+            self.captured().map(|mut it| std::mem::take(&mut *it)).unwrap_or_default();
+        Ok((serde_json::from_slice(&json)?, sentence))
+    }
+
+    fn captured(&self) -> Option<MutexGuard<'_, Captured>> {
+        Some(self.1.as_ref()?.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Returns whether the output is still open.
+    fn write(&self, bytes: &[u8]) -> Result<bool> {
+        let Some(mut captured) = self.captured() else { return try_print(bytes) };
+        captured.json.extend_from_slice(bytes);
+        Ok(true)
     }
 
     /// Redraws the screen, or prints `document` as one line of JSON. Returns whether the output is still
@@ -43,6 +73,9 @@ impl Printer {
 
     /// A sentence, or `document` as JSON.
     pub(crate) fn done(&self, document: &impl Serialize, sentence: &str) -> Result<()> {
+        if let Some(mut captured) = self.captured() {
+            sentence.clone_into(&mut captured.sentence);
+        }
         match self.0 {
             Output::Json => self.json(document),
             Output::Table => self.raw(format!("{sentence}\n").as_bytes()),
@@ -78,7 +111,7 @@ impl Printer {
 
     /// Prints the bytes unchanged. A closed pipe (`| head`) is not an error.
     pub(crate) fn raw(&self, bytes: &[u8]) -> Result<()> {
-        try_print(bytes).map(drop)
+        self.write(bytes).map(drop)
     }
 }
 

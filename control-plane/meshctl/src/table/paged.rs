@@ -3,7 +3,7 @@
 use anyhow::Result;
 use serde::Serialize;
 
-use super::{Printer, aligned, note, try_print};
+use super::{Printer, aligned, note};
 use crate::cli::Output;
 use crate::values::Pages;
 
@@ -56,7 +56,7 @@ impl Printer {
             };
             printed += chunk.len();
             chunk.clear();
-            if !try_print(text.as_bytes())? {
+            if !self.write(text.as_bytes())? {
                 return Ok(());
             }
             if is_cut {

@@ -31,7 +31,7 @@ pub(super) async fn open(browser: &Browser, link: &str) -> Result<Page> {
 }
 
 /// Clicks the last button or link whose text begins so.
-pub(super) async fn click(page: &Page, text: &str) -> Result<()> {
+pub(crate) async fn click(page: &Page, text: &str) -> Result<()> {
     let find = format!(
         "[...document.querySelectorAll('button, a')].findLast((it) => it.innerText.trim().startsWith({text:?}) && !it.disabled)"
     );
@@ -39,7 +39,7 @@ pub(super) async fn click(page: &Page, text: &str) -> Result<()> {
     page.run(&format!("{find}.click()")).await
 }
 
-pub(super) async fn fill(page: &Page, selector: &str, value: &str) -> Result<()> {
+pub(crate) async fn fill(page: &Page, selector: &str, value: &str) -> Result<()> {
     let field = format!("document.querySelector({selector:?})");
     // A select can get its options later.
     let has_option = format!("[...it.options].some((option) => option.value === {})", json!(value));

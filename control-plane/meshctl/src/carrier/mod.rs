@@ -1,0 +1,219 @@
+//! `meshctl connect`: a carrier's trunk, numbers and outbound routes for a contact centre, in one command.
+//!
+//! It adds to what exists, and changes only the trunk settings that its flags name, so it can be repeated.
+
+mod outbound;
+mod trunk;
+
+use std::process::ExitCode;
+
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use clap::Args;
+use proto::e164::E164;
+use serde_json::{Value, json};
+
+use crate::connect::Mesh;
+use crate::numbers::typed::{self, NumberFormat};
+use crate::script::{self, Script};
+use crate::survey;
+use crate::table::Printer;
+
+#[derive(Args)]
+#[command(after_help = "Examples:
+  meshctl connect --host sip.carrier.example --source 192.0.2.16/28 --number +493023125000
+  meshctl connect --host sip.carrier.example --register --outbound-auth 4711:PASSWORD --number +493023125000
+  meshctl connect --number +493023125001
+
+The carrier may call only your numbers. Agents may call only the allowed countries, without their premium
+numbers. A second carrier becomes the backup for outbound calls. The exit code is 1 if the test fails.")]
+pub(crate) struct Connect {
+    #[command(flatten)]
+    trunk: trunk::Flags,
+    /// Numbers that the carrier has assigned to you; their calls reach the menu
+    #[arg(long, value_delimiter = ',', value_name = "NUMBER,…", required_unless_present_any = ["host", "id", "countries"])]
+    number: Vec<String>,
+    /// Countries that agents may call, such as DE,AT [default: those of the new numbers]
+    #[arg(long, value_delimiter = ',', value_name = "COUNTRY,…", value_parser = crate::up::country)]
+    countries: Vec<String>,
+    /// Daily limit on outbound talk time; calls end when it is used up [default: 3000]
+    #[arg(long, value_name = "N")]
+    minutes_per_day: Option<u32>,
+    /// Test the trunk by calling this number, such as your own phone [default: a fictitious number]
+    #[arg(long, value_name = "NUMBER")]
+    test_to: Option<String>,
+    /// Place no test call
+    #[arg(long, conflicts_with = "test_to")]
+    no_test: bool,
+    /// Tenant of the contact centre [default: the only one]
+    #[arg(long, value_parser = crate::init::label)]
+    tenant: Option<String>,
+    /// Print the commands that this stands for, without running them
+    #[arg(long)]
+    dry_run: bool,
+}
+
+struct Centre {
+    tenant: String,
+    menu: String,
+    browser_trunk: String,
+}
+
+pub(crate) async fn run(args: Connect, mesh: &Mesh, printer: &Printer) -> Result<ExitCode> {
+    let script = Script { mesh, printer, dry_run: args.dry_run };
+    let centre = find_centre(args.tenant.as_deref(), &script).await?;
+    let browsers = script.read(&format!("trunks get {}", centre.browser_trunk)).await?;
+    let format =
+        NumberFormat { country: script::text(&browsers, "/default_region"), without_plus: false };
+    let read = |text: &String| typed::number(text, format).map_err(|why| anyhow!("--number {why}"));
+    let numbers = args.number.iter().map(read).collect::<Result<Vec<_>>>()?;
+    let new_numbers = find_new(&numbers, &centre, &script).await?;
+    let pops = script::texts(&browsers, "/pops");
+    let country = numbers.iter().find_map(country_of).unwrap_or_else(|| format.country.to_owned());
+
+    let trunk = args.trunk.store(&pops, numbers.first(), &country, &script).await?;
+    let mut countries = args.countries.clone();
+    if countries.is_empty() {
+        countries.extend(new_numbers.iter().filter_map(|(number, _)| country_of(number)));
+    }
+    outbound::limit(&centre, args.minutes_per_day, &script).await?;
+    outbound::allow(&centre, &countries, &script).await?;
+    outbound::route(&countries, trunk.as_deref(), &script).await?;
+    if let Some(number) = numbers.first() {
+        outbound::set_caller_id(&centre, &browsers, number, &script).await?;
+    }
+    // Last, so that a repeated run still finds these numbers new, and completes the steps above.
+    for (number, is_imported) in &new_numbers {
+        allocate(number, *is_imported, &centre, &script).await?;
+    }
+    if args.dry_run {
+        printer.done(&json!({ "trunk": trunk }), "dry run: nothing was changed")?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let test = match trunk.as_deref().filter(|_| !args.no_test) {
+        Some(id) => Some(trunk::test(id, args.test_to.as_deref(), numbers.first(), &script).await?),
+        None => None,
+    };
+    let addresses = sip_addresses(&pops, mesh).await?;
+    let outcome = Outcome { centre, trunk, numbers, countries, addresses, test };
+    outcome.print(printer)
+}
+
+async fn find_centre(tenant: Option<&str>, script: &Script<'_>) -> Result<Centre> {
+    let all = script.read("centres list --all").await?;
+    let mut all = script::list(&all, "").iter().collect::<Vec<_>>();
+    all.retain(|centre| tenant.is_none_or(|tenant| tenant == script::text(centre, "/tenant")));
+    let centre = match all.as_slice() {
+        [only] => only,
+        [] => bail!(
+            "there is no such contact centre: run `meshctl up`, or see docs/guides/carriers.md"
+        ),
+        _ => bail!("there are several contact centres: choose one with --tenant"),
+    };
+    let [tenant, menu, browser_trunk] =
+        ["/tenant", "/app", "/trunk"].map(|key| script::text(centre, key).to_owned());
+    ensure!(
+        !menu.is_empty(),
+        "centre {tenant} names no menu: set its `app` with `meshctl centres put`"
+    );
+    Ok(Centre { tenant, menu, browser_trunk })
+}
+
+fn country_of(number: &E164) -> Option<String> {
+    Some(number.country().to_uppercase()).filter(|country| country.len() == 2)
+}
+
+/// Returns the numbers that the tenant does not have yet, and whether each is in the inventory.
+async fn find_new(
+    numbers: &[E164],
+    centre: &Centre,
+    script: &Script<'_>,
+) -> Result<Vec<(E164, bool)>> {
+    let mut new = Vec::new();
+    for number in numbers {
+        let text = number.as_str();
+        let stored = script.find(&format!("numbers get {text}")).await?;
+        let field = |key| stored.as_ref().map(|stored| script::text(stored, key));
+        match field("/state") {
+            _ if new.iter().any(|(other, _)| other == number) => {}
+            None | Some("available") => new.push((number.clone(), stored.is_some())),
+            Some("active") if field("/tenant") == Some(&centre.tenant) => {}
+            Some(state) => bail!(
+                "{text} is {state} and not free for {}: see `meshctl numbers get {text}`",
+                centre.tenant
+            ),
+        }
+    }
+    Ok(new)
+}
+
+async fn allocate(
+    number: &E164,
+    is_imported: bool,
+    centre: &Centre,
+    script: &Script<'_>,
+) -> Result<()> {
+    let Centre { tenant, menu, .. } = centre;
+    let number = number.as_str();
+    if !is_imported {
+        script.write(&format!("numbers import {number} --pool {tenant}"), &[]).await?;
+    }
+    let allocate = format!("numbers allocate {number} --tenant {tenant} --to app/{menu}");
+    let stored = script.write(&allocate, &[]).await?;
+    ensure!(
+        script::text(&stored, "/state") != "pending",
+        "{number} takes no calls until its country's requirements are met: see `meshctl compliance`"
+    );
+    Ok(())
+}
+
+async fn sip_addresses(pops: &[String], mesh: &Mesh) -> Result<Vec<String>> {
+    let all = survey::members(mesh).await.context("the POPs cannot be listed")?.pops;
+    let ours =
+        all.into_iter().filter_map(|entry| entry.pop).filter(|pop| pops.contains(&pop.pop_id));
+    Ok(ours.flat_map(|pop| pop.sip_addresses).collect())
+}
+
+struct Outcome {
+    centre: Centre,
+    trunk: Option<String>,
+    numbers: Vec<E164>,
+    countries: Vec<String>,
+    addresses: Vec<String>,
+    test: Option<trunk::Test>,
+}
+
+impl Outcome {
+    fn print(&self, printer: &Printer) -> Result<ExitCode> {
+        let Self { centre, trunk, countries, addresses, test, .. } = self;
+        let numbers: Vec<&str> = self.numbers.iter().map(E164::as_str).collect();
+        let mut lines = Vec::new();
+        if !numbers.is_empty() {
+            lines.push(format!("Tenant {} takes calls to {}.", centre.tenant, numbers.join(", ")));
+        }
+        if !countries.is_empty() {
+            lines.push(format!(
+                "Agents may call {}, once you give them its prefix under Settings, Users. Emergency \
+                 numbers need a route of their own: see docs/guides/outbound-calls.md.",
+                countries.join(", ")
+            ));
+        }
+        if trunk.is_some() {
+            lines.push(format!(
+                "Ask the carrier to send calls to these addresses, and to accept calls and audio from them:\n  {}",
+                addresses.join("\n  ")
+            ));
+        }
+        lines.extend(test.as_ref().map(|test| test.text.clone()));
+        let document = json!({
+            "tenant": centre.tenant, "menu": centre.menu, "trunk": trunk, "numbers": numbers,
+            "countries": countries, "sip_addresses": addresses,
+            "test": test.as_ref().map_or(&Value::Null, |test| &test.document),
+        });
+        printer.done(&document, &lines.join("\n\n"))?;
+        Ok(if test.as_ref().is_none_or(|test| test.has_passed) {
+            ExitCode::SUCCESS
+        } else {
+            ExitCode::FAILURE
+        })
+    }
+}

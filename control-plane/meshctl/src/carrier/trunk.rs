@@ -1,0 +1,175 @@
+//! The carrier's trunk, and its test.
+
+use std::net::IpAddr;
+
+use anyhow::{Context as _, Result, ensure};
+use clap::{ArgGroup, Args};
+use proto::e164::E164;
+use serde_json::Value;
+
+use crate::script::{self, Script};
+
+/// A block this wide is no carrier's, and would let strangers ring the agents.
+const SOURCE_BITS_MIN: u8 = 8;
+
+#[derive(Args)]
+#[group(skip)]
+#[command(group(ArgGroup::new("carrier").args(["host", "id"]).multiple(true)))]
+pub(super) struct Flags {
+    /// The carrier's SIP server
+    #[arg(long)]
+    host: Option<String>,
+    /// Addresses or CIDR blocks that the carrier calls from [default: --host, if that is an address]
+    #[arg(long, value_delimiter = ',', value_name = "ADDRESS,…", value_parser = source, requires = "carrier")]
+    source: Vec<String>,
+    /// SIP port [default: 5060, 5061 for TLS, or the host name's SRV record]
+    #[arg(long, requires = "carrier")]
+    port: Option<u16>,
+    /// SIP transport [default: udp]
+    #[arg(long, value_parser = ["udp", "tcp", "tls"], requires = "carrier")]
+    transport: Option<String>,
+    /// Start from the profile for this carrier; other flags override it
+    #[arg(long, value_name = "PEER", value_parser = crate::trunks::profile_names(), requires = "carrier")]
+    like: Option<String>,
+    /// Your credentials at the carrier, or @FILE with them
+    #[arg(long, value_name = "USER:PASSWORD", requires = "carrier")]
+    outbound_auth: Option<String>,
+    /// Register with the carrier, which then sends its calls to this host
+    #[arg(long, requires = "outbound_auth")]
+    register: bool,
+    /// Any setting from `trunks options`; repeatable
+    #[arg(long, value_name = "KEY=VALUE", requires = "carrier")]
+    set: Vec<String>,
+    /// Trunk id [default: the trunk with this --host, or else carrier, carrier-2 and so on]
+    #[arg(long, value_parser = crate::init::label)]
+    id: Option<String>,
+}
+
+fn source(text: &str) -> Result<String> {
+    ensure!(
+        mesh_storage::http::is_block(text),
+        "expected an address or a block such as 192.0.2.16/28"
+    );
+    let bits = text.split_once('/').and_then(|(_, bits)| bits.parse::<u8>().ok());
+    ensure!(
+        bits.is_none_or(|bits| bits >= SOURCE_BITS_MIN),
+        "this would admit strangers: ask the carrier for its addresses, or use --register"
+    );
+    Ok(text.to_owned())
+}
+
+impl Flags {
+    /// Creates the trunk or changes the named settings, and returns its id. Without a carrier's flags there is none.
+    pub(super) async fn store(
+        &self,
+        pops: &[String],
+        number: Option<&E164>,
+        country: &str,
+        script: &Script<'_>,
+    ) -> Result<Option<String>> {
+        let all = script.read("trunks list --all").await?;
+        let all = script::list(&all, "");
+        if self.host.is_none() && self.id.is_none() {
+            let has_carrier = all.iter().any(|trunk| !script::text(trunk, "/host").is_empty());
+            ensure!(has_carrier, "there is no carrier yet: add --host and --source");
+            return Ok(None);
+        }
+        let id = self.id.clone().unwrap_or_else(|| self.choose_id(all));
+        let stored = all.iter().find(|trunk| script::text(trunk, "/id") == id);
+        let like = self.like.as_ref().map(|like| format!("--like {like}")).unwrap_or_default();
+        if let Some(stored) = stored {
+            ensure!(
+                !script::text(stored, "/host").is_empty(),
+                "trunk {id} is not a carrier's: choose another --id"
+            );
+            let settings = self.settings();
+            if !settings.is_empty() || self.like.is_some() {
+                script.write(&format!("trunks set {id} {like} --"), &settings).await?;
+            }
+            return Ok(Some(id));
+        }
+        let settings = [self.defaults(number, country)?, self.settings()].concat();
+        let more: Vec<String> = settings.iter().map(|setting| format!("--set={setting}")).collect();
+        let put = format!("trunks put {id} --pop {} --may-call own {like}", pops.join(","));
+        script.write(&put, &more).await?;
+        Ok(Some(id))
+    }
+
+    fn choose_id(&self, all: &[Value]) -> String {
+        let is_same = |trunk: &&Value| Some(script::text(trunk, "/host")) == self.host.as_deref();
+        let is_free = |id: &String| all.iter().all(|trunk| script::text(trunk, "/id") != id);
+        let numbered = (2..).map(|number| format!("carrier-{number}"));
+        let same = all.iter().find(is_same).map(|trunk| script::text(trunk, "/id").to_owned());
+        same.or_else(|| ["carrier".to_owned()].into_iter().chain(numbered).find(is_free))
+            .unwrap_or_default()
+    }
+
+    /// The settings that the flags name.
+    fn settings(&self) -> Vec<String> {
+        let named = [
+            ("host", self.host.clone()),
+            ("sources", Some(self.source.join(",")).filter(|all| !all.is_empty())),
+            ("port", self.port.map(|port| port.to_string())),
+            ("transport", self.transport.clone()),
+            ("outbound_auth", self.outbound_auth.clone()),
+            ("register.on", self.register.then(|| "true".to_owned())),
+        ];
+        let named = named.into_iter().filter_map(|(key, value)| Some(format!("{key}={}", value?)));
+        named.chain(self.set.iter().cloned()).collect()
+    }
+
+    /// The settings of a new trunk that no flag names.
+    fn defaults(&self, number: Option<&E164>, country: &str) -> Result<Vec<String>> {
+        let host = self.host.as_deref().context("there is no such trunk: add --host")?;
+        let mut all = vec![format!("default_region={country}")];
+        if self.register {
+            all.extend(number.map(|number| format!("register.contact_user={}", number.as_str())));
+        } else if self.source.is_empty() {
+            ensure!(
+                host.parse::<IpAddr>().is_ok(),
+                "calls from {host} would be ignored: add --source with the carrier's addresses, or --register"
+            );
+            all.push(format!("sources={host}"));
+        }
+        let key = |setting: &str| setting.split('=').next().map(|key| key.replace('-', "_"));
+        all.retain(|default| self.set.iter().all(|given| key(given) != key(default)));
+        Ok(all)
+    }
+}
+
+pub(super) struct Test {
+    pub(super) has_passed: bool,
+    pub(super) text: String,
+    pub(super) document: Value,
+}
+
+pub(super) async fn test(
+    id: &str,
+    to: Option<&str>,
+    from: Option<&E164>,
+    script: &Script<'_>,
+) -> Result<Test> {
+    script.printer.hint(&format!("placing a test call through trunk {id}"));
+    let to_flag = to.map(|to| format!("--to={to}"));
+    let more = Vec::from_iter(
+        to_flag.into_iter().chain(from.map(|from| format!("--from={}", from.as_str()))),
+    );
+    let (document, words) = script.run(&format!("trunks test {id}"), &more).await?;
+    let verdict = script::text(&document, "/verdict");
+    // No carrier can complete a call to the fictitious number.
+    let is_expected = to.is_none() && ["refused", "not_answered"].contains(&verdict);
+    let has_passed = verdict == "works" || is_expected;
+    let text = if is_expected {
+        format!(
+            "The carrier responds, but did not connect the call to a fictitious number. To test the \
+             audio, call your own phone:\n  meshctl connect --id {id} --test-to NUMBER"
+        )
+    } else if has_passed {
+        words
+    } else {
+        format!(
+            "{words}\nEverything is stored. To correct a setting and test again:\n  meshctl connect --id {id} FLAGS"
+        )
+    };
+    Ok(Test { has_passed, text, document })
+}

@@ -1,0 +1,228 @@
+//! The keys of each configuration file that follow from the settings. Nothing here reads the machine.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use toml::Value;
+
+use super::{Certificate, Host, Port, Role};
+
+pub(crate) struct Key {
+    /// `key` or `table.key`.
+    pub(crate) path: &'static str,
+    /// `None` removes the key.
+    pub(crate) value: Option<Value>,
+    /// The address in the value, which also changes within a value that the operator has edited.
+    pub(crate) address: Option<IpAddr>,
+}
+
+impl Key {
+    fn new(path: &'static str, value: impl Into<Value>) -> Self {
+        Self { path, value: Some(value.into()), address: None }
+    }
+
+    fn file(path: &'static str, file: &Path) -> Self {
+        Self::new(path, file.display().to_string())
+    }
+
+    fn when(self, is_wanted: bool) -> Self {
+        Self { value: self.value.filter(|_| is_wanted), ..self }
+    }
+
+    fn with_address(self, address: IpAddr) -> Self {
+        Self { address: Some(address), ..self }
+    }
+}
+
+impl Host {
+    /// The keys of a service's file, or else of meshctl's.
+    pub(crate) fn keys(&self, role: Option<Role>) -> Vec<Key> {
+        match role {
+            None => vec![
+                self.endpoints_key("endpoints"),
+                Key::new("ca", "ca.pem"),
+                Key::new("cert", "operator.pem"),
+                Key::new("key", "operator.pem"),
+            ],
+            Some(Role::Signer) => Vec::new(),
+            Some(Role::Control) => self.control_keys(),
+            Some(Role::Pop) => self.pop_keys(),
+            Some(Role::Gateway) => self.gateway_keys(),
+            Some(Role::Proxy) => self.proxy_keys(),
+            Some(Role::Desk) => self.desk_keys(),
+        }
+    }
+
+    /// The proxy's file with the certificate and key for browsers, unless ACME provides them.
+    pub(crate) fn web_certificate(&self) -> Option<PathBuf> {
+        let name = match self.settings.certificate {
+            Certificate::Files { .. } => "web.pem".to_owned(),
+            Certificate::SelfSigned => format!("self-signed-{}.pem", self.settings.name),
+            _ => return None,
+        };
+        Some(self.layout.home(Role::Proxy).join(name))
+    }
+
+    /// The proxy's copy of the root certificate of the ACME directory.
+    pub(crate) fn acme_ca(&self) -> PathBuf {
+        self.layout.home(Role::Proxy).join("acme-ca.pem")
+    }
+
+    fn listen_key(&self, path: &'static str, port: Port) -> Key {
+        let address = self.listen(port);
+        Key::new(path, address.to_string()).with_address(address.ip())
+    }
+
+    fn advertise_key(&self, path: &'static str, port: Port) -> Key {
+        let address = self.advertised(port);
+        Key::new(path, address.to_string()).with_address(address.ip())
+    }
+
+    fn endpoints_key(&self, path: &'static str) -> Key {
+        Key::new(path, self.endpoints()).with_address(self.listen(Port::Control).ip())
+    }
+
+    fn node_keys(&self, role: Role, data_dir: &'static str, admin: Port) -> [Key; 5] {
+        let pem = self.identity_file(Some(role));
+        [
+            Key::file(data_dir, &self.layout.home(role).join("data")),
+            Key::file("tls.ca", &self.layout.ca(Some(role))),
+            Key::file("tls.cert", &pem),
+            Key::file("tls.key", &pem),
+            self.listen_key("admin.listen", admin),
+        ]
+    }
+
+    fn control_keys(&self) -> Vec<Key> {
+        let mut keys = vec![
+            self.listen_key("api.listen", Port::Control),
+            self.advertise_key("node.address", Port::Control),
+            self.advertise_key(super::document::OWN_MEMBER, Port::Control),
+        ];
+        keys.extend(self.node_keys(Role::Control, "node.data_dir", Port::ControlAdmin));
+        if self.has(Role::Signer) {
+            let own = self.advertised(Port::Join);
+            let all = [vec![own.to_string()], self.settings.signers.clone()].concat();
+            let is_system = self.layout.is_system();
+            keys.extend([
+                Key::new("ca.signer", mesh_host::service::SIGNER_SOCKET).when(is_system),
+                Key::file("ca.key", &self.layout.ca_key()).when(!is_system),
+                self.listen_key("ca.listen", Port::Join),
+                Key::new("ca.advertise", all).with_address(own.ip()),
+            ]);
+        }
+        keys
+    }
+
+    fn pop_keys(&self) -> Vec<Key> {
+        let at = self.settings.addresses();
+        let public = |path| {
+            let ip = at.advertised();
+            Key::new(path, ip.to_string()).with_address(ip).when(at.public.is_some())
+        };
+        let behind_nat = |path, port| {
+            self.advertise_key(path, port).when(self.advertised(port) != self.listen(port))
+        };
+        let sip = self.listen(Port::Sip);
+        let media = self.port(Port::Media);
+        let is_system = self.layout.is_system();
+        let url = self.origin(self.settings.own_name());
+        let mut keys = vec![
+            Key::new("pop.web_url", url.clone()),
+            Key::new("sip.listen", vec![format!("udp:{sip}"), format!("tcp:{sip}")])
+                .with_address(at.local),
+            public("sip.advertise"),
+            Key::new("media.address", at.local.to_string()).with_address(at.local),
+            public("media.advertise"),
+            Key::new("media.ports", format!("{media}-{}", self.last_media_port())).when(is_system),
+            Key::new("media.shared_port", i64::from(media)).when(!is_system),
+            self.listen_key("overlay.listen", Port::Overlay),
+            behind_nat("overlay.advertise", Port::Overlay),
+            self.endpoints_key("control.endpoints"),
+            // The operator may add listeners for desk phones, on the host's address.
+            Key::new("phones.listen", vec![format!("ws:{}", self.listen(Port::Websocket))])
+                .with_address(at.local),
+            Key::new("phones.behind_proxy", true),
+            self.listen_key("apps.listen", Port::AppsOverlay),
+            behind_nat("apps.advertise", Port::AppsOverlay),
+            self.listen_key("apps.admin", Port::AppsAdmin),
+            self.listen_key("apps.centre", Port::Centre),
+            self.listen_key("apps.api", Port::Api),
+            Key::new("apps.api_url", url),
+        ];
+        keys.extend(self.node_keys(Role::Pop, "pop.data_dir", Port::PopAdmin));
+        keys
+    }
+
+    fn client_keys(&self, role: Role) -> [Key; 3] {
+        [
+            self.endpoints_key("control.endpoints"),
+            Key::file("control.ca", &self.layout.ca(Some(role))),
+            Key::file("control.cert", &self.identity_file(Some(role))),
+        ]
+    }
+
+    fn gateway_keys(&self) -> Vec<Key> {
+        let mut keys = vec![
+            self.listen_key("listen", Port::Gateway),
+            Key::new("url", self.console_url().unwrap_or_default()),
+            Key::new("behind_proxy", true),
+        ];
+        keys.extend(self.client_keys(Role::Gateway));
+        keys
+    }
+
+    fn desk_keys(&self) -> Vec<Key> {
+        let mut keys = vec![
+            self.listen_key("listen", Port::Desk),
+            Key::new("url", self.workspace_url()),
+            Key::new("behind_proxy", true),
+            Key::new("mesh.hook_url", self.hook_url()),
+            Key::new("mesh.pops", vec![self.socket_url("/sip")]),
+            Key::new("mesh.centre", vec![self.socket_url("/centre/v1")]),
+            Key::new("mesh.internal_centre", vec![self.internal_centre_url()]),
+            Key::new("mesh.api", vec![format!("http://{}", self.listen(Port::Api))]),
+        ];
+        keys.extend(self.client_keys(Role::Desk));
+        keys
+    }
+
+    fn proxy_keys(&self) -> Vec<Key> {
+        let settings = &self.settings;
+        let home = self.layout.home(Role::Proxy);
+        let mut names = vec![settings.own_name()];
+        if self.has(Role::Desk) && settings.own_name() != settings.name {
+            names.push(&settings.name);
+        }
+        let (directory, has_ca, networks) = match &settings.certificate {
+            Certificate::Acme { directory, ca, .. } => (directory.as_str(), ca.is_some(), &[][..]),
+            Certificate::Proxy { networks } => ("", false, networks.as_slice()),
+            _ => ("", false, &[][..]),
+        };
+        let is_acme = settings.certificate.is_acme();
+        let pem = self.web_certificate();
+        let tls = |path| Key::file(path, &pem.clone().unwrap_or_default()).when(pem.is_some());
+        let upstream = |path, port| self.listen_key(path, port).when(self.uses(port));
+        vec![
+            self.listen_key("listen", Port::Web),
+            self.listen_key("http_listen", Port::Http).when(self.uses(Port::Http)),
+            Key::new("names", names),
+            Key::new("console_name", settings.console_name().unwrap_or_default())
+                .when(self.has(Role::Gateway)),
+            Key::new("trusted_proxies", networks.to_vec()),
+            self.listen_key("admin", Port::ProxyAdmin),
+            Key::file("data_dir", &home),
+            upstream("upstreams.sip", Port::Websocket),
+            upstream("upstreams.centre", Port::Centre),
+            upstream("upstreams.api", Port::Api),
+            upstream("upstreams.desk", Port::Desk),
+            upstream("upstreams.console", Port::Gateway),
+            tls("tls.cert"),
+            tls("tls.key"),
+            Key::new("acme.directory", directory).when(is_acme),
+            Key::new("acme.email", settings.admin.as_str()).when(is_acme),
+            Key::file("acme.account_key", &home.join("account.key")).when(is_acme),
+            Key::file("acme.ca", &self.acme_ca()).when(has_ca),
+        ]
+    }
+}

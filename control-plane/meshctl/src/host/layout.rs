@@ -1,0 +1,156 @@
+//! Where a host's files are: below /etc and /var/lib with an owner for each service, or in one directory.
+
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{MetadataExt as _, lchown};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Error, Result, anyhow, ensure};
+use mesh_host::service::{Account, CONFIG_DIR, STATE_DIR};
+use mesh_host::{durable, files};
+use mesh_identity::place;
+use serde::{Deserialize, Serialize};
+
+use super::Role;
+use crate::text;
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Layout {
+    /// The absolute path of `--dir`.
+    pub(crate) dir: Option<PathBuf>,
+}
+
+impl Layout {
+    /// Finds what `up` has set up on this machine, or in the volume of this container.
+    pub(crate) fn installed() -> Option<Self> {
+        let usual = [None, Some(STATE_DIR.into())].map(|dir| Self { dir });
+        usual.into_iter().find(|layout| layout.settings().exists())
+    }
+
+    /// Finds the host that has this file beside its `host.toml`.
+    pub(crate) fn of(file: &Path) -> Option<Self> {
+        let dir = std::path::absolute(file).ok()?.parent()?.to_owned();
+        let layout = Self { dir: Some(dir).filter(|dir| dir != Path::new(CONFIG_DIR)) };
+        layout.settings().exists().then_some(layout)
+    }
+
+    pub(crate) const fn is_system(&self) -> bool {
+        self.dir.is_none()
+    }
+
+    /// The directory of the files that belong to no service.
+    pub(crate) fn root(&self) -> &Path {
+        self.dir.as_deref().unwrap_or(Path::new(CONFIG_DIR))
+    }
+
+    pub(crate) fn settings(&self) -> PathBuf {
+        self.root().join("host.toml")
+    }
+
+    pub(crate) fn state(&self) -> PathBuf {
+        self.root().join("host.state")
+    }
+
+    pub(crate) fn operator_config(&self) -> PathBuf {
+        self.root().join("meshctl.toml")
+    }
+
+    /// The directory of a service's keys and data.
+    pub(crate) fn home(&self, role: Role) -> PathBuf {
+        match (&self.dir, role.node()) {
+            (Some(dir), _) => dir.join(role.name()),
+            (None, Some(node)) => node.home(),
+            (None, None) => Path::new("/var/lib").join(role.user()),
+        }
+    }
+
+    pub(crate) fn config(&self, role: Role) -> PathBuf {
+        let stem = role.node().map_or(role.name(), |node| node.program());
+        let is_in_etc = self.is_system() && role != Role::Desk;
+        let dir = if is_in_etc { CONFIG_DIR.into() } else { self.home(role) };
+        dir.join(format!("{stem}.toml"))
+    }
+
+    /// The copy of the CA certificate that a service reads, or else meshctl's.
+    pub(crate) fn ca(&self, role: Option<Role>) -> PathBuf {
+        role.map_or_else(|| self.root().to_owned(), |role| self.home(role)).join("ca.pem")
+    }
+
+    pub(crate) fn ca_key(&self) -> PathBuf {
+        self.home(Role::Signer).join("ca.key")
+    }
+
+    /// Returns a node's paths as `join` and `setup` have them.
+    pub(crate) fn of_node(&self, role: Role) -> Option<place::Layout> {
+        Some(place::Layout::new(role.node()?, self.dir.as_ref().map(|_| self.home(role))))
+    }
+
+    /// Prefers the programs beside this one, so that an unpacked archive needs no `PATH`.
+    pub(crate) fn program(role: Role) -> Result<PathBuf> {
+        let name = role.program();
+        let own = std::env::current_exe().ok().and_then(|own| Some(own.parent()?.to_owned()));
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        let mut all = own.into_iter().chain(std::env::split_paths(&path)).map(|dir| dir.join(name));
+        all.find(|file| file.is_file()).with_context(|| {
+            format!(
+                "{name} is not installed: install the package voxmesh, or put {name} beside meshctl"
+            )
+        })
+    }
+
+    /// Makes the directory of a service, or else the root, and gives it to its user.
+    pub(crate) fn create_home(&self, owner: Option<Role>) -> Result<()> {
+        let home = owner.map_or_else(|| self.root().to_owned(), |role| self.home(role));
+        let mode = if self.is_system() && owner.is_none() { 0o755 } else { 0o700 };
+        durable::create_dir(&home, mode).map_err(|error| unwritable(&home, &error))?;
+        self.give(owner, &home)
+    }
+
+    /// Writes a file unless it has this content. A file that exists keeps its mode and owner.
+    pub(crate) fn write(
+        &self,
+        owner: Option<Role>,
+        path: &Path,
+        text: &str,
+        mode: u32,
+    ) -> Result<()> {
+        let old = path.symlink_metadata().ok().filter(|old| old.is_file());
+        if old.is_none() || text::read_bytes(path)? != text.as_bytes() {
+            self.create_home(owner)?;
+            let mode = old.as_ref().map_or(mode, |old| old.mode() & 0o777);
+            let (uid, gid) =
+                old.filter(|_| self.is_system()).map(|old| (old.uid(), old.gid())).unzip();
+            files::write(path, text.as_bytes(), mode)
+                .and_then(|()| lchown(path, uid, gid))
+                .map_err(|error| unwritable(path, &error))?;
+        }
+        self.give(owner, path)
+    }
+
+    /// Gives a file of root's to a service. Each run does this, because an earlier one may have been killed
+    /// just after it wrote the file.
+    pub(crate) fn give(&self, owner: Option<Role>, path: &Path) -> Result<()> {
+        let is_roots = path.symlink_metadata().is_ok_and(|found| found.uid() == 0);
+        let Some(role) = owner.filter(|_| self.is_system() && is_roots) else { return Ok(()) };
+        let account = Account::find(role.user()).with_context(|| {
+            format!(
+                "there is no user {}: install the package voxmesh, or run `make install`",
+                role.user()
+            )
+        })?;
+        account.take(path).map_err(|error| unwritable(path, &error))
+    }
+
+    /// Reads a file that a service may have replaced with a link to another user's.
+    pub(crate) fn read_owned(path: &Path) -> Result<String> {
+        ensure!(!path.is_symlink(), "{} is a link: replace it with the file", path.display());
+        text::read(path)
+    }
+}
+
+fn unwritable(path: &Path, error: &io::Error) -> Error {
+    let fix = match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "free some space on its disk",
+        _ => "make it writable for this user",
+    };
+    anyhow!("{} cannot be written ({error}): {fix}, then run the command again", path.display())
+}

@@ -1,0 +1,131 @@
+//! The services of a host, each with its unit, user and command.
+
+use std::ffi::OsString;
+
+use mesh_host::service::{CONTROL_USER, SIGNER_UNIT, SIGNER_USER, Service, USER};
+use serde::{Deserialize, Serialize};
+
+use super::{Host, Layout};
+
+/// In the order in which they start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Role {
+    Signer,
+    Control,
+    Pop,
+    Gateway,
+    Proxy,
+    Desk,
+}
+
+impl Role {
+    pub(crate) const ALL: [Self; 6] =
+        [Self::Signer, Self::Control, Self::Pop, Self::Gateway, Self::Proxy, Self::Desk];
+
+    /// As in `host.toml`, and the name of its directory below `--dir`.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Signer => "signer",
+            Self::Control => "control",
+            Self::Pop => "pop",
+            Self::Gateway => "gateway",
+            Self::Proxy => "proxy",
+            Self::Desk => "desk",
+        }
+    }
+
+    pub(crate) const fn unit(self) -> &'static str {
+        match self {
+            Self::Signer => SIGNER_UNIT,
+            Self::Control => Service::Control.program(),
+            Self::Pop => Service::Pop.program(),
+            Self::Gateway => "voxmesh-gateway",
+            Self::Proxy => "voxmesh-proxy",
+            Self::Desk => "voxmesh-desk",
+        }
+    }
+
+    pub(crate) const fn user(self) -> &'static str {
+        match self {
+            Self::Signer => SIGNER_USER,
+            Self::Control => CONTROL_USER,
+            Self::Pop => USER,
+            Self::Gateway | Self::Proxy | Self::Desk => self.unit(),
+        }
+    }
+
+    pub(crate) const fn program(self) -> &'static str {
+        match self {
+            Self::Signer | Self::Control => Service::Control.program(),
+            Self::Pop => Service::Pop.program(),
+            Self::Gateway | Self::Proxy => "meshctl",
+            Self::Desk => "desk",
+        }
+    }
+
+    pub(crate) const fn node(self) -> Option<Service> {
+        match self {
+            Self::Control => Some(Service::Control),
+            Self::Pop => Some(Service::Pop),
+            Self::Signer | Self::Gateway | Self::Proxy | Self::Desk => None,
+        }
+    }
+
+    /// The arguments with which its program serves, and those with which it checks its configuration.
+    /// The signer has no configuration, and runs only as a unit.
+    pub(crate) fn arguments(self, layout: &Layout) -> Option<[Vec<OsString>; 2]> {
+        let both: [&[&str]; 2] = match self {
+            Self::Signer => return None,
+            Self::Control | Self::Pop => [&["--config"], &["check", "--config"]],
+            Self::Gateway => [&["serve"], &["serve", "--check"]],
+            Self::Proxy => [&["proxy"], &["proxy", "--check"]],
+            Self::Desk => [&["serve", "--config"], &["check", "--config"]],
+        };
+        let config = OsString::from(layout.config(self));
+        Some(both.map(|words| words.iter().map(OsString::from).chain([config.clone()]).collect()))
+    }
+}
+
+impl Host {
+    pub(crate) fn has(&self, role: Role) -> bool {
+        match role {
+            Role::Gateway => self.settings.console_name().is_some(),
+            role => self.settings.roles.contains(&role),
+        }
+    }
+
+    pub(crate) fn roles(&self) -> impl Iterator<Item = Role> {
+        Role::ALL.into_iter().filter(|role| self.has(*role))
+    }
+
+    /// The roles that are processes. With one user, a signer could not keep the key from the control node.
+    pub(crate) fn services(&self) -> impl Iterator<Item = Role> {
+        self.roles().filter(|role| *role != Role::Signer || self.layout.is_system())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_table_agrees_with_the_shipped_units() {
+        let deploy = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../deploy");
+        let read = |name: &str| std::fs::read_to_string(deploy.join(name)).unwrap();
+        let layout = Layout::default();
+        for role in Role::ALL {
+            let mut unit = read(&format!("{}.service", role.unit()));
+            if role == Role::Control {
+                unit += &read("control-user.conf");
+            }
+            let last = |key| unit.lines().rev().find_map(|line| line.strip_prefix(key)).unwrap();
+            assert_eq!(last("User="), role.user());
+            assert!(layout.home(role).starts_with(format!("/var/lib/{}", last("StateDirectory="))));
+            let start = last("ExecStart=");
+            assert!(start.starts_with(&format!("/usr/local/bin/{} ", role.program())), "{start}");
+            let has_default = matches!(role, Role::Signer | Role::Desk);
+            assert!(has_default || start.ends_with(layout.config(role).to_str().unwrap()));
+        }
+    }
+}

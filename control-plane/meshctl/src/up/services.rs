@@ -1,0 +1,160 @@
+//! Checks, starts and restarts the services, and waits until each one works.
+
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use control_core::level::LEVELS;
+use tokio::net::TcpStream;
+
+use super::{Run, supervisor, systemd};
+use crate::connect::Mesh;
+use crate::host::{Port, Role};
+use crate::script::{self, Script};
+use crate::survey;
+
+const START_TIMEOUT: Duration = Duration::from_secs(90);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+impl Run<'_> {
+    pub(super) async fn start(&mut self, role: Role, mesh: &Mesh) -> Result<()> {
+        let is_running = self.is_running(role)?;
+        let is_stale = self.state.restart.contains(&role)
+            || role == Role::Proxy && self.has_failed_order().await;
+        if self.supervisor.is_none() {
+            systemd::enable(role)?;
+        }
+        if is_running && !is_stale {
+            return Ok(());
+        }
+        self.check(role)?;
+        let verb = if is_running { "restarting" } else { "starting" };
+        self.printer.hint(&format!("{verb} {}", role.unit()));
+        match &mut self.supervisor {
+            Some(supervisor) => supervisor.start(role)?,
+            None => systemd::restart(role)?,
+        }
+        self.has_started = true;
+        self.wait_until_ready(role, mesh).await?;
+        if role == Role::Control {
+            self.move_member(mesh).await?;
+        }
+        self.state.restart.remove(&role);
+        self.save_state()
+    }
+
+    pub(super) fn is_running(&mut self, role: Role) -> Result<bool> {
+        match &mut self.supervisor {
+            Some(supervisor) => Ok(supervisor.is_running(role)),
+            None => systemd::is_active(role),
+        }
+    }
+
+    /// Returns a service's program, to be run as that service's user.
+    pub(crate) fn command(&self, role: Role) -> Result<Command> {
+        let mut command = match self.host.layout.is_system() {
+            true => systemd::as_user(role)?,
+            false => supervisor::command(role)?,
+        };
+        command.current_dir("/").stdin(Stdio::null());
+        Ok(command)
+    }
+
+    fn check(&self, role: Role) -> Result<()> {
+        let Some([_, arguments]) = role.arguments(&self.host.layout) else { return Ok(()) };
+        let result = self.command(role)?.args(arguments).output();
+        let result = result.with_context(|| format!("{} cannot be run", role.program()))?;
+        let printed =
+            String::from_utf8_lossy(&[result.stdout, result.stderr].concat()).into_owned();
+        let lines = printed.lines().filter(|line| !line.starts_with("ok "));
+        let printed = lines.collect::<Vec<_>>().join("\n");
+        // desk also fails for a broken connector or mail server, which can be repaired only while it runs.
+        let may_start =
+            role == Role::Desk && self.state.is_finished && result.status.code() == Some(1);
+        ensure!(
+            result.status.success() || may_start,
+            "{} could not start; correct this, then run the command again:\n{printed}",
+            role.unit()
+        );
+        let is_news = |line: &&str| !result.status.success() || line.contains("espeak-ng");
+        printed.lines().filter(is_news).for_each(crate::table::note);
+        Ok(())
+    }
+
+    async fn wait_until_ready(&mut self, role: Role, mesh: &Mesh) -> Result<()> {
+        let began = Instant::now();
+        let mesh = mesh.clone().with_max_timeout(Duration::from_secs(2));
+        while !self.is_ready(role, &mesh).await {
+            let has_ended = !self.is_running(role)?;
+            if has_ended || began.elapsed() > START_TIMEOUT {
+                let what = if has_ended { "has stopped" } else { "does not become ready" };
+                let log = match self.supervisor {
+                    Some(_) => ": see its messages above".to_owned(),
+                    None => systemd::log_tail(role),
+                };
+                bail!("{} {what}{log}", role.unit());
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    async fn is_ready(&self, role: Role, mesh: &Mesh) -> bool {
+        let accepts = async |port| TcpStream::connect(self.host.listen(port)).await.is_ok();
+        match role {
+            Role::Signer => true,
+            // A new mesh raises its feature level by itself, and the first objects need it.
+            Role::Control => {
+                let is_founding =
+                    !self.state.has_objects && self.host.settings.endpoints.is_empty();
+                let needed = if is_founding { LEVELS.1 } else { 0 };
+                crate::control::feature_level(mesh).await.is_some_and(|level| level >= needed)
+            }
+            Role::Pop => {
+                let members = survey::members(mesh).await.unwrap_or_default();
+                let id = &self.host.settings.id;
+                let has_own = |nodes: &[proto::control::list_pops_response::Entry]| {
+                    let mut alive =
+                        nodes.iter().filter(|node| node.alive).flat_map(|node| &node.pop);
+                    alive.any(|pop| pop.registrant() == id)
+                };
+                has_own(&members.pops) && has_own(&members.app_nodes) && accepts(Port::Centre).await
+            }
+            Role::Gateway => accepts(Port::Gateway).await,
+            Role::Proxy => accepts(Port::ProxyAdmin).await,
+            Role::Desk => accepts(Port::Desk).await,
+        }
+    }
+
+    /// Gives the Raft member the host's new address, unless it has one that `up` never derived.
+    async fn move_member(&self, mesh: &Mesh) -> Result<()> {
+        let script = Script { mesh, printer: self.printer, dry_run: false };
+        let id = self.host.settings.node_id;
+        let new = self.host.advertised(Port::Control).to_string();
+        let derived =
+            self.state.applied.iter().map(|old| old.advertised(Port::Control).to_string());
+        let old: Vec<String> = derived.filter(|old| *old != new).collect();
+        if old.is_empty() {
+            return Ok(());
+        }
+        let members = script.read("control members list").await?;
+        for member in script::list(&members, "/members") {
+            let is_own = member.get("node_id").and_then(serde_json::Value::as_u64) == Some(id);
+            if is_own && old.iter().any(|old| old == script::text(member, "/address")) {
+                let region = script::text(member, "/region");
+                let priority = member.get("priority").cloned().unwrap_or_default();
+                let flags = format!("--address {new} --region {region} --priority {priority}");
+                script.write(&format!("control members set {id} {flags}"), &[]).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns what a command prints, or its error.
+pub(crate) fn output(command: &mut Command) -> Result<String> {
+    let program = command.get_program().display().to_string();
+    let result = command.output().with_context(|| format!("{program} cannot be run"))?;
+    ensure!(result.status.success(), "{}", String::from_utf8_lossy(&result.stderr).trim());
+    Ok(String::from_utf8_lossy(&result.stdout).trim().to_owned())
+}

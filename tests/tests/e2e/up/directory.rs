@@ -1,0 +1,246 @@
+//! `up --dir` as an ordinary user.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use chaos::lab::process::{Process, Signal};
+use chaos::peers::browser::{BrowserOptions, Engine};
+use chaos::peers::eventually;
+use tests::console::{go, shows};
+use tests::host::Host;
+
+use super::{INTERRUPT, NUMBER, expect, is_answered, link_in, log_in, start_carrier, test_call};
+use crate::desk::page::click;
+use crate::machine::{TIMEOUT, logged, run_apart, sh};
+
+const DIR: &str = "/var/lib/home/mesh";
+const AS_USER: &str =
+    "setpriv --reuid=nobody --regid=nogroup --clear-groups env HOME=/var/lib/home";
+const MESHCTL: &str = "/run/built/meshctl";
+const CARRIER: &str = "127.0.0.20";
+const PROCESSES: &str = "pgrep --uid nobody --ns $$ --nslist mnt --runstates DRS";
+
+struct Laptop(Host);
+
+impl Laptop {
+    fn new() -> Result<Self> {
+        sh("ip link add wifi up type veth peer name router; ip link set router up
+            ip address add 192.168.1.5/24 dev wifi")?;
+        let host = Host::beside()?;
+        host.run("install -d -o nobody /var/lib/home")?;
+        Ok(Self(host))
+    }
+
+    /// Returns once it is ready, with what it has printed.
+    async fn up(&self, flags: &str) -> Result<(Process, String)> {
+        let line = format!("{AS_USER} {MESHCTL} up --dir {DIR} {flags}");
+        let recipe = self.0.recipe("up", &Vec::from_iter(line.split_whitespace()));
+        std::fs::write(&recipe.log, "")?;
+        let process = Process::start(recipe)?;
+        let printed = logged(process.log(), "For a new login link").await?;
+        Ok((process, printed))
+    }
+
+    fn meshctl(&self, line: &str) -> Result<String> {
+        self.0.run(&format!("{AS_USER} VOXMESH_CONFIG={DIR}/meshctl.toml {MESHCTL} {line}"))
+    }
+
+    fn refused(&self, line: &str) -> Result<String> {
+        self.0.refused(&format!(
+            "{AS_USER} VOXMESH_CONFIG={DIR}/meshctl.toml timeout 60 {MESHCTL} {line}"
+        ))
+    }
+
+    async fn until(&self, script: &str) -> Result<()> {
+        eventually(script, TIMEOUT, async || {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            Ok(self.0.run(script).ok().map(drop))
+        })
+        .await
+    }
+
+    /// Lists the files that hold settings and keys, with the time of their last change.
+    fn files(&self) -> Result<String> {
+        let names = r"\( -name '*.toml' -o -name '*.pem' -o -name '*.key' -o -name '*.token' -o -name '*.state' \)";
+        self.0.run(&format!("find {DIR} {names} -printf '%p %i %T@\\n' | sort"))
+    }
+}
+
+#[test]
+fn a_test_call_has_audio_and_users_survive_a_kill_and_a_new_address() {
+    run_apart(
+        "up::directory::a_test_call_has_audio_and_users_survive_a_kill_and_a_new_address",
+        async {
+            let laptop = Laptop::new()?;
+            let dir = tempfile::tempdir()?;
+            let (mut up, printed) = laptop.up("--admin you@example.com").await?;
+            expect(
+                &printed,
+                &["http://localhost:8000", "192.168.1.5", "20000-20001", "VOXMESH_CONFIG"],
+            )?;
+            let printed = logged(up.log(), "#login=").await?;
+            let browser = BrowserOptions::new(Engine::Chromium).start(dir.path()).await?;
+            let agent = log_in(&browser, link_in(&printed)?).await?;
+            test_call(&browser, &agent).await?;
+            expect(&laptop.refused(&format!("up --dir {DIR}"))?, &["another `meshctl up`"])?;
+
+            up.signal(Signal::KILL)?;
+            laptop.until(&format!("! {PROCESSES}")).await?;
+            sh("ip address flush dev wifi; ip address add 10.1.2.3/24 dev wifi")?;
+            let (mut up, printed) = laptop.up("").await?;
+            expect(&printed, &["media.address = \"10.1.2.3\""])?;
+            laptop.0.refused(&format!("grep -r --include '*.toml' 192.168.1.5 {DIR}"))?;
+            go(&agent, "/settings").await?;
+            agent.reload().await?;
+            shows(&agent, "you@example.com").await?;
+            go(&agent, "/").await?;
+            shows(&agent, "Connected").await?;
+            if agent.eval("document.body.innerText.includes('Start taking calls')").await? {
+                click(&agent, "Start taking calls").await?;
+            }
+            test_call(&browser, &agent).await?;
+            laptop.0.run(&format!("test $(grep -c . {DIR}/pop/data/cdr.jsonl) -ge 3"))?;
+
+            ensure!(up.stop(TIMEOUT).is_some_and(|status| status.success()), "{}", up.log_tail(20));
+            laptop.0.refused(PROCESSES).map(drop)
+        },
+    );
+}
+
+#[test]
+fn it_resumes_after_each_step_keeps_edits_and_connects_carriers() {
+    run_apart(
+        "up::directory::it_resumes_after_each_step_keeps_edits_and_connects_carriers",
+        async {
+            let laptop = Laptop::new()?;
+            let up =
+                format!("{AS_USER} {MESHCTL} up --dir {DIR} --admin you@example.com --country DE");
+            let steps = laptop
+                .0
+                .run(&format!("{INTERRUPT}; LAST='starting voxmesh-desk'; interrupt {DIR} {up}"))?;
+            ensure!(steps.lines().count() >= 8, "{steps}");
+            let (mut up, _) = laptop.up("").await?;
+            logged(up.log(), "#login=").await?;
+
+            connect_carriers(&laptop).await?;
+            laptop.0.run(&format!("kill -9 $({PROCESSES} -x desk)"))?;
+            logged(up.log(), "restarting voxmesh-desk").await?;
+            laptop.until("curl -fs http://localhost:8000/healthz").await?;
+
+            laptop.0.run(&format!(
+                "cd {DIR}; printf '[limits]\\nmax_calls = 7\\n' >> pop/pop-node.toml"
+            ))?;
+            laptop.0.run(&format!("sed s/Welcome/Hello/ {DIR}/desk/menu.toml > /run/menu.toml"))?;
+            laptop.meshctl("menus put main-line /run/menu.toml")?;
+            laptop.meshctl("roles unbind user/you@example.com admin")?;
+            up.signal(Signal::INT)?;
+            ensure!(up.wait(TIMEOUT).is_some_and(|status| status.success()), "{}", up.log_tail(20));
+            let files = laptop.files()?;
+            let plan = laptop.meshctl(&format!("up --dir {DIR} --name 192.168.1.5 --dry-run"))?;
+            expect(&plan, &["desk.toml: url = \"https://192.168.1.5:8000\""])?;
+            let (mut up, printed) = laptop.up("").await?;
+            ensure!(!printed.contains("#login=") && !printed.contains("changed"), "{printed}");
+            let unchanged = |list: &str| {
+                Vec::from_iter(list.lines().filter(|it| !it.contains(".state"))).join("\n")
+            };
+            assert_eq!(unchanged(&laptop.files()?), unchanged(&files));
+            expect(&laptop.meshctl("menus get main-line")?, &["Hello"])?;
+            laptop.refused("roles explain user/you@example.com read pops")?;
+
+            up.stop(TIMEOUT);
+            let _up = laptop.up("--name 192.168.1.5").await?;
+            let fetch = format!(
+                "curl -fs --cacert {DIR}/proxy/self-signed-*.pem https://192.168.1.5:8000/healthz"
+            );
+            laptop
+                .0
+                .run(&format!("{fetch}; grep 'max_calls = 7' {DIR}/pop/pop-node.toml"))
+                .map(drop)
+        },
+    );
+}
+
+async fn connect_carriers(laptop: &Laptop) -> Result<()> {
+    let dir = tempfile::tempdir()?;
+    sh(&format!("ip address add {CARRIER}/32 dev lo"))?;
+    let _carrier = start_carrier(CARRIER, dir.path())?;
+    for (flags, fix) in [
+        (format!("--number {NUMBER}"), "add --host"),
+        ("--host sip.carrier.example".into(), "add --source"),
+        (format!("--host {CARRIER} --source 0.0.0.0/0"), "admit strangers"),
+        (format!("--host {CARRIER} --number 12"), "--number"),
+        (format!("--host {CARRIER} --id main-web"), "not a carrier's"),
+    ] {
+        expect(&laptop.refused(&format!("connect {flags}"))?, &[fix])?;
+    }
+    let connect =
+        format!("connect --host {CARRIER} --number '030 23125000' --outbound-auth acme:secret");
+    let plan = laptop.meshctl(&format!("{connect} --dry-run"))?;
+    ensure!(plan.contains("meshctl trunks put carrier") && !plan.contains("secret"), "{plan}");
+    laptop.refused("trunks get carrier")?;
+    expect(&laptop.meshctl(&connect)?, &["trunk carrier works", "udp:192.168.1.5:5060", NUMBER])?;
+    let stored = laptop.meshctl("export")?;
+    laptop.meshctl(&format!("{connect} --no-test"))?;
+    assert_eq!(laptop.meshctl("export")?, stored);
+    let call = async |number| {
+        is_answered(CARRIER, "192.168.1.5", number, Duration::ZERO, dir.path()).await
+    };
+    ensure!(
+        call(NUMBER).await? && !call("+4989123456").await?,
+        "the carrier calls only our numbers"
+    );
+
+    let silent = "connect --host 127.0.0.21 --number +12025550123";
+    expect(&laptop.refused(silent)?, &["meshctl connect --id carrier-2"])?;
+    expect(&laptop.meshctl("routes list")?, &["out-1 ", "out-49 ", "carrier:0:1 carrier-2:1:1"])?;
+    expect(&laptop.meshctl("caps list")?, &["main-minutes", "3000"])?;
+    for allowed in ["+4989123456", "+12125550100"] {
+        laptop.meshctl(&format!("routes explain {allowed} --from main-web"))?;
+    }
+    for closed in ["+499001234567", "+18765550100", "+33199001200"] {
+        laptop.refused(&format!("routes explain {closed} --from main-web"))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn bad_input_names_its_fix_and_leaves_nothing_behind() {
+    run_apart("up::directory::bad_input_names_its_fix_and_leaves_nothing_behind", async {
+        let laptop = Laptop::new()?;
+        laptop.0.run(
+            "echo '127.0.0.1 localhost\n203.0.113.9 voice.example.com' > /run/hosts; mount --bind /run/hosts /etc/hosts
+             mount --bind /dev/null /etc/resolv.conf
+             mkdir /var/lib/small; mount -t tmpfs -o size=20m,uid=nobody small /var/lib/small
+             cd /var/lib/home; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
+               -subj /CN=a -addext subjectAltName=DNS:other.example.com -keyout own.pem -out own.pem
+             mkdir -p old/pop; touch old/pop/pop-node.toml; chown -R nobody .",
+        )?;
+        let _busy = std::net::TcpListener::bind("127.0.0.1:8080")?;
+        let first = format!("--dir {DIR} --admin you@example.com");
+        let named = format!("{first} --acme https://127.0.0.1:1/dir --name voice.example.com");
+        let own = "--cert /var/lib/home/own.pem --key /var/lib/home/own.pem";
+        for (flags, fix) in [
+            ("--admin you@example.com".to_owned(), "use sudo, or use --dir"),
+            (format!("--dir {DIR}"), "--admin is required"),
+            (first.clone(), "TCP port 8080 is in use: stop the program"),
+            (format!("{first} --port websocket=8445"), "desk and websocket have the same port"),
+            (format!("{first} --address 203.0.113.9"), "and --public the address that leads to it"),
+            (format!("{first} --name voice.example.com {own}"), "is not for voice.example.com"),
+            (named.clone(), "add --accept-terms"),
+            (format!("{named} --accept-terms"), "port 443 needs root"),
+            (format!("{named} --public 203.0.113.5"), "points to 203.0.113.9, but this host is at"),
+            (named.replace("voice.", "typo."), "typo.example.com has no A record"),
+            ("--dir /var/lib/small --admin you@example.com".into(), "free some space"),
+            ("--dir /var/lib/home/old --admin you@example.com".into(), "choose another --dir"),
+        ] {
+            expect(&laptop.refused(&format!("up {flags}"))?, &[fix])?;
+        }
+        assert_eq!(laptop.0.run(&format!("find {DIR} /var/lib/small -mindepth 1"))?, "");
+
+        let by_hand = "make install; meshctl init --mesh acme --host a,eu,127.0.0.1; meshctl setup acme/a.host --no-start";
+        laptop.0.run(by_hand)?;
+        let printed =
+            laptop.0.refused("meshctl up --name localhost --admin you@example.com --dry-run")?;
+        expect(&printed, &["set up by hand"])
+    });
+}
