@@ -52,6 +52,9 @@ pub(crate) struct CreateToken {
     /// Prefix of the numbers that the user may call, such as +49 [default: none]
     #[arg(long, value_name = "PREFIX", value_delimiter = ',', value_parser = prefix)]
     dial: Vec<String>,
+    /// The only app or menu that the user may call, for a test call without a number
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["role", "dial"])]
+    app: Option<String>,
     /// Number or sip:USER@TRUNK that rings instead of the browser
     #[arg(long, value_parser = phone)]
     phone: Option<String>,
@@ -109,6 +112,7 @@ impl CreateToken {
             ("skills", json!(table(&self.skill))),
             ("capacity", json!(table(&self.capacity))),
             ("dial", json!(Some(&self.dial).filter(|dial| !dial.is_empty()))),
+            ("app", json!(self.app)),
             ("phone", json!(self.phone)),
             ("mask", json!(self.mask.then_some(true))),
         ];

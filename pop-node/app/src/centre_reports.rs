@@ -80,6 +80,10 @@ fn summarise(status: &RouterStatus) -> RouterFacts {
         if agent.reason.as_deref() == Some("no_phone") && facts.no_phone.len() < NAMES_MAX {
             facts.no_phone.push(agent.agent.clone());
         }
+        let is_failing = agent.status == "available" && agent.phone_failures > 0;
+        if is_failing && facts.phone_failures.len() < NAMES_MAX {
+            facts.phone_failures.insert(agent.agent.clone(), agent.phone_failures);
+        }
         for skill in &agent.unknown_skills {
             if facts.unknown_skills.len() < NAMES_MAX {
                 facts.unknown_skills.entry(skill.clone()).or_insert_with(|| agent.agent.clone());
@@ -111,6 +115,7 @@ mod tests {
             reason: Some("no_phone".into()),
             unknown_skills: vec![skill.into()],
             items: 0,
+            phone_failures: 3,
         };
         let queue = |name: &str, waiting| QueueStatus {
             name: name.into(),
@@ -121,12 +126,17 @@ mod tests {
         };
         let status = RouterStatus {
             queues: vec![queue("sales", 0), queue("support", 2)],
-            agents: vec![agent("u1", "away", "suport"), agent("u2", "offline", "old")],
+            agents: vec![
+                agent("u1", "away", "suport"),
+                agent("u2", "offline", "old"),
+                AgentSummary { reason: None, ..agent("u3", "available", "suport") },
+            ],
             agent_counts: [("away".into(), 1), ("offline".into(), 1)].into(),
             ..RouterStatus::default()
         };
         let expected = json!({
             "agents_online": 1, "waiting": 2, "no_phone": ["u1"], "unknown_skills": { "suport": "u1" },
+            "phone_failures": { "u3": 3 },
             "queues": { "support": { "waiting": 2, "oldest_s": 9, "unservable": 1 } },
         });
         assert_eq!(json!(summarise(&status)), expected);

@@ -120,11 +120,12 @@ export class Phone extends EventTarget {
     return this.state === "ready" ? this.#connection.url : undefined;
   }
 
-  /** Calls a number. */
+  /** Calls a number, or the app that the token names. */
   dial(target: string): Call {
     if (this.state !== "ready") throw new VoxmeshError("not_ready", "The phone is not connected.");
     if (this.#liveCall()) throw new VoxmeshError("busy", "The phone is in a call.");
-    if (!/^\+?[\d*#.-]{1,64}$/.test(target)) {
+    const isApp = target === this.login.claims.app && /^[\w.-]+$/.test(target);
+    if (!isApp && !/^\+?[\d*#.-]{1,64}$/.test(target)) {
       throw new VoxmeshError("bad_target", "Dial a number such as +442079460142.");
     }
     const uri = `sip:${target.replaceAll("#", "%23")}@${this.login.claims.aud}`;

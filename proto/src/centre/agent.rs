@@ -14,6 +14,9 @@ pub struct AgentState {
     pub since: u64,
     pub idle_since: u64,
     pub interval_since: Option<u64>,
+    /// How many offers in a row have not reached the agent's phone. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub phone_failures: Option<u32>,
     pub items: Vec<MaybeKnown<Item>>,
 }
 

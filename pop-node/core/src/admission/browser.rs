@@ -5,6 +5,7 @@ use proto::control::{Trunk, Trust};
 use proto::profile::phone::is_browser;
 
 use crate::token::{self, Claims};
+use crate::view::View;
 
 /// Stands in `identity.allowed_callers` where no number is allowed, because an empty list allows all.
 const NO_NUMBER: &str = "none";
@@ -26,4 +27,12 @@ pub(super) fn take_claims(request: &mut Request, trunk: &mut Trunk) -> Option<Cl
         identity.allowed_callers.push(NO_NUMBER.to_owned());
     }
     Some(claims)
+}
+
+/// Returns whether a request names the app of its token, and that app's tenant has the trunk as that of its
+/// centre. A trunk that several centres name serves none of them.
+pub(super) fn may_call_app(app: &str, request: &Request, trunk: &Trunk, view: &View) -> bool {
+    let centres = view.centres().filter(|centre| centre.trunk == trunk.trunk_id);
+    let tenants = centres.map(|centre| &centre.tenant);
+    request.uri.user() == Some(app) && view.app(app).is_some_and(|app| tenants.eq([&app.tenant]))
 }

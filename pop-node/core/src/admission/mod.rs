@@ -21,6 +21,7 @@ use pop_sip::sip::answers::{busy, other_request, plain};
 use pop_sip::sip::digest::Algorithm;
 use pop_sip::sip::{Dialog, Flow, HeaderName, Method, Request, Response, ServerTx, Status};
 use proto::call::CallSetup;
+use proto::centre::TEST_CALL_NUMBER;
 use proto::control::Trunk;
 use proto::e164::E164;
 use proto::id::TrunkId;
@@ -94,6 +95,9 @@ pub(crate) fn admit(
     let plan = DialPlan::of(&trunk);
     let dialled = plan.find_called(&request);
     let to = match request.uri.is_sos() {
+        _ if claims.as_ref().is_some_and(|claims| claims.app.is_some()) => {
+            E164::parse(TEST_CALL_NUMBER).ok()
+        }
         true => emergency::sos_number(&resources.view, &trunk, from.as_ref()),
         false => plan.resolve(&dialled, &resources.view, trunk_id.as_ref(), from.as_ref()),
     };
@@ -212,7 +216,10 @@ fn check(
     let unix_ms = resources.router.unix_ms(now);
     let source = (!is_emergency).then_some(trunk);
     let query = Query { to: &to, local: &resources.config.id, random, unix_ms, now };
-    let plan = resources.router.plan_from(&resources.view, source, query);
+    let plan = match arrival.claims.as_ref().and_then(|claims| claims.app.as_deref()) {
+        Some(app) => resources.router.plan_app(&resources.view, app, query),
+        None => resources.router.plan_from(&resources.view, source, query),
+    };
     let is_transcoded = needs_transcoding(resources, trunk, offer.as_ref(), &plan);
     let demand = Demand { is_transcoded, is_emergency };
     let candidates = match find_refusal(resources, Some(&trunk_id), &plan, demand) {
@@ -243,12 +250,20 @@ fn check_dial_claim(
     let (Some(claims), CalledParty::Number(to)) = (&arrival.claims, &arrival.to) else {
         return Ok(());
     };
-    if claims.may_dial(to) {
+    let Arrival { request, trunk, caller, .. } = arrival;
+    let is_allowed = match &claims.app {
+        Some(app) => {
+            !emergency::is_emergency(caller, to)
+                && browser::may_call_app(app, request, trunk, &resources.view)
+        }
+        None => claims.may_dial(to),
+    };
+    if is_allowed {
         return Ok(());
     }
     let refusal = Refusal::DialForbidden;
-    resources.note_refused_browser(&arrival.trunk.trunk_id, &arrival.flow, refusal, now);
-    Err((plain(&arrival.request, Status::FORBIDDEN).with_reason(refusal.name()), refusal))
+    resources.note_refused_browser(&trunk.trunk_id, &arrival.flow, refusal, now);
+    Err((plain(request, Status::FORBIDDEN).with_reason(refusal.name()), refusal))
 }
 
 fn call(

@@ -44,7 +44,7 @@ struct Registration {
     agent: String,
     updates: Vec<ContactUpdate>,
     removes_all: bool,
-    /// The token of a browser has expired.
+    /// The token of a browser has expired, or allows no incoming calls.
     is_lapsed: bool,
     signer: Option<u64>,
 }
@@ -170,7 +170,8 @@ impl Registrar<'_> {
         self.update_bindings(&name.into(), flow, request, false)
     }
 
-    /// An expired token is refused, but leaves a binding by which the page's calls reach it.
+    /// An expired token is refused, but leaves a binding by which the page's calls reach it. A token with
+    /// `app` gets such a binding too, which no new call rings.
     fn register_browser(&mut self, trunk: &TrunkId, flow: Flow, request: &Request) -> Response {
         let Some(claims) = token::claims_of(request) else {
             return self.refuse(plain(request, Status::FORBIDDEN));
@@ -192,7 +193,7 @@ impl Registrar<'_> {
             self.update_bindings(&name, flow, request, true);
             bearer::refuse_token(request, token::TokenError::Expired, self.resources)
         } else {
-            return self.update_bindings(&name, flow, request, false);
+            return self.update_bindings(&name, flow, request, claims.app.is_some());
         };
         self.resources.counters.refuse(refusal);
         self.resources.note_refused_browser(trunk.as_str(), &flow, refusal, self.now);
@@ -347,8 +348,9 @@ impl Registrar<'_> {
     /// Lists all bindings. The sender's come first, because some devices read no further.
     fn confirm(&self, name: &Aor, registration: &Registration, request: &Request) -> Response {
         let known = self.resources.phones.table.bindings(name).iter();
+        let known = known.filter(|one| one.is_lapsed == registration.is_lapsed);
         let mut bindings: Vec<&Binding> =
-            known.filter(|one| self.resources.is_usable(one) && !one.is_lapsed).collect();
+            known.filter(|one| self.resources.is_usable(one)).collect();
         // With the Contact of another page, this one could take that page's calls.
         bindings.retain(|one| !name.is_user() || one.flow == registration.flow);
         bindings.sort_by_key(|one| (one.flow != registration.flow, Reverse(one.renewed)));

@@ -212,6 +212,14 @@ impl Router {
         Plan { candidates, ranked_trunks, compared, is_unallocated: false }
     }
 
+    /// Plans a call to an app that no number leads to.
+    pub(crate) fn plan_app(&self, view: &View, app: &str, query: Query<'_>) -> Plan {
+        let entry = RouteCandidate { app_id: app.to_owned(), ..RouteCandidate::default() };
+        let ranked_trunks = Vec::from_iter(self.weigh(view, "", &entry, query));
+        let candidates = candidates(view, &ranked_trunks, query);
+        Plan { candidates, ranked_trunks, ..Plan::default() }
+    }
+
     fn weigh(
         &self,
         view: &View,

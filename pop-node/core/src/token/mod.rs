@@ -31,6 +31,9 @@ pub struct Claims {
     /// Prefixes of the numbers that the user may call.
     #[serde(default)]
     pub dial: Vec<String>,
+    /// The only app or menu that the user may call, by its name. Such a user takes no calls.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub app: Option<String>,
     /// A web caller has none.
     pub role: Option<Role>,
     #[serde(default)]
@@ -64,7 +67,10 @@ pub enum Role {
 /// No message quotes the token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum TokenError {
-    #[error("the token is no JWT of at most 4 KiB with a string aud, a string sub and a whole exp")]
+    #[error(
+        "the token is no JWT of at most 4 KiB with a string aud, a string sub and a whole exp, \
+         or has app beside role or dial"
+    )]
     Malformed,
     #[error("the token is not signed with ES256")]
     Unsigned,
@@ -123,7 +129,10 @@ fn read(token: &str) -> Option<Claims> {
     if token.len() > BYTES_MAX {
         return None;
     }
-    jsonwebtoken::dangerous::insecure_decode_claims(token).ok()
+    let claims: Claims = jsonwebtoken::dangerous::insecure_decode_claims(token).ok()?;
+    // Nodes of 0.3.0 ignore `app`, and would grant the rest.
+    let has_other_rights = claims.role.is_some() || !claims.dial.is_empty();
+    (claims.app.is_none() || !has_other_rights).then_some(claims)
 }
 
 /// Returns the token of a request (RFC 8898 §2.1.3).

@@ -66,12 +66,16 @@ fn each_fault_has_its_error() {
     };
     let by_public_key = EncodingKey::from_secret(PUBLIC_KEY.as_bytes()).unwrap();
     let hmac = jsonwebtoken::encode(&Header::default(), &good, &by_public_key).unwrap();
+    let of_app = Claims { app: Some("line".into()), ..good.clone() };
     let rows = [
         (changed(|it| it.exp = NOW_S + 1), None),
         (changed(|it| it.exp = NOW_S + 86_460), None),
         (changed(|it| it.nbf = NOW_S + 60), None),
         ("a.b.c".to_owned(), Some(TokenError::Malformed)),
         (changed(|it| it.dial = vec!["+49".into(); 600]), Some(TokenError::Malformed)),
+        (changed(|it| it.app = Some("line".into())), None),
+        (sign(&Claims { role: Some(Role::Agent), ..of_app.clone() }), Some(TokenError::Malformed)),
+        (sign(&Claims { dial: vec!["+".into()], ..of_app }), Some(TokenError::Malformed)),
         (unsigned(&good), Some(TokenError::Unsigned)),
         (hmac, Some(TokenError::Unsigned)),
         (forge(&good), Some(TokenError::Foreign)),

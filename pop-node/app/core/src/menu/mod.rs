@@ -39,6 +39,8 @@ pub struct Environment<'a> {
     pub centre: Option<&'a Centre>,
     /// Empty until the answer has arrived.
     pub lookup: &'a Lookup,
+    /// False once a prompt was left out, which may have been the notice of the recording.
+    pub may_record: bool,
 }
 
 /// Returns the document for `menu:/`, or for the result of the step that the URL names.

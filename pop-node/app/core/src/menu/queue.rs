@@ -21,7 +21,8 @@ impl MenuSession<'_> {
             "" => String::new(),
             name => format!(" waitUrl='{}'", self.write_url(name, Some(AT_WAIT))),
         };
-        let record = if step.record { "<Start><Recording name='queue'/></Start>" } else { "" };
+        let records = step.record && self.environment.may_record;
+        let record = if records { "<Start><Recording name='queue'/></Start>" } else { "" };
         format!(
             "{record}<Enqueue action='{action}'{wait}>{}<Task>{task}</Task></Enqueue>",
             step.queue

@@ -55,8 +55,12 @@ fn walk(unix_s: u64, results: &[&str]) -> String {
         let next = xml[xml.find("menu:").unwrap()..].split(['\'', '<']).next().unwrap();
         let url = Url::parse(&next.replace("&amp;", "&")).unwrap();
         let name = if result.contains(char::is_alphabetic) { "DialCallStatus" } else { "Digits" };
-        let environment =
-            Environment { unix_ms: unix_s * 1_000, centre: None, lookup: &Lookup::default() };
+        let environment = Environment {
+            unix_ms: unix_s * 1_000,
+            centre: None,
+            lookup: &Lookup::default(),
+            may_record: true,
+        };
         xml = render(&menu(), &url, &[(name.into(), (*result).into())], environment).unwrap();
         assert!(Document::parse(&xml, Some(&url)).is_ok(), "{xml}");
     }
@@ -129,8 +133,12 @@ fn request(
     };
     let centre = Centre { calendars: [("berlin".into(), berlin)].into(), ..<_>::default() };
     let lookup = Lookup::parse(lookup, None).map_err(|fault| fault.detail)?;
-    let environment =
-        Environment { unix_ms: unix_s * 1_000, centre: Some(&centre), lookup: &lookup };
+    let environment = Environment {
+        unix_ms: unix_s * 1_000,
+        centre: Some(&centre),
+        lookup: &lookup,
+        may_record: true,
+    };
     let params: Vec<_> = params.iter().map(|&(name, value)| (name.into(), value.into())).collect();
     let url = Url::parse(url).map_err(|error| error.to_string())?;
     render(&menu.encode_to_vec(), &url, &params, environment)
@@ -207,7 +215,8 @@ fn the_ticket_has_the_chosen_language_or_else_that_of_the_lookup() {
 fn a_menu_with_one_language_asks_for_no_language_skill() {
     let steps = vec![MenuStep { name: "start".into(), queue: "support".into(), ..<_>::default() }];
     let menu = Menu { languages: vec!["en".into()], steps, ..<_>::default() }.encode_to_vec();
-    let environment = Environment { unix_ms: 0, centre: None, lookup: &Lookup::default() };
+    let environment =
+        Environment { unix_ms: 0, centre: None, lookup: &Lookup::default(), may_record: true };
     let xml = render(&menu, &Url::parse("menu:/").unwrap(), &[], environment).unwrap();
     assert!(xml.contains("<Task>{}</Task>"), "{xml}");
 }

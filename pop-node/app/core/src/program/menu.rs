@@ -6,17 +6,35 @@ use quick_xml::escape::partial_escape;
 
 use super::Program;
 use crate::document::Hook;
-use crate::job::{Fault, Job, Reason, Report, Request};
+use crate::job::{Fault, Job, JobId, Reason, Report, Request};
 use crate::menu::lookup::Lookup;
 use crate::menu::{Environment, render};
+use crate::sound::Sound;
 
 impl Program {
     pub(super) fn render_menu(&self, request: &Request) -> Result<String, Fault> {
         let lookup = Lookup::parse(&self.state.lookup, None).unwrap_or_default();
         let centre = self.context.centre.as_deref();
-        let environment = Environment { unix_ms: self.unix_ms(), centre, lookup: &lookup };
+        let may_record = !self.state.has_skipped_prompt;
+        let environment =
+            Environment { unix_ms: self.unix_ms(), centre, lookup: &lookup, may_record };
         render(&self.state.menu, &request.url, &request.params, environment)
             .map_err(|why| Reason::BadDocument.because(why))
+    }
+
+    /// A menu goes on without a prompt that cannot be synthesized, so that callers still reach a person,
+    /// unless it has a fallback.
+    pub(super) fn fail_prompt(&mut self, job: JobId, fault: Fault) {
+        let is_skipped = fault.reason == Reason::Speech
+            && self.state.url.starts_with("menu:")
+            && self.context.fallback_url.is_empty()
+            && !self.is_challenging();
+        if !is_skipped {
+            return self.prompts.store(job, Err(fault));
+        }
+        self.state.has_skipped_prompt = true;
+        self.note(fault);
+        self.prompts.store(job, Ok(Sound::from(Vec::new())));
     }
 
     /// Asks the menu's `lookup` URL, unless this or an earlier node has had its answer.

@@ -537,9 +537,7 @@ impl Program {
             Report::Transcript(text) if awaited => self.finish_gather(text.trim(), None),
             Report::Failed(fault) if awaited => self.fail(fault),
             Report::Sound(sound) => self.prompts.store(job, Ok(sound)),
-            Report::Failed(fault) if self.prompts.awaits(job) => {
-                self.prompts.store(job, Err(fault))
-            }
+            Report::Failed(fault) if self.prompts.awaits(job) => self.fail_prompt(job, fault),
             Report::Failed(fault) => self.note(fault),
             _ => {}
         }

@@ -118,6 +118,9 @@ pub(super) struct State {
     /// The number of streams that the calls API has started.
     #[prost(uint32, tag = "132")]
     pub(super) api_streams: u32,
+    /// A prompt of the menu was left out, because it could not be synthesized.
+    #[prost(bool, tag = "133")]
+    pub(super) has_skipped_prompt: bool,
 }
 
 impl State {

@@ -264,6 +264,7 @@ impl Agent {
             since: self.since,
             idle_since: self.idle_since,
             interval_since: self.activity.as_ref().map(|_| self.interval_since),
+            phone_failures: Some(self.phone_failures).filter(|count| *count > 0),
             items: items.map(Into::into).collect(),
         })
     }

@@ -41,6 +41,9 @@ pub struct AgentSummary {
     pub items: u32,
     /// Skills of the token that the centre does not list.
     pub unknown_skills: Vec<String>,
+    /// Offers in a row that have not reached the phone.
+    #[serde(default)]
+    pub phone_failures: u32,
 }
 
 /// Why a ticket is where it is.

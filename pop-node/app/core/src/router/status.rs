@@ -132,6 +132,7 @@ impl Router {
             reason: agent.reason.clone(),
             items: to_u32(agent.items.len()),
             unknown_skills: unknown.cloned().collect(),
+            phone_failures: agent.phone_failures,
         }
     }
 }

@@ -8,7 +8,7 @@ use proto::call::call_message::Kind;
 use proto::call::{CallReject, CallSetup};
 use proto::id::TrunkId;
 use proto::profile::failover::{first_response_time, rest_time};
-use proto::time::Instant;
+use proto::time::{Duration, Instant};
 
 use super::ValidatedSetup;
 use crate::call::failover::{self, FailoverContext, Ringing, Wait};
@@ -18,6 +18,9 @@ use crate::resources::{EndCause, Resources};
 
 /// More addresses of one trunk are not tried for one call.
 const ADDRESSES_MAX: usize = 3;
+/// A page responds from its main thread, which a busy computer can hold up for seconds. Its socket is open,
+/// and there is no other address to try.
+const PAGE_FIRST_RESPONSE: Duration = Duration::from_secs(10);
 
 pub(super) enum Failure {
     /// No response came; the status stands in for one (RFC 3261 §8.1.3.1).
@@ -69,7 +72,9 @@ pub(super) fn choose(mut addresses: Vec<SocketAddr>, turn: &mut Turn<'_>) -> Vec
 pub(super) fn wait(turn: &Turn<'_>) -> Wait {
     let options = failover::options(turn.resources.view.trunk(&turn.half.leg.trunk));
     let timing = &turn.resources.config.timing;
-    let first_response = first_response_time(options).unwrap_or(timing.first_response);
+    let is_page = turn.resources.is_browser_trunk(&turn.half.leg.trunk);
+    let default = if is_page { PAGE_FIRST_RESPONSE } else { timing.first_response };
+    let first_response = first_response_time(options).unwrap_or(default);
     Wait::new(first_response, Ringing::new(options, timing.ring_limit, turn.now), turn.now)
 }
 

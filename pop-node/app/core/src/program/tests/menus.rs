@@ -177,3 +177,30 @@ fn the_app_of_a_redirect_returns_to_the_menu_when_it_leaves_or_fails_later() {
         assert!(moved.listen(20).contains(&8_000), "{last}");
     }
 }
+
+#[test]
+fn without_speech_a_menu_reaches_its_queue_but_records_nothing_unless_it_has_a_fallback() {
+    let start = MenuStep { queue: "support".into(), record: true, ..step("start", "1") };
+    let menu = Menu { languages: vec!["en".into()], steps: vec![start], ..<_>::default() };
+    let queues = [("support".into(), Queue::default())].into();
+    let centre = Some(Arc::new(Centre { queues, ..<_>::default() }));
+    let call_without_speech = |fallback_url: &str| {
+        let context =
+            Context { centre: centre.clone(), fallback_url: fallback_url.into(), ..context() };
+        let source = Source::Menu(menu.encode_to_vec().into());
+        let program = Program::start(context, source, Instant::ZERO);
+        let mut call = Call { program, now: Instant::ZERO, effects: Vec::new(), speaks: false };
+        call.drain();
+        call.report(
+            |job| matches!(job, Job::Load(_)),
+            Report::Failed(Reason::Speech.because("none")),
+        );
+        call.listen(10);
+        assert!(call.did(Effect::Fault(Reason::Speech.because("none"))));
+        call
+    };
+    let call = call_without_speech("");
+    assert_eq!(latest_ticket(&call).queue, "support");
+    assert!(call.program.state.recordings.is_empty() && !call.program.has_failed());
+    assert!(call_without_speech("http://app/fallback").request("/fallback").is_some());
+}

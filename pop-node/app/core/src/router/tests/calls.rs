@@ -41,9 +41,10 @@ fn an_unreachable_phone_is_skipped_for_ten_seconds_and_away_the_third_time() {
     let mut scene = Scene::plain();
     scene.agent("ann", json!({}));
     scene.call("c", json!({}));
-    for _ in 0..3 {
+    for failures in 1..=3 {
         assert_eq!(scene.view("ann")["status"], "available");
         scene.fail("c", OfferFailure::NoPhone);
+        assert_eq!(scene.view("ann")["phone_failures"], failures);
         scene.wait(9.5);
         assert_eq!(scene.ringing("c"), None);
         scene.wait(0.5);
@@ -51,6 +52,7 @@ fn an_unreachable_phone_is_skipped_for_ten_seconds_and_away_the_third_time() {
     assert_eq!(scene.view("ann")["reason"], "no_phone");
     scene.ok("ann", json!({"type": "status", "status": "available"}));
     assert_eq!(scene.ringing("c"), Some("ann"));
+    assert_eq!(scene.view("ann").get("phone_failures"), None);
 }
 
 #[test]

@@ -39,7 +39,7 @@ const STREAM: u32 = 7_777;
 pub(super) struct Nodes {
     /// The node that was set up last, and its stream.
     running: Option<(PopId, CallStream)>,
-    setups: Vec<CallSetup>,
+    pub(super) setups: Vec<CallSetup>,
     outcome: Option<CallOutcome>,
     taps: Vec<TapOpen>,
     tap_stream: Option<(PopId, CallStream)>,

@@ -1,7 +1,7 @@
 //! Calls to and from pages, and what they survive.
 
 use proto::call::{CallMessage, CallSetup, Codec, Media, ProgramSetup, SipAddress, SipHeader};
-use proto::control::{App, TenantGrants};
+use proto::control::{App, Centre, TenantGrants};
 
 use super::*;
 use crate::resources::{CallStream, Initiator, StreamEvent};
@@ -18,7 +18,11 @@ impl Office {
 
     fn call_from(&mut self, page: &str, number: &str, dial: &[&str]) {
         let dial = dial.iter().map(|prefix| (*prefix).to_owned()).collect();
-        let token = sign(&Claims { dial, ..claims(USER) });
+        self.call_with(page, number, &Claims { dial, ..claims(USER) });
+    }
+
+    fn call_with(&mut self, page: &str, number: &str, claims: &Claims) {
+        let token = sign(claims);
         let extra = &mut self.phone(page).extra;
         extra.retain(|(name, _)| *name != HeaderName::Authorization);
         extra.push((HeaderName::Authorization, format!("Bearer {token}")));
@@ -195,6 +199,61 @@ fn a_page_calls_only_what_its_token_allows_and_shows_the_number_of_its_trunk() {
     let invite = office.got("alice", &Method::Invite);
     assert_eq!(invite.headers.from().unwrap().uri.user(), Some("+4930555000"));
     assert!(!String::from_utf8_lossy(&invite.serialize()).contains("901899"));
+}
+
+#[test]
+fn a_token_with_app_calls_only_that_app_of_the_centres_tenant_and_takes_no_call() {
+    let mut office = Office::with_browsers(&[]);
+    let node =
+        proto::control::Pop { pop_id: "node".into(), epoch: 1, runs_apps: true, ..<_>::default() };
+    office.0.publish(Kind::AppNode(node));
+    for (app, tenant) in [("line", "acme"), ("other", "acme"), ("theirs", "rival")] {
+        let app = App { app_id: app.into(), tenant: tenant.into(), ..App::default() };
+        office.0.publish(Kind::App(app));
+    }
+    let add_centre = |office: &mut Office, tenant: &str| {
+        let centre = Centre { tenant: tenant.into(), trunk: "web".into(), ..Centre::default() };
+        office.0.publish(Kind::Object(proto::centre::to_any(&centre)));
+    };
+    let of_app = |app: &str| Claims { app: Some(app.into()), ..claims(USER) };
+    let status_of = |office: &mut Office, app: &str, dialled: &str| {
+        office.call_with("page", dialled, &of_app(app));
+        office.phone("page").response.clone().unwrap().status.code()
+    };
+    office.load_page("page", USER, "sin1");
+    let registered = office.log_in("page", &sign(&of_app("line")));
+    assert!(registered.status == 200 && registered.headers.contact().is_some());
+    office.play(&format!("{CALL}; wait 500ms"));
+    office.assert_status("alice", 480);
+
+    assert_eq!(status_of(&mut office, "line", "line"), 403, "no centre has the trunk");
+    add_centre(&mut office, "acme");
+    for dialled in ["+41446681800", "+49112", "other", proto::centre::TEST_CALL_NUMBER] {
+        assert_eq!(status_of(&mut office, "line", dialled), 403, "{dialled}");
+    }
+    for app in ["theirs", "missing"] {
+        assert_eq!(status_of(&mut office, app, app), 403, "{app}");
+    }
+    assert!(office.0.nodes.setups.is_empty());
+    status_of(&mut office, "line", "line");
+    let setup = office.0.nodes.setups.pop().expect(&office.0.trace);
+    assert_eq!(setup.program.unwrap().app_id, "line");
+    assert_eq!(setup.to, proto::centre::TEST_CALL_NUMBER);
+    add_centre(&mut office, "rival");
+    assert_eq!(status_of(&mut office, "line", "line"), 403, "two centres name the trunk");
+}
+
+#[test]
+fn a_busy_page_has_ten_seconds_to_respond() {
+    for (seconds, status) in [(9, 200), (11, 480)] {
+        let mut office = Office::with_browsers(&[]);
+        office.open_page("page", "iad1");
+        office.play(&format!("{CALL}; wait {seconds}s"));
+        if status == 200 {
+            office.page_does("page", "answers pcmu");
+        }
+        office.assert_status("alice", status);
+    }
 }
 
 #[test]
