@@ -1,5 +1,7 @@
 //! Collects the facts about apps and application nodes.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use futures_util::future::join_all;
 use mesh_host::diagnosis::facts::AppNodeFacts;
@@ -38,6 +40,24 @@ pub(super) async fn fetch_app(name: &str, mesh: &Mesh) -> Option<App> {
     let request = GetAppRequest { app_id: name.to_owned(), consistency, ..<_>::default() };
     let get = async |channel, request| AppsClient::new(channel).get(request).await;
     mesh.call(request, get).await.ok()?.app
+}
+
+/// What decides the fix for an app's failures.
+#[derive(Clone, Default, Serialize)]
+pub(super) struct AppKind {
+    pub(super) is_menu: bool,
+    /// The origin of the desk that receives its events.
+    pub(super) desk: Option<String>,
+}
+
+impl AppKind {
+    fn of(app: &App) -> Self {
+        let url = url::Url::parse(&app.events_url).ok().filter(|url| url.path() == "/mesh/events");
+        Self {
+            is_menu: app.menu.is_some(),
+            desk: url.map(|url| url.origin().ascii_serialization()),
+        }
+    }
 }
 
 /// A step of a menu that names a queue or a calendar.
@@ -106,12 +126,14 @@ pub(super) async fn query(
     (node, None)
 }
 
-/// Returns the names of apps and menus, and the menus' references; none with an older control node, or without
+/// Returns the apps and menus by name, and the menus' references; none with an older control node, or without
 /// permission.
-pub(super) async fn fetch_apps(mesh: &Mesh) -> Result<(Vec<String>, Vec<MenuReference>)> {
+pub(super) async fn fetch_apps(
+    mesh: &Mesh,
+) -> Result<(BTreeMap<String, AppKind>, Vec<MenuReference>)> {
     let mut request =
         ListRequest { consistency: ReadConsistency::Local.into(), ..ListRequest::default() };
-    let mut names = Vec::new();
+    let mut kinds = BTreeMap::new();
     let mut references = Vec::new();
     let mut read = 0;
     loop {
@@ -119,7 +141,7 @@ pub(super) async fn fetch_apps(mesh: &Mesh) -> Result<(Vec<String>, Vec<MenuRefe
             AppsClient::new(channel).max_decoding_message_size(LIST_BYTES_MAX).list(request).await
         };
         let page = match mesh.call(request.clone(), list).await {
-            Err(why) if why.is::<Refusal>() => return Ok((names, references)),
+            Err(why) if why.is::<Refusal>() => return Ok((kinds, references)),
             page => page?,
         };
         // The list leaves out the steps.
@@ -127,9 +149,9 @@ pub(super) async fn fetch_apps(mesh: &Mesh) -> Result<(Vec<String>, Vec<MenuRefe
         let menus = join_all(menus.map(|app| fetch_app(&app.app_id, mesh))).await;
         read += menus.len();
         references.extend(menus.iter().flatten().flat_map(menu_references));
-        names.extend(page.apps.into_iter().map(|app| app.app_id));
+        kinds.extend(page.apps.iter().map(|app| (app.app_id.clone(), AppKind::of(app))));
         if page.next_page_token.is_empty() {
-            return Ok((names, references));
+            return Ok((kinds, references));
         }
         request.page_token = page.next_page_token;
     }

@@ -156,7 +156,8 @@ fn routers(centre: &Centre, nodes: &[AppNode]) -> Vec<Finding> {
             in_use.push(format!("{}: {waiting} waiting, {agents_online} agents", node.name));
         }
         let queues = router.queues.iter().filter_map(|(name, queue)| slow(centre, name, *queue));
-        let own = queues.chain(no_phone(router)).chain(unknown_skills(centre, router));
+        let own = queues.chain(no_phone(router)).chain(failed_offers(router));
+        let own = own.chain(unknown_skills(centre, router));
         found.extend(own.map(|finding| finding.at(&node.name)));
     }
     if in_use.len() > 1 {
@@ -202,6 +203,18 @@ fn no_phone(router: &RouterFacts) -> Option<Finding> {
             their tokens. They must then make themselves available again.";
         let finding = Finding::new("agents_no_phone", sentence, fix);
         finding.because(format!("agents: {}", router.no_phone.join(", ")))
+    })
+}
+
+fn failed_offers(router: &RouterFacts) -> Option<Finding> {
+    let evidence = router.phone_failures.iter();
+    let evidence =
+        evidence.map(|(agent, count)| format!("failed offers to {agent} in a row: {count}"));
+    (!router.phone_failures.is_empty()).then(|| {
+        let sentence = "Calls are offered to available agents, but do not reach their phones.";
+        let fix = "Check that their pages are registered (meshctl phones), and that their computers \
+            and networks are not overloaded.";
+        Finding { evidence: evidence.collect(), ..Finding::new("offers_failing", sentence, fix) }
     })
 }
 
@@ -312,6 +325,7 @@ mod tests {
                 "queue_unservable",
             ),
             (json!({ "no_phone": ["u1"] }), "agents_no_phone"),
+            (json!({ "phone_failures": { "u1": 1 } }), "offers_failing"),
             (json!({ "unknown_skills": { "sale": "u1" } }), "unknown_skills"),
         ] {
             assert_eq!(codes(&mesh(&router)), expected, "{router}");

@@ -5,11 +5,12 @@ use mesh_host::diagnosis::facts::{Activity, EventCount, Failure};
 use mesh_host::diagnosis::host::upload_fix;
 use proto::identity::certified_name;
 
+use super::desk;
 use crate::doctor::gather::Facts;
 use crate::doctor::span;
 
 /// Uploads and events are retried within a second, so a single failure delays nothing.
-const RETRIES_MIN: u64 = 2;
+pub(super) const RETRIES_MIN: u64 = 2;
 const APPS_NAMED_MAX: usize = 5;
 
 pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
@@ -19,8 +20,10 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
     let app_nodes =
         facts.app_nodes.iter().filter_map(|node| Some((&node.name, &node.facts.as_ref()?.process)));
     for (name, report) in pops.chain(app_nodes) {
-        let own =
-            report.failures.iter().filter_map(failing).chain(crashed(name, report.crashes, facts));
+        let explain = |one| desk::explain(one, facts).or_else(|| failing(one, facts));
+        let mut own = report.failures.iter().filter_map(explain).collect();
+        desk::merge(&mut own);
+        let own = own.into_iter().chain(crashed(name, report.crashes, facts));
         found.extend(own.map(|one| one.at(name)));
     }
     found
@@ -74,22 +77,40 @@ pub(super) fn with_takeovers(mut finding: Finding, name: &str, facts: &Facts) ->
     finding
 }
 
-fn failing(failure: &Failure) -> Option<Finding> {
+/// Returns the app whose `events_url` an outbox serves.
+pub(super) fn app_of_outbox(name: &str) -> Option<&str> {
+    name.strip_prefix("app.")
+}
+
+fn failing(failure: &Failure, facts: &Facts) -> Option<Finding> {
     let Failure { subject, cause, count, detail, .. } = failure;
+    let is_menu = |app: &str| facts.app_kinds.get(app).is_some_and(|kind| kind.is_menu);
+    // The queue of an app has no [[outbox]], and a fixed size.
+    let outbox_fix = |usual: &str| match app_of_outbox(subject) {
+        Some(app) => {
+            format!("Repair or speed up the receiver, or store {app} with another --events-url.")
+        }
+        None => usual.to_owned(),
+    };
     let since = span(failure.first_seconds_ago);
     let attempts = format!("failed attempts in {since}: {count}");
     let calls = format!("failed calls in {since}: {count}");
     let finding = match failure.activity {
         Activity::App => {
             let sentence = format!("Calls to the app fail ({cause}).");
-            let finding = Finding::new("app_failing", &sentence, &app_fix(subject, cause));
+            let fix = menu_fix(subject, cause).filter(|_| is_menu(subject));
+            let fix = fix.unwrap_or_else(|| app_fix(subject, cause));
+            let finding = Finding::new("app_failing", &sentence, &fix);
             finding.of_app(subject).hurting(*count).because(calls)
         }
         Activity::Speech => {
             let fix = "On the node's host, install espeak-ng, or correct [apps.speech] and restart \
                 the node.";
-            let finding =
-                Finding::new("speech_failing", "Text to speech or transcription fails.", fix);
+            let sentence = match is_menu(subject) {
+                true => "Text to speech fails, so callers hear none of the menu's texts.",
+                false => "Text to speech or transcription fails.",
+            };
+            let finding = Finding::new("speech_failing", sentence, fix);
             finding.of_app(subject).hurting(*count).because(calls)
         }
         Activity::Callback => {
@@ -114,24 +135,35 @@ fn failing(failure: &Failure) -> Option<Finding> {
             let sentence =
                 format!("Events cannot be delivered to outbox {subject}; they wait on disk.");
             let fix = "Repair the destination, or correct its [[outbox]]; pop-node check tests it.";
-            Finding::new("outbox_failing", &sentence, fix).because(attempts)
+            Finding::new("outbox_failing", &sentence, &outbox_fix(fix)).because(attempts)
         }
         Activity::Backlog => {
             let sentence = format!("Events are piling up in outbox {subject}.");
             let fix =
                 "Repair or speed up the destination, or raise max_megabytes of its [[outbox]].";
-            Finding::new("outbox_backlog", &sentence, fix)
+            Finding::new("outbox_backlog", &sentence, &outbox_fix(fix))
         }
         Activity::Queueing => {
             let sentence = format!("Outbox {subject} drops new events.");
             let fix = "Repair the destination, raise max_megabytes of its [[outbox]], or free up \
                 disk space.";
-            Finding::new("events_dropped", &sentence, fix)
+            Finding::new("events_dropped", &sentence, &outbox_fix(fix))
         }
         Activity::Upload | Activity::Delivery | Activity::Unknown => return None,
     };
     let finding = finding.because(detail.clone()).last_seen(failure.last_seconds_ago);
     Some(Finding { calls: failure.calls.clone(), ..finding })
+}
+
+/// A menu has no URL of its own, and is changed by storing it again.
+fn menu_fix(menu: &str, cause: &str) -> Option<String> {
+    let fix = match cause {
+        "unreachable" => "Start that web server, or correct its URL in the menu",
+        "out_of_reach" => "If the host is trusted, store the menu with --reach HOST,…",
+        "bad_document" | "bad_sound" | "loop" => "Correct the step or the prompt",
+        _ => return None,
+    };
+    Some(format!("{fix}: meshctl menus put {menu} FILE"))
 }
 
 fn app_fix(app: &str, cause: &str) -> String {
