@@ -58,3 +58,9 @@ CREATE INDEX failed_offer_entered ON failed_offer (entered_at);
 
 -- Its clock differs from that of the call's stream and tickets.
 ALTER TABLE recording ADD COLUMN is_misaligned BIGINT NOT NULL DEFAULT 0;
+
+-- A call from the workspace's own test page.
+CREATE TABLE test_call (
+  id TEXT PRIMARY KEY,
+  seen_at BIGINT NOT NULL
+);

@@ -12,6 +12,7 @@ use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, get};
 use desk_platform::http::Api;
+use desk_platform::mesh::hosts::Sockets;
 use desk_platform::{Desk, accounts, health};
 use mesh_host::http::respond;
 use mesh_web::{RESPONSE_HEADERS, assets, request};
@@ -63,34 +64,25 @@ pub(crate) fn router(desk: &Arc<Desk>) -> Result<Router> {
         .route("/chat.css", bundled!("chat.css", "text/css"));
     let reserved = &["auth", "catalogues", "channels", "chat", "files", "mesh", "v1"];
     let routes = assets::with_page(routes, bundled!("index.html", "text/html"), reserved);
-    Ok(routes.layer(from_fn_with_state(content_security_policy(desk)?, guard)))
+    Ok(routes.layer(from_fn_with_state(desk.clone(), guard)))
 }
 
-fn content_security_policy(desk: &Desk) -> Result<HeaderValue> {
-    let mesh = &desk.config.mesh;
-    let mut sockets = String::new();
-    for url in mesh.pops.iter().chain(&mesh.centre) {
-        let url = url::Url::parse(url)?;
-        // The grammar of a policy has no IPv6 addresses.
-        sockets += &match url.host() {
-            Some(url::Host::Ipv6(_)) => format!(" {}:", url.scheme()),
-            _ => format!(" {}", url.origin().ascii_serialization()),
-        };
-    }
+fn content_security_policy(desk: &Desk) -> HeaderValue {
     let policy = format!(
-        "default-src 'self'; connect-src 'self'{sockets}; img-src 'self' data:; media-src 'self' blob:; \
-         worker-src blob:; base-uri 'none'; frame-ancestors 'none'"
+        "default-src 'self'; connect-src 'self' {}; img-src 'self' data:; media-src 'self' blob:; \
+         worker-src blob:; base-uri 'none'; frame-ancestors 'none'",
+        Sockets::of(desk).policy_sources
     );
-    Ok(policy.try_into()?)
+    policy.try_into().unwrap_or(HeaderValue::from_static("default-src 'none'"))
 }
 
-async fn guard(State(policy): State<HeaderValue>, request: Request, next: Next) -> Response {
+async fn guard(State(desk): State<Arc<Desk>>, request: Request, next: Next) -> Response {
     let mut response = match request::check_same_site(&request) {
         Ok(()) => next.run(request).await,
         Err(problem) => problem.into_response(),
     };
     let headers = response.headers_mut();
-    headers.entry("content-security-policy").or_insert(policy);
+    headers.entry("content-security-policy").or_insert_with(|| content_security_policy(&desk));
     for (name, value) in RESPONSE_HEADERS {
         headers.entry(*name).or_insert(HeaderValue::from_static(value));
     }

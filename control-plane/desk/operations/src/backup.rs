@@ -1,4 +1,4 @@
-//! `desk backup`, `restore` and `copy`, which share one format for both databases.
+//! `desk backup` and `restore`, which share one format for both databases.
 //!
 //! A backup is JSON lines in gzip: a header, batches of rows, files, and an end marker. Sealed values stay
 //! sealed, and the keys are not in it.
@@ -11,9 +11,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use desk_platform::events::publish;
 use desk_platform::maintenance::BackupRestored;
-use desk_platform::store::{Cell, Db, Folder, SCHEMA_VERSION, Store, args, tables};
+use desk_platform::store::{Cell, Db, Folder, SCHEMA_VERSION, args, tables};
 use desk_platform::{Desk, audit};
 use mesh_host::input::Limit;
+use mesh_storage::recordings::Store as Files;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -27,7 +28,7 @@ const LINE: Limit =
 const INCIDENTAL_TABLES: [&str; 6] =
     ["account", "audit", "credential", "job", "login_attempt", "meta"];
 
-type Row = BTreeMap<String, Value>;
+pub(crate) type Row = BTreeMap<String, Value>;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -38,19 +39,19 @@ enum Line {
     End,
 }
 
-/// Reads all tables as they were at one moment.
-struct Reader {
-    db: Db,
+/// Reads all tables of a transaction.
+pub(crate) struct Reader<'a> {
+    db: &'a mut Db,
     tables: Vec<&'static str>,
     after: String,
 }
 
-impl Reader {
-    async fn new(store: &Store) -> Result<Self> {
-        Ok(Self { db: store.snapshot().await?, tables: tables().collect(), after: String::new() })
+impl<'a> Reader<'a> {
+    pub(crate) fn new(db: &'a mut Db) -> Self {
+        Self { db, tables: tables().collect(), after: String::new() }
     }
 
-    async fn next(&mut self) -> Result<Option<(&'static str, Vec<Row>)>> {
+    pub(crate) async fn next(&mut self) -> Result<Option<(&'static str, Vec<Row>)>> {
         while let Some(&table) = self.tables.last() {
             let sql = format!("SELECT * FROM {table} WHERE id > $1 ORDER BY id LIMIT {BATCH}");
             let rows: Vec<Row> = self.db.all(&sql, args![&self.after]).await?;
@@ -65,23 +66,18 @@ impl Reader {
     }
 }
 
-/// Begins the transaction that replaces the content of a database without customers.
-async fn begin_replacing(store: &Store) -> Result<Db> {
-    let mut db = store.write().await?;
+/// Empties a database. Returns whether it had no customers; if it had, the transaction must not be committed.
+pub(crate) async fn clear(db: &mut Db) -> Result<bool> {
     let users: i64 = db.one("SELECT COUNT(*) FROM account", args![]).await?.unwrap_or(0);
+    let mut was_unused = users <= 1;
     for table in tables() {
         let deleted = db.run(&format!("DELETE FROM {table} WHERE id <> 'schema'"), args![]).await?;
-        let is_unused = users <= 1 && (deleted == 0 || INCIDENTAL_TABLES.contains(&table));
-        ensure!(
-            is_unused,
-            "{} is in use: name an empty database, or move the SQLite files away",
-            store.describe()
-        );
+        was_unused &= deleted == 0 || INCIDENTAL_TABLES.contains(&table);
     }
-    Ok(db)
+    Ok(was_unused)
 }
 
-async fn insert(db: &mut Db, table: &str, mut rows: Vec<Row>) -> Result<usize> {
+pub(crate) async fn insert(db: &mut Db, table: &str, mut rows: Vec<Row>) -> Result<usize> {
     let count = rows.len();
     rows.retain(|row| table != "meta" || row.get("id").is_some_and(|id| id != "schema"));
     let columns: Vec<String> =
@@ -121,23 +117,31 @@ pub async fn write(
         schema: SCHEMA_VERSION,
         master_key: desk.keys.master.seal("backup", &())?,
     })?;
-    let mut reader = Reader::new(&desk.store).await?;
+    let mut snapshot = desk.store.snapshot().await?;
+    let mut reader = Reader::new(&mut snapshot);
     let mut count = 0;
     while let Some((table, rows)) = reader.next().await? {
         count += rows.len();
         put(Line::Rows { table: table.to_owned(), rows })?;
         progress(count);
     }
-    for Folder(folder) in desk.app.all() {
-        for path in desk.files.paths(folder).await? {
-            let name = format!("{folder}/{}", path.rsplit('/').next().unwrap_or_default());
-            if is_file_name(desk, &name) {
-                put(Line::File { content: STANDARD.encode(desk.files.get(&name).await?), name })?;
-            }
-        }
+    for name in list_files(desk, &desk.files).await? {
+        put(Line::File { content: STANDARD.encode(desk.files.get(&name).await?), name })?;
     }
     put(Line::End)?;
     Ok(count)
+}
+
+/// Returns the names of the files that belong in a backup.
+pub(crate) async fn list_files(desk: &Desk, files: &Files) -> Result<Vec<String>> {
+    let mut names = Vec::new();
+    for Folder(folder) in desk.app.all() {
+        for path in files.paths(folder).await? {
+            names.push(format!("{folder}/{}", path.rsplit('/').next().unwrap_or_default()));
+        }
+    }
+    names.retain(|name| is_file_name(desk, name));
+    Ok(names)
 }
 
 fn is_file_name(desk: &Desk, name: &str) -> bool {
@@ -172,7 +176,12 @@ pub async fn restore(
         has_key,
         "it was made with another master_key: put that file in place, and move this SQLite database away"
     );
-    let mut db = begin_replacing(&desk.store).await?;
+    let mut db = desk.store.write().await?;
+    ensure!(
+        clear(&mut db).await?,
+        "{} is in use: name an empty database, or move the SQLite files away",
+        desk.store.describe()
+    );
     let mut count = 0;
     loop {
         match next()? {
@@ -196,18 +205,4 @@ pub async fn restore(
     let erasures = privacy::replay_erasures(desk).await?;
     desk.store.purge_log().await?;
     Ok((count, erasures))
-}
-
-/// Returns the number of rows.
-pub async fn copy(from: &Store, to: &Store, progress: Progress<'_>) -> Result<usize> {
-    ensure!(from.describe() != to.describe(), "--to is the database that desk uses now");
-    let mut reader = Reader::new(from).await?;
-    let mut db = begin_replacing(to).await?;
-    let mut count = 0;
-    while let Some((table, rows)) = reader.next().await? {
-        count += insert(&mut db, table, rows).await?;
-        progress(count);
-    }
-    db.commit().await?;
-    Ok(count)
 }

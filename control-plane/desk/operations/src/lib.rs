@@ -1,6 +1,7 @@
 //! desk's features for running a centre: campaigns, workforce planning, reports, privacy and backups.
 
 pub mod backup;
+pub mod copy;
 
 use desk_platform::cfg_if;
 

@@ -5,6 +5,7 @@
 use std::io::Write;
 
 use anyhow::{Result, bail, ensure};
+use mesh_storage::recordings::Store as Files;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -74,12 +75,21 @@ pub async fn add_once(db: &mut Db, event: &str, at: Timestamp, row: [&str; 3]) -
     db.run(sql, args![id.to_string(), at, actor, action, subject]).await.map(drop)
 }
 
+async fn read_copy(desk: &Desk, files: &Files) -> Result<Option<Head>> {
+    if files.paths(COPY_FOLDER).await?.is_empty() {
+        return Ok(None);
+    }
+    desk.keys.master.open(HEAD, str::from_utf8(&files.get(COPY).await?)?).map(Some)
+}
+
+/// Returns the place in the chain that the copy of the head in `files` names. Fails for that of another key.
+pub async fn copied_position(desk: &Desk, files: &Files) -> Result<Option<i64>> {
+    Ok(read_copy(desk, files).await?.map(|head| head.seq))
+}
+
 /// Checks that the chain still has the row that the copy of its head names.
 async fn check_copy(desk: &Desk) -> Result<()> {
-    if desk.files.paths(COPY_FOLDER).await?.is_empty() {
-        return Ok(());
-    }
-    let copy: Head = desk.keys.master.open(HEAD, str::from_utf8(&desk.files.get(COPY).await?)?)?;
+    let Some(copy) = read_copy(desk, &desk.files).await? else { return Ok(()) };
     let sql = "SELECT hash FROM audit WHERE seq = $1";
     let hash: Option<String> = desk.store.one(sql, args![copy.seq]).await?;
     ensure!(

@@ -18,7 +18,7 @@ use crate::{App, Desk, new_id};
 
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 
-#[derive(Clone, Copy, PartialEq, Serialize, JsonSchema)]
+#[derive(Debug, Clone, Copy, PartialEq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Level {
     Ok,
@@ -37,6 +37,26 @@ pub struct Finding {
 
 pub type Check<'a> = BoxFuture<'a, Finding>;
 
+/// An error of a check that has a level and a fix of its own.
+#[derive(Debug)]
+pub struct Advice {
+    level: Level,
+    pub fix: &'static str,
+    message: String,
+}
+
+impl Advice {
+    pub fn error(level: Level, fix: &'static str, cause: &anyhow::Error) -> anyhow::Error {
+        anyhow::Error::msg(Self { level, fix, message: format!("{cause:#}") })
+    }
+}
+
+impl std::fmt::Display for Advice {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
 /// Returns a finding of this level if `work` fails.
 pub fn check<'a>(
     subject: &str,
@@ -52,7 +72,11 @@ pub fn check<'a>(
             .flatten()
         {
             Ok(message) => Finding { subject, level: Level::Ok, message, fix: "" },
-            Err(error) => Finding { subject, level, message: format!("{error:#}"), fix },
+            Err(error) => {
+                let advice = error.downcast_ref::<Advice>();
+                let (level, fix) = advice.map_or((level, fix), |it| (it.level, it.fix));
+                Finding { subject, level, message: format!("{error:#}"), fix }
+            }
         }
     })
 }
@@ -125,7 +149,8 @@ fn check_certificate(desk: &Desk) -> Vec<Check<'_>> {
     let load = async {
         mesh_web::tls::WebCertificate::load(tls.clone()).map(|_| tls.cert.display().to_string())
     };
-    vec![check("certificate", Level::Failure, "check [tls] in desk.toml", load)]
+    let fix = "check [tls] in desk.toml, and let desk's user read both files";
+    vec![check("certificate", Level::Failure, fix, load)]
 }
 
 async fn check_database(desk: &Desk) -> Result<String> {

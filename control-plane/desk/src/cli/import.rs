@@ -26,7 +26,7 @@ pub(super) async fn run(
         return Ok(());
     }
     let verbs = if options.dry_run { ["would create", "update"] } else { ["created", "updated"] };
-    let result = importer.run(bytes, options, &mut progress()).await?;
+    let result = importer.run(bytes, options, &mut progress("rows")).await?;
     result.notes.iter().for_each(|note| eprintln!("note: {note}"));
     result.problems.iter().for_each(|problem| eprintln!("skipped {problem}"));
     println!("{} {} contacts and {} {}", verbs[0], result.created, verbs[1], result.updated);

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use desk_platform::access::create_link;
 use desk_platform::access::users::{Rights, User, UserInput};
 use desk_platform::config::Config;
@@ -12,16 +12,18 @@ use desk_platform::error::check_country;
 use desk_platform::keys::new_secret;
 use desk_platform::roles::Role;
 use desk_platform::settings::{self, Section as _, Settings};
+use desk_platform::store::Db;
 use desk_platform::{Desk, audit};
 use mesh_identity::user_token::SigningKey;
 
-use super::{ACTOR, give_to_owner};
+use super::ACTOR;
+use super::owner::give_to_owner;
 
 #[derive(clap::Args)]
 #[command(after_help = "Example:
   desk init --admin you@example.com --tenant acme --country DE --url https://desk.example.com:8445 \\
     --cert /etc/voxmesh/desk.example.com.pem --key /etc/voxmesh/desk.example.com.key \\
-    --pop wss://fra1.example.com:8443 --centre wss://fra1.example.com:8444 --api https://fra1.example.com:8480")]
+    --pop wss://fra1.example.com:7443 --centre wss://fra1.example.com:8444 --api https://fra1.example.com:8480")]
 pub(super) struct Options {
     /// E-mail address of the first user, who gets every role
     #[arg(long, value_name = "EMAIL")]
@@ -38,6 +40,12 @@ pub(super) struct Options {
     /// Address for browsers and the mesh; only loopback may use http://
     #[arg(long, default_value = "http://127.0.0.1:8445")]
     url: String,
+    /// Address at which the mesh reaches desk [default: --url]
+    #[arg(long, value_name = "URL")]
+    hook_url: Option<String>,
+    /// The region whose application nodes run the centre's router, which sees callers' numbers [default: any]
+    #[arg(long)]
+    region: Option<String>,
     /// Address to listen at [default: the port of --url; on loopback unless there is --cert]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
@@ -53,12 +61,18 @@ pub(super) struct Options {
     /// [apps] centre of an application node; list two or more for failover
     #[arg(long, required = true, value_delimiter = ',', value_name = "URL")]
     centre: Vec<String>,
+    /// The centre socket for desk itself, if it cannot reach --centre, as behind NAT
+    #[arg(long, value_delimiter = ',', value_name = "URL")]
+    internal_centre: Vec<String>,
     /// [apps] api of an application node, through which erasures reach the mesh
     #[arg(long, value_delimiter = ',', value_name = "URL")]
     api: Vec<String>,
     /// PostgreSQL database [default: SQLite beside the configuration]
     #[arg(long, value_delimiter = ',', value_name = "URL")]
     database: Vec<String>,
+    /// Print only the login link
+    #[arg(long)]
+    quiet: bool,
 }
 
 impl Options {
@@ -116,6 +130,11 @@ impl Options {
         lines.push("signing_key = \"signing.key\"\nsecret_file = \"app.secret\"".to_owned());
         let centre: Vec<_> = self.centre.iter().map(with_path).collect();
         lines.push(format!("pops = {}\ncentre = {}", list(&self.pop), list(&centre)));
+        let internal: Vec<_> = self.internal_centre.iter().map(with_path).collect();
+        lines.extend(
+            (!internal.is_empty()).then(|| format!("internal_centre = {}", list(&internal))),
+        );
+        lines.extend(self.hook_url.as_deref().map(|url| format!("hook_url = {}", text(url))));
         lines.extend(
             (!self.api.is_empty())
                 .then(|| format!("api = {}\napi_token_file = \"api.token\"", list(&self.api))),
@@ -126,7 +145,13 @@ impl Options {
 
 fn centre(options: &Options) -> String {
     let app = format!("# Places outbound calls and call-backs.\napp = \"{}-line\"", options.tenant);
-    format!("trunk = \"{}\"\n{app}\n{QUEUE}", options.trunk())
+    let regions = match &options.region {
+        Some(region) => format!("regions = [\"{region}\"]"),
+        None => "#regions = [\"eu\"]".to_owned(),
+    };
+    let regions =
+        format!("# The router sees callers' numbers, and runs only in these regions.\n{regions}");
+    format!("trunk = \"{}\"\n{app}\n{regions}\n{QUEUE}", options.trunk())
 }
 
 const QUEUE: &str = "
@@ -167,6 +192,9 @@ pub(super) async fn run(path: &Path, options: &Options) -> Result<()> {
     let email = desk_platform::error::read_email("--admin", &options.admin)?;
     let country = options.country.as_deref().map(str::to_uppercase);
     country.as_deref().map_or(Ok(()), |country| check_country("--country", country))?;
+    if let Some(region) = &options.region {
+        proto::id::PopId::new(region).with_context(|| format!("--region {region:?}"))?;
+    }
     let dir = std::path::absolute(path)?.parent().map(Path::to_owned).unwrap_or_default();
     let text = options.config()?;
     let config = Config::parse(&text, &dir).context("the options are not valid")?;
@@ -185,7 +213,7 @@ pub(super) async fn run(path: &Path, options: &Options) -> Result<()> {
         ("app.secret", new_secret()? + "\n"),
         ("signing.key", SigningKey::generate()?.to_pem()),
         ("centre.toml", centre(options)),
-        ("menu.toml", menu(&config.url)),
+        ("menu.toml", menu(config.hook_url())),
     ];
     // Those that exist are from an attempt that failed, or were brought from another machine.
     let files: Vec<_> = files.iter().filter(|(name, _)| !dir.join(name).exists()).collect();
@@ -199,36 +227,59 @@ pub(super) async fn run(path: &Path, options: &Options) -> Result<()> {
         || files.iter().for_each(|(name, _)| drop(std::fs::remove_file(dir.join(name))));
     let desk = Desk::open(config, crate::app()).await.inspect_err(|_| remove_files())?;
     let mut db = desk.store.write().await?;
-    let in_use = desk.store.describe();
-    ensure!(
-        User::all(&mut db).await?.is_empty(),
-        "{in_use} has users already: use its desk.toml, or another database"
-    );
+    // The configuration has this name until the end, which tells an interrupted run from a database in use.
+    let pending = path.with_added_extension("new");
+    let id = match User::all(&mut db).await?.as_slice() {
+        [] => create_administrator(&desk, &mut db, email, country.as_deref()).await?,
+        [user] if user.email == email && pending.exists() => user.id.to_string(),
+        _ => bail!(
+            "{} has users already: use its desk.toml, or another database",
+            desk.store.describe()
+        ),
+    };
+    let link = create_link(&desk, &mut db, &id).await?;
+    mesh_host::files::write(&pending, text.as_bytes(), 0o600)
+        .with_context(|| format!("{} cannot be written", pending.display()))?;
+    db.commit().await?;
+    give_to_owner(path)?;
+    std::fs::rename(&pending, path)?;
+    mesh_host::durable::sync_name(path)?;
+    match options.quiet {
+        true => println!("{link}"),
+        false => print_next_steps(&desk.config, &dir, &link, country.as_deref()),
+    }
+    Ok(())
+}
+
+/// Returns the user's id.
+async fn create_administrator(
+    desk: &Desk,
+    db: &mut Db,
+    email: String,
+    country: Option<&str>,
+) -> Result<String> {
     let roles = [Role::Agent, Role::Supervisor, Role::Administrator, Role::PrivacyOfficer].into();
     let name = email.split('@').next().unwrap_or_default().to_owned();
     let user =
         UserInput { email, name, rights: Rights { roles, ..Rights::default() }, version: None };
-    let id = user.store(&mut db, None).await?;
-    let link = create_link(&desk, &mut db, &id).await?;
-    audit::add(&mut db, ACTOR, "user.create", &id).await?;
-    if let Some(country) = &country {
+    let id = user.store(db, None).await?;
+    audit::add(db, ACTOR, "user.create", &id).await?;
+    if let Some(country) = country {
         let text = Settings::DEFAULT.replace("country = \"\"", &format!("country = {country:?}"));
         let input = DocumentInput { text, secret: None, version: None };
-        documents::store(&desk, &mut db, settings::DOCUMENT, Settings::NAME, input).await?;
+        documents::store(desk, db, settings::DOCUMENT, Settings::NAME, input).await?;
     }
-    db.commit().await?;
-    mesh_host::files::write(path, text.as_bytes(), 0o600)?;
-    give_to_owner(path)?;
-    print_next_steps(&desk.config, &dir, &link, country.as_deref());
-    Ok(())
+    Ok(id)
 }
 
 fn print_next_steps(config: &Config, dir: &Path, link: &str, country: Option<&str>) {
-    let Config { url, mesh, .. } = config;
+    let mesh = &config.mesh;
+    let url = config.hook_url();
     let desk_platform::config::Mesh { tenant, trunk, .. } = mesh;
     let file = |name| format!("'{}'", dir.join(name).display().to_string().replace('\'', r"'\''"));
+    let token = if mesh.api.is_empty() { "" } else { " Add api.token after step 1." };
     println!(
-        "Created {}. Back up desk.toml, app.secret and the .key files now, apart from the data.\n",
+        "Created {}. Back up desk.toml, app.secret and the .key files now, apart from the data.{token}\n",
         dir.display()
     );
     println!(
@@ -257,5 +308,5 @@ fn print_next_steps(config: &Config, dir: &Path, link: &str, country: Option<&st
     }
     println!("Emergency numbers need a route: see docs/guides/outbound-calls.md.\n");
     println!("2. Start desk serve or the unit voxmesh-desk, and run desk check.\n");
-    println!("3. Open this link, which works once within a day:\n\n   {link}");
+    println!("3. Open this link, which works once within a day, and click Test call:\n\n   {link}");
 }

@@ -1,9 +1,11 @@
 //! The commands of `desk`.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "these are the commands' output")]
 
+mod copy;
 mod documents;
 mod import;
 mod init;
+mod owner;
 mod serve;
 
 use std::fs::File;
@@ -21,7 +23,7 @@ use desk_platform::config::Config;
 use desk_platform::health::{self, Finding, Level};
 use desk_platform::http::Api;
 use desk_platform::roles::Scope;
-use desk_platform::store::{Store, is_postgres};
+use desk_platform::store::is_postgres;
 use desk_platform::{Desk, Timestamp, access, audit};
 use desk_records::calls::reconcile;
 use desk_records::table;
@@ -59,7 +61,7 @@ enum Command {
     Init(Box<init::Options>),
     /// Serve the workspace and the API
     Serve,
-    /// Check the configuration and everything that desk depends on; exits with 1 on a failure
+    /// Check the configuration and everything that desk depends on, as desk's user; exits with 1 on a failure
     Check,
     /// Print a channel, flow, connector or settings to start from, or list them
     Preset { name: Option<String> },
@@ -100,11 +102,8 @@ enum Command {
     Backup { file: PathBuf },
     /// Load a backup into an empty database, and repeat the erasures since then
     Restore { file: PathBuf },
-    /// Copy the database to an empty PostgreSQL database; stop desk first
-    Copy {
-        #[arg(long, value_name = "URL")]
-        to: String,
-    },
+    /// Copy the database to PostgreSQL, and the files to a directory or bucket; stop desk first
+    Copy(copy::Options),
     /// Verify or export the audit log
     #[command(subcommand)]
     Audit(Audit),
@@ -139,13 +138,20 @@ fn parse_quarter(text: &str) -> Result<std::ops::Range<Timestamp>, &'static str>
 
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
+    // A file that is missing is a mistake in the command, and no finding.
+    let is_check = matches!(cli.command, Command::Check) && cli.config.exists();
+    let prepared = if is_check { owner::become_owner(&cli.config) } else { Ok(()) };
     desk_platform::telemetry::start_log();
     // SQLite takes the mode of its files from this.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o027));
-    let runtime = tokio::runtime::Runtime::new().map_err(Into::into);
+    let runtime = prepared.and_then(|()| Ok(tokio::runtime::Runtime::new()?));
     match runtime.and_then(|runtime| runtime.block_on(run(cli))) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
+        Err(error) if is_check => {
+            println!("FAILURE  desk cannot start: {error:#}");
+            ExitCode::FAILURE
+        }
         Err(error) => {
             eprintln!("desk: {error:#}");
             ExitCode::from(2)
@@ -165,11 +171,11 @@ async fn run(Cli { config: path, command }: Cli) -> Result<bool> {
             let desk = Desk::open(config, crate::app()).await?;
             let is_well = match command {
                 Command::Serve => serve::run(desk.clone()).await.map(|()| true),
-                command => run_on(&desk, command).await,
+                command => run_on(&desk, &path, command).await,
             };
             // The main file alone is then the whole database.
             desk.store.purge_log().await?;
-            give_to_owner(&path)?;
+            owner::give_to_owner(&path)?;
             return is_well;
         }
     }
@@ -192,7 +198,7 @@ fn check_database_file(config: &Config, may_create: bool) -> Result<()> {
     Ok(())
 }
 
-async fn run_on(desk: &Desk, command: Command) -> Result<bool> {
+async fn run_on(desk: &Desk, path: &Path, command: Command) -> Result<bool> {
     match command {
         Command::Check => return Ok(print_findings(&health::findings(desk).await)),
         Command::Get { kind, name } => documents::print(desk, &kind, name.as_deref()).await?,
@@ -222,7 +228,7 @@ async fn run_on(desk: &Desk, command: Command) -> Result<bool> {
                 backup::restore(
                     desk,
                     &mut BufReader::new(GzDecoder::new(File::open(&file)?)),
-                    &mut progress(),
+                    &mut progress("rows"),
                 )
                 .await
             };
@@ -233,14 +239,7 @@ async fn run_on(desk: &Desk, command: Command) -> Result<bool> {
                 desk.files
             );
         }
-        Command::Copy { to } => {
-            ensure!(is_postgres(&to), "--to must be like postgres://USER@HOST/DATABASE");
-            let rows =
-                backup::copy(&desk.store, &Store::open(&[to]).await?, &mut progress()).await?;
-            println!(
-                "copied {rows} rows; now set database in desk.toml to the new URL, and start desk"
-            );
-        }
+        Command::Copy(options) => copy::run(desk, path, options).await?,
         Command::Audit(command) => {
             audit::chain(desk).await?;
             let period =
@@ -268,13 +267,13 @@ async fn print_link(desk: &Desk, email: &str) -> Result<()> {
     Ok(())
 }
 
-/// Prints the number of rows every few seconds.
-fn progress() -> impl FnMut(usize) + Send {
+/// Prints a count every few seconds.
+fn progress(unit: &'static str) -> impl FnMut(usize) + Send {
     let mut last = Instant::now();
-    move |rows| {
+    move |count| {
         if last.elapsed() > Duration::from_secs(3) {
             last = Instant::now();
-            eprintln!("{rows} rows…");
+            eprintln!("{count} {unit}…");
         }
     }
 }
@@ -294,7 +293,7 @@ async fn run_backup(desk: &Desk, path: &Path) -> Result<()> {
     let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
     let write = async {
         let mut out = GzEncoder::new(BufWriter::new(&file), Compression::fast());
-        let rows = backup::write(desk, &mut out, &mut progress()).await?;
+        let rows = backup::write(desk, &mut out, &mut progress("rows")).await?;
         out.finish()?.flush()?;
         file.sync_all()?;
         mesh_host::durable::sync_name(path)?;
@@ -305,27 +304,5 @@ async fn run_backup(desk: &Desk, path: &Path) -> Result<()> {
         "wrote {rows} rows to {}; keep the keys elsewhere, because it is useless without them",
         path.display()
     );
-    Ok(())
-}
-
-/// After a command of root, gives the files that it has made to the owner of the configuration's directory.
-fn give_to_owner(config: &Path) -> Result<()> {
-    use std::os::unix::fs::{MetadataExt as _, lchown};
-    let dir = std::path::absolute(config)?.parent().map(Path::to_owned).unwrap_or_default();
-    let owner = dir.metadata()?;
-    if !rustix::process::geteuid().is_root() || owner.uid() == 0 {
-        return Ok(());
-    }
-    let mut paths = vec![dir];
-    while let Some(path) = paths.pop() {
-        let Ok(found) = path.symlink_metadata() else { continue };
-        // A hard link could be to a file of the system.
-        if found.uid() == 0 && (found.is_dir() || found.nlink() == 1) {
-            lchown(&path, Some(owner.uid()), Some(owner.gid()))?;
-        }
-        if found.is_dir() {
-            paths.extend(path.read_dir()?.flatten().map(|entry| entry.path()));
-        }
-    }
     Ok(())
 }

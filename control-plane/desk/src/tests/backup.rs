@@ -1,6 +1,7 @@
-use desk_operations::backup;
+use desk_operations::{backup, copy};
 use desk_platform::audit;
-use desk_platform::store::{Store, tables};
+use desk_platform::store::{Store, args, tables};
+use serde_json::json;
 
 use super::privacy::plant;
 use super::site::{OTHER_PHONE, PHONE, Site, new_postgres};
@@ -46,11 +47,55 @@ async fn a_copy_to_postgresql_has_every_row(site: Site) {
     audit::chain(&site.desk).await.unwrap();
     let url = new_postgres().await;
     let target = Store::open(std::slice::from_ref(&url)).await.unwrap();
-    backup::copy(&site.desk.store, &target, &mut |_| ()).await.unwrap();
-    assert!(backup::copy(&site.desk.store, &target, &mut |_| ()).await.is_err());
+    copy::database(&site.desk, &target, &mut |_| ()).await.unwrap();
+    // A copy that nobody has used is replaced, with what has happened since.
+    site.contact(json!({ "name": "Later" })).await;
+    copy::database(&site.desk, &target, &mut |_| ()).await.unwrap();
     let copy = Site::open(site.dir.clone(), &url, &|text| text).await.unwrap();
-    for table in tables().filter(|table| *table != "credential") {
+    for table in tables().filter(|table| !["credential", "meta"].contains(table)) {
         assert_eq!(copy.rows(table).await, site.rows(table).await, "{table}");
     }
     assert_eq!(copy.timeline(&id).await[0]["text"], "Planted asked for a refund");
+    copy.note(&id, "Written to the copy").await;
+    let refusal = copy::database(&site.desk, &target, &mut |_| ()).await.unwrap_err();
+    assert!(refusal.to_string().contains("is in use"), "{refusal}");
+    assert_eq!(copy.timeline(&id).await[0]["text"], "Written to the copy");
+}
+
+#[tokio::test]
+async fn a_copy_that_differs_is_not_committed() {
+    let site = Site::start(false).await;
+    plant(&site, 1, PHONE).await;
+    let target = Store::open(&[new_postgres().await]).await.unwrap();
+    target
+        .run("CREATE RULE lose AS ON INSERT TO ticket DO INSTEAD NOTHING", args![])
+        .await
+        .unwrap();
+    let refusal = copy::database(&site.desk, &target, &mut |_| ()).await.unwrap_err();
+    assert!(refusal.to_string().contains("other rows of ticket"), "{refusal}");
+    assert!(!target.exists("SELECT id FROM contact", args![]).await.unwrap());
+}
+
+#[tokio::test]
+async fn a_repeated_copy_repairs_files_and_spares_those_in_use() {
+    let site = Site::start(false).await;
+    let id = plant(&site, 1, PHONE).await;
+    site.api.ask(&format!("POST /v1/contacts/{id}/erasure")).await.ok();
+    site.desk.files.put("attachments/a-1", b"sealed".into()).await.unwrap();
+    audit::chain(&site.desk).await.unwrap();
+    let place = site.dir.path().join("new/files").display().to_string();
+    let target = copy::open_files(&site.desk, &place).await.unwrap();
+    target.put("attachments/a-1", b"seal".into()).await.unwrap();
+    assert_eq!(copy::files(&site.desk, &target, &mut |_| ()).await.unwrap(), 3);
+    assert_eq!(target.get("attachments/a-1").await.unwrap(), b"sealed");
+    assert_eq!(site.desk.files.paths("").await.unwrap().len(), 3);
+    copy::open_files(&site.desk, &place).await.unwrap();
+
+    let moved = site.sibling(&|text| format!("files = '{place}'\n{text}")).await;
+    moved.contact(json!({})).await;
+    audit::chain(&moved.desk).await.unwrap();
+    for (from, part) in [(&site, "is in use"), (&Site::start(false).await, "of another desk")] {
+        let refusal = copy::open_files(&from.desk, &place).await.unwrap_err();
+        assert!(refusal.to_string().contains(part), "{refusal}");
+    }
 }

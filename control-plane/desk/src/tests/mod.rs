@@ -47,6 +47,7 @@ mod routes;
 mod site;
 mod speech;
 mod statements;
+mod test_calls;
 mod tickets;
 mod user_imports;
 mod workforce;

@@ -10,7 +10,7 @@ use desk_platform::access::users::spoken_language;
 use desk_platform::error::invalid;
 use desk_platform::events::publish;
 use desk_platform::http::raw_routes;
-use desk_platform::mesh::hooks::{customer, read_form, say, twiml};
+use desk_platform::mesh::hooks::{customer, is_test_call, read_form, say, twiml};
 use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Db, args};
 use desk_platform::{App, DAY, Desk, now};
@@ -97,6 +97,7 @@ async fn survey(desk: &Desk, request: Request) -> Result<Response> {
         .and_then(|digits| digits.parse().ok())
         .filter(|score| (1..=5_i64).contains(score))
     {
+        Some(_) if is_test_call(&form) => say(&survey.thanks),
         Some(score) => {
             let mut db = desk.store.write().await?;
             if db

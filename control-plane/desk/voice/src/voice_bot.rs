@@ -11,7 +11,7 @@ use desk_automation::bot::{Decision, MISSES_MAX};
 use desk_automation::bot_settings::BotSettings;
 use desk_platform::error::{invalid, read_language};
 use desk_platform::http::raw_routes;
-use desk_platform::mesh::hooks::{Form, escape, read_form, say, twiml};
+use desk_platform::mesh::hooks::{Form, escape, is_test_call, read_form, say, twiml};
 use desk_platform::packs::Packs;
 use desk_platform::redaction::{MASK, text};
 use desk_platform::settings::{Section as _, Settings};
@@ -90,14 +90,19 @@ async fn answer(desk: &Desk, request: Request) -> Result<Response> {
         row
     };
     let heard = desk_platform::words::excerpt(field("SpeechResult"), 2_000);
+    let is_stored = !is_test_call(&form);
     let decision = if turn.turn == 0 {
-        open_transcript(desk, call, &form, chosen.as_deref()).await?;
+        if is_stored {
+            open_transcript(desk, call, &form, chosen.as_deref()).await?;
+        }
         Decision::Say(settings.welcome.get(Some(&language)).to_owned())
     } else {
         let mut question = row(Speaker::Customer, 0);
         question.set_text(&heard, &packs, &language);
-        let stored =
-            utterance::add(desk, call, question).await?.context("the caller was erased")?;
+        let stored = match is_stored {
+            true => utterance::add(desk, call, question).await?.context("the caller was erased")?,
+            false => question,
+        };
         // A secret is for a person, and must not reach the embedding model.
         let is_secret = stored.content.text == MASK || text::mask(&heard, &packs).contains(MASK);
         let heard = stored.content.text.replace(MASK, "");
@@ -122,7 +127,9 @@ async fn answer(desk: &Desk, request: Request) -> Result<Response> {
     (turn.turn > 0).then(|| telemetry::count_bot(result));
     let mut spoken = row(Speaker::Bot, 1);
     text.clone_into(&mut spoken.content.text);
-    utterance::add(desk, call, spoken).await?;
+    if is_stored {
+        utterance::add(desk, call, spoken).await?;
+    }
     let next = format!(
         "language={language}&session={session}&turn={}&misses={misses}",
         turn.turn.saturating_add(1)

@@ -27,6 +27,7 @@ import { workforce } from "./features/workforce/routes";
 import { finishWork, isInCall } from "./features/workspace/logout";
 import { workspace } from "./features/workspace/routes";
 import { Softphone } from "./features/workspace/softphone";
+import { isTestCaller, TestCaller } from "./features/workspace/test-call";
 import { AccountPage, Login, PasswordDialog } from "./platform/access/account";
 import { can, followChanges, loadMe, me, refreshOperations, request } from "./platform/api";
 import { Boundary } from "./platform/boundary";
@@ -153,7 +154,7 @@ function Shell({ name }: { name: string }) {
 function Session() {
   const user = useStore(me)?.user;
   const text = useStore(notice);
-  if (user) return <Shell name={user.name} />;
+  if (user) return isTestCaller ? <TestCaller /> : <Shell name={user.name} />;
   if (me.value === null) return <Login notice={text} />;
   return (
     <main class="login">
@@ -171,7 +172,7 @@ const App = () => (
     <Boundary fallback={showError}>
       <Session />
     </Boundary>
-    <Softphone />
+    {!isTestCaller && <Softphone />}
     <Boundary fallback={(_, retry) => <DialogFailure retry={retry} />}>
       <OpenDialog />
     </Boundary>
@@ -211,7 +212,9 @@ async function start() {
 addEventListener("hashchange", () => location.hash.startsWith("#login=") && start());
 applyTheme();
 followLinks();
-followChanges();
 render(<App />, document.body);
-runPhone();
+if (!isTestCaller) {
+  followChanges();
+  runPhone();
+}
 start();

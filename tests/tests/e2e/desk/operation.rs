@@ -4,7 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use chaos::lab::admin;
-use chaos::lab::process::{Signal, start_in};
+use chaos::lab::desk::Desk;
+use chaos::lab::process::{Process, Signal, start_in};
 use chaos::peers::eventually;
 use chaos::peers::postgres::Postgres;
 use chaos::peers::sipp::Sipp;
@@ -17,6 +18,7 @@ use crate::machine::sh;
 use crate::run;
 
 const ADDRESS: &str = "127.0.0.1:8445";
+const BUCKET: &str = "s3://desk/eu";
 
 #[test]
 fn the_providers_groups_decide_the_roles() {
@@ -94,6 +96,22 @@ fn long_generated_requests_cause_no_server_error_on_either_database() {
     });
 }
 
+/// Starts moto with the bucket of [`BUCKET`], and gives desk its address.
+async fn start_bucket(desk: &mut Desk) -> Result<Process> {
+    let port = std::net::TcpListener::bind("127.0.0.1:0")?.local_addr()?.port();
+    let arguments = format!("-m moto.server -H 127.0.0.1 -p {port}");
+    let arguments = arguments.split(' ').map(Into::into).collect();
+    let server = start_in(&desk.dir, "moto", &std::env::var("VOXMESH_S3")?, arguments)?;
+    let create = format!("curl -sf --noproxy '*' -X PUT http://127.0.0.1:{port}/desk");
+    eventually("the bucket exists", TIMEOUT, async || Ok(sh(&create).ok())).await?;
+    let variables = format!(
+        "AWS_ENDPOINT_URL=http://127.0.0.1:{port} AWS_ALLOW_HTTP=true AWS_ACCESS_KEY_ID=desk \
+         AWS_SECRET_ACCESS_KEY=secret AWS_DEFAULT_REGION=us-east-1"
+    );
+    desk.environment.extend(variables.split(' ').map(Into::into));
+    Ok(server)
+}
+
 #[test]
 fn a_backup_is_restored_and_copied_to_postgresql() {
     run(async {
@@ -115,8 +133,17 @@ fn a_backup_is_restored_and_copied_to_postgresql() {
         }
         desk.run("restore first.gz").await?;
         let server = Postgres::start().await?;
-        desk.run(&format!("copy --to {}", server.url)).await?;
-        desk.edit("desk.toml", |text| format!("database = ['{}']\n{text}", server.url))?;
+        let _bucket = start_bucket(&mut desk).await?;
+        desk.run("audit verify").await?;
+        let copy =
+            format!("copy --to postgres://desk@127.0.0.1:1/down,{} --files {BUCKET}", server.url);
+        for _ in 0..2 {
+            let printed = desk.run(&copy).await?;
+            ensure!(printed.contains(&format!("copied 1 files to {BUCKET}")), "{printed}");
+        }
+        desk.edit("desk.toml", |text| {
+            format!("database = ['{}']\nfiles = '{BUCKET}'\n{text}", server.url)
+        })?;
         desk.serve().await?;
         assert_eq!(api.get("/v1/contacts").await?["items"][0]["profile"]["name"], "Sample");
         desk.run("audit verify").await?;

@@ -39,7 +39,8 @@ impl Message<'_> {
         if !offers_opt_out {
             return message + &redirect;
         }
-        let action = format!("{}/mesh/opt-out/{attempt}?language={language}", desk.config.url);
+        let action =
+            format!("{}/mesh/opt-out/{attempt}?language={language}", desk.config.hook_url());
         format!(
             "<Gather numDigits=\"1\" timeout=\"{KEY_TIMEOUT_S}\" action=\"{}\">{message}{}</Gather>{redirect}",
             escape(&action),

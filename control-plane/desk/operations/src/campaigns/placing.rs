@@ -66,7 +66,7 @@ impl Attempt {
 
     /// Only an opt-out needs desk, so a call goes on without it.
     fn write_document(&self, campaign: &Campaign, desk: &Desk, language: &str) -> String {
-        let desk_url = &desk.config.url;
+        let desk_url = desk.config.hook_url();
         let mut verbs = String::new();
         if campaign.detects_machines {
             let url = format!("{}/mesh/detection/{}", desk_url.replacen("http", "ws", 1), self.id);

@@ -35,12 +35,16 @@ pub struct Config {
     #[serde(default)]
     pub reach: Vec<String>,
     pub mesh: Mesh,
+    pub control: Option<Control>,
     pub recordings: Option<Recordings>,
     #[serde(default)]
     pub residency: Residency,
     pub oidc: Option<Oidc>,
     #[serde(default)]
     pub engines: Engines,
+    /// The directory of the file.
+    #[serde(skip)]
+    pub dir: PathBuf,
 }
 
 #[derive(Deserialize)]
@@ -53,12 +57,26 @@ pub struct Mesh {
     pub secret_file: PathBuf,
     pub pops: Vec<String>,
     pub centre: Vec<String>,
+    /// The centre sockets that desk itself uses, if it cannot reach those of browsers.
+    #[serde(default)]
+    pub internal_centre: Vec<String>,
+    hook_url: Option<String>,
+    test_app: Option<String>,
     #[serde(default)]
     pub api: Vec<String>,
     pub api_token_file: Option<PathBuf>,
     #[serde(default)]
     pub turn: Vec<String>,
     pub turn_secret_file: Option<PathBuf>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Control {
+    pub endpoints: Vec<String>,
+    pub ca: PathBuf,
+    /// The certificate with its key.
+    pub cert: PathBuf,
 }
 
 #[derive(Deserialize)]
@@ -110,6 +128,11 @@ impl Config {
         Ok(config)
     }
 
+    /// Returns the origin at which the mesh reaches desk.
+    pub fn hook_url(&self) -> &str {
+        self.mesh.hook_url.as_deref().unwrap_or(&self.url)
+    }
+
     fn check(&mut self) -> Result<()> {
         let url = oidc::parse_url(&self.url)
             .context("url: browsers give the microphone only to HTTPS pages")?;
@@ -123,13 +146,29 @@ impl Config {
             ("http", _, Some(_)) => bail!("url must begin with https://, because there is [tls]"),
             _ => {}
         }
+        if let Some(text) = &mut self.mesh.hook_url {
+            let is_origin = |url: &Url| {
+                matches!(url.scheme(), "http" | "https")
+                    && url.path() == "/"
+                    && url.query().is_none()
+            };
+            let url = Url::parse(text).ok().filter(is_origin).with_context(|| {
+                format!("mesh.hook_url is {text:?}: write https://HOST:PORT or http://HOST:PORT")
+            })?;
+            *text = url.origin().ascii_serialization();
+        }
+        self.control.as_ref().map_or(Ok(()), Control::check)?;
         let mesh = &self.mesh;
+        mesh.test_app.iter().try_for_each(|app| crate::error::check_name("mesh.test_app", app))?;
         crate::error::check_name("mesh.tenant", &mesh.tenant)?;
         crate::error::check_name("mesh.trunk", &mesh.trunk)?;
-        for (key, urls, scheme) in
-            [("pops", &mesh.pops, "ws"), ("centre", &mesh.centre, "ws"), ("api", &mesh.api, "http")]
-        {
-            ensure!(key == "api" || !urls.is_empty(), "mesh.{key} is empty: list at least one URL");
+        for (key, urls, scheme, is_required) in [
+            ("pops", &mesh.pops, "ws", true),
+            ("centre", &mesh.centre, "ws", true),
+            ("internal_centre", &mesh.internal_centre, "ws", false),
+            ("api", &mesh.api, "http", false),
+        ] {
+            ensure!(!is_required || !urls.is_empty(), "mesh.{key} is empty: list at least one URL");
             for text in urls {
                 let is_valid = Url::parse(text).is_ok_and(|url| {
                     url.scheme().trim_end_matches('s') == scheme.trim_end_matches('s')
@@ -162,6 +201,7 @@ impl Config {
     }
 
     fn resolve_paths(&mut self, dir: &Path) {
+        dir.clone_into(&mut self.dir);
         if self.database.is_empty() {
             self.database.push("desk.sqlite".into());
         }
@@ -181,10 +221,29 @@ impl Config {
         let files = files
             .chain(optional.into_iter().flatten())
             .chain(self.tls.iter_mut().flat_map(|tls| [&mut tls.cert, &mut tls.key]))
+            .chain(self.control.iter_mut().flat_map(|it| [&mut it.ca, &mut it.cert]))
             .chain(self.engines.key_files())
             .chain(self.oidc.iter_mut().flat_map(|oidc| &mut oidc.client_secret_file))
             .chain(self.recordings.iter_mut().flat_map(|recordings| &mut recordings.keys));
         files.for_each(|file| *file = dir.join(&file));
+    }
+}
+
+impl Mesh {
+    /// Returns the menu that test calls reach.
+    pub fn test_app(&self) -> String {
+        self.test_app.clone().unwrap_or_else(|| format!("{}-line", self.tenant))
+    }
+}
+
+impl Control {
+    fn check(&self) -> Result<()> {
+        ensure!(!self.endpoints.is_empty(), "control.endpoints is empty: list the control nodes");
+        for address in &self.endpoints {
+            let port = address.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
+            ensure!(port.is_some(), "control.endpoints has {address:?}: write HOST:PORT");
+        }
+        Ok(())
     }
 }
 

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
@@ -20,17 +21,19 @@ pub fn config() -> WebSocketConfig {
     WebSocketConfig::default().read_buffer_size(8 << 10).max_message_size(Some(16 << 20))
 }
 
-pub async fn connect(url: &str, authorization: Option<String>) -> Result<WebSocket> {
-    let parsed = Url::parse(url)?;
-    let host = parsed.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
-    let stream = super::client::connect_tcp(url).await?;
+/// Adds TLS if the URL's scheme has it.
+pub async fn secure(stream: TcpStream, url: &Url) -> Result<Box<dyn Stream>> {
     stream.set_nodelay(true)?;
-    let stream: Box<dyn Stream> = if parsed.scheme() == "ws" {
-        Box::new(stream)
-    } else {
-        let tls = TlsConnector::from(Arc::new(mesh_storage::http::tls()?));
-        Box::new(tls.connect(host.try_into()?, stream).await?)
-    };
+    if matches!(url.scheme(), "ws" | "http") {
+        return Ok(Box::new(stream));
+    }
+    let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+    let tls = TlsConnector::from(Arc::new(mesh_storage::http::tls()?));
+    Ok(Box::new(tls.connect(host.try_into()?, stream).await?))
+}
+
+pub async fn connect(url: &str, authorization: Option<String>) -> Result<WebSocket> {
+    let stream = secure(super::client::connect_tcp(url).await?, &Url::parse(url)?).await?;
     let mut request = url.into_client_request()?;
     if let Some(value) = authorization {
         request.headers_mut().insert("authorization", value.try_into()?);

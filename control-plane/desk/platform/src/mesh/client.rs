@@ -11,6 +11,7 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use super::hosts::Sockets;
 use super::socket::{SUBJECT, Socket, known_items, within_timeout};
 use crate::Desk;
 use crate::config::read_secret;
@@ -52,13 +53,9 @@ pub async fn ask_any(desk: &Desk) -> Result<CentreSettings> {
     let (_, answer) = match cache.take().filter(|(at, _)| at.elapsed() < CENTRE_LIFETIME) {
         Some(fresh) => cache.insert(fresh),
         None => {
-            let asks = desk
-                .config
-                .mesh
-                .centre
-                .iter()
-                .take(3)
-                .map(|url| Box::pin(describe_centre(desk, url)));
+            let sockets = Sockets::of(desk);
+            let urls = sockets.own_centre.iter().take(3);
+            let asks = Vec::from_iter(urls.map(|url| Box::pin(describe_centre(desk, url))));
             let answer = futures_util::future::select_ok(asks).await;
             let answer = answer.map(|(centre, _)| centre).map_err(|error| format!("{error:#}"));
             cache.insert((Instant::now(), answer))

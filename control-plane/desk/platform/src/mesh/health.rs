@@ -1,48 +1,131 @@
-//! The findings about the mesh.
+//! The findings about the mesh, and about the addresses at which it and browsers reach desk.
 
-use anyhow::{Context as _, Result, ensure};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::SystemTime;
 
+use anyhow::{Context as _, Result, anyhow, ensure};
+use mesh_identity::renew::obstacle;
+use proto::control::apps_client::AppsClient;
+use proto::control::{App, GetAppRequest};
+use tokio::net::TcpStream;
+use url::Url;
+
+use super::control::Client;
+use super::reach::{self, CONNECT_TIMEOUT, Route, Server};
 use crate::Desk;
-use crate::health::{CHECK_TIMEOUT, Check, Level, check};
-use crate::http::client::connect_tcp;
+use crate::config::Control;
+use crate::health::Level::{Failure, Warning};
+use crate::health::{Advice, CHECK_TIMEOUT, Check, check};
+
+const CENTRE_FIX: &str = "check this URL, [apps] centre of the node, and the firewall";
 
 pub(super) fn checks(desk: &Desk) -> Vec<Check<'_>> {
-    use Level::{Failure, Warning};
     let mesh = &desk.config.mesh;
+    let fix = "stop the other program, or change listen in desk.toml";
+    let mut checks = vec![check("server", Failure, fix, check_server(desk))];
     let fix = "restore it, or write what meshctl apps secret prints into it";
-    let mut checks = vec![check("secret", Failure, fix, async {
+    checks.push(check("secret", Failure, fix, async {
         super::secrets(desk).map(|_| mesh.secret_file.display().to_string())
-    })];
-    let fix = "check [apps] centre of the node, and that the centre's trunk has the key of mesh.signing_key";
-    checks.extend(
-        mesh.centre.iter().map(|url| check("centre", Failure, fix, check_centre(desk, url))),
-    );
-    checks.extend(mesh.pops.iter().map(|url| {
-        check(
-            "pop",
-            Warning,
-            "check [phones] listen of the POP; only browsers must reach it",
-            check_pop(url),
-        )
     }));
+    checks.push(check("signing key", Failure, "restore it, and let desk's user read it", async {
+        super::tokens::sign(desk, "desk", serde_json::json!({}))?;
+        Ok(mesh.signing_key.display().to_string())
+    }));
+    let (own, of_browsers) = match mesh.internal_centre.as_slice() {
+        [] => (mesh.centre.as_slice(), [].as_slice()),
+        internal => (internal, mesh.centre.as_slice()),
+    };
+    checks.extend(
+        own.iter().map(|url| check("centre", Failure, CENTRE_FIX, check_centre(desk, url))),
+    );
+    checks.extend(
+        of_browsers
+            .iter()
+            .map(|url| check("centre", Warning, CENTRE_FIX, reach::check(url, Server::Centre))),
+    );
+    let fix =
+        "check this URL, [phones] listen of the POP, and the firewall; only browsers must reach it";
+    checks.extend(
+        mesh.pops.iter().map(|url| check("pop", Warning, fix, reach::check(url, Server::Pop))),
+    );
     let fix = "set mesh.api, and write the token of meshctl apps tokens create --role tenant-service to mesh.api_token_file";
     checks.push(check("calls API", Warning, fix, check_api(desk)));
+    let fix = "replace it in menu.toml, and run meshctl menus put with that file and the new --events-url; \
+               if the mesh must use the other address, set mesh.hook_url";
+    checks.push(check("menu", Warning, fix, check_menu(desk)));
+    if let Some((config, client)) = desk.config.control.as_ref().zip(Client::of(desk)) {
+        let fix = "check [control] in desk.toml, and that the certificate's name has a role that may list POPs";
+        checks.push(check("control plane", Warning, fix, check_control(config, client)));
+    }
     checks
 }
 
-async fn check_centre(desk: &Desk, url: &str) -> Result<String> {
-    let centre = super::client::describe_centre(desk, url).await?;
-    ensure!(
-        centre.tenant == desk.config.mesh.tenant,
-        "mesh.trunk belongs to the tenant {}, which is not mesh.tenant",
-        centre.tenant
-    );
-    Ok(format!("{url} answers"))
+/// Passes with a warning before desk has started, so that a set-up can check first.
+async fn check_server(desk: &Desk) -> Result<String> {
+    let config = &desk.config;
+    for (key, address) in [("listen", Some(config.listen)), ("admin", config.admin)] {
+        if let Some(address) = address.filter(|address| !reach::is_own(*address)) {
+            let error = anyhow!("{key}: {} is no address of this host", address.ip());
+            return Err(Advice::error(
+                Failure,
+                "use a local address or 0.0.0.0 in desk.toml",
+                &error,
+            ));
+        }
+    }
+    let local = on_loopback(config.listen);
+    let Ok(Ok(stream)) = tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(local)).await
+    else {
+        let fix = "systemctl enable --now voxmesh-desk, or desk serve; if it stops, see its log";
+        return Err(Advice::error(
+            Warning,
+            fix,
+            &anyhow!("desk is not running at {}", config.listen),
+        ));
+    };
+    let url = if config.tls.is_some() { config.url.clone() } else { format!("http://{local}") };
+    reach::request(stream, &Url::parse(&url)?, Server::Desk).await?;
+    reach::check(&config.url, Server::Desk).await.map_err(|error| match error.is::<Advice>() {
+        true => error,
+        false => {
+            Advice::error(Warning, "check url in desk.toml, the proxy and the firewall", &error)
+        }
+    })
 }
 
-async fn check_pop(text: &str) -> Result<String> {
-    connect_tcp(text).await.with_context(|| text.to_owned())?;
-    Ok(format!("{text} takes connections"))
+fn on_loopback(address: SocketAddr) -> SocketAddr {
+    match address {
+        _ if !address.ip().is_unspecified() => address,
+        SocketAddr::V4(_) => (Ipv4Addr::LOCALHOST, address.port()).into(),
+        SocketAddr::V6(_) => (Ipv6Addr::LOCALHOST, address.port()).into(),
+    }
+}
+
+async fn check_centre(desk: &Desk, url: &str) -> Result<String> {
+    let (described, reached) = tokio::join!(
+        super::client::describe_centre(desk, url),
+        reach::find_route(url, Server::Centre)
+    );
+    let error = match described {
+        Ok(centre) if centre.tenant == desk.config.mesh.tenant => {
+            return Ok(format!("{url} answers"));
+        }
+        Ok(centre) => {
+            anyhow!("mesh.trunk belongs to the tenant {}, which is not mesh.tenant", centre.tenant)
+        }
+        Err(error) => error,
+    };
+    // desk itself uses this socket, so every fault is a failure.
+    let fix = match &reached {
+        Ok(Route::Direct) => {
+            "check that a centre names mesh.trunk, and that this trunk has the key of mesh.signing_key"
+        }
+        Ok(Route::Loopback(_)) => {
+            "this host does not reach its own public address: set mesh.internal_centre"
+        }
+        Err(why) => why.downcast_ref().map_or(CENTRE_FIX, |advice: &Advice| advice.fix),
+    };
+    Err(Advice::error(Failure, fix, &error))
 }
 
 async fn check_api(desk: &Desk) -> Result<String> {
@@ -53,4 +136,56 @@ async fn check_api(desk: &Desk) -> Result<String> {
             .await?;
     }
     Ok(nodes.join(", "))
+}
+
+/// Compares the URLs of the stored menu with `hook_url`. Without the control plane, only its file is known.
+async fn check_menu(desk: &Desk) -> Result<String> {
+    let (name, urls) = match fetch_menu(desk).await {
+        Some(App { app_id, events_url, menu, .. }) => {
+            let menu = menu.unwrap_or_default();
+            let of_steps = menu.steps.into_iter().flat_map(|step| [step.redirect, step.callback]);
+            (app_id, of_steps.chain([menu.lookup, events_url]).collect())
+        }
+        None => {
+            let file = desk.config.dir.join("menu.toml");
+            let Ok(text) = mesh_host::text::read(&file) else {
+                return Ok("not compared, because desk has no menu.toml".to_owned());
+            };
+            let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+            let quoted = lines.flat_map(|line| line.split(['"', '\'']));
+            (file.display().to_string(), Vec::from_iter(quoted.map(str::to_owned)))
+        }
+    };
+    let own = desk.config.hook_url();
+    let urls = urls.iter().filter_map(|url| Url::parse(url).ok());
+    for url in urls.filter(|url| url.path().starts_with("/mesh/")) {
+        let origin = url.origin().ascii_serialization();
+        ensure!(origin == own, "{name} calls desk at {origin} instead of {own}");
+    }
+    Ok(format!("{name} has no other address for desk than {own}"))
+}
+
+async fn fetch_menu(desk: &Desk) -> Option<App> {
+    let request = GetAppRequest { app_id: desk.config.mesh.test_app(), ..<_>::default() };
+    let get = |channel| {
+        let request = request.clone();
+        async move { AppsClient::new(channel).get(request).await }
+    };
+    Client::of(desk)?.ask(get).await.ok()?.app
+}
+
+async fn check_control(config: &Control, client: Client<'_>) -> Result<String> {
+    if client.read_validity()?.left(SystemTime::now()) < 0 {
+        let fix = "issue another with meshctl pki issue";
+        return Err(Advice::error(Warning, fix, &anyhow!("control.cert has expired")));
+    }
+    if let Some(why) = obstacle(&config.cert) {
+        let error = anyhow!("control.cert cannot be renewed: {why}");
+        return Err(Advice::error(Warning, "move it beside desk.toml", &error));
+    }
+    let origins = super::hosts::list(&client).await.context("the POPs cannot be listed")?;
+    Ok(match origins.as_slice() {
+        [] => "no POP has a web_url".to_owned(),
+        origins => format!("pages also use {}", origins.join(", ")),
+    })
 }

@@ -31,6 +31,7 @@ pub fn check_signature(desk: &Desk, head: &Parts, form: &Form, scheme: &str) -> 
     let tag = STANDARD.decode(field("x-twilio-signature")).unwrap_or_default();
     // The mesh may use another address than browsers do.
     let origins = [
+        desk.config.hook_url().replacen("http", scheme, 1),
         desk.config.url.replacen("http", scheme, 1),
         format!("{scheme}://{}", field("host")),
         format!("{scheme}s://{}", field("host")),
@@ -73,9 +74,16 @@ pub async fn read_form(desk: &Desk, request: Request) -> Result<Form> {
     Ok(form)
 }
 
-/// Returns the number of the party that is not the tenant.
+/// Returns the number of the party that is not the tenant. A test call has none.
 pub fn customer(form: &Form) -> &str {
+    if is_test_call(form) {
+        return "";
+    }
     let is_outbound =
         form.get("Direction").is_some_and(|direction| direction.starts_with("outbound"));
     form.get(if is_outbound { "To" } else { "From" }).map_or("", String::as_str)
+}
+
+pub fn is_test_call(form: &Form) -> bool {
+    form.get("To").is_some_and(|to| to == proto::centre::TEST_CALL_NUMBER)
 }

@@ -1,13 +1,17 @@
 //! desk's connections to the mesh, and the checks of the mesh's requests.
 
 pub mod client;
+pub mod control;
 mod health;
 pub mod hooks;
-
+pub mod hosts;
+mod reach;
 pub mod socket;
 pub mod stream;
 pub mod submission;
 pub mod tokens;
+
+use std::time::Duration;
 
 use anyhow::Result;
 use serde::{Deserialize, Deserializer};
@@ -17,7 +21,11 @@ use crate::http::Api;
 use crate::roles::Scope;
 use crate::{App, Desk, Timestamp};
 
+const HOSTS_INTERVAL: Duration = Duration::from_secs(5);
+
 pub fn register(app: &mut App) {
+    app.task(|desk| Box::pin(control::run(desk)));
+    app.periodic("hosts", HOSTS_INTERVAL, |desk| Box::pin(hosts::refresh(desk)));
     app.routes(routes);
     app.checks(health::checks);
 }

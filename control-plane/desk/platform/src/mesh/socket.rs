@@ -7,6 +7,7 @@ use futures_util::{SinkExt as _, StreamExt as _};
 use proto::centre::{AgentState, Command, Item, Message, Request};
 use serde_json::json;
 
+use super::hosts::Sockets;
 use crate::http::websocket::{WebSocket, connect};
 use crate::{Desk, telemetry};
 
@@ -37,7 +38,8 @@ pub(super) async fn within_timeout<T>(work: impl Future<Output = Result<T>>) -> 
 impl Socket {
     /// Logs in at the first node that accepts. The attempts overlap, so a silent node costs no timeout (RFC 8305).
     pub async fn open_any(desk: &Desk, subject: &str) -> Result<Self> {
-        let attempts = (0..).zip(&desk.config.mesh.centre).map(|(position, url)| {
+        let sockets = Sockets::of(desk);
+        let attempts = (0..).zip(&sockets.own_centre).map(|(position, url)| {
             Box::pin(async move {
                 tokio::time::sleep(ATTEMPT_DELAY * position).await;
                 Self::open(desk, url, subject).await.with_context(|| url.clone())

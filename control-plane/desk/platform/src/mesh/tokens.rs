@@ -11,6 +11,7 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::hosts::Sockets;
 use crate::config::read_secret;
 use crate::http::{Context, Empty, NoParams};
 use crate::{Desk, HOUR, now};
@@ -26,7 +27,7 @@ pub const MINORS_SKILL: &str = "desk.minors";
 const TURN_LIFETIME: Duration = Duration::from_hours(24);
 
 #[derive(Serialize, JsonSchema)]
-pub(super) struct MeshLogin {
+pub struct MeshLogin {
     token: String,
     pops: Vec<String>,
     centre: Vec<String>,
@@ -55,7 +56,7 @@ pub fn sign(desk: &Desk, subject: &str, mut claims: Value) -> Result<String> {
     Ok(key.sign(&claims)?)
 }
 
-fn login(desk: &Desk, subject: &str, claims: Value) -> Result<MeshLogin> {
+pub fn login(desk: &Desk, subject: &str, claims: Value) -> Result<MeshLogin> {
     let mesh = &desk.config.mesh;
     let mut ice_servers = Vec::new();
     if let Some(path) = &mesh.turn_secret_file {
@@ -70,10 +71,11 @@ fn login(desk: &Desk, subject: &str, claims: Value) -> Result<MeshLogin> {
             username,
         });
     }
+    let sockets = Sockets::of(desk);
     Ok(MeshLogin {
         token: sign(desk, subject, claims)?,
-        pops: mesh.pops.clone(),
-        centre: mesh.centre.clone(),
+        pops: sockets.pops.clone(),
+        centre: sockets.centre.clone(),
         ice_servers,
     })
 }

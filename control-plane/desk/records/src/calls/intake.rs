@@ -23,7 +23,7 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::events::{CallTicketReported, RecordingStored, TicketEnded};
-use super::{CallReport, Source, bound_ms, store_call, wrap_up};
+use super::{CallReport, Source, bound_ms, store_call, test_calls, wrap_up};
 use crate::ids::CallId;
 use crate::recordings;
 
@@ -94,6 +94,9 @@ pub async fn store(desk: &Desk, event: &Event) -> Result<bool> {
     let call_id = data["call_id"].as_str();
     if let Some(call_id) = call_id {
         db.lock(call_id).await?;
+    }
+    if kind != TICKET_MONITORED && test_calls::recognize(&mut db, data).await? {
+        return db.commit().await.map(|()| false);
     }
     let transcribes = desk.config.engines.transcription.is_some();
     let source = match kind.as_str() {

@@ -22,6 +22,7 @@ use crate::recordings;
 pub mod events;
 pub mod intake;
 pub mod reconcile;
+mod test_calls;
 mod transfers;
 pub mod wrap_up;
 
@@ -35,9 +36,10 @@ pub fn register(app: &mut App) {
     app.webhook::<TicketWrapped>("ticket.wrapped");
     app.routes(wrap_up::routes);
     app.routes(transfers::routes);
+    app.routes(test_calls::routes);
     app.on::<TicketEnded>(wrap_up::apply_early);
     app.on::<Tick>(mark_lost_tickets);
-    app.tables(Treatment::Impersonal, &["agent_interval"]);
+    app.tables(Treatment::Impersonal, &["agent_interval", "test_call"]);
     let fix = "store the menu with --events-url and desk's secret, call it, and see meshctl doctor";
     app.check("events", Level::Warning, fix, |desk| Box::pin(check_events(desk)));
 }
@@ -57,8 +59,9 @@ async fn mark_lost_tickets(desk: &Desk, db: &mut Db, tick: &Tick) -> Result<()> 
 }
 
 async fn check_events(desk: &Desk) -> Result<String> {
-    let last: Option<Timestamp> =
-        desk.store.one("SELECT MAX(started_at) FROM call", args![]).await?.flatten();
+    let sql =
+        "SELECT COALESCE((SELECT MAX(started_at) FROM call), (SELECT MAX(seen_at) FROM test_call))";
+    let last: Option<Timestamp> = desk.store.one(sql, args![]).await?.flatten();
     Ok(format!(
         "the last call began at {}",
         rfc3339(last.context("the mesh has reported no call yet")?)

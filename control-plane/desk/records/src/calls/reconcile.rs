@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use desk_platform::store::args;
 use desk_platform::{Desk, Timestamp, audit};
 use mesh_host::input::Limit;
+use proto::centre::TEST_CALL_NUMBER;
 use serde::Deserialize as _;
 use serde_json::Value;
 
@@ -63,7 +64,9 @@ fn read_cdrs(
             };
             let field = |name| cdr.get(name).unwrap_or(&Value::Null);
             let is_own = field("app").as_str().is_some_and(|app| apps.contains(app));
-            if is_own && field("role") != "egress" && field("parent_call_id").is_null() {
+            let is_test = field("to") == TEST_CALL_NUMBER;
+            if is_own && !is_test && field("role") != "egress" && field("parent_call_id").is_null()
+            {
                 let mut call = CallReport::deserialize(&cdr)
                     .with_context(|| format!("{name}, line {number}"))?;
                 call.direction = field("trunk_in").is_null().then(|| "outbound".into());

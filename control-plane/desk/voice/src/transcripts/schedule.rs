@@ -84,7 +84,7 @@ async fn request_stream(
     call: &CallId,
     translation: Option<TranslationMode>,
 ) -> Result<()> {
-    let url = format!("{}/mesh/streams/{call}", desk.config.url.replacen("http", "ws", 1));
+    let url = format!("{}/mesh/streams/{call}", desk.config.hook_url().replacen("http", "ws", 1));
     let is_interpreter = (translation == Some(TranslationMode::Interpreter)).to_string();
     let form = serde_urlencoded::to_string([
         ("Url", url.as_str()),

@@ -9,6 +9,7 @@ import { moment } from "../../platform/format";
 import { t } from "../../platform/language";
 import { ListTable } from "../../platform/list";
 import { Failure, Page, Tabs } from "../../platform/page";
+import { TestCallLink } from "../../records/tickets/test-link";
 
 const SCOPES: Scope[] = [
   "contacts",
@@ -121,9 +122,12 @@ function Health() {
       <Card
         title={t("Health")}
         tools={
-          <Button icon="undo" onClick={query.refresh}>
-            {t("Check again")}
-          </Button>
+          <>
+            <TestCallLink />
+            <Button icon="undo" onClick={query.refresh}>
+              {t("Check again")}
+            </Button>
+          </>
         }
       >
         <ListTable

@@ -9,8 +9,8 @@ import { command, liveCallOf, useAgent } from "../../records/tickets/phone";
 import { TransferDialog } from "./dial";
 import { watchTransfer } from "./notices";
 
-function Keypad() {
-  const call = liveCallOf(useAgent());
+/** Sends the keys that are typed or pressed, and returns the last ones. */
+export function useKeys(call?: CallControls) {
   const [sent, setSent] = useState("");
   const press = (key: string) =>
     call &&
@@ -24,14 +24,25 @@ function Keypad() {
     addEventListener("keydown", type);
     return () => removeEventListener("keydown", type);
   }, [call]);
+  return { sent: sent.slice(-16), press };
+}
+
+export const Keys = (props: { press: (key: string) => void; disabled?: boolean }) => (
+  <div class="keypad">
+    {[..."123456789*0#"].map((key) => (
+      <Button key={key} kind="large" disabled={props.disabled} onClick={() => props.press(key)}>
+        {key}
+      </Button>
+    ))}
+  </div>
+);
+
+function Keypad() {
+  const { sent, press } = useKeys(liveCallOf(useAgent()));
   return (
-    <Dialog title={sent.slice(-16) || t("Keypad")}>
-      <div class="keypad padded">
-        {[..."123456789*0#"].map((key) => (
-          <Button key={key} kind="large" onClick={() => press(key)}>
-            {key}
-          </Button>
-        ))}
+    <Dialog title={sent || t("Keypad")}>
+      <div class="padded">
+        <Keys press={press} />
       </div>
     </Dialog>
   );

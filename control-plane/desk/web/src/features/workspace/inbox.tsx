@@ -35,9 +35,10 @@ import {
   conversationOf,
   customerOf,
   isCall,
+  isTestCall,
   type Waiting,
 } from "../../records/tickets/items";
-import { stateOf, statusOf } from "../../records/tickets/names";
+import { outageOf, stateOf, statusOf } from "../../records/tickets/names";
 import { awaitBreak, command, startOf, useAgent, usePhoneState } from "../../records/tickets/phone";
 import { DialDialog } from "./dial";
 
@@ -45,13 +46,15 @@ function StatusMenu({ agent }: { agent?: Agent }) {
   const reasons = useSettings()?.away_reasons ?? [];
   const state = agent?.state ?? { status: "offline", reason: null };
   const value = state.status === "away" ? `away ${state.reason ?? ""}` : state.status;
+  const isCutOff = state.status === "available" && outageOf(agent);
+  const shown = isCutOff ? { tone: "danger", word: t("Not connected") } : statusOf(state);
   const options = {
     available: t("Available"),
     ...Object.fromEntries(
       (reasons.length ? reasons : [""]).map((reason) => [`away ${reason}`, reason || t("Away")]),
     ),
     offline: t("Offline"),
-    [value]: statusOf(state).word,
+    [value]: shown.word,
   };
   const [wanted, setWanted] = useState("");
   const turns = useRef(0);
@@ -70,7 +73,7 @@ function StatusMenu({ agent }: { agent?: Agent }) {
     if (agent) command(change(agent));
   };
   return (
-    <span class={`status menu push ${wanted ? "busy" : statusOf(state).tone}`}>
+    <span class={`status menu push ${wanted ? "busy" : shown.tone}`}>
       <Select label={t("Status")} options={options} value={wanted || value} onChange={choose} />
     </span>
   );
@@ -147,6 +150,7 @@ export function Inbox({
   const nameOf = (ticket: Waiting) =>
     names?.find(({ id }) => id === contactOf(ticket))?.name || callerName(customerOf(ticket));
   const describe = (ticket: Waiting) => {
+    if (isTestCall(ticket)) return { icon: "phone", name: t("Test call") } as const;
     if (isCall(ticket)) return { icon: "phone", name: nameOf(ticket) } as const;
     const found = conversation(ticket);
     return {

@@ -1,5 +1,5 @@
 // What the phone has to tell the agent, above its controls.
-import { useEffect } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { Button, type Children, Icon, type Tone, useNow } from "ui";
 import { LIVE } from "ui/query";
 import type { Agent, Item } from "voxmesh";
@@ -7,7 +7,7 @@ import { useQuery } from "../../platform/api";
 import { t } from "../../platform/language";
 import { causeOfStatus } from "../../records/tickets/failures";
 import { callIdOf, consultationOf, customerOf } from "../../records/tickets/items";
-import { describeError, describeFailure } from "../../records/tickets/names";
+import { describeError, describeFailure, outageOf } from "../../records/tickets/names";
 import { command, dispatch, liveCallOf, usePhoneState } from "../../records/tickets/phone";
 import type { Transfer } from "../../records/tickets/state";
 
@@ -110,13 +110,37 @@ function MicrophoneNotice({ agent: { phone } }: { agent: Agent }) {
   );
 }
 
+function OutageNotice({ agent }: { agent: Agent }) {
+  const error = outageOf(agent);
+  if (!error) return null;
+  const sentences = [
+    t("The phone is not connected, so no call can reach you."),
+    error.message,
+    t("An administrator can find the cause in Settings, Health."),
+  ];
+  return <Notice tone="danger" text={sentences.join(" ")} />;
+}
+
+function FailedOffersNotice({ count }: { count: number }) {
+  const [closedAt, setClosedAt] = useState(0);
+  if (count === closedAt) return null;
+  const text = t(
+    "Calls that did not reach your phone: {0}. Check your network, and close programs that keep this computer busy.",
+    count,
+  );
+  return <Notice tone="warn" text={text} onClose={() => setClosedAt(count)} />;
+}
+
 export function Notices({ agent, item }: { agent?: Agent; item?: Item }) {
   const { refusal, transfer } = usePhoneState();
   const error = agent?.phone?.error;
+  const failures = agent?.state?.phone_failures;
   const isRepeated = error && refusal === describeError(error);
   return (
     <>
       {agent && <MicrophoneNotice agent={agent} />}
+      {agent && <OutageNotice agent={agent} />}
+      {failures && !outageOf(agent) ? <FailedOffersNotice count={failures} /> : null}
       {refusal && !isRepeated && (
         <Notice
           tone="danger"

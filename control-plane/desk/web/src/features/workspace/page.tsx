@@ -21,8 +21,10 @@ import {
   customerOf,
   isCall,
   isDialling,
+  isTestCall,
+  isWrappingUp,
 } from "../../records/tickets/items";
-import { stateOf } from "../../records/tickets/names";
+import { outageOf, stateOf } from "../../records/tickets/names";
 import { command, useAgent } from "../../records/tickets/phone";
 import { PreviewBar, preview } from "../campaigns/preview";
 import { Composer, editableTicket } from "../customer/notes";
@@ -31,10 +33,12 @@ import { Assist, PhraseAlerts, useAssistance } from "../knowledge/assist";
 import { ConversationPanes } from "./conversation";
 import { Inbox } from "./inbox";
 import { Parties } from "./parties";
+import { TestCallOffer } from "./test-call";
 
 function titleOf(item: Item, name: string) {
   const { kind, dial } = item;
   if (kind === "consultation") return t("Consultation about {0}", name);
+  if (isTestCall(item)) return t("Test call");
   const campaign = campaignOf(item);
   if (campaign) return `${t("Call to {0}", name)} · ${campaign}`;
   if (kind === "callback") return t("Call-back to {0}", name);
@@ -80,11 +84,12 @@ function CallPanes() {
   const item = calls.find(({ state }) => state !== "wrap_up") ?? calls[0];
   // The last answered call stays on the screen, so that its note can be finished.
   const last = useRef<Item>(undefined);
-  if (item && item.state !== "offered") last.current = item;
+  if (item && item.state !== "offered") last.current = isTestCall(item) ? undefined : item;
   const lead = useStore(preview)?.contact_id ?? undefined;
   if (lead && !item) last.current = undefined;
   const shown = item ?? last.current;
-  const id = shown && callIdOf(shown);
+  const isTest = shown && isTestCall(shown);
+  const id = shown && !isTest ? callIdOf(shown) : undefined;
   const { call, contact, contactId } = useCaller(id, shown ? contactOf(shown) : lead);
   const name = contact.data ? contactName(contact.data) : callerName(shown && customerOf(shown));
   const transcript = useTranscript(id, Boolean(call.data?.call.contact_id));
@@ -105,7 +110,16 @@ function CallPanes() {
             <TranslationButton id={id} transcript={transcript} />
           )}
         </header>
-        {shown ? (
+        {isTest ? (
+          <Empty icon="phone" title={t("This is your test call")}>
+            <p>{t("A real call shows its customer here. This one appears in no report.")}</p>
+            {agent && isWrappingUp(shown) && (
+              <Button kind="primary" icon="check" onClick={() => command(agent.done(shown.ticket))}>
+                {t("Done")}
+              </Button>
+            )}
+          </Empty>
+        ) : shown ? (
           <>
             <CallFacts call={call.data?.call} item={shown} />
             {agent && item && <Parties agent={agent} item={item} />}
@@ -134,7 +148,11 @@ function CallPanes() {
         ) : (
           <Empty
             icon="phone"
-            title={isAvailable ? t("Waiting for a call") : t("You are not taking calls")}
+            title={
+              isAvailable && !outageOf(agent)
+                ? t("Waiting for a call")
+                : t("You are not taking calls")
+            }
           >
             <p>{t("A call or a conversation appears here together with its customer.")}</p>
             {agent && !isAvailable && (
@@ -142,6 +160,7 @@ function CallPanes() {
                 {t("Start taking calls")}
               </Button>
             )}
+            <TestCallOffer />
           </Empty>
         )}
         {isAvailable && !item && <PreviewBar />}
@@ -152,7 +171,7 @@ function CallPanes() {
             ? contact
             : { ...contact, error: call.error }
         }
-        isExpected={Boolean(shown ?? lead)}
+        isExpected={Boolean(shown ?? lead) && !isTest}
         isCall={!lead || Boolean(shown)}
         isLead={Boolean(lead && !shown)}
       >

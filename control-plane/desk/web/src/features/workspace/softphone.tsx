@@ -13,6 +13,7 @@ import {
   customerOf,
   isCall,
   isDialling,
+  isTestCall,
   isWrappingUp,
 } from "../../records/tickets/items";
 import { stateOf } from "../../records/tickets/names";
@@ -23,9 +24,10 @@ import { Notices } from "./notices";
 
 function Party({ agent, item }: { agent: Agent; item: Item }) {
   // Without a session, the bar shows only the number.
+  const hasRecord = can("phone") && !isTestCall(item);
   const { contact } = useCaller(
-    can("phone") ? callIdOf(item) : undefined,
-    can("phone") ? contactOf(item) : undefined,
+    hasRecord ? callIdOf(item) : undefined,
+    hasRecord ? contactOf(item) : undefined,
   );
   const number = customerOf(item);
   const name = contact.data ? contactName(contact.data) : callerName(number);
@@ -37,7 +39,7 @@ function Party({ agent, item }: { agent: Agent; item: Item }) {
       </span>
       <div class="truncate" role="status">
         <b>
-          <bdi>{name}</bdi>
+          <bdi>{isTestCall(item) ? t("Test call") : name}</bdi>
         </b>
         <p class="small muted">
           {number?.startsWith("+") && number !== name ? number : stateOf(item).word}
@@ -51,7 +53,7 @@ function Party({ agent, item }: { agent: Agent; item: Item }) {
 function connectionOf(agent?: Agent) {
   const error = agent?.phone?.error ?? agent?.error;
   if (error?.code === "no_microphone") return { tone: "danger", word: t("No microphone") } as const;
-  if (error) return { tone: "danger", word: t("Not connected"), detail: error.message } as const;
+  if (error) return { tone: "danger", word: t("Not connected") } as const;
   if (agent?.phone?.otherTab) return { tone: "idle", word: t("In another tab") } as const;
   if (agent?.isConnected && (!agent.phone || agent.phone.state === "ready"))
     return { tone: "ok", word: t("Connected") } as const;
@@ -61,9 +63,9 @@ function connectionOf(agent?: Agent) {
 function Connection({ agent, item }: { agent?: Agent; item?: Item }) {
   const chosen = useStore(chosenDevices);
   useStore(connectedDevices);
-  const { tone, word, detail } = connectionOf(agent);
+  const { tone, word } = connectionOf(agent);
   const unplugged = (["microphone", "speaker", "ringer"] as const).find(isUnplugged);
-  const text = detail ?? (unplugged && t("{0} (not connected)", chosen[unplugged].label));
+  const text = unplugged && t("{0} (not connected)", chosen[unplugged].label);
   const phone = agent?.phone;
   const call = liveCallOf(agent);
   // The mesh recovers only a call that has a ticket and has been answered.

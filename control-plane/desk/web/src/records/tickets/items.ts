@@ -23,6 +23,9 @@ export const callIdOf = (item: Item) => item.call_id ?? callInId(item) ?? "";
 
 export const customerOf = (item: Waiting) => (item.outbound ? item.to : item.from);
 
+/** The number is TEST_CALL_NUMBER of proto/src/centre. desk has no record of such a call. */
+export const isTestCall = (item: Waiting) => item.to === "+80001000000" && !item.outbound;
+
 export const isDialling = ({ dial }: Item) => dial === "waiting" || dial === "ringing";
 
 export const isWrappingUp = ({ state }: Item) => state === "wrap_up" || state === "unconfirmed";

@@ -1,5 +1,5 @@
 // The words for the states of agents, items and phones.
-import type { Item, VoxmeshError } from "voxmesh";
+import type { Agent, Item, VoxmeshError } from "voxmesh";
 import { t } from "../../platform/language";
 import type { CallFailure } from "./failures";
 import { consultationOf, isCall, isDialling } from "./items";
@@ -33,6 +33,12 @@ export const statusOf = ({ status, reason }: { status: string; reason: string | 
   if (status === "offline") return { tone: "idle", word: t("Offline") } as const;
   return { tone: "warn", word: reason ? (reasons[reason] ?? reason) : t("Away") } as const;
 };
+
+/** Returns why no call can reach the agent, whatever the status says. The microphone has its own status. */
+export function outageOf(agent?: Agent): VoxmeshError | undefined {
+  const error = (agent?.phone?.otherTab ?? agent?.phone)?.error ?? agent?.error;
+  return error?.code === "no_microphone" ? undefined : error;
+}
 
 export function describeFailure({ party, cause, status }: CallFailure): string {
   const name = party && party !== "anonymous" ? party : t("Anonymous customer");

@@ -25,6 +25,8 @@ export const catalogue: Catalogue = {
     "Un paquete de mercado fija el aviso de grabación y la retención de un país. Necesita revisión legal.",
   "A message was not delivered.": "No se entregó un mensaje.",
   "A minor, or the number was removed": "Es menor o se eliminó el número",
+  "A real call shows its customer here. This one appears in no report.":
+    "Una llamada real muestra aquí a su cliente. Esta no aparece en ningún informe.",
   "A supervisor decides this.": "Lo decide un supervisor.",
   "A transfer cannot dial the extension {0}. Consult instead.":
     "Una transferencia no puede marcar la extensión {0}. Haga una consulta.",
@@ -57,6 +59,8 @@ export const catalogue: Catalogue = {
   "Always allow": "Permitir siempre",
   "An administrator adds chat, e-mail and messengers in Settings, Channels.":
     "Un administrador añade chat, correo y mensajería en Ajustes, Canales.",
+  "An administrator can find the cause in Settings, Health.":
+    "Un administrador puede ver la causa en Ajustes, Estado del sistema.",
   "An estimate from the customer's words": "Una estimación según las palabras del cliente",
   "An interpreter whom both hear": "Un intérprete al que oyen ambos",
   "Anonymous caller": "Llamada anónima",
@@ -98,11 +102,14 @@ export const catalogue: Catalogue = {
   "Below {0}": "Menos de {0}",
   "Block caller": "Bloquear al llamante",
   Bot: "Bot",
+  "Both tabs share one microphone. Use headphones, or you will hear an echo.":
+    "Las dos pestañas comparten un micrófono. Use auriculares; de lo contrario, oirá eco.",
   Busy: "Ocupado",
   "By day": "Por día",
   "CSV or Excel file": "Archivo CSV o Excel",
   Call: "Llamada",
   "Call a number": "Llamar a un número",
+  "Call again": "Volver a llamar",
   "Call anyway": "Llamar de todos modos",
   "Call from {0}": "Llamada de {0}",
   "Call in progress": "Llamada en curso",
@@ -127,6 +134,8 @@ export const catalogue: Catalogue = {
   Calls: "Llamadas",
   "Calls at a time": "Llamadas a la vez",
   "Calls go on without it.": "Las llamadas continúan sin él.",
+  "Calls that did not reach your phone: {0}. Check your network, and close programs that keep this computer busy.":
+    "Llamadas que no llegaron a su teléfono: {0}. Compruebe la red y cierre los programas que sobrecargan este equipo.",
   "Calls today": "Llamadas de hoy",
   Campaigns: "Campañas",
   Canceled: "Cancelada",
@@ -405,6 +414,7 @@ export const catalogue: Catalogue = {
     "Ningún agente atendió esta parte de la llamada, así que no tiene resultado.",
   "No agent is logged in": "No hay agentes conectados",
   "No answer": "Sin respuesta",
+  "No application node is running.": "No hay ningún nodo de aplicaciones en marcha.",
   "No call": "Sin llamada",
   "No consent": "Sin consentimiento",
   "No conversation has been scored": "No se ha puntuado ninguna conversación",
@@ -662,8 +672,11 @@ export const catalogue: Catalogue = {
   Team: "Equipo",
   Template: "Plantilla",
   Tenant: "Inquilino",
+  "Test call": "Llamada de prueba",
   Text: "Texto",
   "The address or the password is wrong.": "La dirección o la contraseña es incorrecta.",
+  "The audio connection failed. Check that the firewall admits the media ports.":
+    "Falló la conexión de audio. Compruebe que el cortafuegos admite los puertos de medios.",
   "The bot did not understand twice, and handed over.":
     "El bot no entendió dos veces y la transfirió.",
   "The browser refused to copy": "El navegador no permitió copiar",
@@ -691,6 +704,8 @@ export const catalogue: Catalogue = {
     "No se reconocen las letras de este archivo. Elija la codificación de su idioma.",
   "The login was refused. The log of desk says why.":
     "Se rechazó el acceso. El registro de desk indica el motivo.",
+  "The menu {0} does not exist, or does not belong to the centre's tenant.":
+    "El menú {0} no existe o no pertenece al inquilino del centro.",
   "The microphone does not start. Close other programs that use it.":
     "El micrófono no se inicia. Cierre otros programas que lo usen.",
   "The microphone is blocked. Allow it in the browser's address bar.":
@@ -698,6 +713,8 @@ export const catalogue: Catalogue = {
   "The number has the extension {0}.": "El número tiene la extensión {0}.",
   "The numbers of {0} may then be called.": "Después se podrá llamar a los números de {0}.",
   "The phone did not connect.": "El teléfono no se conectó.",
+  "The phone is not connected, so no call can reach you.":
+    "El teléfono no está conectado, así que no puede recibir llamadas.",
   "The recording can be played once it is redacted.":
     "La grabación se podrá reproducir cuando se oculten los datos sensibles.",
   "The reply window closes {0}.": "El plazo de respuesta termina el {0}.",
@@ -724,6 +741,8 @@ export const catalogue: Catalogue = {
     "Solo hay {0} {0, plural, one {día} many {días} other {días}} de historial.",
   "There were too many attempts. Try again later.":
     "Hubo demasiados intentos. Inténtelo más tarde.",
+  "This POP is too old for test calls. Upgrade it.":
+    "Este POP es demasiado antiguo para las llamadas de prueba. Actualícelo.",
   "This browser plays only on the system's default device.":
     "Este navegador solo reproduce en el dispositivo predeterminado del sistema.",
   "This contact has a legal hold.": "Este contacto tiene una retención legal.",
@@ -735,8 +754,11 @@ export const catalogue: Catalogue = {
     "Esto borra los datos, mensajes, casos, notas y grabaciones de {0}, y no se puede deshacer.",
   "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
     "Se eliminará el historial importado de {0}, con sus llamadas: {1}. Los tickets se conservan.",
+  "This is your test call": "Esta es su llamada de prueba",
   "This link was already used, or has expired.": "Este enlace ya se usó o ha caducado.",
   "This message cannot be shown completely.": "Este mensaje no se puede mostrar completo.",
+  "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":
+    "Esta pestaña es quien llama. Oirá el menú y después esperará en la cola. Vaya a la pestaña del escritorio, empiece a recibir llamadas y conteste.",
   "This was not transcribed.": "Esto no se transcribió.",
   Tickets: "Solicitudes",
   "Tickets in each half hour": "Solicitudes por media hora",
@@ -758,6 +780,8 @@ export const catalogue: Catalogue = {
   Translate: "Traducir",
   "Translate {0}": "Traducir {0}",
   "Try again": "Reintentar",
+  "Try it without a carrier or a number: a second tab calls your menu.":
+    "Pruébelo sin operador ni número: una segunda pestaña llama a su menú.",
   Type: "Tipo",
   "Types and deadlines of cases": "Tipos y plazos de los casos",
   "Unclear: {0}": "Dudoso: {0}",

@@ -25,6 +25,8 @@ export const catalogue: Catalogue = {
     "市场包规定一个国家的录音告知和保留期限，需经法务审核。",
   "A message was not delivered.": "有一条消息未送达。",
   "A minor, or the number was removed": "未成年人，或号码已删除",
+  "A real call shows its customer here. This one appears in no report.":
+    "真实来电会在这里显示客户。本次通话不计入任何报表。",
   "A supervisor decides this.": "此事由主管决定。",
   "A transfer cannot dial the extension {0}. Consult instead.":
     "转接无法拨打分机 {0}，请改用咨询。",
@@ -57,6 +59,8 @@ export const catalogue: Catalogue = {
   "Always allow": "始终允许",
   "An administrator adds chat, e-mail and messengers in Settings, Channels.":
     "管理员可在“设置”的“渠道”中添加聊天、邮件和即时通讯。",
+  "An administrator can find the cause in Settings, Health.":
+    "管理员可在“设置”的“运行状况”中查看原因。",
   "An estimate from the customer's words": "根据客户用词估计",
   "An interpreter whom both hear": "双方都能听到的口译",
   "Anonymous caller": "匿名来电",
@@ -96,11 +100,14 @@ export const catalogue: Catalogue = {
   "Below {0}": "低于 {0}",
   "Block caller": "屏蔽来电者",
   Bot: "机器人",
+  "Both tabs share one microphone. Use headphones, or you will hear an echo.":
+    "两个标签页共用一个麦克风。请佩戴耳机，否则会听到回声。",
   Busy: "忙线",
   "By day": "按天",
   "CSV or Excel file": "CSV 或 Excel 文件",
   Call: "通话",
   "Call a number": "拨打号码",
+  "Call again": "再次呼叫",
   "Call anyway": "仍然呼叫",
   "Call from {0}": "{0} 来电",
   "Call in progress": "通话进行中",
@@ -124,6 +131,8 @@ export const catalogue: Catalogue = {
   Calls: "通话",
   "Calls at a time": "同时通话数",
   "Calls go on without it.": "通话不受影响。",
+  "Calls that did not reach your phone: {0}. Check your network, and close programs that keep this computer busy.":
+    "未能送达你电话的来电：{0}。请检查网络，并关闭占用这台电脑资源的程序。",
   "Calls today": "今日呼叫",
   Campaigns: "外呼活动",
   Canceled: "已取消",
@@ -398,6 +407,7 @@ export const catalogue: Catalogue = {
     "这段通话没有坐席接听，因此没有结果。",
   "No agent is logged in": "没有坐席登录",
   "No answer": "无人接听",
+  "No application node is running.": "没有正在运行的应用节点。",
   "No call": "无通话",
   "No consent": "未获同意",
   "No conversation has been scored": "还没有已评分的会话",
@@ -649,8 +659,11 @@ export const catalogue: Catalogue = {
   Team: "团队",
   Template: "模板",
   Tenant: "租户",
+  "Test call": "测试通话",
   Text: "正文",
   "The address or the password is wrong.": "邮箱或密码错误。",
+  "The audio connection failed. Check that the firewall admits the media ports.":
+    "音频连接失败。请检查防火墙是否放行媒体端口。",
   "The bot did not understand twice, and handed over.": "机器人两次未能理解，已转人工。",
   "The browser refused to copy": "浏览器拒绝复制",
   "The built-in packs apply": "正在使用内置语言包",
@@ -675,6 +688,8 @@ export const catalogue: Catalogue = {
   "The letters of this file are unclear. Choose the encoding of its language.":
     "无法识别此文件的文字。请选择其语言对应的编码。",
   "The login was refused. The log of desk says why.": "登录被拒绝，原因见 desk 的日志。",
+  "The menu {0} does not exist, or does not belong to the centre's tenant.":
+    "菜单 {0} 不存在，或不属于该联络中心的租户。",
   "The microphone does not start. Close other programs that use it.":
     "麦克风无法启动。请关闭正在使用它的其他程序。",
   "The microphone is blocked. Allow it in the browser's address bar.":
@@ -682,6 +697,7 @@ export const catalogue: Catalogue = {
   "The number has the extension {0}.": "该号码带有分机 {0}。",
   "The numbers of {0} may then be called.": "之后可以呼叫 {0} 中的号码。",
   "The phone did not connect.": "电话未能连接。",
+  "The phone is not connected, so no call can reach you.": "电话未连接，你无法接到来电。",
   "The recording can be played once it is redacted.": "录音脱敏后即可播放。",
   "The reply window closes {0}.": "回复时限至 {0}。",
   "The reply window has closed.": "回复时限已过。",
@@ -705,6 +721,7 @@ export const catalogue: Catalogue = {
   "There are no tokens": "没有令牌",
   "There are only {0} days of history.": "只有 {0} 天的历史数据。",
   "There were too many attempts. Try again later.": "尝试次数过多，请稍后再试。",
+  "This POP is too old for test calls. Upgrade it.": "此 POP 版本过旧，不支持测试通话。请升级。",
   "This browser plays only on the system's default device.": "此浏览器只能通过系统默认设备播放。",
   "This contact has a legal hold.": "此联系人处于法律保全状态。",
   "This conversation is offered to you.": "此会话正等待你接受。",
@@ -715,8 +732,11 @@ export const catalogue: Catalogue = {
     "这将删除 {0} 的数据、消息、工单、备注和录音，且无法撤销。",
   "This deletes the imported history of {0}, with its calls: {1}. Tickets stay.":
     "这将删除 {0} 的已导入历史数据（来电：{1}）。工单会保留。",
+  "This is your test call": "这是你的测试通话",
   "This link was already used, or has expired.": "此链接已使用或已过期。",
   "This message cannot be shown completely.": "此消息无法完整显示。",
+  "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":
+    "此标签页是来电方。你会先听到菜单，然后在队列中等待。请切换到工作台标签页，开始接听并应答。",
   "This was not transcribed.": "这段话未被转写。",
   Tickets: "排队记录",
   "Tickets in each half hour": "每半小时的请求量",
@@ -738,6 +758,8 @@ export const catalogue: Catalogue = {
   Translate: "翻译",
   "Translate {0}": "翻译{0}",
   "Try again": "重试",
+  "Try it without a carrier or a number: a second tab calls your menu.":
+    "无需运营商或号码即可试用：另一个标签页会呼叫你的菜单。",
   Type: "类型",
   "Types and deadlines of cases": "工单的类型和期限",
   "Unclear: {0}": "不明确：{0}",

@@ -1,0 +1,58 @@
+//! Commands that root runs for the service's user, who is the owner of the configuration's directory.
+
+use std::os::unix::fs::{MetadataExt as _, lchown};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result};
+use rustix::process::{Gid, Uid};
+use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
+
+fn directory(config: &Path) -> Result<PathBuf> {
+    Ok(std::path::absolute(config)?.parent().map(Path::to_owned).unwrap_or_default())
+}
+
+/// Returns the owner's user and group, if this process is root's and the owner is not.
+fn find_owner(config: &Path) -> Result<Option<(u32, u32)>> {
+    let owner = directory(config)?.metadata()?;
+    let is_other = rustix::process::geteuid().is_root() && owner.uid() != 0;
+    Ok(is_other.then(|| (owner.uid(), owner.gid())))
+}
+
+/// Gives the owner the files that root has made beside the configuration.
+pub(super) fn give_to_owner(config: &Path) -> Result<()> {
+    give_tree(config, directory(config)?)
+}
+
+pub(super) fn give_tree(config: &Path, dir: PathBuf) -> Result<()> {
+    let Some((uid, gid)) = find_owner(config)? else { return Ok(()) };
+    let mut paths = vec![dir];
+    while let Some(path) = paths.pop() {
+        let Ok(found) = path.symlink_metadata() else { continue };
+        // A hard link could be to a file of the system.
+        if found.uid() == 0 && (found.is_dir() || found.nlink() == 1) {
+            lchown(&path, Some(uid), Some(gid))?;
+        }
+        if found.is_dir() {
+            paths.extend(path.read_dir()?.flatten().map(|entry| entry.path()));
+        }
+    }
+    Ok(())
+}
+
+/// Gives up root for the owner. It changes only this thread, so it must precede all others.
+pub(super) fn become_owner(config: &Path) -> Result<()> {
+    let Some((uid, gid)) = find_owner(config)? else { return Ok(()) };
+    give_to_owner(config)?;
+    // A container may have no `id`, and then has no further groups either.
+    let listed = Command::new("id").args(["-G", &uid.to_string()]).output();
+    let listed = listed.map(|output| output.stdout).unwrap_or_default();
+    let listed = String::from_utf8_lossy(&listed);
+    let groups = listed.split_whitespace().filter_map(|group| group.parse().ok());
+    let groups = Vec::from_iter(groups.map(Gid::from_raw));
+    let (user, group) = (Uid::from_raw(uid), Gid::from_raw(gid));
+    set_thread_groups(&groups)
+        .and_then(|()| set_thread_res_gid(group, group, group))
+        .and_then(|()| set_thread_res_uid(user, user, user))
+        .with_context(|| format!("cannot check as user {uid}: run desk check as that user"))
+}
