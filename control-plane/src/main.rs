@@ -127,7 +127,11 @@ fn check_file(file: &File) -> ExitCode {
     let cert = &config.tls.cert;
     let key = &config.tls.key;
     let paths = Paths { config: &file.config, cert, key, data_dir: &config.node.data_dir };
-    let service = paths.examine(Service::Control, &check::files(&config));
+    let mut service = paths.examine(Service::Control, &check::files(&config));
+    // As the unit's ExecStartPre, or as another user than root, this process tests its own access.
+    if std::env::var_os("STATE_DIRECTORY").is_some() || !rustix::process::geteuid().is_root() {
+        service.notes.append(&mut service.problems);
+    }
     service.notes.iter().for_each(|note| eprint_lines(format_args!("note: {note}")));
     service.problems.iter().for_each(eprint_lines);
     problems.extend(check::check(&config, SystemTime::now()));

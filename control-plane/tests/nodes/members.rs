@@ -164,3 +164,18 @@ async fn below_level_11_a_pop_registers_without_its_web_url() {
     cluster.start_anew_at_level(10).await;
     assert_eq!(register(&cluster, url).await.unwrap(), "");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_doctor_names_the_learners_that_a_mesh_needs_as_voters() {
+    let cluster = Cluster::start().await;
+    let doctor = || {
+        let mut command = Command::new(crate::cluster::meshctl_program());
+        let output = command.args(cluster.connection("anna")).arg("doctor").output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    };
+    assert!(!doctor().contains("learners_waiting"));
+    eventually("node 3 is demoted", async || meshctl(&cluster, "members demote 3").ok()).await;
+    let found = async || Some(doctor()).filter(|printed| printed.contains("learners_waiting"));
+    let printed = eventually("it is reported", found).await;
+    assert!(printed.contains("members promote 3") && printed.contains("both voters"), "{printed}");
+}

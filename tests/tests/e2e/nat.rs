@@ -85,7 +85,6 @@ fn one_host_grows_to_three_voters_and_outlives_its_control_node() -> Result<()> 
 
     join(&one, "--control 3", &three, 3)?;
     all.push(start("control-plane", &three)?);
-    retry_script(&one, "meshctl doctor | grep learners_waiting", &mut all)?;
     retry_script(&one, "[ $(meshctl control members list | grep -c voter) = 3 ]", &mut all)?;
     one.run("meshctl control members promote 2")?;
     // A fourth control node joins through the one on its own host, and asks for no vote.

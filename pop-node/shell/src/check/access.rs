@@ -10,7 +10,13 @@ use crate::config::Config;
 pub fn examine(config: &Config, file: &Path) -> Examined {
     let (cert, key) = (&config.tls.cert, &config.tls.key);
     let paths = Paths { config: file, cert, key, data_dir: &config.data_dir };
-    paths.examine(Service::Pop, &files(config))
+    let mut found = paths.examine(Service::Pop, &files(config));
+    // The unit's ExecStartPre has the service's own access, even if a drop-in has changed its user.
+    let is_unit = std::env::var_os("STATE_DIRECTORY").is_some();
+    if is_unit || !rustix::process::geteuid().is_root() {
+        found.notes.append(&mut found.problems);
+    }
+    found
 }
 
 fn files(config: &Config) -> Vec<(&'static str, PathBuf)> {
