@@ -231,7 +231,7 @@ async fn learn_hosts(desk: &mut Desk, mesh: &mut Mesh) -> Result<()> {
     let is_listed = || {
         let answer = sh(&format!("{curl}/v1/me/phone"))?;
         let parts = [
-            format!(" {SOCKET};"),
+            format!(" {SOCKET} "),
             format!("\"{SOCKET}/sip\"]"),
             format!("\"{SOCKET}/centre/v1\"]"),
         ];
