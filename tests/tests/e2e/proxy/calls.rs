@@ -121,9 +121,9 @@ fn check_origins_and_limits(root: &str) -> Result<()> {
     let desk = Client::https(NAME, root);
     let console = Client::https(CONSOLE, root).request("GET /v1/pops", CONSOLE, "")?;
     ensure!(console.starts_with("HTTP/1.1 401"), "{console}");
-    for path in ["/v1/pops", "/centre/example.js"] {
+    for (path, expected) in [("/v1/pops", "HTTP/1.1 404"), ("/centre/", "<title>Voxmesh Desk<")] {
         let response = desk.request(&format!("GET {path}"), NAME, "")?;
-        ensure!(response.starts_with("HTTP/1.1 404"), "{path}: {response}");
+        ensure!(response.contains(expected), "{path}: {response}");
     }
     let is_throttled = |client: Client<'_>, number: u8| {
         let body = r#"{"email":"nobody@example.com","password":"wrong"}"#;
