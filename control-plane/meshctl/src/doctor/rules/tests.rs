@@ -143,7 +143,7 @@ fn failing_work_is_reported_unless_a_retry_has_not_failed_yet() {
 
 #[test]
 fn a_stopped_desk_is_named_once_and_no_fix_names_what_a_menu_lacks() {
-    let judge_all = |failures: serde_json::Value| {
+    let judge_all = |failures: Value| {
         let mut facts = mesh(json!({}), json!({ "process": { "failures": failures } }));
         let desk = Some("https://desk.example.com".to_owned());
         facts

@@ -14,12 +14,13 @@ use super::ValidatedSetup;
 use crate::call::failover::{self, FailoverContext, Ringing, Wait};
 use crate::call::{Input, SipInput, State, Turn, cause};
 use crate::health::{Fault, Sign};
+use crate::resources::phones::is_relayed;
 use crate::resources::{EndCause, Resources};
 
 /// More addresses of one trunk are not tried for one call.
 const ADDRESSES_MAX: usize = 3;
-/// A page responds from its main thread, which a busy computer can hold up for seconds. Its socket is open,
-/// and there is no other address to try.
+/// A page responds from its main thread, which a busy computer can hold up for seconds. Only the POP that
+/// has its socket waits so long, or the attempts of three homes would outlast a queue's ringing.
 const PAGE_FIRST_RESPONSE: Duration = Duration::from_secs(10);
 
 pub(super) enum Failure {
@@ -72,8 +73,9 @@ pub(super) fn choose(mut addresses: Vec<SocketAddr>, turn: &mut Turn<'_>) -> Vec
 pub(super) fn wait(turn: &Turn<'_>) -> Wait {
     let options = failover::options(turn.resources.view.trunk(&turn.half.leg.trunk));
     let timing = &turn.resources.config.timing;
-    let is_page = turn.resources.is_browser_trunk(&turn.half.leg.trunk);
-    let default = if is_page { PAGE_FIRST_RESPONSE } else { timing.first_response };
+    let leg = &turn.half.leg;
+    let holds_page = turn.resources.is_browser_trunk(&leg.trunk) && !is_relayed(&leg.sip.flow);
+    let default = if holds_page { PAGE_FIRST_RESPONSE } else { timing.first_response };
     let first_response = first_response_time(options).unwrap_or(default);
     Wait::new(first_response, Ringing::new(options, timing.ring_limit, turn.now), turn.now)
 }

@@ -244,8 +244,8 @@ fn a_token_with_app_calls_only_that_app_of_the_centres_tenant_and_takes_no_call(
 }
 
 #[test]
-fn a_busy_page_has_ten_seconds_to_respond() {
-    for (seconds, status) in [(9, 200), (11, 480)] {
+fn a_busy_page_has_ten_seconds_to_respond_but_not_at_each_home() {
+    for (seconds, status) in [(9, 200), (14, 480)] {
         let mut office = Office::with_browsers(&[]);
         office.open_page("page", "iad1");
         office.play(&format!("{CALL}; wait {seconds}s"));
