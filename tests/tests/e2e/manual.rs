@@ -1,4 +1,4 @@
-//! Runs the `sh` blocks of the tutorial and the guides, in order, each page on a new host.
+//! Runs the `sh` blocks of the guides, in order, each page on a new host.
 //!
 //! A block of another language whose first line is `# NAME.EXT` is saved as that file. Commands that need
 //! other hosts are in `shell` and `console` blocks; `install` follows those of the installation guide.
@@ -15,7 +15,10 @@ use tests::unit::Unit;
 const SYSTEMCTL: &str =
     "#!/bin/sh -e\n[ \"$1 $2\" = 'enable --now' ]\necho \"$3\" >> /run/to-start\n";
 
-/// What the guides assume: the tutorial's host, with phones and apps enabled.
+/// The guide that sets up its own mesh.
+const FIRST_GUIDE: &str = "loopback-mesh.md";
+
+/// What the other guides assume: the host of that guide, with phones and apps enabled.
 const GUIDE_HOST: &str = r#"make install
 meshctl init --mesh acme --host fra1,eu,127.0.0.1 --with phones,apps
 meshctl setup acme/fra1.host
@@ -101,9 +104,9 @@ impl Drop for Reader {
 }
 
 #[test]
-fn the_tutorial_leads_to_a_recorded_voicemail() -> Result<()> {
+fn the_loopback_guide_leads_to_a_recorded_voicemail() -> Result<()> {
     let mut reader = Reader::new()?;
-    reader.follow("tutorial.md")?;
+    reader.follow(&format!("guides/{FIRST_GUIDE}"))?;
     for promised in ["serving", "carrier-de works"] {
         assert!(reader.output.contains(promised), "nothing printed {promised:?}");
     }
@@ -119,7 +122,9 @@ fn the_examples_of_each_guide_work() -> Result<()> {
     for entry in fs::read_dir(tests::root().join("docs/guides"))? {
         let path = entry?.path();
         let name = path.file_name().context("no name")?.to_string_lossy();
-        if name == "install.md" || !fs::read_to_string(&path)?.contains("\n```sh\n") {
+        if ["install.md", FIRST_GUIDE].contains(&&*name)
+            || !fs::read_to_string(&path)?.contains("\n```sh\n")
+        {
             continue;
         }
         let mut reader = Reader::new()?;
