@@ -11,6 +11,13 @@ export const FAILOVER_WAIT_MS = 60_000;
 /** How long a request may run before a refresh that waits for it replaces it. */
 const STALL_MS = 5000;
 
+let clockOffsetMs = 0;
+
+/** Gives this page's slow polls their own times, for a server that has many pages open. */
+export function staggerPolls() {
+  clockOffsetMs = Math.random() * 60_000;
+}
+
 /** A failed request; the status is 0 if no response arrived. */
 export class Problem extends Error {
   constructor(
@@ -73,7 +80,8 @@ class Poller {
     const interval = Math.min(...[...this.subscribers].map((each) => each.interval));
     if (document.hidden || isRefused || interval === ONCE) return;
     // Slow polls keep to the clock, so that all tabs ask together and share the POPs' answers.
-    const due = this.endedAt + interval - (interval > LIVE ? this.endedAt % interval : 0);
+    const elapsed = interval > LIVE ? (this.endedAt + clockOffsetMs) % interval : 0;
+    const due = this.endedAt + interval - elapsed;
     this.timer = setTimeout(() => this.refresh(), due - Date.now());
   }
 

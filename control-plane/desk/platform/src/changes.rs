@@ -14,8 +14,9 @@ use crate::roles::Scope;
 use crate::store::{Change, args};
 use crate::{Desk, new_id, telemetry};
 
-/// What changes within this time after a write to a page goes into one further write.
-const BATCH_INTERVAL: Duration = Duration::from_millis(100);
+const BATCH_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const BATCH_INTERVAL_MAX: Duration = Duration::from_millis(500);
+const WRITES_PER_SECOND: u32 = 2_000;
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// A page then connects again, which checks its session.
 const STREAM_LIFETIME: Duration = Duration::from_secs(300);
@@ -32,10 +33,19 @@ pub(crate) fn routes(api: &mut Api) {
     );
 }
 
+/// What changes within this time after a write to a page goes into one further write. Every change goes to
+/// every page, so a constant time would make the cost grow with the square of a centre's size.
+fn batch_interval(pages: usize) -> Duration {
+    let pages = u32::try_from(pages).unwrap_or(u32::MAX);
+    (Duration::from_secs(1) / WRITES_PER_SECOND * pages)
+        .clamp(BATCH_INTERVAL_MIN, BATCH_INTERVAL_MAX)
+}
+
 async fn follow(cx: Context, _: NoParams, _: Empty) -> Result<Download> {
     let end = tokio::time::Instant::now() + STREAM_LIFETIME;
-    let start = (cx.store.changes.subscribe(), tokio::time::Instant::now());
-    let events = stream::unfold(start, move |(mut changes, next_at)| async move {
+    let start =
+        (cx.store.changes.subscribe(), cx.store.changes.clone(), tokio::time::Instant::now());
+    let events = stream::unfold(start, move |(mut changes, all, next_at)| async move {
         tokio::time::sleep_until(next_at).await;
         let text = match tokio::time::timeout(KEEP_ALIVE, changes.recv()).await {
             _ if tokio::time::Instant::now() > end => return None,
@@ -52,7 +62,8 @@ async fn follow(cx: Context, _: NoParams, _: Empty) -> Result<Download> {
             }
             Err(_) => ":\n\n".to_owned(),
         };
-        Some((text, (changes, tokio::time::Instant::now() + BATCH_INTERVAL)))
+        let next_at = tokio::time::Instant::now() + batch_interval(all.for_pages.receiver_count());
+        Some((text, (changes, all, next_at)))
     });
     let events = stream::iter(["retry: 1000\n\n".to_owned()]).chain(events);
     let body = Body::from_stream(events.map(Ok::<_, std::convert::Infallible>));

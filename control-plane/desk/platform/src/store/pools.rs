@@ -15,6 +15,8 @@ use crate::now;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pool also pings each connection that is returned, so a second ping right after it is wasted.
+const IDLE_BEFORE_PING: Duration = Duration::from_millis(200);
 const SQLITE_SETTINGS: &str = "PRAGMA busy_timeout = 30000; PRAGMA journal_mode = WAL; \
     PRAGMA synchronous = FULL; PRAGMA secure_delete = ON";
 /// A long export passes through every reading connection, and fills the cache of each.
@@ -57,10 +59,21 @@ struct Pools {
 impl Pools {
     fn new(url: &str) -> Result<Self> {
         let pool = |size, cache: &'static str| -> Result<AnyPool> {
-            let mut pool =
-                AnyPoolOptions::new().max_connections(size).acquire_timeout(ACQUIRE_TIMEOUT);
-            if !is_postgres(url) {
-                pool = pool.test_before_acquire(false).after_connect(move |connection, _| {
+            let mut pool = AnyPoolOptions::new()
+                .max_connections(size)
+                .acquire_timeout(ACQUIRE_TIMEOUT)
+                .test_before_acquire(false);
+            if is_postgres(url) {
+                pool = pool.before_acquire(|connection, usage| {
+                    Box::pin(async move {
+                        if usage.idle_for > IDLE_BEFORE_PING {
+                            connection.ping().await?;
+                        }
+                        Ok(true)
+                    })
+                });
+            } else {
+                pool = pool.after_connect(move |connection, _| {
                     Box::pin(async move {
                         sqlx::raw_sql(SQLITE_SETTINGS).execute(&mut *connection).await?;
                         sqlx::raw_sql(cache).execute(connection).await.map(drop)

@@ -3,6 +3,8 @@
 mod conversation;
 mod data;
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, ensure};
 use desk_platform::error::{check_text, invalid, not_found};
 use desk_platform::events::publish;
@@ -11,7 +13,7 @@ use desk_platform::http::{
 };
 use desk_platform::packs::Packs;
 use desk_platform::roles::Scope;
-use desk_platform::store::{Db, args};
+use desk_platform::store::{Cell, Db, args, placeholders};
 use desk_platform::{App, Timestamp, new_id, now, redaction};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -122,16 +124,35 @@ impl Entry {
 
 const CALLS: &str = "SELECT call.*, survey.score FROM call LEFT JOIN survey ON survey.id = call.id";
 
-impl Call {
-    async fn add_details(&mut self, db: &mut Db) -> Result<()> {
-        let sql = format!(
-            "SELECT t.*, {WRAP_MS} AS wrap_ms, {DISPOSITION} AS disposition FROM ticket AS t WHERE call_id = $1 ORDER BY entered_at, id"
-        );
-        self.tickets = db.all(&sql, args![&self.id]).await?;
-        let sql = "SELECT id, duration_s, COALESCE(started_at, created_at) AS started_at, is_unchecked FROM recording WHERE call_id = $1 AND place IN ('mesh', 'file') ORDER BY id";
-        self.recordings = db.all(sql, args![&self.id]).await?;
-        Ok(())
+/// Adds the tickets and recordings of all calls with two queries.
+async fn add_details(db: &mut Db, calls: Vec<&mut Call>) -> Result<()> {
+    let mut calls = BTreeMap::from_iter(calls.into_iter().map(|call| (call.id.clone(), call)));
+    if calls.is_empty() {
+        return Ok(());
     }
+    // With few different lengths, the statements stay prepared.
+    let count = calls.len().next_power_of_two();
+    let ids = Vec::from_iter(calls.keys().cycle().take(count).map(Cell::from));
+    let is_listed = format!("call_id IN ({})", placeholders(1, count));
+    let sql = format!(
+        "SELECT id, call_id, queue, kind, language, entered_at, result, ended_by, agent, wait_ms, talk_ms, hold_ms, \
+         {WRAP_MS} AS wrap_ms, {DISPOSITION} AS disposition FROM ticket AS t WHERE {is_listed} ORDER BY entered_at, id"
+    );
+    for ticket in db.all::<Ticket>(&sql, ids.clone()).await? {
+        if let Some(call) = ticket.call_id.as_ref().and_then(|id| calls.get_mut(id)) {
+            call.tickets.push(ticket);
+        }
+    }
+    let sql = format!(
+        "SELECT call_id, id, duration_s, COALESCE(started_at, created_at), is_unchecked FROM recording \
+         WHERE {is_listed} AND place IN ('mesh', 'file') ORDER BY id"
+    );
+    for (call_id, id, duration_s, started_at, is_unchecked) in db.all(&sql, ids).await? {
+        if let Some(call) = calls.get_mut::<CallId>(&call_id) {
+            call.recordings.push(Recording { id, duration_s, started_at, is_unchecked });
+        }
+    }
+    Ok(())
 }
 
 /// Decrypts notes. Those of others may name the customer, so an outsourced agent does not get them.
@@ -181,11 +202,11 @@ pub async fn page(
     items.extend(summaries(cx, db, &case_ids).await?.into_iter().map(Entry::Case));
     items.sort_by(|left, right| right.position().cmp(&left.position()));
     items.truncate(limit as usize);
-    for entry in &mut items {
-        if let Entry::Call(call) = entry {
-            call.add_details(db).await?;
-        }
-    }
+    let calls = items.iter_mut().filter_map(|entry| match entry {
+        Entry::Call(call) => Some(call),
+        _ => None,
+    });
+    add_details(db, calls.collect()).await?;
     let last = items.last().filter(|_| items.len() as i64 == limit).map(Entry::position);
     Ok(List { next: last.map(|(time, id)| write_cursor(time, id)), items })
 }
@@ -252,7 +273,7 @@ async fn read_call(cx: Context, Id { id }: Id<CallId>, _: Empty) -> Result<CallW
         .one(&format!("{CALLS} WHERE call.id = $1"), args![&id])
         .await?
         .ok_or_else(|| not_found("call"))?;
-    call.add_details(&mut db).await?;
+    add_details(&mut db, vec![&mut call]).await?;
     let person = Person::find(&mut db, &call.contact_id.clone().unwrap_or_default()).await?;
     let Some(person) = person.filter(|person| person.root.is_readable(&cx.principal)) else {
         call.recordings.clear();

@@ -1,7 +1,7 @@
 // Requests to desk, typed by its OpenAPI document.
 import { useLayoutEffect } from "preact/hooks";
 import { Store, useStore } from "ui";
-import { createClient, Problem, refreshWhere, SLOW } from "ui/query";
+import { createClient, Problem, refreshWhere, SLOW, staggerPolls } from "ui/query";
 import type { Operations, Schemas } from "../schema";
 import { type Change, concerns, showsRecords } from "./changes";
 import { t } from "./language";
@@ -51,6 +51,7 @@ async function send(method: string, path: string, body?: unknown, abort?: AbortS
   throw Object.assign(new Refusal(response.status, detail, fix, reason), { fields, metadata });
 }
 
+staggerPolls();
 export const { request, useQuery, useLatestQuery } = createClient<Operations>(
   async (...args) => (await send(...args)).json(),
   SLOW,
