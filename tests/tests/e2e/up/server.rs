@@ -106,11 +106,11 @@ fn check_console(cloud: &Cloud) -> Result<()> {
     let url = format!("https://console.{NAME}");
     let link = cloud.on(1, &format!("meshctl console --at {url} --user you@example.com"))?;
     let (_, secret) = link_in(&link)?.split_once("#login=").context("no secret")?;
-    let curl = "curl -fsS --cacert root.pem";
+    let curl = "curl -fsS --cacert root.pem --cookie cookies --cookie-jar cookies";
     cloud
         .run(&format!(
-            r#"token=$({curl} --json '{{"secret":"{secret}"}}' {url}/auth/session | jq -r .token)
-           {curl} -H "Authorization: Bearer $token" {url}/v1/roles | grep -F user/you@example.com"#
+            r#"{curl} --json '{{"secret":"{secret}"}}' {url}/auth/session
+           {curl} {url}/v1/roles | grep -F user/you@example.com"#
         ))
         .map(drop)
 }
