@@ -158,13 +158,17 @@ fn each_failure_names_its_fix_and_the_next_run_continues() {
         link_in(&cloud.on(1, "meshctl up")?)?;
         cloud.run(&format!("curl -fsS --cacert root.pem https://{NAME}/healthz"))?;
 
-        cloud.on(1, "printf '[stir]\\ntrust_anchors = [\"/root/roots.pem\"]\\n' >> /etc/voxmesh/pop-node.toml; cp root.pem /root/roots.pem")?;
+        cloud.on(
+            1,
+            r#"cd /etc/voxmesh; install -m 600 /srv/root.pem roots.pem
+               printf '[stir]\ntrust_anchors = ["/etc/voxmesh/roots.pem"]\n' >> pop-node.toml"#,
+        )?;
         assert_eq!(changed_by(&cloud, "meshctl up")?, "");
         let running = cloud.on(1, "pidof pop-node")?;
         let printed = cloud.refused(1, "meshctl up --port sip=5080")?;
-        expect(&printed, &["pop-node could not start", "/root/roots.pem"])?;
+        expect(&printed, &["pop-node could not start", "roots.pem"])?;
         assert_eq!(cloud.on(1, "pidof pop-node")?, running);
-        cloud.on(1, "cp root.pem /etc/voxmesh; chmod 644 /etc/voxmesh/root.pem; sed -i s,/root/roots,/etc/voxmesh/root, /etc/voxmesh/pop-node.toml")?;
+        cloud.on(1, "chmod 644 /etc/voxmesh/roots.pem")?;
         assert_eq!(changed_by(&cloud, "meshctl up")?, "pop-node host.state");
 
         let issue = format!(
