@@ -1,0 +1,56 @@
+//! `meshctl hosts remove`.
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+
+use super::inventory::Inventory;
+use crate::connect::Mesh;
+use crate::script::{self, Script};
+use crate::table::Printer;
+
+const POP_LISTS: [&str; 2] = ["pops", "accepts"];
+
+pub(super) async fn run(id: &str, mesh: &Mesh, printer: &Printer) -> Result<()> {
+    let script = Script { mesh, printer, dry_run: false };
+    let inventory = Inventory::fetch(mesh).await?;
+    let host = inventory.find(id);
+    ensure!(
+        host.is_none_or(|host| host.is_expired && !host.is_alive),
+        "{id} is running, or was a moment ago: run `meshctl pops drain {id}`, shut the host down, \
+         and try again in a minute"
+    );
+    let all = script.read("trunks list --all").await?;
+    let mut changes = Vec::new();
+    for (trunk, key) in script::list(&all, "").iter().flat_map(|it| POP_LISTS.map(|key| (it, key)))
+    {
+        let pops = script::list(trunk, &format!("/{key}"));
+        let name = script::text(trunk, "/id");
+        ensure!(
+            pops != [id],
+            "{id} is the only entry in `{key}` of the trunk {name}: give it another with \
+             `meshctl trunks set {name} {key}=POP`, or delete it"
+        );
+        let is_named = pops.contains(&Value::from(id));
+        changes.extend(is_named.then(|| format!("trunks set {name} {key}-={id}")));
+    }
+    ensure!(
+        host.is_some() || !changes.is_empty(),
+        "there is no host {id}: see `meshctl hosts list`"
+    );
+    // The POP is last, because a repeated run finds the control node by its address.
+    let node = host.and_then(|host| host.control.as_ref());
+    changes.extend(node.map(|node| format!("control members remove {}", node.node_id)));
+    changes.extend(host.map(|_| format!("pops delete {id}")));
+    for change in &changes {
+        script.write(change, &[]).await?;
+    }
+    let mut text =
+        format!("{id} is removed. Take its address off your carriers' lists and out of DNS.");
+    if node.is_some_and(|node| node.is_voter) {
+        text += match inventory.nodes.iter().any(|node| !node.is_voter) {
+            true => "\nA learner gets its vote within a minute: see `meshctl hosts list`.",
+            false => "\nThe control plane lacks a voter: replace it with `meshctl hosts add`.",
+        };
+    }
+    printer.done(&json!({ "removed": id }), &text)
+}

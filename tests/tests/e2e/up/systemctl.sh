@@ -1,0 +1,32 @@
+#!/bin/sh
+# What `meshctl up` needs of systemd, on a host of tests/src/host.rs: it runs the installed units as their users,
+# until the process in /run/systemd/test ends. The tests in containers use the real one.
+set -eu
+for unit; do :; done
+state=/run/systemd/$unit
+value() {
+  cat "/usr/local/lib/systemd/system/$unit.service" "/etc/systemd/system/$unit.service.d"/*.conf 2>/dev/null |
+    sed -n "s/^$1=//p" | tail -n 1
+}
+is_active() { [ -e "$state.pid" ] && grep -qs '^State:.[DRS]' "/proc/$(cat "$state.pid")/status"; }
+stop() {
+  ! is_active || kill "$(cat "$state.pid")"
+  while is_active; do sleep 0.1; done
+}
+case $* in
+  *ActiveState*) if is_active; then echo active; fi ;;
+  stop*) stop ;;
+  restart*)
+    stop
+    [ -z "$(value RuntimeDirectory)" ] || install -d -o "$(value User)" "/run/$(value RuntimeDirectory)"
+    # shellcheck disable=SC2046 # The command has several words.
+    env -C / setpriv --reuid="$(value User)" --regid="$(value Group)" --init-groups --inh-caps=+net_bind_service \
+      --ambient-caps=+net_bind_service $(value ExecStart) </dev/null >>"$state.log" 2>&1 &
+    pid=$!
+    echo $pid >"$state.pid"
+    (
+      while is_active && kill -0 "$(cat /run/systemd/test)"; do sleep 1; done
+      ! grep -qx $pid "$state.pid" || kill -9 $pid
+    ) </dev/null >/dev/null 2>&1 &
+    ;;
+esac
