@@ -112,7 +112,7 @@ impl CreateToken {
             ("skills", json!(table(&self.skill))),
             ("capacity", json!(table(&self.capacity))),
             ("dial", json!(Some(&self.dial).filter(|dial| !dial.is_empty()))),
-            ("app", json!(self.app)),
+            ("only_app", json!(self.app)),
             ("phone", json!(self.phone)),
             ("mask", json!(self.mask.then_some(true))),
         ];

@@ -10,7 +10,7 @@ export interface Claims {
   sub: string;
   exp: number;
   phone?: string | null;
-  app?: string | null;
+  only_app?: string | null;
 }
 
 export interface LoginOptions {

@@ -124,7 +124,7 @@ export class Phone extends EventTarget {
   dial(target: string): Call {
     if (this.state !== "ready") throw new VoxmeshError("not_ready", "The phone is not connected.");
     if (this.#liveCall()) throw new VoxmeshError("busy", "The phone is in a call.");
-    const isApp = target === this.login.claims.app && /^[\w.-]+$/.test(target);
+    const isApp = target === this.login.claims.only_app && /^[\w.-]+$/.test(target);
     if (!isApp && !/^\+?[\d*#.-]{1,64}$/.test(target)) {
       throw new VoxmeshError("bad_target", "Dial a number such as +442079460142.");
     }

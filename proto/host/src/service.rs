@@ -197,6 +197,10 @@ pub struct Paths<'a> {
     pub data_dir: &'a Path,
 }
 
+fn is_state(dir: &Path) -> bool {
+    dir.starts_with(STATE_DIR) || dir.starts_with(CONTROL_DIR)
+}
+
 impl Paths<'_> {
     /// Finds what would go wrong under the shipped unit. `files` are the others that the node reads, each
     /// with its key in the configuration.
@@ -218,7 +222,10 @@ impl Paths<'_> {
         let mut files = files.to_vec();
         files.extend(account.map(|_| ("--config", unit_config)));
         let user = account.or_else(|| Account::owner(self.data_dir));
-        found.problems.extend(user.map(|user| user.unreadable(&files)).unwrap_or_default());
+        // Elsewhere, the owner of the directory is only a guess at the service's user.
+        let is_certain = account.is_some() || is_state(self.data_dir);
+        let list = if is_certain { &mut found.problems } else { &mut found.notes };
+        list.extend(user.map(|user| user.unreadable(&files)).unwrap_or_default());
         found
     }
 
@@ -258,7 +265,6 @@ impl Paths<'_> {
     }
 
     fn not_owned(&self, service: Service) -> Option<String> {
-        let is_state = |dir: &Path| dir.starts_with(STATE_DIR) || dir.starts_with(CONTROL_DIR);
         if !is_state(self.data_dir) {
             return None;
         }

@@ -75,11 +75,6 @@ impl KnownMembers {
         dialed
     }
 
-    /// Returns where a member answered last.
-    pub fn reached(&self, id: u64) -> Option<&str> {
-        self.reached.get(&id).map(String::as_str)
-    }
-
     /// Returns how many nodes are a majority of the voters.
     pub fn majority(&self, endpoints: &[String]) -> usize {
         let voters = self.members.iter().filter(|member| member.votes).count();

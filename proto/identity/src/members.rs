@@ -51,12 +51,6 @@ impl ControlNodes {
         endpoints
     }
 
-    /// Returns the endpoint at which a member has answered. It may work where the member's own address does not.
-    pub fn endpoint_of(&self, id: u64) -> Option<String> {
-        let Stored { endpoints, known } = self.lock().clone();
-        endpoints.into_iter().find(|endpoint| known.reached(id) == Some(endpoint.as_str()))
-    }
-
     /// Asks the node at `address`, and stores what is new. Returns whether it answered.
     pub async fn learn(&self, address: &str, channel: Channel) -> bool {
         let known = self.lock().known.members.clone();

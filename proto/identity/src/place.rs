@@ -241,6 +241,19 @@ pub fn check_address(ip: IpAddr) -> Result<(), PlaceError> {
     if is_ours { Ok(()) } else { Err(PlaceError::Elsewhere(ip)) }
 }
 
+/// Whether an interface has the address. A local route, which `meshctl up` may add for the public address, also lets
+/// a socket bind to it.
+pub fn is_assigned(ip: IpAddr) -> bool {
+    let has = |interface: nix::ifaddrs::InterfaceAddress| {
+        interface.address.is_some_and(|address| {
+            address.as_sockaddr_in().is_some_and(|v4| v4.ip() == ip)
+                || address.as_sockaddr_in6().is_some_and(|v6| v6.ip() == ip)
+        })
+    };
+    check_address(ip).is_ok()
+        && (ip.is_loopback() || nix::ifaddrs::getifaddrs().map_or(true, |mut all| all.any(has)))
+}
+
 /// Pairs `public` with the given address, or with the one of its family that leads to the mesh.
 fn behind_nat(
     address: Option<IpAddr>,

@@ -27,7 +27,7 @@ pub const VOICE: &str = "voice";
 /// The skill of a language is this prefix and its code: "lang.de".
 pub const LANGUAGE_PREFIX: &str = "lang.";
 pub const USER_BYTES_MAX: usize = 64;
-/// The called number of every call that a token with the claim `app` places. It has the length of an
+/// The called number of every call that a token with the claim `only_app` places. It has the length of an
 /// international freephone number, but lies in no range that is assigned.
 pub const TEST_CALL_NUMBER: &str = "+80001000000";
 

@@ -50,7 +50,7 @@ async fn the_test_token_names_the_menu_and_nothing_else(site: Site) {
     claims.as_object_mut().unwrap().remove("exp");
     assert_eq!(
         claims,
-        json!({ "aud": "acme-web", "sub": format!("{id}.test"), "app": "acme-line" })
+        json!({ "aud": "acme-web", "sub": format!("{id}.test"), "only_app": "acme-line" })
     );
     assert_eq!(first["has_real_calls"], false);
     site.receive(&call(1, PHONE, MONDAY, &json!({}))).await;

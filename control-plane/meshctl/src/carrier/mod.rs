@@ -76,8 +76,11 @@ pub(crate) async fn run(args: Connect, mesh: &Mesh, printer: &Printer) -> Result
         countries.extend(new_numbers.iter().filter_map(|(number, _)| country_of(number)));
     }
     outbound::limit(&centre, args.minutes_per_day, &script).await?;
-    outbound::allow(&centre, &countries, &script).await?;
     outbound::route(&countries, trunk.as_deref(), &script).await?;
+    if args.countries.is_empty() {
+        outbound::keep_unconfigured(&mut countries, &centre, &script).await?;
+    }
+    outbound::allow(&centre, &countries, &script).await?;
     if let Some(number) = numbers.first() {
         outbound::set_caller_id(&centre, &browsers, number, &script).await?;
     }

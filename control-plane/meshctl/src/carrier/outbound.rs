@@ -46,6 +46,23 @@ pub(super) async fn limit(
     Ok(())
 }
 
+/// Drops the countries whose calling code the tenant's destinations have, since the operator may have narrowed or
+/// closed them.
+pub(super) async fn keep_unconfigured(
+    countries: &mut Vec<String>,
+    centre: &Centre,
+    script: &Script<'_>,
+) -> Result<()> {
+    let prefixes = destinations(centre, script).await?;
+    countries.retain(|iso| {
+        numbering::country(iso).is_some_and(|country| {
+            let code = format!("+{}", country.calling_code);
+            !prefixes.iter().any(|prefix| prefix.starts_with(&code) || code.starts_with(prefix))
+        })
+    });
+    Ok(())
+}
+
 pub(super) async fn allow(
     centre: &Centre,
     countries: &[String],

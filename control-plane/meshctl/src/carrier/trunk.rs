@@ -157,7 +157,10 @@ pub(super) async fn test(
     let (document, words) = script.run(&format!("trunks test {id}"), &more).await?;
     let verdict = script::text(&document, "/verdict");
     // No carrier can complete a call to the fictitious number.
-    let is_expected = to.is_none() && ["refused", "not_answered"].contains(&verdict);
+    let status = document.get("status").and_then(Value::as_u64);
+    let concerns_trunk = matches!(status, Some(401 | 403 | 407 | 503));
+    let is_expected =
+        to.is_none() && ["refused", "not_answered"].contains(&verdict) && !concerns_trunk;
     let has_passed = verdict == "works" || is_expected;
     let text = if is_expected {
         format!(
@@ -168,7 +171,7 @@ pub(super) async fn test(
         words
     } else {
         format!(
-            "{words}\nEverything is stored. To correct a setting and test again:\n  meshctl connect --id {id} FLAGS"
+            "{words}\nEverything is stored. To correct a setting and test again:\n  meshctl connect --id {id} --test-to NUMBER FLAGS"
         )
     };
     Ok(Test { has_passed, text, document })

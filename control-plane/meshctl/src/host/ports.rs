@@ -121,9 +121,8 @@ impl Host {
     }
 
     fn web_ip(&self) -> IpAddr {
-        let is_loopback = |network: &String| network.starts_with("127.");
         let is_local = match &self.settings.certificate {
-            Certificate::Proxy { networks } => networks.iter().all(is_loopback),
+            proxy @ Certificate::Proxy { .. } => !proxy.is_remote_proxy(),
             // A container's published port does not lead to loopback.
             Certificate::None => self.settings.public.is_none(),
             _ => false,

@@ -21,7 +21,7 @@ const CONNECTIONS_MIN: usize = 4;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Config {
-    pub(super) listen: SocketAddr,
+    pub(crate) listen: SocketAddr,
     pub(super) http_listen: Option<SocketAddr>,
     /// In the form of [`normalize`], as is `console_name`.
     pub(crate) names: Vec<String>,

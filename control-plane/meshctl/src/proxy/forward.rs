@@ -59,8 +59,13 @@ pub(super) async fn request(
     let upgrade = head.extensions.remove::<OnUpgrade>().filter(|_| is_websocket(&head.headers));
     let forward = async {
         let address = config.upstreams.address(upstream).ok_or(Reason::NoUpstream)?;
-        let is_socket = matches!(upstream, Upstream::Sip | Upstream::Centre);
-        let slot = if is_socket { &pools.sockets } else { &pools.requests }.take(client)?;
+        let pool = match upstream {
+            Upstream::Sip | Upstream::Centre => &pools.sockets,
+            Upstream::Api => &pools.api,
+            Upstream::Console => &pools.console,
+            Upstream::Desk => &pools.requests,
+        };
+        let slot = pool.take(client)?;
         rewrite(&mut head, host, client, scheme, upgrade.is_some())?;
         if !matches!(upstream, Upstream::Desk | Upstream::Console) {
             // These share desk's origin, but must not see its sessions.

@@ -16,11 +16,16 @@ use super::metrics::Reason;
 
 /// The pools together need fewer descriptors than this for each allowed connection.
 const FILES_PER_CONNECTION: u64 = 3;
+/// In total and per address. The calls API accepts 256 connections, also from desk, and the gateway 512.
+const API_REQUESTS_MAX: (usize, usize) = (192, 64);
+const CONSOLE_REQUESTS_MAX: (usize, usize) = (448, 128);
 
 pub(super) struct Pools {
     pub(super) connections: Arc<Pool>,
     pub(super) requests: Arc<Pool>,
     pub(super) sockets: Arc<Pool>,
+    pub(super) api: Arc<Pool>,
+    pub(super) console: Arc<Pool>,
     idle: Arc<Mutex<IdleConnections>>,
 }
 
@@ -77,7 +82,17 @@ impl Pools {
                 usage: Mutex::default(),
             })
         };
-        Self { connections: pool(4), requests: pool(3), sockets: pool(2), idle: Arc::default() }
+        let fixed = |(total_max, per_address_max)| {
+            Arc::new(Pool { total_max, per_address_max, usage: Mutex::default() })
+        };
+        Self {
+            connections: pool(4),
+            requests: pool(3),
+            sockets: pool(2),
+            api: fixed(API_REQUESTS_MAX),
+            console: fixed(CONSOLE_REQUESTS_MAX),
+            idle: Arc::default(),
+        }
     }
 
     /// Admits a connection, and returns whether an idle one was evicted for it. A trusted proxy has no `address`.

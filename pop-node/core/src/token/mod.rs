@@ -32,7 +32,8 @@ pub struct Claims {
     #[serde(default)]
     pub dial: Vec<String>,
     /// The only app or menu that the user may call, by its name. Such a user takes no calls.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    // 0.3.0 ignores unknown claims, so issuers may already send one named `app`.
+    #[serde(rename = "only_app", default, skip_serializing_if = "Option::is_none")]
     pub app: Option<String>,
     /// A web caller has none.
     pub role: Option<Role>,
@@ -69,7 +70,7 @@ pub enum Role {
 pub enum TokenError {
     #[error(
         "the token is no JWT of at most 4 KiB with a string aud, a string sub and a whole exp, \
-         or has app beside role or dial"
+         or has only_app beside role or dial"
     )]
     Malformed,
     #[error("the token is not signed with ES256")]
@@ -130,7 +131,7 @@ fn read(token: &str) -> Option<Claims> {
         return None;
     }
     let claims: Claims = jsonwebtoken::dangerous::insecure_decode_claims(token).ok()?;
-    // Nodes of 0.3.0 ignore `app`, and would grant the rest.
+    // Nodes of 0.3.0 ignore `only_app`, and would grant the rest.
     let has_other_rights = claims.role.is_some() || !claims.dial.is_empty();
     (claims.app.is_none() || !has_other_rights).then_some(claims)
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use mesh_identity::first::Addresses;
-use mesh_identity::place::check_address;
+use mesh_identity::place::is_assigned;
 use pop_core::pop::InheritedAddresses;
 use proto::control::Location;
 use proto::id::PopId;
@@ -59,9 +59,7 @@ impl Config {
     pub fn nat(&self) -> Option<Addresses> {
         self.overlay_listen.iter().zip(&self.overlay_advertise).find_map(|(listen, advertised)| {
             let public = advertised.parse::<SocketAddr>().ok()?.ip();
-            check_address(public)
-                .is_err()
-                .then(|| Addresses::new(dialable(*listen).ip(), Some(public)))
+            (!is_assigned(public)).then(|| Addresses::new(dialable(*listen).ip(), Some(public)))
         })
     }
 
@@ -69,8 +67,7 @@ impl Config {
     /// they are this host's. NAT may not lead from a host to its own public address.
     pub fn child_routes(&self) -> BTreeMap<String, String> {
         let Some(child) = self.app_node().filter(|_| self.is_pop) else { return BTreeMap::new() };
-        let is_local =
-            |at: &str| at.parse().is_ok_and(|at: SocketAddr| check_address(at.ip()).is_ok());
+        let is_local = |at: &str| at.parse().is_ok_and(|at: SocketAddr| is_assigned(at.ip()));
         let listens = child.overlay_listen.iter().map(|listen| dialable(*listen).to_string());
         child.overlay_advertise.into_iter().zip(listens).filter(|(at, _)| !is_local(at)).collect()
     }

@@ -38,7 +38,7 @@ struct TestCall {
 async fn read(cx: Context, _: NoParams, _: Empty) -> Result<TestCall> {
     let subject = format!("{}.test", cx.principal.user()?.id);
     Ok(TestCall {
-        login: tokens::login(&cx, &subject, json!({ "app": cx.config.mesh.test_app() }))?,
+        login: tokens::login(&cx, &subject, json!({ "only_app": cx.config.mesh.test_app() }))?,
         has_real_calls: cx.store.exists("SELECT id FROM call LIMIT 1", args![]).await?,
     })
 }

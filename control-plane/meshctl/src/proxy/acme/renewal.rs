@@ -41,12 +41,15 @@ struct Backoff {
 }
 
 impl Backoff {
-    fn next_delay(&mut self, failure: &Failure) -> Duration {
+    /// `left_s` is the time until the certificate in use expires, if there is one.
+    fn next_delay(&mut self, failure: &Failure, left_s: Option<i64>) -> Duration {
         let (count, delays) = match failure.is_rate_limited {
             true => (&mut self.refused, &REFUSED_DELAYS[..]),
             false => (&mut self.unreachable, &UNREACHABLE_DELAYS[..]),
         };
         let seconds = delays.get(*count).or(delays.last()).copied().unwrap_or_default();
+        let seconds_max = left_s.map_or(u64::MAX, |left_s| (left_s / 4).max(3_600).unsigned_abs());
+        let seconds = seconds.min(seconds_max);
         *count += 1;
         Duration::from_secs(seconds).max(failure.retry_after.min(RETRY_AFTER_MAX))
     }
@@ -127,7 +130,9 @@ impl Renewal {
                 certificates.set(&name, certificate, self.save());
             }
             Err(failure) => {
-                let delay = self.backoff.next_delay(&failure);
+                let delay = self
+                    .backoff
+                    .next_delay(&failure, self.validity.map(|it| it.left(SystemTime::now())));
                 tracing::error!(name, retry_in = span(delay.as_secs()), "{}", failure.text);
                 self.next_order = Instant::now() + delay;
                 certificates.set_problem(&name, Some(Problem::Failed(failure.text)));
@@ -174,12 +179,13 @@ mod tests {
             retry_after: Duration::from_secs(seconds),
         };
         let mut backoff = Backoff::default();
-        let mut delay = |failure| backoff.next_delay(&failure).as_secs();
+        let mut delay = |failure| backoff.next_delay(&failure, None).as_secs();
         let delays: Vec<u64> = (0..20).map(|_| delay(failure(true, 0))).collect();
         assert!(delays.windows(4).all(|gaps| gaps.iter().sum::<u64>() > 3_600), "{delays:?}");
         assert_eq!(delays.last(), Some(&86_400));
         assert_eq!(delay(failure(false, 0)), 5);
         assert_eq!(delay(failure(false, 9_000)), 9_000);
         assert_eq!(delay(failure(true, u64::MAX)), RETRY_AFTER_MAX.as_secs());
+        assert_eq!(backoff.next_delay(&failure(true, 0), Some(8 * 3_600)).as_secs(), 2 * 3_600);
     }
 }

@@ -26,7 +26,7 @@ export function TestCallOffer() {
 }
 
 const caller = new Store<Phone | undefined>(undefined);
-const callMenu = (phone: Phone) => phone.dial(phone.login.claims.app ?? "");
+const callMenu = (phone: Phone) => phone.dial(phone.login.claims.only_app ?? "");
 
 /** Calls as soon as the phone is ready. */
 async function connect() {
@@ -85,7 +85,7 @@ export function TestCaller() {
   const failure =
     problem ??
     (phone?.error && describeError(phone.error)) ??
-    (call && describeRefusal(call, phone?.login.claims.app ?? ""));
+    (call && describeRefusal(call, phone?.login.claims.only_app ?? ""));
   const { name, tone, word } = viewOf(phone, failure);
   return (
     <main class="login test-caller" data-state={name}>
