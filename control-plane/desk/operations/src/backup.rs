@@ -156,6 +156,7 @@ fn is_file_name(desk: &Desk, name: &str) -> bool {
 pub async fn restore(
     desk: &Desk,
     input: &mut (dyn BufRead + Send),
+    with_mesh: bool,
     progress: Progress<'_>,
 ) -> Result<(usize, usize)> {
     let mut next = || -> Result<Line> {
@@ -202,7 +203,7 @@ pub async fn restore(
     audit::add(&mut db, "command", "restore", "").await?;
     db.commit().await?;
     desk.files.remove(audit::COPY).await?;
-    let erasures = privacy::replay_erasures(desk).await?;
+    let erasures = privacy::replay_erasures(desk, with_mesh).await?;
     desk.store.purge_log().await?;
     Ok((count, erasures))
 }

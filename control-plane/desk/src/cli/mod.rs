@@ -99,9 +99,18 @@ enum Command {
     /// Compare desk's calls with the POPs' CDRs and import what is missing; exits with 1 on a difference
     Reconcile(reconcile::Options),
     /// Write the database and the files, but not the keys, to a new file; desk may be running
-    Backup { file: PathBuf },
+    Backup {
+        /// The new file, or - for standard output
+        file: PathBuf,
+    },
     /// Load a backup into an empty database, and repeat the erasures since then
-    Restore { file: PathBuf },
+    Restore {
+        /// The backup, or - for standard input
+        file: PathBuf,
+        /// Repeat those erasures in the mesh's CDRs too, because they are from the same backup
+        #[arg(long)]
+        with_mesh: bool,
+    },
     /// Copy the database to PostgreSQL, and the files to a directory or bucket; stop desk first
     Copy(copy::Options),
     /// Verify or export the audit log
@@ -223,14 +232,14 @@ async fn run_on(desk: &Desk, path: &Path, command: Command) -> Result<bool> {
         Command::Backup { file } => run_backup(desk, &file)
             .await
             .with_context(|| format!("{} cannot be written", file.display()))?,
-        Command::Restore { file } => {
+        Command::Restore { file, with_mesh } => {
             let restore = async {
-                backup::restore(
-                    desk,
-                    &mut BufReader::new(GzDecoder::new(File::open(&file)?)),
-                    &mut progress("rows"),
-                )
-                .await
+                let input: Box<dyn std::io::Read + Send> = match file == Path::new("-") {
+                    true => Box::new(std::io::stdin()),
+                    false => Box::new(File::open(&file)?),
+                };
+                let mut input = BufReader::new(GzDecoder::new(input));
+                backup::restore(desk, &mut input, with_mesh, &mut progress("rows")).await
             };
             let (rows, erasures) =
                 restore.await.with_context(|| format!("{} was not restored", file.display()))?;
@@ -290,6 +299,11 @@ fn print_findings(findings: &[Finding]) -> bool {
 }
 
 async fn run_backup(desk: &Desk, path: &Path) -> Result<()> {
+    if path == Path::new("-") {
+        let mut out = GzEncoder::new(std::io::stdout(), Compression::fast());
+        backup::write(desk, &mut out, &mut progress("rows")).await?;
+        return Ok(out.finish()?.flush()?);
+    }
     let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
     let write = async {
         let mut out = GzEncoder::new(BufWriter::new(&file), Compression::fast());

@@ -19,7 +19,7 @@ async fn a_restore_repeats_erasures_and_stops_campaigns(site: Site) {
     site.api.ask(&format!("POST /v1/contacts/{erased}/erasure")).await.ok();
 
     let restore = async |to: &Site, mut bytes: &[u8]| {
-        backup::restore(&to.desk, &mut bytes, &mut |_| ())
+        backup::restore(&to.desk, &mut bytes, false, &mut |_| ())
             .await
             .map_err(|error| format!("{error:#}"))
     };

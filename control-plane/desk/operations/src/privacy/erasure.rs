@@ -172,8 +172,9 @@ pub(super) async fn begin(cx: Context, Id { id }: Id<ContactId>, _: Empty) -> Re
     Ok(Done { id: receipt })
 }
 
-/// Repeats each listed erasure that the database does not know, and returns their number.
-pub async fn replay(desk: &Desk) -> Result<usize> {
+/// Repeats each listed erasure that the database does not know, and returns their number. `with_mesh` says
+/// that the mesh's CDRs are as old as the database.
+pub async fn replay(desk: &Desk, with_mesh: bool) -> Result<usize> {
     let known: Vec<String> = desk.store.all("SELECT id FROM privacy_request", args![]).await?;
     let known = BTreeSet::from_iter(known);
     let mut repeated = 0;
@@ -198,7 +199,7 @@ pub async fn replay(desk: &Desk) -> Result<usize> {
             numbers.extend(profile.unwrap_or_default().phones);
         }
         // The mesh may have new calls of these numbers by now, so only an erasure that was just cut off goes on.
-        numbers.retain(|_| now() < record.erased_at + desk_platform::HOUR);
+        numbers.retain(|_| with_mesh || now() < record.erased_at + desk_platform::HOUR);
         erase(desk, &mut db, receipt, &record, numbers).await?;
         audit::add(
             &mut db,

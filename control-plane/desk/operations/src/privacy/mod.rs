@@ -41,7 +41,7 @@ pub fn register(app: &mut App) {
 
 /// The database may have been restored with its own tools.
 async fn replay_at_start(desk: Arc<Desk>) {
-    if let Err(error) = replay_erasures(&desk).await {
+    if let Err(error) = replay_erasures(&desk, false).await {
         tracing::error!("cannot compare the database with the list of erasures: {error:#}");
     }
 }
