@@ -70,6 +70,15 @@ pub(crate) enum Command {
     Up(Box<crate::up::Up>),
     /// Add and test a carrier for the contact centre, with its numbers and outbound routes
     Connect(Box<crate::carrier::Connect>),
+    /// Add, list and remove the hosts of a contact centre
+    #[command(subcommand, alias = "host")]
+    Hosts(crate::hosts::Hosts),
+    /// Make this machine a further host, from the output of `hosts add` (run as root)
+    Join(Box<crate::hosts::join::Join>),
+    /// Write one sealed file with everything that this host needs to be rebuilt
+    Backup(crate::recovery::backup::Backup),
+    /// Rebuild an empty host from that file, at any address
+    Restore(crate::recovery::restore::Restore),
     /// Run a program that ends with `meshctl up --dir`
     #[command(hide = true)]
     Supervised(crate::up::supervisor::Supervised),

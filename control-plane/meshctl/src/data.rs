@@ -107,7 +107,7 @@ impl Data {
     }
 }
 
-fn target(flag: &str, text: &str) -> Result<Target> {
+pub(crate) fn target(flag: &str, text: &str) -> Result<Target> {
     match text.split_once("://") {
         None => Ok(Target::Directory(std::path::absolute(text)?)),
         Some(_) => Target::parse(text).map_err(|what| anyhow!("{flag} {text} {what}")),

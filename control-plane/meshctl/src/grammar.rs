@@ -15,7 +15,22 @@ use crate::cli::Cli;
 const GROUPS: [(&str, &[&str]); 7] = [
     (
         "Setup",
-        &["up", "connect", "init", "setup", "apply", "diff", "export", "upgrade", "completions"],
+        &[
+            "up",
+            "connect",
+            "hosts",
+            "join",
+            "init",
+            "setup",
+            "proxy",
+            "apply",
+            "diff",
+            "export",
+            "backup",
+            "restore",
+            "upgrade",
+            "completions",
+        ],
     ),
     ("Monitoring", &["console", "serve", "status", "health", "doctor", "top", "calls", "paths"]),
     ("Cluster", &["pops", "control", "takeovers", "drills", "capacity", "dns"]),
@@ -137,7 +152,13 @@ mod tests {
     fn every_command_follows_the_grammar() {
         let synonyms = "add new make insert update edit change modify patch remove rm del destroy \
                         ls search describe view inspect info fetch print status key";
-        let standard_terms = ["status", "control members add", "control members remove"];
+        let standard_terms = [
+            "status",
+            "control members add",
+            "control members remove",
+            "hosts add",
+            "hosts remove",
+        ];
         let uncountable = [
             "control",
             "porting",

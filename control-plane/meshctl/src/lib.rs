@@ -32,6 +32,7 @@ mod excerpt;
 mod gateway;
 mod grammar;
 mod host;
+mod hosts;
 mod hours;
 mod init;
 mod listen;
@@ -48,6 +49,7 @@ mod porting;
 mod prices;
 mod proxy;
 mod recording;
+mod recovery;
 mod refusal;
 mod remarks;
 mod review;
@@ -130,11 +132,7 @@ fn format_error(error: &anyhow::Error, output: Output) -> String {
 fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     let printer = Printer::new(cli.connection.output);
     match cli.command {
-        Command::Completions { shell } => {
-            let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Cli::command(), "meshctl", &mut script);
-            printer.raw(&script)?;
-        }
+        Command::Completions { shell } => printer.raw(&completions(shell))?,
         Command::Control(Control::Data(command)) if command.is_offline() => {
             data::run(&command, &cli.connection, &printer)?;
         }
@@ -152,12 +150,19 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
             ..
         }) => capacity::plan(&options, &printer)?,
         Command::Up(command) => local_runtime()?.block_on(up::run(*command, &printer))?,
+        Command::Hosts(hosts::Hosts::Add(command)) => {
+            local_runtime()?.block_on(hosts::add(&command, &printer))?;
+        }
+        Command::Join(command) => {
+            local_runtime()?.block_on(hosts::join::run(&command, &printer))?
+        }
+        Command::Backup(command) => recovery::backup::run(&command, &cli.connection, &printer)?,
+        Command::Restore(command) => recovery::restore::run(&command, &cli.connection, &printer)?,
         Command::Supervised(command) => command.exec()?,
         Command::Init(command) => init::run(command, &printer)?,
         Command::Setup(command) => setup::run(&command, &printer)?,
         Command::Recordings(command) => {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(recording::run(command, &cli.connection, &printer))?;
+            local_runtime()?.block_on(recording::run(command, &cli.connection, &printer))?;
         }
         Command::Proxy(command) => proxy::run(&command, &printer)?,
         Command::Serve(command) => {
@@ -176,6 +181,12 @@ fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         command => return connect_and_run(command, &cli.connection, &printer),
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn completions(shell: clap_complete::Shell) -> Vec<u8> {
+    let mut script = Vec::new();
+    clap_complete::generate(shell, &mut Cli::command(), "meshctl", &mut script);
+    script
 }
 
 fn local_runtime() -> io::Result<tokio::runtime::LocalRuntime> {
@@ -214,6 +225,7 @@ async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow:
         Command::Export(args) => config::export::run(args, mesh, printer).await?,
         Command::Status => return status::run(mesh, printer).await,
         Command::Upgrade(order) => upgrade::run(&order, mesh, printer).await?,
+        Command::Hosts(command) => hosts::run(command, mesh, printer).await?,
         Command::Pops(command) => pops::run(command, mesh, printer).await?,
         Command::Calls(command) => calls::run(command, mesh, printer).await?,
         Command::Bans(command) => bans::run(command, mesh, printer).await?,
@@ -246,11 +258,14 @@ async fn run_online(command: Command, mesh: &Mesh, printer: &Printer) -> anyhow:
         Command::Pki(Pki::Revoked(read)) => revoke::list(read, mesh, printer).await?,
         Command::Pki(_) => pki::renew(mesh, printer).await?,
         // Done before a connection is needed.
-        Command::Completions { .. }
+        Command::Backup(_)
+        | Command::Completions { .. }
         | Command::Dns(_)
         | Command::Init(_)
+        | Command::Join(_)
         | Command::Proxy(_)
         | Command::Recordings(_)
+        | Command::Restore(_)
         | Command::Serve(_)
         | Command::Setup(_)
         | Command::Supervised(_)

@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How many samples the drain rate is computed from.
 const RATE_SAMPLES: usize = 10;
 /// Heartbeats come twice a second; an older report than this is stale.
-const REPORT_AGE_MAX_MS: u64 = 3_000;
+pub(crate) const REPORT_AGE_MAX_MS: u64 = 3_000;
 /// How long to wait for a POP without heartbeats.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long the call count may stall before the POP is asked why; also the timeout of that request.

@@ -126,12 +126,12 @@ async fn check_nodes(mesh: &Mesh) -> Vec<Warning> {
     Vec::new()
 }
 
-pub(super) async fn fetch(name: &str, reveal: bool, mesh: &Mesh) -> Result<GetAppResponse> {
+pub(crate) async fn fetch(name: &str, reveal: bool, mesh: &Mesh) -> Result<GetAppResponse> {
     let request = GetAppRequest { app_id: name.to_owned(), reveal, ..<_>::default() };
     mesh.call(request, async |channel, request| AppsClient::new(channel).get(request).await).await
 }
 
-pub(super) async fn put(app: App, write: &Write, mesh: &Mesh) -> Result<u64> {
+pub(crate) async fn put(app: App, write: &Write, mesh: &Mesh) -> Result<u64> {
     let request = PutAppRequest { options: options(write), app: Some(app) };
     let ask = async |channel, request| AppsClient::new(channel).put(request).await;
     Ok(mesh.call(request, ask).await?.header.unwrap_or_default().revision)

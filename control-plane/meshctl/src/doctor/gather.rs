@@ -50,6 +50,7 @@ pub(crate) struct Facts {
     pub(super) api_tokens: Vec<crate::api_tokens::Lifetime>,
     /// Only `meshctl doctor` collects these.
     pub(super) web: super::web::WebFacts,
+    pub(super) backup: Option<crate::recovery::status::Facts>,
     pub(super) browser_trunks: BTreeSet<String>,
     /// The POPs of each trunk.
     pub(super) trunks: BTreeMap<String, Vec<String>>,

@@ -18,10 +18,12 @@ use url::Url;
 
 use super::gather::{FACTS_TIMEOUT, PopStatus};
 use crate::connect::Mesh;
-use crate::host::{Layout, Role};
+use crate::host::{Layout, Role, Settings};
+use crate::hosts::has_desk;
 use crate::proxy::admin::{CertificateStatus, fetch_status};
 use crate::proxy::certificates::Defect;
 use crate::proxy::config::{Config, normalize};
+use crate::up::storage::DeskConfig;
 
 #[derive(Default, Serialize)]
 pub(super) struct WebFacts {
@@ -31,6 +33,8 @@ pub(super) struct WebFacts {
     pub(super) proxy_error: Option<String>,
     pub(super) certificates: Vec<CertificateStatus>,
     pub(super) probes: Vec<Probe>,
+    /// What of desk exists on only one host. Known only on the hosts of `meshctl up`.
+    pub(super) desk_limits: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -46,10 +50,12 @@ pub(super) async fn gather(mesh: &Mesh, pops: &[PopStatus]) -> WebFacts {
     let mut facts = WebFacts::default();
     let mut local_names = Vec::from_iter(configured_name(&layout.config(Role::Pop)));
     let mut has_local_tls = false;
+    let mut has_local_front = false;
     match load_proxy(&layout.config(Role::Proxy)) {
         Ok(None) => {}
         Ok(Some(config)) => {
             local_names.extend(config.names.iter().cloned());
+            has_local_front = !config.has_tls() && config.listen.ip().is_loopback();
             if let Some(admin) = config.admin {
                 has_local_tls = config.has_tls();
                 match fetch_status(admin).await {
@@ -71,11 +77,29 @@ pub(super) async fn gather(mesh: &Mesh, pops: &[PopStatus]) -> WebFacts {
         let is_in_status = facts.certificates.iter().any(|one| one.name == name)
             || (is_local && has_local_tls && facts.proxy_error.is_some());
         if url.scheme() == "https" && !pop.is_lost && !is_in_status {
-            probes.push(probe(pop, name, url.port().unwrap_or(443), is_local));
+            probes.push(probe(pop, name, url.port().unwrap_or(443), is_local, has_local_front));
         }
     }
-    facts.probes = join_all(probes).await.into_iter().flatten().collect();
-    facts
+    let (probes, desk_limits) = tokio::join!(join_all(probes), desk_limits(&layout, pops));
+    WebFacts { probes: probes.into_iter().flatten().collect(), desk_limits, ..facts }
+}
+
+async fn desk_limits(layout: &Layout, pops: &[PopStatus]) -> Vec<String> {
+    let Ok(Some(Settings { id, roles, .. })) = Settings::load(layout) else { return Vec::new() };
+    let mut limits = Vec::new();
+    if let Ok(config) = DeskConfig::load(layout) {
+        limits.extend((!config.has_postgres()).then(|| format!("SQLite on {id}")));
+        limits.extend((!config.has_bucket()).then(|| format!("files in a directory on {id}")));
+    }
+    let others =
+        pops.iter().filter(|pop| pop.name != id && !pop.is_lost && !pop.web_url.is_empty());
+    let ask = async |pop: &PopStatus| has_desk(&pop.web_url).await.ok().map(|()| pop.name.clone());
+    let mut instances = Vec::from_iter(join_all(others.map(ask)).await.into_iter().flatten());
+    instances.extend(roles.contains(&Role::Desk).then_some(id));
+    if let [only] = instances.as_slice() {
+        limits.push(format!("the only instance on {only}"));
+    }
+    limits
 }
 
 /// Returns `None` if this host has no proxy, or this user may not look at it.
@@ -93,9 +117,17 @@ fn configured_name(pop_config: &Path) -> Option<String> {
     url.host_str().map(normalize)
 }
 
-/// Behind NAT a host may not reach its own public address, so that failure says nothing.
-async fn probe(pop: &PopStatus, name: String, port: u16, is_local: bool) -> Option<Probe> {
+/// Behind NAT a host may not reach its own public address, so that failure says nothing. With `has_local_front`, the
+/// web server that ends TLS must be on this host.
+async fn probe(
+    pop: &PopStatus,
+    name: String,
+    port: u16,
+    is_local: bool,
+    has_local_front: bool,
+) -> Option<Probe> {
     let outcome = match fetch_certificate(&name, port, &name).await {
+        Err(_) if is_local && has_local_front => fetch_certificate("localhost", port, &name).await,
         Err(_) if is_local => Ok(fetch_certificate("localhost", port, &name).await.ok()?),
         outcome => outcome,
     };

@@ -1,6 +1,6 @@
 //! The CA of a host, and the certificates that it issues to the host's services and to root.
 //!
-//! The CA key is created in the signer's directory, and is never copied.
+//! The CA key is created in the signer's directory, and only `hosts add` copies it, to the second signer.
 
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -51,7 +51,7 @@ impl Host {
         let signer = Some(Role::Signer);
         if !layout.ca(signer).exists() {
             ensure!(
-                !layout.ca(None).exists(),
+                !layout.ca(None).exists() && self.settings.endpoints.is_empty(),
                 "{} is missing, and a new CA would lock out the mesh: restore it from a backup",
                 layout.ca(signer).display()
             );
@@ -82,15 +82,23 @@ impl Host {
                     "{file} is missing or has expired, and this host has no CA key: join it again"
                 )
             })?;
-            self.prepare_node(role)?;
-            if !files.ca.exists() {
-                let ca = Layout::read_owned(&layout.ca(Some(Role::Signer)))?;
-                layout.write(role, &files.ca, &ca, 0o644)?;
-            }
-            layout.write(role, &files.cert, &pem, 0o600)?;
+            self.install_identity(
+                role,
+                &Layout::read_owned(&layout.ca(Some(Role::Signer)))?,
+                &pem,
+            )?;
         }
         [&files.ca, &files.cert].into_iter().try_for_each(|path| layout.give(role, path))?;
         Ok(is_needed)
+    }
+
+    pub(crate) fn install_identity(&self, role: Option<Role>, ca: &str, pem: &str) -> Result<()> {
+        let files = self.tls_files(role);
+        self.prepare_node(role)?;
+        if !files.ca.exists() {
+            self.layout.write(role, &files.ca, ca, 0o644)?;
+        }
+        self.layout.write(role, &files.cert, pem, 0o600)
     }
 
     /// Gives a control node its own user, as `setup` does.

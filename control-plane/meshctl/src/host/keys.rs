@@ -187,13 +187,16 @@ impl Host {
         keys
     }
 
+    /// The names that this host's proxy serves, besides the console's.
+    pub(crate) fn web_names(&self) -> Vec<&str> {
+        let own = self.settings.own_name();
+        let workspace = Some(self.settings.name.as_str()).filter(|name| *name != own);
+        [own].into_iter().chain(workspace.filter(|_| self.has(Role::Desk))).collect()
+    }
+
     fn proxy_keys(&self) -> Vec<Key> {
         let settings = &self.settings;
         let home = self.layout.home(Role::Proxy);
-        let mut names = vec![settings.own_name()];
-        if self.has(Role::Desk) && settings.own_name() != settings.name {
-            names.push(&settings.name);
-        }
         let (directory, has_ca, networks) = match &settings.certificate {
             Certificate::Acme { directory, ca, .. } => (directory.as_str(), ca.is_some(), &[][..]),
             Certificate::Proxy { networks } => ("", false, networks.as_slice()),
@@ -206,7 +209,7 @@ impl Host {
         vec![
             self.listen_key("listen", Port::Web),
             self.listen_key("http_listen", Port::Http).when(self.uses(Port::Http)),
-            Key::new("names", names),
+            Key::new("names", self.web_names()),
             Key::new("console_name", settings.console_name().unwrap_or_default())
                 .when(self.has(Role::Gateway)),
             Key::new("trusted_proxies", networks.to_vec()),

@@ -22,8 +22,12 @@ pub(crate) struct Layout {
 impl Layout {
     /// Finds what `up` has set up on this machine, or in the volume of this container.
     pub(crate) fn installed() -> Option<Self> {
-        let usual = [None, Some(STATE_DIR.into())].map(|dir| Self { dir });
-        usual.into_iter().find(|layout| layout.settings().exists())
+        // On a host with systemd, that directory belongs to the POP's user, whom root must not trust.
+        let is_own = |dir: &&Path| {
+            dir.metadata().is_ok_and(|dir| dir.uid() == rustix::process::geteuid().as_raw())
+        };
+        let volume = Some(Path::new(STATE_DIR)).filter(is_own).map(Path::to_owned);
+        [None, volume].map(|dir| Self { dir }).into_iter().find(|layout| layout.settings().exists())
     }
 
     /// Finds the host that has this file beside its `host.toml`.
@@ -79,6 +83,24 @@ impl Layout {
         self.home(Role::Signer).join("ca.key")
     }
 
+    pub(crate) fn environment_file(&self, role: Role) -> PathBuf {
+        self.root().join(format!("{}.env", role.unit().trim_start_matches("voxmesh-")))
+    }
+
+    /// Returns the variables that a service's unit reads from that file.
+    pub(crate) fn environment(&self, role: Role) -> Result<Vec<(String, String)>> {
+        Self::read_environment(&self.environment_file(role))
+    }
+
+    pub(crate) fn read_environment(file: &Path) -> Result<Vec<(String, String)>> {
+        let text = if file.exists() { text::read(file)? } else { String::new() };
+        let lines = text.lines().filter(|line| !line.starts_with(['#', ';']));
+        let pairs = lines.filter_map(|line| line.split_once('='));
+        Ok(pairs
+            .map(|(key, value)| (key.trim().into(), value.trim().trim_matches(['"', '\'']).into()))
+            .collect())
+    }
+
     /// Returns a node's paths as `join` and `setup` have them.
     pub(crate) fn of_node(&self, role: Role) -> Option<place::Layout> {
         Some(place::Layout::new(role.node()?, self.dir.as_ref().map(|_| self.home(role))))
@@ -101,8 +123,22 @@ impl Layout {
     pub(crate) fn create_home(&self, owner: Option<Role>) -> Result<()> {
         let home = owner.map_or_else(|| self.root().to_owned(), |role| self.home(role));
         let mode = if self.is_system() && owner.is_none() { 0o755 } else { 0o700 };
+        owner.map_or(Ok(()), |role| self.check_home(role))?;
         durable::create_dir(&home, mode).map_err(|error| unwritable(&home, &error))?;
         self.give(owner, &home)
+    }
+
+    /// The POP's user owns the parent of its home, and must not lead root elsewhere with a link.
+    fn check_home(&self, role: Role) -> Result<()> {
+        let home = self.home(role);
+        let is_foreign_link =
+            home.symlink_metadata().is_ok_and(|it| it.is_symlink() && it.uid() != 0);
+        ensure!(
+            !(self.is_system() && is_foreign_link),
+            "{} is a link that root does not own: replace it with the directory",
+            home.display()
+        );
+        Ok(())
     }
 
     /// Writes a file unless it has this content. A file that exists keeps its mode and owner.
@@ -131,6 +167,7 @@ impl Layout {
     pub(crate) fn give(&self, owner: Option<Role>, path: &Path) -> Result<()> {
         let is_roots = path.symlink_metadata().is_ok_and(|found| found.uid() == 0);
         let Some(role) = owner.filter(|_| self.is_system() && is_roots) else { return Ok(()) };
+        self.check_home(role)?;
         let account = Account::find(role.user()).with_context(|| {
             format!(
                 "there is no user {}: install the package voxmesh, or run `make install`",

@@ -15,7 +15,7 @@ mod state;
 pub(crate) use layout::Layout;
 pub(crate) use ports::{Listener, Port, Protocol};
 pub(crate) use role::Role;
-pub(crate) use settings::{Certificate, Detected, LETS_ENCRYPT, Settings};
+pub(crate) use settings::{Certificate, DailyBackup, Detected, LETS_ENCRYPT, Settings};
 pub(crate) use state::State;
 
 /// The name in the certificate of root's `meshctl`.

@@ -95,6 +95,11 @@ impl Host {
         }
     }
 
+    /// Root administers the mesh only from the hosts that could read its state anyway.
+    pub(crate) fn has_operator(&self) -> bool {
+        self.has(Role::Control)
+    }
+
     pub(crate) fn roles(&self) -> impl Iterator<Item = Role> {
         Role::ALL.into_iter().filter(|role| self.has(*role))
     }

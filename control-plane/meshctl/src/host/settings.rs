@@ -49,6 +49,15 @@ pub(crate) struct Settings {
     /// The ports that differ from their defaults.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) ports: BTreeMap<Port, u16>,
+    pub(crate) backup: Option<DailyBackup>,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DailyBackup {
+    /// An absolute path, or `s3://BUCKET/PREFIX`.
+    pub(crate) to: String,
+    pub(crate) keep: u16,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -81,6 +90,18 @@ pub(crate) enum Certificate {
 }
 
 impl Certificate {
+    /// Whether TLS ends at a proxy that may be on another machine.
+    pub(crate) fn is_remote_proxy(&self) -> bool {
+        let is_loopback = |network: &String| {
+            network
+                .split('/')
+                .next()
+                .and_then(|ip| ip.parse::<IpAddr>().ok())
+                .is_some_and(|ip| ip.is_loopback())
+        };
+        matches!(self, Self::Proxy { networks } if !networks.iter().all(is_loopback))
+    }
+
     pub(crate) fn default_for(name: &str) -> Self {
         match name {
             "localhost" => Self::None,
@@ -116,6 +137,7 @@ impl Settings {
             hook_url: None,
             certificate: Certificate::default_for(name),
             ports: BTreeMap::new(),
+            backup: None,
         }
     }
 

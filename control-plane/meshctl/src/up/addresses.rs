@@ -4,16 +4,16 @@
 use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs as _};
 
 use anyhow::{Result, bail, ensure};
-use mesh_identity::place::{check_address, own_address};
+use mesh_identity::place::{is_assigned, own_address};
 
 use crate::host::{Detected, Settings};
 use crate::table::Printer;
 
 /// `is_strict` refuses a wrong record before a first order. Later it is a warning, because a record takes time to
 /// follow a new address.
-pub(super) fn settle(settings: &mut Settings, is_strict: bool, printer: &Printer) -> Result<()> {
+pub(crate) fn settle(settings: &mut Settings, is_strict: bool, printer: &Printer) -> Result<()> {
     let records = resolve(settings.own_name());
-    let is_ours = |ip: &IpAddr| check_address(*ip).is_ok();
+    let is_ours = |ip: &IpAddr| is_assigned(*ip);
     let old = settings.address;
     if !settings.detected.contains(&Detected::Address) {
         ensure!(
@@ -22,7 +22,7 @@ pub(super) fn settle(settings: &mut Settings, is_strict: bool, printer: &Printer
              and --public the address that leads to it"
         );
     } else if old.is_loopback() || !is_ours(&old) {
-        let found = records.iter().copied().find(is_ours).or_else(local_address);
+        let found = choose_local(&records, settings.public, is_ours, local_address());
         settings.address = found.unwrap_or(Ipv4Addr::LOCALHOST.into());
     }
     if settings.public == Some(old) && settings.address != old {
@@ -35,6 +35,18 @@ pub(super) fn settle(settings: &mut Settings, is_strict: bool, printer: &Printer
     let public = public.map(|public| format!(", and its public address {public}"));
     printer.hint(&format!("this host's address is {address}{}", public.unwrap_or_default()));
     Ok(())
+}
+
+/// Prefers IPv4 behind NAT to an IPv6 address of the host itself, because most carriers have only IPv4.
+fn choose_local(
+    records: &[IpAddr],
+    public: Option<IpAddr>,
+    is_ours: impl Fn(&IpAddr) -> bool,
+    routed: Option<IpAddr>,
+) -> Option<IpAddr> {
+    let is_reached_by_ipv4 = public.map_or(records.iter().any(IpAddr::is_ipv4), |ip| ip.is_ipv4());
+    let needs_ipv4 = is_reached_by_ipv4 && routed.is_some_and(|ip| ip.is_ipv4());
+    records.iter().copied().find(|ip| is_ours(ip) && (ip.is_ipv4() || !needs_ipv4)).or(routed)
 }
 
 /// Sets the public address unless a flag gave it, and returns a warning if the name leads elsewhere.
@@ -53,7 +65,20 @@ fn follow_records(
     if is_detected && (name == "localhost" || !is_private(local)) {
         settings.public = None;
     } else if is_detected && !records.is_empty() && !leads_here(settings.public) {
-        settings.public = records.first().copied();
+        // The record may lead to a load balancer, or to the host that has taken over the name.
+        let is_doubtful = settings.certificate.is_remote_proxy()
+            || settings.hook_url.is_some() && settings.public.is_some();
+        match records.first().filter(|_| is_doubtful) {
+            Some(other) => {
+                let problem = format!(
+                    "{name} points to {other}, which may be another machine: give --public the \
+                     address at which carriers and browsers reach this one"
+                );
+                ensure!(!is_strict, "{problem}");
+                return Ok(Some(problem));
+            }
+            None => settings.public = records.first().copied(),
+        }
     }
     ensure!(
         settings.public.is_none_or(|public| public.is_ipv4() == local.is_ipv4()),
@@ -71,7 +96,10 @@ fn follow_records(
             "{name} has no {kind} record: create one with this host's public address. If \
              /etc/hosts hides the record, add --public IP"
         ),
-        None => format!("{name} has no {kind} record: create one with the address {public}"),
+        None => format!(
+            "{name} has no {kind} record: create one with the address {public}. If /etc/hosts \
+             hides the record, add --public {public}"
+        ),
         Some(other) => format!(
             "{name} points to {other}, but this host is at {public}: correct the {kind} record, or \
              add --public {other} if that address leads here"
@@ -85,7 +113,7 @@ fn follow_records(
     Ok(Some(problem))
 }
 
-fn resolve(name: &str) -> Vec<IpAddr> {
+pub(crate) fn resolve(name: &str) -> Vec<IpAddr> {
     let found = (name, 0).to_socket_addrs().into_iter().flatten().map(|address| address.ip());
     // Debian gives the host's own name a loopback address.
     let mut all: Vec<IpAddr> =
@@ -141,6 +169,26 @@ mod tests {
         assert_eq!(public("10.0.0.5", Some("203.0.113.5"), &[], true), "203.0.113.5");
         assert_eq!(public("192.0.2.5", None, &["192.0.2.5"], true), "192.0.2.5");
         assert_eq!(public("192.0.2.5", None, &["203.0.113.5"], false), "192.0.2.5");
+    }
+
+    #[test]
+    fn a_dual_stack_host_behind_nat_uses_ipv4() {
+        let [private, public, own_v6]: [IpAddr; 3] =
+            ["10.0.0.5", "203.0.113.5", "2001:db8::5"].map(|ip| ip.parse().unwrap());
+        let choose =
+            |records: &[IpAddr]| choose_local(records, None, |ip| *ip != public, Some(private));
+        assert_eq!(choose(&[public, own_v6]), Some(private));
+        assert_eq!(choose(&[own_v6]), Some(own_v6));
+    }
+
+    #[test]
+    fn the_record_of_a_load_balancer_is_not_taken_for_the_public_address() {
+        let mut settings = Settings::new("voice.example.com", "you@example.com");
+        settings.address = [10, 0, 0, 5].into();
+        settings.certificate =
+            crate::host::Certificate::Proxy { networks: vec!["10.0.0.0/24".into()] };
+        let error = follow_records(&mut settings, &[[203, 0, 113, 9].into()], true).unwrap_err();
+        assert!(error.to_string().contains("give --public") && settings.public.is_none());
     }
 
     #[test]

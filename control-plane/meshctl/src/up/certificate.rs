@@ -21,7 +21,9 @@ const SELF_SIGNED_RENEWAL_AGE: Duration = Duration::from_secs(LEAF_DAYS as u64 *
 impl Run<'_> {
     pub(super) fn check_certificate_files(&self) -> Result<()> {
         match &self.host.settings.certificate {
-            Certificate::Files { cert, key } => check_pair(cert, key, &self.host.settings.name),
+            Certificate::Files { cert, key } => {
+                self.host.web_names().into_iter().try_for_each(|name| check_pair(cert, key, name))
+            }
             Certificate::Acme { ca: Some(ca), .. } if !self.host.acme_ca().exists() => {
                 text::read(ca).map(drop).context("--acme-ca")
             }

@@ -17,7 +17,8 @@ const HEADER: &str =
 impl Run<'_> {
     /// The services with a configuration, and `None` for meshctl.
     pub(super) fn configured(&self) -> Vec<Option<Role>> {
-        self.host.roles().filter(|role| *role != Role::Signer).map(Some).chain([None]).collect()
+        let services = self.host.roles().filter(|role| *role != Role::Signer).map(Some);
+        services.chain(self.host.has_operator().then_some(None)).collect()
     }
 
     pub(super) fn config_path(&self, role: Option<Role>) -> PathBuf {
@@ -87,7 +88,7 @@ impl Run<'_> {
         self.store(role, &document::update(text, &self.host.keys(role), &[])?.text)
     }
 
-    fn store(&mut self, role: Option<Role>, text: &str) -> Result<()> {
+    pub(super) fn store(&mut self, role: Option<Role>, text: &str) -> Result<()> {
         self.state.restart.extend(role);
         self.save_state()?;
         // The others are root's, so that a service cannot change its own.
@@ -111,6 +112,12 @@ impl Run<'_> {
             ..Member::default()
         }];
         let at = settings.addresses();
+        if role == Some(Role::Control) && !settings.endpoints.is_empty() {
+            let member =
+                |address: &String| Member { address: address.clone(), ..Member::default() };
+            let others = Vec::from_iter(settings.endpoints.iter().map(member));
+            return Ok(format!("{HEADER}{}", first::joiner(&layout, &identity, at, &others, true)));
+        }
         if role == Some(Role::Control) {
             return Ok(format!(
                 "{HEADER}{}",

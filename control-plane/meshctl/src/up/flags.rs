@@ -26,6 +26,9 @@ pub(crate) struct Up {
     /// DNS name or IP address at which browsers reach this host [default with --dir: localhost]
     #[arg(long, value_parser = name)]
     name: Option<String>,
+    /// DNS name that leads to this host alone, if --name leads to several
+    #[arg(long, value_name = "NAME", value_parser = name)]
+    host_name: Option<String>,
     /// E-mail address of the first administrator
     #[arg(long, value_name = "EMAIL", value_parser = email)]
     admin: Option<String>,
@@ -70,6 +73,12 @@ pub(crate) struct Up {
         group = "source", help_heading = CERTIFICATE)]
     behind_proxy: Vec<String>,
 
+    #[command(flatten)]
+    pub(super) storage: super::storage::Storage,
+
+    #[command(flatten)]
+    backups: super::backups::Flags,
+
     /// Region of this host, such as eu [default: home]
     #[arg(long, value_parser = label, help_heading = NAMES)]
     region: Option<String>,
@@ -97,6 +106,7 @@ impl Up {
         replace(&mut settings.id, &self.id);
         replace(&mut settings.tenant, &self.tenant);
         replace(&mut settings.mesh, &self.mesh);
+        settings.host_name = self.host_name.clone().or(settings.host_name);
         settings.country = self.country.clone().or(settings.country);
         settings.ports.extend(self.ports.iter().copied());
         if let Some(address) = self.address {
@@ -108,7 +118,13 @@ impl Up {
             settings.detected.remove(&Detected::Public);
         }
         settings.certificate = self.certificate(&settings)?;
+        self.backups.apply(&mut settings)?;
         check(&settings)?;
+        self.storage.parse()?;
+        ensure!(
+            !self.storage.is_given() || settings.roles.contains(&Role::Desk),
+            "--database and --files are for a host that runs desk"
+        );
         // The operator may have edited host.toml, so compare with what was applied.
         let applied = crate::host::State::load(layout)?.applied.pop().map(|host| host.settings);
         if let Some(old) = applied.as_ref().or(stored) {
@@ -156,9 +172,10 @@ impl Up {
 }
 
 /// Checks what may also come from an edited `host.toml`.
-fn check(settings: &Settings) -> Result<()> {
+pub(crate) fn check(settings: &Settings) -> Result<()> {
     let Settings { mesh, region, id, tenant, .. } = settings;
     name(&settings.name).context("name")?;
+    settings.host_name.as_deref().map(name).transpose().context("host_name")?;
     email(&settings.admin).context("admin")?;
     for (key, value) in [("mesh", mesh), ("region", region), ("id", id), ("tenant", tenant)] {
         label(value).context(key)?;
@@ -185,6 +202,11 @@ fn check_unchanged(old: &Settings, new: &Settings, has_desk: bool) -> Result<()>
             "--{flag} is {old}, and cannot change: certificates and objects name it"
         );
     }
+    ensure!(
+        old.name == new.name || new.hook_url.is_none(),
+        "--name cannot change once there are several hosts: their menus reach desk at {}",
+        old.name
+    );
     for (flag, is_same, place) in [
         ("--admin", old.admin == new.admin, "add users in the workspace, under Settings, Users"),
         (
@@ -226,7 +248,7 @@ pub(super) fn ask_for_consent(settings: &mut Settings) -> Result<()> {
     Ok(())
 }
 
-fn name(text: &str) -> Result<String> {
+pub(crate) fn name(text: &str) -> Result<String> {
     if let Ok(ip) = public_address(text.trim_matches(['[', ']'])) {
         return Ok(ip.to_string());
     }
@@ -254,7 +276,7 @@ pub(crate) fn country(text: &str) -> Result<String> {
     Ok(found.context("expected a country code such as DE or US")?.iso.to_owned())
 }
 
-fn port(text: &str) -> Result<(Port, u16)> {
+pub(crate) fn port(text: &str) -> Result<(Port, u16)> {
     let (name, number) = text.split_once('=').context("expected NAME=PORT, such as web=8001")?;
     let names = Vec::from_iter(Port::value_variants().iter().map(|port| port.name())).join(", ");
     let port = Port::from_str(name, true).map_err(|_| anyhow!("the names are {names}"))?;
@@ -268,7 +290,7 @@ fn directory(text: &str) -> Result<String> {
     Ok(text.to_owned())
 }
 
-fn network(text: &str) -> Result<String> {
+pub(crate) fn network(text: &str) -> Result<String> {
     ensure!(mesh_storage::http::is_block(text), "expected a network such as 127.0.0.1/32");
     ensure!(
         !text.ends_with("/0"),

@@ -4,24 +4,31 @@
 //! run with nothing to do changes nothing.
 
 mod addresses;
+mod backups;
 mod certificate;
 mod configs;
-mod flags;
+pub(crate) mod flags;
+pub(crate) mod hairpin;
 mod objects;
 mod preflight;
-mod report;
+pub(crate) mod report;
+pub(crate) mod running;
 mod services;
+pub(crate) mod storage;
 pub(crate) mod supervisor;
 mod systemd;
 
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
+pub(crate) use addresses::{resolve, settle};
 use anyhow::{Context as _, Result};
 pub(crate) use flags::{Up, country};
+pub(crate) use preflight::{check_machine, check_user};
 use rustix::fs::{FlockOperation, Mode, OFlags};
+pub(crate) use services::output;
 
-use self::supervisor::{Signals, Supervisor};
+use self::supervisor::Supervisor;
 use crate::connect::Mesh;
 use crate::host::{Host, Layout, Role, Settings, State};
 use crate::table::Printer;
@@ -37,18 +44,21 @@ pub(crate) struct Run<'a> {
     supervisor: Option<Supervisor>,
     /// Whether a service was started or restarted.
     has_started: bool,
+    /// Where desk's data is to move.
+    storage: storage::Storage,
 }
 
 pub(crate) async fn run(up: Up, printer: &Printer) -> Result<()> {
     let layout = Layout { dir: up.dir.as_deref().map(std::path::absolute).transpose()? };
-    preflight::check_machine(&layout, up.dry_run)?;
+    check_machine(&layout, up.dry_run)?;
     let _lock = (!up.dry_run).then(|| lock(&layout)).transpose()?;
     let stored = Settings::load(&layout)?;
     let mut settings = up.settings(stored.as_ref(), &layout)?;
     let state = State::load(&layout)?;
     let is_new_name = stored.as_ref().is_none_or(|old| old.own_name() != settings.own_name());
-    addresses::settle(&mut settings, is_new_name || !state.is_finished, printer)?;
+    settle(&mut settings, is_new_name || !state.is_finished, printer)?;
     let mut run = Run::new(Host { layout, settings }, printer)?;
+    run.storage = up.storage;
     if up.dry_run {
         return run.show_plan().await;
     }
@@ -84,29 +94,37 @@ impl<'a> Run<'a> {
     pub(crate) fn new(host: Host, printer: &'a Printer) -> Result<Self> {
         let state = State::load(&host.layout)?;
         let supervisor = (!host.layout.is_system()).then(|| Supervisor::new(host.layout.clone()));
-        Ok(Self { host, state, printer, supervisor, has_started: false })
+        Ok(Self { host, state, printer, supervisor, has_started: false, storage: <_>::default() })
     }
 
     /// Creates what is missing, changes what the settings imply, and starts or restarts the services.
     pub(crate) async fn converge(&mut self) -> Result<()> {
         self.check_requirements().await?;
+        self.check_backup_target()?;
         self.host.settings.save(&self.host.layout)?;
         self.write_identities()?;
+        self.write_recovery_key()?;
         self.install_certificate()?;
         self.write_configs()?;
         let mesh = self.mesh()?;
         for role in self.host.services().collect::<Vec<_>>() {
             if role == Role::Desk {
                 self.create_objects(&mesh).await?;
+                self.move_storage()?;
             }
             self.start(role, &mesh).await?;
         }
+        let is_public = self.host.settings.hook_url.is_some() && self.host.has(Role::Desk);
+        if is_public && self.supervisor.is_none() {
+            hairpin::provide(&self.host, self.printer).await?;
+        }
+        self.schedule_backups()?;
         self.state.applied = vec![self.host.clone()];
         self.save_state()
     }
 
     async fn in_foreground(mut self) -> Result<()> {
-        let mut signals = Signals::new()?;
+        let stop = supervisor::stop_signal()?;
         let serve = async {
             self.converge().await?;
             // Ending would make a container start again, and order again without any back-off.
@@ -114,11 +132,15 @@ impl<'a> Run<'a> {
                 crate::table::note(&format!("warning: {error:#}"));
             }
             self.finish()?;
-            self.supervise().await
+            let schedule = backups::keep_schedule(self.host.clone());
+            tokio::select! {
+                outcome = self.supervise() => outcome,
+                never = schedule => match never {},
+            }
         };
         let outcome = tokio::select! {
             outcome = serve => outcome,
-            () = signals.stop() => Ok(()),
+            () = stop => Ok(()),
         };
         if let Some(supervisor) = &mut self.supervisor {
             supervisor.stop(self.printer).await;
@@ -142,7 +164,7 @@ impl<'a> Run<'a> {
         if self.host.has(Role::Signer) {
             self.host.create_ca()?;
         }
-        for role in self.host.roles().map(Some).chain([None]) {
+        for role in self.host.roles().map(Some).chain(self.host.has_operator().then_some(None)) {
             if self.host.issue(role)? {
                 let whose = role.map_or("meshctl", Role::unit);
                 self.printer.hint(&format!("issued a mesh certificate for {whose}"));
@@ -152,7 +174,8 @@ impl<'a> Run<'a> {
     }
 
     pub(crate) fn mesh(&self) -> Result<Mesh> {
-        Mesh::new(&self.host.endpoints(), self.host.tls_files(None), CONTROL_TIMEOUT)
+        let files = self.host.tls_files((!self.host.has_operator()).then_some(Role::Pop));
+        Mesh::new(&self.host.endpoints(), files, CONTROL_TIMEOUT)
     }
 
     fn save_state(&self) -> Result<()> {

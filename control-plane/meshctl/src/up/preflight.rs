@@ -17,7 +17,7 @@ const RESERVE_BYTES_MAX: u64 = 512 << 20;
 /// The application node of a killed run takes this long at most to store its recordings and end.
 const PORT_RELEASE_TIMEOUT: Duration = Duration::from_secs(8);
 
-pub(super) fn check_machine(layout: &Layout, dry_run: bool) -> Result<()> {
+pub(crate) fn check_user(layout: &Layout, dry_run: bool) -> Result<()> {
     if layout.is_system() {
         let other = "or use --dir DIR, which needs neither root nor systemd";
         ensure!(rustix::process::geteuid().is_root(), "this needs root: use sudo, {other}");
@@ -31,6 +31,11 @@ pub(super) fn check_machine(layout: &Layout, dry_run: bool) -> Result<()> {
             layout.root().display()
         );
     }
+    Ok(())
+}
+
+pub(crate) fn check_machine(layout: &Layout, dry_run: bool) -> Result<()> {
+    check_user(layout, dry_run)?;
     if layout.settings().exists() {
         return Ok(());
     }
@@ -51,7 +56,7 @@ pub(super) fn check_machine(layout: &Layout, dry_run: bool) -> Result<()> {
 }
 
 impl Run<'_> {
-    pub(super) async fn check_requirements(&mut self) -> Result<()> {
+    pub(crate) async fn check_requirements(&mut self) -> Result<()> {
         self.host.services().try_for_each(|role| Layout::program(role).map(drop))?;
         self.check_certificate_files()?;
         if !self.state.is_finished {

@@ -49,7 +49,7 @@ pub(crate) fn firewall(host: &Host) -> Vec<Rule> {
     rules.map(rule).collect()
 }
 
-fn firewall_text(rules: &[Rule]) -> String {
+pub(crate) fn firewall_text(rules: &[Rule]) -> String {
     let row =
         |rule: &Rule| [rule.protocol, &rule.ports, rule.from, rule.purpose].map(Into::into).into();
     let rows: Vec<Vec<String>> = rules.iter().map(row).collect();
@@ -121,6 +121,10 @@ impl Run<'_> {
             text +=
                 "The certificate is self-signed, so each browser asks once whether to trust it.\n";
         }
+        if settings.backup.is_none() {
+            text += "To back up everything each day:\n  meshctl up --backup-to DIR|s3://BUCKET\n";
+        }
+        text.extend(crate::recovery::key::reminder(layout).map(|reminder| reminder + "\n"));
         let config =
             layout.dir.as_ref().map(|_| format!(" --config {}", quoted(layout.config(Role::Desk))));
         if self.host.has(Role::Desk) {
@@ -167,6 +171,11 @@ impl Run<'_> {
                 self.host.settings.menu()
             ));
         }
+        steps.extend(
+            self.storage
+                .is_given()
+                .then(|| "stop desk and copy its data, unless it is there".into()),
+        );
         let rules = firewall(&self.host);
         let text = match steps.is_empty() {
             true => "nothing would change".to_owned(),

@@ -1,19 +1,21 @@
 //! Checks, starts and restarts the services, and waits until each one works.
 
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use control_core::level::LEVELS;
 use tokio::net::TcpStream;
 
-use super::{Run, supervisor, systemd};
+use super::{Run, systemd};
 use crate::connect::Mesh;
-use crate::host::{Port, Role};
+use crate::host::{Layout, Port, Role};
 use crate::script::{self, Script};
 use crate::survey;
 
 const START_TIMEOUT: Duration = Duration::from_secs(90);
+/// A new control node is ready once the leader has connected to it.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl Run<'_> {
@@ -52,12 +54,7 @@ impl Run<'_> {
 
     /// Returns a service's program, to be run as that service's user.
     pub(crate) fn command(&self, role: Role) -> Result<Command> {
-        let mut command = match self.host.layout.is_system() {
-            true => systemd::as_user(role)?,
-            false => supervisor::command(role)?,
-        };
-        command.current_dir("/").stdin(Stdio::null());
-        Ok(command)
+        super::running::command(&self.host.layout, role, &Layout::program(role)?)
     }
 
     fn check(&self, role: Role) -> Result<()> {
@@ -86,6 +83,15 @@ impl Run<'_> {
         let mesh = mesh.clone().with_max_timeout(Duration::from_secs(2));
         while !self.is_ready(role, &mesh).await {
             let has_ended = !self.is_running(role)?;
+            let is_joining = role == Role::Control
+                && !self.state.is_finished
+                && !self.host.settings.endpoints.is_empty();
+            ensure!(
+                has_ended || !is_joining || began.elapsed() < JOIN_TIMEOUT,
+                "the other hosts do not reach this one: admit TCP {} from them in its firewall, then \
+                 run both commands again",
+                self.host.port(Port::Control)
+            );
             if has_ended || began.elapsed() > START_TIMEOUT {
                 let what = if has_ended { "has stopped" } else { "does not become ready" };
                 let log = match self.supervisor {
@@ -110,6 +116,7 @@ impl Run<'_> {
                 let needed = if is_founding { LEVELS.1 } else { 0 };
                 crate::control::feature_level(mesh).await.is_some_and(|level| level >= needed)
             }
+            Role::Pop if !self.host.has_operator() => accepts(Port::Centre).await,
             Role::Pop => {
                 let members = survey::members(mesh).await.unwrap_or_default();
                 let id = &self.host.settings.id;

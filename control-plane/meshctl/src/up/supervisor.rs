@@ -10,8 +10,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use rustix::process::{self, Pid, Signal, WaitOptions};
-use tokio::signal::unix::{self, SignalKind, signal};
+use rustix::process::{self, Pid, Resource, Rlimit, Signal, WaitOptions};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::Instant;
 
 use crate::host::{Layout, Role};
@@ -26,22 +26,16 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 /// The POP ends its calls while the browsers are still connected.
 const STOP_ORDER: [Role; 5] = [Role::Pop, Role::Proxy, Role::Gateway, Role::Desk, Role::Control];
 
-pub(super) struct Signals([unix::Signal; 3]);
-
-impl Signals {
-    pub(super) fn new() -> Result<Self> {
-        let terminate = signal(SignalKind::terminate())?;
-        Ok(Self([terminate, signal(SignalKind::interrupt())?, signal(SignalKind::hangup())?]))
-    }
-
-    pub(super) async fn stop(&mut self) {
-        let [terminate, interrupt, hangup] = &mut self.0;
+/// Catches SIGTERM and SIGINT from now on, and completes at the first of them.
+pub(super) fn stop_signal() -> Result<impl Future<Output = ()>> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    Ok(async move {
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
-            _ = hangup.recv() => {}
         }
-    }
+    })
 }
 
 pub(super) struct Supervisor {
@@ -67,7 +61,7 @@ impl Supervisor {
         let service = Service { pid: None, since: Instant::now(), delay };
         let service = self.services.entry(role).insert_entry(service).into_mut();
         let mut command = command(role)?;
-        command.args(arguments);
+        command.args(arguments).envs(self.layout.environment(role)?);
         if std::env::var_os("VOXMESH_LOG").is_none() {
             command.env("VOXMESH_LOG", "warn");
         }
@@ -143,8 +137,12 @@ impl Supervisor {
 
 /// Returns a service's program as a command that does not outlive this process.
 pub(super) fn command(role: Role) -> Result<Command> {
+    supervised(&Layout::program(role)?)
+}
+
+pub(super) fn supervised(program: &std::path::Path) -> Result<Command> {
     let mut command = Command::new(Layout::program(Role::Proxy)?);
-    command.args(["supervised", &std::process::id().to_string(), "--"]).arg(Layout::program(role)?);
+    command.args(["supervised", &std::process::id().to_string(), "--"]).arg(program);
     Ok(command)
 }
 
@@ -164,6 +162,10 @@ impl Supervised {
     pub(crate) fn exec(self) -> Result<()> {
         process::set_parent_process_death_signal(Some(Signal::KILL))?;
         ensure!(process::getppid() == Pid::from_raw(self.parent), "the supervisor has ended");
+        // In place of the units' `LimitNOFILE` and `LimitCORE`. A core dump would hold keys.
+        let files = process::getrlimit(Resource::Nofile).maximum;
+        let _kept = process::setrlimit(Resource::Nofile, Rlimit { current: files, maximum: files });
+        process::setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) })?;
         let error = Command::new(&self.program).args(self.arguments).exec();
         Err(error).with_context(|| format!("{} cannot be run", self.program.display()))
     }

@@ -4,16 +4,15 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
-use mesh_host::service::CONFIG_DIR;
 
 use super::services::output;
-use crate::host::{Layout, Role};
+use crate::host::Role;
 
-fn systemctl(words: &[&str]) -> Result<String> {
+pub(super) fn systemctl(words: &[&str]) -> Result<String> {
     output(Command::new("systemctl").args(words))
 }
 
-fn property(role: Role, name: &str) -> Result<String> {
+pub(super) fn property(role: Role, name: &str) -> Result<String> {
     systemctl(&["show", "--value", "--property", name, role.unit()])
 }
 
@@ -31,10 +30,18 @@ pub(super) fn enable(role: Role) -> Result<()> {
     Ok(())
 }
 
+pub(super) fn reload() -> Result<()> {
+    systemctl(&["daemon-reload"]).map(drop)
+}
+
+pub(super) fn stop(role: Role) -> Result<()> {
+    systemctl(&["stop", role.unit()]).map(drop)
+}
+
 pub(super) fn restart(role: Role) -> Result<()> {
     // A drop-in gives the control node its user.
     if role == Role::Control {
-        systemctl(&["daemon-reload"])?;
+        reload()?;
     }
     let started = systemctl(&["restart", role.unit()]).ok();
     started.map(drop).with_context(|| format!("{} did not start{}", role.unit(), log_tail(role)))
@@ -48,8 +55,8 @@ pub(super) fn log_tail(role: Role) -> String {
     format!(": see `journalctl -u {unit}`, which ends with:\n{}", lines.unwrap_or_default())
 }
 
-/// Returns a command with the user, the capability and the environment file of a service's unit.
-pub(super) fn as_user(role: Role) -> Result<Command> {
+/// Returns a command with the user and the capability of a service's unit.
+pub(super) fn as_user(role: Role, program: &Path) -> Command {
     let user = role.user();
     let mut command = Command::new("setpriv");
     command.args([format!("--reuid={user}"), format!("--regid={user}")]);
@@ -57,18 +64,8 @@ pub(super) fn as_user(role: Role) -> Result<Command> {
     if matches!(role, Role::Control | Role::Pop | Role::Proxy) {
         command.args(["--inh-caps=+net_bind_service", "--ambient-caps=+net_bind_service"]);
     }
-    command.arg(Layout::program(role)?);
+    command.arg(program);
     // The service's user could read root's environment otherwise.
     command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
-    let name = role.unit().trim_start_matches("voxmesh-");
-    let file = Path::new(CONFIG_DIR).join(format!("{name}.env"));
-    if file.exists() {
-        for line in crate::text::read(&file)?.lines().filter(|line| !line.starts_with(['#', ';'])) {
-            let pair = line.split_once('=');
-            command.envs(
-                pair.map(|(key, value)| (key.trim(), value.trim().trim_matches(['"', '\'']))),
-            );
-        }
-    }
-    Ok(command)
+    command
 }

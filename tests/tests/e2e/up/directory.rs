@@ -13,27 +13,31 @@ use super::{INTERRUPT, NUMBER, expect, is_answered, link_in, log_in, start_carri
 use crate::desk::page::click;
 use crate::machine::{TIMEOUT, logged, run_apart, sh};
 
-const DIR: &str = "/var/lib/home/mesh";
-const AS_USER: &str =
-    "setpriv --reuid=nobody --regid=nogroup --clear-groups env HOME=/var/lib/home";
-const MESHCTL: &str = "/run/built/meshctl";
-const CARRIER: &str = "127.0.0.20";
+pub(super) const DIR: &str = "/var/lib/user/mesh";
+pub(super) const AS_USER: &str =
+    "setpriv --reuid=nobody --regid=nogroup --clear-groups env HOME=/var/lib/user";
+pub(super) const MESHCTL: &str = "/run/built/meshctl";
+pub(super) const CARRIER: &str = "127.0.0.20";
 const PROCESSES: &str = "pgrep --uid nobody --ns $$ --nslist mnt --runstates DRS";
 
-struct Laptop(Host);
+pub(super) struct Laptop(pub(super) Host);
 
 impl Laptop {
-    fn new() -> Result<Self> {
+    pub(super) fn new() -> Result<Self> {
         sh("ip link add wifi up type veth peer name router; ip link set router up
             ip address add 192.168.1.5/24 dev wifi")?;
         let host = Host::beside()?;
-        host.run("install -d -o nobody /var/lib/home")?;
+        host.run("install -d -o nobody /var/lib/user")?;
         Ok(Self(host))
     }
 
     /// Returns once it is ready, with what it has printed.
-    async fn up(&self, flags: &str) -> Result<(Process, String)> {
-        let line = format!("{AS_USER} {MESHCTL} up --dir {DIR} {flags}");
+    pub(super) async fn up(&self, flags: &str) -> Result<(Process, String)> {
+        self.start(&format!("{MESHCTL} up --dir {DIR} {flags}")).await
+    }
+
+    pub(super) async fn start(&self, command: &str) -> Result<(Process, String)> {
+        let line = format!("{AS_USER} {command}");
         let recipe = self.0.recipe("up", &Vec::from_iter(line.split_whitespace()));
         std::fs::write(&recipe.log, "")?;
         let process = Process::start(recipe)?;
@@ -41,17 +45,17 @@ impl Laptop {
         Ok((process, printed))
     }
 
-    fn meshctl(&self, line: &str) -> Result<String> {
+    pub(super) fn meshctl(&self, line: &str) -> Result<String> {
         self.0.run(&format!("{AS_USER} VOXMESH_CONFIG={DIR}/meshctl.toml {MESHCTL} {line}"))
     }
 
-    fn refused(&self, line: &str) -> Result<String> {
+    pub(super) fn refused(&self, line: &str) -> Result<String> {
         self.0.refused(&format!(
             "{AS_USER} VOXMESH_CONFIG={DIR}/meshctl.toml timeout 60 {MESHCTL} {line}"
         ))
     }
 
-    async fn until(&self, script: &str) -> Result<()> {
+    pub(super) async fn until(&self, script: &str) -> Result<()> {
         eventually(script, TIMEOUT, async || {
             tokio::time::sleep(Duration::from_millis(200)).await;
             Ok(self.0.run(script).ok().map(drop))
@@ -200,6 +204,9 @@ async fn connect_carriers(laptop: &Laptop) -> Result<()> {
     for closed in ["+499001234567", "+18765550100", "+33199001200"] {
         laptop.refused(&format!("routes explain {closed} --from main-web"))?;
     }
+    laptop.meshctl("destinations close --tenant main DE")?;
+    laptop.meshctl("connect --number +493023125001")?;
+    laptop.refused("routes explain +4989123456 --from main-web")?;
     Ok(())
 }
 
@@ -211,14 +218,14 @@ fn bad_input_names_its_fix_and_leaves_nothing_behind() {
             "echo '127.0.0.1 localhost\n203.0.113.9 voice.example.com' > /run/hosts; mount --bind /run/hosts /etc/hosts
              mount --bind /dev/null /etc/resolv.conf
              mkdir /var/lib/small; mount -t tmpfs -o size=20m,uid=nobody small /var/lib/small
-             cd /var/lib/home; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
+             cd /var/lib/user; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes \
                -subj /CN=a -addext subjectAltName=DNS:other.example.com -keyout own.pem -out own.pem
              mkdir -p old/pop; touch old/pop/pop-node.toml; chown -R nobody .",
         )?;
         let _busy = std::net::TcpListener::bind("127.0.0.1:8080")?;
         let first = format!("--dir {DIR} --admin you@example.com");
         let named = format!("{first} --acme https://127.0.0.1:1/dir --name voice.example.com");
-        let own = "--cert /var/lib/home/own.pem --key /var/lib/home/own.pem";
+        let own = "--cert /var/lib/user/own.pem --key /var/lib/user/own.pem";
         for (flags, fix) in [
             ("--admin you@example.com".to_owned(), "use sudo, or use --dir"),
             (format!("--dir {DIR}"), "--admin is required"),
@@ -227,11 +234,11 @@ fn bad_input_names_its_fix_and_leaves_nothing_behind() {
             (format!("{first} --address 203.0.113.9"), "and --public the address that leads to it"),
             (format!("{first} --name voice.example.com {own}"), "is not for voice.example.com"),
             (named.clone(), "add --accept-terms"),
-            (format!("{named} --accept-terms"), "port 443 needs root"),
+            (format!("{named} --accept-terms --port websocket=8081"), "port 443 needs root"),
             (format!("{named} --public 203.0.113.5"), "points to 203.0.113.9, but this host is at"),
             (named.replace("voice.", "typo."), "typo.example.com has no A record"),
             ("--dir /var/lib/small --admin you@example.com".into(), "free some space"),
-            ("--dir /var/lib/home/old --admin you@example.com".into(), "choose another --dir"),
+            ("--dir /var/lib/user/old --admin you@example.com".into(), "choose another --dir"),
         ] {
             expect(&laptop.refused(&format!("up {flags}"))?, &[fix])?;
         }
@@ -243,4 +250,41 @@ fn bad_input_names_its_fix_and_leaves_nothing_behind() {
             laptop.0.refused("meshctl up --name localhost --admin you@example.com --dry-run")?;
         expect(&printed, &["set up by hand"])
     });
+}
+
+#[test]
+fn desk_moves_to_postgresql_with_its_users_and_stays_on_sqlite_after_a_failure() {
+    run_apart(
+        "up::directory::desk_moves_to_postgresql_with_its_users_and_stays_on_sqlite_after_a_failure",
+        async {
+            let laptop = Laptop::new()?;
+            let server = chaos::peers::postgres::Postgres::start().await?;
+            let url = server.url.replace("desk@", "desk:a-secret@");
+            let first = format!("up --dir {DIR} --admin you@example.com --database {url}");
+            let printed = laptop.refused(&format!("{first}-typo"))?;
+            expect(&printed, &["postgres-typo", "keeps its old storage"])?;
+            laptop.0.refused(&format!("grep ^database {DIR}/desk/desk.toml"))?;
+
+            let (mut up, printed) = laptop.up(&format!("--database {url}")).await?;
+            expect(&printed, &["rows, and verified them"])?;
+            ensure!(!printed.contains("a-secret"), "{printed}");
+            let printed = logged(up.log(), "#login=").await?;
+            let secret = link_in(&printed)?.rsplit('=').next().unwrap_or_default();
+            let files = laptop.0.run(&format!("cd {DIR}; stat -c '%n %a' $(grep -rl a-secret)"))?;
+            assert_eq!(files, "desk.env 600\n");
+            let doctor = laptop.meshctl("doctor | grep -A3 desk_one_host")?;
+            ensure!(
+                doctor.contains("files in a directory") && !doctor.contains("SQLite"),
+                "{doctor}"
+            );
+            up.stop(TIMEOUT);
+
+            laptop.0.run(&format!("rm {DIR}/desk/desk.sqlite"))?;
+            let (mut up, printed) = laptop.up(&format!("--database {url}")).await?;
+            ensure!(!printed.contains("copied"), "{printed}");
+            sh(&format!(r#"curl -fsS localhost:8000/auth/link --json '{{"secret":"{secret}"}}'"#))?;
+            up.stop(TIMEOUT);
+            Ok(())
+        },
+    );
 }

@@ -1,8 +1,11 @@
 //! `meshctl up` and `meshctl connect`.
 
+mod backups;
 mod directory;
+mod hosts;
 mod image;
 mod server;
+mod upgrades;
 
 use std::net::SocketAddr;
 use std::path::Path;

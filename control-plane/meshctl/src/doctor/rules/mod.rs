@@ -34,6 +34,7 @@ pub(super) fn judge(facts: &Facts) -> Vec<Finding> {
     findings.extend(centres::judge(facts));
     findings.extend(phones::judge(facts));
     findings.extend(web::judge(&facts.web));
+    findings.extend(facts.backup.as_ref().and_then(crate::recovery::status::Facts::judge));
     findings.sort_by_key(|one| Reverse(one.calls_hurt));
     findings
 }

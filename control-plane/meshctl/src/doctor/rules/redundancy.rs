@@ -10,7 +10,13 @@ const NAMED_MAX: usize = 10;
 
 pub(in crate::doctor) fn single_points(facts: &Facts) -> Vec<Finding> {
     let notes = [voters(facts), signer(facts), trunks(facts), centres(facts), carriers(facts)];
-    notes.into_iter().flatten().collect()
+    notes.into_iter().chain([desk(facts)]).flatten().collect()
+}
+
+fn desk(facts: &Facts) -> Option<Finding> {
+    let sentence = "Logins, messages and customer data need one host.";
+    let fix = "meshctl up --database URL --files s3://BUCKET, then meshctl hosts add HOST --desk";
+    about(Finding::new("desk_one_host", sentence, fix), facts.web.desk_limits.clone())
 }
 
 /// Returns the note with these subjects as its evidence, or `None` without any.

@@ -331,6 +331,7 @@ fn the_runbook_has_a_heading_for_each_code_and_no_other() {
         include_str!("tls.rs"),
         include_str!("trunk.rs"),
         include_str!("web.rs"),
+        include_str!("../../recovery/status.rs"),
         include_str!("../../../../../proto/host/src/diagnosis/host.rs"),
     ];
     let rules = rules.concat().replace(" add(", "Finding::new(");

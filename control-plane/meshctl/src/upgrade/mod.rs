@@ -3,6 +3,9 @@
 //! The mesh cannot log in to its hosts, so the operator's own command does each restart. No progress is
 //! stored: a second run skips the nodes that already have the version.
 
+mod local;
+
+use std::cell::Cell;
 use std::io::{Write as _, stderr};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -14,11 +17,14 @@ use serde::Serialize;
 use serde_json::json;
 
 use crate::connect::Mesh;
-use crate::table::Printer;
+use crate::host::{self, Host};
+use crate::table::{Printer, note};
+use crate::up::running;
 use crate::values::{counted, duration_ms};
 use crate::{pops, status, survey};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const SSH: &str = "ssh root@{host} systemctl try-restart {units}";
 
 #[derive(Args)]
 pub(crate) struct Upgrade {
@@ -28,11 +34,7 @@ pub(crate) struct Upgrade {
     #[arg(long, value_name = "VERSION", default_value = env!("CARGO_PKG_VERSION"), hide_default_value = true)]
     to: String,
     /// Shell command that restarts a node; {host}, {name} and {units} are substituted
-    #[arg(
-        long,
-        value_name = "COMMAND",
-        default_value = "ssh root@{host} systemctl try-restart {units}"
-    )]
+    #[arg(long, value_name = "COMMAND", default_value = SSH)]
     restart: String,
     /// Skip these nodes, even if they are down or drained
     #[arg(long, value_name = "NODE,…", value_delimiter = ',')]
@@ -40,6 +42,12 @@ pub(crate) struct Upgrade {
     /// How long to wait for each drain, and for each node to return
     #[arg(long, value_name = "DURATION", value_parser = duration_ms, default_value = "10m")]
     wait_at_most: u64,
+    /// On a host of `meshctl up`: restart the only POP at once, which ends its calls
+    #[arg(long)]
+    now: bool,
+    /// On a host of `meshctl up`: do not take a backup first
+    #[arg(long)]
+    no_backup: bool,
     /// Print the steps without running them
     #[arg(long)]
     dry_run: bool,
@@ -68,6 +76,15 @@ struct Node {
     lags: bool,
     epoch: u64,
     revision: u64,
+    /// `None` without a recent report.
+    calls: Option<u32>,
+    has_web_url: bool,
+    /// Its host is one of `meshctl up`, like this one.
+    has_proxy: bool,
+    /// Its service, if it runs on this host of `meshctl up`.
+    local: Option<host::Role>,
+    /// Another build was installed here since it started.
+    is_replaced: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -75,13 +92,27 @@ struct Step {
     node: String,
     from: String,
     command: String,
+    /// The service of this host that is restarted instead of running the command.
+    #[serde(skip)]
+    local: Option<host::Role>,
 }
 
 pub(crate) async fn run(order: &Upgrade, mesh: &Mesh, printer: &Printer) -> Result<()> {
     // One endpoint is enough to begin with, but it is going to be restarted too.
     let members = status::survey(mesh).await?.nodes.into_iter().map(|node| node.address);
-    let mesh = &mesh.at(&members.collect::<Vec<_>>())?;
-    let steps = order.plan(&fetch_nodes(mesh).await?)?;
+    let host = local::find(mesh)?;
+    let host = host.as_ref();
+    let route = |address: String| match host {
+        Some(host) => host.settings.addresses().route(&address),
+        None => address,
+    };
+    let mesh = &mesh.at(&members.map(route).collect::<Vec<_>>())?;
+    let mut all = fetch_nodes(mesh).await?;
+    host.inspect(|host| local::mark(host, &mut all));
+    let mut steps = order.plan(&all)?;
+    if let Some(host) = host {
+        local::complete(host, &mut steps, order.nodes.is_empty());
+    }
     let document = json!({ "to": order.to, "steps": steps, "dry_run": order.dry_run });
     if steps.is_empty() {
         return printer.done(&document, &format!("nothing to do: the nodes run {}", order.to));
@@ -91,14 +122,20 @@ pub(crate) async fn run(order: &Upgrade, mesh: &Mesh, printer: &Printer) -> Resu
         let rows: Vec<_> = steps.iter().map(row).collect();
         return printer.list(&document, &["NODE", "RUNS", "COMMAND"], &rows);
     }
+    host.filter(|_| !order.no_backup).map(local::take_backup).transpose()?;
     for (done, step) in steps.iter().enumerate() {
         let Step { node, from, .. } = step;
         // A failed write to standard error does not affect the outcome.
         let _ = writeln!(stderr(), "[{}/{}] {node}: {from} to {}", done + 1, steps.len(), order.to);
         let stopped = || format!("the upgrade stopped at {node}, and the same command resumes it");
-        order.take(step, mesh).await.with_context(stopped)?;
+        match host.zip(step.local.filter(|role| role.node().is_none())) {
+            Some((host, role)) => running::restart(host, role).await,
+            None => order.take(step, host, mesh).await,
+        }
+        .with_context(stopped)?;
     }
-    printer.done(&document, &format!("{} upgraded to {}", counted(steps.len(), "node"), order.to))
+    let count = counted(steps.len(), if host.is_some() { "service" } else { "node" });
+    printer.done(&document, &format!("{count} upgraded to {}", order.to))
 }
 
 impl Upgrade {
@@ -107,7 +144,8 @@ impl Upgrade {
             find(all, name)?;
         }
         self.check_whole(all)?;
-        let mut due: Vec<&Node> = all.iter().filter(|node| node.version != self.to).collect();
+        let mut due: Vec<&Node> =
+            all.iter().filter(|node| node.version != self.to || node.is_replaced).collect();
         due.retain(|node| !self.skip.contains(&node.name));
         due.retain(|node| self.nodes.is_empty() || self.nodes.contains(&node.name));
         due.sort_by_key(|node| node.role);
@@ -124,10 +162,15 @@ impl Upgrade {
                 "{name:?} advertises {word:?}, which is not a host name: --skip it"
             );
         }
-        let units = if node.role < Role::Pop { "control-signer control-plane" } else { "pop-node" };
+        let units = match node.role {
+            Role::Follower | Role::Leader => "control-signer control-plane",
+            Role::Pop if node.has_proxy => "pop-node voxmesh-gateway voxmesh-proxy voxmesh-desk",
+            Role::Pop | Role::App => "pop-node",
+        };
         let command =
             self.restart.replace("{host}", host).replace("{name}", name).replace("{units}", units);
-        Ok(Step { node: name.clone(), from: node.version.clone(), command })
+        let local = node.local.filter(|_| self.restart == SSH);
+        Ok(Step { node: name.clone(), from: node.version.clone(), command, local })
     }
 
     /// Refuses to take a node out while another is out already.
@@ -143,7 +186,7 @@ impl Upgrade {
         Ok(())
     }
 
-    async fn take(&self, step: &Step, mesh: &Mesh) -> Result<()> {
+    async fn take(&self, step: &Step, host: Option<&Host>, mesh: &Mesh) -> Result<()> {
         let is_available =
             |node: &Node| !node.lags || node.name == step.node || self.skip.contains(&node.name);
         let all = self.wait(mesh, &|all| all.iter().all(is_available)).await;
@@ -155,7 +198,13 @@ impl Upgrade {
         let revision = all.iter().map(|node| node.revision).max().unwrap_or(0);
         if node.role < Role::Pop {
             check_majority(&all)?;
-            return self.restart(step, node, revision, mesh).await;
+            return self.restart(step, host, node, revision, mesh).await;
+        }
+        // A drain would refuse new callers, and has nowhere to move calls.
+        let is_other = |other: &Node| other.role == Role::Pop && other.is_up && other.name != *name;
+        if host.is_some() && node.role == Role::Pop && !all.iter().any(is_other) {
+            self.wait_until_idle(name, mesh).await?;
+            return self.restart(step, host, node, revision, mesh).await;
         }
         if let Err(why) = pops::empty(name, self.wait_at_most, mesh).await {
             let drain_warning = || {
@@ -169,7 +218,7 @@ impl Upgrade {
             );
         }
         let stays = || format!("{name} stays drained until `meshctl pops uncordon {name}`");
-        self.restart(step, node, revision, mesh).await.with_context(stays)?;
+        self.restart(step, host, node, revision, mesh).await.with_context(stays)?;
         let revision = pops::end_drain(name, node.is_cordoned, mesh).await.with_context(stays)?;
         // The next POP can move its calls here only after it has seen that the drain ended.
         let has_revision =
@@ -180,14 +229,42 @@ impl Upgrade {
             .map(drop)
     }
 
-    async fn restart(&self, step: &Step, old: &Node, revision: u64, mesh: &Mesh) -> Result<()> {
+    async fn wait_until_idle(&self, name: &str, mesh: &Mesh) -> Result<()> {
+        let reported = Cell::new(None);
+        let is_idle = |all: &[Node]| {
+            let calls = find(all, name).ok().and_then(|node| node.calls);
+            if let Some(count @ 1..) = calls.filter(|_| reported.replace(calls) != calls) {
+                note(&format!("waiting until {name} has no calls; it has {count}"));
+            }
+            calls == Some(0)
+        };
+        if !self.now {
+            self.wait(mesh, &is_idle).await.with_context(|| {
+                format!("{name} still has calls: raise --wait-at-most, or end them with --now")
+            })?;
+        }
+        Ok(())
+    }
+
+    async fn restart(
+        &self,
+        step: &Step,
+        host: Option<&Host>,
+        old: &Node,
+        revision: u64,
+        mesh: &Mesh,
+    ) -> Result<()> {
         let Step { node: name, command, .. } = step;
-        let status = Command::new("sh").args(["-c", command]).stdout(stderr()).status();
-        let status = status.context("--restart needs `sh`, which the container image lacks")?;
-        ensure!(
-            status.success(),
-            "`{command}` failed ({status}): fix the cause, or use a different --restart"
-        );
+        if let Some((host, role)) = host.zip(step.local) {
+            running::restart(host, role).await?;
+        } else {
+            let status = Command::new("sh").args(["-c", command]).stdout(stderr()).status();
+            let status = status.context("--restart needs `sh`, which the container image lacks")?;
+            ensure!(
+                status.success(),
+                "`{command}` failed ({status}): fix the cause, or use a different --restart"
+            );
+        }
         let is_back = |node: &Node| {
             node.is_up
                 && node.revision >= revision
@@ -274,6 +351,8 @@ fn pop_node(entry: Entry) -> Node {
     let pop = entry.pop.unwrap_or_default();
     Node {
         lags: pop.lags(),
+        calls: entry.silent_ms.filter(|ms| *ms <= pops::REPORT_AGE_MAX_MS).map(|_| entry.calls),
+        has_web_url: !pop.web_url.is_empty(),
         name: pop.pop_id,
         role: if pop.runs_apps { Role::App } else { Role::Pop },
         host: host_of(&pop.overlay_address),
@@ -284,6 +363,7 @@ fn pop_node(entry: Entry) -> Node {
         is_draining: pop.draining,
         epoch: pop.epoch,
         revision: entry.view_revision,
+        ..Node::default()
     }
 }
 

@@ -1,0 +1,111 @@
+//! The outcome of the daily backups, for their schedule and for the doctor.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use jiff::{Timestamp, ZonedDateTime};
+use mesh_host::diagnosis::Finding;
+use serde::{Deserialize, Serialize};
+
+use crate::doctor::span;
+use crate::host::{Layout, Settings};
+
+/// The local hour from which each day's backup is due.
+const HOUR: i8 = 3;
+/// A day, and time for a slow backup and some hourly attempts.
+const OVERDUE_SECONDS: u64 = 30 * 3_600;
+
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Status {
+    to: String,
+    /// When the last complete backup began, in Unix seconds.
+    pub(super) taken_at: Option<i64>,
+    /// Why the last run failed.
+    pub(super) error: Option<String>,
+}
+
+fn path(layout: &Layout) -> PathBuf {
+    super::home(layout).join("status.toml")
+}
+
+impl Status {
+    /// A missing or damaged record, or one of another target, makes a backup due.
+    pub(super) fn load(layout: &Layout, to: &str) -> Self {
+        let text = crate::text::read(&path(layout)).unwrap_or_default();
+        let stored = toml::from_str(&text).ok().filter(|stored: &Self| stored.to == to);
+        stored.unwrap_or_else(|| Self { to: to.to_owned(), ..Self::default() })
+    }
+
+    pub(super) fn save(&self, layout: &Layout) -> Result<()> {
+        layout.write(None, &path(layout), &toml::to_string(self)?, 0o600)
+    }
+
+    pub(super) fn is_due(&self, now: &ZonedDateTime) -> bool {
+        let today = now.with().time(jiff::civil::time(HOUR, 0, 0, 0)).build();
+        let last = today.and_then(|at| if at > *now { at.yesterday() } else { Ok(at) });
+        let period = last.map(|last| last.timestamp().as_second()..=now.timestamp().as_second());
+        !self.taken_at.zip(period.ok()).is_some_and(|(at, period)| period.contains(&at))
+    }
+}
+
+/// What the doctor knows about the daily backups of the host on which it runs.
+#[derive(Serialize)]
+pub(crate) struct Facts {
+    pop: String,
+    status: Status,
+    /// The time since the last backup, or else since the settings changed.
+    age_seconds: u64,
+}
+
+impl Facts {
+    pub(crate) fn gather(layout: &Layout) -> Option<Self> {
+        let settings = Settings::load(layout).ok()??;
+        let status = Status::load(layout, &settings.backup?.to);
+        let changed =
+            || Timestamp::try_from(layout.settings().metadata().ok()?.modified().ok()?).ok();
+        let since = status.taken_at.or_else(|| Some(changed()?.as_second()))?;
+        let age_seconds = Timestamp::now().as_second().saturating_sub(since).max(0).unsigned_abs();
+        Some(Self { pop: settings.id, status, age_seconds })
+    }
+
+    pub(crate) fn judge(&self) -> Option<Finding> {
+        let Status { to, taken_at, error } = &self.status;
+        let last = match taken_at {
+            Some(_) => format!("the last backup to {to} is {} old", span(self.age_seconds)),
+            None => format!("there is no backup in {to} yet"),
+        };
+        let finding = match error {
+            Some(error) => Finding::new(
+                "backup_failed",
+                "This host's backup failed, so a restore would lose data or undo erasures.",
+                "Correct the cause above, and run `meshctl backup`.",
+            )
+            .because(error.clone()),
+            None if self.age_seconds > OVERDUE_SECONDS => Finding::new(
+                "backup_overdue",
+                "This host's daily backup has not run.",
+                "Run `meshctl up`, which starts its timer. If it is running, see `journalctl -u voxmesh-backup`.",
+            ),
+            None => return None,
+        };
+        Some(finding.because(last).at(&self.pop))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_backup_is_due_after_three_each_night() {
+        let at = |time: &str| format!("2027-03-{time}[+01:00]").parse::<ZonedDateTime>().unwrap();
+        let taken_at = Some(at("10T15:00").timestamp().as_second());
+        let status = Status { taken_at, ..Status::default() };
+        for (now, is_due) in
+            [("10T23:00", false), ("11T02:59", false), ("11T03:00", true), ("09T12:00", true)]
+        {
+            assert_eq!(status.is_due(&at(now)), is_due, "{now}");
+        }
+        assert!(Status::default().is_due(&at("10T23:00")));
+    }
+}

@@ -1,0 +1,81 @@
+//! What an upgrade adds on a host of `meshctl up`: a backup, restarts without SSH, and the other services.
+
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+
+use super::{Node, Step};
+use crate::connect::Mesh;
+use crate::host::{Host, Layout, Role, Settings};
+use crate::recovery;
+use crate::up::running;
+
+/// How many backups are kept on the host itself if there is no daily target.
+const BACKUPS_KEPT: &str = "2";
+
+/// Returns this machine's host if it belongs to that mesh.
+pub(super) fn find(mesh: &Mesh) -> Result<Option<Host>> {
+    let Some(layout) = Layout::of(&mesh.files().cert) else { return Ok(None) };
+    Ok(Settings::load(&layout)?.map(|settings| Host { layout, settings }))
+}
+
+fn is_replaced(host: &Host, role: Role) -> Option<bool> {
+    Some(running::find(&host.layout, role)?.replaced_program().is_some())
+}
+
+/// Notes which nodes run here, and whether they still run the installed program.
+pub(super) fn mark(host: &Host, all: &mut [Node]) {
+    let control = format!("control-{}", host.settings.node_id);
+    for node in all {
+        let names = [(Role::Control, &control), (Role::Pop, &host.settings.id)];
+        let own = names.into_iter().find(|(role, name)| host.has(*role) && **name == node.name);
+        node.local = own.map(|(role, _)| role);
+        node.is_replaced = node.local.and_then(|role| is_replaced(host, role)).unwrap_or(false);
+        node.has_proxy = node.has_web_url;
+    }
+}
+
+fn describe_restart(host: &Host, role: Role) -> String {
+    match host.layout.is_system() {
+        true => format!("systemctl restart {}", role.unit()),
+        false => "restart by meshctl up".to_owned(),
+    }
+}
+
+/// Names the local restarts. `with_services` adds the running services that are no nodes: the signer before
+/// the control node, and the others last.
+pub(super) fn complete(host: &Host, steps: &mut Vec<Step>, with_services: bool) {
+    for step in steps.iter_mut() {
+        if let Some(role) = step.local {
+            step.command = describe_restart(host, role);
+        }
+    }
+    let has_own_node = steps.iter().any(|step| step.local.is_some());
+    for role in host.services().filter(|role| with_services && role.node().is_none()) {
+        if is_replaced(host, role).is_some_and(|is_replaced| is_replaced || has_own_node) {
+            let step = Step {
+                node: role.unit().to_owned(),
+                from: "an earlier build".to_owned(),
+                command: describe_restart(host, role),
+                local: Some(role),
+            };
+            steps.insert(if role == Role::Signer { 0 } else { steps.len() }, step);
+        }
+    }
+}
+
+pub(super) fn take_backup(host: &Host) -> Result<()> {
+    let mut command = Command::new(Layout::program(Role::Proxy)?);
+    command.arg("backup").arg("--config").arg(host.layout.operator_config());
+    if host.settings.backup.is_none() {
+        command
+            .args(["--keep", BACKUPS_KEPT, "--to"])
+            .arg(recovery::home(&host.layout).join("upgrades"));
+    }
+    let status = command.stdout(std::io::stderr()).status().context("meshctl cannot be run")?;
+    ensure!(
+        status.success(),
+        "the backup failed, and nothing was restarted: correct the cause above, or add --no-backup"
+    );
+    Ok(())
+}
