@@ -29,8 +29,12 @@ pub(crate) fn update(text: &str, keys: &[Key], earlier: &[Vec<Key>]) -> Result<U
         let Some((table, name)) = locate(&mut document, key.path) else { continue };
         let current = table.get(name).and_then(Item::as_value).map(plain).transpose()?;
         let olds: Vec<&Key> = earlier.iter().flatten().filter(|old| old.path == key.path).collect();
-        let is_derived =
-            current == key.value || olds.is_empty() || olds.iter().any(|old| old.value == current);
+        // Earlier settings without this role had no such key, so nobody has removed it.
+        let is_new = current.is_none() && olds.len() < earlier.len();
+        let is_derived = is_new
+            || current == key.value
+            || olds.is_empty()
+            || olds.iter().any(|old| old.value == current);
         let follow = |edited| olds.iter().fold(edited, |value, old| readdress(value, old, key));
         let wanted = if is_derived { key.value.clone() } else { current.clone().map(follow) };
         if !is_derived && wanted == current && olds.iter().any(|old| old.value != key.value) {
@@ -164,6 +168,17 @@ mod tests {
         }
         assert!(!text.contains("ports ="), "{text}");
         assert_eq!(conflicts, ["media.ports = \"30000-39999\""]);
+    }
+
+    #[test]
+    fn a_control_node_that_becomes_a_signer_gets_its_keys() {
+        let new = Host::example();
+        let mut old = new.clone();
+        old.settings.roles.remove(&Role::Signer);
+        let keys = |host: &Host| host.keys(Some(Role::Control));
+        let text = written(&old, Role::Control);
+        let text = update(&text, &keys(&new), &[keys(&old), keys(&new)]).unwrap().text;
+        assert_eq!(text.parse::<toml::Table>(), written(&new, Role::Control).parse());
     }
 
     #[test]
