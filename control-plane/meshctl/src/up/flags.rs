@@ -305,7 +305,7 @@ mod tests {
     use crate::cli::Command;
 
     fn after(lines: &[&str]) -> Result<Settings> {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir()?;
         let layout = Layout { dir: Some(dir.path().into()) };
         let mut stored = None;
         for line in lines {
@@ -314,7 +314,7 @@ mod tests {
             let Command::Up(up) = cli.command else { panic!("another command") };
             stored = Some(up.settings(stored.as_ref(), &layout)?);
         }
-        Ok(stored.unwrap())
+        stored.context("no line")
     }
 
     const FIRST: &str =
