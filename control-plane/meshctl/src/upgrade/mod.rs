@@ -24,7 +24,7 @@ use crate::values::{counted, duration_ms};
 use crate::{pops, status, survey};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-const SURVEY_ATTEMPTS: usize = 3;
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 const SSH: &str = "ssh root@{host} systemctl try-restart {units}";
 
 #[derive(Args)]
@@ -188,11 +188,12 @@ impl Upgrade {
     }
 
     async fn take(&self, step: &Step, host: Option<&Host>, mesh: &Mesh) -> Result<()> {
-        // A connection may have been closed during the backup or a restart, and a survey asks only once.
-        for _ in 0..SURVEY_ATTEMPTS {
-            if fetch_nodes(mesh).await.is_ok_and(|all| self.check_whole(&all).is_ok()) {
-                break;
-            }
+        // Our connections may have been closed during the backup, and the POPs' by the only control node's restart.
+        let began = Instant::now();
+        while began.elapsed() < RECONNECT_TIMEOUT
+            && !fetch_nodes(mesh).await.is_ok_and(|all| self.check_whole(&all).is_ok())
+        {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         let is_available =
             |node: &Node| !node.lags || node.name == step.node || self.skip.contains(&node.name);
