@@ -129,7 +129,7 @@ impl Layout {
     }
 
     /// The POP's user owns the parent of its home, and must not lead root elsewhere with a link.
-    fn check_home(&self, role: Role) -> Result<()> {
+    pub(crate) fn check_home(&self, role: Role) -> Result<()> {
         let home = self.home(role);
         let is_foreign_link =
             home.symlink_metadata().is_ok_and(|it| it.is_symlink() && it.uid() != 0);

@@ -99,6 +99,14 @@ fn merge(file: &HostFile, layout: &Layout) -> Result<Settings> {
         "this machine is already {id}, in the region {region} of {}: use a fresh one",
         if is_same_mesh { "this mesh" } else { "another mesh" }
     );
+    let has_run = layout.home(Role::Control).join("data").exists();
+    let is_former_member =
+        has_run && file.tokens.contains_key(&Role::Control) && old.settings.node_id != new.node_id;
+    ensure!(
+        !is_former_member,
+        "this machine has the data of control node {}, which is no member any more: reinstall it",
+        old.settings.node_id
+    );
     let is_installed = |role: &Role| match role {
         Role::Signer => layout.ca(Some(Role::Signer)).exists(),
         Role::Control => has(Role::Control),

@@ -8,7 +8,7 @@ mod file;
 mod inventory;
 pub(crate) mod join;
 mod objects;
-mod probe;
+pub(crate) mod probe;
 mod remove;
 
 use anyhow::Result;

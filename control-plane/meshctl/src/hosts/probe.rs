@@ -36,7 +36,7 @@ impl Target {
     }
 }
 
-pub(super) async fn accepts(address: &str) -> bool {
+pub(crate) async fn accepts(address: &str) -> bool {
     matches!(timeout(TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_)))
 }
 

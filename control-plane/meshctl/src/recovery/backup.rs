@@ -88,14 +88,20 @@ pub(crate) fn run(args: &Backup, connection: &Connection, printer: &Printer) -> 
         lock.is_some() && (!args.if_due || status.as_ref().is_none_or(|it| it.is_due(&now)));
     let outcome = Target::open(url, &host.layout).and_then(|target| {
         let job = Job { host: &host, key: key::ensure(&host.layout)?, target, printer };
-        erasures::copy(&host, &job.key, &job.target)?;
+        let has_earlier = status.as_ref().is_some_and(|it| it.taken_at.is_some());
+        if has_earlier && args.if_due {
+            job.check_has_backups()?;
+        }
+        // An erasure that cannot be copied must not also cost the backup.
+        let copied = erasures::copy(&host, &job.key, &job.target);
         if is_due {
             job.take(now.timestamp())?;
             status.iter_mut().for_each(|it| it.taken_at = Some(now.timestamp().as_second()));
             erasures::copy(&host, &job.key, &job.target)?;
-            job.prune(args.keep.or(daily.map(|daily| daily.keep)))?;
+            // The first backup after a restore must not delete the file that was restored.
+            return job.prune(args.keep.or(daily.filter(|_| has_earlier).map(|daily| daily.keep)));
         }
-        Ok(())
+        copied
     });
     let saved = status.filter(|_| lock.is_some()).map_or(Ok(()), |mut status| {
         status.error = outcome.as_ref().err().map(|error| format!("{error:#}"));
@@ -150,6 +156,16 @@ impl Job<'_> {
     /// What follows the time in the names of this host's backups.
     fn suffix(&self) -> String {
         format!("Z-{}-{}{ENDING}", self.host.settings.id, self.key.id())
+    }
+
+    /// Keeps daily backups from filling an empty mount point on this host's own disk.
+    fn check_has_backups(&self) -> Result<()> {
+        ensure!(
+            self.target.list("")?.iter().any(|name| name.ends_with(ENDING)),
+            "{} has none of the earlier backups: mount it, or run `meshctl backup` if you have emptied it",
+            self.target.url
+        );
+        Ok(())
     }
 
     fn take(&self, now: Timestamp) -> Result<()> {

@@ -78,6 +78,7 @@ impl<'a> Contents<'a> {
     /// `stores` are the places of the mesh's recordings.
     pub(super) fn find(host: &'a Host, stores: &[String], target: Option<&Path>) -> Result<Self> {
         let layout = &host.layout;
+        host.roles().try_for_each(|role| layout.check_home(role))?;
         let owner = |role| layout.home(role).metadata().ok().map(|it| (role, it.uid(), it.gid()));
         let mut contents = Self {
             host,

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, lchown};
 use std::path::Path;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use mesh_host::durable;
 
 use super::contents::list;
@@ -29,6 +29,15 @@ pub(super) fn merge(from: &Path, to: &Path) -> Result<()> {
         }
     }
     if found.is_dir() {
+        // A service could lead root into any directory with a link in its home.
+        let user = rustix::process::geteuid().as_raw();
+        let is_foreign_link =
+            to.symlink_metadata().is_ok_and(|it| it.is_symlink() && ![0, user].contains(&it.uid()));
+        ensure!(
+            !is_foreign_link,
+            "{} is another user's link: remove it, then run the command again",
+            to.display()
+        );
         // A new disk that is mounted there still belongs to root.
         if to.metadata().is_ok_and(|dir| dir.uid() == 0) && rustix::process::geteuid().is_root() {
             lchown(to, Some(found.uid()), Some(found.gid())).with_context(failed)?;

@@ -61,6 +61,9 @@ pub(crate) struct Restore {
     /// Address at which others reach this host, behind NAT or in a container [default: that of the name]
     #[arg(long, value_name = "IP", value_parser = public_address)]
     public: Option<IpAddr>,
+    /// Confirm that every host of the old mesh is off, and will be wiped before it starts again
+    #[arg(long, conflicts_with = "only")]
+    old_hosts_stopped: bool,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -153,18 +156,36 @@ impl Verified {
     }
 
     /// Two clusters with one CA would each take the other's POPs and calls.
-    async fn check_members_are_gone(&self) -> Result<()> {
+    async fn check_members_are_gone(&self, is_confirmed: bool) -> Result<()> {
         let pem = self.path("root/operator.pem");
         let files = TlsFiles { ca: self.path("root/ca.pem"), cert: pem.clone(), key: pem };
         let mesh = Mesh::new(&self.manifest.members, files, Duration::from_secs(5))?;
         let nodes = crate::status::survey(&mesh).await?.nodes;
-        let Some(node) = nodes.iter().find(|node| node.role.is_some()) else { return Ok(()) };
+        let Some(node) = nodes.iter().find(|node| node.role.is_some()) else {
+            return if is_confirmed { Ok(()) } else { self.check_silent_members().await };
+        };
         bail!(
             "{} of the old mesh still answers at {}, and nothing was changed. To replace one host, join \
              this one and restore with --only desk. To go back to the backup, stop the old hosts first",
             node.name(),
             node.address
         )
+    }
+
+    /// A member is also silent if its firewall does not admit this host, or if the backup's certificate has expired.
+    async fn check_silent_members(&self) -> Result<()> {
+        let members = &self.manifest.members;
+        let is_doubtful = match members.as_slice() {
+            [only] => crate::hosts::probe::accepts(only).await,
+            _ => true,
+        };
+        ensure!(
+            !is_doubtful,
+            "the old mesh at {} may still be running, and nothing was changed: stop its hosts, then add \
+             --old-hosts-stopped",
+            members.join(", ")
+        );
+        Ok(())
     }
 
     fn place_mesh(&self, host: &Host) -> Result<()> {
@@ -273,7 +294,11 @@ impl Restore {
         let is_placed = begun.is_some() && self.only.is_none() && layout.settings().exists();
         if let Some(other) = begun.filter(|begun| !begun.contains(statement)) {
             let other = other.lines().next().unwrap_or_default();
-            bail!("the restore of {other} was interrupted: give that file in --from to finish it");
+            bail!(
+                "the restore of {other} was interrupted: give that file in --from to finish it, or delete {} \
+                 if this host works",
+                marker.display()
+            );
         }
         match (manifest.host.layout.is_system(), layout.is_system()) {
             (false, true) => bail!("{file} is from `meshctl up --dir`: add --dir DIR"),
@@ -292,7 +317,7 @@ impl Restore {
         let runtime = crate::local_runtime()?;
         let is_whole = self.only.is_none() && !is_placed;
         if is_whole {
-            runtime.block_on(backup.check_members_are_gone())?;
+            runtime.block_on(backup.check_members_are_gone(self.old_hosts_stopped))?;
         }
 
         rustix::fs::syncfs(File::options().read(true).open(&backup.scratch.0)?)?;
@@ -370,9 +395,13 @@ impl Restore {
             text += &super::list_left_out(left_out);
             for pop in other_pops {
                 text += &format!(
-                    "\nTo use {pop} again, run `meshctl hosts remove {pop}` and add it as a new host."
+                    "\nTo use {pop} again, reinstall it, run `meshctl hosts remove {pop}` and add it as a new host. With its old data, it would revive the old mesh."
                 );
             }
+        }
+        if host.settings.backup.is_none() {
+            text +=
+                "\nThis host takes no daily backups: turn them on with `meshctl up --backup-to`.";
         }
         if host.settings.has_dns_name() {
             let name = &host.settings.name;

@@ -228,7 +228,7 @@ mod tests {
     fn every_field_that_the_control_plane_validates_has_an_argument() {
         // Set by nodes, computed by meshctl, or keys in a menu file.
         let internal = "action changes first_admin key_sha256 overlay_address phone_addresses \
-                        secret_sha256 sip_addresses version \
+                        secret_sha256 sip_addresses version web_url \
                         callback language languages lookup play redirect step steps voicemail";
         let checks = "address at_most bounded country credentials host label sha256 text unique";
         let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/../core/src/command");

@@ -82,6 +82,10 @@ impl Storage {
             let mut url = Url::parse(&text).ok().filter(is_valid).context(
                 "--database must be like postgres://USER@HOST/DATABASE, with a whole URL for each server",
             )?;
+            ensure!(
+                url.query_pairs().all(|(name, _)| name != "password"),
+                "--database has password= among its options, where other users could see it: use PGPASSWORD"
+            );
             passwords.extend(url.password().map(percent_decode));
             let _has_host = url.set_password(None);
             urls.push(url.into());
@@ -225,6 +229,7 @@ mod tests {
         for wrong in [
             "",
             "mysql://desk:secret@db1/desk",
+            "postgres://desk@db1/desk?password=secret",
             "postgres://desk:secret@db1:1,db2:2/desk",
             "postgres://desk:secret%0A@db1/desk",
         ] {

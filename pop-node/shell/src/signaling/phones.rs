@@ -30,8 +30,8 @@ impl PhoneSockets {
     pub fn start(config: &Phones, drops: &Drops) -> Result<Self, RunError> {
         let (sender, events) = mpsc::channel(EVENTS_MAX);
         let mut udp = Udp::start(Vec::new(), &sender, drops.clone())?;
-        let mut tcp =
-            Tcp::start(Vec::new(), config.max_connections, sender, drops.clone())?.for_phones(config.behind_proxy);
+        let mut tcp = Tcp::start(Vec::new(), config.max_connections, sender, drops.clone())?
+            .for_phones(config.behind_proxy);
         for listen in &config.listen {
             match sockets::phones(*listen)? {
                 SipSocket::Udp(socket) => udp.open(socket)?,

@@ -123,6 +123,9 @@ async fn back_up_and_erase(laptop: &Laptop, api: &Api) -> Result<()> {
     let run = |lines: &str| laptop.0.run(&as_user(DIR, lines));
     let printed = run("chmod 500 backups; ! meshctl backup; chmod 700 backups; ! meshctl doctor")?;
     expect(&printed, &["backup_failed: host1", "Permission denied"])?;
+    let unmounted =
+        "mv backups away; mkdir backups; ! meshctl backup --if-due; rmdir backups; mv away backups";
+    expect(&run(unmounted)?, &["has none of the earlier backups"])?;
     let printed = run("meshctl backup; sleep 1; meshctl backup; meshctl doctor || :")?;
     expect(&printed, &["Not in this backup:\n  recordings in s3://far/away"])?;
     ensure!(!printed.contains("backup_") && !printed.contains("recovery.key"), "{printed}");
