@@ -120,7 +120,11 @@ fn section(program: &str) -> String {
         *counts.entry(flag).or_default() += 1;
     }
     counts.retain(|_, count| *count >= SHARED_BY);
-    let is_global = |flag: &Entry| counts.get(flag) == Some(&all.len());
+    // A verb may give a global flag its own meaning, as `up` does with `--cert`.
+    let is_global = |flag: &Entry| {
+        counts.get(flag).is_some_and(|count| 2 * count > all.len())
+            && all.iter().all(|verb| verb.flags.iter().any(|own| own.0 == flag.0))
+    };
 
     let mut text = format!("\n## {program}\n\n| verb | does | takes |\n|---|---|---|\n");
     for verb in &all {

@@ -40,12 +40,12 @@ impl Listen {
     pub(super) fn adapt_node(&self, config: &str, host_address: IpAddr) -> Result<String> {
         let mut config = parse(config)?;
         if let Some(address) = self.address {
-            for key in LISTENERS {
-                replace_at(&mut config, key, host_address, address);
+            for (table, key) in LISTENERS {
+                replace_at(&mut config, table, key, host_address, address);
             }
         }
         if let Some(address) = self.metrics_address {
-            replace_at(&mut config, ("admin", "listen"), [127, 0, 0, 1].into(), address);
+            replace_at(&mut config, "admin", "listen", [127, 0, 0, 1].into(), address);
         }
         Ok(config.to_string())
     }
@@ -64,7 +64,7 @@ fn parse(config: &str) -> Result<DocumentMut> {
     config.parse().context("a `config` in the host file is not valid TOML")
 }
 
-fn replace_at(config: &mut DocumentMut, (table, key): (&str, &str), old: IpAddr, new: IpAddr) {
+fn replace_at(config: &mut DocumentMut, table: &str, key: &str, old: IpAddr, new: IpAddr) {
     let table = config.as_table_mut().get_mut(table).and_then(Item::as_table_like_mut);
     match table.and_then(|table| table.get_mut(key)).and_then(Item::as_value_mut) {
         Some(Value::Array(values)) => values.iter_mut().for_each(|value| replace(value, old, new)),
