@@ -74,7 +74,9 @@ mod tests {
         config.data_dir = dir.path().join("pop/data");
         let set_mode = |path: &Path, mode| fs::set_permissions(path, Permissions::from_mode(mode));
         let is_named = || {
-            examine(&config, "file".as_ref()).problems.concat().contains("[[outbox]] secret_file")
+            let found = examine(&config, "file".as_ref());
+            assert!(found.problems.is_empty(), "outside the units' directories, root may run it");
+            found.notes.concat().contains("[[outbox]] secret_file")
         };
         fs::create_dir(dir.path().join("pop")).unwrap();
         fs::write(&secret, "whsec_").unwrap();
