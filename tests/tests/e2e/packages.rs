@@ -1,4 +1,4 @@
-//! The Debian packages on fresh machines with systemd: install, upgrade, purge, and the way from 0.1.0.
+//! The Debian packages on fresh machines with systemd: install, upgrade, purge, and the way from released versions.
 
 use std::time::Duration;
 
@@ -175,6 +175,12 @@ async fn start_released() -> Result<Site> {
           key = 'ops.key'" > voxmesh/meshctl.toml"#,
     )?;
     (1..=3).try_for_each(|n| install_released(&site, n))?;
+    add_routes(&site).await?;
+    Ok(site)
+}
+
+/// Connects two carriers with the released `old/meshctl`.
+async fn add_routes(site: &Site) -> Result<()> {
     site.retry_script("test $(meshctl pops | grep -c serving) = 3").await?;
     site.run(
         "export VOXMESH_CONFIG=voxmesh/meshctl.toml
@@ -185,8 +191,7 @@ async fn start_released() -> Result<Site> {
     site.retry_script(
         r#"meshctl pops --output json | jq -e "all(.view_revision >= $(cat revision))""#,
     )
-    .await?;
-    Ok(site)
+    .await
 }
 
 /// Waits until both sides of every call have heard the other from now on.
@@ -200,28 +205,89 @@ async fn all_talk(agents: &[Agent; 2]) -> Result<()> {
         .with_context(|| format!("{} sides hear", hearing()))
 }
 
+/// Returns both carriers once their calls run through all hosts.
+async fn start_calls() -> Result<[Agent; 2]> {
+    let agent = |at: &str| Agent::start(Config { packet_log: true, ..Config::new(at.parse()?) });
+    let agents = [agent("192.0.2.10:5060")?, agent("192.0.2.20:5060")?];
+    let mut pace = tokio::time::interval(Duration::from_millis(50));
+    for call in 0..CALLS {
+        pace.tick().await;
+        agents[0].dial(Dial {
+            proxy: format!("192.0.2.{}:5060", 1 + call % 3).parse()?,
+            from: format!("+4930123{call:04}"),
+            to: format!("+4989123{call:04}"),
+            codecs: vec![Codec::Pcmu],
+            talk: None,
+            digits: String::new(),
+            srtp: false,
+        });
+    }
+    all_talk(&agents).await?;
+    Ok(agents)
+}
+
+#[test]
+fn three_hosts_upgrade_from_the_newest_releases_packages_under_calls() {
+    run_apart(
+        "packages::three_hosts_upgrade_from_the_newest_releases_packages_under_calls",
+        async {
+            let site = Site::boot(3)?;
+            site.run(
+            r#"release=${VOXMESH_NEWEST_RELEASE:?}
+            make -C "$release/sources" deb FROM="$release/debug" CARGO_TARGET_DIR=$PWD/old
+            cp "$release/debug/meshctl" old
+            old/meshctl init --mesh acme --host pop1,r1,192.0.2.1 --host pop2,r2,192.0.2.2 --host pop3,r3,192.0.2.3"#,
+        )?;
+            for n in 1..=3 {
+                site.on(
+                    n,
+                    &format!("apt-get install -y ./old/deb/*.deb; meshctl setup acme/pop{n}.host"),
+                )?;
+            }
+            add_routes(&site).await?;
+            let token = site.on(
+            1,
+            "desk init --admin you@example.com --tenant acme --pop ws://127.0.0.1:1 --centre ws://127.0.0.1:1 > log 2>&1
+             systemctl enable --now voxmesh-desk 2> log
+             runuser -u voxmesh-desk -- desk token test --scopes admin 2> log",
+        )?;
+            let has_user = format!(
+                r#"nsenter -n -t $(cat 192.0.2.1.pid) curl -fsS -H "Authorization: Bearer {}" 127.0.0.1:8445/v1/users |
+               grep you@example.com"#,
+                token.trim()
+            );
+            site.retry_script(&has_user).await?;
+            let agents = start_calls().await?;
+
+            for n in 1..=3 {
+                site.on(n, "apt-get install -y ./deb/*.deb | grep 'meshctl upgrade'")?;
+            }
+            let printed =
+                site.run("meshctl upgrade --wait-at-most 60s").with_context(|| site.journal())?;
+            ensure!(printed.contains("6 nodes upgraded"), "{printed}");
+            all_talk(&agents).await.context(printed)?;
+            for n in 1..=3 {
+                site.on(n, "! ls -l /proc/[0-9]*/exe 2> /dev/null | grep deleted")?;
+            }
+            site.retry_script(&has_user).await?;
+            // `up` must leave a host alone that it has not set up.
+            let running = site.on(1, PIDS)?;
+            println!("{}", site.on(1, "! meshctl up --admin you@example.com")?);
+            assert_eq!(site.on(1, PIDS)?, running);
+            agents[0].hang_up_all();
+            eventually("all calls end", TIMEOUT, async || {
+                Ok(agents[1].live().is_empty().then_some(()))
+            })
+            .await
+        },
+    );
+}
+
 #[test]
 fn three_hosts_come_from_the_release_under_calls() {
     run_apart("packages::three_hosts_come_from_the_release_under_calls", async {
         let site = start_released().await?;
-        let agent =
-            |at: &str| Agent::start(Config { packet_log: true, ..Config::new(at.parse()?) });
-        let agents = [agent("192.0.2.10:5060")?, agent("192.0.2.20:5060")?];
-        let mut pace = tokio::time::interval(Duration::from_millis(50));
-        for call in 0..CALLS {
-            pace.tick().await;
-            agents[0].dial(Dial {
-                proxy: format!("192.0.2.{}:5060", 1 + call % 3).parse()?,
-                from: format!("+4930123{call:04}"),
-                to: format!("+4989123{call:04}"),
-                codecs: vec![Codec::Pcmu],
-                talk: None,
-                digits: String::new(),
-                srtp: false,
-            });
-        }
-        all_talk(&agents).await?;
-
+        let agents = start_calls().await?;
         for n in 1..=3 {
             site.on(n, "apt-get install -y ./deb/*.deb | grep 'hides the unit'")?;
         }

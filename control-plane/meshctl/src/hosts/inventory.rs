@@ -79,6 +79,12 @@ impl Inventory {
         self.hosts.iter().find(|host| host.id == id)
     }
 
+    pub(super) fn nodes_without_host(&self) -> impl Iterator<Item = &ControlNode> {
+        self.nodes
+            .iter()
+            .filter(|node| self.hosts.iter().all(|host| host.address != host_of(&node.address)))
+    }
+
     pub(super) fn is_lost(&self, endpoint: &str) -> bool {
         self.hosts.iter().any(|host| !host.is_alive && host.address == host_of(endpoint))
     }

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 
-use super::inventory::Inventory;
+use super::inventory::{ControlNode, Inventory};
 use crate::connect::Mesh;
 use crate::script::{self, Script};
 use crate::table::Printer;
@@ -33,9 +33,16 @@ pub(super) async fn run(id: &str, mesh: &Mesh, printer: &Printer) -> Result<()> 
         let is_named = pops.contains(&Value::from(id));
         changes.extend(is_named.then(|| format!("trunks set {name} {key}-={id}")));
     }
+    // A join that stopped early has left a control node, but no POP that would name its host.
+    let strays = inventory.nodes_without_host().filter(|_| host.is_none());
+    let advice = String::from_iter(strays.map(|ControlNode { node_id, address, .. }| {
+        format!(
+            "\nThe control node at {address} has no POP. If it was {id}'s, run `meshctl control members remove {node_id}`."
+        )
+    }));
     ensure!(
         host.is_some() || !changes.is_empty(),
-        "there is no host {id}: see `meshctl hosts list`"
+        "there is no host {id}: see `meshctl hosts list`{advice}"
     );
     // The POP is last, because a repeated run finds the control node by its address.
     let node = host.and_then(|host| host.control.as_ref());
@@ -44,8 +51,9 @@ pub(super) async fn run(id: &str, mesh: &Mesh, printer: &Printer) -> Result<()> 
     for change in &changes {
         script.write(change, &[]).await?;
     }
-    let mut text =
-        format!("{id} is removed. Take its address off your carriers' lists and out of DNS.");
+    let mut text = format!(
+        "{id} is removed. Take its address off your carriers' lists and out of DNS.{advice}"
+    );
     if node.is_some_and(|node| node.is_voter) {
         text += match inventory.nodes.iter().any(|node| !node.is_voter) {
             true => "\nA learner gets its vote within a minute: see `meshctl hosts list`.",

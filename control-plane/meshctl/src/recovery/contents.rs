@@ -177,7 +177,19 @@ impl<'a> Contents<'a> {
             self.add_tree(writer, &Path::new("home").join(role.name()), &layout.home(role))?;
         }
         for other in self.others.clone() {
+            self.add_parents(writer, &other)?;
             self.add_tree(writer, &other.entry(), &other.path)?;
+        }
+        Ok(())
+    }
+
+    fn add_parents(&self, writer: &mut Writer<'_, impl Write>, other: &Other) -> Result<()> {
+        for (entry, dir) in other.entry().ancestors().zip(other.path.ancestors()).skip(1) {
+            let Ok(found) = dir.metadata() else { continue };
+            let mut header = self.header(&found)?;
+            // The archive has no sticky bit, without which anybody could replace the files.
+            header.set_mode(found.mode() & 0o775);
+            writer.add(entry, header, io::empty())?;
         }
         Ok(())
     }

@@ -10,15 +10,27 @@ use mesh_host::durable;
 
 use super::contents::list;
 
+fn not_writable(path: &Path) -> String {
+    format!(
+        "{} cannot be written: free some space or make it writable, then run the command again",
+        path.display()
+    )
+}
+
+/// Gives missing parents the modes of those of `from`, which may be all that protects a secret.
+pub(super) fn merge_with_parents(from: &Path, to: &Path) -> Result<()> {
+    let parents = from.ancestors().zip(to.ancestors()).skip(1);
+    let missing = parents.take_while(|(_, to)| from.exists() && to.symlink_metadata().is_err());
+    for (from, to) in Vec::from_iter(missing).into_iter().rev() {
+        copy(from, &from.metadata()?, to).with_context(|| not_writable(to))?;
+    }
+    merge(from, to)
+}
+
 /// Does nothing if `from` is missing.
 pub(super) fn merge(from: &Path, to: &Path) -> Result<()> {
     let Ok(found) = from.metadata() else { return Ok(()) };
-    let failed = || {
-        format!(
-            "{} cannot be written: free some space or make it writable, then run the command again",
-            to.display()
-        )
-    };
+    let failed = || not_writable(to);
     if to.symlink_metadata().is_err() {
         to.parent().map_or(Ok(()), |dir| durable::create_dir(dir, 0o755)).with_context(failed)?;
         match fs::rename(from, to) {

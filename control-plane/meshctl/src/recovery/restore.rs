@@ -24,7 +24,7 @@ use super::archive::{self, BACKUP, Progress};
 use super::backup::ENDING;
 use super::contents::{Config, list};
 use super::key::RecoveryKey;
-use super::placement::merge;
+use super::placement::{merge, merge_with_parents};
 use super::target::Target;
 use super::{DESK_BACKUP, MANIFEST, Manifest, Scratch, erasures};
 use crate::cli::Connection;
@@ -195,7 +195,7 @@ impl Verified {
             merge(&self.home(role), &layout.home(role))?;
         }
         for other in &self.manifest.others {
-            merge(&self.path(other.entry()), &other.path)?;
+            merge_with_parents(&self.path(other.entry()), &other.path)?;
         }
         Ok(())
     }
@@ -224,7 +224,7 @@ impl Verified {
         merge(&self.path("root/desk.env"), &layout.root().join("desk.env"))?;
         merge(&self.home(Role::Desk), &layout.home(Role::Desk))?;
         let mut others = self.manifest.others.iter().filter(|other| other.is_for_desk);
-        others.try_for_each(|other| merge(&self.path(other.entry()), &other.path))
+        others.try_for_each(|other| merge_with_parents(&self.path(other.entry()), &other.path))
     }
 
     fn restore_desk(&self, layout: &Layout, with_mesh: bool, printer: &Printer) -> Result<()> {
@@ -234,6 +234,13 @@ impl Verified {
             for path in list(&self.path("erasures"))? {
                 layout.give(desk, &path)?;
                 merge(&path, &dir.join(path.file_name().unwrap_or_default()))?;
+            }
+        }
+        if with_mesh {
+            // The host was empty, so this is from an interrupted run, which may not have repeated the erasures.
+            for end in ["-wal", "-shm", ""] {
+                let _missing =
+                    fs::remove_file(layout.home(Role::Desk).join(format!("desk.sqlite{end}")));
             }
         }
         printer.hint("restoring desk's database");
@@ -253,6 +260,10 @@ impl Verified {
 }
 
 impl Restore {
+    const fn has_addresses(&self) -> bool {
+        self.name.is_some() || self.address.is_some() || self.public.is_some()
+    }
+
     fn check_empty(&self, layout: &Layout) -> Result<()> {
         if self.only.is_some() {
             ensure!(
@@ -292,7 +303,12 @@ impl Restore {
         let Verified { file, statement, manifest, .. } = backup;
         let begun = crate::text::read(marker).ok();
         let is_placed = begun.is_some() && self.only.is_none() && layout.settings().exists();
-        if let Some(other) = begun.filter(|begun| !begun.contains(statement)) {
+        let scope = if self.only.is_some() { " with --only desk" } else { "" };
+        let is_same = |begun: &str| {
+            begun.contains(statement)
+                && begun.contains(" with --only desk\n") == self.only.is_some()
+        };
+        if let Some(other) = begun.filter(|begun| !is_same(begun)) {
             let other = other.lines().next().unwrap_or_default();
             bail!(
                 "the restore of {other} was interrupted: give that file in --from to finish it, or delete {} \
@@ -309,7 +325,10 @@ impl Restore {
         }
         let settings = match Settings::load(layout)? {
             Some(own) if self.only.is_some() => with_desk(own, backup, layout)?,
-            Some(own) if is_placed => own,
+            Some(own) if is_placed && !self.has_addresses() => own,
+            Some(settings) if is_placed => {
+                self.settings(&Host { layout: layout.clone(), settings }, printer)?
+            }
             _ => self.settings(&manifest.host, printer)?,
         };
         let host = Host { layout: layout.clone(), settings };
@@ -321,7 +340,7 @@ impl Restore {
         }
 
         rustix::fs::syncfs(File::options().read(true).open(&backup.scratch.0)?)?;
-        layout.write(None, marker, &format!("{file}\n{statement}"), 0o600)?;
+        layout.write(None, marker, &format!("{file}{scope}\n{statement}"), 0o600)?;
         printer.hint(&format!("restoring the backup of {}", manifest.taken_at));
         if is_whole {
             backup.place_mesh(&host)?;
@@ -338,8 +357,8 @@ impl Restore {
             if run.host.has(Role::Desk) {
                 backup.restore_desk(layout, is_whole, printer)?;
             }
-            run.host.settings.save(layout)?;
         }
+        run.host.settings.save(layout)?;
         let next = runtime.block_on(run.start_restored())?;
         fs::remove_file(marker)?;
         self.report(backup, &run.host, &next, printer)

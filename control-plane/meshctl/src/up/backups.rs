@@ -35,6 +35,10 @@ pub(super) struct Flags {
 }
 
 impl Flags {
+    pub(super) const fn has_target(&self) -> bool {
+        self.backup_to.is_some()
+    }
+
     pub(super) fn apply(&self, settings: &mut Settings) -> Result<()> {
         let old = settings.backup.take();
         let keep = self.backup_keep.or(old.as_ref().map(|old| old.keep)).unwrap_or(KEEP);
@@ -67,10 +71,11 @@ impl Run<'_> {
         applied.and_then(target) != target(&self.host)
     }
 
-    /// Tests a new target with the environment that the daily backup will have.
+    /// Tests a target that is new or named again, with the environment that the daily backup will have.
     pub(super) fn check_backup_target(&self) -> Result<()> {
         let backup = self.host.settings.backup.as_ref();
-        let Some(backup) = backup.filter(|_| self.has_new_backup_target()) else { return Ok(()) };
+        let is_due = self.is_backup_target_given || self.has_new_backup_target();
+        let Some(backup) = backup.filter(|_| is_due) else { return Ok(()) };
         let layout = &self.host.layout;
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))

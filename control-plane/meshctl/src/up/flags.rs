@@ -77,7 +77,7 @@ pub(crate) struct Up {
     pub(super) storage: super::storage::Storage,
 
     #[command(flatten)]
-    backups: super::backups::Flags,
+    pub(super) backups: super::backups::Flags,
 
     /// Region of this host, such as eu [default: home]
     #[arg(long, value_parser = label, help_heading = NAMES)]

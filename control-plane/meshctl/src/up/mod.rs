@@ -46,6 +46,8 @@ pub(crate) struct Run<'a> {
     has_started: bool,
     /// Where desk's data is to move.
     storage: storage::Storage,
+    /// `--backup-to` may come with new credentials.
+    is_backup_target_given: bool,
 }
 
 pub(crate) async fn run(up: Up, printer: &Printer) -> Result<()> {
@@ -59,6 +61,7 @@ pub(crate) async fn run(up: Up, printer: &Printer) -> Result<()> {
     settle(&mut settings, is_new_name || !state.is_finished, printer)?;
     let mut run = Run::new(Host { layout, settings }, printer)?;
     run.storage = up.storage;
+    run.is_backup_target_given = up.backups.has_target();
     if up.dry_run {
         return run.show_plan().await;
     }
@@ -94,7 +97,15 @@ impl<'a> Run<'a> {
     pub(crate) fn new(host: Host, printer: &'a Printer) -> Result<Self> {
         let state = State::load(&host.layout)?;
         let supervisor = (!host.layout.is_system()).then(|| Supervisor::new(host.layout.clone()));
-        Ok(Self { host, state, printer, supervisor, has_started: false, storage: <_>::default() })
+        Ok(Self {
+            host,
+            state,
+            printer,
+            supervisor,
+            has_started: false,
+            storage: <_>::default(),
+            is_backup_target_given: false,
+        })
     }
 
     /// Creates what is missing, changes what the settings imply, and starts or restarts the services.

@@ -1,6 +1,9 @@
 //! What an upgrade adds on a host of `meshctl up`: a backup, restarts without SSH, and the other services.
 
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -8,10 +11,13 @@ use super::{Node, Step};
 use crate::connect::Mesh;
 use crate::host::{Host, Layout, Role, Settings};
 use crate::recovery;
+use crate::table::note;
 use crate::up::running;
 
 /// How many backups are kept on the host itself if there is no daily target.
 const BACKUPS_KEPT: &str = "2";
+/// An upgrade that is resumed later than this takes a new backup.
+const BACKUP_AGE_MAX: Duration = Duration::from_hours(24);
 
 /// Returns this machine's host if it belongs to that mesh.
 pub(super) fn find(mesh: &Mesh) -> Result<Option<Host>> {
@@ -44,7 +50,7 @@ fn describe_restart(host: &Host, role: Role) -> String {
 
 /// Names the local restarts. `with_services` adds the running services that are no nodes: the signer before
 /// the control node, and the others last.
-pub(super) fn complete(host: &Host, steps: &mut Vec<Step>, with_services: bool) {
+pub(super) fn complete(host: &Host, steps: &mut Vec<Step>, with_services: bool) -> Result<()> {
     for step in steps.iter_mut() {
         if let Some(role) = step.local {
             step.command = describe_restart(host, role);
@@ -52,7 +58,13 @@ pub(super) fn complete(host: &Host, steps: &mut Vec<Step>, with_services: bool) 
     }
     let has_own_node = steps.iter().any(|step| step.local.is_some());
     for role in host.services().filter(|role| with_services && role.node().is_none()) {
-        if is_replaced(host, role).is_some_and(|is_replaced| is_replaced || has_own_node) {
+        let is_replaced = is_replaced(host, role).with_context(|| {
+            format!(
+                "{} is not running: start it with `meshctl up`, then run the command again",
+                role.unit()
+            )
+        })?;
+        if is_replaced || has_own_node {
             let step = Step {
                 node: role.unit().to_owned(),
                 from: "an earlier build".to_owned(),
@@ -62,9 +74,32 @@ pub(super) fn complete(host: &Host, steps: &mut Vec<Step>, with_services: bool) 
             steps.insert(if role == Role::Signer { 0 } else { steps.len() }, step);
         }
     }
+    Ok(())
 }
 
-pub(super) fn take_backup(host: &Host) -> Result<()> {
+/// Whether `record` is from a recent run that had the same version and the same installed programs.
+fn is_same_upgrade(host: &Host, record: &Path, version: &str) -> Option<bool> {
+    let found = record.metadata().ok()?;
+    let changed_at = |file: &std::fs::Metadata| (file.ctime(), file.ctime_nsec());
+    let is_older = |role| {
+        let program = Layout::program(role).ok().and_then(|path| path.metadata().ok());
+        program.is_some_and(|program| changed_at(&program) < changed_at(&found))
+    };
+    let is_recent = found.modified().ok()?.elapsed().ok()? < BACKUP_AGE_MAX;
+    Some(
+        is_recent
+            && crate::text::read(record).ok()?.trim() == version
+            && host.services().all(is_older),
+    )
+}
+
+/// Takes one backup for each upgrade, because further ones would displace it.
+pub(super) fn take_backup(host: &Host, version: &str) -> Result<()> {
+    let record = recovery::home(&host.layout).join("upgrade-version");
+    if is_same_upgrade(host, &record, version) == Some(true) {
+        note("an earlier run has taken the backup for this upgrade");
+        return Ok(());
+    }
     let mut command = Command::new(Layout::program(Role::Proxy)?);
     command.arg("backup").arg("--config").arg(host.layout.operator_config());
     if host.settings.backup.is_none() {
@@ -77,5 +112,6 @@ pub(super) fn take_backup(host: &Host) -> Result<()> {
         status.success(),
         "the backup failed, and nothing was restarted: correct the cause above, or add --no-backup"
     );
-    Ok(())
+    std::fs::write(&record, version)
+        .with_context(|| format!("{} cannot be written", record.display()))
 }

@@ -112,7 +112,7 @@ pub(crate) async fn run(order: &Upgrade, mesh: &Mesh, printer: &Printer) -> Resu
     host.inspect(|host| local::mark(host, &mut all));
     let mut steps = order.plan(&all)?;
     if let Some(host) = host {
-        local::complete(host, &mut steps, order.nodes.is_empty());
+        local::complete(host, &mut steps, order.nodes.is_empty())?;
     }
     let document = json!({ "to": order.to, "steps": steps, "dry_run": order.dry_run });
     if steps.is_empty() {
@@ -123,7 +123,9 @@ pub(crate) async fn run(order: &Upgrade, mesh: &Mesh, printer: &Printer) -> Resu
         let rows: Vec<_> = steps.iter().map(row).collect();
         return printer.list(&document, &["NODE", "RUNS", "COMMAND"], &rows);
     }
-    host.filter(|_| !order.no_backup).map(local::take_backup).transpose()?;
+    if let Some(host) = host.filter(|_| !order.no_backup) {
+        local::take_backup(host, &order.to)?;
+    }
     for (done, step) in steps.iter().enumerate() {
         let Step { node, from, .. } = step;
         // A failed write to standard error does not affect the outcome.

@@ -50,8 +50,8 @@ async fn fill(laptop: &Laptop, api: &Api) -> Result<()> {
     laptop.0.run(&as_user(
         DIR,
         &format!(
-            "install -d -o nobody recordings prompts; echo hello > prompts/hello.wav
-             sed -i 's,^.apps.$,&\\nprompts = \"{HOME}/prompts\",' {DIR}/pop/pop-node.toml
+            "install -d -o nobody recordings own own/prompts; chmod 700 own; echo hello > own/prompts/hello.wav
+             sed -i 's,^.apps.$,&\\nprompts = \"{HOME}/own/prompts\",' {DIR}/pop/pop-node.toml
              meshctl recordings keygen {DIR}/desk/eu.key
              printf '[recordings]\\nplace = \"{HOME}/recordings\"\\nkeys = [\"eu.key\"]' >> {DIR}/desk/desk.toml
              meshctl domains put eu --place {HOME}/recordings --public-key {DIR}/desk/eu.key.pub
@@ -146,7 +146,7 @@ async fn check_mesh(laptop: &Laptop) -> Result<()> {
     laptop.until(&format!("grep {CUSTOMER} {cdrs} && ! grep {ERASED} {cdrs}")).await?;
     laptop.until(&format!("test $(find {HOME}/recordings -name '*.end' | wc -l) = 1")).await?;
     let lines = format!(
-        "meshctl menus get main-line; cat prompts/hello.wav
+        "meshctl menus get main-line; cat own/prompts/hello.wav; test $(stat -c %a own) = 700
          id=$(find recordings -name '*.end' | grep -o 'RE[0-9a-f]*')
          meshctl recordings download $id --domain eu --private-key {NEW_DIR}/desk/eu.key; test -s RE*.wav
          test ! -e {NEW_DIR}/recovery.key; ! grep -r --include '*.toml' -e 192.168.1.5 -e {DIR} {NEW_DIR}"
@@ -183,7 +183,7 @@ fn a_restore_elsewhere_returns_everything_and_repeats_a_later_erasure() {
             expect(&refused(&format!("meshctl restore --dir {DIR} {good}"))?, &["is not empty"])?;
 
             up.stop(TIMEOUT);
-            run(&format!("rm -r {DIR} recordings prompts"))?;
+            run(&format!("rm -r {DIR} recordings own"))?;
             sh("ip address flush dev wifi; ip address add 10.1.2.3/24 dev wifi")?;
             check_refusals(&laptop, &restore)?;
             run(&format!(
@@ -270,6 +270,8 @@ fn long_a_server_is_restored_from_a_bucket_and_upgraded() {
         expect(&printed, &["no credentials", "/etc/voxmesh/backup.env"])?;
         cloud.on(1, &format!("{variables} {up}; mv /etc/voxmesh/recovery.key ."))?;
         wait_for_object(&cloud, "Z-host1-").await?;
+        let rotated = variables.replace("=secret", "=rotated");
+        cloud.on(1, &format!("{rotated} {up}; grep rotated /etc/voxmesh/backup.env"))?;
         let names = back_up_server(&cloud).await?;
 
         let restore =
@@ -281,9 +283,13 @@ fn long_a_server_is_restored_from_a_bucket_and_upgraded() {
         let before = cloud.on(1, owners)?;
         cloud.destroy(1);
         cloud.resolve(NAME, "203.0.113.2")?;
-        let printed = cloud.on(2, &format!("umask 077; {restore}"))?;
+        cloud.on(2, "systemd-run --unit other --socket-property ListenStream=443 true")?;
+        let printed = cloud.refused(2, &format!("umask 077; {restore} --public 203.0.113.9"))?;
+        expect(&printed, &["repeated 1 erasures", "TCP port 443 is in use"])?;
+        let printed =
+            cloud.on(2, &format!("systemctl stop other.socket; {restore} --public 203.0.113.2"))?;
         println!("{printed}");
-        expect(&printed, &["repeated 1 erasures", "Voxmesh is running"])?;
+        expect(&printed, &["Voxmesh is running"])?;
         assert_eq!(cloud.on(2, owners)?, before);
         assert_eq!(cloud.run(&names)?, "Kept\n");
         let printed = cloud.on(
@@ -292,6 +298,9 @@ fn long_a_server_is_restored_from_a_bucket_and_upgraded() {
              systemctl is-active voxmesh-backup.timer; systemctl is-active voxmesh-backup.path",
         )?;
         expect(&printed, &["203.0.113.2:7000", "Welcome", "nothing had to be restarted"])?;
+        let stopped = cloud.refused(2, "systemctl stop voxmesh-desk; meshctl upgrade")?;
+        expect(&stopped, &["voxmesh-desk is not running"])?;
+        cloud.on(2, "meshctl up")?;
         expect(&upgrade_server(&cloud, 2)?, &["[1/6] control-signer", "6 services upgraded"])?;
         cloud.on(2, "meshctl up --backup-to none; ! systemctl is-enabled voxmesh-backup.timer")?;
         Ok(())

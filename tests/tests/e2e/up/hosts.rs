@@ -360,7 +360,9 @@ fn a_second_host_joins_in_a_private_network_and_each_mistake_names_its_fix() {
             for host in [&first, &second] {
                 host.run("grep -E '^advertise = .*:7001.*:7001' /etc/voxmesh/control-plane.toml")?;
             }
-            Ok(())
+            first.run("meshctl control members add 9 --address 10.9.0.3:7000 --region ap")?;
+            let advice = ["at 10.9.0.3:7000 has no POP", "control members remove 9"];
+            expect(&first.refused("meshctl hosts remove sin1")?, &advice)
         },
     );
 }

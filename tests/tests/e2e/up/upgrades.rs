@@ -22,7 +22,9 @@ fn install(dir: &str, programs: &str) -> String {
 /// Installs and upgrades a server, and checks that no old program is left.
 pub(super) fn upgrade_server(cloud: &Cloud, server: u8) -> Result<String> {
     let old = "ls -l /proc/[0-9]*/exe 2> /dev/null | grep -c deleted";
-    let install = "apt-get install -y --reinstall ./deb/*.deb > /dev/null";
+    // A new desk would upgrade its database before the backup.
+    let install = r#"desk=$(pidof desk || :); apt-get install -y --reinstall ./deb/*.deb > /dev/null
+        test "$(pidof desk)" = "$desk""#;
     let printed =
         cloud.on(server, &format!("{install}; {old}; meshctl upgrade --wait-at-most 90s"))?;
     expect(&printed, &["MiB, sealed"])?;
@@ -95,10 +97,14 @@ fn a_lone_host_waits_for_a_moment_without_calls() {
             &["end them with --now"],
         )?;
         assert_eq!(carrier.live().len(), 1);
-        expect(&laptop.meshctl("upgrade host1 --no-backup --now")?, &["1 service upgraded"])?;
+        let backups = format!("ls {DIR}/backup/upgrades");
+        assert_eq!(laptop.0.run(&backups)?.lines().count(), 1);
+        expect(&laptop.refused("upgrade host1 --wait-at-most 1s")?, &["MiB, sealed"])?;
+        let before = laptop.0.run(&backups)?;
+        expect(&laptop.meshctl("upgrade host1 --now")?, &["1 service upgraded"])?;
         eventually("the call ends", TIMEOUT, async || Ok(carrier.live().is_empty().then_some(())))
             .await?;
-        assert_eq!(laptop.0.run(&format!("ls {DIR}/backup/upgrades | wc -l"))?, "1\n");
+        assert_eq!(laptop.0.run(&backups)?, before, "a resumed upgrade has taken a backup");
         Ok(())
     });
 }
@@ -145,8 +151,21 @@ fn long_three_hosts_upgrade_without_losing_a_call() {
             cloud.on(2, "meshctl restore --from backups --key recovery.key --only desk")?
         );
         cloud.on(2, "desk link you@example.com")?;
-        until(|| cloud.run(&format!("curl -fsS --cacert root.pem https://{NAME}/healthz")))
-            .await
-            .map(drop)
+        until(|| cloud.run(&format!("curl -fsS --cacert root.pem https://{NAME}/healthz"))).await?;
+        restore_after_losing_all(&mut cloud)
     });
+}
+
+fn restore_after_losing_all(cloud: &mut Cloud) -> Result<()> {
+    cloud.destroy(2);
+    cloud.destroy(3);
+    boot(cloud, 4)?;
+    cloud.resolve(NAME, "203.0.113.4")?;
+    let restore = "meshctl restore --from $(ls backups/*-fra1-* | tail -1) --key recovery.key";
+    expect(&cloud.refused(4, restore)?, &["may still be running", "--old-hosts-stopped"])?;
+    let printed = cloud.on(4, &format!("{restore} --old-hosts-stopped"))?;
+    expect(&printed, &["To use iad1 again", "Voxmesh is running"])?;
+    cloud
+        .on(4, "desk link you@example.com; meshctl hosts list | grep 'fra1 .* up .* voter'")
+        .map(drop)
 }
