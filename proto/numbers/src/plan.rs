@@ -36,12 +36,36 @@ pub(crate) fn resolve(prefix: Prefix, body: &str, format: Format<'_>) -> Result<
     if has_trunk_prefix || format.without_plus == Some(false) {
         return national.map(Number::from);
     }
-    choose(&digits, national, country)
+    let chosen = choose(&digits, national, country);
+    let Some(international) = north_american(body) else { return chosen };
+    match chosen {
+        Ok(number) if number.e164 == international => Ok(number),
+        Ok(number) if is_usual(&number.e164, &digits, country) => {
+            Ok(Number { alternative: Some(international), ..number })
+        }
+        Err(Error::Ambiguous { national, .. }) if national == international => Ok(national.into()),
+        Ok(Number { e164: national, .. }) | Err(Error::Ambiguous { national, .. }) => {
+            Err(Error::Ambiguous { national, international })
+        }
+        Err(_) => Err(Error::NoPlus(international)),
+    }
+}
+
+/// Returns the number that is written like (202) 555-0147 or 202.555.0147, if it is valid in North America.
+fn north_american(body: &str) -> Option<E164> {
+    let groups = Vec::from_iter(body.split(SEPARATORS).filter(|group| !group.is_empty()));
+    let has_form =
+        groups.iter().map(|group| group.len()).eq([3, 3, 4]) && body.contains(['-', '.']);
+    E164::parse(&format!("+1{}", groups.concat())).ok().filter(|it| has_form && it.is_valid())
+}
+
+fn is_usual(number: &E164, digits: &str, country: &Country) -> bool {
+    dial_from(number, country.iso).is_some_and(|usual| usual == digits)
 }
 
 /// Decides on digits from which a spreadsheet may have dropped either a "+" or a 0.
 fn choose(digits: &str, national: Result<E164, Error>, country: &Country) -> Result<Number, Error> {
-    let is_usual = |number| dial_from(number, country.iso).is_some_and(|usual| usual == digits);
+    let is_usual = |number| is_usual(number, digits, country);
     let is_own = |number: &E164| number.country_code() == country.calling_code.to_string();
     let international = E164::parse(&format!("+{digits}")).ok().filter(E164::is_valid);
     match (&national, international) {

@@ -10,6 +10,7 @@ use super::site::{OTHER_PHONE, PHONE, Site};
 
 on_both!(
     a_refusal_in_any_column_or_language_stops_every_campaign,
+    an_import_names_the_leads_that_a_list_blocks,
     only_a_later_consent_ends_a_refusal,
     an_older_consent_ends_no_refusal,
     a_date_with_other_text_is_no_consent,
@@ -43,6 +44,8 @@ async fn a_refusal_in_any_column_or_language_stops_every_campaign(site: Site) {
         ("name", "Jo Roe (do not call)", true),
         ("mobile", "DO NOT CALL", true),
         ("Robinson", "x", true),
+        ("Bemerkung", "bitte nicht mehr anrufen!", true),
+        ("Notes", "Asked us on 12/1 not to call again", true),
         ("City", "Robinson", false),
         ("Owner", "\"Robinson, Kim\"", false),
         ("Recording consent", "no", false),
@@ -63,12 +66,23 @@ async fn a_refusal_in_any_column_or_language_stops_every_campaign(site: Site) {
         let file = format!("phone,{heading}\n{},{cell}", number(index));
         let result = site.campaign("a", ALWAYS, &file).await;
         assert_eq!(result["notes"].to_string().contains("refuses calls"), refuses, "{result}");
+        let is_doubtful = cell == "do not call before nine";
+        assert_eq!(result["notes"].to_string().contains("check the row"), is_doubtful, "{result}");
         allowed.extend((!refuses).then(|| number(index)));
     }
     for campaign in ["earlier", "a"] {
         assert_eq!(site.ring(campaign, now(), Outcome::Answered).await, allowed);
-        assert_eq!(site.leads(campaign).await, ["22 done no_consent", "7 done answered"]);
+        assert_eq!(site.leads(campaign).await, ["24 done no_consent", "7 done answered"]);
     }
+}
+
+async fn an_import_names_the_leads_that_a_list_blocks(site: Site) {
+    let list = "PUT /v1/do-not-call-lists/own?country=DE";
+    site.api.send_bytes(list, "(202) 555-0118".into()).await.ok();
+    let result = site.campaign("a", ALWAYS, "phone\n+12025550117\n+12025550118").await;
+    let notes = result["notes"].to_string();
+    assert!(notes.contains("line 3: its number is on the do-not-call list own"), "{notes}");
+    assert_eq!(site.ring("a", now(), Outcome::Answered).await, ["+12025550117"]);
 }
 
 async fn only_a_later_consent_ends_a_refusal(site: Site) {

@@ -8,7 +8,7 @@ use desk_platform::http::{Api, Context, Done, Empty, Id, IdWith, List, NoParams,
 use desk_platform::packs::calling::Registry;
 use desk_platform::roles::Scope;
 use desk_platform::settings::{Section as _, Settings};
-use desk_platform::store::{Db, args};
+use desk_platform::store::{Cell, Db, args};
 use desk_platform::{DAY, Desk, Timestamp, new_id, now};
 use desk_records::contacts::consent::is_refused;
 use desk_records::contacts::events::ContactOptedOut;
@@ -101,6 +101,18 @@ impl Lists {
 async fn find_lists(db: &mut Db, number: &str) -> Result<Vec<String>> {
     let sql = "SELECT DISTINCT list FROM do_not_call WHERE id >= $1 AND id < $2 ORDER BY list";
     db.all(sql, args![number, format!("{number}~")]).await
+}
+
+/// Returns each of these hashes with each list that has it.
+pub(super) async fn find_listed(db: &mut Db, numbers: &[String]) -> Result<Vec<(String, String)>> {
+    let values =
+        Vec::from_iter((1..=numbers.len()).map(|index| format!("(CAST(${index} AS TEXT))")));
+    let sql = format!(
+        "WITH wanted (number) AS (VALUES {}) SELECT DISTINCT number, list FROM wanted CROSS JOIN do_not_call \
+         WHERE id >= number AND id < number || '~'",
+        values.join(", ")
+    );
+    db.all(&sql, numbers.iter().map(Cell::from).collect()).await
 }
 
 /// Takes the hash of a number, and the registry of its market.

@@ -10,11 +10,12 @@ use desk_platform::store::{Db, args};
 use desk_records::contacts::consent::{Consent, store_refusals};
 use desk_records::contacts::import::{BATCH, CheckedFile, ImportPreview, Importer, People, Row};
 use desk_records::contacts::{Area, find_by_phone, phone_hash};
-use desk_records::table::Options;
+use desk_records::table::{Options, Report};
 use proto::e164::E164;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::do_not_call::find_listed;
 use super::spec::Campaign;
 
 const LEADS_MAX: i64 = 500_000;
@@ -45,11 +46,27 @@ fn check_row(row: &Row) -> Result<()> {
     row.consent_fault.as_ref().map_or(Ok(()), |fault| bail!("{fault}"))
 }
 
+async fn note_listed(cx: &Context, rows: &[Row], report: &mut Report) -> Result<()> {
+    let hash =
+        |row: &Row| phone_hash(&cx.keys, row.profile.phones.first().map_or("", String::as_str));
+    let hashes = Vec::from_iter(rows.iter().map(hash));
+    let listed = find_listed(&mut cx.store.read().await?, &hashes).await?;
+    for (row, hash) in rows.iter().zip(&hashes) {
+        for (_, list) in listed.iter().filter(|(number, _)| number == hash) {
+            report.note_row(row.line, format!("its number is on the do-not-call list {list}"));
+        }
+    }
+    Ok(())
+}
+
 async fn read(cx: &Context, bytes: Vec<u8>, options: Options) -> Result<CheckedFile> {
     let mut file = Importer::for_request(cx).check(bytes, options, check_row).await?;
     let People { rows, report, .. } = &mut file.people;
     if rows.iter().any(|row| row.profile.phones.len() > 1) {
         report.note("only the first number of a row is called".to_owned());
+    }
+    for batch in rows.chunks(BATCH) {
+        note_listed(cx, batch, report).await?;
     }
     let packs = Packs::current(cx).await?;
     let numbers = rows.iter().flat_map(|row| row.profile.phones.first());

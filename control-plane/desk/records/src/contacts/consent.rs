@@ -15,6 +15,7 @@ use crate::table::values::{Vocabulary, is_placeholder, letters, read_flag, says_
 
 const BATCH: usize = 500;
 const VALUE_BYTES_MAX: usize = 1_000;
+const NOTE_BYTES_MAX: usize = 100_000;
 
 pub(super) static CONSENT: Vocabulary = Vocabulary::new(
     "consent optin optedin einwilligung einverständnis zustimmung consentimiento consentement \
@@ -29,6 +30,16 @@ static DO_NOT_CALL: Vocabulary = Vocabulary::new(
     "donotcall dontcall donotphone donotcontact dontcontact nichtanrufen keineanrufe nichtkontaktieren \
      nollamar nocontactar nepasappeler nepascontacter nãoligar nãoperturbe nonchiamare nietbellen \
      belmeniet незвонить 请勿来电 请勿致电 勿扰 免打扰 拒绝来电 谢绝来电 禁止呼叫 電話禁止 架電禁止 電話不可 전화거부",
+);
+/// These refuse anywhere in a text, because they hardly introduce an exception such as "before nine".
+static NO_MORE_CALLS: Vocabulary = Vocabulary::new(
+    "notcallagain nottocallagain dontcallagain nevercallagain notcallanymore nottocallanymore dontcallanymore \
+     notcallmeagain dontcallmeagain notcontactagain nottocontactagain dontcontactagain notbecalledagain \
+     nottobecalledagain stopcalling nomorecalls nofurthercalls nichtmehranrufen nichtmehrangerufen \
+     nichtwiederanrufen niewiederanrufen nichtmehrkontaktier keineanrufemehr keineweiterenanrufe \
+     novolverallamar nollamarmás nollamenmás neplusappeler neplusrappeler nepasrappeler nepluscontacter \
+     nãoligarmais nãoliguemais nonchiamarepiù nonrichiamare nietmeerbellen большенезвонит 不要再打 不要再联系 \
+     别再打 请勿再来电 二度と電話 今後電話不要 다시전화하지",
 );
 /// Matched only as whole words, because they occur inside others.
 static ABBREVIATIONS: Vocabulary = Vocabulary::new("dnc dncl dncc dnd tps ctps");
@@ -130,6 +141,7 @@ impl Topic {
         };
         by_topic
             || (value.len() <= VALUE_BYTES_MAX && value.split([',', ';', '|', ':']).any(says_so))
+            || (value.len() <= NOTE_BYTES_MAX && NO_MORE_CALLS.occurs_in(&letters(value)))
     }
 }
 

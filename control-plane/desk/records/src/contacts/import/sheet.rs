@@ -151,12 +151,23 @@ impl Sheet {
             row.consent = Consent::Refused;
             row.consent_fault = None;
             row.notes.push(format!("{heading} refuses calls, so no campaign calls this person"));
+        } else if let Some(heading) = self.find_restriction(record) {
+            row.notes.push(format!(
+                "{heading} may ask not to be called, but this person will be: check the row"
+            ));
         }
         row.notes.dedup();
         row
     }
 
     /// Returns the heading of a cell that refuses calls.
+    fn find_restriction<'a>(&'a self, record: &'a Record) -> Option<&'a str> {
+        let mut cells = self.table.cells(record);
+        let found =
+            cells.find(|(column, cell)| column.field == Field::Custom && has_do_not_call(cell));
+        found.map(|(column, _)| column.heading.as_str())
+    }
+
     fn find_refusal(&self, record: &Record) -> Option<&str> {
         let refuses = |field: Field, topic: Topic, cell: &str| match field {
             Field::DoNotCall | Field::Consent | Field::Tags | Field::Custom => {
