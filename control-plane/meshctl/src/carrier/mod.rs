@@ -32,7 +32,7 @@ pub(crate) struct Connect {
     /// Numbers that the carrier has assigned to you; their calls reach the menu
     #[arg(long, value_delimiter = ',', value_name = "NUMBER,…", required_unless_present_any = ["host", "id", "countries"])]
     number: Vec<String>,
-    /// Countries that agents may call, such as DE,AT [default: those of the new numbers]
+    /// Countries that agents may call besides those of the new numbers, such as AT,CH
     #[arg(long, value_delimiter = ',', value_name = "COUNTRY,…", value_parser = crate::up::country)]
     countries: Vec<String>,
     /// Daily limit on outbound talk time; calls end when it is used up [default: 3000]
@@ -71,15 +71,14 @@ pub(crate) async fn run(args: Connect, mesh: &Mesh, printer: &Printer) -> Result
     let country = numbers.iter().find_map(country_of).unwrap_or_else(|| format.country.to_owned());
 
     let trunk = args.trunk.store(&pops, numbers.first(), &country, &script).await?;
-    let mut countries = args.countries.clone();
-    if countries.is_empty() {
-        countries.extend(new_numbers.iter().filter_map(|(number, _)| country_of(number)));
-    }
+    let mut countries =
+        Vec::from_iter(new_numbers.iter().filter_map(|(number, _)| country_of(number)));
     outbound::limit(&centre, args.minutes_per_day, &script).await?;
-    outbound::route(&countries, trunk.as_deref(), &script).await?;
-    if args.countries.is_empty() {
-        outbound::keep_unconfigured(&mut countries, &centre, &script).await?;
-    }
+    outbound::route(&[&*countries, &args.countries].concat(), trunk.as_deref(), &script).await?;
+    outbound::keep_unconfigured(&mut countries, &centre, &script).await?;
+    countries.extend_from_slice(&args.countries);
+    countries.sort_unstable();
+    countries.dedup();
     outbound::allow(&centre, &countries, &script).await?;
     if let Some(number) = numbers.first() {
         outbound::set_caller_id(&centre, &browsers, number, &script).await?;
