@@ -63,6 +63,9 @@ pub struct Item {
     pub consulted_by: Option<String>,
     /// The customer of an outbound call or a call-back.
     pub dial: Option<PartyState>,
+    /// The SIP status with which that call has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dial_status: Option<u32>,
     pub consultation: Option<Consultation>,
     pub monitors: Vec<Monitor>,
 }

@@ -338,6 +338,10 @@ async fn agents_share_one_computation_of_the_day(site: Site) {
     assert_eq!(figures(&berts_page).await, json!([0, 1.0]));
     advance_clock(15 * SECOND);
     assert_eq!(figures(&berts_page).await, json!([1, 0.5]));
+    site.receive(&call(3, PHONE, now(), &json!({ "agent": bert, "kind": "outbound" }))).await;
+    advance_clock(15 * SECOND);
+    let own = site.anybody.with_headers_of(&berts_page).get("/v1/me/figures").await;
+    assert_eq!(pick(&own, "answered outbound"), json!([1, 1]));
 }
 
 async fn the_shared_list_of_colleagues_follows_each_change(site: Site) {

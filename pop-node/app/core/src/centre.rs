@@ -134,6 +134,9 @@ pub struct CallTicket {
 pub struct Parties {
     /// The customer of an outbound call or a call-back.
     pub dial: Option<PartyState>,
+    /// The SIP status with which that call has failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub dial_status: Option<u32>,
     /// The latest one, also when it is over.
     pub consultation: Option<Consultation>,
     pub monitors: Vec<Monitor>,

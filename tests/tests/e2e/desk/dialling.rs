@@ -16,6 +16,7 @@ use crate::run;
 
 const LISTED: &str = "+12025550147";
 const BUSY: &str = "+12025550148";
+const UNKNOWN: &str = "+12025550149";
 
 async fn init_in_the_us(mesh: &Mesh) -> Result<Desk> {
     let node = mesh.app("fra1--apps")?;
@@ -59,6 +60,7 @@ fn an_agent_reaches_911_is_warned_of_a_listed_number_and_learns_why_a_transfer_f
         api.post("/v1/contacts", &json!({ "profile": { "phones": [LISTED] } })).await?;
         let mut config = Config::new((mesh.site("iad1")?.carrier, 5_060).into());
         config.replies.insert(BUSY.into(), Reply::Refuse(486));
+        config.replies.insert(UNKNOWN.into(), Reply::Refuse(404));
         let carrier = Agent::start(config)?;
         mesh.settled().await?;
         let browser = BrowserOptions::new(Engine::Chromium).start(mesh.dir()).await?;
@@ -70,6 +72,13 @@ fn an_agent_reaches_911_is_warned_of_a_listed_number_and_learns_why_a_transfer_f
         await_call(&carrier, "911").await?;
         click(&page, "End call").await?;
         page.wait_for("document.querySelector('.menu select').value === 'available'").await?;
+
+        dial(&page, UNKNOWN).await?;
+        shows(&page, r"0149 is not a number that this phone can reach. \(SIP 404\)").await?;
+        if page.eval("document.body.innerText.includes('Wrap-up')").await? {
+            click(&page, "Done").await?;
+        }
+        page.wait_for("!document.body.innerText.includes('Wrap-up')").await?;
 
         go(&page, "/contacts").await?;
         click(&page, LISTED).await?;

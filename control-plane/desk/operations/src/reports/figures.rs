@@ -52,7 +52,7 @@ pub(super) struct Counts {
     /// Answered calls of contacts who had also called in the seven days before.
     repeat_contacts: i64,
     /// Outbound calls, call-backs and calls of campaigns that the customer answered. They are in no inbound figure.
-    outbound: i64,
+    pub(super) outbound: i64,
     /// Without the call-backs that were never dialled.
     outbound_unanswered: i64,
     /// Offers that rang out.

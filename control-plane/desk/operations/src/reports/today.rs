@@ -30,6 +30,8 @@ pub(super) struct Today {
 #[derive(Serialize, JsonSchema)]
 pub(super) struct OwnFigures {
     answered: i64,
+    /// Outbound calls, call-backs and calls of campaigns that the customer answered.
+    outbound: i64,
     handle_time_s: Option<f64>,
     /// Of the whole centre.
     service_level: Option<f64>,
@@ -54,6 +56,7 @@ pub(super) async fn read(cx: Context, Today { time_zone }: Today, _: Empty) -> R
     let own = own.unwrap_or(&Sums::default()).figures();
     Ok(OwnFigures {
         answered: own.counts.answered,
+        outbound: own.counts.outbound,
         handle_time_s: own.handle_time_s,
         service_level: totals.all.figures().service_level,
     })

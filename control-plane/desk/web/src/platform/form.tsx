@@ -82,9 +82,14 @@ export function FormDialog({
   );
 }
 
-export const openConfirmation = (title: string, text: string, run: () => Promise<unknown>) =>
+export const openConfirmation = (
+  title: string,
+  text: string,
+  run: () => Promise<unknown>,
+  submit = title,
+) =>
   dialog.set(
-    <FormDialog title={title} submit={title} isDangerous onSubmit={run}>
+    <FormDialog title={title} submit={submit} isDangerous onSubmit={run}>
       <p>{text}</p>
     </FormDialog>,
   );
@@ -111,6 +116,7 @@ interface FieldProps {
   value?: string;
   hint?: string;
   type?: string;
+  pattern?: string;
   required?: boolean;
   autocomplete?: string;
   options?: string[];
@@ -145,6 +151,17 @@ export const Field = ({
     )}
     {hint && <span class="small muted">{hint}</span>}
   </label>
+);
+
+/** The name of an object, which is part of its URL. */
+export const NameField = ({ example }: { example: string }) => (
+  <Field
+    label={t("Name")}
+    name="name"
+    pattern="[\w\-][\w.\-]{0,63}"
+    hint={t("Letters from A to Z, digits and hyphens, such as {0}", example)}
+    required
+  />
 );
 
 export const Choice = (props: {

@@ -9,7 +9,7 @@ use serde_json::{Map, Value};
 
 use super::{AgentCall, ConferenceState, DialledCall, GuestCall};
 use crate::call_params::CallDetails;
-use crate::centre::{Order, PartyState, ToRouter};
+use crate::centre::{Order, ToRouter};
 use crate::document::Callee;
 use crate::job::{Fault, Job, JobId, Method, Report};
 use crate::sound::Tracks;
@@ -83,8 +83,10 @@ pub enum Input {
     },
     /// Within an Enqueue, this takes the place of the progress, answer and end of [`Effect::Dial`].
     AgentCall(AgentCall),
-    /// The call to the customer of an outbound ticket has changed.
-    Customer(PartyState),
+    /// The customer of an outbound ticket has answered.
+    CustomerAnswered,
+    /// The call to that customer has failed, with this SIP status.
+    CustomerRefused(u32),
     /// The state of the conference, on joining and after each change, and whether this call records it.
     Conference {
         state: ConferenceState,

@@ -77,6 +77,7 @@ impl Item {
             recording_paused: self.is_recording_paused,
             consulted_by: ticket.consulted_by.clone(),
             dial: self.parties.dial,
+            dial_status: self.parties.dial_status,
             consultation: self.parties.consultation.clone(),
             monitors: monitors.cloned().collect(),
         }

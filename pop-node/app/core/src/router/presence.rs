@@ -129,7 +129,10 @@ impl Router {
         let wrap_ms = if is_skipped { 0 } else { wrap_ms };
         let mut item = Item { is_resumed, ..Item::new(ticket, ItemState::WrapUp, clock.unix_ms) };
         if let Some(agent) = self.change_agent(slot) {
-            item.parties.dial = agent.item(&id).and_then(|old| old.parties.dial);
+            if let Some(old) = agent.item(&id) {
+                item.parties.dial = old.parties.dial;
+                item.parties.dial_status = old.parties.dial_status;
+            }
             agent.put_item(item.ending_at(clock.unix_ms + wrap_ms, clock));
         }
         if wrap_ms == 0 {

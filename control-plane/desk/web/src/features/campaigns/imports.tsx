@@ -1,5 +1,5 @@
 import { request } from "../../platform/api";
-import { Field } from "../../platform/form";
+import { NameField } from "../../platform/form";
 import { count } from "../../platform/format";
 import { ImportDialog } from "../../platform/import/dialog";
 import { t } from "../../platform/language";
@@ -35,6 +35,6 @@ export const ListImport = ({ name }: { name?: string }) => (
       return { ...result, summary: t("Numbers on the list {0}: {1}.", id, count(result.numbers)) };
     }}
   >
-    {!name && <Field label={t("Name")} name="name" hint="us-registry-202" required />}
+    {!name && <NameField example="us-registry-202" />}
   </ImportDialog>
 );

@@ -1,9 +1,16 @@
 // All campaigns, and the do-not-call lists that they obey.
 import { Button, Card, type Columns, dialog, Empty, Status, url } from "ui";
-import { LIVE, useAction } from "ui/query";
+import { LIVE, SLOW, useAction } from "ui/query";
 import { navigate } from "ui/router";
 import { can, request, type Schemas, useQuery } from "../../platform/api";
-import { DangerButton, Editor, Field, FormDialog, type Values } from "../../platform/form";
+import {
+  DangerButton,
+  Editor,
+  Field,
+  FormDialog,
+  NameField,
+  type Values,
+} from "../../platform/form";
 import { count, moment } from "../../platform/format";
 import { t } from "../../platform/language";
 import { ListTable } from "../../platform/list";
@@ -20,7 +27,7 @@ export function CampaignDialog(props: { name?: string; text: string; version?: n
   };
   return (
     <FormDialog title={name ?? t("New campaign")} submit={t("Save")} onSubmit={save}>
-      {!name && <Field label={t("Name")} name="name" required />}
+      {!name && <NameField example="winter-offer" />}
       <Editor text={props.text} />
     </FormDialog>
   );
@@ -104,6 +111,12 @@ function DoNotCallLists() {
   );
 }
 
+/** Names a queue that exists, because a supervisor cannot add one. */
+const withQueue = (preset: string, queues: string[]) =>
+  preset.replace(/^queue = "(.*)"$/m, (line, queue: string) =>
+    queues[0] && !queues.includes(queue) ? `queue = "${queues[0]}"` : line,
+  );
+
 export function CampaignsPage() {
   const query = useQuery("GET /v1/campaigns", {}, LIVE);
   const columns: Columns<Campaign> = {
@@ -124,7 +137,9 @@ export function CampaignsPage() {
       </span>
     ),
   };
-  const preset = query.data?.preset;
+  const queues =
+    useQuery("GET /v1/centre", {}, 6 * SLOW).data?.queues.map(({ name }) => name) ?? [];
+  const preset = query.data && withQueue(query.data.preset, queues);
   const add = preset && (
     <Button
       kind="primary push"

@@ -127,6 +127,9 @@ function Breakdown({ byTime }: { byTime: Selection }) {
         }
       : { [`#${t("Abandoned")}`]: (row: Row) => link(row, row.figures.abandoned, "abandoned") }),
     [`#${t("Transfers")}`]: ({ figures }) => figures.transfers,
+    ...(query.data?.total.outbound && {
+      [`#${t("Outbound, answered")}`]: ({ figures }: Row) => figures.outbound,
+    }),
     [`#${t("Service level")}`]: ({ figures }) => percent(figures.service_level),
     [`#${t("Answer time")}`]: ({ figures }) => seconds(figures.answer_time_s),
     [`#${t("Handle time")}`]: ({ figures }) => seconds(figures.handle_time_s),

@@ -237,7 +237,7 @@ export function Inbox({
       </div>
       <dl class="today">
         {Object.entries({
-          [t("Handled today")]: figures?.answered,
+          [t("Handled today")]: figures && figures.answered + figures.outbound,
           [t("Handle time")]: seconds(figures?.handle_time_s),
           [t("Service level")]: percent(figures?.service_level),
         }).map(([name, value]) => (

@@ -127,15 +127,14 @@ export function CallLog({
     if (ticket.kind === "consultation")
       step(ticket.entered_at, "user", t("A consultation was requested."));
     if (ticket.result === "answered") {
+      const agent = nameOf(ticket.agent);
+      const talk = duration(ticket.talk_ms);
       step(
         answeredAt,
         "user",
-        t(
-          "{0} answered after {1} and talked for {2}.",
-          nameOf(ticket.agent),
-          duration(ticket.wait_ms),
-          duration(ticket.talk_ms),
-        ),
+        ticket.kind === "outbound" || ticket.kind === "callback"
+          ? t("{0} called, and talked for {1}.", agent, talk)
+          : t("{0} answered after {1} and talked for {2}.", agent, duration(ticket.wait_ms), talk),
       );
       if (
         ticket.hold_ms >= 1000 &&

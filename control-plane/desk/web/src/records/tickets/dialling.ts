@@ -82,5 +82,5 @@ export async function placeCall(agent: Agent, destination: Destination) {
   if (dialog.value !== opened) return;
   if (!warning) return void (await agent.dial(number));
   const text = `${warning} ${t("Call only if this person has asked for the call.")}`;
-  openConfirmation(t("Call anyway"), text, () => agent.dial(number));
+  openConfirmation(t("Do not call this number"), text, () => agent.dial(number), t("Call anyway"));
 }

@@ -5,7 +5,7 @@ import { customerOf, isCall, isDialling } from "./items";
 export interface CallFailure {
   party: string | null;
   cause: "busy" | "no_answer" | "forbidden" | "no_route" | "no_phone" | "lost" | "failed";
-  /** The SIP status of a direct call. */
+  /** The SIP status, if it is known. */
   status?: string;
 }
 
@@ -57,6 +57,9 @@ export function failureOfItems(
     const find = (items: Item[]) => items.find(({ ticket }) => ticket === known.ticket);
     const hasHungUp = call?.ticket === known.ticket && call.ended?.by === "local";
     const cause = causeOf(find(before), find(after), hasHungUp);
+    const status = find(after)?.dial_status;
+    if (cause && status)
+      return { party: customerOf(known), cause: causeOfStatus(status), status: `${status}` };
     if (cause) return { party: customerOf(known), cause };
   }
 }

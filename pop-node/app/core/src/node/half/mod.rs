@@ -38,7 +38,7 @@ use super::record::{Record, Status, account};
 use super::saved::{PlacementParams, SavedCall};
 use super::shared::Shared;
 use super::types::{Command, PROGRAM_ENDED, PROGRAM_FAILED, PROGRAM_STARTED};
-use crate::centre::{PartyState, state_of_refusal, to_fields};
+use crate::centre::to_fields;
 use crate::job::{Fault, Job, JobId, Method};
 use crate::program::{Context, Effect, GuestStage, Input, Program, Source};
 use crate::sound::{Frame, SILENCE};
@@ -144,14 +144,14 @@ impl Half {
         self.record_from_answer(shared, now);
         self.report_recording_starts(shared);
         if self.program.is_some() {
-            return self.feed(Input::Customer(PartyState::Active), now);
+            return self.feed(Input::CustomerAnswered, now);
         }
         let context = self.make_context(shared, now);
         let saved = &self.record.saved;
         if !saved.program.is_empty() {
             self.program = Some(Program::resume(context, &saved.program, now));
             self.record.is_resumed = true;
-            self.feed(Input::Customer(PartyState::Active), now);
+            self.feed(Input::CustomerAnswered, now);
             self.pass_agent_call(now);
             return self.mute_streams(now);
         }
@@ -409,8 +409,7 @@ impl Half {
         self.detach(shared, now);
         self.report_status(status.label(), shared, now);
         if self.placing.take().is_some() {
-            let status = self.refusal();
-            self.feed(Input::Customer(state_of_refusal(status)), now);
+            self.feed(Input::CustomerRefused(self.refusal()), now);
         }
         self.stop_recordings(shared, now);
         self.feed(Input::Ended, now);

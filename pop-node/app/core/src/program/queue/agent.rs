@@ -240,9 +240,11 @@ impl Program {
             AgentCallStage::Ended { seconds, is_lost } => {
                 let talked_ms = u64::from(seconds) * 1000;
                 let is_forwarded = saved.is_forwarded;
+                // An agent who has called out may hang up on a greeting at once.
+                let is_dropped = talked_ms < DROP_MS && saved.current.parties.dial.is_none();
                 // The answer may have come while no node ran the program.
                 self.handle_answer(now.saturating_sub(talked_ms));
-                match !is_forwarded && (is_lost || talked_ms < DROP_MS) {
+                match !is_forwarded && (is_lost || is_dropped) {
                     true => self.begin_recovery(),
                     false => self.release_agent(),
                 }

@@ -40,15 +40,16 @@ impl Program {
     /// The agent has answered.
     pub(super) fn call_customer(&mut self) {
         self.handle_answer(self.unix_ms());
-        self.follow_customer(PartyState::Ringing);
+        self.follow_customer(PartyState::Ringing, None);
         self.outbox.push(Effect::CallCustomer);
     }
 
-    pub(in crate::program) fn follow_customer(&mut self, state: PartyState) {
+    pub(in crate::program) fn follow_customer(&mut self, state: PartyState, status: Option<u32>) {
         let now = self.unix_ms();
         let saved = self.change_ticket().filter(|saved| saved.current.parties.is_dialling());
         let Some(saved) = saved else { return };
         saved.current.parties.dial = Some(state);
+        saved.current.parties.dial_status = status.filter(|_| state == PartyState::Failed);
         if state == PartyState::Active {
             saved.answered_at = Some(now);
             saved.current.since = now;

@@ -206,6 +206,7 @@ export const catalogue: Catalogue = {
   "Dial {0} directly, without a ticket": "Marcar {0} directamente, sin crear una solicitud",
   "Dials numbers in sequence": "Marca números en secuencia",
   Disabled: "Desactivado",
+  "Do not call this number": "No llame a este número",
   "Do not import": "No importar",
   "Do-not-call lists": "Listas de exclusión",
   Done: "Listo",
@@ -340,6 +341,8 @@ export const catalogue: Catalogue = {
   "Left the queue": "Salió de la cola",
   "Legal hold": "Retención legal",
   "Let through": "Admitida",
+  "Letters from A to Z, digits and hyphens, such as {0}":
+    "Letras de la A a la Z, dígitos y guiones, como {0}",
   Level: "Nivel",
   "Lifetime in days": "Vigencia en días",
   "Lift the legal hold": "Levantar la retención legal",
@@ -846,6 +849,7 @@ export const catalogue: Catalogue = {
   "{0} articles were created and {1} updated.": "Artículos creados: {0}. Actualizados: {1}.",
   "{0} belongs to a person who has refused calls.":
     "{0} pertenece a una persona que ha rechazado las llamadas.",
+  "{0} called, and talked for {1}.": "{0} llamó y habló durante {1}.",
   "{0} contacts were created and {1} updated.":
     "Se {0, plural, one {creó} many {crearon} other {crearon}} {0} {0, plural, one {contacto} many {contactos} other {contactos}} y se {1, plural, one {actualizó} many {actualizaron} other {actualizaron}} {1}.",
   "{0} did not answer.": "{0} no contestó.",

@@ -56,14 +56,31 @@ fn only_a_supervisor_who_barges_hears_a_call_whose_recording_is_paused() {
     }
 }
 
-#[test]
-fn the_agent_of_an_outbound_call_stays_in_the_mixer_while_sending_digits() {
+fn call_out() -> Call {
     let ticket = Call::enqueue(PLAIN).ticket().ticket;
     let offer =
         Order::Offer { offer: 1, agent: "anna".into(), phone: None, ring_s: 20, mask: false };
     let mut call = Call::enqueue(PLAIN);
     let context = Context { answered: true, outbound: true, ..with_centre() };
     call.program = Program::start_outbound(context, ticket, offer, call.now);
+    call
+}
+
+#[test]
+fn an_outbound_call_ends_when_its_agent_hangs_up_just_after_leaving_the_mixer() {
+    let mut call = call_out();
+    call.program.handle_guest(1, GuestStage::Answered);
+    call.send_input(Input::CustomerAnswered);
+    call.pass(2);
+    call.program.handle_guest(1, GuestStage::Answered);
+    call.owner_reports(AgentCallStage::Answered);
+    call.owner_reports(AgentCallStage::Ended { seconds: 1, is_lost: false });
+    assert_eq!(call.ended("result ended_by"), json!(["answered", "agent"]));
+}
+
+#[test]
+fn the_agent_of_an_outbound_call_stays_in_the_mixer_while_sending_digits() {
+    let mut call = call_out();
     let joins_after = |call: &mut Call, seconds| {
         call.pass(seconds);
         call.program.handle_guest(1, GuestStage::Answered);
@@ -71,7 +88,7 @@ fn the_agent_of_an_outbound_call_stays_in_the_mixer_while_sending_digits() {
         call.effects.iter().any(|effect| matches!(effect, Effect::JoinGuest { .. }))
     };
     assert!(!joins_after(&mut call, 0));
-    call.send_input(Input::Customer(crate::centre::PartyState::Active));
+    call.send_input(Input::CustomerAnswered);
     for _ in 0..3 {
         assert!(call.program.accept_guest_digit(1) && !call.program.accept_guest_digit(2));
         assert!(!joins_after(&mut call, 1));
