@@ -61,6 +61,7 @@ async fn no_number_becomes_another(site: Site) {
         ("country=US", "phone_code\tphone_number\n44\t2079460142", "+442079460142"),
         ("", "phone_code,phone_number,country_code\n1,2025550123,USA", OTHER_PHONE),
         ("country=DE", "Phone,Country\n020 7946 0142,United Kingdom", "+442079460142"),
+        ("country=DE", "Phone,Country\n984-512-3456,India", "+919845123456"),
         ("country=DE", "Vorwahl;Telefon\n030;23125901", PHONE),
         ("country=DE", "Vorwahl;Telefon\n030;030 23125901", PHONE),
         ("country=DE", "Vorwahl;Telefon\n030;3023125901", PHONE),

@@ -53,6 +53,9 @@ async fn a_refusal_in_any_column_or_language_stops_every_campaign(site: Site) {
         ("Email Opt Out", "TRUE", false),
         ("SMS consent", "no", false),
         ("note", "do not call before nine", false),
+        ("note", "Do not call again until March", false),
+        ("note", "No llamar más tarde de las 20h", false),
+        ("Notes", "Customer did not call again", false),
     ];
     let number = |index: usize| format!("+120255501{index:02}");
     site.campaign(
@@ -66,13 +69,13 @@ async fn a_refusal_in_any_column_or_language_stops_every_campaign(site: Site) {
         let file = format!("phone,{heading}\n{},{cell}", number(index));
         let result = site.campaign("a", ALWAYS, &file).await;
         assert_eq!(result["notes"].to_string().contains("refuses calls"), refuses, "{result}");
-        let is_doubtful = cell == "do not call before nine";
+        let is_doubtful = heading == "note";
         assert_eq!(result["notes"].to_string().contains("check the row"), is_doubtful, "{result}");
         allowed.extend((!refuses).then(|| number(index)));
     }
     for campaign in ["earlier", "a"] {
         assert_eq!(site.ring(campaign, now(), Outcome::Answered).await, allowed);
-        assert_eq!(site.leads(campaign).await, ["24 done no_consent", "7 done answered"]);
+        assert_eq!(site.leads(campaign).await, ["10 done answered", "24 done no_consent"]);
     }
 }
 

@@ -2,6 +2,8 @@
 //!
 //! A list has a problem from the start of an upload until its end, and no campaign that uses it dials meanwhile.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Result, ensure};
 use desk_platform::error::{check_name, conflict, invalid, not_found};
 use desk_platform::http::{Api, Context, Done, Empty, Id, IdWith, List, NoParams, Upload};
@@ -103,16 +105,21 @@ async fn find_lists(db: &mut Db, number: &str) -> Result<Vec<String>> {
     db.all(sql, args![number, format!("{number}~")]).await
 }
 
-/// Returns each of these hashes with each list that has it.
-pub(super) async fn find_listed(db: &mut Db, numbers: &[String]) -> Result<Vec<(String, String)>> {
+/// Returns a list for each of these hashes that is on one.
+pub(super) async fn find_listed(
+    db: &mut Db,
+    numbers: &[String],
+) -> Result<BTreeMap<String, String>> {
     let values =
         Vec::from_iter((1..=numbers.len()).map(|index| format!("(CAST(${index} AS TEXT))")));
+    // Without the limit, PostgreSQL expects so many rows that it compiles the query first.
     let sql = format!(
-        "WITH wanted (number) AS (VALUES {}) SELECT DISTINCT number, list FROM wanted CROSS JOIN do_not_call \
-         WHERE id >= number AND id < number || '~'",
+        "WITH wanted (number) AS (VALUES {}) SELECT number, COALESCE((SELECT list FROM do_not_call \
+         WHERE id >= number AND id < number || '~' ORDER BY id LIMIT 1), '') FROM wanted",
         values.join(", ")
     );
-    db.all(&sql, numbers.iter().map(Cell::from).collect()).await
+    let all: Vec<(String, String)> = db.all(&sql, numbers.iter().map(Cell::from).collect()).await?;
+    Ok(all.into_iter().filter(|(_, list)| !list.is_empty()).collect())
 }
 
 /// Takes the hash of a number, and the registry of its market.

@@ -52,7 +52,7 @@ async fn note_listed(cx: &Context, rows: &[Row], report: &mut Report) -> Result<
     let hashes = Vec::from_iter(rows.iter().map(hash));
     let listed = find_listed(&mut cx.store.read().await?, &hashes).await?;
     for (row, hash) in rows.iter().zip(&hashes) {
-        for (_, list) in listed.iter().filter(|(number, _)| number == hash) {
+        if let Some(list) = listed.get(hash) {
             report.note_row(row.line, format!("its number is on the do-not-call list {list}"));
         }
     }

@@ -15,7 +15,7 @@ use crate::table::values::{Vocabulary, is_placeholder, letters, read_flag, says_
 
 const BATCH: usize = 500;
 const VALUE_BYTES_MAX: usize = 1_000;
-const NOTE_BYTES_MAX: usize = 100_000;
+const PHRASE_WORDS_MAX: usize = 5;
 
 pub(super) static CONSENT: Vocabulary = Vocabulary::new(
     "consent optin optedin einwilligung einverständnis zustimmung consentimiento consentement \
@@ -31,15 +31,15 @@ static DO_NOT_CALL: Vocabulary = Vocabulary::new(
      nollamar nocontactar nepasappeler nepascontacter nãoligar nãoperturbe nonchiamare nietbellen \
      belmeniet незвонить 请勿来电 请勿致电 勿扰 免打扰 拒绝来电 谢绝来电 禁止呼叫 電話禁止 架電禁止 電話不可 전화거부",
 );
-/// These refuse anywhere in a text, because they hardly introduce an exception such as "before nine".
+/// These refuse at the end of a clause, where no exception such as "until March" follows.
 static NO_MORE_CALLS: Vocabulary = Vocabulary::new(
-    "notcallagain nottocallagain dontcallagain nevercallagain notcallanymore nottocallanymore dontcallanymore \
-     notcallmeagain dontcallmeagain notcontactagain nottocontactagain dontcontactagain notbecalledagain \
-     nottobecalledagain stopcalling nomorecalls nofurthercalls nichtmehranrufen nichtmehrangerufen \
-     nichtwiederanrufen niewiederanrufen nichtmehrkontaktier keineanrufemehr keineweiterenanrufe \
-     novolverallamar nollamarmás nollamenmás neplusappeler neplusrappeler nepasrappeler nepluscontacter \
-     nãoligarmais nãoliguemais nonchiamarepiù nonrichiamare nietmeerbellen большенезвонит 不要再打 不要再联系 \
-     别再打 请勿再来电 二度と電話 今後電話不要 다시전화하지",
+    "donotcallagain nottocallagain dontcallagain nevercallagain donotcallanymore nottocallanymore \
+     dontcallanymore donotcallmeagain dontcallmeagain donotcontactagain nottocontactagain dontcontactagain \
+     nottobecalledagain stopcalling stopcallingme nomorecalls nofurthercalls nichtmehranrufen \
+     nichtmehrangerufenwerden nichtwiederanrufen niewiederanrufen nichtmehrkontaktieren keineanrufemehr \
+     keineweiterenanrufe novolverallamar nollamarmás nollamenmás neplusappeler neplusrappeler nepasrappeler \
+     nepluscontacter nãoligarmais nãoliguemais nonchiamarepiù nonrichiamare nietmeerbellen большенезвонить \
+     不要再打了 请不要再打 不要再打电话 不要再联系 别再打了 请勿再来电 今後電話不要",
 );
 /// Matched only as whole words, because they occur inside others.
 static ABBREVIATIONS: Vocabulary = Vocabulary::new("dnc dncl dncc dnd tps ctps");
@@ -101,6 +101,23 @@ pub(super) fn has_do_not_call(cell: &str) -> bool {
     DO_NOT_CALL.occurs_in(&letters(cell))
 }
 
+/// Whether a note may ask not to be called, at least at some times.
+pub(super) fn mentions_not_calling(cell: &str) -> bool {
+    let key = letters(cell);
+    DO_NOT_CALL.occurs_in(&key) || NO_MORE_CALLS.occurs_in(&key)
+}
+
+fn asks_for_no_more_calls(note: &str) -> bool {
+    let ends_so = |clause: &str| {
+        let mut end = String::new();
+        clause.split_whitespace().rev().take(PHRASE_WORDS_MAX).any(|word| {
+            end.insert_str(0, &letters(word));
+            word.contains(char::is_alphabetic) && NO_MORE_CALLS.has(&end)
+        })
+    };
+    note.split(['.', ',', ';', '!', '(', ')', '\n', '。', '，', '！']).any(ends_so)
+}
+
 impl Topic {
     pub(super) fn of(heading: &str) -> Self {
         let key = letters(heading);
@@ -141,7 +158,7 @@ impl Topic {
         };
         by_topic
             || (value.len() <= VALUE_BYTES_MAX && value.split([',', ';', '|', ':']).any(says_so))
-            || (value.len() <= NOTE_BYTES_MAX && NO_MORE_CALLS.occurs_in(&letters(value)))
+            || asks_for_no_more_calls(value)
     }
 }
 

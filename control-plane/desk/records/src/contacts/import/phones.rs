@@ -136,7 +136,16 @@ impl<'a> PhoneReader<'a> {
             return read_after_code(text, Format { country: country.as_deref(), ..format });
         }
         let country = self.address_country.or(format.country);
-        let number = mesh_numbers::read(text, Format { country, ..format })?;
+        let number = match mesh_numbers::read(text, Format { country, ..format }) {
+            // The row's own country outweighs a form such as (212) 555-0147.
+            Err(Error::Ambiguous { national, international })
+                if self.address_country.is_some()
+                    && text.matches(char::is_numeric).count() < international.digits().len() =>
+            {
+                Number { alternative: Some(international), ..national.into() }
+            }
+            number => number?,
+        };
         let in_file_country = (country != format.country).then(|| mesh_numbers::read(text, format));
         let other = in_file_country.and_then(Result::ok).map(|it| it.e164);
         let alternative = other.filter(|other| *other != number.e164).or(number.alternative);

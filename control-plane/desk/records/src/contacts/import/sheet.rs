@@ -8,7 +8,7 @@ use proto::numbering;
 use super::fields::{Field, is_any_number};
 use super::phones::PhoneReader;
 use super::row::Row;
-use crate::contacts::consent::{Consent, Topic, has_do_not_call};
+use crate::contacts::consent::{Consent, Topic, has_do_not_call, mentions_not_calling};
 use crate::table::values::is_placeholder;
 use crate::table::{Column, Field as _, Options, Record, Report, Table};
 
@@ -163,8 +163,8 @@ impl Sheet {
     /// Returns the heading of a cell that refuses calls.
     fn find_restriction<'a>(&'a self, record: &'a Record) -> Option<&'a str> {
         let mut cells = self.table.cells(record);
-        let found =
-            cells.find(|(column, cell)| column.field == Field::Custom && has_do_not_call(cell));
+        let found = cells
+            .find(|(column, cell)| column.field == Field::Custom && mentions_not_calling(cell));
         found.map(|(column, _)| column.heading.as_str())
     }
 
