@@ -79,6 +79,7 @@ fn are_installed_upgraded_and_purged() {
              test $(stat -c %U /var/lib/voxmesh) = voxmesh",
         )?;
         site.on(1, NEEDRESTART)?;
+        site.on(1, &format!("touch /etc/voxmesh/host.toml; {NEEDRESTART} voxmesh-desk; rm /etc/voxmesh/host.toml"))?;
         site.run(
             "meshctl init --mesh acme --host fra1,eu,192.0.2.1
              ssh root@192.0.2.1 meshctl setup - < acme/fra1.host",
@@ -111,8 +112,10 @@ fn are_installed_upgraded_and_purged() {
         site.retry_script("ssh root@192.0.2.1 'systemctl show -P NRestarts pop-node | grep 1'")
             .await?;
 
+        site.on(1, "touch /etc/voxmesh/desk.env; systemctl start voxmesh-backup.timer")?;
         site.on(1, "apt-get purge -y voxmesh voxmesh-desk voxmesh-pop voxmesh-control meshctl")?;
         ensure!(site.on(1, PIDS).is_err(), "a node still runs");
+        site.on(1, "! systemctl is-active voxmesh-backup.timer")?;
         site.on(1, "test -z \"$(pidof desk)\"; ls /var/lib/voxmesh-desk/master.key")?;
         let left =
             site.on(1, "find /etc /usr ! -type d | grep -E 'mesh|pop-|control-[ps]' || :")?;

@@ -236,11 +236,11 @@ impl Verified {
                 merge(&path, &dir.join(path.file_name().unwrap_or_default()))?;
             }
         }
-        if with_mesh {
+        let database = desk_database(layout);
+        if with_mesh && database.parent() == Some(&layout.home(Role::Desk)) {
             // The host was empty, so this is from an interrupted run, which may not have repeated the erasures.
             for end in ["-wal", "-shm", ""] {
-                let _missing =
-                    fs::remove_file(layout.home(Role::Desk).join(format!("desk.sqlite{end}")));
+                let _missing = fs::remove_file(format!("{}{end}", database.display()));
             }
         }
         printer.hint("restoring desk's database");
@@ -270,9 +270,7 @@ impl Restore {
                 layout.settings().exists(),
                 "--only desk needs a host of the running mesh: join this one first"
             );
-            let config = Config::read(layout, Role::Desk).ok();
-            let database = config.and_then(|config| config.path("database", "desk.sqlite"));
-            let database = database.unwrap_or_else(|| layout.home(Role::Desk).join("desk.sqlite"));
+            let database = desk_database(layout);
             let name = database.display();
             ensure!(!database.exists(), "{name} exists: stop desk, and move {name}* away");
             return Ok(());
@@ -434,6 +432,13 @@ impl Restore {
         });
         printer.done(&document, &format!("{text}\n{next}"))
     }
+}
+
+/// Returns the path of desk's SQLite database, or the default one if it uses PostgreSQL.
+fn desk_database(layout: &Layout) -> PathBuf {
+    let config = Config::read(layout, Role::Desk).ok();
+    let database = config.and_then(|config| config.path("database", "desk.sqlite"));
+    database.unwrap_or_else(|| layout.home(Role::Desk).join("desk.sqlite"))
 }
 
 /// desk can edit the path in its configuration, so root creates nothing where desk itself could not.

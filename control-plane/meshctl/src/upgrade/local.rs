@@ -60,7 +60,8 @@ pub(super) fn complete(host: &Host, steps: &mut Vec<Step>, with_services: bool) 
     for role in host.services().filter(|role| with_services && role.node().is_none()) {
         let is_replaced = is_replaced(host, role).with_context(|| {
             format!(
-                "{} is not running: start it with `meshctl up`, then run the command again",
+                "{} is not running: start it with `meshctl up`, then run the command again. A new desk \
+                 upgrades its database at its start, so copy that first if you need a way back",
                 role.unit()
             )
         })?;

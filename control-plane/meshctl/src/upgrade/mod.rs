@@ -115,6 +115,14 @@ pub(crate) async fn run(order: &Upgrade, mesh: &Mesh, printer: &Printer) -> Resu
         local::complete(host, &mut steps, order.nodes.is_empty())?;
     }
     let document = json!({ "to": order.to, "steps": steps, "dry_run": order.dry_run });
+    let proxied = all.iter().filter(|node| node.has_web_url && !node.has_proxy);
+    let proxied = Vec::from_iter(proxied.map(|node| node.name.as_str())).join(", ");
+    if !proxied.is_empty() {
+        note(&format!(
+            "the proxy and desk of {proxied} are not restarted from here: on a host of `meshctl up`, run \
+             `meshctl upgrade` there"
+        ));
+    }
     if steps.is_empty() {
         return printer.done(&document, &format!("nothing to do: the nodes run {}", order.to));
     }
