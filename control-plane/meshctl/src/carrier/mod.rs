@@ -91,8 +91,11 @@ pub(crate) async fn run(args: Connect, mesh: &Mesh, printer: &Printer) -> Result
         printer.done(&json!({ "trunk": trunk }), "dry run: nothing was changed")?;
         return Ok(ExitCode::SUCCESS);
     }
+    // Many carriers refuse anonymous calls.
+    let usual_caller = E164::parse(script::text(&browsers, outbound::DEFAULT_CALLER)).ok();
+    let caller = numbers.first().or(usual_caller.as_ref());
     let test = match trunk.as_deref().filter(|_| !args.no_test) {
-        Some(id) => Some(trunk::test(id, args.test_to.as_deref(), numbers.first(), &script).await?),
+        Some(id) => Some(trunk::test(id, args.test_to.as_deref(), caller, &script).await?),
         None => None,
     };
     let addresses = sip_addresses(&pops, mesh).await?;

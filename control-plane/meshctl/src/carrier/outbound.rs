@@ -13,6 +13,8 @@ use crate::script::{self, Script};
 
 /// About ten agents who call out all day.
 const MINUTES_PER_DAY: u32 = 3_000;
+/// Where a trunk's JSON has its caller ID.
+pub(super) const DEFAULT_CALLER: &str = "/profile/identity/default_caller";
 /// How the ids of this command's routes begin.
 const ROUTE: &str = "out-";
 
@@ -152,10 +154,7 @@ pub(super) async fn set_caller_id(
     script: &Script<'_>,
 ) -> Result<()> {
     let settings = [
-        (
-            "/profile/identity/default_caller",
-            format!("identity.default_caller={}", number.as_str()),
-        ),
+        (DEFAULT_CALLER, format!("identity.default_caller={}", number.as_str())),
         (
             "/default_region",
             format!("default_region={}", super::country_of(number).unwrap_or_default()),

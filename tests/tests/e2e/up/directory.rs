@@ -183,6 +183,9 @@ async fn connect_carriers(laptop: &Laptop) -> Result<()> {
     ensure!(plan.contains("meshctl trunks put carrier") && !plan.contains("secret"), "{plan}");
     laptop.refused("trunks get carrier")?;
     expect(&laptop.meshctl(&connect)?, &["trunk carrier works", "udp:192.168.1.5:5060", NUMBER])?;
+    laptop.meshctl("connect --id carrier")?;
+    let tests_with_caller_id = format!(r#"grep -c '"from":"{NUMBER}"' {DIR}/pop/data/cdr.jsonl"#);
+    laptop.until(&format!("test $({tests_with_caller_id}) = 2")).await?;
     let stored = laptop.meshctl("export")?;
     laptop.meshctl(&format!("{connect} --no-test"))?;
     assert_eq!(laptop.meshctl("export")?, stored);
@@ -205,8 +208,11 @@ async fn connect_carriers(laptop: &Laptop) -> Result<()> {
         laptop.refused(&format!("routes explain {closed} --from main-web"))?;
     }
     laptop.meshctl("destinations close --tenant main DE")?;
-    laptop.meshctl("connect --number +493023125001")?;
+    laptop.meshctl("connect --number +493023125001,+442079460142 --countries FR")?;
     laptop.refused("routes explain +4989123456 --from main-web")?;
+    for allowed in ["+442079460143", "+33199001200"] {
+        laptop.meshctl(&format!("routes explain {allowed} --from main-web"))?;
+    }
     Ok(())
 }
 
