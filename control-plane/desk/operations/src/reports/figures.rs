@@ -139,6 +139,11 @@ impl Sums {
         self.busy_ms += if is_busy { ms } else { 0 };
     }
 
+    pub(super) const fn add_time_of(&mut self, other: &Self) {
+        self.staffed_ms += other.staffed_ms;
+        self.busy_ms += other.busy_ms;
+    }
+
     pub(super) fn figures(&self) -> Figures {
         let ratio = |part: i64, whole: i64| {
             (whole > 0).then(|| (part as f64 / whole as f64 * 1e4).round() / 1e4)

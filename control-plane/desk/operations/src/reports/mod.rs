@@ -145,7 +145,7 @@ struct ReportRow {
 }
 
 async fn build(cx: &Context, selection: &Selection) -> Result<Report> {
-    let Totals { all, rows, .. } = Totals::read(&mut cx.store.snapshot().await?, selection).await?;
+    let Totals { all, rows, .. } = Totals::read(&cx.store, selection).await?;
     let rows = rows.into_iter().map(|((from, key), sums)| ReportRow {
         key,
         from,

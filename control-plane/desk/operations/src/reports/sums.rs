@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::Result;
-use desk_platform::store::{Db, args};
+use desk_platform::store::{Db, Store, args};
 use desk_platform::{DAY, MINUTE, Timestamp, millis};
 use desk_records::timeline::DISPOSITION;
 use jiff::tz::TimeZone;
@@ -85,21 +85,53 @@ impl Totals {
         Ok(Self { all: Sums::default(), rows: BTreeMap::new(), group, zone })
     }
 
-    pub(super) async fn read(db: &mut Db, selection: &Selection) -> Result<Self> {
-        let mut totals = Self::new(selection)?;
+    /// Tickets and agents' time take about equally long, so each has its own connection.
+    pub(super) async fn read(store: &Store, selection: &Selection) -> Result<Self> {
         let period = selection.period()?;
-        // An agent's time belongs to no queue or disposition.
-        let has_time = selection.queue.is_none() && selection.disposition.is_none();
-        let agent = selection.agent.as_deref();
         let starts = std::iter::successors(Some(period.start), |start| Some(*start + PART));
-        for start in Vec::from_iter(starts.take_while(|start| *start < period.end)) {
-            let part = start..period.end.min(start + PART);
-            totals.add_tickets(db, selection, &part).await?;
-            totals.add_offers(db, selection, &part).await?;
-            if has_time && totals.group.is_by_time() {
-                totals.add_time_by_quarter(db, agent, &part).await?;
-            } else if has_time {
-                totals.add_time_by_agent(db, agent, &part).await?;
+        let starts = starts.take_while(|start| *start < period.end);
+        let parts = Vec::from_iter(starts.map(|start| start..period.end.min(start + PART)));
+        let (mut totals, time) = tokio::try_join!(
+            Self::read_tickets(store, selection, &parts),
+            Self::read_time(store, selection, &parts)
+        )?;
+        totals.all.add_time_of(&time.all);
+        for (key, sums) in time.rows {
+            totals.rows.entry(key).or_default().add_time_of(&sums);
+        }
+        Ok(totals)
+    }
+
+    async fn read_tickets(
+        store: &Store,
+        selection: &Selection,
+        parts: &[Range<Timestamp>],
+    ) -> Result<Self> {
+        let mut totals = Self::new(selection)?;
+        let mut db = store.snapshot().await?;
+        for part in parts {
+            totals.add_tickets(&mut db, selection, part).await?;
+            totals.add_offers(&mut db, selection, part).await?;
+        }
+        Ok(totals)
+    }
+
+    async fn read_time(
+        store: &Store,
+        selection: &Selection,
+        parts: &[Range<Timestamp>],
+    ) -> Result<Self> {
+        let mut totals = Self::new(selection)?;
+        // An agent's time belongs to no queue or disposition.
+        if selection.queue.is_some() || selection.disposition.is_some() {
+            return Ok(totals);
+        }
+        let agent = selection.agent.as_deref();
+        let mut db = store.snapshot().await?;
+        for part in parts {
+            match totals.group.is_by_time() {
+                true => totals.add_time_by_quarter(&mut db, agent, part).await?,
+                false => totals.add_time_by_agent(&mut db, agent, part).await?,
             }
         }
         Ok(totals)
@@ -141,14 +173,15 @@ impl Totals {
         part: &Range<Timestamp>,
     ) -> Result<()> {
         let (condition, args) = selection.condition("o", part);
-        // CROSS JOIN makes SQLite begin with the offers, and the tickets' times keep PostgreSQL from reading all.
+        // For a join, PostgreSQL would read all tickets.
         let sql = format!(
-            "SELECT {}, COUNT(*) FILTER (WHERE o.result = 'missed'), COUNT(*) FILTER (WHERE o.result <> 'missed') \
-             FROM failed_offer AS o CROSS JOIN ticket AS t WHERE t.id = o.ticket_id AND {condition} \
-             AND t.entered_at >= $1 AND t.entered_at < $2 GROUP BY 1",
+            "SELECT (SELECT {} FROM ticket AS t WHERE t.id = o.ticket_id AND {condition}), \
+             COUNT(*) FILTER (WHERE o.result = 'missed'), COUNT(*) FILTER (WHERE o.result <> 'missed') \
+             FROM failed_offer AS o WHERE o.entered_at >= $1 AND o.entered_at < $2 GROUP BY 1",
             key(self.group, "o")
         );
-        for (key, missed, declined) in db.all::<(String, i64, i64)>(&sql, args).await? {
+        for (key, missed, declined) in db.all::<(Option<String>, i64, i64)>(&sql, args).await? {
+            let Some(key) = key else { continue };
             self.add(&key, |sums| sums.add_offers(missed, declined))?;
         }
         Ok(())

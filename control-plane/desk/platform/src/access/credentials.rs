@@ -7,6 +7,7 @@ use anyhow::{Result, ensure};
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
+use super::users::{User, UserRow};
 use super::{SESSION_COOKIE, set_cookie};
 use crate::error::{check_name, check_range, conflict, invalid};
 use crate::keys::{hex, new_secret};
@@ -54,10 +55,22 @@ fn hash(secret: &str) -> String {
 }
 
 impl Credential {
-    pub(crate) async fn find(db: &mut Db, secret: &str, kinds: &[Kind]) -> Result<Option<Self>> {
+    pub(crate) async fn find(db: &mut Db, secret: &str, kind: Kind) -> Result<Option<Self>> {
         let sql = "SELECT * FROM credential WHERE id = $1 AND expires_at > $2";
         let found: Option<Self> = db.one(sql, args![hash(secret), now()]).await?;
-        Ok(found.filter(|found| kinds.iter().any(|kind| kind.label() == found.kind)))
+        Ok(found.filter(|found| found.kind == kind.label()))
+    }
+
+    /// Every request of a page runs this, so it is one query.
+    pub(super) async fn find_session(db: &mut Db, secret: &str) -> Result<Option<(Self, User)>> {
+        let sql = format!(
+            "SELECT credential.*, {} FROM credential JOIN account ON account.id = account_id \
+             WHERE credential.id = $1 AND expires_at > $2 AND kind IN ($3, $4)",
+            UserRow::COLUMNS
+        );
+        let values = args![hash(secret), now(), Kind::Session.label(), Kind::LinkSession.label()];
+        let found: Option<(Self, UserRow)> = db.pair(&sql, values).await?;
+        found.map(|(session, user)| Ok((session, user.into_user()?))).transpose()
     }
 
     /// Returns whether it was still there.

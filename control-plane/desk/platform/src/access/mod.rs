@@ -48,30 +48,23 @@ impl Principal {
     }
 
     async fn authenticate(desk: &Desk, headers: &HeaderMap) -> Result<Option<Self>> {
-        let (secret, kinds): (_, &[Kind]) = match headers.contains_key(AUTHORIZATION) {
-            true => (request::bearer(headers), &[Kind::Token]),
-            false => (
-                request::cookie(headers, &cookie_name(desk, SESSION_COOKIE)),
-                &[Kind::Session, Kind::LinkSession],
-            ),
-        };
-        let Some(secret) = secret else { return Ok(None) };
-        let mut db = desk.store.read().await?;
-        let Some(credential) = Credential::find(&mut db, secret, kinds).await? else {
+        if headers.contains_key(AUTHORIZATION) {
+            let Some(secret) = request::bearer(headers) else { return Ok(None) };
+            let token =
+                Credential::find(&mut desk.store.read().await?, secret, Kind::Token).await?;
+            let Some(Credential { name, scopes, .. }) = token else { return Ok(None) };
+            let scopes = serde_json::from_str(&scopes)?;
+            return Ok(Some(Self { id: format!("token:{name}"), scopes, ..Self::default() }));
+        }
+        let Some(secret) = request::cookie(headers, &cookie_name(desk, SESSION_COOKIE)) else {
             return Ok(None);
         };
-        let Some(account) = &credential.account_id else {
-            let scopes = serde_json::from_str(&credential.scopes)?;
-            let id = format!("token:{}", credential.name);
-            return Ok(Some(Self { id, scopes, user: None, credential: None }));
-        };
-        let user =
-            User::find(&mut db, "id", account).await?.filter(|user| !user.rights.is_disabled);
-        Ok(user.map(|user| Self {
+        let found = Credential::find_session(&mut desk.store.read().await?, secret).await?;
+        Ok(found.filter(|(_, user)| !user.rights.is_disabled).map(|(session, user)| Self {
             id: user.id.to_string(),
             scopes: user.rights.scopes(),
             user: Some(user),
-            credential: Some(credential),
+            credential: Some(session),
         }))
     }
 

@@ -129,41 +129,47 @@ pub(crate) struct Secrets {
     pub(crate) oidc_subject: Option<String>,
 }
 
+#[derive(Deserialize)]
+pub(super) struct UserRow {
+    user_id: UserId,
+    email: String,
+    user_name: String,
+    rights: String,
+    version: i64,
+    password: Option<String>,
+    totp: Option<String>,
+    oidc_subject: Option<String>,
+}
+
+impl UserRow {
+    /// The names differ from those of a credential's columns.
+    pub(super) const COLUMNS: &str = "account.id AS user_id, email, account.name AS user_name, rights, version, password, totp, oidc_subject";
+
+    pub(super) fn into_user(self) -> Result<User> {
+        let Self { user_id, email, user_name, rights, version, password, totp, oidc_subject } =
+            self;
+        Ok(User {
+            id: user_id,
+            email,
+            name: user_name,
+            rights: serde_json::from_str(&rights)?,
+            has_password: password.is_some(),
+            has_totp: totp.is_some(),
+            uses_sso: oidc_subject.is_some(),
+            version,
+            secrets: Secrets { password, totp, oidc_subject },
+        })
+    }
+}
+
 impl User {
     async fn select(
         db: &mut Db,
         condition: &str,
         args: Vec<crate::store::Cell>,
     ) -> Result<Vec<Self>> {
-        let sql = format!(
-            "SELECT id, email, name, rights, version, password, totp, oidc_subject FROM account {condition}"
-        );
-        let mut users = Vec::new();
-        for row in db.all(&sql, args).await? {
-            let (id, email, name, rights, version, password, totp, oidc_subject): (
-                _,
-                _,
-                _,
-                String,
-                _,
-                _,
-                _,
-                _,
-            ) = row;
-            let secrets = Secrets { password, totp, oidc_subject };
-            users.push(Self {
-                id,
-                email,
-                name,
-                rights: serde_json::from_str(&rights)?,
-                has_password: secrets.password.is_some(),
-                has_totp: secrets.totp.is_some(),
-                uses_sso: secrets.oidc_subject.is_some(),
-                version,
-                secrets,
-            });
-        }
-        Ok(users)
+        let sql = format!("SELECT {} FROM account {condition}", UserRow::COLUMNS);
+        db.all(&sql, args).await?.into_iter().map(UserRow::into_user).collect()
     }
 
     pub async fn find(db: &mut Db, column: &'static str, value: &str) -> Result<Option<Self>> {

@@ -208,7 +208,7 @@ async fn log_in(cx: Context, _: NoParams, login: Login) -> Result<WithCookie> {
 
 async fn redeem_link(cx: Context, _: NoParams, link: Link) -> Result<WithCookie> {
     let refused = || login_failed("BAD_LINK", "this link was used or has expired");
-    let link = Credential::find(&mut cx.store.read().await?, &link.secret, &[Kind::Link])
+    let link = Credential::find(&mut cx.store.read().await?, &link.secret, Kind::Link)
         .await?
         .ok_or_else(refused)?;
     let mut db = cx.store.write().await?;

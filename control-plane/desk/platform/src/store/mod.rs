@@ -160,6 +160,16 @@ impl Db {
         self.fetch(sql, args).await?.first().map(row::read).transpose()
     }
 
+    /// Reads one row into two structs by column name, which saves a round trip.
+    pub async fn pair<A: DeserializeOwned, B: DeserializeOwned>(
+        &mut self,
+        sql: &str,
+        args: Vec<Cell>,
+    ) -> Result<Option<(A, B)>> {
+        let rows = self.fetch(sql, args).await?;
+        rows.first().map(|found| Ok((row::read(found)?, row::read(found)?))).transpose()
+    }
+
     pub async fn exists(&mut self, sql: &str, args: Vec<Cell>) -> Result<bool> {
         Ok(!self.fetch(sql, args).await?.is_empty())
     }

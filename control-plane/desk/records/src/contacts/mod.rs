@@ -280,8 +280,19 @@ pub struct Person {
 impl Person {
     /// `id` may be that of any member.
     pub async fn find(db: &mut Db, id: &ContactId) -> Result<Option<Self>> {
-        let Some(member) = Contact::find(db, id).await? else { return Ok(None) };
-        Self::of(db, member).await
+        #[derive(Deserialize)]
+        struct Merged {
+            merged_count: i64,
+        }
+        let sql = "SELECT *, (SELECT COUNT(*) FROM contact WHERE merged_into = $1) AS merged_count \
+                   FROM contact WHERE id = $1";
+        match db.pair::<Contact, _>(sql, args![id]).await? {
+            Some((root, Merged { merged_count: 0 })) if root.merged_into.is_none() => {
+                Ok(Some(Self { root, merged: Vec::new() }))
+            }
+            Some((member, _)) => Self::of(db, member).await,
+            None => Ok(None),
+        }
     }
 
     pub async fn of(db: &mut Db, member: Contact) -> Result<Option<Self>> {
