@@ -11,6 +11,7 @@ use super::site::{OTHER_PHONE, PHONE, Reply, Site};
 
 on_both!(
     no_number_becomes_another,
+    every_import_reads_each_way_of_saving_a_table,
     a_list_blocks_every_reading,
     lists_are_read_as_registries_and_programs_write_them,
     headings_of_other_languages_and_products_are_known,
@@ -50,6 +51,49 @@ impl Site {
 
     async fn profile(&self, query: &str) -> Value {
         self.search(query).await[0]["profile"].take()
+    }
+}
+
+async fn every_import_reads_each_way_of_saving_a_table(site: Site) {
+    type Encode = fn(&str) -> Vec<u8>;
+    let utf8: Encode = |text| text.into();
+    let with_bom: Encode = |text| format!("\u{feff}{text}").into();
+    let latin1: Encode = |text| text.chars().map(|c| c as u8).collect();
+    let utf16: Encode =
+        |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let ways = [
+        (",", "", utf8, "+49 30 2312591#", "2020-11-23"),
+        (";", "Export vom März;;\r\n;;\r\n", latin1, "030/2312591#", "23.11.2020"),
+        ("\t", "Export\r\n", utf16, "49302312591#", "11/23/2020"),
+        ("|", "", with_bom, "302312591#.0", "23 Nov 2020"),
+    ];
+    site.campaign("a", "hours = '0-24'", &format!("phone\n{MOBILE}")).await;
+    for (index, (separator, title, encode, phone, day)) in ways.into_iter().enumerate() {
+        let send = async |line: &str, rows: String| {
+            let rows = rows.replace(',', separator).replace('\n', "\r\n");
+            let file = encode(&(title.to_owned() + &rows.replace('#', &index.to_string())));
+            site.api.send_bytes(line, file).await.ok()
+        };
+        let number = format!("+49302312591{index}");
+        let people = |name| format!("name,phone,consent\n{name},{phone},{day}\n");
+        send("POST /v1/contact-imports?country=DE", people("Jürgen")).await;
+        assert_eq!(site.profile(&number).await["name"], "Jürgen", "{separator}");
+        send("PUT /v1/do-not-call-lists/own?country=DE", people("Jürgen")).await;
+        let leads = send("POST /v1/campaigns/a/leads?country=DE", people("Jörg")).await;
+        assert!(leads["added"] == 1 && leads["notes"].to_string().contains("list own"), "{leads}");
+        assert_eq!(site.profile(&number).await["name"], "Jörg", "{separator}");
+
+        send("POST /v1/user-imports", "email,name,roles\nu#@example.com,Bärbel #,agent\n".into())
+            .await;
+        let users = site.api.get("/v1/users").await.to_string();
+        assert!(users.contains(&format!("Bärbel {index}")), "{users}");
+        send(
+            "POST /v1/article-imports",
+            "name,language,title,body\na#,de,Rückgabe,Gebühr\n".into(),
+        )
+        .await;
+        let article = site.api.get(&format!("/v1/articles/a{index}")).await.to_string();
+        assert!(article.contains("Rückgabe") && article.contains("Gebühr"), "{article}");
     }
 }
 
