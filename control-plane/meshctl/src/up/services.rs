@@ -5,6 +5,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use control_core::level::LEVELS;
+use proto::control::ListMembersRequest;
+use proto::control::cluster_client::ClusterClient;
 use tokio::net::TcpStream;
 
 use super::{Run, systemd};
@@ -114,7 +116,9 @@ impl Run<'_> {
                 let is_founding =
                     !self.state.has_objects && self.host.settings.endpoints.is_empty();
                 let needed = if is_founding { LEVELS.1 } else { 0 };
+                // Another host answers for a node that has not joined yet.
                 crate::control::feature_level(mesh).await.is_some_and(|level| level >= needed)
+                    && (self.host.settings.endpoints.is_empty() || self.is_member(mesh).await)
             }
             Role::Pop if !self.host.has_operator() => accepts(Port::Centre).await,
             Role::Pop => {
@@ -131,6 +135,12 @@ impl Run<'_> {
             Role::Proxy => accepts(Port::ProxyAdmin).await,
             Role::Desk => accepts(Port::Desk).await,
         }
+    }
+
+    async fn is_member(&self, mesh: &Mesh) -> bool {
+        let ask = async |channel, request| ClusterClient::new(channel).list_members(request).await;
+        let listed = mesh.call(ListMembersRequest::default(), ask).await;
+        listed.is_ok_and(|it| it.members.iter().any(|it| it.node_id == self.host.settings.node_id))
     }
 
     /// Gives the Raft member the host's new address, unless it has one that `up` never derived.

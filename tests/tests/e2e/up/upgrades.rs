@@ -99,9 +99,9 @@ fn a_lone_host_waits_for_a_moment_without_calls() {
         assert_eq!(carrier.live().len(), 1);
         let backups = format!("ls {DIR}/backup/upgrades");
         assert_eq!(laptop.0.run(&backups)?.lines().count(), 1);
-        expect(&laptop.refused("upgrade host1 --wait-at-most 1s")?, &["MiB, sealed"])?;
+        expect(&laptop.0.refused(&format!("{line} host1 --wait-at-most 1s"))?, &["MiB, sealed"])?;
         let before = laptop.0.run(&backups)?;
-        expect(&laptop.meshctl("upgrade host1 --now")?, &["1 service upgraded"])?;
+        expect(&laptop.0.run(&format!("{line} host1 --now"))?, &["1 service upgraded"])?;
         eventually("the call ends", TIMEOUT, async || Ok(carrier.live().is_empty().then_some(())))
             .await?;
         assert_eq!(laptop.0.run(&backups)?, before, "a resumed upgrade has taken a backup");
