@@ -58,8 +58,14 @@ pub(crate) async fn run(args: &Add, printer: &Printer) -> Result<()> {
     let mut run = Run::new(own, printer)?;
     let mesh = run.mesh()?.learning(&run.host.layout.operator_config());
     let script = Script { mesh: &mesh, printer, dry_run: false };
-    let inventory = Inventory::fetch(&mesh).await?;
+    let mut inventory = Inventory::fetch(&mesh).await?;
+    // This host's POP is listed as lost for a moment after its control node has restarted.
+    for host in &mut inventory.hosts {
+        host.is_alive |= host.id == run.host.settings.id;
+    }
     let (mut new, public) = args.settings(&run.host, &inventory)?;
+    // Without endpoints, the new host would start a mesh of its own.
+    ensure!(!new.endpoints.is_empty(), "no other host is up: see `meshctl hosts list`");
     if args.desk {
         check_desk(&run.host)?;
         new.roles.insert(Role::Desk);
