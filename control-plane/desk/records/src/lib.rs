@@ -7,9 +7,11 @@ pub mod cases;
 pub mod contacts;
 pub mod conversations;
 pub mod ids;
+pub mod inbox;
 pub mod numbers;
 pub mod personal_data;
 pub mod recordings;
+pub mod search;
 pub mod table;
 pub mod timeline;
 mod users;
@@ -25,6 +27,8 @@ pub fn register(app: &mut App) {
     recordings::register(app);
     conversations::register(app);
     cases::register(app);
+    inbox::register(app);
+    search::register(app);
     app.routes(numbers::routes);
     app.routes(users::routes);
 }

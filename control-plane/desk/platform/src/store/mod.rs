@@ -19,8 +19,8 @@ use sqlx::any::{AnyArguments, AnyRow};
 use sqlx::pool::{CloseEvent, PoolConnection};
 use sqlx::{Any, AnyConnection, AnyPool, AssertSqlSafe, Transaction};
 
-pub use self::changes::Change;
 use self::changes::Changes;
+pub use self::changes::{Change, Follower};
 pub use self::pools::{Store, is_postgres};
 pub use self::row::{Cell, label, placeholders};
 pub use self::tables::{Folder, Table, Treatment};
@@ -35,7 +35,14 @@ const MIGRATIONS: [&str; 7] = [
     include_str!("../../../migrations/004.sql"),
     include_str!("../../../migrations/005.sql"),
     include_str!("../../../migrations/006.sql"),
-    include_str!("../../../migrations/007.sql"),
+    concat!(
+        include_str!("../../../migrations/007.sql"),
+        include_str!("../../../migrations/007-inbox.sql"),
+        include_str!("../../../migrations/007-mail.sql"),
+        include_str!("../../../migrations/007-search.sql"),
+        include_str!("../../../migrations/007-widget.sql"),
+        include_str!("../../../migrations/007-reports.sql"),
+    ),
 ];
 pub const SCHEMA_VERSION: usize = MIGRATIONS.len();
 /// A server that is frozen sends no error.
@@ -106,7 +113,12 @@ impl Db {
 
     /// Does the same for an id without a type.
     pub fn mark_changed_as(&mut self, kind: &str, id: &str) {
-        self.changed.insert(Change { kind: kind.to_owned(), path: id.to_owned() });
+        self.changed.insert(Change::record(kind, id));
+    }
+
+    /// Sends a signal to the pages that follow its kind or its id, if the transaction commits.
+    pub fn signal(&mut self, kind: &str, id: &str) {
+        self.changed.insert(Change::signal(kind, id));
     }
 
     /// Makes open pages read only a part of a record again, such as a call's transcript.

@@ -152,7 +152,7 @@ pub(super) async fn upload(
     Ok(file.id)
 }
 
-pub(super) async fn find_upload(
+pub(crate) async fn find_upload(
     desk: &Desk,
     db: &mut Db,
     conversation: &ConversationId,

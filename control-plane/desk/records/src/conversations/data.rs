@@ -10,7 +10,7 @@ use desk_platform::store::{Db, args};
 use super::Conversation;
 use super::attachments::Attachment;
 use super::events::ConversationDeleted;
-use super::view::MessageView;
+use super::message_view::MessageView;
 use crate::contacts::{Contact, Person};
 use crate::ids::ConversationId;
 use crate::personal_data::{Archive, Erasure, Expiry, PersonalData};

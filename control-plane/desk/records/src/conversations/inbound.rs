@@ -12,18 +12,16 @@ use serde_json::json;
 
 use super::attachments::{Attachment, FetchAttachment};
 use super::channel::{Channel, Incoming, Sender};
-use super::events::{BotReplyRequested, MessageReceived};
-use super::message::{Content, Event, Kind, Message, Status};
-use super::{Conversation, State, find_latest, outbound, redaction, thread_hash};
+use super::dispatch::dispatch;
+use super::events::MessageReceived;
+use super::message::{Content, Kind, Message};
+use super::{Conversation, State, find_latest, redaction, thread_hash};
 use crate::contacts::{Contact, Profile, find_by_phone, phone_hash};
 use crate::ids::ContactId;
 
 /// The rest becomes an attachment.
 const TEXT_BYTES_MAX: usize = 32 << 10;
 const CLOCK_TOLERANCE: Duration = Duration::from_mins(5);
-const STOP_WORDS: [&str; 8] =
-    ["STOP", "STOPALL", "UNSUBSCRIBE", "CANCEL", "END", "QUIT", "OPTOUT", "REVOKE"];
-const START_WORDS: [&str; 2] = ["START", "UNSTOP"];
 
 async fn is_known(db: &mut Db, provider_id: &str) -> Result<bool> {
     let sql = "SELECT id FROM message WHERE provider_id = $1";
@@ -70,58 +68,6 @@ pub async fn receive(desk: &Desk, channel: &Channel, mut incoming: Incoming) -> 
     Ok(())
 }
 
-/// Adds the message, and gives it to the bot or the queue unless an agent has the conversation.
-async fn dispatch(
-    desk: &Desk,
-    db: &mut Db,
-    channel: &Channel,
-    conversation: &mut Conversation,
-    message: &mut Message,
-    is_bulk: bool,
-) -> Result<()> {
-    let opt_out = opt_out(channel, &message.content.text);
-    let needs_answer = opt_out.is_none() && !message.content.is_automatic;
-    let may_auto_reply = needs_answer && !is_bulk;
-    let is_asked = conversation.details.asking.is_some();
-    if may_auto_reply && (is_asked || (channel.bot && conversation.queued_at.is_none())) {
-        conversation.give_to_bot();
-    }
-    if may_auto_reply && (is_asked || conversation.state == State::Bot) {
-        message.status = Status::Queued;
-        publish(
-            desk,
-            db,
-            BotReplyRequested {
-                message_id: message.id.clone(),
-                conversation_id: conversation.id.clone(),
-            },
-        )
-        .await?;
-    }
-    conversation.add(db, message).await?;
-    if let Some(event) = opt_out {
-        conversation
-            .set_suppression(desk, db, event, message.content.sent_at.unwrap_or_else(now))
-            .await?;
-    }
-    let is_for_queue = match conversation.state {
-        // An out-of-office reply does not open a conversation again.
-        State::Closed => needs_answer || conversation.closed_at.is_none(),
-        State::Bot => needs_answer && is_bulk,
-        State::Waiting | State::Active => false,
-    };
-    if is_for_queue {
-        conversation.enqueue(desk, db, None).await?;
-        if let Some(greeting) =
-            channel.greeting.as_ref().filter(|_| may_auto_reply && conversation.is_new())
-        {
-            let text = Content::text(greeting.get(conversation.language.as_deref()));
-            outbound::send_automatic(desk, db, conversation, text).await?;
-        }
-    }
-    Ok(())
-}
-
 async fn finish(
     desk: &Desk,
     mut db: Db,
@@ -155,16 +101,6 @@ async fn store_files(desk: &Desk, content: &mut Content) -> Result<()> {
         file.store(desk).await?;
     }
     Ok(())
-}
-
-fn opt_out(channel: &Channel, text: &str) -> Option<Event> {
-    if !channel.adapter.limits().is_sms {
-        return None;
-    }
-    let word =
-        text.trim_matches(|c: char| !c.is_alphanumeric()).replace([' ', '-'], "").to_uppercase();
-    let stop = STOP_WORDS.contains(&word.as_str()).then_some(Event::OptedOut);
-    stop.or(START_WORDS.contains(&word.as_str()).then_some(Event::OptedIn))
 }
 
 /// Finds or creates the conversation. There is none for a message from before its sender's erasure.
@@ -303,25 +239,6 @@ impl Conversation {
         let mut message = Message::new(Kind::Inbound, "", content);
         message.position = position;
         message
-    }
-
-    async fn set_suppression(
-        &mut self,
-        desk: &Desk,
-        db: &mut Db,
-        event: Event,
-        at: Timestamp,
-    ) -> Result<()> {
-        let sql = match event {
-            Event::OptedOut => {
-                "INSERT INTO suppression (id, created_at) VALUES ($1, $2) \
-                ON CONFLICT (id) DO UPDATE SET created_at = $2 WHERE suppression.created_at < $2"
-            }
-            // An older START may arrive late.
-            _ => "DELETE FROM suppression WHERE id = $1 AND created_at <= $2",
-        };
-        db.run(sql, args![phone_hash(&desk.keys, &self.details.sender.address), at]).await?;
-        self.add_event(db, "", event, "").await
     }
 }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use desk_platform::ids::UserId;
 use desk_platform::store::{Db, args, label};
 use desk_platform::words::excerpt;
 use desk_platform::{Desk, Timestamp, new_id, now};
@@ -13,6 +14,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Conversation;
+use super::activity::Activity;
 use super::attachments::Attachment;
 use crate::ids::ConversationId;
 
@@ -96,6 +98,8 @@ pub struct Content {
     /// Why it cannot be read, or was not delivered.
     pub problem: Option<String>,
     pub event: Option<Event>,
+    pub activity: Option<Activity>,
+    pub mentions: Vec<UserId>,
     /// From a program, such as an out-of-office reply.
     pub is_automatic: bool,
     /// By the provider's clock.
@@ -193,6 +197,9 @@ impl Conversation {
         self.row.updated_at = now();
         for file in attachments.iter().chain(html) {
             file.claim(db, &self.id).await?;
+        }
+        if message.kind != Kind::Event {
+            crate::search::mark_stale(db, "conversation", &self.id).await?;
         }
         let sql = "INSERT INTO message (id, conversation_id, provider_id, kind, author, status, content, position, \
             created_at) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)";

@@ -2,13 +2,17 @@
 //!
 //! Every change locks the row of the contact first. That one lock also covers its cases and flow runs.
 
+pub mod activity;
 mod api;
 pub mod attachments;
 pub mod channel;
 mod data;
+mod dispatch;
 pub mod events;
 pub mod inbound;
+pub mod mail;
 pub mod message;
+pub(crate) mod message_view;
 pub mod outbound;
 mod redaction;
 pub mod routing;
@@ -46,6 +50,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 pub fn register(app: &mut App) {
     app.routes(api::routes);
+    mail::register(app);
     app.document(channel::DOCUMENT, 100, channel::check);
     app.job::<outbound::SendMessage>();
     app.job::<outbound::ApplyReceipt>();

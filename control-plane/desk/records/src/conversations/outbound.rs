@@ -59,7 +59,7 @@ impl Conversation {
     }
 
     /// Tells an agent of a message that has not arrived, unless one has the conversation.
-    async fn report_failure(&mut self, desk: &Desk, db: &mut Db) -> Result<()> {
+    pub async fn report_failure(&mut self, desk: &Desk, db: &mut Db) -> Result<()> {
         let is_latest = find_latest(db, &self.thread, &[]).await?.as_ref() == Some(&self.id);
         if is_latest { self.hand_over(desk, db, Event::Undelivered).await } else { Ok(()) }
     }
@@ -153,6 +153,25 @@ pub async fn send_automatic(
     conversation.add(db, &mut message).await?;
     conversation.report_failure(desk, db).await?;
     Ok(false)
+}
+
+/// Sends a text that belongs to no conversation. Never call it inside a transaction.
+pub async fn send_notice(
+    desk: &Desk,
+    channel: &Channel,
+    to: &str,
+    subject: &str,
+    text: &str,
+) -> Result<()> {
+    let message = Outgoing {
+        id: &desk_platform::new_id(),
+        to: &channel.adapter.recipient(to).unwrap_or_else(|| channel::Sender::verified(to)),
+        subject,
+        reply_context: "",
+        received_at: None,
+        content: &Content { is_automatic: true, ..Content::text(text) },
+    };
+    channel.adapter.send(&channel.link(desk), &message).await.map(drop)
 }
 
 /// Not every auto-responder says that it is one.

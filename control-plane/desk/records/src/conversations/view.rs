@@ -1,6 +1,4 @@
-//! Conversations and messages as the API shows them.
-
-use std::collections::BTreeMap;
+//! Conversations as the API shows them.
 
 use anyhow::Result;
 use desk_platform::Timestamp;
@@ -11,7 +9,6 @@ use desk_platform::store::Db;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::message::{Event, Kind, Message, Status, Translation};
 use super::{Conversation, State};
 use crate::contacts::Person;
 use crate::ids::{ContactId, ConversationId};
@@ -106,66 +103,4 @@ pub(crate) async fn views(
         }
     }
     Ok(views)
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct FileView {
-    name: String,
-    media_type: String,
-    size: usize,
-    /// False while it is being fetched, and if that has failed.
-    is_stored: bool,
-    problem: Option<String>,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct MessageView {
-    id: String,
-    kind: Kind,
-    /// A user's id, `token:NAME`, `bot` or `router`. Empty for the customer.
-    author: String,
-    /// Only of an outbound message.
-    status: Option<Status>,
-    at: Timestamp,
-    text: String,
-    event: Option<Event>,
-    choices: Vec<String>,
-    attachments: Vec<FileView>,
-    has_html: bool,
-    /// What the agent wrote, if `text` is its translation.
-    original: Option<Translation>,
-    /// By language.
-    translations: BTreeMap<String, String>,
-    /// Why it cannot be read, or was not delivered.
-    problem: Option<String>,
-    is_automatic: bool,
-}
-
-impl From<Message> for MessageView {
-    fn from(message: Message) -> Self {
-        let Message { id, kind, author, status, content, created_at, .. } = message;
-        let attachments = content.attachments.into_iter().map(|file| FileView {
-            is_stored: file.is_stored(),
-            name: file.name,
-            media_type: file.media_type,
-            size: file.size,
-            problem: file.problem,
-        });
-        Self {
-            id,
-            kind,
-            author,
-            status: (kind == Kind::Outbound).then_some(status),
-            at: content.sent_at.unwrap_or(created_at),
-            text: content.text,
-            event: content.event,
-            choices: content.choices,
-            attachments: attachments.collect(),
-            has_html: content.html.is_some(),
-            original: content.original,
-            translations: content.translations,
-            problem: content.problem,
-            is_automatic: content.is_automatic,
-        }
-    }
 }

@@ -9,7 +9,9 @@ use serde::Serialize;
 use crate::cases;
 use crate::conversations::Conversation;
 use crate::conversations::channel::{Channel, Template};
-use crate::conversations::view::{ConversationView, MessageView};
+use crate::conversations::mail::{self, MailView};
+use crate::conversations::message_view::MessageView;
+use crate::conversations::view::ConversationView;
 use crate::ids::ConversationId;
 
 const MESSAGES_PER_PAGE: i64 = 100;
@@ -26,6 +28,8 @@ pub(super) struct ConversationFile {
     reply_until: Option<Timestamp>,
     templates: Vec<Template>,
     cases: Vec<cases::CaseSummary>,
+    /// Only of an e-mail conversation.
+    mail: Option<MailView>,
 }
 
 pub(super) async fn read(
@@ -43,7 +47,11 @@ pub(super) async fn read(
     Ok(ConversationFile {
         conversation: conversation.view(&cx, &mut db).await?,
         next: oldest.map(|message| write_cursor(message.position, &message.id)),
-        messages: messages.into_iter().map(Into::into).collect(),
+        messages: messages
+            .into_iter()
+            .map(|message| MessageView::for_reader(message, &cx))
+            .collect(),
+        mail: mail::view(&cx, &mut db, &conversation, channel.as_ref()).await?,
         reply_until: channel.as_ref().and_then(|channel| conversation.window_end(channel, false)),
         templates: channel.map(|channel| channel.adapter.templates().to_vec()).unwrap_or_default(),
         cases: cases::of_conversation(&cx, &mut db, &id).await?,

@@ -63,21 +63,41 @@ export function Form({ submit, isDangerous, isBlocked, confirms, onSubmit, child
   );
 }
 
-/** It closes after `onSubmit`, unless it `staysOpen` or that has opened another dialog. */
+const reveal = (element: HTMLElement | null) => element?.querySelector("button")?.focus();
+
+/**
+ * It closes after `onSubmit`, unless it `staysOpen` or that has opened another dialog. It asks
+ * before it discards what was typed into a text area.
+ */
 export function FormDialog({
   title,
   staysOpen,
   onSubmit,
   ...rest
 }: FormProps & { title: string; staysOpen?: boolean }) {
+  const [text, setText] = useState<"saved" | "edited" | "at risk">("saved");
   const submit = async (values: Values) => {
     const own = dialog.value;
     await onSubmit(values);
+    setText("saved");
     if (dialog.value === own && !staysOpen) closeDialog();
   };
   return (
-    <Dialog title={title}>
-      <Form {...rest} onSubmit={submit} />
+    <Dialog title={title} onDismiss={text === "saved" ? undefined : () => setText("at risk")}>
+      {text === "at risk" && (
+        <div class="notice row wrap warn" role="alert" ref={reveal}>
+          <b>{t("Discard your changes?")}</b>
+          <Button kind="push" onClick={() => setText("edited")}>
+            {t("Keep editing")}
+          </Button>
+          <Button kind="danger" onClick={closeDialog}>
+            {t("Discard")}
+          </Button>
+        </div>
+      )}
+      <div onInput={({ target }) => target instanceof HTMLTextAreaElement && setText("edited")}>
+        <Form {...rest} onSubmit={submit} />
+      </div>
     </Dialog>
   );
 }

@@ -39,6 +39,29 @@ export function duration(ms: number): string {
   return `${start}:${pad(seconds)}`;
 }
 
+const units = Object.fromEntries(
+  ["minute", "hour", "day"].map((unit) => [
+    unit,
+    new Intl.NumberFormat(locale, { style: "unit", unit, unitDisplay: "short" }),
+  ]),
+);
+
+/** Such as 0:41, 6 min, 2 hr or 3 days. */
+export function span(ms: number): string {
+  const minutes = Math.floor(ms / 60_000);
+  if (minutes < 1) return duration(Math.min(ms, 59_000));
+  const [size, unit] = minutes < 120 ? [1, "minute"] : minutes < 2880 ? [60, "hour"] : [1440, "day"];
+  return units[unit]?.format(Math.floor(minutes / size)) ?? "";
+}
+
+/** The weekday and the time within a week from now, and otherwise the date and the time. */
+export function nearMoment(time: number): string {
+  const now = Date.now();
+  if (startOfDay(time) === startOfDay(now)) return clock(time);
+  if (Math.abs(time - now) > 6 * DAY_MS) return moment(time);
+  return `${formatTime(time, { weekday: "short" })} ${clock(time)}`;
+}
+
 export const seconds = (value?: number | null) =>
   value == null ? undefined : duration(value * 1000);
 

@@ -18,6 +18,7 @@ use super::lock_own;
 use crate::conversations::attachments::{self, Attachment};
 use crate::conversations::channel::Channel;
 use crate::conversations::events::ConversationAnswered;
+use crate::conversations::mail::{self, Recipients};
 use crate::conversations::message::{Content, Kind, Message, Status, TemplateUse, Translation};
 use crate::conversations::{Conversation, outbound};
 use crate::ids::ConversationId;
@@ -84,6 +85,8 @@ struct NewMessage {
     is_note: bool,
     /// Any text that the client has chosen. For a day, a message with the same one is not sent again.
     draft_id: Option<String>,
+    /// Only of an e-mail. Default: the conversation's `mail.recipients`.
+    recipients: Option<Recipients>,
 }
 
 impl NewMessage {
@@ -182,6 +185,8 @@ async fn send(cx: Context, Id { id }: Id<ConversationId>, input: NewMessage) -> 
         }
         conversation.check_sendable(&cx, &mut db, &channel, &content).await?;
         check_phrases(&mut db, &conversation, &content, &packs).await?;
+        mail::prepare_reply(&cx, &mut db, &conversation, &channel, input.recipients, &mut content)
+            .await?;
         conversation.take(&cx, &mut db).await?;
         conversation.row.answered_at.get_or_insert(now());
         publish(&cx, &mut db, ConversationAnswered { conversation_id: id.clone() }).await?;

@@ -56,6 +56,8 @@ pub struct Sender {
     /// Links the sender to the contact with this number.
     pub phone: Option<String>,
     pub email: Option<String>,
+    /// The website or bridge vouches for `email`. Otherwise it is only claimed.
+    pub is_email_verified: bool,
     /// The company's own id, which its website or bridge vouches for.
     pub member: Option<String>,
     /// Nobody else could have sent it, which is never true of an SMS.

@@ -5,7 +5,13 @@ import { t } from "../../platform/language";
 export type Conversation = Schemas["ConversationView"];
 
 export const isSms = (medium: string) => medium === "kannel" || medium === "twilio";
-export const iconOf = (medium?: string): IconName => (medium === "email" ? "mail" : "chat");
+
+export function iconOf(medium = ""): IconName {
+  if (medium === "email") return "mail";
+  if (medium === "whatsapp") return "whatsapp";
+  return isSms(medium) ? "sms" : "chat";
+}
+
 export const customerName = ({ name }: Conversation) => name || t("Visitor");
 
 export function mediumName({ medium, channel }: Pick<Conversation, "medium" | "channel">): string {

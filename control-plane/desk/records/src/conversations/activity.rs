@@ -1,0 +1,32 @@
+//! Changes of a conversation that its history shows. They are no `Event`s, because 0.3.0 refuses unknown ones.
+
+use desk_platform::Timestamp;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Serialize, Deserialize, JsonSchema)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum Activity {
+    Pending,
+    Snoozed {
+        until: Timestamp,
+    },
+    /// A pending, snoozed or resolved conversation is open again.
+    Opened {
+        cause: Cause,
+    },
+    /// It continues the web chat with this number.
+    Continued {
+        number: i64,
+    },
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "OpeningCause")]
+pub enum Cause {
+    Message,
+    SnoozeEnded,
+    Undelivered,
+    User,
+}

@@ -1,0 +1,85 @@
+//! Messages as the API shows them.
+
+use std::collections::BTreeMap;
+
+use desk_platform::Timestamp;
+use desk_platform::ids::UserId;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::activity::Activity;
+use super::message::{Event, Kind, Message, Status, Translation};
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct FileView {
+    name: String,
+    media_type: String,
+    size: usize,
+    /// False while it is being fetched, and if that has failed.
+    is_stored: bool,
+    problem: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct MessageView {
+    id: String,
+    kind: Kind,
+    /// A user's id, `token:NAME`, `bot` or `router`. Empty for the customer.
+    author: String,
+    /// Only of an outbound message.
+    status: Option<Status>,
+    at: Timestamp,
+    text: String,
+    event: Option<Event>,
+    /// What happened, for the kind `event` without an `event`.
+    activity: Option<Activity>,
+    /// The users whom a note names.
+    mentions: Vec<UserId>,
+    choices: Vec<String>,
+    attachments: Vec<FileView>,
+    has_html: bool,
+    /// What the agent wrote, if `text` is its translation.
+    original: Option<Translation>,
+    /// By language.
+    translations: BTreeMap<String, String>,
+    /// Why it cannot be read, or was not delivered.
+    problem: Option<String>,
+    is_automatic: bool,
+}
+
+impl From<Message> for MessageView {
+    fn from(message: Message) -> Self {
+        let Message { id, kind, author, status, content, created_at, .. } = message;
+        let attachments = content.attachments.into_iter().map(|file| FileView {
+            is_stored: file.is_stored(),
+            name: file.name,
+            media_type: file.media_type,
+            size: file.size,
+            problem: file.problem,
+        });
+        Self {
+            id,
+            kind,
+            author,
+            status: (kind == Kind::Outbound).then_some(status),
+            at: content.sent_at.unwrap_or(created_at),
+            text: content.text,
+            event: content.event,
+            activity: content.activity,
+            mentions: content.mentions,
+            choices: content.choices,
+            attachments: attachments.collect(),
+            has_html: content.html.is_some(),
+            original: content.original,
+            translations: content.translations,
+            problem: content.problem,
+            is_automatic: content.is_automatic,
+        }
+    }
+}
+
+impl MessageView {
+    pub(crate) fn for_reader(message: Message, _: &desk_platform::http::Context) -> Self {
+        message.into()
+    }
+}

@@ -1,0 +1,1 @@
+//! Views, unread counts, drafts and notifications.

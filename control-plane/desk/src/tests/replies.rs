@@ -1,0 +1,1 @@
+//! The recipients and the form of e-mail replies.

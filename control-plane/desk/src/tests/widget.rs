@@ -1,0 +1,1 @@
+//! The web chat as its visitor sees it.

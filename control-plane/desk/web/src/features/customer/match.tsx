@@ -1,0 +1,1 @@
+export const LikelyMatch = (_: { contactId: string }) => null;

@@ -1,0 +1,1 @@
+//! Duplicates and claimed addresses in the workspace.

@@ -1,0 +1,1 @@
+//! Owners and capacity at a real router.

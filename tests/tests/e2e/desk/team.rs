@@ -1,0 +1,1 @@
+//! Agents who share an inbox.
