@@ -6,6 +6,7 @@ pub mod calls;
 pub mod cases;
 pub mod contacts;
 pub mod conversations;
+pub mod hours;
 pub mod ids;
 pub mod inbox;
 pub mod numbers;

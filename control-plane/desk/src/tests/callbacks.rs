@@ -70,7 +70,7 @@ async fn a_call_back_keeps_to_the_customers_hours_and_expires(site: Site) {
         (1_680, "t.3"),
     ] {
         review(&site.desk, MONDAY + minutes * MINUTE).await.unwrap();
-        assert_eq!(Callbacks::list(&site.desk).await.unwrap().concat(), tickets, "{minutes}");
+        assert_eq!(site.tickets::<Callbacks>().await.concat(), tickets, "{minutes}");
     }
     for attempt in 3..=4 {
         finish(&site.desk, "t", attempt, "busy").await.unwrap();
@@ -105,7 +105,7 @@ async fn closing_time_takes_waiting_call_backs_from_the_router(site: Site) {
     }
     review(&closed, now()).await.unwrap();
     assert_eq!(router.next("remove").await["ticket"], "waiting.1");
-    assert_eq!(Callbacks::list(&site.desk).await.unwrap(), ["taken.1"]);
+    assert_eq!(site.tickets::<Callbacks>().await, ["taken.1"]);
 
     site.sql("UPDATE callback SET review_at = 0 WHERE is_held = 1").await;
     review(&start_router(true).await.serve(&site, "").await.desk, now()).await.unwrap();

@@ -79,7 +79,7 @@ async fn the_first_assignment_counts_and_no_message_is_closed_unread(site: Site)
     let (_, outsourced) =
         site.user("outsourced", json!({ "roles": ["agent"], "is_outsourced": true })).await;
     let id = site.write("api", "Hello").await;
-    let ticket = Conversations::list(&site.desk).await.unwrap().remove(0);
+    let ticket = site.tickets::<Conversations>().await.remove(0);
     let report = async |mut message: Value| {
         message["ticket"] = json!(ticket);
         let update = serde_json::from_value(message).unwrap();
@@ -108,7 +108,7 @@ async fn the_first_assignment_counts_and_no_message_is_closed_unread(site: Site)
     second.send(&send, json!({ "text": "Here" })).await.ok();
     second.send(&close, json!({ "received": 2, "disposition": "Sale" })).await.ok();
     assert_ne!(site.write("api", "Hello again").await, id);
-    let ticket = Conversations::list(&site.desk).await.unwrap().remove(0);
+    let ticket = site.tickets::<Conversations>().await.remove(0);
     assert_eq!(
         Conversations::describe(&site.desk, &ticket).await.unwrap().unwrap().task.last_agent,
         Some(second_id)

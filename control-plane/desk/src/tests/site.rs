@@ -306,6 +306,11 @@ impl Site {
         }
     }
 
+    /// Returns the tickets that the router should have.
+    pub(super) async fn tickets<T: mesh::submission::Tickets>(&self) -> Vec<String> {
+        T::list(&self.desk).await.unwrap().into_iter().map(|listed| listed.ticket).collect()
+    }
+
     pub(super) async fn sql(&self, sql: &str) {
         self.desk.store.run(sql, args![]).await.unwrap();
     }

@@ -38,8 +38,8 @@ pub struct Rights {
 pub struct Capacity {
     voice: u8,
     /// Conversations on every text channel but e-mail.
-    chat: u8,
-    email: u8,
+    pub chat: u8,
+    pub email: u8,
 }
 
 impl Default for Capacity {

@@ -7,12 +7,16 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
 use proto::centre::{Command, Message, Put, TEXT_BYTES_MAX, TicketState, TicketUpdate};
+use serde::Deserialize;
 use tokio::time::{Instant, timeout_at};
 
 use super::socket::{SUBJECT, Socket, TIMEOUT};
 use crate::{Desk, Timestamp, new_id, now};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
+/// Listing a backlog takes at most a tenth of the time, up to the longest pause.
+const LIST_PAUSE_FACTOR: u32 = 10;
+const LIST_PAUSE_MAX: Duration = Duration::from_secs(2);
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// Well within the 30 s for which a router keeps the tickets of a closed socket.
 const LEASE: Duration = Duration::from_secs(10);
@@ -29,17 +33,25 @@ pub enum Next {
     RepeatLater,
 }
 
+#[derive(Debug, Deserialize)]
+pub struct Listed {
+    pub ticket: String,
+    /// The ticket is submitted again whenever this changes.
+    #[serde(default)]
+    pub revision: String,
+}
+
 #[async_trait]
 pub trait Tickets {
     const NAME: &str;
 
     /// Returns the tickets that the router should have, in the order in which to submit them.
-    async fn list(desk: &Desk) -> Result<Vec<String>>;
+    async fn list(desk: &Desk) -> Result<Vec<Listed>>;
     /// Returns whether another instance may have submitted a ticket that this one no longer lists.
     async fn is_open(desk: &Desk, ticket: &str) -> Result<bool>;
-    /// Returns the `code` for the `remove` of a ticket that is no longer open.
-    async fn disposition(_: &Desk, _ticket: &str) -> Result<Option<String>> {
-        Ok(None)
+    /// Returns the `result` and the `code` for the `remove` of a ticket that is no longer open.
+    async fn ending(_: &Desk, _ticket: &str) -> Result<(Option<&'static str>, Option<String>)> {
+        Ok((None, None))
     }
     /// Returns the `put` without `ticket` and `admitted`.
     async fn describe(desk: &Desk, ticket: &str) -> Result<Option<Put>>;
@@ -53,8 +65,8 @@ pub fn read_ticket(ticket: &str) -> (&str, i64) {
     (id, number.parse().unwrap_or(-1))
 }
 
-/// The tickets that were submitted, and when to do so again.
-type Submitted = BTreeMap<String, Timestamp>;
+/// The tickets that were submitted, with when to do so again and their revision.
+type Submitted = BTreeMap<String, (Timestamp, String)>;
 
 pub async fn run<T: Tickets>(desk: Arc<Desk>) {
     let mut lease = Lease { holder: new_id(), renewed_at: Timestamp::EPOCH };
@@ -91,7 +103,7 @@ struct Lease {
 }
 
 /// Returns no tickets if another instance submits them.
-async fn list_own<T: Tickets>(desk: &Desk, lease: &mut Lease) -> Result<Vec<String>> {
+async fn list_own<T: Tickets>(desk: &Desk, lease: &mut Lease) -> Result<Vec<Listed>> {
     let tickets = T::list(desk).await?;
     if tickets.is_empty() || now() < lease.renewed_at + LEASE / 4 {
         return Ok(tickets);
@@ -113,6 +125,7 @@ async fn serve<T: Tickets>(desk: &Desk, lease: &mut Lease) -> Result<()> {
     let mut submitted = Submitted::new();
     let mut token_at = now();
     let mut silence = Duration::ZERO;
+    let mut list_at = Instant::now();
     loop {
         update_router::<T>(desk, &mut socket, &mut submitted, &tickets).await?;
         if tickets.is_empty() {
@@ -131,19 +144,24 @@ async fn serve<T: Tickets>(desk: &Desk, lease: &mut Lease) -> Result<()> {
             token_at = now();
             socket.renew_token(desk).await?;
         }
+        if Instant::now() < list_at {
+            continue;
+        }
+        let began = Instant::now();
         // The router keeps its tickets while the database is down.
         if let Ok(current) = list_own::<T>(desk, lease).await {
             tickets = current;
         } else {
-            tickets.retain(|ticket| submitted.contains_key(ticket));
+            tickets.retain(|ticket| submitted.contains_key(&ticket.ticket));
         }
+        list_at = Instant::now() + (began.elapsed() * LIST_PAUSE_FACTOR).min(LIST_PAUSE_MAX);
     }
 }
 
 async fn handle<T: Tickets>(
     desk: &Desk,
     submitted: &mut Submitted,
-    tickets: &mut Vec<String>,
+    tickets: &mut Vec<Listed>,
     message: &Message,
 ) -> Result<()> {
     let ticket = match message {
@@ -151,7 +169,7 @@ async fn handle<T: Tickets>(
         Message::Error { id, .. } => id.as_str().unwrap_or_default(),
         _ => return Ok(()),
     };
-    let Some(repeat_at) = submitted.get_mut(ticket) else { return Ok(()) };
+    let Some((repeat_at, _)) = submitted.get_mut(ticket) else { return Ok(()) };
     let (next, is_over) = match message {
         Message::Ticket(update) => {
             (T::handle_state(desk, update).await?, update.state == TicketState::Ended)
@@ -164,7 +182,7 @@ async fn handle<T: Tickets>(
     match next {
         Next::Keep if is_over => {
             submitted.remove(ticket);
-            tickets.retain(|other| other != ticket);
+            tickets.retain(|other| other.ticket != ticket);
         }
         Next::Keep => {}
         Next::Repeat => *repeat_at = Timestamp::EPOCH,
@@ -177,25 +195,34 @@ async fn update_router<T: Tickets>(
     desk: &Desk,
     socket: &mut Socket,
     submitted: &mut Submitted,
-    tickets: &[String],
+    tickets: &[Listed],
 ) -> Result<()> {
-    let wanted = BTreeSet::from_iter(tickets);
+    let is_due = |listed: &&Listed| {
+        submitted
+            .get(&listed.ticket)
+            .is_none_or(|(at, revision)| *at <= now() || *revision != listed.revision)
+    };
+    // These come before the removals, so that an agent's next conversation takes the capacity that one frees.
+    for Listed { ticket, revision } in
+        Vec::from_iter(tickets.iter().filter(is_due).take(PUTS_PER_POLL_MAX))
+    {
+        let Some(put) = T::describe(desk, ticket).await? else { continue };
+        let put = Put { ticket: ticket.clone(), admitted: true, ..put };
+        socket.send(&Command::Put(put.into())).await?;
+        submitted.insert(ticket.clone(), (Timestamp::MAX, revision.clone()));
+    }
+    let wanted = BTreeSet::from_iter(tickets.iter().map(|listed| &listed.ticket));
     let unwanted = Vec::from_iter(submitted.extract_if(.., |ticket, _| !wanted.contains(ticket)));
     for (ticket, _) in unwanted {
         // `remove` would also end it for an instance that has taken it over.
         if !T::is_open(desk, &ticket).await? {
+            let (result, code) = T::ending(desk, &ticket).await?;
             // The router would refuse the whole command for a longer code.
-            let code = T::disposition(desk, &ticket).await?;
             let code = code.filter(|code| code.len() <= TEXT_BYTES_MAX);
-            socket.send(&Command::Remove { ticket, result: None, code }).await?;
+            socket
+                .send(&Command::Remove { ticket, result: result.map(str::to_owned), code })
+                .await?;
         }
-    }
-    let is_due = |ticket: &&String| submitted.get(*ticket).is_none_or(|at| *at <= now());
-    for ticket in Vec::from_iter(tickets.iter().filter(is_due).take(PUTS_PER_POLL_MAX)) {
-        let Some(put) = T::describe(desk, ticket).await? else { continue };
-        let put = Put { ticket: ticket.clone(), admitted: true, ..put };
-        socket.send(&Command::Put(put.into())).await?;
-        submitted.insert(ticket.clone(), Timestamp::MAX);
     }
     Ok(())
 }

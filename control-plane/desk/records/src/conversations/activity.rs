@@ -28,5 +28,6 @@ pub enum Cause {
     Message,
     SnoozeEnded,
     Undelivered,
+    Flow,
     User,
 }

@@ -5,6 +5,7 @@ use desk_platform::events::publish;
 use desk_platform::store::{Db, args};
 use desk_platform::{Desk, Timestamp, now};
 
+use super::activity::Cause;
 use super::channel::Channel;
 use super::events::BotReplyRequested;
 use super::message::{Content, Event, Message, Status};
@@ -43,7 +44,13 @@ pub(super) async fn dispatch(
         )
         .await?;
     }
+    if conversation.details.question.is_empty() && needs_answer {
+        conversation.set_question(&message.content);
+    }
     conversation.add(db, message).await?;
+    if needs_answer {
+        conversation.open_for_owner(desk, db, "", Cause::Message).await?;
+    }
     if let Some(event) = opt_out {
         conversation
             .set_suppression(desk, db, event, message.content.sent_at.unwrap_or_else(now))
@@ -63,6 +70,9 @@ pub(super) async fn dispatch(
             let text = Content::text(greeting.get(conversation.language.as_deref()));
             outbound::send_automatic(desk, db, conversation, text).await?;
         }
+    }
+    if needs_answer && matches!(conversation.state, State::Waiting | State::Active) {
+        conversation.start_response(db, now()).await?;
     }
     Ok(())
 }

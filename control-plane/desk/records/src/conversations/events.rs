@@ -42,3 +42,30 @@ pub struct ConversationClosed {
 pub struct ConversationDeleted {
     pub conversation_id: ConversationId,
 }
+
+/// A person or a program has sent a reply or added a note.
+pub struct MessageSent {
+    pub conversation_id: ConversationId,
+    pub message_id: String,
+    pub author: String,
+    pub is_note: bool,
+    pub mentions: Vec<UserId>,
+}
+
+/// Published before the row is saved. `None` stands for a queue, or for no earlier owner.
+pub struct OwnerChanged {
+    pub conversation_id: ConversationId,
+    pub author: String,
+    pub from: Option<UserId>,
+    pub to: Option<UserId>,
+}
+
+pub struct SnoozeEnded {
+    pub conversation_id: ConversationId,
+    pub agent: UserId,
+}
+
+pub struct ResponseOverdue {
+    pub conversation_id: ConversationId,
+    pub agent: Option<UserId>,
+}

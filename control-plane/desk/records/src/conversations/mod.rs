@@ -5,47 +5,56 @@
 pub mod activity;
 mod api;
 pub mod attachments;
+pub mod change;
 pub mod channel;
 mod data;
+mod deadlines;
 mod dispatch;
 pub mod events;
 pub mod inbound;
+mod labels;
 pub mod mail;
 pub mod message;
 pub(crate) mod message_view;
 pub mod outbound;
+mod owners;
+pub mod presence;
 mod redaction;
 pub mod routing;
-pub(crate) mod view;
+mod status;
+mod timing;
+pub mod upgrade;
+pub mod view;
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use desk_platform::events::publish;
 use desk_platform::health::Level;
 use desk_platform::ids::UserId;
 use desk_platform::keys::Key;
-use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Cell, Db, FOR_UPDATE, Treatment, args, label};
+use desk_platform::words::excerpt;
 use desk_platform::{App, Desk, Timestamp, new_id, now};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 pub use self::api::messages::find as find_message;
-use self::events::{ConversationClosed, ConversationCreated, MessageReceived};
-use self::message::{Content, Event, Kind, Message};
-use crate::contacts::events::ContactOptedOut;
-use crate::contacts::{Contact, Person};
+use self::events::{ConversationClosed, ConversationCreated, ConversationDeleted, MessageReceived};
+use self::message::Content;
+pub use self::status::{Priority, Status};
+use crate::contacts::Contact;
 use crate::conversations::channel::{Channel, Sender};
 use crate::ids::{ContactId, ConversationId};
 use crate::personal_data;
 
-/// The bot's conversations are closed after this long without a message.
-const BOT_IDLE: Duration = Duration::from_mins(30);
 /// The author of what the bot, flows and greetings send.
 pub const BOT: &str = "bot";
+/// The author of what routing and deadlines do.
+pub const ROUTER: &str = "router";
 
+const QUESTION_CHARS: usize = 120;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 
 pub fn register(app: &mut App) {
@@ -59,12 +68,23 @@ pub fn register(app: &mut App) {
     app.webhook::<ConversationClosed>("conversation.closed");
     app.webhook::<MessageReceived>("message.received");
     app.task(|desk| Box::pin(desk_platform::mesh::submission::run::<routing::Conversations>(desk)));
-    app.deadlines(|desk, now| Box::pin(close_idle(desk, now)));
+    app.task(|desk| Box::pin(presence::run(desk)));
+    app.deadlines(|desk, now| Box::pin(deadlines::handle_all(desk, now)));
+    app.periodic("snoozes", deadlines::SNOOZE_INTERVAL, |desk| {
+        Box::pin(deadlines::end_snoozes(desk, now()))
+    });
+    app.periodic("conversation upgrade", upgrade::INTERVAL, |desk| {
+        Box::pin(upgrade::sync_all(desk))
+    });
+    app.on::<ConversationDeleted>(timing::delete_running);
     app.periodic("attachments", SWEEP_INTERVAL, |desk| Box::pin(attachments::sweep(desk, now())));
     app.folder(attachments::FOLDER);
     personal_data::declare(app, data::Conversations);
-    // A STOP holds after an erasure.
-    app.tables(Treatment::Retained, &["suppression"]);
+    labels::register(app);
+    // A STOP holds after an erasure, and so do the figures.
+    app.tables(Treatment::Retained, &["suppression", "timing"]);
+    let fix = "let desk serve: it adds them in the background";
+    app.check("conversation upgrade", Level::Warning, fix, |desk| Box::pin(upgrade::check(desk)));
     let fix = "staff the queue with agents who have capacity for the channel, or create it";
     app.check("conversations", Level::Warning, fix, |desk| Box::pin(routing::check(desk)));
 }
@@ -86,7 +106,7 @@ pub struct Row {
     pub contact_id: ContactId,
     pub channel: String,
     pub kind: String,
-    thread: String,
+    pub thread: String,
     details: String,
     pub state: State,
     pub queue: String,
@@ -95,15 +115,29 @@ pub struct Row {
     entered_at: Timestamp,
     priority_s: i64,
     pub language: Option<String>,
-    received: i64,
+    pub received: i64,
     position: i64,
-    created_at: Timestamp,
-    updated_at: Timestamp,
+    pub created_at: Timestamp,
+    pub updated_at: Timestamp,
     received_at: Option<Timestamp>,
-    queued_at: Option<Timestamp>,
-    answered_at: Option<Timestamp>,
+    pub queued_at: Option<Timestamp>,
+    pub answered_at: Option<Timestamp>,
     pub closed_at: Option<Timestamp>,
     disposition: Option<String>,
+    pub number: Option<i64>,
+    /// Valid in the state `Active`.
+    status: Status,
+    snoozed_until: Option<Timestamp>,
+    priority: i64,
+    assigned_at: Option<Timestamp>,
+    /// The start of the running response.
+    pub waiting_since: Option<Timestamp>,
+    /// When an absent owner loses an unanswered e-mail.
+    release_at: Option<Timestamp>,
+    pub due_at: Option<Timestamp>,
+    pub is_overdue: bool,
+    pub linked_id: Option<ConversationId>,
+    synced_at: Timestamp,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -113,6 +147,8 @@ pub struct Details {
     pub sender: Sender,
     pub subject: String,
     preview: String,
+    /// The start of the customer's first message.
+    question: String,
     is_unanswered: bool,
     /// What the channel needs to answer the last message, such as an e-mail's `References`.
     pub reply_context: String,
@@ -178,7 +214,11 @@ impl Conversation {
     }
 
     pub async fn lock(desk: &Desk, db: &mut Db, id: &ConversationId) -> Result<Option<Self>> {
-        Self::load(desk, db, id, FOR_UPDATE).await
+        let mut found = Self::load(desk, db, id, FOR_UPDATE).await?;
+        if let Some(conversation) = found.as_mut().filter(|it| it.synced_at != it.updated_at) {
+            Box::pin(conversation.sync(db)).await?;
+        }
+        Ok(found)
     }
 
     /// Locks the conversation in which the sender of this one writes now.
@@ -214,11 +254,13 @@ impl Conversation {
             queue: channel.queue.clone(),
             language: Some(profile.language).filter(|language| !language.is_empty()),
             created_at: now(),
+            number: Some(next_number(db).await?),
+            priority: Priority::Normal as i64,
             ..Row::default()
         };
         let sql = "INSERT INTO conversation (id, contact_id, channel, kind, thread, created_at, details, state, \
-            queue, ticket, entered_at, priority_s, received, position, updated_at) \
-            VALUES ($1, $2, $3, $4, $5, $6, '', 'closed', '', 0, 0, 0, 0, 0, $6)";
+            queue, ticket, entered_at, priority_s, received, position, updated_at, synced_at) \
+            VALUES ($1, $2, $3, $4, $5, $6, '', 'closed', '', 0, 0, 0, 0, 0, $6, $6)";
         let Row { id, contact_id, channel, kind, thread, created_at, .. } = &row;
         db.run(sql, args![id, contact_id, channel, kind, thread, *created_at]).await?;
         let created = ConversationCreated {
@@ -231,7 +273,22 @@ impl Conversation {
     }
 
     pub async fn save(&self, db: &mut Db) -> Result<()> {
-        let Self { row, details, key, contact } = self;
+        self.store(db).await?;
+        db.mark_changed(&self.id);
+        if let Some(agent) = &self.agent {
+            db.signal("inbox", &format!("{agent}.{}", self.id));
+        }
+        if self.state != State::Active {
+            db.signal("views", "");
+        }
+        if self.kind == channel::CHAT {
+            db.mark_changed_as("thread", &self.thread);
+        }
+        self.contact.mark_changed(db).await
+    }
+
+    async fn store(&self, db: &mut Db) -> Result<()> {
+        let Self { row, details, key, .. } = self;
         let columns = [
             ("id", Cell::from(&row.id)),
             ("thread", (&row.thread).into()),
@@ -251,124 +308,37 @@ impl Conversation {
             ("answered_at", row.answered_at.into()),
             ("closed_at", row.closed_at.into()),
             ("disposition", (&row.disposition).into()),
+            ("number", row.number.into()),
+            ("status", label(&row.status)),
+            ("snoozed_until", row.snoozed_until.into()),
+            ("priority", row.priority.into()),
+            ("assigned_at", row.assigned_at.into()),
+            ("waiting_since", row.waiting_since.into()),
+            ("release_at", row.release_at.into()),
+            ("due_at", row.due_at.into()),
+            ("is_overdue", row.is_overdue.into()),
+            ("rank_at", row.rank().into()),
+            ("linked_id", (&row.linked_id).into()),
+            ("synced_at", row.updated_at.into()),
         ];
-        db.update("conversation", columns.into()).await?;
-        db.mark_changed(&row.id);
-        if row.kind == channel::CHAT {
-            db.mark_changed_as("thread", &row.thread);
-        }
-        contact.mark_changed(db).await
-    }
-
-    /// Puts it in a queue, unless it is there or has an agent.
-    pub async fn hand_over(&mut self, desk: &Desk, db: &mut Db, event: Event) -> Result<()> {
-        self.details.asking = None;
-        if matches!(self.state, State::Waiting | State::Active) {
-            return Ok(());
-        }
-        self.enqueue(desk, db, None).await?;
-        let queue = self.queue.clone();
-        self.add_event(db, BOT, event, &queue).await
-    }
-
-    /// Chooses the queue of a handover.
-    pub fn set_next_queue(&mut self, queue: &str) {
-        if matches!(self.state, State::Bot | State::Closed) {
-            queue.clone_into(&mut self.row.queue);
-        }
+        db.update("conversation", columns.into()).await
     }
 
     pub fn is_new(&self) -> bool {
         self.received <= 1
     }
 
-    pub async fn enqueue(&mut self, desk: &Desk, db: &mut Db, queue: Option<&str>) -> Result<()> {
-        let person = Person::find(db, &self.contact_id).await?;
-        let profile = person.map(|person| person.profile(&desk.keys)).transpose()?;
-        let is_vip = profile.is_some_and(|profile| profile.is_vip);
-        self.row.priority_s =
-            if is_vip { Settings::load(db).await?.vip_priority_s.into() } else { 0 };
-        if let Some(queue) = queue {
-            queue.clone_into(&mut self.row.queue);
-        }
-        self.begin_ticket(State::Waiting);
-        Ok(())
-    }
-
-    fn begin_ticket(&mut self, state: State) {
-        self.row.state = state;
-        self.row.ticket += 1;
-        self.row.entered_at = now();
-        self.row.queued_at.get_or_insert(now());
-        self.row.closed_at = None;
-    }
-
-    /// Opens a closed conversation for the bot.
-    pub fn give_to_bot(&mut self) {
-        if self.state == State::Closed {
-            self.row.state = State::Bot;
-            self.row.closed_at = None;
-            self.details.misses = 0;
-        }
-    }
-
-    async fn assign(&mut self, db: &mut Db, author: &str, agent: &UserId) -> Result<()> {
-        self.row.state = State::Active;
-        self.row.agent = Some(agent.clone());
-        self.add_event(db, author, Event::Assigned, agent).await
-    }
-
-    async fn close(&mut self, desk: &Desk, db: &mut Db, author: &str) -> Result<()> {
-        self.row.state = State::Closed;
-        self.row.closed_at = Some(now());
-        self.details.is_unanswered = false;
-        self.add_event(db, author, Event::Closed, "").await?;
-        if let Some(code) = &self.disposition
-            && Settings::load(db).await?.is_opt_out(code)
-        {
-            publish(desk, db, ContactOptedOut { contact_id: self.contact_id.clone() }).await?;
-        }
-        let closed = ConversationClosed {
-            conversation_id: self.id.clone(),
-            contact_id: self.contact_id.clone(),
-            agent: self.agent.clone(),
-            disposition: self.disposition.clone(),
-        };
-        publish(desk, db, closed).await
-    }
-
-    pub async fn add_event(
-        &mut self,
-        db: &mut Db,
-        author: &str,
-        event: Event,
-        text: &str,
-    ) -> Result<()> {
-        let content = Content { event: Some(event), text: text.to_owned(), ..Content::default() };
-        self.add(db, &mut Message::new(Kind::Event, author, content)).await
+    fn set_question(&mut self, content: &Content) {
+        let name = content.attachments.first().map_or("", |file| &file.name);
+        let text = if content.text.is_empty() { name } else { &content.text };
+        self.details.question = excerpt(text, QUESTION_CHARS);
     }
 }
 
-async fn close_idle(desk: &Desk, now: Timestamp) -> Result<()> {
-    let sql = "SELECT id FROM conversation AS c WHERE state = 'bot' AND updated_at < $1 AND NOT EXISTS \
-        (SELECT 1 FROM flow_run WHERE contact_id = c.contact_id AND conversation_id = c.id AND state = 'asking') \
-        AND (SELECT is_minor FROM contact WHERE id = c.contact_id) <= $2 LIMIT 200";
-    let has_minors_key = desk.keys.of_class(true).is_ok();
-    let ids: Vec<ConversationId> =
-        desk.store.all(sql, args![now - BOT_IDLE, has_minors_key]).await?;
-    for id in ids {
-        let mut db = desk.store.write().await?;
-        if let Some(mut conversation) = Conversation::lock(desk, &mut db, &id).await?
-            && conversation.state == State::Bot
-            && conversation.updated_at < now - BOT_IDLE
-        {
-            match conversation.details.is_unanswered {
-                true => conversation.hand_over(desk, &mut db, Event::Queued).await?,
-                false => conversation.close(desk, &mut db, BOT).await?,
-            }
-            conversation.save(&mut db).await?;
-            db.commit().await?;
-        }
-    }
-    Ok(())
+/// Conversations have a sequence of their own, so that the numbers of cases stay consecutive.
+async fn next_number(db: &mut Db) -> Result<i64> {
+    let sql = "INSERT INTO meta (id, value) VALUES ('conversation_number', \
+        CAST((SELECT COALESCE(MAX(number), 100000) + 1 FROM conversation) AS TEXT)) ON CONFLICT (id) \
+        DO UPDATE SET value = CAST(CAST(meta.value AS BIGINT) + 1 AS TEXT) RETURNING CAST(value AS BIGINT)";
+    db.one(sql, args![]).await?.context("there is no number")
 }

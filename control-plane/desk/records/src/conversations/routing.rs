@@ -1,79 +1,164 @@
-//! A conversation that needs a person is a ticket at the router. The row is the only truth: an assignment
-//! counts once it is committed, and a router that disagrees gets the ticket again.
+//! A conversation that needs a person, or occupies one, is a ticket at the router. The row is the only truth:
+//! an assignment counts once it is committed, and a router that disagrees gets the ticket again.
 
 use anyhow::Result;
 use async_trait::async_trait;
-use desk_platform::access::users::spoken_language;
+use desk_platform::access::users::{Rights, spoken_language};
 use desk_platform::ids::UserId;
-use desk_platform::mesh::submission::{Next, Tickets, read_ticket};
+use desk_platform::mesh::submission::{Listed, Next, Tickets, read_ticket};
 use desk_platform::mesh::tokens::MINORS_SKILL;
 use desk_platform::mesh::unix_ms;
 use desk_platform::settings::{Section as _, Settings};
-use desk_platform::store::{Db, args};
+use desk_platform::store::{Cell, Db, args, placeholders};
 use desk_platform::{DAY, Desk, Timestamp, now, telemetry};
 use proto::centre::result::{ABANDONED, COMPLETED, CONFLICT, TIMEOUT, TRANSFERRED, UNKNOWN_QUEUE};
 use proto::centre::{MaybeKnown, Put, PutState, Task, TicketState, TicketUpdate, TransferTarget};
 use serde_json::json;
 
-use super::message::Event;
-use super::{Conversation, Row, State, channel};
+use super::channel::policy::{Assignment, Policy};
+use super::presence::Presence;
+use super::status::{HEAD_START_MAX, Status};
+use super::{Conversation, ROUTER, Row, State, channel, owners};
 use crate::contacts::Contact;
 
 /// Half of what a router takes. Later conversations wait in the database.
-const TICKETS_MAX: i64 = 10_000;
-const ROUTER: &str = "router";
+const TICKETS_MAX: usize = 10_000;
+/// The result of the ticket of an open conversation whose owner is absent, or has no capacity for it.
+const SUSPENDED: &str = "suspended";
 
 pub struct Conversations;
+
+fn capacity(rights: &Rights, is_email: bool) -> i64 {
+    if is_email { rights.capacity.email } else { rights.capacity.chat }.into()
+}
+
+/// Returns the row of a ticket that has not been replaced.
+async fn find_row(db: &mut Db, ticket: &str) -> Result<Option<Row>> {
+    let (id, number) = read_ticket(ticket);
+    db.one("SELECT * FROM conversation WHERE id = $1 AND ticket = $2", args![id, number]).await
+}
+
+impl Row {
+    /// Returns whether an agent has capacity for it besides the open conversations that entered before a time.
+    async fn fits(
+        &self,
+        desk: &Desk,
+        db: &mut Db,
+        agent: &UserId,
+        before: Timestamp,
+    ) -> Result<bool> {
+        let is_email = self.kind == channel::EMAIL;
+        let sql = "SELECT COUNT(*) FROM conversation WHERE state = 'active' AND status = 'open' AND agent = $1 \
+            AND CASE WHEN kind = 'email' THEN 1 ELSE 0 END = $2 AND (entered_at, id) < ($3, $4)";
+        let others: i64 = db.one(sql, args![agent, is_email, before, &self.id]).await?.unwrap_or(0);
+        let owners = owners::load(desk, db).await?;
+        Ok(owners.get(agent).is_some_and(|rights| others < capacity(rights, is_email)))
+    }
+}
+
+/// Lists the oldest open conversations of each owner, up to the owner's capacity. More could keep calls away,
+/// because a router offers nothing to an agent with 32 items.
+async fn list_owned(desk: &Desk, db: &mut Db) -> Result<Vec<Listed>> {
+    let sql = "SELECT ticket, agent, is_email, place, queue FROM (SELECT id || '.' || ticket AS ticket, agent, queue, \
+        CASE WHEN kind = 'email' THEN 1 ELSE 0 END AS is_email, \
+        ROW_NUMBER() OVER (PARTITION BY agent, kind = 'email' ORDER BY entered_at, id) AS place \
+        FROM conversation WHERE state = 'active' AND status = 'open') AS owned WHERE place <= 15";
+    let rows: Vec<(String, UserId, bool, i64, String)> = db.all(sql, args![]).await?;
+    if rows.is_empty() {
+        return Ok(Vec::new());
+    }
+    let owners = owners::load(desk, db).await?;
+    let presence = Presence::of(desk);
+    let listed = rows.into_iter().filter_map(|(ticket, agent, is_email, place, queue)| {
+        let has_slot =
+            place <= capacity(owners.get(&agent)?, is_email) && !presence.is_absent(&agent);
+        has_slot.then(|| Listed { ticket, revision: format!("{agent} {queue}") })
+    });
+    Ok(listed.take(TICKETS_MAX).collect())
+}
 
 #[async_trait]
 impl Tickets for Conversations {
     const NAME: &str = "conversation";
 
-    async fn list(desk: &Desk) -> Result<Vec<String>> {
-        let sql = "SELECT id || '.' || ticket FROM conversation WHERE state IN ('active', 'waiting') \
-            ORDER BY state, entered_at LIMIT $1";
-        desk.store.all(sql, args![TICKETS_MAX]).await
+    async fn list(desk: &Desk) -> Result<Vec<Listed>> {
+        let mut db = desk.store.snapshot().await?;
+        // They come first, so that the router knows an agent's load before it offers more.
+        let mut listed = list_owned(desk, &mut db).await?;
+        if !db
+            .exists("SELECT id FROM conversation WHERE state = 'waiting' LIMIT 1", args![])
+            .await?
+        {
+            return Ok(listed);
+        }
+        let manual = Policy::channels(&mut db, Policy::is_manual).await?;
+        let sql = format!(
+            "SELECT id || '.' || ticket AS ticket, CAST(priority AS TEXT) AS revision FROM conversation \
+             WHERE state = 'waiting' AND channel NOT IN ({}) ORDER BY rank_at, id LIMIT {}",
+            placeholders(1, manual.len() + 1),
+            TICKETS_MAX - listed.len()
+        );
+        let names = manual.iter().map(Cell::from).chain([Cell::from("")]);
+        listed.extend(db.all::<Listed>(&sql, names.collect()).await?);
+        Ok(listed)
     }
 
     async fn is_open(desk: &Desk, ticket: &str) -> Result<bool> {
-        let (id, number) = read_ticket(ticket);
-        let sql = "SELECT id FROM conversation WHERE id = $1 AND ticket = $2 AND state IN ('active', 'waiting')";
-        desk.store.exists(sql, args![id, number]).await
+        let mut db = desk.store.read().await?;
+        let Some(row) = find_row(&mut db, ticket).await? else { return Ok(false) };
+        match row.owner() {
+            None if row.state != State::Waiting => Ok(false),
+            None => Ok(!Policy::load(&mut db, &row.channel, &row.kind).await?.is_manual()),
+            Some(owner) if row.is_paused() || Presence::of(desk).is_absent(owner) => Ok(false),
+            Some(owner) => row.fits(desk, &mut db, owner, row.entered_at).await,
+        }
     }
 
-    async fn disposition(desk: &Desk, ticket: &str) -> Result<Option<String>> {
-        let (id, number) = read_ticket(ticket);
-        let sql = "SELECT disposition FROM conversation WHERE id = $1 AND ticket = $2 AND state = 'closed'";
-        Ok(desk.store.one(sql, args![id, number]).await?.flatten())
+    async fn ending(desk: &Desk, ticket: &str) -> Result<(Option<&'static str>, Option<String>)> {
+        let Some(row) = find_row(&mut desk.store.read().await?, ticket).await? else {
+            return Ok((None, None));
+        };
+        Ok(match row.status() {
+            Status::Open => (Some(SUSPENDED), None),
+            Status::Pending | Status::Snoozed => (Some(COMPLETED), None),
+            Status::Resolved => (row.agent.is_some().then_some(COMPLETED), row.disposition),
+        })
     }
 
     async fn describe(desk: &Desk, ticket: &str) -> Result<Option<Put>> {
-        let (id, number) = read_ticket(ticket);
         let mut db = desk.store.read().await?;
-        let sql = "SELECT * FROM conversation WHERE id = $1 AND ticket = $2 AND state IN ('active', 'waiting')";
-        let Some(row) = db.one::<Row>(sql, args![id, number]).await? else { return Ok(None) };
+        let row = find_row(&mut db, ticket).await?;
+        let Some(row) = row.filter(Row::has_ticket) else { return Ok(None) };
         let is_active = row.state == State::Active;
         let sql = "SELECT agent FROM conversation WHERE contact_id = $1 AND agent IS NOT NULL AND id <> $2 \
             AND updated_at > $3 ORDER BY created_at DESC LIMIT 1";
-        let since = now() - Settings::load(&mut db).await?.last_agent_days * DAY;
-        let earlier: Option<UserId> = db.one(sql, args![&row.contact_id, id, since]).await?;
+        let last_agent = match &row.agent {
+            _ if is_active => None,
+            None if row.ticket == 1 => {
+                let since = now() - Settings::load(&mut db).await?.last_agent_days * DAY;
+                db.one::<UserId>(sql, args![&row.contact_id, &row.id, since]).await?
+            }
+            agent => agent.clone(),
+        };
         let is_minor =
             Contact::find(&mut db, &row.contact_id).await?.is_some_and(|contact| contact.is_minor);
-        let last_agent = row.agent.as_ref().or(earlier.as_ref().filter(|_| row.ticket == 1));
+        let is_silent =
+            Policy::load(&mut db, &row.channel, &row.kind).await?.assignment() == Assignment::Auto;
+        let head_start_s = row.priority_s.unsigned_abs() + row.priority().head_start().as_secs();
         let task = Task {
             entered_at: Some(unix_ms(row.entered_at)),
-            priority_s: row.priority_s.try_into().unwrap_or(0),
+            priority_s: head_start_s.min(HEAD_START_MAX.as_secs()).try_into().unwrap_or(0),
             language: spoken_language(&mut db, row.language.as_deref().unwrap_or_default()).await?,
             require: Vec::from_iter(is_minor.then(|| MINORS_SKILL.to_owned())),
-            last_agent: last_agent.filter(|_| !is_active).map(UserId::to_string),
-            agent: row.agent.as_ref().filter(|_| is_active).map(UserId::to_string),
-            data: json!({ "contact": row.contact_id, "conversation": row.id, "kind": row.kind }),
+            last_agent: last_agent.as_ref().map(UserId::to_string),
+            agent: row.owner().map(UserId::to_string),
+            data: json!({ "contact": row.contact_id, "conversation": row.id, "kind": row.kind, "is_silent": is_silent }),
         };
         Ok(Some(Put {
             channel: if row.kind == channel::EMAIL { "email" } else { "chat" }.to_owned(),
+            conversation: Some(row.id.to_string()),
             queue: row.queue,
             task,
-            conversation: Some(id.to_owned()),
             state: is_active.then_some(PutState::Active),
             // A conversation gets its disposition when it is closed.
             skip_wrap_up: true,
@@ -83,49 +168,63 @@ impl Tickets for Conversations {
 
     async fn handle_state(desk: &Desk, update: &TicketUpdate) -> Result<Next> {
         use TicketState::{Active, Ended, Held, Offered, Recovering, Waiting};
-        let (id, number) = read_ticket(&update.ticket);
-        let agent = update.agent.as_deref().unwrap_or_default();
-        let sql = "SELECT id FROM conversation WHERE id = $1 AND ticket = $2 AND state = 'waiting'";
-        if matches!(update.state, Waiting | Offered)
-            && desk.store.exists(sql, args![id, number]).await?
-        {
+        let agent = UserId::from(update.agent.as_deref().unwrap_or_default());
+        let mut db = desk.store.read().await?;
+        let row = find_row(&mut db, &update.ticket).await?;
+        let Some(row) = row.filter(Row::has_ticket) else { return Ok(Next::Keep) };
+        let is_settled = match update.state {
+            // The message is older than our last `put`, or the owner has disconnected. By the time of the
+            // repetition, the ticket of such an owner is no longer listed.
+            Waiting | Offered if row.state == State::Active => return Ok(Next::RepeatLater),
+            Waiting | Recovering => true,
+            Offered => {
+                Policy::load(&mut db, &row.channel, &row.kind).await?.assignment()
+                    != Assignment::Auto
+            }
+            state => state != Ended && row.owner() == Some(&agent),
+        };
+        if is_settled {
             return Ok(Next::Keep);
         }
+        drop(db);
         let mut db = desk.store.write().await?;
-        let found = match Conversation::lock(desk, &mut db, &id.into()).await {
+        let found = match Conversation::lock(desk, &mut db, &row.id).await {
             // This instance lacks the key of minors. The agent takes the conversation by answering.
             Err(error) if error.is::<desk_platform::error::Refusal>() => None,
             found => found?,
         };
-        let is_current = |it: &Conversation| {
-            it.ticket == number && matches!(it.state, State::Active | State::Waiting)
-        };
+        let is_current = |it: &Conversation| it.ticket == row.ticket && it.has_ticket();
         let Some(mut conversation) = found.filter(is_current) else { return Ok(Next::Keep) };
+        let mut next = Next::Keep;
         match (update.state, conversation.state) {
-            (Active | Held, State::Waiting) => {
-                conversation.assign(&mut db, ROUTER, &agent.into()).await?
-            }
-            (Active | Held, _) if conversation.agent.as_deref() == Some(agent) => {
-                return Ok(Next::Keep);
-            }
-            (Active | Held, _) => return Ok(Next::Repeat),
             (Ended, _) => conversation.end_ticket(desk, &mut db, update).await?,
-            (Recovering, _) => return Ok(Next::Keep),
-            // Its agent has gone offline.
-            (Waiting | Offered, _) => {
-                conversation.row.state = State::Waiting;
-                let queue = conversation.queue.clone();
-                conversation.add_event(&mut db, ROUTER, Event::Queued, &queue).await?;
+            (Active | Held, State::Waiting) => {
+                conversation.transfer_to_agent(desk, &mut db, ROUTER, &agent).await?;
             }
+            (Offered, State::Waiting)
+                if conversation.fits(desk, &mut db, &agent, Timestamp::MAX).await? =>
+            {
+                conversation.transfer_to_agent(desk, &mut db, ROUTER, &agent).await?;
+                next = Next::Repeat;
+            }
+            // The router lacks this agent's tickets so far. A new ticket ends the offer without a miss.
+            (Offered, State::Waiting) => conversation.row.ticket += 1,
+            _ => return Ok(Next::Repeat),
         }
         conversation.save(&mut db).await?;
         db.commit().await?;
-        Ok(Next::Keep)
+        Ok(next)
     }
 
     /// It stays in the database, and `desk check` reports a queue that does not exist.
     async fn handle_refusal(_: &Desk, _: &str, _: &str) -> Result<Next> {
         Ok(Next::RepeatLater)
+    }
+}
+
+impl Row {
+    fn has_ticket(&self) -> bool {
+        matches!(self.state, State::Waiting | State::Active) && !self.is_paused()
     }
 }
 
@@ -135,48 +234,28 @@ impl Conversation {
         let result = update.result.as_deref().unwrap_or_default();
         match (result, update.to.as_ref().and_then(MaybeKnown::known)) {
             (COMPLETED, _) if !self.details.is_unanswered => self.close(desk, db, &author).await,
+            (COMPLETED, _) => self.release(desk, db).await,
             (TRANSFERRED, Some(TransferTarget::Agent(agent))) => {
-                self.transfer_to_agent(db, &author, &agent.as_str().into()).await
+                self.row.ticket += i64::from(self.owner().is_none_or(|owner| **owner == **agent));
+                self.transfer_to_agent(desk, db, &author, &agent.as_str().into()).await
             }
             (TRANSFERRED, Some(TransferTarget::Queue(queue))) => {
                 self.transfer_to_queue(desk, db, &author, queue).await
             }
             // A message cannot hang up, so it outlasts `max_wait_s` with the wait as its head start.
-            (COMPLETED | TIMEOUT | UNKNOWN_QUEUE | CONFLICT | ABANDONED, _) => {
-                let waited_s = now().since(self.entered_at).as_secs().cast_signed();
-                self.row.priority_s = (self.priority_s + waited_s).clamp(0, 86_400);
-                self.begin_ticket(State::Waiting);
-                Ok(())
+            (TIMEOUT | UNKNOWN_QUEUE | CONFLICT | ABANDONED, _) if self.state == State::Waiting => {
+                self.add_head_start(self.entered_at);
+                self.begin_ticket(db, State::Waiting).await
             }
-            // A result of a newer router. The conversation stays where it is, with a new ticket.
-            _ => {
-                telemetry::count_unknown_message();
+            // The conversation stays where it is, with a new ticket.
+            (result, _) => {
+                if ![TIMEOUT, UNKNOWN_QUEUE, CONFLICT, ABANDONED, SUSPENDED].contains(&result) {
+                    telemetry::count_unknown_message();
+                }
                 self.row.ticket += 1;
                 Ok(())
             }
         }
-    }
-
-    pub(super) async fn transfer_to_agent(
-        &mut self,
-        db: &mut Db,
-        author: &str,
-        agent: &UserId,
-    ) -> Result<()> {
-        self.begin_ticket(State::Active);
-        self.assign(db, author, agent).await
-    }
-
-    pub(super) async fn transfer_to_queue(
-        &mut self,
-        desk: &Desk,
-        db: &mut Db,
-        author: &str,
-        queue: &str,
-    ) -> Result<()> {
-        self.row.agent = None;
-        self.enqueue(desk, db, Some(queue)).await?;
-        self.add_event(db, author, Event::Queued, queue).await
     }
 }
 

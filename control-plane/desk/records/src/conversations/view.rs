@@ -1,16 +1,18 @@
 //! Conversations as the API shows them.
 
+use std::collections::BTreeMap;
+
 use anyhow::Result;
 use desk_platform::Timestamp;
 use desk_platform::error::{forbidden, not_found};
 use desk_platform::http::Context;
 use desk_platform::ids::UserId;
-use desk_platform::store::Db;
+use desk_platform::store::{Cell, Db, placeholders};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{Conversation, State};
-use crate::contacts::Person;
+use super::{Conversation, Priority, Row, State, Status, labels};
+use crate::contacts::{Contact, Person};
 use crate::ids::{ContactId, ConversationId};
 
 #[derive(Serialize, JsonSchema)]
@@ -35,10 +37,24 @@ pub struct ConversationView {
     preview: String,
     is_unanswered: bool,
     /// The number of the customer's messages.
-    received: i64,
+    pub received: i64,
     pub created_at: Timestamp,
     pub updated_at: Timestamp,
     disposition: Option<String>,
+    /// From 100001. It is null for a moment after an instance of 0.3.0 has begun the conversation.
+    number: Option<i64>,
+    status: Status,
+    snoozed_until: Option<Timestamp>,
+    priority: Priority,
+    /// The ids of its labels.
+    labels: Vec<String>,
+    /// Since when the customer has waited for a person's reply.
+    waiting_since: Option<Timestamp>,
+    due_at: Option<Timestamp>,
+    /// The web chat that it continues.
+    linked_id: Option<ConversationId>,
+    /// The start of the customer's first message.
+    question: String,
 }
 
 impl Conversation {
@@ -57,6 +73,16 @@ impl Conversation {
     pub async fn view(&self, cx: &Context, db: &mut Db) -> Result<ConversationView> {
         let person =
             Person::of(db, self.contact.clone()).await?.ok_or_else(|| not_found("contact"))?;
+        let mut labels = labels::of_conversations(db, std::slice::from_ref(&self.id)).await?;
+        self.view_with(cx, person, labels.remove(&self.id).unwrap_or_default())
+    }
+
+    fn view_with(
+        &self,
+        cx: &Context,
+        person: Person,
+        labels: Vec<String>,
+    ) -> Result<ConversationView> {
         let sender = &self.details.sender;
         let address = sender.phone.clone().or_else(|| sender.email.clone());
         let address = address.filter(|_| !cx.principal.is_outsourced());
@@ -83,23 +109,57 @@ impl Conversation {
             created_at: self.created_at,
             updated_at: self.updated_at,
             disposition: self.disposition.clone(),
+            number: self.number,
+            status: self.status(),
+            snoozed_until: self.snoozed_until,
+            priority: self.priority(),
+            labels,
+            waiting_since: self.waiting_since,
+            due_at: self.due_at,
+            linked_id: self.linked_id.clone(),
+            question: self.details.question.clone(),
         })
     }
 }
 
-/// Leaves out those that the caller may not read.
-pub(crate) async fn views(
+/// Keeps the order of the ids, and leaves out those that the caller may not read.
+pub async fn views(
     cx: &Context,
     db: &mut Db,
     ids: &[ConversationId],
 ) -> Result<Vec<ConversationView>> {
+    if ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    let marks = placeholders(1, ids.len());
+    let values = || ids.iter().map(Cell::from).collect();
+    let rows: Vec<Row> =
+        db.all(&format!("SELECT * FROM conversation WHERE id IN ({marks})"), values()).await?;
+    let of_rows = format!("SELECT contact_id FROM conversation WHERE id IN ({marks})");
+    let contacts: Vec<Contact> =
+        db.all(&format!("SELECT * FROM contact WHERE id IN ({of_rows})"), values()).await?;
+    let sql = format!(
+        "SELECT id FROM contact AS c WHERE id IN ({of_rows}) \
+         AND (merged_into IS NOT NULL OR EXISTS (SELECT 1 FROM contact WHERE merged_into = c.id))"
+    );
+    let merged: Vec<ContactId> = db.all(&sql, values()).await?;
+    let mut labels = labels::of_conversations(db, ids).await?;
+    let mut rows = BTreeMap::from_iter(rows.into_iter().map(|row| (row.id.clone(), row)));
     let mut views = Vec::new();
-    for id in ids {
-        match Conversation::find(cx, db, id).await {
-            Ok(Some(found)) if found.is_readable(cx) => views.push(found.view(cx, db).await?),
-            // This instance lacks the key of minors.
-            Err(error) if error.is::<desk_platform::error::Refusal>() => {}
-            other => drop(other?),
+    for row in ids.iter().filter_map(|id| rows.remove(id)) {
+        let contact = contacts.iter().find(|contact| contact.id == row.contact_id);
+        // This instance may lack the key of minors.
+        let Some(contact) = contact.filter(|it| cx.keys.of_class(it.is_minor).is_ok()) else {
+            continue;
+        };
+        let conversation = Conversation::open(cx, row, contact.clone())?;
+        let person = match merged.contains(&contact.id) {
+            true => Person::of(db, contact.clone()).await?,
+            false => Some(Person { root: contact.clone(), merged: Vec::new() }),
+        };
+        if let Some(person) = person.filter(|_| conversation.is_readable(cx)) {
+            let labels = labels.remove(&conversation.id).unwrap_or_default();
+            views.push(conversation.view_with(cx, person, labels)?);
         }
     }
     Ok(views)

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use async_trait::async_trait;
-use desk_platform::mesh::submission::{Next, Tickets, read_ticket};
+use desk_platform::mesh::submission::{Listed, Next, Tickets, read_ticket};
 use desk_platform::store::args;
 use desk_platform::{Desk, MINUTE, now};
 use desk_records::contacts::Contact;
@@ -17,8 +17,8 @@ pub struct Callbacks;
 impl Tickets for Callbacks {
     const NAME: &str = "callback";
 
-    async fn list(desk: &Desk) -> Result<Vec<String>> {
-        let sql = "SELECT id || '.' || attempt FROM callback WHERE due_at <= $1 AND is_held = 0 ORDER BY entered_at, id";
+    async fn list(desk: &Desk) -> Result<Vec<Listed>> {
+        let sql = "SELECT id || '.' || attempt AS ticket FROM callback WHERE due_at <= $1 AND is_held = 0 ORDER BY entered_at, id";
         desk.store.all(sql, args![now()]).await
     }
 

@@ -5,22 +5,25 @@ use desk_platform::engines::translation::translate;
 use desk_platform::error::{check_line, conflict, invalid, not_found, read_language};
 use desk_platform::events::publish;
 use desk_platform::http::{Api, Context, Done, Download, Empty, Id, Upload};
+use desk_platform::ids::UserId;
 use desk_platform::packs::Packs;
 use desk_platform::phrases::tokens;
 use desk_platform::roles::Scope;
 use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Db, args};
-use desk_platform::{now, redaction};
+use desk_platform::{audit, now, redaction};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::lock_own;
+use super::{lock_own, lock_readable};
 use crate::conversations::attachments::{self, Attachment};
+use crate::conversations::change::{Change, new_message};
 use crate::conversations::channel::Channel;
-use crate::conversations::events::ConversationAnswered;
+use crate::conversations::events::{ConversationAnswered, MessageSent};
 use crate::conversations::mail::{self, Recipients};
 use crate::conversations::message::{Content, Kind, Message, Status, TemplateUse, Translation};
-use crate::conversations::{Conversation, outbound};
+use crate::conversations::timing::Outcome;
+use crate::conversations::{Conversation, State, outbound};
 use crate::ids::ConversationId;
 
 const TEXT_CHARS_MAX: usize = 10_000;
@@ -87,6 +90,14 @@ struct NewMessage {
     draft_id: Option<String>,
     /// Only of an e-mail. Default: the conversation's `mail.recipients`.
     recipients: Option<Recipients>,
+    /// The ids of the users whom a note names. Each must be able to read the conversation.
+    #[serde(default)]
+    mentions: Vec<UserId>,
+    /// The id of the newest message that the author has seen. A reply is refused after a later one of the
+    /// customer or of a colleague.
+    last_seen: Option<String>,
+    /// Applied together with the message.
+    change: Option<Change>,
 }
 
 impl NewMessage {
@@ -101,6 +112,7 @@ impl NewMessage {
         let is_empty = text.trim().is_empty() && attachments.is_empty();
         ensure!(!is_empty || template.is_some(), invalid("text", "is empty"));
         let is_alone = is_empty && translate.is_none() && !is_note;
+        ensure!(*is_note || self.mentions.is_empty(), invalid("mentions", "is only for a note"));
         ensure!(template.is_none() || is_alone, invalid("template", "excludes all other fields"));
         Ok(())
     }
@@ -147,15 +159,40 @@ async fn check_phrases(
     Ok(())
 }
 
+impl Conversation {
+    async fn check_seen(&self, cx: &Context, db: &mut Db, last_seen: Option<&str>) -> Result<()> {
+        let Some(seen) = last_seen else { return Ok(()) };
+        let sql = "SELECT kind FROM message WHERE conversation_id = $1 AND kind IN ('inbound', 'outbound') \
+            AND author NOT IN ('bot', $3) AND (position, id) > \
+            (COALESCE((SELECT position FROM message WHERE id = $2 AND conversation_id = $1), -1), $2) LIMIT 1";
+        match db.one(sql, args![&self.id, seen, &cx.principal.id]).await? {
+            None => Ok(()),
+            Some(Kind::Inbound) => Err(new_message("the customer has just written again")),
+            Some(_) => Err(new_message("a colleague has just replied")),
+        }
+    }
+
+    /// An agent who replies in a conversation that nobody has takes it.
+    async fn record_answer(&mut self, cx: &Context, db: &mut Db) -> Result<()> {
+        self.check_latest(db).await?;
+        let user = cx.principal.user.as_ref().map(|user| &user.id);
+        if let Some(agent) =
+            user.filter(|_| self.state != State::Active && cx.principal.has(Scope::Phone))
+        {
+            self.transfer_to_agent(cx, db, &cx.principal.id, agent).await?;
+        }
+        self.row.answered_at.get_or_insert(now());
+        self.end_response_of(db, Outcome::Answered, now(), user).await?;
+        publish(cx, db, ConversationAnswered { conversation_id: self.id.clone() }).await
+    }
+}
+
 async fn send(cx: Context, Id { id }: Id<ConversationId>, input: NewMessage) -> Result<Done> {
     input.check()?;
     let packs = Packs::current(&cx).await?;
     let mut content = input.read_text(&cx, &packs).await?;
     let mut db = cx.store.write().await?;
-    let mut conversation = match input.is_note {
-        true => Conversation::check_readable(Conversation::lock(&cx, &mut db, &id).await?, &cx)?,
-        false => lock_own(&cx, &mut db, &id).await?,
-    };
+    let mut conversation = lock_readable(&cx, &mut db, &id).await?;
     // Unlike an Idempotency-Key, it commits with the message, so the outcome of a repetition is never unknown.
     let draft =
         input.draft_id.as_ref().map(|draft| cx.keys.hash("draft", &format!("{id} {draft}")));
@@ -164,6 +201,9 @@ async fn send(cx: Context, Id { id }: Id<ConversationId>, input: NewMessage) -> 
             db.one("SELECT request FROM idempotency WHERE id = $1", args![draft]).await?
     {
         return Ok(Done { id });
+    }
+    if let Some(change) = &input.change {
+        conversation.check_change(change)?;
     }
     for upload in &input.attachments {
         content.attachments.push(attachments::find_upload(&cx, &mut db, &id, upload).await?);
@@ -174,10 +214,13 @@ async fn send(cx: Context, Id { id }: Id<ConversationId>, input: NewMessage) -> 
         invalid("attachments", "have more than 25 MiB together")
     );
     let message = if input.is_note {
+        content.mentions.clone_from(&input.mentions);
         let mut note = Message::new(Kind::Note, &cx.principal.id, content);
         conversation.add(&mut db, &mut note).await?;
         note.id
     } else {
+        conversation.check_own(&cx)?;
+        conversation.check_seen(&cx, &mut db, input.last_seen.as_deref()).await?;
         let channel = find_channel(&cx, &mut db, &conversation).await?;
         if let Some(template) = input.template {
             content.text = channel.render_template(&template)?;
@@ -187,17 +230,31 @@ async fn send(cx: Context, Id { id }: Id<ConversationId>, input: NewMessage) -> 
         check_phrases(&mut db, &conversation, &content, &packs).await?;
         mail::prepare_reply(&cx, &mut db, &conversation, &channel, input.recipients, &mut content)
             .await?;
-        conversation.take(&cx, &mut db).await?;
-        conversation.row.answered_at.get_or_insert(now());
-        publish(&cx, &mut db, ConversationAnswered { conversation_id: id.clone() }).await?;
+        Box::pin(conversation.record_answer(&cx, &mut db)).await?;
         conversation.send(&cx, &mut db, &channel, &cx.principal.id, content).await?
     };
     if let Some(draft) = draft {
         let sql = "INSERT INTO idempotency (id, request, created_at) VALUES ($1, $2, $3)";
         db.run(sql, args![draft, &message, now()]).await?;
     }
+    let is_closing =
+        input.change.as_ref().is_some_and(|change| change.status == Some(super::Status::Resolved));
+    if let Some(change) = input.change {
+        Box::pin(conversation.apply(&cx, &mut db, change)).await?;
+    }
+    if is_closing {
+        audit::add(&mut db, &cx.principal.id, "conversation.close", &id).await?;
+    }
     conversation.save(&mut db).await?;
     conversation.contact.touch(&mut db).await?;
+    let sent = MessageSent {
+        conversation_id: id.clone(),
+        message_id: message.clone(),
+        author: cx.principal.id.clone(),
+        is_note: input.is_note,
+        mentions: input.mentions,
+    };
+    publish(&cx, &mut db, sent).await?;
     cx.commit(db, if input.is_note { "conversation.note" } else { "message.send" }, &id).await?;
     Ok(Done { id: message })
 }

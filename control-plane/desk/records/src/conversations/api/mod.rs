@@ -3,8 +3,7 @@
 pub(super) mod messages;
 
 use anyhow::{Result, ensure};
-use desk_platform::access::users::User;
-use desk_platform::error::{check_line, check_name, conflict, forbidden, invalid, not_found};
+use desk_platform::error::{check_line, forbidden, invalid, not_found};
 use desk_platform::http::{
     Api, Context, Done, Empty, Id, List, NoParams, PAGE, read_cursor, write_cursor,
 };
@@ -15,9 +14,10 @@ use desk_platform::{Timestamp, new_id};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use super::change::Change;
 use super::channel::{self, Channel};
 use super::view::{ConversationView, views};
-use super::{Conversation, State, attachments, find_latest, thread_hash};
+use super::{Conversation, State, Status, attachments, presence, thread_hash};
 use crate::contacts::{Contact, Person};
 use crate::ids::{ContactId, ConversationId};
 
@@ -35,7 +35,18 @@ pub(super) fn routes(api: &mut Api) {
         "Begin a conversation with a contact",
         begin,
     );
-
+    api.route(
+        "PATCH /v1/conversations/{id}",
+        Conversations,
+        "Change the status, owner, queue, priority or labels of a conversation",
+        patch,
+    );
+    api.route(
+        "GET /v1/presence",
+        Conversations,
+        "List the agents who are connected, with their status",
+        presence::list,
+    );
     api.route(
         "POST /v1/conversations/{id}/assignment",
         Conversations,
@@ -82,48 +93,13 @@ async fn list(cx: Context, filter: Filter, _: Empty) -> Result<List<Conversation
     Ok(List { items: views(&cx, &mut db, &ids).await?, next: page.next })
 }
 
-/// Locks a conversation that is nobody else's. Supervisors and tokens may change any.
-async fn lock_own(cx: &Context, db: &mut Db, id: &ConversationId) -> Result<Conversation> {
-    let conversation = Conversation::check_readable(Conversation::lock(cx, db, id).await?, cx)?;
-    let is_free =
-        conversation.state != State::Active || cx.principal.is(conversation.agent.as_ref());
-    ensure!(
-        is_free || cx.principal.acts_for_others(),
-        conflict(
-            "ASSIGNED",
-            "another agent has this conversation",
-            "add a note, or ask a supervisor"
-        )
-    );
-    Ok(conversation)
+async fn lock_readable(cx: &Context, db: &mut Db, id: &ConversationId) -> Result<Conversation> {
+    Conversation::check_readable(Conversation::lock(cx, db, id).await?, cx)
 }
 
-impl Conversation {
-    async fn check_latest(&self, db: &mut Db) -> Result<()> {
-        let is_latest = find_latest(db, &self.thread, &[]).await?.as_ref() == Some(&self.id);
-        ensure!(
-            is_latest,
-            conflict(
-                "SUPERSEDED",
-                "the customer has a newer conversation on this channel",
-                "use that one"
-            )
-        );
-        Ok(())
-    }
-
-    /// An agent who writes in a conversation that nobody has takes it.
-    async fn take(&mut self, cx: &Context, db: &mut Db) -> Result<()> {
-        self.check_latest(db).await?;
-        if self.state != State::Active
-            && let Some(user) = &cx.principal.user
-            && cx.principal.has(Scope::Phone)
-        {
-            self.details.asking = None;
-            self.transfer_to_agent(db, &cx.principal.id, &user.id).await?;
-        }
-        Ok(())
-    }
+async fn lock_own(cx: &Context, db: &mut Db, id: &ConversationId) -> Result<Conversation> {
+    let conversation = lock_readable(cx, db, id).await?;
+    conversation.check_own(cx).map(|()| conversation)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -196,7 +172,7 @@ async fn begin(cx: Context, _: NoParams, input: NewConversation) -> Result<Done>
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Assignment {
-    /// A user's id. The conversation returns to its queue if that agent is offline for 30 s.
+    /// A user's id. A chat returns to its queue if that agent is offline for 30 s.
     agent: Option<UserId>,
     queue: Option<String>,
 }
@@ -206,31 +182,10 @@ async fn assign(
     Id { id }: Id<ConversationId>,
     Assignment { agent, queue }: Assignment,
 ) -> Result<Done> {
+    ensure!(agent.is_some() != queue.is_some(), invalid("", "give either agent or queue"));
     let mut db = cx.store.write().await?;
-    let mut conversation = lock_own(&cx, &mut db, &id).await?;
-    conversation.check_latest(&mut db).await?;
-    conversation.details.asking = None;
-    match (agent, queue) {
-        (Some(agent), None) => {
-            let user = User::find(&mut db, "id", &agent).await?;
-            let is_agent = user.is_some_and(|user| {
-                let may_read = user.rights.sees_minors || !conversation.contact.is_minor;
-                may_read && user.rights.is_agent()
-            });
-            ensure!(
-                is_agent,
-                invalid("agent", "must be the id of an enabled agent who may read it")
-            );
-            conversation.transfer_to_agent(&mut db, &cx.principal.id, &agent).await?;
-        }
-        (None, Some(queue)) => {
-            check_name("queue", &queue)?;
-            conversation.transfer_to_queue(&cx, &mut db, &cx.principal.id, &queue).await?;
-        }
-        _ => return Err(invalid("", "give either agent or queue")),
-    }
-    conversation.save(&mut db).await?;
-    cx.commit(db, "conversation.assign", &id).await
+    let conversation = lock_own(&cx, &mut db, &id).await?;
+    commit(&cx, db, conversation, Change { agent, queue, ..Change::default() }).await
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -246,17 +201,34 @@ async fn close(
     Id { id }: Id<ConversationId>,
     Closure { disposition, received }: Closure,
 ) -> Result<Done> {
-    check_line("disposition", disposition.as_deref().unwrap_or_default(), 64)?;
     let mut db = cx.store.write().await?;
-    let mut conversation = lock_own(&cx, &mut db, &id).await?;
-    ensure!(
-        received.is_none_or(|received| received >= conversation.received),
-        conflict("NEW_MESSAGE", "the customer has just written again", "read that first")
-    );
-    if conversation.state != State::Closed {
-        conversation.row.disposition = disposition.filter(|code| !code.is_empty());
-        conversation.close(&cx, &mut db, &cx.principal.id).await?;
-        conversation.save(&mut db).await?;
-    }
-    cx.commit(db, "conversation.close", &id).await
+    let conversation = lock_own(&cx, &mut db, &id).await?;
+    let disposition =
+        Some(disposition.unwrap_or_default()).filter(|_| conversation.state != State::Closed);
+    let change =
+        Change { status: Some(Status::Resolved), disposition, received, ..Change::default() };
+    commit(&cx, db, conversation, change).await
+}
+
+async fn patch(cx: Context, Id { id }: Id<ConversationId>, change: Change) -> Result<Done> {
+    let mut db = cx.store.write().await?;
+    let conversation = lock_readable(&cx, &mut db, &id).await?;
+    commit(&cx, db, conversation, change).await
+}
+
+async fn commit(
+    cx: &Context,
+    mut db: Db,
+    mut conversation: Conversation,
+    change: Change,
+) -> Result<Done> {
+    conversation.check_change(&change)?;
+    let action = match change {
+        Change { status: Some(Status::Resolved), .. } => "conversation.close",
+        Change { agent: None, queue: None, .. } => "conversation.update",
+        _ => "conversation.assign",
+    };
+    Box::pin(conversation.apply(cx, &mut db, change)).await?;
+    conversation.save(&mut db).await?;
+    cx.commit(db, action, &conversation.id).await
 }

@@ -2,12 +2,14 @@
 
 pub mod adapter;
 pub mod link;
+pub mod policy;
 
 use anyhow::{Result, ensure};
 use desk_platform::config::{parse_table, parse_toml};
 use desk_platform::documents::{Document, DocumentKind, Draft};
-use desk_platform::error::{Refusal, check_line, check_name, check_url, invalid};
+use desk_platform::error::{Refusal, check_line, check_name, check_range, check_url, invalid};
 use desk_platform::language::Text;
+use desk_platform::maintenance::check_no_older_instance;
 use desk_platform::store::Db;
 use desk_platform::{App, Desk};
 use serde::Deserialize;
@@ -15,6 +17,7 @@ use serde::de::DeserializeOwned;
 
 pub use self::adapter::{Adapter, Incoming, Outgoing, Receipt, Sender, Target, Template};
 pub use self::link::Link;
+use self::policy::{Policy, REPLY_MINUTES_MAX};
 use super::message::TemplateUse;
 
 pub const DOCUMENT: DocumentKind = DocumentKind("channel");
@@ -37,7 +40,8 @@ pub fn add_adapter<T: Adapter + DeserializeOwned>(
     app.add(Kind { name, parse: |table| Ok(Box::new(parse_table::<T>(table)?)) });
 }
 
-const COMMON_KEYS: [&str; 5] = ["kind", "queue", "bot", "greeting", "region"];
+const COMMON_KEYS: [&str; 8] =
+    ["kind", "queue", "bot", "greeting", "region", "assignment", "keep_owner", "reply_minutes"];
 
 #[derive(Deserialize)]
 struct CommonKeys {
@@ -59,6 +63,7 @@ pub struct Channel {
     /// Sent when a new conversation goes straight to the queue.
     pub greeting: Option<Text>,
     pub adapter: Box<dyn Adapter>,
+    pub policy: Policy,
     pub region: String,
     pub secret: String,
 }
@@ -68,6 +73,7 @@ impl Channel {
         let (common, own): (toml::Table, toml::Table) = parse_toml::<toml::Table>(text)?
             .into_iter()
             .partition(|(key, _)| COMMON_KEYS.contains(&key.as_str()));
+        let policy = parse_table(common.clone())?;
         let CommonKeys { kind, queue, bot, greeting, region } = parse_table(common)?;
         let kinds = desk.app.all::<Kind>();
         let Some(&Kind { name: kind, parse }) = kinds.iter().find(|it| it.name == kind) else {
@@ -82,7 +88,17 @@ impl Channel {
             }
             error
         })?;
-        Ok(Self { name: name.to_owned(), kind, queue, bot, greeting, adapter, region, secret })
+        Ok(Self {
+            name: name.to_owned(),
+            kind,
+            queue,
+            bot,
+            greeting,
+            adapter,
+            policy,
+            region,
+            secret,
+        })
     }
 
     pub fn open(desk: &Desk, document: &Document) -> Result<Self> {
@@ -130,10 +146,16 @@ impl Channel {
     }
 }
 
-pub(super) async fn check(desk: &Desk, _: &mut Db, draft: &Draft) -> Result<()> {
+pub(super) async fn check(desk: &Desk, db: &mut Db, draft: &Draft) -> Result<()> {
     let Draft { name, text, secret, kept_from } = draft;
     let channel = Channel::parse(desk, name, text, String::new())?;
     check_name("queue", &channel.queue)?;
+    if let Some(key) = channel.policy.keys().next() {
+        check_no_older_instance(desk, db, &format!("the key {key}")).await?;
+    }
+    if let Some(minutes) = channel.policy.reply_minutes {
+        check_range("reply_minutes", minutes, 1..=REPLY_MINUTES_MAX)?;
+    }
     let servers = channel.adapter.servers();
     for (key, url) in servers.iter().filter(|(key, _)| !["imap", "smtp"].contains(key)) {
         check_url(key, url)?;

@@ -1,0 +1,162 @@
+//! What time does to conversations. Every instance runs this, so each case is checked again under the lock.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use desk_platform::events::publish;
+use desk_platform::ids::UserId;
+use desk_platform::store::{Cell, Db, args, placeholders};
+use desk_platform::{Desk, Timestamp};
+
+use super::activity::Cause;
+use super::channel::policy::Policy;
+use super::events::{ResponseOverdue, SnoozeEnded};
+use super::message::Event;
+use super::presence::{Presence, RECONNECTION_TIME};
+use super::status::Status;
+use super::{BOT, Conversation, ROUTER, State, channel, owners};
+use crate::ids::ConversationId;
+
+pub(super) const SNOOZE_INTERVAL: Duration = Duration::from_secs(2);
+/// The bot's conversations are closed after this long without a message.
+const BOT_IDLE: Duration = Duration::from_mins(30);
+/// An answered chat then becomes pending.
+const CHAT_IDLE: Duration = Duration::from_mins(10);
+/// Of each case in one round.
+const BATCH: i64 = 200;
+
+#[derive(Clone, Copy)]
+enum Case {
+    SnoozeEnd,
+    Overdue,
+    IdleBot,
+    IdleChat,
+    AbsentOwner,
+    DisabledOwner,
+}
+
+pub(super) async fn end_snoozes(desk: &Desk, now: Timestamp) -> Result<()> {
+    handle(desk, Case::SnoozeEnd, "snoozed_until <= $1", args![now], now).await
+}
+
+pub(super) async fn handle_all(desk: &Desk, now: Timestamp) -> Result<()> {
+    end_snoozes(desk, now).await?;
+    handle(desk, Case::Overdue, "due_at <= $1 AND is_overdue = 0", args![now], now).await?;
+    let idle = "state = 'bot' AND updated_at < $1 AND NOT EXISTS (SELECT 1 FROM flow_run \
+        WHERE contact_id = c.contact_id AND conversation_id = c.id AND state = 'asking')";
+    handle(desk, Case::IdleBot, idle, args![now - BOT_IDLE], now).await?;
+    let idle = "state = 'active' AND status = 'open' AND kind <> 'email' AND waiting_since IS NULL AND updated_at < $1";
+    handle(desk, Case::IdleChat, idle, args![now - CHAT_IDLE], now).await?;
+    release_all(desk, now).await
+}
+
+/// Returns the conversations of owners who are disabled or absent to their queues.
+async fn release_all(desk: &Desk, now: Timestamp) -> Result<()> {
+    let mut db = desk.store.read().await?;
+    let owners = owners::load(desk, &mut db).await?;
+    let sql = "SELECT id FROM account AS a WHERE EXISTS (SELECT 1 FROM conversation WHERE agent = a.id AND state = 'active')";
+    let agents: Vec<UserId> = db.all(sql, args![]).await?;
+    let keeping = Policy::channels(&mut db, Policy::keeps_owner).await?;
+    drop(db);
+    let (enabled, disabled): (Vec<_>, Vec<_>) =
+        agents.iter().partition(|agent| owners.contains_key(*agent));
+    for agent in disabled {
+        handle(desk, Case::DisabledOwner, "agent = $1 AND state = 'active'", args![agent], now)
+            .await?;
+    }
+    let presence = Presence::of(desk);
+    let absent = Vec::from_iter(enabled.into_iter().filter(|agent| presence.is_absent(agent)));
+    for agents in absent.chunks(BATCH as usize) {
+        let condition = format!(
+            "state = 'active' AND status = 'open' AND (kind <> 'email' OR release_at <= $1) AND agent IN ({}){}",
+            placeholders(2, agents.len()),
+            match keeping.len() {
+                0 => String::new(),
+                count => format!(" AND channel NOT IN ({})", placeholders(2 + agents.len(), count)),
+            }
+        );
+        let mut values = args![now];
+        values.extend(agents.iter().copied().map(Cell::from).chain(keeping.iter().map(Cell::from)));
+        handle(desk, Case::AbsentOwner, &condition, values, now).await?;
+    }
+    Ok(())
+}
+
+async fn handle(
+    desk: &Desk,
+    case: Case,
+    condition: &str,
+    values: Vec<Cell>,
+    now: Timestamp,
+) -> Result<()> {
+    let readable = match desk.keys.of_class(true) {
+        Ok(_) => "",
+        Err(_) => " AND (SELECT is_minor FROM contact WHERE id = c.contact_id) = 0",
+    };
+    let sql = format!("SELECT id FROM conversation AS c WHERE {condition}{readable} LIMIT {BATCH}");
+    for id in desk.store.all::<ConversationId>(&sql, values).await? {
+        let mut db = desk.store.write().await?;
+        if let Some(mut conversation) = Conversation::lock(desk, &mut db, &id).await?
+            && Box::pin(conversation.handle_deadline(desk, &mut db, case, now)).await?
+        {
+            conversation.save(&mut db).await?;
+        }
+        db.commit().await?;
+    }
+    Ok(())
+}
+
+impl Conversation {
+    /// Returns whether the case still held.
+    async fn handle_deadline(
+        &mut self,
+        desk: &Desk,
+        db: &mut Db,
+        case: Case,
+        now: Timestamp,
+    ) -> Result<bool> {
+        let conversation_id = self.id.clone();
+        let agent = self.owner().cloned();
+        let is_open = agent.is_some() && self.status() == Status::Open;
+        match (case, agent) {
+            (Case::SnoozeEnd, Some(agent)) if self.snoozed_until.is_some_and(|at| at <= now) => {
+                self.open_for_owner(desk, db, ROUTER, Cause::SnoozeEnded).await?;
+                publish(desk, db, SnoozeEnded { conversation_id, agent }).await?;
+            }
+            (Case::Overdue, agent)
+                if !self.is_overdue && self.due_at.is_some_and(|at| at <= now) =>
+            {
+                self.row.is_overdue = true;
+                publish(desk, db, ResponseOverdue { conversation_id, agent }).await?;
+            }
+            (Case::IdleBot, _) if self.state == State::Bot && self.updated_at < now - BOT_IDLE => {
+                match self.details.is_unanswered {
+                    true => self.hand_over(desk, db, Event::Queued).await?,
+                    false => self.close(desk, db, BOT).await?,
+                }
+            }
+            (Case::IdleChat, _)
+                if is_open && self.waiting_since.is_none() && self.updated_at < now - CHAT_IDLE =>
+            {
+                self.set_pending(db, ROUTER).await?;
+            }
+            (Case::AbsentOwner, Some(agent)) if is_open && Presence::of(desk).is_absent(&agent) => {
+                // An owner who was given it while away has as long to connect as one who has just left.
+                let has_had_time = self.assigned_at.is_none_or(|at| at + RECONNECTION_TIME <= now);
+                let is_late =
+                    self.kind != channel::EMAIL || self.release_at.is_some_and(|at| at <= now);
+                if !has_had_time || !is_late {
+                    return Ok(false);
+                }
+                self.release(desk, db).await?;
+            }
+            (Case::DisabledOwner, Some(agent))
+                if !owners::load(desk, db).await?.contains_key(&agent) =>
+            {
+                self.release(desk, db).await?;
+            }
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,35 @@
+//! The users who can own a conversation.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use anyhow::Result;
+use desk_platform::Desk;
+use desk_platform::access::users::{Rights, User};
+use desk_platform::ids::UserId;
+use desk_platform::roles::Scope;
+use desk_platform::store::{Db, args};
+
+type Owners = Arc<BTreeMap<UserId, Rights>>;
+
+/// With the sum of the users' versions at which they were read.
+#[derive(Default)]
+struct Cache(Mutex<(i64, Owners)>);
+
+pub(super) async fn load(desk: &Desk, db: &mut Db) -> Result<Owners> {
+    let sql = "SELECT CAST(COALESCE(SUM(version), 0) AS BIGINT) FROM account";
+    let versions: i64 = db.one(sql, args![]).await?.unwrap_or(0);
+    let cache = desk.state::<Cache>();
+    let (cached_versions, cached) = cache.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    if cached_versions == versions {
+        return Ok(cached);
+    }
+    let users = User::all(db).await?.into_iter().map(|user| (user.id, user.rights));
+    let can_own = |rights: &Rights| {
+        let mut scopes = rights.roles.iter().flat_map(|role| role.scopes());
+        !rights.is_disabled && scopes.any(|scope| *scope == Scope::Conversations)
+    };
+    let owners = Owners::new(users.filter(|(_, rights)| can_own(rights)).collect());
+    *cache.0.lock().unwrap_or_else(PoisonError::into_inner) = (versions, owners.clone());
+    Ok(owners)
+}

@@ -1,0 +1,177 @@
+//! Who is connected to the router, as each instance learns by `watch`.
+//!
+//! The router reports an agent as disconnected 30 s after the last socket has closed. Nobody counts as absent
+//! while the router is unreachable, or until agents have had that long to reach a new one.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use desk_platform::http::{Context, Empty, NoParams};
+use desk_platform::ids::UserId;
+use desk_platform::mesh::socket::{SUBJECT, Socket};
+use desk_platform::{Desk, MINUTE, Timestamp, new_id, now};
+use proto::centre::{self, AgentState, Command, Message, QueueStatus, Selection, VOICE};
+use schemars::JsonSchema;
+use serde::Serialize;
+
+pub(super) const RECONNECTION_TIME: Duration = Duration::from_secs(30);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const DESCRIBE_INTERVAL: Duration = Duration::from_secs(10);
+const TOKEN_INTERVAL: Duration = MINUTE.saturating_mul(5);
+
+#[derive(Clone, Serialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "AgentStatus")]
+enum Status {
+    Available,
+    Away,
+    Offline,
+}
+
+#[derive(Clone, Serialize, JsonSchema)]
+struct AgentPresence {
+    id: UserId,
+    status: Status,
+    reason: Option<String>,
+    /// Including offers and wrap-up.
+    calls: usize,
+    /// Those that occupy capacity.
+    conversations: usize,
+}
+
+#[derive(Clone, Serialize, JsonSchema)]
+struct QueuePresence {
+    name: String,
+    is_open: bool,
+    waiting: u32,
+    oldest_s: u32,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct PresenceView {
+    /// The agents who are connected.
+    items: Vec<AgentPresence>,
+    queues: Vec<QueuePresence>,
+}
+
+#[derive(Default)]
+struct Roster {
+    /// `None` while the router is unreachable.
+    watched_since: Option<Timestamp>,
+    connected: BTreeMap<UserId, AgentPresence>,
+    queues: BTreeMap<String, QueuePresence>,
+}
+
+#[derive(Default)]
+pub struct Presence(Mutex<Roster>);
+
+impl Presence {
+    pub fn of(desk: &Desk) -> Arc<Self> {
+        desk.state()
+    }
+
+    fn roster(&self) -> MutexGuard<'_, Roster> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.roster().watched_since.is_some_and(|since| since + RECONNECTION_TIME <= now())
+    }
+
+    pub(super) fn is_connected(&self, agent: &UserId) -> bool {
+        self.roster().connected.contains_key(agent)
+    }
+
+    pub(super) fn is_absent(&self, agent: &UserId) -> bool {
+        self.is_complete() && !self.is_connected(agent)
+    }
+
+    /// Forgets all agents, because a router reports each of them at the start of a `watch`.
+    pub fn begin_watch(&self) {
+        *self.roster() = Roster { watched_since: Some(now()), ..Roster::default() };
+    }
+
+    pub fn end_watch(&self) {
+        self.roster().watched_since = None;
+    }
+
+    pub fn update(&self, agent: AgentState) {
+        let id = UserId::from(agent.agent);
+        let status = match agent.status.known() {
+            Some(centre::Status::Available) => Status::Available,
+            Some(centre::Status::Offline) if agent.reason.as_deref() == Some("disconnected") => {
+                self.roster().connected.remove(&id);
+                return;
+            }
+            Some(centre::Status::Offline) => Status::Offline,
+            Some(centre::Status::Away) | None => Status::Away,
+        };
+        let items = agent.items.iter().filter_map(|item| item.known());
+        let calls = items.filter(|item| item.channel == VOICE).count();
+        let conversations = agent.items.len() - calls;
+        let presence =
+            AgentPresence { id: id.clone(), status, reason: agent.reason, calls, conversations };
+        self.roster().connected.insert(id, presence);
+    }
+}
+
+pub(super) async fn list(cx: Context, _: NoParams, _: Empty) -> Result<PresenceView> {
+    let presence = Presence::of(&cx);
+    let roster = presence.roster();
+    let items = roster.connected.values().cloned().collect();
+    Ok(PresenceView { items, queues: roster.queues.values().cloned().collect() })
+}
+
+pub(super) async fn run(desk: Arc<Desk>) {
+    // A router admits few sockets of one subject.
+    let subject = format!("{SUBJECT}.{}", new_id());
+    loop {
+        // `desk check` reports a router that is unreachable.
+        let _ = watch(&desk, &subject).await;
+        Presence::of(&desk).end_watch();
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Also keeps the copy of the calendars current.
+async fn watch(desk: &Desk, subject: &str) -> Result<()> {
+    let mut socket = Socket::open_any(desk, subject).await?;
+    socket
+        .send(&Command::Watch { queues: Selection::All(true), agents: Selection::All(true) })
+        .await?;
+    let presence = Presence::of(desk);
+    presence.begin_watch();
+    let mut described_at = Timestamp::EPOCH;
+    let mut token_at = now();
+    let mut stored = None;
+    loop {
+        if described_at + DESCRIBE_INTERVAL <= now() {
+            described_at = now();
+            socket.send(&Command::Describe).await?;
+        }
+        if token_at + TOKEN_INTERVAL <= now() {
+            token_at = now();
+            socket.renew_token(desk).await?;
+        }
+        match socket.receive().await? {
+            Some(Message::Agents { agents, .. }) => {
+                agents.into_iter().for_each(|agent| presence.update(agent))
+            }
+            Some(Message::Queues { queues }) => {
+                for QueueStatus { name, open, waiting, oldest_s, .. } in queues {
+                    let queue =
+                        QueuePresence { name: name.clone(), is_open: open, waiting, oldest_s };
+                    presence.roster().queues.insert(name, queue);
+                }
+            }
+            Some(Message::Centre(centre)) if stored.as_ref() != Some(&centre) => {
+                presence.roster().queues.retain(|name, _| centre.has_queue(name));
+                stored = crate::hours::store_calendars(desk, &centre).await.ok().map(|()| centre);
+            }
+            Some(Message::Error { message, .. }) => bail!(message),
+            _ => {}
+        }
+    }
+}

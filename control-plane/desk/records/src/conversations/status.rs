@@ -1,0 +1,357 @@
+//! The changes of a conversation's status and owner. Each needs a locked conversation, and a `save` after it.
+//!
+//! The row holds the owner. A ticket at the router only finds an agent, or occupies an agent's capacity.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use desk_platform::events::publish;
+use desk_platform::ids::UserId;
+use desk_platform::settings::{Section as _, Settings};
+use desk_platform::store::Db;
+use desk_platform::{DAY, Desk, HOUR, Timestamp, now};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::activity::{Activity, Cause};
+use super::channel::policy::Policy;
+use super::events::{ConversationClosed, OwnerChanged};
+use super::message::{Content, Event, Kind, Message};
+use super::presence::Presence;
+use super::timing::Outcome;
+use super::{BOT, Conversation, ROUTER, Row, State, channel, owners};
+use crate::contacts::Person;
+use crate::contacts::events::ContactOptedOut;
+
+/// The router's limit.
+pub(super) const HEAD_START_MAX: Duration = DAY;
+/// Later than any time, and exact as a JavaScript number.
+const RANK_ANSWERED: i64 = 4_000_000_000_000_000;
+
+#[derive(Clone, Copy, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+#[schemars(rename = "ConversationStatus")]
+pub enum Status {
+    #[default]
+    Open,
+    /// It waits for the customer.
+    Pending,
+    Snoozed,
+    /// The state is `closed`.
+    Resolved,
+}
+
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Priority {
+    Low = 0,
+    Normal = 1,
+    High = 2,
+    Urgent = 3,
+}
+
+impl Priority {
+    pub(super) const fn head_start(self) -> Duration {
+        match self {
+            Self::Low | Self::Normal => Duration::ZERO,
+            Self::High => HOUR,
+            Self::Urgent => DAY,
+        }
+    }
+}
+
+impl Row {
+    pub fn status(&self) -> Status {
+        match self.state {
+            State::Closed => Status::Resolved,
+            State::Active => self.status,
+            State::Bot | State::Waiting => Status::Open,
+        }
+    }
+
+    pub fn is_paused(&self) -> bool {
+        matches!(self.status(), Status::Pending | Status::Snoozed)
+    }
+
+    pub const fn priority(&self) -> Priority {
+        match self.priority {
+            ..=0 => Priority::Low,
+            1 => Priority::Normal,
+            2 => Priority::High,
+            _ => Priority::Urgent,
+        }
+    }
+
+    pub fn owner(&self) -> Option<&UserId> {
+        self.agent.as_ref().filter(|_| self.state == State::Active)
+    }
+
+    /// Returns its place in the inbox: the longest wait first, and then the answered ones, the newest first.
+    pub(super) fn rank(&self) -> i64 {
+        match (self.waiting_since, self.priority()) {
+            (None, _) => RANK_ANSWERED - self.updated_at.as_millis(),
+            (Some(since), Priority::Low) => (since + HOUR).as_millis(),
+            (Some(since), priority) => (since - priority.head_start()).as_millis(),
+        }
+    }
+}
+
+impl Conversation {
+    /// Makes a person see it: its owner if it has one, and otherwise its queue.
+    pub async fn hand_over(&mut self, desk: &Desk, db: &mut Db, event: Event) -> Result<()> {
+        self.details.asking = None;
+        let is_undelivered = event == Event::Undelivered;
+        let cause = if is_undelivered { Cause::Undelivered } else { Cause::Flow };
+        self.open_for_owner(desk, db, BOT, cause).await?;
+        if matches!(self.state, State::Waiting | State::Active) {
+            return Ok(());
+        }
+        self.enqueue(desk, db, None).await?;
+        if !is_undelivered {
+            self.start_response(db, now()).await?;
+        }
+        let queue = self.queue.clone();
+        self.add_event(db, BOT, event, &queue).await
+    }
+
+    /// Chooses the queue of a handover.
+    pub fn set_next_queue(&mut self, queue: &str) {
+        if matches!(self.state, State::Bot | State::Closed) {
+            queue.clone_into(&mut self.row.queue);
+        }
+    }
+
+    /// Opens a closed conversation for the bot.
+    pub fn give_to_bot(&mut self) {
+        if self.state == State::Closed {
+            self.row.state = State::Bot;
+            self.row.closed_at = None;
+            self.details.misses = 0;
+        }
+    }
+
+    /// Opens a pending or snoozed conversation, or a resolved e-mail thread, for its owner. It leaves others alone.
+    pub(super) async fn open_for_owner(
+        &mut self,
+        desk: &Desk,
+        db: &mut Db,
+        author: &str,
+        cause: Cause,
+    ) -> Result<()> {
+        let Some(agent) = self.agent.clone() else { return Ok(()) };
+        let is_thread = self.state == State::Closed && self.kind == channel::EMAIL;
+        let reopens = is_thread && owners::load(desk, db).await?.contains_key(&agent);
+        if !reopens && !self.is_paused() {
+            return Ok(());
+        }
+        self.begin_ticket(db, State::Active).await?;
+        self.add_activity(db, author, Activity::Opened { cause }).await?;
+        if self.kind != channel::EMAIL
+            && !matches!(cause, Cause::User)
+            && Presence::of(desk).is_absent(&agent)
+            && !self.policy(db).await?.keeps_owner()
+        {
+            self.release(desk, db).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn policy(&self, db: &mut Db) -> Result<Policy> {
+        Policy::load(db, &self.channel, &self.kind).await
+    }
+
+    /// Links a new e-mail conversation to the web chat that it answers, and gives it that chat's owner.
+    pub async fn continue_from(&mut self, desk: &Desk, db: &mut Db, chat: &Self) -> Result<()> {
+        self.row.linked_id = Some(chat.id.clone());
+        self.row.queue.clone_from(&chat.queue);
+        let number = chat.number.unwrap_or_default();
+        self.add_activity(db, BOT, Activity::Continued { number }).await?;
+        let owners = owners::load(desk, db).await?;
+        let may_read = |agent: &&UserId| {
+            owners.get(*agent).is_some_and(|rights| rights.sees_minors || !self.contact.is_minor)
+        };
+        match chat.agent.as_ref().filter(may_read) {
+            Some(agent) => self.transfer_to_agent(desk, db, ROUTER, agent).await,
+            None => self.enqueue(desk, db, None).await,
+        }
+    }
+
+    pub(super) async fn enqueue(
+        &mut self,
+        desk: &Desk,
+        db: &mut Db,
+        queue: Option<&str>,
+    ) -> Result<()> {
+        let person = Person::find(db, &self.contact_id).await?;
+        let profile = person.map(|person| person.profile(&desk.keys)).transpose()?;
+        let is_vip = profile.is_some_and(|profile| profile.is_vip);
+        self.row.priority_s =
+            if is_vip { Settings::load(db).await?.vip_priority_s.into() } else { 0 };
+        if let Some(queue) = queue {
+            queue.clone_into(&mut self.row.queue);
+        }
+        self.begin_ticket(db, State::Waiting).await
+    }
+
+    /// Makes it open, with a new ticket at the router.
+    pub(super) async fn begin_ticket(&mut self, db: &mut Db, state: State) -> Result<()> {
+        let was_unattended = matches!(self.state, State::Bot | State::Closed);
+        let was_stopped = was_unattended || self.status == Status::Pending;
+        self.row.state = state;
+        self.row.status = Status::Open;
+        self.row.snoozed_until = None;
+        self.row.ticket += 1;
+        self.row.entered_at = now();
+        self.row.closed_at = None;
+        if was_stopped {
+            self.run_resolution(db, now()).await?;
+        }
+        self.row.queued_at.get_or_insert(now());
+        if was_unattended && self.details.is_unanswered {
+            self.start_response(db, now()).await?;
+        }
+        Ok(())
+    }
+
+    /// A waiting conversation keeps its ticket, so that the router counts it as answered.
+    pub(super) async fn transfer_to_agent(
+        &mut self,
+        desk: &Desk,
+        db: &mut Db,
+        author: &str,
+        agent: &UserId,
+    ) -> Result<()> {
+        let from = self.owner().cloned();
+        if from.as_ref() == Some(agent) {
+            return Ok(());
+        }
+        self.details.asking = None;
+        if self.state != State::Waiting {
+            self.begin_ticket(db, State::Active).await?;
+        }
+        self.row.state = State::Active;
+        self.row.assigned_at = Some(now());
+        self.row.agent = Some(agent.clone());
+        self.add_event(db, author, Event::Assigned, agent).await?;
+        self.announce_owner(desk, db, author, from).await
+    }
+
+    pub(super) async fn transfer_to_queue(
+        &mut self,
+        desk: &Desk,
+        db: &mut Db,
+        author: &str,
+        queue: &str,
+    ) -> Result<()> {
+        let from = self.owner().cloned();
+        self.details.asking = None;
+        self.row.agent = None;
+        self.enqueue(desk, db, Some(queue)).await?;
+        self.add_event(db, author, Event::Queued, queue).await?;
+        self.announce_owner(desk, db, author, from).await
+    }
+
+    /// Takes it from an owner who cannot answer. The customer's wait becomes its head start in the queue.
+    pub(super) async fn release(&mut self, desk: &Desk, db: &mut Db) -> Result<()> {
+        let from = self.owner().cloned();
+        self.enqueue(desk, db, None).await?;
+        self.add_head_start(self.waiting_since.unwrap_or_else(now));
+        let queue = self.queue.clone();
+        self.add_event(db, ROUTER, Event::Queued, &queue).await?;
+        self.announce_owner(desk, db, ROUTER, from).await
+    }
+
+    pub(super) fn add_head_start(&mut self, since: Timestamp) {
+        let seconds = self.priority_s + now().since(since).as_secs().cast_signed();
+        self.row.priority_s = seconds.clamp(0, HEAD_START_MAX.as_secs().cast_signed());
+    }
+
+    async fn announce_owner(
+        &self,
+        desk: &Desk,
+        db: &mut Db,
+        author: &str,
+        from: Option<UserId>,
+    ) -> Result<()> {
+        self.update_running_timings(db).await?;
+        let to = self.owner().cloned();
+        if from == to {
+            return Ok(());
+        }
+        let conversation_id = self.id.clone();
+        publish(desk, db, OwnerChanged { conversation_id, author: author.to_owned(), from, to })
+            .await
+    }
+
+    /// Needs an owner, whose capacity it frees.
+    pub(super) async fn set_pending(&mut self, db: &mut Db, author: &str) -> Result<()> {
+        if self.status == Status::Pending {
+            return Ok(());
+        }
+        self.row.status = Status::Pending;
+        self.row.snoozed_until = None;
+        self.details.is_unanswered = false;
+        self.end_response(db, Outcome::NoReply, now()).await?;
+        self.stop_resolution(db, None, now()).await?;
+        self.add_activity(db, author, Activity::Pending).await
+    }
+
+    /// Needs an owner, whose capacity it frees. A reply stays due.
+    pub(super) async fn snooze(
+        &mut self,
+        db: &mut Db,
+        author: &str,
+        until: Timestamp,
+    ) -> Result<()> {
+        if self.status == Status::Pending {
+            self.run_resolution(db, now()).await?;
+        }
+        self.row.status = Status::Snoozed;
+        self.row.snoozed_until = Some(until);
+        self.add_activity(db, author, Activity::Snoozed { until }).await
+    }
+
+    pub(super) async fn close(&mut self, desk: &Desk, db: &mut Db, author: &str) -> Result<()> {
+        self.row.state = State::Closed;
+        self.row.status = Status::Open;
+        self.row.snoozed_until = None;
+        self.row.closed_at = Some(now());
+        self.details.is_unanswered = false;
+        self.end_response(db, Outcome::NoReply, now()).await?;
+        self.stop_resolution(db, Some(Outcome::Resolved), now()).await?;
+        self.add_event(db, author, Event::Closed, "").await?;
+        if let Some(code) = &self.disposition
+            && Settings::load(db).await?.is_opt_out(code)
+        {
+            publish(desk, db, ContactOptedOut { contact_id: self.contact_id.clone() }).await?;
+        }
+        let closed = ConversationClosed {
+            conversation_id: self.id.clone(),
+            contact_id: self.contact_id.clone(),
+            agent: self.agent.clone(),
+            disposition: self.disposition.clone(),
+        };
+        publish(desk, db, closed).await
+    }
+
+    pub async fn add_event(
+        &mut self,
+        db: &mut Db,
+        author: &str,
+        event: Event,
+        text: &str,
+    ) -> Result<()> {
+        let content = Content { event: Some(event), text: text.to_owned(), ..Content::default() };
+        self.add(db, &mut Message::new(Kind::Event, author, content)).await
+    }
+
+    pub(super) async fn add_activity(
+        &mut self,
+        db: &mut Db,
+        author: &str,
+        activity: Activity,
+    ) -> Result<()> {
+        let content = Content { activity: Some(activity), ..Content::default() };
+        self.add(db, &mut Message::new(Kind::Event, author, content)).await
+    }
+}
