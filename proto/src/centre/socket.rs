@@ -70,6 +70,28 @@ pub struct QueueStatus {
     pub away: u32,
     /// Waiting tickets that no available agent, busy or not, could ever take.
     pub unservable: u32,
+    /// The channels that have tickets in this queue, or an available agent for it. Nodes of 0.3.0 send none.
+    #[serde(default)]
+    pub channels: BTreeMap<String, ChannelStatus>,
+}
+
+/// The tickets of one channel in one queue, and the agents for them.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(not(test), serde(default))]
+pub struct ChannelStatus {
+    pub waiting: u32,
+    pub ringing: u32,
+    pub oldest_s: u32,
+    /// Waiting and ringing tickets that have waited longer than the queue's `target_s`.
+    pub overdue: u32,
+    pub unservable: u32,
+    pub in_progress: u32,
+    pub wrap_up: u32,
+    /// Agents who could take an offer now.
+    pub free: u32,
+    /// Agents who could take one as soon as an item of this channel ends, in whichever queue.
+    pub busy: u32,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -194,9 +194,22 @@ impl Agent {
             Some("is at capacity on this channel")
         } else if held().any(|held| centre.blocks(held, channel)) {
             Some("has an item that blocks this channel")
+        } else if channel != VOICE && self.items.iter().any(|item| item.state == ItemState::Offered)
+        {
+            Some("has another offer to answer")
         } else {
             None
         }
+    }
+
+    /// Returns whether the agent works on the channel, and has nothing else that blocks it.
+    pub(super) fn is_busy_only_with(&self, channel: &str, centre: &Centre) -> bool {
+        let is_own = |item: &Item| item.ticket.channel == channel;
+        let is_work = |item: &Item| item.state.is_in_progress() || item.state == ItemState::WrapUp;
+        let blocks = |item: &Item| !is_own(item) && centre.blocks(&item.ticket.channel, channel);
+        self.is_connected()
+            && self.items.iter().any(|item| is_own(item) && is_work(item))
+            && !self.items.iter().any(blocks)
     }
 
     pub(super) fn set_status(&mut self, status: Status, reason: Option<String>, unix_ms: u64) {

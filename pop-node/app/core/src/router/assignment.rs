@@ -16,6 +16,8 @@ pub(super) const REPLY_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause in a ticket's offers after one without a reply, so that it cannot occupy an agent.
 const NO_REPLY_PAUSE: Duration = Duration::from_secs(10);
 pub(super) const RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The key of a ticket's `data`. It is no field of its own, because nodes of 0.3.0 would refuse that.
+const IS_SILENT: &str = "is_silent";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -119,8 +121,12 @@ impl Router {
             return;
         };
         let is_declined = assignment.offer.is_some_and(|offer| offer.is_declined);
+        // Its service answers a silent offer, so the result says nothing about the agent.
+        let is_silent =
+            entry.ticket.call.is_none() && entry.ticket.data.get(IS_SILENT) == Some(&true.into());
         let result = match result {
             OfferResult::Answered | OfferResult::Abandoned => result,
+            OfferResult::Missed if is_silent => OfferResult::Void,
             _ if is_declined => OfferResult::Declined,
             _ => result,
         };
@@ -137,7 +143,9 @@ impl Router {
         } else if let Some(line) = self.tickets.lines.get_mut(&LineId::of(&entry.ticket)) {
             line.record_answer(self.clock.now);
         }
-        self.count_offer_result(assignment.agent, result);
+        if !is_silent || result != OfferResult::Answered {
+            self.count_offer_result(assignment.agent, result);
+        }
     }
 
     /// Records that an agent has the ticket, whoever had it before.
@@ -236,7 +244,7 @@ impl Router {
 
     fn expire_offer(&mut self, entry: &mut Entry, offer: u64) {
         let agent = entry.assignment.and_then(|assignment| self.roster.get(assignment.agent));
-        let is_call = |item: &Item| item.state.is_in_progress() && item.ticket.channel == VOICE;
+        let is_call = |item: &Item| item.state != ItemState::WrapUp && item.ticket.channel == VOICE;
         let is_attentive = |agent: &Agent| agent.is_connected() && !agent.items.iter().any(is_call);
         let result = match entry.holder {
             _ if entry.released_until.is_some() => OfferResult::Void,

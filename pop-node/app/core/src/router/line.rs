@@ -96,6 +96,10 @@ impl Waiter {
         }
     }
 
+    pub(super) const fn is_callback(&self) -> bool {
+        self.waiting_since == u64::MAX
+    }
+
     /// Returns from when the caller should be told, if there is news.
     fn report_due(&self, position: u32, estimate_s: Option<u32>) -> Option<Instant> {
         let last = self.reported?;

@@ -1,11 +1,14 @@
 //! Answers a client's questions about the centre's settings and about waiting tickets.
 
+use std::sync::Arc;
+
 use proto::centre::{
     CalendarSettings, CentreSettings, ExceptionSettings, LANGUAGE_PREFIX, Message, QueueSettings,
     WaitingTicket,
 };
 
 use super::Router;
+use super::line::Place;
 use super::protocol::Error;
 use super::sockets::Client;
 use crate::centre::{Ticket, to_json};
@@ -83,15 +86,33 @@ impl Router {
                 found.extend(entry.map(|entry| (place, &entry.ticket)));
             }
         }
+        self.send_text(client.socket, to_json(&self.waiting_message(client, found)));
+        Ok(())
+    }
+
+    /// Sends the first tickets of all queues that no agent has answered.
+    pub(super) fn list_all_waiting(&mut self, client: &Client) -> Result<(), Error> {
+        client.check_token(self.clock)?;
+        let mut found = Vec::new();
+        for (id, line) in &self.tickets.lines {
+            let priority_s = self.rules.setting(&id.queue, |queue| queue.priority_s);
+            for waiter in line.waiters.iter().take(LISTED_MAX + 1) {
+                let place = waiter.place.clone().ahead_by(priority_s);
+                found.extend(self.tickets.get(&place.id).map(|entry| (place, &entry.ticket)));
+            }
+        }
+        self.send_text(client.socket, to_json(&self.waiting_message(client, found)));
+        Ok(())
+    }
+
+    fn waiting_message(&self, client: &Client, mut found: Vec<(Place, &Arc<Ticket>)>) -> Message {
         found.sort_by(|left, right| left.0.cmp(&right.0));
         let tickets = found.iter().take(LISTED_MAX);
-        let message = Message::Waiting {
+        Message::Waiting {
             now: self.clock.unix_ms,
             tickets: tickets.map(|(_, ticket)| describe(ticket, client.claims.mask)).collect(),
             more: found.len() > LISTED_MAX,
-        };
-        self.send_text(client.socket, to_json(&message));
-        Ok(())
+        }
     }
 }
 

@@ -70,7 +70,8 @@ impl Router {
             }
         };
         self.drop_claims(&id);
-        if entry.ticket.channel != ticket.channel || entry.ticket.agent != ticket.agent {
+        let is_redirected = put.assignee.is_none() && entry.ticket.agent != ticket.agent;
+        if is_redirected || entry.ticket.channel != ticket.channel {
             self.end_offer(&mut entry, OfferResult::Void);
         }
         entry.ticket = ticket;

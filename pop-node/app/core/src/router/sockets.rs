@@ -101,6 +101,7 @@ impl Router {
             }
             (Command::Describe, _) => self.describe_centre(client),
             (Command::Waiting, Role::Agent) => self.list_waiting(client),
+            (Command::Waiting, Role::Supervisor) => self.list_all_waiting(client),
             (Command::Put(put), Role::Service) => self.put_service_ticket(client, *put),
             (Command::Remove { ticket, result, code }, Role::Service) => {
                 self.remove_service_ticket(client, &ticket, result.as_deref(), code)

@@ -2,18 +2,30 @@
 
 use std::collections::BTreeMap;
 
+use proto::centre::{ChannelStatus, VOICE};
 use proto::time::Instant;
 
 use super::agent::{Agent, ItemState, Status};
-use super::line::{LineId, channel_rank};
+use super::line::{LineId, Waiter, channel_rank};
+use super::roster::CHANNELS_MAX;
 use super::rules::QueueRules;
 use super::tickets::Entry;
 use super::{
     AgentSummary, Clock, QueueStatus, ROWS_MAX, Router, RouterStatus, TicketSummary, label, to_u32,
 };
+use crate::centre::TicketKind;
 
 /// The most entries of `talking_s` and of `wrap_left_s`.
 const DURATIONS_MAX: usize = 200;
+
+/// Services can name any number of channels. Those beyond the limit count only in the queue's totals.
+fn update_channel(status: &mut QueueStatus, name: &str, update: impl FnOnce(&mut ChannelStatus)) {
+    if let Some(counts) = status.channels.get_mut(name) {
+        update(counts);
+    } else if name == VOICE || status.channels.len() < CHANNELS_MAX {
+        update(status.channels.entry(name.to_owned()).or_default());
+    }
+}
 
 impl Router {
     pub fn status(&self, now: Instant) -> RouterStatus {
@@ -35,37 +47,82 @@ impl Router {
     }
 
     pub(super) fn queue_statuses(&self, clock: Clock) -> Vec<QueueStatus> {
-        let mut unservable: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut statuses = BTreeMap::new();
+        for (name, queue) in &self.rules.queues {
+            let mut status =
+                QueueStatus { name: name.clone(), open: queue.is_open, ..QueueStatus::default() };
+            self.count_agents(&mut status, queue, clock);
+            self.count_agents_by_channel(&mut status, queue);
+            self.count_tickets(&mut status, queue, clock);
+            statuses.insert(name.as_str(), status);
+        }
         for (channel, classes) in &self.tickets.channels {
             for (class, candidates) in classes {
-                let Some(queue) = self.rules.queues.get(&class.queue) else { continue };
-                if self.staffed_steps(channel, class, queue).is_empty() {
-                    *unservable.entry(&class.queue).or_default() += candidates.len();
+                if let Some(queue) = self.rules.queues.get(&class.queue)
+                    && let Some(status) = statuses.get_mut(class.queue.as_str())
+                    && self.staffed_steps(channel, class, queue).is_empty()
+                {
+                    let count = to_u32(candidates.len());
+                    status.unservable += count;
+                    update_channel(status, channel, |counts| counts.unservable += count);
                 }
             }
         }
-        let queues = self.rules.queues.iter().map(|(name, queue)| {
-            let mut status =
-                QueueStatus { name: name.clone(), open: queue.is_open, ..QueueStatus::default() };
-            status.unservable = to_u32(unservable.get(name.as_str()).copied().unwrap_or(0));
-            self.count_tickets(&mut status, clock);
-            self.count_agents(&mut status, queue, clock);
-            status
-        });
-        queues.collect()
+        for item in self.roster.iter().flat_map(|(_, agent)| &agent.items) {
+            // A consultation is a second item for the same customer.
+            if item.ticket.kind != TicketKind::Consultation
+                && let Some(status) = statuses.get_mut(item.ticket.queue.as_str())
+            {
+                update_channel(status, &item.ticket.channel, |counts| {
+                    counts.in_progress += u32::from(item.state.is_in_progress());
+                    counts.wrap_up += u32::from(item.state == ItemState::WrapUp);
+                });
+            }
+        }
+        statuses.into_values().collect()
     }
 
-    fn count_tickets(&self, status: &mut QueueStatus, clock: Clock) {
+    fn count_tickets(&self, status: &mut QueueStatus, queue: &QueueRules, clock: Clock) {
         let first = LineId { queue: status.name.clone(), channel: String::new() };
         let lines =
             self.tickets.lines.range(&first..).take_while(|(id, _)| id.queue == first.queue);
         let foremost = lines.clone().min_by_key(|(id, _)| channel_rank(&id.channel));
         status.estimate_s =
             foremost.and_then(|(_, line)| line.estimate_s(to_u32(line.waiters.len() + 1)));
-        for waiter in lines.flat_map(|(_, line)| &line.waiters) {
-            status.waiting += u32::from(!waiter.is_offered);
-            status.ringing += u32::from(waiter.is_offered);
-            status.oldest_s = status.oldest_s.max(clock.seconds_since(waiter.entered_at));
+        for (id, line) in lines.filter(|(_, line)| !line.waiters.is_empty()) {
+            let wait_s = |waiter: &Waiter| clock.seconds_since(waiter.entered_at);
+            let is_overdue =
+                |one: &&Waiter| wait_s(one) > queue.config.target_seconds() && !one.is_callback();
+            let ringing = to_u32(line.waiters.iter().filter(|one| one.is_offered).count());
+            let waiting = to_u32(line.waiters.len()) - ringing;
+            let oldest_s = line.waiters.iter().map(wait_s).max().unwrap_or(0);
+            let overdue = to_u32(line.waiters.iter().filter(is_overdue).count());
+            status.waiting += waiting;
+            status.ringing += ringing;
+            status.oldest_s = status.oldest_s.max(oldest_s);
+            update_channel(status, &id.channel, |counts| {
+                *counts = ChannelStatus { waiting, ringing, oldest_s, overdue, ..*counts };
+            });
+        }
+    }
+
+    fn count_agents_by_channel(&self, status: &mut QueueStatus, queue: &QueueRules) {
+        for (channel, pool) in &self.roster.pools {
+            let available = pool.available.intersection(&queue.skilled);
+            if available.is_empty() {
+                continue;
+            }
+            let (mut free, mut busy) = (0, 0);
+            for slot in available.iter() {
+                if pool.free.contains(slot) {
+                    free += 1;
+                } else if let Some(agent) = self.roster.get(slot) {
+                    busy += u32::from(agent.is_busy_only_with(channel, &self.rules.centre));
+                }
+            }
+            update_channel(status, channel, |counts| {
+                *counts = ChannelStatus { free, busy, ..*counts };
+            });
         }
     }
 
@@ -74,7 +131,7 @@ impl Router {
             let Some(agent) = self.roster.get(slot) else { continue };
             status.free +=
                 u32::from(self.roster.pools.values().any(|pool| pool.free.contains(slot)));
-            let calls = self.roster.pools.get(proto::centre::VOICE);
+            let calls = self.roster.pools.get(VOICE);
             status.free_for_calls += u32::from(calls.is_some_and(|pool| pool.free.contains(slot)));
             status.away += u32::from(agent.status == Status::Away);
             for item in &agent.items {

@@ -1,6 +1,6 @@
 //! The rules of matching as a slow search over every ticket and agent, without indexes.
 
-use super::super::agent::{Agent, Status};
+use super::super::agent::{Agent, ItemState, Status};
 use super::super::tickets::Entry;
 use super::*;
 
@@ -9,6 +9,8 @@ struct Reference<'a> {
     unix_ms: u64,
     /// Each agent with the channels of its items.
     agents: Vec<(&'a Agent, Vec<&'a str>)>,
+    /// The indexes of the agents who were just offered something.
+    ringing: Vec<usize>,
 }
 
 /// Returns the offers that the router must make now, as tickets and agents.
@@ -17,8 +19,12 @@ pub(super) fn offers(router: &Router) -> BTreeMap<String, String> {
     let agents = router.roster.iter().map(|(_, agent)| {
         (agent, agent.items.iter().map(|item| item.ticket.channel.as_str()).collect())
     });
-    let mut reference =
-        Reference { centre, unix_ms: router.clock.unix_ms, agents: agents.collect() };
+    let mut reference = Reference {
+        centre,
+        unix_ms: router.clock.unix_ms,
+        agents: agents.collect(),
+        ringing: Vec::new(),
+    };
     let mut waiting: Vec<_> = router.tickets.iter().filter(|entry| entry.is_offerable()).collect();
     waiting.sort_by_key(|entry| {
         let ticket = &*entry.ticket;
@@ -29,6 +35,7 @@ pub(super) fn offers(router: &Router) -> BTreeMap<String, String> {
     let mut offers = BTreeMap::new();
     for entry in waiting {
         if let Some(index) = reference.choose(entry) {
+            reference.ringing.push(index);
             let (agent, channels) = &mut reference.agents[index];
             channels.push(&entry.ticket.channel);
             offers.insert(entry.ticket.id.clone(), agent.name.to_string());
@@ -78,7 +85,10 @@ impl Reference<'_> {
     fn is_free(&self, index: usize, channel: &str) -> bool {
         let (agent, channels) = &self.agents[index];
         let capacity = agent.claims.as_ref().unwrap().capacity[channel] as usize;
+        let is_ringing = self.ringing.contains(&index)
+            || agent.items.iter().any(|item| item.state == ItemState::Offered);
         agent.is_connected()
+            && (channel == "voice" || !is_ringing)
             && agent.paused_until.is_none()
             && channels.iter().filter(|held| **held == channel).count() < capacity
             && !channels.iter().any(|held| self.centre.blocks(held, channel))

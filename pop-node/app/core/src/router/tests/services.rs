@@ -46,12 +46,98 @@ fn an_agent_with_three_chats_gets_no_fourth_and_no_call() {
         scene.ok("desk", put(id, "chat"));
     }
     scene.call("c", json!({}));
-    assert_eq!(scene.items("ann"), ["1 offered", "2 offered", "3 offered"]);
-    scene.ok("ann", command("accept", "1"));
+    for id in ["1", "2", "3"] {
+        scene.ok("ann", command("accept", id));
+    }
     scene.ok("ann", command("end", "1"));
-    assert_eq!(scene.items("ann"), ["1 wrap_up", "2 offered", "3 offered"]);
+    assert_eq!(scene.items("ann"), ["1 wrap_up", "2 active", "3 active"]);
     scene.ok("ann", command("done", "1"));
-    assert_eq!(scene.items("ann"), ["2 offered", "3 offered", "4 offered"]);
+    assert_eq!(scene.items("ann"), ["2 active", "3 active", "4 offered"]);
+}
+
+#[test]
+fn chats_and_e_mails_are_offered_one_at_a_time_and_one_miss_sets_nobody_away() {
+    let mut scene = with_desk();
+    for (id, channel) in [("1", "chat"), ("2", "chat"), ("mail", "email")] {
+        scene.ok("desk", put(id, channel));
+    }
+    assert_eq!(scene.items("ann"), ["1 offered"]);
+    scene.wait(26.0);
+    assert_eq!(scene.view("ann")["status"], "available");
+    scene.ok("ann", command("accept", "1"));
+    assert_eq!(scene.items("ann"), ["1 active", "2 offered"]);
+    scene.ok("ann", command("accept", "2"));
+    assert_eq!(scene.items("ann"), ["1 active", "2 active", "mail offered"]);
+}
+
+fn silent(id: &str) -> Value {
+    merged(put(id, "email"), &json!({"data": {"is_silent": true}}))
+}
+
+fn taken(put: Value, agent: &str) -> Value {
+    merged(put, &json!({"state": "active", "agent": agent}))
+}
+
+#[test]
+fn a_service_that_repeats_an_offered_or_waiting_ticket_as_active_answers_it() {
+    let mut scene = with_desk();
+    scene.ok("desk", silent("offered"));
+    scene.ok("desk", silent("waiting"));
+    for id in ["waiting", "offered"] {
+        scene.ok("desk", taken(silent(id), "ann"));
+    }
+    scene.ok("desk", merged(put("directed", "chat"), &json!({"agent": "ann"})));
+    scene.ok("desk", taken(put("directed", "chat"), "ann"));
+    for id in ["offered", "waiting", "directed"] {
+        scene.ok("desk", command("remove", id));
+    }
+    assert_eq!(json!(scene.router.status(scene.now).offers), json!({"answered": 2}));
+    let ended = scene.events_of("ticket.ended");
+    let ended = ended.iter().map(|event| json!([event["result"], event["offer_count"]]));
+    assert_eq!(Value::from_iter(ended), json!([["answered", 1], ["answered", 0], ["answered", 1]]));
+}
+
+#[test]
+fn a_silent_offer_says_nothing_about_its_agent() {
+    let mut scene = with_desk();
+    scene.ok("desk", silent("mail"));
+    scene.wait(70.0);
+    assert_eq!(json!(scene.router.status(scene.now).offers), json!({"void": 3}));
+    scene.ok("desk", put("chat", "chat"));
+    scene.wait(31.0);
+    scene.ok("desk", command("remove", "chat"));
+    scene.wait(5.0);
+    assert_eq!(scene.items("ann"), ["mail offered"]);
+    scene.ok("desk", taken(silent("mail"), "ann"));
+    scene.ok("desk", put("second", "chat"));
+    scene.wait(21.0);
+    assert_eq!(scene.view("ann")["reason"], "missed");
+}
+
+#[test]
+fn each_queue_counts_only_its_own_items_by_channel() {
+    let mut scene = with_desk();
+    for (id, channel) in [("1", "chat"), ("2", "chat"), ("3", "chat"), ("mail", "email")] {
+        scene.ok("desk", taken(put(id, channel), "ann"));
+    }
+    scene.ok("desk", put("4", "chat"));
+    scene.agent("bea", json!({}));
+    scene.call("c", json!({"queue": "sales"}));
+    scene.answer("c");
+    scene.wait(30.0);
+    let counts = |scene: &Scene, queue: usize, channel: &str| {
+        let counts = scene.router.status(scene.now).queues[queue].channels[channel];
+        [counts.waiting, counts.overdue, counts.in_progress, counts.free, counts.busy]
+    };
+    let [sales, support] = [0, 1];
+    assert_eq!(counts(&scene, support, "chat"), [1, 1, 3, 0, 1]);
+    assert_eq!(counts(&scene, support, "email"), [0, 0, 1, 1, 0]);
+    assert_eq!(counts(&scene, support, "voice"), [0, 0, 0, 0, 1]);
+    assert_eq!(counts(&scene, sales, "chat"), [0, 0, 0, 0, 1]);
+    assert_eq!(counts(&scene, sales, "voice"), [0, 0, 1, 0, 1]);
+    // She takes no call after this one.
+    scene.ok("bea", json!({"type": "status", "status": "away"}));
+    assert_eq!(counts(&scene, sales, "voice"), [0, 0, 1, 0, 0]);
 }
 
 fn typed(command: Command) -> Value {
@@ -133,7 +219,20 @@ fn an_e_mail_does_not_block_a_call_but_a_call_blocks_the_next() {
     assert_eq!(scene.items("ann"), ["mail active", "c offered"]);
     let channels = [("voice".into(), proto::control::Channel::default())].into();
     scene.set_centre(Centre { channels, ..centre(Queue::default()) });
-    assert_eq!(scene.items("ann"), ["mail active", "c offered", "next offered"]);
+    assert_eq!(scene.items("ann"), ["mail active", "c offered"]);
+    scene.answer("c");
+    assert_eq!(scene.items("ann"), ["mail active", "c active", "next offered"]);
+}
+
+#[test]
+fn a_text_offer_that_lapses_while_a_call_rings_is_no_miss() {
+    let mut scene = with_desk();
+    scene.ok("desk", put("mail", "email"));
+    scene.wait(15.0);
+    scene.call("c", json!({}));
+    scene.wait(6.0);
+    assert_eq!(scene.items("ann"), ["c offered"]);
+    assert_eq!(json!(scene.router.status(scene.now).offers), json!({"void": 1}));
 }
 
 #[test]

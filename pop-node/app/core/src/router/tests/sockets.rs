@@ -332,6 +332,10 @@ fn an_agent_sees_the_waiting_tickets_that_fit_and_a_service_the_queues() {
     scene.ok("ann", json!({"type": "waiting"}));
     let tickets = scene.received("ann", "waiting")[0]["tickets"].as_array().unwrap();
     assert_eq!(Vec::from_iter(tickets.iter().map(|it| &it["ticket"])), ["vip", "plain"]);
+    scene.log_in("boss", "supervisor");
+    scene.ok("boss", json!({"type": "waiting"}));
+    let tickets = scene.received("boss", "waiting")[0]["tickets"].as_array().unwrap();
+    assert_eq!(Vec::from_iter(tickets.iter().map(|it| &it["ticket"])), ["vip", "plain", "german"]);
     scene.refused("desk", json!({"type": "waiting"}), "forbidden");
     scene.ok("desk", json!({"type": "describe"}));
     let queues = scene.received("desk", "centre")[0]["queues"].as_array().unwrap();

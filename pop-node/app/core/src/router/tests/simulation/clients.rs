@@ -265,6 +265,12 @@ impl World {
         };
         let agent = message["agent"].as_str().map(str::to_owned);
         match message["state"].as_str().unwrap() {
+            // desk assigns e-mail without asking the agent.
+            "offered" if self.chats[index].ticket.channel == "email" && self.random.percent(50) => {
+                self.chats[index].agent = agent;
+                self.put_chat(index);
+                self.count("assigned e-mails");
+            }
             "offered" if self.is_calm() => {
                 let channel = &self.chats[index].ticket.channel;
                 let is_theirs =

@@ -9,6 +9,8 @@ mod clients;
 
 use std::collections::VecDeque;
 
+use proto::centre::ItemState;
+
 use self::clients::{Call, Chat, Page};
 use super::*;
 
@@ -230,6 +232,11 @@ impl World {
             self.seed,
             self.now
         );
+        for (_, agent) in router.roster.iter() {
+            let offers = agent.items.iter().filter(|item| item.state == ItemState::Offered);
+            let texts = offers.filter(|item| item.ticket.channel != "voice").count();
+            assert!(texts <= 1, "seed {}: {agent:?}", self.seed);
+        }
         for output in Vec::from_iter(std::iter::from_fn(|| router.poll_output())) {
             let Output::Send(id, message) = output else { continue };
             let mut links = self.nodes.iter_mut().filter_map(|node| node.link.as_mut());
@@ -286,7 +293,8 @@ fn order_and_capacity_hold_and_nobody_is_stuck_through_partitions_and_lost_nodes
         }
     }
     println!("{totals:?}");
-    for what in ["lost nodes", "answers", "calm offers", "busy phones", "chats"] {
+    for what in ["lost nodes", "answers", "calm offers", "busy phones", "chats", "assigned e-mails"]
+    {
         assert!(schedules < 100 || totals.contains_key(what), "no run had {what}");
     }
 }
