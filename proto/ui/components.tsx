@@ -213,8 +213,16 @@ export const dialog = new Store<Children>(null);
 export const closeDialog = () => dialog.set(null);
 export const OpenDialog = () => <>{useStore(dialog)}</>;
 
+interface DialogProps {
+  title: string;
+  /** Runs in place of closing. Browsers close the dialog anyway at a second Escape in a row. */
+  onDismiss?: () => void;
+  children: Children;
+}
+
 /** A modal dialog. The browser traps the focus in it, and returns it afterwards. */
-export function Dialog(props: { title: string; children: Children }) {
+export function Dialog({ onDismiss, ...props }: DialogProps) {
+  const dismiss = onDismiss ?? closeDialog;
   const ref = useRef<HTMLDialogElement>(null);
   const id = useId();
   useLayoutEffect(() => {
@@ -229,12 +237,15 @@ export function Dialog(props: { title: string; children: Children }) {
       class="card"
       aria-labelledby={id}
       // `close` is queued: the next key, or the next dialog, may come before it.
-      onCancel={closeDialog}
+      onCancel={(event) => {
+        if (onDismiss) event.preventDefault();
+        dismiss();
+      }}
       onClose={(event) => event.currentTarget.isConnected && closeDialog()}
     >
       <header>
         <h2 id={id}>{props.title}</h2>
-        <Button kind="quiet square push" icon="close" label={labels.close} onClick={closeDialog} />
+        <Button kind="quiet square push" icon="close" label={labels.close} onClick={dismiss} />
       </header>
       {props.children}
     </dialog>

@@ -260,15 +260,15 @@ export function createClient<Api extends Record<keyof Api, Operation>>(
   return { request, useQuery, useLatestQuery };
 }
 
-/** Runs one action at a time, and remembers its failure. */
-export function useAction() {
+/** Runs one action at a time, remembers its failure, and calls `refresh` after its success. */
+export function useAction(refresh: () => void = refreshAll) {
   const [state, setState] = useState<{ isBusy?: boolean; error?: Problem }>({});
   const run = async (action: () => Promise<unknown>) => {
     setState({ isBusy: true });
     try {
       await action();
       setState({});
-      refreshAll();
+      refresh();
     } catch (error) {
       setState({ error: asProblem(error) });
     }

@@ -40,4 +40,41 @@ export function createRinger(output?: HTMLAudioElement): (on: boolean) => void {
   };
 }
 
+const NOTE_S = 0.14;
+const FADE_S = 0.4;
+const RESUME_TIMEOUT_MS = 500;
+
+/** Two short notes, which play through `output`. */
+export class Chime {
+  private context?: AudioContext;
+  private destination?: MediaStreamAudioDestinationNode;
+  constructor(private readonly output: HTMLAudioElement) {}
+
+  /** Returns whether it can play. A browser may hold sounds back until the first click. */
+  async prepare(): Promise<boolean> {
+    this.context ??= new AudioContext();
+    const timeout = new Promise((resolve) => setTimeout(resolve, RESUME_TIMEOUT_MS));
+    await Promise.race([this.context.resume(), timeout]);
+    return this.context.state === "running";
+  }
+
+  play() {
+    const { context, output } = this;
+    if (!context) return;
+    this.destination ??= context.createMediaStreamDestination();
+    for (const [index, frequency] of [660, 880].entries()) {
+      const at = context.currentTime + (index + 1) * NOTE_S;
+      const note = new OscillatorNode(context, { frequency });
+      const volume = new GainNode(context);
+      volume.gain.setValueAtTime(0.15, at).exponentialRampToValueAtTime(0.001, at + FADE_S);
+      note.connect(volume).connect(this.destination);
+      note.onended = () => index > 0 && output.pause();
+      note.start(at);
+      note.stop(at + FADE_S);
+    }
+    output.srcObject = this.destination.stream;
+    output.play().catch(() => {});
+  }
+}
+
 export const ring = createRinger();

@@ -11,16 +11,19 @@ export function navigate(href: string) {
   readAddress();
 }
 
+/** Changes a filter of the page. Its default is left out of the address. */
+export function setParam(name: string, value: string, fallback = "") {
+  const next = new URL(location.href);
+  if (value === fallback) next.searchParams.delete(name);
+  else next.searchParams.set(name, value);
+  history.replaceState(null, "", next);
+  readAddress();
+}
+
 /** Returns a filter of the page and its setter. */
 export function useParam(name: string, fallback = ""): [string, (value: string) => void] {
-  const set = (value: string) => {
-    const next = new URL(location.href);
-    if (value === fallback) next.searchParams.delete(name);
-    else next.searchParams.set(name, value);
-    history.replaceState(null, "", next);
-    readAddress();
-  };
-  return [visible(useStore(address).searchParams.get(name) ?? fallback), set];
+  const value = visible(useStore(address).searchParams.get(name) ?? fallback);
+  return [value, (value) => setParam(name, value, fallback)];
 }
 
 /** Follows links to pages without a reload. `before` sees each link first. */

@@ -1,97 +1,80 @@
 import { render } from "preact";
 import { useLayoutEffect } from "preact/hooks";
-import {
-  applyTheme,
-  Button,
-  closeDialog,
-  dialog,
-  Empty,
-  Icon,
-  Logo,
-  OpenDialog,
-  Store,
-  useStore,
-} from "ui";
+import { applyTheme, closeDialog, dialog, Empty, Logo, OpenDialog, Store, useStore } from "ui";
 import { asProblem, sleep } from "ui/query";
-import { address, followLinks, navigate } from "ui/router";
+import { address, followLinks } from "ui/router";
 import { campaigns } from "./features/campaigns/routes";
 import { customer } from "./features/customer/routes";
+import { Bell } from "./features/inbox/bell";
+import { inbox } from "./features/inbox/routes";
 import { knowledge } from "./features/knowledge/routes";
 import { live } from "./features/live/routes";
 import { privacy } from "./features/privacy/routes";
 import { quality } from "./features/quality/routes";
 import { reports } from "./features/reports/routes";
+import { SearchBox } from "./features/search/box";
+import { search } from "./features/search/routes";
 import { settings } from "./features/settings/routes";
-import { OwnShifts } from "./features/workforce/roster";
-import { workforce } from "./features/workforce/routes";
-import { finishWork, isInCall } from "./features/workspace/logout";
+import { shifts, workforce } from "./features/workforce/routes";
+import { askToLogOut } from "./features/workspace/logout";
 import { workspace } from "./features/workspace/routes";
 import { Softphone } from "./features/workspace/softphone";
+import { DialButton, StatusMenu } from "./features/workspace/status";
 import { isTestCaller, TestCaller } from "./features/workspace/test-call";
 import { AccountPage, Login, PasswordDialog } from "./platform/access/account";
-import { can, followChanges, loadMe, me, refreshOperations, request } from "./platform/api";
+import { can, loadMe, me, request, type Schemas } from "./platform/api";
 import { Boundary } from "./platform/boundary";
-import { initials } from "./platform/format";
 import { t } from "./platform/language";
-import { Page } from "./platform/page";
-import type { Routes } from "./platform/routes";
+import { Sidebar } from "./platform/navigation";
+import { Page, showError } from "./platform/page";
+import type { Routes, Section } from "./platform/routes";
+import { followChanges } from "./platform/stream";
 import { cases } from "./records/cases/routes";
 import { contacts } from "./records/contacts/routes";
-import { conversations } from "./records/conversations/routes";
-import { runPhone, useAgent } from "./records/tickets/phone";
+import { runPhone } from "./records/tickets/phone";
 
 const RETRY_MS = 2000;
 
-const Account = () => (
-  <AccountPage
-    logoutWarning={isInCall(useAgent()) ? t("Logging out ends your call.") : undefined}
-    beforeLogout={finishWork}
-  >
-    {can("phone") && <OwnShifts />}
-  </AccountPage>
-);
-
-/** In the order of the rail. */
+/** In the order of the navigation. */
 const ROUTES: Routes[] = [
+  inbox,
   workspace,
-  conversations,
+  search,
   cases,
-  live,
   contacts,
   customer,
   knowledge,
-  quality,
-  campaigns,
-  workforce,
+  shifts,
+  live,
   reports,
+  quality,
+  workforce,
+  campaigns,
   privacy,
   settings,
-  { pages: { "/account": Account } },
+  { pages: { "/account": () => <AccountPage onLogOut={askToLogOut} /> } },
 ];
 const SECTIONS = ROUTES.flatMap(({ section }) => section ?? []);
-const PAGES = Object.fromEntries(ROUTES.flatMap(({ pages }) => Object.entries(pages)));
 
 const notice = new Store("");
 
-function showError(error: unknown, retry: () => void) {
-  const title = t("This could not be loaded");
-  return (
-    <Page title={title}>
-      <Empty icon="alert" title={`${error}`}>
-        <Button onClick={retry}>{t("Try again")}</Button>
-      </Empty>
-    </Page>
-  );
-}
+const NotFound = () => (
+  <Page title={t("Not found")}>
+    <Empty icon="alert" title={t("Not found")} />
+  </Page>
+);
 
 function Route({ path }: { path: string }) {
   const [, section, id = ""] = path.split("/");
-  const Found = PAGES[id ? `/${section}/ID` : `/${section}`];
-  if (Found) return <Found id={id} />;
+  const pattern = id ? `/${section}/ID` : `/${section}`;
+  const routes = ROUTES.find(({ pages }) => pages[pattern]);
+  const Found = routes?.pages[pattern] ?? NotFound;
   return (
-    <Page title={t("Not found")}>
-      <Empty icon="alert" title={t("Not found")} />
-    </Page>
+    <div class="panes">
+      <Boundary key={routes?.isOnePage ? routes.section?.href : path} fallback={showError}>
+        <Found id={id} />
+      </Boundary>
+    </div>
   );
 }
 
@@ -104,49 +87,33 @@ function DialogFailure({ retry }: { retry: () => void }) {
   return null;
 }
 
-function Rail({ path, name }: { path: string; name: string }) {
-  const current = (href: string) => (href === `/${path.split("/")[1]}` ? "page" : undefined);
-  return (
-    <nav class="rail" aria-label={t("Pages")}>
-      <Logo />
-      {SECTIONS.filter(({ scope }) => can(scope)).map(({ href, title, icon }) => (
-        <a key={href} href={href} title={title} aria-label={title} aria-current={current(href)}>
-          <Icon name={icon} />
-        </a>
-      ))}
-      <a class="own" href="/account" title={t("Account")} aria-current={current("/account")}>
-        <span class="avatar busy">{initials(name)}</span>
-        <span class="hidden">{t("Account")}</span>
-      </a>
-    </nav>
-  );
+/** An agent begins in the inbox, and a supervisor who takes no calls in Live. */
+function homeOf(sections: Section[]) {
+  if (!can("phone") && can("supervise")) return "/live";
+  return sections[0]?.href ?? "/account";
 }
 
-/** Shows the workspace when a call rings or a conversation is offered, unless a form is open. */
-function ScreenPop() {
-  const offer = useAgent()?.state?.items.find(({ state }) => state === "offered")?.ticket;
-  useLayoutEffect(() => {
-    const isEditing =
-      dialog.value || document.querySelector(".editor, textarea:focus:not(:placeholder-shown)");
-    if (offer && location.pathname !== "/" && !isEditing) navigate("/");
-    // The customer may be on the screen already, with the cards of an earlier call.
-    if (offer) refreshOperations("GET /v1/contacts/{id}/cards/{connector}");
-  }, [offer]);
-  return null;
-}
-
-function Shell({ name }: { name: string }) {
+function Shell({ user }: { user: Schemas["User"] }) {
   const wanted = useStore(address).pathname;
-  const home = SECTIONS.find(({ scope }) => can(scope))?.href ?? "/account";
-  const path = wanted === "/" ? home : wanted;
+  const sections = SECTIONS.filter(({ scope }) => can(scope));
+  const path = wanted === "/" ? homeOf(sections) : wanted;
   useLayoutEffect(() => closeDialog, [path]);
+  const tools = (
+    <>
+      <Boundary>{can("conversations") && <Bell />}</Boundary>
+      <DialButton />
+    </>
+  );
   return (
     <>
-      <Rail path={path} name={name} />
-      <Boundary key={path} fallback={showError}>
-        <Route path={path} />
-      </Boundary>
-      <ScreenPop />
+      <Sidebar
+        path={path}
+        sections={sections}
+        tools={tools}
+        search={can("contacts") && <SearchBox />}
+        user={<StatusMenu user={user} />}
+      />
+      <Route path={path} />
     </>
   );
 }
@@ -154,7 +121,7 @@ function Shell({ name }: { name: string }) {
 function Session() {
   const user = useStore(me)?.user;
   const text = useStore(notice);
-  if (user) return isTestCaller ? <TestCaller /> : <Shell name={user.name} />;
+  if (user) return isTestCaller ? <TestCaller /> : <Shell key={user.id} user={user} />;
   if (me.value === null) return <Login notice={text} />;
   return (
     <main class="login">

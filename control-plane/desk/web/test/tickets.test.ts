@@ -44,14 +44,14 @@ test("a call keeps its start through a hold and a chat, but not into its wrap-up
   assert.equal(startOf(reduce(state, items(next)), next), 50);
 });
 
-test("a disposition lasts as long as its ticket", () => {
-  const closed = run(
+test("a step is remembered as long as its ticket", () => {
+  const begun = run(
     items(CHAT),
-    { type: "closed", ticket: CHAT.ticket, disposition: "Sale" },
+    { type: "step began", ticket: CHAT.ticket, key: "done" },
     items(CHAT),
   );
-  assert.equal(notesOf(closed, CHAT.ticket).disposition, "Sale");
-  assert.deepEqual(reduce(closed, items()).notes, {});
+  assert.deepEqual(notesOf(begun, CHAT.ticket).steps, ["done"]);
+  assert.deepEqual(reduce(begun, items()).notes, {});
 });
 
 test("the page steps in only for older nodes and an older desk", () => {

@@ -1,8 +1,10 @@
 import "./changes.test";
 import "./language.test";
 import "./layers.test";
+import "./mentions.test";
 import "./phone.test";
 import "./polling.test";
+import "./quotations.test";
 import "./text.test";
 import "./tickets.test";
 import "./widget.test";

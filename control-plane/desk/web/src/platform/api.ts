@@ -1,16 +1,18 @@
 // Requests to desk, typed by its OpenAPI document.
-import { useLayoutEffect } from "preact/hooks";
 import { Store, useStore } from "ui";
 import { createClient, Problem, refreshWhere, SLOW, staggerPolls } from "ui/query";
 import type { Operations, Schemas } from "../schema";
-import { type Change, concerns, showsRecords } from "./changes";
+import { type Change, concerns, noteRequest, notify } from "./changes";
 import { t } from "./language";
 
 export type { Schemas };
 export type Reply<K extends keyof Operations> = Operations[K]["response"];
+export type Body<K extends keyof Operations> = Operations[K]["body"];
 export type Scope = Schemas["Scope"];
 
 const REQUEST_TIMEOUT_MS = 120_000;
+/** Browsers let 64 KiB outlast a page. */
+const KEEPALIVE_CHARS_MAX = 20_000;
 
 /** `undefined` until the first answer, and `null` while nobody is logged in. */
 export const me = new Store<Schemas["Me"] | null | undefined>(undefined);
@@ -34,11 +36,14 @@ export class Refusal extends Problem {
 
 async function send(method: string, path: string, body?: unknown, abort?: AbortSignal) {
   const isJson = body !== undefined && !(body instanceof Blob);
+  const json = isJson ? JSON.stringify(body) : undefined;
   const timeout = AbortSignal.timeout(REQUEST_TIMEOUT_MS);
   const response = await fetch(path, {
     method,
     headers: isJson ? { "content-type": "application/json" } : {},
-    body: isJson ? JSON.stringify(body) : (body as Blob | undefined),
+    body: json ?? (body as Blob | undefined),
+    // A draft is saved when its tab is hidden, which may be because it closes.
+    keepalive: document.hidden && json !== undefined && json.length < KEEPALIVE_CHARS_MAX,
     signal: abort ? AbortSignal.any([timeout, abort]) : timeout,
   }).catch(() => {
     throw new Problem(0, t("Desk does not respond."), t("Calls go on without it."));
@@ -52,10 +57,10 @@ async function send(method: string, path: string, body?: unknown, abort?: AbortS
 }
 
 staggerPolls();
-export const { request, useQuery, useLatestQuery } = createClient<Operations>(
-  async (...args) => (await send(...args)).json(),
-  SLOW,
-);
+export const { request, useQuery, useLatestQuery } = createClient<Operations>(async (...args) => {
+  noteRequest();
+  return (await send(...args)).json();
+}, SLOW);
 
 export const fetchBlob = async (path: string) => (await send("GET", path)).blob();
 
@@ -84,55 +89,13 @@ export function useUserNames(): (id: string | null) => string {
 
 export const useSettings = () => useQuery("GET /v1/settings", {}, 6 * SLOW).data;
 
-/** The id of the record that changed last. */
-const changed = new Store("");
-
-/** Calls `refresh` whenever one of the records changes. */
-export function useChanges(ids: string[], refresh: () => void) {
-  useLayoutEffect(() => {
-    const listener = () => ids.includes(changed.value) && refresh();
-    changed.listeners.add(listener);
-    return () => void changed.listeners.delete(listener);
-  });
-}
-
 /** Reads again whatever shows a record. */
 export function refreshRecord(change: Change) {
   refreshWhere((source) => concerns(change, source));
-  changed.set(change.id);
+  notify(change);
 }
 
 /** Reads again the queries of some operations, whatever their parameters. */
 export function refreshOperations(...operations: (keyof Operations)[]) {
   refreshWhere(({ operation }) => operations.some((named) => named === operation));
-}
-
-const catchUp = () => refreshWhere(showsRecords);
-
-/** Reads again what desk reports as changed. A hidden tab gives its connection up, as browsers have few. */
-export function followChanges() {
-  let changes: EventSource | undefined;
-  const update = () => {
-    const isWanted = can("contacts") && !document.hidden;
-    if (isWanted && changes && changes.readyState !== EventSource.CLOSED) return;
-    changes?.close();
-    changes = isWanted ? new EventSource("/v1/changes") : undefined;
-    // What changed during an error is not repeated.
-    changes?.addEventListener("error", ({ target }) =>
-      target?.addEventListener("open", catchUp, { once: true }),
-    );
-    let hasKinds = false;
-    changes?.addEventListener("change", ({ data }) => {
-      hasKinds = true;
-      refreshRecord(JSON.parse(data));
-    });
-    // During an upgrade, the stream may come from an instance of 0.3.0, which sends only these.
-    changes?.addEventListener("message", ({ data }) => {
-      const [id, kind = ""] = data.split("/");
-      if (!hasKinds) refreshRecord({ kind, id });
-    });
-  };
-  me.listeners.add(update);
-  document.addEventListener("visibilitychange", update);
-  setInterval(update, SLOW);
 }

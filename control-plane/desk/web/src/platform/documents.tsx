@@ -29,11 +29,11 @@ function CheckDialog({ id }: { id: string }) {
         <Loaded query={query}>
           {({ results, instructions }) => (
             <>
-              {results.map(({ subject, is_ok, message }) => (
+              {results.map(({ subject, is_ok, is_warning, message }) => (
                 <p key={subject}>
                   <Status
-                    tone={is_ok ? "ok" : "danger"}
-                    word={`${is_ok ? t("OK") : t("Failure")}, ${subject}:`}
+                    tone={is_warning ? "warn" : is_ok ? "ok" : "danger"}
+                    word={`${is_warning ? t("Warning") : is_ok ? t("OK") : t("Failure")}, ${subject}:`}
                   />{" "}
                   {message}
                 </p>

@@ -6,6 +6,12 @@ export function useFollow(startsAtEnd = true) {
   const isAtEnd = useRef(startsAtEnd);
   const follow = () => isAtEnd.current && ref.current?.scrollTo(0, ref.current.scrollHeight);
   useLayoutEffect(() => void follow());
+  useLayoutEffect(() => {
+    // A growing composer or a banner makes the log shorter.
+    const observer = new ResizeObserver(follow);
+    if (ref.current) observer.observe(ref.current);
+    return () => observer.disconnect();
+  }, []);
   const onScroll = ({ currentTarget: list }: { currentTarget: HTMLOListElement }) => {
     isAtEnd.current = list.scrollHeight - list.scrollTop - list.clientHeight < 80;
   };

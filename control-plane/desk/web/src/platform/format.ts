@@ -50,7 +50,8 @@ const units = Object.fromEntries(
 export function span(ms: number): string {
   const minutes = Math.floor(ms / 60_000);
   if (minutes < 1) return duration(Math.min(ms, 59_000));
-  const [size, unit] = minutes < 120 ? [1, "minute"] : minutes < 2880 ? [60, "hour"] : [1440, "day"];
+  const [size, unit] =
+    minutes < 120 ? [1, "minute"] : minutes < 2880 ? [60, "hour"] : [1440, "day"];
   return units[unit]?.format(Math.floor(minutes / size)) ?? "";
 }
 
@@ -92,9 +93,12 @@ export function localTime(zones: string[], now: number): string {
   }
 }
 
-export function contactName({ profile, pseudonym, members }: Schemas["ContactView"]): string {
+export function contactName(
+  { profile, pseudonym, members }: Schemas["ContactView"],
+  unnamed = t("Anonymous customer"),
+): string {
   if (members.length === 0) return pseudonym;
-  return profile.name || profile.phones[0] || profile.emails[0] || t("Anonymous customer");
+  return profile.name || profile.phones[0] || profile.emails[0] || unnamed;
 }
 
 export const callerName = (from?: string | null) =>

@@ -1,14 +1,20 @@
 // The frame of a page, and the states that all pages share.
 import { useEffect } from "preact/hooks";
-import { Button, Callout, type Children, Empty, Icon, Skeleton } from "ui";
+import { Button, Callout, type Children, Empty, Icon, Skeleton, Store } from "ui";
 import type { Problem, Query } from "ui/query";
 import { t } from "./language";
 
-export function useTitle(title: string) {
-  useEffect(() => {
-    document.title = `${title} · Voxmesh Desk`;
-  }, [title]);
-}
+const title = new Store({ unread: 0, offer: "", page: "" });
+title.listeners.add(() => {
+  const { unread, offer, page } = title.value;
+  document.title = `${unread ? `(${unread}) ` : ""}${offer || page} · Voxmesh Desk`;
+});
+
+/** The unread count and the word for an offer are in the title of every page. */
+export const setTitle = (part: Partial<typeof title.value>) =>
+  title.set({ ...title.value, ...part });
+
+export const useTitle = (page: string) => useEffect(() => setTitle({ page }), [page]);
 
 export function Page(props: { title: string; tools?: Children; children: Children }) {
   useTitle(props.title);
@@ -25,6 +31,15 @@ export function Page(props: { title: string; tools?: Children; children: Childre
     </main>
   );
 }
+
+/** The fallback of a page's `Boundary`. */
+export const showError = (error: unknown, retry: () => void) => (
+  <Page title={t("This could not be loaded")}>
+    <Empty icon="alert" title={`${error}`}>
+      <Button onClick={retry}>{t("Try again")}</Button>
+    </Empty>
+  </Page>
+);
 
 export const Tabs = (props: { path: string; tabs: Record<string, string> }) => (
   <nav class="tabs" aria-label={t("Sections")}>
@@ -47,7 +62,8 @@ function describe({ message, fix, reason }: Problem): string {
     LEGAL_HOLD: t("This contact has a legal hold."),
     ASSIGNED: t("Another agent has this conversation."),
     NO_AGENT: t("No agent has had this part of the call, so it has no outcome."),
-    NEW_MESSAGE: t("The customer has just written again."),
+    NEW_MESSAGE: t("A new message has just arrived. Read it, and then try again."),
+    SUPERSEDED: t("The customer has a newer conversation on this channel. Use that one."),
     OPTED_OUT: t("The customer wants no more SMS."),
     WINDOW_CLOSED: t("The reply window has closed."),
     DATABASE: t("The database does not respond. Calls go on without it."),

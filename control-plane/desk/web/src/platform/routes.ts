@@ -2,10 +2,21 @@ import type { ComponentType } from "preact";
 import type { IconName } from "ui";
 import type { Scope } from "./api";
 
+/** A link in the navigation, for those who have the scope. */
+export interface Section {
+  href: string;
+  title: string;
+  icon: IconName;
+  scope: Scope;
+  /** Shown in place of the plain link. */
+  Links?: ComponentType<{ path: string }>;
+}
+
 /** What a folder adds to the application. Its `routes.ts` exports this, and main.tsx lists it. */
 export interface Routes {
-  /** Its link in the rail, for those who have the scope. */
-  section?: { href: string; title: string; icon: IconName; scope: Scope };
+  section?: Section;
   /** Its pages by path, in which `ID` stands for any second segment. */
   pages: Record<string, ComponentType<{ id: string }>>;
+  /** Its page is not mounted anew when the path changes to another one of `pages`. */
+  isOnePage?: boolean;
 }

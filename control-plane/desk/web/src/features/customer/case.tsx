@@ -22,7 +22,7 @@ export function CasePage({ id }: { id: string }) {
   useTitle(t("Case"));
   return (
     <>
-      <main class="pane conversation double" id="content" tabIndex={-1}>
+      <main class="pane conversation" id="content" tabIndex={-1}>
         <header class="topbar">
           <h1 class="truncate">
             <bdi>{summary?.subject ?? t("Case")}</bdi>

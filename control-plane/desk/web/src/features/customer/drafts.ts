@@ -1,5 +1,6 @@
 // Notes that are not saved yet. They outlast a change of page and a reload, but not their tab.
 import { useStore } from "ui";
+import { Problem } from "ui/query";
 import { me, refreshRecord, request } from "../../platform/api";
 import { t } from "../../platform/language";
 import { SavedStore, setEntry } from "../../platform/saved";
@@ -12,7 +13,14 @@ export interface Subject {
   ticket?: string;
 }
 
-type Draft = Subject & { author?: string; text: string };
+const RETRY_MS = 3000;
+
+type Draft = Subject & {
+  author?: string;
+  text: string;
+  /** The agent has asked to save it, and desk has not answered. */
+  isOverdue?: boolean;
+};
 
 /** By call, or else by contact. */
 const drafts = new SavedStore<Record<string, Draft>>(sessionStorage, "drafts", {});
@@ -22,7 +30,7 @@ const saving = new Map<string, Promise<void>>();
 
 export const keyOf = ({ callId, contactId }: Subject) => callId || contactId || "";
 
-export const useDraft = (subject: Subject) => useStore(drafts)[keyOf(subject)]?.text ?? "";
+export const useDraft = (subject: Subject) => useStore(drafts)[keyOf(subject)];
 
 export function editDraft(subject: Subject, text: string) {
   const author = me.value?.user?.id;
@@ -33,10 +41,14 @@ export function appendToDraft(subject: Subject, text: string) {
   editDraft(subject, [drafts.value[keyOf(subject)]?.text, text].filter(Boolean).join("\n"));
 }
 
+const isOutage = (error: unknown) =>
+  error instanceof Problem && (error.status === 0 || error.status >= 500);
+
 async function findContact({ contactId, callId = "" }: Subject): Promise<string> {
+  const unknown = (error: unknown) => (isOutage(error) ? Promise.reject(error) : undefined);
   const found =
     contactId ??
-    (await request("GET /v1/calls/{id}", { id: callId }).catch(() => {}))?.call.contact_id;
+    (await request("GET /v1/calls/{id}", { id: callId }).catch(unknown))?.call.contact_id;
   if (!found) throw new Error(t("Desk does not know this call yet. The note is kept."));
   return found;
 }
@@ -56,10 +68,21 @@ async function send(key: string) {
   refreshRecord({ kind: callId ? "call" : "contact", id: key });
 }
 
+/** Tries again during an outage, until the agent changes the text. */
+async function sendOrPostpone(key: string) {
+  try {
+    await send(key);
+  } catch (error) {
+    const draft = drafts.value[key];
+    if (draft) setEntry(drafts, key, { ...draft, isOverdue: isOutage(error) });
+    if (!isOutage(error)) throw error;
+  }
+}
+
 /** The draft stays until desk has it. Saves take turns, so that no text is sent twice. */
 export function saveDraft(key: string): Promise<void> {
   const saved: Promise<void> = (saving.get(key) ?? Promise.resolve())
-    .then(() => send(key))
+    .then(() => sendOrPostpone(key))
     .finally(() => saving.get(key) === saved && saving.delete(key));
   saving.set(key, saved);
   return saved;
@@ -85,6 +108,10 @@ onAgentChange(() => {
     if (isOver && !open.has(key) && !saving.has(key)) saveDraft(key).catch(() => {});
   }
 });
+setInterval(() => {
+  for (const [key, { isOverdue }] of Object.entries(drafts.value))
+    if (isOverdue && !saving.has(key)) saveDraft(key).catch(() => {});
+}, RETRY_MS);
 me.listeners.add(() => {
   const user = me.value?.user?.id;
   for (const [key, { author }] of Object.entries(drafts.value))

@@ -1,6 +1,6 @@
 // The note on a call or a contact, the call's outcome, and the wrap-up.
 import { useLayoutEffect, useState } from "preact/hooks";
-import { anyOf, Button, optionsOf, Select, useNow } from "ui";
+import { anyOf, Button, Callout, optionsOf, Select, useNow } from "ui";
 import { useAction } from "ui/query";
 import type { Agent, Item } from "voxmesh";
 import { can, me, type Schemas, useSettings } from "../../platform/api";
@@ -54,7 +54,7 @@ export function Composer(props: ComposerProps) {
   const { contactId, callId, call, ticket, agent, item, hasTranscript } = props;
   const subject = { contactId, callId, ticket: item?.ticket };
   const key = keyOf(subject);
-  const text = useDraft(subject);
+  const { text = "", isOverdue } = useDraft(subject) ?? {};
   const outcome = useOutcome(ticket ?? "");
   const action = useAction();
   const save = () => action.run(() => saveDraft(key));
@@ -76,6 +76,15 @@ export function Composer(props: ComposerProps) {
         onInput={(event) => editDraft(subject, event.currentTarget.value)}
         onKeyDown={(event) => event.key === "Enter" && (event.ctrlKey || event.metaKey) && save()}
       />
+      {isOverdue && (
+        <div role="status">
+          <Callout tone="warn">
+            {t(
+              "Not saved yet, because desk does not respond. This tab keeps the note, and tries again.",
+            )}
+          </Callout>
+        </div>
+      )}
       <Failure error={action.error ?? outcome.error} />
       <div class="row">
         {item?.state === "wrap_up" && (
@@ -96,8 +105,12 @@ export function Composer(props: ComposerProps) {
             saved={call?.tickets.find(({ id }) => id === ticket)?.disposition ?? ""}
           />
         )}
-        <Button kind={canFinish ? "" : "primary"} disabled={!text.trim()} onClick={save}>
-          {t("Save note")}
+        <Button
+          kind={canFinish ? "" : "primary"}
+          disabled={!text.trim() || action.isBusy}
+          onClick={save}
+        >
+          {action.isBusy ? t("Saving") : t("Save note")}
         </Button>
         {canFinish && (
           <Button

@@ -2,7 +2,15 @@
 import { useEffect, useState } from "preact/hooks";
 import { Button, Callout, type Children, dialog, Empty, Icon, Properties, url, useNow } from "ui";
 import { ONCE, type Query, SLOW } from "ui/query";
-import { can, me, request, type Schemas, useQuery, useUserNames } from "../../platform/api";
+import {
+  can,
+  me,
+  refreshOperations,
+  request,
+  type Schemas,
+  useQuery,
+  useUserNames,
+} from "../../platform/api";
 import { shows } from "../../platform/changes";
 import { Field, FormDialog, type Values } from "../../platform/form";
 import {
@@ -19,9 +27,11 @@ import { Loaded } from "../../platform/page";
 import { useFallbackInterval } from "../../platform/polling";
 import { CallerListing, screeningAction, screeningReasons } from "../../records/calls/screening";
 import { openCaseDialog, stateOfCase } from "../../records/cases/forms";
+import { ContactDialog } from "../../records/contacts/list";
 import { iconOf, mediumName } from "../../records/conversations/names";
 import { WriteButton } from "../../records/conversations/write";
 import { NumberLink } from "../../records/tickets/number-link";
+import { LikelyMatch } from "./match";
 
 type Contact = Schemas["ContactView"];
 type Connector = Schemas["ConnectorInfo"];
@@ -156,17 +166,38 @@ export const useConnectors = () =>
 
 interface SummaryProps {
   contact: Contact;
+  /** The line below the name. */
   note?: string;
+  /** What to call a contact that has no name, number or address. */
+  unnamed?: string;
   /** A lead is called through its campaign, which checks the hours and the do-not-call lists. */
   isLead?: boolean;
+  children?: Children;
 }
 
-export function Summary({ contact, note, isLead }: SummaryProps) {
+function NameButton({ contact }: { contact: Contact }) {
+  const [member] = contact.members;
+  const refresh = () =>
+    refreshOperations("GET /v1/contacts/{id}", "GET /v1/conversations/{id}", "GET /v1/inbox");
+  if (!member || contact.profile.name || !can("edit_contacts")) return null;
+  return (
+    <Button
+      kind="link"
+      onClick={() =>
+        dialog.set(<ContactDialog member={member} isMinor={contact.is_minor} onSaved={refresh} />)
+      }
+    >
+      {t("Add a name")}
+    </Button>
+  );
+}
+
+export function Summary({ contact, note, unnamed, isLead, children }: SummaryProps) {
   const { profile } = contact;
   const now = useNow();
   const connectors = useConnectors();
   const tags = [
-    profile.is_vip && t("Priority"),
+    profile.is_vip && "VIP",
     contact.is_minor && t("Minor"),
     contact.legal_hold && t("Legal hold"),
     ...profile.tags,
@@ -174,16 +205,18 @@ export function Summary({ contact, note, isLead }: SummaryProps) {
   return (
     <section>
       <div class="person row">
-        <span class="avatar">
+        <span class="avatar big">
           <Icon name="user" />
         </span>
         <div class="truncate">
           <b>
-            <bdi>{contactName(contact)}</bdi>
+            <bdi>{contactName(contact, unnamed)}</bdi>
           </b>
-          <p class="small muted">{note ?? contact.pseudonym}</p>
+          <p class="small muted">{note ?? (can("privacy") && contact.pseudonym)}</p>
+          <NameButton contact={contact} />
         </div>
       </div>
+      {children}
       {tags.length > 0 && (
         <div class="row wrap">
           {tags.map((tag) => (
@@ -202,7 +235,14 @@ export function Summary({ contact, note, isLead }: SummaryProps) {
             )),
           [t("E-mail")]:
             profile.emails.length > 0 &&
-            profile.emails.map((email) => <div key={email}>{email}</div>),
+            profile.emails.map((email) => (
+              <div key={email}>
+                {email}{" "}
+                {contact.claimed_emails.includes(email) && (
+                  <span class="tag">{t("Not confirmed")}</span>
+                )}
+              </div>
+            )),
           [t("Company")]: profile.company && <bdi>{profile.company}</bdi>,
           [t("Language")]: languageName(profile.language),
           [t("Local time")]: localTime(contact.time_zones, now),
@@ -288,7 +328,7 @@ function describeEntry(entry: Schemas["Entry"], nameOf: (id: string | null) => s
         icon: iconOf(entry.medium),
         tone: entry.state === "closed" ? "" : "busy",
         title: mediumName(entry),
-        text: entry.subject || entry.preview,
+        text: entry.subject || entry.question || entry.preview,
       };
   }
 }
@@ -339,12 +379,16 @@ export function CustomerPane({
   isExpected,
   isCall,
   isLead,
+  unnamed,
+  aboutCustomer,
   children,
 }: {
   query: Query<Contact>;
   isExpected: boolean;
   isCall?: boolean;
   isLead?: boolean;
+  unnamed?: string;
+  aboutCustomer?: Children;
   children?: Children;
 }) {
   const contact = query.data;
@@ -368,8 +412,12 @@ export function CustomerPane({
                 <Summary
                   contact={contact}
                   isLead={isLead}
-                  note={isCall && contact.profile.phones[0] ? t("Matched by caller ID") : undefined}
-                />
+                  note={isCall && contact.profile.phones[0] ? t("Matched by caller ID") : ""}
+                  unnamed={unnamed}
+                >
+                  {!isLead && <LikelyMatch key={contact.id} contactId={contact.id} />}
+                  {aboutCustomer}
+                </Summary>
                 {children}
                 <section>
                   <h3>{t("Timeline")}</h3>

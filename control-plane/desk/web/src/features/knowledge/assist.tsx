@@ -1,18 +1,24 @@
-import { useEffect, useRef } from "preact/hooks";
-import { Badge, Button, Callout, type Children, Dialog, dialog, Status } from "ui";
+import { useEffect, useMemo, useRef } from "preact/hooks";
+import { Badge, Button, Callout, type Children, Dialog, dialog, Icon, Status, useStore } from "ui";
 import { ONCE, useAction } from "ui/query";
 import { can, me, request, type Schemas, useQuery, useSettings } from "../../platform/api";
 import { t } from "../../platform/language";
+import { Pacer } from "../../platform/pacer";
 import { Failure } from "../../platform/page";
+import { SavedStore } from "../../platform/saved";
 
 type Assistance = Schemas["Assistance"];
 
-/** Asks again whenever `version` changes, because each answer costs a search. */
-export function useAssistance(id: string | undefined, version: unknown) {
+/**
+ * Asks again only when `version` changes, because each answer costs a search. With `pauseMs`, it
+ * slows down to that after a few changes in a row.
+ */
+export function useAssistance(id: string | undefined, version: unknown, pauseMs?: number) {
   const query = useQuery("GET /v1/assist/{id}", id ? { id } : null, ONCE);
+  const pacer = useMemo(() => (pauseMs ? new Pacer(5, pauseMs) : undefined), [id]);
   const asked = useRef<string>(undefined);
   useEffect(() => {
-    if (asked.current === id) query.refresh();
+    if (asked.current === id) pacer ? pacer.run(query.refresh) : query.refresh();
     asked.current = id;
   }, [id, version]);
   return query.data;
@@ -51,7 +57,14 @@ const showArticle = ({ title, text }: Schemas["Article"]) =>
     </Dialog>,
   );
 
+/** Phrases are listed in the order in which they are said. */
+const placeOf = ({ name }: { name: string }) =>
+  name === "greeting" ? -1 : Number(name === "closing");
+
+const shown = new SavedStore(localStorage, "assist", { isOpen: true });
+
 export function Assist({ assistance }: { assistance?: Assistance }): Children {
+  const { isOpen } = useStore(shown);
   if (!assistance) return null;
   const { sentiment, articles, greeting, required } = assistance;
   const sentiments = {
@@ -61,37 +74,47 @@ export function Assist({ assistance }: { assistance?: Assistance }): Children {
   } as const;
   return (
     <section class="assist">
-      <div class="row">
-        <h3>{t("Assist")}</h3>
-        <span class="push" title={t("An estimate from the customer's words")}>
-          {sentiment && <Badge {...sentiments[sentiment]} />}
-        </span>
-      </div>
-      {greeting && (
-        <p class="case secondary" dir="auto">
-          {greeting.replaceAll("{agent}", () => me.value?.user?.name ?? "")}
-        </p>
-      )}
-      <ul class="stack tight">
-        {required.map(({ name, example, is_said }) => (
-          <li key={name}>
-            <Status tone={is_said ? "ok" : "idle"} word={phraseName(name)} />{" "}
-            <span class="small muted" dir="auto">
-              {is_said ? t("Said") : `“${example}”`}
-            </span>
-          </li>
-        ))}
-      </ul>
-      {articles.map((article) => (
-        <div key={article.name} class="case">
-          <Button kind="link" icon="book" onClick={() => showArticle(article)}>
-            <bdi class="truncate">{article.title}</bdi>
-          </Button>
-          <p class="small secondary clamp" dir="auto">
-            {article.text}
-          </p>
+      <details
+        open={isOpen}
+        onToggle={({ currentTarget }) => shown.set({ isOpen: currentTarget.open })}
+      >
+        <summary class="row">
+          <Icon name="down" kind="muted" />
+          <h3>{t("Assist")}</h3>
+          <span class="push" title={t("An estimate from the customer's words")}>
+            {sentiment && <Badge {...sentiments[sentiment]} />}
+          </span>
+        </summary>
+        <div class="stack">
+          {greeting && (
+            <p class="case secondary" dir="auto">
+              {greeting.replaceAll("{agent}", () => me.value?.user?.name ?? "")}
+            </p>
+          )}
+          <ul class="stack tight">
+            {required
+              .toSorted((left, right) => placeOf(left) - placeOf(right))
+              .map(({ name, example, is_said }) => (
+                <li key={name}>
+                  <Status tone={is_said ? "ok" : "idle"} word={phraseName(name)} />{" "}
+                  <span class="small muted" dir="auto">
+                    {is_said ? t("Said") : `“${example}”`}
+                  </span>
+                </li>
+              ))}
+          </ul>
+          {articles.map((article) => (
+            <div key={article.name} class="case">
+              <Button kind="link" icon="book" onClick={() => showArticle(article)}>
+                <bdi class="truncate">{article.title}</bdi>
+              </Button>
+              <p class="small secondary clamp" dir="auto">
+                {article.text}
+              </p>
+            </div>
+          ))}
         </div>
-      ))}
+      </details>
     </section>
   );
 }

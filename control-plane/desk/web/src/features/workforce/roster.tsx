@@ -5,7 +5,8 @@ import { legend, WeekChart } from "../../platform/chart";
 import { openConfirmation } from "../../platform/form";
 import { clock, count, formatTime, percent } from "../../platform/format";
 import { t } from "../../platform/language";
-import { Failure, Loaded } from "../../platform/page";
+import { ListTable } from "../../platform/list";
+import { Failure, Loaded, Page } from "../../platform/page";
 import { clockIn, dayName, dayOf, SLOT_MS, useWeek } from "./week";
 
 type Roster = Schemas["Roster"];
@@ -164,22 +165,24 @@ export function Roster({ time_zone }: Schemas["WorkforceView"]) {
 }
 
 export function OwnShifts() {
-  const shifts = useQuery("GET /v1/me/shifts", {}, ONCE).data?.items ?? [];
+  const query = useQuery("GET /v1/me/shifts", {}, ONCE);
   const columns: Columns<Schemas["Shift"]> = {
     [t("Day")]: ({ started_at }) => formatTime(started_at, { dateStyle: "full" }),
     [t("Period")]: ({ started_at, ended_at }) => `${clock(started_at)} – ${clock(ended_at)}`,
     [t("Queue")]: ({ queue }) => queue,
   };
-  if (shifts.length === 0) return null;
+  const empty = <Empty icon="calendar" title={t("No shifts are planned for you")} />;
   return (
-    <Card title={t("Shifts")}>
-      <Table
-        label={t("Shifts")}
-        rows={shifts}
-        id={({ started_at }) => started_at}
-        columns={columns}
-        pageSize={10}
-      />
-    </Card>
+    <Page title={t("My shifts")}>
+      <Card title={t("Shifts")}>
+        <ListTable
+          query={query}
+          label={t("Shifts")}
+          id={({ started_at }) => started_at}
+          columns={columns}
+          empty={empty}
+        />
+      </Card>
+    </Page>
   );
 }

@@ -48,14 +48,16 @@ function Keypad() {
   );
 }
 
-export const controlsCall = (item: Item) => item.kind !== "consultation" && !isDialling(item);
+export const controlsCall = (item: Item) =>
+  item.kind !== "consultation" && item.state !== "offered" && !isDialling(item);
 
 function endCall(agent: Agent, item?: Item, call?: CallControls) {
   const guest = item && consultationOf(item);
   if (item && guest && guest.state !== "active" && "number" in guest.to)
     watchTransfer(item, guest.to.number);
   // A BYE needs no router.
-  if (item && call?.state !== "active") command(agent.end(item.ticket));
+  if (item && call?.state !== "active")
+    command(item.state === "offered" ? agent.decline(item.ticket) : agent.end(item.ticket));
   else call?.hangUp();
 }
 
@@ -68,25 +70,6 @@ export function Controls({
   item?: Item;
   call?: CallControls;
 }) {
-  if (call ? call.state === "ringing" : item?.state === "offered")
-    return (
-      <>
-        <Button
-          kind="large primary answer"
-          icon="phone"
-          onClick={() => (item ? command(agent.accept(item.ticket)) : call?.answer())}
-        >
-          {t("Answer")}
-        </Button>
-        <Button
-          kind="large"
-          icon="end"
-          onClick={() => (item ? command(agent.decline(item.ticket)) : call?.hangUp())}
-        >
-          {t("Decline")}
-        </Button>
-      </>
-    );
   const isHeld = item ? item.state === "held" : call?.isHeld;
   const isConsulting = item && consultationOf(item);
   const isInControl = !item || (controlsCall(item) && !isConsulting);

@@ -11,6 +11,7 @@ import {
   devicesFor,
   listDevices,
   type Role,
+  sounds,
   testTones,
 } from "../../records/tickets/audio";
 import { describeError } from "../../records/tickets/names";
@@ -115,13 +116,24 @@ function OutputField({ kind, label }: { kind: "speaker" | "ringer"; label: strin
   );
 }
 
+const SoundField = () => (
+  <label class="row check">
+    <input
+      type="checkbox"
+      checked={useStore(sounds).messages}
+      onChange={({ currentTarget }) => sounds.set({ messages: currentTarget.checked })}
+    />
+    {t("Play a sound for new messages and mentions")}
+  </label>
+);
+
 function NotificationField() {
   const [permission, setPermission] = useState(notificationPermission);
   if (!permission) return null;
   const texts = {
-    granted: t("Offers appear on the desktop while you are in another window."),
+    granted: t("Offers and messages appear on the desktop while you are in another window."),
     denied: t("Notifications are blocked. Allow them in the browser's address bar."),
-    default: t("See offers while you are in another window."),
+    default: t("See offers and messages while you are in another window."),
   };
   return (
     <div class="field device">
@@ -145,6 +157,7 @@ export const DevicesDialog = ({ takesCalls }: { takesCalls: boolean }) => (
       {takesCalls && <MicrophoneField />}
       {takesCalls && <OutputField kind="speaker" label={t("Speaker")} />}
       <OutputField kind="ringer" label={t("Ringer")} />
+      <SoundField />
       <NotificationField />
     </div>
   </Dialog>

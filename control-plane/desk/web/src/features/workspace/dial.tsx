@@ -1,9 +1,8 @@
 // The dialogs that call a number, transfer a call and consult.
 import { useState } from "preact/hooks";
 import { dialog } from "ui";
-import { ONCE } from "ui/query";
-import type { Agent, Item, TransferTarget } from "voxmesh";
-import { me, useQuery } from "../../platform/api";
+import type { Agent, Item } from "voxmesh";
+import { me } from "../../platform/api";
 import { Check, Field, FormDialog, type Values } from "../../platform/form";
 import { t } from "../../platform/language";
 import {
@@ -12,8 +11,11 @@ import {
   prepareCall,
   readNumber,
 } from "../../records/tickets/dialling";
+import { callIdOf, contactOf, isTestCall } from "../../records/tickets/items";
 import { describeError } from "../../records/tickets/names";
 import { literalNumber, shortCode } from "../../records/tickets/numbers";
+import { HandoverField, readTarget, TargetField } from "../../records/tickets/targets";
+import { appendToDraft, keyOf, saveDraft } from "../customer/drafts";
 import { watchTransfer } from "./notices";
 
 /**
@@ -65,31 +67,6 @@ export function DialDialog({ agent }: { agent: Agent }) {
   );
 }
 
-/** Its value is a target in JSON. */
-export function TargetField() {
-  const queues = useQuery("GET /v1/centre", {}, ONCE).data?.queues ?? [];
-  const users = useQuery("GET /v1/colleagues", {}).data?.items ?? [];
-  const others = users.filter((user) => user.takes_calls && user.id !== me.value?.user?.id);
-  const option = (name: string, target: TransferTarget) => (
-    <option key={JSON.stringify(target)} value={JSON.stringify(target)}>
-      {name}
-    </option>
-  );
-  return (
-    <label class="field">
-      <span>{t("To a queue or a colleague")}</span>
-      <select class="input" name="target">
-        <optgroup label={t("Queues")}>
-          {queues.map(({ name }) => option(name, { queue: name }))}
-        </optgroup>
-        <optgroup label={t("Agents")}>
-          {others.map(({ id, name }) => option(name, { agent: id }))}
-        </optgroup>
-      </select>
-    </label>
-  );
-}
-
 interface TransferProps {
   agent: Agent;
   item: Item;
@@ -100,9 +77,8 @@ export function TransferDialog({ agent, item, how }: TransferProps) {
   const title = how === "consult" ? t("Consult") : t("Transfer");
   const mayDial = Boolean(me.value?.user?.rights.dial.length);
   const { read, option } = useNumberField(false);
-  const send = async (values: Values) => {
-    if (!values.text("number").trim())
-      return agent[how](item.ticket, JSON.parse(values.text("target") || "{}"));
+  const connect = async (values: Values) => {
+    if (!values.text("number").trim()) return agent[how](item.ticket, readTarget(values));
     const { number, extension } = await read(values);
     if (extension && how === "transfer")
       throw new Error(t("A transfer cannot dial the extension {0}. Consult instead.", extension));
@@ -110,13 +86,23 @@ export function TransferDialog({ agent, item, how }: TransferProps) {
     await agent[how](item.ticket, { number });
     if (how === "transfer") watchTransfer(item, number);
   };
+  const send = async (values: Values) => {
+    await connect(values);
+    const note = values.text("note").trim();
+    if (!note) return;
+    // It becomes a note of the call. If desk is down, it is saved later.
+    const subject = { contactId: contactOf(item), callId: callIdOf(item), ticket: item.ticket };
+    appendToDraft(subject, note);
+    saveDraft(keyOf(subject)).catch(() => {});
+  };
   return (
     <FormDialog title={title} submit={title} onSubmit={send}>
-      <TargetField />
+      <TargetField isCall />
       {mayDial && (
         <Field label={t("Or to a number")} name="number" type="tel" hint="+49 30 123456" />
       )}
       {option}
+      {!isTestCall(item) && <HandoverField />}
     </FormDialog>
   );
 }

@@ -1,8 +1,7 @@
-// The workspace, and the page of one call, which has the same two panes.
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
+// The two panes of a call, in the inbox and on the page of a past call.
+import { useRef } from "preact/hooks";
 import { Badge, Button, Empty, useStore } from "ui";
 import type { Item } from "voxmesh";
-import { refreshRecord } from "../../platform/api";
 import { callerName, contactName } from "../../platform/format";
 import { t } from "../../platform/language";
 import { Loaded, useTitle } from "../../platform/page";
@@ -17,7 +16,6 @@ import {
   callIdOf,
   campaignOf,
   contactOf,
-  conversationOf,
   customerOf,
   isCall,
   isDialling,
@@ -28,10 +26,8 @@ import { outageOf, stateOf } from "../../records/tickets/names";
 import { command, useAgent } from "../../records/tickets/phone";
 import { PreviewBar, preview } from "../campaigns/preview";
 import { Composer, editableTicket } from "../customer/notes";
-import { CustomerPane, useConnectors } from "../customer/pane";
+import { CustomerPane } from "../customer/pane";
 import { Assist, PhraseAlerts, useAssistance } from "../knowledge/assist";
-import { ConversationPanes } from "./conversation";
-import { Inbox } from "./inbox";
 import { Parties } from "./parties";
 import { TestCallOffer } from "./test-call";
 
@@ -45,40 +41,8 @@ function titleOf(item: Item, name: string) {
   return dial ? t("Call to {0}", name) : t("Call from {0}", name);
 }
 
-export function Workspace() {
-  const all = useAgent()?.state?.items ?? [];
-  const items = all.filter(
-    (item) => isCall(item) || (conversationOf(item) && item.state !== "wrap_up"),
-  );
-  // A conversation's id, or empty for the call.
-  const [choice, setChoice] = useState<string>();
-  const keyOf = (item: Item) => conversationOf(item) ?? "";
-  const call = items.find(isCall);
-  const item = items.find((item) => keyOf(item) === choice) ?? call ?? items[0];
-  const conversation = item && conversationOf(item);
-  const offer = items.find(({ state }) => state === "offered");
-  // Only a call takes the screen from a conversation.
-  useLayoutEffect(() => setChoice(call ? "" : conversation), [call?.ticket]);
-  useLayoutEffect(() => setChoice(item && keyOf(item)), [item?.ticket]);
-  useLayoutEffect(
-    () => void (conversation && refreshRecord({ kind: "conversation", id: conversation })),
-    [item?.state],
-  );
-  useConnectors();
-  useTitle(offer ? stateOf(offer).word : t("Workspace"));
-  return (
-    <>
-      <Inbox items={items} current={item} onChoose={(item) => setChoice(keyOf(item))} />
-      {conversation ? (
-        <ConversationPanes key={conversation} id={conversation} item={item} />
-      ) : (
-        <CallPanes />
-      )}
-    </>
-  );
-}
-
-function CallPanes() {
+/** The call in progress, the last one, or the next lead. */
+export function CallPanes() {
   const agent = useAgent();
   const calls = agent?.state?.items.filter(isCall) ?? [];
   const item = calls.find(({ state }) => state !== "wrap_up") ?? calls[0];
@@ -100,7 +64,11 @@ function CallPanes() {
   const isAvailable = agent?.state?.status === "available";
   return (
     <>
-      <main class="pane conversation" id="content" tabIndex={-1}>
+      <main
+        class={`pane conversation ${item || lead ? "call" : "idle-call"}`}
+        id="content"
+        tabIndex={-1}
+      >
         <header class="topbar">
           <h1 class="truncate">{shown ? titleOf(shown, name) : lead ? name : t("Workspace")}</h1>
           <span class="push" />
@@ -154,7 +122,9 @@ function CallPanes() {
                 : t("You are not taking calls")
             }
           >
-            <p>{t("A call or a conversation appears here together with its customer.")}</p>
+            <p>
+              {t("Calls and chats are offered at the top of the page. E-mail appears in Mine.")}
+            </p>
             {agent && !isAvailable && (
               <Button kind="primary large" onClick={() => command(agent.setStatus("available"))}>
                 {t("Start taking calls")}
@@ -165,18 +135,20 @@ function CallPanes() {
         )}
         {isAvailable && !item && <PreviewBar />}
       </main>
-      <CustomerPane
-        query={
-          contactId || !call.error || (item && isDialling(item))
-            ? contact
-            : { ...contact, error: call.error }
-        }
-        isExpected={Boolean(shown ?? lead) && !isTest}
-        isCall={!lead || Boolean(shown)}
-        isLead={Boolean(lead && !shown)}
-      >
-        <Assist assistance={assistance} />
-      </CustomerPane>
+      {(shown || lead) && (
+        <CustomerPane
+          query={
+            contactId || !call.error || (item && isDialling(item))
+              ? contact
+              : { ...contact, error: call.error }
+          }
+          isExpected={!isTest}
+          isCall={!lead || Boolean(shown)}
+          isLead={Boolean(lead && !shown)}
+        >
+          <Assist assistance={assistance} />
+        </CustomerPane>
+      )}
     </>
   );
 }
@@ -188,7 +160,7 @@ export function CallPage({ id }: { id: string }) {
   useTitle(t("Call"));
   return (
     <>
-      <main class="pane conversation double" id="content" tabIndex={-1}>
+      <main class="pane conversation" id="content" tabIndex={-1}>
         <header class="topbar">
           <h1 class="truncate">
             {contact.data ? t("Call with {0}", contactName(contact.data)) : t("Call")}

@@ -4,7 +4,6 @@ import {
   Button,
   Callout,
   Card,
-  type Children,
   Command,
   dialog,
   Logo,
@@ -13,10 +12,10 @@ import {
   ThemeSwitch,
   useStore,
 } from "ui";
-import { asProblem, ONCE, useAction } from "ui/query";
+import { asProblem, ONCE } from "ui/query";
 import { encode } from "uqr";
-import { loadMe, logOut, me, request, useQuery } from "../api";
-import { Field, Form, FormDialog, openConfirmation, type Values } from "../form";
+import { loadMe, me, request, useQuery } from "../api";
+import { Field, Form, FormDialog, type Values } from "../form";
 import { chooseLanguage, LANGUAGE_NAMES, language, t } from "../language";
 import { Failure, Page, useTitle } from "../page";
 
@@ -162,22 +161,11 @@ function TotpDialog({ email, removes }: { email: string; removes: boolean }) {
   );
 }
 
-interface AccountProps {
-  /** With this text, logging out asks first. */
-  logoutWarning?: string;
-  beforeLogout: () => Promise<void>;
-  children: Children;
-}
-
-export function AccountPage({ logoutWarning, beforeLogout, children }: AccountProps) {
+export function AccountPage({ onLogOut }: { onLogOut: () => void }) {
   const { user, tenant } = useStore(me) ?? {};
-  const action = useAction();
-  const finish = () => beforeLogout().then(logOut);
-  const ask = () =>
-    logoutWarning ? openConfirmation(t("Log out"), logoutWarning, finish) : action.run(finish);
   if (!user) return null;
   const leave = (
-    <Button kind="push" icon="exit" onClick={ask}>
+    <Button kind="push" icon="exit" onClick={onLogOut}>
       {t("Log out")}
     </Button>
   );
@@ -193,8 +181,6 @@ export function AccountPage({ logoutWarning, beforeLogout, children }: AccountPr
   };
   return (
     <Page title={t("Account")} tools={leave}>
-      <Failure error={action.error} />
-      {children}
       <Card title={user.name} icon="user">
         <Properties
           class="details padded account"

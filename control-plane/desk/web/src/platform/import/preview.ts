@@ -4,7 +4,9 @@ import { asProblem, type Problem } from "ui/query";
 import type { Operations } from "../../schema";
 import { type Reply, request } from "../api";
 
-export type PreviewOperation = Extract<keyof Operations, `POST /v1/${string}-previews`>;
+export type PreviewOperation = {
+  [K in keyof Operations]: Reply<K> extends { heading_row: unknown } ? K : never;
+}[keyof Operations];
 export type Preview = Reply<PreviewOperation>;
 
 /** As text, because a request leaves out the values `false` and 0. An empty one is detected. */

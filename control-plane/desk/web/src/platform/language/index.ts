@@ -1,4 +1,5 @@
 // The English text of a message is its key, so tsc finds a message that lacks its translations.
+// A word with several translations has a longer key for each use, and en.ts has its English text.
 import { labels } from "ui";
 import { LANGUAGES, loadLanguage } from "./languages";
 import type { Message } from "./messages";

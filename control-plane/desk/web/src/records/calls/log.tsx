@@ -86,8 +86,8 @@ export function CallFacts({ call, item }: { call?: Schemas["Call"]; item?: Item 
   const waitedMs = ticket?.result ? ticket.wait_ms : untilAnswer;
   const facts = {
     [t("Queue")]: item?.queue ?? ticket?.queue,
-    [item?.dial ? t("Caller ID") : t("Called")]:
-      (item?.dial ? item.from : item?.to) ?? (call && moment(call.started_at)),
+    [item?.dial ? t("Caller ID") : t("Called")]: item?.dial ? item.from : item?.to,
+    [t("Began")]: !item && call && moment(call.started_at),
     [t("Caller ID check")]: verification(call),
     [t("Waited")]: waitedMs !== undefined && item?.kind !== "outbound" && duration(waitedMs),
     [t("Language")]: languageName(item?.language ?? ticket?.language),

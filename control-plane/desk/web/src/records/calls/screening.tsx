@@ -2,9 +2,10 @@
 import { useEffect, useRef, useState } from "preact/hooks";
 import { Button, Callout } from "ui";
 import { LIVE, ONCE, SLOW, useAction } from "ui/query";
-import { can, request, type Schemas, useChanges, useQuery } from "../../platform/api";
+import { can, request, type Schemas, useQuery } from "../../platform/api";
 import { t } from "../../platform/language";
 import { Failure } from "../../platform/page";
+import { useChanges } from "../../platform/stream";
 
 type Call = Schemas["Call"];
 type List = Schemas["CallerList"];

@@ -12,7 +12,7 @@ export const useCaseTypes = () => useQuery("GET /v1/case-types", {}, 6 * SLOW).d
 
 export function statusName(status: string): string {
   const names: Record<string, string> = {
-    open: t("Open"),
+    open: t("Open case"),
     pending: t("Waiting for the customer"),
     resolved: t("Resolved"),
   };

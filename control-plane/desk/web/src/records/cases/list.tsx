@@ -45,11 +45,11 @@ export function CasesPage() {
   const [view, setView] = useParam("view", "open");
   const [number, setNumber] = useParam("number");
   const views = {
-    open: t("Open"),
-    own: t("Assigned to you"),
+    open: t("Open cases"),
+    own: t("Cases assigned to you"),
     overdue: t("Overdue"),
-    approval: t("Needs approval"),
-    resolved: t("Resolved"),
+    approval: t("Cases that need approval"),
+    resolved: t("Resolved cases"),
   };
   const tools = (
     <>

@@ -1,5 +1,6 @@
 import type { IconName, State } from "ui";
 import type { Schemas } from "../../platform/api";
+import { nearMoment } from "../../platform/format";
 import { t } from "../../platform/language";
 
 export type Conversation = Schemas["ConversationView"];
@@ -12,7 +13,18 @@ export function iconOf(medium = ""): IconName {
   return isSms(medium) ? "sms" : "chat";
 }
 
-export const customerName = ({ name }: Conversation) => name || t("Visitor");
+export const customerName = ({ name, number }: Conversation) =>
+  name || (number ? t("Visitor {0}", number) : t("Visitor"));
+
+/** A waiting or resolved conversation only remembers its last agent. */
+export const ownerOf = ({ state, agent }: Conversation) => (state === "active" ? agent : null);
+
+export const PRIORITIES: Record<Conversation["priority"], string> = {
+  low: t("Low"),
+  normal: t("Normal"),
+  high: t("High"),
+  urgent: t("Urgent"),
+};
 
 export function mediumName({ medium, channel }: Pick<Conversation, "medium" | "channel">): string {
   const names: Record<string, string> = {
@@ -27,11 +39,15 @@ export function mediumName({ medium, channel }: Pick<Conversation, "medium" | "c
   return isSms(medium) ? "SMS" : (names[medium] ?? channel);
 }
 
-export function stateOfConversation({ state, is_unanswered }: Conversation): State {
+export function stateOfConversation(conversation: Conversation): State {
+  const { state, status, snoozed_until, waiting_since } = conversation;
   if (state === "bot") return { tone: "busy", word: t("With the bot") };
-  if (state === "waiting") return { tone: "warn", word: t("Waiting") };
-  if (state === "closed") return { tone: "idle", word: t("Closed") };
-  return is_unanswered
+  if (state === "waiting") return { tone: "warn", word: t("Unassigned") };
+  if (state === "closed") return { tone: "idle", word: t("Resolved conversation") };
+  if (status === "pending") return { tone: "idle", word: t("Waiting for the customer") };
+  if (snoozed_until)
+    return { tone: "idle", word: t("Snoozed until {0}", nearMoment(snoozed_until)) };
+  return waiting_since
     ? { tone: "warn", word: t("Needs a reply") }
     : { tone: "ok", word: t("Replied") };
 }

@@ -1,12 +1,14 @@
 // The chosen devices, which a browser remembers, and the sounds that play on them.
 import { Store } from "ui";
-import { createRinger } from "ui/ring";
+import { sleep } from "ui/query";
+import { Chime, createRinger } from "ui/ring";
 import { SavedStore } from "../../platform/saved";
 
 export type Role = "microphone" | "speaker" | "ringer";
 /** The label names the device while it is unplugged. An empty id is the system's default. */
 type Device = { id: string; label: string };
 
+const CHIME_PAUSE_MS = 1500;
 const DEFAULT: Device = { id: "", label: "" };
 
 export const canChooseOutput = "setSinkId" in HTMLMediaElement.prototype;
@@ -15,6 +17,7 @@ export const chosenDevices = new SavedStore<Record<Role, Device>>(localStorage, 
   speaker: DEFAULT,
   ringer: DEFAULT,
 });
+export const sounds = new SavedStore(localStorage, "sounds", { messages: true });
 /** Empty until the page may use a microphone. */
 export const connectedDevices = new Store<MediaDeviceInfo[]>([]);
 
@@ -69,10 +72,22 @@ export async function listDevices() {
 export const speaker = createOutput("speaker", "speaker");
 export const ring = createRinger(createOutput("ringer", "ringer"));
 export const ringBack = createRinger(createOutput("ringback", "speaker"));
+const chime = new Chime(createOutput("chime", "ringer"));
 export const testTones = {
   speaker: createRinger(createOutput("speaker-test", "speaker")),
   ringer: createRinger(createOutput("ringer-test", "ringer")),
 };
+
+/** Plays the sound of a new message, unless this tab or another has just done so. */
+export async function chimeOnce() {
+  if (!sounds.value.messages || !(await chime.prepare())) return;
+  if (!navigator.locks) return chime.play();
+  await navigator.locks.request("chime", { ifAvailable: true }, (lock) => {
+    if (!lock) return;
+    chime.play();
+    return sleep(CHIME_PAUSE_MS);
+  });
+}
 
 chosenDevices.listeners.add(routeOutputs);
 connectedDevices.listeners.add(routeOutputs);

@@ -15,6 +15,13 @@ export const contactOf = ({ data }: { data?: unknown }) =>
 export const conversationOf = (item: Waiting) =>
   isCall(item) ? undefined : (item.conversation ?? conversationInId(item.ticket));
 
+/** desk assigns such a conversation by itself, so its offer is neither shown nor rung. */
+const isSilent = ({ data }: Item) => Boolean((data as { is_silent?: boolean } | null)?.is_silent);
+
+/** Whether the item waits for the agent to accept it. */
+export const isOffer = (item: Item) =>
+  item.state === "offered" && item.kind !== "outbound" && !isSilent(item);
+
 export const campaignOf = ({ data }: { data?: unknown }) =>
   (data as { desk_campaign?: string } | null)?.desk_campaign;
 

@@ -6,11 +6,11 @@ import { can, me, onUserChange, request } from "../../platform/api";
 import { chosenDevices, listDevices, ring, ringBack, speaker } from "./audio";
 import { followAvailability } from "./availability";
 import { failureOfDirectCall, failureOfItems } from "./failures";
-import { callIdOf, conversationOf, isCall } from "./items";
+import { callIdOf, isCall, isOffer } from "./items";
 import { describeError, describeFailure } from "./names";
 import { notifyOfOffers } from "./notifications";
 import { dueSteps, type Step } from "./older-nodes";
-import { type Action, INITIAL, notesOf, reduce, type State, startOf as startIn } from "./state";
+import { type Action, INITIAL, reduce, type State, startOf as startIn } from "./state";
 
 const RETRY_MS = 3000;
 const WAITING_INTERVAL_MS = 2000;
@@ -47,20 +47,9 @@ export function liveCallOf(own?: Agent): CallControls | undefined {
   return call?.state === "ended" ? undefined : call;
 }
 
-/** Frees the agent's capacity at once. desk would also end the ticket within a second. */
-export function finishTicket(conversation: string, code?: string) {
-  const item = agent.value?.state?.items.find((item) => conversationOf(item) === conversation);
-  if (!item) return;
-  dispatch({ type: "closed", ticket: item.ticket, disposition: code });
-  // A new router does not hear from desk of a ticket that has been closed meanwhile.
-  const isUnconfirmed = item.state === "unconfirmed";
-  agent.value?.[isUnconfirmed ? "done" : "end"](item.ticket, code).catch(() => {});
-}
-
 async function takeStep(own: Agent, { type, item }: Step) {
   if (type === "accept") command(own.accept(item.ticket));
-  else if (type === "done")
-    await own.done(item.ticket, notesOf(state.value, item.ticket).disposition);
+  else if (type === "done") await own.done(item.ticket);
   else if ((await request("GET /v1/settings", {})).can_transcribe)
     await request("POST /v1/calls/{id}/transcript", { id: callIdOf(item) });
 }
@@ -94,7 +83,7 @@ export function command(sent: Promise<unknown>) {
 function signalOffers(own?: Agent) {
   const items = own?.state?.items ?? [];
   const call = own?.phone?.call;
-  const isOffered = items.some((item) => !isCall(item) && item.state === "offered");
+  const isOffered = items.some((item) => !isCall(item) && isOffer(item));
   ring(call?.state === "ringing" || (isOffered && !liveCallOf(own)));
   ringBack(call?.state === "calling" && !call.remoteStream);
   notifyOfOffers(items);

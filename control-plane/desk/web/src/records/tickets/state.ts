@@ -26,8 +26,6 @@ export interface Transfer {
 }
 
 interface Notes {
-  /** That of a closed conversation. */
-  disposition?: string;
   /** The keys of the steps of older-nodes.ts that are under way or done. */
   steps: string[];
 }
@@ -38,7 +36,6 @@ export type Action =
   | { type: "refusal"; message: string }
   | { type: "extension"; extension?: State["extension"] }
   | { type: "transfer"; transfer?: Transfer }
-  | { type: "closed"; ticket: string; disposition?: string }
   | { type: "step began" | "step failed"; ticket: string; key: string };
 
 export const INITIAL: State = { waiting: [], refusal: "", notes: {} };
@@ -57,8 +54,6 @@ export function reduce(state: State, action: Action): State {
       return { ...state, extension: action.extension };
     case "transfer":
       return { ...state, transfer: action.transfer };
-    case "closed":
-      return note(state, action.ticket, () => ({ disposition: action.disposition }));
     case "step began":
       return note(state, action.ticket, ({ steps }) => ({ steps: [...steps, action.key] }));
     case "step failed":

@@ -1,5 +1,12 @@
+import { Dialog, dialog } from "ui";
+import { asProblem } from "ui/query";
 import type { Agent } from "voxmesh";
+import { logOut } from "../../platform/api";
+import { openConfirmation } from "../../platform/form";
+import { t } from "../../platform/language";
+import { Failure } from "../../platform/page";
 import { waitUntil } from "../../platform/wait";
+import { saveReplyDrafts } from "../../records/conversations/drafts";
 import { forgetPause } from "../../records/tickets/availability";
 import { isCall, isWrappingUp } from "../../records/tickets/items";
 import { sendOutcomes } from "../../records/tickets/outcomes";
@@ -14,10 +21,10 @@ const answeredItem = (agent?: Agent) =>
     (item) => isCall(item) && item.state !== "offered" && !isWrappingUp(item),
   );
 
-export const isInCall = (agent?: Agent) => Boolean(liveCallOf(agent) ?? answeredItem(agent));
+const isInCall = (agent?: Agent) => Boolean(liveCallOf(agent) ?? answeredItem(agent));
 
 /** Ends the call and the offers, and saves what the agent has entered. */
-export async function finishWork() {
+async function finishWork() {
   const agent = currentAgent();
   const item = answeredItem(agent);
   forgetPause(localStorage);
@@ -27,5 +34,21 @@ export async function finishWork() {
   liveCallOf(agent)?.hangUp();
   await offline;
   await waitUntil(() => !answeredItem(agent), END_TIMEOUT_MS);
-  await Promise.all([sendOutcomes(true), saveDrafts()]);
+  await Promise.all([sendOutcomes(true), saveDrafts(), saveReplyDrafts()]);
+}
+
+/** Logs out. During a call, it asks first. */
+export function askToLogOut() {
+  const finish = () => finishWork().then(logOut);
+  if (isInCall(currentAgent()))
+    return openConfirmation(t("Log out"), t("Logging out ends your call."), finish);
+  finish().catch((error) =>
+    dialog.set(
+      <Dialog title={t("Log out")}>
+        <div class="padded">
+          <Failure error={asProblem(error)} />
+        </div>
+      </Dialog>,
+    ),
+  );
 }

@@ -1,0 +1,271 @@
+// Replies and notes. Each has a draft of its own, so a note can never be sent as a reply.
+import { useLayoutEffect, useState } from "preact/hooks";
+import { Button, dialog, Icon, useNow } from "ui";
+import { type Problem, useAction } from "ui/query";
+import { me, type Schemas, useUserNames } from "../../platform/api";
+import { languageName, moment } from "../../platform/format";
+import { language, t } from "../../platform/language";
+import { Failure } from "../../platform/page";
+import { type Draft, draftOf, editDraft, useDraft } from "../../records/conversations/drafts";
+import { Markdown, RecipientFields } from "../../records/conversations/mail";
+import { isSms, ownerOf, smsSegments } from "../../records/conversations/names";
+import { useTargets } from "../../records/tickets/targets";
+import { SummaryButton } from "../knowledge/assist";
+import { type Change, type Changer, isMine, mayHandle, refreshConversation } from "./changes";
+import { Editor, focusEditor } from "./editor";
+import { InsertDialog, TemplateDialog } from "./replies";
+import { sendNote, sendReply, upload } from "./sending";
+import { AttachButton, changeBySending, MarkdownButtons, SendButtons } from "./toolbar";
+
+type Mode = "reply" | "note";
+type Transcript = Schemas["Transcript"];
+
+const hasContent = (draft: Draft, mode: Mode) =>
+  Boolean(draft[mode].trim()) ||
+  (mode === "note" ? draft.note_attachments : draft.attachments).length > 0;
+
+interface ModesProps {
+  mode: Mode;
+  draft: Draft;
+  status: string | false;
+  onChoose: (mode: Mode) => void;
+}
+
+function Modes({ mode, draft, status, onChoose }: ModesProps) {
+  const tab = (own: Mode, title: string) => (
+    <button
+      type="button"
+      class={own !== mode && hasContent(draft, own) ? "filled" : ""}
+      aria-pressed={own === mode}
+      onClick={() => onChoose(own)}
+    >
+      {title}
+    </button>
+  );
+  return (
+    <div class="row modes">
+      {tab("reply", t("Reply"))}
+      {tab("note", t("Internal note"))}
+      <span class="push small muted truncate">{status}</span>
+    </div>
+  );
+}
+
+function Hints({ transcript, text, to }: { transcript: Transcript; text: string; to?: string }) {
+  const { conversation, reply_until } = transcript;
+  const hints = [
+    reply_until !== null &&
+      (reply_until < Date.now()
+        ? t("The reply window has closed.")
+        : t("The reply window closes {0}.", moment(reply_until))),
+    to && t("It is sent in {0}.", languageName(to)),
+    isSms(conversation.medium) && text && !to && t("SMS segments: {0}", smsSegments(text)),
+  ];
+  return hints.filter(Boolean).map((hint) => (
+    <span key={hint} class="small muted num">
+      {hint}
+    </span>
+  ));
+}
+
+function SendFailure({ error }: { error?: Problem }) {
+  // The notice about the owner explains this one.
+  if (error?.reason === "ASSIGNED") return null;
+  if (error?.reason !== "NEW_MESSAGE") return <Failure error={error} />;
+  return (
+    <div class="callout warn" role="alert">
+      <Icon name="alert" />
+      <p>
+        {t(
+          "Not sent, because a new message has just arrived. Read it, and then send your text again.",
+        )}
+      </p>
+    </div>
+  );
+}
+
+interface ComposerProps {
+  transcript: Transcript;
+  changer: Changer;
+  /** The customer's language, while translation is on. */
+  to?: string;
+  onTyping: (mode: Mode) => void;
+}
+
+/** Give it the conversation as its key. */
+export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
+  const { conversation, reply_until, templates, mail } = transcript;
+  const { id } = conversation;
+  const { draft, isSaved, error: saveError } = useDraft(id);
+  const nameOf = useUserNames();
+  const colleagues = useTargets().colleagues.filter((other) => other.id !== me.value?.user?.id);
+  const action = useAction(() => {});
+  const owner = isMine(conversation) ? null : ownerOf(conversation);
+  // The mode never changes under an agent who is typing: the first key fixes it.
+  const [chosen, setChosen] = useState<Mode>();
+  const prefersNote = !hasContent(draft, "reply") && (hasContent(draft, "note") || owner);
+  const mode = chosen ?? (prefersNote ? "note" : "reply");
+  const [wantsPreview, setPreview] = useState(false);
+  const now = useNow();
+  const isNote = mode === "note";
+  const isMail = conversation.medium === "email";
+  const isFormatted = !isNote && mail?.is_markdown;
+  const showsPreview = isFormatted && wantsPreview;
+  const half = isNote ? "note_attachments" : "attachments";
+  const isTooLate = !isNote && reply_until !== null && reply_until < now;
+  const disabled =
+    !hasContent(draft, mode) ||
+    isTooLate ||
+    !(isNote || mayHandle(conversation)) ||
+    Boolean(action.isBusy);
+  useLayoutEffect(() => {
+    // A phone's keyboard would cover the messages.
+    const isTypingElsewhere = document.activeElement?.matches("input, textarea");
+    if (!isTypingElsewhere && !matchMedia("(pointer: coarse)").matches) focusEditor();
+  }, [mode, showsPreview]);
+
+  const write = (text: string) => {
+    setChosen(mode);
+    editDraft(id, { [mode]: text });
+    if (text) onTyping(mode);
+  };
+  const insert = (more: string) => {
+    write([draftOf(id)[mode].trim(), more].filter(Boolean).join("\n"));
+    setTimeout(focusEditor);
+  };
+  const attach = (files: File[]) => {
+    setChosen(mode);
+    action.run(() => upload(id, half, files));
+  };
+  const send = async (change?: Change) => {
+    setChosen(mode);
+    const sent = isNote ? sendNote(id, colleagues) : sendReply(transcript, to, change);
+    await sent.finally(() => refreshConversation(id));
+    if (isNote && !owner && !hasContent(draftOf(id), "note")) setChosen("reply");
+    setPreview(false);
+    focusEditor();
+  };
+  const submit = (change?: Change) => disabled || action.run(() => send(change));
+  const wanted = to ? language : (conversation.language ?? language);
+  return (
+    <div class={`composer ${mode} ${isMail ? "letter" : ""}`}>
+      <Modes
+        mode={mode}
+        draft={draft}
+        status={
+          saveError
+            ? t("Draft kept in this tab only")
+            : isSaved && hasContent(draft, mode) && t("Draft saved")
+        }
+        onChoose={setChosen}
+      />
+      {!isNote && mail && (
+        <RecipientFields
+          mail={mail}
+          value={draft.recipients}
+          onChange={(recipients) => editDraft(id, { recipients })}
+        />
+      )}
+      {showsPreview ? (
+        // biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls
+        <div class="preview" tabIndex={0}>
+          <Markdown text={draft.reply} />
+        </div>
+      ) : (
+        <Editor
+          // Undo must not bring the note's text into the reply.
+          key={mode}
+          conversation={conversation}
+          label={isNote ? t("Internal note") : t("Reply")}
+          placeholder={
+            isNote
+              ? t("Only your team sees this. Type @ to mention a colleague.")
+              : t("Write a reply. Type / for a saved one.")
+          }
+          text={draft[mode]}
+          names={isNote ? colleagues.map(({ name }) => name) : []}
+          language={wanted}
+          sendsByEnter={!isMail}
+          onInput={write}
+          onFiles={attach}
+          onSubmit={() => submit(changeBySending(isMail))}
+        />
+      )}
+      <div class="row wrap files">
+        {!isNote && mail?.signature && (
+          <p class="small muted lines signature grow" dir="auto" title={t("Your signature")}>
+            {mail.signature}
+          </p>
+        )}
+        {draft[half].map((file) => (
+          <button
+            key={file.id}
+            type="button"
+            class="chip"
+            aria-label={t("Remove {0}", file.name)}
+            onClick={() => editDraft(id, { [half]: draft[half].filter((other) => other !== file) })}
+          >
+            <Icon name="file" kind="small" />
+            <bdi class="truncate">{file.name}</bdi>
+            <Icon name="close" kind="small" />
+          </button>
+        ))}
+        {!isNote && <Hints transcript={transcript} text={draft.reply} to={to} />}
+      </div>
+      <SendFailure error={action.error} />
+      {!isNote && owner && (
+        <div class="callout busy" role="status">
+          <p class="grow">
+            {mayHandle(conversation)
+              ? t("{0} owns this conversation.", nameOf(owner))
+              : t("{0} owns this conversation. Take it over to reply.", nameOf(owner))}
+          </p>
+          <Button disabled={changer.isBusy} onClick={() => changer.take(conversation)}>
+            {t("Take over")}
+          </Button>
+        </div>
+      )}
+      <div class="row wrap toolbar">
+        {isFormatted && (
+          <>
+            {!showsPreview && <MarkdownButtons />}
+            <Button
+              kind={showsPreview ? "pressed" : "quiet"}
+              onClick={() => setPreview(!showsPreview)}
+            >
+              {t("Preview")}
+            </Button>
+            <span class="divider" />
+          </>
+        )}
+        <AttachButton onFiles={attach} />
+        <Button
+          kind="quiet square"
+          icon="book"
+          label={t("Saved replies and articles")}
+          onClick={() =>
+            dialog.set(
+              <InsertDialog conversation={conversation} wanted={wanted} onInsert={insert} />,
+            )
+          }
+        />
+        {isNote && <SummaryButton id={id} onDraft={insert} />}
+        {!isNote && templates.length > 0 && (
+          <Button
+            kind={isTooLate ? "primary" : "quiet"}
+            onClick={() => dialog.set(<TemplateDialog id={id} templates={templates} />)}
+          >
+            {t("Template")}
+          </Button>
+        )}
+        {isNote ? (
+          <Button kind="primary push" disabled={disabled} onClick={() => submit()}>
+            {t("Save note")}
+          </Button>
+        ) : (
+          <SendButtons isMail={isMail} disabled={disabled} onSend={submit} />
+        )}
+      </div>
+    </div>
+  );
+}

@@ -1,0 +1,183 @@
+// A conversation's properties, in the side pane.
+import { anyOf, Button, type Children, Icon, Properties, Select, Status, url } from "ui";
+import { can, type Schemas, useSettings, useUserNames } from "../../platform/api";
+import { languageName } from "../../platform/format";
+import { LANGUAGE_CODES, language, t } from "../../platform/language";
+import { Menu, MenuItem } from "../../platform/menu";
+import {
+  type Conversation,
+  mediumName,
+  ownerOf,
+  PRIORITIES,
+  stateOfConversation,
+} from "../../records/conversations/names";
+import { NumberLink } from "../../records/tickets/number-link";
+import { addToCase, openTransfer } from "./actions";
+import { type Change, type Changer, isMine, mayHandle } from "./changes";
+import { editLabels, useLabels } from "./labels";
+
+const Choice = ({ children }: { children: Children }) => (
+  <div class="choice">
+    {children}
+    <Icon name="down" />
+  </div>
+);
+
+interface LabelsProps {
+  conversation: Conversation;
+  pending?: Change;
+  onChange?: (change: Change) => void;
+}
+
+function Labels({ conversation, pending, onChange }: LabelsProps) {
+  const labels = useLabels();
+  const has = (id: string) =>
+    pending?.add_labels?.includes(id) ||
+    (conversation.labels.includes(id) && !pending?.remove_labels?.includes(id));
+  return (
+    <div class="row wrap labels">
+      {labels
+        .filter(({ id }) => has(id))
+        .map(({ id, name }) => (
+          <bdi key={id} class="tag">
+            {name}
+          </bdi>
+        ))}
+      {onChange && (
+        <Menu kind="button link" label={t("Add or remove labels")} button={t("Add")}>
+          {labels.map(({ id, name }) => (
+            <label key={id} class="check">
+              <input
+                type="checkbox"
+                checked={has(id)}
+                onChange={() => onChange(has(id) ? { remove_labels: [id] } : { add_labels: [id] })}
+              />
+              <bdi class="truncate">{name}</bdi>
+            </label>
+          ))}
+          {labels.length === 0 && <p>{t("There are no labels yet. Supervisors define them.")}</p>}
+          {can("supervise") && (
+            <MenuItem icon="note" onClick={editLabels}>
+              {t("Edit the labels")}
+            </MenuItem>
+          )}
+        </Menu>
+      )}
+    </div>
+  );
+}
+
+function translations({ language: spoken }: Conversation) {
+  const codes = new Set([spoken?.split("-")[0] ?? language, ...LANGUAGE_CODES]);
+  codes.delete(language);
+  const options = [...codes].map((code) => [code, t("Translate {0}", languageName(code))]);
+  return { "": t("No translation"), ...Object.fromEntries(options) };
+}
+
+interface DetailsProps {
+  transcript: Schemas["Transcript"];
+  /** Absent for a user who may only read. */
+  changer?: Changer;
+  /** The customer's language while translation is on, and else empty. */
+  from: string;
+  onFrom: (from: string) => void;
+}
+
+export function Details({
+  transcript: { conversation, cases },
+  changer,
+  from,
+  onFrom,
+}: DetailsProps) {
+  const { state, address, linked_id } = conversation;
+  const priority = changer?.pending?.priority ?? conversation.priority;
+  const disposition = changer?.pending?.disposition ?? conversation.disposition;
+  const nameOf = useUserNames();
+  const settings = useSettings();
+  const apply = changer && ((change: Change) => changer.apply(conversation, change));
+  const owner = state === "closed" ? conversation.agent : ownerOf(conversation);
+  const transferable = (label: string, text: string) =>
+    changer && state !== "closed" && mayHandle(conversation) ? (
+      <Choice>
+        <button
+          type="button"
+          class="value truncate"
+          aria-label={`${label}: ${text}`}
+          onClick={() => openTransfer(conversation)}
+        >
+          {text}
+        </button>
+      </Choice>
+    ) : (
+      text
+    );
+  const select = (
+    label: string,
+    options: Record<string, string>,
+    value: string,
+    onChange?: (value: string) => void,
+  ) =>
+    onChange ? (
+      <Choice>
+        <Select label={label} options={options} value={value} onChange={onChange} />
+      </Choice>
+    ) : (
+      (options[value] ?? value)
+    );
+  const identity = conversation.is_verified ? t("Verified") : t("Not verified");
+  const facts = {
+    [t("Status")]: <Status {...stateOfConversation(conversation)} />,
+    [t("Owner")]: transferable(
+      t("Owner"),
+      isMine(conversation) ? t("You") : nameOf(owner) || t("Nobody"),
+    ),
+    [t("Queue")]: transferable(t("Queue"), conversation.queue),
+    [t("Priority")]: select(
+      t("Priority"),
+      PRIORITIES,
+      priority,
+      apply && ((value) => apply({ priority: value as typeof priority })),
+    ),
+    [t("Outcome")]: select(
+      t("Outcome"),
+      anyOf(t("No outcome"), settings?.dispositions ?? []),
+      disposition ?? "",
+      apply && mayHandle(conversation) ? (disposition) => apply({ disposition }) : undefined,
+    ),
+    [t("Labels")]: (
+      <Labels conversation={conversation} pending={changer?.pending} onChange={apply} />
+    ),
+    [t("Case")]: can("cases") && (
+      <div class="row wrap">
+        {cases.map(({ id, number, subject }) => (
+          <a key={id} href={url`/cases/${id}`} title={subject}>
+            #{number}
+          </a>
+        ))}
+        {cases.length === 0 && (
+          <Button kind="link" onClick={() => addToCase(conversation)}>
+            {t("Add to a case")}
+          </Button>
+        )}
+      </div>
+    ),
+    [t("Continues")]: linked_id && (
+      <a href={url`/conversations/${linked_id}`}>{t("An earlier chat")}</a>
+    ),
+    [t("Channel")]: [mediumName(conversation), conversation.received > 0 && identity]
+      .filter(Boolean)
+      .join(" · "),
+    [t("Sender")]: conversation.medium !== "email" && address && <NumberLink number={address} />,
+    [t("Language")]: languageName(conversation.language),
+    [t("Translate")]:
+      changer &&
+      settings?.can_translate &&
+      select(t("Translate"), translations(conversation), from, onFrom),
+  };
+  return (
+    <section>
+      <h3>{t("Conversation")}</h3>
+      <Properties class="details settings" of={facts} />
+    </section>
+  );
+}

@@ -1,0 +1,288 @@
+// The left pane: one view's conversations, its filters, and the user's figures of today.
+import { Fragment } from "preact";
+import { useState } from "preact/hooks";
+import { anyOf, Button, Empty, Icon, Segmented, Select, useNow } from "ui";
+import { SLOW } from "ui/query";
+import { setParam, useParam } from "ui/router";
+import { can, me, type Schemas, useLatestQuery, useQuery } from "../../platform/api";
+import { count, percent, seconds, timeZone } from "../../platform/format";
+import { t } from "../../platform/language";
+import { Menu, MenuItem } from "../../platform/menu";
+import { Loaded } from "../../platform/page";
+import { INBOX_INTERVAL, useCurrentRows, useInboxCounts } from "../../records/conversations/live";
+import { PRIORITIES } from "../../records/conversations/names";
+import { useTargets } from "../../records/tickets/targets";
+import { useLabels } from "./labels";
+import { Calls, ConversationRow } from "./rows";
+import { conversationAddress, FILTERS, type List, VIEWS, type View } from "./views";
+
+type Row = Schemas["InboxRow"];
+
+function FilterSelect(props: { name: string; label: string; options: Record<string, string> }) {
+  const [value, setValue] = useParam(props.name);
+  return <Select label={props.label} options={props.options} value={value} onChange={setValue} />;
+}
+
+const byId = (items: { id: string; name: string }[]) =>
+  Object.fromEntries(items.map(({ id, name }) => [id, name]));
+
+function Filters({ view }: { view: View }) {
+  const { queues, colleagues } = useTargets();
+  const channels = useQuery("GET /v1/channels", {}, 6 * SLOW).data?.items ?? [];
+  const labels = useLabels();
+  const names = (items: { name: string }[]) => items.map(({ name }) => name);
+  const statuses = {
+    open: t("Open conversation"),
+    pending: t("Pending"),
+    ...(view !== "mine" && { snoozed: t("Snoozed conversation") }),
+  };
+  return (
+    <fieldset class="filters" aria-label={t("Filters")}>
+      <FilterSelect
+        name="queue"
+        label={t("Queue")}
+        options={anyOf(t("Any queue"), names(queues))}
+      />
+      <FilterSelect
+        name="channel"
+        label={t("Channel")}
+        options={anyOf(t("Any channel"), names(channels))}
+      />
+      <FilterSelect
+        name="label"
+        label={t("Label")}
+        options={{ "": t("Any label"), ...byId(labels) }}
+      />
+      <FilterSelect
+        name="priority"
+        label={t("Priority")}
+        options={{ "": t("Any priority"), ...PRIORITIES }}
+      />
+      {["all", "mentions", "resolved"].includes(view) && (
+        <FilterSelect
+          name="agent"
+          label={t("Owner")}
+          options={{ "": t("Any owner"), ...byId(colleagues) }}
+        />
+      )}
+      {["all", "mine"].includes(view) && (
+        <FilterSelect
+          name="status"
+          label={t("Status")}
+          options={{ "": t("Any status"), ...statuses }}
+        />
+      )}
+      {view !== "resolved" && (
+        <FilterSelect
+          name="overdue"
+          label={t("Deadline")}
+          options={{ "": t("Any deadline"), true: t("Reply overdue") }}
+        />
+      )}
+    </fieldset>
+  );
+}
+
+function OrderMenu() {
+  const [order, setOrder] = useParam("order", "waiting");
+  const orders: Record<string, string> = { waiting: t("Longest wait"), newest: t("Newest") };
+  const button = (
+    <>
+      {orders[order]}
+      <Icon name="down" />
+    </>
+  );
+  return (
+    <Menu class="push" kind="button quiet" button={button}>
+      {Object.entries(orders).map(([name, title]) => (
+        <MenuItem
+          key={name}
+          note={name === order && <Icon name="check" />}
+          onClick={() => setOrder(name)}
+        >
+          {title}
+        </MenuItem>
+      ))}
+    </Menu>
+  );
+}
+
+function MediumTabs({ counts }: { counts?: Schemas["InboxCounts"] }) {
+  const [value, setValue] = useParam("is_email");
+  const counted = (title: string, number?: number) =>
+    number ? `${title} ${count(number)}` : title;
+  const options = {
+    "": counted(t("All"), counts?.mine),
+    false: counted(t("Chats"), counts && counts.mine - counts.mine_email),
+    true: counted(t("E-mails"), counts?.mine_email),
+  };
+  return <Segmented label={t("Channel")} options={options} value={value} onChange={setValue} />;
+}
+
+const isOwed = (row?: Row) => row && row.conversation.waiting_since !== null;
+
+function Heading({ row, view }: { row: Row; view: View }) {
+  if (!isOwed(row)) return <h3 class="label row">{t("Waiting for the customer")}</h3>;
+  return (
+    <h3 class="label row">
+      <span>{view === "mine" ? t("Needs your reply") : t("Needs a reply")}</span>
+      <span>{t("Wait")}</span>
+    </h3>
+  );
+}
+
+function NoRows({ view, params }: List) {
+  const titles: Partial<Record<View, string>> = {
+    mine: t("Nothing at the moment"),
+    unassigned: t("Nobody is waiting"),
+    mentions: t("Nobody has mentioned you"),
+  };
+  if (Object.keys(params).some((name) => name !== "order"))
+    return <Empty icon="filter" title={t("No conversation fits the filters")} />;
+  return (
+    <Empty icon={VIEWS[view].icon} title={titles[view] ?? t("There are no conversations")}>
+      {view === "all" && (
+        <p>{t("An administrator adds chat, e-mail and messengers in Settings, Channels.")}</p>
+      )}
+    </Empty>
+  );
+}
+
+interface RowsProps {
+  list: List;
+  current: string;
+  cursor?: string;
+  /** The rows of the pages before this one. */
+  above?: Row[];
+}
+
+/** One page of rows, and on request the next. */
+function Rows({ list, current, cursor, above = [] }: RowsProps) {
+  const { view, params } = list;
+  const query = useLatestQuery("GET /v1/inbox", { ...params, view, cursor }, INBOX_INTERVAL);
+  const upToDate = useCurrentRows();
+  const [showsMore, setShowsMore] = useState(false);
+  const now = useNow();
+  const hasHeadings = params.order !== "newest" && ["mine", "unassigned", "all"].includes(view);
+  return (
+    <Loaded query={query}>
+      {({ items, next }) => {
+        const rows = items
+          .map(upToDate)
+          .filter(
+            ({ conversation }) => !above.some((row) => row.conversation.id === conversation.id),
+          );
+        const groups = hasHeadings
+          ? [rows.filter(isOwed), rows.filter((row) => !isOwed(row))]
+          : [rows];
+        return (
+          <>
+            {!cursor && rows.length === 0 && <NoRows {...list} />}
+            {groups.map((group, index) => (
+              <Fragment key={`group ${index}`}>
+                {hasHeadings && group[0] && isOwed(group[0]) !== isOwed(above.at(-1)) && (
+                  <Heading row={group[0]} view={view} />
+                )}
+                <ul>
+                  {group.map((row) => (
+                    <ConversationRow
+                      key={row.conversation.id}
+                      row={row}
+                      href={conversationAddress(row.conversation.id, list)}
+                      isCurrent={row.conversation.id === current}
+                      now={now}
+                    />
+                  ))}
+                </ul>
+              </Fragment>
+            ))}
+            {next && showsMore && (
+              <Rows list={list} current={current} cursor={next} above={[...above, ...rows]} />
+            )}
+            {next && !showsMore && (
+              <Button kind="more" onClick={() => setShowsMore(true)}>
+                {t("Show more")}
+              </Button>
+            )}
+          </>
+        );
+      }}
+    </Loaded>
+  );
+}
+
+function Today({ resolved }: { resolved?: number }) {
+  const takesCalls = can("phone") && me.value?.user?.rights.capacity.voice !== 0;
+  const params = takesCalls ? { time_zone: timeZone } : null;
+  const calls = useQuery("GET /v1/me/figures", params, 6 * SLOW).data;
+  const figures = takesCalls
+    ? {
+        [t("Handled today")]: calls && calls.answered + calls.outbound + (resolved ?? 0),
+        [t("Handle time")]: seconds(calls?.handle_time_s),
+        [t("Service level")]: percent(calls?.service_level),
+      }
+    : { [t("Resolved today")]: resolved };
+  return (
+    <dl class="today">
+      {Object.entries(figures).map(([name, value]) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>{value ?? "–"}</dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
+
+/** Returns the list's name, and its length if the navigation knows it. */
+export function useListTitle({ view, params }: List) {
+  const counts = useInboxCounts().data;
+  const label = useLabels().find(({ id }) => view === "all" && id === params.label);
+  const others = Object.keys(params).filter(
+    (name) => name !== "order" && !(label && name === "label"),
+  );
+  const isCounted = others.length === 0 && view !== "resolved" && view !== "mentions";
+  return {
+    title: label?.name ?? VIEWS[view].title,
+    total: isCounted ? (label ? counts?.labels[label.id] : counts?.[view]) : undefined,
+    isFiltered: FILTERS.some((name) => others.includes(name)),
+  };
+}
+
+/** `current` is the open conversation, if any. */
+export function ListPane({ list, current }: { list: List; current: string }) {
+  const { view, params } = list;
+  const counts = useInboxCounts().data;
+  const { title, total, isFiltered } = useListTitle(list);
+  const [wantsFilters, setWantsFilters] = useState(false);
+  // A filter that is in force stays visible.
+  const showsFilters = wantsFilters || isFiltered;
+  return (
+    <section class="pane inbox" aria-label={t("Inbox")}>
+      <header class="topbar">
+        <h2 class="truncate">
+          <bdi>{title}</bdi>
+        </h2>
+        {!!total && <span class="muted num">{count(total)}</span>}
+        {view === "resolved" ? <span class="push" /> : <OrderMenu />}
+        <Button
+          kind={`square ${showsFilters ? "pressed" : "quiet"}`}
+          icon="filter"
+          label={isFiltered ? t("Remove the filters") : t("Filters")}
+          onClick={() => {
+            setWantsFilters(!showsFilters);
+            if (isFiltered) for (const name of FILTERS) setParam(name, "");
+          }}
+        />
+      </header>
+      {showsFilters && <Filters view={view} />}
+      <MediumTabs counts={view === "mine" && !isFiltered ? counts : undefined} />
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls */}
+      <div key={JSON.stringify([view, params])} class="scroll" tabIndex={0}>
+        {view === "mine" && <Calls isCurrent={!current} />}
+        <Rows list={list} current={current} />
+      </div>
+      <Today resolved={counts?.resolved_today} />
+    </section>
+  );
+}

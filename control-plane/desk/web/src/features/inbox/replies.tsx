@@ -1,0 +1,108 @@
+// Saved replies, articles and templates.
+import { useState } from "preact/hooks";
+import { Button, closeDialog, Dialog, Input, Select } from "ui";
+import { ONCE } from "ui/query";
+import { me, request, type Schemas, useQuery } from "../../platform/api";
+import { Field, FormDialog } from "../../platform/form";
+import { t } from "../../platform/language";
+import { Failure } from "../../platform/page";
+import type { Conversation } from "../../records/conversations/names";
+import { useArticleSearch } from "../knowledge/page";
+
+/** Without a language, it asks nothing. */
+export const useSavedReplies = (language?: string) =>
+  useQuery("GET /v1/articles", language ? { purpose: "reply", language } : null, ONCE);
+
+/** Fills in the names of the customer and the agent. */
+export function fillReply({ text }: Schemas["Article"], conversation: Conversation) {
+  const name = conversation.name === conversation.address ? "" : conversation.name;
+  return text
+    .replace(/ ?\{name\}/g, (place) => name && place.replace("{name}", () => name))
+    .replaceAll("{agent}", () => me.value?.user?.name ?? "");
+}
+
+export function InsertDialog({
+  conversation,
+  wanted,
+  onInsert,
+}: {
+  conversation: Conversation;
+  wanted: string;
+  onInsert: (text: string) => void;
+}) {
+  const [query, setQuery] = useState("");
+  const saved = useSavedReplies(wanted);
+  const found = useArticleSearch(query, wanted);
+  const articles = (query.trim() ? found.data?.items : saved.data?.items)?.map(
+    ({ article }) => article,
+  );
+  const insert = (article: Schemas["Article"]) => {
+    onInsert(fillReply(article, conversation));
+    closeDialog();
+  };
+  return (
+    <Dialog title={t("Saved replies and articles")}>
+      <div class="padded stack articles">
+        <Input label={t("Search in any language")} value={query} onInput={setQuery} />
+        <Failure error={found.error ?? saved.error} />
+        {articles?.length === 0 && <p class="muted">{t("Nothing was found.")}</p>}
+        {articles?.map((article) => (
+          <div key={article.name} class="case">
+            <div class="row">
+              <b dir="auto">{article.title}</b>
+              {article.purpose === "internal" && <span class="tag">{t("Internal")}</span>}
+              <Button kind="push" onClick={() => insert(article)}>
+                {t("Insert")}
+              </Button>
+            </div>
+            <p class="secondary lines clamp" dir="auto">
+              {article.text}
+            </p>
+          </div>
+        ))}
+      </div>
+    </Dialog>
+  );
+}
+
+export function TemplateDialog({
+  id,
+  templates,
+}: {
+  id: string;
+  templates: Schemas["Template"][];
+}) {
+  const [index, setIndex] = useState("0");
+  const { name = "", language = "", text = "" } = templates[Number(index)] ?? {};
+  const places = [...new Set(text.match(/\{\{\d+\}\}/g))].sort((left, right) =>
+    left.localeCompare(right, "en", { numeric: true }),
+  );
+  return (
+    <FormDialog
+      title={t("Send a template")}
+      submit={t("Send")}
+      onSubmit={(values) =>
+        request(
+          "POST /v1/conversations/{id}/messages",
+          { id },
+          { template: { name, language, values: places.map(values.text) } },
+        )
+      }
+    >
+      <Select
+        label={t("Template")}
+        options={Object.fromEntries(
+          templates.map((each, index) => [index, `${each.name} (${each.language})`]),
+        )}
+        value={index}
+        onChange={setIndex}
+      />
+      <p class="case lines" dir="auto">
+        {text}
+      </p>
+      {places.map((place) => (
+        <Field key={index + place} label={place} name={place} required />
+      ))}
+    </FormDialog>
+  );
+}

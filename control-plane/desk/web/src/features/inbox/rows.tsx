@@ -1,0 +1,228 @@
+// The rows of the list.
+import { type Children, Icon, type IconName, useNow } from "ui";
+import { ONCE } from "ui/query";
+import { me, type Schemas, useLatestQuery, useUserNames } from "../../platform/api";
+import { callerName, duration, languageName, span } from "../../platform/format";
+import { t } from "../../platform/language";
+import { Count } from "../../platform/navigation";
+import { useHasDraft } from "../../records/conversations/drafts";
+import {
+  type Conversation,
+  customerName,
+  iconOf,
+  mediumName,
+  ownerOf,
+  PRIORITIES,
+  stateOfConversation,
+} from "../../records/conversations/names";
+import {
+  contactOf,
+  customerOf,
+  isCall,
+  isTestCall,
+  type Waiting,
+} from "../../records/tickets/items";
+import { stateOf } from "../../records/tickets/names";
+import { startOf, useAgent, usePhoneState } from "../../records/tickets/phone";
+import { useTargets } from "../../records/tickets/targets";
+import { useLabels } from "./labels";
+
+/** A deadline is a warning once this share of the time for a reply is left. */
+const WARNING_SHARE = 0.25;
+
+/** More would push the conversations off the screen. */
+const WAITING_ROWS_MAX = 4;
+
+interface RowProps {
+  href?: string;
+  icon: IconName;
+  /** What the icon stands for. */
+  medium: string;
+  name: string;
+  time: string;
+  isUnread?: boolean;
+  isCurrent?: boolean;
+  children: Children;
+}
+
+function Row({ href, icon, medium, name, time, isUnread, isCurrent, children }: RowProps) {
+  const Tag = href ? "a" : "div";
+  return (
+    <li>
+      <Tag
+        class={`item ${isUnread ? "unread" : ""}`}
+        href={href}
+        aria-current={isCurrent || undefined}
+      >
+        <span class="avatar tile" role="img" aria-label={medium} title={medium}>
+          <Icon name={icon} />
+        </span>
+        <div>
+          <div class="row">
+            <bdi class="who truncate">{name}</bdi>
+            <span class="push small muted num">{time}</span>
+          </div>
+          {children}
+        </div>
+      </Tag>
+    </li>
+  );
+}
+
+/** The last line of a row. A state with a tone stands out. */
+function Facts({
+  tone,
+  word,
+  facts,
+}: {
+  tone?: string;
+  word?: string;
+  facts: (string | false | null)[];
+}) {
+  return (
+    <div class="row small muted">
+      {tone && <span class={`status toned ${tone}`}>{word}</span>}
+      <span class="truncate">{[!tone && word, ...facts].filter(Boolean).join(" · ")}</span>
+    </div>
+  );
+}
+
+export function deadlineOf({ waiting_since, due_at }: Conversation, now: number) {
+  if (!waiting_since || !due_at) return undefined;
+  if (due_at < now) return { tone: "danger", word: t("{0} overdue", span(now - due_at)) };
+  const isNear = due_at - now < WARNING_SHARE * (due_at - waiting_since);
+  return { tone: isNear ? "warn" : undefined, word: t("Due in {0}", span(due_at - now)) };
+}
+
+function Tags({ conversation }: { conversation: Conversation }) {
+  const { priority } = conversation;
+  const labels = useLabels().filter(({ id }) => conversation.labels.includes(id));
+  const isPressing = priority === "high" || priority === "urgent";
+  if (!isPressing && labels.length === 0) return null;
+  return (
+    <div class="row wrap tags">
+      {isPressing && (
+        <span class={`badge ${priority === "urgent" ? "danger" : "warn"}`}>
+          {PRIORITIES[priority]}
+        </span>
+      )}
+      {labels.map(({ id, name }) => (
+        <bdi key={id} class="tag truncate">
+          {name}
+        </bdi>
+      ))}
+    </div>
+  );
+}
+
+interface ConversationRowProps {
+  row: Schemas["InboxRow"];
+  href: string;
+  isCurrent: boolean;
+  now: number;
+}
+
+export function ConversationRow({ row, href, isCurrent, now }: ConversationRowProps) {
+  const { conversation, unread } = row;
+  const { id, state, status, subject, preview, question, waiting_since } = conversation;
+  const nameOf = useUserNames();
+  const hasDraft = useHasDraft(id) ?? row.has_draft;
+  const agent = state === "closed" ? conversation.agent : ownerOf(conversation);
+  const deadline = status === "snoozed" ? undefined : deadlineOf(conversation, now);
+  const word =
+    (state === "closed" && conversation.disposition) ||
+    (status === "pending" ? t("Pending") : stateOfConversation(conversation).word);
+  return (
+    <Row
+      href={href}
+      icon={iconOf(conversation.medium)}
+      medium={mediumName(conversation)}
+      name={customerName(conversation)}
+      time={span(now - (waiting_since ?? conversation.updated_at))}
+      isUnread={unread > 0 || row.is_mentioned}
+      isCurrent={isCurrent}
+    >
+      <div class="row">
+        <p class="truncate" dir="auto">
+          {subject || (waiting_since ? preview : question || preview)}
+        </p>
+        {row.is_mentioned && !unread && <span class="count new">@</span>}
+        <Count unread={unread} />
+      </div>
+      <Facts
+        {...(deadline ?? { word })}
+        facts={[
+          hasDraft && t("Draft"),
+          agent !== me.value?.user?.id && nameOf(agent),
+          conversation.queue,
+        ]}
+      />
+      <Tags conversation={conversation} />
+    </Row>
+  );
+}
+
+function useCallerNames(tickets: Waiting[]) {
+  const ids = tickets
+    .flatMap((ticket) => contactOf(ticket) ?? [])
+    .sort()
+    .join();
+  const names = useLatestQuery("GET /v1/contact-names", ids ? { ids } : null, ONCE).data?.items;
+  return (ticket: Waiting) =>
+    isTestCall(ticket)
+      ? t("Test call")
+      : names?.find(({ id }) => id === contactOf(ticket))?.name || callerName(customerOf(ticket));
+}
+
+/** The agent's own calls, and the callers who wait for this agent. They come from the router. */
+export function Calls({ isCurrent }: { isCurrent: boolean }) {
+  const agent = useAgent();
+  const own = agent?.state?.items.filter(isCall) ?? [];
+  const waiting = usePhoneState().waiting.filter(
+    (queued) => isCall(queued) && !own.some(({ ticket }) => ticket === queued.ticket),
+  );
+  const nameOf = useCallerNames([...own, ...waiting]);
+  const { queues } = useTargets();
+  const local = useNow();
+  const now = agent?.now() ?? local;
+  const isLate = ({ queue, entered_at }: Waiting) =>
+    now - entered_at > 1000 * (queues.find(({ name }) => name === queue)?.target_s ?? Infinity);
+  const common = (ticket: Waiting) =>
+    ({ icon: "phone", medium: t("Call"), name: nameOf(ticket) }) as const;
+  return (
+    <>
+      {own.length > 0 && <h3 class="label row">{t("Your call")}</h3>}
+      <ul>
+        {own.map((item) => (
+          <Row
+            key={item.ticket}
+            {...common(item)}
+            href="/"
+            time={duration(now - startOf(item))}
+            isCurrent={isCurrent}
+          >
+            <Facts {...stateOf(item)} facts={[item.queue]} />
+          </Row>
+        ))}
+      </ul>
+      {waiting.length > 0 && <h3 class="label row">{t("Waiting in your queues")}</h3>}
+      <ul>
+        {waiting.slice(0, WAITING_ROWS_MAX).map((ticket) => (
+          <Row key={ticket.ticket} {...common(ticket)} time={duration(now - ticket.entered_at)}>
+            <Facts
+              {...(isLate(ticket) ? { tone: "danger", word: t("Over target") } : {})}
+              facts={[
+                ticket.kind === "callback" && t("Call-back"),
+                ticket.queue,
+                languageName(ticket.language),
+              ]}
+            />
+          </Row>
+        ))}
+      </ul>
+      {waiting.length > WAITING_ROWS_MAX && (
+        <p class="label row">{t("More callers are waiting.")}</p>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,228 @@
+// One message or note.
+import { useEffect, useState } from "preact/hooks";
+import { Button, Icon, type State, Status, url } from "ui";
+import { useAction } from "ui/query";
+import { can, me, refreshRecord, request, type Schemas, useUserNames } from "../../platform/api";
+import { initials, languageName, moment, nearMoment } from "../../platform/format";
+import { language, locale, t } from "../../platform/language";
+import { Linked } from "../../platform/linked";
+import { Failure } from "../../platform/page";
+import { MailMessage } from "./mail";
+import { splitAtMentions } from "./mentions";
+import { type Conversation, customerName } from "./names";
+
+type Message = Schemas["MessageView"];
+
+const PREVIEW_LENGTH = 200;
+
+function deliveryOf(status: Schemas["MessageStatus"]): State {
+  const states: Record<Schemas["MessageStatus"], State> = {
+    queued: { tone: "busy", word: t("Sending") },
+    sending: { tone: "busy", word: t("Sending") },
+    sent: { tone: "idle", word: t("Sent") },
+    delivered: { tone: "ok", word: t("Delivered") },
+    read: { tone: "ok", word: t("Read") },
+    unknown: { tone: "warn", word: t("Perhaps not sent") },
+    failed: { tone: "danger", word: t("Not delivered") },
+  };
+  return states[status];
+}
+
+function File({ file, href }: { file: Schemas["FileView"]; href: string }) {
+  const size = Math.ceil(file.size / 1000).toLocaleString(locale, {
+    style: "unit",
+    unit: "kilobyte",
+  });
+  if (!file.is_stored)
+    return (
+      <span class="small secondary">
+        <bdi>{file.name}</bdi>: {file.problem ?? t("Loading")}
+      </span>
+    );
+  if (file.media_type.startsWith("audio/"))
+    // biome-ignore lint/a11y/useMediaCaption: there is no transcript
+    return <audio src={href} controls preload="none" aria-label={file.name} />;
+  return file.media_type.startsWith("image/") ? (
+    <a href={href} download={file.name}>
+      <img src={href} alt={file.name} loading="lazy" />
+    </a>
+  ) : (
+    <a class="chip" href={href} download={file.name}>
+      <Icon name="file" kind="small" />
+      <bdi class="truncate">{file.name}</bdi> <span class="muted">{size}</span>
+    </a>
+  );
+}
+
+function Text({ message, isMail }: { message: Message; isMail: boolean }) {
+  const nameOf = useUserNames();
+  if (isMail && message.kind !== "note") return <MailMessage message={message} />;
+  const text = [message.text, ...message.choices.map((choice) => `• ${choice}`)].join("\n");
+  if (!message.text) return null;
+  return (
+    <p class="lines" dir="auto">
+      {splitAtMentions(text, message.mentions.map(nameOf)).map((part, index) =>
+        index % 2 ? (
+          <span key={part + index} class="mention">
+            {part}
+          </span>
+        ) : (
+          <Linked key={part + index} text={part} />
+        ),
+      )}
+    </p>
+  );
+}
+
+function useAuthor({ kind, author, mail }: Message, conversation: Conversation) {
+  const nameOf = useUserNames();
+  const isOwn = author === me.value?.user?.id;
+  if (kind === "inbound") {
+    const participant = mail?.from?.name || mail?.from?.address || t("Another participant");
+    return {
+      name: mail?.is_participant ? participant : customerName(conversation),
+      avatar: (
+        <span class="avatar">
+          <Icon name="user" />
+        </span>
+      ),
+    };
+  }
+  return {
+    name: isOwn ? t("You") : nameOf(author),
+    avatar: (
+      <span class={`avatar ${isOwn ? "busy" : ""}`}>
+        {author === "bot" ? <Icon name="bolt" /> : initials(nameOf(author))}
+      </span>
+    ),
+  };
+}
+
+interface TurnProps {
+  message: Message;
+  conversation: Conversation;
+  /** The customer's language, while translation is on. */
+  from?: string;
+  /** It is translated without a request. */
+  isRecent: boolean;
+  /** It is one line until it is clicked. */
+  startsFolded: boolean;
+}
+
+export function Turn({ message, conversation, from, isRecent, startsFolded }: TurnProps) {
+  const { id, kind, status, problem, original } = message;
+  const { name, avatar } = useAuthor(message, conversation);
+  const [isFolded, setFolded] = useState(startsFolded && !problem && status !== "unknown");
+  const action = useAction();
+  const [showsHtml, setShowsHtml] = useState(false);
+  const isCustomer = kind === "inbound";
+  const translation = from ? message.translations[language] : undefined;
+  const canTranslate = from && kind !== "note" && message.text && !original && !translation;
+  const refresh = () => refreshRecord({ kind: "conversation", id: conversation.id });
+  const translate = () =>
+    action.run(() =>
+      request("POST /v1/messages/{id}/translations", { id }, { language, from }).then(refresh),
+    );
+  useEffect(() => void (canTranslate && isRecent && translate()), [from]);
+  const other = original ?? (translation && { language, text: translation });
+  const time = (
+    <time class="small muted" title={moment(message.at)}>
+      {nearMoment(message.at)}
+    </time>
+  );
+  const author = (
+    <b class="truncate">
+      <bdi>{name}</bdi>
+    </b>
+  );
+  if (isFolded)
+    return (
+      <li class={`message folded ${kind}`}>
+        {avatar}
+        <button type="button" class="row" aria-expanded="false" onClick={() => setFolded(false)}>
+          {author}
+          <span class="truncate secondary grow" dir="auto">
+            {message.text.slice(0, PREVIEW_LENGTH)}
+          </span>
+          {message.attachments.length > 0 && <Icon name="clip" kind="small muted" />}
+          {time}
+        </button>
+      </li>
+    );
+  return (
+    <li class={`message ${kind}`}>
+      {avatar}
+      <div>
+        <div class="row">
+          {author}
+          {kind === "note" && (
+            <span class="row small warn toned">
+              <Icon name="lock" kind="small" />
+              {t("Internal note")}
+            </span>
+          )}
+          {isCustomer && message.is_automatic && <span class="tag">{t("Automatic")}</span>}
+          <span class="push small muted">{status && <Status {...deliveryOf(status)} />}</span>
+          {time}
+        </div>
+        {showsHtml ? (
+          <iframe
+            title={t("E-mail")}
+            src={url`/v1/messages/${id}/html`}
+            sandbox="allow-popups allow-popups-to-escape-sandbox"
+          />
+        ) : (
+          <div class="text">
+            <Text message={message} isMail={conversation.medium === "email"} />
+          </div>
+        )}
+        {other && (
+          <div class="translation secondary">
+            <span class="small muted">
+              {original
+                ? t("Written in {0}", languageName(original.language))
+                : t("Machine translation")}
+            </span>
+            <p class="lines" dir="auto">
+              {other.text}
+            </p>
+          </div>
+        )}
+        {problem && (
+          <div class="small problem">
+            {isCustomer && <b>{t("This message cannot be shown completely.")} </b>}
+            {problem}
+          </div>
+        )}
+        <div class="row wrap files">
+          {message.attachments.map((file, index) => (
+            <File
+              key={file.name + index}
+              file={file}
+              href={url`/v1/messages/${id}/attachments/${`${index}`}`}
+            />
+          ))}
+          {message.has_html && (
+            <Button onClick={() => setShowsHtml(!showsHtml)}>
+              {showsHtml ? t("Show as text") : t("Show with formatting")}
+            </Button>
+          )}
+          {canTranslate && !action.isBusy && (
+            <Button icon="globe" onClick={translate}>
+              {t("Translate")}
+            </Button>
+          )}
+          {(status === "failed" || status === "unknown") && can("conversations") && (
+            <Button
+              icon="undo"
+              onClick={() => action.run(() => request("POST /v1/messages/{id}/retry", { id }))}
+            >
+              {t("Send again")}
+            </Button>
+          )}
+        </div>
+        <Failure error={action.error} />
+      </div>
+    </li>
+  );
+}

@@ -1,0 +1,138 @@
+// The queues and colleagues to whom a call or a conversation can be passed.
+import { useState } from "preact/hooks";
+import { Input, type State, Status } from "ui";
+import { SLOW } from "ui/query";
+import { me, type Schemas, useQuery } from "../../platform/api";
+import type { Values } from "../../platform/form";
+import { duration } from "../../platform/format";
+import { t } from "../../platform/language";
+import { statusOf } from "./names";
+
+const PRESENCE_INTERVAL_MS = 3000;
+
+export type Target = { queue: string } | { agent: string };
+
+interface Row {
+  target: Target;
+  name: string;
+  state?: State;
+  load?: string;
+  isAbsent: boolean;
+}
+
+export const useTargets = () => ({
+  queues: useQuery("GET /v1/centre", {}, 6 * SLOW).data?.queues ?? [],
+  colleagues: useQuery("GET /v1/colleagues", {}, 6 * SLOW).data?.items ?? [],
+});
+
+export function readTarget({ text }: Values): Target {
+  if (!text("target")) throw new Error(t("Choose a queue or a colleague."));
+  return JSON.parse(text("target"));
+}
+
+function describeQueue({ name, open }: Schemas["Queue"], presence?: Schemas["PresenceView"]): Row {
+  const now = presence?.queues.find((queue) => queue.name === name);
+  const isOpen = now?.is_open ?? open;
+  return {
+    target: { queue: name },
+    name,
+    state: isOpen ? { tone: "ok", word: t("Open") } : { tone: "idle", word: t("Closed") },
+    load: now?.waiting
+      ? t("{0} waiting, longest {1}", now.waiting, duration(now.oldest_s * 1000))
+      : "",
+    isAbsent: !isOpen,
+  };
+}
+
+function describeColleague(
+  { id, name }: Schemas["Colleague"],
+  presence?: Schemas["PresenceView"],
+): Row {
+  const now = presence?.items.find((agent) => agent.id === id);
+  const status = statusOf(now ?? { status: "offline", reason: null });
+  return {
+    target: { agent: id },
+    name,
+    state: presence && (now?.calls ? { tone: "busy", word: t("On call") } : status),
+    load: now?.conversations ? t("{0} conversations", now.conversations) : "",
+    isAbsent: Boolean(presence) && (now?.status ?? "offline") === "offline",
+  };
+}
+
+const rank = ({ isAbsent, state }: Row) => (isAbsent ? 2 : state?.tone === "ok" ? 0 : 1);
+
+interface TargetFieldProps {
+  /** A call needs somebody now. A conversation can wait for a closed queue or an absent colleague. */
+  isCall?: boolean;
+  /** Not offered. */
+  except?: string | null;
+}
+
+/** A field of a form, which `readTarget` reads. While desk is down, it shows no presence. */
+export function TargetField({ isCall, except = me.value?.user?.id }: TargetFieldProps) {
+  const { queues, colleagues } = useTargets();
+  const query = useQuery("GET /v1/presence", {}, PRESENCE_INTERVAL_MS);
+  const presence = query.error ? undefined : query.data;
+  const [words, setWords] = useState("");
+  const [chosen, setChosen] = useState("");
+  const groups = {
+    [t("Queues")]: queues.map((queue) => describeQueue(queue, presence)),
+    [t("Agents")]: colleagues
+      .filter(({ id, takes_calls }) => takes_calls && id !== except)
+      .map((colleague) => describeColleague(colleague, presence)),
+  };
+  const fits = ({ name }: Row) =>
+    name.toLocaleLowerCase().includes(words.trim().toLocaleLowerCase());
+  const found = Object.values(groups).flat().filter(fits);
+  const option = (row: Row) => {
+    const value = JSON.stringify(row.target);
+    const isDisabled = isCall && row.isAbsent;
+    return (
+      <label key={value} class="row check">
+        <input
+          type="radio"
+          name="target"
+          value={value}
+          disabled={isDisabled}
+          checked={value === chosen || (found.length === 1 && !isDisabled)}
+          onChange={() => setChosen(value)}
+        />
+        <bdi class="truncate grow">{row.name}</bdi>
+        <span class="small muted">{row.load}</span>
+        <span class="small">{row.state && <Status {...row.state} />}</span>
+      </label>
+    );
+  };
+  return (
+    <div class="field tight">
+      <span>{t("To a queue or a colleague")}</span>
+      <Input label={t("Search queues and colleagues")} value={words} onInput={setWords} />
+      <div
+        class="targets scroll"
+        role="radiogroup"
+        aria-label={t("To a queue or a colleague")}
+        tabIndex={0}
+      >
+        {found.length === 0 && <p class="muted">{t("Nothing was found.")}</p>}
+        {Object.entries(groups).flatMap(([title, rows]) => {
+          const shown = rows.filter(fits).sort((left, right) => rank(left) - rank(right));
+          return shown.length
+            ? [
+                <p key={title} class="label">
+                  {title}
+                </p>,
+                ...shown.map(option),
+              ]
+            : [];
+        })}
+      </div>
+    </div>
+  );
+}
+
+export const HandoverField = () => (
+  <label class="field">
+    <span>{t("Note for the next agent")}</span>
+    <textarea class="input" name="note" rows={2} dir="auto" maxLength={10_000} />
+  </label>
+);
