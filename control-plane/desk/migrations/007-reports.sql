@@ -1,0 +1,1 @@
+CREATE INDEX timing_resolved ON timing (ended_at) WHERE kind = 'resolution';

@@ -9,5 +9,6 @@ cfg_if::features! { if #[cfg(true)] {
     pub mod campaigns;
     mod workforce;
     mod reports;
+    mod live;
     pub mod privacy;
 }}

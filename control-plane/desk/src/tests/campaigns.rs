@@ -1,11 +1,15 @@
 //! Leads, lists and rules. Calls are in the end-to-end tests.
 
 use desk_operations::campaigns::attempts::{Attempt, Round};
+use desk_operations::campaigns::dialler;
 use desk_operations::campaigns::outcomes::{Outcome, collect, finish};
 use desk_operations::campaigns::spec::Campaign;
-use desk_platform::{DAY, HOUR, MINUTE, SECOND, Timestamp, now, rfc3339};
+use desk_platform::store::args;
+use desk_platform::{DAY, HOUR, MINUTE, SECOND, Timestamp, new_id, now, rfc3339};
 use serde_json::{Value, json};
 
+use super::providers::{accept, mock};
+use super::router::MockRouter;
 use super::site::{Site, call_id, event, preset};
 
 on_both!(
@@ -17,6 +21,7 @@ on_both!(
     a_market_pack_only_tightens_the_rules,
     a_wrong_campaign_names_its_key,
     a_skipped_row_still_withdraws_consent,
+    the_predictive_dialler_counts_only_on_agents_who_are_in_calls,
 );
 
 const WASHINGTON: &str = "+12025550101";
@@ -331,4 +336,43 @@ async fn a_skipped_row_still_withdraws_consent(site: Site) {
     let result = site.api.send_bytes("POST /v1/campaigns/a/leads", twice.into()).await.ok();
     assert_eq!(result["skipped"], 1);
     assert_eq!(site.ring("a", now(), Outcome::Answered).await, ["+12025550102"]);
+}
+
+async fn the_predictive_dialler_counts_only_on_agents_who_are_in_calls(site: Site) {
+    let mut queues = Vec::new();
+    // The first is the queue of a router of 0.3.0.
+    for (number, name, channel) in [(1, "a", None), (2, "b", Some("chat")), (3, "c", Some("voice"))]
+    {
+        let leads = (0..8).map(|lead| format!("+120255501{number}{lead}\n"));
+        let text = "hours = '0-24'\nmode = 'predictive'\ncalls_per_second = 100";
+        site.campaign(name, text, &String::from_iter(leads)).await;
+        // Earlier answers make room for abandoned calls.
+        let answers = (0..500).map(|_| args![new_id(), name, "predictive", now(), "answered"]);
+        let mut db = site.desk.store.write().await.unwrap();
+        db.insert("attempt (id, campaign, mode, placed_at, result)", answers.collect())
+            .await
+            .unwrap();
+        db.commit().await.unwrap();
+        let mut queue =
+            json!({ "name": name, "open": true, "free_for_calls": 1, "talking_s": vec![60; 150] });
+        if let Some(channel) = channel {
+            queue["channels"] = json!({ channel: { "busy": 150 } });
+        }
+        queues.push(queue);
+    }
+    let router =
+        MockRouter::start(move |_| vec![json!({ "type": "queues", "queues": queues })]).await;
+    let mesh = format!("api = ['{}']\napi_token_file = 'app'", mock(accept).await.0);
+    tokio::spawn(dialler::run(router.serve(&site, &mesh).await.desk));
+    let sql = "SELECT COUNT(*) FROM attempt WHERE lead_id IS NOT NULL GROUP BY campaign ORDER BY campaign";
+    let all_dialled = async {
+        loop {
+            match site.desk.store.all::<i64>(sql, args![]).await.unwrap() {
+                counts if counts.len() == 3 => return counts,
+                _ => tokio::time::sleep(SECOND / 50).await,
+            }
+        }
+    };
+    let counts = tokio::time::timeout(MINUTE, all_dialled).await.expect("a campaign does not dial");
+    assert!(matches!(counts[..], [1, 1, (5..)]), "{counts:?}");
 }

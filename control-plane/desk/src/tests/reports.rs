@@ -1,5 +1,5 @@
 use desk_platform::{
-    DAY, HOUR, MINUTE, SECOND, Timestamp, advance_clock, maintenance, new_id, now, rfc3339,
+    DAY, HOUR, MINUTE, SECOND, Timestamp, advance_clock, maintenance, now, rfc3339,
 };
 use serde_json::{Value, json};
 
@@ -17,7 +17,6 @@ on_both!(
     figures_follow_what_changes_after_they_were_cached,
     a_late_survey_answer_counts,
     a_ticket_that_is_lost_late_does_not_count_its_caller_twice,
-    a_transferred_chat_is_one_caller,
     only_call_backs_that_were_dialled_are_unanswered,
     agents_share_one_computation_of_the_day,
     the_shared_list_of_colleagues_follows_each_change,
@@ -38,7 +37,7 @@ async fn totals(site: &Site, names: &str) -> Value {
     pick(&report["total"], names)
 }
 
-fn pick(figures: &Value, names: &str) -> Value {
+pub(super) fn pick(figures: &Value, names: &str) -> Value {
     names.split(' ').map(|name| figures[name].clone()).collect()
 }
 
@@ -282,26 +281,6 @@ fn service_event(kind: &str, ticket: &str, mut data: Value) -> Value {
     data["queue"] = "support".into();
     data["entered_at"] = rfc3339(MONDAY).into();
     event(kind, ticket, data)
-}
-
-async fn a_transferred_chat_is_one_caller(site: Site) {
-    let [one, other] = [new_id(), new_id()];
-    // The first ticket is reported late. The last two are those of another service.
-    for (ticket, callers) in [
-        (format!("{one}.10"), 1),
-        (format!("{one}.9"), 1),
-        (format!("{other}.1"), 2),
-        ("order.1".to_owned(), 3),
-        ("order.2".to_owned(), 4),
-    ] {
-        let data = json!({ "channel": "chat", "result": "answered" });
-        site.receive(&[service_event("ticket.ended", &ticket, data)]).await;
-        for _ in 0..2 {
-            let report = site.api.get(&format!("/v1/report?{}&channel=chat", first_hour())).await;
-            assert_eq!(report["total"]["callers"], callers, "{ticket}");
-            maintenance::run_once(&site.desk, now()).await.unwrap();
-        }
-    }
 }
 
 async fn only_call_backs_that_were_dialled_are_unanswered(site: Site) {

@@ -1,1 +1,133 @@
-//! The page Live.
+//! The page Live, and the reports of conversations.
+
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use chaos::endpoint::centre::Client;
+use chaos::lab::browsers::Tenant;
+use chaos::lab::desk::Desk;
+use chaos::peers::browser::{BrowserOptions, Engine, Page};
+use chaos::peers::eventually;
+use serde_json::json;
+use tests::console::{go, shows};
+use tests::desk::mail::MailServer;
+use tests::desk::{
+    Api, CHAT_SECRET, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, start_mesh, write_in_chat,
+};
+
+use super::page::{click, open};
+use crate::console::pages::{inspect, visit};
+use crate::run;
+
+#[test]
+fn three_chats_and_an_e_mail_are_no_call_and_no_work_in_other_queues() {
+    run(async {
+        let scene = start_mesh(&["fra1"]).await?;
+        let mesh = &scene.mesh;
+        let mut desk = init(mesh).await?;
+        desk.edit("centre.toml", |text| text + "[queues.sales]\n")?;
+        desk.connect(mesh, HOTLINE).await?;
+        let mail = MailServer::start(&mut desk).await?;
+        desk.put("channel mail", "email", "secret", |text| MailServer::configure(&text, ""))
+            .await?;
+        desk.put("channel web", "chat", CHAT_SECRET, |text| text).await?;
+        desk.serve().await?;
+        let api = Api::new(&desk).await?;
+        let working = add_agent(&api, "01").await?;
+        roster(&desk, &add_agent(&api, "02").await?)?;
+        let claims = json!({ "role": "agent", "capacity": { "voice": 1, "chat": 3, "email": 3 } });
+        let token = Tenant::open("acme", desk.dir.join("signing.key"))?.token(&working, &claims)?;
+        let agent = Client::log_in(&[mesh.app("fra1--apps")?.clone()], token).await?;
+        agent.set_status("available").await?;
+        mail.send("From: c@example.org\nSubject: Invoice\n\nWhere is it?").await?;
+        await_active(&agent, 1).await?;
+        for number in 1..=3 {
+            write_as_customer(&desk, number).await?;
+            let ticket = agent.item("offered").await?.ticket;
+            agent.command(json!({ "type": "accept", "ticket": ticket })).await?;
+            await_active(&agent, 1 + number).await?;
+        }
+
+        let browser = BrowserOptions::new(Engine::Chromium).start(mesh.dir()).await?;
+        let page = open(&browser, &desk.link().await?).await?;
+        go(&page, "/live").await?;
+        // Waiting, in progress and free agents.
+        let mut expected = [
+            "sales Calls 0 0 0",
+            "support Calls 0 0 0",
+            "support E-mail 0 1 1",
+            "support Chat 0 3 0",
+        ];
+        await_queues(&page, &expected).await?;
+        shows(&page, r"Late.*Agent 02\s+Late by 3\d min.*Agent 01\s+Writing.*Customer 3").await?;
+        page.wait_for(
+            "document.querySelectorAll('.work a[href^=\"/conversations/\"]').length === 4",
+        )
+        .await?;
+
+        write_as_customer(&desk, 4).await?;
+        let callers = Callers::start(mesh, "fra1")?;
+        callers.dial(CUSTOMER, HOTLINE);
+        expected[1] = "support Calls 1 0 0";
+        expected[3] = "support Chat 1 3 0";
+        await_queues(&page, &expected).await?;
+        shows(&page, r"Waiting customers.*\+49.*Customer 4\s+<x-stranger>").await?;
+        inspect(&page, "desk-live-text").await?;
+        callers.agent.hang_up_all();
+        check_reports(&page, &api).await
+    });
+}
+
+async fn add_agent(api: &Api, number: &str) -> Result<String> {
+    let (email, name) = (format!("agent{number}@example.com"), format!("Agent {number}"));
+    let user = json!({ "email": email, "name": name, "rights": { "roles": ["agent"] } });
+    api.post("/v1/users", &user).await
+}
+
+/// The API plans only shifts that have not begun.
+fn roster(desk: &Desk, agent: &str) -> Result<()> {
+    let began = std::time::UNIX_EPOCH.elapsed()?.as_millis() - 30 * 60_000;
+    let sql = format!(
+        "INSERT INTO shift VALUES ('1', '', '', '{agent}', 'support', {began}, {began} + 7200000)"
+    );
+    let script = "import sqlite3, sys; sqlite3.connect(sys.argv[1], 60).executescript(sys.argv[2])";
+    let mut python = Command::new("python3");
+    python.args(["-c", script]).arg(desk.dir.join("desk.sqlite")).arg(sql);
+    ensure!(python.status()?.success(), "the shift was not stored");
+    Ok(())
+}
+
+async fn write_as_customer(desk: &Desk, number: usize) -> Result<()> {
+    let customer = json!({ "sub": number.to_string(), "name": format!("Customer {number}") });
+    write_in_chat(desk, &customer, "0", "<x-stranger> has not arrived").await
+}
+
+async fn await_active(agent: &Client, count: usize) -> Result<()> {
+    eventually(&format!("the agent has {count} items"), TIMEOUT, async || {
+        let active = agent.items().into_iter().filter(|item| item.state == "active");
+        Ok((active.count() == count).then_some(()))
+    })
+    .await
+}
+
+async fn await_queues(page: &Page, expected: &[&str]) -> Result<()> {
+    let rows = "[...document.querySelectorAll('table[aria-label=Queues] tbody tr')]
+        .map((row) => [0, 1, 3, 6, 7].map((index) => row.cells[index].innerText.trim()).join(' '))";
+    if page.wait_for(&format!("{rows}.join() === {}", json!(expected.join(",")))).await.is_err() {
+        let shown: Vec<String> = page.eval(rows).await?;
+        ensure!(shown == expected, "the queues are {shown:?}");
+    }
+    Ok(())
+}
+
+async fn check_reports(page: &Page, api: &Api) -> Result<()> {
+    let live = api.get("/v1/live").await?;
+    let mut conversations = live["conversations"].as_array().into_iter().flatten();
+    let chat = conversations.find(|it| it["medium"] == "chat").and_then(|it| it["id"].as_str());
+    let reply = json!({ "text": "It comes today", "change": { "status": "resolved" } });
+    api.post(&format!("/v1/conversations/{}/messages", chat.context("no chat")?), &reply).await?;
+    let figures = r"Offered\s+5\s+1 got a reply.*Resolved\s+1\b.*Details.*E-mail\s+1\s+0.*Chat\s+4\s+1\s+0\s+1\b";
+    visit(page, "desk-reports-text", "/reports?channel=text&by=channel", figures).await?;
+    click(page, "Yesterday").await?;
+    shows(page, "No conversation has begun").await
+}

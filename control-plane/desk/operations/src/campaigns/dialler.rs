@@ -15,7 +15,7 @@ use desk_platform::{DAY, Desk, SECOND, Timestamp, new_id, now};
 use proto::centre::result::ANSWERED;
 use proto::centre::{
     AgentState, Command, Item, ItemState, Message, QueueStatus, Request, Selection, TicketKind,
-    TicketUpdate,
+    TicketUpdate, VOICE,
 };
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -308,7 +308,8 @@ impl Dialler {
         let queue = self.queues.get(&campaign.queue);
         let queue = queue.with_context(|| format!("the centre has no queue {}", campaign.queue))?;
         ensure!(queue.open, "the queue {} is closed", queue.name);
-        let busy = (queue.talking_s.len() + queue.wrap_left_s.len()) as u32;
+        // A router of 0.3.0 does not say who is in a call, so nobody is expected to become free.
+        let busy = queue.channels.get(VOICE).map_or(0, |calls| calls.busy);
         let is_predictive = campaign.mode == Mode::Predictive;
         let free = queue.free_for_calls.saturating_sub(if is_predictive { leaving } else { 0 });
         let pace = Pace { free, busy, ..day.to_pace(&mut db, campaign).await? };

@@ -26,7 +26,7 @@ const NULLS: &str = "cached_wrap_ms = NULL, cached_is_outbound = NULL, cached_is
 
 /// Whether a campaign, an agent or a program has placed the call of the ticket `t`. The mesh gives the
 /// ticket of a predictive campaign the kind `inbound`.
-pub(crate) const IS_OUTBOUND: &str = "COALESCE(t.cached_is_outbound, (SELECT is_outbound FROM call WHERE id = t.call_id), \
+pub(super) const IS_OUTBOUND: &str = "COALESCE(t.cached_is_outbound, (SELECT is_outbound FROM call WHERE id = t.call_id), \
     CASE WHEN t.kind IN ('outbound', 'callback') THEN 1 ELSE 0 END)";
 
 pub(super) fn register(app: &mut App) {
@@ -34,19 +34,10 @@ pub(super) fn register(app: &mut App) {
     app.on::<TicketEnded>(clear_ended);
     app.on::<TicketLost>(clear_lost);
     app.on::<SurveyAnswered>(clear_surveyed);
-    app.on::<TicketWrapped>(clear_ticket);
+    app.on::<TicketWrapped>(clear_wrapped);
     app.on::<CallCreated>(clear_later_calls);
     app.on::<ContactMerged>(clear_merged);
     app.on::<ContactUnmerged>(clear_unmerged);
-}
-
-/// Returns the condition that the ticket `name` is of the same conversation as the ticket with this id. It fits the
-/// index `ticket_conversation`. The tickets of other services are unrelated, however they are numbered.
-fn is_of_conversation(name: &str, id: &str) -> String {
-    format!(
-        "{name}.channel <> 'voice' AND RTRIM({name}.id, '0123456789') = RTRIM({id}, '0123456789') \
-         AND {id} LIKE '________-____-____-____-____________.%'"
-    )
 }
 
 /// Returns the name of each value, and the SQL that looks it up for the ticket `t`.
@@ -54,20 +45,17 @@ pub(super) fn lookups() -> [(&'static str, String); 5] {
     let position = |name: &str| {
         format!("(COALESCE({name}.queued_at, {name}.entered_at), LENGTH({name}.id), {name}.id)")
     };
-    let has_no_other = |relation: &str, condition: &str, side: char| {
+    let has_no_other = |condition: &str, side: char| {
         format!(
-            "NOT EXISTS (SELECT 1 FROM ticket AS other WHERE {relation} \
+            "NOT EXISTS (SELECT 1 FROM ticket AS other WHERE other.call_id = t.call_id \
              AND other.kind <> 'consultation' AND other.result {condition} AND {} {side} {})",
             position("other"),
             position("t")
         )
     };
-    let same_call = "other.call_id = t.call_id";
-    let is_first = [same_call, &is_of_conversation("other", "t.id")]
-        .map(|relation| has_no_other(relation, "<> 'closed'", '<'));
+    let is_first = has_no_other("<> 'closed'", '<');
     // A survey and a repeated contact belong to a call, and count once for it.
-    let is_last =
-        format!("t.result = 'answered' AND {}", has_no_other(same_call, "= 'answered'", '>'));
+    let is_last = format!("t.result = 'answered' AND {}", has_no_other("= 'answered'", '>'));
     let is_repeat = format!(
         "EXISTS (SELECT 1 FROM call AS c JOIN contact AS p ON p.id = c.contact_id \
          JOIN contact AS member ON member.id = COALESCE(p.merged_into, p.id) OR member.merged_into = COALESCE(p.merged_into, p.id) \
@@ -79,7 +67,7 @@ pub(super) fn lookups() -> [(&'static str, String); 5] {
     [
         ("wrap_ms", WRAP_MS.to_owned()),
         ("is_outbound", IS_OUTBOUND.to_owned()),
-        ("is_first", flag(&is_first.join(" AND "))),
+        ("is_first", flag(&is_first)),
         ("is_repeat", flag(&format!("{is_last} AND {is_repeat}"))),
         (
             "score",
@@ -105,12 +93,10 @@ async fn fill(_: &Desk, db: &mut Db, tick: &Tick) -> Result<()> {
 }
 
 async fn clear_ended(_: &Desk, db: &mut Db, ended: &TicketEnded) -> Result<()> {
-    if let Some(call) = &ended.call_id {
-        return clear_call(db, call).await;
+    match &ended.call_id {
+        Some(call) => clear_call(db, call).await,
+        None => clear_ticket(db, &ended.ticket).await,
     }
-    let related = is_of_conversation("ticket", "$1");
-    let sql = format!("UPDATE ticket SET {NULLS} WHERE id = $1 OR ({related})");
-    db.run(&sql, args![&ended.ticket]).await.map(drop)
 }
 
 async fn clear_lost(_: &Desk, db: &mut Db, lost: &TicketLost) -> Result<()> {
@@ -125,10 +111,12 @@ async fn clear_call(db: &mut Db, call: &CallId) -> Result<()> {
     db.run(&format!("UPDATE ticket SET {NULLS} WHERE call_id = $1"), args![call]).await.map(drop)
 }
 
-async fn clear_ticket(_: &Desk, db: &mut Db, wrapped: &TicketWrapped) -> Result<()> {
-    db.run(&format!("UPDATE ticket SET {NULLS} WHERE id = $1"), args![&wrapped.ticket])
-        .await
-        .map(drop)
+async fn clear_wrapped(_: &Desk, db: &mut Db, wrapped: &TicketWrapped) -> Result<()> {
+    clear_ticket(db, &wrapped.ticket).await
+}
+
+async fn clear_ticket(db: &mut Db, ticket: &str) -> Result<()> {
+    db.run(&format!("UPDATE ticket SET {NULLS} WHERE id = $1"), args![ticket]).await.map(drop)
 }
 
 /// A call that is reported late makes repeats of the person's later calls.

@@ -11,12 +11,12 @@ use desk_platform::http::{Context, Download, Empty};
 use futures_util::{StreamExt as _, stream};
 use jiff::tz::TimeZone;
 
-use super::figures::Figures;
+use super::figures::{Figures, TextFigures};
 use super::tickets::{self, TicketRow};
 use super::{Group, ReportRow, Selection, build};
 
 const BATCH: i64 = 500;
-const TICKET_COLUMNS: &str = "ticket call_id contact entered_at queue result ended_by agent wait_ms talk_ms hold_ms wrap_ms disposition score direction";
+const TICKET_COLUMNS: &str = "ticket call_id contact entered_at queue result ended_by agent wait_ms talk_ms hold_ms wrap_ms disposition score direction conversation_id";
 
 fn line(cells: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let cell = |text: &str| {
@@ -60,16 +60,21 @@ pub(super) async fn report(cx: Context, selection: Selection, _: Empty) -> Resul
         Group::Queue => "queue",
         Group::Agent => "agent",
         Group::Disposition => "disposition",
+        Group::Channel => "channel",
         _ => "from",
     };
-    let head =
-        format!("\u{feff}{}", line([heading].into_iter().chain(Figures::COLUMNS.split(' '))));
+    let mut columns = Vec::from_iter(Figures::COLUMNS.split(' '));
+    if selection.has_conversations() {
+        columns.extend(TextFigures::COLUMNS.split(' '));
+    }
+    let head = format!("\u{feff}{}", line([&heading].into_iter().chain(&columns)));
     let write = move |row: ReportRow| {
         let name = names.get(&row.key).filter(|_| selection.group == Group::Agent);
         let key = row.from.map(|from| local_time(from, &zone)).or(name.cloned()).unwrap_or(row.key);
         let figures = serde_json::to_value(&row.figures)?;
-        let cell = |name| figures.get(name)?.as_number().map(ToString::to_string);
-        let cells = Figures::COLUMNS.split(' ').map(|name| cell(name).unwrap_or_default());
+        let find = |name: &str| figures.get(name).or_else(|| figures.get("text")?.get(name));
+        let cell = |name: &str| find(name)?.as_number().map(ToString::to_string);
+        let cells = columns.iter().map(|name| cell(name).unwrap_or_default());
         anyhow::Ok(line([key].into_iter().chain(cells)))
     };
     cx.audit("report.export", heading).await?;
@@ -101,9 +106,9 @@ impl TicketExport {
         let times = [ticket.wait_ms, ticket.talk_ms, ticket.hold_ms, ticket.wrap_ms]
             .map(|ms| ms.to_string());
         let outcome = [text(&ticket.disposition), text(&row.score.map(|score| score.to_string()))];
-        line(
-            start.into_iter().chain(end).chain(times).chain(outcome).chain([row.direction.clone()]),
-        )
+        let conversation = row.conversation_id.as_deref().unwrap_or_default().to_owned();
+        let last = [row.direction.clone(), conversation];
+        line(start.into_iter().chain(end).chain(times).chain(outcome).chain(last))
     }
 
     /// Returns the lines after a cursor, and the next cursor.

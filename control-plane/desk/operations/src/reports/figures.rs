@@ -1,5 +1,7 @@
 //! The definitions of the figures.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -25,13 +27,130 @@ pub(super) struct TicketSums {
     repeats: i64,
 }
 
+/// The sums of the first responses that have one key and one result.
+#[derive(Deserialize)]
+pub(super) struct FirstResponseSums {
+    pub(super) key: String,
+    result: String,
+    conversations: i64,
+    late: i64,
+    transfers: i64,
+    wait_ms: i64,
+    /// The conversations whose handle time is known.
+    handled: i64,
+    handle_ms: i64,
+}
+
+#[derive(Clone, Copy, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum TimingKind {
+    First,
+    Next,
+    Resolution,
+}
+
+/// The responses or resolutions that have one key and have taken equally long.
+#[derive(Deserialize)]
+pub(super) struct DurationSums {
+    pub(super) key: String,
+    kind: TimingKind,
+    seconds: i64,
+    count: i64,
+    reopened: i64,
+}
+
+/// How often each number of seconds occurs.
+#[derive(Default)]
+struct Histogram(BTreeMap<i64, i64>);
+
+impl Histogram {
+    fn count(&self) -> i64 {
+        self.0.values().sum()
+    }
+
+    /// Returns the least value that this share of the values does not exceed.
+    fn percentile(&self, percent: i64) -> Option<i64> {
+        let mut missing = self.count() * percent;
+        let found = self.0.iter().find(|(_, count)| {
+            missing -= **count * 100;
+            missing <= 0
+        });
+        found.map(|(seconds, _)| *seconds)
+    }
+}
+
+#[derive(Default)]
+struct TextSums {
+    waiting: i64,
+    no_reply: i64,
+    overdue: i64,
+    /// Those of `waiting` and `no_reply` that are not late.
+    uncounted: i64,
+    first: Histogram,
+    next: Histogram,
+    resolution: Histogram,
+    reopened: i64,
+}
+
+/// What only conversations have. Times leave out the time in which a conversation was pending.
+#[derive(Serialize, JsonSchema)]
+pub(super) struct TextFigures {
+    /// Offered conversations that still wait for their first response.
+    waiting: i64,
+    /// Offered conversations that were resolved, or set to pending, without a response.
+    no_reply: i64,
+    /// First responses that have missed their deadline, whatever became of them.
+    overdue: i64,
+    first_response_median_s: Option<i64>,
+    first_response_p90_s: Option<i64>,
+    next_responses: i64,
+    next_response_median_s: Option<i64>,
+    next_response_p90_s: Option<i64>,
+    /// Conversations count in the interval of their last resolution.
+    resolved: i64,
+    resolution_median_s: Option<i64>,
+    resolution_p90_s: Option<i64>,
+    /// The share of `resolved` that had been reopened.
+    reopen_rate: Option<f64>,
+}
+
+impl TextFigures {
+    /// The further columns of an export.
+    pub(super) const COLUMNS: &str = "waiting no_reply overdue first_response_median_s first_response_p90_s \
+        next_responses next_response_median_s next_response_p90_s resolved resolution_median_s resolution_p90_s reopen_rate";
+}
+
+impl TextSums {
+    fn figures(&self) -> TextFigures {
+        TextFigures {
+            waiting: self.waiting,
+            no_reply: self.no_reply,
+            overdue: self.overdue,
+            first_response_median_s: self.first.percentile(50),
+            first_response_p90_s: self.first.percentile(90),
+            next_responses: self.next.count(),
+            next_response_median_s: self.next.percentile(50),
+            next_response_p90_s: self.next.percentile(90),
+            resolved: self.resolution.count(),
+            resolution_median_s: self.resolution.percentile(50),
+            resolution_p90_s: self.resolution.percentile(90),
+            reopen_rate: ratio(self.reopened, self.resolution.count()),
+        }
+    }
+}
+
+fn ratio(part: i64, whole: i64) -> Option<f64> {
+    (whole > 0).then(|| (part as f64 / whole as f64 * 1e4).round() / 1e4)
+}
+
 #[derive(Clone, Default, Serialize, JsonSchema)]
 pub(super) struct Counts {
     /// Inbound tickets: the sum of `answered`, `abandoned`, `callbacks`, `timed_out`, `full`, `left`, `redirected`, `errors` and `lost`.
+    /// A conversation counts once, and adds `text.waiting` and `text.no_reply` to this sum.
     offered: i64,
-    /// The offered tickets that are the first of their call or conversation.
+    /// The offered tickets that are the first of their call.
     callers: i64,
-    /// The offered tickets that ended with a transfer.
+    /// The offered tickets that ended with a transfer, or the conversations that another agent has gone on with.
     transfers: i64,
     pub(super) answered: i64,
     /// Including the short ones, of at most 5 s.
@@ -64,8 +183,10 @@ pub(super) struct Counts {
 #[derive(Default)]
 pub(super) struct Sums {
     counts: Counts,
-    in_target: i64,
+    text: TextSums,
+    pub(super) in_target: i64,
     wait_ms: i64,
+    handled: i64,
     handle_ms: i64,
     satisfied: i64,
     busy_ms: i64,
@@ -85,6 +206,9 @@ pub(super) struct Figures {
     occupancy: Option<f64>,
     /// The share of the answers that are 4 or 5.
     csat: Option<f64>,
+    /// Absent for calls.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    text: Option<TextFigures>,
 }
 
 impl Figures {
@@ -105,6 +229,7 @@ impl Sums {
             "answered" => {
                 self.in_target += sums.in_target;
                 self.wait_ms += sums.wait_ms;
+                self.handled += sums.tickets;
                 self.handle_ms += sums.handle_ms;
                 self.satisfied += sums.satisfied;
                 counts.surveys += sums.surveys;
@@ -129,6 +254,41 @@ impl Sums {
         counts.transfers += sums.transfers;
     }
 
+    pub(super) fn add_first_responses(&mut self, sums: &FirstResponseSums) {
+        let in_time = sums.conversations - sums.late;
+        let count = match sums.result.as_str() {
+            "answered" => {
+                self.in_target += in_time;
+                self.wait_ms += sums.wait_ms;
+                self.handled += sums.handled;
+                self.handle_ms += sums.handle_ms;
+                &mut self.counts.answered
+            }
+            "abandoned" => &mut self.counts.abandoned,
+            result => {
+                self.text.uncounted += in_time;
+                if result == "waiting" { &mut self.text.waiting } else { &mut self.text.no_reply }
+            }
+        };
+        *count += sums.conversations;
+        self.text.overdue += sums.late;
+        self.counts.offered += sums.conversations;
+        self.counts.callers += sums.conversations;
+        self.counts.transfers += sums.transfers;
+    }
+
+    pub(super) fn add_durations(&mut self, sums: &DurationSums) {
+        let histogram = match sums.kind {
+            TimingKind::First => &mut self.text.first,
+            TimingKind::Next => &mut self.text.next,
+            TimingKind::Resolution => {
+                self.text.reopened += sums.reopened;
+                &mut self.text.resolution
+            }
+        };
+        *histogram.0.entry(sums.seconds).or_default() += sums.count;
+    }
+
     pub(super) const fn add_offers(&mut self, missed: i64, declined: i64) {
         self.counts.missed_offers += missed;
         self.counts.declined_offers += declined;
@@ -144,20 +304,32 @@ impl Sums {
         self.busy_ms += other.busy_ms;
     }
 
-    pub(super) fn figures(&self) -> Figures {
-        let ratio = |part: i64, whole: i64| {
-            (whole > 0).then(|| (part as f64 / whole as f64 * 1e4).round() / 1e4)
-        };
+    /// Returns the divisor of the service level.
+    pub(super) const fn counted(&self) -> i64 {
         let counts = &self.counts;
-        let counted = counts.offered - counts.short_abandoned - counts.callbacks;
+        counts.offered - counts.short_abandoned - counts.callbacks - self.text.uncounted
+    }
+
+    pub(super) fn resolved(&self) -> i64 {
+        self.text.resolution.count()
+    }
+
+    pub(super) fn done(&self) -> i64 {
+        self.counts.answered + self.counts.outbound + self.resolved()
+    }
+
+    pub(super) fn figures(&self, has_text: bool) -> Figures {
+        let counts = &self.counts;
+        let counted = self.counted();
         Figures {
             counts: counts.clone(),
             service_level: ratio(self.in_target, counted),
             abandon_rate: ratio(counts.abandoned - counts.short_abandoned, counted),
             answer_time_s: ratio(self.wait_ms, counts.answered * 1_000),
-            handle_time_s: ratio(self.handle_ms, counts.answered * 1_000),
+            handle_time_s: ratio(self.handle_ms, self.handled * 1_000),
             occupancy: ratio(self.busy_ms, self.staffed_ms),
             csat: ratio(self.satisfied, counts.surveys),
+            text: has_text.then(|| self.text.figures()),
         }
     }
 }

@@ -1,8 +1,11 @@
-//! Reports are queries over the tickets that have ended. A ticket counts in the interval in which it entered.
+//! Reports are queries over the tickets that have ended, and over the responses and resolutions of conversations.
+//! A ticket counts in the interval in which it entered.
 
 mod cache;
+mod conversations;
 mod export;
 mod figures;
+mod source;
 mod sums;
 mod text;
 mod tickets;
@@ -17,15 +20,19 @@ use desk_platform::http::{Api, Context, Empty};
 use desk_platform::roles::Scope;
 use desk_platform::store::{Cell, args};
 use desk_platform::{App, DAY, Timestamp};
-use desk_records::timeline::DISPOSITION;
 use jiff::tz::TimeZone;
+use proto::centre::VOICE;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::cache::IS_OUTBOUND;
+use self::cache::IS_OUTBOUND;
 use self::figures::{Figures, IS_LOST};
+pub(crate) use self::source::offered;
+use self::source::{IS_OF_CONVERSATION, Source};
 use self::sums::Totals;
 
+/// The channel that selects everything but calls.
+const TEXT: &str = "text";
 const QUARTER: Duration = Duration::from_mins(15);
 const PERIOD_MAX: Duration = DAY.saturating_mul(400);
 /// In the year 2286.
@@ -41,6 +48,9 @@ enum Group {
     Queue,
     Agent,
     Disposition,
+    Channel,
+    #[serde(skip)]
+    QuarterQueueAndChannel,
 }
 
 impl Group {
@@ -56,19 +66,42 @@ enum Direction {
     Outbound,
 }
 
+#[derive(Clone, Copy, Default, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+enum Hours {
+    #[default]
+    Calendar,
+    Business,
+}
+
+impl Hours {
+    /// Returns the SQL of the length of the response or resolution `t`.
+    const fn duration_ms(self) -> &'static str {
+        match self {
+            Self::Calendar => "t.duration_ms",
+            Self::Business => "COALESCE(t.business_ms, t.duration_ms)",
+        }
+    }
+}
+
 #[derive(Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Selection {
     /// It is rounded down to a quarter of an hour, and `to` is rounded up.
     from: Timestamp,
     to: Timestamp,
-    /// `voice`, which is the default, `chat` or `email`.
+    /// `voice`, which is the default, `chat`, `email`, or `text` for all but calls.
     channel: Option<String>,
+    /// One of the configured channels that `channel` includes.
+    channel_name: Option<String>,
+    /// Whether the times of conversations leave out the hours in which their queue was closed.
+    #[serde(default)]
+    hours: Hours,
     queue: Option<String>,
     agent: Option<String>,
     disposition: Option<String>,
     /// For lists of tickets only, such as `abandoned`. Those with `closed` are listed only if it is given.
-    /// `lost` includes the results that desk does not know.
+    /// `lost` includes the results that desk does not know. `resolved` lists the conversations resolved in the period.
     result: Option<String>,
     /// For lists of tickets only. Either leaves out consultations.
     direction: Option<Direction>,
@@ -99,26 +132,45 @@ impl Selection {
             .map_err(|_| invalid("time_zone", "must be a name such as Europe/Berlin"))
     }
 
-    /// Returns the condition on the ticket `t`, and its parameters. The table `own` has the time and the agent.
-    fn condition(&self, own: &str, part: &Range<Timestamp>) -> (String, Vec<Cell>) {
+    fn has_conversations(&self) -> bool {
+        matches!(self.channel.as_deref(), Some(TEXT | "chat" | "email"))
+    }
+
+    /// Returns the condition on the source's table, and its parameters, which are the same for every source.
+    fn condition(&self, source: Source, part: &Range<Timestamp>) -> (String, Vec<Cell>) {
+        let own = source.owner();
+        let (is, channel) = match self.channel.as_deref().unwrap_or(VOICE) {
+            TEXT => ("<>", VOICE),
+            channel => ("=", channel),
+        };
         let mut sql = format!(
-            "{own}.entered_at >= $1 AND {own}.entered_at < $2 AND t.result IS NOT NULL AND t.channel = $3"
+            "{own}.entered_at >= $1 AND {own}.entered_at < $2 AND t.result IS NOT NULL AND t.channel {is} $3"
         );
-        let mut args = args![part.start, part.end, self.channel.as_deref().unwrap_or("voice")];
+        let mut args = args![part.start, part.end, channel];
         let is_lost = self.result.as_deref() == Some("lost");
-        if is_lost {
-            sql += &format!(" AND {IS_LOST}");
-        }
         for (column, value) in [
             ("t.queue", &self.queue),
             (&format!("{own}.agent"), &self.agent),
             ("t.result", if is_lost { &None } else { &self.result }),
-            (DISPOSITION, &self.disposition),
+            (source.disposition(), &self.disposition),
+            (source.channel_name(), &self.channel_name),
         ] {
             if value.is_some() {
                 args.push(value.into());
                 sql += &format!(" AND {column} = ${}", args.len());
             }
+        }
+        if matches!(source, Source::Responses | Source::Resolutions) {
+            if is_lost || self.direction == Some(Direction::Outbound) {
+                sql += " AND 0 = 1";
+            }
+            return (sql, args);
+        }
+        if source == Source::Tickets && self.has_conversations() {
+            sql += &format!(" AND NOT {IS_OF_CONVERSATION}");
+        }
+        if is_lost {
+            sql += &format!(" AND {IS_LOST}");
         }
         if let Some(direction) = self.direction {
             let flag = u8::from(direction == Direction::Outbound);
@@ -137,7 +189,7 @@ struct Report {
 
 #[derive(Serialize, JsonSchema)]
 struct ReportRow {
-    /// The queue, agent or disposition. It is empty for tickets without one, and for an interval.
+    /// The queue, agent, disposition or channel. It is empty for tickets without one, and for an interval.
     key: String,
     /// The start of an interval.
     from: Option<Timestamp>,
@@ -146,12 +198,13 @@ struct ReportRow {
 
 async fn build(cx: &Context, selection: &Selection) -> Result<Report> {
     let Totals { all, rows, .. } = Totals::read(&cx.store, selection).await?;
+    let has_text = selection.has_conversations();
     let rows = rows.into_iter().map(|((from, key), sums)| ReportRow {
         key,
         from,
-        figures: sums.figures(),
+        figures: sums.figures(has_text),
     });
-    Ok(Report { total: all.figures(), rows: rows.collect() })
+    Ok(Report { total: all.figures(has_text), rows: rows.collect() })
 }
 
 pub(crate) fn register(app: &mut App) {
@@ -189,7 +242,13 @@ fn routes(api: &mut Api) {
         "GET /v1/me/figures",
         Scope::Phone,
         "Compute an agent's own figures of today",
-        today::read,
+        today::read_own,
+    );
+    api.route(
+        "GET /v1/live/today",
+        Scope::Supervise,
+        "Compute today's service level of each hour, queue and channel",
+        today::read_centre,
     );
 }
 

@@ -9,10 +9,10 @@ use std::time::Duration;
 use anyhow::Result;
 use desk_platform::store::{Db, Store, args};
 use desk_platform::{DAY, MINUTE, Timestamp, millis};
-use desk_records::timeline::DISPOSITION;
 use jiff::tz::TimeZone;
 
 use super::figures::{Sums, TicketSums};
+use super::source::Source;
 use super::{Group, QUARTER, Selection, cache};
 
 const PART: Duration = DAY.saturating_mul(4);
@@ -44,13 +44,18 @@ pub(super) fn interval_start(
     })
 }
 
-/// Returns the SQL of the key of the ticket `t`. The table `own` has the agent.
-fn key(group: Group, own: &str) -> String {
+/// Returns the SQL of the key of a source's row.
+pub(super) fn key(group: Group, source: Source) -> String {
+    let quarter = format!("CAST(t.entered_at - t.entered_at % {} AS TEXT)", millis(QUARTER));
     match group {
         Group::Queue => "t.queue".to_owned(),
-        Group::Agent => format!("COALESCE({own}.agent, '')"),
-        Group::Disposition => format!("COALESCE({DISPOSITION}, '')"),
-        _ => format!("CAST(t.entered_at - t.entered_at % {} AS TEXT)", millis(QUARTER)),
+        Group::Agent => format!("COALESCE({}.agent, '')", source.owner()),
+        Group::Disposition => format!("COALESCE({}, '')", source.disposition()),
+        Group::Channel => source.channel_name().to_owned(),
+        Group::QuarterQueueAndChannel => {
+            format!("{quarter} || ' ' || t.queue || ' ' || {}", source.channel_name())
+        }
+        Group::Quarter | Group::Hour | Group::Day => quarter,
     }
 }
 
@@ -74,7 +79,7 @@ fn sum_tickets(group: Group, condition: &str, is_cached: bool) -> String {
          CAST(SUM(talk_ms + hold_ms + wrap_ms) AS BIGINT) AS handle_ms, COUNT(*) FILTER (WHERE score > 0) AS surveys, \
          COUNT(*) FILTER (WHERE score >= 4) AS satisfied, CAST(SUM(is_repeat) AS BIGINT) AS repeats \
          FROM selected GROUP BY 1, 2",
-        key(group, "t"),
+        key(group, Source::Tickets),
         values.join(", ")
     )
 }
@@ -112,6 +117,12 @@ impl Totals {
         for part in parts {
             totals.add_tickets(&mut db, selection, part).await?;
             totals.add_offers(&mut db, selection, part).await?;
+            if selection.has_conversations() {
+                totals.add_first_responses(&mut db, selection, part).await?;
+                for source in [Source::Responses, Source::Resolutions] {
+                    totals.add_durations(&mut db, selection, source, part).await?;
+                }
+            }
         }
         Ok(totals)
     }
@@ -122,8 +133,11 @@ impl Totals {
         parts: &[Range<Timestamp>],
     ) -> Result<Self> {
         let mut totals = Self::new(selection)?;
-        // An agent's time belongs to no queue or disposition.
-        if selection.queue.is_some() || selection.disposition.is_some() {
+        // An agent's time belongs to no queue, disposition or channel.
+        if [&selection.queue, &selection.disposition, &selection.channel_name]
+            .into_iter()
+            .any(Option::is_some)
+        {
             return Ok(totals);
         }
         let agent = selection.agent.as_deref();
@@ -138,7 +152,7 @@ impl Totals {
     }
 
     /// Changes both the total and the row of a key.
-    fn add(&mut self, key: &str, change: impl Fn(&mut Sums)) -> Result<()> {
+    pub(super) fn add(&mut self, key: &str, change: impl Fn(&mut Sums)) -> Result<()> {
         let key = if self.group.is_by_time() {
             let quarter = Timestamp::from_millis(key.parse()?);
             (Some(interval_start(quarter, self.group, &self.zone)?), String::new())
@@ -156,7 +170,7 @@ impl Totals {
         selection: &Selection,
         part: &Range<Timestamp>,
     ) -> Result<()> {
-        let (condition, args) = selection.condition("t", part);
+        let (condition, args) = selection.condition(Source::Tickets, part);
         for is_cached in [true, false] {
             let sql = sum_tickets(self.group, &condition, is_cached);
             for tickets in db.all::<TicketSums>(&sql, args.clone()).await? {
@@ -172,13 +186,13 @@ impl Totals {
         selection: &Selection,
         part: &Range<Timestamp>,
     ) -> Result<()> {
-        let (condition, args) = selection.condition("o", part);
+        let (condition, args) = selection.condition(Source::Offers, part);
         // For a join, PostgreSQL would read all tickets.
         let sql = format!(
             "SELECT (SELECT {} FROM ticket AS t WHERE t.id = o.ticket_id AND {condition}), \
              COUNT(*) FILTER (WHERE o.result = 'missed'), COUNT(*) FILTER (WHERE o.result <> 'missed') \
              FROM failed_offer AS o WHERE o.entered_at >= $1 AND o.entered_at < $2 GROUP BY 1",
-            key(self.group, "o")
+            key(self.group, Source::Offers)
         );
         for (key, missed, declined) in db.all::<(Option<String>, i64, i64)>(&sql, args).await? {
             let Some(key) = key else { continue };

@@ -1,17 +1,20 @@
-//! The tickets behind a report.
+//! The tickets behind a report. A conversation is listed once, as its first response or its resolution.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::Result;
+use desk_platform::Timestamp;
 use desk_platform::http::{Context, Empty, List, PAGE, read_cursor, write_cursor};
 use desk_platform::store::{Db, args};
-use desk_records::ids::ContactId;
+use desk_records::ids::{ContactId, ConversationId};
 use desk_records::timeline::{DISPOSITION, Ticket, WRAP_MS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::Selection;
 use super::cache::IS_OUTBOUND;
+use super::source::{CONVERSATION_HANDLE_MS, Source};
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub(super) struct TicketRow {
@@ -24,12 +27,31 @@ pub(super) struct TicketRow {
     #[serde(skip_serializing)]
     pub(super) minor: i64,
     pub(super) score: Option<i64>,
+    /// With it, `wait_ms` is the time to the response or resolution, and `talk_ms` the whole handle time.
+    pub(super) conversation_id: Option<ConversationId>,
 }
 
 impl TicketRow {
     pub(super) fn cursor(&self) -> String {
         write_cursor(self.ticket.entered_at, &self.ticket.id)
     }
+}
+
+/// Returns a query with the columns of tickets, which ends with its condition.
+fn select_conversations(selection: &Selection, period: &Range<Timestamp>) -> String {
+    let is_resolved = selection.result.as_deref() == Some("resolved");
+    let source = if is_resolved { Source::Resolutions } else { Source::Responses };
+    format!(
+        "SELECT t.id, CAST(NULL AS TEXT) AS call_id, t.queue, 'inbound' AS kind, c.language, t.entered_at, t.result, \
+         CAST(NULL AS TEXT) AS ended_by, t.agent, COALESCE({}, 0) AS wait_ms, COALESCE({CONVERSATION_HANDLE_MS}, 0) AS talk_ms, \
+         0 AS hold_ms, 0 AS wrap_ms, c.disposition, 'inbound' AS direction, COALESCE(p.merged_into, p.id) AS contact_id, \
+         COALESCE(p.is_minor, 0) AS minor, CAST(NULL AS BIGINT) AS score, t.conversation_id \
+         FROM {} LEFT JOIN conversation AS c ON c.id = t.conversation_id LEFT JOIN contact AS p ON p.id = c.contact_id \
+         WHERE {} AND t.kind <> 'next'",
+        selection.hours.duration_ms(),
+        source.table(),
+        selection.condition(source, period).0
+    )
 }
 
 pub(super) async fn select(
@@ -42,20 +64,30 @@ pub(super) async fn select(
     let period = selection.period()?;
     // The database might otherwise search each page from the end of the period.
     let rest = period.start..period.end.min(time + Duration::from_millis(1));
-    let (mut condition, mut args) = selection.condition("t", &rest);
+    let (mut condition, mut args) = selection.condition(Source::Tickets, &rest);
     if selection.result.is_none() {
         condition += " AND t.result <> 'closed'";
     }
-    let sql = format!(
-        "SELECT t.id, t.call_id, t.queue, t.kind, t.language, t.entered_at, t.result, t.ended_by, t.agent, t.wait_ms, \
-         t.talk_ms, t.hold_ms, COALESCE(t.cached_wrap_ms, {WRAP_MS}) AS wrap_ms, {DISPOSITION} AS disposition, \
-         CASE WHEN {IS_OUTBOUND} = 1 THEN 'outbound' ELSE 'inbound' END AS direction, COALESCE(p.merged_into, p.id) AS contact_id, \
-         COALESCE(p.is_minor, 0) AS minor, s.score FROM ticket AS t LEFT JOIN call AS c ON c.id = t.call_id \
-         LEFT JOIN contact AS p ON p.id = c.contact_id LEFT JOIN survey AS s ON s.id = t.call_id \
-         WHERE {condition} AND (t.entered_at < ${} OR t.id < ${}) ORDER BY t.entered_at DESC, t.id DESC LIMIT {limit}",
+    let page = format!(
+        "AND (t.entered_at < ${} OR t.id < ${}) ORDER BY t.entered_at DESC, t.id DESC LIMIT {limit}",
         args.len() + 1,
         args.len() + 2
     );
+    let mut sql = format!(
+        "SELECT t.id, t.call_id, t.queue, t.kind, t.language, t.entered_at, t.result, t.ended_by, t.agent, t.wait_ms, \
+         t.talk_ms, t.hold_ms, COALESCE(t.cached_wrap_ms, {WRAP_MS}) AS wrap_ms, {DISPOSITION} AS disposition, \
+         CASE WHEN {IS_OUTBOUND} = 1 THEN 'outbound' ELSE 'inbound' END AS direction, COALESCE(p.merged_into, p.id) AS contact_id, \
+         COALESCE(p.is_minor, 0) AS minor, s.score, CAST(NULL AS TEXT) AS conversation_id \
+         FROM ticket AS t LEFT JOIN call AS c ON c.id = t.call_id \
+         LEFT JOIN contact AS p ON p.id = c.contact_id LEFT JOIN survey AS s ON s.id = t.call_id WHERE {condition} {page}"
+    );
+    if selection.has_conversations() {
+        sql = format!(
+            "SELECT * FROM ({sql}) AS tickets UNION ALL SELECT * FROM ({} {page}) AS conversations \
+             ORDER BY entered_at DESC, id DESC LIMIT {limit}",
+            select_conversations(selection, &rest)
+        );
+    }
     args.extend(args![time, id]);
     db.all(&sql, args).await
 }

@@ -12,15 +12,15 @@ use desk_platform::http::{Context, Empty};
 use desk_platform::settings::Section as _;
 use desk_platform::store::{Db, args};
 use desk_platform::{DAY, Timestamp, now};
-use desk_records::timeline::WRAP_MS;
 use jiff::ToSpan as _;
 use jiff::civil::Date;
+use proto::centre::VOICE;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::read_monday;
 use super::settings::Workforce;
-use crate::reports::IS_OUTBOUND;
+use crate::reports::offered;
 
 const USUAL_HANDLE_S: u32 = 300;
 /// With fewer, the patience is not known, and staffing assumes that nobody abandons.
@@ -28,12 +28,9 @@ const ABANDONS_MIN: i64 = 30;
 /// Fewer calls beside an imported history are a pilot's, and say nothing about the handle time.
 const ANSWERS_MIN: i64 = 30;
 
-/// Returns the SQL of the tickets of a period and a channel. The calls of a campaign are no demand.
-fn tickets() -> String {
-    format!(
-        "FROM ticket AS t WHERE entered_at >= $1 AND entered_at < $2 \
-         AND kind = 'inbound' AND result <> 'closed' AND {IS_OUTBOUND} = 0 AND channel = $3"
-    )
+/// Returns the SQL of what was offered in a period and a channel. The calls of a campaign are no demand.
+fn tickets(channel: &str) -> String {
+    format!("FROM {} WHERE entered_at >= $1 AND entered_at < $2 AND channel = $3", offered(channel))
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -62,8 +59,8 @@ pub(super) struct Forecast {
 
 pub(super) async fn list_queues(db: &mut Db, settings: &Workforce) -> Result<Vec<String>> {
     let sql =
-        format!("SELECT DISTINCT queue {} UNION SELECT DISTINCT queue FROM volume", tickets());
-    let found: Vec<String> = db.all(&sql, args![now() - 14 * DAY, now(), "voice"]).await?;
+        format!("SELECT DISTINCT queue {} UNION SELECT DISTINCT queue FROM volume", tickets(VOICE));
+    let found: Vec<String> = db.all(&sql, args![now() - 14 * DAY, now(), VOICE]).await?;
     Ok(BTreeSet::from_iter(found.into_iter().chain(settings.queues.keys().cloned()))
         .into_iter()
         .collect())
@@ -78,8 +75,10 @@ async fn read_volumes(
 ) -> Result<[BTreeMap<i64, i64>; 2]> {
     let sql = "SELECT slot, calls FROM volume WHERE queue = $1 AND slot >= $2 AND slot < $3 AND calls > 0";
     let imported: Vec<(i64, i64)> = db.all(sql, args![queue, slots.start, slots.end]).await?;
-    let sql =
-        format!("SELECT entered_at / {SLOT_MS}, COUNT(*) {} AND queue = $4 GROUP BY 1", tickets());
+    let sql = format!(
+        "SELECT entered_at / {SLOT_MS}, COUNT(*) {} AND queue = $4 GROUP BY 1",
+        tickets(channel)
+    );
     let own =
         db.all(&sql, args![slot_start(slots.start), slot_start(slots.end), channel, queue]).await?;
     Ok([imported, own].map(BTreeMap::from_iter))
@@ -102,10 +101,9 @@ async fn measure(
     answers_min: i64,
 ) -> Result<[Option<u32>; 2]> {
     let sql = format!(
-        "SELECT CAST(AVG(CASE WHEN result = 'answered' THEN talk_ms + hold_ms \
-         + COALESCE(cached_wrap_ms, {WRAP_MS}) END) AS BIGINT), COUNT(CASE WHEN result = 'answered' THEN 1 END), \
+        "SELECT CAST(AVG(CASE WHEN result = 'answered' THEN handle_ms END) AS BIGINT), COUNT(CASE WHEN result = 'answered' THEN 1 END), \
          CAST(SUM(wait_ms) AS BIGINT), COUNT(CASE WHEN result = 'abandoned' THEN 1 END) {} AND queue = $4",
-        tickets()
+        tickets(channel)
     );
     let (handle_ms, answers, wait_ms, abandons): (Option<i64>, i64, Option<i64>, i64) =
         db.one(&sql, args![until - 14 * DAY, until, channel, queue]).await?.unwrap_or_default();

@@ -1,70 +1,38 @@
-import { anyOf, Card, type Columns, Empty, Figure, Segmented, Select, Table, target } from "ui";
+import { anyOf, Card, Segmented, Select } from "ui";
 import { SLOW } from "ui/query";
 import { useParam } from "ui/router";
-import { type Schemas, useQuery, useUserNames } from "../../platform/api";
+import { type Schemas, useQuery } from "../../platform/api";
 import { legend, type Point, ShareChart, VolumeChart } from "../../platform/chart";
-import {
-  clock,
-  DAY_MS,
-  duration,
-  formatTime,
-  moment,
-  PERIODS,
-  percent,
-  seconds,
-  startOfDay,
-  timeZone,
-} from "../../platform/format";
+import { clock, DAY_MS, formatTime, startOfDay, timeZone } from "../../platform/format";
 import { t } from "../../platform/language";
-import { DownloadLink, Loaded, Page } from "../../platform/page";
+import { Loaded, Page } from "../../platform/page";
+import { Cases } from "./cases";
+import { Channels, useChannelNames } from "./channels";
+import { Details } from "./details";
 import { Results } from "./results";
-import { TextReport } from "./text-report";
-import { type Selection, TicketCount } from "./tickets";
+import { countedName, endOf, isText, type Selection } from "./tickets";
+import { Totals } from "./totals";
 
 type Row = Schemas["ReportRow"];
-const HOUR_MS = DAY_MS / 24;
+
+/** How many days ago each period begins and ends. */
+const PERIODS = { today: [0, 0], yesterday: [1, 1], week: [6, 0], month: [29, 0] } as const;
+const PERIOD_NAMES = {
+  today: t("Today"),
+  yesterday: t("Yesterday"),
+  week: t("7 days"),
+  month: t("30 days"),
+};
 
 const toInput = (time: number) => new Date(time).toLocaleDateString("sv");
 const fromInput = (date: string) => new Date(`${date}T00:00`).getTime() || startOfDay(Date.now());
 
-function Totals({ figures }: { figures: Schemas["Figures"] }) {
-  return (
-    <dl class="card figures two-rows">
-      <Figure name={t("Callers")} value={figures.callers}>
-        {t("Transfers: {0}", figures.transfers)}
-      </Figure>
-      <Figure name={t("Offered")} value={figures.offered}>
-        {t("{0} answered", figures.answered)}
-      </Figure>
-      <Figure name={t("Service level")} value={percent(figures.service_level)}>
-        {figures.answer_time_s !== null &&
-          t("{0} to answer", duration(figures.answer_time_s * 1000))}
-      </Figure>
-      <Figure name={t("Abandon rate")} value={percent(figures.abandon_rate)}>
-        {t("{0} abandoned", figures.abandoned)}
-      </Figure>
-      <Figure name={t("Handle time")} value={seconds(figures.handle_time_s)}>
-        {t("Repeat contacts: {0}", figures.repeat_contacts)}
-      </Figure>
-      <Figure name={t("Occupancy")} value={percent(figures.occupancy)} />
-      <Figure name={t("Satisfaction")} value={percent(figures.csat)}>
-        {t("{0} answers", figures.surveys)}
-      </Figure>
-      <Figure name={t("Outbound, answered")} value={figures.outbound}>
-        {t("Not answered: {0}", figures.outbound_unanswered)}
-      </Figure>
-    </dl>
-  );
-}
+const daysAgo = (days: number) => toInput(startOfDay(Date.now(), -days));
 
 function Charts({ selection, rows }: { selection: Selection; rows: Row[] }) {
   const isByDay = selection.group === "day";
   const points: Point[] = [];
-  for (
-    let from = selection.from;
-    from < selection.to;
-    from = isByDay ? startOfDay(from, 1) : from + HOUR_MS
-  ) {
+  for (let from = selection.from; from < selection.to; from = endOf(from, selection)) {
     const label = isByDay ? formatTime(from, { day: "numeric", month: "short" }) : clock(from);
     points.push({ label, figures: rows.find((row) => row.from === from)?.figures });
   }
@@ -72,10 +40,10 @@ function Charts({ selection, rows }: { selection: Selection; rows: Row[] }) {
   return (
     <div class="halves">
       <Card
-        title={t("Tickets")}
+        title={countedName(selection)}
         tools={[legend("", t("Answered")), legend("warn", t("Not answered"))]}
       >
-        <VolumeChart label={t("Tickets")} points={points} />
+        <VolumeChart label={countedName(selection)} points={points} />
       </Card>
       <Card
         title={t("Service level")}
@@ -87,102 +55,50 @@ function Charts({ selection, rows }: { selection: Selection; rows: Row[] }) {
   );
 }
 
-function Breakdown({ byTime }: { byTime: Selection }) {
-  const [by, setBy] = useParam("by", "time");
-  const groups = {
-    time: t("Time"),
-    queue: t("Queue"),
-    agent: t("Agent"),
-    disposition: t("Outcome"),
-  };
-  const selection = by === "time" ? byTime : ({ ...byTime, group: by } as Selection);
-  const query = useQuery("GET /v1/report", selection, 3 * SLOW);
-  const nameOf = useUserNames();
-  const isByDay = selection.group === "day";
-  const isByAgent = by === "agent";
-  const link = (row: Row, count: number, result?: string) => {
-    const { from } = row;
-    const part =
-      from === null
-        ? { [by]: row.key }
-        : { from, to: isByDay ? startOfDay(from, 1) : from + HOUR_MS };
-    if (from === null && !row.key) return count;
-    return <TicketCount count={count} selection={{ ...selection, ...part, result }} />;
-  };
-  const name = ({ from, key }: Row) => {
-    if (from !== null) return isByDay ? formatTime(from, { dateStyle: "medium" }) : moment(from);
-    return (isByAgent ? nameOf(key) : key) || undefined;
-  };
-  const columns: Columns<Row> = {
-    [groups[by as keyof typeof groups] ?? by]: name,
-    ...(!isByAgent && {
-      [`#${t("Callers")}`]: ({ figures }: Row) => figures.callers,
-      [`#${t("Offered")}`]: (row: Row) => link(row, row.figures.offered),
-    }),
-    [`#${t("Answered")}`]: (row) => link(row, row.figures.answered, "answered"),
-    ...(isByAgent
-      ? {
-          [`#${t("Missed offers")}`]: ({ figures }: Row) => figures.missed_offers,
-          [`#${t("Declined or withdrawn")}`]: ({ figures }: Row) => figures.declined_offers,
-        }
-      : { [`#${t("Abandoned")}`]: (row: Row) => link(row, row.figures.abandoned, "abandoned") }),
-    [`#${t("Transfers")}`]: ({ figures }) => figures.transfers,
-    ...(query.data?.total.outbound && {
-      [`#${t("Outbound, answered")}`]: ({ figures }: Row) => figures.outbound,
-    }),
-    [`#${t("Service level")}`]: ({ figures }) => percent(figures.service_level),
-    [`#${t("Answer time")}`]: ({ figures }) => seconds(figures.answer_time_s),
-    [`#${t("Handle time")}`]: ({ figures }) => seconds(figures.handle_time_s),
-    [`#${t("Occupancy")}`]: ({ figures }) => percent(figures.occupancy),
-    [`#${t("Satisfaction")}`]: ({ figures }) => percent(figures.csat),
-  };
-  const tools = (
-    <>
-      <Segmented label={t("Group by")} options={groups} value={by} onChange={setBy} />
-      <DownloadLink href={target("GET /v1/report.csv", selection)}>CSV</DownloadLink>
-    </>
-  );
-  return (
-    <Card title={t("Details")} tools={tools}>
-      <Loaded query={query}>
-        {({ rows }) => (
-          <Table
-            label={t("Details")}
-            rows={isByAgent ? rows.filter(({ key }) => key) : rows}
-            id={(row) => row.from ?? row.key}
-            columns={columns}
-            empty={<Empty icon="bars" title={t("No ticket has ended in this period")} />}
-          />
-        )}
-      </Loaded>
-    </Card>
-  );
-}
-
 export function ReportsPage() {
-  const today = toInput(Date.now());
-  const [first, setFirst] = useParam("from", today);
-  const [last, setLast] = useParam("to", today);
+  const [first, setFirst] = useParam("from", daysAgo(0));
+  const [last, setLast] = useParam("to", daysAgo(0));
   const [queue, setQueue] = useParam("queue");
+  const [chosen, setChannel] = useParam("channel", "voice");
+  const [hours, setHours] = useParam("hours", "calendar");
   const queues = useQuery("GET /v1/centre", {}, 6 * SLOW).data?.queues ?? [];
+  const { channels, nameOf } = useChannelNames();
   const from = fromInput(first);
   const to = startOfDay(fromInput(last), 1);
+  const [channel, channel_name] = chosen.split(":");
   const selection: Selection = {
     from,
     to,
     queue,
+    channel,
+    channel_name,
+    hours: hours === "business" ? hours : undefined,
     time_zone: timeZone,
     group: to - from > 2.5 * DAY_MS ? "day" : "hour",
   };
   const query = useQuery("GET /v1/report", selection, 3 * SLOW);
-  const choosePeriod = (days: string) => {
-    setFirst(toInput(startOfDay(Date.now(), 1 - Number(days))));
-    setLast(today);
+  const channelNames: Record<string, string> = {
+    voice: t("Calls"),
+    text: t("All conversations"),
+    chat: t("Chat and messengers"),
+    email: t("All e-mail"),
+    ...Object.fromEntries(channels.map((name) => [`text:${name}`, nameOf(name)])),
   };
-  const days = last === today ? `${Math.round((to - from) / DAY_MS)}` : "";
+  const choosePeriod = (name: keyof typeof PERIODS) => {
+    setFirst(daysAgo(PERIODS[name][0]));
+    setLast(daysAgo(PERIODS[name][1]));
+  };
+  const isChosen = ([start, end]: readonly [number, number]) =>
+    first === daysAgo(start) && last === daysAgo(end);
+  const period = Object.entries(PERIODS).find(([, days]) => isChosen(days))?.[0] ?? "";
   const tools = (
-    <div class="row push">
-      <Segmented label={t("Period")} options={PERIODS} value={days} onChange={choosePeriod} />
+    <div class="row push wrap">
+      <Segmented
+        label={t("Period")}
+        options={PERIOD_NAMES}
+        value={period}
+        onChange={choosePeriod}
+      />
       <input
         class="input"
         type="date"
@@ -210,14 +126,27 @@ export function ReportsPage() {
   );
   return (
     <Page title={t("Reports")} tools={tools}>
+      <Channels selection={selection} onChoose={setChannel} />
+      <div class="row wrap report-heading">
+        <h2>{channelNames[chosen] ?? channel_name ?? channel}</h2>
+        <Select label={t("Channel")} options={channelNames} value={chosen} onChange={setChannel} />
+        {isText(selection) && (
+          <Segmented
+            label={t("Counted hours")}
+            options={{ calendar: t("All hours"), business: t("Business hours") }}
+            value={hours}
+            onChange={setHours}
+          />
+        )}
+      </div>
       <Loaded query={query}>
         {({ total, rows }) => (
           <>
             <Totals figures={total} />
             <Charts selection={selection} rows={rows} />
-            <Breakdown byTime={selection} />
+            <Details byTime={selection} />
             <Results figures={total} selection={selection} />
-            <TextReport from={from} to={to} />
+            <Cases from={from} to={to} />
           </>
         )}
       </Loaded>

@@ -1,31 +1,34 @@
 import { Card, type Columns, Table } from "ui";
 import type { Schemas } from "../../platform/api";
-import { percent, resultName } from "../../platform/format";
+import { percent } from "../../platform/format";
 import { t } from "../../platform/language";
-import { type Selection, TicketCount } from "./tickets";
+import { countedName, nameOfResult, type Selection, TicketCount } from "./tickets";
 
-/** The figure of each result. All but the last add up to the offered tickets. */
-const FIGURES = {
-  answered: "answered",
-  abandoned: "abandoned",
-  callback: "callbacks",
-  timeout: "timed_out",
-  full: "full",
-  left: "left",
-  redirected: "redirected",
-  error: "errors",
-  lost: "lost",
-  closed: "closed",
-} as const;
-type Result = keyof typeof FIGURES;
+/** Returns the count of each result. All but the last add up to the offered tickets. */
+const countsOf = (figures: Schemas["Figures"]) => ({
+  answered: figures.answered,
+  waiting: figures.text?.waiting,
+  no_reply: figures.text?.no_reply,
+  abandoned: figures.abandoned,
+  callback: figures.callbacks,
+  timeout: figures.timed_out,
+  full: figures.full,
+  left: figures.left,
+  redirected: figures.redirected,
+  error: figures.errors,
+  lost: figures.lost,
+  closed: figures.closed,
+});
+type Result = keyof ReturnType<typeof countsOf>;
 
 export function Results(props: { figures: Schemas["Figures"]; selection: Selection }) {
   const { figures, selection } = props;
-  const countOf = (result: Result) => figures[FIGURES[result]];
-  const results = (Object.keys(FIGURES) as Result[]).filter(countOf);
+  const counts = countsOf(figures);
+  const countOf = (result: Result) => counts[result] ?? 0;
+  const results = (Object.keys(counts) as Result[]).filter(countOf);
   const columns: Columns<Result> = {
-    [t("Result")]: resultName,
-    [`#${t("Tickets")}`]: (result) => (
+    [t("Result")]: nameOfResult,
+    [`#${countedName(selection)}`]: (result) => (
       <TicketCount count={countOf(result)} selection={{ ...selection, result }} />
     ),
     [`#${t("Share of offered")}`]: (result) =>

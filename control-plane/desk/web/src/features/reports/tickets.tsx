@@ -1,7 +1,7 @@
 // The tickets behind a figure.
 import { Button, type Columns, Dialog, dialog, Empty, target, url } from "ui";
 import { can, type Schemas, useUserNames } from "../../platform/api";
-import { duration, moment, resultName } from "../../platform/format";
+import { DAY_MS, duration, moment, resultName, span, startOfDay } from "../../platform/format";
 import { t } from "../../platform/language";
 import { ListTable, usePages } from "../../platform/list";
 import { DownloadLink } from "../../platform/page";
@@ -9,31 +9,60 @@ import type { Operations } from "../../schema";
 
 export type Selection = Operations["GET /v1/report"]["params"];
 
+export const isText = ({ channel }: Selection) => ["text", "chat", "email"].includes(channel ?? "");
+export const countedName = (selection: Selection) =>
+  isText(selection) ? t("Conversations") : t("Calls");
+
+/** Returns the end of the day or hour that begins at a time. */
+export const endOf = (from: number, { group }: Selection) =>
+  group === "day" ? startOfDay(from, 1) : from + DAY_MS / 24;
+
+/** Such as 2:47, 95 min or 3 days. */
+export function time(seconds?: number | null) {
+  if (seconds == null) return undefined;
+  return seconds < 3600 ? duration(seconds * 1000) : span(seconds * 1000);
+}
+
+export function nameOfResult(result: string | null): string {
+  const names: Record<string, string> = {
+    waiting: t("Still waiting"),
+    no_reply: t("Needed no reply"),
+    resolved: t("Resolved"),
+  };
+  return names[result ?? ""] ?? resultName(result);
+}
+
+function pathOf({ call_id, conversation_id }: Schemas["TicketRow"]) {
+  if (conversation_id) return url`/conversations/${conversation_id}`;
+  return call_id ? url`/calls/${call_id}` : undefined;
+}
+
 function Tickets({ selection }: { selection: Selection }) {
   const query = usePages("GET /v1/tickets", selection);
   const nameOf = useUserNames();
   const columns: Columns<Schemas["TicketRow"]> = {
-    [t("Time")]: ({ call_id, entered_at }) =>
-      call_id && can("contacts") ? (
-        <a href={url`/calls/${call_id}`}>{moment(entered_at)}</a>
-      ) : (
-        moment(entered_at)
-      ),
+    [t("Date and time")]: (ticket) => {
+      const href = can("contacts") && pathOf(ticket);
+      return href ? <a href={href}>{moment(ticket.entered_at)}</a> : moment(ticket.entered_at);
+    },
     [t("Queue")]: (ticket) => ticket.queue,
-    [t("Result")]: (ticket) => resultName(ticket.result),
+    [t("Result")]: (ticket) => nameOfResult(ticket.result),
     [t("Agent")]: (ticket) => nameOf(ticket.agent) || undefined,
     [t("Outcome")]: (ticket) => ticket.disposition,
-    [`#${t("Waited")}`]: (ticket) => duration(ticket.wait_ms),
-    [`#${t("Handle time")}`]: (ticket) =>
-      ticket.agent ? duration(ticket.talk_ms + ticket.hold_ms + ticket.wrap_ms) : undefined,
-    [`#${t("Score")}`]: (ticket) => ticket.score,
+    [`#${selection.result === "resolved" ? t("Resolution time") : t("Waited")}`]: (ticket) =>
+      ticket.result === "waiting" ? undefined : time(ticket.wait_ms / 1000),
+    [`#${t("Handle time")}`]: ({ talk_ms, hold_ms, wrap_ms }) =>
+      time((talk_ms + hold_ms + wrap_ms) / 1000 || null),
+    ...(!isText(selection) && {
+      [`#${t("Score")}`]: (ticket: Schemas["TicketRow"]) => ticket.score,
+    }),
   };
   return (
-    <Dialog title={t("Tickets")}>
+    <Dialog title={countedName(selection)}>
       <div class="tickets">
         <ListTable
           query={query}
-          label={t("Tickets")}
+          label={countedName(selection)}
           columns={columns}
           empty={<Empty icon="search" title={t("Nothing was found.")} />}
         />

@@ -1,0 +1,74 @@
+// Queues, agents and waiting calls as the router has them. The page talks to the centre socket itself.
+import { useEffect, useState } from "preact/hooks";
+import { LIVE } from "ui/query";
+import { Agent, type Message, type QueueStatus, type WaitingTicket } from "voxmesh";
+import { request } from "../../platform/api";
+
+const RETRY_MS = 3000;
+
+export type WatchedAgent = Extract<Message, { type: "agents" }>["agents"][number];
+
+export interface Centre {
+  socket?: Agent;
+  error?: string;
+  queues: Map<string, QueueStatus>;
+  agents: Map<string, WatchedAgent>;
+  waiting: WaitingTicket[];
+}
+
+async function watch(centre: Centre, changed: () => void): Promise<Agent> {
+  const { token, centre: nodes } = await request("GET /v1/me/supervision", {});
+  const renewToken = async () => (await request("GET /v1/me/supervision", {})).token;
+  const socket = new Agent({ token, renewToken, nodes });
+  let isWatching = false;
+  socket.addEventListener("change", () => {
+    if (socket.isConnected !== isWatching) {
+      centre.queues.clear();
+      centre.agents.clear();
+      centre.waiting = [];
+    }
+    if (socket.isConnected && !isWatching)
+      socket
+        .send("watch", { queues: true, agents: true })
+        .catch((error) => Object.assign(centre, { error: error.message }));
+    isWatching = socket.isConnected;
+    centre.error = socket.error?.message;
+    changed();
+  });
+  socket.addEventListener("message", (event) => {
+    const { data } = event as MessageEvent<Message>;
+    if (data.type === "queues")
+      for (const queue of data.queues) centre.queues.set(queue.name, queue);
+    if (data.type === "agents")
+      for (const agent of data.agents) centre.agents.set(agent.agent, agent);
+    if (data.type === "waiting") centre.waiting = data.tickets;
+    changed();
+  });
+  return socket;
+}
+
+export function useCentre(): Centre {
+  const [centre] = useState<Centre>(() => ({ queues: new Map(), agents: new Map(), waiting: [] }));
+  const [, setVersion] = useState(0);
+  const [attempt, setAttempt] = useState(0);
+  useEffect(() => {
+    const connecting = watch(centre, () => setVersion((version) => version + 1));
+    connecting.then(
+      (socket) => Object.assign(centre, { socket }),
+      (error) => {
+        centre.error = error.message;
+        setTimeout(() => setAttempt(attempt + 1), RETRY_MS);
+      },
+    );
+    // A router of 0.3.0 refuses this command of a supervisor.
+    const timer = setInterval(() => {
+      if (centre.socket?.isConnected && !document.hidden)
+        centre.socket.send("waiting").catch(String);
+    }, LIVE);
+    return () => {
+      clearInterval(timer);
+      connecting.then((socket) => socket.close(), String);
+    };
+  }, [attempt]);
+  return centre;
+}

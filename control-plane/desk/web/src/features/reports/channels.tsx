@@ -1,0 +1,72 @@
+// Calls beside each text channel. No row adds them up.
+import { Button, Card, type Columns, Table } from "ui";
+import { SLOW } from "ui/query";
+import { type Schemas, useQuery } from "../../platform/api";
+import { percent } from "../../platform/format";
+import { t } from "../../platform/language";
+import { mediumName } from "../../records/conversations/names";
+import { type Selection, time } from "./tickets";
+
+/** Returns a function that gives the name to show for a configured channel. */
+export function useChannelNames() {
+  const channels = useQuery("GET /v1/channels", {}, 6 * SLOW).data?.items ?? [];
+  const names = channels.map(({ name, kind }) => mediumName({ channel: name, medium: kind }));
+  const nameOf = (channel: string) => {
+    const name = names[channels.findIndex((one) => one.name === channel)];
+    if (!name) return channel;
+    return names.filter((other) => other === name).length > 1 ? `${name} · ${channel}` : name;
+  };
+  return { channels: channels.map(({ name }) => name), nameOf };
+}
+
+interface Row {
+  id: string;
+  name: string;
+  figures?: Schemas["Figures"];
+  bot?: Schemas["ChannelFigures"];
+}
+
+/** Shows nothing in a centre that has only calls. */
+export function Channels(props: { selection: Selection; onChoose: (channel: string) => void }) {
+  const { from, to, queue, hours } = props.selection;
+  const { nameOf } = useChannelNames();
+  const all = { from, to, queue, hours, group: "channel" } as const;
+  const texts = useQuery("GET /v1/report", { ...all, channel: "text" }, 3 * SLOW).data?.rows ?? [];
+  // A conversation that stays with the bot has no queue.
+  const bots =
+    useQuery("GET /v1/text-report", queue ? null : { from, to }, 3 * SLOW).data?.channels ?? [];
+  const names = [
+    ...new Set([...texts.map(({ key }) => key), ...bots.map(({ channel }) => channel)]),
+  ];
+  const calls = useQuery("GET /v1/report", names.length ? all : null, 3 * SLOW).data?.total;
+  if (names.length === 0) return null;
+  const rows = names.sort().map(
+    (name): Row => ({
+      id: `text:${name}`,
+      name: nameOf(name),
+      figures: texts.find(({ key }) => key === name)?.figures,
+      bot: bots.find(({ channel }) => channel === name),
+    }),
+  );
+  if (calls?.offered) rows.unshift({ id: "voice", name: t("Calls"), figures: calls });
+  const columns: Columns<Row> = {
+    [t("Channel")]: ({ id, name }) => (
+      <Button kind="link" onClick={() => props.onChoose(id)}>
+        {name}
+      </Button>
+    ),
+    [`#${t("Offered")}`]: ({ figures }) => figures?.offered ?? 0,
+    [`#${t("Answered")}`]: ({ figures }) => figures?.answered ?? 0,
+    [`#${t("Abandoned")}`]: ({ figures }) => figures?.abandoned ?? 0,
+    [`#${t("Service level")}`]: ({ figures }) => percent(figures?.service_level),
+    [`#${t("Median first response")}`]: ({ figures }) =>
+      time(figures?.text?.first_response_median_s),
+    [`#${t("Median resolution")}`]: ({ figures }) => time(figures?.text?.resolution_median_s),
+    [`#${t("Only the bot")}`]: ({ bot }) => bot && percent(bot.contained / bot.conversations),
+  };
+  return (
+    <Card title={t("All channels")} class="report-channels">
+      <Table label={t("All channels")} rows={rows} columns={columns} />
+    </Card>
+  );
+}

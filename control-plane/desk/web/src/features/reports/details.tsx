@@ -1,0 +1,131 @@
+// The figures by time, channel, queue, agent or outcome.
+import { Card, type Columns, Empty, Segmented, Table, target } from "ui";
+import { SLOW } from "ui/query";
+import { useParam } from "ui/router";
+import { type Schemas, useQuery, useUserNames } from "../../platform/api";
+import { formatTime, moment, percent, seconds } from "../../platform/format";
+import { t } from "../../platform/language";
+import { DownloadLink, Loaded } from "../../platform/page";
+import { useChannelNames } from "./channels";
+import { endOf, isText, type Selection, TicketCount, time } from "./tickets";
+
+type Row = Schemas["ReportRow"];
+type Link = (row: Row, count: number, result?: string) => preact.ComponentChildren;
+
+const offerColumns: Columns<Row> = {
+  [`#${t("Missed offers")}`]: ({ figures }) => figures.missed_offers,
+  [`#${t("Declined or withdrawn")}`]: ({ figures }) => figures.declined_offers,
+};
+
+const callColumns = (link: Link, isByAgent: boolean, hasOutbound: boolean): Columns<Row> => ({
+  ...(!isByAgent && {
+    [`#${t("Callers")}`]: ({ figures }: Row) => figures.callers,
+    [`#${t("Offered")}`]: (row: Row) => link(row, row.figures.offered),
+  }),
+  [`#${t("Answered")}`]: (row) => link(row, row.figures.answered, "answered"),
+  ...(isByAgent
+    ? offerColumns
+    : { [`#${t("Abandoned")}`]: (row: Row) => link(row, row.figures.abandoned, "abandoned") }),
+  [`#${t("Transfers")}`]: ({ figures }) => figures.transfers,
+  ...(hasOutbound && { [`#${t("Outbound, answered")}`]: ({ figures }: Row) => figures.outbound }),
+  [`#${t("Service level")}`]: ({ figures }) => percent(figures.service_level),
+  [`#${t("Answer time")}`]: ({ figures }) => seconds(figures.answer_time_s),
+  [`#${t("Handle time")}`]: ({ figures }) => seconds(figures.handle_time_s),
+  [`#${t("Occupancy")}`]: ({ figures }) => percent(figures.occupancy),
+  [`#${t("Satisfaction")}`]: ({ figures }) => percent(figures.csat),
+});
+
+const times =
+  (name: "first_response" | "next_response" | "resolution") =>
+  ({ figures: { text } }: Row) => {
+    const median = time(text?.[`${name}_median_s`]);
+    return (
+      median && [
+        median,
+        <span key="p90" class="muted">{` / ${time(text?.[`${name}_p90_s`])}`}</span>,
+      ]
+    );
+  };
+
+const textColumns = (link: Link, isByAgent: boolean): Columns<Row> => ({
+  ...(!isByAgent && { [`#${t("Offered")}`]: (row: Row) => link(row, row.figures.offered) }),
+  [`#${t("Answered")}`]: (row) => link(row, row.figures.answered, "answered"),
+  ...(isByAgent
+    ? { [`#${t("Missed offers")}`]: ({ figures }: Row) => figures.missed_offers }
+    : { [`#${t("Abandoned")}`]: (row: Row) => link(row, row.figures.abandoned, "abandoned") }),
+  [`#${t("Resolved")}`]: (row) => link(row, row.figures.text?.resolved ?? 0, "resolved"),
+  [`#${t("Service level")}`]: ({ figures }) => percent(figures.service_level),
+  [`#${t("First response")}`]: times("first_response"),
+  [`#${t("Next response")}`]: times("next_response"),
+  [`#${t("Resolution time")}`]: times("resolution"),
+  [`#${t("Handle time")}`]: ({ figures }) => time(figures.handle_time_s),
+});
+
+export function Details({ byTime }: { byTime: Selection }) {
+  const [wanted, setBy] = useParam("by", "time");
+  const hasText = isText(byTime);
+  const groups: Record<string, string> = {
+    time: t("Period"),
+    ...(hasText && { channel: t("Channel") }),
+    queue: t("Queue"),
+    agent: t("Agent"),
+    disposition: t("Outcome"),
+  };
+  const by = Object.hasOwn(groups, wanted) ? wanted : "time";
+  const selection = by === "time" ? byTime : ({ ...byTime, group: by } as Selection);
+  const query = useQuery("GET /v1/report", selection, 3 * SLOW);
+  const userName = useUserNames();
+  const channelName = useChannelNames().nameOf;
+  const isByAgent = by === "agent";
+  const link: Link = ({ from, key }, count, result) => {
+    if (from === null && !key) return count;
+    const field = by === "channel" ? "channel_name" : by;
+    const part = from === null ? { [field]: key } : { from, to: endOf(from, selection) };
+    return <TicketCount count={count} selection={{ ...selection, ...part, result }} />;
+  };
+  const name = ({ from, key }: Row) => {
+    if (from !== null)
+      return selection.group === "day" ? formatTime(from, { dateStyle: "medium" }) : moment(from);
+    if (isByAgent) return userName(key);
+    return by === "channel" ? channelName(key) : key || t("None");
+  };
+  const columns: Columns<Row> = {
+    [groups[by] ?? by]: name,
+    ...(hasText
+      ? textColumns(link, isByAgent)
+      : callColumns(link, isByAgent, Boolean(query.data?.total.outbound))),
+  };
+  const shown = (rows: Row[]) => {
+    // Such a row has only the agents' time, of which no column of conversations is made.
+    const hasWork = ({ figures: { offered, missed_offers, text } }: Row) =>
+      !text || offered + missed_offers + text.next_responses + text.resolved > 0;
+    const all = rows.filter(hasWork);
+    return isByAgent
+      ? all.filter(({ key }) => key).sort((left, right) => name(left).localeCompare(name(right)))
+      : all;
+  };
+  const tools = (
+    <>
+      <Segmented label={t("Group by")} options={groups} value={by} onChange={setBy} />
+      <DownloadLink href={target("GET /v1/report.csv", selection)}>CSV</DownloadLink>
+    </>
+  );
+  const empty = hasText
+    ? t("No conversation has begun in this period")
+    : t("No call has ended in this period");
+  return (
+    <Card title={t("Details")} note={hasText && t("Times: median / 90th percentile")} tools={tools}>
+      <Loaded query={query}>
+        {({ rows }) => (
+          <Table
+            label={t("Details")}
+            rows={shown(rows)}
+            id={(row) => row.from ?? row.key}
+            columns={columns}
+            empty={<Empty icon="bars" title={empty} />}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}
