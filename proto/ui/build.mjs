@@ -104,7 +104,7 @@ function distribution() {
   }));
   const widgetFiles = {
     [`${DESK}/dist/widget.js`]: bundle(DESK, "widget/widget.ts"),
-    [`${DESK}/dist/chat.js`]: bundle(DESK, "widget/chat.tsx"),
+    [`${DESK}/dist/chat.js`]: bundle(DESK, "widget/chat.ts"),
     [`${DESK}/dist/chat.css`]: bundle(DESK, "widget/chat.css"),
     [`${DESK}/dist/chat.html`]: page(DESK, "widget/chat.html"),
   };

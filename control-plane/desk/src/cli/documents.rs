@@ -104,12 +104,12 @@ pub(super) async fn check_channel(
 ) -> Result<bool> {
     let report = desk_channels::check::run(desk, &name, to.as_deref()).await?;
     for result in &report.results {
-        println!(
-            "{:<8} {}: {}",
-            if result.is_ok { "ok" } else { "FAILURE" },
-            result.subject,
-            result.message
-        );
+        let level = match (result.is_ok, result.is_warning) {
+            (false, _) => "FAILURE",
+            (true, true) => "warning",
+            (true, false) => "ok",
+        };
+        println!("{level:<8} {}: {}", result.subject, result.message);
     }
     if !report.instructions.is_empty() {
         println!("\n{}", report.instructions.join("\n"));

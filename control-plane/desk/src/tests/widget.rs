@@ -1,1 +1,406 @@
-//! The web chat as its visitor sees it.
+//! The web chat's widget: its look, its question for an address, replies by e-mail, and visitors who leave.
+//! Sending through a real mail server has an end-to-end test.
+
+use desk_platform::maintenance::handle_deadlines;
+use desk_platform::{DAY, HOUR, MINUTE, SECOND, advance_clock, now};
+use proto::centre::{CalendarSettings, CentreSettings, QueueSettings};
+use serde_json::{Value, json};
+
+use super::providers::{SECRET, member_token};
+use super::site::{Client, Reply, Site, preset};
+
+on_both!(
+    text_is_readable_on_any_colour_and_wrong_settings_are_named,
+    a_closed_queue_shows_its_hours_and_asks_for_an_address,
+    an_address_is_asked_for_first_never_or_after_two_minutes,
+    a_visitor_sees_typing_and_the_end_but_no_status,
+    only_unseen_replies_are_mailed_and_a_failure_reaches_the_agent,
+    an_address_and_a_channel_get_a_limited_number_of_mails,
+    only_an_unanswered_visitor_without_an_address_abandons,
+    the_page_and_the_address_are_protected_exported_and_erased,
+);
+
+const WITH_MAIL: &str = "mail_channel = 'email'";
+
+#[derive(Clone)]
+struct Visitor(Client);
+
+impl Visitor {
+    fn new(site: &Site, number: u32) -> Self {
+        Self(site.anybody.with("authorization", &format!("Bearer {number:032x}")))
+    }
+
+    fn member(site: &Site, claims: Value) -> Self {
+        let token = member_token(SECRET, claims);
+        Self(site.anybody.with("authorization", &format!("Bearer {token}")))
+    }
+
+    /// Returns the id of the newest conversation.
+    async fn write(&self, site: &Site, text: &str) -> String {
+        let message = json!({ "id": desk_platform::new_id(), "text": text });
+        self.0.send("POST /chat/chat/messages", message).await.ok();
+        site.newest_conversation().await
+    }
+
+    async fn report(&self, fields: Value) -> Reply {
+        self.0.send("POST /chat/chat/visitor", fields).await
+    }
+
+    async fn read(&self) -> Value {
+        self.0.get("/chat/chat/messages").await
+    }
+
+    async fn state(&self) -> Value {
+        self.read().await["state"].take()
+    }
+}
+
+/// The mail server refuses every connection, so each e-mail stays in its first attempts.
+async fn set_up(site: &Site, keys: &str) {
+    site.channel("email", "", "imap = 'imaps://127.0.0.1:1'\nsmtp = 'smtps://127.0.0.1:1'").await;
+    site.channel("chat", "", keys).await;
+}
+
+async fn pass(site: &Site, duration: std::time::Duration) {
+    advance_clock(duration);
+    handle_deadlines(&site.desk, now()).await.unwrap();
+    site.run_jobs(now()).await;
+}
+
+async fn mailed(site: &Site) -> Vec<Value> {
+    site.rows("chat_mail").await.iter().map(|row| json!([row["id"], row["mail_id"]])).collect()
+}
+
+async fn finding(site: &Site) -> Value {
+    let findings = site.api.items("/v1/health").await;
+    findings.into_iter().find(|finding| finding["subject"] == "web chat").unwrap()
+}
+
+async fn text_is_readable_on_any_colour_and_wrong_settings_are_named(site: Site) {
+    // White has a contrast of 4.54 on the first grey, and of 4.48 on the second.
+    for (color, text) in
+        [("#767676", "#ffffff"), ("#777", "#000000"), ("#FFD400", "#000000"), ("#00f", "#ffffff")]
+    {
+        site.channel("chat", "", &format!("color = '{color}'\nside = 'left'")).await;
+        let module = site.anybody.ask("GET /chat/chat/style.js").await.text();
+        assert!(module.contains(&format!(r#""text_color":"{text}""#)) && module.contains("left"));
+    }
+    for (line, part) in [
+        ("color = 'red;'", "#3b55d9"),
+        ("color = '#ééé'", "#3b55d9"),
+        ("side = 'top'", "left"),
+        ("ask_address = 'always'", "when_away"),
+        ("logo = 'javascript:alert(1)'", "logo"),
+        ("logo = 'https://a;script-src/logo.png'", "logo"),
+        ("mails_per_day = 0", "mails_per_day"),
+    ] {
+        let text = format!("{line}\n{}", preset("chat"));
+        site.put("channel/chat", &text, None).await.refused(400, part);
+    }
+    set_up(&site, "logo = 'https://cdn.example.com/a/logo.png'").await;
+    let page = site.anybody.ask("GET /chat/chat").await;
+    let policy = page.headers["content-security-policy"].to_str().unwrap();
+    assert!(policy.contains("img-src 'self' https://cdn.example.com;"), "{policy}");
+
+    let report = site.api.send("POST /v1/channels/chat/check", json!({})).await.ok();
+    let results = report["results"].as_array().unwrap().iter();
+    let warnings = results.filter(|it| it["is_warning"] == true && it["is_ok"] == true);
+    assert_eq!(Vec::from_iter(warnings.map(|it| &it["subject"])), ["websites", "e-mail"]);
+    for (keys, level, part) in [
+        ("", "warning", "channel chat: it has no mail_channel"),
+        ("mail_channel = 'mial'", "warning", "\"mial\", but there is no such channel"),
+        ("mail_channel = 'chat'", "warning", "instead of email"),
+        ("ask_address = 'never'", "ok", ""),
+        (WITH_MAIL, "ok", ""),
+    ] {
+        site.channel("chat", "", keys).await;
+        let found = finding(&site).await;
+        assert!(
+            found["level"] == level && found["message"].as_str().unwrap().contains(part),
+            "{found}"
+        );
+    }
+    if site.is_postgres {
+        site.sql("INSERT INTO meta VALUES ('maintenance_minute', '1')").await;
+        let text = format!("{WITH_MAIL}\n{}", preset("chat"));
+        site.put("channel/chat", &text, None).await.refused(409, "the key mail_channel");
+        site.put("channel/chat", preset("chat"), None).await.ok();
+    }
+}
+
+async fn a_closed_queue_shows_its_hours_and_asks_for_an_address(site: Site) {
+    set_up(&site, WITH_MAIL).await;
+    let calendar = CalendarSettings {
+        time_zone: "UTC".into(),
+        hours: "mon-sun 9-17".into(),
+        except: Vec::new(),
+        hijri_starts: [].into(),
+    };
+    let queue = QueueSettings {
+        name: "support".into(),
+        calendar: Some("day".into()),
+        ..Default::default()
+    };
+    let centre = CentreSettings {
+        queues: vec![queue],
+        calendars: [("day".into(), calendar)].into(),
+        ..Default::default()
+    };
+    desk_records::hours::store_calendars(&site.desk, &centre).await.unwrap();
+    let tomorrow = now().floor(DAY) + DAY;
+    advance_clock(tomorrow.since(now()));
+    let visitor = Visitor::new(&site, 1);
+    let state = visitor.state().await;
+    assert_eq!(state["away"]["next_opening"], json!(tomorrow + 9 * HOUR));
+    assert_eq!(state["away"]["periods"][1], json!([tomorrow + 9 * HOUR, tomorrow + 17 * HOUR]));
+    assert_eq!(state["asks"], Value::Null);
+
+    visitor.write(&site, "Hello").await;
+    assert_eq!(visitor.state().await["asks"], json!({ "is_first": false, "needs_name": true }));
+    visitor.report(json!({ "email": "nobody" })).await.refused(400, "email");
+    visitor.report(json!({ "email": "Visitor@example.org" })).await.ok();
+    let state = visitor.state().await;
+    assert_eq!(json!([state["asks"], state["email"]]), json!([null, "visitor@example.org"]));
+    advance_clock(10 * HOUR);
+    assert_eq!(visitor.state().await["away"], Value::Null);
+}
+
+async fn an_address_is_asked_for_first_never_or_after_two_minutes(site: Site) {
+    set_up(&site, "ask_address = 'first'").await;
+    let visitor = Visitor::new(&site, 1);
+    assert_eq!(visitor.state().await["asks"]["is_first"], true);
+    visitor.report(json!({ "email": "a@example.org" })).await.refused(409, "NO_CONVERSATION");
+    let stated =
+        Visitor::member(&site, json!({ "sub": "1", "name": "A", "email": "a@example.org" }));
+    assert_eq!(stated.state().await["asks"], json!({ "is_first": true, "needs_name": false }));
+    let claims = json!({ "sub": "2", "email": "b@example.org", "email_verified": true });
+    assert_eq!(Visitor::member(&site, claims).state().await["asks"], Value::Null);
+
+    site.channel("chat", "", WITH_MAIL).await;
+    let id = visitor.write(&site, "Hello").await;
+    advance_clock(118 * SECOND);
+    visitor.write(&site, "Anybody?").await;
+    let before = visitor.read().await;
+    assert_eq!(before["state"]["asks"], Value::Null);
+    let started = now();
+    visitor
+        .0
+        .get(&format!("/chat/chat/messages?version={}", before["version"].as_str().unwrap()))
+        .await;
+    assert!(visitor.state().await["asks"].is_object() && now() < started + 20 * SECOND);
+    for keys in ["", "mail_channel = 'email'\nask_address = 'never'"] {
+        site.channel("chat", "", keys).await;
+        assert_eq!(visitor.state().await["asks"], Value::Null);
+        visitor.report(json!({ "email": "a@example.org" })).await.refused(400, "not asked for");
+    }
+    site.channel("chat", "", WITH_MAIL).await;
+    site.reply(&id, json!({ "text": "Here" })).await.ok();
+    assert_eq!(visitor.state().await["asks"], Value::Null);
+
+    for number in 2..4 {
+        let id = Visitor::new(&site, number).write(&site, "Hello").await;
+        advance_clock(150 * SECOND);
+        site.reply(&id, json!({ "text": "Here" })).await.ok();
+    }
+    let next = Visitor::new(&site, 4);
+    next.write(&site, "Hello").await;
+    assert_eq!(next.state().await["wait_minutes"], 3);
+}
+
+async fn a_visitor_sees_typing_and_the_end_but_no_status(site: Site) {
+    set_up(&site, WITH_MAIL).await;
+    let (_, agent) = site.user("agent", json!({ "roles": ["agent"] })).await;
+    let visitor = Visitor::new(&site, 1);
+    let id = visitor.write(&site, "Hello").await;
+    let path = format!("/v1/conversations/{id}");
+    agent.send(&format!("POST {path}/messages"), json!({ "text": "Yes?" })).await.ok();
+    let reply = visitor.state().await["messages"][1].take();
+    assert_eq!(json!([reply["author"], reply["is_unread"]]), json!(["agent", true]));
+    visitor.report(json!({ "seen_until": reply["at"] })).await.ok();
+    assert_eq!(site.messages(&id, "outbound").await[0]["status"], "read");
+
+    visitor.write(&site, "One more thing").await;
+    advance_clock(3 * MINUTE);
+    let before = visitor.read().await;
+    agent
+        .send(&format!("POST {path}/messages"), json!({ "text": "Odd", "is_note": true }))
+        .await
+        .ok();
+    for change in [
+        json!({ "status": "pending", "priority": "low" }),
+        json!({ "status": "snoozed", "snoozed_until": now() + HOUR }),
+    ] {
+        agent.send(&format!("PATCH {path}"), change).await.ok();
+        assert_eq!(visitor.read().await, before);
+    }
+
+    let poll = format!("/chat/chat/messages?version={}", before["version"].as_str().unwrap());
+    let keep_typing = async |activity: &str, times: u32| {
+        for _ in 0..times {
+            agent
+                .send(&format!("POST {path}/activity"), json!({ "activity": activity }))
+                .await
+                .ok();
+            advance_clock(5 * SECOND);
+            tokio::time::sleep(SECOND / 20).await;
+        }
+    };
+    tokio::select! {
+        _ = visitor.0.get(&poll) => panic!("the visitor sees that a note is written"),
+        () = keep_typing("note", 5) => {}
+    }
+    tokio::select! {
+        answer = visitor.0.get(&poll) => assert_eq!(answer["is_typing"], true),
+        () = keep_typing("reply", 400) => panic!("the visitor sees no typing"),
+    }
+    let mut changes = site.desk.store.changes.follow(["activity".to_owned()]);
+    visitor.report(json!({ "is_typing": true })).await.ok();
+    let typing = format!("{id}.visitor.reply");
+    let arrives = async { while changes.recv().await.unwrap().id() != typing {} };
+    tokio::time::timeout(10 * SECOND, arrives).await.unwrap();
+
+    agent.send(&format!("POST {path}/closure"), json!({})).await.ok();
+    let state = visitor.state().await;
+    let ends = state["messages"].as_array().unwrap().iter().map(|it| &it["is_last"]);
+    assert_eq!(
+        json!([Vec::from_iter(ends), state["is_ongoing"]]),
+        json!([[false, false, true], false])
+    );
+}
+
+async fn only_unseen_replies_are_mailed_and_a_failure_reaches_the_agent(site: Site) {
+    set_up(&site, "mail_channel = 'email'\ngreeting = 'Welcome'").await;
+    let visitor = Visitor::new(&site, 1);
+    let id = visitor.write(&site, "Hello").await;
+    visitor.report(json!({ "email": "a@example.org" })).await.ok();
+    site.reply(&id, json!({ "text": "Seen" })).await.ok();
+    visitor.report(json!({ "seen_until": now() })).await.ok();
+    let stated = Visitor::member(&site, json!({ "sub": "1", "email": "b@example.org" }));
+    site.reply(&stated.write(&site, "Hello").await, json!({ "text": "Private" })).await.ok();
+    pass(&site, 3 * MINUTE).await;
+    assert_eq!(mailed(&site).await, [Value::Null; 0]);
+
+    let first = site.reply(&id, json!({ "text": "Unseen" })).await.id();
+    site.reply(&id, json!({ "text": "Internal", "is_note": true })).await.ok();
+    pass(&site, 110 * SECOND).await;
+    assert_eq!(mailed(&site).await, [Value::Null; 0]);
+    let second = site.reply(&id, json!({ "text": "Also unseen" })).await.id();
+    site.api.send(&format!("POST /v1/conversations/{id}/closure"), json!({})).await.ok();
+    pass(&site, 11 * SECOND).await;
+    assert_eq!(mailed(&site).await, [json!([first, first]), json!([second, first])]);
+
+    pass(&site, HOUR).await;
+    let failed = site.messages(&id, "outbound").await.pop().unwrap();
+    assert!(
+        failed["status"] == "failed" && failed["problem"].to_string().contains("smtp"),
+        "{failed}"
+    );
+    assert_eq!(site.conversation(&id).await["status"], "open");
+    assert!(visitor.state().await.to_string().contains("Also unseen"));
+}
+
+async fn an_address_and_a_channel_get_a_limited_number_of_mails(site: Site) {
+    set_up(&site, "mail_channel = 'email'\nmails_per_day = 11").await;
+    let problem = async |number: u32, address: &str| {
+        let visitor = Visitor::new(&site, number);
+        let id = visitor.write(&site, "Hello").await;
+        visitor.report(json!({ "email": address })).await.ok();
+        site.reply(&id, json!({ "text": "Yes?" })).await.ok();
+        pass(&site, 121 * SECOND).await;
+        site.messages(&id, "outbound").await[0]["problem"].to_string()
+    };
+    for number in 0..10 {
+        assert_eq!(problem(number, &format!("ab+{number}@example.org")).await, "null");
+    }
+    assert!(problem(10, "a.b@example.org").await.contains("has had 10 e-mails"));
+    assert_eq!(problem(11, "c@example.org").await, "null");
+    assert!(problem(12, "d@example.org").await.contains("mails_per_day of 11"));
+    assert!(mailed(&site).await.len() == 11 && finding(&site).await["level"] == "warning");
+
+    for (number, status) in [200, 200, 200, 409].into_iter().enumerate() {
+        let address = json!({ "email": format!("{number}@example.org") });
+        assert_eq!(Visitor::new(&site, 0).report(address).await.status, status);
+    }
+}
+
+async fn only_an_unanswered_visitor_without_an_address_abandons(site: Site) {
+    set_up(&site, WITH_MAIL).await;
+    let other = site.sibling(&|text| text).await;
+    let mut ids = Vec::new();
+    for number in 0..4 {
+        ids.push(Visitor::new(&site, number).write(&site, "Hello").await);
+    }
+    Visitor::new(&site, 1).report(json!({ "email": "a@example.org" })).await.ok();
+    site.reply(&ids[2], json!({ "text": "Yes?" })).await.ok();
+    Visitor::new(&site, 2).write(&site, "Thanks").await;
+    let abandoned = async || {
+        let rows = site.rows("timing").await.into_iter();
+        Vec::from_iter(
+            rows.filter(|it| it["outcome"] == "abandoned").map(|it| it["conversation_id"].clone()),
+        )
+    };
+    let is_online = async |id: &str| {
+        site.api.get(&format!("/v1/conversations/{id}/visitor")).await["is_online"].take()
+    };
+    for round in 1..=8 {
+        // This visitor waits at the other instance.
+        Visitor::new(&other, 3).read().await;
+        handle_deadlines(&other.desk, now()).await.unwrap();
+        pass(&site, 20 * SECOND).await;
+        assert!(round > 6 || abandoned().await.is_empty(), "{round}");
+    }
+    assert_eq!(abandoned().await, [ids[0].clone()]);
+    assert_eq!([is_online(&ids[0]).await, is_online(&ids[3]).await], [false, true]);
+
+    let mut db = site.desk.store.write().await.unwrap();
+    advance_clock(HOUR);
+    let starting = desk_platform::maintenance::ServerStarting;
+    desk_platform::events::publish(&site.desk, &mut db, starting).await.unwrap();
+    db.commit().await.unwrap();
+    pass(&site, 5 * SECOND).await;
+    assert_eq!(abandoned().await.len(), 1, "after an outage, widgets get time to connect");
+    pass(&site, MINUTE).await;
+    assert_eq!(abandoned().await, [ids[0].clone(), ids[3].clone()]);
+}
+
+async fn the_page_and_the_address_are_protected_exported_and_erased(site: Site) {
+    set_up(&site, WITH_MAIL).await;
+    let holder = site.contact(json!({ "name": "Holder", "emails": ["planted@example.org"] })).await;
+    let visitor = Visitor::new(&site, 1);
+    let id = visitor.write(&site, "Hello").await;
+    visitor.report(json!({ "page": "javascript:alert(1)" })).await.refused(400, "page");
+    let page = "https://user:password@shop.example.com/planted?token=1#part";
+    visitor
+        .report(json!({ "page": page, "name": "Typed", "email": "planted@example.org" }))
+        .await
+        .ok();
+    let path = format!("/v1/conversations/{id}/visitor");
+    let shown = site.api.get(&path).await;
+    assert_eq!(
+        json!([shown["page"], shown["email"], shown["gets_mail"]]),
+        json!(["https://shop.example.com/planted", "planted@example.org", true])
+    );
+    let contact = site.conversation(&id).await["contact_id"].as_str().unwrap().to_owned();
+    let view = site.api.get(&format!("/v1/contacts/{contact}")).await;
+    assert!(contact != holder && view["profile"]["name"] == "Typed", "{view}");
+    assert_eq!(view["claimed_emails"], json!(["planted@example.org"]));
+    assert!(!site.everything().await.contains("planted"));
+
+    let rights = json!({ "roles": ["agent"], "is_outsourced": true });
+    let (agent, outsourced) = site.user("outsourced", rights).await;
+    outsourced.ask(&format!("GET {path}")).await.refused(403, "not yours");
+    site.api.send(&format!("PATCH /v1/conversations/{id}"), json!({ "agent": agent })).await.ok();
+    assert!(!outsourced.get(&path).await.to_string().contains("planted"));
+
+    site.api.send(&format!("POST /v1/conversations/{id}/closure"), json!({})).await.ok();
+    assert_ne!(visitor.write(&site, "Again").await, id);
+    assert_eq!(visitor.state().await["email"], "planted@example.org");
+
+    let export = site.api.ask(&format!("GET /v1/contacts/{contact}/export")).await.bytes;
+    let mut archive = zip::ZipArchive::new(std::io::Cursor::new(export)).unwrap();
+    let visits = std::io::read_to_string(archive.by_name("chat-visits.json").unwrap()).unwrap();
+    assert!(visits.contains("shop.example.com/planted"), "{visits}");
+    site.api.ask(&format!("POST /v1/contacts/{contact}/erasure")).await.ok();
+    assert_eq!(site.rows("chat_visit").await, []);
+    assert_eq!(visitor.state().await["email"], Value::Null);
+}

@@ -1,219 +1,174 @@
 // The page inside the widget's frame.
 
-import { render } from "preact";
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { Linked } from "../src/platform/linked";
-import { pickWords } from "./words";
+import { element, icon, list, stored } from "./dom";
+import { history } from "./history";
+import { follow, language, reportTyping, send, tellPage, times, view, words } from "./session";
+import { isAskingFirst, waiting } from "./waiting";
 
-interface Message {
-  id: string;
-  is_own: boolean;
-  is_automatic: boolean;
-  author: string | null;
-  at: number;
-  text: string;
-  choices: string[];
-  files: { name: string; is_image: boolean; url: string }[];
+const MUTE_KEY = "voxmesh-chat-muted";
+const SPEAKER = "M2.5 6.2h2.2L8 3.4v9.2L4.7 9.8H2.5z";
+const MOON = "M13.4 9.6A5.8 5.8 0 0 1 6.4 2.6a5.8 5.8 0 1 0 7 7z";
+const CLIP = "m13 7.5-5 5a3.2 3.2 0 0 1-4.5-4.5l5-5a2.1 2.1 0 0 1 3 3l-5 5a1 1 0 0 1-1.5-1.5L9.5 5";
+/** Further up than this, the visitor is reading, and the page does not scroll. */
+const END_DISTANCE_PX = 80;
+
+let isMuted = false;
+let audio: AudioContext | undefined;
+
+function ring() {
+  if (isMuted) return;
+  audio ??= new AudioContext();
+  audio.resume();
+  const at = audio.currentTime;
+  const tone = new OscillatorNode(audio, { frequency: 660 });
+  const volume = new GainNode(audio);
+  tone.frequency.setValueAtTime(880, at + 0.1);
+  volume.gain.setValueAtTime(0.1, at).exponentialRampToValueAtTime(0.001, at + 0.4);
+  tone.connect(volume).connect(audio.destination);
+  tone.start(at);
+  tone.stop(at + 0.4);
 }
 
-interface Chat {
-  version: string;
-  title: string;
-  welcome: string | null;
-  state: { messages: Message[]; is_waiting: boolean };
+const iconButton = (ariaLabel: string, shape: string, onclick: (event: Event) => void) =>
+  element("button", { type: "button", className: "round", ariaLabel, onclick }, icon(shape));
+
+function soundButton() {
+  const draw = () => {
+    const waves = "M10.5 6a2.9 2.9 0 0 1 0 4M12.3 4.2a5.4 5.4 0 0 1 0 7.6";
+    button.replaceChildren(icon(SPEAKER + (isMuted ? "M11 6.3l3.4 3.4m0-3.4L11 9.7" : waves)));
+    button.ariaPressed = `${!isMuted}`;
+  };
+  const button = iconButton(words.sound, "", () => {
+    isMuted = !isMuted;
+    stored("localStorage", MUTE_KEY, isMuted ? "1" : "");
+    draw();
+  });
+  isMuted = !!stored("localStorage", MUTE_KEY);
+  draw();
+  return button;
 }
 
-interface Draft {
-  id: string;
-  body: string | File;
+/** Returns who has answered in the conversation that is going on. */
+function presentAgent() {
+  const { messages = [], is_waiting } = view.chat?.state ?? {};
+  const last = messages.findLast(({ author, is_last }) => author || is_last);
+  return last?.is_last || is_waiting ? null : last?.author;
 }
 
-const RETRY_MS = 3000;
-const TIMEOUT_MS = 40_000;
-const FILE_BYTES_MAX = 10 << 20;
-const options = new URLSearchParams(location.hash.slice(1));
-const language = options.get("language") || navigator.language;
-const words = pickWords(language);
-const view = { chat: undefined as Chat | undefined, unsent: [] as Draft[], notice: "" };
-const pause = () => new Promise((resolve) => setTimeout(resolve, RETRY_MS * (1 + Math.random())));
-
-function update(change: Partial<typeof view>) {
-  Object.assign(view, change);
-  render(<Page />, document.body);
+function heading() {
+  const { title = words.chat, logo, state } = view.chat ?? {};
+  const agent = presentAgent();
+  const at = state?.away?.next_opening;
+  const detail = at ? words.back(times.day(at), times.clock(at)) : agent && title;
+  const name = agent ?? title;
+  const avatar = () =>
+    logo ? element("img", { src: logo, alt: "" }) : state?.away ? icon(MOON) : [...name][0];
+  const build = () =>
+    element(
+      "div",
+      { className: "heading" },
+      element("span", { className: "avatar", ariaHidden: "true" }, avatar()),
+      element("div", {}, element("h1", {}, name), detail && element("p", {}, detail)),
+    );
+  return { key: `${name} ${detail} ${logo} ${!state?.away}`, build };
 }
 
-/** Returns `undefined` if the request should be repeated. */
-async function ask(path: string, query: Record<string, string>, body?: BodyInit) {
-  const url = `${location.pathname}/${path}?${new URLSearchParams({ ...query, language })}`;
-  const response = await fetch(url, {
-    method: body ? "POST" : "GET",
-    headers: { authorization: `Bearer ${options.get("secret")}` },
-    body,
-    credentials: "omit",
-    signal: AbortSignal.timeout(TIMEOUT_MS),
-  }).catch(() => undefined);
-  const isFinal = response && response.status < 500 && ![408, 429].includes(response.status);
-  if (!isFinal) update({ notice: words.offline });
-  else if (response.status === 401 || response.status === 404) update({ notice: words.expired });
-  else if (view.notice === words.offline) update({ notice: "" });
-  return isFinal ? response : undefined;
-}
-
-async function follow() {
-  for (;;) {
-    const response = await ask("messages", { version: view.chat?.version ?? "" });
-    if (response && !response.ok) return;
-    const chat: Chat | undefined = await response?.json().catch(() => undefined);
-    const last = chat?.state.messages.at(-1);
-    const isNews =
-      view.chat && last && !last.is_own && last.id !== view.chat.state.messages.at(-1)?.id;
-    if (isNews) parent.postMessage("news", "*");
-    if (chat) update({ chat });
-    else await pause();
-  }
-}
-
-/** Sends one at a time, which keeps the order. The id makes a second attempt harmless. */
-async function send(body: string | File) {
-  if (body instanceof File && (body.size === 0 || body.size > FILE_BYTES_MAX))
-    return update({ notice: words.large });
-  const id = crypto.getRandomValues(new BigUint64Array(1)).join();
-  update({ unsent: [...view.unsent, { id, body }], notice: "" });
-  if (view.unsent.length > 1) return;
-  for (let draft = view.unsent[0]; draft; draft = view.unsent[0]) {
-    const { id, body } = draft;
-    const response = await (body instanceof File
-      ? ask("files", { id, name: body.name }, body)
-      : ask("messages", {}, JSON.stringify({ id, text: body })));
-    if (!response) await pause();
-    else
-      update({
-        unsent: view.unsent.slice(1),
-        notice: response.ok ? "" : view.notice || words.refused,
-      });
-  }
-}
-
-const Icon = ({ path }: { path: string }) => (
-  <svg viewBox="0 0 16 16" aria-hidden="true">
-    <path d={path} />
-  </svg>
-);
-
-function Bubble({ message, isLast }: { message: Message; isLast: boolean }) {
-  const author = message.is_automatic ? words.assistant : message.author;
-  return (
-    <li class={message.is_own ? "own" : ""}>
-      {author && <small>{author}</small>}
-      {message.text && (
-        <p dir="auto">
-          <Linked text={message.text} />
-        </p>
-      )}
-      {message.files.map(({ name, is_image, url }) => (
-        <a key={url} href={url} download={name} class="file">
-          {is_image ? <img src={url} alt={name} /> : name}
-        </a>
-      ))}
-      {isLast && message.choices.length > 0 && (
-        <div class="choices">
-          {message.choices.map((choice) => (
-            <button key={choice} type="button" onClick={() => send(choice)}>
-              {choice}
-            </button>
-          ))}
-        </div>
-      )}
-    </li>
-  );
-}
-
-function Page() {
-  const { chat, unsent, notice } = view;
-  const [text, setText] = useState("");
-  const log = useRef<HTMLDivElement>(null);
-  const picker = useRef<HTMLInputElement>(null);
-  const messages = chat?.state.messages ?? [];
-  const scroll = () => log.current?.scrollTo(0, log.current.scrollHeight);
-  useLayoutEffect(scroll, [messages.at(-1)?.id, unsent.length]);
+function composer() {
+  const resize = () => {
+    field.style.height = "";
+    field.style.height = `${field.scrollHeight + 2}px`;
+    field.dir = field.value ? "auto" : document.dir;
+  };
   const submit = (event: Event) => {
     event.preventDefault();
-    if (text.trim()) send(text.trim());
-    setText("");
+    if (field.value.trim()) send(field.value.trim());
+    field.value = "";
+    resize();
+    field.focus();
   };
-  return (
-    <main>
-      <h1>{chat?.title ?? words.chat}</h1>
-      <div
-        class="log"
-        role="log"
-        aria-label={words.chat}
-        // biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls
-        tabIndex={0}
-        ref={log}
-        onLoadCapture={scroll}
-      >
-        <ol>
-          {chat?.welcome && (
-            <li>
-              <p dir="auto">{chat.welcome}</p>
-            </li>
-          )}
-          {messages.map((message, index) => (
-            <Bubble
-              key={message.id}
-              message={message}
-              isLast={index === messages.length - 1 && unsent.length === 0}
-            />
-          ))}
-          {unsent.map(({ id, body }) => (
-            <li key={id} class="own unsent">
-              <p dir="auto">{body instanceof File ? body.name : body}</p>
-            </li>
-          ))}
-        </ol>
-      </div>
-      <p role="status">{notice || (chat?.state.is_waiting && words.waiting)}</p>
-      <form onSubmit={submit}>
-        <textarea
-          rows={2}
-          dir={text ? "auto" : undefined}
-          maxLength={4000}
-          aria-label={words.message}
-          placeholder={words.message}
-          value={text}
-          onInput={(event) => setText(event.currentTarget.value)}
-          onKeyDown={(event) =>
-            event.key === "Enter" && !event.shiftKey && !event.isComposing && submit(event)
-          }
-        />
-        <input
-          type="file"
-          hidden
-          ref={picker}
-          onChange={({ currentTarget }) => {
-            for (const file of currentTarget.files ?? []) send(file);
-            currentTarget.value = "";
-          }}
-        />
-        <button type="button" aria-label={words.attach} onClick={() => picker.current?.click()}>
-          <Icon path="m13 7.5-5 5a3.2 3.2 0 0 1-4.5-4.5l5-5a2.1 2.1 0 0 1 3 3l-5 5a1 1 0 0 1-1.5-1.5L9.5 5" />
-        </button>
-        <button type="submit" aria-label={words.send}>
-          <Icon path="M8 13V3M4 7l4-4 4 4" />
-        </button>
-      </form>
-    </main>
-  );
+  const field = element("textarea", {
+    rows: 1,
+    maxLength: 4000,
+    ariaLabel: words.message,
+    oninput() {
+      resize();
+      reportTyping();
+    },
+    onkeydown(event) {
+      if (event.key === "Enter" && !event.shiftKey && !event.isComposing) submit(event);
+    },
+  });
+  const picker = element("input", {
+    type: "file",
+    hidden: true,
+    onchange() {
+      for (const file of picker.files ?? []) send(file);
+      picker.value = "";
+    },
+  });
+  const attach = iconButton(words.attach, CLIP, () => picker.click());
+  const sendButton = iconButton(words.send, "M8 13V3M4 7l4-4 4 4", submit);
+  sendButton.classList.add("solid");
+  return { field, footer: element("footer", {}, attach, picker, field, sendButton) };
+}
+
+function start() {
+  const title = element("div");
+  const close = iconButton(words.close, "m4 4 8 8m0-8-8 8", () => tellPage("close"));
+  const header = element("header", {}, title, soundButton(), close);
+  const log = element("div", { role: "log", ariaLabel: words.chat });
+  const below = element("div", { ariaLive: "polite" });
+  const scroller = element("div", { className: "scroller", tabIndex: 0 }, log, below);
+  const status = element("p", { role: "status" });
+  const { field, footer } = composer();
+  const setTitle = list(title);
+  const setLog = list(log);
+  const setBelow = list(below);
+  let isAtEnd = true;
+
+  function scroll() {
+    if (!isAtEnd) return;
+    // The opening hours must not push the question for an address out of sight.
+    const first = below.querySelector("form") && (below.firstElementChild as HTMLElement);
+    scroller.scrollTop = first ? first.offsetTop - END_DISTANCE_PX : scroller.scrollHeight;
+  }
+
+  function draw() {
+    const { chat, notice, unsent } = view;
+    if (chat) {
+      document.body.style.setProperty("--brand", chat.style?.color ?? "#3b55d9");
+      document.body.style.setProperty("--on-brand", chat.style?.text_color ?? "#fff");
+    }
+    const { key, build } = heading();
+    const count = scroller.textContent?.length;
+    setTitle([[key, build]]);
+    setLog(history());
+    setBelow(waiting());
+    if (status.textContent !== notice) status.textContent = notice;
+    footer.hidden = isAskingFirst();
+    field.placeholder = chat?.state.messages.at(-1)?.is_last ? words.newChat : words.message;
+    isAtEnd ||= unsent.length > 0;
+    if (count !== scroller.textContent?.length) scroll();
+  }
+
+  scroller.onscroll = () => {
+    const end = log.offsetHeight - scroller.clientHeight;
+    if (scroller.clientHeight) isAtEnd = scroller.scrollTop > end - END_DISTANCE_PX;
+  };
+  scroller.addEventListener("load", scroll, true);
+  // It also changes when the frame is opened, and when a phone shows its keyboard.
+  new ResizeObserver(scroll).observe(scroller);
+  addEventListener("keydown", ({ key }) => key === "Escape" && tellPage("close"));
+  addEventListener("focus", () => {
+    if (document.activeElement === document.body) field.focus();
+  });
+  document.body.append(element("main", {}, header, scroller, status, footer));
+  if (document.hasFocus()) field.focus();
+  follow({ draw, ring });
 }
 
 document.documentElement.lang = language;
 document.dir = /^(ar|fa|he|ur)\b/.test(language) ? "rtl" : "ltr";
-addEventListener("keydown", ({ key }) => key === "Escape" && parent.postMessage("close", "*"));
-addEventListener("focus", () => document.querySelector("textarea")?.focus());
 // Only a listed website can frame this page. Outside a frame, the secret is that of a link's author,
 // who could read the conversation.
-if (parent !== window) {
-  update({});
-  follow();
-}
+if (parent !== window) start();

@@ -11,7 +11,7 @@ use super::page::{click, fill, open, submit};
 use crate::console::pages::{inspect, load_axe, visit};
 use crate::run;
 
-const FRAME: &str = "document.querySelector('iframe').contentDocument";
+pub(super) const FRAME: &str = "document.querySelector('iframe').contentDocument";
 
 async fn open_widget(browser: &Browser, url: &str, language: &str) -> Result<Page> {
     let page = console::open_blank(browser).await?;
@@ -25,15 +25,18 @@ async fn open_widget(browser: &Browser, url: &str, language: &str) -> Result<Pag
     Ok(page)
 }
 
-async fn widget_shows(page: &Page, text: &str) -> Result<()> {
+pub(super) async fn widget_shows(page: &Page, text: &str) -> Result<()> {
     page.wait_for(&format!("{FRAME}.body.innerText.includes({})", json!(text))).await
 }
 
+pub(super) async fn type_into(page: &Page, field: &str, text: &str) -> Result<()> {
+    page.wait_for(&format!("({FRAME}.querySelector('{field}').focus(), true)")).await?;
+    page.command("Input.insertText", json!({ "text": text })).await.map(drop)
+}
+
 /// Types with the keyboard, and waits for a text in the widget.
-async fn write(page: &Page, text: &str, expected: &str) -> Result<()> {
-    page.wait_for(&format!("({FRAME}.querySelector('textarea').focus(), true)")).await?;
-    page.command("Input.insertText", json!({ "text": text })).await?;
-    page.run("new Promise((done) => setTimeout(done))").await?;
+pub(super) async fn write(page: &Page, text: &str, expected: &str) -> Result<()> {
+    type_into(page, "textarea", text).await?;
     page.command("Input.dispatchKeyEvent", json!({ "type": "keyDown", "key": "Enter" })).await?;
     widget_shows(page, expected).await
 }
@@ -55,22 +58,30 @@ fn a_message_in_the_demos_widget_reaches_the_workspace_and_the_bot_opens_a_case(
 }
 
 async fn talk_in_arabic(agent: &Page, visitor: &Page) -> Result<()> {
-    write(visitor, "مرحبًا، طلبي رقم EX-10482 لم يصل حتى الآن. أين هو؟", "في انتظار").await?;
+    write(visitor, "مرحبًا، طلبي رقم EX-10482 لم يصل حتى الآن. أين هو؟", "سنكون معك").await?;
     write(visitor, "<x-stranger>", "<x-stranger>").await?;
-    has_loaded(agent, "Waiting in your queues.*Visitor.*<x-stranger>.*Chat · support").await?;
     click(agent, "Start taking calls").await?;
-    shows(agent, "offered to you.*Arabic.*EX-10482").await?;
+    shows(agent, "New conversation with Visitor").await?;
     click(agent, "Accept").await?;
+    has_loaded(agent, "EX-10482.*<x-stranger>.*On the website.*/chat/web/preview").await?;
     agent.click("[aria-label='Saved replies and articles']").await?;
     click(agent, "Insert").await?;
     agent
         .wait_for("document.querySelector('.composer textarea').value.includes('مرحبًا، سأتحقق')")
         .await?;
+    agent.run("document.querySelector('.composer textarea').focus()").await?;
+    agent.command("Input.insertText", json!({ "text": " " })).await?;
+    widget_shows(visitor, "جارٍ كتابة الرد").await?;
+    let tones = format!("{FRAME}.defaultView.OscillatorNode.prototype");
+    visitor.run(&format!("{tones}.stop = () => {{ globalThis.hasRung = true }}")).await?;
     click(agent, "Send").await?;
     widget_shows(visitor, "سأتحقق من الأمر").await?;
+    visitor.wait_for("hasRung").await?;
+    type_into(visitor, "textarea", "ش").await?;
+    shows(agent, "is typing").await?;
     visitor.reload().await?;
     write(visitor, "شكرًا، أنا في الانتظار.", "سأتحقق من الأمر").await?;
-    shows(agent, "Needs a reply.*Delivered.*شكرًا").await?;
+    shows(agent, "Read.*شكرًا.*Needs a reply").await?;
     inspect(agent, "desk-arabic").await?;
     load_axe(visitor).await?;
     inspect(visitor, "widget-arabic").await?;
@@ -79,8 +90,8 @@ async fn talk_in_arabic(agent: &Page, visitor: &Page) -> Result<()> {
             .eval::<bool>(&format!("!{FRAME}.querySelector('x-stranger') && {FRAME}.dir === 'rtl'"))
             .await?
     );
-    click(agent, "Close").await?;
-    shows(agent, "Nothing at the moment.*Waiting for a call").await
+    click(agent, "Resolve").await?;
+    widget_shows(visitor, "انتهت المحادثة").await
 }
 
 async fn repair(agent: &Page, visitor: &Page) -> Result<()> {
@@ -103,16 +114,10 @@ async fn repair(agent: &Page, visitor: &Page) -> Result<()> {
     load_axe(visitor).await?;
     inspect(visitor, "widget-bot").await?;
     visitor.run(&format!("{FRAME}.querySelector('.choices button + button').click()")).await?;
-    // The offer brings the workspace back.
-    shows(
-        agent,
-        "offered to you.*#1001.*within 30 days.*The flow repair handed over.*fault: It leaks",
-    )
-    .await?;
-    inspect(agent, "desk-handover").await?;
     click(agent, "Accept").await?;
-    shows(agent, "Assigned to you\\.").await?;
-    visit(agent, "desk-conversations", "/conversations", "Visitor.*Chat.*Needs a reply").await
+    shows(agent, "within 30 days.*The flow repair handed over.*fault: It leaks.*#1001").await?;
+    inspect(agent, "desk-handover").await?;
+    visit(agent, "desk-conversations", "/conversations", "Needs a reply.*Visitor").await
 }
 
 async fn write_an_article(agent: &Page) -> Result<()> {
@@ -147,21 +152,29 @@ fn firefox_shows_the_widget_only_on_a_listed_website() {
     run(async {
         let dir = tempfile::tempdir()?;
         let mut desk = tests::desk::init_alone(dir.path(), "127.0.0.1:8445", "").await?;
-        desk.put("channel web", "chat", "", |text| text.replace("[]", "['http://127.0.0.2:8600']"))
-            .await?;
+        let keys = "['http://127.0.0.2:8600']\ncolor = '#00f'";
+        desk.put("channel web", "chat", "", |text| text.replace("[]", keys)).await?;
         desk.serve().await?;
-        let script = format!("<script src='{}/widget.js' data-channel='web'></script>", desk.url());
+        // The tag and the policy that 0.3.0 has asked for.
+        let url = desk.url();
+        let script = format!(
+            "<meta http-equiv=content-security-policy content=\"default-src 'none'; script-src {url}; frame-src {url}\">\
+             <script src='{url}/widget.js' data-channel='web'></script>"
+        );
         let browser = BrowserOptions::new(Engine::Firefox).start(dir.path()).await?;
         let api = tests::desk::Api::new(&desk).await?;
         for site in ["127.0.0.3:8600", "127.0.0.2:8600"] {
             let script = script.clone();
             tests::desk::serve_http(site, move |_| Some(("text/html", script.clone()))).await?;
             let page = browser.open(&format!("http://{site}/")).await?;
-            page.wait_for("document.querySelector('#voxmesh-chat')").await?;
+            page.wait_for(
+                "document.querySelector('#voxmesh-chat').style.background === 'rgb(0, 0, 255)'",
+            )
+            .await?;
             let load = "new Promise((done) => document.querySelector('iframe').onload = done)";
             page.run(&format!("(document.querySelector('#voxmesh-chat').click(), Promise.race([{load}, new Promise((done) => setTimeout(done, 5000))]))")).await?;
             // A click on the text field, in the frame's lower left, and the keys of the text and Enter.
-            let corner = "(({ left, bottom }) => [left + 60, bottom - 30].map(Math.round))";
+            let corner = "(({ left, bottom }) => [left + 120, bottom - 30].map(Math.round))";
             let [x, y]: [u32; 2] = page
                 .eval(&format!(
                     "{corner}(document.querySelector('iframe').getBoundingClientRect())"

@@ -1,9 +1,16 @@
 //! Web chat. The widget is a page of desk in an iframe, and needs no cookie: a visitor is known by a random
 //! secret, or by a token that the website has signed.
 
+pub(crate) mod check;
+mod color;
+mod mail;
+mod presence;
+mod state;
+mod visit;
 mod visitor;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use async_trait::async_trait;
@@ -11,14 +18,26 @@ use axum::Router;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
-use desk_platform::Desk;
+use desk_platform::documents::DocumentStored;
 use desk_platform::error::{invalid, not_found};
-use desk_platform::http::raw_routes;
+use desk_platform::health::Level;
+use desk_platform::http::{Api, raw_routes};
 use desk_platform::language::Text;
+use desk_platform::maintenance::check_no_older_instance;
+use desk_platform::roles::Scope;
+use desk_platform::store::{Db, Treatment, args};
+use desk_platform::{App, Desk, HOUR};
+use desk_records::conversations::BOT;
 use desk_records::conversations::channel::adapter::{Limits, refused};
 use desk_records::conversations::channel::{self, Adapter, Channel, Link, Outgoing};
-use serde::Deserialize;
+use desk_records::personal_data;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
+use self::color::Color;
+
+/// How long a widget's request waits for news.
+const POLL: Duration = Duration::from_secs(25);
 const SECRET_CHARS_MIN: usize = 32;
 const PAGE: &str = include_str!("../../../web/dist/chat.html");
 const PREVIEW: &str = include_str!("../../../web/dist/preview.html");
@@ -33,6 +52,56 @@ pub(super) struct Chat {
     origins: Vec<String>,
     /// How many anonymous visitors may begin a conversation, on each instance.
     visitors_per_minute: Option<u32>,
+    color: Option<Color>,
+    /// The URL of an image.
+    logo: Option<String>,
+    side: Option<Side>,
+    ask_address: Option<AskAddress>,
+    /// The e-mail channel that sends unseen replies.
+    mail_channel: Option<String>,
+    mails_per_day: Option<u32>,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Side {
+    Left,
+    Right,
+}
+
+#[derive(Clone, Copy, PartialEq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum AskAddress {
+    First,
+    /// When the queue is closed, or a message has had no reply for two minutes.
+    WhenAway,
+    Never,
+}
+
+impl Chat {
+    /// Without a `mail_channel`, the widget promises no e-mail.
+    fn ask_address(&self) -> AskAddress {
+        match self.ask_address.unwrap_or(AskAddress::WhenAway) {
+            AskAddress::WhenAway if self.mail_channel.is_none() => AskAddress::Never,
+            wanted => wanted,
+        }
+    }
+
+    fn style(&self) -> Value {
+        let color = self.color.unwrap_or(Color::DEFAULT);
+        json!({ "color": color.to_string(), "text_color": color.for_text().to_string(), "side": self.side })
+    }
+
+    fn logo_origin(&self) -> Option<String> {
+        let url = url::Url::parse(self.logo.as_ref()?).ok()?;
+        Some(url.origin().ascii_serialization()).filter(|origin| is_origin(origin))
+    }
+}
+
+/// It becomes part of a content security policy.
+fn is_origin(text: &str) -> bool {
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":/.-".contains(&byte));
+    is_plain && url::Url::parse(text).is_ok_and(|url| url.origin().ascii_serialization() == text)
 }
 
 #[async_trait]
@@ -47,13 +116,8 @@ impl Adapter for Chat {
 
     fn validate(&self, secret: &str) -> Result<()> {
         for origin in &self.origins {
-            let plain = origin.replacen("://*.", "://", 1);
-            let is_origin = url::Url::parse(&plain)
-                .is_ok_and(|url| url.origin().ascii_serialization() == plain);
-            let is_plain =
-                plain.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":/.-".contains(&byte));
             ensure!(
-                is_origin && is_plain,
+                is_origin(&origin.replacen("://*.", "://", 1)),
                 invalid(
                     "origins",
                     format!("has {origin:?}: write it like https://shop.example.com")
@@ -63,6 +127,11 @@ impl Adapter for Chat {
         ensure!(
             self.visitors_per_minute != Some(0),
             invalid("visitors_per_minute", "must be at least 1")
+        );
+        ensure!(self.mails_per_day != Some(0), invalid("mails_per_day", "must be at least 1"));
+        ensure!(
+            self.logo.is_none() || self.logo_origin().is_some(),
+            invalid("logo", "must be like https://shop.example.com/logo.png")
         );
         let rule = format!(
             "signs the tokens of members, so it must be empty or have at least {SECRET_CHARS_MIN} characters"
@@ -76,10 +145,7 @@ impl Adapter for Chat {
     }
 
     async fn probe(&self, _: &Link<'_>) -> Result<String> {
-        Ok(match self.origins.is_empty() {
-            true => "no website may embed it yet: add one to origins".to_owned(),
-            false => format!("{} may embed it", self.origins.join(", ")),
-        })
+        Ok("desk serves the widget itself".to_owned())
     }
 
     fn instructions(&self, link: &Link<'_>) -> Vec<String> {
@@ -91,13 +157,60 @@ impl Adapter for Chat {
     }
 }
 
-pub(crate) fn routes() -> Router<Arc<Desk>> {
+pub(crate) fn register(app: &mut App) {
+    app.raw_routes(routes);
+    app.routes(staff_routes);
+    app.job::<mail::MailReply>();
+    app.on(refuse_new_keys);
+    app.on(visit::create);
+    app.on(mail::schedule);
+    app.on(presence::handle_start);
+    app.deadlines(|desk, now| Box::pin(presence::handle_deadlines(desk, now)));
+    app.periodic("chat mail", HOUR, |desk| Box::pin(mail::delete_old_rows(desk)));
+    personal_data::declare(app, visit::Visits);
+    // An erasure must not reset the limit of an address.
+    app.tables(Treatment::Retained, &["chat_mail"]);
+    let fix = "set the channel's mail_channel to an e-mail channel, or ask_address = \"never\"";
+    app.check("web chat", Level::Warning, fix, |desk| Box::pin(check::check_all(desk)));
+}
+
+/// An instance of 0.3.0 cannot open a channel with a key that it does not know.
+async fn refuse_new_keys(desk: &Desk, db: &mut Db, stored: &DocumentStored) -> Result<()> {
+    if stored.kind != channel::DOCUMENT {
+        return Ok(());
+    }
+    let channel = Channel::find(desk, db, &stored.name).await?;
+    let Some(chat) = channel.as_ref().and_then(Channel::settings::<Chat>) else { return Ok(()) };
+    let keys = [
+        ("color", chat.color.is_some()),
+        ("logo", chat.logo.is_some()),
+        ("side", chat.side.is_some()),
+        ("ask_address", chat.ask_address.is_some()),
+        ("mail_channel", chat.mail_channel.is_some()),
+        ("mails_per_day", chat.mails_per_day.is_some()),
+    ];
+    let Some((key, _)) = keys.iter().find(|(_, is_set)| *is_set) else { return Ok(()) };
+    check_no_older_instance(desk, db, &format!("the key {key}")).await
+}
+
+fn staff_routes(api: &mut Api) {
+    api.route(
+        "GET /v1/conversations/{id}/visitor",
+        Scope::Contacts,
+        "Show a web chat's visitor: the web page, and where unseen replies are sent",
+        visit::show,
+    );
+}
+
+fn routes() -> Router<Arc<Desk>> {
     raw_routes! {
         "GET /chat/{name}" => show_page,
         "GET /chat/{name}/preview" => show_page,
+        "GET /chat/{name}/style.js" => show_style,
         "GET /chat/{name}/messages" => visitor::read,
         "POST /chat/{name}/messages" => visitor::write,
         "POST /chat/{name}/files" => visitor::upload,
+        "POST /chat/{name}/visitor" => visitor::report,
     }
 }
 
@@ -107,11 +220,40 @@ async fn find_channel(desk: &Desk, path: &str) -> Result<Channel> {
     channel.filter(|channel| channel.kind == channel::CHAT).ok_or_else(|| not_found("chat"))
 }
 
+/// Returns the only part of a user's name that visitors see.
+async fn first_name(db: &mut Db, author: &str) -> Result<Option<String>> {
+    if author.is_empty() || author == BOT {
+        return Ok(None);
+    }
+    let name: Option<String> =
+        db.one("SELECT name FROM account WHERE id = $1", args![author]).await?;
+    Ok(name.and_then(|name| Some(name.split_whitespace().next()?.to_owned())))
+}
+
+/// It is a script, because a website's content security policy may allow nothing else from desk.
+async fn show_style(desk: &Desk, request: Request) -> Result<Response> {
+    let (head, _) = request.into_parts();
+    let channel = find_channel(desk, head.uri.path()).await?;
+    let style = channel.settings::<Chat>().ok_or_else(|| not_found("chat"))?.style();
+    let module = format!("export default {style};\n");
+    let module = mesh_host::http::respond(StatusCode::OK, "text/javascript; charset=utf-8", module);
+    let headers = [
+        ("access-control-allow-origin", "*"),
+        ("cache-control", "max-age=60"),
+        ("cross-origin-resource-policy", "cross-origin"),
+    ];
+    Ok((headers, module).into_response())
+}
+
 async fn show_page(desk: &Desk, request: Request) -> Result<Response> {
     let path = request.into_parts().0.uri.path().to_owned();
     let channel = find_channel(desk, &path).await?;
-    let origins = channel.settings::<Chat>().map(|chat| chat.origins.join(" ")).unwrap_or_default();
-    let policy = format!("default-src 'self'; base-uri 'none'; frame-ancestors 'self' {origins}");
+    let chat = channel.settings::<Chat>().ok_or_else(|| not_found("chat"))?;
+    let policy = format!(
+        "default-src 'self'; img-src 'self' {}; base-uri 'none'; frame-ancestors 'self' {}",
+        chat.logo_origin().unwrap_or_default(),
+        chat.origins.join(" ")
+    );
     let page = if path.split('/').count() > 3 {
         PREVIEW.replace("CHANNEL", &channel.name)
     } else {

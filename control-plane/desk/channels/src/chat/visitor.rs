@@ -1,4 +1,4 @@
-//! The requests of the widget. It gets the visitor's last messages whole, so it cannot miss a change.
+//! The requests of the widget.
 
 use std::time::Duration;
 
@@ -7,28 +7,34 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
-use desk_platform::error::{check_name, check_text, invalid, not_found, refusal, refuse};
+use desk_platform::error::{
+    check_line, check_name, check_text, conflict, invalid, not_found, read_email, refusal, refuse,
+};
 use desk_platform::http::limits::{Admission, Rate, client, throttled};
-use desk_platform::store::{Db, args};
-use desk_platform::{Desk, MINUTE, now};
-use desk_records::conversations::attachments::{Attachment, public_path};
+use desk_platform::store::args;
+use desk_platform::{Desk, MINUTE, Timestamp, now};
+use desk_records::contacts::emails::claim;
+use desk_records::conversations::attachments::Attachment;
 use desk_records::conversations::channel::{Channel, Incoming, Receipt, Sender, Target};
-use desk_records::conversations::message::{Content, Kind, Message, Status};
+use desk_records::conversations::message::{Content, Status};
 use desk_records::conversations::{Conversation, inbound, outbound, thread_hash};
 use desk_records::ids::ConversationId;
+use desk_records::inbox::activity::{self, Activity};
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
 use mesh_web::request::{bearer, header, parameter, read_bytes};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use super::{Chat, find_channel};
+use super::state::ChatState;
+use super::visit::Visit;
+use super::{AskAddress, Chat, POLL, find_channel, presence};
 use crate::bridge::Author;
 
 const TEXT_CHARS_MAX: usize = 4_000;
 const BODY_BYTES_MAX: usize = 32 << 10;
 const FILE_BYTES_MAX: usize = 10 << 20;
-const MESSAGES_SHOWN: i64 = 100;
-const WAIT: Duration = Duration::from_secs(25);
+const NAME_CHARS_MAX: usize = 100;
+const PAGE_CHARS_MAX: usize = 500;
 const VISITORS_PER_MINUTE: u32 = 300;
 /// An office behind one address has many visitors.
 const REQUESTS_OF_ADDRESS: Rate = Rate { burst: 300, interval: Duration::from_millis(100) };
@@ -126,53 +132,18 @@ impl Visitor {
             ..Incoming::default()
         };
         inbound::receive(desk, &self.channel, incoming).await?;
+        presence::record_request(desk, &self.thread);
         Ok(mesh_host::http::json(&"{}"))
     }
 
-    /// Returns the last messages of the last three conversations, and whether a person is awaited.
-    async fn list(&self, desk: &Desk, db: &mut Db) -> Result<(Vec<Message>, bool)> {
-        let sql = "SELECT id FROM conversation WHERE thread = $1 ORDER BY created_at DESC LIMIT 3";
-        let mut messages = Vec::new();
-        let mut is_waiting = false;
-        for id in db.all::<ConversationId>(sql, args![&self.thread]).await?.iter().rev() {
-            let Some(conversation) = Conversation::find(desk, db, id).await? else { continue };
-            is_waiting = conversation.state == desk_records::conversations::State::Waiting;
-            messages.extend(conversation.messages(db, (i64::MAX, ""), MESSAGES_SHOWN).await?);
-        }
-        messages.retain(|it| {
-            matches!(it.kind, Kind::Inbound | Kind::Outbound) && it.status != Status::Failed
-        });
-        messages.drain(..messages.len().saturating_sub(MESSAGES_SHOWN as usize));
-        Ok((messages, is_waiting))
+    fn chat(&self) -> Result<&Chat> {
+        self.channel.settings().ok_or_else(|| not_found("chat"))
     }
 
-    /// Also returns whether a message has yet to be marked as delivered.
-    async fn describe(&self, desk: &Desk) -> Result<(Value, bool)> {
-        let mut db = desk.store.read().await?;
-        let (messages, is_waiting) = self.list(desk, &mut db).await?;
-        let mut names = std::collections::BTreeMap::new();
-        for Message { author, .. } in &messages {
-            if !names.contains_key(author) {
-                let name: Option<String> =
-                    db.one("SELECT name FROM account WHERE id = $1", args![author]).await?;
-                names.insert(
-                    author,
-                    name.and_then(|name| Some(name.split_whitespace().next()?.to_owned())),
-                );
-            }
-        }
-        let items = messages.iter().map(|Message { id, kind, author, content, created_at, .. }| {
-            let files = content.attachments.iter().enumerate().map(|(index, file)| {
-                json!({ "name": file.name, "is_image": file.is_image(), "url": public_path(desk, id, index) })
-            });
-            json!({
-                "id": id, "is_own": *kind == Kind::Inbound, "author": names.get(author), "at": created_at,
-                "is_automatic": content.is_automatic, "text": content.text, "choices": content.choices,
-                "files": Value::from_iter(files),
-            })
-        });
-        let state = json!({ "messages": Value::from_iter(items), "is_waiting": is_waiting });
-        Ok((state, messages.iter().any(|message| message.status == Status::Sent)))
+    async fn confirm(&self, desk: &Desk, status: Status, at: Timestamp) -> Result<()> {
+        let target = Target::Until { address: self.sender.address.clone(), at };
+        let receipt = Receipt { target, status, problem: None };
+        outbound::apply_receipt(desk, &self.channel.name, &receipt).await.map(drop)
     }
 }
 
@@ -180,33 +151,106 @@ impl Visitor {
 pub(super) async fn read(desk: &Desk, request: Request) -> Result<Response> {
     let (head, _) = request.into_parts();
     let visitor = Visitor::identify(desk, &head).await?;
-    let chat = visitor.channel.settings::<Chat>().ok_or_else(|| not_found("chat"))?;
-    let mut changes = desk.store.changes.subscribe();
-    let end = tokio::time::Instant::now() + WAIT;
+    let Visitor { channel, sender, thread, language, .. } = &visitor;
+    let chat = visitor.chat()?;
+    let mut changes = desk.store.changes.follow([thread.clone()]);
+    let end = tokio::time::Instant::now() + POLL;
     loop {
         let at = now();
-        let (state, is_new) = visitor.describe(desk).await?;
-        let version = desk.keys.hash("chat", &state.to_string());
+        let state = ChatState::read(desk, channel, chat, sender, thread).await?;
+        if state.is_ongoing {
+            presence::record_request(desk, thread);
+        }
+        let version = desk.keys.hash("chat", &serde_json::to_string(&state)?);
+        let mut is_typing = false;
         if parameter(&head.uri, "version").as_ref() == Some(&version) {
-            // The widget has shown this state.
-            if is_new {
-                let target = Target::Until { address: visitor.sender.address.clone(), at };
-                let receipt = Receipt { target, status: Status::Delivered, problem: None };
-                outbound::apply_receipt(desk, &visitor.channel.name, &receipt).await?;
+            // The widget has this state.
+            if state.has_undelivered {
+                visitor.confirm(desk, Status::Delivered, at).await?;
             }
             let admission = desk.state::<Admission>();
             let _permit = admission.waiting.try_acquire().map_err(|_| throttled("chat"))?;
-            let changed =
-                async { while changes.recv().await.is_ok_and(|it| it.id() != visitor.thread) {} };
-            if tokio::time::timeout_at(end, changed).await.is_ok() {
-                continue;
+            let asks_in = state.asks_at.map_or(POLL, |asks_at| asks_at.since(at).min(POLL));
+            let end = end.min(tokio::time::Instant::now() + asks_in);
+            match tokio::time::timeout_at(end, changes.recv()).await {
+                Ok(Some(change)) if change.kind() == "typing" => is_typing = true,
+                Ok(Some(_)) => continue,
+                // The widget's next request reads the state again.
+                Ok(None) | Err(_) => {}
             }
         }
-        let language = visitor.language.as_deref();
-        let welcome = chat.welcome.as_ref().map(|text| text.get(language));
-        let answer = json!({ "version": version, "title": chat.title.get(language), "welcome": welcome, "state": state });
+        let language = language.as_deref();
+        let answer = json!({
+            "version": version, "title": chat.title.get(language), "style": chat.style(), "logo": chat.logo,
+            "welcome": chat.welcome.as_ref().map(|text| text.get(language)), "is_typing": is_typing, "state": state,
+        });
         return Ok(mesh_host::http::json(&answer));
     }
+}
+
+async fn read_json<T: serde::de::DeserializeOwned>(body: axum::body::Body) -> Result<T> {
+    let body = read_bytes(body, BODY_BYTES_MAX).await.map_err(refusal)?;
+    serde_json::from_slice(&body).map_err(|error| invalid("", error))
+}
+
+/// What the widget reports besides messages.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Report {
+    /// The time of the last message that the open widget shows.
+    seen_until: Option<Timestamp>,
+    is_typing: bool,
+    page: Option<String>,
+    name: String,
+    email: Option<String>,
+}
+
+pub(super) async fn report(desk: &Desk, request: Request) -> Result<Response> {
+    let (head, body) = request.into_parts();
+    let visitor = Visitor::identify(desk, &head).await?;
+    let Report { seen_until, is_typing, page, name, email } = read_json(body).await?;
+    check_line("name", &name, NAME_CHARS_MAX)?;
+    let email = email.map(|email| read_email("email", &email)).transpose()?;
+    ensure!(
+        email.is_none() || visitor.chat()?.ask_address() != AskAddress::Never,
+        invalid("email", "is not asked for in this chat")
+    );
+    let page = page.as_deref().map(read_page).transpose()?;
+    let sql = "SELECT id FROM conversation WHERE thread = $1 \
+        ORDER BY CASE WHEN state = 'closed' THEN 1 ELSE 0 END, created_at DESC LIMIT 1";
+    let absent = || conflict("NO_CONVERSATION", "this visitor has no chat", "send a message first");
+    let id: ConversationId =
+        desk.store.one(sql, args![&visitor.thread]).await?.ok_or_else(absent)?;
+    if is_typing {
+        activity::announce(desk, &id, activity::VISITOR, Activity::Reply);
+    }
+    if let Some(at) = seen_until {
+        visitor.confirm(desk, Status::Read, at).await?;
+    }
+    if page.is_some() || email.is_some() {
+        let mut db = desk.store.write().await?;
+        let conversation = Conversation::lock(desk, &mut db, &id).await?.ok_or_else(absent)?;
+        let mut visit = Visit::of(desk, &mut db, &conversation).await?;
+        if let Some(page) = page {
+            visit.set_page(page);
+        }
+        if let Some(email) = &email {
+            visit.set_address(email)?;
+            claim(desk, &mut db, &conversation.contact, name.trim(), Some(email)).await?;
+            conversation.save(&mut db).await?;
+        }
+        visit.save(desk, &mut db, &conversation).await?;
+        db.commit().await?;
+    }
+    Ok(mesh_host::http::json(&"{}"))
+}
+
+/// Leaves out the query and the fragment, which may hold secrets.
+fn read_page(text: &str) -> Result<String> {
+    let url = url::Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    let url = url.ok_or_else(|| invalid("page", "must be like https://shop.example.com/cart"))?;
+    let page = url.origin().ascii_serialization() + url.path();
+    Ok(page.chars().take(PAGE_CHARS_MAX).collect())
 }
 
 #[derive(Deserialize)]
@@ -221,9 +265,7 @@ pub(super) async fn write(desk: &Desk, request: Request) -> Result<Response> {
     let (head, body) = request.into_parts();
     let visitor = Visitor::identify(desk, &head).await?;
     visitor.admit(desk).await?;
-    let body = read_bytes(body, BODY_BYTES_MAX).await.map_err(refusal)?;
-    let NewMessage { id, text } =
-        serde_json::from_slice(&body).map_err(|error| invalid("", error))?;
+    let NewMessage { id, text } = read_json(body).await?;
     check_text("text", text.trim(), TEXT_CHARS_MAX)?;
     visitor.store(desk, id, Content::text(text.trim())).await
 }

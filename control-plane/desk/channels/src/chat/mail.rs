@@ -1,0 +1,280 @@
+//! Sends the replies that a visitor has not seen by e-mail.
+//!
+//! The visitor may have typed a stranger's address. So only a person's reply causes an e-mail, it has nothing
+//! that the visitor wrote, and each address and each channel has a daily limit.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow};
+use async_trait::async_trait;
+use desk_platform::error::Retry;
+use desk_platform::jobs::{self, Job};
+use desk_platform::language::primary;
+use desk_platform::store::{Db, args};
+use desk_platform::{DAY, Desk, Timestamp, now, telemetry};
+use desk_records::conversations::channel::{self, Channel, Outgoing};
+use desk_records::conversations::events::MessageSent;
+use desk_records::conversations::message::{Content, Kind, Message, Status};
+use desk_records::conversations::{BOT, Conversation};
+use serde::{Deserialize, Serialize};
+
+use super::visit::Visit;
+use super::{Chat, first_name};
+
+const UNSEEN: Duration = Duration::from_mins(2);
+const RETRY_PERIOD: Duration = Duration::from_mins(45);
+const MAILS_OF_ADDRESS_PER_DAY: i64 = 10;
+const MAILS_PER_DAY: u32 = 1_000;
+const REPLIES_MAX: i64 = 100;
+/// Further files go into the next e-mail, because mail servers refuse large ones.
+const FILE_BYTES_MAX: usize = 15 << 20;
+
+/// Returns the subject and the last paragraph. All but the English ones are model-translated.
+fn words(language: Option<&str>) -> [&'static str; 2] {
+    match primary(language.unwrap_or_default()) {
+        "ar" => [
+            "ردنا على محادثتك",
+            "أُدخل هذا العنوان في المحادثة على موقعنا. للمتابعة، رُدّ على هذه الرسالة. إن لم تكن أنت من كتب إلينا فتجاهلها.",
+        ],
+        "de" => [
+            "Unsere Antwort auf Ihren Chat",
+            "Diese Adresse wurde im Chat auf unserer Website angegeben. Sie können auf diese E-Mail antworten. \
+             Falls Sie uns nicht geschrieben haben, ignorieren Sie sie bitte.",
+        ],
+        "es" => [
+            "Nuestra respuesta a su chat",
+            "Esta dirección se indicó en el chat de nuestro sitio web. Puede responder a este correo. \
+             Si no nos ha escrito, ignórelo.",
+        ],
+        "zh" => [
+            "我们对您在线咨询的回复",
+            "有人在我们网站的在线客服中留下了这个邮箱。您可以直接回复本邮件。如果不是您本人，请忽略。",
+        ],
+        _ => [
+            "Our reply to your chat",
+            "This address was given in the chat on our website. You can answer this e-mail. \
+             If you did not write to us, please ignore it.",
+        ],
+    }
+}
+
+pub(super) async fn schedule(desk: &Desk, db: &mut Db, sent: &MessageSent) -> Result<()> {
+    let id = &sent.conversation_id;
+    let sql = "SELECT id FROM conversation WHERE id = $1 AND kind = 'chat'";
+    if sent.is_note || !db.exists(sql, args![id]).await? {
+        return Ok(());
+    }
+    let Some(conversation) = Conversation::find(desk, db, id).await? else { return Ok(()) };
+    if Visit::of(desk, db, &conversation).await?.reply_address(&conversation).is_some() {
+        let job = MailReply { message: sent.message_id.clone(), since: now() + UNSEEN };
+        jobs::add_at(desk, db, &job, Some(&format!("mail {id}")), job.since).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn delete_old_rows(desk: &Desk) -> Result<()> {
+    desk.store.run("DELETE FROM chat_mail WHERE sent_at < $1", args![now() - DAY]).await.map(drop)
+}
+
+pub(super) async fn find_mail_channel(desk: &Desk, db: &mut Db, name: &str) -> Result<Channel> {
+    let found = Channel::find(desk, db, name).await?;
+    let found =
+        found.with_context(|| format!("mail_channel is {name:?}, but there is no such channel"))?;
+    anyhow::ensure!(
+        found.kind == channel::EMAIL,
+        "mail_channel is {name:?}, which has the kind {} instead of email",
+        found.kind
+    );
+    Ok(found)
+}
+
+/// Fails if the channel has sent as many e-mails as it may.
+pub(super) async fn check_daily_limit(db: &mut Db, name: &str, chat: &Chat) -> Result<()> {
+    let limit = chat.mails_per_day.unwrap_or(MAILS_PER_DAY);
+    let sent = count_mails(db, "channel", name).await?;
+    anyhow::ensure!(sent < limit.into(), "the channel has reached its mails_per_day of {limit}");
+    Ok(())
+}
+
+async fn count_mails(db: &mut Db, column: &str, value: &str) -> Result<i64> {
+    let sql = format!(
+        "SELECT COUNT(DISTINCT mail_id) FROM chat_mail WHERE {column} = $1 AND sent_at > $2"
+    );
+    Ok(db.one(&sql, args![value, now() - DAY]).await?.unwrap_or_default())
+}
+
+/// Addresses that differ only in dots or a `+tag` often reach one mailbox.
+fn mailbox_hash(desk: &Desk, address: &str) -> String {
+    let (user, host) = address.split_once('@').unwrap_or_default();
+    let user = user.split('+').next().unwrap_or_default().replace('.', "");
+    desk.keys.hash("chat mail", &format!("{user}@{}", host.trim_end_matches('.')))
+}
+
+/// Sends a reply that is still unseen, together with those that have followed it.
+#[derive(Serialize, Deserialize)]
+pub(super) struct MailReply {
+    message: String,
+    since: Timestamp,
+}
+
+struct Mail {
+    chat_channel: String,
+    replies: Vec<Message>,
+    /// An error says why it must not be sent.
+    through: Result<Channel>,
+    address: String,
+    subject: &'static str,
+    content: Content,
+}
+
+#[async_trait]
+impl Job for MailReply {
+    const KIND: &str = "chat_mail";
+    const QUEUE: jobs::Queue = jobs::Queue::Interactive;
+
+    async fn run(self, desk: &Desk, _: &str) -> Result<()> {
+        let mut db = desk.store.write().await?;
+        let mail = self.prepare(desk, &mut db).await?;
+        db.commit().await?;
+        let Some(mail) = mail else { return Ok(()) };
+        let outcome = self.send(desk, &mail).await;
+        let retry = outcome.as_ref().err().and_then(|error| error.downcast_ref::<Retry>());
+        if let Some(retry) = retry.filter(|_| now() < self.since + RETRY_PERIOD) {
+            // The server's words may name the customer.
+            return Err(anyhow!("the mail server did not take a chat's reply").context(*retry));
+        }
+        let result = if outcome.is_ok() { "mailed" } else { "failed" };
+        telemetry::count_message(&mail.chat_channel, result);
+        self.record(desk, &mail.replies, outcome).await
+    }
+}
+
+impl MailReply {
+    async fn prepare(&self, desk: &Desk, db: &mut Db) -> Result<Option<Mail>> {
+        let Some((conversation, _)) = Message::lock(desk, db, &self.message).await? else {
+            return Ok(None);
+        };
+        db.lock("chat mail").await?;
+        // These are from an earlier attempt.
+        db.run("DELETE FROM chat_mail WHERE mail_id = $1", args![&self.message]).await?;
+        let channel = Channel::find(desk, db, &conversation.channel).await?;
+        let Some(chat) = channel.as_ref().and_then(Channel::settings::<Chat>) else {
+            return Ok(None);
+        };
+        let address = Visit::of(desk, db, &conversation).await?.reply_address(&conversation);
+        let Some((name, address)) = chat.mail_channel.as_ref().zip(address) else {
+            return Ok(None);
+        };
+        let replies = self.unsent_replies(db, &conversation).await?;
+        if replies.is_empty() {
+            return Ok(None);
+        }
+        let recipient = mailbox_hash(desk, &address);
+        let through = async {
+            check_daily_limit(db, &conversation.channel, chat).await?;
+            anyhow::ensure!(
+                count_mails(db, "recipient", &recipient).await? < MAILS_OF_ADDRESS_PER_DAY,
+                "this address has had {MAILS_OF_ADDRESS_PER_DAY} e-mails from chats within a day"
+            );
+            find_mail_channel(desk, db, name).await
+        };
+        let through = through.await;
+        if through.is_ok() {
+            let row = |reply: &Message| {
+                args![&reply.id, &self.message, &conversation.channel, &recipient, now()]
+            };
+            let rows = replies.iter().map(row).collect();
+            db.insert("chat_mail (id, mail_id, channel, recipient, sent_at)", rows).await?;
+        }
+        let [subject, footer] = words(conversation.language.as_deref());
+        let content = compose(db, &replies, footer).await?;
+        let chat_channel = conversation.channel.clone();
+        Ok(Some(Mail { chat_channel, replies, through, address, subject, content }))
+    }
+
+    /// Returns none if the job's own reply needs no e-mail, because each later one has its own job.
+    async fn unsent_replies(
+        &self,
+        db: &mut Db,
+        conversation: &Conversation,
+    ) -> Result<Vec<Message>> {
+        let messages = conversation.messages(db, (i64::MAX, ""), REPLIES_MAX).await?;
+        let mut replies = Vec::<Message>::new();
+        let mut bytes = 0;
+        for message in messages.into_iter().skip_while(|message| message.id != self.message) {
+            let sql = "SELECT id FROM chat_mail WHERE id = $1";
+            let is_due = message.kind == Kind::Outbound
+                && message.author != BOT
+                && matches!(message.status, Status::Sent | Status::Delivered)
+                && !db.exists(sql, args![&message.id]).await?;
+            if is_due {
+                bytes += message.content.attachments.iter().map(|file| file.size).sum::<usize>();
+                if bytes > FILE_BYTES_MAX && !replies.is_empty() {
+                    break;
+                }
+                replies.push(message);
+            } else if replies.is_empty() {
+                break;
+            }
+        }
+        Ok(replies)
+    }
+
+    async fn send(&self, desk: &Desk, mail: &Mail) -> Result<()> {
+        let channel = mail.through.as_ref().map_err(|error| anyhow!("{error}"))?;
+        let outgoing = Outgoing {
+            id: &self.message,
+            to: &channel.adapter.recipient(&mail.address).context("the address is not valid")?,
+            subject: mail.subject,
+            reply_context: "",
+            received_at: None,
+            content: &mail.content,
+        };
+        channel.adapter.send(&channel.link(desk), &outgoing).await.map(drop)
+    }
+
+    /// A failure shows at the replies, and opens the conversation for its owner.
+    async fn record(&self, desk: &Desk, replies: &[Message], outcome: Result<()>) -> Result<()> {
+        let mut db = desk.store.write().await?;
+        for reply in replies {
+            let Some((mut conversation, mut reply)) =
+                Message::lock(desk, &mut db, &reply.id).await?
+            else {
+                continue;
+            };
+            let Err(error) = &outcome else {
+                let mut visit = Visit::of(desk, &mut db, &conversation).await?;
+                visit.set_mailed();
+                visit.save(desk, &mut db, &conversation).await?;
+                break;
+            };
+            if reply.status != Status::Read {
+                let why = error.root_cause().to_string();
+                reply.status = Status::Failed;
+                reply.content.problem =
+                    Some(format!("the visitor has not seen it, and the e-mail failed: {why}"));
+                conversation.update(&mut db, &reply).await?;
+                conversation.report_failure(desk, &mut db).await?;
+                conversation.save(&mut db).await?;
+            }
+        }
+        db.commit().await
+    }
+}
+
+async fn compose(db: &mut Db, replies: &[Message], footer: &str) -> Result<Content> {
+    let mut content = Content::default();
+    let mut last_author = "";
+    for Message { author, content: reply, .. } in replies {
+        if author != last_author
+            && let Some(name) = first_name(db, author).await?
+        {
+            content.text += &format!("{name}:\n");
+        }
+        last_author = author;
+        content.text += &format!("{}\n\n", reply.text);
+        content.attachments.extend(reply.attachments.iter().cloned());
+    }
+    content.text += &format!("-- \n{footer}\n");
+    Ok(content)
+}

@@ -1,0 +1,65 @@
+// The messages of the chat, with their authors and times.
+
+import { withLinks } from "../src/platform/links";
+import { element, type Item } from "./dom";
+import type { Message } from "./messages";
+import { send, times, view, words } from "./session";
+
+const link = (href: string) =>
+  element("a", { href, target: "_blank", rel: "noreferrer", dir: "ltr" }, href);
+
+export const bubble = (text: string, kind = "") =>
+  element("p", { className: `bubble ${kind}`, dir: "auto" }, ...withLinks(text, link));
+
+const line = (key: string, className: string, text: string): Item => [
+  key + text,
+  () => element("p", { className }, text),
+];
+
+function content({ is_own, text, files }: Message) {
+  const links = files.map(({ name, is_image, url }) =>
+    element(
+      "a",
+      { href: url, download: name, className: is_image ? "" : "bubble" },
+      is_image ? element("img", { src: url, alt: name }) : name,
+    ),
+  );
+  return element("div", { className: is_own ? "own" : "" }, text && bubble(text), ...links);
+}
+
+function caption({ is_automatic, author, at }: Message) {
+  const name = is_automatic ? words.assistant : author;
+  // The name may have another direction than the page.
+  return (name ? `\u2068${name}\u2069 · ` : "") + times.moment(at);
+}
+
+function choices(texts: string[]) {
+  const buttons = texts.map((text) => element("button", { onclick: () => send(text) }, text));
+  return element("div", { className: "choices" }, ...buttons);
+}
+
+export function history(): Item[] {
+  const { chat, unsent } = view;
+  const messages = chat?.state.messages ?? [];
+  const items: Item[] = [];
+  const welcome = chat?.welcome;
+  if (welcome) items.push([welcome, () => bubble(welcome)]);
+  let agent: string | null = null;
+  messages.forEach((message, index) => {
+    const { id, author, is_own, is_last } = message;
+    const next = messages[index + 1];
+    if (author && author !== agent) items.push(line(id, "event", words.joined(author)));
+    agent = is_last ? null : (author ?? agent);
+    items.push([id, () => content(message)]);
+    if (is_last || next?.is_own !== is_own || caption(next) !== caption(message))
+      items.push(line(id, is_own ? "caption own" : "caption", caption(message)));
+    if (!next && unsent.length === 0 && message.choices.length > 0)
+      items.push([`${id}?`, () => choices(message.choices)]);
+    if (is_last) items.push(line(id, "event", words.ended));
+  });
+  for (const { id, body } of unsent) {
+    const text = body instanceof File ? body.name : body;
+    items.push([id, () => element("div", { className: "own unsent" }, bubble(text))]);
+  }
+  return items;
+}

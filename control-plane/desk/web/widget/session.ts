@@ -1,0 +1,174 @@
+// The frame's state, and its requests to desk.
+
+import type { Chat, FrameReport, PageReport } from "./messages";
+import { formats } from "./times";
+import { pickWords } from "./words";
+
+interface Draft {
+  id: string;
+  body: string | File;
+}
+
+export interface Contact {
+  name: string;
+  email: string;
+}
+
+const RETRY_MS = 3000;
+const TIMEOUT_MS = 40_000;
+const TYPING_SHOWN_MS = 10_000;
+const TYPING_REPEAT_MS = 5000;
+const FILE_BYTES_MAX = 10 << 20;
+const options = new URLSearchParams(location.hash.slice(1));
+
+/** A page's `lang` may be anything, such as `pt_BR`. */
+function readLanguage(tag: string) {
+  try {
+    return new Intl.Locale(tag.replace("_", "-")).baseName;
+  } catch {
+    return "en";
+  }
+}
+
+export const language = readLanguage(options.get("language") || navigator.language);
+export const words = pickWords(language);
+export const times = formats(language);
+export const view = {
+  chat: undefined as Chat | undefined,
+  unsent: [] as Draft[],
+  notice: "",
+  /** What the visitor has entered, until desk has it. */
+  contact: undefined as Contact | undefined,
+  isChangingAddress: false,
+  isTyping: false,
+  // The script of 0.3.0 sends no reports.
+  isOpen: !options.has("reports"),
+  page: "",
+};
+/** What desk has been told. */
+const reported = { page: "", seen: 0, typedAt: 0, contact: undefined as Contact | undefined };
+let listener = { draw() {}, ring() {} };
+let typingTimer: ReturnType<typeof setTimeout> | undefined;
+
+const pause = () => new Promise((resolve) => setTimeout(resolve, RETRY_MS * (1 + Math.random())));
+export const tellPage = (report: FrameReport) => parent.postMessage(report, "*");
+
+export function update(change: Partial<typeof view>) {
+  Object.assign(view, change);
+  listener.draw();
+  reportChanges();
+}
+
+function request(path: string, query: Record<string, string>, body?: BodyInit) {
+  return fetch(`${location.pathname}/${path}?${new URLSearchParams({ ...query, language })}`, {
+    method: body ? "POST" : "GET",
+    headers: { authorization: `Bearer ${options.get("secret")}` },
+    body,
+    credentials: "omit",
+    signal: AbortSignal.timeout(TIMEOUT_MS),
+  }).catch(() => undefined);
+}
+
+/** Repeats a request until desk decides it. */
+async function ask(path: string, query: Record<string, string>, body?: BodyInit) {
+  for (;;) {
+    const response = await request(path, query, body);
+    const status = response?.status ?? 500;
+    // An instance of 0.3.0 lacks this route, and the next attempt may reach a newer one.
+    const isUnknown = status === 404 && path === "visitor";
+    if (response && status < 500 && status !== 408 && status !== 429 && !isUnknown) {
+      if (status === 401 || status === 404) update({ notice: words.expired });
+      else if (view.notice === words.offline) update({ notice: "" });
+      return response;
+    }
+    if (path !== "visitor") update({ notice: words.offline });
+    await pause();
+  }
+}
+
+const report = (fields: object) => ask("visitor", {}, JSON.stringify(fields));
+
+function reportChanges() {
+  const { chat, contact, page, isOpen } = view;
+  const seen = chat?.state.messages.findLast((message) => message.is_unread)?.at ?? 0;
+  if (isOpen && !document.hidden && seen > reported.seen) {
+    reported.seen = seen;
+    report({ seen_until: seen });
+  }
+  // desk stores these with a conversation.
+  if (!chat?.state.is_ongoing) {
+    reported.page = "";
+    return;
+  }
+  if (page !== reported.page) {
+    reported.page = page;
+    report({ page });
+  }
+  if (contact && contact !== reported.contact) {
+    reported.contact = contact;
+    report(contact).then(({ ok }) => {
+      if (!ok) update({ contact: undefined, notice: words.wrongAddress });
+    });
+  }
+}
+
+export function reportTyping() {
+  if (!view.chat?.state.is_ongoing || Date.now() < reported.typedAt + TYPING_REPEAT_MS) return;
+  reported.typedAt = Date.now();
+  request("visitor", {}, JSON.stringify({ is_typing: true }));
+}
+
+function receive(chat: Chat) {
+  const known = view.chat?.state.messages.map(({ id }) => id);
+  const { messages, is_ongoing, email } = chat.state;
+  const hasNews = known && messages.some(({ id, is_own }) => !is_own && !known.includes(id));
+  const unread = messages.filter((message) => message.is_unread).length;
+  tellPage({ unread, isOngoing: !!is_ongoing });
+  if (hasNews) {
+    tellPage("news");
+    listener.ring();
+  }
+  if (chat.is_typing) {
+    clearTimeout(typingTimer);
+    typingTimer = setTimeout(() => update({ isTyping: false }), TYPING_SHOWN_MS);
+  }
+  update({
+    chat,
+    isTyping: !hasNews && (chat.is_typing || view.isTyping),
+    contact: email === view.contact?.email ? undefined : view.contact,
+  });
+}
+
+export async function follow(wanted: typeof listener) {
+  listener = wanted;
+  addEventListener("message", ({ source, data }: MessageEvent<PageReport>) => {
+    if (source === parent && typeof data?.page === "string")
+      update({ isOpen: data.isOpen, page: data.page });
+  });
+  document.addEventListener("visibilitychange", reportChanges);
+  update({});
+  for (;;) {
+    const response = await ask("messages", { version: view.chat?.version ?? "" });
+    if (!response.ok) return;
+    const chat: Chat | undefined = await response.json().catch(() => undefined);
+    if (chat) receive(chat);
+    else await pause();
+  }
+}
+
+/** Sends one at a time, which keeps the order. The id makes a second attempt harmless. */
+export async function send(body: string | File) {
+  if (body instanceof File && (body.size === 0 || body.size > FILE_BYTES_MAX))
+    return update({ notice: words.large });
+  const id = crypto.getRandomValues(new BigUint64Array(1)).join();
+  reported.typedAt = 0;
+  update({ unsent: [...view.unsent, { id, body }], notice: "" });
+  if (view.unsent.length > 1) return;
+  for (let draft = view.unsent[0]; draft; draft = view.unsent[0]) {
+    const { id, body } = draft;
+    const { ok } = await (body instanceof File
+      ? ask("files", { id, name: body.name }, body)
+      : ask("messages", {}, JSON.stringify({ id, text: body })));
+    update({ unsent: view.unsent.slice(1), notice: ok ? "" : view.notice || words.refused });
+  }
+}
