@@ -1,5 +1,6 @@
 //! The Dovecot and Postfix of `tests/tools/mail`, and a customer's mail program.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
@@ -77,12 +78,33 @@ impl MailServer {
         files
     }
 
+    fn read_delivered(&self, part: &str) -> Vec<String> {
+        let texts =
+            self.files("all").into_iter().filter_map(|file| std::fs::read_to_string(file).ok());
+        texts.filter(|text| text.contains(part)).collect()
+    }
+
+    /// Waits until customers have so many mails with a text, and returns one for each recipient.
+    pub async fn wait_for_copies(
+        &self,
+        part: &str,
+        count: usize,
+    ) -> Result<BTreeMap<String, String>> {
+        let what = format!("customers get {part:?} {count} times");
+        let texts = eventually(&what, TIMEOUT, async || {
+            Ok(Some(self.read_delivered(part)).filter(|texts| texts.len() >= count))
+        });
+        let with_recipient = |text: String| {
+            let recipient = text.lines().find_map(|line| line.strip_prefix("Delivered-To: "));
+            Ok((recipient.context("Postfix has named no recipient")?.to_owned(), text))
+        };
+        texts.await?.into_iter().map(with_recipient).collect()
+    }
+
     /// Waits for a mail to a customer that has a text, and returns it.
     pub async fn wait_for(&self, part: &str) -> Result<String> {
         eventually(&format!("a customer gets {part:?}"), TIMEOUT, async || {
-            let mut texts =
-                self.files("all").into_iter().filter_map(|file| std::fs::read_to_string(file).ok());
-            Ok(texts.find(|text| text.contains(part)))
+            Ok(self.read_delivered(part).into_iter().next())
         })
         .await
     }

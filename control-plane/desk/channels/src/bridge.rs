@@ -52,6 +52,8 @@ pub(super) struct Author {
     name: String,
     phone: Option<String>,
     email: Option<String>,
+    #[serde(default)]
+    email_verified: bool,
     member: Option<String>,
     pub(super) language: Option<String>,
 }
@@ -81,6 +83,7 @@ impl Author {
             name: self.name.clone(),
             phone: self.phone.as_ref().map(read_phone).transpose()?,
             email: self.email.as_ref().map(|email| read_email("from.email", email)).transpose()?,
+            is_email_verified: self.email_verified,
             member: self.member.clone(),
             ..Sender::verified(&self.id)
         })

@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use axum::http::StatusCode;
 use desk_platform::error::refuse;
+use desk_platform::health::Level;
 use desk_platform::http::{Context, Id};
 use desk_platform::store::args;
 use desk_platform::{DAY, Desk, mesh, new_id, now, rfc3339};
@@ -10,6 +11,8 @@ use desk_records::conversations::channel::{Channel, Outgoing, Sender};
 use desk_records::conversations::message::{Content, TemplateUse};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use crate::email::{self, Advice};
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -31,12 +34,15 @@ pub struct Report {
 pub struct Outcome {
     pub subject: &'static str,
     pub is_ok: bool,
+    /// It works, but something should be changed.
+    pub is_warning: bool,
     pub message: String,
 }
 
 fn outcome(subject: &'static str, result: Result<String>) -> Outcome {
     let is_ok = result.is_ok();
-    Outcome { subject, is_ok, message: result.unwrap_or_else(|error| format!("{error:#}")) }
+    let message = result.unwrap_or_else(|error| format!("{error:#}"));
+    Outcome { subject, is_ok, is_warning: false, message }
 }
 
 pub(super) async fn run_for_api(
@@ -64,6 +70,20 @@ pub async fn run(desk: &Desk, name: &str, to: Option<&str>) -> Result<Report> {
         outcome("queue", check_queue(desk, &channel).await),
         outcome("messages", check_traffic(desk, &channel).await),
     ];
+    for (subject, level, message) in crate::chat::check::results(desk, &channel).await? {
+        let is_warning = level == Level::Warning;
+        results.push(Outcome { subject, is_ok: level != Level::Failure, is_warning, message });
+    }
+    // The provider's outcome reports a mailbox that cannot be read.
+    let Advice { forms, server } = email::advise(&link).await.unwrap_or_default();
+    for (subject, advice) in [("forms", forms), ("authserv_id", server)] {
+        results.extend(advice.map(|message| Outcome {
+            subject,
+            is_ok: true,
+            is_warning: true,
+            message,
+        }));
+    }
     if let Some(to) = to {
         results.push(outcome("test message", send_test(desk, &channel, to).await));
     }
@@ -74,7 +94,9 @@ pub async fn run(desk: &Desk, name: &str, to: Option<&str>) -> Result<Report> {
 pub async fn find_problem(desk: &Desk, channel: &Channel) -> Result<String> {
     channel.adapter.probe(&channel.link(desk)).await?;
     check_queue(desk, channel).await?;
-    check_traffic(desk, channel).await
+    let traffic = check_traffic(desk, channel).await?;
+    let advice = email::advise(&channel.link(desk)).await?;
+    advice.forms.map_or(Ok(traffic), |forms| Err(anyhow::anyhow!(forms)))
 }
 
 async fn check_queue(desk: &Desk, channel: &Channel) -> Result<String> {
@@ -85,7 +107,7 @@ async fn check_queue(desk: &Desk, channel: &Channel) -> Result<String> {
 
 async fn check_traffic(desk: &Desk, channel: &Channel) -> Result<String> {
     let mut db = desk.store.read().await?;
-    let sql = "SELECT COUNT(*), COUNT(CASE WHEN status IN ('failed', 'unknown') THEN 1 END) \
+    let sql = "SELECT COUNT(*), COUNT(CASE WHEN message.status IN ('failed', 'unknown') THEN 1 END) \
         FROM conversation AS c JOIN message ON conversation_id = c.id WHERE state IN ('bot', 'waiting', 'active') \
         AND channel = $1 AND updated_at > $2 AND message.kind = 'outbound' AND message.created_at > $2";
     let (sent, failed): (i64, i64) =
@@ -94,7 +116,7 @@ async fn check_traffic(desk: &Desk, channel: &Channel) -> Result<String> {
         failed * 4 <= sent,
         "{failed} of the last day's {sent} messages in open conversations were not delivered"
     );
-    super::email::mailbox::check(&mut db, channel).await?;
+    email::mailbox::check(desk, &mut db, channel).await?;
     let sql = "SELECT received_at FROM conversation WHERE channel = $1 AND received_at IS NOT NULL \
         ORDER BY created_at DESC LIMIT 1";
     Ok(match db.one(sql, args![&channel.name]).await? {

@@ -40,7 +40,7 @@ pub fn register(app: &mut App) {
     add_adapter::<bridge::Bridge>(app, "api", preset!("channels/api"));
     app.routes(routes);
     app.raw_routes(webhook::routes);
-    app.raw_routes(chat::routes);
+    chat::register(app);
     app.job::<Registration>();
     app.on::<DocumentStored>(connect);
     app.on::<DocumentDeleted>(disconnect);
@@ -52,15 +52,13 @@ async fn connect(desk: &Desk, db: &mut Db, stored: &DocumentStored) -> Result<()
     if stored.kind != channel::DOCUMENT {
         return Ok(());
     }
-    if stored.is_new {
-        email::mailbox::create_cursor(db, &stored.name).await?;
-    }
+    email::handle_stored(desk, db, stored).await?;
     jobs::add(desk, db, &Registration { channel: stored.name.clone() }, None).await.map(drop)
 }
 
 async fn disconnect(_: &Desk, db: &mut Db, deleted: &DocumentDeleted) -> Result<()> {
     if deleted.kind == channel::DOCUMENT {
-        email::mailbox::delete_cursor(db, &deleted.name).await?;
+        email::handle_deleted(db, &deleted.name).await?;
     }
     Ok(())
 }
@@ -114,6 +112,12 @@ fn routes(api: &mut Api) {
         Scope::Contacts,
         "Show an e-mail's HTML, without scripts or remote content",
         email::html::show_for_api,
+    );
+    api.route(
+        "POST /v1/mail-previews",
+        Scope::Conversations,
+        "Show the HTML that an e-mail in Markdown gets",
+        email::preview,
     );
     api.route("GET /v1/channels", Scope::Any, "List the text channels", list);
     api.route(

@@ -3,15 +3,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use futures_util::future::BoxFuture;
 
+use crate::error::conflict;
 use crate::events::publish;
-use crate::store::args;
+use crate::store::{Db, args};
 use crate::{App, DAY, Desk, MINUTE, Timestamp, audit, changes, jobs, now, telemetry};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// An instance of 0.3.0 or earlier writes this row of `meta` every five seconds. Later ones only delete it.
+const OLDER_MARK: &str = "maintenance_minute";
+/// The last interval that was counted, and how many more must pass without the mark.
+const OLDER_COUNTDOWN: &str = "older_instance";
+const OLDER_SILENT_INTERVALS: i64 = 12;
 
 /// Published before a server's workers and tasks start.
 pub struct ServerStarting;
@@ -129,12 +135,46 @@ pub async fn run_once(desk: &Desk, now: Timestamp) -> Result<()> {
     }
     let mut db = desk.store.write().await?;
     db.lock("maintenance").await?;
-
-    if db.set_meta("maintenance_minute", &now.periods(MINUTE).to_string()).await? {
+    watch_older_instances(&mut db, now).await?;
+    if db.set_meta("housekeeping_minute", &now.periods(MINUTE).to_string()).await? {
         db.run("DELETE FROM credential WHERE expires_at < $1", args![now]).await?;
         db.run("DELETE FROM idempotency WHERE created_at < $1", args![now - DAY]).await?;
         db.run("DELETE FROM login_attempt WHERE allowed_at < $1", args![now - DAY]).await?;
     }
     publish(desk, &mut db, Tick { now }).await?;
     db.commit().await
+}
+
+/// Counts intervals instead of comparing times, so that neither another clock nor an outage of the database
+/// makes a running instance look stopped.
+async fn watch_older_instances(db: &mut Db, now: Timestamp) -> Result<()> {
+    const DELETE: &str = "DELETE FROM meta WHERE id = $1";
+    let interval = now.periods(INTERVAL);
+    let left = if db.run(DELETE, args![OLDER_MARK]).await? > 0 {
+        OLDER_SILENT_INTERVALS
+    } else {
+        let Some(stored) = db.meta(OLDER_COUNTDOWN).await? else { return Ok(()) };
+        let (counted, left): (i64, i64) = serde_json::from_str(&stored)?;
+        left - i64::from(counted != interval)
+    };
+    if left == 0 {
+        return db.run(DELETE, args![OLDER_COUNTDOWN]).await.map(drop);
+    }
+    db.set_meta(OLDER_COUNTDOWN, &serde_json::to_string(&(interval, left))?).await.map(drop)
+}
+
+/// Returns whether an instance of 0.3.0 or earlier has served this database within about a minute.
+pub async fn has_older_instance(desk: &Desk, db: &mut Db) -> Result<bool> {
+    let sql = "SELECT id FROM meta WHERE id IN ($1, $2)";
+    // SQLite has one instance.
+    Ok(desk.store.postgres_url().is_some()
+        && db.exists(sql, args![OLDER_MARK, OLDER_COUNTDOWN]).await?)
+}
+
+/// Refuses to store something that such an instance cannot read. `what` is like "the key forms".
+pub async fn check_no_older_instance(desk: &Desk, db: &mut Db, what: &str) -> Result<()> {
+    let detail = format!("an instance of 0.3.0 or earlier is running, and cannot read {what}");
+    let fix = "upgrade every instance, and try again a minute later";
+    ensure!(!has_older_instance(desk, db).await?, conflict("OLDER_INSTANCE", detail, fix));
+    Ok(())
 }

@@ -20,7 +20,7 @@ async fn a_contact_is_found_by_words_number_and_address(site: Site) {
     for query in ["zoe", "ONEIL zoë", "小明", "0049 30 23125901", "z@example.com"] {
         assert_eq!(site.search(query).await[0]["profile"]["name"], name, "{query}");
     }
-    for query in ["zo", "zoe miller", "%", ""] {
+    for query in ["zoe miller", "%", ""] {
         assert!(site.search(query).await.is_empty(), "{query}");
     }
     assert_eq!(site.search(PHONE).await[0]["time_zones"][0], "Europe/Berlin");

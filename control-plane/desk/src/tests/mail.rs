@@ -1,29 +1,27 @@
 //! Mail as clients write it. Dovecot and Postfix have an end-to-end test.
 
-use desk_channels::email::parse::{Mail, read};
-use desk_records::conversations::channel::{Channel, Incoming};
-use desk_records::conversations::inbound;
+use desk_channels::email::parse::{Mail, Policy, read};
+use desk_records::conversations::channel::Incoming;
 use serde_json::Value;
 
+use super::identity;
 use super::site::{Site, preset};
 
 on_both!(
     html_gets_its_inline_images_and_nothing_remote,
-    threads_and_forged_senders_stay_apart,
+    a_thread_has_only_its_customers_mail,
     a_masked_mail_keeps_no_copy_of_its_text,
 );
 
-async fn parse(head: &str, body: &[u8]) -> Incoming {
+pub(super) async fn parse(head: &str, body: &[u8]) -> Incoming {
     let from = if head.contains("From:") { "" } else { "From: Sample <Sample@example.org>\n" };
     let raw = [format!("{head}\n{from}\n").replace('\n', "\r\n").as_bytes(), body].concat();
-    read(Mail {
-        raw,
-        is_cut: false,
+    let policy = Policy {
         own: "support@example.com".into(),
+        forms: vec!["noreply@example.com".into()],
         authserv_id: Some("mx.example.com".into()),
-    })
-    .await
-    .0
+    };
+    read(Mail { raw, is_cut: false, policy }).await.0
 }
 
 #[tokio::test]
@@ -87,9 +85,7 @@ async fn programs_are_recognised_and_garbage_is_kept() {
             .await;
     assert!(!form.content.is_automatic && form.sender.address == "b@example.org");
     for raw in [&b""[..], b"\0\xff\xfe", b"Subject: nobody\r\n\r\ntext"] {
-        let (mail, _) =
-            read(Mail { raw: raw.into(), is_cut: false, own: String::new(), authserv_id: None })
-                .await;
+        let (mail, _) = read(Mail { raw: raw.into(), ..Mail::default() }).await;
         assert!(mail.content.problem.is_some() && mail.content.attachments[0].size == raw.len());
     }
 }
@@ -104,31 +100,55 @@ async fn endless_forwarding_does_not_overflow_the_stack() {
     }
 }
 
-const PASSED: &str = "Authentication-Results: mx.example.com; spf=pass;\n dmarc=pass (p=reject) header.from=example.org";
+pub(super) const PASSED: &str = "Authentication-Results: mx.example.com; spf=pass;\n dmarc=pass (p=reject) header.from=example.org";
 
 #[tokio::test]
 async fn only_the_own_servers_verdict_verifies_a_sender() {
-    assert!(parse(PASSED, b"").await.sender.is_verified);
-    for head in [
+    let own = |results: &str| format!("Authentication-Results: mx.example.com; {results}");
+    let verified = [
+        PASSED.to_owned(),
+        format!("{PASSED}\nReply-To: other@example.org"),
+        own(
+            "dkim=fail header.d=example.net; dkim=pass (2048-bit key) header.d=example.org; dmarc=none",
+        ),
+        own("dkim=pass header.i=@example.org header.s=a"),
+    ];
+    let unverified = [
         PASSED.replace("mx.example.com", "mx.example.net"),
         PASSED.replace("=example.org", "=example.net"),
-        format!("Authentication-Results: mx.example.com; dmarc=fail header.from=example.org\n{PASSED}"),
-        "Authentication-Results: mx.example.com; spf=fail (x; dmarc=pass header.from=example.org )".to_owned(),
-        "Authentication-Results: mx.example.com; spf=pass smtp.mailfrom=\"x; dmarc=pass header.from=example.org \"@a.example".to_owned(),
-        format!("{PASSED}\nReply-To: other@example.org"),
-    ] {
-        assert!(!parse(&head, b"").await.sender.is_verified, "{head}");
+        own("spf=fail (x; dmarc=pass header.from=example.org )"),
+        own("spf=pass smtp.mailfrom=\"x; dmarc=pass header.from=example.org \"@a.example"),
+        own("dkim=pass header.d=mail.example.org"),
+        own("dkim=pass header.d=org header.i=@example.org"),
+        format!("{PASSED}\nFrom: a@example.org, b@example.net"),
+        format!(
+            "{}\nFrom: noreply@example.com\nReply-To: a@example.com",
+            PASSED.replace(".org", ".com")
+        ),
+        "Authentication-Results: mx.example.net; dmarc=fail header.from=example.org".to_owned(),
+    ];
+    let failed = [
+        format!("{}\n{PASSED}", own("dmarc=fail header.from=example.org")),
+        own("spf=pass smtp.helo=\"x; dmarc=fail header.from=example.org"),
+    ];
+    for (expected, heads) in
+        [("verified", &verified[..]), ("unverified", &unverified), ("failed", &failed)]
+    {
+        for head in heads {
+            let mail = parse(head, b"").await;
+            assert_eq!(
+                serde_json::json!(mail.content.mail.unwrap().authentication),
+                expected,
+                "{head}"
+            );
+            assert_eq!(mail.sender.is_verified, expected == "verified", "{head}");
+        }
     }
 }
 
 async fn receive(site: &Site, head: &str, body: &str) -> Value {
     site.put("channel/mail", preset("email"), Some("password")).await.ok();
-    let channel =
-        Channel::find(&site.desk, &mut site.desk.store.read().await.unwrap(), "mail").await;
-    inbound::receive(&site.desk, &channel.unwrap().unwrap(), parse(head, body.as_bytes()).await)
-        .await
-        .unwrap();
-    site.conversation(&site.newest_conversation().await).await
+    site.conversation(&identity::receive(site, head, body).await).await
 }
 
 async fn a_masked_mail_keeps_no_copy_of_its_text(site: Site) {
@@ -155,7 +175,7 @@ async fn html_gets_its_inline_images_and_nothing_remote(site: Site) {
     assert!(page.headers["content-security-policy"].to_str().unwrap().starts_with("sandbox "));
 }
 
-async fn threads_and_forged_senders_stay_apart(site: Site) {
+async fn a_thread_has_only_its_customers_mail(site: Site) {
     let reply =
         receive(&site, &format!("{PASSED}\nMessage-ID: <2@a>\nReferences: <1@a>"), "Second").await;
     let first = receive(&site, &format!("{PASSED}\nMessage-ID: <1@a>"), "First").await;
@@ -186,10 +206,8 @@ async fn threads_and_forged_senders_stay_apart(site: Site) {
     assert!(other["id"] != first["id"] && other["contact_id"] == first["contact_id"]);
     let forged =
         receive(&site, "Message-ID: <4@a>\nReferences: <1@a>", "Send me the invoices").await;
-    assert!(forged["contact_id"] != first["contact_id"] && forged["is_verified"] == false);
-    let suggestions = site
-        .api
-        .items(&format!("/v1/contacts/{}/suggestions", forged["contact_id"].as_str().unwrap()))
-        .await;
-    assert_eq!(suggestions[0]["id"], first["contact_id"]);
+    assert!(forged["id"] == first["id"] && forged["is_verified"] == false);
+    let stranger = "From: other@example.net\nMessage-ID: <5@a>\nReferences: <1@a>";
+    let stranger = receive(&site, stranger, "Me too").await;
+    assert!(stranger["id"] != first["id"] && stranger["contact_id"] != first["contact_id"]);
 }

@@ -12,7 +12,7 @@ use tests::desk::mail::MailServer;
 use tests::desk::sms::Kannel;
 use tests::desk::{Api, CUSTOMER, Callers, HOTLINE, init, serve_http, start_mesh, write_in_chat};
 
-use super::page::{click, fill, open};
+use super::page::{click, fill, open, open_row};
 use crate::console::pages::inspect;
 use crate::run;
 
@@ -39,7 +39,10 @@ fn one_person_calls_texts_chats_and_mails_and_gets_answers_from_one_timeline() {
         let mail = MailServer::start(&mut desk).await?;
         desk.put("channel mail", "email", "secret", |text| MailServer::configure(&text, ""))
             .await?;
-        desk.put("channel web", "chat", tests::desk::CHAT_SECRET, |text| text).await?;
+        desk.put("channel web", "chat", tests::desk::CHAT_SECRET, |text| {
+            format!("mail_channel = 'mail'\n{text}")
+        })
+        .await?;
         let mut kannel = Kannel::start(&desk).await?;
         desk.serve().await?;
         let api = Api::new(&desk).await?;
@@ -57,7 +60,7 @@ fn one_person_calls_texts_chats_and_mails_and_gets_answers_from_one_timeline() {
         let page = open(&browser, &desk.link().await?).await?;
         click(&page, "Start taking calls").await?;
         mail.send(MAIL).await?;
-        click(&page, "Accept").await?;
+        open_row(&page, "Pedido dañado").await?;
         let other = api.get("/v1/conversations").await?["items"][0]["contact_id"].take();
         api.post(
             &format!("/v1/contacts/{}/merge", other.as_str().context("no id")?),
@@ -134,7 +137,8 @@ async fn answer_the_mail(page: &Page, mail: &MailServer, desk: &mut Desk) -> Res
     .await?;
     desk.serve().await?;
     go(page, "/").await?;
-    shows(page, "Needs a reply.*Written in English.*Muchas gracias.*Machine translation").await?;
+    open_row(page, "Pedido dañado").await?;
+    shows(page, "Written in English.*Muchas gracias.*Machine translation.*Needs a reply").await?;
     inspect(page, "desk-mail").await?;
     ensure!(!was_asked.load(Ordering::Relaxed), "the mail has loaded something");
     let items: Value = page.eval("document.querySelectorAll('.inbox .item').length").await?;

@@ -15,7 +15,7 @@ use crate::run;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-async fn start(
+pub(super) async fn start(
     dir: &std::path::Path,
     options: &str,
     keys: &str,

@@ -98,6 +98,9 @@ struct Memory {
     variables: Map<String, Value>,
     asked_at: Timestamp,
     has_asked_again: bool,
+    /// It has seen the data of a verified e-mail's sender, so only verified mail may answer it.
+    #[serde(default)]
+    needs_verified_mail: bool,
 }
 
 impl Run {
@@ -128,6 +131,7 @@ impl Memory {
             variables,
             asked_at: Timestamp::EPOCH,
             has_asked_again: false,
+            needs_verified_mail: false,
         }
     }
 }
@@ -175,9 +179,10 @@ async fn start_for_case(
     Ok(())
 }
 
-/// Returns false if the run no longer asks.
+/// Returns false if the run no longer asks, or may not take this answer.
 pub(crate) async fn answer(desk: &Desk, db: &mut Db, run: &str, message: &Message) -> Result<bool> {
-    match Runner::lock(desk, db, run).await?.filter(|runner| runner.run.state == RunState::Asking) {
+    let is_asking = |it: &Runner<'_>| it.run.state == RunState::Asking && it.accepts(message);
+    match Runner::lock(desk, db, run).await?.filter(is_asking) {
         Some(runner) => runner.answer(db, message).await.map(|()| true),
         None => Ok(false),
     }

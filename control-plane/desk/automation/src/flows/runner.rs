@@ -9,10 +9,11 @@ use desk_platform::template::{self, Escape};
 use desk_platform::words::excerpt;
 use desk_platform::{DAY, Desk, MINUTE, Timestamp, jobs, now, telemetry};
 use desk_records::cases::{Approval, Case, Change, EventKind};
-use desk_records::contacts::{Contact, Person};
+use desk_records::contacts::{Contact, Person, Profile};
+use desk_records::conversations::mail::headers::Authentication;
 use desk_records::conversations::message::{Content, Event, Message};
 use desk_records::conversations::outbound::send_automatic;
-use desk_records::conversations::{BOT, Conversation, State};
+use desk_records::conversations::{BOT, Conversation, State, channel};
 use serde_json::{Value, json};
 
 use super::spec::{CaseChange, Flow, Step, Trigger, Wait};
@@ -53,7 +54,7 @@ impl<'a> Runner<'a> {
         desk: &'a Desk,
         db: &mut Db,
         mut run: Run,
-        memory: Memory,
+        mut memory: Memory,
     ) -> Result<Self> {
         let contact =
             Contact::lock(db, &run.contact_id).await?.context("its contact is missing")?;
@@ -62,10 +63,21 @@ impl<'a> Runner<'a> {
             Conversation::lock_latest(desk, db, &run.conversation_id.clone().unwrap_or_default())
                 .await?;
         run.conversation_id = conversation.as_ref().map(|conversation| conversation.id.clone());
+        let flow = Flow::parse(&memory.text)?;
+        let mut profile = person.profile(&desk.keys)?;
+        let claimed = person.claimed_emails(&desk.keys)?;
+        profile.emails.retain(|email| !claimed.contains(email));
+        if let Some(mail) = conversation.as_ref().filter(|it| it.kind == channel::EMAIL) {
+            memory.needs_verified_mail |= mail.details.sender.is_verified;
+            // The event of a case is no message of a stranger.
+            if !mail.details.sender.is_verified && flow.on.is_none() {
+                profile = Profile::default();
+            }
+        }
         Ok(Self {
-            customer: connectors::customer(&person.profile(&desk.keys)?),
+            customer: connectors::customer(&profile),
             case: Case::lock(desk, db, &run.case_id.clone().unwrap_or_default()).await?,
-            flow: Flow::parse(&memory.text)?,
+            flow,
             desk,
             run,
             contact,
@@ -101,8 +113,11 @@ impl<'a> Runner<'a> {
             .as_ref()
             .map(|it| &it.details.sender)
             .filter(|sender| sender.is_verified);
-        let sender =
-            sender.map(|it| json!({ "phone": it.phone, "email": it.email, "member": it.member }));
+        let sender = sender.map(|it| {
+            let email =
+                it.email.as_ref().filter(|email| it.is_email_verified || **email == it.address);
+            json!({ "phone": it.phone, "email": email, "member": it.member })
+        });
         let given = [
             ("case", self.case.as_ref().map(Case::variables).into()),
             ("contact", self.customer.clone()),
@@ -352,6 +367,12 @@ impl<'a> Runner<'a> {
             db.insert(target, vec![row]).await?;
         }
         Ok(())
+    }
+
+    pub(super) fn accepts(&self, message: &Message) -> bool {
+        let authentication = message.content.mail.as_ref().and_then(|mail| mail.authentication);
+        !self.memory.needs_verified_mail
+            || authentication.is_none_or(|it| it == Authentication::Verified)
     }
 
     pub(super) async fn answer(mut self, db: &mut Db, message: &Message) -> Result<()> {

@@ -13,6 +13,7 @@ use desk_platform::documents::Document;
 use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Db, args};
 use desk_platform::{DAY, Desk, MINUTE, SECOND, Timestamp, new_id, now, rfc3339};
+use desk_records::contacts::upgrade::can_file_mail;
 use desk_records::conversations::channel::{self, Channel, Link};
 use desk_records::conversations::{inbound, outbound};
 use futures_util::TryStreamExt as _;
@@ -23,7 +24,8 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use super::parse::{self, Mail};
+use super::parse::{self, Mail, Policy};
+use super::senders::{self, Survey};
 use super::{Email, LOGIN_TIMEOUT, Server};
 
 /// An attachment of 25 MiB in base64, with room to spare. Of a larger mail only the header is read.
@@ -37,6 +39,8 @@ const LEASE: Duration = MINUTE;
 
 /// The client does not tell a refusal from a mail that was just deleted. The next search does.
 const MISSING: &str = "the server did not give out a mail that it had listed";
+const NO_MINORS_KEY: &str =
+    "minors have e-mail addresses, so only an instance with minors_key reads mail";
 
 type Session = async_imap::Session<TlsStream<TcpStream>>;
 
@@ -70,15 +74,17 @@ impl Cursor {
 }
 
 /// Notes when a channel was created. Mail from then on is read, however late the first login works.
-pub(crate) async fn create_cursor(db: &mut Db, channel: &str) -> Result<()> {
+pub(super) async fn create_cursor(db: &mut Db, channel: &str) -> Result<()> {
     Cursor { created_at: now(), read_at: now(), ..Cursor::default() }.save(db, channel).await
 }
 
-pub(crate) async fn check(db: &mut Db, channel: &Channel) -> Result<()> {
+pub(crate) async fn check(desk: &Desk, db: &mut Db, channel: &Channel) -> Result<()> {
     let cursor = Cursor::load(db, &channel.name).await?.filter(|_| channel.kind == channel::EMAIL);
     let read_at = cursor.map_or(now(), |cursor| cursor.read_at);
+    let is_current = read_at > now() - 10 * MINUTE;
+    ensure!(is_current || can_file_mail(desk, db).await?, NO_MINORS_KEY);
     ensure!(
-        read_at > now() - 10 * MINUTE,
+        is_current,
         "the mailbox was last read at {}: see the log of desk serve",
         rfc3339(read_at)
     );
@@ -146,9 +152,42 @@ async fn fetch(session: &mut Session, uids: &str, items: &str) -> Result<Vec<Fet
     Ok(timeout(COMMAND_TIMEOUT, Box::pin(fetch)).await??)
 }
 
-async fn store(
+/// Reads a few headers of the newest mail.
+pub(super) async fn survey(
+    session: &mut Session,
+    folder: &Mailbox,
+    policy: &Policy,
+) -> Result<Survey> {
+    let mut survey = Survey::default();
+    if folder.exists > 0 {
+        let range = format!("{}:*", folder.exists.saturating_sub(senders::MAILS_READ) + 1);
+        let fetch = async { session.fetch(range, senders::ITEMS).await?.try_collect().await };
+        let fetched: Vec<Fetch> = timeout(COMMAND_TIMEOUT, Box::pin(fetch)).await??;
+        fetched.iter().filter_map(Fetch::header).for_each(|header| survey.add(policy, header));
+    }
+    Ok(survey)
+}
+
+/// 0.3.0 took every `Reply-To` for the sender, so its channels have forms that their documents do not name.
+async fn inherit_forms(
     link: &Link<'_>,
     email: &Email,
+    session: &mut Session,
+    folder: &Mailbox,
+) -> Result<()> {
+    let Link { desk, channel } = *link;
+    if senders::load_forms(desk, &mut desk.store.read().await?, &channel.name).await?.is_some() {
+        return Ok(());
+    }
+    let forms = survey(session, folder, &email.policy(link).await?).await?.forms();
+    let mut db = desk.store.write().await?;
+    senders::save_forms(desk, &mut db, &channel.name, &forms).await?;
+    db.commit().await
+}
+
+async fn store(
+    link: &Link<'_>,
+    policy: &Policy,
     session: &mut Session,
     summary: &Fetch,
 ) -> Result<()> {
@@ -160,18 +199,13 @@ async fn store(
     let raw =
         fetched.iter().find_map(|it| it.body().or(it.header()).map(Vec::from)).context(MISSING)?;
     drop(fetched);
-    let mail = Mail {
-        raw,
-        is_cut,
-        own: email.mailbox()?.email.to_string(),
-        authserv_id: email.authserv_id.clone(),
-    };
+    let mail = Mail { raw, is_cut, policy: policy.clone() };
     let (mut incoming, bounce) = parse::read(mail).await;
     incoming.content.sent_at =
         summary.internal_date().map(|date| Timestamp::from_millis(date.timestamp_millis()));
     incoming.rank = i64::from(uid % 1_000_000);
     if let Some(bounce) = bounce
-        && outbound::apply_receipt(link.desk, &link.channel.name, &bounce).await?
+        && outbound::apply_bounce(link.desk, &link.channel.name, &bounce).await?
     {
         return Ok(());
     }
@@ -198,6 +232,7 @@ async fn read_new(
     let kept_since = if days == 0 { Timestamp::EPOCH } else { now() - days * DAY };
     let since = kept_since.max(cursor.created_at - SECOND - u32::from(email.import_days) * DAY);
     for batch in uids.chunks(BATCH) {
+        let policy = email.policy(link).await?;
         let list = Vec::from_iter(batch.iter().map(u32::to_string)).join(",");
         let mut summaries = fetch(session, &list, "(RFC822.SIZE INTERNALDATE)").await?;
         summaries.retain(|summary| summary.size.is_some());
@@ -208,7 +243,7 @@ async fn read_new(
                 .internal_date()
                 .is_some_and(|date| date.timestamp_millis() < since.as_millis());
             if !is_old || summary.uid >= Some(cursor.first_new_uid) {
-                store(link, email, session, summary).await?;
+                store(link, &policy, session, summary).await?;
             }
         }
         cursor.last_uid = batch.last().copied().unwrap_or(cursor.last_uid);
@@ -220,10 +255,16 @@ async fn read_new(
 /// Runs until the connection fails or another instance has the lease.
 async fn follow(link: &Link<'_>, email: &Email, holder: &str) -> Result<()> {
     let lease = format!("mailbox_lease {}", link.channel.name);
-    if !link.desk.store.lease(&lease, holder, LEASE).await? {
+    let hold = || async {
+        let may_read = can_file_mail(link.desk, &mut link.desk.store.read().await?).await?;
+        ensure!(may_read, NO_MINORS_KEY);
+        link.desk.store.lease(&lease, holder, LEASE).await
+    };
+    if !hold().await? {
         return Ok(());
     }
     let (mut session, folder) = open(link, email).await?;
+    inherit_forms(link, email, &mut session, &folder).await?;
     let can_idle = timeout(LOGIN_TIMEOUT, session.capabilities()).await??.has_str("IDLE");
     let mut cursor = Cursor::load(&mut link.desk.store.read().await?, &link.channel.name)
         .await?
@@ -242,7 +283,7 @@ async fn follow(link: &Link<'_>, email: &Email, holder: &str) -> Result<()> {
             ..cursor
         };
     }
-    while link.desk.store.lease(&lease, holder, LEASE).await? {
+    while hold().await? {
         let was_new = read_new(link, email, &mut session, &mut cursor).await?;
         // The server does not repeat in IDLE what it has announced during a command.
         let announced = std::iter::from_fn(|| session.unsolicited_responses.try_recv().ok());
@@ -315,6 +356,6 @@ pub(crate) async fn follow_all(desk: Arc<Desk>) {
     }
 }
 
-pub(crate) async fn delete_cursor(db: &mut Db, channel: &str) -> Result<()> {
+pub(super) async fn delete_cursor(db: &mut Db, channel: &str) -> Result<()> {
     db.run("DELETE FROM meta WHERE id = $1", args![format!("mailbox {channel}")]).await.map(drop)
 }

@@ -1,29 +1,56 @@
-//! E-mail: `mailbox` reads by IMAP, `parse` understands it, and this file sends by SMTP.
+//! E-mail: `mailbox` reads by IMAP, `parse` understands it, `compose` writes it, and this file sends by SMTP.
 
+mod addresses;
+mod compose;
 pub(crate) mod html;
 pub(crate) mod mailbox;
+mod markdown;
 pub mod parse;
+mod senders;
 
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use async_trait::async_trait;
-use desk_platform::error::{Retry, invalid, read_email};
+use desk_platform::access::users::User;
+use desk_platform::documents::DocumentStored;
+use desk_platform::error::{Retry, check_text, invalid, read_email};
 use desk_platform::http::client::{OAuth, fetch_token};
+use desk_platform::http::{Context, NoParams};
+use desk_platform::language::Text;
+use desk_platform::maintenance::check_no_older_instance;
+use desk_platform::store::Db;
+use desk_platform::{Desk, template};
 use desk_records::conversations::channel::adapter::{Limits, refused};
-use desk_records::conversations::channel::{Adapter, Link, Outgoing, Sender};
-use lettre::message::header::{ContentType, HeaderName, HeaderValue};
-use lettre::message::{Attachment, Mailbox, MultiPart, SinglePart};
+use desk_records::conversations::channel::{Adapter, Channel, Link, Outgoing, Sender};
+use lettre::message::Mailbox;
 use lettre::transport::smtp::authentication::{Credentials, Mechanism};
 use lettre::transport::smtp::client::{AsyncSmtpConnection, TlsParameters};
 use lettre::transport::smtp::extension::ClientId;
+use lettre::transport::smtp::response::Response;
 use mesh_storage::http::{Reach, resolve_within};
-use serde::Deserialize;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 use url::Url;
+
+use self::addresses::Policy;
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 const SEND_TIMEOUT: Duration = Duration::from_secs(300);
+const AUTOMATIC_PER_HOUR: u32 = 300;
+const QUEUE_ID_BYTES_MIN: usize = 8;
+/// A reply and its signature.
+const PREVIEW_CHARS_MAX: usize = 12_000;
+const SIGNATURE_VARIABLES: [&str; 2] = ["agent.name", "agent.email"];
+
+#[derive(Clone, Copy, PartialEq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Format {
+    Text,
+    Markdown,
+}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -45,6 +72,11 @@ pub(super) struct Email {
     /// For a relay that trusts desk's address.
     #[serde(default)]
     smtp_without_login: bool,
+    /// Senders that name the customer in `Reply-To` or `X-Original-From`.
+    forms: Option<Vec<String>>,
+    signature: Option<Text>,
+    format: Option<Format>,
+    automatic_per_hour: Option<u32>,
 }
 
 struct Server {
@@ -122,59 +154,132 @@ impl Email {
             .map_err(|error| anyhow!("smtp: {error}"))
     }
 
-    /// `files` are the contents of the attachments.
-    fn compose(&self, message: &Outgoing<'_>, files: Vec<Vec<u8>>) -> Result<lettre::Message> {
-        let Outgoing { id, to, subject, reply_context, content, .. } = *message;
-        let from = self.mailbox()?;
-        let parent = reply_context.rsplit(' ').next().filter(|parent| !parent.is_empty());
-        let is_marked = subject.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("re:"));
-        let mut builder = lettre::Message::builder()
-            .message_id(Some(format!("<{id}@{}>", from.email.domain())))
-            .from(from)
-            .to(Mailbox::new(None, to.address.parse()?))
-            .subject(if message.received_at.is_some() && !is_marked {
-                format!("Re: {subject}")
-            } else {
-                subject.to_owned()
-            });
-        if let Some(parent) = parent {
-            builder = builder.in_reply_to(parent.to_owned()).references(reply_context.to_owned());
-        }
-        if content.is_automatic {
-            // RFC 3834, and what Exchange has in its place.
-            for (name, value) in
-                [("Auto-Submitted", "auto-replied"), ("X-Auto-Response-Suppress", "All")]
+    fn new_key(&self) -> Option<&'static str> {
+        let keys = [
+            ("forms", self.forms.is_some()),
+            ("signature", self.signature.is_some()),
+            ("format", self.format.is_some()),
+            ("automatic_per_hour", self.automatic_per_hour.is_some()),
+        ];
+        keys.into_iter().find_map(|(key, is_set)| is_set.then_some(key))
+    }
+
+    async fn policy(&self, link: &Link<'_>) -> Result<Policy> {
+        let forms = match &self.forms {
+            Some(forms) => Some(forms.clone()),
+            None => {
+                let mut db = link.desk.store.read().await?;
+                senders::load_forms(link.desk, &mut db, &link.channel.name).await?
+            }
+        };
+        Ok(Policy {
+            own: self.mailbox()?.email.to_string(),
+            forms: forms.unwrap_or_default(),
+            authserv_id: self.authserv_id.clone(),
+        })
+    }
+
+    fn check_signature(&self) -> Result<()> {
+        for source in self.signature.iter().flat_map(Text::all) {
+            let used = template::variables(source)
+                .map_err(|error| invalid("signature", format!("is no template: {error}")))?;
+            if let Some(name) =
+                used.iter().find(|name| !SIGNATURE_VARIABLES.contains(&name.as_str()))
             {
-                builder = builder.raw_header(HeaderValue::new(
-                    HeaderName::new_from_ascii_str(name),
-                    value.to_owned(),
+                let known = SIGNATURE_VARIABLES.join(" and ");
+                return Err(invalid(
+                    "signature",
+                    format!("uses {name}, but there are only {known}"),
                 ));
             }
         }
-        let text = SinglePart::plain(content.text.clone());
-        if files.is_empty() {
-            return Ok(builder.singlepart(text)?);
-        }
-        let mut parts = MultiPart::mixed().singlepart(text);
-        for (file, bytes) in content.attachments.iter().zip(files) {
-            let media_type = ContentType::parse(&file.media_type)
-                .or(ContentType::parse("application/octet-stream"))?;
-            // Any other encoding would change the line ends.
-            let body = lettre::message::Body::new_with_encoding(
-                bytes,
-                lettre::message::header::ContentTransferEncoding::Base64,
-            );
-            let body = body.map_err(|_| anyhow!("a file cannot be encoded"))?;
-            parts = parts.singlepart(Attachment::new(file.name.clone()).body(body, media_type));
-        }
-        Ok(builder.multipart(parts)?)
+        Ok(())
     }
+}
+
+/// Prepares the reading of a channel that was just stored.
+pub(crate) async fn handle_stored(desk: &Desk, db: &mut Db, stored: &DocumentStored) -> Result<()> {
+    if stored.is_new {
+        mailbox::create_cursor(db, &stored.name).await?;
+    }
+    let channel = Channel::find(desk, db, &stored.name).await?;
+    let Some(email) = channel.as_ref().and_then(Channel::settings::<Email>) else { return Ok(()) };
+    if let Some(key) = email.new_key() {
+        check_no_older_instance(desk, db, &format!("the key {key}")).await?;
+    }
+    if stored.is_new || email.forms.is_some() {
+        senders::save_forms(desk, db, &stored.name, &[]).await?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn handle_deleted(db: &mut Db, channel: &str) -> Result<()> {
+    mailbox::delete_cursor(db, channel).await?;
+    senders::delete_forms(db, channel).await
+}
+
+/// Returns what should be changed in view of the recent mail.
+pub(crate) async fn advise(link: &Link<'_>) -> Result<Advice> {
+    let Some(email) = link.channel.settings::<Email>() else { return Ok(Advice::default()) };
+    let policy = email.policy(link).await?;
+    let (mut session, folder) = Box::pin(mailbox::open(link, email)).await?;
+    let survey = mailbox::survey(&mut session, &folder, &policy).await?;
+    let found = survey.forms();
+    let forms = (!found.is_empty()).then(|| {
+        format!(
+            "mail from {} names many addresses in Reply-To, and replies go to From: if it is your web form, set \
+             forms = {:?}; if not, set forms = {:?}",
+            found.join(", "),
+            [&*policy.forms, &found].concat(),
+            policy.forms
+        )
+    });
+    let is_inherited = email.forms.is_none() && !policy.forms.is_empty();
+    let inherited = is_inherited.then(|| {
+        format!("the upgrade has found web forms: check them, and set forms = {:?}", policy.forms)
+    });
+    Ok(Advice {
+        forms: forms.filter(|_| email.forms.is_none()).or(inherited),
+        server: survey.propose_server(&policy),
+    })
+}
+
+#[derive(Default)]
+pub(crate) struct Advice {
+    pub(crate) forms: Option<String>,
+    pub(crate) server: Option<String>,
+}
+
+/// Returns the id in an answer such as `250 Ok 0100019a-000000`, which a relay may use as `Message-ID`.
+fn read_queue_id(response: &Response) -> Option<String> {
+    let words = response.message().flat_map(|line| line.split([' ', '<', '>', '=']));
+    let ids = words.filter_map(|word| word.split('@').next());
+    let ids = ids
+        .filter(|id| id.len() >= QUEUE_ID_BYTES_MIN && id.contains(|c: char| c.is_ascii_digit()));
+    ids.max_by_key(|id| id.len()).map(str::to_owned)
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Markdown {
+    text: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct MailPreview {
+    html: String,
+}
+
+pub(crate) async fn preview(_: Context, _: NoParams, input: Markdown) -> Result<MailPreview> {
+    check_text("text", &input.text, PREVIEW_CHARS_MAX)?;
+    Ok(MailPreview { html: markdown::to_html(&input.text) })
 }
 
 #[async_trait]
 impl Adapter for Email {
     fn limits(&self) -> Limits {
-        Limits { automatic_per_day: 20, ..Limits::DEFAULT }
+        let automatic_per_hour = Some(self.automatic_per_hour.unwrap_or(AUTOMATIC_PER_HOUR).into());
+        Limits { automatic_per_day: 20, automatic_per_hour, ..Limits::DEFAULT }
     }
 
     fn servers(&self) -> Vec<(&'static str, &str)> {
@@ -200,6 +305,14 @@ impl Adapter for Email {
             !secret.is_empty(),
             invalid("secret", "must be the password, or the OAuth client's secret")
         );
+        for form in self.forms.iter().flatten() {
+            let is_plain = read_email("", form).is_ok_and(|read| read == form.to_lowercase());
+            ensure!(
+                is_plain,
+                invalid("forms", format!("has {form:?}: write it like form@example.com"))
+            );
+        }
+        self.check_signature()?;
         self.mailbox().map(drop)
     }
 
@@ -208,21 +321,22 @@ impl Adapter for Email {
         for file in &message.content.attachments {
             files.push(file.read(link.desk).await.map_err(Retry::unless_decided)?);
         }
-        let mail = self.compose(message, files).map_err(|error| refused(error.to_string()))?;
+        let mail = compose::compose(self.mailbox()?, message, files)
+            .map_err(|error| refused(error.to_string()))?;
         let mut smtp = self.connect_smtp(link).await.map_err(Retry::unless_decided)?;
         let sent =
             tokio::time::timeout(SEND_TIMEOUT, smtp.send(mail.envelope(), &mail.formatted())).await;
         match sent.ok().context("the server did not answer")? {
-            Ok(_) => drop(tokio::time::timeout(Duration::from_secs(2), smtp.quit()).await),
-            Err(error) if error.is_transient() => {
-                return Err(anyhow!("{error}").context(Retry::SOON));
+            Ok(response) => {
+                drop(tokio::time::timeout(Duration::from_secs(2), smtp.quit()).await);
+                Ok(read_queue_id(&response))
             }
+            Err(error) if error.is_transient() => Err(anyhow!("{error}").context(Retry::SOON)),
             Err(error) if error.is_permanent() || error.is_client() => {
-                return Err(refused(error.to_string()));
+                Err(refused(error.to_string()))
             }
-            Err(error) => return Err(anyhow!("{error}")),
+            Err(error) => Err(anyhow!("{error}")),
         }
-        Ok(None)
     }
 
     async fn probe(&self, link: &Link<'_>) -> Result<String> {
@@ -236,7 +350,20 @@ impl Adapter for Email {
     }
 
     fn recipient(&self, address: &str) -> Option<Sender> {
-        let email = read_email("", address).ok()?;
+        let email =
+            read_email("", address).ok().filter(|it| it.parse::<lettre::Address>().is_ok())?;
         Some(Sender { address: email.clone(), email: Some(email), ..Sender::default() })
+    }
+
+    fn signature(&self, agent: &User, language: Option<&str>) -> Result<String> {
+        let source = self.signature.as_ref().map_or("", |text| text.get(language));
+        let variables = json!({ "agent": { "name": agent.name, "email": agent.email } });
+        Ok(template::render(source, template::Escape::Text, &variables)?.trim().to_owned())
+    }
+
+    fn to_html(&self, text: &str, signature: &str) -> Option<String> {
+        // Apart, so that an open code block or list cannot take in the signature.
+        let render = || markdown::to_html(text) + &markdown::to_html(signature);
+        (self.format == Some(Format::Markdown)).then(render)
     }
 }

@@ -1,28 +1,28 @@
 //! Turns a mail into a message. What cannot be read completely is kept as an attachment.
 
-use desk_platform::error::read_email;
 use desk_platform::keys::hex;
 use desk_platform::words::excerpt;
 use desk_records::conversations::attachments::Attachment;
 use desk_records::conversations::channel::{Incoming, Receipt, Sender, Target};
+use desk_records::conversations::mail::headers::{Authentication, References};
 use desk_records::conversations::message::{Content, Status};
-use mail_parser::{
-    Addr, Address, HeaderValue, Message, MessageParser, MessagePart, MimeHeaders as _, PartType,
-};
+use mail_parser::{HeaderValue, Message, MessageParser, MessagePart, MimeHeaders as _, PartType};
 use sha2::{Digest as _, Sha256};
+
+pub use super::addresses::Policy;
+use super::addresses::{find_own, first_author, header, read_headers};
 
 const ATTACHMENTS_MAX: usize = 50;
 const FORWARD_DEPTH_MAX: usize = 3;
 const NESTING_MAX: usize = 12;
 const REFERENCES_MAX: usize = 20;
 
+#[derive(Default)]
 pub struct Mail {
     pub raw: Vec<u8>,
     /// `raw` is only the header.
     pub is_cut: bool,
-    /// The channel's address.
-    pub own: String,
-    pub authserv_id: Option<String>,
+    pub policy: Policy,
 }
 
 /// Also returns a receipt if the mail reports that one of ours has bounced.
@@ -87,62 +87,6 @@ fn keep_original(content: &mut Content, mail: &Mail, why: &str) {
     content.attachments.push(Attachment::new("original.eml", "", mail.raw.clone()));
 }
 
-fn header<'a>(message: &'a Message<'_>, name: &str) -> Option<&'a str> {
-    message
-        .headers_raw()
-        .find(|(key, _)| key.eq_ignore_ascii_case(name))
-        .map(|(_, value)| value.trim())
-}
-
-fn first_address(list: Option<&Address<'_>>) -> Option<(String, String)> {
-    let Addr { name, address } = list?.first()?;
-    Some((read_email("", address.as_ref()?).ok()?, name.as_deref().unwrap_or_default().to_owned()))
-}
-
-/// Only the topmost header counts, because the sender can write those below it (RFC 8601 §5).
-fn passes_dmarc(message: &Message<'_>, authserv_id: &str, from: &str) -> bool {
-    let results = header(message, "Authentication-Results").unwrap_or_default().to_lowercase();
-    // Comments and quoted strings may hold the sender's own words.
-    let mut depth = 0_u32;
-    let mut is_quoted = false;
-    let plain = results.chars().filter(|c| {
-        let was_plain = depth == 0 && !is_quoted;
-        match c {
-            '"' if depth == 0 => is_quoted = !is_quoted,
-            '(' if !is_quoted => depth += 1,
-            ')' if !is_quoted => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-        was_plain && depth == 0 && !is_quoted
-    });
-    let plain = String::from_iter(plain);
-    let mut clauses = plain.split(';').map(|clause| Vec::from_iter(clause.split_whitespace()));
-    let domain = format!("header.from={}", from.rsplit('@').next().unwrap_or_default());
-    let has_one_sender =
-        message.headers_raw().filter(|(name, _)| name.eq_ignore_ascii_case("from")).count() == 1;
-    let is_own = authserv_id.is_empty()
-        || clauses.next().is_some_and(|words| {
-            words.first().is_some_and(|id| id.eq_ignore_ascii_case(authserv_id))
-        });
-    let verdicts = Vec::from_iter(
-        clauses.filter(|words| words.first().is_some_and(|word| word.starts_with("dmarc="))),
-    );
-    let has_passed = matches!(&*verdicts, [words] if words.first() == Some(&"dmarc=pass") && words.contains(&domain.as_str()));
-    is_own && has_one_sender && has_passed && !results.contains('\\')
-}
-
-fn read_sender(mail: &Mail, message: &Message<'_>) -> Sender {
-    let from = first_address(message.from());
-    // A web form names the customer only there.
-    let reply_to = first_address(message.reply_to())
-        .filter(|to| from.as_ref().is_none_or(|from| from.0 != to.0));
-    let is_from = reply_to.is_none();
-    let Some((address, name)) = reply_to.or(from) else { return Sender::default() };
-    let is_verified =
-        is_from && mail.authserv_id.as_ref().is_some_and(|id| passes_dmarc(message, id, &address));
-    Sender { email: Some(address.clone()), address, name, is_verified, ..Sender::default() }
-}
-
 fn has_type(part: &MessagePart<'_>, name: &str) -> bool {
     media_type(part).eq_ignore_ascii_case(name)
 }
@@ -163,7 +107,7 @@ fn is_automatic(mail: &Mail, message: &Message<'_>, sender: &str) -> bool {
         || header(message, "Return-Path") == Some("<>")
         || has_type(message.root_part(), "multipart/report")
         || sender.is_empty()
-        || sender.eq_ignore_ascii_case(&mail.own)
+        || sender.eq_ignore_ascii_case(&mail.policy.own)
 }
 
 fn is_bulk(message: &Message<'_>, sender: &str) -> bool {
@@ -205,7 +149,7 @@ fn read_body(content: &mut Content, message: &Message<'_>, depth: usize) {
         file.content_id = part.content_id().map(str::to_owned);
         content.attachments.push(file);
         if let Some(inner) = part.message().filter(|_| depth < FORWARD_DEPTH_MAX) {
-            let (from, _) = first_address(inner.from()).unwrap_or_default();
+            let from = first_author(inner.from()).unwrap_or_default().address;
             content.text += &format!(
                 "----------\nFrom: {from}\nSubject: {}\n\n",
                 inner.subject().unwrap_or_default()
@@ -250,17 +194,30 @@ fn ids<'a>(value: &'a HeaderValue<'_>) -> impl Iterator<Item = &'a str> {
     value.as_text_list().unwrap_or_default().iter().map(AsRef::as_ref)
 }
 
-/// Returns the id of our message that a `Message-ID` names.
-fn own_id(mail: &Mail, id: &str) -> Option<String> {
+/// Returns our message that a `Message-ID` may name. A relay may have replaced ours by its own.
+fn read_target(mail: &Mail, id: &str) -> Option<Target> {
     let (id, domain) = id.split_once('@')?;
-    let is_own = mail.own.rsplit('@').next()?.eq_ignore_ascii_case(domain)
+    let is_own = mail.policy.own.rsplit('@').next()?.eq_ignore_ascii_case(domain)
         && uuid::Uuid::try_parse(id).is_ok();
-    is_own.then(|| id.to_owned())
+    Some(if is_own { Target::Own(id.to_owned()) } else { Target::Provider(id.to_owned()) })
+}
+
+fn read_sender(content: &Content) -> Sender {
+    let headers = content.mail.as_deref();
+    let Some(from) = headers.and_then(|it| it.from.clone()) else { return Sender::default() };
+    Sender {
+        email: Some(from.address.clone()),
+        address: from.address,
+        name: from.name,
+        is_verified: headers.is_some_and(|it| it.authentication == Some(Authentication::Verified)),
+        ..Sender::default()
+    }
 }
 
 fn read_message(mail: &Mail, message: &Message<'_>) -> Incoming {
-    let sender = read_sender(mail, message);
     let mut content = read_content(mail, message);
+    content.mail = read_headers(&mail.policy, message).map(Box::new);
+    let sender = read_sender(&content);
     content.is_automatic = is_automatic(mail, message, &sender.address);
     if sender.address.is_empty() && content.problem.is_none() {
         keep_original(&mut content, mail, "this e-mail has no sender");
@@ -286,12 +243,21 @@ fn read_message(mail: &Mail, message: &Message<'_>) -> Incoming {
         .to_string(),
     );
     let id = hex(&digest.finalize());
-    // A forged mail must not join the thread of a verified one.
-    let thread = format!("{} {}", sender.is_verified, chain.first().unwrap_or(&id.as_str()));
-    let replies_to = chain.iter().rev().find_map(|id| own_id(mail, id));
+    let thread = chain.first().map_or_else(|| id.clone(), |root| (*root).to_owned());
     if chain.len() > REFERENCES_MAX {
         chain.drain(1..=chain.len() - REFERENCES_MAX);
     }
+    let own_id = message.message_id().filter(|id| chain.contains(id));
+    let earlier = chain.iter().filter(|id| Some(**id) != own_id);
+    let references = content.mail.as_ref().map(|headers| References {
+        own_id: own_id.map(str::to_owned),
+        earlier_ids: earlier.map(|id| (*id).to_owned()).collect(),
+        reply_address: first_author(message.reply_to())
+            .or_else(|| first_author(message.from()))
+            .unwrap_or_default()
+            .address,
+        own_addresses: find_own(&mail.policy, message, headers),
+    });
     Incoming {
         id,
         is_bulk: is_bulk(message, &sender.address),
@@ -300,7 +266,7 @@ fn read_message(mail: &Mail, message: &Message<'_>) -> Incoming {
         language: header(message, "Content-Language").map(str::to_owned),
         subject: message.subject().unwrap_or_default().to_owned(),
         thread,
-        replies_to,
+        references,
         reply_context: Vec::from_iter(chain.iter().map(|id| format!("<{id}>"))).join(" "),
         rank: 0,
     }
@@ -321,17 +287,20 @@ fn read_bounce(mail: &Mail, message: &Message<'_>) -> Option<Receipt> {
         let mut fields = status.lines().filter_map(|line| line.split_once(':'));
         fields.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
     };
-    let id = message
+    let target = message
         .parts
         .iter()
         .filter(|part| part.is_message() || has_type(part, "text/rfc822-headers"))
         .find_map(|part| {
-            own_id(mail, MessageParser::default().parse_headers(part.contents())?.message_id()?)
+            read_target(
+                mail,
+                MessageParser::default().parse_headers(part.contents())?.message_id()?,
+            )
         })?;
     let has_failed = field("Action")?.eq_ignore_ascii_case("failed");
     let reason = excerpt(field("Diagnostic-Code").or(field("Status")).unwrap_or_default(), 300);
     Some(Receipt {
-        target: Target::Own(id),
+        target,
         status: if has_failed { Status::Failed } else { Status::Sent },
         problem: has_failed.then(|| format!("it has bounced: {reason}")),
     })

@@ -5,17 +5,18 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use async_trait::async_trait;
-use desk_platform::error::{Permanent, not_found, unavailable};
+use desk_platform::error::{Permanent, invalid, not_found, unavailable};
 use desk_platform::events::publish;
-use desk_platform::http::{Context, Cursor, Done, Empty, Id, List, PAGE};
+use desk_platform::http::{Context, Cursor, Done, Empty, Id, IdWith, List, PAGE};
 use desk_platform::jobs::{self, Job};
 use desk_platform::mesh::client::MeshErasure;
 use desk_platform::store::{Db, args};
 use desk_platform::{Desk, Timestamp, audit, mesh, new_id, now};
-use desk_records::contacts::{Contact, Person, find_by_phone};
-use desk_records::ids::ContactId;
+use desk_records::contacts::{Contact, Person, emails, find_by_phone, phone_hash, upgrade};
+use desk_records::conversations::mail::{Remains, erase_participant};
+use desk_records::ids::{ContactId, ConversationId};
 use desk_records::personal_data::{self, Erasure, PersonErased};
 use desk_records::{conversations, recordings};
 use schemars::JsonSchema;
@@ -37,6 +38,19 @@ pub(super) struct Counts {
     mesh_records: u64,
     /// What is not done yet, or was out of reach.
     problem: Option<String>,
+    #[serde(default)]
+    remaining: Remaining,
+}
+
+/// Where the person may still appear.
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+struct Remaining {
+    /// Other contacts that have one of the person's e-mail addresses.
+    contacts: Vec<ContactId>,
+    /// Conversations of others in which the person took part. The other messages may quote them.
+    conversations: Vec<ConversationId>,
+    /// Such conversations that are unchanged, because of a legal hold or a missing key for minors.
+    unchanged_conversations: Vec<ConversationId>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -57,6 +71,11 @@ struct ErasureRecord {
     erased_at: Timestamp,
     contact_ids: Vec<ContactId>,
     identifiers: Vec<String>,
+    /// The hashes of the addresses whose mail the person got.
+    #[serde(default)]
+    emails: Vec<String>,
+    #[serde(default)]
+    remaining_contacts: Vec<ContactId>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -93,6 +112,8 @@ async fn erase(
     for id in &record.contact_ids {
         delete_contact(desk, db, id, &mut erasure).await?;
     }
+    let Remains { quoting, unchanged } =
+        Box::pin(erase_participant(desk, db, &record.emails, &mut erasure)).await?;
     let Erasure { contacts, notes, calls, messages, cases, recordings } = erasure;
     let counts = Counts {
         contacts,
@@ -101,11 +122,16 @@ async fn erase(
         messages,
         cases,
         recordings: recordings.len() as u64,
+        remaining: Remaining {
+            contacts: record.remaining_contacts.clone(),
+            conversations: quoting,
+            unchanged_conversations: unchanged,
+        },
         ..Counts::default()
     };
     let job =
         ErasureJob { receipt: receipt.to_owned(), numbers, recordings, ..ErasureJob::default() };
-    for hash in &record.identifiers {
+    for hash in record.identifiers.iter().chain(&record.emails) {
         let sql = "INSERT INTO tombstone (id, erased_at) VALUES ($1, $2) \
                    ON CONFLICT (id) DO UPDATE SET erased_at = $2 WHERE tombstone.erased_at < $2";
         db.run(sql, args![hash, record.erased_at]).await?;
@@ -135,25 +161,80 @@ async fn list_numbers(desk: &Desk, db: &mut Db, person: &Person) -> Result<Vec<S
     Ok(numbers.into_iter().collect())
 }
 
-pub(super) async fn begin(cx: Context, Id { id }: Id<ContactId>, _: Empty) -> Result<Done> {
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Others {
+    /// Contacts with one of its e-mail addresses that are the same person, as ids separated by commas.
+    also: Option<String>,
+}
+
+/// Returns the person and the others that were named, and then the contacts that keep one of their addresses.
+async fn find_people(
+    cx: &Context,
+    db: &mut Db,
+    id: &ContactId,
+    also: &str,
+) -> Result<(Vec<Person>, Vec<ContactId>)> {
+    let person = Person::open(db, &cx.principal, id).await?;
+    let mut sharing = person.sharing_contacts(db).await?;
+    let mut people = vec![person];
+    for id in also.split(',').filter(|id| !id.is_empty()).map(ContactId::from) {
+        if people.iter().all(|person| person.member(&id).is_none()) {
+            let other = Person::open(db, &cx.principal, &id).await?;
+            ensure!(
+                sharing.iter().any(|id| other.member(id).is_some()),
+                invalid(
+                    "also",
+                    "names a contact that has none of the addresses: erase it by itself"
+                )
+            );
+            people.push(other);
+        }
+    }
+    for other in people.iter().skip(1) {
+        sharing.extend(other.sharing_contacts(db).await?);
+    }
+    sharing.retain(|id| people.iter().all(|person| person.member(id).is_none()));
+    Ok((people, Vec::from_iter(BTreeSet::from_iter(sharing))))
+}
+
+impl ErasureRecord {
+    /// Returns the person's numbers, which the record has only as hashes.
+    async fn add(&mut self, desk: &Desk, db: &mut Db, person: &Person) -> Result<Vec<String>> {
+        let keys = &desk.keys;
+        let numbers = list_numbers(desk, db, person).await?;
+        self.contact_ids.extend(person.members().map(|member| member.id.clone()));
+        self.identifiers.extend(numbers.iter().map(|number| phone_hash(keys, number)));
+        let (ids, values) = person.ids();
+        let sql = format!("SELECT id FROM address WHERE contact_id IN ({ids})");
+        self.identifiers.extend(db.all::<String>(&sql, values).await?);
+        for email in person.held_emails(keys, db).await? {
+            self.identifiers.extend(emails::older_hashes(keys, &email));
+            self.emails.push(emails::hash(keys, &email));
+        }
+        Ok(numbers)
+    }
+}
+
+pub(super) async fn begin(cx: Context, params: IdWith<Others>, _: Empty) -> Result<Done> {
+    upgrade::index_addresses(&cx).await?;
     let mut db = cx.store.write().await?;
     db.lock("people").await?;
-    let person = Person::open(&mut db, &cx.principal, &id).await?;
-    person.root.check_no_hold()?;
-    let numbers = list_numbers(&cx, &mut db, &person).await?;
-    let (ids, values) = person.ids();
-    let addresses: Vec<String> =
-        db.all(&format!("SELECT id FROM address WHERE contact_id IN ({ids})"), values).await?;
-    let record = ErasureRecord {
+    let also = params.query.also.unwrap_or_default();
+    let (people, remaining_contacts) = find_people(&cx, &mut db, &params.id.into(), &also).await?;
+    let mut record = ErasureRecord {
         requested_by: cx.principal.id.clone(),
         erased_at: now(),
-        contact_ids: person.members().map(|member| member.id.clone()).collect(),
-        identifiers: numbers
-            .iter()
-            .map(|number| desk_records::contacts::phone_hash(&cx.keys, number))
-            .chain(addresses)
-            .collect(),
+        contact_ids: Vec::new(),
+        identifiers: Vec::new(),
+        emails: Vec::new(),
+        remaining_contacts,
     };
+    let mut numbers = Vec::new();
+    for person in &people {
+        person.root.check_no_hold()?;
+        numbers.extend(record.add(&cx, &mut db, person).await?);
+    }
     let receipt = new_id();
     erase(&cx, &mut db, &receipt, &record, numbers).await?;
     publish(&cx, &mut db, PersonErased { contact_ids: record.contact_ids.clone() }).await?;
@@ -167,8 +248,11 @@ pub(super) async fn begin(cx: Context, Id { id }: Id<ContactId>, _: Empty) -> Re
         let _ = cx.files.remove(&name).await;
         return Err(unavailable(&error, "check files in desk.toml, and erase again"));
     }
-    cx.commit(db, "contact.erase", &person.root.id).await?;
-
+    for other in people.iter().skip(1) {
+        audit::add(&mut db, &cx.principal.id, "contact.erase", &other.root.id).await?;
+    }
+    let subject = record.contact_ids.first().map_or("", |id| id);
+    cx.commit(db, "contact.erase", subject).await?;
     Ok(Done { id: receipt })
 }
 

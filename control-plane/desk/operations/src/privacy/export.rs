@@ -3,13 +3,14 @@
 use anyhow::Result;
 use axum::body::Body;
 use desk_platform::http::{Context, Download, Empty, Id};
-use desk_records::contacts::Person;
+use desk_records::contacts::{Person, upgrade};
 use desk_records::ids::ContactId;
 use desk_records::personal_data::{self, Archive};
 use futures_util::stream;
 use tokio::sync::mpsc;
 
 pub(super) async fn download(cx: Context, Id { id }: Id<ContactId>, _: Empty) -> Result<Download> {
+    upgrade::index_addresses(&cx).await?;
     let person = Person::open(&mut cx.store.read().await?, &cx.principal, &id).await?;
     // A missing key is refused before the download begins.
     person.profile(&cx.keys)?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use desk_platform::error::{check_line, check_version, not_found};
+use desk_platform::error::{check_line, check_version, invalid, not_found};
 use desk_platform::events::publish;
 use desk_platform::http::{
     Api, Context, Cursor, Done, Empty, Id, List, NoParams, PAGE, read_cursor, write_cursor,
@@ -12,12 +12,11 @@ use desk_platform::roles::Scope;
 use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Db, args};
 use desk_platform::{Timestamp, now};
-use mesh_numbers::Format;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::events::ContactUpdated;
-use super::{Contact, Person, Profile, find_by_phone, import, merge, search};
+use super::{Contact, Person, Profile, emails, import, merge, search, upgrade};
 use crate::ids::ContactId;
 
 #[derive(Serialize, JsonSchema)]
@@ -26,7 +25,9 @@ pub struct ContactView {
     id: ContactId,
     pseudonym: String,
     /// All members' fields together. An outsourced agent gets only the language and `is_vip`.
-    profile: Profile,
+    pub(super) profile: Profile,
+    /// Those of its addresses that only the customer has stated. They get no mail filed, and match no import.
+    claimed_emails: Vec<String>,
     /// The contact's own, or those of its number's country.
     time_zones: Vec<String>,
     is_minor: bool,
@@ -42,6 +43,7 @@ struct Member {
     profile: Profile,
     /// Numbers that were removed from the profile. An erasure covers them too.
     former_phones: Vec<String>,
+    claimed_emails: Vec<String>,
     version: i64,
 }
 
@@ -51,6 +53,7 @@ impl ContactView {
         let mut profile = person.profile(&cx.keys)?;
         let time_zones = profile.time_zones();
         let mut members = Vec::new();
+        let mut claimed_emails = Vec::new();
         if cx.principal.is_outsourced() {
             profile = Profile {
                 language: profile.language,
@@ -58,11 +61,13 @@ impl ContactView {
                 ..Profile::default()
             };
         } else {
+            claimed_emails = person.claimed_emails(&cx.keys)?;
             for member in person.members() {
                 members.push(Member {
                     id: member.id.clone(),
                     profile: member.profile(&cx.keys)?,
                     former_phones: member.former_phones(&cx.keys)?,
+                    claimed_emails: member.claimed_emails(&cx.keys)?,
                     version: member.version,
                 });
             }
@@ -71,12 +76,17 @@ impl ContactView {
             pseudonym: cx.keys.pseudonym(&id),
             id,
             profile,
+            claimed_emails,
             time_zones,
             is_minor,
             legal_hold,
             active_at,
             members,
         })
+    }
+
+    pub(super) fn has_member(&self, id: &ContactId) -> bool {
+        self.members.iter().any(|member| member.id == *id)
     }
 }
 
@@ -86,6 +96,8 @@ struct ContactInput {
     profile: Profile,
     #[serde(default)]
     is_minor: bool,
+    /// Those of `profile.emails` that are only claimed. Default: those that were.
+    claimed_emails: Option<Vec<String>>,
     /// If given, the stored contact must have this version.
     version: Option<i64>,
 }
@@ -93,7 +105,7 @@ struct ContactInput {
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct Search {
-    /// A number, an e-mail address, or whole words of the name, company and tags.
+    /// A number or its last digits, an e-mail address, or the beginnings of words of the name, company, tags and fields.
     query: String,
 }
 
@@ -152,12 +164,6 @@ pub(super) fn routes(api: &mut Api) {
         replace,
     );
     api.route(
-        "GET /v1/contacts/{id}/suggestions",
-        EditContacts,
-        "List contacts with the same name or address",
-        suggest,
-    );
-    api.route(
         "POST /v1/contacts/{id}/merge",
         EditContacts,
         "Merge a contact into another",
@@ -172,7 +178,11 @@ pub(super) fn routes(api: &mut Api) {
 }
 
 /// Returns each person once, and leaves out those whom the caller may not see.
-async fn views(cx: &Context, db: &mut Db, ids: &[ContactId]) -> Result<Vec<ContactView>> {
+pub(super) async fn views(
+    cx: &Context,
+    db: &mut Db,
+    ids: &[ContactId],
+) -> Result<Vec<ContactView>> {
     let mut roots = BTreeSet::new();
     let mut views = Vec::new();
     for id in ids {
@@ -197,18 +207,9 @@ async fn list(cx: Context, Cursor { cursor }: Cursor, _: Empty) -> Result<List<C
 /// The query is in a body, so that no proxy logs it.
 async fn find(cx: Context, _: NoParams, Search { query }: Search) -> Result<List<ContactView>> {
     check_line("query", &query, 200)?;
-    let mut db = cx.store.read().await?;
-    let settings = Settings::load(&mut db).await?;
-    let format = Format { country: settings.country(), ..Format::default() };
-    let numbers = mesh_numbers::read_all(&query, format).unwrap_or_default();
-    let mut ids = Vec::new();
-    for number in &numbers {
-        ids.extend(find_by_phone(&cx.keys, &mut db, number.as_str()).await?);
-    }
-    if numbers.is_empty() {
-        ids = search::find(&mut db, &search::query_hashes(&cx.keys, &query), PAGE).await?;
-    }
-    Ok(views(&cx, &mut db, &ids).await?.into())
+    let ids = search::find_typed(&cx, &query).await?;
+    cx.audit("contact.search", "").await?;
+    Ok(views(&cx, &mut cx.store.read().await?, &ids).await?.into())
 }
 
 async fn names(cx: Context, Ids { ids }: Ids, _: Empty) -> Result<List<ContactName>> {
@@ -232,36 +233,39 @@ async fn read(cx: Context, Id { id }: Id<ContactId>, _: Empty) -> Result<Contact
     Ok(view)
 }
 
-async fn suggest(cx: Context, Id { id }: Id<ContactId>, _: Empty) -> Result<List<ContactView>> {
-    let mut db = cx.store.read().await?;
-    let person = Person::open(&mut db, &cx.principal, &id).await?;
-    let profile = person.profile(&cx.keys)?;
-    let name = (!profile.name.is_empty()).then(|| search::name_hash(&cx.keys, &profile.name));
-    let emails = profile.emails.iter().take(5).map(|email| search::email_hash(&cx.keys, email));
-    let mut ids = Vec::new();
-    for hash in emails.chain(name).collect::<Vec<_>>() {
-        ids.extend(search::find(&mut db, &[hash], 5).await?);
-    }
-    ids.retain(|id| person.member(id).is_none() && !person.root.is_minor);
-    Ok(views(&cx, &mut db, &ids).await?.into())
+fn read_claimed(given: Option<Vec<String>>, profile: &Profile) -> Result<Option<Vec<String>>> {
+    let read = |text: &String| {
+        let email = Some(text.trim().to_lowercase()).filter(|it| profile.emails.contains(it));
+        email.ok_or_else(|| {
+            invalid("claimed_emails", "has an address that is not in profile.emails")
+        })
+    };
+    given.map(|all| all.iter().map(read).collect()).transpose()
 }
 
 async fn create(cx: Context, _: NoParams, input: ContactInput) -> Result<Done> {
     let mut db = cx.store.write().await?;
     let profile = input.profile.normalize(Settings::load(&mut db).await?.country())?;
     let id = Contact::create_one(&cx, &mut db, &profile, input.is_minor, now()).await?;
+    if let Some(claimed) = read_claimed(input.claimed_emails, &profile)? {
+        let contact = Contact::lock(&mut db, &id).await?.ok_or_else(|| not_found("contact"))?;
+        emails::store(&cx.keys, &mut db, &contact, &profile.emails, &claimed).await?;
+    }
     cx.commit(db, "contact.create", &id).await
 }
 
 /// Anybody who may edit can mark a minor. Only those who may read minors can take that back.
 async fn replace(cx: Context, Id { id }: Id<ContactId>, input: ContactInput) -> Result<Done> {
+    upgrade::index_addresses(&cx).await?;
     let mut db = cx.store.write().await?;
     db.lock("people").await?;
     let person = Person::open(&mut db, &cx.principal, &id).await?;
     let profile = input.profile.normalize(Settings::load(&mut db).await?.country())?;
     let contact = Contact::lock(&mut db, &id).await?.ok_or_else(|| not_found("contact"))?;
     check_version(input.version, contact.version)?;
-    contact.update(&cx, &mut db, &profile, input.is_minor).await?;
+    let claimed = read_claimed(input.claimed_emails, &profile)?;
+    let claimed = claimed.map_or_else(|| contact.claimed_emails(&cx.keys), Ok)?;
+    contact.update(&cx, &mut db, &profile, input.is_minor, &claimed).await?;
     publish(&cx, &mut db, ContactUpdated { contact_id: id.clone() }).await?;
     db.mark_changed(&person.root.id);
     cx.commit(db, "contact.update", &id).await

@@ -4,12 +4,13 @@ use anyhow::{Result, ensure};
 use desk_platform::error::{conflict, invalid};
 use desk_platform::events::publish;
 use desk_platform::http::{Context, Done, Empty, Id};
-use desk_platform::store::args;
+use desk_platform::store::{Db, args};
+use desk_platform::{Desk, audit};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::events::{ContactMerged, ContactUnmerged};
-use super::{MEMBERS_MAX, Person};
+use super::{Contact, MEMBERS_MAX, Person, duplicates};
 use crate::ids::ContactId;
 
 #[derive(Deserialize, JsonSchema)]
@@ -35,7 +36,18 @@ pub(super) async fn merge(cx: Context, Id { id }: Id<ContactId>, merge: Merge) -
         conflict("LIMIT", format!("a person may have {MEMBERS_MAX} contacts"), "undo other merges")
     );
     source.root.check_no_hold().and(target.root.check_no_hold())?;
-    let (source, target) = (source.root, target.root);
+    link(&cx, &mut db, &cx.principal.id, &source.root, &target.root).await?;
+    cx.commit(db, "contact.merge", &target.root.id).await
+}
+
+/// Merges one root into another of its class.
+pub(super) async fn link(
+    desk: &Desk,
+    db: &mut Db,
+    actor: &str,
+    source: &Contact,
+    target: &Contact,
+) -> Result<()> {
     db.run("UPDATE contact SET merged_into = $2 WHERE id = $1", args![&source.id, &target.id])
         .await?;
     db.run(
@@ -43,11 +55,10 @@ pub(super) async fn merge(cx: Context, Id { id }: Id<ContactId>, merge: Merge) -
         args![&target.id, source.active_at],
     )
     .await?;
-    publish(&cx, &mut db, ContactMerged { contact_id: source.id.clone(), into: target.id.clone() })
+    publish(desk, db, ContactMerged { contact_id: source.id.clone(), into: target.id.clone() })
         .await?;
-    desk_platform::audit::add(&mut db, &cx.principal.id, "contact.merge", &source.id).await?;
     db.mark_changed(&source.id);
-    cx.commit(db, "contact.merge", &target.id).await
+    audit::add(db, actor, "contact.merge", &source.id).await
 }
 
 /// Separates a contact, with its own calls and notes and all that was merged into it.
@@ -60,7 +71,11 @@ pub(super) async fn undo(cx: Context, Id { id }: Id<ContactId>, _: Empty) -> Res
         conflict("NOT_MERGED", "this contact is not merged into another", "name one that is")
     );
     person.root.check_no_hold()?;
-    db.run("UPDATE contact SET merged_into = NULL WHERE id = $1", args![&id]).await?;
+    let sql = "UPDATE contact SET merged_into = NULL, automatic_merge = NULL WHERE id = $1";
+    db.run(sql, args![&id]).await?;
+    if person.member(&id).is_some_and(|member| member.automatic_merge.is_some()) {
+        duplicates::store_distinction(&mut db, &id, &person.root.id).await?;
+    }
     publish(&cx, &mut db, ContactUnmerged { contact_id: id.clone(), from: person.root.id.clone() })
         .await?;
     db.mark_changed(&person.root.id);

@@ -5,16 +5,22 @@
 mod api;
 mod area;
 pub mod consent;
+mod duplicates;
+pub mod emails;
 pub mod events;
 pub mod import;
 mod merge;
 mod profile;
 mod search;
+pub mod upgrade;
+
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use desk_platform::access::Principal;
 use desk_platform::error::{conflict, not_found};
 use desk_platform::events::publish;
+use desk_platform::health::Level;
 use desk_platform::keys::{Key, Keys};
 use desk_platform::roles::Scope;
 use desk_platform::store::{Cell, Db, Treatment, args, placeholders};
@@ -32,9 +38,15 @@ use crate::ids::ContactId;
 
 const MEMBERS_MAX: usize = 50;
 const FORMER_PHONES_MAX: usize = 100;
+const UPGRADE_INTERVAL: Duration = Duration::from_secs(10);
 
 pub fn register(app: &mut App) {
     app.routes(api::routes);
+    app.routes(duplicates::routes);
+    app.periodic("contacts", UPGRADE_INTERVAL, |desk| Box::pin(upgrade::run(desk)));
+    app.check("contacts", Level::Warning, "upgrade every instance", |desk| {
+        Box::pin(upgrade::check(desk))
+    });
     // A refusal holds after an erasure.
     app.tables(Treatment::Retained, &["refusal"]);
     app.webhook::<ContactCreated>("contact.created");
@@ -49,11 +61,14 @@ pub struct Contact {
     data_key: String,
     profile: String,
     former_phones: Option<String>,
+    claimed_emails: Option<String>,
     pub is_minor: bool,
     pub legal_hold: bool,
     merged_into: Option<ContactId>,
     pub active_at: Timestamp,
     version: i64,
+    indexed_version: i64,
+    automatic_merge: Option<String>,
 }
 
 pub fn phone_hash(keys: &Keys, phone: &str) -> String {
@@ -143,6 +158,7 @@ impl Contact {
         let mut ids = Vec::new();
         let mut contacts = Vec::new();
         let mut identifiers = Vec::new();
+        let mut addresses = Vec::new();
         let mut terms = Vec::new();
         for &(profile, is_minor) in all {
             let id = ContactId::from(new_id());
@@ -152,8 +168,10 @@ impl Contact {
                 keys.of_class(is_minor)?.wrap(&id, &key)?,
                 key.seal(&id, profile)?,
                 is_minor,
-                active_at
+                active_at,
+                1_i64
             ]);
+            addresses.extend(emails::rows(keys, &id, &profile.emails, &[]));
             identifiers
                 .extend(profile.phones.iter().map(|phone| args![phone_hash(keys, phone), &id]));
             terms.extend(
@@ -161,9 +179,15 @@ impl Contact {
             );
             ids.push(id);
         }
-        db.insert("contact (id, data_key, profile, is_minor, active_at)", contacts).await?;
+        db.insert(
+            "contact (id, data_key, profile, is_minor, active_at, indexed_version)",
+            contacts,
+        )
+        .await?;
+        db.insert(emails::COLUMNS, addresses).await?;
         db.insert("identifier (id, contact_id)", identifiers).await?;
         db.insert("term (id)", terms).await?;
+        crate::search::mark_created(db, "contact", &ids).await?;
         Ok(ids)
     }
 
@@ -190,6 +214,7 @@ impl Contact {
         db: &mut Db,
         profile: &Profile,
         is_minor: bool,
+        claimed_emails: &[String],
     ) -> Result<()> {
         let Self { id, .. } = self;
         let keys = &desk.keys;
@@ -225,6 +250,8 @@ impl Contact {
             ],
         )
         .await?;
+        emails::store(keys, db, self, &profile.emails, claimed_emails).await?;
+        crate::search::mark_stale(db, "contact", id).await?;
         let identifiers = profile.phones.iter().map(|phone| args![phone_hash(keys, phone), id]);
         db.insert("identifier (id, contact_id)", identifiers.collect()).await?;
         let terms = search::terms(keys, id, profile, is_minor).into_iter().map(|term| args![term]);

@@ -19,7 +19,7 @@ pub struct Profile {
     pub company: String,
     /// Stored in E.164. Calls from these numbers belong to this contact.
     pub phones: Vec<String>,
-    /// Nothing vouches for these, so they only suggest merges.
+    /// Mail from these addresses belongs to this contact, unless they are in `claimed_emails`.
     pub emails: Vec<String>,
     /// Such as `de` or `es-MX`.
     pub language: String,

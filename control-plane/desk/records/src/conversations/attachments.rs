@@ -124,6 +124,12 @@ impl Attachment {
         Ok(())
     }
 
+    /// Has the next sweep delete the file.
+    pub(super) async fn release(&self, db: &mut Db) -> Result<()> {
+        let sql = "UPDATE attachment SET conversation_id = NULL, created_at = 0 WHERE id = $1";
+        db.run(sql, args![&self.id]).await.map(drop)
+    }
+
     pub async fn read(&self, desk: &Desk) -> Result<Vec<u8>> {
         let key = self.key.as_ref().ok_or_else(|| not_found("file"))?;
         let sealed = desk.files.get(&format!("{FOLDER}/{}", self.id)).await;

@@ -8,8 +8,8 @@ use desk_platform::http::Context;
 use desk_platform::store::{Db, args};
 
 use super::Conversation;
-use super::attachments::Attachment;
 use super::events::ConversationDeleted;
+use super::message::Message;
 use super::message_view::MessageView;
 use crate::contacts::{Contact, Person};
 use crate::ids::ConversationId;
@@ -28,11 +28,11 @@ impl PersonalData for Conversations {
             .select::<ConversationId>(cx, "SELECT id FROM conversation WHERE contact_id")
             .await?
         {
-            let (lines, files) = read_conversation(cx, &id).await?;
-            archive.add(&format!("conversations/{id}.jsonl"), lines.as_bytes()).await?;
-            for (name, file) in files {
-                archive.add(&format!("attachments/{name}"), &file.read(cx).await?).await?;
-            }
+            let mut db = cx.store.read().await?;
+            let Some(conversation) = Conversation::find(cx, &mut db, &id).await? else { continue };
+            let messages = conversation.messages(&mut db, (i64::MAX, ""), i64::MAX).await?;
+            drop(db);
+            export_messages(cx, archive, &format!("conversations/{id}.jsonl"), messages).await?;
         }
         Ok(())
     }
@@ -77,26 +77,21 @@ async fn delete(desk: &Desk, db: &mut Db, id: &ConversationId) -> Result<u64> {
     Ok(messages)
 }
 
-/// Returns its messages as JSON lines, and its files with their names in the archive.
-async fn read_conversation(
-    cx: &Context,
-    id: &ConversationId,
-) -> Result<(String, Vec<(String, Attachment)>)> {
-    let mut db = cx.store.read().await?;
+/// Adds messages as a file of JSON lines, and their attachments.
+pub(super) async fn export_messages(
+    desk: &Desk,
+    archive: &mut Archive,
+    name: &str,
+    messages: Vec<Message>,
+) -> Result<()> {
     let mut lines = String::new();
-    let mut files = Vec::new();
-    let Some(conversation) = Conversation::find(cx, &mut db, id).await? else {
-        return Ok((lines, files));
-    };
-    for message in conversation.messages(&mut db, (i64::MAX, ""), i64::MAX).await? {
-        let stored = message.content.attachments.iter().chain(&message.content.html).enumerate();
-        let stored = stored.filter(|(_, file)| file.is_stored());
-        files.extend(
-            stored.map(|(index, file)| {
-                (format!("{}/{index}-{}", message.id, file.name), file.clone())
-            }),
-        );
+    for message in messages {
+        let files = message.content.attachments.iter().chain(&message.content.html).enumerate();
+        for (index, file) in Vec::from_iter(files.filter(|(_, file)| file.is_stored())) {
+            let name = format!("attachments/{}/{index}-{}", message.id, file.name);
+            archive.add(&name, &file.read(desk).await?).await?;
+        }
         lines += &(serde_json::to_string(&MessageView::from(message))? + "\n");
     }
-    Ok((lines, files))
+    archive.add(name, lines.as_bytes()).await
 }

@@ -15,8 +15,8 @@ use super::channel::{Channel, Incoming, Sender};
 use super::dispatch::dispatch;
 use super::events::MessageReceived;
 use super::message::{Content, Kind, Message};
-use super::{Conversation, State, find_latest, redaction, thread_hash};
-use crate::contacts::{Contact, Profile, find_by_phone, phone_hash};
+use super::{Conversation, State, find_latest, mail, redaction, thread_hash};
+use crate::contacts::{Contact, Profile, emails, find_by_phone, phone_hash, upgrade};
 use crate::ids::ContactId;
 
 /// The rest becomes an attachment.
@@ -29,7 +29,12 @@ async fn is_known(db: &mut Db, provider_id: &str) -> Result<bool> {
 }
 
 pub async fn receive(desk: &Desk, channel: &Channel, mut incoming: Incoming) -> Result<()> {
-    let id = json!([channel.name, incoming.sender.address, incoming.id]);
+    if incoming.references.is_some() || incoming.sender.is_email_verified {
+        upgrade::index_addresses(desk).await?;
+    }
+    let address =
+        incoming.references.as_ref().map_or(&incoming.sender.address, |it| &it.reply_address);
+    let id = json!([channel.name, address, incoming.id]);
     let provider_id = desk.keys.hash("inbound", &id.to_string());
     let has_files = !incoming.content.attachments.is_empty() || incoming.content.html.is_some();
     if has_files && is_known(&mut desk.store.read().await?, &provider_id).await? {
@@ -47,11 +52,18 @@ pub async fn receive(desk: &Desk, channel: &Channel, mut incoming: Incoming) -> 
     for phone in incoming.sender.phone.iter().flat_map(|phone| forms_of(phone)) {
         db.lock(&phone_hash(&desk.keys, &phone)).await?;
     }
-    if is_known(&mut db, &provider_id).await? {
+    if is_known(&mut db, &provider_id).await? || mail::filing::is_own(&mut db, &incoming).await? {
         telemetry::count_message(&channel.name, "duplicate");
         return Ok(());
     }
-    let Some(mut conversation) = place(desk, &mut db, channel, &incoming, &identity).await? else {
+    let placed = match incoming.references.take() {
+        Some(references) => {
+            Box::pin(mail::filing::place(desk, &mut db, channel, &mut incoming, &references))
+                .await?
+        }
+        None => place(desk, &mut db, channel, &incoming, &identity).await?,
+    };
+    let Some(mut conversation) = placed else {
         telemetry::count_message(&channel.name, "erased");
         return Ok(());
     };
@@ -111,24 +123,12 @@ async fn place(
     incoming: &Incoming,
     identity: &str,
 ) -> Result<Option<Conversation>> {
-    let Incoming { sender, thread, replies_to, content, .. } = incoming;
+    let Incoming { sender, thread, content, .. } = incoming;
     let phone = sender.phone.as_ref().map(|phone| phone_hash(&desk.keys, phone));
     let sql = "SELECT id FROM tombstone WHERE id IN ($1, $2) AND erased_at >= $3";
     let sent_at = content.sent_at.unwrap_or_else(now);
     if db.exists(sql, args![identity, &phone, sent_at]).await? {
         return Ok(None);
-    }
-    if let Some(message) = replies_to {
-        let id = Message::conversation_of(db, message).await?;
-        let found = Conversation::lock(desk, db, &id).await?.filter(|found| {
-            let known = &found.details.sender;
-            let is_same = known.is_verified == sender.is_verified || found.received == 0;
-            found.channel == channel.name && known.address == sender.address && is_same
-        });
-        if let Some(found) = found {
-            remember_address(db, identity, &found.contact_id).await?;
-            return Ok(Some(found));
-        }
     }
     let hash = |address: &String| thread_hash(desk, &channel.name, address, thread);
     let own = hash(&sender.address);
@@ -153,7 +153,11 @@ async fn place(
     Ok(Some(created))
 }
 
-async fn remember_address(db: &mut Db, identity: &str, contact: &ContactId) -> Result<()> {
+pub(super) async fn remember_address(
+    db: &mut Db,
+    identity: &str,
+    contact: &ContactId,
+) -> Result<()> {
     let sql = "INSERT INTO address (id, contact_id) VALUES ($1, $2) ON CONFLICT DO NOTHING";
     db.run(sql, args![identity, contact]).await.map(drop)
 }
@@ -184,6 +188,10 @@ async fn identify(desk: &Desk, db: &mut Db, sender: &Sender, identity: &str) -> 
     for phone in &forms {
         owner = owner.or(find_by_phone(&desk.keys, db, phone).await?);
     }
+    let confirmed = sender.email.as_deref().filter(|_| sender.is_email_verified);
+    if let Some(email) = confirmed {
+        owner = owner.or(emails::find_holder(&desk.keys, db, email).await?);
+    }
     // A number leads to the contact who has it now, as it does for a call.
     let is_number = sender.phone.as_ref() == Some(&sender.address);
     let sql = "SELECT contact_id FROM address WHERE id = $1";
@@ -199,7 +207,11 @@ async fn identify(desk: &Desk, db: &mut Db, sender: &Sender, identity: &str) -> 
                 ..Profile::default()
             };
             let id = Contact::create_one(desk, db, &profile, false, now()).await?;
-            Contact::lock(db, &id).await?.context("the new contact is missing")?
+            let created = Contact::lock(db, &id).await?.context("the new contact is missing")?;
+            if sender.email.is_some() && confirmed.is_none() {
+                emails::store(&desk.keys, db, &created, &profile.emails, &profile.emails).await?;
+            }
+            created
         }
     };
     remember_address(db, identity, &contact.id).await?;

@@ -16,9 +16,10 @@ use serde::{Deserialize, Serialize};
 use super::Conversation;
 use super::activity::Activity;
 use super::attachments::Attachment;
+use super::mail::headers::Headers;
 use crate::ids::ConversationId;
 
-const PREVIEW_CHARS: usize = 120;
+pub(super) const PREVIEW_CHARS: usize = 120;
 
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -89,6 +90,9 @@ pub struct Content {
     pub attachments: Vec<Attachment>,
     /// An e-mail's HTML.
     pub html: Option<Attachment>,
+    /// It has a column of its own.
+    #[serde(skip)]
+    pub mail: Option<Box<Headers>>,
     pub choices: Vec<String>,
     pub template: Option<TemplateUse>,
     /// What the agent wrote, if `text` is its translation.
@@ -122,6 +126,8 @@ pub struct Message {
     pub status: Status,
     #[serde(rename = "content")]
     sealed: String,
+    #[serde(rename = "mail")]
+    sealed_mail: Option<String>,
     #[serde(skip)]
     pub content: Content,
     pub position: i64,
@@ -137,6 +143,7 @@ impl Message {
             author: author.to_owned(),
             status: Status::Delivered,
             sealed: String::new(),
+            sealed_mail: None,
             content,
             position: 0,
             created_at: now(),
@@ -177,7 +184,15 @@ impl Message {
 impl Conversation {
     pub fn decrypt(&self, mut message: Message) -> Result<Message> {
         message.content = self.key.open(&message.id, &message.sealed)?;
+        if let Some(sealed) = &message.sealed_mail {
+            message.content.mail = self.key.open(&format!("{} mail", message.id), sealed)?;
+        }
         Ok(message)
+    }
+
+    fn seal_mail(&self, message: &Message) -> Result<Option<String>> {
+        let seal = |headers| self.key.seal(&format!("{} mail", message.id), headers);
+        message.content.mail.as_ref().map(seal).transpose()
     }
 
     /// Stores a new message. One without a position comes after all others.
@@ -199,10 +214,10 @@ impl Conversation {
             file.claim(db, &self.id).await?;
         }
         if message.kind != Kind::Event {
-            crate::search::mark_stale(db, "conversation", &self.id).await?;
+            crate::search::mark_added(db, "conversation", &self.id, &message.id).await?;
         }
         let sql = "INSERT INTO message (id, conversation_id, provider_id, kind, author, status, content, position, \
-            created_at) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9)";
+            created_at, mail) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10)";
         let values = args![
             &message.id,
             &self.id,
@@ -212,15 +227,18 @@ impl Conversation {
             label(&message.status),
             self.key.seal(&message.id, &message.content)?,
             message.position,
-            message.created_at
+            message.created_at,
+            &self.seal_mail(message)?
         ];
         db.run(sql, values).await.map(drop)
     }
 
     pub async fn update(&self, db: &mut Db, message: &Message) -> Result<()> {
-        let sql = "UPDATE message SET status = $2, content = $3, provider_id = $4 WHERE id = $1";
+        let sql = "UPDATE message SET status = $2, content = $3, provider_id = $4, mail = $5 WHERE id = $1";
         let content = self.key.seal(&message.id, &message.content)?;
-        let values = args![&message.id, label(&message.status), content, &message.provider_id];
+        let mail = self.seal_mail(message)?;
+        let values =
+            args![&message.id, label(&message.status), content, &message.provider_id, &mail];
         db.run(sql, values).await.map(drop)
     }
 

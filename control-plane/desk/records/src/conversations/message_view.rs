@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use desk_platform::Timestamp;
+use desk_platform::http::Context;
 use desk_platform::ids::UserId;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::activity::Activity;
+use super::mail::headers::Headers;
 use super::message::{Event, Kind, Message, Status, Translation};
 
 #[derive(Serialize, JsonSchema)]
@@ -38,6 +40,8 @@ pub(crate) struct MessageView {
     choices: Vec<String>,
     attachments: Vec<FileView>,
     has_html: bool,
+    /// Of an e-mail, unless the bot has sent it or 0.3.0 has stored it. An outsourced agent gets no addresses.
+    mail: Option<Headers>,
     /// What the agent wrote, if `text` is its translation.
     original: Option<Translation>,
     /// By language.
@@ -70,6 +74,7 @@ impl From<Message> for MessageView {
             choices: content.choices,
             attachments: attachments.collect(),
             has_html: content.html.is_some(),
+            mail: content.mail.map(|headers| *headers),
             original: content.original,
             translations: content.translations,
             problem: content.problem,
@@ -79,7 +84,11 @@ impl From<Message> for MessageView {
 }
 
 impl MessageView {
-    pub(crate) fn for_reader(message: Message, _: &desk_platform::http::Context) -> Self {
-        message.into()
+    pub(crate) fn for_reader(message: Message, cx: &Context) -> Self {
+        let mut view = Self::from(message);
+        if cx.principal.is_outsourced() {
+            view.mail = view.mail.map(Headers::without_addresses);
+        }
+        view
     }
 }

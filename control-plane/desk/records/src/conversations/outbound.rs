@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::channel::{self, Channel, Outgoing, Receipt, Target};
 use super::message::{Content, Event, Kind, Message, Status};
-use super::{BOT, Conversation, State, find_latest, thread_hash};
+use super::{BOT, Conversation, State, find_latest, mail, thread_hash};
 use crate::contacts::phone_hash;
 use crate::ids::ConversationId;
 
@@ -95,7 +95,12 @@ pub(super) async fn add_job(
     message: &str,
 ) -> Result<()> {
     let job = SendMessage { message: message.to_owned(), since: now() };
-    jobs::add(desk, db, &job, Some(&format!("send {conversation}"))).await.map(drop)
+    let lane = format!("send {conversation}");
+    let sql = "SELECT id FROM message WHERE id = $1 AND mail IS NOT NULL";
+    match db.exists(sql, args![message]).await? {
+        true => jobs::add(desk, db, &SendMail(job), Some(&lane)).await.map(drop),
+        false => jobs::add(desk, db, &job, Some(&lane)).await.map(drop),
+    }
 }
 
 impl Conversation {
@@ -116,9 +121,11 @@ impl Conversation {
                 telemetry::count_message(&channel.name, "sent");
             } else {
                 message.status = Status::Queued;
-                add_job(desk, db, &self.id, &message.id).await?;
             }
             self.add(db, &mut message).await?;
+            if message.status == Status::Queued {
+                add_job(desk, db, &self.id, &message.id).await?;
+            }
             first.get_or_insert(message.id);
         }
         self.details.is_unanswered &= author == BOT && self.state != State::Bot;
@@ -139,6 +146,10 @@ pub async fn send_automatic(
         Some(channel) if is_looping(db, &channel, conversation).await? => {
             telemetry::count_drop("automatic_message");
             "this contact has had too many automatic messages today".to_owned()
+        }
+        Some(channel) if is_flooded(db, &channel).await? => {
+            telemetry::count_drop("automatic_message");
+            "the channel has sent its automatic_per_hour messages".to_owned()
         }
         Some(channel) => match conversation.check_sendable(desk, db, &channel, &content).await {
             Ok(()) => {
@@ -183,6 +194,14 @@ async fn is_looping(db: &mut Db, channel: &Channel, conversation: &Conversation)
     Ok(sent.unwrap_or(0_i64) >= channel.adapter.limits().automatic_per_day)
 }
 
+async fn is_flooded(db: &mut Db, channel: &Channel) -> Result<bool> {
+    let Some(limit) = channel.adapter.limits().automatic_per_hour else { return Ok(false) };
+    let sql = "SELECT COUNT(*) FROM conversation AS c JOIN message AS m ON m.conversation_id = c.id \
+        WHERE c.created_at > $2 AND c.channel = $1 AND m.kind = 'outbound' AND m.author = 'bot' \
+        AND m.status <> 'failed'";
+    Ok(db.one(sql, args![&channel.name, now() - HOUR]).await?.unwrap_or(0_i64) >= limit)
+}
+
 #[derive(Serialize, Deserialize)]
 pub(super) struct SendMessage {
     message: String,
@@ -196,6 +215,22 @@ impl Job for SendMessage {
 
     async fn run(self, desk: &Desk, _: &str) -> Result<()> {
         deliver(desk, &self.message, self.since).await
+    }
+}
+
+/// The same job with a tag that 0.3.0 cannot read, so that it leaves the mail to a newer instance. It would
+/// send only the text, and only to the customer.
+#[derive(Serialize, Deserialize)]
+struct SendMail(SendMessage);
+
+#[async_trait]
+impl Job for SendMail {
+    const KIND: &str = SendMessage::KIND;
+    const TAG: &str = "send_mail";
+    const QUEUE: jobs::Queue = SendMessage::QUEUE;
+
+    async fn run(self, desk: &Desk, id: &str) -> Result<()> {
+        self.0.run(desk, id).await
     }
 }
 
@@ -228,11 +263,12 @@ async fn deliver(desk: &Desk, id: &str, since: Timestamp) -> Result<()> {
     message.status = Status::Sending;
     conversation.update(&mut db, &message).await?;
     conversation.save(&mut db).await?;
+    let subject = mail::reply::complete(&mut db, &conversation, &mut message.content).await?;
     db.commit().await?;
     let outgoing = Outgoing {
         id,
         to: &conversation.details.sender,
-        subject: &conversation.details.subject,
+        subject: &subject,
         reply_context: &reply_context,
         received_at: conversation.received_at,
         content: &message.content,
@@ -244,7 +280,7 @@ async fn deliver(desk: &Desk, id: &str, since: Timestamp) -> Result<()> {
     record(desk, channel.as_ref(), id, since, outcome).await
 }
 
-fn provider_hash(desk: &Desk, channel: &str, id: &str) -> String {
+pub(super) fn provider_hash(desk: &Desk, channel: &str, id: &str) -> String {
     desk.keys.hash("outbound", &format!("{channel} {id}"))
 }
 
@@ -334,6 +370,17 @@ pub async fn apply_receipt(desk: &Desk, channel: &str, receipt: &Receipt) -> Res
     }
     db.commit().await?;
     Ok(!ids.is_empty())
+}
+
+/// Applies a mailbox's receipt, which may also be about a web chat's reply that went out by mail.
+pub async fn apply_bounce(desk: &Desk, channel: &str, receipt: &Receipt) -> Result<bool> {
+    let sql = "SELECT c.channel FROM message AS m JOIN conversation AS c ON c.id = m.conversation_id \
+        WHERE m.id = $1 AND c.kind = 'chat'";
+    let chat: Option<String> = match &receipt.target {
+        Target::Own(id) => desk.store.one(sql, args![id]).await?,
+        _ => None,
+    };
+    apply_receipt(desk, chat.as_deref().unwrap_or(channel), receipt).await
 }
 
 #[derive(Serialize, Deserialize)]

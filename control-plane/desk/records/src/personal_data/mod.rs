@@ -89,11 +89,14 @@ struct Contacts;
 #[async_trait]
 impl PersonalData for Contacts {
     fn tables(&self) -> &'static [&'static str] {
-        &["contact", "identifier", "term"]
+        &["contact", "contact_email", "distinction", "identifier", "term"]
     }
 
     async fn export(&self, cx: &Context, person: &Person, archive: &mut Archive) -> Result<()> {
-        archive.add_json("contact.json", &ContactView::new(cx, person)?).await
+        archive.add_json("contact.json", &ContactView::new(cx, person)?).await?;
+        // They may be other people, so each needs an export of its own.
+        let others = person.sharing_contacts(&mut cx.store.read().await?).await?;
+        archive.add_list("contacts-with-the-same-address.json", &others).await
     }
 
     async fn erase(

@@ -15,6 +15,7 @@ use std::collections::HashMap;
 
 use anyhow::{Result, anyhow};
 use desk_platform::http::{Context, Upload};
+use desk_platform::keys::Keys;
 use desk_platform::roles::Scope;
 use desk_platform::store::{Cell, Db, placeholders};
 use desk_platform::{Desk, audit, now};
@@ -29,7 +30,7 @@ pub use self::row::Row;
 pub(crate) use self::row::join_name;
 pub use self::sheet::Sheet;
 use super::consent::{Consent, lift_refusals, store_refusals};
-use super::{Contact, find_by_phone, phone_hash, search};
+use super::{Contact, Person, emails, find_by_phone, phone_hash, search, upgrade};
 use crate::ids::ContactId;
 use crate::table::Options;
 use crate::table::import::ImportResult;
@@ -122,6 +123,7 @@ impl<'a> Importer<'a> {
         options: Options,
         check: RowCheck,
     ) -> Result<CheckedFile> {
+        upgrade::index_addresses(self.desk).await?;
         let options = options.with_country(self.desk).await?;
         let read = move || {
             let sheet = Sheet::open(&bytes, options, Purpose::Person)?;
@@ -158,7 +160,10 @@ impl<'a> Importer<'a> {
         for phone in &phones {
             let Some(id) = find_by_phone(keys, db, phone).await? else { continue };
             let owner = Contact::find(db, &id).await?;
-            let Some(other) = owner.and_then(|it| it.profile(keys).ok()) else { continue };
+            let Some(owner) = owner else { continue };
+            let Ok(mut other) = owner.profile(keys) else { continue };
+            let claimed = owner.claimed_emails(keys)?;
+            other.emails.retain(|email| !claimed.contains(email));
             let own = &row.profile;
             let has_own_number =
                 |one: &[String], other: &[String]| one.iter().any(|it| !other.contains(it));
@@ -219,14 +224,11 @@ impl<'a> Importer<'a> {
             let mut ids: Vec<ContactId> =
                 hashes.iter().filter_map(|hash| owners.get(hash)).cloned().collect();
             if let Some(email) = row.profile.emails.first().filter(|_| hashes.is_empty()) {
-                ids = search::find(db, &[search::email_hash(keys, email)], 2).await?;
+                ids = find_by_email(keys, db, email).await?;
             }
             ids.sort();
             ids.dedup();
             found.push(match ids.as_slice() {
-                [] if hashes.is_empty() && row.is_minor == Some(true) => {
-                    Err(anyhow!("a minor needs a number, because nothing else can find one"))
-                }
                 [] => Ok(None),
                 [id] => Ok(Contact::find(db, id).await?),
                 _ => Err(anyhow!("it fits several contacts: write one row for each")),
@@ -260,10 +262,26 @@ impl<'a> Importer<'a> {
             profile.fill_from(stored.clone());
             profile.is_vip = row.is_vip.unwrap_or(stored.is_vip);
             let is_minor = row.is_minor.unwrap_or(contact.is_minor);
-            if profile != stored || is_minor != contact.is_minor {
-                contact.update(self.desk, db, &profile, is_minor).await?;
+            let (confirmed, claimed): (Vec<_>, Vec<_>) = contact
+                .claimed_emails(&self.desk.keys)?
+                .into_iter()
+                .partition(|email| row.profile.emails.contains(email));
+            if profile != stored || is_minor != contact.is_minor || !confirmed.is_empty() {
+                contact.update(self.desk, db, &profile, is_minor, &claimed).await?;
             }
         }
         Contact::create(&self.desk.keys, db, &new, now()).await.map(drop)
     }
+}
+
+/// Returns one contact of each person who has confirmed an address, up to two.
+async fn find_by_email(keys: &Keys, db: &mut Db, email: &str) -> Result<Vec<ContactId>> {
+    let mut ids = emails::find_confirmed(keys, db, email).await?;
+    if let [holder, _, ..] = ids.as_slice()
+        && let Some(person) = Person::find(db, holder).await?
+    {
+        let other = ids.iter().find(|id| person.member(id).is_none());
+        ids = [holder].into_iter().chain(other).cloned().collect();
+    }
+    Ok(ids)
 }

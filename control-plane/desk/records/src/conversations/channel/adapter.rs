@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use axum::body::Bytes;
 use axum::http::HeaderMap;
 use desk_platform::Timestamp;
+use desk_platform::access::users::User;
 use desk_platform::error::Permanent;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -15,6 +16,7 @@ use serde_json::Value;
 
 use super::Link;
 use crate::conversations::attachments::Attachment;
+use crate::conversations::mail::headers::References;
 use crate::conversations::message::{Content, Status};
 
 #[derive(Clone, Copy)]
@@ -25,6 +27,8 @@ pub struct Limits {
     pub window: Option<[Duration; 2]>,
     /// For one contact. It ends a loop with an auto-responder.
     pub automatic_per_day: i64,
+    /// For the channel's new conversations together. It limits what forged senders can cause.
+    pub automatic_per_hour: Option<i64>,
     /// Sending a message twice has the effect of sending it once.
     pub is_idempotent: bool,
     pub is_context_single_use: bool,
@@ -39,6 +43,7 @@ impl Limits {
         text_bytes_max: None,
         window: None,
         automatic_per_day: 200,
+        automatic_per_hour: None,
         is_idempotent: false,
         is_context_single_use: false,
         is_sms: false,
@@ -69,7 +74,7 @@ impl Sender {
         Self { address: address.to_owned(), is_verified: true, ..Self::default() }
     }
 
-    /// Returns what links senders to one contact. A forged e-mail never shares it with a real one.
+    /// Returns what links senders to one contact. For e-mail, only 0.3.0 goes by it.
     pub fn identity(&self, channel: &str) -> String {
         match &self.member {
             Some(member) => format!("member:{member}"),
@@ -92,8 +97,8 @@ pub struct Incoming {
     pub language: Option<String>,
     pub subject: String,
     pub thread: String,
-    /// The id of a message of ours.
-    pub replies_to: Option<String>,
+    /// Only of an e-mail that has a sender.
+    pub references: Option<References>,
     pub reply_context: String,
     /// It gets no automatic reply, although a person may have written it, as through a mailing list.
     pub is_bulk: bool,
@@ -252,6 +257,16 @@ pub trait Adapter: Any + Send + Sync {
 
     /// Returns whom to write to first, if the channel can use this number or e-mail address.
     fn recipient(&self, _address: &str) -> Option<Sender> {
+        None
+    }
+
+    /// Returns what follows the text of an agent's reply.
+    fn signature(&self, _agent: &User, _language: Option<&str>) -> Result<String> {
+        Ok(String::new())
+    }
+
+    /// Returns the HTML of a reply, if the channel sends any.
+    fn to_html(&self, _text: &str, _signature: &str) -> Option<String> {
         None
     }
 

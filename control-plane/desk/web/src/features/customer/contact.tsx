@@ -1,26 +1,22 @@
 import { useState } from "preact/hooks";
 import { Button, Card, closeDialog, Dialog, dialog, Input, Table, url } from "ui";
 import { ONCE, useAction } from "ui/query";
-import { navigate } from "ui/router";
-import { can, refreshOperations, request, type Schemas, useQuery } from "../../platform/api";
-import { DangerButton } from "../../platform/form";
-import { contactName } from "../../platform/format";
+import { can, request, type Schemas, useQuery } from "../../platform/api";
 import { t } from "../../platform/language";
 import { DownloadLink, Failure, Loaded, Page } from "../../platform/page";
+import {
+  MergeChoice,
+  refreshContacts as refresh,
+  UndoButton,
+} from "../../records/contacts/duplicates";
 import { ContactDialog, contactColumns, useSearch } from "../../records/contacts/list";
 import { NumberLink } from "../../records/tickets/number-link";
+import { Addresses, DoNotCallMark } from "./addresses";
+import { ErasureDialog } from "./erasure";
 import { Composer } from "./notes";
 import { Summary, Timeline } from "./pane";
 
 type Contact = Schemas["ContactView"];
-const refresh = () =>
-  refreshOperations(
-    "GET /v1/contacts/{id}",
-    "GET /v1/contacts/{id}/cards/{connector}",
-    "GET /v1/contacts/{id}/screening",
-    "GET /v1/contacts/{id}/suggestions",
-    "GET /v1/contacts/{id}/timeline",
-  );
 
 function Candidates({ into, rows }: { into: string; rows: Contact[] }) {
   const action = useAction();
@@ -61,7 +57,6 @@ function MergeDialog({ into }: { into: string }) {
 function Identity({ contact }: { contact: Contact }) {
   const suggestions =
     useQuery("GET /v1/contacts/{id}/suggestions", { id: contact.id }, ONCE).data?.items ?? [];
-  const action = useAction();
   const edit = (member: Schemas["Member"]) =>
     dialog.set(<ContactDialog member={member} isMinor={contact.is_minor} onSaved={refresh} />);
   const columns = {
@@ -71,15 +66,7 @@ function Identity({ contact }: { contact: Contact }) {
     [`#${t("Action")}`]: (member: Schemas["Member"]) => (
       <span class="row end">
         <Button onClick={() => edit(member)}>{t("Edit")}</Button>
-        <Button
-          onClick={() =>
-            action.run(() =>
-              request("POST /v1/contacts/{id}/unmerge", { id: member.id }).then(refresh),
-            )
-          }
-        >
-          {t("Undo the merge")}
-        </Button>
+        <UndoButton id={member.id} />
       </span>
     ),
   };
@@ -87,13 +74,20 @@ function Identity({ contact }: { contact: Contact }) {
     <>
       {contact.members.length > 1 && (
         <Card title={t("Merged contacts")}>
-          <Failure error={action.error} />
           <Table label={t("Merged contacts")} rows={contact.members.slice(1)} columns={columns} />
         </Card>
       )}
       {suggestions.length > 0 && (
         <Card title={t("Perhaps the same person")}>
-          <Candidates into={contact.id} rows={suggestions} />
+          <Table
+            label={t("Perhaps the same person")}
+            rows={suggestions}
+            id={({ id }) => id}
+            columns={{
+              ...contactColumns(),
+              [t("Action")]: (other) => <MergeChoice contact={contact} other={other} />,
+            }}
+          />
         </Card>
       )}
     </>
@@ -103,14 +97,6 @@ function Identity({ contact }: { contact: Contact }) {
 function Privacy({ contact }: { contact: Contact }) {
   const { id, legal_hold } = contact;
   const action = useAction();
-  const erase = async () => {
-    await request("POST /v1/contacts/{id}/erasure", { id });
-    navigate("/privacy");
-  };
-  const warning = t(
-    "This deletes the data, messages, cases, notes and recordings of {0}, and cannot be undone.",
-    contactName(contact),
-  );
   return (
     <Card title={t("Privacy")} icon="shield">
       <div class="padded row wrap">
@@ -127,7 +113,13 @@ function Privacy({ contact }: { contact: Contact }) {
         >
           {legal_hold ? t("Lift the legal hold") : t("Place a legal hold")}
         </Button>
-        <DangerButton title={t("Erase")} warning={warning} disabled={legal_hold} run={erase} />
+        <Button
+          kind="danger"
+          disabled={legal_hold}
+          onClick={() => dialog.set(<ErasureDialog contact={contact} />)}
+        >
+          {t("Erase")}
+        </Button>
         <a class="small medium" href={url`/privacy/audit?subject=${id}`}>
           {t("Audit log")}
         </a>
@@ -165,9 +157,14 @@ export function ContactPage({ id }: { id: string }) {
               <div class="card customer">
                 <Summary contact={contact} />
               </div>
+              {can("phone") &&
+                contact.profile.phones.map((number) => (
+                  <DoNotCallMark key={number} number={number} />
+                ))}
               {can("privacy") && <Privacy contact={contact} />}
             </div>
             <div class="stack">
+              {can("edit_contacts") && <Addresses contact={contact} />}
               {can("edit_contacts") && <Identity contact={contact} />}
               <Card title={t("Timeline")}>
                 <div class="padded stack">

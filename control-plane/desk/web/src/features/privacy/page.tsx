@@ -7,11 +7,34 @@ import { t } from "../../platform/language";
 import { ListTable, usePages } from "../../platform/list";
 import { Page, Tabs } from "../../platform/page";
 
+/** Where an erased person may still appear. */
+function Remaining({ of }: { of?: Schemas["Remaining"] }) {
+  // An instance of 0.3.0 does not report it.
+  if (!of) return null;
+  const link = (href: string, text: string) => (
+    <a key={href} href={href}>
+      {text}
+    </a>
+  );
+  return (
+    <div class="stack tight long">
+      {of.contacts.map((id) => link(url`/contacts/${id}`, t("A contact with the same address")))}
+      {of.conversations.map((id) =>
+        link(url`/conversations/${id}`, t("A conversation that may quote the person")),
+      )}
+      {of.unchanged_conversations.map((id) =>
+        link(url`/conversations/${id}`, t("A conversation that could not be changed")),
+      )}
+    </div>
+  );
+}
+
 function Erasures() {
   const query = usePages("GET /v1/erasures", {}, LIVE);
   const nameOf = useUserNames();
   const status = ({ finished_at, erased }: Schemas["Receipt"]) => {
-    if (erased.problem) return <Status tone="warn" word={t("Incomplete")} />;
+    if (erased.problem || erased.remaining?.unchanged_conversations.length)
+      return <Status tone="warn" word={t("Incomplete")} />;
     return finished_at ? (
       <Status tone="ok" word={t("Complete")} />
     ) : (
@@ -19,7 +42,7 @@ function Erasures() {
     );
   };
   const columns: Columns<Schemas["Receipt"]> = {
-    [t("Time")]: (receipt) => moment(receipt.created_at),
+    [t("Date and time")]: (receipt) => moment(receipt.created_at),
     [t("Requested by")]: (receipt) => nameOf(receipt.requested_by),
     [t("Status")]: status,
     [`#${t("Calls")}`]: ({ erased }) => erased.calls,
@@ -27,6 +50,7 @@ function Erasures() {
     [`#${t("Notes")}`]: ({ erased }) => erased.notes,
     [`#${t("Recordings")}`]: ({ erased }) => erased.recordings,
     [`#${t("Mesh records")}`]: ({ erased }) => erased.mesh_records,
+    [t("Remaining")]: ({ erased }) => <Remaining of={erased.remaining} />,
     [t("Problem")]: ({ erased }) => erased.problem && <p class="long">{erased.problem}</p>,
     [t("Receipt")]: ({ id }) => (
       <a href={url`/v1/erasures/${id}`} download={`erasure-${id}.json`}>
@@ -57,7 +81,7 @@ function AuditLog({
   const nameOf = useUserNames();
   const columns: Columns<Schemas["AuditRow"]> = {
     [`#${t("Row")}`]: (row) => row.seq,
-    [t("Time")]: (row) => moment(row.at),
+    [t("Date and time")]: (row) => moment(row.at),
     [t("User")]: (row) => nameOf(row.actor),
     [t("Action")]: (row) => <code>{row.action}</code>,
     [t("Subject")]: ({ subject }) =>

@@ -15,11 +15,12 @@ import { ONCE } from "ui/query";
 import { navigate } from "ui/router";
 import { can, onUserChange, request, type Schemas, useQuery } from "../../platform/api";
 import { Check, Field, FormDialog, type Values } from "../../platform/form";
-import { contactName, languageName, moment } from "../../platform/format";
+import { languageName, moment } from "../../platform/format";
 import { t } from "../../platform/language";
 import { ListTable, usePages } from "../../platform/list";
 import { Page } from "../../platform/page";
 import { NumberLink } from "../tickets/number-link";
+import { ContactLink, ContactTabs } from "./duplicates";
 import { ContactImport } from "./import";
 
 type Contact = Schemas["ContactView"];
@@ -113,11 +114,7 @@ export function ContactDialog({ member, isMinor, onSaved }: EditProps) {
 }
 
 export const contactColumns = (): Columns<Contact> => ({
-  [t("Name")]: (contact) => (
-    <a class="medium" href={url`/contacts/${contact.id}`}>
-      <bdi>{contactName(contact)}</bdi>
-    </a>
-  ),
+  [t("Name")]: (contact) => <ContactLink contact={contact} />,
   [t("Phone")]: ({ profile }) => profile.phones[0] && <NumberLink number={profile.phones[0]} />,
   [t("E-mail")]: ({ profile }) => profile.emails[0],
 });
@@ -168,13 +165,23 @@ export function ContactsPage() {
     >
       <p>
         {query
-          ? t("Search for whole words, an e-mail address, or a number with its country code.")
+          ? t(
+              "Search for the beginning of a name, an e-mail address, or the last digits of a number.",
+            )
           : t("Each caller becomes a contact. You can also import them.")}
       </p>
     </Empty>
   );
   return (
-    <Page title={t("Contacts")} tools={tools}>
+    <Page
+      title={t("Contacts")}
+      tools={
+        <>
+          <ContactTabs />
+          {tools}
+        </>
+      }
+    >
       <Card
         title={query ? t("Search results") : t("Recently active")}
         tools={

@@ -1,0 +1,251 @@
+//! Finds the conversation of a received mail, and decides what the mail may cause in it.
+
+use anyhow::{Context as _, Result};
+use desk_platform::error::Refusal;
+use desk_platform::store::{Cell, Db, args, placeholders};
+use desk_platform::words::excerpt;
+use desk_platform::{Desk, now};
+use serde_json::json;
+
+use super::headers::{Authentication, Headers, References};
+use super::participants::{self, Role, Roles};
+use crate::contacts::{Contact, Profile, emails};
+use crate::conversations::channel::{self, Channel, Incoming};
+use crate::conversations::inbound::remember_address;
+use crate::conversations::outbound::provider_hash;
+use crate::conversations::{Conversation, find_latest, thread_hash};
+use crate::ids::ConversationId;
+
+const CANDIDATES_MAX: usize = 10;
+
+fn id_hash(desk: &Desk, channel: &Channel, id: &str) -> String {
+    desk.keys.hash("mail id", &json!([channel.name, id]).to_string())
+}
+
+fn local_part(id: &str) -> &str {
+    id.split('@').next().unwrap_or_default()
+}
+
+/// Returns whether desk has sent this mail itself, to an alias or to another of its mailboxes.
+pub(in crate::conversations) async fn is_own(db: &mut Db, incoming: &Incoming) -> Result<bool> {
+    let own_id = incoming.references.as_ref().and_then(|it| it.own_id.as_ref()?.split_once('@'));
+    let Some((id, domain)) = own_id else { return Ok(false) };
+    let sql = "SELECT id FROM message WHERE id = $1 AND kind = 'outbound'";
+    Ok(incoming.sender.address.ends_with(&format!("@{}", domain.to_lowercase()))
+        && db.exists(sql, args![id]).await?)
+}
+
+/// Finds or creates the conversation. There is none for a mail from before its sender's erasure.
+pub(in crate::conversations) async fn place(
+    desk: &Desk,
+    db: &mut Db,
+    channel: &Channel,
+    incoming: &mut Incoming,
+    references: &References,
+) -> Result<Option<Conversation>> {
+    let keys = &desk.keys;
+    let address = incoming.sender.address.clone();
+    let hash = emails::hash(keys, &address);
+    db.lock(&hash).await?;
+    let [unverified, verified] = emails::older_hashes(keys, &address);
+    let sql = "SELECT id FROM tombstone WHERE id IN ($1, $2, $3) AND erased_at >= $4";
+    let sent_at = incoming.content.sent_at.unwrap_or_else(now);
+    if db.exists(sql, args![hash, unverified, verified, sent_at]).await? {
+        return Ok(None);
+    }
+    let holder = emails::find_holder(keys, db, &address).await?.unwrap_or_default();
+    let is_minor = Contact::find(db, &holder).await?.is_some_and(|holder| holder.is_minor);
+    let referenced = find_referenced(desk, db, channel, references).await?;
+    let thread = Thread { desk, channel, address: &address, root: &incoming.thread, is_minor };
+    let mut is_new_contact = false;
+    let mut conversation = match thread.lock_existing(db, &referenced).await? {
+        Some(conversation) => conversation,
+        None => {
+            let holder = Contact::lock(db, &holder).await?;
+            is_new_contact = holder.is_none();
+            let contact = match holder {
+                Some(holder) => holder,
+                None => create_contact(desk, db, incoming).await?,
+            };
+            // By this an instance of 0.3.0 finds the contact, and its erasure the address.
+            let identity = keys.hash("address", &incoming.sender.identity(&channel.name));
+            remember_address(db, &identity, &contact.id).await?;
+            let mut created =
+                Conversation::create(desk, db, channel, contact, thread.own()).await?;
+            created.details.sender = incoming.sender.clone();
+            if let Some(chat) = referenced.iter().find(|it| it.kind == channel::CHAT) {
+                Box::pin(created.continue_from(desk, db, chat)).await?;
+            }
+            created
+        }
+    };
+    if let Some(id) = &references.own_id {
+        let hash = id_hash(desk, channel, id);
+        let sql = "INSERT INTO mail_id (id, hash, conversation_id) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING";
+        db.run(sql, args![format!("{hash}{}", conversation.id), hash, &conversation.id]).await?;
+    }
+    let headers = incoming.content.mail.get_or_insert_default();
+    headers.is_participant = conversation.details.sender.address != address;
+    add_participants(desk, db, &conversation, headers, references, is_new_contact).await?;
+    limit_effects(&mut conversation, incoming);
+    Ok(Some(conversation))
+}
+
+async fn create_contact(desk: &Desk, db: &mut Db, incoming: &Incoming) -> Result<Contact> {
+    let profile = Profile {
+        name: excerpt(&incoming.sender.name, 200),
+        emails: vec![incoming.sender.address.clone()],
+        ..Profile::default()
+    };
+    let id = Contact::create_one(desk, db, &profile, false, now()).await?;
+    Contact::lock(db, &id).await?.context("the new contact is missing")
+}
+
+/// Returns the conversations that have one of the referenced messages. Those of our own messages come first,
+/// and then the oldest, because anybody can repeat the id of a received mail.
+async fn find_referenced(
+    desk: &Desk,
+    db: &mut Db,
+    channel: &Channel,
+    references: &References,
+) -> Result<Vec<Conversation>> {
+    let ids = &references.earlier_ids;
+    if ids.is_empty() {
+        return Ok(Vec::new());
+    }
+    let list = placeholders(1, ids.len());
+    let cells =
+        |read: &dyn Fn(&str) -> String| Vec::from_iter(ids.iter().map(|id| Cell::from(read(id))));
+    let queries = [
+        (
+            format!("message WHERE kind = 'outbound' AND id IN ({list})"),
+            cells(&|id| local_part(id).to_owned()),
+        ),
+        // A relay may have replaced our id by the one in its answer.
+        (
+            format!("message WHERE provider_id IN ({list})"),
+            cells(&|id| provider_hash(desk, &channel.name, local_part(id))),
+        ),
+        (format!("mail_id WHERE hash IN ({list})"), cells(&|id| id_hash(desk, channel, id))),
+    ];
+    let mut found: Vec<Conversation> = Vec::new();
+    for (source, values) in queries {
+        let sql = format!(
+            "SELECT DISTINCT conversation_id FROM {source} ORDER BY 1 LIMIT {CANDIDATES_MAX}"
+        );
+        for id in db.all::<ConversationId>(&sql, values).await? {
+            if found.iter().all(|it| it.id != id) {
+                match Conversation::find(desk, db, &id).await {
+                    // This instance lacks the key of minors.
+                    Err(error) if error.is::<Refusal>() => {}
+                    conversation => found.extend(conversation?),
+                }
+            }
+        }
+    }
+    Ok(found)
+}
+
+/// A sender, and the first id in a mail's references.
+struct Thread<'a> {
+    desk: &'a Desk,
+    channel: &'a Channel,
+    address: &'a str,
+    root: &'a str,
+    is_minor: bool,
+}
+
+impl Thread<'_> {
+    /// 0.3.0 writes `true` or `false` before the root, for verified and for other mail.
+    fn hash(&self, prefix: &str) -> String {
+        thread_hash(self.desk, &self.channel.name, self.address, &format!("{prefix} {}", self.root))
+    }
+
+    /// A minor may have an earlier conversation with this root under an adult's contact.
+    fn own(&self) -> String {
+        self.hash(if self.is_minor { "minor" } else { "false" })
+    }
+
+    fn admits(&self, conversation: &Conversation) -> bool {
+        conversation.channel == self.channel.name
+            && (conversation.contact.is_minor || !self.is_minor)
+    }
+
+    async fn lock_existing(
+        &self,
+        db: &mut Db,
+        referenced: &[Conversation],
+    ) -> Result<Option<Conversation>> {
+        let Self { desk, address, .. } = *self;
+        for found in referenced.iter().filter(|it| self.admits(it)) {
+            if found.details.sender.address == address
+                || Roles::of(db, found).await?.has(&desk.keys, address, Role::Writer)
+            {
+                return Conversation::lock(desk, db, &found.id).await;
+            }
+        }
+        if let Some(id) = find_latest(db, &self.own(), &[]).await? {
+            return Conversation::lock(desk, db, &id).await;
+        }
+        let other = find_latest(db, &self.hash("false"), &[self.hash("true")]).await?;
+        let found = Conversation::lock(desk, db, &other.unwrap_or_default()).await?;
+        Ok(found.filter(|it| self.admits(it)))
+    }
+}
+
+async fn add_participants(
+    desk: &Desk,
+    db: &mut Db,
+    conversation: &Conversation,
+    headers: &Headers,
+    references: &References,
+    is_new_contact: bool,
+) -> Result<()> {
+    let keys = &desk.keys;
+    let sender = headers.from.as_ref().map_or("", |from| &from.address);
+    // Otherwise somebody whom a forged mail has named could make recipients by a mail of their own.
+    let may_add = !headers.is_participant
+        || Roles::of(db, conversation).await?.has(keys, sender, Role::Recipient);
+    let is_trusted = match headers.authentication {
+        Some(Authentication::Verified) => may_add,
+        Some(Authentication::Unverified) => is_new_contact,
+        Some(Authentication::Failed) | None => false,
+    };
+    let role = if is_trusted { Role::Recipient } else { Role::Writer };
+    for address in headers.to.iter().chain(&headers.cc) {
+        let role = if references.own_addresses.contains(address) { Role::Named } else { role };
+        participants::add(keys, db, conversation, address, role).await?;
+    }
+    if let Some(address) = &headers.reply_to {
+        participants::add(keys, db, conversation, address, Role::Named).await?;
+    }
+    Ok(())
+}
+
+/// Keeps the bot and flows from a mail that may not be the customer's.
+///
+/// A conversation is verified only while all of the customer's mail in it is. Otherwise a real mail, such as an
+/// out-of-office reply, would verify what a forger has begun.
+fn limit_effects(conversation: &mut Conversation, incoming: &mut Incoming) {
+    let headers = incoming.content.mail.as_ref();
+    let is_participant = headers.is_some_and(|it| it.is_participant);
+    let has_failed = headers.is_some_and(|it| it.authentication == Some(Authentication::Failed));
+    incoming.is_bulk |= is_participant || has_failed;
+    let is_first = conversation.received == 0;
+    let details = &mut conversation.details;
+    if is_participant {
+        incoming.sender = details.sender.clone();
+        // It would outlast the participant's erasure.
+        incoming.subject.clear();
+    } else if !is_first {
+        if details.sender.is_verified
+            && !incoming.sender.is_verified
+            && !incoming.content.is_automatic
+        {
+            details.sender.is_verified = false;
+            details.asking = None;
+            incoming.is_bulk = true;
+        }
+        incoming.sender.is_verified = details.sender.is_verified;
+    }
+}

@@ -1,0 +1,53 @@
+//! The addresses other than the customer's in a conversation's mail. They have no contact, and the table has
+//! only their hashes.
+
+use std::collections::BTreeMap;
+
+use anyhow::Result;
+use desk_platform::keys::Keys;
+use desk_platform::store::{Db, args};
+
+use crate::contacts::emails;
+use crate::conversations::Conversation;
+
+/// An address keeps the highest one that it has had.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+pub(super) enum Role {
+    /// In `Bcc` or a foreign `Reply-To`. The row serves only its erasure.
+    Named,
+    /// Its mail joins the conversation.
+    Writer,
+    /// It also gets replies by default.
+    Recipient,
+}
+
+pub(super) struct Roles(BTreeMap<String, i64>);
+
+impl Roles {
+    pub(super) async fn of(db: &mut Db, conversation: &Conversation) -> Result<Self> {
+        let sql = "SELECT hash, role FROM participant WHERE conversation_id = $1";
+        let rows: Vec<(String, i64)> = db.all(sql, args![&conversation.id]).await?;
+        Ok(Self(rows.into_iter().collect()))
+    }
+
+    pub(super) fn has(&self, keys: &Keys, address: &str, role: Role) -> bool {
+        self.0.get(&emails::hash(keys, address)).is_some_and(|stored| *stored >= role as i64)
+    }
+}
+
+pub(super) async fn add(
+    keys: &Keys,
+    db: &mut Db,
+    conversation: &Conversation,
+    address: &str,
+    role: Role,
+) -> Result<()> {
+    let sql = "INSERT INTO participant (id, hash, conversation_id, role) VALUES ($1, $2, $3, $4) \
+        ON CONFLICT (id) DO UPDATE SET role = $4 WHERE participant.role < $4";
+    if address != conversation.details.sender.address {
+        let hash = emails::hash(keys, address);
+        let id = &conversation.id;
+        db.run(sql, args![format!("{hash}{id}"), hash, id, role as i64]).await?;
+    }
+    Ok(())
+}
