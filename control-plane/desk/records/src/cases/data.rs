@@ -13,6 +13,7 @@ use crate::contacts::{Contact, Person};
 use crate::conversations::events::ConversationDeleted;
 use crate::ids::CaseId;
 use crate::personal_data::{Archive, Erasure, Expiry, PersonalData};
+use crate::search::mark_stale;
 
 pub(super) struct Cases;
 
@@ -59,6 +60,7 @@ impl PersonalData for Cases {
 
 async fn delete(desk: &Desk, db: &mut Db, id: &CaseId) -> Result<()> {
     publish(desk, db, CaseDeleted { case_id: id.to_owned() }).await?;
+    mark_stale(db, "case", id).await?;
     db.run("DELETE FROM case_link WHERE case_id = $1", args![id]).await?;
     db.run("DELETE FROM support_case WHERE id = $1", args![id]).await.map(drop)
 }

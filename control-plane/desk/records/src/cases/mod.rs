@@ -3,6 +3,7 @@
 mod api;
 mod data;
 pub mod events;
+mod search;
 pub mod types;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ use crate::conversations::BOT;
 use crate::conversations::events::{ConversationAnswered, ConversationDeleted};
 use crate::ids::{CaseId, ContactId, ConversationId};
 use crate::personal_data;
+use crate::search::mark_stale;
 
 const FIELDS_MAX: usize = 50;
 const NOTE_CHARS_MAX: usize = 10_000;
@@ -49,6 +51,7 @@ pub fn register(app: &mut App) {
         Box::pin(async { types::copy_calendars(desk).await.map(drop) })
     });
     personal_data::declare(app, data::Cases);
+    app.add(search::SOURCE);
     app.check("cases", Level::Warning, "correct calendar in Settings, Cases", |desk| {
         Box::pin(types::copy_calendars(desk))
     });
@@ -375,6 +378,7 @@ impl Case {
         ];
         db.update("support_case", columns.into()).await?;
         db.mark_changed(&row.id);
+        mark_stale(db, "case", &row.id).await?;
         contact.touch(db).await?;
         contact.mark_changed(db).await?;
         let state = CaseState {

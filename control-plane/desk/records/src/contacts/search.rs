@@ -1,16 +1,23 @@
-//! Search without plain text: the table `term` has a keyed hash of each word of a contact.
+//! Finding contacts without plain text: the table `term` has a keyed hash of each word of a contact.
 //!
-//! It matches whole words only, and reveals how often a word occurs, but not which word it is.
+//! It matches whole words only, and reveals how often a word occurs, but not which word it is. Unlike the search
+//! index, which finds the rest, it is current at the commit.
 
 use std::collections::BTreeSet;
 
 use anyhow::Result;
+use desk_platform::Timestamp;
+use desk_platform::error::read_email;
+use desk_platform::http::{Context, PAGE};
 use desk_platform::keys::{HASH_CHARS, Keys};
+use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Db, args};
 use desk_platform::words::words;
+use mesh_numbers::Format;
 
-use super::Profile;
+use super::{Profile, find_by_phone};
 use crate::ids::ContactId;
+use crate::search::{self, Kind, Request, Selection};
 
 const QUERY_WORDS_MAX: usize = 8;
 const TERMS_MAX: usize = 500;
@@ -44,6 +51,49 @@ pub(super) fn query_hashes(keys: &Keys, query: &str) -> Vec<String> {
     // The longest word is likely the rarest, and is the one that is scanned.
     words.sort_by_key(|word| std::cmp::Reverse(word.len()));
     words.iter().take(QUERY_WORDS_MAX).map(|word| keys.hash("word", word)).collect()
+}
+
+/// Returns the contacts for what a user has typed, exact matches first. Minors are found only by a whole number.
+pub(super) async fn find_typed(cx: &Context, query: &str) -> Result<Vec<ContactId>> {
+    let mut db = cx.store.read().await?;
+    let settings = Settings::load(&mut db).await?;
+    let format = Format { country: settings.country(), ..Format::default() };
+    let numbers = mesh_numbers::read_all(query, format).unwrap_or_default();
+    let mut ids = Vec::new();
+    for number in &numbers {
+        ids.extend(find_by_phone(&cx.keys, &mut db, number.as_str()).await?);
+    }
+    if numbers.is_empty() {
+        ids = find(&mut db, &query_hashes(&cx.keys, query), PAGE).await?;
+    }
+    drop(db);
+    // Programs look up whole numbers and addresses, and must not get the holder of a similar one.
+    let is_number = !numbers.is_empty() && (!ids.is_empty() || query.trim().starts_with('+'));
+    let is_address = read_email("query", query).is_ok_and(|email| has_whole_domain(&email));
+    if !is_number && !is_address && ids.len() < PAGE as usize {
+        let similar = find_similar(cx, query).await?.into_iter();
+        ids.extend(Vec::from_iter(similar.filter(|id| !ids.contains(id))));
+        ids.truncate(PAGE as usize);
+    }
+    Ok(ids)
+}
+
+fn has_whole_domain(email: &str) -> bool {
+    email.rsplit_once('.').is_some_and(|(_, last)| last.len() >= 2 && !last.contains('@'))
+}
+
+async fn find_similar(cx: &Context, query: &str) -> Result<Vec<ContactId>> {
+    let adults =
+        Selection { kind: Kind::Contact, condition: "c.is_minor = 0".into(), args: args![] };
+    let request = Request {
+        query,
+        selections: &[adults],
+        period: Timestamp::MIN..Timestamp::MAX,
+        includes_notes: false,
+        limit: PAGE as usize,
+        cursor: None,
+    };
+    Ok(search::find(cx, &request).await?.items.into_iter().map(|found| found.id.into()).collect())
 }
 
 /// Returns the ids of the newest contacts that have all of these hashes.

@@ -59,11 +59,14 @@ impl PersonalData for Timeline {
             select: "entry.id FROM entry JOIN contact ON contact.id = contact_id WHERE created_at < $1",
             days: |periods| periods.notes_days,
             market_days: None,
-            delete: |_, db, id| {
-                Box::pin(async move {
-                    db.run("DELETE FROM entry WHERE id = $1", args![id]).await.map(drop)
-                })
-            },
+            delete: |_, db, id| Box::pin(delete_note(db, id)),
         })
     }
+}
+
+async fn delete_note(db: &mut Db, id: &str) -> Result<()> {
+    let sql = "DELETE FROM entry WHERE id = $1 RETURNING contact_id, call_id";
+    let deleted: Option<(String, Option<String>)> = db.one(sql, args![id]).await?;
+    let Some((contact, call)) = deleted else { return Ok(()) };
+    super::mark_note_stale(db, &contact, call.as_deref()).await
 }

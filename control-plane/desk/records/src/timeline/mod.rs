@@ -2,6 +2,7 @@
 
 mod conversation;
 mod data;
+mod search;
 
 use std::collections::BTreeMap;
 
@@ -23,6 +24,7 @@ use crate::contacts::{Contact, Person};
 use crate::conversations::view::{ConversationView, views};
 use crate::ids::{CallId, CaseId, ContactId, ConversationId};
 use crate::personal_data;
+use crate::search::mark_stale;
 
 const NOTE_CHARS_MAX: usize = 10_000;
 const NOTES_OF_CALL_MAX: i64 = 200;
@@ -237,6 +239,7 @@ pub fn register(app: &mut App) {
     app.routes(routes);
     app.webhook::<NoteCreated>("note.created");
     personal_data::declare(app, data::Timeline);
+    search::register(app);
 }
 
 fn routes(api: &mut Api) {
@@ -285,6 +288,14 @@ async fn read_call(cx: Context, Id { id }: Id<CallId>, _: Empty) -> Result<CallW
     Ok(CallWithNotes { call, notes: open_notes(&cx, &person, notes)? })
 }
 
+/// A note is found with its call, and with its contact if desk does not know such a call.
+async fn mark_note_stale(db: &mut Db, contact: &str, call: Option<&str>) -> Result<()> {
+    if let Some(call) = call {
+        mark_stale(db, "call", call).await?;
+    }
+    mark_stale(db, "contact", contact).await
+}
+
 async fn add_note(cx: Context, Id { id }: Id<ContactId>, note: NewNote) -> Result<Done> {
     let text = note.text.trim();
     check_text("text", text, NOTE_CHARS_MAX)?;
@@ -314,6 +325,7 @@ async fn add_note(cx: Context, Id { id }: Id<ContactId>, note: NewNote) -> Resul
         args![&owner, &person.root.id, now()],
     )
     .await?;
+    mark_note_stale(&mut db, &owner, note.call_id.as_deref()).await?;
     note.call_id.iter().for_each(|call| db.mark_changed(call));
     publish(
         &cx,

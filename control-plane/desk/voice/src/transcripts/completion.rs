@@ -18,6 +18,7 @@ use desk_platform::{DAY, Desk, Timestamp, now};
 use desk_records::contacts::{Contact, Person};
 use desk_records::ids::CallId;
 use desk_records::recordings::{self, Original, Release};
+use desk_records::search::mark_stale;
 use proto::recording::Merged;
 use serde::{Deserialize, Serialize};
 use tokio::task::spawn_blocking;
@@ -106,6 +107,7 @@ async fn complete(desk: &Desk, call: &CallId) -> Result<()> {
     let sql = "UPDATE transcript SET state = 'complete', completed_at = $2 WHERE id = $1 AND state = 'queued'";
     db.run(sql, args![call, now()]).await?;
     db.mark_changed(call);
+    mark_stale(&mut db, "call", call).await?;
     publish(desk, &mut db, TranscriptCompleted { call_id: call.to_owned() }).await?;
     db.commit().await?;
     unreadable.map_or(Ok(()), Err)

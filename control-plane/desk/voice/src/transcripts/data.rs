@@ -9,6 +9,7 @@ use desk_platform::store::{Db, args};
 use desk_records::contacts::{Contact, Person};
 use desk_records::ids::CallId;
 use desk_records::personal_data::{Archive, Erasure, Expiry, PersonalData};
+use desk_records::search::mark_stale;
 
 use super::TranscriptDeleted;
 
@@ -48,6 +49,7 @@ impl PersonalData for Transcripts {
 
 async fn expire(desk: &Desk, db: &mut Db, call: &CallId) -> Result<()> {
     publish(desk, db, TranscriptDeleted { call_id: call.to_owned() }).await?;
+    mark_stale(db, "call", call).await?;
     delete(db, "id = $1", call).await
 }
 

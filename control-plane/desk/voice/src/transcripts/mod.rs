@@ -10,6 +10,7 @@ pub(crate) mod completion;
 mod data;
 mod live;
 pub mod schedule;
+mod search;
 mod segmenter;
 pub(crate) mod stream;
 pub mod utterance;
@@ -55,6 +56,7 @@ pub fn register(app: &mut App) {
     app.on::<RecordingStored>(open_for_recording);
     app.task(|desk| Box::pin(schedule::run(desk)));
     personal_data::declare(app, data::Transcripts);
+    app.add(search::SOURCE);
     app.checks(schedule::checks);
 }
 

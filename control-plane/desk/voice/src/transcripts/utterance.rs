@@ -13,6 +13,7 @@ use desk_platform::{Desk, Timestamp, new_id};
 use desk_records::contacts::Contact;
 use desk_records::conversations::message::Translation;
 use desk_records::ids::CallId;
+use desk_records::search::{mark_added, mark_stale};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -123,7 +124,13 @@ impl Utterance {
             self.ended_at,
             key.seal(&self.id, &self.content)?
         ];
-        db.run(sql, values).await.map(drop)
+        db.run(sql, values).await?;
+        match self.status {
+            // Its earlier words must leave the index.
+            _ if self.content.is_masked => mark_stale(db, "call", call).await,
+            Status::Final => mark_added(db, "call", call, &self.id).await,
+            Status::Interim | Status::Missing => Ok(()),
+        }
     }
 }
 

@@ -39,9 +39,7 @@ export function SearchBox() {
     >
       <Icon name="search" />
       {t("Search")}
-      <kbd class="push" aria-hidden="true">
-        {IS_APPLE ? "⌘ K" : "Ctrl K"}
-      </kbd>
+      <kbd class="push">{IS_APPLE ? "⌘ K" : "Ctrl K"}</kbd>
     </button>
   );
 }

@@ -1,0 +1,284 @@
+//! What a user has typed, and where a text matches it. Quotation marks are the only syntax.
+
+use std::ops::Range;
+
+use desk_platform::words::digit;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::filter::{Filter, Probes};
+use super::source::{Part, Text};
+use super::words::{Class, SUFFIX_DIGITS_MIN, Word, Words};
+
+const QUOTATION_MARKS: [char; 8] = ['"', '“', '”', '„', '«', '»', '「', '」'];
+/// A query of 200 characters cannot have more.
+const TERMS_MAX: usize = 100;
+/// A number this long is read as a whole one, whose leading zeros are a dialling prefix.
+const NATIONAL_DIGITS_MIN: usize = 7;
+const CHARS_BEFORE_MATCH: usize = 50;
+const EXCERPT_CHARS: usize = 200;
+
+/// A bit for each term of a query.
+type TermSet = u128;
+
+/// Words that must be adjacent: a quoted phrase, a code, unspaced text, or just one word.
+struct Term {
+    words: Words,
+    is_quoted: bool,
+}
+
+impl Term {
+    fn matches_word(&self, index: usize, text: &Words, word: &Word, part: Part) -> bool {
+        let Some(own) = self.words.all.get(index) else { return false };
+        let wanted = self.words.folded(own);
+        let found = text.folded(word);
+        let is_open = !self.is_quoted && index + 1 == self.words.all.len();
+        match own.class {
+            Class::Unspaced if index > 0 && word.follows_punctuation => {
+                own.follows_punctuation && found == wanted
+            }
+            Class::Letters if is_open && found.starts_with(wanted) => {
+                found == wanted || part.is_name() || self.words.is_long(own)
+            }
+            Class::Digits if part == Part::Phone && wanted.len() >= SUFFIX_DIGITS_MIN => {
+                found.ends_with(wanted)
+            }
+            _ => found == wanted,
+        }
+    }
+
+    /// Returns the bytes of each occurrence.
+    fn locate(&self, text: &Words, part: Part) -> impl Iterator<Item = Range<usize>> {
+        text.all.windows(self.words.all.len()).filter_map(move |run| {
+            let mut words = run.iter().enumerate();
+            let is_match = words.all(|(index, word)| self.matches_word(index, text, word, part));
+            is_match.then_some(run.first()?.bytes.start..run.last()?.bytes.end)
+        })
+    }
+}
+
+/// A way to read the query. All its terms must match.
+struct Reading {
+    terms: TermSet,
+    tokens: Vec<Probes>,
+}
+
+#[derive(Default)]
+pub(super) struct Query {
+    terms: Vec<Term>,
+    readings: Vec<Reading>,
+}
+
+/// Returns the digits of a telephone number that is typed in groups or with a dialling prefix.
+fn read_number(text: &str) -> Option<String> {
+    let signs = text.chars().filter(|c| !c.is_whitespace() && !"+-./()".contains(*c));
+    let digits: String = signs.map(|c| char::from_digit(digit(c)?, 10)).collect::<Option<_>>()?;
+    let national = digits.trim_start_matches('0');
+    let number = if national.len() >= NATIONAL_DIGITS_MIN { national } else { &digits };
+    (number.len() >= SUFFIX_DIGITS_MIN && number != text).then(|| number.to_owned())
+}
+
+impl Query {
+    pub(super) fn new(text: &str) -> Self {
+        let mut query = Self::default();
+        let parts = text.split(QUOTATION_MARKS).zip([false, true].into_iter().cycle());
+        query.add_reading(parts.flat_map(|(part, is_quoted)| {
+            let terms = part.split(move |c: char| !is_quoted && c.is_whitespace());
+            terms.map(move |term| Term { words: Words::new(term), is_quoted })
+        }));
+        let number = read_number(text).into_iter();
+        query.add_reading(number.map(|it| Term { words: Words::new(&it), is_quoted: false }));
+        query
+    }
+
+    fn add_reading(&mut self, terms: impl Iterator<Item = Term>) {
+        let mut reading = Reading { terms: 0, tokens: Vec::new() };
+        for term in terms.filter(|term| !term.words.all.is_empty()).take(TERMS_MAX) {
+            reading.terms |= 1 << self.terms.len();
+            term.words.tokens(|token| reading.tokens.push(Probes::new(token)));
+            self.terms.push(term);
+        }
+        if reading.terms != 0 {
+            self.readings.push(reading);
+        }
+    }
+
+    pub(super) fn may_match(&self, filter: &Filter) -> bool {
+        self.readings.iter().any(|it| it.tokens.iter().all(|token| filter.contains(token)))
+    }
+}
+
+/// What the texts of one record have matched so far.
+#[derive(Default)]
+pub(super) struct Evidence {
+    terms: TermSet,
+    /// Of the first text with the most terms, and their number.
+    best: Option<(u32, Excerpt)>,
+}
+
+impl Evidence {
+    pub(super) fn add(&mut self, query: &Query, text: &Text) {
+        let words = Words::new(&text.text);
+        let mut terms: TermSet = 0;
+        let mut places = Vec::new();
+        for (index, term) in query.terms.iter().enumerate() {
+            for place in term.locate(&words, text.part).take(EXCERPT_CHARS) {
+                terms |= 1 << index;
+                places.push(place);
+            }
+        }
+        self.terms |= terms;
+        if terms.count_ones() > self.best.as_ref().map_or(0, |(count, _)| *count) {
+            self.best = Some((terms.count_ones(), Excerpt::cut(text, &places)));
+        }
+    }
+
+    /// Returns an excerpt if the record matches.
+    pub(super) fn finish(self, query: &Query) -> Option<Excerpt> {
+        let is_match = query.readings.iter().any(|it| self.terms & it.terms == it.terms);
+        self.best.filter(|_| is_match).map(|(_, excerpt)| excerpt)
+    }
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "SearchExcerpt")]
+pub(crate) struct Excerpt {
+    /// What it was cut from.
+    part: Part,
+    /// Together they are one line of plain text.
+    pieces: Vec<Piece>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "SearchPiece")]
+struct Piece {
+    text: String,
+    is_match: bool,
+}
+
+/// Returns where an excerpt begins: a few words before its first match.
+fn find_start(before: &str) -> usize {
+    let Some((start, _)) = before.char_indices().nth_back(CHARS_BEFORE_MATCH) else { return 0 };
+    let space = before.get(start..).and_then(|rest| rest.find(char::is_whitespace));
+    start + space.unwrap_or(0)
+}
+
+impl Excerpt {
+    fn cut(Text { part, text, .. }: &Text, places: &[Range<usize>]) -> Self {
+        let first = places.iter().map(|place| place.start).min().unwrap_or(0);
+        let start = find_start(text.get(..first).unwrap_or_default());
+        let mut excerpt = Self { part: *part, pieces: Vec::new() };
+        if start > 0 {
+            excerpt.push('…', false);
+        }
+        let mut is_after_space = start == 0;
+        let chars = text.trim_end().get(start..).unwrap_or_default().char_indices();
+        let mut chars = chars.filter_map(|(at, c)| {
+            let is_space = c.is_whitespace() || c.is_control();
+            let is_repeated = std::mem::replace(&mut is_after_space, is_space) && is_space;
+            (!is_repeated).then_some((start + at, if is_space { ' ' } else { c }))
+        });
+        for (at, c) in chars.by_ref().take(EXCERPT_CHARS) {
+            excerpt.push(c, places.iter().any(|place| place.contains(&at)));
+        }
+        if chars.next().is_some() {
+            excerpt.push('…', false);
+        }
+        excerpt
+    }
+
+    fn push(&mut self, c: char, is_match: bool) {
+        match self.pieces.last_mut().filter(|last| last.is_match == is_match) {
+            Some(last) => last.text.push(c),
+            None => self.pieces.push(Piece { text: c.into(), is_match }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::filter::Builder;
+    use super::*;
+
+    /// Returns the excerpt with its matches in brackets. The filter must admit whatever is confirmed.
+    fn search(query: &str, part: Part, text: &str) -> Option<String> {
+        let query = Query::new(query);
+        let mut evidence = Evidence::default();
+        evidence.add(&query, &Text::new(part, text));
+        let pieces = evidence.finish(&query)?.pieces.into_iter();
+        let mut builder = Builder::Collecting(Vec::new());
+        Words::new(text).stored_tokens(part, |token| builder.add(token));
+        assert!(query.may_match(&builder.finish()), "{text}");
+        Some(
+            pieces.map(|it| if it.is_match { format!("[{}]", it.text) } else { it.text }).collect(),
+        )
+    }
+
+    #[test]
+    fn words_are_found_in_every_script() {
+        for (query, marked) in [
+            ("refund", "It was [Refunded]."),
+            ("late PARCEL", "The [parcel] is [late]"),
+            ("\"is late\"", "It [is late]"),
+            ("EX-10400", "Order [ex10400]"),
+            ("10400", "Order EX-[10400]"),
+            ("strasse zoe", "[Zoë], [Straße] 1"),
+            ("ordinateur", "l'[ordinateur]"),
+            ("lodz soren", "[Søren] in [Łódź]"),
+            ("ΟΔΟΣ", "[οδός]"),
+            ("возврат", "[Возврата] нет"),
+            ("退款", "我要申请[退款]吗"),
+            ("款", "退[款]"),
+            ("キャンセル", "注文を[ｷｬﾝｾﾙ]したい"),
+            ("バグ", "[ハ\u{3099}ク\u{3099}]です"),
+            ("환불", "[환불]을 원합니다"),
+            ("คืนเงิน", "ขอ[คืนเงิน]ได้ไหม"),
+            ("क्षमा", "मुझे [क्षमा] करें"),
+            ("استرداد 123", "[اِسْتِرْدَاد] [١٢٣]"),
+            ("<b>", "<[b]>bold"),
+        ] {
+            let text = marked.replace(['[', ']'], "");
+            assert_eq!(search(query, Part::Message, &text).as_deref(), Some(marked), "{query}");
+        }
+    }
+
+    #[test]
+    fn parts_of_words_and_words_that_are_apart_are_not_found() {
+        for (query, text) in [
+            ("ref", "refund"),
+            ("fund", "refund"),
+            ("refunds", "refunded"),
+            ("\"refund\"", "refunded"),
+            ("late parcel", "The parcel"),
+            ("\"parcel late\"", "The parcel is late"),
+            ("EX-10400", "EX-7 and 10400"),
+            ("1040", "10400"),
+            ("退款", "退货。款式"),
+            ("退款", "不退。款式"),
+            ("षमा", "क्षमा"),
+            ("% _ * \"\"", "% _ *"),
+        ] {
+            assert_eq!(search(query, Part::Message, text), None, "{query}");
+        }
+    }
+
+    #[test]
+    fn names_are_found_by_their_beginning_and_numbers_by_their_end() {
+        assert_eq!(search("Anna Bec", Part::Name, "Anna Becker").unwrap(), "[Anna] [Becker]");
+        for query in ["0901", "250901", "2312 50901", "(030) 2312-50901", "0049 30 231250901"] {
+            assert!(search(query, Part::Phone, "+4930231250901").is_some(), "{query}");
+        }
+        for query in ["901", "4930"] {
+            assert_eq!(search(query, Part::Phone, "+4930231250901"), None, "{query}");
+        }
+    }
+
+    #[test]
+    fn an_excerpt_is_one_short_line_around_the_first_match() {
+        let text = format!("{}\n\n needle\t{}", "hay ".repeat(100), "草".repeat(500));
+        let excerpt = search("needle", Part::Message, &text).unwrap();
+        assert!(excerpt.starts_with("… hay") && excerpt.ends_with("草…"), "{excerpt}");
+        assert!(excerpt.contains("hay [needle] 草"), "{excerpt}");
+        assert_eq!(excerpt.chars().count(), EXCERPT_CHARS + "…[]…".chars().count());
+    }
+}

@@ -1,0 +1,79 @@
+//! The texts of conversations, contacts and notes. Cases and transcripts register their own.
+
+use anyhow::Result;
+use desk_platform::keys::Key;
+
+use crate::contacts::Profile;
+use crate::conversations::Details;
+use crate::conversations::message::Content;
+use crate::search::{Kind, Part, Row, Source, Text};
+
+/// Of two texts that match equally, the excerpt is from the earlier source.
+pub(super) const ALL: [Source; 5] = [
+    Source {
+        kind: Kind::Conversation,
+        select: "SELECT id, conversation_id AS record_id, content AS sealed, kind AS detail FROM message \
+            WHERE kind <> 'event'",
+        record: "conversation_id",
+        order: "position, id",
+        read: read_message,
+    },
+    Source {
+        kind: Kind::Conversation,
+        select: "SELECT id, id AS record_id, details AS sealed FROM conversation WHERE details <> ''",
+        record: "id",
+        order: "id",
+        read: |row, key| Ok(vec![Text::new(Part::Subject, row.open::<Details>(key)?.subject)]),
+    },
+    Source {
+        kind: Kind::Contact,
+        select: "SELECT id, id AS record_id, profile AS sealed FROM contact WHERE profile <> ''",
+        record: "id",
+        order: "id",
+        read: read_profile,
+    },
+    Source {
+        kind: Kind::Contact,
+        select: "SELECT id, contact_id AS record_id, body AS sealed, author AS detail FROM entry \
+            WHERE NOT EXISTS (SELECT 1 FROM call WHERE call.id = call_id AND call.contact_id = entry.contact_id)",
+        record: "contact_id",
+        order: "created_at, id",
+        read: read_note,
+    },
+    Source {
+        kind: Kind::Call,
+        select: "SELECT id, call_id AS record_id, body AS sealed, author AS detail FROM entry \
+            WHERE contact_id = (SELECT contact_id FROM call WHERE call.id = call_id)",
+        record: "call_id",
+        order: "id",
+        read: read_note,
+    },
+];
+
+/// Leaves out the headers of mail: other participants' addresses must not lead to a conversation.
+fn read_message(row: &Row, key: &Key) -> Result<Vec<Text>> {
+    let Content { text, original, attachments, .. } = row.open(key)?;
+    let part = if row.detail.as_deref() == Some("note") { Part::Note } else { Part::Message };
+    let texts = [text].into_iter().chain(original.map(|original| original.text));
+    let files = attachments.into_iter().map(|file| Text::new(Part::File, file.name));
+    Ok(texts.map(|text| Text::new(part, text)).chain(files).collect())
+}
+
+fn read_profile(row: &Row, key: &Key) -> Result<Vec<Text>> {
+    let Profile { name, company, phones, emails, tags, fields, .. } = row.open(key)?;
+    let parts = [
+        (Part::Name, vec![name]),
+        (Part::Company, vec![company]),
+        (Part::Phone, phones),
+        (Part::Email, emails),
+        (Part::Tag, tags),
+        (Part::Field, fields.into_values().collect()),
+    ];
+    let texts = |(part, all): (Part, Vec<_>)| all.into_iter().map(move |it| Text::new(part, it));
+    Ok(parts.into_iter().flat_map(texts).collect())
+}
+
+/// A note may name the customer, so an outsourced agent finds only its own.
+fn read_note(row: &Row, key: &Key) -> Result<Vec<Text>> {
+    Ok(vec![Text { part: Part::Note, text: row.open(key)?, author: row.detail.clone() }])
+}
