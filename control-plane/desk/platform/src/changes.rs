@@ -1,15 +1,21 @@
 //! Tells open pages what has changed, so that they read it again. It is only a hint: pages also poll.
 
+use std::collections::BTreeMap;
+use std::iter::{from_fn, once};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use axum::body::Body;
-use futures_util::{StreamExt as _, stream};
+use futures_util::{Stream, StreamExt as _, stream};
+use schemars::JsonSchema;
+use serde::Deserialize;
 use sqlx::postgres::PgListener;
 use tokio::sync::broadcast;
+use tokio::time::Instant;
 
-use crate::http::{Api, Context, Download, Empty, NoParams};
+use crate::error::invalid;
+use crate::http::{Api, Context, Download, Empty};
 use crate::roles::Scope;
 use crate::store::{Change, args};
 use crate::{Desk, new_id, telemetry};
@@ -17,12 +23,17 @@ use crate::{Desk, new_id, telemetry};
 const BATCH_INTERVAL_MIN: Duration = Duration::from_millis(100);
 const BATCH_INTERVAL_MAX: Duration = Duration::from_millis(500);
 const WRITES_PER_SECOND: u32 = 2_000;
+/// Every page may follow the same kind.
+const KINDS_INTERVAL: Duration = Duration::from_secs(1);
+const TOPICS_MAX: usize = 100;
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// A page then connects again, which checks its session.
 const STREAM_LIFETIME: Duration = Duration::from_secs(300);
 const CHANNEL: &str = "desk_changes";
 /// A notification of PostgreSQL has at most 8,000 bytes, so one more change fits after these.
 const NOTIFICATION_BYTES: usize = 7_000;
+/// What changes meanwhile shares one statement.
+const NOTIFICATION_PAUSE: Duration = Duration::from_millis(50);
 
 pub(crate) fn routes(api: &mut Api) {
     api.route(
@@ -33,47 +44,93 @@ pub(crate) fn routes(api: &mut Api) {
     );
 }
 
-/// What changes within this time after a write to a page goes into one further write. Every change goes to
-/// every page, so a constant time would make the cost grow with the square of a centre's size.
+/// What changes within this time after a write to a page goes into one further write. For pages that
+/// get every change, a constant time would make the cost grow with the square of a centre's size.
 fn batch_interval(pages: usize) -> Duration {
     let pages = u32::try_from(pages).unwrap_or(u32::MAX);
     (Duration::from_secs(1) / WRITES_PER_SECOND * pages)
         .clamp(BATCH_INTERVAL_MIN, BATCH_INTERVAL_MAX)
 }
 
-async fn follow(cx: Context, _: NoParams, _: Empty) -> Result<Download> {
-    let end = tokio::time::Instant::now() + STREAM_LIFETIME;
-    let start =
-        (cx.store.changes.subscribe(), cx.store.changes.clone(), tokio::time::Instant::now());
-    let events = stream::unfold(start, move |(mut changes, all, next_at)| async move {
-        tokio::time::sleep_until(next_at).await;
-        let text = match tokio::time::timeout(KEEP_ALIVE, changes.recv()).await {
-            _ if tokio::time::Instant::now() > end => return None,
-            Ok(Ok(first)) => {
-                let more = std::iter::from_fn(|| changes.try_recv().ok());
-                std::iter::once(first)
-                    .chain(more)
-                    .map(|change| write_events(&change))
-                    .collect::<String>()
-            }
-            Ok(Err(_)) => {
-                telemetry::count_drop("changes");
-                return None;
-            }
-            Err(_) => ":\n\n".to_owned(),
-        };
-        let next_at = tokio::time::Instant::now() + batch_interval(all.for_pages.receiver_count());
-        Some((text, (changes, all, next_at)))
+/// With either of these, the stream has only `change` events, and begins with those of the last three seconds.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Topics {
+    /// Up to 100 ids, separated by commas. Default: all records.
+    ids: Option<String>,
+    /// Up to 100 kinds, whose changes come at most once a second.
+    kinds: Option<String>,
+}
+
+async fn follow(cx: Context, Topics { ids, kinds }: Topics, _: Empty) -> Result<Download> {
+    let events = if ids.is_none() && kinds.is_none() {
+        follow_all(&cx).boxed()
+    } else {
+        let of_ids = follow_topics(&cx, read_topics("ids", ids)?, BATCH_INTERVAL_MIN);
+        let of_kinds = follow_topics(&cx, read_topics("kinds", kinds)?, KINDS_INTERVAL);
+        stream::select(of_ids, of_kinds).boxed()
+    };
+    let end = Instant::now() + STREAM_LIFETIME;
+    let events = stream::unfold(events, move |mut events| async move {
+        let next = tokio::time::timeout(KEEP_ALIVE, events.next()).await;
+        let text = next.map_or_else(|_| Some(":\n\n".to_owned()), Option::flatten)?;
+        (Instant::now() < end).then_some((text, events))
     });
     let events = stream::iter(["retry: 1000\n\n".to_owned()]).chain(events);
     let body = Body::from_stream(events.map(Ok::<_, std::convert::Infallible>));
     Ok(Download::new("text/event-stream", body))
 }
 
-/// The first event has no name and only the id, as clients of 0.3.0 expect.
-fn write_events(change: &Change) -> String {
+fn read_topics(field: &str, list: Option<String>) -> Result<Vec<String>> {
+    let topics = Vec::from_iter(list.unwrap_or_default().split(',').map(str::to_owned));
+    ensure!(topics.len() <= TOPICS_MAX, invalid(field, format!("has more than {TOPICS_MAX}")));
+    Ok(topics)
+}
+
+/// Yields batches of events, and `None` if the page has fallen behind.
+fn follow_all(desk: &Desk) -> impl Stream<Item = Option<String>> + use<> {
+    let start = (desk.store.changes.subscribe(), desk.store.changes.clone(), Instant::now());
+    stream::unfold(start, |(mut changes, all, next_at)| async move {
+        tokio::time::sleep_until(next_at).await;
+        let first = changes.recv().await.inspect_err(|_| telemetry::count_drop("changes"));
+        let text = first.ok().map(|first| {
+            let batch = once(first).chain(from_fn(|| changes.try_recv().ok()));
+            // The first event has no name and only the id, as clients of 0.3.0 expect.
+            batch.map(|it| format!("data: {}\n\n{}", it.path, write_event(&it))).collect()
+        });
+        let next_at = Instant::now() + batch_interval(all.for_pages.receiver_count());
+        Some((text, (changes, all, next_at)))
+    })
+}
+
+fn follow_topics(
+    desk: &Desk,
+    topics: Vec<String>,
+    interval: Duration,
+) -> impl Stream<Item = Option<String>> + use<> {
+    let follower = desk.store.changes.follow(topics);
+    let recent = Some(write_once_each(follower.recent())).filter(|text| !text.is_empty());
+    let later = stream::unfold((follower, Instant::now()), move |(mut follower, at)| async move {
+        tokio::time::sleep_until(at).await;
+        let first = follower.recv().await;
+        let text =
+            first.map(|first| write_once_each(once(first).chain(from_fn(|| follower.try_recv()))));
+        Some((text, (follower, Instant::now() + interval)))
+    });
+    stream::iter(recent.map(Some)).chain(later)
+}
+
+/// Keeps the last of equal changes, because the order of signals matters.
+fn write_once_each(batch: impl IntoIterator<Item = Change>) -> String {
+    let positions = BTreeMap::from_iter(batch.into_iter().zip(0_usize..));
+    let ordered =
+        BTreeMap::from_iter(positions.iter().map(|(change, position)| (position, change)));
+    ordered.into_values().map(write_event).collect()
+}
+
+fn write_event(change: &Change) -> String {
     let typed = serde_json::json!({ "kind": change.kind, "id": change.id() });
-    format!("data: {}\n\nevent: change\ndata: {typed}\n\n", change.path)
+    format!("event: change\ndata: {typed}\n\n")
 }
 
 /// Exchanges changes with the other instances on one PostgreSQL.
@@ -101,14 +158,14 @@ async fn receive(desk: &Desk, url: &str, instance: &str) -> Result<()> {
         let notification = listener.recv().await?;
         let (sender, words) = notification.payload().split_once(' ').unwrap_or_default();
         if sender != instance {
-            read_words(words).for_each(|change| drop(desk.store.changes.for_pages.send(change)));
+            read_words(words).for_each(|change| desk.store.changes.deliver(change));
         }
     }
 }
 
-/// An instance of 0.3.0 takes the word `#KIND` for an id that nothing has.
-fn write_words(Change { kind, path }: &Change) -> String {
-    format!(" #{kind} {path}")
+/// An instance of 0.3.0 takes the words `#KIND` and `!KIND:ID` for ids that nothing has.
+fn write_words(Change { kind, path, is_signal }: &Change) -> String {
+    if *is_signal { format!(" !{kind}:{path}") } else { format!(" #{kind} {path}") }
 }
 
 fn read_words(words: &str) -> impl Iterator<Item = Change> {
@@ -118,8 +175,11 @@ fn read_words(words: &str) -> impl Iterator<Item = Change> {
             named = Some(kind);
             return None;
         }
+        if let Some((kind, id)) = path.strip_prefix('!').and_then(|word| word.split_once(':')) {
+            return Some(Change::signal(kind, id));
+        }
         let kind = named.or(path.split_once('/').map(|(_, part)| part)).unwrap_or_default();
-        Some(Change { kind: kind.to_owned(), path: path.to_owned() })
+        Some(Change::record(kind, path))
     })
 }
 
@@ -134,7 +194,11 @@ async fn send(desk: &Desk, instance: &str) -> Result<(), anyhow::Error> {
         {
             payload += &write_words(&change);
         }
+        let is_complete = changes.is_empty();
         desk.store.read().await?.run("SELECT pg_notify($1, $2)", args![CHANNEL, payload]).await?;
+        if is_complete {
+            tokio::time::sleep(NOTIFICATION_PAUSE).await;
+        }
     }
 }
 
@@ -149,10 +213,13 @@ mod tests {
     #[test]
     fn instances_of_both_versions_read_each_others_notifications() {
         let changes = [("call", "1"), ("transcript", "1/transcript"), ("document", "flow/a")]
-            .map(|(kind, path)| Change { kind: kind.into(), path: path.into() });
+            .map(|(kind, path)| Change::record(kind, path));
         let words = String::from_iter(changes.iter().map(write_words));
         assert_eq!(read(&words), ["call 1", "transcript 1", "document flow/a"]);
         assert!(changes.iter().all(|change| words.split(' ').any(|word| word == change.path)));
         assert_eq!(read("1 1/transcript"), [" 1", "transcript 1"]);
+        for signal in [Change::signal("views", ""), Change::signal("inbox", "anna.1")] {
+            assert_eq!(Vec::from_iter(read_words(&write_words(&signal))), [signal]);
+        }
     }
 }

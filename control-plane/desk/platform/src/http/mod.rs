@@ -86,16 +86,21 @@ pub struct IdWith<Query> {
     pub query: Query,
 }
 
-/// serde's `flatten` would take every value of a query for a string.
+/// Reads a part of a query, because serde's `flatten` would take each of its values for a string.
+pub fn read_query<T: DeserializeOwned, E: serde::de::Error>(
+    pairs: &[(String, String)],
+) -> Result<T, E> {
+    let text = serde_urlencoded::to_string(pairs).map_err(E::custom)?;
+    let pairs = url::form_urlencoded::parse(text.as_bytes());
+    serde_path_to_error::deserialize(serde_urlencoded::Deserializer::new(pairs)).map_err(E::custom)
+}
+
 impl<'de, Query: DeserializeOwned> Deserialize<'de> for IdWith<Query> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let mut pairs = Vec::<(String, String)>::deserialize(deserializer)?;
         // The path's parameter follows the query.
         let (_, id) = pairs.pop().ok_or_else(|| D::Error::missing_field("id"))?;
-        let text = serde_urlencoded::to_string(pairs).map_err(D::Error::custom)?;
-        let pairs = url::form_urlencoded::parse(text.as_bytes());
-        let query = serde_path_to_error::deserialize(serde_urlencoded::Deserializer::new(pairs));
-        Ok(Self { id, query: query.map_err(D::Error::custom)? })
+        Ok(Self { id, query: read_query(&pairs)? })
     }
 }
 

@@ -265,6 +265,15 @@ impl Db {
         {
             self.run(&statement.replace("TEXT", text), args![]).await?;
         }
+        if self.is_postgres && (1..SCHEMA_VERSION).contains(&applied) {
+            // An older instance's prepared `SELECT *` fails for good once its table has a further column. It
+            // cannot prepare one anew before this commit. Instances that wait to migrate have prepared nothing.
+            let sql = "SELECT COUNT(pg_terminate_backend(pid)) FROM pg_stat_activity \
+                WHERE datname = current_database() AND usename = current_user AND pid <> pg_backend_pid() \
+                AND application_name = current_setting('application_name') \
+                AND backend_type = 'client backend' AND wait_event IS DISTINCT FROM 'advisory'";
+            self.run(sql, args![]).await?;
+        }
         self.set_meta("schema", &applied.max(SCHEMA_VERSION).to_string()).await?;
         self.commit().await
     }
