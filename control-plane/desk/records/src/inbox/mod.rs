@@ -1,5 +1,79 @@
 //! What each user sees of conversations: lists, counts, drafts and notifications.
+//!
+//! Pages follow these signals: `inbox` (`USER.CONVERSATION`) for a user's own conversations, `notification`
+//! (`USER`), `views` for conversations without an owner, and `activity`.
 
-use desk_platform::App;
+pub mod activity;
+mod counts;
+mod data;
+mod drafts;
+mod filter;
+mod list;
+mod notifications;
+pub mod reminders;
+mod unread;
 
-pub(crate) fn register(_: &mut App) {}
+use desk_platform::health::Level;
+use desk_platform::http::Api;
+use desk_platform::roles::Scope::{Contacts, Conversations};
+use desk_platform::{App, now};
+
+pub use self::filter::{Filter, Filtered};
+use crate::personal_data;
+
+pub(crate) fn register(app: &mut App) {
+    app.routes(routes);
+    app.on(drafts::clear_sent);
+    app.on(unread::mark_answered);
+    app.on(notifications::handle_mentions);
+    app.on(notifications::handle_new_owner);
+    app.on(notifications::handle_snooze_end);
+    app.on(notifications::handle_overdue);
+    app.periodic("notifications", reminders::INTERVAL, |desk| {
+        Box::pin(reminders::handle_due(desk, now()))
+    });
+    let fix = "check the e-mail channel that this names in Settings, Channels";
+    app.check("notifications", Level::Warning, fix, |desk| Box::pin(reminders::check(desk)));
+    personal_data::declare(app, data::Inbox);
+}
+
+fn routes(api: &mut Api) {
+    api.route("GET /v1/inbox", Contacts, "List the conversations of a view", list::list);
+    api.route("GET /v1/inbox/counts", Contacts, "Count the views' conversations", counts::read);
+    api.route(
+        "PUT /v1/conversations/{id}/read",
+        Contacts,
+        "Mark a conversation's messages and notifications as read by this user",
+        unread::mark,
+    );
+    api.route(
+        "GET /v1/conversations/{id}/draft",
+        Conversations,
+        "Read this user's unsent reply and note",
+        drafts::read,
+    );
+    api.route(
+        "PUT /v1/conversations/{id}/draft",
+        Conversations,
+        "Replace this user's unsent reply and note",
+        drafts::replace,
+    );
+    api.route(
+        "POST /v1/conversations/{id}/activity",
+        Conversations,
+        "Tell colleagues that this user views a conversation or types in it",
+        activity::post,
+    );
+    api.route(
+        "GET /v1/notifications",
+        Contacts,
+        "List this user's newest notifications",
+        notifications::list,
+    );
+    api.route(
+        "POST /v1/notifications/read",
+        Contacts,
+        "Mark notifications as read",
+        notifications::mark_read,
+    );
+}

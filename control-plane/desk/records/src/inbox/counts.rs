@@ -1,0 +1,158 @@
+//! The numbers beside the views.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Result;
+use desk_platform::http::{Context, Empty, PAGE};
+use desk_platform::store::{Db, args};
+use desk_platform::{DAY, Timestamp, now};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
+
+use super::filter::{is_readable, sees_minors};
+use super::notifications;
+use super::unread::UNREAD;
+use crate::ids::ConversationId;
+
+/// The team's counts are kept a millisecond for so many conversations, which bounds the share of a core
+/// that counting takes, however many pages ask.
+const CONVERSATIONS_PER_MS: u64 = 20;
+const CACHE_LIFETIME_MAX: Duration = Duration::from_secs(8);
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Query {
+    /// The start of the user's day. Default: midnight in UTC.
+    day_start: Option<Timestamp>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct InboxCounts {
+    #[serde(flatten)]
+    own: OwnCounts,
+    #[serde(flatten)]
+    team: TeamCounts,
+    /// The last changed 50 of this user's conversations that have unread messages.
+    unread: Vec<UnreadConversation>,
+}
+
+#[derive(Default, Serialize, Deserialize, JsonSchema)]
+struct OwnCounts {
+    mine: i64,
+    /// The e-mail conversations among them.
+    mine_email: i64,
+    /// Those among them that have unread messages.
+    mine_unread: i64,
+    snoozed: i64,
+    /// The conversations in which an unread note mentions this user.
+    mentions: i64,
+    /// The unread ones.
+    notifications: i64,
+    /// This user's conversations.
+    resolved_today: i64,
+}
+
+#[derive(Clone, Default, Serialize, JsonSchema)]
+struct TeamCounts {
+    unassigned: u64,
+    all: u64,
+    bot: u64,
+    /// The conversations of the view `all`, by the id of each label that one has.
+    labels: BTreeMap<String, u64>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct UnreadConversation {
+    conversation_id: ConversationId,
+    received: i64,
+    unread: i64,
+}
+
+/// The team's counts, each with the time at which it expires.
+#[derive(Default)]
+struct Cache {
+    with_minors: Mutex<(Timestamp, TeamCounts)>,
+    without_minors: Mutex<(Timestamp, TeamCounts)>,
+}
+
+impl TeamCounts {
+    async fn count(cx: &Context, db: &mut Db) -> Result<Self> {
+        let mut values = args![];
+        // Looking up each contact takes longer than the counting.
+        let sql = "SELECT id FROM contact WHERE is_minor = 1 LIMIT 1";
+        let is_readable = match cx.principal.is_outsourced() || db.exists(sql, args![]).await? {
+            true => is_readable(cx, &mut values),
+            false => "1 = 1".to_owned(),
+        };
+        let [waiting, active, bot] = ["waiting", "active", "bot"].map(|state| {
+            format!(
+                "SELECT COUNT(*) FROM conversation AS c WHERE c.state = '{state}' AND {is_readable}"
+            )
+        });
+        let sql = format!("SELECT ({waiting}), ({active}), ({bot})");
+        let (unassigned, active, bot): (u64, u64, u64) =
+            db.one(&sql, values.clone()).await?.unwrap_or_default();
+        // CROSS JOIN keeps SQLite from passing the labels of all resolved conversations.
+        let sql = format!(
+            "SELECT label_id, COUNT(*) FROM conversation AS c CROSS JOIN conversation_label \
+             WHERE conversation_id = c.id AND c.state IN ('active', 'waiting') AND {is_readable} GROUP BY label_id"
+        );
+        let labels = BTreeMap::from_iter(db.all(&sql, values).await?);
+        Ok(Self { unassigned, all: unassigned + active, bot, labels })
+    }
+
+    async fn current(cx: &Context) -> Result<Self> {
+        if cx.principal.is_outsourced() {
+            return Self::count(cx, &mut cx.store.read().await?).await;
+        }
+        let cache = cx.state::<Cache>();
+        let slot = if sees_minors(cx) { &cache.with_minors } else { &cache.without_minors };
+        let asked_at = now();
+        let mut slot = slot.lock().await;
+        if slot.0 <= asked_at {
+            let began = now();
+            let counts = Self::count(cx, &mut cx.store.read().await?).await?;
+            let lifetime = Duration::from_millis((counts.all + counts.bot) / CONVERSATIONS_PER_MS);
+            *slot = (began + lifetime.min(CACHE_LIFETIME_MAX), counts);
+        }
+        Ok(slot.1.clone())
+    }
+}
+
+async fn count_own(cx: &Context, db: &mut Db, day_start: Timestamp) -> Result<OwnCounts> {
+    let mut values = args![&cx.principal.id, day_start];
+    let own = format!("conversation AS c WHERE c.agent = $1 AND {}", is_readable(cx, &mut values));
+    let unread = format!("{} AND is_read = 0", notifications::of_user(cx));
+    let sql = format!(
+        "SELECT COUNT(CASE WHEN c.status <> 'snoozed' THEN 1 END) AS mine, \
+         COUNT(CASE WHEN c.status <> 'snoozed' AND c.kind = 'email' THEN 1 END) AS mine_email, \
+         COUNT(CASE WHEN c.status <> 'snoozed' AND {UNREAD} > 0 THEN 1 END) AS mine_unread, \
+         COUNT(CASE WHEN c.status = 'snoozed' THEN 1 END) AS snoozed, \
+         (SELECT COUNT(*) FROM {unread} AND n.kind = 'mention') AS mentions, \
+         (SELECT COUNT(*) FROM {unread}) AS notifications, \
+         (SELECT COUNT(*) FROM {own} AND c.state = 'closed' AND c.closed_at >= $2) AS resolved_today \
+         FROM {own} AND c.state = 'active'"
+    );
+    Ok(db.one(&sql, values).await?.unwrap_or_default())
+}
+
+async fn list_unread(cx: &Context, db: &mut Db) -> Result<Vec<UnreadConversation>> {
+    let mut values = args![&cx.principal.id];
+    let sql = format!(
+        "SELECT c.id AS conversation_id, c.received, {UNREAD} AS unread FROM conversation AS c \
+         WHERE c.agent = $1 AND c.state = 'active' AND c.status <> 'snoozed' AND {UNREAD} > 0 AND {} \
+         ORDER BY c.updated_at + 0 DESC LIMIT {PAGE}",
+        is_readable(cx, &mut values)
+    );
+    db.all(&sql, values).await
+}
+
+pub(super) async fn read(cx: Context, Query { day_start }: Query, _: Empty) -> Result<InboxCounts> {
+    let team = TeamCounts::current(&cx).await?;
+    let mut db = cx.store.read().await?;
+    let own = count_own(&cx, &mut db, day_start.unwrap_or_else(|| now().floor(DAY))).await?;
+    let unread = if own.mine_unread > 0 { list_unread(&cx, &mut db).await? } else { Vec::new() };
+    Ok(InboxCounts { own, team, unread })
+}
