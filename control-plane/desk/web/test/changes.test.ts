@@ -1,6 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Change, concerns, shows } from "../src/platform/changes";
+import {
+  type Change,
+  concerns,
+  followsKind,
+  listeners,
+  notify,
+  shows,
+  topicsOf,
+} from "../src/platform/changes";
+import { Pacer } from "../src/platform/pacer";
 
 const CALL = "GET /v1/calls/{id}";
 const TRANSCRIPT = "GET /v1/calls/{id}/transcript";
@@ -21,4 +30,39 @@ test("a change concerns the queries that show its kind and its id", () => {
 
 test("a change from an older instance has no kind, and is matched by its id", () => {
   assert.deepEqual(refreshed({ kind: "", id: "12" }), [CALL, TRANSCRIPT]);
+});
+
+test("the stream names the ids of the queries and listeners, and the kinds that are followed", () => {
+  followsKind("GET /v1/labels", "label");
+  const heard: string[] = [];
+  listeners.add({ ids: ["anna"], kinds: ["views"], handle: ({ kind }) => void heard.push(kind) });
+  const sources = [CALL, TRANSCRIPT].map((operation) => ({
+    operation,
+    params: () => ({ id: "12" }),
+  }));
+  const other = { operation: "GET /v1/assist/{id}", params: () => ({ id: "13" }) };
+  assert.deepEqual(topicsOf([...sources, other]), {
+    ids: ["12", "anna"],
+    kinds: ["label", "views"],
+  });
+  assert.ok(
+    concerns({ kind: "label", id: "7" }, { operation: "GET /v1/labels", params: () => ({}) }),
+  );
+  notify({ kind: "inbox", id: "anna.12" });
+  notify({ kind: "inbox", id: "ben.12" });
+  notify({ kind: "views", id: "" });
+  assert.deepEqual(heard, ["inbox", "views"]);
+});
+
+test("a pacer runs its burst at once, and then the last action of each interval", async () => {
+  const pacer = new Pacer(2, 500);
+  const done: number[] = [];
+  const began = Date.now();
+  for (const number of [1, 2, 3]) pacer.run(() => done.push(number));
+  await new Promise<void>((resolve) => pacer.run(resolve));
+  assert.ok(Date.now() - began >= 490);
+  pacer.run(() => done.push(5));
+  assert.deepEqual(done, [1, 2]);
+  pacer.flush();
+  assert.deepEqual(done, [1, 2, 5]);
 });

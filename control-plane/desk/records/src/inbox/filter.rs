@@ -137,7 +137,6 @@ impl Filter {
                 bind(values, label)
             ));
         }
-        // SQLite tests subqueries in this order, and this one excludes the fewest.
         terms.push(is_readable(cx, values));
         Ok(terms.join(" AND "))
     }

@@ -1,0 +1,124 @@
+// The stream of changes. It names what this page shows, and is opened anew when the page shows more.
+import { useLayoutEffect, useRef } from "preact/hooks";
+import { refreshWhere, SLOW, type Source } from "ui/query";
+import { can, me, refreshRecord } from "./api";
+import {
+  type Change,
+  listeners,
+  noteRequest,
+  requestListeners,
+  showsRecords,
+  type Topics,
+  topicsOf,
+} from "./changes";
+import { Pacer } from "./pacer";
+
+const IDS_MAX = 100;
+/** The queries of a new page begin one after another. desk repeats the changes of the last seconds. */
+const SETTLE_MS = 100;
+
+/** Calls `handle` whenever one of the records changes, and for each change of the kinds. */
+export function useChanges(ids: string[], handle: (change: Change) => void, kinds: string[] = []) {
+  const latest = useRef(handle);
+  latest.current = handle;
+  useLayoutEffect(() => {
+    const listener = { ids, kinds, handle: (change: Change) => latest.current(change) };
+    listeners.add(listener);
+    noteRequest();
+    return () => void listeners.delete(listener);
+  }, [ids.join(), kinds.join()]);
+}
+
+const pacers = new Map<string, Pacer>();
+
+/** Reads a record again only now and then while it keeps changing. */
+export function useSlowChanges(id: string | undefined) {
+  useLayoutEffect(() => {
+    if (!id) return;
+    pacers.set(id, new Pacer(3, 30_000));
+    return () => {
+      pacers.get(id)?.flush();
+      pacers.delete(id);
+    };
+  }, [id]);
+}
+
+function handleChange(change: Change) {
+  const pacer = pacers.get(change.id);
+  if (pacer) pacer.run(() => refreshRecord(change));
+  else refreshRecord(change);
+}
+
+const catchUp = () => refreshWhere(showsRecords);
+
+function shownTopics(): Topics {
+  const sources: Source[] = [];
+  refreshWhere((source) => !sources.push(source));
+  const { ids, kinds } = topicsOf(sources);
+  return { ids: ids.slice(0, IDS_MAX), kinds };
+}
+
+function open({ ids, kinds }: Topics) {
+  const source = new EventSource(
+    `/v1/changes?${new URLSearchParams({ ids: `${ids}`, kinds: `${kinds}` })}`,
+  );
+  source.addEventListener("change", ({ data }) => handleChange(JSON.parse(data)));
+  return source;
+}
+
+/**
+ * Reads again what desk reports as changed. Browsers have few connections, so only one hidden tab
+ * keeps a stream, with the user's own signals for sounds and notifications.
+ */
+export function followChanges() {
+  let stream: { source: EventSource; topics: Topics } | undefined;
+  let hasMissed = false;
+  let hasLock = false;
+  let lock: AbortController | undefined;
+  let timer: ReturnType<typeof setTimeout> | undefined;
+
+  const wantedTopics = () => {
+    const user = me.value?.user?.id;
+    if (!can("contacts")) return undefined;
+    if (!document.hidden) return shownTopics();
+    return hasLock && user ? { ids: [user], kinds: [] } : undefined;
+  };
+  const update = () => {
+    timer = undefined;
+    const topics = wantedTopics();
+    const has = (key: keyof Topics) =>
+      topics?.[key].every((it) => stream?.topics[key].includes(it));
+    const isOpen = stream && stream.source.readyState !== EventSource.CLOSED;
+    if (isOpen && has("ids") && has("kinds")) return;
+    stream?.source.close();
+    stream = topics && { source: open(topics), topics };
+    stream?.source.addEventListener("error", () => (hasMissed = true));
+    stream?.source.addEventListener("open", () => {
+      if (hasMissed) catchUp();
+      hasMissed = document.hidden;
+    });
+  };
+  const handleVisibility = () => {
+    lock?.abort();
+    hasLock = false;
+    stream?.source.close();
+    if (document.hidden) {
+      hasMissed = true;
+      lock = new AbortController();
+      const { signal } = lock;
+      const hold = () => {
+        hasLock = true;
+        update();
+        return new Promise((release) => signal.addEventListener("abort", release));
+      };
+      // Only pages from HTTPS or localhost have locks.
+      navigator.locks?.request("changes", { signal }, hold).catch(() => {});
+    }
+    update();
+  };
+  requestListeners.add(() => (timer ??= setTimeout(update, SETTLE_MS)));
+  me.listeners.add(noteRequest);
+  document.addEventListener("visibilitychange", handleVisibility);
+  setInterval(update, SLOW);
+  handleVisibility();
+}
