@@ -1,10 +1,15 @@
-//! The figures of `desk`: the look-up, the screen pop and an erasure. Only `size` also uses PostgreSQL.
+//! The figures of `desk`: the look-up, the screen pop and an erasure. Only the largest groups also use PostgreSQL.
 
 mod inbox;
 mod knowledge;
+mod load;
 mod outbound;
+mod pages;
+mod search;
+mod seed;
 mod size;
 mod speech;
+mod views;
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
@@ -22,9 +27,9 @@ use super::Target::{AtMost, Informational};
 use super::{Table, percentile};
 use crate::desk::{Api, CUSTOMER, Callers, HOTLINE, init, init_alone, start_mesh, start_tryton};
 
-const GROUPS: [&str; 15] = [
-    "lookup", "pop", "erase", "timeline", "load", "bot", "search", "speech", "cards", "ordinary",
-    "pacing", "machines", "forecast", "staffing", "size",
+const GROUPS: [&str; 17] = [
+    "lookup", "pop", "erase", "timeline", "load", "bot", "articles", "speech", "cards", "ordinary",
+    "pacing", "machines", "forecast", "staffing", "size", "search", "views",
 ];
 const ADDRESS: &str = "127.0.0.1:18445";
 const CONTACTS: u64 = 1_000_000;
@@ -72,9 +77,10 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
             "lookup" => look_up(&mut table).await,
             "pop" => Box::pin(pop(&mut table)).await,
             "timeline" => Box::pin(inbox::timeline(&mut table)).await,
-            "load" => inbox::load(&mut table).await,
+            "load" => Box::pin(load::run(&mut table)).await,
+            "views" => Box::pin(views::run(&mut table)).await,
             "bot" => knowledge::bot(&mut table).await,
-            "search" => knowledge::search(&mut table).await,
+            "articles" => knowledge::search(&mut table).await,
             "speech" => Box::pin(speech::delays(&mut table)).await,
             "cards" => Box::pin(speech::cards(&mut table)).await,
             "ordinary" => speech::ordinary(&mut table).await,
@@ -85,6 +91,7 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
             "machines" => outbound::machines(&mut table).await,
             "forecast" => outbound::forecast(&mut table),
             "staffing" => outbound::staffing(&mut table),
+            "search" => Box::pin(search::run(&mut table)).await,
             "size" => Box::pin(size::run(&mut table)).await,
             _ => erase(&mut table).await,
         };

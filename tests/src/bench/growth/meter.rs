@@ -83,7 +83,7 @@ pub(super) fn allow_huge_pages(is_allowed: bool) -> Result<()> {
     Ok(rustix::thread::disable_transparent_huge_pages(!is_allowed)?)
 }
 
-pub(super) fn peak_mib(pids: &[u32]) -> Result<f64> {
+pub(crate) fn peak_mib(pids: &[u32]) -> Result<f64> {
     memory_mib(pids, "VmHWM:")
 }
 

@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 use super::unix_ms;
+use crate::bench::desk::pages::cookie;
 
 pub(super) const WINDOW: Duration = Duration::from_secs(30);
 /// A machine that is too slow takes longer for the window, instead of failing requests.
@@ -28,8 +29,11 @@ const CALL_INTERVAL: Duration = Duration::from_mins(16);
 const AGENT_INTERVAL: Duration = Duration::from_secs(CALL_INTERVAL.as_secs() / 5);
 /// Each path with its interval in seconds, as in `control-plane/desk/web`. A call and its customer are read
 /// each minute, and eleven more times at first and at its five events: 27 times in 16 minutes.
-const POLLS: [(&str, u64); 10] = [
-    ("/v1/me/figures?time_zone=ZONE", 30),
+const POLLS: [(&str, u64); 13] = [
+    ("/v1/inbox?view=mine", 30),
+    ("/v1/inbox/counts", 30),
+    ("/v1/labels", 60),
+    ("/v1/me/figures?time_zone=ZONE", 60),
     // Each 10 s, but not in a call.
     ("/v1/me/campaigns", 15),
     ("/v1/calls/CALL", 35),
@@ -58,14 +62,6 @@ pub(super) struct Customer {
 /// Returns the number of an agent's customer.
 pub(super) fn phone(agent: u32) -> String {
     format!("+49302312{agent:04}")
-}
-
-pub(super) fn session(agent: u32) -> String {
-    format!("session-of-agent-{agent}")
-}
-
-pub(super) fn cookie(agent: u32) -> String {
-    format!("Cookie: desk-session={}\r\n", session(agent))
 }
 
 /// Returns the connection, once the answer has begun.
