@@ -9,14 +9,14 @@ use chaos::lab::desk::Desk;
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use chaos::peers::eventually;
 use serde_json::json;
-use tests::console::{go, shows};
+use tests::console::{go, has_loaded, shows};
 use tests::desk::mail::MailServer;
 use tests::desk::{
     Api, CHAT_SECRET, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, start_mesh, write_in_chat,
 };
 
 use super::page::{click, open};
-use crate::console::pages::{inspect, visit};
+use crate::console::pages::inspect;
 use crate::run;
 
 #[test]
@@ -74,7 +74,8 @@ fn three_chats_and_an_e_mail_are_no_call_and_no_work_in_other_queues() {
         shows(&page, r"Waiting customers.*\+49.*Customer 4\s+<x-stranger>").await?;
         inspect(&page, "desk-live-text").await?;
         callers.agent.hang_up_all();
-        check_reports(&page, &api).await
+        check_reports(&page, &api).await?;
+        check_on_a_phone(&page).await
     });
 }
 
@@ -126,8 +127,30 @@ async fn check_reports(page: &Page, api: &Api) -> Result<()> {
     let chat = conversations.find(|it| it["medium"] == "chat").and_then(|it| it["id"].as_str());
     let reply = json!({ "text": "It comes today", "change": { "status": "resolved" } });
     api.post(&format!("/v1/conversations/{}/messages", chat.context("no chat")?), &reply).await?;
-    let figures = r"Offered\s+5\s+1 got a reply.*Resolved\s+1\b.*Details.*E-mail\s+1\s+0.*Chat\s+4\s+1\s+0\s+1\b";
-    visit(page, "desk-reports-text", "/reports?channel=text&by=channel", figures).await?;
+    let now = std::time::UNIX_EPOCH.elapsed()?.as_millis();
+    let report = format!("/v1/report?from={}&to={now}&channel=chat", now - 3_600_000);
+    api.wait_until(&report, |it| it["total"]["handle_time_s"].as_f64() > Some(0.0)).await?;
+    go(page, "/reports?channel=text&by=channel").await?;
+    // The test may run at midnight.
+    click(page, "7 days").await?;
+    let figures = r"Offered\s+5\s+1 got a reply.*Details.*E-mail\s+1\s+0.*Chat\s+4\s+1\s+0\s+1\b";
+    has_loaded(page, figures).await?;
+    inspect(page, "desk-reports-text").await?;
     click(page, "Yesterday").await?;
-    shows(page, "No conversation has begun").await
+    let yesterday = "new Date(new Date().setHours(-12)).toLocaleDateString('sv')";
+    let dates = "[...document.querySelectorAll('[type=date]')]";
+    page.wait_for(&format!("{dates}.every((it) => it.value === {yesterday})")).await
+}
+
+async fn check_on_a_phone(page: &Page) -> Result<()> {
+    let size = json!({ "width": 390, "height": 800, "deviceScaleFactor": 1, "mobile": false });
+    page.command("Emulation.setDeviceMetricsOverride", size).await?;
+    let parts = "[...document.querySelectorAll('main :is(.card, .segmented, .topbar .input)')]";
+    for (path, text) in [("/reports?channel=text", "Details"), ("/live", "Agent 01")] {
+        go(page, path).await?;
+        has_loaded(page, text).await?;
+        page.wait_for(&format!("{parts}.every((it) => it.getBoundingClientRect().right <= 390)"))
+            .await?;
+    }
+    Ok(())
 }

@@ -34,6 +34,7 @@ type Conversation = Schemas["LiveConversation"];
 
 interface Row {
   id: string;
+  name: string;
   /** Undefined for an owner of conversations whom the router does not know. */
   state?: WatchedAgent;
   /** Calls, and the tickets of other services. */
@@ -45,6 +46,25 @@ function groupOf({ state, items, conversations }: Row) {
   if (items.length > 0) return "busy";
   if (state?.status !== "available") return state?.status ?? "offline";
   return conversations.length > 0 ? "busy" : "available";
+}
+
+/** Sorts by name, with those who are offline last. */
+function rowsOf(centre: Centre, conversations: Conversation[], nameOf: (id: string) => string) {
+  const rows = new Map<string, Row>();
+  const rowOf = (id: string) => {
+    const state = centre.agents.get(id);
+    const items = state?.items.filter((item) => !conversationOf(item)) ?? [];
+    const row = rows.get(id) ?? { id, name: nameOf(id), state, items, conversations: [] };
+    rows.set(id, row);
+    return row;
+  };
+  for (const id of centre.agents.keys()) rowOf(id);
+  for (const conversation of conversations)
+    rowOf(conversation.agent).conversations.push(conversation);
+  const isOffline = (row: Row) => Number(groupOf(row) === "offline");
+  return [...rows.values()].sort(
+    (left, right) => isOffline(left) - isOffline(right) || left.name.localeCompare(right.name),
+  );
 }
 
 function activityOf(row: Row): State {
@@ -104,17 +124,7 @@ interface AgentsProps {
 export function Agents({ centre, conversations, done, now, onError }: AgentsProps) {
   const [shown, setShown] = useParam("agents", "all");
   const userName = useUserNames();
-  const ids = new Set([...centre.agents.keys(), ...conversations.map(({ agent }) => agent)]);
-  const all = [...ids].map((id): Row => {
-    const state = centre.agents.get(id);
-    const items = state?.items.filter((item) => !conversationOf(item)) ?? [];
-    return { id, state, items, conversations: conversations.filter(({ agent }) => agent === id) };
-  });
-  const isOffline = (row: Row) => Number(groupOf(row) === "offline");
-  all.sort(
-    (left, right) =>
-      isOffline(left) - isOffline(right) || userName(left.id).localeCompare(userName(right.id)),
-  );
+  const all = rowsOf(centre, conversations, userName);
   const inGroup = (group: string) => all.filter((row) => group === "all" || groupOf(row) === group);
   const rows = inGroup(shown);
   const contactName = useContactNames(
@@ -128,12 +138,12 @@ export function Agents({ centre, conversations, done, now, onError }: AgentsProp
     centre.socket?.send("status", { agent, status }).catch((error) => onError(error.message));
   };
   const columns: Columns<Row> = {
-    [t("Agent")]: ({ id }) => (
+    [t("Agent")]: ({ name }) => (
       <span class="row name">
         <span class="avatar tiny" aria-hidden="true">
-          {initials(userName(id))}
+          {initials(name)}
         </span>
-        {userName(id)}
+        {name}
       </span>
     ),
     [t("Status")]: (row) =>
@@ -144,11 +154,11 @@ export function Agents({ centre, conversations, done, now, onError }: AgentsProp
     },
     [t("Working on")]: (row) => <Work row={row} nameOf={contactName} />,
     [`#${t("Done today")}`]: ({ id }) => done[id] ?? 0,
-    [t("Action")]: ({ id, state }) =>
+    [t("Action")]: ({ id, name, state }) =>
       state && (
         <div class="row">
           <Select
-            label={t("Status of {0}", userName(id))}
+            label={t("Status of {0}", name)}
             options={{ available: t("Available"), away: t("Away"), offline: t("Offline") }}
             value={state.status}
             onChange={(status) => setStatus(id, status)}
