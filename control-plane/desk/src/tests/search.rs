@@ -115,6 +115,11 @@ async fn every_kind_of_record_is_found_in_every_language(site: Site) {
     site.api.send(&format!("POST /v1/contacts/{contact}/notes"), note).await.ok();
     let change = json!({ "note": "Supplier informed", "fields": { "serial": "SN/4471" } });
     site.api.send(&format!("PATCH /v1/cases/{case}"), change).await.ok();
+    site.channel("email", "", "imap = 'imaps://127.0.0.1:1'\nsmtp = 'smtps://127.0.0.1:1'").await;
+    let reader = site.contact(json!({ "emails": ["jo@example.com"] })).await;
+    let mail = json!({ "contact_id": reader, "channel": "email", "subject": "Your renewal" });
+    let mail = site.api.send("POST /v1/conversations", mail).await.id();
+    site.reply(&mail, json!({ "text": "To be sent on Monday", "is_note": true })).await.ok();
     index(&site).await;
 
     for (query, expected) in [
@@ -125,6 +130,7 @@ async fn every_kind_of_record_is_found_in_every_language(site: Site) {
         ("क्षमा", "conversation message: मुझे [क्षमा] करें"),
         ("refund", "conversation message: <b>[Refunded]</b>"),
         ("invoice", "conversation file: [invoice]_77.png"),
+        ("renew", "conversation subject: Your [renewal]"),
         ("warehouse", "conversation note: Ask the [warehouse]"),
         ("broken 10400 zither", "conversation message: My [zither] is [broken]"),
         ("\"about my zither\"", "call transcript: [About my zither]"),
@@ -151,7 +157,7 @@ async fn every_kind_of_record_is_found_in_every_language(site: Site) {
     site.api.ask("GET /v1/search?query=a&kind=ticket").await.refused(400, "kind");
     site.api.ask("GET /v1/search?query=a&cursor=x").await.refused(400, "cursor");
     let audited = site.rows("audit").await.into_iter().filter(|row| row["action"] == "search");
-    assert_eq!(audited.count(), 25);
+    assert_eq!(audited.count(), 26);
     let stored = site.everything().await.to_lowercase();
     assert!(["zither", "violin", "退款"].iter().all(|word| !stored.contains(word)));
 }
