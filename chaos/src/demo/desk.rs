@@ -1,11 +1,12 @@
-//! The demo's workspace: a queue, sample customers for its first callers, and two chats.
+//! The demo's workspace: a queue, sample customers for its first callers, two chats and sample conversations.
 
 use anyhow::Result;
 use serde_json::Value;
 
-use super::{Sandbox, plan};
+use super::{Sandbox, conversations, plan};
 use crate::lab::browsers::Tenant;
 use crate::lab::desk::{Api, Desk};
+use crate::lab::web::WebServer;
 use crate::lab::{Mesh, Site};
 use crate::peers::check_installed;
 
@@ -23,7 +24,7 @@ pub(super) fn agent_pops(mesh: &Mesh) -> Vec<&Site> {
     sites
 }
 
-pub(super) async fn start(mesh: &Mesh) -> Result<(Desk, Tenant)> {
+pub(super) async fn start(mesh: &Mesh) -> Result<(Desk, Tenant, WebServer)> {
     let mut desk = Desk::init(mesh, TENANT, &agent_pops(mesh), mesh.apps()).await?;
     let greeting = check_installed("espeak-ng", "espeak-ng").map_or("", |()| GREETING);
     desk.edit("menu.toml", |text| text.split("[steps").take(1).chain([STEP, greeting]).collect())?;
@@ -32,19 +33,21 @@ pub(super) async fn start(mesh: &Mesh) -> Result<(Desk, Tenant)> {
     desk.connect(mesh, plan::QUEUE_NUMBER).await?;
     std::fs::write(desk.dir.join("contacts.csv"), CONTACTS)?;
     desk.run("import contacts.csv").await?;
+    let provider = conversations::start_provider(&desk).await?;
     desk.serve().await?;
-    add_chats(&desk).await?;
+    let token = desk.run("token demo --scopes contacts,conversations,supervise --days 1").await?;
+    let api = Api { address: desk.address, token: token.trim().to_owned() };
+    add_chats(&desk, &api).await?;
+    conversations::add(&desk, &api, &provider).await?;
     let tenant = Tenant::open(TENANT, desk.dir.join("signing.key"))?;
-    Ok((desk, tenant))
+    Ok((desk, tenant, provider))
 }
 
-async fn add_chats(desk: &Desk) -> Result<()> {
+async fn add_chats(desk: &Desk, api: &Api) -> Result<()> {
     desk.put("channel web", "chat", "", |text| text).await?;
     desk.put("channel assistant", "chat", "", |text| text.replace("bot = false", "bot = true"))
         .await?;
     desk.put("flow repair", "repair", "", |text| text).await?;
-    let token = desk.run("token demo --scopes supervise --days 1").await?.trim().to_owned();
-    let api = Api { address: desk.address, token };
     for (name, article) in serde_json::from_str::<Vec<(String, Value)>>(ARTICLES)? {
         api.send(&format!("PUT /v1/articles/{name}"), &article).await?;
     }

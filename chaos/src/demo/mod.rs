@@ -3,6 +3,7 @@
 
 mod busy;
 mod console;
+mod conversations;
 mod desk;
 mod next;
 mod plan;

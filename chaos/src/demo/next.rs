@@ -79,7 +79,8 @@ pub(super) fn take_a_call(link: &str, example: &str) -> String {
 
 pub(super) fn chat(url: &str) -> String {
     format!(
-        "Write in the chat on this page, and accept the conversation in the workspace:\n\n\
+        "Sample conversations wait in the workspace under Unassigned. Their provider is simulated.\n\
+         Write in the chat on this page, and accept the conversation in the workspace:\n\n\
          {url}/chat/web/preview\n\n\
          Here the bot answers first. Ask how to return an item, for a repair, or for an agent:\n\n\
          {url}/chat/assistant/preview\n"

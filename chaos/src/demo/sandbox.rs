@@ -17,6 +17,7 @@ use crate::drill;
 use crate::endpoint::{Agent, Config, Dial};
 use crate::lab::browsers::Tenant;
 use crate::lab::desk::Desk;
+use crate::lab::web::WebServer;
 use crate::lab::{Apps, Mesh, SIP_PORT, Site, Topology};
 use crate::live::{Callers, Carrier, Host, Socket};
 use crate::speech::Voice;
@@ -31,6 +32,7 @@ pub struct Sandbox {
     carriers: Vec<Agent>,
     queue: QueueCallers,
     pub desk: Desk,
+    _provider: WebServer,
     pub mesh: Mesh,
     /// The owner of the queue.
     pub tenant: Tenant,
@@ -80,8 +82,8 @@ impl Sandbox {
         let config = Config::beside(first, QUEUE_CALLER_PORT);
         let queue = QueueCallers { agent: Agent::start(config)?, pop: first.sip, placed: 0 };
         provision(&mesh).await?;
-        let (desk, tenant) = desk::start(&mesh).await?;
-        Ok(Self { carriers, queue, desk, mesh, tenant, topology })
+        let (desk, tenant, provider) = desk::start(&mesh).await?;
+        Ok(Self { carriers, queue, desk, _provider: provider, mesh, tenant, topology })
     }
 
     /// Returns the link that opens the example page as an agent.

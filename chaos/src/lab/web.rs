@@ -64,6 +64,12 @@ impl WebServer {
     }
 }
 
+impl std::fmt::Debug for WebServer {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.url)
+    }
+}
+
 impl Drop for WebServer {
     fn drop(&mut self) {
         self.task.abort();

@@ -274,3 +274,24 @@ fn long_the_caller_of_a_page_that_never_returns_is_first_in_line_again() {
         hear_caller(&reader.page).await
     });
 }
+
+#[test]
+fn the_workspace_has_sample_conversations_whose_replies_are_accepted() {
+    crate::run(async {
+        let sandbox = Sandbox::start(Topology::three_regions(&bin_dir()?)).await?;
+        let api = tests::desk::Api::new(&sandbox.desk).await?;
+        let list = api.get("/v1/conversations?state=waiting").await?;
+        for medium in ["whatsapp", "kannel", "chat"] {
+            let sample =
+                list["items"].as_array().into_iter().flatten().find(|it| it["medium"] == medium);
+            let id = sample.and_then(|it| it["id"].as_str()).context(medium)?;
+            let path = format!("/v1/conversations/{id}");
+            api.post(&format!("{path}/messages"), &json!({ "text": "Hello" })).await?;
+            let is_sent = |file: &Value| {
+                file["messages"].as_array().into_iter().flatten().any(|it| it["status"] == "sent")
+            };
+            api.wait_until(&path, is_sent).await?;
+        }
+        Ok(())
+    });
+}

@@ -23,7 +23,7 @@ function chat(field) {
   if (field.value) {
     click("Send");
   } else if (drill.closesChats && answered.has(field)) {
-    click("Close");
+    click("Resolve");
   } else if (Date.now() > typedAt + REPLY_INTERVAL_MS) {
     typedAt = Date.now();
     answered.add(field);
@@ -42,5 +42,7 @@ setInterval(() => {
   }
   for (const text of ["Answer", "Accept", "Done"]) click(text);
   const field = document.querySelector("textarea[aria-label=Reply]");
-  if (field) chat(field);
+  const isOwn = document.querySelector(".inbox a.item[aria-current]");
+  if (field && isOwn) chat(field);
+  else document.querySelector(".inbox a.item[href^='/conversations/']")?.click();
 }, 300);

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::mail::parse;
 use super::providers::{accept, mock};
-use super::site::{Client, Reply, Site};
+use super::site::{Client, Reply, Site, preset};
 
 on_both!(
     an_answered_mail_stays_with_its_owner_until_the_customer_writes,
@@ -418,7 +418,7 @@ async fn a_wrong_change_is_refused_whole(site: Site) {
         (unassigned(), vec![])
     );
     for key in ["reply_minutes = 0", "assignment = 'ring'"] {
-        let text = format!("kind = 'chat'\nqueue = 'support'\n{key}");
+        let text = format!("{key}\n{}", preset("chat"));
         site.put("channel/web", &text, None).await.refused(400, key.split(' ').next().unwrap());
     }
 }

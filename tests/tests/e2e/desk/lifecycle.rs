@@ -20,7 +20,8 @@ use tests::desk::{
 
 use crate::run;
 
-const MAILS: usize = 50;
+const MAILS: usize = 10;
+const OWNED: usize = 50;
 
 async fn list(api: &Api, state: &str, medium: &str) -> Result<Vec<String>> {
     let mut ids = Vec::new();
@@ -50,11 +51,49 @@ async fn status(api: &Api, id: &str) -> Result<Value> {
     Ok(api.get(&format!("/v1/conversations/{id}")).await?["conversation"]["status"].take())
 }
 
+async fn give_all_mail(api: &Api, agent: &str) -> Result<()> {
+    let mut ids = wait_for_count(api, "waiting", "email", MAILS - 4).await?;
+    let contact =
+        api.post("/v1/contacts", &json!({ "profile": { "emails": ["c@example.org"] } })).await?;
+    for _ in MAILS..OWNED {
+        let begun = json!({ "contact_id": contact, "channel": "mail", "subject": "Offer" });
+        ids.push(api.post("/v1/conversations", &begun).await?);
+    }
+    for id in ids {
+        change(api, &id, json!({ "agent": agent })).await?;
+    }
+    Ok(())
+}
+
+async fn accept_three_chats(desk: &Desk, api: &Api, page: &Client) -> Result<()> {
+    for number in 0..3 {
+        write_in_chat(desk, &json!({ "sub": number.to_string() }), "0", "Hello").await?;
+    }
+    for count in 1..=3 {
+        let offer = page.item("offered").await?;
+        page.command(json!({ "type": "accept", "ticket": offer.ticket })).await?;
+        wait_for_count(api, "active", "chat", count).await?;
+    }
+    for state in page.states().iter() {
+        let offers = state.items.iter().filter(|item| item.state == "offered");
+        ensure!(offers.clone().count() <= 1, "{state:?}");
+        ensure!(
+            offers.clone().all(|it| (it.data["is_silent"] == true) == (it.data["kind"] == "email")),
+            "{state:?}"
+        );
+    }
+    Ok(())
+}
+
 #[test]
 fn mail_comes_silently_chats_ring_in_turn_and_calls_still_arrive() {
     run(async {
         let mesh = start_mesh(&["fra1"]).await?.mesh;
         let mut desk = init(&mesh).await?;
+        desk.edit("centre.toml", |text| text.replace("wrap_s = 60", "wrap_s = 0"))?;
+        desk.edit("menu.toml", |text| {
+            text.split("[steps").take(1).chain(["[steps.start]\nqueue = 'support'\n"]).collect()
+        })?;
         desk.connect(&mesh, HOTLINE).await?;
         mesh.meshctl_line("tenants set acme --destinations +656").await?;
         let mail = MailServer::start(&mut desk).await?;
@@ -80,26 +119,7 @@ fn mail_comes_silently_chats_ring_in_turn_and_calls_still_arrive() {
         change(&api, &owned[0], json!({ "status": "pending" })).await?;
         wait_for_count(&api, "active", "email", 4).await?;
 
-        for number in 0..3 {
-            write_in_chat(&desk, &json!({ "sub": number.to_string() }), "0", "Hello").await?;
-        }
-        for count in 1..=3 {
-            let offer = page.wait_for_item("offered").await?;
-            page.command(json!({ "type": "accept", "ticket": offer.ticket })).await?;
-            wait_for_count(&api, "active", "chat", count).await?;
-        }
-        for state in page.states().iter() {
-            let offers = state.items.iter().filter(|item| item.state == "offered");
-            ensure!(offers.clone().count() <= 1, "{state:?}");
-            ensure!(
-                offers.clone().all(|it| it.data["is_silent"] == (it.data["kind"] == "email")),
-                "{state:?}"
-            );
-        }
-
-        for waiting in wait_for_count(&api, "waiting", "email", MAILS - 4).await? {
-            change(&api, &waiting, json!({ "agent": id })).await?;
-        }
+        give_all_mail(&api, &id).await?;
         let unix_ms = SystemTime::UNIX_EPOCH.elapsed()?.as_secs() * 1_000;
         change(&api, &owned[1], json!({ "status": "snoozed", "snoozed_until": unix_ms + 6_000 }))
             .await?;
@@ -119,14 +139,16 @@ fn mail_comes_silently_chats_ring_in_turn_and_calls_still_arrive() {
         })?;
         let callers = Callers::start(&mesh, "fra1")?;
         callers.dial(CUSTOMER, HOTLINE);
-        eventually("the agent has the call", TIMEOUT, async || {
+        let call = eventually("the agent has the call", TIMEOUT, async || {
             Ok(page.items().into_iter().find(|item| item.from.is_some() && item.state == "active"))
         })
         .await?;
 
+        page.command(json!({ "type": "end", "ticket": call.ticket })).await?;
+        accept_three_chats(&desk, &api, &page).await?;
         drop(page);
         wait_for_count(&api, "waiting", "chat", 3).await?;
-        ensure!(list(&api, "active", "email").await?.len() == MAILS);
+        ensure!(list(&api, "active", "email").await?.len() == OWNED);
         ensure!(status(&api, &owned[0]).await? == "pending");
         Ok(())
     });
@@ -169,7 +191,7 @@ fn long_the_last_release_keeps_serving_while_this_one_upgrades_its_database() {
         let mut new = Desk::new(&bin_dir()?, copy.dir, copy.address)?;
         new.serve().await?;
         let new_api = Api { address: new.address, ..old_api.clone() };
-        // It pings a connection that has been idle for this long.
+        // A request that is under way during the migration may fail, as in a failover of the database.
         tokio::time::sleep(Duration::from_secs(2)).await;
         ensure!(read_often().await?.iter().all(|after| *after == before));
         let upgraded =

@@ -14,6 +14,7 @@ mod inbox;
 mod lifecycle;
 mod live;
 mod mail;
+mod notifications;
 mod operation;
 pub(crate) mod page;
 mod parties;

@@ -167,7 +167,7 @@ impl Conversation {
             (COALESCE((SELECT position FROM message WHERE id = $2 AND conversation_id = $1), -1), $2) LIMIT 1";
         match db.one(sql, args![&self.id, seen, &cx.principal.id]).await? {
             None => Ok(()),
-            Some(Kind::Inbound) => Err(new_message("the customer has just written again")),
+            Some((Kind::Inbound,)) => Err(new_message("the customer has just written again")),
             Some(_) => Err(new_message("a colleague has just replied")),
         }
     }
