@@ -1,6 +1,7 @@
 import "./changes.test";
 import "./language.test";
 import "./layers.test";
+import "./live.test";
 import "./mentions.test";
 import "./phone.test";
 import "./polling.test";

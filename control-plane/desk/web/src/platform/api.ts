@@ -34,6 +34,9 @@ export class Refusal extends Problem {
   metadata: Record<string, string> = {};
 }
 
+const outage = (status: number) =>
+  new Problem(status, t("Desk does not respond."), t("Calls go on without it."));
+
 async function send(method: string, path: string, body?: unknown, abort?: AbortSignal) {
   const isJson = body !== undefined && !(body instanceof Blob);
   const json = isJson ? JSON.stringify(body) : undefined;
@@ -46,10 +49,14 @@ async function send(method: string, path: string, body?: unknown, abort?: AbortS
     keepalive: document.hidden && json !== undefined && json.length < KEEPALIVE_CHARS_MAX,
     signal: abort ? AbortSignal.any([timeout, abort]) : timeout,
   }).catch(() => {
-    throw new Problem(0, t("Desk does not respond."), t("Calls go on without it."));
+    throw outage(0);
   });
   if (response.ok) return response;
-  const problem = await response.json().catch(() => ({ detail: `HTTP ${response.status}` }));
+  const problem = await response.json().catch(() => {
+    // A proxy answers in desk's place.
+    if ([502, 503, 504].includes(response.status)) throw outage(response.status);
+    return { detail: `HTTP ${response.status}` };
+  });
   if (problem.reason === "NO_IDENTITY" && me.value !== null) me.set(null);
   const fix = problem.reason === "INVALID" ? "" : problem.fix;
   const { detail, reason, fields = [], metadata = {} } = problem;

@@ -4,6 +4,7 @@ import { useLayoutEffect, useRef } from "preact/hooks";
 export function useFollow(startsAtEnd = true) {
   const ref = useRef<HTMLOListElement>(null);
   const isAtEnd = useRef(startsAtEnd);
+  const top = useRef(0);
   const follow = () => isAtEnd.current && ref.current?.scrollTo(0, ref.current.scrollHeight);
   useLayoutEffect(() => void follow());
   useLayoutEffect(() => {
@@ -13,7 +14,10 @@ export function useFollow(startsAtEnd = true) {
     return () => observer.disconnect();
   }, []);
   const onScroll = ({ currentTarget: list }: { currentTarget: HTMLOListElement }) => {
-    isAtEnd.current = list.scrollHeight - list.scrollTop - list.clientHeight < 80;
+    const isNearEnd = list.scrollHeight - list.scrollTop - list.clientHeight < 80;
+    // The browser also scrolls down by itself when the text above grows.
+    isAtEnd.current = isNearEnd || (isAtEnd.current && list.scrollTop >= top.current);
+    top.current = list.scrollTop;
   };
   return { ref, onScroll, onLoadCapture: follow };
 }

@@ -76,7 +76,12 @@ export function Menu({
       >
         {button}
       </button>
-      {isOpen && <div class={`menu ${place}`}>{props.children}</div>}
+      {/* It takes the focus of a click on plain text, which would otherwise leave and close it. */}
+      {isOpen && (
+        <div class={`menu ${place}`} tabIndex={-1}>
+          {props.children}
+        </div>
+      )}
     </div>
   );
 }

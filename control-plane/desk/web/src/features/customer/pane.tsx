@@ -28,7 +28,13 @@ import { useFallbackInterval } from "../../platform/polling";
 import { CallerListing, screeningAction, screeningReasons } from "../../records/calls/screening";
 import { openCaseDialog, stateOfCase } from "../../records/cases/forms";
 import { ContactDialog } from "../../records/contacts/list";
-import { iconOf, mediumName } from "../../records/conversations/names";
+import {
+  type Conversation,
+  customerName,
+  iconOf,
+  mediumName,
+} from "../../records/conversations/names";
+import { VisitorDetails } from "../../records/conversations/visitor";
 import { WriteButton } from "../../records/conversations/write";
 import { NumberLink } from "../../records/tickets/number-link";
 import { LikelyMatch } from "./match";
@@ -168,8 +174,8 @@ interface SummaryProps {
   contact: Contact;
   /** The line below the name. */
   note?: string;
-  /** What to call a contact that has no name, number or address. */
-  unnamed?: string;
+  /** The one beside it, which names an anonymous visitor and has its own way to a case. */
+  conversation?: Conversation;
   /** A lead is called through its campaign, which checks the hours and the do-not-call lists. */
   isLead?: boolean;
   children?: Children;
@@ -192,7 +198,7 @@ function NameButton({ contact }: { contact: Contact }) {
   );
 }
 
-export function Summary({ contact, note, unnamed, isLead, children }: SummaryProps) {
+export function Summary({ contact, note, conversation, isLead, children }: SummaryProps) {
   const { profile } = contact;
   const now = useNow();
   const connectors = useConnectors();
@@ -210,7 +216,7 @@ export function Summary({ contact, note, unnamed, isLead, children }: SummaryPro
         </span>
         <div class="truncate">
           <b>
-            <bdi>{contactName(contact, unnamed)}</bdi>
+            <bdi>{contactName(contact, conversation && customerName(conversation))}</bdi>
           </b>
           <p class="small muted">{note ?? (can("privacy") && contact.pseudonym)}</p>
           <NameButton contact={contact} />
@@ -237,7 +243,9 @@ export function Summary({ contact, note, unnamed, isLead, children }: SummaryPro
             profile.emails.length > 0 &&
             profile.emails.map((email) => (
               <div key={email}>
-                {email}{" "}
+                {email
+                  .split("@")
+                  .flatMap((part, index) => (index ? [<wbr key={part} />, `@${part}`] : part))}{" "}
                 {contact.claimed_emails.includes(email) && (
                   <span class="tag">{t("Not confirmed")}</span>
                 )}
@@ -256,7 +264,7 @@ export function Summary({ contact, note, unnamed, isLead, children }: SummaryPro
       />
       <div class="row wrap files">
         <WriteButton contact={contact} />
-        {can("cases") && (
+        {can("cases") && !conversation && (
           <Button icon="case" onClick={() => openCaseDialog(contact.id)}>
             {t("New case")}
           </Button>
@@ -379,16 +387,14 @@ export function CustomerPane({
   isExpected,
   isCall,
   isLead,
-  unnamed,
-  aboutCustomer,
+  conversation,
   children,
 }: {
   query: Query<Contact>;
   isExpected: boolean;
   isCall?: boolean;
   isLead?: boolean;
-  unnamed?: string;
-  aboutCustomer?: Children;
+  conversation?: Conversation;
   children?: Children;
 }) {
   const contact = query.data;
@@ -413,10 +419,12 @@ export function CustomerPane({
                   contact={contact}
                   isLead={isLead}
                   note={isCall && contact.profile.phones[0] ? t("Matched by caller ID") : ""}
-                  unnamed={unnamed}
+                  conversation={conversation}
                 >
                   {!isLead && <LikelyMatch key={contact.id} contactId={contact.id} />}
-                  {aboutCustomer}
+                  {conversation?.medium === "chat" && (
+                    <VisitorDetails conversationId={conversation.id} />
+                  )}
                 </Summary>
                 {children}
                 <section>

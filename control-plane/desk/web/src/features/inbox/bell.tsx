@@ -7,6 +7,7 @@ import {
   refreshOperations,
   request,
   type Schemas,
+  useLatestQuery,
   useQuery,
   useUserNames,
 } from "../../platform/api";
@@ -16,7 +17,7 @@ import { Menu } from "../../platform/menu";
 import { Count } from "../../platform/navigation";
 import { Failure, Loaded, setTitle } from "../../platform/page";
 import { useInboxChanges, useInboxCounts } from "../../records/conversations/live";
-import { mediumName } from "../../records/conversations/names";
+import { customerName, mediumName } from "../../records/conversations/names";
 import { chimeOnce } from "../../records/tickets/audio";
 import { notifyOnDesktop, wantsNotification } from "../../records/tickets/notifications";
 import { currentAgent, liveCallOf } from "../../records/tickets/phone";
@@ -45,7 +46,10 @@ function Entries() {
   );
   const markRead = (ids?: string[]) =>
     action.run(() => request("POST /v1/notifications/read", {}, { ids }));
+  const ids = [...new Set(query.data?.items.map((entry) => entry.conversation_id))].join();
+  const conversations = useLatestQuery("GET /v1/conversations", ids ? { ids } : null, ONCE).data;
   const row = (entry: Entry) => {
+    const found = conversations?.items.find(({ id }) => id === entry.conversation_id);
     const [icon, text] = describe(entry, nameOf);
     return (
       <a
@@ -55,7 +59,14 @@ function Entries() {
         onClick={() => entry.is_read || markRead([entry.id])}
       >
         <Icon name={icon} />
-        <span class="grow">{text}</span>
+        <div class="grow">
+          {text}
+          {found && (
+            <p class="truncate small secondary">
+              <bdi>{customerName(found)}</bdi> · <bdi>{found.subject || found.question}</bdi>
+            </p>
+          )}
+        </div>
         <time class="small muted">{recently(entry.at)}</time>
       </a>
     );

@@ -14,7 +14,6 @@ import {
   customerName,
   stateOfConversation,
 } from "../../records/conversations/names";
-import { VisitorDetails } from "../../records/conversations/visitor";
 import { conversationOf } from "../../records/tickets/items";
 import { useAgent } from "../../records/tickets/phone";
 import { CustomerPane } from "../customer/pane";
@@ -149,12 +148,7 @@ export function ConversationPanes({ id, back }: { id: string; back: string }) {
           </Loaded>
         )}
       </main>
-      <CustomerPane
-        query={contact}
-        isExpected={Boolean(conversation)}
-        unnamed={conversation && customerName(conversation)}
-        aboutCustomer={conversation?.medium === "chat" && <VisitorDetails conversationId={id} />}
-      >
+      <CustomerPane query={contact} isExpected={Boolean(conversation)} conversation={conversation}>
         {transcript && (
           <Details
             transcript={transcript}

@@ -167,7 +167,9 @@ export function Details({
     [t("Channel")]: [mediumName(conversation), conversation.received > 0 && identity]
       .filter(Boolean)
       .join(" · "),
-    [t("Sender")]: conversation.medium !== "email" && address && <NumberLink number={address} />,
+    [t("Sender")]: !["email", "chat"].includes(conversation.medium) && address && (
+      <NumberLink number={address} />
+    ),
     [t("Language")]: languageName(conversation.language),
     [t("Translate")]:
       changer &&

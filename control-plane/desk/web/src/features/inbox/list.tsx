@@ -133,7 +133,7 @@ function Heading({ row, view }: { row: Row; view: View }) {
 
 function NoRows({ view, params }: List) {
   const titles: Partial<Record<View, string>> = {
-    mine: t("Nothing at the moment"),
+    mine: t("You have no conversations"),
     unassigned: t("Nobody is waiting"),
     mentions: t("Nobody has mentioned you"),
   };

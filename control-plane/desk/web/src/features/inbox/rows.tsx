@@ -144,7 +144,10 @@ export function ConversationRow({ row, href, isCurrent, now }: ConversationRowPr
     >
       <div class="row">
         <p class="truncate" dir="auto">
-          {subject || (waiting_since ? preview : question || preview)}
+          {subject ||
+            ((waiting_since || unread) && conversation.is_unanswered
+              ? preview
+              : question || preview)}
         </p>
         {row.is_mentioned && !unread && <span class="count new">@</span>}
         <Count unread={unread} />

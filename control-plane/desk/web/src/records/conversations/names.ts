@@ -40,15 +40,17 @@ export function mediumName({ medium, channel }: Pick<Conversation, "medium" | "c
 }
 
 export function stateOfConversation(conversation: Conversation): State {
-  const { state, status, snoozed_until, waiting_since } = conversation;
+  const { state, status, snoozed_until, waiting_since, is_unanswered } = conversation;
   if (state === "bot") return { tone: "busy", word: t("With the bot") };
   if (state === "waiting") return { tone: "warn", word: t("Unassigned") };
   if (state === "closed") return { tone: "idle", word: t("Resolved conversation") };
   if (status === "pending") return { tone: "idle", word: t("Waiting for the customer") };
   if (snoozed_until)
     return { tone: "idle", word: t("Snoozed until {0}", nearMoment(snoozed_until)) };
-  return waiting_since
-    ? { tone: "warn", word: t("Needs a reply") }
+  if (waiting_since) return { tone: "warn", word: t("Needs a reply") };
+  // No reply is owed to a visitor who has left.
+  return is_unanswered
+    ? { tone: "idle", word: t("Not answered") }
     : { tone: "ok", word: t("Replied") };
 }
 
