@@ -9,6 +9,7 @@ use desk_platform::{SECOND, now};
 use desk_records::contacts::upgrade;
 use desk_records::conversations::channel::Channel;
 use desk_records::conversations::inbound;
+use desk_records::search::index_queued;
 use serde_json::{Value, json};
 
 use super::contacts::import;
@@ -368,6 +369,12 @@ async fn export(site: &Site, contact: &str) -> String {
     text
 }
 
+async fn count_found(site: &Site, query: &str) -> usize {
+    index_queued(&site.desk).await.unwrap();
+    let found = site.api.send("POST /v1/search", json!({ "query": query })).await.ok();
+    found["items"].as_array().unwrap().len()
+}
+
 /// Returns a conversation of a colleague, in which the customer is copied and answers with a file.
 async fn take_part(site: &Site, root: &str) -> String {
     let head = format!("From: colleague@example.net\nCc: {CUSTOMER}\nMessage-ID: <{root}>");
@@ -388,6 +395,7 @@ async fn export_and_erasure_cover_all_of_a_persons_mail(site: Site) {
         assert!(exported.contains(part), "{part}: {exported}");
     }
     assert!(!exported.contains("Please approve"));
+    assert_eq!(count_found(&site, "Zanzibar").await, 2);
     let mut file = Vec::new();
     backup::write(&site.desk, &mut file, &mut |_| ()).await.unwrap();
 
@@ -412,6 +420,9 @@ async fn export_and_erasure_cover_all_of_a_persons_mail(site: Site) {
         }
         assert!(site.desk.files.paths("attachments").await.unwrap().is_empty());
         assert_eq!(site.rows("contact_email").await.len(), 1);
+        for (query, count) in [("Zanzibar", 0), (CUSTOMER, 0), ("Please approve", 1)] {
+            assert_eq!(count_found(site, query).await, count, "{query}");
+        }
         let stored = site.everything().await;
         assert!(!stored.contains("Zanzibar") && !stored.contains(CUSTOMER));
 

@@ -73,12 +73,14 @@ fn an_agent_replies_to_all_merges_a_match_and_erases_a_person() {
 
         write_in_chat(&desk, &json!({ "sub": "7", "email": ANA }), "1", "It is me again").await?;
         let chat = find(&api, "").await?;
-        go(&page, &format!("/contacts/{}", chat["contact_id"].as_str().context("no id")?)).await?;
-        shows(&page, "has typed ana@example.org.*Ana Customer\\s+Gets its mail").await?;
-        inspect(&page, "desk-claimed-address").await?;
         go(&page, &path(&chat, "")).await?;
         shows(&page, "Likely match.*Ana Customer.*anybody could have typed it").await?;
         inspect(&page, "desk-likely-match").await?;
+        go(&page, &format!("/contacts/{}", chat["contact_id"].as_str().context("no id")?)).await?;
+        shows(&page, "has typed ana@example.org.*Ana Customer\\s+Gets its mail").await?;
+        inspect(&page, "desk-claimed-address").await?;
+        click(&page, "Confirm the address").await?;
+        page.wait_for("!document.body.innerText.includes('has typed')").await?;
         click(&page, "Merge").await?;
         api.wait_until(&format!("/v1{}", path(&chat, "")), |it| {
             it["conversation"]["contact_id"] == *ana
@@ -87,10 +89,12 @@ fn an_agent_replies_to_all_merges_a_match_and_erases_a_person() {
 
         let twin = json!({ "profile": { "name": "Ana Twice", "emails": [ANA] } });
         api.post("/v1/contacts", &twin).await?;
-        go(&page, "/duplicates").await?;
+        go(&page, "/contacts/duplicates").await?;
         shows(&page, "ana@example.org\\s+Ana Customer\\s+Ana Twice").await?;
         inspect(&page, "desk-duplicates").await?;
+        api.send("POST /v1/do-not-call-requests", &json!({ "number": "+12025550143" })).await?;
         go(&page, &format!("/contacts/{ana}")).await?;
+        shows(&page, "Do not call \\+12025550143").await?;
         click(&page, "Erase").await?;
         shows(&page, "Decide on each.*Ana Twice").await?;
         inspect(&page, "desk-erasure-decisions").await?;

@@ -5,6 +5,7 @@ import { can, request, type Schemas, useQuery } from "../../platform/api";
 import { t } from "../../platform/language";
 import { DownloadLink, Failure, Loaded, Page } from "../../platform/page";
 import {
+  DuplicatesPage,
   MergeChoice,
   refreshContacts as refresh,
   UndoButton,
@@ -129,7 +130,10 @@ function Privacy({ contact }: { contact: Contact }) {
   );
 }
 
-export function ContactPage({ id }: { id: string }) {
+export const ContactPage = ({ id }: { id: string }) =>
+  id === "duplicates" ? <DuplicatesPage /> : <ContactDetails id={id} />;
+
+function ContactDetails({ id }: { id: string }) {
   const query = useQuery("GET /v1/contacts/{id}", { id }, ONCE);
   const own = query.data?.members[0];
   const tools = own && can("edit_contacts") && (

@@ -25,7 +25,7 @@ export const refreshContacts = () =>
 export const ContactTabs = () => (
   <Tabs
     path={location.pathname}
-    tabs={{ "/contacts": t("Contacts"), "/duplicates": t("Duplicates") }}
+    tabs={{ "/contacts": t("Contacts"), "/contacts/duplicates": t("Duplicates") }}
   />
 );
 
