@@ -142,8 +142,8 @@ async fn change_the_settings(agent: &Page) -> Result<()> {
     shows(agent, "unknown field `titel`").await?;
     inspect(agent, "desk-case-types").await?;
     go(agent, "/settings/channels").await?;
-    click(agent, "Check").await?;
-    shows(agent, "support exists.*widget.js").await?;
+    agent.click("tbody button").await?;
+    shows(agent, "support exists.*Warning, websites: no website.*widget.js").await?;
     inspect(agent, "desk-channels").await
 }
 

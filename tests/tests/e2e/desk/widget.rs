@@ -50,7 +50,9 @@ fn a_closed_widget_takes_an_address_and_the_answer_by_mail_stays_out_of_it() {
             api.post(&format!("{path}/messages"), &json!({ "text": text, "is_note": is_note }))
                 .await?;
         }
-        desk.environment.extend(["faketime", "-m", "-f", "+3m"].map(Into::into));
+        // The command faketime would keep desk running after the test.
+        let later = ["LD_PRELOAD=/usr/$LIB/faketime/libfaketimeMT.so.1", "FAKETIME=+3m"];
+        desk.environment.extend(later.map(Into::into));
         desk.serve().await?;
         answer_by_mail(&mail).await?;
         let list = api.wait_for("/v1/conversations", "/items/1").await?;
@@ -131,5 +133,7 @@ async fn inspect_frame(page: &Page, name: &str) -> Result<()> {
     let world = page.command("Page.createIsolatedWorld", frame).await?;
     let script = json!({ "expression": source, "contextId": world["executionContextId"] });
     page.command("Runtime.evaluate", script).await?;
+    page.wait_for("(await axe.run({ runOnly: ['label'] })).passes[0].nodes[0].target.length > 1")
+        .await?;
     inspect(page, name).await
 }
