@@ -18,6 +18,7 @@ on_both!(
     a_snooze_ends_at_its_time_on_any_instance,
     an_absent_owner_loses_a_chat_at_once_and_a_mail_at_half_time,
     a_disabled_user_returns_everything,
+    a_minors_mail_leaves_an_owner_who_may_not_read_it,
     mail_is_assigned_without_ringing_up_to_the_capacity,
     of_two_who_take_a_conversation_one_succeeds,
     a_reply_is_refused_after_a_message_that_its_author_has_not_seen,
@@ -139,6 +140,8 @@ async fn a_snooze_ends_at_its_time_on_any_instance(site: Site) {
     let id = mail(&site, 1, "").await;
     let snooze = || json!({ "status": "snoozed", "snoozed_until": now() + HOUR });
     agent.change(&id, snooze()).await.ok();
+    // An instance of 0.3.0 submits the row's ticket, which must not be the one that has ended.
+    assert_eq!(site.rows("conversation").await[0]["ticket"], 2);
     assert_eq!(site.tickets::<Conversations>().await, [""; 0]);
     let restarted = site.sibling(&|text| text).await;
     wait(&restarted, 59 * MINUTE).await;
@@ -210,6 +213,27 @@ async fn a_disabled_user_returns_everything(site: Site) {
     mail(&site, 2, "").await;
     for id in [&pending, &resolved] {
         assert_eq!(standing(&site, id).await, unassigned());
+    }
+}
+
+async fn a_minors_mail_leaves_an_owner_who_may_not_read_it(site: Site) {
+    add_channels(&site, "").await;
+    let agent = Agent::new(&site, "agent").await;
+    for (customer, status) in [(1, "pending"), (2, "resolved")] {
+        let id = mail(&site, customer, "").await;
+        agent.answer(&id, status).await;
+        let path = format!(
+            "/v1/contacts/{}",
+            site.conversation(&id).await["contact_id"].as_str().unwrap()
+        );
+        let profile = json!({ "emails": [format!("c{customer}@example.org")] });
+        site.api
+            .send(&format!("PUT {path}"), json!({ "profile": profile, "is_minor": true }))
+            .await
+            .ok();
+        wait(&site, SECOND).await;
+        mail(&site, customer, "").await;
+        assert_eq!(standing(&site, &id).await, unassigned());
     }
 }
 

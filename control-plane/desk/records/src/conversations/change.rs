@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 use super::activity::{Activity, Cause};
 use super::status::{Priority, Status};
-use super::{Conversation, State, find_latest, labels, owners};
+use super::{Conversation, State, find_latest, labels};
 
 const SNOOZE_MAX: Duration = DAY.saturating_mul(366);
 
@@ -168,9 +168,7 @@ impl Conversation {
     }
 
     async fn give_to(&mut self, cx: &Context, db: &mut Db, agent: &UserId) -> Result<()> {
-        let owners = owners::load(cx, db).await?;
-        let may_read =
-            owners.get(agent).is_some_and(|rights| rights.sees_minors || !self.contact.is_minor);
+        let may_read = self.may_be_owned_by(cx, db, agent).await?;
         ensure!(may_read, invalid("agent", "must be the id of an enabled agent who may read it"));
         self.transfer_to_agent(cx, db, &cx.principal.id, agent).await
     }

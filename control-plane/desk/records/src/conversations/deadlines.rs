@@ -32,7 +32,7 @@ enum Case {
     IdleBot,
     IdleChat,
     AbsentOwner,
-    DisabledOwner,
+    OwnerWithoutRight,
 }
 
 pub(super) async fn end_snoozes(desk: &Desk, now: Timestamp) -> Result<()> {
@@ -50,22 +50,29 @@ pub(super) async fn handle_all(desk: &Desk, now: Timestamp) -> Result<()> {
     release_all(desk, now).await
 }
 
-/// Returns the conversations of owners who are disabled or absent to their queues.
+/// Returns the conversations of owners who are absent, or have lost the right to them, to their queues.
 async fn release_all(desk: &Desk, now: Timestamp) -> Result<()> {
     let mut db = desk.store.read().await?;
     let owners = owners::load(desk, &mut db).await?;
-    let sql = "SELECT id FROM account AS a WHERE EXISTS (SELECT 1 FROM conversation WHERE agent = a.id AND state = 'active')";
-    let agents: Vec<UserId> = db.all(sql, args![]).await?;
+    let sql = "SELECT id, 0 FROM account AS a WHERE EXISTS (SELECT 1 FROM conversation WHERE agent = a.id AND state = 'active') \
+        UNION SELECT agent, 1 FROM conversation WHERE state = 'active' AND contact_id IN (SELECT id FROM contact WHERE is_minor = 1)";
+    let agents: Vec<(UserId, bool)> = db.all(sql, args![]).await?;
+    let sql = "SELECT DISTINCT agent FROM conversation WHERE state = 'active' AND status = 'open'";
+    let mut absent: Vec<UserId> = db.all(sql, args![]).await?;
     let keeping = Policy::channels(&mut db, Policy::keeps_owner).await?;
     drop(db);
-    let (enabled, disabled): (Vec<_>, Vec<_>) =
-        agents.iter().partition(|agent| owners.contains_key(*agent));
-    for agent in disabled {
-        handle(desk, Case::DisabledOwner, "agent = $1 AND state = 'active'", args![agent], now)
-            .await?;
+    for (agent, has_minor) in &agents {
+        let condition = match owners.get(agent) {
+            None if !has_minor => "agent = $1 AND state = 'active'",
+            Some(rights) if *has_minor && !rights.sees_minors => {
+                "agent = $1 AND state = 'active' AND (SELECT is_minor FROM contact WHERE id = c.contact_id) = 1"
+            }
+            _ => continue,
+        };
+        handle(desk, Case::OwnerWithoutRight, condition, args![agent], now).await?;
     }
     let presence = Presence::of(desk);
-    let absent = Vec::from_iter(enabled.into_iter().filter(|agent| presence.is_absent(agent)));
+    absent.retain(|agent| presence.is_absent(agent));
     for agents in absent.chunks(BATCH as usize) {
         let condition = format!(
             "state = 'active' AND status = 'open' AND (kind <> 'email' OR release_at <= $1) AND agent IN ({}){}",
@@ -76,7 +83,7 @@ async fn release_all(desk: &Desk, now: Timestamp) -> Result<()> {
             }
         );
         let mut values = args![now];
-        values.extend(agents.iter().copied().map(Cell::from).chain(keeping.iter().map(Cell::from)));
+        values.extend(agents.iter().map(Cell::from).chain(keeping.iter().map(Cell::from)));
         handle(desk, Case::AbsentOwner, &condition, values, now).await?;
     }
     Ok(())
@@ -150,8 +157,8 @@ impl Conversation {
                 }
                 self.release(desk, db).await?;
             }
-            (Case::DisabledOwner, Some(agent))
-                if !owners::load(desk, db).await?.contains_key(&agent) =>
+            (Case::OwnerWithoutRight, Some(agent))
+                if !self.may_be_owned_by(desk, db, &agent).await? =>
             {
                 self.release(desk, db).await?;
             }

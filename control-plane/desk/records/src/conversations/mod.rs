@@ -41,7 +41,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 pub use self::api::messages::find as find_message;
-use self::events::{ConversationClosed, ConversationCreated, ConversationDeleted, MessageReceived};
+use self::events::{ConversationClosed, ConversationCreated, MessageReceived};
 use self::message::Content;
 pub use self::status::{Priority, Status};
 use crate::contacts::Contact;
@@ -76,7 +76,7 @@ pub fn register(app: &mut App) {
     app.periodic("conversation upgrade", upgrade::INTERVAL, |desk| {
         Box::pin(upgrade::sync_all(desk))
     });
-    app.on::<ConversationDeleted>(timing::delete_running);
+    app.periodic("timings", SWEEP_INTERVAL, |desk| Box::pin(timing::delete_orphans(desk)));
     app.periodic("attachments", SWEEP_INTERVAL, |desk| Box::pin(attachments::sweep(desk, now())));
     app.folder(attachments::FOLDER);
     personal_data::declare(app, data::Conversations);
@@ -245,6 +245,8 @@ impl Conversation {
         thread: String,
     ) -> Result<Self> {
         let profile = contact.profile(&desk.keys)?;
+        // It may lock the root of a merged contact, which must not happen after the lock of the sequence.
+        contact.touch(db).await?;
         let row = Row {
             id: new_id().into(),
             contact_id: contact.id.clone(),

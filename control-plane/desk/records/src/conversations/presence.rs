@@ -120,7 +120,9 @@ impl Presence {
 pub(super) async fn list(cx: Context, _: NoParams, _: Empty) -> Result<PresenceView> {
     let presence = Presence::of(&cx);
     let roster = presence.roster();
-    let items = roster.connected.values().cloned().collect();
+    // The router, too, tells an outsourced agent nothing about others.
+    let items =
+        roster.connected.values().filter(|_| !cx.principal.is_outsourced()).cloned().collect();
     Ok(PresenceView { items, queues: roster.queues.values().cloned().collect() })
 }
 

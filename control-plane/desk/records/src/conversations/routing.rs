@@ -28,8 +28,10 @@ const SUSPENDED: &str = "suspended";
 
 pub struct Conversations;
 
-fn capacity(rights: &Rights, is_email: bool) -> i64 {
-    if is_email { rights.capacity.email } else { rights.capacity.chat }.into()
+/// An agent with a token from elsewhere has the capacity that the router knows.
+fn capacity(rights: Option<&Rights>, is_email: bool) -> i64 {
+    let own = |rights: &Rights| if is_email { rights.capacity.email } else { rights.capacity.chat };
+    rights.map_or(i64::MAX, |rights| own(rights).into())
 }
 
 /// Returns the row of a ticket that has not been replaced.
@@ -52,7 +54,7 @@ impl Row {
             AND CASE WHEN kind = 'email' THEN 1 ELSE 0 END = $2 AND (entered_at, id) < ($3, $4)";
         let others: i64 = db.one(sql, args![agent, is_email, before, &self.id]).await?.unwrap_or(0);
         let owners = owners::load(desk, db).await?;
-        Ok(owners.get(agent).is_some_and(|rights| others < capacity(rights, is_email)))
+        Ok(others < capacity(owners.get(agent), is_email))
     }
 }
 
@@ -71,7 +73,7 @@ async fn list_owned(desk: &Desk, db: &mut Db) -> Result<Vec<Listed>> {
     let presence = Presence::of(desk);
     let listed = rows.into_iter().filter_map(|(ticket, agent, is_email, place, queue)| {
         let has_slot =
-            place <= capacity(owners.get(&agent)?, is_email) && !presence.is_absent(&agent);
+            place <= capacity(owners.get(&agent), is_email) && !presence.is_absent(&agent);
         has_slot.then(|| Listed { ticket, revision: format!("{agent} {queue}") })
     });
     Ok(listed.take(TICKETS_MAX).collect())
@@ -115,12 +117,14 @@ impl Tickets for Conversations {
     }
 
     async fn ending(desk: &Desk, ticket: &str) -> Result<(Option<&'static str>, Option<String>)> {
-        let Some(row) = find_row(&mut desk.store.read().await?, ticket).await? else {
-            return Ok((None, None));
-        };
+        let (id, number) = read_ticket(ticket);
+        let row: Option<Row> =
+            desk.store.one("SELECT * FROM conversation WHERE id = $1", args![id]).await?;
+        let Some(row) = row else { return Ok((None, None)) };
         Ok(match row.status() {
-            Status::Open => (Some(SUSPENDED), None),
+            Status::Open => ((row.ticket == number).then_some(SUSPENDED), None),
             Status::Pending | Status::Snoozed => (Some(COMPLETED), None),
+            Status::Resolved if row.ticket != number => (None, None),
             Status::Resolved => (row.agent.is_some().then_some(COMPLETED), row.disposition),
         })
     }
@@ -177,6 +181,8 @@ impl Tickets for Conversations {
             // repetition, the ticket of such an owner is no longer listed.
             Waiting | Offered if row.state == State::Active => return Ok(Next::RepeatLater),
             Waiting | Recovering => true,
+            // An agent with a token from elsewhere accepts for themselves.
+            Offered if !owners::load(desk, &mut db).await?.contains_key(&agent) => true,
             Offered => {
                 Policy::load(&mut db, &row.channel, &row.kind).await?.assignment()
                     != Assignment::Auto

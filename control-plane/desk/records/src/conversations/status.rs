@@ -102,7 +102,13 @@ impl Conversation {
         self.details.asking = None;
         let is_undelivered = event == Event::Undelivered;
         let cause = if is_undelivered { Cause::Undelivered } else { Cause::Flow };
-        self.open_for_owner(desk, db, BOT, cause).await?;
+        // A flow chooses the queue of a resolved thread.
+        if is_undelivered || self.is_paused() {
+            self.open_for_owner(desk, db, BOT, cause).await?;
+        }
+        if is_undelivered && self.state == State::Active && self.release_at.is_none() {
+            self.row.release_at = Some(now() + self.policy(db).await?.reply_time() / 2);
+        }
         if matches!(self.state, State::Waiting | State::Active) {
             return Ok(());
         }
@@ -140,7 +146,7 @@ impl Conversation {
     ) -> Result<()> {
         let Some(agent) = self.agent.clone() else { return Ok(()) };
         let is_thread = self.state == State::Closed && self.kind == channel::EMAIL;
-        let reopens = is_thread && owners::load(desk, db).await?.contains_key(&agent);
+        let reopens = is_thread && self.may_be_owned_by(desk, db, &agent).await?;
         if !reopens && !self.is_paused() {
             return Ok(());
         }
@@ -156,6 +162,16 @@ impl Conversation {
         Ok(())
     }
 
+    pub(super) async fn may_be_owned_by(
+        &self,
+        desk: &Desk,
+        db: &mut Db,
+        agent: &UserId,
+    ) -> Result<bool> {
+        let owners = owners::load(desk, db).await?;
+        Ok(owners.get(agent).is_some_and(|rights| rights.sees_minors || !self.contact.is_minor))
+    }
+
     pub(super) async fn policy(&self, db: &mut Db) -> Result<Policy> {
         Policy::load(db, &self.channel, &self.kind).await
     }
@@ -166,13 +182,11 @@ impl Conversation {
         self.row.queue.clone_from(&chat.queue);
         let number = chat.number.unwrap_or_default();
         self.add_activity(db, BOT, Activity::Continued { number }).await?;
-        let owners = owners::load(desk, db).await?;
-        let may_read = |agent: &&UserId| {
-            owners.get(*agent).is_some_and(|rights| rights.sees_minors || !self.contact.is_minor)
-        };
-        match chat.agent.as_ref().filter(may_read) {
-            Some(agent) => self.transfer_to_agent(desk, db, ROUTER, agent).await,
-            None => self.enqueue(desk, db, None).await,
+        match &chat.agent {
+            Some(agent) if self.may_be_owned_by(desk, db, agent).await? => {
+                self.transfer_to_agent(desk, db, ROUTER, agent).await
+            }
+            _ => self.enqueue(desk, db, None).await,
         }
     }
 
@@ -283,12 +297,18 @@ impl Conversation {
             .await
     }
 
+    /// Also retires the ticket: a router would answer a repetition by 0.3.0 with its end, which closes it.
+    const fn pause(&mut self, status: Status) {
+        self.row.status = status;
+        self.row.ticket += 1;
+    }
+
     /// Needs an owner, whose capacity it frees.
     pub(super) async fn set_pending(&mut self, db: &mut Db, author: &str) -> Result<()> {
         if self.status == Status::Pending {
             return Ok(());
         }
-        self.row.status = Status::Pending;
+        self.pause(Status::Pending);
         self.row.snoozed_until = None;
         self.details.is_unanswered = false;
         self.end_response(db, Outcome::NoReply, now()).await?;
@@ -306,7 +326,7 @@ impl Conversation {
         if self.status == Status::Pending {
             self.run_resolution(db, now()).await?;
         }
-        self.row.status = Status::Snoozed;
+        self.pause(Status::Snoozed);
         self.row.snoozed_until = Some(until);
         self.add_activity(db, author, Activity::Snoozed { until }).await
     }

@@ -9,7 +9,6 @@ use desk_platform::store::{Db, args, label};
 use desk_platform::{Desk, Timestamp, millis, new_id, now};
 use serde::Serialize;
 
-use super::events::ConversationDeleted;
 use super::{Conversation, Row};
 use crate::hours::BusinessHours;
 
@@ -88,9 +87,9 @@ impl Conversation {
         at: Timestamp,
         agent: Option<&UserId>,
     ) -> Result<()> {
+        self.row.release_at = None;
         let Some(since) = self.row.waiting_since.take() else { return Ok(()) };
         self.row.due_at = None;
-        self.row.release_at = None;
         self.row.is_overdue = false;
         let business = BusinessHours::of_queue(db, &self.queue).await?.between(since, at);
         let sql = "UPDATE timing SET ended_at = $2, outcome = $3, agent = $4, queue = $5, duration_ms = $6, \
@@ -154,12 +153,8 @@ impl Conversation {
     }
 }
 
-/// What still runs could never end, and would count as overdue.
-pub(super) async fn delete_running(
-    _: &Desk,
-    db: &mut Db,
-    event: &ConversationDeleted,
-) -> Result<()> {
-    let sql = "DELETE FROM timing WHERE conversation_id = $1 AND ended_at IS NULL";
-    db.run(sql, args![&event.conversation_id]).await.map(drop)
+/// Deletes what was still running when its conversation was deleted. It would count as overdue for good.
+pub(super) async fn delete_orphans(desk: &Desk) -> Result<()> {
+    let sql = "DELETE FROM timing WHERE conversation_id IS NULL AND ended_at IS NULL";
+    desk.store.run(sql, args![]).await.map(drop)
 }

@@ -48,7 +48,10 @@ impl Conversation {
         if self.number.is_none() {
             self.row.number = Some(next_number(db).await?);
         }
-        let has_new_message = self.details.is_unanswered && self.received_at > Some(self.synced_at);
+        let sql = "SELECT id FROM message WHERE conversation_id = $1 AND kind = 'inbound' AND created_at >= $2 LIMIT 1";
+        let has_new_message = self.is_paused()
+            && self.details.is_unanswered
+            && db.exists(sql, args![&self.id, self.synced_at]).await?;
         if self.state != State::Active || has_new_message {
             self.row.status = Status::Open;
             self.row.snoozed_until = None;
