@@ -381,7 +381,7 @@ fn a_supervisor_makes_a_campaign_and_an_agent_previews_and_is_connected() {
         let text = format!("{COMMON}mode = 'predictive'\nconnect_s = 8");
         centre.api.send("PUT /v1/campaigns/renewals", &json!({ "text": text })).await?;
         await_call(&leads, &number(2)).await?;
-        fill(&page, "[aria-label=Status]", "away Break").await?;
+        super::page::choose_in_user_menu(&page, "Break").await?;
         shows(&page, "Call to Customer 2 · renewals.*On call").await?;
         finish_call(&page, "Voicemail").await?;
         let view = centre.await_lead("renewals", "machine").await?;

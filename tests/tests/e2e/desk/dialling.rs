@@ -10,7 +10,7 @@ use serde_json::json;
 use tests::console::{go, shows};
 use tests::desk::{Api, HOTLINE, TIMEOUT, start_mesh};
 
-use super::page::{allow_dialling, click, enter_number, open};
+use super::page::{allow_dialling, await_status, click, enter_number, open};
 use crate::console::pages::inspect;
 use crate::run;
 
@@ -66,12 +66,12 @@ fn an_agent_reaches_911_is_warned_of_a_listed_number_and_learns_why_a_transfer_f
         let browser = BrowserOptions::new(Engine::Chromium).start(mesh.dir()).await?;
         let page = open(&browser, &desk.link().await?).await?;
         click(&page, "Start taking calls").await?;
-        shows(&page, "Waiting for a call.*Connected").await?;
+        shows(&page, "Connected.*Waiting for a call").await?;
 
         dial(&page, "911").await?;
         await_call(&carrier, "911").await?;
         click(&page, "End call").await?;
-        page.wait_for("document.querySelector('.menu select').value === 'available'").await?;
+        await_status(&page, "Available").await?;
 
         dial(&page, UNKNOWN).await?;
         shows(&page, r"0149 is not a number that this phone can reach. \(SIP 404\)").await?;

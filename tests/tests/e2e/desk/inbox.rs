@@ -5,9 +5,10 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use serde_json::json;
-use tests::console::{self, has_loaded, shows};
+use tests::console::{self, go, has_loaded, shows};
 use tests::desk::{CHAT_SECRET, CUSTOMER, HOTLINE, init, start_mesh, write_in_chat};
 
+use super::page::open_row;
 use crate::run;
 
 const DELAY_MS: u32 = 300;
@@ -42,7 +43,9 @@ fn the_inbox_updates_every_second_with_300_ms_of_delay_and_five_changes_a_second
         write_in_chat(&desk, &customer, "0", "Hello").await?;
         let browser = BrowserOptions::new(Engine::Chromium).start(scene.mesh.dir()).await?;
         let page = console::open(&browser, &desk.link().await?).await?;
-        has_loaded(&page, "Waiting in your queues.*Hello").await?;
+        go(&page, "/inbox/unassigned").await?;
+        has_loaded(&page, "Needs a reply.*Hello").await?;
+        open_row(&page, "Hello").await?;
         delay_requests(&page).await?;
 
         page.run(OBSERVER).await?;
@@ -52,7 +55,7 @@ fn the_inbox_updates_every_second_with_300_ms_of_delay_and_five_changes_a_second
             let text = format!("Message {number}");
             write_in_chat(&desk, &customer, &number.to_string(), &text).await?;
         }
-        shows(&page, &format!("Waiting in your queues.*Message {MESSAGES}")).await?;
+        shows(&page, &format!("Needs a reply.*Message {MESSAGES}")).await?;
         let gaps: Vec<u32> = page.eval("gaps").await?;
         ensure!(
             gaps.iter().max().is_some_and(|&longest| longest <= GAP_MS_MAX),

@@ -12,7 +12,7 @@ use crate::console::pages::{inspect, load_axe};
 pub(super) const PAGES: [[&str; 4]; 12] = [
     ["live", "/live", r"support.*Agents.*you", "support"],
     ["contacts", "/contacts", "Erika Mustermann", "There are no contacts yet"],
-    ["reports", "/reports", r"Offered\s+1\s+1 answered", "No ticket has ended"],
+    ["reports", "/reports", r"Offered\s+1\s+1 answered", "No call has ended"],
     ["quality", "/quality", "No conversation has been scored", "No conversation has been scored"],
     ["erasures", "/privacy", "Nobody has been erased", "Nobody has been erased"],
     ["audit", "/privacy/audit", "note.create", "login.link"],
@@ -50,6 +50,26 @@ pub(crate) async fn fill(page: &Page, selector: &str, value: &str) -> Result<()>
         json!(value)
     ))
     .await
+}
+
+/// Clicks an entry of the user's menu, such as a status.
+pub(super) async fn choose_in_user_menu(page: &Page, entry: &str) -> Result<()> {
+    page.click(".me .dropdown > button").await?;
+    click(page, entry).await
+}
+
+pub(super) async fn await_status(page: &Page, status: &str) -> Result<()> {
+    page.wait_for(&format!("document.querySelector('.me .status').innerText === {status:?}")).await
+}
+
+/// Opens the conversation whose row in the inbox has this text.
+pub(super) async fn open_row(page: &Page, text: &str) -> Result<()> {
+    let row = format!(
+        "[...document.querySelectorAll('.inbox a.item')].find((it) => it.innerText.includes({text:?}))"
+    );
+    page.wait_for(&row).await?;
+    page.run(&format!("{row}.click()")).await?;
+    page.wait_for(&format!("{row}.ariaCurrent && document.querySelector('.thread')")).await
 }
 
 /// Fills in the fields of the open dialog by name, checks it, and submits it.

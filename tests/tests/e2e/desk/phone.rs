@@ -12,7 +12,7 @@ use tests::console::{self, go, shows};
 use tests::desk::{Api, HOTLINE, TIMEOUT, init, start_mesh};
 use tests::scene::Scene;
 
-use super::page::{click, enter_number, fill};
+use super::page::{await_status, choose_in_user_menu, click, enter_number, fill};
 use crate::console::pages::{inspect, load_axe};
 use crate::run;
 
@@ -168,7 +168,7 @@ async fn take_a_call(engine: Engine) -> Result<()> {
     centre.inspect(&page, "unplugged").await?;
     page.run("plug(true)").await?;
     centre.await_sound(true).await?;
-    page.wait_for("document.querySelector('.menu select').value === 'available'").await?;
+    await_status(&page, "Available").await?;
 
     let call = find_call(&page).await?;
     keep_entries_and_mute(&centre, &page).await?;
@@ -182,7 +182,7 @@ async fn take_a_call(engine: Engine) -> Result<()> {
 
 /// The last device of each kind.
 async fn choose_devices(centre: &Centre, page: &Page) -> Result<()> {
-    page.click("[aria-label='Audio and notifications']").await?;
+    choose_in_user_menu(page, "Audio and notifications").await?;
     page.wait_for("document.querySelector('.microphone select').length > 1").await?;
     for role in ["microphone", "speaker", "ringer"] {
         let select = format!(".device.{role} select");
@@ -206,7 +206,7 @@ async fn choose_devices(centre: &Centre, page: &Page) -> Result<()> {
     page.wait_for("globalThis.played").await?;
     centre.inspect(page, "devices").await?;
     click(page, "Allow").await?;
-    shows(page, "Offers appear on the desktop").await?;
+    shows(page, "Offers and messages appear on the desktop").await?;
     page.click("dialog header button").await?;
     page.wait_for("liveTracks().length === 1").await
 }
@@ -281,7 +281,7 @@ fn typed_numbers_are_read_failures_are_named_and_an_outcome_is_set_later() {
         let mut centre = Centre::start(Engine::Chromium).await?;
         let page = centre.open(&centre.desk.link().await?).await?;
         click(&page, "Start taking calls").await?;
-        shows(&page, "Waiting for a call.*Connected").await?;
+        shows(&page, "Connected.*Waiting for a call").await?;
         page.click("[aria-label='Call a number']").await?;
         enter_number(&page, "0000 1234 5").await?;
         shows(&page, "Dial 000012345 directly").await?;
@@ -324,8 +324,8 @@ fn typed_numbers_are_read_failures_are_named_and_an_outcome_is_set_later() {
         enter_number(&page, "911").await?;
         // Without `--country`, the trunk of `desk init` has none.
         shows(&page, r"911 is not a number that this phone can reach. \(SIP 404").await?;
-        shows(&page, "Nothing at the moment").await?;
-        page.wait_for("document.querySelector('.menu select').value === 'available'").await?;
+        page.wait_for("!document.querySelector('.softphone, .inbox .item')").await?;
+        await_status(&page, "Available").await?;
         centre.inspect(&page, "failed").await?;
         page.click("[aria-label='Call a number']").await?;
         enter_number(&page, "+1 202 555 0147").await?;

@@ -82,7 +82,7 @@ async fn set_password_and_log_in(page: &Page) -> Result<()> {
     inspect(page, "desk-login").await?;
     fill(page, ".login [name=password]", PASSWORD).await?;
     click(page, "Log in").await?;
-    visit(page, "desk-empty", "/", "You are not taking calls.*Connected").await
+    visit(page, "desk-empty", "/", "Connected.*You are not taking calls").await
 }
 
 async fn take_call_without_the_erp_and_desk(
@@ -99,6 +99,9 @@ async fn take_call_without_the_erp_and_desk(
     desk.process = None;
     page.click(".button.answer").await?;
     hear_caller(page).await?;
+    fill(page, ".composer textarea", "Ordered two headsets, to be shipped on Monday.").await?;
+    click(page, "Save note").await?;
+    shows(page, "Not saved yet, because desk does not respond").await?;
     visit(page, "desk-down", "/reports", "Desk does not respond").await?;
     click(page, "End call").await?;
     // The survey fails, and the menu ends the call.
@@ -118,7 +121,7 @@ async fn take_call_without_the_erp_and_desk(
     go(page, "/reports").await?;
     shows(page, r"Offered\s+1\s+1 answered").await?;
     go(page, "/").await?;
-    fill(page, ".composer textarea", "Ordered two headsets, to be shipped on Monday.").await?;
+    shows(page, "Ordered two headsets").await?;
     fill(page, ".composer select", "Sale").await?;
     click(page, "Done").await
 }
@@ -139,6 +142,8 @@ async fn name_the_caller(page: &Page) -> Result<String> {
 
 async fn take_call_with_the_erp(page: &Page, callers: &Callers) -> Result<()> {
     let call = callers.dial(CUSTOMER, HOTLINE);
+    shows(page, "Merge.*Incoming call from Erika Mustermann").await?;
+    go(page, "/").await?;
     shows(page, r"Ringing.*Example Trading GmbH.*Two headsets \(draft\)").await?;
     page.click(".button.answer").await?;
     // The card did not have to wait for a second offer.
@@ -150,6 +155,7 @@ async fn take_call_with_the_erp(page: &Page, callers: &Callers) -> Result<()> {
     click(page, "Save note").await?;
     shows(page, "Waiting in your queues.*0148.*same parcel").await?;
     inspect(page, "desk-workspace").await?;
+    ensure!(page.eval::<bool>("document.body.scrollWidth <= innerWidth").await?, "it is too wide");
     others.into_iter().for_each(|other| callers.agent.hang_up(other));
     click(page, "Check stock").await?;
     fill(page, "dialog input", "head").await?;

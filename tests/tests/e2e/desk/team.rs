@@ -1,1 +1,211 @@
-//! Agents who share an inbox.
+//! Two agents who share an inbox, in Chromium.
+
+use anyhow::{Result, ensure};
+use chaos::lab::desk::Desk;
+use chaos::peers::browser::{BrowserOptions, Engine, Page};
+use serde_json::json;
+use tests::console::{go, has_loaded, shows};
+use tests::desk::{Api, CHAT_SECRET, HOTLINE, init, start_mesh, write_in_chat};
+
+use super::page::{click, fill, open, open_row, submit};
+use crate::console::pages::{inspect, load_axe};
+use crate::run;
+
+const EDITOR: &str = ".composer textarea";
+const REPLY: &str = "We will send a new invoice.";
+const ALERT_MS_MAX: u32 = 2_000;
+
+/// Puts the page behind another window, and notes when each sign of a new message appears.
+const WATCH_ALERTS: &str = "(() => {
+  globalThis.alerts = {};
+  const note = (name) => (alerts[name] ??= Date.now());
+  document.hasFocus = () => false;
+  globalThis.Notification = class {
+    static permission = 'granted';
+    constructor(title) { note(title); }
+  };
+  chime.onplaying = () => note('sound');
+  new MutationObserver(() => {
+    if (document.title.startsWith('(1) ')) note('title');
+    if (document.querySelector('.nav .count.new')) note('navigation');
+    if (document.querySelector('.item.unread .count.new')) note('row');
+  }).observe(document, { subtree: true, childList: true, characterData: true });
+})()";
+
+/// Holds back what the page reads, as a slow link would, until it has sent something.
+const DELAY_READING: &str = "((fetch) => {
+  const { promise, resolve } = Promise.withResolvers();
+  globalThis.fetch = (path, options) =>
+    path.endsWith('/messages')
+      ? fetch(path, options).finally(resolve)
+      : promise.then(() => fetch(path, options));
+})(fetch)";
+
+async fn write(desk: &Desk, customer: &str, text: &str) -> Result<()> {
+    let id = text.replace(|it: char| !it.is_ascii_alphanumeric(), "");
+    write_in_chat(desk, &json!({ "sub": customer, "name": customer }), &id, text).await
+}
+
+async fn await_text(page: &Page, text: &str) -> Result<()> {
+    page.wait_for(&format!("document.querySelector({EDITOR:?}).value === {text:?}")).await
+}
+
+#[test]
+fn two_agents_are_alerted_mention_each_other_and_lose_no_text() {
+    run(async {
+        let scene = start_mesh(&["fra1"]).await?;
+        let mut desk = init(&scene.mesh).await?;
+        desk.connect(&scene.mesh, HOTLINE).await?;
+        desk.put("channel web", "chat", CHAT_SECRET, |text| text).await?;
+        desk.serve().await?;
+        let rights = json!({ "roles": ["agent"] });
+        let user = json!({ "email": "late@example.com", "name": "Late shift", "rights": rights });
+        Api::new(&desk).await?.post("/v1/users", &user).await?;
+        let start = async || BrowserOptions::new(Engine::Chromium).start(scene.mesh.dir()).await;
+        let (first_browser, second_browser) = tokio::try_join!(start(), start())?;
+        let agent = open(&first_browser, &desk.link().await?).await?;
+        let link = desk.run("link late@example.com").await?;
+        let colleague = open(&second_browser, &format!("{}&no-password", link.trim())).await?;
+
+        accept_two_chats(&agent, &desk).await?;
+        notice_a_message(&agent, &desk).await?;
+        label_and_filter(&agent).await?;
+        keep_drafts_apart(&agent).await?;
+        mention(&agent, &colleague).await?;
+        send_too_late(&agent, &desk).await?;
+        snooze_and_hand_over(&agent, &colleague).await?;
+        resolve_on_a_phone(&colleague).await
+    });
+}
+
+async fn accept_two_chats(agent: &Page, desk: &Desk) -> Result<()> {
+    click(agent, "Start taking calls").await?;
+    go(agent, "/contacts").await?;
+    for (customer, text) in [("Erika", "The invoice is wrong"), ("Max", "Where is my parcel?")] {
+        let before: String = agent.eval("location.pathname").await?;
+        write(desk, customer, text).await?;
+        shows(agent, &format!("New conversation with {customer}")).await?;
+        assert_eq!(agent.eval::<String>("location.pathname").await?, before);
+        click(agent, "Accept").await?;
+        agent
+            .wait_for(&format!("document.querySelector('.thread').innerText.includes({text:?})"))
+            .await?;
+        agent.wait_for("document.querySelector('.item[aria-current]')").await?;
+    }
+    agent.wait_for("!document.querySelector('.count.new') && document.title[0] !== '('").await
+}
+
+async fn notice_a_message(agent: &Page, desk: &Desk) -> Result<()> {
+    agent.run(WATCH_ALERTS).await?;
+    write(desk, "Erika", "It has the old address <x-stranger>").await?;
+    let sent_at = std::time::UNIX_EPOCH.elapsed()?.as_millis();
+    let signs = "['sound', 'New message', 'title', 'navigation', 'row']";
+    let waited = agent.wait_for(&format!("{signs}.every((it) => alerts[it])")).await;
+    let alerts: String = agent.eval("JSON.stringify(alerts)").await?;
+    ensure!(waited.is_ok(), "of {signs} there are only {alerts}");
+    let last: i64 = agent.eval(&format!("Math.max(...Object.values(alerts)) - {sent_at}")).await?;
+    ensure!(last <= ALERT_MS_MAX.into(), "{alerts} came up to {last} ms after the message");
+    agent.run("delete document.hasFocus").await?;
+    open_row(agent, "Erika").await?;
+    agent.wait_for("!document.querySelector('.count.new') && document.title[0] !== '('").await
+}
+
+async fn label_and_filter(agent: &Page) -> Result<()> {
+    agent.click("[aria-label='Edit the labels']").await?;
+    submit(agent, "labels", &[("name", "Invoice")]).await?;
+    agent.click("[aria-label='Rename Invoice']").await?;
+    agent.click("dialog header button").await?;
+    agent.click("[aria-label='Add or remove labels']").await?;
+    agent.click(".labels .menu input").await?;
+    agent.wait_for("document.querySelector('.item .tag')").await?;
+    open_row(agent, "Max").await?;
+    fill(agent, ".settings [aria-label=Priority]", "urgent").await?;
+    let await_rows = async |names: &str| {
+        let shown = "[...document.querySelectorAll('.item .who')].map((it) => it.innerText).join()";
+        agent.wait_for(&format!("{shown} === {names:?}")).await
+    };
+    await_rows("Max,Erika").await?;
+    agent.click("[aria-label=Filters]").await?;
+    fill(agent, ".filters [aria-label=Priority]", "urgent").await?;
+    await_rows("Max").await?;
+    agent.click(".nav a[href*='label=']").await?;
+    await_rows("Erika").await?;
+    open_row(agent, "Erika").await
+}
+
+async fn keep_drafts_apart(agent: &Page) -> Result<()> {
+    click(agent, "Internal note").await?;
+    fill(agent, EDITOR, "Is it paid?").await?;
+    click(agent, "Reply").await?;
+    await_text(agent, "").await?;
+    fill(agent, EDITOR, REPLY).await?;
+    shows(agent, "Draft saved").await?;
+    // Only desk can have the drafts now.
+    agent.run("sessionStorage.removeItem('conversation-drafts')").await?;
+    agent.reload().await?;
+    load_axe(agent).await?;
+    await_text(agent, REPLY).await?;
+    click(agent, "Internal note").await?;
+    await_text(agent, "Is it paid?").await
+}
+
+async fn mention(agent: &Page, colleague: &Page) -> Result<()> {
+    fill(agent, EDITOR, "Is it paid? @la").await?;
+    agent.wait_for("document.querySelector('[role=option]')").await?;
+    inspect(agent, "desk-mention").await?;
+    agent.click("[role=option]").await?;
+    await_text(agent, "Is it paid? @Late shift ").await?;
+    click(agent, "Save note").await?;
+    await_text(agent, REPLY).await?;
+    colleague.click(".bell .count.new").await?;
+    click(colleague, "you mentioned you in #").await?;
+    has_loaded(colleague, "old address.*Is it paid. @Late shift").await?;
+    shows(agent, "Late shift is viewing this").await?;
+    fill(agent, EDITOR, REPLY).await?;
+    shows(colleague, "you is typing a reply").await?;
+    colleague.wait_for("!document.querySelector('.count.new')").await
+}
+
+async fn send_too_late(agent: &Page, desk: &Desk) -> Result<()> {
+    agent.run(DELAY_READING).await?;
+    write(desk, "Erika", "Never mind the address").await?;
+    click(agent, "Send").await?;
+    shows(agent, "Never mind the address.*Not sent, because a new message").await?;
+    await_text(agent, REPLY).await?;
+    inspect(agent, "desk-collision").await?;
+    click(agent, "Send").await?;
+    await_text(agent, "").await?;
+    let sent = "[...document.querySelectorAll('.outbound .text')].map((it) => it.innerText).join()";
+    agent.wait_for(&format!("{sent} === {REPLY:?}")).await
+}
+
+async fn snooze_and_hand_over(agent: &Page, colleague: &Page) -> Result<()> {
+    agent.click("[aria-label=Snooze]").await?;
+    click(agent, "Tomorrow").await?;
+    shows(agent, r"Snoozed\s+1\b.*Snoozed until").await?;
+    click(colleague, "Take over").await?;
+    shows(agent, r"Owner\s+Late shift").await?;
+    colleague.click("[aria-label=Transfer]").await?;
+    fill(colleague, "dialog input", "you").await?;
+    shows(colleague, r"you\s+1 conversation\s+Available").await?;
+    submit(colleague, "transfer", &[("note", "It is paid.")]).await?;
+    shows(agent, r"It is paid\..*Owner\s+You").await?;
+    click(colleague, "Take over").await?;
+    shows(colleague, r"Owner\s+You").await
+}
+
+async fn resolve_on_a_phone(agent: &Page) -> Result<()> {
+    let size = json!({ "width": 390, "height": 800, "deviceScaleFactor": 1, "mobile": false });
+    agent.command("Emulation.setDeviceMetricsOverride", size).await?;
+    click(agent, "Reply").await?;
+    fill(agent, EDITOR, "Goodbye").await?;
+    let buttons =
+        "[...document.querySelectorAll('main .button')].map((it) => it.getBoundingClientRect())";
+    agent
+        .wait_for(&format!("innerWidth === 390 && {buttons}.every((it) => it.right <= 390)"))
+        .await?;
+    click(agent, "Send and resolve").await?;
+    click(agent, "Reopen").await?;
+    click(agent, "Show 2 earlier changes").await?;
+    shows(agent, "Goodbye.*Resolved by Late shift.*Opened by Late shift").await
+}

@@ -8,7 +8,7 @@ use tests::console::{self, go, shows};
 use tests::desk::{Api, HOTLINE, TIMEOUT, init, start_mesh};
 
 use super::diagnosis::await_doctor;
-use super::page::{click, open};
+use super::page::{await_status, click, open};
 use crate::console::pages::{inspect, load_axe};
 use crate::demo::RECORD;
 use crate::run;
@@ -74,7 +74,7 @@ fn a_new_administrator_answers_a_test_call_without_a_number_and_is_told_of_outag
         desk.serve().await?;
         let browser = BrowserOptions::new(Engine::Chromium).start(mesh.dir()).await?;
         let agent = open(&browser, &desk.link().await?).await?;
-        shows(&agent, "a second tab calls your menu.*Connected").await?;
+        shows(&agent, "Connected.*a second tab calls your menu").await?;
         inspect(&agent, "desk-test-offer").await?;
         agent.run(REFUSE_ONCE).await?;
         click(&agent, "Start taking calls").await?;
@@ -122,7 +122,7 @@ fn a_new_administrator_answers_a_test_call_without_a_number_and_is_told_of_outag
         scene.mesh.kill(&Node::pop("fra1"))?;
         shows(&agent, "The phone is not connected, so no call can reach you. Cannot connect to ws")
             .await?;
-        agent.wait_for("document.querySelector('.menu select').selectedOptions[0].text === 'Not connected'").await?;
+        await_status(&agent, "Not connected").await?;
         console::save_screenshots(&agent, "desk-outage").await
     });
 }
