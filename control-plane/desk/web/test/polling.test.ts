@@ -6,23 +6,28 @@ import { test } from "node:test";
 const MODULES = [
   "features/campaigns/preview.tsx",
   "features/customer/pane.tsx",
-  "features/workspace/inbox.tsx",
+  "features/inbox/labels.tsx",
+  "features/inbox/list.tsx",
   "features/workspace/page.tsx",
   "platform/api.ts",
   "records/calls/log.tsx",
   "records/calls/screening.tsx",
   "records/calls/transcript.tsx",
+  "records/conversations/live.ts",
   "records/conversations/write.tsx",
+  "records/tickets/targets.tsx",
 ];
 
 const queries = MODULES.flatMap((name) => {
   const source = readFileSync(`control-plane/desk/web/src/${name}`, "utf8");
-  const calls = source.matchAll(/use(?:Query|Pages)\(\s*"GET ([^"]+)"([^;]*);/g);
+  const calls = source.matchAll(/use(?:Query|LatestQuery|Pages)\(\s*"GET ([^"]+)"([^;]*);/g);
   return [...calls].map(([, path = "", rest = ""]) => ({ path, rest }));
-});
+})
+  // Only the dialog of a transfer asks for it.
+  .filter(({ path }) => path !== "/v1/presence");
 
 test("an open workspace asks only for its campaigns at the default interval", () => {
-  const frequent = queries.filter(({ rest }) => !/ONCE|SLOW|_000|useFallbackInterval/.test(rest));
+  const frequent = queries.filter(({ rest }) => !/ONCE|SLOW|INBOX_INTERVAL|_000|useFallbackInterval/.test(rest));
   assert.deepEqual(
     frequent.map(({ path }) => path),
     ["/v1/me/campaigns"],
