@@ -54,15 +54,26 @@ test("the stream names the ids of the queries and listeners, and the kinds that 
   assert.deepEqual(heard, ["inbox", "views"]);
 });
 
-test("a pacer runs its burst at once, and then the last action of each interval", async () => {
+test("a pacer runs its burst at once, and then the last action of each interval", (context) => {
+  let now = 1000;
+  const timers: { run: () => void; ms: number }[] = [];
+  context.mock.method(Date, "now", () => now);
+  context.mock.method(globalThis, "setTimeout", (run: () => void, ms = 0) =>
+    timers.push({ run, ms }),
+  );
+  context.mock.method(globalThis, "clearTimeout", () => {});
   const pacer = new Pacer(2, 500);
   const done: number[] = [];
-  const began = Date.now();
-  for (const number of [1, 2, 3]) pacer.run(() => done.push(number));
-  await new Promise<void>((resolve) => pacer.run(resolve));
-  assert.ok(Date.now() - began >= 490);
-  pacer.run(() => done.push(5));
+  for (const number of [1, 2, 3, 4]) pacer.run(() => done.push(number));
   assert.deepEqual(done, [1, 2]);
+  assert.deepEqual(
+    timers.map(({ ms }) => ms),
+    [500],
+  );
+  now += 500;
+  timers[0]?.run();
+  pacer.run(() => done.push(5));
+  assert.deepEqual(done, [1, 2, 4]);
   pacer.flush();
-  assert.deepEqual(done, [1, 2, 5]);
+  assert.deepEqual(done, [1, 2, 4, 5]);
 });
