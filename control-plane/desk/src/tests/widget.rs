@@ -67,6 +67,10 @@ async fn pass(site: &Site, duration: std::time::Duration) {
     site.run_jobs(now()).await;
 }
 
+async fn reply(agent: &Client, conversation: &str, body: Value) -> Reply {
+    agent.send(&format!("POST /v1/conversations/{conversation}/messages"), body).await
+}
+
 async fn mailed(site: &Site) -> Vec<Value> {
     site.rows("chat_mail").await.iter().map(|row| json!([row["id"], row["mail_id"]])).collect()
 }
@@ -270,21 +274,24 @@ async fn a_visitor_sees_typing_and_the_end_but_no_status(site: Site) {
 
 async fn only_unseen_replies_are_mailed_and_a_failure_reaches_the_agent(site: Site) {
     set_up(&site, "mail_channel = 'email'\ngreeting = 'Welcome'").await;
+    let (_, agent) = site.user("agent", json!({ "roles": ["agent"] })).await;
     let visitor = Visitor::new(&site, 1);
     let id = visitor.write(&site, "Hello").await;
     visitor.report(json!({ "email": "a@example.org" })).await.ok();
-    site.reply(&id, json!({ "text": "Seen" })).await.ok();
+    reply(&agent, &id, json!({ "text": "Seen" })).await.ok();
     visitor.report(json!({ "seen_until": now() })).await.ok();
     let stated = Visitor::member(&site, json!({ "sub": "1", "email": "b@example.org" }));
-    site.reply(&stated.write(&site, "Hello").await, json!({ "text": "Private" })).await.ok();
+    reply(&agent, &stated.write(&site, "Hello").await, json!({ "text": "Private" })).await.ok();
+    site.reply(&id, json!({ "text": "A program repeats: Hello" })).await.ok();
     pass(&site, 3 * MINUTE).await;
     assert_eq!(mailed(&site).await, [Value::Null; 0]);
 
-    let first = site.reply(&id, json!({ "text": "Unseen" })).await.id();
-    site.reply(&id, json!({ "text": "Internal", "is_note": true })).await.ok();
+    let first = reply(&agent, &id, json!({ "text": "Unseen" })).await.id();
+    reply(&agent, &id, json!({ "text": "Internal", "is_note": true })).await.ok();
+    site.reply(&id, json!({ "text": "A program repeats it again" })).await.ok();
     pass(&site, 110 * SECOND).await;
     assert_eq!(mailed(&site).await, [Value::Null; 0]);
-    let second = site.reply(&id, json!({ "text": "Also unseen" })).await.id();
+    let second = reply(&agent, &id, json!({ "text": "Also unseen" })).await.id();
     site.api.send(&format!("POST /v1/conversations/{id}/closure"), json!({})).await.ok();
     pass(&site, 11 * SECOND).await;
     assert_eq!(mailed(&site).await, [json!([first, first]), json!([second, first])]);
@@ -301,11 +308,12 @@ async fn only_unseen_replies_are_mailed_and_a_failure_reaches_the_agent(site: Si
 
 async fn an_address_and_a_channel_get_a_limited_number_of_mails(site: Site) {
     set_up(&site, "mail_channel = 'email'\nmails_per_day = 11").await;
+    let (_, agent) = site.user("agent", json!({ "roles": ["agent"] })).await;
     let problem = async |number: u32, address: &str| {
         let visitor = Visitor::new(&site, number);
         let id = visitor.write(&site, "Hello").await;
         visitor.report(json!({ "email": address })).await.ok();
-        site.reply(&id, json!({ "text": "Yes?" })).await.ok();
+        reply(&agent, &id, json!({ "text": "Yes?" })).await.ok();
         pass(&site, 121 * SECOND).await;
         site.messages(&id, "outbound").await[0]["problem"].to_string()
     };

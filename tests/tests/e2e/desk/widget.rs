@@ -44,12 +44,8 @@ fn a_closed_widget_takes_an_address_and_the_answer_by_mail_stays_out_of_it() {
         let path = format!("/v1/conversations/{}", chat.as_str().context("no chat")?);
         let visitor = api.wait_for(&format!("{path}/visitor"), "/page").await?;
         ensure!(visitor["page"] == website, "{visitor}");
-        page.navigate("data:text/html,").await?;
+        reply_as_a_user(&page, &desk, &path).await?;
 
-        for (text, is_note) in [("Yes, it moves with you.", false), ("An internal note", true)] {
-            api.post(&format!("{path}/messages"), &json!({ "text": text, "is_note": is_note }))
-                .await?;
-        }
         // The command faketime would keep desk running after the test.
         let later = ["LD_PRELOAD=/usr/$LIB/faketime/libfaketimeMT.so.1", "FAKETIME=+3m"];
         desk.environment.extend(later.map(Into::into));
@@ -57,7 +53,12 @@ fn a_closed_widget_takes_an_address_and_the_answer_by_mail_stays_out_of_it() {
         answer_by_mail(&mail).await?;
         let list = api.wait_for("/v1/conversations", "/items/1").await?;
         let mut items = list["items"].as_array().into_iter().flatten();
-        ensure!(items.any(|it| it["medium"] == "email" && it["linked_id"] == chat), "{list}");
+        let email = items.find(|it| it["medium"] == "email").context("no e-mail")?;
+        let owner = api.get(&path).await?["conversation"]["agent"].take();
+        ensure!(
+            email["linked_id"] == chat && email["agent"] == owner && owner.is_string(),
+            "{list}"
+        );
 
         api.post(&format!("{path}/closure"), &json!({})).await?;
         come_back_on_a_phone(&page, &website).await?;
@@ -96,6 +97,28 @@ async fn leave_an_address(page: &Page, website: &str) -> Result<()> {
     type_into(page, "[type=email]", "visitor@example.org").await?;
     page.run(&format!("{FRAME}.querySelector('form button').click()")).await?;
     widget_shows(page, "we will reply to visitor@example.org").await
+}
+
+/// The visitor leaves, and the tab serves the agent.
+async fn reply_as_a_user(page: &Page, desk: &Desk, path: &str) -> Result<()> {
+    page.navigate(&format!("{}/healthz", desk.url())).await?;
+    let link = desk.link().await?;
+    let secret = link.split(['=', '&']).nth(1).context("no secret")?;
+    let messages = format!("{path}/messages");
+    for (path, body) in [
+        ("/auth/link", json!({ "secret": secret })),
+        (
+            &messages,
+            json!({ "text": "Yes, it moves with you.", "change": { "status": "pending" } }),
+        ),
+        (&messages, json!({ "text": "An internal note", "is_note": true })),
+    ] {
+        let headers = json!({ "content-type": "application/json" });
+        let options = json!({ "method": "POST", "headers": headers, "body": body.to_string() });
+        let status: u16 = page.eval(&format!("(await fetch({path:?}, {options})).status")).await?;
+        ensure!(status < 300, "{path}: {status}");
+    }
+    Ok(())
 }
 
 async fn answer_by_mail(mail: &MailServer) -> Result<()> {

@@ -12,10 +12,10 @@ use desk_platform::jobs::{self, Job};
 use desk_platform::language::primary;
 use desk_platform::store::{Db, args};
 use desk_platform::{DAY, Desk, Timestamp, now, telemetry};
+use desk_records::conversations::Conversation;
 use desk_records::conversations::channel::{self, Channel, Outgoing};
 use desk_records::conversations::events::MessageSent;
 use desk_records::conversations::message::{Content, Kind, Message, Status};
-use desk_records::conversations::{BOT, Conversation};
 use serde::{Deserialize, Serialize};
 
 use super::visit::Visit;
@@ -58,10 +58,15 @@ fn words(language: Option<&str>) -> [&'static str; 2] {
     }
 }
 
+/// The bot, or a program with an API token, may repeat what the visitor wrote.
+async fn is_user(db: &mut Db, author: &str) -> Result<bool> {
+    db.exists("SELECT id FROM account WHERE id = $1", args![author]).await
+}
+
 pub(super) async fn schedule(desk: &Desk, db: &mut Db, sent: &MessageSent) -> Result<()> {
     let id = &sent.conversation_id;
     let sql = "SELECT id FROM conversation WHERE id = $1 AND kind = 'chat'";
-    if sent.is_note || !db.exists(sql, args![id]).await? {
+    if sent.is_note || !db.exists(sql, args![id]).await? || !is_user(db, &sent.author).await? {
         return Ok(());
     }
     let Some(conversation) = Conversation::find(desk, db, id).await? else { return Ok(()) };
@@ -204,8 +209,8 @@ impl MailReply {
         for message in messages.into_iter().skip_while(|message| message.id != self.message) {
             let sql = "SELECT id FROM chat_mail WHERE id = $1";
             let is_due = message.kind == Kind::Outbound
-                && message.author != BOT
                 && matches!(message.status, Status::Sent | Status::Delivered)
+                && is_user(db, &message.author).await?
                 && !db.exists(sql, args![&message.id]).await?;
             if is_due {
                 bytes += message.content.attachments.iter().map(|file| file.size).sum::<usize>();
