@@ -45,7 +45,7 @@ pub(super) async fn add(desk: &Desk, api: &Api, provider: &WebServer) -> Result<
     };
     desk.put("channel whatsapp", "whatsapp", &format!("{SECRET} {SECRET}"), local).await?;
     desk.put("channel sms", "kannel", SECRET, local).await?;
-    desk.put("channel shop", "chat", "", local).await?;
+    desk.put("channel shop", "chat", "", |text| local(text) + "\nask_address = 'never'").await?;
     let instructions = desk.run("channel check sms").await?;
     let token = instructions.split("?token=").nth(1).and_then(|rest| rest.split('&').next());
     let token = token.context("desk has printed no token for Kannel")?;

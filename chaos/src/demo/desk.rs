@@ -14,6 +14,8 @@ const TENANT: &str = "acme";
 const STEP: &str = "[steps.start]\nqueue = 'support'\n";
 /// The look-up runs during the greeting.
 const GREETING: &str = "say.en = 'Welcome.'\n";
+/// The demo has no mail server.
+const NO_MAIL: &str = "ask_address = 'never'\n";
 const CONTACTS: &str = include_str!("contacts.csv");
 const ARTICLES: &str = include_str!("articles.json");
 
@@ -44,9 +46,11 @@ pub(super) async fn start(mesh: &Mesh) -> Result<(Desk, Tenant, WebServer)> {
 }
 
 async fn add_chats(desk: &Desk, api: &Api) -> Result<()> {
-    desk.put("channel web", "chat", "", |text| text).await?;
-    desk.put("channel assistant", "chat", "", |text| text.replace("bot = false", "bot = true"))
-        .await?;
+    desk.put("channel web", "chat", "", |text| text + NO_MAIL).await?;
+    desk.put("channel assistant", "chat", "", |text| {
+        text.replace("bot = false", "bot = true") + NO_MAIL
+    })
+    .await?;
     desk.put("flow repair", "repair", "", |text| text).await?;
     for (name, article) in serde_json::from_str::<Vec<(String, Value)>>(ARTICLES)? {
         api.send(&format!("PUT /v1/articles/{name}"), &article).await?;
