@@ -1,12 +1,14 @@
 //! Tells open pages what has changed, so that they read it again. It is only a hint: pages also poll.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::ready;
 use std::iter::{from_fn, once};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use axum::body::Body;
+use futures_util::future::BoxFuture;
 use futures_util::{Stream, StreamExt as _, stream};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -30,10 +32,52 @@ const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// A page then connects again, which checks its session.
 const STREAM_LIFETIME: Duration = Duration::from_secs(300);
 const CHANNEL: &str = "desk_changes";
+/// An instance of 0.3.0 sends every word of the other channel to every page.
+const SIGNAL_CHANNEL: &str = "desk_signals";
 /// A notification of PostgreSQL has at most 8,000 bytes, so one more change fits after these.
 const NOTIFICATION_BYTES: usize = 7_000;
 /// What changes meanwhile shares one statement.
 const NOTIFICATION_PAUSE: Duration = Duration::from_millis(50);
+
+/// A kind of signal that pages may follow. Register it with `App::add`: no other kind reaches a page.
+pub struct Signal {
+    pub kind: &'static str,
+    pub audience: Audience,
+}
+
+type FindReadable = for<'a> fn(&'a Context, &'a [String]) -> BoxFuture<'a, Result<Vec<String>>>;
+
+pub enum Audience {
+    /// The signal has no id.
+    Everybody,
+    /// The user with whose id the signal's begins.
+    User,
+    /// Those who name its record in `ids`. The function returns the ids that the caller may read.
+    Readers(FindReadable),
+}
+
+/// The signals that a stream may have, by kind and by id up to the first dot.
+#[derive(Clone)]
+struct Permitted(Arc<BTreeSet<(&'static str, String)>>);
+
+impl Permitted {
+    async fn find(cx: &Context, ids: &[String]) -> Result<Self> {
+        let mut permitted = BTreeSet::new();
+        for Signal { kind, audience } in cx.app.all() {
+            let ids = match audience {
+                Audience::Everybody => vec![String::new()],
+                Audience::User => vec![cx.principal.id.clone()],
+                Audience::Readers(find_readable) => find_readable(cx, ids).await?,
+            };
+            permitted.extend(ids.into_iter().map(|id| (*kind, id)));
+        }
+        Ok(Self(Arc::new(permitted)))
+    }
+
+    fn includes(&self, change: &Change) -> bool {
+        !change.is_signal || self.0.iter().any(|(kind, id)| change.topics() == [*kind, id.as_str()])
+    }
+}
 
 pub(crate) fn routes(api: &mut Api) {
     api.route(
@@ -66,8 +110,10 @@ async fn follow(cx: Context, Topics { ids, kinds }: Topics, _: Empty) -> Result<
     let events = if ids.is_none() && kinds.is_none() {
         follow_all(&cx).boxed()
     } else {
-        let of_ids = follow_topics(&cx, read_topics("ids", ids)?, BATCH_INTERVAL_MIN);
-        let of_kinds = follow_topics(&cx, read_topics("kinds", kinds)?, KINDS_INTERVAL);
+        let ids = read_topics("ids", ids)?;
+        let permitted = Permitted::find(&cx, &ids).await?;
+        let of_ids = follow_topics(&cx, ids, permitted.clone(), BATCH_INTERVAL_MIN);
+        let of_kinds = follow_topics(&cx, read_topics("kinds", kinds)?, permitted, KINDS_INTERVAL);
         stream::select(of_ids, of_kinds).boxed()
     };
     let end = Instant::now() + STREAM_LIFETIME;
@@ -106,18 +152,22 @@ fn follow_all(desk: &Desk) -> impl Stream<Item = Option<String>> + use<> {
 fn follow_topics(
     desk: &Desk,
     topics: Vec<String>,
+    permitted: Permitted,
     interval: Duration,
 ) -> impl Stream<Item = Option<String>> + use<> {
     let follower = desk.store.changes.follow(topics);
-    let recent = Some(write_once_each(follower.recent())).filter(|text| !text.is_empty());
+    let recent = follower.recent();
     let later = stream::unfold((follower, Instant::now()), move |(mut follower, at)| async move {
         tokio::time::sleep_until(at).await;
         let first = follower.recv().await;
-        let text =
-            first.map(|first| write_once_each(once(first).chain(from_fn(|| follower.try_recv()))));
-        Some((text, (follower, Instant::now() + interval)))
+        let batch = first.map(|first| once(first).chain(from_fn(|| follower.try_recv())).collect());
+        Some((batch, (follower, Instant::now() + interval)))
     });
-    stream::iter(recent.map(Some)).chain(later)
+    let write = move |batch: Vec<Change>| {
+        write_once_each(batch.into_iter().filter(|change| permitted.includes(change)))
+    };
+    let texts = stream::iter([Some(recent)]).chain(later).map(move |batch| batch.map(&write));
+    texts.filter(|text| ready(text.as_deref() != Some("")))
 }
 
 /// Keeps the last of equal changes, because the order of signals matters.
@@ -134,7 +184,7 @@ fn write_event(change: &Change) -> String {
 }
 
 /// Exchanges changes with the other instances on one PostgreSQL.
-pub(crate) async fn share(desk: Arc<Desk>) {
+pub async fn share(desk: Arc<Desk>) {
     let instance = new_id();
     while let Some(url) = desk.store.postgres_url() {
         let has_moved = async {
@@ -153,7 +203,7 @@ pub(crate) async fn share(desk: Arc<Desk>) {
 
 async fn receive(desk: &Desk, url: &str, instance: &str) -> Result<()> {
     let mut listener = PgListener::connect(url).await?;
-    listener.listen(CHANNEL).await?;
+    listener.listen_all([CHANNEL, SIGNAL_CHANNEL]).await?;
     loop {
         let notification = listener.recv().await?;
         let (sender, words) = notification.payload().split_once(' ').unwrap_or_default();
@@ -163,7 +213,7 @@ async fn receive(desk: &Desk, url: &str, instance: &str) -> Result<()> {
     }
 }
 
-/// An instance of 0.3.0 takes the words `#KIND` and `!KIND:ID` for ids that nothing has.
+/// An instance of 0.3.0 takes the word `#KIND` for an id that nothing has.
 fn write_words(Change { kind, path, is_signal }: &Change) -> String {
     if *is_signal { format!(" !{kind}:{path}") } else { format!(" #{kind} {path}") }
 }
@@ -188,14 +238,21 @@ async fn send(desk: &Desk, instance: &str) -> Result<(), anyhow::Error> {
     let mut changes: broadcast::Receiver<Change> = desk.store.changes.for_instances.subscribe();
     loop {
         let first = changes.recv().await.inspect_err(|_| telemetry::count_drop("changes"))?;
-        let mut payload = instance.to_owned() + &write_words(&first);
-        while payload.len() < NOTIFICATION_BYTES
-            && let Ok(change) = changes.try_recv()
-        {
-            payload += &write_words(&change);
+        let [mut records, mut signals] = [String::new(), String::new()];
+        for change in once(first).chain(from_fn(|| changes.try_recv().ok())) {
+            let words = if change.is_signal { &mut signals } else { &mut records };
+            *words += &write_words(&change);
+            if words.len() >= NOTIFICATION_BYTES {
+                break;
+            }
         }
         let is_complete = changes.is_empty();
-        desk.store.read().await?.run("SELECT pg_notify($1, $2)", args![CHANNEL, payload]).await?;
+        for (channel, words) in [(CHANNEL, records), (SIGNAL_CHANNEL, signals)] {
+            if !words.is_empty() {
+                let values = args![channel, format!("{instance}{words}")];
+                desk.store.read().await?.run("SELECT pg_notify($1, $2)", values).await?;
+            }
+        }
         if is_complete {
             tokio::time::sleep(NOTIFICATION_PAUSE).await;
         }

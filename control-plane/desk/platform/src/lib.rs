@@ -6,7 +6,7 @@ pub mod access;
 pub mod accounts;
 mod app;
 pub mod audit;
-mod changes;
+pub mod changes;
 pub mod config;
 pub mod documents;
 pub mod engines;

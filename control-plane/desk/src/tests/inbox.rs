@@ -3,11 +3,13 @@
 use std::time::Duration;
 
 use desk_platform::maintenance::handle_deadlines;
-use desk_platform::{DAY, MINUTE, SECOND, advance_clock, now};
+use desk_platform::store::args;
+use desk_platform::{DAY, MINUTE, SECOND, advance_clock, changes, now};
 use desk_records::inbox::reminders;
 use serde_json::{Value, json};
+use sqlx::postgres::PgListener;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 
 use super::providers::Text;
 use super::site::{Client, Reply, Site};
@@ -18,9 +20,11 @@ on_both!(
     pages_of_a_list_miss_and_repeat_nothing,
     a_message_is_unread_and_signalled_only_to_its_owner,
     minors_and_others_conversations_stay_hidden,
+    signals_reach_only_those_whom_they_concern,
     a_mention_reaches_the_bell,
     the_bell_has_transfers_snoozes_and_deadlines,
     notifications_are_bounded_mailed_and_expired,
+    a_slow_mail_does_not_shorten_the_claim_on_the_next,
     drafts_survive_and_a_note_never_becomes_a_reply,
     a_draft_is_sealed_exported_and_erased,
     a_colleague_sees_typing_and_a_stale_send_is_refused,
@@ -272,6 +276,10 @@ async fn minors_and_others_conversations_stay_hidden(site: Site) {
     let all = [write(&site, 1).await, write(&site, 2).await, write(&site, 3).await];
     let [minors, own, other] = all.each_ref().map(String::as_str);
     carer.mention(minors, &anna.id).await.ok();
+    let label = async |name| site.api.send("POST /v1/labels", json!({ "name": name })).await.id();
+    let [school, invoice] = [label("School").await, label("Invoice").await];
+    carer.change(minors, json!({ "add_labels": [school, invoice] })).await;
+    carer.change(other, json!({ "add_labels": [invoice] })).await;
     let minor = json!({ "profile": {}, "is_minor": true });
     site.api
         .send(&format!("PUT /v1/contacts/{}", contact_of(&site, minors).await), minor)
@@ -284,7 +292,9 @@ async fn minors_and_others_conversations_stay_hidden(site: Site) {
     assert_eq!(outsourced.list("").await, [own]);
     carer.has_counts(json!({ "all": 3, "unassigned": 2 })).await;
     anna.has_counts(json!({ "all": 2, "unassigned": 1, "mentions": 0, "notifications": 0 })).await;
-    outsourced.has_counts(json!({ "all": 1, "unassigned": 0, "mine": 1 })).await;
+    outsourced.has_counts(json!({ "all": 1, "unassigned": 0, "mine": 1, "labels": {} })).await;
+    carer.has_counts(json!({ "labels": { &school: 1, &invoice: 2 } })).await;
+    anna.has_counts(json!({ "labels": { &invoice: 1 } })).await;
     assert!(anna.list("view=mentions").await.is_empty() && anna.unread_kinds().await.is_empty());
     for (agent, conversation) in [(&anna, minors), (&outsourced, other)] {
         for (line, body) in [
@@ -298,6 +308,61 @@ async fn minors_and_others_conversations_stay_hidden(site: Site) {
         agent.ask(&draft).await.refused(403, "not yours");
         carer.mention(conversation, &agent.id).await.refused(400, "may not read");
     }
+}
+
+async fn signals_reach_only_those_whom_they_concern(site: Site) {
+    let (anna, ben) = start(&site).await;
+    let outsourced = Agent::with(&site, "outsourced", json!({ "is_outsourced": true })).await;
+    let id = write(&site, 1).await;
+    let thread = site.rows("conversation").await[0]["thread"].as_str().unwrap().to_owned();
+    let signals = "activity,inbox,notification,typing";
+    let kinds = format!("{signals},conversation");
+    let mut streams = [
+        Stream::open(&ben, &format!("?kinds={kinds}")).await,
+        Stream::open(&ben, &format!("?ids={kinds},{},{thread}", anna.id)).await,
+        Stream::open(&outsourced, &format!("?ids={id},conversation")).await,
+    ];
+    ben.change(&id, json!({ "agent": anna.id })).await;
+    anna.on(&id, "POST activity", json!({ "activity": "reply" })).await.ok();
+    let last = write(&site, 2).await;
+    for stream in &mut streams {
+        let before = stream.until("conversation", &last).await;
+        assert!(
+            signals.split(',').all(|kind| !before.contains(&format!("\"{kind}\""))),
+            "{before}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn on_postgres_a_signal_reaches_another_instance_but_none_of_0_3_0() {
+    let site = Site::start(true).await;
+    let (anna, ben) = start(&site).await;
+    let other = site.sibling(&|text| text).await;
+    let id = write(&site, 1).await;
+    let mut released = PgListener::connect(&site.desk.config.database[0]).await.unwrap();
+    released.listen("desk_changes").await.unwrap();
+    for instance in [&site, &other] {
+        tokio::spawn(changes::share(instance.desk.clone()));
+    }
+    let mut stream =
+        Stream::open(&other.anybody.with_headers_of(&ben), &format!("?ids={id}")).await;
+    // The other instance may not listen yet.
+    let keep_viewing = async {
+        loop {
+            anna.on(&id, "POST activity", json!({ "activity": "viewing" })).await.ok();
+            tokio::time::sleep(SECOND / 10).await;
+        }
+    };
+    let viewing = format!("{id}.{}.viewing", anna.id);
+    tokio::select! {
+        () = keep_viewing => {}
+        _ = stream.until("activity", &viewing) => {}
+    }
+    anna.take(&id).await;
+    stream.until("conversation", &id).await;
+    let first = released.recv().await.unwrap();
+    assert!(first.payload().contains(&id) && !first.payload().contains('!'), "{first:?}");
 }
 
 async fn a_mention_reaches_the_bell(site: Site) {
@@ -364,7 +429,21 @@ async fn notifications_are_bounded_mailed_and_expired(site: Site) {
         now()
     ))
     .await;
-    anna.mention(&id, &ben.id).await.ok();
+    // Waiting for a row that another note holds could end in a deadlock.
+    let mut other_note = None;
+    if site.is_postgres {
+        let db = other_note.insert(site.desk.store.write().await.unwrap());
+        db.run("SELECT id FROM notification FOR UPDATE", args![]).await.unwrap();
+    }
+    let unhindered = async {
+        anna.mention(&id, &ben.id).await.ok();
+        reminders::handle_due(&site.desk, now()).await.unwrap();
+    };
+    tokio::time::timeout(30 * SECOND, unhindered).await.expect("it waits for a row");
+    if let Some(db) = other_note {
+        db.commit().await.unwrap();
+    }
+    reminders::handle_due(&site.desk, now()).await.unwrap();
     assert_eq!(site.rows("notification").await.len(), 500);
     assert_eq!(ben.unread_kinds().await, ["mention"]);
 
@@ -381,6 +460,26 @@ async fn notifications_are_bounded_mailed_and_expired(site: Site) {
     assert_eq!(ben.unread_kinds().await, ["mention"]);
     finding_after(31 * DAY).await.unwrap();
     assert!(site.rows("notification").await.is_empty());
+}
+
+async fn a_slow_mail_does_not_shorten_the_claim_on_the_next(site: Site) {
+    let (anna, ben) = start(&site).await;
+    let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let smtp = server.local_addr().unwrap();
+    site.channel("email", "", &format!("imap = 'imaps://127.0.0.1:1'\nsmtp = 'smtps://{smtp}'"))
+        .await;
+    tokio::spawn(async move {
+        while let Ok(_connection) = server.accept().await {
+            advance_clock(MINUTE);
+        }
+    });
+    let id = write(&site, 1).await;
+    anna.mention(&id, &ben.id).await.ok();
+    ben.mention(&id, &anna.id).await.ok();
+    reminders::handle_due(&site.desk, now() + 11 * MINUTE).await.unwrap();
+    let rows = site.rows("notification").await;
+    let [first, second] = [0, 1].map(|at| rows[at]["mail_at"].as_i64().unwrap());
+    assert!(Duration::from_millis(first.abs_diff(second)) >= MINUTE, "{rows:?}");
 }
 
 async fn drafts_survive_and_a_note_never_becomes_a_reply(site: Site) {

@@ -2,6 +2,7 @@
 
 use desk_operations::{backup, privacy};
 use desk_platform::packs::Packs;
+use desk_platform::store::args;
 use desk_platform::{DAY, MINUTE, SECOND, advance_clock, health, now};
 use desk_records::search::{count_in_memory, index_queued, sweep};
 use desk_voice::transcripts::utterance::{self, Speaker, Utterance};
@@ -20,6 +21,7 @@ on_both!(
     old_data_and_the_writes_of_an_older_desk_are_indexed,
     a_new_message_is_indexed_without_reading_its_conversation,
     results_come_in_pages_and_a_damaged_row_hides_no_other,
+    texts_beyond_the_first_page_are_read,
 );
 
 const NOTHING: [&str; 0] = [];
@@ -228,6 +230,12 @@ async fn the_list_of_contacts_finds_beginnings_of_names_and_ends_of_numbers(site
         "contact contact",
         "the person once, and the minor"
     );
+
+    site.put("settings/workspace", "country = 'GB'", None).await.ok();
+    site.contact(json!({ "phones": ["+12079460123"] })).await;
+    index(&site).await;
+    assert_eq!(site.search("946 0123").await.len(), 1);
+    assert!(site.search("020 7946 0123").await.is_empty(), "a whole number matches exactly");
 }
 
 async fn minors_and_outsourced_agents_keep_their_protections(site: Site) {
@@ -272,6 +280,12 @@ async fn minors_and_outsourced_agents_keep_their_protections(site: Site) {
     assert_eq!(kinds(&site.api, "", "secret").await, "conversation conversation");
     assert_eq!(kinds(&agent, "", "secret").await, "conversation");
     assert_eq!(kinds(&site.api, "", "violin").await, "call case contact conversation");
+
+    assert_eq!(kinds(&keyless.api, "", "violin").await, "");
+    let adult = json!({ "profile": { "name": "Kim" }, "is_minor": false });
+    site.api.send(&format!("PUT /v1/contacts/{}", other.contact), adult).await.ok();
+    index(&site).await;
+    assert_eq!(kinds(&keyless.api, "", "violin").await, "call case contact conversation");
 }
 
 async fn an_erased_word_is_gone_on_every_instance_and_after_a_restore(site: Site) {
@@ -436,4 +450,38 @@ async fn results_come_in_pages_and_a_damaged_row_hides_no_other(site: Site) {
         }
         assert_eq!(lengths, expected, "{query}");
     }
+}
+
+async fn texts_beyond_the_first_page_are_read(site: Site) {
+    prepare(&site).await;
+    let long = write(&site, 1, "My zither").await;
+    write(&site, 2, "Another zither").await;
+    site.sql(&format!(
+        "INSERT INTO message (id, conversation_id, kind, author, status, content, position, created_at) \
+         WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 1100) \
+         SELECT 'damaged' || i, '{long}', 'inbound', '', 'delivered', 'x', -1, 0 FROM n"
+    ))
+    .await;
+    index(&site).await;
+    assert_eq!(kinds(&site.api, "", "zither").await, "conversation conversation");
+}
+
+#[tokio::test]
+async fn on_postgres_the_indexer_waits_for_no_row_that_an_erasure_holds() {
+    let site = Site::start(true).await;
+    prepare(&site).await;
+    let gone = write(&site, 1, "My zither").await;
+    index(&site).await;
+    write(&site, 1, "Still broken").await;
+    site.sql("DELETE FROM conversation").await;
+    let mut erasure = site.desk.store.write().await.unwrap();
+    erasure
+        .run("SELECT id FROM search_index WHERE id = $1 FOR UPDATE", args![&gone])
+        .await
+        .unwrap();
+    tokio::time::timeout(30 * SECOND, index(&site)).await.expect("it waits for the row");
+    assert!(!site.rows("search_queue").await.is_empty());
+    erasure.commit().await.unwrap();
+    index(&site).await;
+    assert!(site.rows("search_index").await.iter().all(|row| row["id"] != gone));
 }

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
-use serde_json::Value;
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
 
 use super::pages::{Client, add_agents};
 use super::search::await_index;
@@ -15,6 +15,8 @@ use crate::desk::Api;
 /// A development build only shows that this runs.
 pub(super) const CONVERSATIONS: u32 = if cfg!(debug_assertions) { 1_500 } else { 150_000 };
 const AGENTS: u32 = 200;
+/// The agents may not see them.
+const MINORS: usize = CONVERSATIONS as usize / 300;
 const ROUNDS: usize = 3;
 /// The team's counts have expired by then, so each round counts anew.
 const PAUSE: Duration = Duration::from_millis(CONVERSATIONS as u64 / 20 + 100);
@@ -38,6 +40,18 @@ pub(super) async fn serve(deployment: &mut Deployment, api: &Api, sql: &str) -> 
     }
     deployment.desk.serve().await?;
     await_index(api).await.map(drop)
+}
+
+/// Marks the last active adults as minors, and returns the number of their conversations.
+async fn mark_minors(deployment: &Deployment, api: &Api) -> Result<u32> {
+    for _ in 0..MINORS {
+        let adults = api.wait_for("/v1/contacts", "/items/0").await?;
+        let id = adults.pointer("/items/0/id").and_then(Value::as_str).context("no contact")?;
+        let minor = json!({ "profile": {}, "is_minor": true });
+        api.send(&format!("PUT /v1/contacts/{id}"), &minor).await?;
+    }
+    let sql = "SELECT COUNT(*) FROM conversation WHERE contact_id IN (SELECT id FROM contact WHERE is_minor = 1)";
+    Ok(deployment.read_number(sql).await? as u32)
 }
 
 /// Returns the most milliseconds until a page has both the list and the counts.
@@ -65,7 +79,10 @@ pub(super) async fn run(table: &mut Table) -> Result<()> {
         deployment.seed(CONVERSATIONS, CONVERSATIONS).await?;
         add_agents(&deployment, AGENTS).await?;
         let api = Api::new(&deployment.desk).await?;
-        for (view, sql, open) in [("resolved", LABELS, 0), ("all", OPEN_ALL, CONVERSATIONS)] {
+        // Changing a contact would otherwise wait until the addresses of all are indexed.
+        serve(&mut deployment, &api, "UPDATE contact SET indexed_version = version").await?;
+        let readable = CONVERSATIONS - mark_minors(&deployment, &api).await?;
+        for (view, sql, open) in [("resolved", LABELS, 0), ("all", OPEN_ALL, readable)] {
             serve(&mut deployment, &api, sql).await?;
             let title = format!("{database}: view {view} of {CONVERSATIONS}, slowest of {ROUNDS}");
             let took = time_view(&api, &format!("view={view}"), open).await?;

@@ -43,7 +43,7 @@ impl Change {
     }
 
     /// Returns what it can be followed by: its kind, and its id up to the first dot.
-    fn topics(&self) -> [&str; 2] {
+    pub(crate) fn topics(&self) -> [&str; 2] {
         [&self.kind, self.id().split('.').next().unwrap_or_default()]
     }
 }

@@ -10,7 +10,7 @@ pub(super) const SOURCE: Source = Source {
     kind: Kind::Case,
     select: "SELECT id, id AS record_id, details AS sealed FROM support_case WHERE details <> ''",
     record: "id",
-    order: "id",
+    position: None,
     read,
 };
 

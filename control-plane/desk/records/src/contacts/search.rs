@@ -68,9 +68,8 @@ pub(super) async fn find_typed(cx: &Context, query: &str) -> Result<Vec<ContactI
     }
     drop(db);
     // Programs look up whole numbers and addresses, and must not get the holder of a similar one.
-    let is_number = !numbers.is_empty() && (!ids.is_empty() || query.trim().starts_with('+'));
     let is_address = read_email("query", query).is_ok_and(|email| has_whole_domain(&email));
-    if !is_number && !is_address && ids.len() < PAGE as usize {
+    if numbers.is_empty() && !is_address && ids.len() < PAGE as usize {
         let similar = find_similar(cx, query).await?.into_iter();
         ids.extend(Vec::from_iter(similar.filter(|id| !ids.contains(id))));
         ids.truncate(PAGE as usize);

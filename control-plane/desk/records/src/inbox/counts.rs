@@ -80,24 +80,32 @@ struct Cache {
 impl TeamCounts {
     async fn count(cx: &Context, db: &mut Db) -> Result<Self> {
         let mut values = args![];
-        // Looking up each contact takes longer than the counting.
-        let sql = "SELECT id FROM contact WHERE is_minor = 1 LIMIT 1";
-        let is_readable = match cx.principal.is_outsourced() || db.exists(sql, args![]).await? {
-            true => is_readable(cx, &mut values),
-            false => "1 = 1".to_owned(),
+        // Looking up each contact takes longer than the counting, so the minors' conversations are subtracted.
+        let (condition, is_subtracted) = match cx.principal.is_outsourced() {
+            true => (is_readable(cx, &mut values), "1 = 0"),
+            false => ("1 = 1".to_owned(), if sees_minors(cx) { "1 = 0" } else { "k.is_minor = 1" }),
         };
         let [waiting, active, bot] = ["waiting", "active", "bot"].map(|state| {
             format!(
-                "SELECT COUNT(*) FROM conversation AS c WHERE c.state = '{state}' AND {is_readable}"
+                "(SELECT COUNT(*) FROM conversation AS c WHERE c.state = '{state}' AND {condition}) \
+                 - COUNT(CASE WHEN hidden.state = '{state}' THEN 1 END)"
             )
         });
-        let sql = format!("SELECT ({waiting}), ({active}), ({bot})");
+        let sql = format!(
+            "SELECT {waiting}, {active}, {bot} FROM contact AS k CROSS JOIN conversation AS hidden \
+             WHERE {is_subtracted} AND hidden.contact_id = k.id"
+        );
         let (unassigned, active, bot): (u64, u64, u64) =
             db.one(&sql, values.clone()).await?.unwrap_or_default();
         // CROSS JOIN keeps SQLite from passing the labels of all resolved conversations.
         let sql = format!(
-            "SELECT label_id, COUNT(*) FROM conversation AS c CROSS JOIN conversation_label \
-             WHERE conversation_id = c.id AND c.state IN ('active', 'waiting') AND {is_readable} GROUP BY label_id"
+            "SELECT label_id, CAST(SUM(n) AS BIGINT) FROM (\
+             SELECT label_id, COUNT(*) AS n FROM conversation AS c CROSS JOIN conversation_label \
+             WHERE conversation_id = c.id AND c.state IN ('active', 'waiting') AND {condition} GROUP BY label_id \
+             UNION ALL SELECT label_id, -COUNT(*) FROM contact AS k CROSS JOIN conversation AS c \
+             CROSS JOIN conversation_label WHERE {is_subtracted} AND c.contact_id = k.id AND conversation_id = c.id \
+             AND c.state || '' IN ('active', 'waiting') GROUP BY label_id\
+             ) AS part GROUP BY label_id HAVING SUM(n) > 0"
         );
         let labels = BTreeMap::from_iter(db.all(&sql, values).await?);
         Ok(Self { unassigned, all: unassigned + active, bot, labels })

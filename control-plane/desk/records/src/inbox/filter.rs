@@ -6,7 +6,7 @@ use desk_platform::error::{forbidden, invalid, not_found};
 use desk_platform::http::{Context, read_query};
 use desk_platform::ids::UserId;
 use desk_platform::roles::Scope;
-use desk_platform::store::{Cell, Db, args};
+use desk_platform::store::{Cell, Db, args, placeholders};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
@@ -79,6 +79,18 @@ pub(super) fn is_readable(cx: &Context, values: &mut Vec<Cell>) -> String {
         true => format!("{class} AND c.agent = {}", bind(values, &cx.principal.id)),
         false => class.to_owned(),
     }
+}
+
+/// Returns the ids that belong to conversations which the caller may read.
+pub(super) async fn find_readable(cx: &Context, ids: &[String]) -> Result<Vec<String>> {
+    let mut values = Vec::from_iter(ids.iter().map(Cell::from));
+    // As a CASE, the condition cannot make a planner begin with an agent's conversations.
+    let sql = format!(
+        "SELECT c.id FROM conversation AS c WHERE c.id IN ({}) AND CASE WHEN {} THEN 1 ELSE 0 END = 1",
+        placeholders(1, ids.len()),
+        is_readable(cx, &mut values)
+    );
+    cx.store.all(&sql, values).await
 }
 
 #[derive(Deserialize)]

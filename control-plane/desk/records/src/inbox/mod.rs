@@ -13,6 +13,7 @@ mod notifications;
 pub mod reminders;
 mod unread;
 
+use desk_platform::changes::{Audience, Signal};
 use desk_platform::health::Level;
 use desk_platform::http::Api;
 use desk_platform::roles::Scope::{Contacts, Conversations};
@@ -23,7 +24,13 @@ use crate::personal_data;
 
 pub(crate) fn register(app: &mut App) {
     app.routes(routes);
+    app.add(Signal { kind: "inbox", audience: Audience::User });
+    app.add(Signal { kind: "notification", audience: Audience::User });
+    app.add(Signal { kind: "views", audience: Audience::Everybody });
+    let audience = Audience::Readers(|cx, ids| Box::pin(filter::find_readable(cx, ids)));
+    app.add(Signal { kind: "activity", audience });
     app.on(drafts::clear_sent);
+    app.on(drafts::remove_recipient);
     app.on(unread::mark_answered);
     app.on(notifications::handle_mentions);
     app.on(notifications::handle_new_owner);

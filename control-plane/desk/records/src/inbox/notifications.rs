@@ -22,6 +22,8 @@ pub(super) const MENTIONS_MAX: usize = 20;
 /// An unread notification is sent by e-mail after this time.
 pub(super) const MAIL_DELAY: Duration = Duration::from_mins(10);
 const PER_USER_MAX: usize = 500;
+const TRIMMED_AT_ONCE: usize = 10_000;
+const LIFETIME: Duration = Duration::from_hours(30 * 24);
 
 #[derive(Clone, Copy, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -131,14 +133,35 @@ async fn add(
         SET author = $4, at = $5, is_read = 0, mail_at = COALESCE(notification.mail_at, $6)";
     db.run(sql, args![user, label(&kind), conversation, author, now(), now() + MAIL_DELAY]).await?;
     db.signal("notification", user);
-    let sql = format!(
-        "DELETE FROM notification WHERE id IN (SELECT id FROM notification WHERE account_id = $1 \
-         ORDER BY is_read, at DESC LIMIT 10 OFFSET {PER_USER_MAX}) RETURNING is_read"
-    );
-    for is_read in db.all::<bool>(&sql, args![user]).await? {
-        if !is_read {
-            telemetry::count_drop("notification");
-        }
+    Ok(())
+}
+
+/// Deletes the expired notifications, and each user's surplus. It waits for no row, so it cannot deadlock.
+pub(super) async fn trim(desk: &Desk, now: Timestamp) -> Result<()> {
+    let delete = |condition: &str| {
+        format!(
+            "DELETE FROM notification WHERE id IN \
+             (SELECT id FROM notification WHERE {condition} FOR UPDATE SKIP LOCKED)"
+        )
+    };
+    let sql = "SELECT id FROM notification WHERE at < $1 LIMIT 1";
+    if desk.store.exists(sql, args![now - LIFETIME]).await? {
+        desk.store.run(&delete("at < $1"), args![now - LIFETIME]).await?;
+    }
+    let surplus = delete(&format!(
+        "id IN (SELECT id FROM notification WHERE account_id = $1 \
+         ORDER BY is_read, at DESC LIMIT {TRIMMED_AT_ONCE} OFFSET {PER_USER_MAX})"
+    )) + " RETURNING is_read";
+    let sql = "SELECT account_id FROM notification GROUP BY account_id HAVING COUNT(*) > $1";
+    let users: Vec<UserId> = desk.store.all(sql, args![PER_USER_MAX as i64]).await?;
+    for user in users {
+        let mut db = desk.store.write().await?;
+        let deleted: Vec<bool> = db.all(&surplus, args![&user]).await?;
+        db.commit().await?;
+        deleted
+            .iter()
+            .filter(|is_read| !**is_read)
+            .for_each(|_| telemetry::count_drop("notification"));
     }
     Ok(())
 }

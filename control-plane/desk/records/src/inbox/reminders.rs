@@ -1,4 +1,4 @@
-//! The e-mail about notifications that stay unread, and their expiry. It has only a link, and nothing of a customer.
+//! The e-mail about notifications that stay unread. It has only a link, and nothing of a customer.
 
 use std::time::Duration;
 
@@ -9,13 +9,12 @@ use desk_platform::ids::UserId;
 use desk_platform::store::args;
 use desk_platform::{DAY, Desk, Timestamp, telemetry};
 
-use super::notifications::MAIL_DELAY;
+use super::notifications::{MAIL_DELAY, trim};
 use crate::conversations::channel::{self, Channel};
 use crate::conversations::outbound::send_notice;
 use crate::ids::ConversationId;
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(30);
-const LIFETIME: Duration = Duration::from_hours(30 * 24);
 const RETRY_PERIOD: Duration = DAY;
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 /// The row of `meta` with the error of the last e-mail. It is empty after a success.
@@ -29,10 +28,8 @@ async fn find_channel(desk: &Desk) -> Result<Option<Channel>> {
 }
 
 pub async fn handle_due(desk: &Desk, now: Timestamp) -> Result<()> {
-    let sql = "SELECT id FROM notification WHERE at < $1 LIMIT 1";
-    if desk.store.exists(sql, args![now - LIFETIME]).await? {
-        desk.store.run("DELETE FROM notification WHERE at < $1", args![now - LIFETIME]).await?;
-    }
+    let began = desk_platform::now();
+    trim(desk, now).await?;
     let sql = "SELECT account_id FROM notification WHERE mail_at <= $1 \
         GROUP BY account_id ORDER BY MIN(mail_at) LIMIT 200";
     let users: Vec<UserId> = desk.store.all(sql, args![now]).await?;
@@ -41,7 +38,9 @@ pub async fn handle_due(desk: &Desk, now: Timestamp) -> Result<()> {
     }
     let channel = find_channel(desk).await?;
     for user in users {
-        remind(desk, channel.as_ref(), &user, now).await?;
+        // The earlier e-mails may have taken longer than a claim lasts.
+        let elapsed = desk_platform::now().since(began);
+        remind(desk, channel.as_ref(), &user, now + elapsed).await?;
     }
     Ok(())
 }

@@ -167,8 +167,8 @@ impl Update {
     }
 }
 
-/// Returns the records that another indexer has stored meanwhile, or whose contact is locked or erased. It locks
-/// the other contacts, and waits for none, so that it cannot deadlock with an erasure.
+/// Returns the records that another indexer has stored meanwhile, or whose contact or row is locked or erased. It
+/// locks the others, and waits for none, so that it cannot deadlock with an erasure or an expiry.
 async fn find_busy(
     db: &mut Db,
     marks: &[Mark],
@@ -182,12 +182,15 @@ async fn find_busy(
     let mut args = Vec::new();
     let list = bind_list(&mut args, marks.iter().map(|mark| &mark.record_id));
     let sql = format!("SELECT id, sequence FROM search_index WHERE id IN ({list})");
-    let current = BTreeMap::<String, i64>::from_iter(db.all(&sql, args).await?);
+    let locking = format!("{sql} FOR UPDATE SKIP LOCKED");
+    let current = BTreeMap::<String, i64>::from_iter(db.all(&sql, args.clone()).await?);
+    let own = BTreeMap::<String, i64>::from_iter(db.all(&locking, args).await?);
+    let held = current.keys().filter(|id| !own.contains_key(*id));
     let ids = marks.iter().map(|mark| &mark.record_id);
     let replaced = ids.filter(|id| current.get(*id) != stored.get(*id).map(|old| &old.sequence));
     let unlocked =
         updates.iter().filter(|update| !locked.contains(&update.record.owner.contact_id));
-    Ok(replaced.chain(unlocked.map(|update| &update.record.id)).cloned().collect())
+    Ok(replaced.chain(held).chain(unlocked.map(|update| &update.record.id)).cloned().collect())
 }
 
 async fn store(

@@ -1,5 +1,6 @@
-//! This instance's copy of all filters. It has no ids, and says only whether a record may have a guessed word.
+//! This instance's copy of all filters. It has no ids of records, and says only whether a record may have a guessed word.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
@@ -29,9 +30,16 @@ pub(super) struct Entry {
 pub(super) struct Memory {
     /// Sorted by number.
     entries: RwLock<Vec<Entry>>,
-    /// Of the last row that was loaded.
-    sequence: Mutex<i64>,
+    progress: Mutex<Progress>,
     is_loaded: AtomicBool,
+}
+
+#[derive(Default)]
+struct Progress {
+    /// Of the last row that was loaded.
+    sequence: i64,
+    /// The contacts whose filters are empty, because this instance lacks the key of minors.
+    minors: BTreeSet<String>,
 }
 
 #[derive(Deserialize)]
@@ -48,11 +56,14 @@ struct Row {
 }
 
 impl Row {
-    fn open(self, desk: &Desk) -> Entry {
+    fn open(self, desk: &Desk, minors: &mut BTreeSet<String>) -> Entry {
         let Self { id, number, kind, began_at, changed_at, bloom, owner, .. } = self;
         let open =
             || skip_damaged(owner.key(&desk.keys).and_then(|key| Filter::open(&key, &id, &bloom)));
         let filter = owner.is_accessible(&desk.keys).then(open).flatten().unwrap_or_default();
+        if !owner.is_accessible(&desk.keys) {
+            minors.insert(owner.contact_id);
+        }
         Entry { number, kind, began_at, changed_at, filter }
     }
 }
@@ -82,18 +93,30 @@ impl Memory {
         }
     }
 
-    async fn load(&self, desk: &Desk, sequence: &mut i64) -> Result<()> {
-        let sql = format!(
+    async fn load(&self, desk: &Desk, Progress { sequence, minors }: &mut Progress) -> Result<()> {
+        let select = format!(
             "SELECT s.id, number, sequence, kind, began_at, changed_at, bloom, {} FROM search_index AS s \
-             JOIN contact AS k ON k.id = s.contact_id WHERE sequence > $1 ORDER BY sequence LIMIT {ROWS_AT_ONCE}",
+             JOIN contact AS k ON k.id = s.contact_id",
             Owner::COLUMNS
         );
+        let newer = format!("{select} WHERE sequence > $1 ORDER BY sequence LIMIT {ROWS_AT_ONCE}");
+        let of_contact = format!("{select} WHERE s.contact_id = $1");
         loop {
-            let rows: Vec<Row> = desk.store.all(&sql, args![*sequence]).await?;
+            let rows: Vec<Row> = desk.store.all(&newer, args![*sequence]).await?;
             let has_more = rows.len() == ROWS_AT_ONCE;
-            if let Some(last) = rows.last() {
-                *sequence = last.sequence;
-                self.replace(rows.into_iter().map(|row| row.open(desk)).collect());
+            if let Some(last) = rows.last().map(|row| row.sequence) {
+                // When a minor becomes an adult, only the contact's own row changes.
+                let owners = rows.iter().map(|row| &row.owner);
+                let adults = owners
+                    .filter(|it| minors.contains(&it.contact_id) && it.is_accessible(&desk.keys));
+                let adults = BTreeSet::from_iter(adults.map(|owner| owner.contact_id.clone()));
+                self.replace(rows.into_iter().map(|row| row.open(desk, minors)).collect());
+                for id in adults {
+                    let rows: Vec<Row> = desk.store.all(&of_contact, args![&id]).await?;
+                    minors.remove(&id);
+                    self.replace(rows.into_iter().map(|row| row.open(desk, minors)).collect());
+                }
+                *sequence = last;
             }
             if !has_more {
                 self.is_loaded.store(true, Ordering::Relaxed);
@@ -104,12 +127,12 @@ impl Memory {
 
     /// Loads what is new. Returns false instead of waiting for the first loading.
     pub(super) async fn catch_up(&self, desk: &Desk) -> Result<bool> {
-        let mut sequence = match self.sequence.try_lock() {
-            Ok(sequence) => sequence,
-            Err(_) if self.is_loaded.load(Ordering::Relaxed) => self.sequence.lock().await,
+        let mut progress = match self.progress.try_lock() {
+            Ok(progress) => progress,
+            Err(_) if self.is_loaded.load(Ordering::Relaxed) => self.progress.lock().await,
             Err(_) => return Ok(false),
         };
-        self.load(desk, &mut sequence).await.map(|()| true)
+        self.load(desk, &mut progress).await.map(|()| true)
     }
 }
 

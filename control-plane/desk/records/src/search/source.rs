@@ -55,6 +55,7 @@ impl Text {
 pub struct Row {
     id: String,
     record_id: String,
+    position: i64,
     sealed: String,
     /// Whatever else its source needs.
     pub detail: Option<String>,
@@ -69,12 +70,12 @@ impl Row {
 /// A table with texts that are sealed with the contact's key. Register it with `App::add`.
 pub struct Source {
     pub kind: Kind,
-    /// A query for the columns of [`Row`] that ends in a condition.
+    /// A query for the columns of [`Row`], except `position`, that ends in a condition.
     pub select: &'static str,
     /// The column that is selected as `record_id`. It is `id` in the record's own table.
     pub record: &'static str,
-    /// What follows that column in its index.
-    pub order: &'static str,
+    /// The number that follows that column in its index.
+    pub position: Option<&'static str>,
     pub read: fn(&Row, &Key) -> Result<Vec<Text>>,
 }
 
@@ -112,6 +113,47 @@ pub(super) struct Reader<'a, T> {
     pub(super) state: &'a mut T,
 }
 
+/// The rows of a source that have one of some ids in a column. Each page is a snapshot of its own, so it
+/// continues after the last row: an offset would skip rows once earlier ones are deleted.
+struct Pages<'a> {
+    source: &'a Source,
+    column: &'static str,
+    /// Those that may have further rows.
+    ids: Vec<&'a str>,
+    /// The column, the position and the id of the last row.
+    last: Option<(String, i64, String)>,
+}
+
+impl<'a> Pages<'a> {
+    fn new(source: &'a Source, column: &'static str, ids: &[&'a str]) -> Self {
+        Self { source, column, ids: ids.to_vec(), last: None }
+    }
+
+    async fn next(&mut self, db: &mut Db) -> Result<Vec<Row>> {
+        let column = self.column;
+        let position = self.source.position.unwrap_or("CAST(0 AS BIGINT)");
+        let select = self.source.select.replacen(' ', &format!(" {position} AS position, "), 1);
+        let mut args = Vec::new();
+        let mut after = String::new();
+        if let Some((value, number, id)) = self.last.take() {
+            args.extend([value.into(), number.into(), id.into()]);
+            // One comparison of all three would let a planner pass the rows between the ids too.
+            after = format!(" AND ({column} <> $1 OR ({position}, id) > ($2, $3))");
+        }
+        let sql = format!(
+            "{select}{after} AND {column} IN ({}) ORDER BY {column}, position, id LIMIT {ROWS_AT_ONCE}",
+            bind_list(&mut args, self.ids.iter().copied())
+        );
+        let rows: Vec<Row> = db.all(&sql, args).await?;
+        self.last = rows.get(ROWS_AT_ONCE - 1).map(|row| {
+            let value = if column == "id" { &row.id } else { &row.record_id };
+            (value.clone(), row.position, row.id.clone())
+        });
+        self.ids.retain(|id| self.last.as_ref().is_some_and(|(value, ..)| *id >= value.as_str()));
+        Ok(rows)
+    }
+}
+
 /// Reads the texts of records of one kind. With `parts`, it reads only the records' own rows and the rows with
 /// these ids.
 pub(super) async fn read_texts<T: Send>(
@@ -125,32 +167,51 @@ pub(super) async fn read_texts<T: Send>(
     readers.sort_by_key(|reader| reader.id);
     let records = Vec::from_iter(readers.iter().map(|reader| reader.id));
     for source in desk.app.all::<Source>().iter().filter(|source| source.kind == kind) {
-        let (column, order, ids) = match parts.filter(|_| source.record != "id") {
-            Some(parts) => ("id", "id", parts),
-            None => (source.record, source.order, records.as_slice()),
+        let mut pages = match parts.filter(|_| source.record != "id") {
+            Some(parts) => Pages::new(source, "id", parts),
+            None => Pages::new(source, source.record, &records),
         };
-        if ids.is_empty() || records.is_empty() {
-            continue;
-        }
-        let mut args = Vec::new();
-        let list = bind_list(&mut args, ids.iter().copied());
-        let sql = format!(
-            "{} AND {column} IN ({list}) ORDER BY {column}, {order} LIMIT {ROWS_AT_ONCE} OFFSET ${}",
-            source.select,
-            args.len() + 1
-        );
-        for offset in (0_i64..).step_by(ROWS_AT_ONCE) {
-            let rows: Vec<Row> = db.all(&sql, [args.clone(), vec![offset.into()]].concat()).await?;
+        while !records.is_empty() && !pages.ids.is_empty() {
+            let rows = pages.next(db).await?;
             for row in &rows {
                 let index = records.binary_search(&row.record_id.as_str()).ok();
                 let Some(reader) = index.and_then(|index| readers.get_mut(index)) else { continue };
                 let texts = skip_damaged((source.read)(row, reader.key)).into_iter().flatten();
                 texts.for_each(|text| add(reader.state, text));
             }
-            if rows.len() < ROWS_AT_ONCE {
-                break;
-            }
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use desk_platform::store::{Store, args};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_deletion_between_two_pages_skips_no_other_row() {
+        let store = Store::open(&["sqlite::memory:".to_owned()]).await.unwrap();
+        let mut db = store.write().await.unwrap();
+        let lines = ["a", "b", "c"].into_iter().flat_map(|record| {
+            (0..300_i64).map(move |line| args![format!("{record}{line}"), record, "", "", line / 7])
+        });
+        db.insert("entry (id, contact_id, author, body, created_at)", lines.collect())
+            .await
+            .unwrap();
+        let source = Source {
+            kind: Kind::Contact,
+            select: "SELECT id, contact_id AS record_id, body AS sealed FROM entry WHERE 1 = 1",
+            record: "contact_id",
+            position: Some("created_at"),
+            read: |_, _| Ok(Vec::new()),
+        };
+        let mut pages = Pages::new(&source, source.record, &["a", "b", "c"]);
+        let mut rows = pages.next(&mut db).await.unwrap();
+        db.run("DELETE FROM entry WHERE contact_id = 'a'", args![]).await.unwrap();
+        rows.extend(pages.next(&mut db).await.unwrap());
+        let ids = std::collections::BTreeSet::from_iter(rows.iter().map(|row| &row.id));
+        assert_eq!((rows.len(), ids.len(), pages.ids.len()), (900, 900, 0));
+    }
 }

@@ -10,7 +10,7 @@ pub(super) const SOURCE: Source = Source {
     kind: Kind::Call,
     select: "SELECT id, call_id AS record_id, content AS sealed FROM utterance WHERE status = 'final'",
     record: "call_id",
-    order: "started_at, id",
+    position: Some("started_at"),
     read,
 };
 

@@ -15,21 +15,21 @@ pub(super) const ALL: [Source; 5] = [
         select: "SELECT id, conversation_id AS record_id, content AS sealed, kind AS detail FROM message \
             WHERE kind <> 'event'",
         record: "conversation_id",
-        order: "position, id",
+        position: Some("position"),
         read: read_message,
     },
     Source {
         kind: Kind::Conversation,
         select: "SELECT id, id AS record_id, details AS sealed FROM conversation WHERE details <> ''",
         record: "id",
-        order: "id",
+        position: None,
         read: |row, key| Ok(vec![Text::new(Part::Subject, row.open::<Details>(key)?.subject)]),
     },
     Source {
         kind: Kind::Contact,
         select: "SELECT id, id AS record_id, profile AS sealed FROM contact WHERE profile <> ''",
         record: "id",
-        order: "id",
+        position: None,
         read: read_profile,
     },
     Source {
@@ -37,7 +37,7 @@ pub(super) const ALL: [Source; 5] = [
         select: "SELECT id, contact_id AS record_id, body AS sealed, author AS detail FROM entry \
             WHERE NOT EXISTS (SELECT 1 FROM call WHERE call.id = call_id AND call.contact_id = entry.contact_id)",
         record: "contact_id",
-        order: "created_at, id",
+        position: Some("created_at"),
         read: read_note,
     },
     Source {
@@ -45,7 +45,7 @@ pub(super) const ALL: [Source; 5] = [
         select: "SELECT id, call_id AS record_id, body AS sealed, author AS detail FROM entry \
             WHERE contact_id = (SELECT contact_id FROM call WHERE call.id = call_id)",
         record: "call_id",
-        order: "id",
+        position: None,
         read: read_note,
     },
 ];
