@@ -2,13 +2,14 @@
 
 use std::io::Read as _;
 
-use desk_operations::backup;
+use desk_operations::{backup, privacy};
 use desk_platform::maintenance::{has_older_instance, run_once};
 use desk_platform::store::args;
-use desk_platform::{SECOND, now};
-use desk_records::contacts::upgrade;
-use desk_records::conversations::channel::Channel;
-use desk_records::conversations::inbound;
+use desk_platform::{DAY, SECOND, advance_clock, now};
+use desk_records::contacts::{emails, upgrade};
+use desk_records::conversations::channel::{Channel, Receipt, Target};
+use desk_records::conversations::message::Status;
+use desk_records::conversations::{inbound, outbound};
 use desk_records::search::index_queued;
 use serde_json::{Value, json};
 
@@ -28,6 +29,10 @@ on_both!(
     only_verified_mail_gives_a_flow_the_contact,
     export_and_erasure_cover_all_of_a_persons_mail,
     an_erasure_names_what_remains,
+    a_token_whose_chat_has_expired_confirms_nothing,
+    the_upgrade_and_an_import_respect_earlier_decisions,
+    a_minors_answer_to_a_chat_is_a_minors,
+    mail_that_was_erased_under_its_reply_to_stays_erased,
 );
 
 pub(super) const FAILED: &str =
@@ -112,6 +117,7 @@ async fn mail_from_imported_addresses_creates_no_contact(site: Site) {
         assert_eq!(site.conversation(&id).await["name"], format!("Customer {n}"));
     }
     assert_eq!(site.rows("contact").await.len(), 60);
+    assert!(site.rows("address").await.is_empty(), "0.3.0 would find them for forged mail");
 
     // Of two contacts with an address, the older one holds it, and the page of the other says so.
     let holder = site.search("c100@example.org").await[0]["id"].take();
@@ -312,6 +318,8 @@ async fn a_claimed_address_gets_no_mail_and_no_import(site: Site) {
     chat(&site, token, "balance").await;
     assert!(site.last_reply(&site.newest_conversation().await).await.starts_with("IBAN [] [] []"));
 
+    let begin = json!({ "contact_id": stranger, "channel": "mail", "subject": "Hello" });
+    site.api.send("POST /v1/conversations", begin).await.refused(400, "address");
     let customer = contact_of(&site, &receive(&site, PASSED, "Hello").await).await;
     assert_ne!(customer, stranger);
     assert_eq!(
@@ -338,7 +346,7 @@ async fn a_claimed_address_gets_no_mail_and_no_import(site: Site) {
 async fn only_verified_mail_gives_a_flow_the_contact(site: Site) {
     add_mailbox(&site, "bot = true").await;
     site.put("flow/balance", TELLS, None).await.ok();
-    site.contact(json!({ "emails": [CUSTOMER], "fields": { "iban": "DE02" } })).await;
+    let contact = site.contact(json!({ "emails": [CUSTOMER], "fields": { "iban": "DE02" } })).await;
     let say = async |head: &str, text: &str| {
         let id = receive(&site, head, text).await;
         site.run_jobs(now()).await;
@@ -357,6 +365,11 @@ async fn only_verified_mail_gives_a_flow_the_contact(site: Site) {
     assert_eq!(say("Message-ID: <3@a>", "balance").await.0, "IBAN [] [] []. Pay out?");
     let id = receive(&site, &format!("{PASSED}\nReferences: <3@a>"), "What is this?").await;
     assert_eq!(site.conversation(&id).await["is_verified"], false);
+
+    let former = json!({ "profile": { "fields": { "iban": "DE02" } } });
+    site.api.send(&format!("PUT /v1/contacts/{contact}"), former).await.ok();
+    let (reply, _) = say(&format!("{PASSED}\nReferences: <1@a>"), "balance").await;
+    assert!(reply.starts_with("IBAN [] []"), "{reply}");
 }
 
 async fn export(site: &Site, contact: &str) -> String {
@@ -379,7 +392,9 @@ async fn count_found(site: &Site, query: &str) -> usize {
 async fn take_part(site: &Site, root: &str) -> String {
     let head = format!("From: colleague@example.net\nCc: {CUSTOMER}\nMessage-ID: <{root}>");
     let id = receive(site, &head, "Please approve").await;
-    let head = format!("References: <{root}>\nContent-Type: multipart/mixed; boundary=a");
+    let head = format!(
+        "To: colleague@example.net\nReferences: <{root}>\nContent-Type: multipart/mixed; boundary=a"
+    );
     let body = "--a\n\nZanzibar is approved\n--a\nContent-Disposition: attachment; filename=a.txt\n\nZanzibar's file\n--a--\n";
     assert_eq!(receive(site, &head, body).await, id);
     id
@@ -399,7 +414,12 @@ async fn export_and_erasure_cover_all_of_a_persons_mail(site: Site) {
     let mut file = Vec::new();
     backup::write(&site.desk, &mut file, &mut |_| ()).await.unwrap();
 
+    let (_, agent) = site.user("anna", json!({ "roles": ["agent"] })).await;
+    let draft = format!("/v1/conversations/{foreign}/draft");
+    let recipients = json!({ "to": ["colleague@example.net"], "cc": [CUSTOMER] });
+    agent.send(&format!("PUT {draft}"), json!({ "recipients": recipients })).await.ok();
     let receipt = site.api.ask(&format!("POST /v1/contacts/{customer}/erasure")).await.id();
+    assert_eq!(agent.get(&draft).await["recipients"]["cc"], json!([]));
     let database = if site.is_postgres { new_postgres().await } else { "new.sqlite".to_owned() };
     let check = async |site: &Site| {
         site.run_jobs(now()).await;
@@ -461,4 +481,66 @@ async fn an_erasure_names_what_remains(site: Site) {
         json!({ "contacts": [relative], "conversations": [], "unchanged_conversations": [held] });
     assert_eq!(erased["remaining"], remaining);
     assert_eq!(site.messages(&held, "inbound").await.len(), 2);
+}
+
+async fn a_token_whose_chat_has_expired_confirms_nothing(site: Site) {
+    site.channel("chat", "", "").await;
+    site.put("settings/workspace", "[retention.adult]\nconversations_days = 1", None).await.ok();
+    let member =
+        chat(&site, json!({ "sub": "1", "phone": PHONE, "email": CUSTOMER }), "Hello").await;
+    let closure = format!("POST /v1/conversations/{}/closure", site.newest_conversation().await);
+    site.api.send(&closure, json!({})).await.ok();
+    downgrade(&site).await;
+    advance_clock(2 * DAY);
+    privacy::apply_retention(&site.desk, now()).await.unwrap();
+    assert!(site.rows("conversation").await.is_empty());
+    upgrade::run(&site.desk).await.unwrap();
+    let rows = site.rows("contact_email").await;
+    assert!(rows[0]["contact_id"] == member && rows[0]["is_claimed"] == 1);
+}
+
+async fn the_upgrade_and_an_import_respect_earlier_decisions(site: Site) {
+    add_mailbox(&site, "").await;
+    let other = site.contact(json!({ "emails": ["a@example.org"] })).await;
+    site.contact(json!({ "emails": [CUSTOMER] })).await;
+    let kept = receive_as_duplicate(&site, "a@example.org").await;
+    receive_as_duplicate(&site, CUSTOMER).await;
+    site.api
+        .send(&format!("POST /v1/contacts/{kept}/distinctions"), json!({ "from": other }))
+        .await
+        .ok();
+    downgrade(&site).await;
+    upgrade::run(&site.desk).await.unwrap();
+    assert_eq!(count_people(&site).await, 3);
+    let file = format!("email,minor\n{CUSTOMER},yes\nnew@example.org,yes\n");
+    import(&site, "", file.clone()).await.refused(400, "undo the merge");
+    assert_eq!(import(&site, "skip_bad_rows=true", file).await.ok()["created"], 1);
+}
+
+async fn a_minors_answer_to_a_chat_is_a_minors(site: Site) {
+    add_mailbox(&site, "").await;
+    site.channel("chat", "", "").await;
+    let minor = json!({ "profile": { "phones": [PHONE] }, "is_minor": true });
+    site.api.send("POST /v1/contacts", minor).await.ok();
+    chat(&site, json!({ "sub": "1", "phone": PHONE }), "Hello").await;
+    let id = site.newest_conversation().await;
+    let sent = site.reply(&id, json!({ "text": "Hello" })).await.id();
+    let answer = receive(&site, &format!("In-Reply-To: <{sent}@example.com>"), "Thanks").await;
+    assert_eq!(site.conversation(&answer).await["linked_id"], id);
+    let contact = site.api.get(&format!("/v1/contacts/{}", contact_of(&site, &answer).await)).await;
+    assert_eq!(contact["is_minor"], true);
+
+    site.sql("UPDATE message SET status = 'delivered' WHERE kind = 'outbound'").await;
+    let bounce = Receipt { target: Target::Own(sent), status: Status::Failed, problem: None };
+    assert!(outbound::apply_bounce(&site.desk, "mail", &bounce).await.unwrap());
+    assert_eq!(site.messages(&id, "outbound").await[0]["status"], "failed");
+}
+
+async fn mail_that_was_erased_under_its_reply_to_stays_erased(site: Site) {
+    add_mailbox(&site, "").await;
+    let [hash, _] = emails::older_hashes(&site.desk.keys, CUSTOMER);
+    site.sql(&format!("INSERT INTO tombstone (id, erased_at) VALUES ('{hash}', {})", now() + DAY))
+        .await;
+    receive(&site, &format!("From: shop@example.net\nReply-To: {CUSTOMER}"), "Hello").await;
+    assert!(site.rows("conversation").await.is_empty());
 }

@@ -9,6 +9,7 @@ use super::site::{Client, Reply, Site};
 on_both!(
     a_reply_goes_to_those_whom_the_customer_has_copied,
     an_added_cc_gets_nothing_until_an_agent_names_it,
+    a_private_answer_and_a_dropped_recipient_stay_out,
     the_own_mailbox_gets_no_copy,
     an_outsourced_agent_sees_and_chooses_no_address,
     a_reply_has_a_signature_and_quotes_no_note,
@@ -56,8 +57,9 @@ async fn an_added_cc_gets_nothing_until_an_agent_names_it(site: Site) {
     assert_eq!(offered(&site, &failed).await, json!([[], ["x@example.net"]]));
     let id = receive(&site, &format!("{PASSED}\nMessage-ID: <1@a>"), "My invoice").await;
     receive(&site, "Cc: thief@example.org\nReferences: <1@a>", "Copy my accountant").await;
-    let own =
-        format!("{PASSED}\nFrom: thief@example.org\nCc: friend@example.org\nReferences: <1@a>");
+    let own = format!(
+        "{PASSED}\nFrom: thief@example.org\nTo: {CUSTOMER}\nCc: friend@example.org\nReferences: <1@a>"
+    );
     assert_eq!(receive(&site, &own, "And my friend").await, id);
     assert_eq!(offered(&site, &id).await, json!([[], ["thief@example.org", "friend@example.org"]]));
     reply(&site.api, &id, json!({ "text": "Here it is" })).await.ok();
@@ -77,6 +79,22 @@ async fn an_added_cc_gets_nothing_until_an_agent_names_it(site: Site) {
     assert_eq!(last_headers(&site, &id).await["bcc"], json!(["audit@example.org"]));
     assert_eq!(offered(&site, &id).await, json!([["friend@example.org"], ["thief@example.org"]]));
     assert_ne!(receive(&site, "From: audit@example.org\nReferences: <1@a>", "Seen").await, id);
+}
+
+async fn a_private_answer_and_a_dropped_recipient_stay_out(site: Site) {
+    add_mailbox(&site, "").await;
+    let id = receive(&site, "Cc: ben@example.net\nMessage-ID: <1@a>", "Ben, send your IBAN").await;
+    let from_ben = "From: ben@example.net\nReferences: <1@a>\nTo: support@example.com";
+    assert_ne!(receive(&site, from_ben, "My IBAN").await, id);
+
+    let send = async |recipients: Value| {
+        reply(&site.api, &id, json!({ "text": "Hello", "recipients": recipients })).await.ok();
+        last_headers(&site, &id).await["quoted_id"].is_string()
+    };
+    assert!(send(json!({ "to": [CUSTOMER], "cc": ["cem@example.net"] })).await);
+    assert!(!send(Value::Null).await, "Cem has not got the quoted mail from its sender");
+    assert_eq!(receive(&site, &format!("{from_ben}, {CUSTOMER}"), "Copy me again").await, id);
+    assert_eq!(offered(&site, &id).await[0], json!([]));
 }
 
 async fn the_own_mailbox_gets_no_copy(site: Site) {

@@ -70,7 +70,10 @@ impl<'a> Runner<'a> {
         if let Some(mail) = conversation.as_ref().filter(|it| it.kind == channel::EMAIL) {
             memory.needs_verified_mail |= mail.details.sender.is_verified;
             // The event of a case is no message of a stranger.
-            if !mail.details.sender.is_verified && flow.on.is_none() {
+            let sender = &mail.details.sender;
+            if !(sender.is_verified && profile.emails.contains(&sender.address))
+                && flow.on.is_none()
+            {
                 profile = Profile::default();
             }
         }

@@ -281,6 +281,10 @@ async fn check_phones(
     own: Option<&ContactId>,
 ) -> Result<()> {
     for phone in &profile.phones {
+        // Messages and calls lock a number before its contact, which is locked by now.
+        if own.is_some() && find_by_phone(keys, db, phone).await?.as_ref() == own {
+            continue;
+        }
         db.lock(&phone_hash(keys, phone)).await?;
         if let Some(other) =
             find_by_phone(keys, db, phone).await?.filter(|other| Some(other) != own)

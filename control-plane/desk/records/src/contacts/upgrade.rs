@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use desk_platform::maintenance::has_older_instance;
+use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Db, args};
-use desk_platform::{Desk, Timestamp, audit};
+use desk_platform::{DAY, Desk, Timestamp, audit, now};
 use serde_json::Value;
 
 use super::{Contact, MEMBERS_MAX, Person, Profile, emails, merge};
@@ -85,7 +86,7 @@ async fn index(desk: &Desk, db: &mut Db, contact: &Contact) -> Result<()> {
         let of_mail = profile.emails.iter().flat_map(|email| emails::older_hashes(keys, email));
         let of_mail = BTreeSet::from_iter(of_mail);
         if senders.iter().any(|sender| !of_mail.contains(sender)) {
-            claimed = find_claimed(desk, db, contact, &profile).await?;
+            claimed = find_claimed(desk, db, contact, &profile, &senders).await?;
         } else if !senders.is_empty() && is_made_by_mail(db, contact, &profile).await? {
             let sql = "UPDATE contact SET automatic_merge = 'pending' WHERE id = $1";
             db.run(sql, args![&contact.id]).await?;
@@ -100,6 +101,7 @@ async fn find_claimed(
     db: &mut Db,
     contact: &Contact,
     profile: &Profile,
+    senders: &[String],
 ) -> Result<Vec<String>> {
     let sql = "SELECT id, details, created_at FROM conversation WHERE contact_id = $1 \
         AND kind IN ('chat', 'api') ORDER BY created_at LIMIT $2";
@@ -110,6 +112,12 @@ async fn find_claimed(
     let created_ms = i64::from_str_radix(&time, 16).unwrap_or(0);
     let began_with_chat =
         chats.first().is_some_and(|(_, _, at)| at.as_millis() < created_ms + CREATION_MS);
+    let retention = Settings::load(db).await?.retention;
+    let days = if contact.is_minor { retention.minor } else { retention.adult }.conversations_days;
+    let may_have_expired = days > 0 && Timestamp::from_millis(created_ms) < now() - days * DAY;
+    if may_have_expired && has_unknown_sender(desk, db, profile, senders).await? {
+        return Ok(profile.emails.clone());
+    }
     // Only a number could lead a sender to a contact that existed.
     if !began_with_chat && !profile.phones.is_empty() {
         return Ok(Vec::new());
@@ -123,6 +131,25 @@ async fn find_claimed(
         details.pointer("/sender/email")?.as_str().map(str::to_owned)
     });
     Ok(stated.collect())
+}
+
+/// Returns whether a sender is none of the profile's numbers and addresses, and so may have had a token.
+async fn has_unknown_sender(
+    desk: &Desk,
+    db: &mut Db,
+    profile: &Profile,
+    senders: &[String],
+) -> Result<bool> {
+    let keys = &desk.keys;
+    let mut known =
+        BTreeSet::from_iter(profile.emails.iter().flat_map(|it| emails::older_hashes(keys, it)));
+    for channel in
+        db.all::<String>("SELECT name FROM document WHERE kind = 'channel'", args![]).await?
+    {
+        let forms = profile.phones.iter().flat_map(|phone| [phone, phone.trim_start_matches('+')]);
+        known.extend(forms.map(|form| keys.hash("address", &format!("channel:{channel}:{form}"))));
+    }
+    Ok(senders.iter().any(|sender| !known.contains(sender)))
 }
 
 async fn is_made_by_mail(db: &mut Db, contact: &Contact, profile: &Profile) -> Result<bool> {
@@ -154,7 +181,10 @@ async fn merge_into_holder(desk: &Desk, db: &mut Db, id: &ContactId) -> Result<b
         }
     }
     let [holder] = people.as_slice() else { return Ok(false) };
-    if holder.root.legal_hold || holder.members().count() >= MEMBERS_MAX {
+    let sql = "SELECT other_id FROM distinction WHERE contact_id = $1";
+    let others: Vec<ContactId> = db.all(sql, args![id]).await?;
+    let is_other = others.iter().any(|other| holder.member(other).is_some());
+    if is_other || holder.root.legal_hold || holder.members().count() >= MEMBERS_MAX {
         return Ok(false);
     }
     if holder.root.is_minor {

@@ -355,9 +355,13 @@ pub async fn apply_receipt(desk: &Desk, channel: &str, receipt: &Receipt) -> Res
     let ids: Vec<String> = db.all(&sql, args).await?;
     for id in &ids {
         let found = Message::lock(desk, &mut db, id).await?;
-        let Some((mut conversation, mut message)) =
-            found.filter(|(_, it)| it.status < receipt.status)
-        else {
+        let is_news = |(conversation, message): &(Conversation, Message)| {
+            // A widget has fetched the reply, nobody has seen it, and its mail has bounced.
+            let is_unseen =
+                conversation.kind == channel::CHAT && message.status == Status::Delivered;
+            message.status < receipt.status || (is_unseen && receipt.status == Status::Failed)
+        };
+        let Some((mut conversation, mut message)) = found.filter(is_news) else {
             continue;
         };
         message.status = receipt.status;

@@ -13,11 +13,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::notifications::MENTIONS_MAX;
-use crate::contacts::Contact;
+use crate::contacts::{Contact, emails};
 use crate::conversations::Conversation;
 use crate::conversations::attachments::find_upload;
 use crate::conversations::events::MessageSent;
-use crate::conversations::mail::Recipients;
+use crate::conversations::mail::{ParticipantErased, Recipients};
 use crate::ids::ConversationId;
 
 /// More than a message may have, so that a text is kept while the user shortens it.
@@ -149,4 +149,26 @@ pub(super) async fn clear_sent(desk: &Desk, db: &mut Db, sent: &MessageSent) -> 
         false => Draft { note, note_attachments, mentions, ..Draft::default() },
     };
     rest.store(db, &key, id, author).await
+}
+
+pub(super) async fn remove_recipient(
+    desk: &Desk,
+    db: &mut Db,
+    erased: &ParticipantErased,
+) -> Result<()> {
+    let ParticipantErased { conversation_id: id, hashes } = erased;
+    let Some(contact) = Contact::of_row(db, "conversation", id, "").await? else { return Ok(()) };
+    let key = contact.key(&desk.keys)?;
+    let sql = "SELECT id, content FROM draft WHERE conversation_id = $1";
+    for (row, sealed) in db.all::<(String, String)>(sql, args![id]).await? {
+        let mut draft = Draft::open(&key, &row, &sealed)?;
+        for list in draft.recipients.iter_mut().flat_map(|it| [&mut it.to, &mut it.cc, &mut it.bcc])
+        {
+            list.retain(|it| {
+                !hashes.contains(&emails::hash(&desk.keys, &it.trim().to_lowercase()))
+            });
+        }
+        draft.store(db, &key, id, row.split_once(' ').unwrap_or_default().1).await?;
+    }
+    Ok(())
 }

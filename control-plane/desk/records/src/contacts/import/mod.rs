@@ -230,6 +230,9 @@ impl<'a> Importer<'a> {
             ids.dedup();
             found.push(match ids.as_slice() {
                 [] => Ok(None),
+                [id] if changes_merged_class(db, id, row).await? => Err(anyhow!(
+                    "a merged contact cannot become a minor or an adult: undo the merge first"
+                )),
                 [id] => Ok(Contact::find(db, id).await?),
                 _ => Err(anyhow!("it fits several contacts: write one row for each")),
             });
@@ -272,6 +275,12 @@ impl<'a> Importer<'a> {
         }
         Contact::create(&self.desk.keys, db, &new, now()).await.map(drop)
     }
+}
+
+async fn changes_merged_class(db: &mut Db, id: &ContactId, row: &Row) -> Result<bool> {
+    let Some(is_minor) = row.is_minor else { return Ok(false) };
+    let person = Person::find(db, id).await?;
+    Ok(person.is_some_and(|it| !it.merged.is_empty() && it.root.is_minor != is_minor))
 }
 
 /// Returns one contact of each person who has confirmed an address, up to two.

@@ -108,7 +108,7 @@ struct NewConversation {
     contact_id: ContactId,
     /// One for e-mail, SMS or WhatsApp.
     channel: String,
-    /// One of the contact's numbers or e-mail addresses. Default: the first.
+    /// One of the contact's numbers or e-mail addresses. Default: the first that is not only claimed.
     address: Option<String>,
     #[serde(default)]
     subject: String,
@@ -126,7 +126,10 @@ async fn begin(cx: Context, _: NoParams, input: NewConversation) -> Result<Done>
     for member in person.members() {
         let profile = member.profile(&cx.keys)?;
         let all = profile.phones.into_iter().chain(profile.emails);
-        let wanted = all.filter(|one| input.address.as_ref().is_none_or(|address| address == one));
+        let claimed = member.claimed_emails(&cx.keys)?;
+        let wanted = all.filter(|one| {
+            input.address.as_ref().map_or(!claimed.contains(one), |address| address == one)
+        });
         reachable.extend(wanted.filter_map(|one| Some((member, channel.adapter.recipient(&one)?))));
     }
     let Some((member, sender)) = reachable.into_iter().next() else {

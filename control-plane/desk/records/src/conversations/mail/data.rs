@@ -4,6 +4,7 @@ use anyhow::Result;
 use async_trait::async_trait;
 use desk_platform::Desk;
 use desk_platform::error::Refusal;
+use desk_platform::events::publish;
 use desk_platform::http::Context;
 use desk_platform::store::{Cell, Db, args, placeholders};
 use desk_platform::words::excerpt;
@@ -72,6 +73,13 @@ impl PersonalData for Participants {
     }
 }
 
+/// Published for each conversation from which addresses have been removed.
+pub struct ParticipantErased {
+    pub conversation_id: ConversationId,
+    /// Of the addresses.
+    pub hashes: Vec<String>,
+}
+
 /// The conversations of others that an erased person has taken part in.
 #[derive(Default)]
 pub struct Remains {
@@ -126,6 +134,12 @@ pub async fn erase_participant(
         for hash in hashes {
             db.run("DELETE FROM participant WHERE id = $1", args![format!("{hash}{id}")]).await?;
         }
+        publish(
+            desk,
+            db,
+            ParticipantErased { conversation_id: id.clone(), hashes: hashes.to_vec() },
+        )
+        .await?;
         remains.quoting.push(id);
     }
     Ok(remains)

@@ -48,32 +48,34 @@ pub(in crate::conversations) async fn place(
     let hash = emails::hash(keys, &address);
     db.lock(&hash).await?;
     let [unverified, verified] = emails::older_hashes(keys, &address);
-    let sql = "SELECT id FROM tombstone WHERE id IN ($1, $2, $3) AND erased_at >= $4";
+    // 0.3.0 has filed the mail under its `Reply-To`, and may have erased it there.
+    let [replied, _] = emails::older_hashes(keys, &references.reply_address);
+    let sql = "SELECT id FROM tombstone WHERE id IN ($1, $2, $3, $4) AND erased_at >= $5";
     let sent_at = incoming.content.sent_at.unwrap_or_else(now);
-    if db.exists(sql, args![hash, unverified, verified, sent_at]).await? {
+    if db.exists(sql, args![hash, unverified, verified, replied, sent_at]).await? {
         return Ok(None);
     }
     let holder = emails::find_holder(keys, db, &address).await?.unwrap_or_default();
     let is_minor = Contact::find(db, &holder).await?.is_some_and(|holder| holder.is_minor);
     let referenced = find_referenced(desk, db, channel, references).await?;
     let thread = Thread { desk, channel, address: &address, root: &incoming.thread, is_minor };
+    let visible = Vec::from_iter(incoming.content.mail.iter().flat_map(|it| it.visible()).cloned());
     let mut is_new_contact = false;
-    let mut conversation = match thread.lock_existing(db, &referenced).await? {
+    let mut conversation = match thread.lock_existing(db, &referenced, &visible).await? {
         Some(conversation) => conversation,
         None => {
             let holder = Contact::lock(db, &holder).await?;
             is_new_contact = holder.is_none();
+            let chat = referenced.iter().find(|it| it.kind == channel::CHAT);
+            let is_for_minor = chat.is_some_and(|chat| chat.contact.is_minor);
             let contact = match holder {
                 Some(holder) => holder,
-                None => create_contact(desk, db, incoming).await?,
+                None => create_contact(desk, db, channel, incoming, is_for_minor).await?,
             };
-            // By this an instance of 0.3.0 finds the contact, and its erasure the address.
-            let identity = keys.hash("address", &incoming.sender.identity(&channel.name));
-            remember_address(db, &identity, &contact.id).await?;
             let mut created =
                 Conversation::create(desk, db, channel, contact, thread.own()).await?;
             created.details.sender = incoming.sender.clone();
-            if let Some(chat) = referenced.iter().find(|it| it.kind == channel::CHAT) {
+            if let Some(chat) = chat {
                 Box::pin(created.continue_from(desk, db, chat)).await?;
             }
             created
@@ -91,13 +93,22 @@ pub(in crate::conversations) async fn place(
     Ok(Some(conversation))
 }
 
-async fn create_contact(desk: &Desk, db: &mut Db, incoming: &Incoming) -> Result<Contact> {
+async fn create_contact(
+    desk: &Desk,
+    db: &mut Db,
+    channel: &Channel,
+    incoming: &Incoming,
+    is_minor: bool,
+) -> Result<Contact> {
     let profile = Profile {
         name: excerpt(&incoming.sender.name, 200),
         emails: vec![incoming.sender.address.clone()],
         ..Profile::default()
     };
-    let id = Contact::create_one(desk, db, &profile, false, now()).await?;
+    let id = Contact::create_one(desk, db, &profile, is_minor, now()).await?;
+    // By this 0.3.0 finds the contact. It must not find a known one, whose data it would give to forged mail.
+    let identity = desk.keys.hash("address", &incoming.sender.identity(&channel.name));
+    remember_address(db, &identity, &id).await?;
     Contact::lock(db, &id).await?.context("the new contact is missing")
 }
 
@@ -175,11 +186,15 @@ impl Thread<'_> {
         &self,
         db: &mut Db,
         referenced: &[Conversation],
+        visible: &[String],
     ) -> Result<Option<Conversation>> {
         let Self { desk, address, .. } = *self;
         for found in referenced.iter().filter(|it| self.admits(it)) {
-            if found.details.sender.address == address
-                || Roles::of(db, found).await?.has(&desk.keys, address, Role::Writer)
+            let customer = &found.details.sender.address;
+            // What a participant has not sent to the customer must not reach them in a quotation or an export.
+            if customer == address
+                || (visible.contains(customer)
+                    && Roles::of(db, found).await?.has(&desk.keys, address, Role::Writer))
             {
                 return Conversation::lock(desk, db, &found.id).await;
             }

@@ -9,7 +9,7 @@ pub(super) mod reply;
 
 use desk_platform::App;
 
-pub use self::data::{Remains, erase_participant};
+pub use self::data::{ParticipantErased, Remains, erase_participant};
 pub use self::reply::Recipients;
 pub(super) use self::reply::prepare_reply;
 pub(crate) use self::reply::{MailView, view};

@@ -10,7 +10,7 @@ use desk_platform::store::{Db, args};
 use crate::contacts::emails;
 use crate::conversations::Conversation;
 
-/// An address keeps the highest one that it has had.
+/// Only an agent lowers it.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 pub(super) enum Role {
     /// In `Bcc` or a foreign `Reply-To`. The row serves only its erasure.
@@ -50,4 +50,17 @@ pub(super) async fn add(
         db.run(sql, args![format!("{hash}{id}"), hash, id, role as i64]).await?;
     }
     Ok(())
+}
+
+/// Takes a recipient out of later replies, which a mail of their own must not undo.
+pub(super) async fn exclude(
+    keys: &Keys,
+    db: &mut Db,
+    conversation: &Conversation,
+    address: &str,
+) -> Result<()> {
+    let id = format!("{}{}", emails::hash(keys, address), conversation.id);
+    db.run("UPDATE participant SET role = $2 WHERE id = $1", args![id, Role::Writer as i64])
+        .await
+        .map(drop)
 }

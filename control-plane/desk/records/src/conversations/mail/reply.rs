@@ -167,10 +167,16 @@ pub(in crate::conversations) async fn prepare_reply(
         forbidden("an outsourced agent cannot choose the recipients")
     );
     let recent = read_recent(db, conversation).await?;
+    let (usual, _) = find_recipients(cx, db, conversation, &recent).await?;
     let Recipients { to, cc, bcc } = match chosen {
         Some(chosen) => chosen.normalize(channel)?,
-        None => find_recipients(cx, db, conversation, &recent).await?.0,
+        None => usual.clone(),
     };
+    let (copied, dropped): (Vec<_>, Vec<_>) =
+        usual.cc.iter().partition(|it| to.contains(it) || cc.contains(it));
+    for address in dropped {
+        participants::exclude(&cx.keys, db, conversation, address).await?;
+    }
     for (list, role) in [(&to, Role::Recipient), (&cc, Role::Recipient), (&bcc, Role::Named)] {
         for address in list {
             participants::add(&cx.keys, db, conversation, address, role).await?;
@@ -178,6 +184,11 @@ pub(in crate::conversations) async fn prepare_reply(
     }
     let signature = signature(cx, conversation, channel)?;
     let answered = recent.iter().filter(is_genuine).find(|message| message.kind == Kind::Inbound);
+    // Only those whom the agent has just added get to read a mail that was not sent to them.
+    let answered = answered.filter(|message| {
+        let visible = Vec::from_iter(message.content.mail.iter().flat_map(|it| it.visible()));
+        copied.iter().all(|address| visible.contains(address))
+    });
     content.mail = Some(Box::new(Headers {
         to,
         cc,
