@@ -67,8 +67,8 @@ CREATE TABLE test_call (
 
 -- Null until this version has seen a row that 0.3.0 has added.
 ALTER TABLE conversation ADD COLUMN number BIGINT;
--- open, pending or snoozed. The last two need the state active.
-ALTER TABLE conversation ADD COLUMN status TEXT NOT NULL DEFAULT 'open';
+-- open, pending or snoozed. The last two need the state active. The name status would make a query of 0.3.0 ambiguous.
+ALTER TABLE conversation ADD COLUMN work_status TEXT NOT NULL DEFAULT 'open';
 ALTER TABLE conversation ADD COLUMN snoozed_until BIGINT;
 -- From 0 (low) to 3 (urgent).
 ALTER TABLE conversation ADD COLUMN priority BIGINT NOT NULL DEFAULT 1;
@@ -88,9 +88,9 @@ UPDATE conversation SET number = 100000 + place, rank_at = 4000000000000000 - up
   FROM (SELECT id AS numbered_id, ROW_NUMBER() OVER (ORDER BY created_at, id) AS place FROM conversation) AS numbered
   WHERE id = numbered_id;
 CREATE UNIQUE INDEX conversation_number ON conversation (number);
-CREATE INDEX conversation_owned ON conversation (agent, entered_at, id) WHERE state = 'active' AND status = 'open';
+CREATE INDEX conversation_owned ON conversation (agent, entered_at, id) WHERE state = 'active' AND work_status = 'open';
 CREATE INDEX conversation_idle ON conversation (updated_at)
-  WHERE state = 'active' AND status = 'open' AND kind <> 'email' AND waiting_since IS NULL;
+  WHERE state = 'active' AND work_status = 'open' AND kind <> 'email' AND waiting_since IS NULL;
 CREATE INDEX conversation_snoozed ON conversation (snoozed_until) WHERE snoozed_until IS NOT NULL;
 CREATE INDEX conversation_due ON conversation (due_at) WHERE due_at IS NOT NULL AND is_overdue = 0;
 CREATE INDEX conversation_unsynced ON conversation (updated_at) WHERE synced_at <> updated_at;
@@ -125,3 +125,135 @@ CREATE TABLE timing (
 );
 CREATE INDEX timing_started ON timing (started_at);
 CREATE INDEX timing_conversation ON timing (conversation_id);
+
+-- The order of the views. With the further columns, filters and counts read only this index.
+-- It lacks agent, because SQLite would then prefer it to conversation_agent.
+CREATE INDEX conversation_rank ON conversation
+  (state, rank_at, id, contact_id, work_status, priority, is_overdue, kind, queue, channel);
+CREATE INDEX conversation_agent ON conversation (agent, state, closed_at) WHERE agent IS NOT NULL;
+CREATE INDEX contact_minor ON contact (id) WHERE is_minor = 1;
+
+CREATE TABLE read_mark (
+  id TEXT PRIMARY KEY, -- those of the conversation and the user, with a space between them
+  conversation_id TEXT NOT NULL REFERENCES conversation ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
+  seen BIGINT NOT NULL -- how many of the customer's messages the user has read
+);
+CREATE INDEX read_mark_conversation ON read_mark (conversation_id);
+
+CREATE TABLE draft (
+  id TEXT PRIMARY KEY, -- as that of a read mark
+  conversation_id TEXT NOT NULL REFERENCES conversation ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
+  content TEXT NOT NULL -- sealed with the contact's key
+);
+CREATE INDEX draft_conversation ON draft (conversation_id);
+
+CREATE TABLE notification (
+  id TEXT PRIMARY KEY, -- the conversation, the user and the kind, with dots between them
+  account_id TEXT NOT NULL,
+  kind TEXT NOT NULL,
+  conversation_id TEXT NOT NULL REFERENCES conversation ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
+  author TEXT,
+  at BIGINT NOT NULL,
+  is_read BIGINT NOT NULL,
+  mail_at BIGINT -- null once it is read or sent by e-mail
+);
+CREATE INDEX notification_account ON notification (account_id, is_read, at);
+CREATE INDEX notification_conversation ON notification (conversation_id);
+CREATE INDEX notification_at ON notification (at);
+CREATE INDEX notification_mail ON notification (mail_at) WHERE mail_at IS NOT NULL;
+
+-- The words of a conversation, a call, a case or a contact.
+CREATE TABLE search_index (
+  id TEXT PRIMARY KEY, -- that of the record
+  contact_id TEXT NOT NULL REFERENCES contact ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
+  kind TEXT NOT NULL,
+  number BIGINT NOT NULL UNIQUE, -- its first sequence, by which instances know it
+  sequence BIGINT NOT NULL UNIQUE, -- rises with every change of any row
+  stamp BIGINT NOT NULL, -- that of the record when it was last read whole
+  began_at BIGINT NOT NULL,
+  changed_at BIGINT NOT NULL,
+  bloom TEXT NOT NULL -- a Bloom filter, sealed with the contact's key
+);
+CREATE INDEX search_index_contact ON search_index (contact_id);
+
+-- A record that is to be indexed.
+CREATE TABLE search_queue (
+  id TEXT PRIMARY KEY,
+  kind TEXT NOT NULL,
+  record_id TEXT NOT NULL,
+  part_id TEXT, -- the one message or utterance that is new
+  queued_at BIGINT NOT NULL
+);
+
+-- What desk knows about the visitor of a web chat.
+CREATE TABLE chat_visit (
+  id TEXT PRIMARY KEY REFERENCES conversation (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
+  address TEXT, -- sealed with the contact's key
+  address_changes BIGINT NOT NULL DEFAULT 0,
+  page TEXT, -- sealed with the contact's key
+  present_at BIGINT, -- the widget's last request
+  is_watched BIGINT NOT NULL DEFAULT 0, -- 1 until the visitor's absence has been handled
+  mailed_at BIGINT
+);
+CREATE INDEX chat_visit_watched ON chat_visit (present_at) WHERE is_watched = 1;
+
+-- A reply in a web chat that was also sent by e-mail. It is kept for a day, for the limits.
+CREATE TABLE chat_mail (
+  id TEXT PRIMARY KEY, -- that of the reply
+  mail_id TEXT NOT NULL, -- that of the e-mail's first reply
+  channel TEXT NOT NULL,
+  recipient TEXT NOT NULL, -- a keyed hash
+  sent_at BIGINT NOT NULL
+);
+CREATE INDEX chat_mail_sent ON chat_mail (sent_at);
+
+CREATE INDEX timing_resolved ON timing (ended_at) WHERE kind = 'resolution';
+
+-- Those of its addresses that nothing vouches for, sealed with the data key.
+ALTER TABLE contact ADD COLUMN claimed_emails TEXT;
+-- The version whose addresses are in contact_email. An instance of 0.3.0 leaves it behind.
+ALTER TABLE contact ADD COLUMN indexed_version BIGINT NOT NULL DEFAULT 0;
+-- pending or merged, for a contact that 0.3.0 has made of an e-mail's sender.
+ALTER TABLE contact ADD COLUMN automatic_merge TEXT;
+CREATE INDEX contact_unindexed ON contact (id) WHERE indexed_version <> version;
+CREATE INDEX contact_automatic_merge ON contact (automatic_merge, id) WHERE automatic_merge IS NOT NULL;
+
+CREATE TABLE contact_email (
+  id TEXT PRIMARY KEY, -- the next two columns
+  hash TEXT NOT NULL, -- of the address, keyed
+  contact_id TEXT NOT NULL REFERENCES contact (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
+  is_claimed BIGINT NOT NULL
+);
+CREATE INDEX contact_email_hash ON contact_email (hash, is_claimed, contact_id);
+CREATE INDEX contact_email_contact ON contact_email (contact_id);
+
+-- Two contacts that somebody has found to be different people. Each pair has a row in both directions.
+CREATE TABLE distinction (
+  id TEXT PRIMARY KEY, -- the next two columns
+  contact_id TEXT NOT NULL REFERENCES contact (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
+  other_id TEXT NOT NULL REFERENCES contact (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED
+);
+CREATE INDEX distinction_contact ON distinction (contact_id);
+CREATE INDEX distinction_other ON distinction (other_id);
+
+-- An e-mail's headers, sealed with the contact's key. 0.3.0 would drop them from content.
+ALTER TABLE message ADD COLUMN mail TEXT;
+
+-- The Message-ID of a received e-mail.
+CREATE TABLE mail_id (
+  id TEXT PRIMARY KEY, -- the next two columns
+  hash TEXT NOT NULL, -- keyed
+  conversation_id TEXT NOT NULL REFERENCES conversation (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED
+);
+CREATE INDEX mail_id_hash ON mail_id (hash);
+CREATE INDEX mail_id_conversation ON mail_id (conversation_id);
+
+-- An address other than the customer's in the headers of a conversation's e-mails.
+CREATE TABLE participant (
+  id TEXT PRIMARY KEY, -- the next two columns
+  hash TEXT NOT NULL, -- of the address, keyed
+  conversation_id TEXT NOT NULL REFERENCES conversation (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
+  role BIGINT NOT NULL -- 0 is only named, 1 may write in it, and 2 also gets replies
+);
+CREATE INDEX participant_hash ON participant (hash);
+CREATE INDEX participant_conversation ON participant (conversation_id);

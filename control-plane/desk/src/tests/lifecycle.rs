@@ -402,7 +402,7 @@ async fn what_an_older_instance_wrote_gets_its_number_and_timings(site: Site) {
         "UPDATE conversation SET number = NULL, synced_at = 0, waiting_since = NULL, due_at = NULL",
     )
     .await;
-    site.sql("UPDATE conversation SET status = 'pending'").await;
+    site.sql("UPDATE conversation SET work_status = 'pending'").await;
     for _ in 0..2 {
         upgrade::sync_all(&site.desk).await.unwrap();
     }

@@ -28,7 +28,7 @@ const CHATS_PER_AGENT: u32 = 3;
 /// Each agent also owns ten pending conversations, and as many as there are agents wait.
 fn open_some() -> String {
     format!(
-        "UPDATE conversation SET state = 'active', status = 'pending', closed_at = NULL, \
+        "UPDATE conversation SET state = 'active', work_status = 'pending', closed_at = NULL, \
          agent = 'u' || (number % {PAGES}) WHERE number - {FIRST_NUMBER} < 10 * {PAGES}; \
          UPDATE conversation SET state = 'waiting', closed_at = NULL \
          WHERE (number - {FIRST_NUMBER}) / {PAGES} = 10;"

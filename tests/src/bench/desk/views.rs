@@ -28,7 +28,7 @@ const LABELS: &str = "\
     SELECT id || ' l' || (number % 10), id, 'l' || (number % 10) FROM conversation WHERE number % 3 = 0; \
     UPDATE conversation SET agent = 'u' || (number % 200), priority = CASE WHEN number % 997 = 0 THEN 3 ELSE 1 END;";
 const OPEN_ALL: &str = "\
-    UPDATE conversation SET closed_at = NULL, status = CASE WHEN number % 7 < 2 THEN 'open' ELSE 'pending' END, \
+    UPDATE conversation SET closed_at = NULL, work_status = CASE WHEN number % 7 < 2 THEN 'open' ELSE 'pending' END, \
     state = CASE WHEN number % 7 = 0 THEN 'waiting' ELSE 'active' END;";
 
 /// Changes the seeded rows while desk is stopped, and returns once it has nothing left to index.

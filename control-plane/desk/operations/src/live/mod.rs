@@ -77,19 +77,19 @@ fn routes(api: &mut Api) {
 async fn read(cx: Context, _: NoParams, _: Empty) -> Result<Live> {
     let lines = "SELECT queue, channel, MAX(kind) AS medium, COUNT(*) FILTER (WHERE state = 'waiting') AS waiting, \
         MIN(CASE WHEN state = 'waiting' THEN COALESCE(waiting_since, entered_at) END) AS waiting_since, \
-        COUNT(*) FILTER (WHERE is_overdue = 1) AS overdue, COUNT(*) FILTER (WHERE state = 'active' AND status = 'open') AS in_progress \
-        FROM conversation WHERE state IN ('waiting', 'active') AND (status = 'open' OR is_overdue = 1) \
+        COUNT(*) FILTER (WHERE is_overdue = 1) AS overdue, COUNT(*) FILTER (WHERE state = 'active' AND work_status = 'open') AS in_progress \
+        FROM conversation WHERE state IN ('waiting', 'active') AND (work_status = 'open' OR is_overdue = 1) \
         GROUP BY queue, channel ORDER BY queue, channel";
     let conversations = "SELECT * FROM (SELECT c.id, c.number, c.contact_id, c.agent, c.queue, c.kind AS medium, c.is_overdue, \
         COUNT(*) OVER (PARTITION BY c.agent) AS agent_total, ROW_NUMBER() OVER (PARTITION BY c.agent ORDER BY c.rank_at, c.id) AS place \
         FROM conversation AS c JOIN contact ON contact.id = c.contact_id \
-        WHERE c.state = 'active' AND c.status = 'open' AND c.agent IS NOT NULL AND contact.is_minor <= $1) AS ranked \
+        WHERE c.state = 'active' AND c.work_status = 'open' AND c.agent IS NOT NULL AND contact.is_minor <= $1) AS ranked \
         WHERE place <= $2 ORDER BY agent, place";
     // An interval lasts at most five minutes.
     let shifts = format!(
         "SELECT agent, queue, started_at, (SELECT MAX(ended_at) FROM agent_interval AS i WHERE i.agent = shift.agent \
          AND i.is_busy IN (0, 1) AND i.started_at >= shift.started_at - {} AND i.ended_at > shift.started_at \
-         AND (i.is_busy = 1 OR i.status = 'available')) AS worked_until \
+         AND (i.is_busy = 1 OR i.work_status = 'available')) AS worked_until \
          FROM shift WHERE started_at > $1 AND started_at <= $2 AND ended_at > $2 ORDER BY started_at, agent",
         millis(5 * MINUTE)
     );

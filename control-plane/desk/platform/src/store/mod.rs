@@ -35,14 +35,7 @@ const MIGRATIONS: [&str; 7] = [
     include_str!("../../../migrations/004.sql"),
     include_str!("../../../migrations/005.sql"),
     include_str!("../../../migrations/006.sql"),
-    concat!(
-        include_str!("../../../migrations/007.sql"),
-        include_str!("../../../migrations/007-inbox.sql"),
-        include_str!("../../../migrations/007-mail.sql"),
-        include_str!("../../../migrations/007-search.sql"),
-        include_str!("../../../migrations/007-widget.sql"),
-        include_str!("../../../migrations/007-reports.sql"),
-    ),
+    include_str!("../../../migrations/007.sql"),
 ];
 pub const SCHEMA_VERSION: usize = MIGRATIONS.len();
 /// A server that is frozen sends no error.

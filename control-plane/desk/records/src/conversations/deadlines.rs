@@ -45,7 +45,7 @@ pub(super) async fn handle_all(desk: &Desk, now: Timestamp) -> Result<()> {
     let idle = "state = 'bot' AND updated_at < $1 AND NOT EXISTS (SELECT 1 FROM flow_run \
         WHERE contact_id = c.contact_id AND conversation_id = c.id AND state = 'asking')";
     handle(desk, Case::IdleBot, idle, args![now - BOT_IDLE], now).await?;
-    let idle = "state = 'active' AND status = 'open' AND kind <> 'email' AND waiting_since IS NULL AND updated_at < $1";
+    let idle = "state = 'active' AND work_status = 'open' AND kind <> 'email' AND waiting_since IS NULL AND updated_at < $1";
     handle(desk, Case::IdleChat, idle, args![now - CHAT_IDLE], now).await?;
     release_all(desk, now).await
 }
@@ -57,7 +57,8 @@ async fn release_all(desk: &Desk, now: Timestamp) -> Result<()> {
     let sql = "SELECT id, 0 FROM account AS a WHERE EXISTS (SELECT 1 FROM conversation WHERE agent = a.id AND state = 'active') \
         UNION SELECT agent, 1 FROM conversation WHERE state = 'active' AND contact_id IN (SELECT id FROM contact WHERE is_minor = 1)";
     let agents: Vec<(UserId, bool)> = db.all(sql, args![]).await?;
-    let sql = "SELECT DISTINCT agent FROM conversation WHERE state = 'active' AND status = 'open'";
+    let sql =
+        "SELECT DISTINCT agent FROM conversation WHERE state = 'active' AND work_status = 'open'";
     let mut absent: Vec<UserId> = db.all(sql, args![]).await?;
     let keeping = Policy::channels(&mut db, Policy::keeps_owner).await?;
     drop(db);
@@ -75,7 +76,7 @@ async fn release_all(desk: &Desk, now: Timestamp) -> Result<()> {
     absent.retain(|agent| presence.is_absent(agent));
     for agents in absent.chunks(BATCH as usize) {
         let condition = format!(
-            "state = 'active' AND status = 'open' AND (kind <> 'email' OR release_at <= $1) AND agent IN ({}){}",
+            "state = 'active' AND work_status = 'open' AND (kind <> 'email' OR release_at <= $1) AND agent IN ({}){}",
             placeholders(2, agents.len()),
             match keeping.len() {
                 0 => String::new(),

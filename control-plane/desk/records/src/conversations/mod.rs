@@ -126,6 +126,7 @@ pub struct Row {
     disposition: Option<String>,
     pub number: Option<i64>,
     /// Valid in the state `Active`.
+    #[serde(rename = "work_status")]
     status: Status,
     snoozed_until: Option<Timestamp>,
     priority: i64,
@@ -311,7 +312,7 @@ impl Conversation {
             ("closed_at", row.closed_at.into()),
             ("disposition", (&row.disposition).into()),
             ("number", row.number.into()),
-            ("status", label(&row.status)),
+            ("work_status", label(&row.status)),
             ("snoozed_until", row.snoozed_until.into()),
             ("priority", row.priority.into()),
             ("assigned_at", row.assigned_at.into()),

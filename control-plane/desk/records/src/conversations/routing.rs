@@ -50,7 +50,7 @@ impl Row {
         before: Timestamp,
     ) -> Result<bool> {
         let is_email = self.kind == channel::EMAIL;
-        let sql = "SELECT COUNT(*) FROM conversation WHERE state = 'active' AND status = 'open' AND agent = $1 \
+        let sql = "SELECT COUNT(*) FROM conversation WHERE state = 'active' AND work_status = 'open' AND agent = $1 \
             AND CASE WHEN kind = 'email' THEN 1 ELSE 0 END = $2 AND (entered_at, id) < ($3, $4)";
         let others: i64 = db.one(sql, args![agent, is_email, before, &self.id]).await?.unwrap_or(0);
         let owners = owners::load(desk, db).await?;
@@ -64,7 +64,7 @@ async fn list_owned(desk: &Desk, db: &mut Db) -> Result<Vec<Listed>> {
     let sql = "SELECT ticket, agent, is_email, place, queue FROM (SELECT id || '.' || ticket AS ticket, agent, queue, \
         CASE WHEN kind = 'email' THEN 1 ELSE 0 END AS is_email, \
         ROW_NUMBER() OVER (PARTITION BY agent, kind = 'email' ORDER BY entered_at, id) AS place \
-        FROM conversation WHERE state = 'active' AND status = 'open') AS owned WHERE place <= 15";
+        FROM conversation WHERE state = 'active' AND work_status = 'open') AS owned WHERE place <= 15";
     let rows: Vec<(String, UserId, bool, i64, String)> = db.all(sql, args![]).await?;
     if rows.is_empty() {
         return Ok(Vec::new());

@@ -134,10 +134,10 @@ async fn count_own(cx: &Context, db: &mut Db, day_start: Timestamp) -> Result<Ow
     let own = format!("conversation AS c WHERE c.agent = $1 AND {}", is_readable(cx, &mut values));
     let unread = format!("{} AND is_read = 0", notifications::of_user(cx));
     let sql = format!(
-        "SELECT COUNT(CASE WHEN c.status <> 'snoozed' THEN 1 END) AS mine, \
-         COUNT(CASE WHEN c.status <> 'snoozed' AND c.kind = 'email' THEN 1 END) AS mine_email, \
-         COUNT(CASE WHEN c.status <> 'snoozed' AND {UNREAD} > 0 THEN 1 END) AS mine_unread, \
-         COUNT(CASE WHEN c.status = 'snoozed' THEN 1 END) AS snoozed, \
+        "SELECT COUNT(CASE WHEN c.work_status <> 'snoozed' THEN 1 END) AS mine, \
+         COUNT(CASE WHEN c.work_status <> 'snoozed' AND c.kind = 'email' THEN 1 END) AS mine_email, \
+         COUNT(CASE WHEN c.work_status <> 'snoozed' AND {UNREAD} > 0 THEN 1 END) AS mine_unread, \
+         COUNT(CASE WHEN c.work_status = 'snoozed' THEN 1 END) AS snoozed, \
          (SELECT COUNT(*) FROM {unread} AND n.kind = 'mention') AS mentions, \
          (SELECT COUNT(*) FROM {unread}) AS notifications, \
          (SELECT COUNT(*) FROM {own} AND c.state = 'closed' AND c.closed_at >= $2) AS resolved_today \
@@ -150,7 +150,7 @@ async fn list_unread(cx: &Context, db: &mut Db) -> Result<Vec<UnreadConversation
     let mut values = args![&cx.principal.id];
     let sql = format!(
         "SELECT c.id AS conversation_id, c.received, {UNREAD} AS unread FROM conversation AS c \
-         WHERE c.agent = $1 AND c.state = 'active' AND c.status <> 'snoozed' AND {UNREAD} > 0 AND {} \
+         WHERE c.agent = $1 AND c.state = 'active' AND c.work_status <> 'snoozed' AND {UNREAD} > 0 AND {} \
          ORDER BY c.updated_at + 0 DESC LIMIT {PAGE}",
         is_readable(cx, &mut values)
     );

@@ -158,10 +158,10 @@ impl Filter {
 const fn has_status(status: Status) -> &'static str {
     match status {
         Status::Open => {
-            "(c.state IN ('bot', 'waiting') OR (c.state = 'active' AND c.status = 'open'))"
+            "(c.state IN ('bot', 'waiting') OR (c.state = 'active' AND c.work_status = 'open'))"
         }
-        Status::Pending => "c.state = 'active' AND c.status = 'pending'",
-        Status::Snoozed => "c.state = 'active' AND c.status = 'snoozed'",
+        Status::Pending => "c.state = 'active' AND c.work_status = 'pending'",
+        Status::Snoozed => "c.state = 'active' AND c.work_status = 'snoozed'",
         Status::Resolved => "c.state = 'closed'",
     }
 }

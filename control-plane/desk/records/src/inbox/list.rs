@@ -63,7 +63,10 @@ impl View {
     fn ranges(self, user: &str, values: &mut Vec<Cell>) -> Vec<String> {
         let state = |state| format!("c.state = '{state}'");
         let mut own = |status| {
-            format!("c.agent = {} AND c.state = 'active' AND c.status {status}", bind(values, user))
+            format!(
+                "c.agent = {} AND c.state = 'active' AND c.work_status {status}",
+                bind(values, user)
+            )
         };
         match self {
             Self::Mine => vec![own("<> 'snoozed'")],

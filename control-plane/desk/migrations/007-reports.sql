@@ -1,1 +1,0 @@
-CREATE INDEX timing_resolved ON timing (ended_at) WHERE kind = 'resolution';
