@@ -297,6 +297,8 @@ fn typed_numbers_are_read_failures_are_named_and_an_outcome_is_set_later() {
         fill(&page, ".composer select", "Sale").await?;
 
         click(&page, "Transfer").await?;
+        shows(&page, r"Queues\s+support\s+Open").await?;
+        fill(&page, "dialog [name=note]", "Wants a second opinion.").await?;
         enter_number(&page, "202-555-0148 x3").await?;
         shows(&page, "cannot dial the extension 3").await?;
         enter_number(&page, "202-555-0148").await?;
@@ -305,7 +307,7 @@ fn typed_numbers_are_read_failures_are_named_and_an_outcome_is_set_later() {
         assert_eq!(centre.await_digits().await?, "12");
         centre.await_outcome(&call, "Sale").await?;
         go(&page, &call).await?;
-        shows(&page, "Call with").await?;
+        shows(&page, "Call with.*Wants a second opinion").await?;
         fill(&page, ".composer select", "Follow-up").await?;
         centre.await_outcome(&call, "Follow-up").await?;
         centre.inspect(&page, "record").await?;

@@ -12,6 +12,7 @@ use crate::console::pages::{inspect, load_axe};
 use crate::run;
 
 const EDITOR: &str = ".composer textarea";
+const OUTCOME: &str = ".settings [aria-label=Outcome]";
 const REPLY: &str = "We will send a new invoice.";
 const ALERT_MS_MAX: u32 = 2_000;
 
@@ -118,6 +119,7 @@ async fn label_and_filter(agent: &Page) -> Result<()> {
     agent.click("[aria-label='Add or remove labels']").await?;
     agent.click(".labels .menu input").await?;
     agent.wait_for("document.querySelector('.item .tag')").await?;
+    fill(agent, OUTCOME, "Follow-up").await?;
     open_row(agent, "Max").await?;
     fill(agent, ".settings [aria-label=Priority]", "urgent").await?;
     let await_rows = async |names: &str| {
@@ -130,7 +132,9 @@ async fn label_and_filter(agent: &Page) -> Result<()> {
     await_rows("Max").await?;
     agent.click(".nav a[href*='label=']").await?;
     await_rows("Erika").await?;
-    open_row(agent, "Erika").await
+    open_row(agent, "Erika").await?;
+    let outcome = format!("document.querySelector({OUTCOME:?}).value === 'Follow-up'");
+    agent.wait_for(&format!("{outcome} && document.activeElement.matches({EDITOR:?})")).await
 }
 
 async fn keep_drafts_apart(agent: &Page) -> Result<()> {
@@ -188,7 +192,10 @@ async fn snooze_and_hand_over(agent: &Page, colleague: &Page) -> Result<()> {
     colleague.click("[aria-label=Transfer]").await?;
     fill(colleague, "dialog input", "you").await?;
     shows(colleague, r"you\s+1 conversation\s+Available").await?;
-    submit(colleague, "transfer", &[("note", "It is paid.")]).await?;
+    fill(colleague, "dialog [name=note]", "It is paid.").await?;
+    colleague.click("dialog header button").await?;
+    click(colleague, "Keep editing").await?;
+    submit(colleague, "transfer", &[]).await?;
     shows(agent, r"It is paid\..*Owner\s+You").await?;
     click(colleague, "Take over").await?;
     shows(colleague, r"Owner\s+You").await

@@ -258,7 +258,10 @@ export function ListPane({ list, current }: { list: List; current: string }) {
   // A filter that is in force stays visible.
   const showsFilters = wantsFilters || isFiltered;
   return (
-    <section class="pane inbox" aria-label={t("Inbox")}>
+    <section
+      class={`pane inbox ${location.pathname === "/" ? "home" : ""}`}
+      aria-label={t("Inbox")}
+    >
       <header class="topbar">
         <h2 class="truncate">
           <bdi>{title}</bdi>

@@ -135,7 +135,7 @@ function useScreenPop(call?: Item) {
     } else if (call && call.ticket === offered.current) {
       offered.current = undefined;
       const isTyping = document.querySelector("textarea:focus:not(:placeholder-shown)");
-      const isShown = document.querySelector("main.call");
+      const isShown = document.querySelector<HTMLElement>("main.call")?.offsetParent;
       if (!isShown && !isTyping && !hasUnsavedForm()) navigate("/");
     }
   }, [call?.ticket, call?.state]);
