@@ -196,7 +196,7 @@ async fn start_release(dir: &Path, options: &str) -> Result<(Desk, MailServer, A
 }
 
 #[test]
-fn an_upgrade_merges_a_duplicate_and_keeps_threads_and_forms() {
+fn long_an_upgrade_merges_a_duplicate_and_keeps_threads_and_forms() {
     run(async {
         let dir = tempfile::tempdir()?;
         let (mut old, mail, api, ana) = start_release(dir.path(), "").await?;
