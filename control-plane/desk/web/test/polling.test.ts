@@ -27,7 +27,9 @@ const queries = MODULES.flatMap((name) => {
   .filter(({ path }) => path !== "/v1/presence");
 
 test("an open workspace asks only for its campaigns at the default interval", () => {
-  const frequent = queries.filter(({ rest }) => !/ONCE|SLOW|INBOX_INTERVAL|_000|useFallbackInterval/.test(rest));
+  const frequent = queries.filter(
+    ({ rest }) => !/ONCE|SLOW|INBOX_INTERVAL|_000|useFallbackInterval/.test(rest),
+  );
   assert.deepEqual(
     frequent.map(({ path }) => path),
     ["/v1/me/campaigns"],
