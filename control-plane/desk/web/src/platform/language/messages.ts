@@ -199,6 +199,7 @@ export type Message =
   | "Conversation"
   | "Conversations"
   | "Copied"
+  | "Copy"
   | "Copy it now. It is not shown again."
   | "Counted hours"
   | "Country"

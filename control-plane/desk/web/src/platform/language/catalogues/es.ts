@@ -223,6 +223,7 @@ export const catalogue: Catalogue = {
   Conversation: "Conversación",
   Conversations: "Conversaciones",
   Copied: "Copiado",
+  Copy: "Copiar",
   "Copy it now. It is not shown again.": "Cópielo ahora. No se volverá a mostrar.",
   "Counted hours": "Horas que cuentan",
   Country: "País",

@@ -218,6 +218,7 @@ export const catalogue: Catalogue = {
   Conversation: "会话",
   Conversations: "会话",
   Copied: "已复制",
+  Copy: "复制",
   "Copy it now. It is not shown again.": "请立即复制，之后不会再显示。",
   "Counted hours": "计入的时间",
   Country: "国家或地区",
