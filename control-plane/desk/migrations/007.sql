@@ -80,7 +80,7 @@ ALTER TABLE conversation ADD COLUMN due_at BIGINT;
 ALTER TABLE conversation ADD COLUMN is_overdue BIGINT NOT NULL DEFAULT 0;
 -- Its place in the inbox.
 ALTER TABLE conversation ADD COLUMN rank_at BIGINT NOT NULL DEFAULT 0;
--- The web chat that an e-mail conversation continues.
+-- The conversation that an e-mail conversation continues.
 ALTER TABLE conversation ADD COLUMN linked_id TEXT;
 -- It differs from updated_at if 0.3.0 has changed the row last.
 ALTER TABLE conversation ADD COLUMN synced_at BIGINT NOT NULL DEFAULT 0;

@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::contacts::import;
 use super::mail::{PASSED, parse};
 use super::providers::{SECRET, member_token};
-use super::site::{PHONE, Site, new_postgres};
+use super::site::{Client, PHONE, Site, new_postgres};
 
 on_both!(
     mail_from_imported_addresses_creates_no_contact,
@@ -29,6 +29,8 @@ on_both!(
     only_verified_mail_gives_a_flow_the_contact,
     export_and_erasure_cover_all_of_a_persons_mail,
     an_erasure_names_what_remains,
+    search_finds_who_wrote_or_was_copied,
+    a_private_answer_goes_to_the_owner_of_its_thread,
     a_token_whose_chat_has_expired_confirms_nothing,
     the_upgrade_and_an_import_respect_earlier_decisions,
     a_minors_answer_to_a_chat_is_a_minors,
@@ -458,6 +460,63 @@ async fn export_and_erasure_cover_all_of_a_persons_mail(site: Site) {
     let empty = Site::open(site.dir.clone(), &database, &|text| text).await.unwrap();
     backup::restore(&empty.desk, &mut &file[..], false, &mut |_| ()).await.unwrap();
     check(&empty.sibling(&|text| text).await).await;
+}
+
+async fn search_finds_who_wrote_or_was_copied(site: Site) {
+    add_mailbox(&site, "").await;
+    let copied = site.contact(json!({ "emails": ["books@example.net"] })).await;
+    receive(&site, "From: other@example.net\nTo: support@example.com", "Unrelated").await;
+    let head = "To: support@example.com, ben@example.net\nCc: books@example.net\nMessage-ID: <1@a>";
+    let id = receive(&site, head, "My invoice").await;
+    let head = format!("From: Quimby <books@example.net>\nTo: {CUSTOMER}\nReferences: <1@a>");
+    assert_eq!(receive(&site, &head, "Approved").await, id);
+    let rights = json!({ "roles": ["agent"], "is_outsourced": true });
+    let (olga, outsourced) = site.user("olga", rights).await;
+    site.api
+        .send(&format!("POST /v1/conversations/{id}/assignment"), json!({ "agent": olga }))
+        .await
+        .ok();
+
+    let count = async |client: &Client, query: &str| {
+        index_queued(&site.desk).await.unwrap();
+        let request = "POST /v1/search?kind=conversation";
+        let found = client.send(request, json!({ "query": query })).await.ok();
+        found["items"].as_array().unwrap().len()
+    };
+    for query in ["Quimby", "books@example.net", "ben@example.net", CUSTOMER] {
+        assert_eq!(count(&site.api, query).await, 1, "{query}");
+        assert_eq!(count(&outsourced, query).await, 0, "{query}");
+    }
+    assert_eq!(count(&outsourced, "invoice").await, 1);
+    assert_eq!(count(&site.api, "Unrelated support@example.com").await, 0);
+
+    site.api.ask(&format!("POST /v1/contacts/{copied}/erasure")).await.id();
+    site.run_jobs(now()).await;
+    for (query, expected) in [("Quimby", 0), ("books@example.net", 0), ("ben@example.net", 1)] {
+        assert_eq!(count(&site.api, query).await, expected, "{query}");
+    }
+}
+
+async fn a_private_answer_goes_to_the_owner_of_its_thread(site: Site) {
+    add_mailbox(&site, "").await;
+    let (anna, _) = site.user("anna", json!({ "roles": ["agent"] })).await;
+    let id = receive(&site, "Cc: ben@example.net\nMessage-ID: <1@a>", "Ben will pay").await;
+    site.api
+        .send(&format!("POST /v1/conversations/{id}/assignment"), json!({ "agent": anna }))
+        .await
+        .ok();
+    let answer = async |sender: &str, root: &str| {
+        let head = format!("From: {sender}\nTo: support@example.com\nReferences: <{root}>");
+        site.conversation(&receive(&site, &head, "My IBAN").await).await
+    };
+    let own = answer("ben@example.net", "1@a").await;
+    assert!(own["id"] != id && own["linked_id"] == id && own["agent"] == anna, "{own}");
+    assert_eq!(answer("stranger@example.net", "1@a").await["linked_id"], Value::Null);
+
+    create_minor(&site, "child@example.org").await;
+    let head = "From: child@example.org\nCc: ben@example.net\nMessage-ID: <2@a>";
+    receive(&site, head, "Ben will pay for me too").await;
+    assert_eq!(answer("ben@example.net", "2@a").await["linked_id"], Value::Null);
 }
 
 async fn an_erasure_names_what_remains(site: Site) {

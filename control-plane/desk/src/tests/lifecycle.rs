@@ -18,6 +18,8 @@ on_both!(
     a_snooze_ends_at_its_time_on_any_instance,
     an_absent_owner_loses_a_chat_at_once_and_a_mail_at_half_time,
     a_disabled_user_returns_everything,
+    a_reply_that_fails_is_owed_again_and_its_owner_is_told,
+    an_agents_own_list_has_the_next_deadline_first,
     a_minors_mail_leaves_an_owner_who_may_not_read_it,
     mail_is_assigned_without_ringing_up_to_the_capacity,
     of_two_who_take_a_conversation_one_succeeds,
@@ -173,6 +175,8 @@ async fn an_absent_owner_loses_a_chat_at_once_and_a_mail_at_half_time(site: Site
     connect(&site, &[]);
     wait(&site, SECOND).await;
     assert_eq!(standing(&site, &chat).await, unassigned());
+    let why = site.messages(&chat, "event").await.pop().unwrap()["activity"].take();
+    assert_eq!(why, json!({ "type": "released", "agent": agent.id }));
     wait(&site, 3 * HOUR + 50 * MINUTE).await;
     assert_eq!(standing(&site, &unanswered).await, owned("open"));
     wait(&site, 10 * MINUTE).await;
@@ -195,6 +199,40 @@ async fn an_absent_owner_loses_a_chat_at_once_and_a_mail_at_half_time(site: Site
     wait(&site, HOUR).await;
     for id in [&chat, &unanswered] {
         assert_eq!(standing(&site, id).await, owned("open"));
+    }
+}
+
+async fn a_reply_that_fails_is_owed_again_and_its_owner_is_told(site: Site) {
+    site.channel("api", &mock(|_, _| (400, json!({}))).await.0, "").await;
+    let agent = Agent::new(&site, "agent").await;
+    let id = site.write("api", "Hello").await;
+    agent.answer(&id, "pending").await;
+    site.run_jobs(now()).await;
+    let shown = site.conversation(&id).await;
+    assert!(shown["status"] == "open" && shown["due_at"].is_i64(), "{shown}");
+    assert_eq!(agent.client.items("/v1/notifications").await[0]["kind"], "undelivered");
+
+    let failed = site.messages(&id, "outbound").await.remove(0);
+    agent
+        .client
+        .ask(&format!("POST /v1/messages/{}/retry", failed["id"].as_str().unwrap()))
+        .await
+        .ok();
+    assert!(site.conversation(&id).await["due_at"].is_null());
+}
+
+async fn an_agents_own_list_has_the_next_deadline_first(site: Site) {
+    add_channels(&site, "").await;
+    let agent = Agent::new(&site, "agent").await;
+    let mail = mail(&site, 1, "").await;
+    advance_clock(HOUR);
+    let chat = site.write("api", "Hello").await;
+    for id in [&mail, &chat] {
+        agent.take(id).await.ok();
+    }
+    for (order, first) in [("", &chat), ("&order=waiting", &mail)] {
+        let rows = agent.client.items(&format!("/v1/inbox?view=mine{order}")).await;
+        assert_eq!(&rows[0]["conversation"]["id"], first);
     }
 }
 

@@ -167,6 +167,7 @@ async fn a_reply_has_a_signature_and_quotes_no_note(site: Site) {
 async fn markdown_makes_no_raw_html_script_link_or_remote_image() {
     let site = Site::start(false).await;
     for (text, expected) in [
+        ("2*3*4 EUR, a*b*c and *this*", "2*3*4 EUR, a*b*c and <em>this</em>"),
         ("one\ntwo", "one<br />\ntwo"),
         ("a <img src=x onerror=y> b", "a &lt;img src=x onerror=y&gt; b"),
         ("<script>\nx()\n</script>", "&lt;script&gt;<br />\nx()<br />\n&lt;/script&gt;"),

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { splitQuotations } from "../src/records/conversations/quotations";
+import { splitQuotations, withoutQuotations } from "../src/records/conversations/quotations";
 
 const visible = (text: string) =>
   splitQuotations(text)
@@ -34,4 +34,11 @@ test("answers between quoted lines, forwarded mail and a mail that only quotes s
     "From: Berlin\nTo: Paris\nPlease book that.",
   ])
     assert.equal(visible(text), text);
+});
+
+test("a preview has only the sender's own words", () => {
+  assert.equal(withoutQuotations("Thanks.\n\ns@example.com wrote:\n> A\n> > B"), "Thanks.");
+  assert.equal(withoutQuotations("> Which colour?\nBlue.\n> Which size?\nLarge."), "Blue. Large.");
+  assert.equal(withoutQuotations(`Yes.\n\n${OUTLOOK}`), "Yes.");
+  assert.equal(withoutQuotations("> Only this"), "> Only this");
 });

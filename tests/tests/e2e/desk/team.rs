@@ -117,7 +117,7 @@ async fn label_and_filter(agent: &Page) -> Result<()> {
     agent.click("[aria-label='Rename Invoice']").await?;
     agent.click("dialog header button").await?;
     agent.click("[aria-label='Add or remove labels']").await?;
-    agent.click(".labels .menu input").await?;
+    agent.click(".labels .menu .check input").await?;
     agent.wait_for("document.querySelector('.item .tag')").await?;
     fill(agent, OUTCOME, "Follow-up").await?;
     open_row(agent, "Max").await?;

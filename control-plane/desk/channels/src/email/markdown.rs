@@ -25,8 +25,14 @@ pub(super) fn to_html(markdown: &str) -> String {
     let mut events = Vec::new();
     // For each open link or image, whether it has become a link.
     let mut links = Vec::new();
-    for event in Parser::new(markdown) {
+    for (event, range) in Parser::new(markdown).into_offset_iter() {
+        let before = markdown.get(..range.start).unwrap_or_default();
+        let is_in_word = before.ends_with(|c: char| c.is_ascii_alphanumeric());
         match event {
+            // As in 2*3*4, whose numbers would run together.
+            Event::Start(Tag::Emphasis) | Event::End(TagEnd::Emphasis) if is_in_word => {
+                events.push(Event::Text("*".into()));
+            }
             Event::Html(raw) | Event::InlineHtml(raw) => events.extend(lines(&raw)),
             Event::Start(Tag::HtmlBlock) => events.push(Event::Start(Tag::Paragraph)),
             Event::End(TagEnd::HtmlBlock) => events.push(Event::End(TagEnd::Paragraph)),

@@ -1,6 +1,7 @@
 //! Changes of a conversation that its history shows. They are no `Event`s, because 0.3.0 refuses unknown ones.
 
 use desk_platform::Timestamp;
+use desk_platform::ids::UserId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +16,11 @@ pub enum Activity {
     Opened {
         cause: Cause,
     },
-    /// It continues the web chat with this number.
+    /// It has returned to its queue from an owner who was absent, or may no longer have it.
+    Released {
+        agent: UserId,
+    },
+    /// It continues the conversation with this number.
     Continued {
         number: i64,
     },

@@ -69,3 +69,9 @@ pub struct ResponseOverdue {
     pub conversation_id: ConversationId,
     pub agent: Option<UserId>,
 }
+
+/// A message of an owned conversation has failed, or may have.
+pub struct DeliveryFailed {
+    pub conversation_id: ConversationId,
+    pub agent: UserId,
+}

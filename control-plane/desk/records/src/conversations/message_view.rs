@@ -33,7 +33,7 @@ pub(crate) struct MessageView {
     at: Timestamp,
     text: String,
     event: Option<Event>,
-    /// What happened, for the kind `event` without an `event`.
+    /// What happened, for the kind `event`, if `event` does not say it all.
     activity: Option<Activity>,
     /// The users whom a note names.
     mentions: Vec<UserId>,

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::activity::{Activity, Cause};
 use super::channel::policy::Policy;
-use super::events::{ConversationClosed, OwnerChanged};
+use super::events::{ConversationClosed, DeliveryFailed, OwnerChanged};
 use super::message::{Content, Event, Kind, Message};
 use super::presence::Presence;
 use super::timing::Outcome;
@@ -106,16 +106,16 @@ impl Conversation {
         if is_undelivered || self.is_paused() {
             self.open_for_owner(desk, db, BOT, cause).await?;
         }
-        if is_undelivered && self.state == State::Active && self.release_at.is_none() {
-            self.row.release_at = Some(now() + self.policy(db).await?.reply_time() / 2);
+        if is_undelivered && let Some(agent) = self.owner().cloned() {
+            // The customer still lacks a reply.
+            self.start_response(db, now()).await?;
+            publish(desk, db, DeliveryFailed { conversation_id: self.id.clone(), agent }).await?;
         }
         if matches!(self.state, State::Waiting | State::Active) {
             return Ok(());
         }
         self.enqueue(desk, db, None).await?;
-        if !is_undelivered {
-            self.start_response(db, now()).await?;
-        }
+        self.start_response(db, now()).await?;
         let queue = self.queue.clone();
         self.add_event(db, BOT, event, &queue).await
     }
@@ -176,7 +176,7 @@ impl Conversation {
         Policy::load(db, &self.channel, &self.kind).await
     }
 
-    /// Links a new e-mail conversation to the web chat that it answers, and gives it that chat's owner.
+    /// Links a new e-mail conversation to the one that it answers, and gives it that one's owner.
     pub async fn continue_from(&mut self, desk: &Desk, db: &mut Db, chat: &Self) -> Result<()> {
         self.row.linked_id = Some(chat.id.clone());
         self.row.queue.clone_from(&chat.queue);
@@ -270,8 +270,12 @@ impl Conversation {
         let from = self.owner().cloned();
         self.enqueue(desk, db, None).await?;
         self.add_head_start(self.waiting_since.unwrap_or_else(now));
-        let queue = self.queue.clone();
-        self.add_event(db, ROUTER, Event::Queued, &queue).await?;
+        let content = Content {
+            event: Some(Event::Queued),
+            activity: from.clone().map(|agent| Activity::Released { agent }),
+            ..Content::text(&self.queue)
+        };
+        self.add(db, &mut Message::new(Kind::Event, ROUTER, content)).await?;
         self.announce_owner(desk, db, ROUTER, from).await
     }
 

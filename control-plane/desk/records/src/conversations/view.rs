@@ -51,7 +51,7 @@ pub struct ConversationView {
     /// Since when the customer has waited for a person's reply.
     waiting_since: Option<Timestamp>,
     due_at: Option<Timestamp>,
-    /// The web chat that it continues.
+    /// The web chat or e-mail conversation that it continues.
     linked_id: Option<ConversationId>,
     /// The start of the customer's first message.
     question: String,

@@ -27,6 +27,7 @@ enum View {
 #[derive(Clone, Copy, PartialEq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 enum Order {
+    Due,
     Waiting,
     Newest,
 }
@@ -37,7 +38,7 @@ pub(super) struct Query {
     /// `mine` has this user's open and pending conversations, and `snoozed` this user's others.
     /// Default: `all`, which has those that wait in a queue or have an owner.
     view: Option<View>,
-    /// Default: the longest wait first, and for `mentions` the last change first, as always for `resolved`.
+    /// Default: `due` for `mine`, `newest` for `mentions`, and otherwise `waiting`. `resolved` is always `newest`.
     order: Option<Order>,
     cursor: Option<String>,
 }
@@ -91,14 +92,19 @@ async fn find(
     query: &Query,
 ) -> Result<Vec<(i64, ConversationId)>> {
     let view = query.view.unwrap_or_default();
-    let is_newest = match (view, query.order) {
-        // Nobody waits, so the rank has this order too, and the better index.
-        (View::Resolved, _) => false,
-        (View::Mentions, None) => true,
-        (_, order) => order == Some(Order::Newest),
+    let order = match (view, query.order) {
+        // Nobody waits, so the rank has the newest first, and the better index.
+        (View::Resolved, _) => Order::Waiting,
+        (View::Mine, None) => Order::Due,
+        (View::Mentions, None) => Order::Newest,
+        (_, order) => order.unwrap_or(Order::Waiting),
     };
-    let (column, direction, beyond) =
-        if is_newest { ("updated_at", "DESC", "<") } else { ("rank_at", "ASC", ">") };
+    let (column, direction, beyond) = match order {
+        // The rank is the start of the wait less the priority's head start.
+        Order::Due => ("rank_at + COALESCE(c.due_at - c.waiting_since, 0)", "ASC", ">"),
+        Order::Waiting => ("rank_at", "ASC", ">"),
+        Order::Newest => ("updated_at", "DESC", "<"),
+    };
     // Sorting one user's rows is faster than passing everybody's in the order of an index.
     let is_personal = matches!(view, View::Mine | View::Snoozed | View::Mentions)
         || filter.agent.is_some()

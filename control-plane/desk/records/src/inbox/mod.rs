@@ -36,6 +36,7 @@ pub(crate) fn register(app: &mut App) {
     app.on(notifications::handle_new_owner);
     app.on(notifications::handle_snooze_end);
     app.on(notifications::handle_overdue);
+    app.on(notifications::handle_failure);
     app.periodic("notifications", reminders::INTERVAL, |desk| {
         Box::pin(reminders::handle_due(desk, now()))
     });

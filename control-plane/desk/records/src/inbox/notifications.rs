@@ -14,7 +14,9 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::filter::{IS_ADULT, sees_minors};
-use crate::conversations::events::{MessageSent, OwnerChanged, ResponseOverdue, SnoozeEnded};
+use crate::conversations::events::{
+    DeliveryFailed, MessageSent, OwnerChanged, ResponseOverdue, SnoozeEnded,
+};
 use crate::conversations::{BOT, Conversation, ROUTER};
 use crate::ids::ConversationId;
 
@@ -37,6 +39,7 @@ enum Kind {
     /// Its snooze has ended.
     Snooze,
     Overdue,
+    Undelivered,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -218,4 +221,8 @@ pub(super) async fn handle_snooze_end(_: &Desk, db: &mut Db, event: &SnoozeEnded
 pub(super) async fn handle_overdue(_: &Desk, db: &mut Db, event: &ResponseOverdue) -> Result<()> {
     let Some(agent) = &event.agent else { return Ok(()) };
     add(db, agent, Kind::Overdue, &event.conversation_id, None).await
+}
+
+pub(super) async fn handle_failure(_: &Desk, db: &mut Db, event: &DeliveryFailed) -> Result<()> {
+    add(db, &event.agent, Kind::Undelivered, &event.conversation_id, None).await
 }

@@ -41,7 +41,7 @@ impl Part {
 pub struct Text {
     pub part: Part,
     pub text: String,
-    /// With it, no other outsourced agent may read the text.
+    /// With it, no other outsourced agent may read the text. If it is empty, none may.
     pub author: Option<String>,
 }
 
@@ -64,6 +64,11 @@ pub struct Row {
 impl Row {
     pub fn open<T: DeserializeOwned>(&self, key: &Key) -> Result<T> {
         key.open(&self.id, &self.sealed)
+    }
+
+    /// For a further sealed column of a row, whose name is part of the seal.
+    pub fn open_column<T: DeserializeOwned>(&self, key: &Key, column: &str) -> Result<T> {
+        key.open(&format!("{} {column}", self.id), &self.sealed)
     }
 }
 

@@ -286,7 +286,7 @@ async fn retry(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
     let mut db = cx.store.write().await?;
     let (conversation, mut message) =
         Message::lock(&cx, &mut db, &id).await?.ok_or_else(|| not_found("message"))?;
-    let conversation = lock_own(&cx, &mut db, &conversation.id).await?;
+    let mut conversation = lock_own(&cx, &mut db, &conversation.id).await?;
     ensure!(
         matches!(message.status, Status::Failed | Status::Unknown),
         conflict("NOT_FAILED", "this message has not failed", "wait for its status")
@@ -297,6 +297,10 @@ async fn retry(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
     message.content.problem = None;
     conversation.update(&mut db, &message).await?;
     outbound::add_job(&cx, &mut db, &conversation.id, &id).await?;
+    if !conversation.details.is_unanswered {
+        let user = cx.principal.user.as_ref().map(|user| &user.id);
+        conversation.end_response_of(&mut db, Outcome::Answered, now(), user).await?;
+    }
     conversation.save(&mut db).await?;
     cx.commit(db, "message.send", &conversation.id).await
 }

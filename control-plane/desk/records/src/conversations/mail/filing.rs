@@ -75,8 +75,12 @@ pub(in crate::conversations) async fn place(
             let mut created =
                 Conversation::create(desk, db, channel, contact, thread.own()).await?;
             created.details.sender = incoming.sender.clone();
-            if let Some(chat) = chat {
-                Box::pin(created.continue_from(desk, db, chat)).await?;
+            let original = match chat {
+                Some(chat) => Some(chat),
+                None => thread.find_participation(db, &referenced).await?,
+            };
+            if let Some(original) = original {
+                Box::pin(created.continue_from(desk, db, original)).await?;
             }
             created
         }
@@ -180,6 +184,23 @@ impl Thread<'_> {
     fn admits(&self, conversation: &Conversation) -> bool {
         conversation.channel == self.channel.name
             && (conversation.contact.is_minor || !self.is_minor)
+    }
+
+    /// Returns the conversation in which the sender is a participant. An adult's must not point to a minor's.
+    async fn find_participation<'c>(
+        &self,
+        db: &mut Db,
+        referenced: &'c [Conversation],
+    ) -> Result<Option<&'c Conversation>> {
+        for found in referenced {
+            if found.channel == self.channel.name
+                && (self.is_minor || !found.contact.is_minor)
+                && Roles::of(db, found).await?.has(&self.desk.keys, self.address, Role::Writer)
+            {
+                return Ok(Some(found));
+            }
+        }
+        Ok(None)
     }
 
     async fn lock_existing(

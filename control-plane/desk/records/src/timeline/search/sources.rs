@@ -5,11 +5,12 @@ use desk_platform::keys::Key;
 
 use crate::contacts::Profile;
 use crate::conversations::Details;
+use crate::conversations::mail::headers::Headers;
 use crate::conversations::message::Content;
 use crate::search::{Kind, Part, Row, Source, Text};
 
 /// Of two texts that match equally, the excerpt is from the earlier source.
-pub(super) const ALL: [Source; 5] = [
+pub(super) const ALL: [Source; 6] = [
     Source {
         kind: Kind::Conversation,
         select: "SELECT id, conversation_id AS record_id, content AS sealed, kind AS detail FROM message \
@@ -24,6 +25,13 @@ pub(super) const ALL: [Source; 5] = [
         record: "id",
         position: None,
         read: |row, key| Ok(vec![Text::new(Part::Subject, row.open::<Details>(key)?.subject)]),
+    },
+    Source {
+        kind: Kind::Conversation,
+        select: "SELECT id, conversation_id AS record_id, mail AS sealed FROM message WHERE mail IS NOT NULL",
+        record: "conversation_id",
+        position: Some("position"),
+        read: read_headers,
     },
     Source {
         kind: Kind::Contact,
@@ -50,13 +58,25 @@ pub(super) const ALL: [Source; 5] = [
     },
 ];
 
-/// Leaves out the headers of mail: other participants' addresses must not lead to a conversation.
 fn read_message(row: &Row, key: &Key) -> Result<Vec<Text>> {
     let Content { text, original, attachments, .. } = row.open(key)?;
     let part = if row.detail.as_deref() == Some("note") { Part::Note } else { Part::Message };
     let texts = [text].into_iter().chain(original.map(|original| original.text));
     let files = attachments.into_iter().map(|file| Text::new(Part::File, file.name));
     Ok(texts.map(|text| Text::new(part, text)).chain(files).collect())
+}
+
+/// Outsourced agents see no addresses, so they find none.
+fn read_headers(row: &Row, key: &Key) -> Result<Vec<Text>> {
+    let Headers { from, to, cc, .. } = row.open_column(key, "mail")?;
+    let mut recipients = [to, cc].concat();
+    // The only recipient of a received mail is the mailbox, whose address would find every conversation.
+    if from.is_some() && recipients.len() == 1 {
+        recipients.clear();
+    }
+    let sender = from.into_iter().flat_map(|it| [(Part::Name, it.name), (Part::Email, it.address)]);
+    let all = sender.chain(recipients.into_iter().map(|address| (Part::Email, address)));
+    Ok(all.map(|(part, text)| Text { part, text, author: Some(String::new()) }).collect())
 }
 
 fn read_profile(row: &Row, key: &Key) -> Result<Vec<Text>> {

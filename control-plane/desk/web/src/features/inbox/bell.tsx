@@ -30,10 +30,11 @@ function describe({ kind, number, author }: Entry, nameOf: (id: string | null) =
   const subject = number ? `#${number}` : t("Conversation");
   const entries: Record<Entry["kind"], [IconName, string]> = {
     mention: ["at", t("{0} mentioned you in {1}.", nameOf(author), subject)],
-    assignment: ["user", t("{0} was assigned to you.", subject)],
+    assignment: ["user", t("{0} assigned {1} to you.", nameOf(author), subject)],
     takeover: ["forward", t("{0} took over {1}.", nameOf(author), subject)],
     snooze: ["snooze", t("The snooze of {0} has ended.", subject)],
     overdue: ["alert", t("The reply to {0} is overdue.", subject)],
+    undelivered: ["alert", t("A message in {0} was not delivered.", subject)],
   };
   return entries[kind];
 }

@@ -1,4 +1,5 @@
 // A conversation's properties, in the side pane.
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { anyOf, Button, type Children, Icon, Properties, Select, Status, url } from "ui";
 import { can, type Schemas, useSettings, useUserNames } from "../../platform/api";
 import { languageName } from "../../platform/format";
@@ -23,6 +24,39 @@ const Choice = ({ children }: { children: Children }) => (
   </div>
 );
 
+/** Typing narrows the list, and Enter chooses its first label. */
+function LabelChoices(props: { has: (id: string) => boolean; toggle: (id: string) => void }) {
+  const [words, setWords] = useState("");
+  const input = useRef<HTMLInputElement>(null);
+  useLayoutEffect(() => input.current?.focus(), []);
+  const wanted = words.trim().toLocaleLowerCase();
+  const found = useLabels().filter(({ name }) => name.toLocaleLowerCase().includes(wanted));
+  return (
+    <>
+      <input
+        ref={input}
+        class="input"
+        aria-label={t("Search labels")}
+        placeholder={t("Search labels")}
+        value={words}
+        onInput={({ currentTarget }) => setWords(currentTarget.value)}
+        onKeyDown={({ key, isComposing }) => {
+          if (key !== "Enter" || isComposing || !wanted || !found[0]) return;
+          props.toggle(found[0].id);
+          setWords("");
+        }}
+      />
+      {found.map(({ id, name }) => (
+        <label key={id} class="check">
+          <input type="checkbox" checked={props.has(id)} onChange={() => props.toggle(id)} />
+          <bdi class="truncate">{name}</bdi>
+        </label>
+      ))}
+      {found.length === 0 && <p>{t("Nothing was found.")}</p>}
+    </>
+  );
+}
+
 interface LabelsProps {
   conversation: Conversation;
   pending?: Change;
@@ -45,17 +79,14 @@ function Labels({ conversation, pending, onChange }: LabelsProps) {
         ))}
       {onChange && (
         <Menu kind="button link" label={t("Add or remove labels")} button={t("Add")}>
-          {labels.map(({ id, name }) => (
-            <label key={id} class="check">
-              <input
-                type="checkbox"
-                checked={has(id)}
-                onChange={() => onChange(has(id) ? { remove_labels: [id] } : { add_labels: [id] })}
-              />
-              <bdi class="truncate">{name}</bdi>
-            </label>
-          ))}
-          {labels.length === 0 && <p>{t("There are no labels yet. Supervisors define them.")}</p>}
+          {labels.length === 0 ? (
+            <p>{t("There are no labels yet. Supervisors define them.")}</p>
+          ) : (
+            <LabelChoices
+              has={has}
+              toggle={(id) => onChange(has(id) ? { remove_labels: [id] } : { add_labels: [id] })}
+            />
+          )}
           {can("supervise") && (
             <MenuItem icon="note" onClick={editLabels}>
               {t("Edit the labels")}
@@ -162,7 +193,7 @@ export function Details({
       </div>
     ),
     [t("Continues")]: linked_id && (
-      <a href={url`/conversations/${linked_id}`}>{t("An earlier chat")}</a>
+      <a href={url`/conversations/${linked_id}`}>{t("An earlier conversation")}</a>
     ),
     [t("Channel")]: [mediumName(conversation), conversation.received > 0 && identity]
       .filter(Boolean)

@@ -83,9 +83,14 @@ function Filters({ view }: { view: View }) {
   );
 }
 
-function OrderMenu() {
-  const [order, setOrder] = useParam("order", "waiting");
-  const orders: Record<string, string> = { waiting: t("Longest wait"), newest: t("Newest") };
+function OrderMenu({ view }: { view: View }) {
+  const usual = { mine: "due", mentions: "newest" }[view as string] ?? "waiting";
+  const [order, setOrder] = useParam("order", usual);
+  const orders: Record<string, string> = {
+    due: t("Due first"),
+    waiting: t("Longest wait"),
+    newest: t("Newest"),
+  };
   const button = (
     <>
       {orders[order]}
@@ -215,13 +220,15 @@ function Today({ resolved }: { resolved?: number }) {
   const takesCalls = can("phone") && me.value?.user?.rights.capacity.voice !== 0;
   const params = takesCalls ? { time_zone: timeZone } : null;
   const calls = useQuery("GET /v1/me/figures", params, 6 * SLOW).data;
-  const figures = takesCalls
-    ? {
-        [t("Handled today")]: calls && calls.answered + calls.outbound + (resolved ?? 0),
-        [t("Handle time")]: seconds(calls?.handle_time_s),
-        [t("Service level")]: percent(calls?.service_level),
-      }
-    : { [t("Resolved today")]: resolved };
+  const handled = calls ? calls.answered + calls.outbound : 0;
+  const figures =
+    calls && handled > 0
+      ? {
+          [t("Handled today")]: handled + (resolved ?? 0),
+          [t("Handle time")]: seconds(calls.handle_time_s),
+          [t("Service level")]: percent(calls.service_level),
+        }
+      : { [t("Resolved today")]: resolved };
   return (
     <dl class="today">
       {Object.entries(figures).map(([name, value]) => (
@@ -267,7 +274,7 @@ export function ListPane({ list, current }: { list: List; current: string }) {
           <bdi>{title}</bdi>
         </h2>
         {!!total && <span class="muted num">{count(total)}</span>}
-        {view === "resolved" ? <span class="push" /> : <OrderMenu />}
+        {view === "resolved" ? <span class="push" /> : <OrderMenu view={view} />}
         <Button
           kind={`square ${showsFilters ? "pressed" : "quiet"}`}
           icon="filter"

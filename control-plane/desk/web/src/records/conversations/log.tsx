@@ -21,14 +21,23 @@ const UNFOLDED_MAILS = 3;
 /** Of more changes in a row, only the last is shown at first. */
 const UNFOLDED_CHANGES = 2;
 
-function describeActivity(activity: Schemas["Activity"], author: string): [IconName, string] {
+function describeActivity(
+  activity: Schemas["Activity"],
+  author: string,
+  nameOf: NameOf,
+): [IconName, string] {
   switch (activity.type) {
     case "pending":
       return ["pause", t("Waiting for the customer")];
     case "snoozed":
       return ["snooze", t("{0} snoozed it until {1}.", author, nearMoment(activity.until))];
+    case "released":
+      return [
+        "undo",
+        t("It returned to the queue, because its owner ({0}) was away.", nameOf(activity.agent)),
+      ];
     case "continued":
-      return ["chat", t("It continues the chat #{0}.", activity.number)];
+      return ["chat", t("It continues the conversation #{0}.", activity.number)];
     case "opened": {
       const causes = {
         message: t("The customer's message opened it."),
@@ -45,7 +54,9 @@ function describeActivity(activity: Schemas["Activity"], author: string): [IconN
 function describeEvent({ event, text, author }: Message, nameOf: NameOf) {
   const [flow = "", ...details] = text.split("\n");
   const texts: Record<Schemas["MessageEvent"], string> = {
-    assigned: t("Assigned to {0}.", nameOf(text)),
+    assigned: [text, "router"].includes(author)
+      ? t("Assigned to {0}.", nameOf(text))
+      : t("Assigned to {0} by {1}.", nameOf(text), nameOf(author)),
     queued: t("Entered the queue {0}.", text),
     closed: t("Resolved by {0}.", nameOf(author)),
     agent_requested: t("The customer asked for a person."),
@@ -63,7 +74,7 @@ function describeEvent({ event, text, author }: Message, nameOf: NameOf) {
 function Event({ message }: { message: Message }) {
   const nameOf = useUserNames();
   const [icon, text] = message.activity
-    ? describeActivity(message.activity, nameOf(message.author))
+    ? describeActivity(message.activity, nameOf(message.author), nameOf)
     : [undefined, describeEvent(message, nameOf)];
   return (
     <li class="system small muted" title={moment(message.at)}>

@@ -10,6 +10,7 @@ import { Failure } from "../../platform/page";
 import { MailMessage } from "./mail";
 import { splitAtMentions } from "./mentions";
 import { type Conversation, customerName } from "./names";
+import { withoutQuotations } from "./quotations";
 
 type Message = Schemas["MessageView"];
 
@@ -142,7 +143,7 @@ export function Turn({ message, conversation, from, isRecent, startsFolded }: Tu
         <button type="button" class="row" aria-expanded="false" onClick={() => setFolded(false)}>
           {author}
           <span class="truncate secondary grow" dir="auto">
-            {message.text.slice(0, PREVIEW_LENGTH)}
+            {withoutQuotations(message.text).slice(0, PREVIEW_LENGTH)}
           </span>
           {message.attachments.length > 0 && <Icon name="clip" kind="small muted" />}
           {time}

@@ -59,3 +59,10 @@ export function splitQuotations(text: string): Part[] {
   if (parts.every((part) => part.isQuoted)) return [{ text, isQuoted: false }];
   return parts.map((part) => ({ ...part, text: part.text.trimEnd() }));
 }
+
+/** Returns a mail's own words for a line of preview, or all of it if it has none. */
+export function withoutQuotations(text: string) {
+  const open = splitQuotations(text).filter((part) => !part.isQuoted);
+  const lines = open.flatMap((part) => part.text.split("\n"));
+  return lines.filter((line) => line.trim() && !line.startsWith(">")).join(" ") || text;
+}

@@ -26,6 +26,7 @@ export const catalogue: Catalogue = {
     "Una previsión necesita una semana de llamadas o su historial importado.",
   "A market pack sets a country's recording notice and retention. It needs legal review.":
     "Un paquete de mercado fija el aviso de grabación y la retención de un país. Necesita revisión legal.",
+  "A message in {0} was not delivered.": "Un mensaje de {0} no se entregó.",
   "A message was not delivered.": "No se entregó un mensaje.",
   "A minor, or the number was removed": "Es menor o se eliminó el número",
   "A new message has just arrived. Read it, and then try again.":
@@ -81,7 +82,7 @@ export const catalogue: Catalogue = {
     "Un administrador añade chat, correo y mensajería en Ajustes, Canales.",
   "An administrator can find the cause in Settings, Health.":
     "Un administrador puede ver la causa en Ajustes, Estado del sistema.",
-  "An earlier chat": "Un chat anterior",
+  "An earlier conversation": "Una conversación anterior",
   "An estimate from the customer's words": "Una estimación según las palabras del cliente",
   "An interpreter whom both hear": "Un intérprete al que oyen ambos",
   "Anonymous caller": "Llamada anónima",
@@ -109,6 +110,7 @@ export const catalogue: Catalogue = {
   "Ask again": "Consultar de nuevo",
   "Asked for a call-back": "Pidió devolución de llamada",
   "Asking {0}": "Consultando {0}",
+  "Assigned to {0} by {1}.": "Asignada a {0} por {1}.",
   "Assigned to {0}.": "Asignado a {0}.",
   Assignee: "Responsable",
   Assist: "Asistencia",
@@ -273,6 +275,7 @@ export const catalogue: Catalogue = {
   "Drafted by a model:": "Borrador de un modelo:",
   Drafting: "Redactando",
   Due: "Pendiente",
+  "Due first": "Plazo más próximo",
   "Due in {0}": "Vence en {0}",
   Duplicates: "Duplicados",
   Duration: "Duración",
@@ -388,11 +391,13 @@ export const catalogue: Catalogue = {
   "Invalid signature": "Firma no válida",
   "It asks for replies at {0}, who gets one only if you add that address.":
     "Pide que se responda a {0}, que solo recibirá la respuesta si añade esa dirección.",
-  "It continues the chat #{0}.": "Continúa el chat #{0}.",
+  "It continues the conversation #{0}.": "Continúa la conversación #{0}.",
   "It is being sent to {0}.": "Se está enviando a {0}.",
   "It is sent in {0}.": "Se envía en {0}.",
   "It keeps its owner, and returns at once if the customer writes.":
     "Conserva su responsable y vuelve en cuanto el cliente escribe.",
+  "It returned to the queue, because its owner ({0}) was away.":
+    "Volvió a la cola porque su responsable ({0}) estaba ausente.",
   "It was opened because a message was not delivered.": "Se abrió porque un mensaje no se entregó.",
   Italic: "Cursiva",
   "Its leads are deleted, and their contacts stay.":
@@ -781,6 +786,7 @@ export const catalogue: Catalogue = {
   "Search for the beginning of a name, an e-mail address, or the last digits of a number.":
     "Busque el comienzo de un nombre, una dirección de correo o los últimos dígitos de un número.",
   "Search in any language": "Buscar en cualquier idioma",
+  "Search labels": "Buscar etiquetas",
   "Search messages, notes, calls, cases and contacts":
     "Busque mensajes, notas, llamadas, casos y contactos",
   "Search older records": "Buscar en registros anteriores",
@@ -1083,6 +1089,7 @@ export const catalogue: Catalogue = {
   "{0} answers": "{0} {0, plural, one {respuesta} many {respuestas} other {respuestas}}",
   "{0} approved: {1}": "{0} aprobó: {1}",
   "{0} articles were created and {1} updated.": "Artículos creados: {0}. Actualizados: {1}.",
+  "{0} assigned {1} to you.": "{0} le asignó {1}.",
   "{0} belongs to a person who has refused calls.":
     "{0} pertenece a una persona que ha rechazado las llamadas.",
   "{0} called, and talked for {1}.": "{0} llamó y habló durante {1}.",
@@ -1126,7 +1133,6 @@ export const catalogue: Catalogue = {
   "{0} users were created and {1} updated.": "Usuarios creados: {0}. Actualizados: {1}.",
   "{0} waiting": "{0} en espera",
   "{0} waiting, longest {1}": "{0} en espera, máximo {1}",
-  "{0} was assigned to you.": "Se le asignó {0}.",
   "{0} was not called, because your own phone did not answer.":
     "No se llamó a {0} porque su propio teléfono no contestó.",
   "{0}, and the limit is {1}": "{0}, y el límite es {1}",

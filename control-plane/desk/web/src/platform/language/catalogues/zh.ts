@@ -26,6 +26,7 @@ export const catalogue: Catalogue = {
     "预测需要一周的通话，或导入的历史数据。",
   "A market pack sets a country's recording notice and retention. It needs legal review.":
     "市场包规定一个国家的录音告知和保留期限，需经法务审核。",
+  "A message in {0} was not delivered.": "{0} 中有一条消息未送达。",
   "A message was not delivered.": "有一条消息未送达。",
   "A minor, or the number was removed": "未成年人，或号码已删除",
   "A new message has just arrived. Read it, and then try again.":
@@ -80,7 +81,7 @@ export const catalogue: Catalogue = {
     "管理员可在“设置”的“渠道”中添加聊天、邮件和即时通讯。",
   "An administrator can find the cause in Settings, Health.":
     "管理员可在“设置”的“运行状况”中查看原因。",
-  "An earlier chat": "之前的聊天",
+  "An earlier conversation": "之前的会话",
   "An estimate from the customer's words": "根据客户用词估计",
   "An interpreter whom both hear": "双方都能听到的口译",
   "Anonymous caller": "匿名来电",
@@ -107,6 +108,7 @@ export const catalogue: Catalogue = {
   "Ask again": "重新查询",
   "Asked for a call-back": "已请求回拨",
   "Asking {0}": "正在查询 {0}",
+  "Assigned to {0} by {1}.": "{1} 已分配给 {0}。",
   "Assigned to {0}.": "已分配给 {0}。",
   Assignee: "负责人",
   Assist: "坐席助手",
@@ -267,6 +269,7 @@ export const catalogue: Catalogue = {
   "Drafted by a model:": "由模型起草：",
   Drafting: "正在起草",
   Due: "待呼叫",
+  "Due first": "最先到期",
   "Due in {0}": "{0}后到期",
   Duplicates: "重复联系人",
   Duration: "时长",
@@ -381,11 +384,13 @@ export const catalogue: Catalogue = {
   "Invalid signature": "签名无效",
   "It asks for replies at {0}, who gets one only if you add that address.":
     "此邮件要求回复至 {0}。只有添加该地址，对方才会收到回复。",
-  "It continues the chat #{0}.": "接续聊天 #{0}。",
+  "It continues the conversation #{0}.": "接续会话 #{0}。",
   "It is being sent to {0}.": "正在发送到 {0}。",
   "It is sent in {0}.": "将以{0}发送。",
   "It keeps its owner, and returns at once if the customer writes.":
     "负责人不变。客户来信时会立即恢复。",
+  "It returned to the queue, because its owner ({0}) was away.":
+    "负责人（{0}）不在，会话已退回队列。",
   "It was opened because a message was not delivered.": "因有消息未送达，会话已重新打开。",
   Italic: "斜体",
   "Its leads are deleted, and their contacts stay.": "其线索将被删除，联系人会保留。",
@@ -764,6 +769,7 @@ export const catalogue: Catalogue = {
   "Search for the beginning of a name, an e-mail address, or the last digits of a number.":
     "可搜索姓名开头、电子邮件地址或号码的末几位。",
   "Search in any language": "用任何语言搜索",
+  "Search labels": "搜索标签",
   "Search messages, notes, calls, cases and contacts": "搜索消息、备注、通话、工单和联系人",
   "Search older records": "搜索更早的记录",
   "Search queues and colleagues": "搜索队列和同事",
@@ -1051,6 +1057,7 @@ export const catalogue: Catalogue = {
   "{0} answers": "{0} 份评价",
   "{0} approved: {1}": "{0} 已批准：{1}",
   "{0} articles were created and {1} updated.": "已创建 {0} 篇文章，更新 {1} 篇。",
+  "{0} assigned {1} to you.": "{0} 将 {1} 分配给了您。",
   "{0} belongs to a person who has refused calls.": "{0} 的机主已拒绝来电。",
   "{0} called, and talked for {1}.": "{0} 呼出，通话 {1}。",
   "{0} contacts were created and {1} updated.": "已创建 {0} 个联系人，更新 {1} 个。",
@@ -1090,7 +1097,6 @@ export const catalogue: Catalogue = {
   "{0} users were created and {1} updated.": "已创建 {0} 个用户，更新 {1} 个。",
   "{0} waiting": "等待中 {0}",
   "{0} waiting, longest {1}": "{0} 个等待，最长 {1}",
-  "{0} was assigned to you.": "{0} 已分配给你。",
   "{0} was not called, because your own phone did not answer.": "您的电话未应答，因此未呼叫 {0}。",
   "{0}, and the limit is {1}": "{0}，上限为 {1}",
   "{0}: the first {1}": "{0}：前 {1} 行",
