@@ -212,7 +212,7 @@ impl Site {
             .iter()
             .copied()
             .collect();
-        let token = access::create_token(&mut db, &desk_platform::new_id(), &scopes, 2).await?;
+        let token = access::create_token(&mut db, &desk_platform::new_id(), &scopes, 1).await?;
         db.commit().await?;
         let api = anybody.with("authorization", &format!("Bearer {token}"));
         Ok(Self { is_postgres: desk.store.postgres_url().is_some(), desk, anybody, api, dir })

@@ -38,6 +38,8 @@ async fn end_ticket(site: &Site, ticket: &str, result: &str, talk_ms: u32) {
 
 async fn conversations_that_are_taken_and_answered_are_not_abandoned(site: Site) {
     advance_clock((now().floor(DAY) + DAY + HOUR).since(now()));
+    // The first token may have expired meanwhile.
+    let site = site.sibling(&|text| text).await;
     site.channel("api", &mock(accept).await.0, "").await;
     let (anna, page) = site.user("anna", json!({ "roles": ["agent"] })).await;
     let mut ids = Vec::new();
