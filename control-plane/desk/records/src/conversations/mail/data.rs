@@ -83,9 +83,9 @@ pub struct ParticipantErased {
 /// The conversations of others that an erased person has taken part in.
 #[derive(Default)]
 pub struct Remains {
-    /// The other messages in these may quote or name the person.
+    /// Conversations whose other messages may quote or name the person.
     pub quoting: Vec<ConversationId>,
-    /// These are unchanged, because of a legal hold or a missing key for minors.
+    /// Conversations that a legal hold or a missing key for minors has left unchanged.
     pub unchanged: Vec<ConversationId>,
 }
 
