@@ -126,7 +126,7 @@ pub fn to_problem(error: Error) -> Problem {
         Err(error) => error,
     };
     tracing::warn!("a request failed: {error:#}");
-    if error.is::<sqlx::Error>() {
+    if crate::store::is_failure(&error) {
         let fix = "try again; if it lasts, run desk check";
         return Problem::new(
             StatusCode::SERVICE_UNAVAILABLE,

@@ -178,8 +178,11 @@ impl Page {
     }
 
     async fn read_transcript(&self) -> Result<u64> {
-        let all: Value = serde_json::from_str(&self.get("/v1/conversations/CONVERSATION").await?)?;
-        self.show(all.get("conversation").context("no conversation")?)
+        // Parsing the messages too would take the cores that desk needs.
+        let text = self.get("/v1/conversations/CONVERSATION").await?;
+        let rest = text.strip_prefix(r#"{"conversation":"#).context("no conversation")?;
+        let first = serde_json::Deserializer::from_str(rest).into_iter().next();
+        self.show(&first.context("no conversation")??)
     }
 
     async fn read_own_views(&self) -> Result<()> {

@@ -153,7 +153,7 @@ impl<'a> Runner<'a> {
             .for_each(|case| case.details.approvals.retain(|approval| approval.id != *id));
         let is_waiting = match Box::pin(self.run_steps(db, outcome)).await {
             Ok(is_waiting) => is_waiting,
-            Err(error) if error.is::<sqlx::Error>() => return Err(error),
+            Err(error) if desk_platform::store::is_failure(&error) => return Err(error),
             Err(error) => Box::pin(self.fail(db, &error)).await.map(|()| false)?,
         };
         self.save(db, is_waiting).await

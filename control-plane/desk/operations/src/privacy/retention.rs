@@ -79,10 +79,12 @@ async fn delete_batch(
     let Expiry { name, select, delete, .. } = expiry;
     let mut db = desk.store.write().await?;
     db.lock("people").await?;
-    let market = if country.is_some() { "AND country = $3" } else { "" };
+    let market = if country.is_some() { "AND country = $2" } else { "" };
+    // A parameter would not match the partial index of minors.
+    let class = u8::from(is_minor);
     let sql =
-        format!("SELECT {select} AND is_minor = $2 AND legal_hold = 0 {market} LIMIT {BATCH}");
-    let mut values = args![before, is_minor];
+        format!("SELECT {select} AND is_minor = {class} AND legal_hold = 0 {market} LIMIT {BATCH}");
+    let mut values = args![before];
     values.extend(country.map(Into::into));
     let ids: Vec<String> = db.all(&sql, values).await?;
     for id in &ids {

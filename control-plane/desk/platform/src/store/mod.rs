@@ -5,23 +5,24 @@
 
 mod changes;
 mod pools;
+mod postgres;
 mod row;
+mod sqlite;
 mod tables;
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
-use sqlx::any::{AnyArguments, AnyRow};
-use sqlx::pool::{CloseEvent, PoolConnection};
-use sqlx::{Any, AnyConnection, AnyPool, AssertSqlSafe, Transaction};
 
 use self::changes::Changes;
 pub use self::changes::{Change, Follower};
-pub use self::pools::{Store, is_postgres};
+pub use self::pools::Store;
+pub use self::postgres::is_postgres;
+use self::row::Rows;
 pub use self::row::{Cell, label, placeholders};
 pub use self::tables::{Folder, Table, Treatment};
 pub use crate::args;
@@ -40,6 +41,7 @@ const MIGRATIONS: [&str; 7] = [
 pub const SCHEMA_VERSION: usize = MIGRATIONS.len();
 /// A server that is frozen sends no error.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(120);
+const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
 const INSERT_CELLS_MAX: usize = 4_000;
 /// Locks the rows of a query until the commit. SQLite has one writer, and needs no such lock.
 pub const FOR_UPDATE: &str = " FOR UPDATE";
@@ -50,53 +52,64 @@ pub fn tables() -> impl Iterator<Item = &'static str> {
     lines.filter_map(|line| line.strip_prefix("CREATE TABLE ")?.split(' ').next()).chain(["meta"])
 }
 
+/// Returns whether the database has failed, as opposed to the work on its rows.
+pub fn is_failure(error: &anyhow::Error) -> bool {
+    error.is::<sqlx::Error>() || error.is::<rusqlite::Error>() || error.is::<TimedOut>()
+}
+
+#[derive(Debug)]
+struct TimedOut;
+
+impl std::fmt::Display for TimedOut {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the database has timed out")
+    }
+}
+
+async fn within<T>(limit: Duration, work: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::time::timeout(limit, work).await.map_err(|_| anyhow::Error::msg(TimedOut))?
+}
+
 enum Connection {
-    Plain(PoolConnection<Any>),
-    Transaction(Transaction<'static, Any>),
+    Sqlite { connection: sqlite::Connection, is_transaction: bool },
+    Postgres(Box<postgres::Connection>),
+}
+
+impl Connection {
+    async fn execute(&mut self, sql: &str, mut args: Vec<Cell>, wants_rows: bool) -> Result<Rows> {
+        args.iter_mut().for_each(Cell::replace_nul);
+        match self {
+            Self::Sqlite { connection, .. } => connection.execute(sql, args).await,
+            Self::Postgres(connection) => connection.execute(sql, args, wants_rows).await,
+        }
+    }
+
+    async fn commit(self) -> Result<()> {
+        match self {
+            Self::Sqlite { is_transaction: false, .. } => Ok(()),
+            Self::Sqlite { connection, .. } => {
+                connection.execute("COMMIT", args![]).await.map(drop)
+            }
+            Self::Postgres(connection) => connection.commit().await,
+        }
+    }
 }
 
 /// A connection, or a transaction that is rolled back unless it is committed.
 pub struct Db {
     connection: Connection,
-    pool: AnyPool,
-    is_postgres: bool,
     changes: Arc<Changes>,
     changed: BTreeSet<Change>,
     after_commit: Vec<Box<dyn FnOnce() + Send + Sync>>,
 }
 
-/// Also fails as soon as the pool is closed, which happens when another server has been promoted.
-async fn within_timeout<T>(
-    mut closed: CloseEvent,
-    query: impl Future<Output = sqlx::Result<T>>,
-) -> sqlx::Result<T> {
-    let timed_out = |_| Err(std::io::Error::from(std::io::ErrorKind::TimedOut).into());
-    closed.do_until(tokio::time::timeout(QUERY_TIMEOUT, query)).await?.unwrap_or_else(timed_out)
-}
-
 impl Db {
-    /// With the statement `begin`, it is a transaction.
-    async fn open(
-        pool: AnyPool,
-        is_postgres: bool,
-        begin: Option<&'static str>,
-        changes: Arc<Changes>,
-    ) -> Result<Self> {
-        let connection = within_timeout(pool.close_event(), async {
-            Ok(match begin {
-                Some(begin) => Connection::Transaction(pool.begin_with(begin).await?),
-                None => Connection::Plain(pool.acquire().await?),
-            })
-        });
-        let connection = Box::pin(connection).await?;
-        Ok(Self {
-            connection,
-            pool,
-            is_postgres,
-            changes,
-            changed: BTreeSet::new(),
-            after_commit: Vec::new(),
-        })
+    const fn new(connection: Connection, changes: Arc<Changes>) -> Self {
+        Self { connection, changes, changed: BTreeSet::new(), after_commit: Vec::new() }
+    }
+
+    const fn is_postgres(&self) -> bool {
+        matches!(self.connection, Connection::Postgres(_))
     }
 
     /// Makes open pages read a record again.
@@ -124,37 +137,25 @@ impl Db {
         self.after_commit.push(Box::new(action));
     }
 
-    fn connection(&mut self) -> &mut AnyConnection {
-        match &mut self.connection {
-            Connection::Plain(connection) => connection,
-            Connection::Transaction(transaction) => transaction,
-        }
-    }
-
-    fn query(&self, sql: &str, args: Vec<Cell>) -> sqlx::query::Query<'static, Any, AnyArguments> {
-        let sql = match self.is_postgres {
-            true => Cow::Borrowed(sql),
-            false => sql.replace(" FOR UPDATE SKIP LOCKED", "").replace(FOR_UPDATE, "").into(),
-        };
-        args.into_iter().fold(sqlx::query(AssertSqlSafe(sql.into_owned())), Cell::bind)
+    /// The box keeps both engines' code out of every caller's future.
+    fn execute<'a>(
+        &'a mut self,
+        sql: &'a str,
+        args: Vec<Cell>,
+        wants_rows: bool,
+    ) -> BoxFuture<'a, Result<Rows>> {
+        Box::pin(within(QUERY_TIMEOUT, self.connection.execute(sql, args, wants_rows)))
     }
 
     /// Returns the number of changed rows.
     pub async fn run(&mut self, sql: &str, args: Vec<Cell>) -> Result<u64> {
-        let query = self.query(sql, args);
-        Ok(within_timeout(self.pool.close_event(), query.execute(self.connection()))
-            .await?
-            .rows_affected())
-    }
-
-    async fn fetch(&mut self, sql: &str, args: Vec<Cell>) -> Result<Vec<AnyRow>> {
-        let query = self.query(sql, args);
-        Ok(within_timeout(self.pool.close_event(), query.fetch_all(self.connection())).await?)
+        Ok(self.execute(sql, args, false).await?.changed)
     }
 
     /// Reads rows into structs by column name, into tuples by position, or into single values.
     pub async fn all<T: DeserializeOwned>(&mut self, sql: &str, args: Vec<Cell>) -> Result<Vec<T>> {
-        self.fetch(sql, args).await?.iter().map(row::read).collect()
+        let Rows { columns, cells, .. } = self.execute(sql, args, true).await?;
+        cells.into_iter().map(|cells| row::read(&columns, cells)).collect()
     }
 
     pub async fn one<T: DeserializeOwned>(
@@ -162,7 +163,8 @@ impl Db {
         sql: &str,
         args: Vec<Cell>,
     ) -> Result<Option<T>> {
-        self.fetch(sql, args).await?.first().map(row::read).transpose()
+        let Rows { columns, cells, .. } = self.execute(sql, args, true).await?;
+        cells.into_iter().next().map(|cells| row::read(&columns, cells)).transpose()
     }
 
     /// Reads one row into two structs by column name, which saves a round trip.
@@ -171,12 +173,13 @@ impl Db {
         sql: &str,
         args: Vec<Cell>,
     ) -> Result<Option<(A, B)>> {
-        let rows = self.fetch(sql, args).await?;
-        rows.first().map(|found| Ok((row::read(found)?, row::read(found)?))).transpose()
+        let Rows { columns, cells, .. } = self.execute(sql, args, true).await?;
+        let Some(cells) = cells.into_iter().next() else { return Ok(None) };
+        Ok(Some((row::read(&columns, cells.clone())?, row::read(&columns, cells)?)))
     }
 
     pub async fn exists(&mut self, sql: &str, args: Vec<Cell>) -> Result<bool> {
-        Ok(!self.fetch(sql, args).await?.is_empty())
+        Ok(!self.execute(sql, args, true).await?.cells.is_empty())
     }
 
     /// Inserts many rows. `target` is like `term (id)`.
@@ -193,7 +196,7 @@ impl Db {
                     }
                     cells.push(cell);
                     // SQLite takes quadratic time for numbered parameters.
-                    if self.is_postgres { format!("${}", cells.len()) } else { "?".to_owned() }
+                    if self.is_postgres() { format!("${}", cells.len()) } else { "?".to_owned() }
                 });
                 tuples.push(format!("({})", marks.collect::<Vec<_>>().join(",")));
             }
@@ -215,7 +218,7 @@ impl Db {
 
     /// Makes other transactions that lock this name wait until this one ends.
     pub async fn lock(&mut self, name: &str) -> Result<()> {
-        if self.is_postgres {
+        if self.is_postgres() {
             self.run("SELECT pg_advisory_xact_lock(hashtextextended($1, 0))", args![name]).await?;
         }
         Ok(())
@@ -234,9 +237,7 @@ impl Db {
 
     /// Commits, and then tells the pages and tasks that the transaction concerns.
     pub async fn commit(self) -> Result<()> {
-        if let Connection::Transaction(transaction) = self.connection {
-            within_timeout(self.pool.close_event(), transaction.commit()).await?;
-        }
+        Box::pin(within(QUERY_TIMEOUT, self.connection.commit())).await?;
         self.after_commit.into_iter().for_each(|action| action());
         self.changed.into_iter().for_each(|change| self.changes.announce(change));
         Ok(())
@@ -245,7 +246,7 @@ impl Db {
     async fn migrate(mut self) -> Result<()> {
         self.lock("migrations").await?;
         // Ids and hashes must sort by their bytes.
-        let text = if self.is_postgres { "TEXT COLLATE \"C\"" } else { "TEXT" };
+        let text = if self.is_postgres() { "TEXT COLLATE \"C\"" } else { "TEXT" };
         let sql =
             format!("CREATE TABLE IF NOT EXISTS meta (id {text} PRIMARY KEY, value TEXT NOT NULL)");
         self.run(&sql, args![]).await?;
@@ -258,7 +259,7 @@ impl Db {
         {
             self.run(&statement.replace("TEXT", text), args![]).await?;
         }
-        if self.is_postgres && (1..SCHEMA_VERSION).contains(&applied) {
+        if self.is_postgres() && (1..SCHEMA_VERSION).contains(&applied) {
             // An older instance's prepared `SELECT *` fails for good once its table has a further column. It
             // cannot prepare one anew before this commit. Instances that wait to migrate have prepared nothing.
             let sql = "SELECT COUNT(pg_terminate_backend(pid)) FROM pg_stat_activity \

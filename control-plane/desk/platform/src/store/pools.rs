@@ -1,92 +1,72 @@
-//! Connections to the database, and the search for the PostgreSQL server that is writable.
+//! The pools of reading and of writing connections, on either engine.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result};
 use serde::de::DeserializeOwned;
-use sqlx::any::{AnyConnectOptions, AnyPoolOptions};
-use sqlx::{AnyPool, ConnectOptions as _, Connection as _};
+use sqlx::PgPool;
 
 use super::changes::Changes;
-use super::{Cell, Db, args};
+use super::postgres::{describe, find_writable, is_postgres, probe};
+use super::{ACQUIRE_TIMEOUT, Cell, Connection, Db, QUERY_TIMEOUT, args, postgres, sqlite, within};
 use crate::now;
 
-const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
-const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pool also pings each connection that is returned, so a second ping right after it is wasted.
-const IDLE_BEFORE_PING: Duration = Duration::from_millis(200);
-const SQLITE_SETTINGS: &str = "PRAGMA busy_timeout = 30000; PRAGMA journal_mode = WAL; \
-    PRAGMA synchronous = FULL; PRAGMA secure_delete = ON";
+const SQLITE_READERS: usize = 8;
 /// A long export passes through every reading connection, and fills the cache of each.
-const READER_CACHE: &str = "PRAGMA cache_size = -4000";
-const WRITER_CACHE: &str = "PRAGMA cache_size = -32000";
+const READER_CACHE_KIB: i64 = 4_000;
+const WRITER_CACHE_KIB: i64 = 32_000;
 
-pub fn is_postgres(url: &str) -> bool {
-    url.starts_with("postgres://") || url.starts_with("postgresql://")
+#[derive(Clone)]
+enum Pool {
+    Sqlite(Arc<sqlite::Pool>),
+    Postgres(PgPool),
 }
 
-/// Returns a URL without its credentials, for messages.
-fn describe(url: &str) -> String {
-    match url::Url::parse(url) {
-        Ok(url) => format!(
-            "{}:{}{}",
-            url.host_str().unwrap_or_default(),
-            url.port().unwrap_or(5432),
-            url.path()
-        ),
-        Err(_) if is_postgres(url) => "a URL that is not valid".to_owned(),
-        Err(_) => url.to_owned(),
+impl Pool {
+    /// With the statements that begin one on SQLite and on PostgreSQL, it is a transaction.
+    async fn acquire(self, begin: Option<[&'static str; 2]>) -> Result<Connection> {
+        match self {
+            Self::Sqlite(pool) => {
+                let connection = within(ACQUIRE_TIMEOUT, pool.acquire()).await?;
+                if let Some([begin, _]) = begin {
+                    connection.execute(begin, args![]).await?;
+                }
+                Ok(Connection::Sqlite { connection, is_transaction: begin.is_some() })
+            }
+            Self::Postgres(pool) => {
+                let open = postgres::Connection::open(pool, begin.map(|[_, begin]| begin));
+                Ok(Connection::Postgres(Box::new(open.await?)))
+            }
+        }
     }
-}
 
-fn options(url: &str) -> Result<AnyConnectOptions> {
-    let url = match url::Url::from_file_path(url) {
-        Ok(file) => format!("sqlite://{}?mode=rwc", file.path()),
-        Err(()) => url.to_owned(),
-    };
-    Ok(url.parse::<AnyConnectOptions>()?.disable_statement_logging())
+    /// Ends the queries at once, without waiting for a server that may be frozen.
+    fn close(&self) {
+        if let Self::Postgres(pool) = self {
+            drop(pool.close());
+        }
+    }
 }
 
 #[derive(Clone)]
 struct Pools {
     url: String,
-    readers: AnyPool,
-    writers: AnyPool,
+    readers: Pool,
+    writers: Pool,
 }
 
 impl Pools {
     fn new(url: &str) -> Result<Self> {
-        let pool = |size, cache: &'static str| -> Result<AnyPool> {
-            let mut pool = AnyPoolOptions::new()
-                .max_connections(size)
-                .acquire_timeout(ACQUIRE_TIMEOUT)
-                .test_before_acquire(false);
-            if is_postgres(url) {
-                pool = pool.before_acquire(|connection, usage| {
-                    Box::pin(async move {
-                        if usage.idle_for > IDLE_BEFORE_PING {
-                            connection.ping().await?;
-                        }
-                        Ok(true)
-                    })
-                });
-            } else {
-                pool = pool.after_connect(move |connection, _| {
-                    Box::pin(async move {
-                        sqlx::raw_sql(SQLITE_SETTINGS).execute(&mut *connection).await?;
-                        sqlx::raw_sql(cache).execute(connection).await.map(drop)
-                    })
-                });
-            }
-            Ok(pool.connect_lazy_with(options(url)?))
+        let pool = |size, cache_kib| match is_postgres(url) {
+            true => postgres::new_pool(url).map(Pool::Postgres),
+            false => Ok(Pool::Sqlite(sqlite::Pool::new(url, size, cache_kib))),
         };
-        let writers = if is_postgres(url) { 8 } else { 1 };
         Ok(Self {
             url: url.to_owned(),
-            readers: pool(8, READER_CACHE)?,
-            writers: pool(writers, WRITER_CACHE)?,
+            readers: pool(SQLITE_READERS, READER_CACHE_KIB)?,
+            writers: pool(1, WRITER_CACHE_KIB)?,
         })
     }
 }
@@ -101,7 +81,6 @@ pub struct Store {
 impl Store {
     /// Connects, and applies the migrations that are missing.
     pub async fn open(urls: &[String]) -> Result<Self> {
-        sqlx::any::install_default_drivers();
         let url = find_writable(urls).await?;
         let pools = RwLock::new(Pools::new(url)?);
         let store = Self {
@@ -127,24 +106,23 @@ impl Store {
         Some(self.pools().url).filter(|url| is_postgres(url))
     }
 
+    async fn begin(&self, pool: Pool, begin: Option<[&'static str; 2]>) -> Result<Db> {
+        let connection = Box::pin(within(QUERY_TIMEOUT, pool.acquire(begin))).await?;
+        Ok(Db::new(connection, self.changes.clone()))
+    }
+
     pub async fn read(&self) -> Result<Db> {
-        let Pools { url, readers, .. } = self.pools();
-        Db::open(readers, is_postgres(&url), None, self.changes.clone()).await
+        self.begin(self.pools().readers, None).await
     }
 
     /// Begins a transaction that sees one state of the database.
     pub async fn snapshot(&self) -> Result<Db> {
-        let Pools { url, readers, .. } = self.pools();
-        let is_postgres = is_postgres(&url);
-        let begin = if is_postgres { "BEGIN ISOLATION LEVEL REPEATABLE READ" } else { "BEGIN" };
-        Db::open(readers, is_postgres, Some(begin), self.changes.clone()).await
+        let begin = ["BEGIN", "BEGIN ISOLATION LEVEL REPEATABLE READ"];
+        self.begin(self.pools().readers, Some(begin)).await
     }
 
     pub async fn write(&self) -> Result<Db> {
-        let Pools { url, writers, .. } = self.pools();
-        let is_postgres = is_postgres(&url);
-        let begin = if is_postgres { "BEGIN" } else { "BEGIN IMMEDIATE" };
-        Db::open(writers, is_postgres, Some(begin), self.changes.clone()).await
+        self.begin(self.pools().writers, Some(["BEGIN IMMEDIATE", "BEGIN"])).await
     }
 
     /// Commits one statement, and returns the number of changed rows.
@@ -185,15 +163,11 @@ impl Store {
         self.retry_purge().await
     }
 
-    /// A purge stops all writes while it waits for readers, so it soon gives up, and is tried again.
+    /// Repeats a purge that readers have prevented.
     pub async fn retry_purge(&self) -> Result<()> {
         if self.needs_purge.swap(false, Ordering::Relaxed) {
-            let mut connection = options(&self.pools().url)?.connect().await?;
-            sqlx::raw_sql("PRAGMA busy_timeout = 200").execute(&mut connection).await?;
-            let purge = sqlx::query_scalar("PRAGMA wal_checkpoint(TRUNCATE)");
-            let is_busy = purge.fetch_one(&mut connection).await.unwrap_or(1_i64) != 0;
-            self.needs_purge.fetch_or(is_busy, Ordering::Relaxed);
-            connection.close().await?;
+            let is_done = sqlite::truncate_log(self.pools().url).await?;
+            self.needs_purge.fetch_or(!is_done, Ordering::Relaxed);
         }
         Ok(())
     }
@@ -212,35 +186,8 @@ impl Store {
             &mut *self.pools.write().unwrap_or_else(PoisonError::into_inner),
             new,
         );
-        // This ends the queries at once. The returned futures would wait for a server that may be frozen.
-        drop([old.readers.close(), old.writers.close()]);
+        old.readers.close();
+        old.writers.close();
         Ok(())
-    }
-}
-
-async fn find_writable(urls: &[String]) -> Result<&String> {
-    let mut failures = Vec::new();
-    let results = futures_util::future::join_all(urls.iter().map(|url| probe(url))).await;
-    for (url, result) in urls.iter().zip(results) {
-        match result {
-            Ok(()) => return Ok(url),
-            Err(error) => failures.push(format!("{}: {error}", describe(url))),
-        }
-    }
-    Err(anyhow!("database: no server is writable: {}", failures.join("; ")))
-}
-
-async fn probe(url: &str) -> Result<()> {
-    let probe = async {
-        let mut connection = options(url)?.connect().await?;
-        let query = sqlx::query_scalar("SELECT current_setting('transaction_read_only')");
-        let is_read_only: String = query.fetch_one(&mut connection).await?;
-        connection.close().await?;
-        ensure!(is_read_only == "off", "it is a standby");
-        Ok(())
-    };
-    match is_postgres(url) {
-        true => tokio::time::timeout(PROBE_TIMEOUT, probe).await.context("it does not answer")?,
-        false => Ok(()),
     }
 }

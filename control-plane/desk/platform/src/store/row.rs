@@ -4,9 +4,6 @@ use anyhow::Result;
 use serde::de::value::{Error, MapDeserializer, SeqDeserializer};
 use serde::de::{DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
 use serde::forward_to_deserialize_any;
-use sqlx::any::{AnyArguments, AnyRow, AnyTypeInfoKind};
-use sqlx::query::Query;
-use sqlx::{Any, Column as _, Row as _, ValueRef as _};
 
 use crate::Timestamp;
 use crate::ids::TypedId;
@@ -60,38 +57,26 @@ cell_from! {
 }
 
 impl Cell {
-    pub(super) fn bind(
-        query: Query<'static, Any, AnyArguments>,
-        cell: Self,
-    ) -> Query<'static, Any, AnyArguments> {
-        match cell {
-            Self::Integer(value) => query.bind(value),
-            // PostgreSQL refuses this character. Stored text is validated, so it occurs only in searches.
-            Self::Text(Some(text)) if text.contains('\0') => {
-                query.bind(text.replace('\0', "\u{fffd}"))
-            }
-            Self::Text(value) => query.bind(value),
-            Self::Null => query.bind(None::<String>),
+    /// PostgreSQL refuses this character. Stored text is validated, so it occurs only in searches.
+    pub(super) fn replace_nul(&mut self) {
+        if let Self::Text(Some(text)) = self
+            && text.contains('\0')
+        {
+            *text = text.replace('\0', "\u{fffd}");
         }
     }
 }
 
-pub(super) fn read<T: DeserializeOwned>(row: &AnyRow) -> Result<T> {
-    Ok(T::deserialize(Row(read_cells(row)?))?)
+/// The result of a statement.
+#[derive(Default)]
+pub(super) struct Rows {
+    pub(super) columns: Vec<String>,
+    pub(super) cells: Vec<Vec<Cell>>,
+    pub(super) changed: u64,
 }
 
-fn read_cells(row: &AnyRow) -> Result<Vec<(&str, Cell)>> {
-    let mut cells = Vec::new();
-    for (index, column) in row.columns().iter().enumerate() {
-        let value = row.try_get_raw(index)?;
-        let cell = match value.type_info().kind() {
-            _ if value.is_null() => Cell::Null,
-            AnyTypeInfoKind::Text => Cell::Text(Some(row.try_get_unchecked(index)?)),
-            _ => Cell::Integer(Some(row.try_get_unchecked(index)?)),
-        };
-        cells.push((column.name(), cell));
-    }
-    Ok(cells)
+pub(super) fn read<T: DeserializeOwned>(columns: &[String], cells: Vec<Cell>) -> Result<T> {
+    Ok(T::deserialize(Row { columns, cells })?)
 }
 
 impl<'de> Deserializer<'de> for Cell {
@@ -139,11 +124,14 @@ impl IntoDeserializer<'_, Error> for Cell {
     }
 }
 
-struct Row<'a>(Vec<(&'a str, Cell)>);
+struct Row<'a> {
+    columns: &'a [String],
+    cells: Vec<Cell>,
+}
 
 impl Row<'_> {
     fn first(self) -> Cell {
-        self.0.into_iter().next().map_or(Cell::Null, |(_, cell)| cell)
+        self.cells.into_iter().next().unwrap_or(Cell::Null)
     }
 }
 
@@ -172,11 +160,13 @@ impl<'de> Deserializer<'de> for Row<'_> {
     }
 
     fn deserialize_tuple<V: Visitor<'de>>(self, _: usize, visitor: V) -> Result<V::Value, Error> {
-        SeqDeserializer::new(self.0.into_iter().map(|(_, cell)| cell)).deserialize_any(visitor)
+        SeqDeserializer::new(self.cells.into_iter()).deserialize_any(visitor)
     }
 
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
-        visitor.visit_map(MapDeserializer::new(self.0.into_iter()))
+        visitor.visit_map(MapDeserializer::new(
+            self.columns.iter().map(String::as_str).zip(self.cells),
+        ))
     }
 
     fn deserialize_struct<V: Visitor<'de>>(

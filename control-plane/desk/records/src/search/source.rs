@@ -197,7 +197,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_deletion_between_two_pages_skips_no_other_row() {
-        let store = Store::open(&["sqlite::memory:".to_owned()]).await.unwrap();
+        let store = Store::open(&[":memory:".to_owned()]).await.unwrap();
         let mut db = store.write().await.unwrap();
         let lines = ["a", "b", "c"].into_iter().flat_map(|record| {
             (0..300_i64).map(move |line| args![format!("{record}{line}"), record, "", "", line / 7])

@@ -1,0 +1,154 @@
+//! Connections to PostgreSQL, and the search for the server that is writable.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use sqlx::pool::PoolConnection;
+use sqlx::postgres::{PgConnectOptions, PgPoolOptions, PgRow};
+use sqlx::{
+    AssertSqlSafe, Column as _, ConnectOptions as _, Connection as _, PgConnection, PgPool,
+    Postgres, Row as _, Transaction, TypeInfo as _, ValueRef as _,
+};
+
+use super::row::{Cell, Rows};
+
+const CONNECTIONS_PER_POOL: u32 = 8;
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pool also pings each connection that is returned, so a second ping right after it is wasted.
+const IDLE_BEFORE_PING: Duration = Duration::from_millis(200);
+
+pub fn is_postgres(url: &str) -> bool {
+    url.starts_with("postgres://") || url.starts_with("postgresql://")
+}
+
+/// Returns a URL without its credentials, for messages.
+pub(super) fn describe(url: &str) -> String {
+    match url::Url::parse(url) {
+        Ok(url) => format!(
+            "{}:{}{}",
+            url.host_str().unwrap_or_default(),
+            url.port().unwrap_or(5432),
+            url.path()
+        ),
+        Err(_) if is_postgres(url) => "a URL that is not valid".to_owned(),
+        Err(_) => url.to_owned(),
+    }
+}
+
+fn options(url: &str) -> Result<PgConnectOptions> {
+    Ok(url.parse::<PgConnectOptions>()?.disable_statement_logging())
+}
+
+pub(super) fn new_pool(url: &str) -> Result<PgPool> {
+    let pool = PgPoolOptions::new()
+        .max_connections(CONNECTIONS_PER_POOL)
+        .test_before_acquire(false)
+        .before_acquire(|connection, usage| {
+            Box::pin(async move {
+                if usage.idle_for > IDLE_BEFORE_PING {
+                    connection.ping().await?;
+                }
+                Ok(true)
+            })
+        })
+        .acquire_timeout(super::ACQUIRE_TIMEOUT);
+    Ok(pool.connect_lazy_with(options(url)?))
+}
+
+enum Session {
+    Plain(PoolConnection<Postgres>),
+    Transaction(Transaction<'static, Postgres>),
+}
+
+/// Everything fails as soon as the pool is closed, which happens when another server has been promoted.
+pub(super) struct Connection {
+    session: Session,
+    pool: PgPool,
+}
+
+impl Connection {
+    pub(super) async fn open(pool: PgPool, begin: Option<&'static str>) -> Result<Self> {
+        let open = async {
+            match begin {
+                Some(begin) => pool.begin_with(begin).await.map(Session::Transaction),
+                None => pool.acquire().await.map(Session::Plain),
+            }
+        };
+        let session = pool.close_event().do_until(open).await??;
+        Ok(Self { session, pool })
+    }
+
+    pub(super) async fn execute(
+        &mut self,
+        sql: &str,
+        args: Vec<Cell>,
+        wants_rows: bool,
+    ) -> Result<Rows> {
+        let connection: &mut PgConnection = match &mut self.session {
+            Session::Plain(connection) => connection,
+            Session::Transaction(transaction) => transaction,
+        };
+        let query =
+            args.into_iter().fold(sqlx::query(AssertSqlSafe(sql)), |query, cell| match cell {
+                Cell::Integer(value) => query.bind(value),
+                Cell::Text(value) => query.bind(value),
+                Cell::Null => query.bind(None::<String>),
+            });
+        let mut closed = self.pool.close_event();
+        if !wants_rows {
+            let changed = closed.do_until(query.execute(connection)).await??.rows_affected();
+            return Ok(Rows { changed, ..Rows::default() });
+        }
+        let rows = closed.do_until(query.fetch_all(connection)).await??;
+        let columns = rows.first().map(PgRow::columns).unwrap_or_default();
+        Ok(Rows {
+            columns: columns.iter().map(|column| column.name().to_owned()).collect(),
+            cells: rows.iter().map(read_cells).collect::<sqlx::Result<_>>()?,
+            changed: 0,
+        })
+    }
+
+    pub(super) async fn commit(self) -> Result<()> {
+        let Session::Transaction(transaction) = self.session else { return Ok(()) };
+        Ok(self.pool.close_event().do_until(transaction.commit()).await??)
+    }
+}
+
+fn read_cells(row: &PgRow) -> sqlx::Result<Vec<Cell>> {
+    let read = |index| {
+        let value = row.try_get_raw(index)?;
+        match value.type_info().name() {
+            _ if value.is_null() => Ok(Cell::Null),
+            "INT2" | "INT4" | "INT8" => row.try_get_unchecked::<i64, _>(index).map(Cell::from),
+            _ => row.try_get::<String, _>(index).map(Cell::from),
+        }
+    };
+    (0..row.len()).map(read).collect()
+}
+
+pub(super) async fn find_writable(urls: &[String]) -> Result<&String> {
+    let mut failures = Vec::new();
+    let results = futures_util::future::join_all(urls.iter().map(|url| probe(url))).await;
+    for (url, result) in urls.iter().zip(results) {
+        match result {
+            Ok(()) => return Ok(url),
+            Err(error) => failures.push(format!("{}: {error}", describe(url))),
+        }
+    }
+    Err(anyhow!("database: no server is writable: {}", failures.join("; ")))
+}
+
+pub(super) async fn probe(url: &str) -> Result<()> {
+    let probe = async {
+        let mut connection = options(url)?.connect().await?;
+        let query = sqlx::query_scalar("SELECT current_setting('transaction_read_only')");
+        let is_read_only: String = query.fetch_one(&mut connection).await?;
+        connection.close().await?;
+        ensure!(is_read_only == "off", "it is a standby");
+        Ok(())
+    };
+    match is_postgres(url) {
+        true => tokio::time::timeout(PROBE_TIMEOUT, probe).await.context("it does not answer")?,
+        false => Ok(()),
+    }
+}
