@@ -27,6 +27,7 @@ on_both!(
     labels_and_priority_need_no_owner,
     responses_and_resolutions_are_timed_without_the_pending_time,
     what_an_older_instance_wrote_gets_its_number_and_timings,
+    the_conversations_that_an_older_version_deleted_stay_in_the_figures,
     a_wrong_change_is_refused_whole,
 );
 
@@ -453,6 +454,32 @@ async fn what_an_older_instance_wrote_gets_its_number_and_timings(site: Site) {
     let shown = site.conversation(&open).await;
     assert!(shown["number"].is_i64() && shown["status"] == "open", "{shown}");
     assert!(shown["due_at"].as_i64().unwrap().abs_diff(due_at) < 1_000);
+}
+
+async fn the_conversations_that_an_older_version_deleted_stay_in_the_figures(site: Site) {
+    add_channels(&site, "").await;
+    let (kept, taken, left) = (mail(&site, 1, "").await, new_id(), new_id());
+    site.sql("DELETE FROM timing").await;
+    let start = now() - HOUR;
+    for (ticket, result, minutes) in [
+        (format!("{kept}.1"), "answered", 0),
+        (format!("{taken}.1"), "abandoned", 0),
+        (format!("{taken}.2"), "answered", 2),
+        (format!("{left}.1"), "abandoned", 3),
+    ] {
+        let at = start + minutes * MINUTE;
+        site.sql(&format!(
+            "INSERT INTO ticket (id, queue, channel, target_s, entered_at, result, agent, wait_ms) \
+             VALUES ('{ticket}', 'support', 'email', 300, {at}, '{result}', 'anna', 120000)"
+        ))
+        .await;
+    }
+    for _ in 0..2 {
+        upgrade::sync_all(&site.desk).await.unwrap();
+    }
+    let report = site.api.get(&format!("/v1/report?channel=email&from={start}&to={}", now())).await;
+    let counts = ["offered", "answered", "abandoned"].map(|name| report["total"][name].clone());
+    assert_eq!(counts, [2, 1, 1]);
 }
 
 async fn a_wrong_change_is_refused_whole(site: Site) {

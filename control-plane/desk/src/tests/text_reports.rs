@@ -236,7 +236,7 @@ async fn live_says_until_when_a_rostered_agent_has_worked(site: Site) {
         ("bert", "available", start - 6 * MINUTE),
     ] {
         let data = json!({
-            "agent": agent, "status": status, "busy": false, "started_at": rfc3339(from), "ended_at": rfc3339(from + 5 * MINUTE),
+            "agent": agent, "status": status, "busy": status == "away", "started_at": rfc3339(from), "ended_at": rfc3339(from + 5 * MINUTE),
         });
         site.receive(&[event("agent.interval", &from.to_string(), data)]).await;
     }

@@ -47,7 +47,7 @@ struct LiveShift {
     agent: String,
     queue: String,
     started_at: Timestamp,
-    /// The end of the last reported time within it in which the agent was available or busy.
+    /// The end of the last reported time within it in which the agent was available.
     worked_until: Option<Timestamp>,
 }
 
@@ -89,7 +89,7 @@ async fn read(cx: Context, _: NoParams, _: Empty) -> Result<Live> {
     let shifts = format!(
         "SELECT agent, queue, started_at, (SELECT MAX(ended_at) FROM agent_interval AS i WHERE i.agent = shift.agent \
          AND i.is_busy IN (0, 1) AND i.started_at >= shift.started_at - {} AND i.ended_at > shift.started_at \
-         AND (i.is_busy = 1 OR i.status = 'available')) AS worked_until \
+         AND i.status = 'available') AS worked_until \
          FROM shift WHERE started_at > $1 AND started_at <= $2 AND ended_at > $2 ORDER BY started_at, agent",
         millis(5 * MINUTE)
     );

@@ -146,8 +146,9 @@ impl Tickets for Conversations {
         };
         let is_minor =
             Contact::find(&mut db, &row.contact_id).await?.is_some_and(|contact| contact.is_minor);
-        let is_silent =
-            Policy::load(&mut db, &row.channel, &row.kind).await?.assignment() == Assignment::Auto;
+        let assignment = Policy::load(&mut db, &row.channel, &row.kind).await?.assignment();
+        // Without the key of minors, this instance cannot assign it, so the agent must see the offer.
+        let is_silent = assignment == Assignment::Auto && desk.keys.of_class(is_minor).is_ok();
         let head_start_s = row.priority_s.unsigned_abs() + row.priority().head_start().as_secs();
         let task = Task {
             entered_at: Some(unix_ms(row.entered_at)),

@@ -17,8 +17,33 @@ use crate::ids::ConversationId;
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(2);
 
+/// The row of `meta` which says that [`time_deleted`] has run.
+const DELETED_TIMED: &str = "deleted_conversations_timed";
+
+/// Makes a first response of the tickets that 0.3.0 has kept of each erased or expired conversation. It runs
+/// once, because the conversations that are deleted later leave their timings.
+async fn time_deleted(desk: &Desk) -> Result<()> {
+    if desk.store.read().await?.meta(DELETED_TIMED).await?.is_some() {
+        return Ok(());
+    }
+    let sql = "INSERT INTO timing (id, kind, channel, medium, queue, agent, started_at, due_at, ended_at, \
+        outcome, duration_ms, business_ms) \
+        SELECT id, 'first', channel, channel, queue, answered_by, entered_at, entered_at + target_s * 1000, \
+        entered_at + wait_ms, CASE WHEN answered_by IS NULL THEN 'abandoned' ELSE 'answered' END, wait_ms, wait_ms \
+        FROM (SELECT t.*, ROW_NUMBER() OVER (PARTITION BY SUBSTR(id, 1, 36) ORDER BY entered_at, id) AS place, \
+        MAX(CASE WHEN result = 'answered' THEN agent END) OVER (PARTITION BY SUBSTR(id, 1, 36)) AS answered_by \
+        FROM ticket AS t WHERE channel IN ('chat', 'email') AND id LIKE '________-____-____-____-____________.%' \
+        AND NOT EXISTS (SELECT 1 FROM conversation WHERE id = SUBSTR(t.id, 1, 36))) AS kept WHERE place = 1";
+    let mut db = desk.store.write().await?;
+    if db.set_meta(DELETED_TIMED, "").await? {
+        db.run(sql, args![]).await?;
+    }
+    db.commit().await
+}
+
 /// Works for at most one interval, on the newest first.
 pub async fn sync_all(desk: &Desk) -> Result<()> {
+    time_deleted(desk).await?;
     let began = Instant::now();
     let sql = "SELECT id FROM conversation AS c WHERE synced_at <> updated_at \
         AND (SELECT is_minor FROM contact WHERE id = c.contact_id) <= $1 ORDER BY updated_at DESC LIMIT 1000";

@@ -124,15 +124,18 @@ impl Router {
         // Its service answers a silent offer, so the result says nothing about the agent.
         let is_silent =
             entry.ticket.call.is_none() && entry.ticket.data.get(IS_SILENT) == Some(&true.into());
+        let has_lapsed = is_silent && result == OfferResult::Missed;
         let result = match result {
             OfferResult::Answered | OfferResult::Abandoned => result,
-            OfferResult::Missed if is_silent => OfferResult::Void,
+            _ if has_lapsed => OfferResult::Void,
             _ if is_declined => OfferResult::Declined,
             _ => result,
         };
         *self.offer_counts.entry(label(result)).or_default() += 1;
         let name = self.roster.name(assignment.agent);
-        if matches!(result, OfferResult::Missed | OfferResult::Declined | OfferResult::NoPhone) {
+        if has_lapsed
+            || matches!(result, OfferResult::Missed | OfferResult::Declined | OfferResult::NoPhone)
+        {
             entry.has_last_agent_failed |= entry.ticket.last_agent.as_deref() == Some(name);
         }
         if let Some(service) = &mut entry.service {
@@ -145,6 +148,11 @@ impl Router {
         }
         if !is_silent || result != OfferResult::Answered {
             self.count_offer_result(assignment.agent, result);
+        }
+        // The next offer goes to a colleague, if one is free.
+        let unix_ms = self.clock.unix_ms;
+        if has_lapsed && let Some(agent) = self.change_agent(assignment.agent) {
+            agent.idle_since = unix_ms;
         }
     }
 

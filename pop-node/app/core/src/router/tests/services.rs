@@ -115,6 +115,17 @@ fn a_silent_offer_says_nothing_about_its_agent() {
 }
 
 #[test]
+fn a_silent_offer_that_lapses_goes_to_a_colleague() {
+    let mut scene = with_desk();
+    scene.wait(1.0);
+    scene.agent("bea", json!({"capacity": {"email": 1}}));
+    scene.ok("desk", merged(silent("mail"), &json!({"last_agent": "ann"})));
+    assert_eq!(scene.items("ann"), ["mail offered"]);
+    scene.wait(25.0);
+    assert_eq!(scene.items("bea"), ["mail offered"]);
+}
+
+#[test]
 fn each_queue_counts_only_its_own_items_by_channel() {
     let mut scene = with_desk();
     for (id, channel) in [("1", "chat"), ("2", "chat"), ("3", "chat"), ("mail", "email")] {
