@@ -2,6 +2,7 @@
 
 use desk_channels::email::parse::{Mail, Policy, read};
 use desk_records::conversations::channel::Incoming;
+use desk_records::conversations::message::Content;
 use serde_json::Value;
 
 use super::identity;
@@ -98,6 +99,33 @@ async fn endless_forwarding_does_not_overflow_the_stack() {
         let mail = parse(&format!("Content-Type: message/rfc822{head}"), body.as_bytes()).await;
         assert!(mail.content.problem.unwrap().contains("levels") && mail.sender.name == "Sample");
     }
+}
+
+#[tokio::test]
+async fn a_mail_with_too_many_parts_or_headers_is_kept_unparsed() {
+    let mixed = |boundary| format!("Content-Type: multipart/mixed; boundary={boundary}");
+    let parts = |count| "--a\n\n\n".repeat(count);
+    let forwarded = format!("{}\n\n{}", mixed("a"), parts(50_000));
+    let encoded = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, &forwarded);
+    let message = "Content-Type: message/rfc822";
+    for (head, body) in [
+        (mixed("a"), parts(50_000)),
+        (mixed("a"), "x--a\n\n".repeat(50_000)),
+        (mixed("a"), format!("--a\n{}\n", "a:\n".repeat(500_000))),
+        (mixed("a"), format!("--a\nTo: {}\n\n", "a,".repeat(600_000))),
+        (mixed("b"), format!("--b\n{message}\n\n{}\n\n--b--\n{}", mixed("a"), parts(50_000))),
+        (mixed("b"), format!("--b\n{}\n\n", mixed("absent")).repeat(1_000)),
+        (format!("{message}\nContent-Transfer-Encoding: base64"), encoded),
+        (format!("From: Sample <a@example.org>\n{}b:", "a:\n".repeat(500_000)), String::new()),
+    ] {
+        let mail = parse(&head, body.as_bytes()).await;
+        let Content { problem, attachments, .. } = mail.content;
+        assert!(problem.is_some_and(|it| it.contains("too many")), "{head:.99} {body:.99}");
+        assert_eq!((&*mail.sender.name, &*attachments[0].name), ("Sample", "original.eml"));
+    }
+    let report = "-- a line of a report --\n".repeat(100_000);
+    let ordinary = parse(&mixed("a"), format!("{}{report}--a--\n", parts(40)).as_bytes()).await;
+    assert_eq!(ordinary.content.problem, None);
 }
 
 pub(super) const PASSED: &str = "Authentication-Results: mx.example.com; spf=pass;\n dmarc=pass (p=reject) header.from=example.org";

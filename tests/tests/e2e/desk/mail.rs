@@ -5,11 +5,13 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use chaos::lab::bin_dir;
 use chaos::lab::desk::Desk;
 use chaos::peers::postgres::Postgres;
 use serde_json::{Value, json};
 use tests::desk::mail::MailServer;
-use tests::desk::{Api, init_alone, serve_http};
+use tests::desk::{Api, TIMEOUT, init_alone, serve_http};
+use tokio::time::timeout;
 
 use crate::run;
 
@@ -46,6 +48,11 @@ async fn wait_for_counts(api: &Api, total: u64) -> Result<Vec<u64>> {
         .map(|list| counts(&list))
 }
 
+async fn await_delivery(mail: &MailServer, count: usize) -> Result<()> {
+    let is_delivered = async || Ok((mail.files("support").len() == count).then_some(()));
+    chaos::peers::eventually("Postfix delivers", TIMEOUT, is_delivered).await
+}
+
 async fn newest(api: &Api) -> Result<String> {
     let list = api.get("/v1/conversations").await?;
     Ok(format!("/v1/conversations/{}", list["items"][0]["id"].as_str().context("no conversation")?))
@@ -64,10 +71,7 @@ fn mail_is_complete_after_three_days_and_a_new_uidvalidity() {
         for number in 3..8 {
             mail.send(&text(0, number)).await?;
         }
-        chaos::peers::eventually("Postfix delivers", tests::desk::TIMEOUT, async || {
-            Ok((mail.files("support").len() == 8).then_some(()))
-        })
-        .await?;
+        await_delivery(&mail, 8).await?;
         // The mailbox is moved to another server, somebody reads it, and desk starts three days later.
         for (number, file) in (0..).zip(mail.files("support")) {
             let moved = mail.maildir("support").join(format!("cur/{}.moved:2,S", 9 - number));
@@ -213,6 +217,40 @@ fn long_a_thousand_mails_sent_three_times_appear_once_with_two_instances() {
         mail.send(&text(99, 1_000)).await?;
         let counts = wait_for_counts(&api, 1_001).await?;
         ensure!(counts == [&[1][..], &[40; 25]].concat(), "{counts:?}");
+        Ok(())
+    });
+}
+
+#[test]
+fn a_mail_that_has_stopped_desk_twice_is_set_aside() {
+    run(async {
+        let dir = tempfile::tempdir()?;
+        let (mut desk, mail, api) = start(dir.path(), "", "").await?;
+        mail.send(&text(0, 0)).await?;
+        wait_for_counts(&api, 1).await?;
+        desk.process = None;
+        let large = "A line of the attachment\n".repeat(400_000);
+        mail.send(&format!("{}\n{large}", text(1, 1))).await?;
+        await_delivery(&mail, 2).await?;
+        mail.send(&text(2, 2)).await?;
+        await_delivery(&mail, 3).await?;
+        // The kernel kills desk when it stores the long text as a file.
+        for _ in 0..2 {
+            let mut limited = tokio::process::Command::new("prlimit");
+            limited.arg("--fsize=8000000").arg("--core=0").arg(bin_dir()?.join("desk"));
+            limited.arg("--config").arg(dir.path().join("desk.toml")).arg("serve");
+            limited.envs(desk.environment.iter().filter_map(|line| line.split_once('=')));
+            let ended = timeout(TIMEOUT, limited.kill_on_drop(true).output()).await??;
+            ensure!(ended.status.code().is_none(), "desk was not killed: {ended:?}");
+        }
+        desk.serve().await?;
+        wait_for_counts(&api, 3).await?;
+        let list = api.get("/v1/conversations").await?;
+        let id = list["items"][1]["id"].as_str().context("no conversation")?;
+        let aside = api.get(&format!("/v1/conversations/{id}")).await?;
+        assert_eq!(aside["conversation"]["address"], "c1@example.org");
+        ensure!(aside["messages"][0]["problem"].to_string().contains("stopped twice"), "{aside}");
+        assert_eq!(list["items"][0]["preview"], "2");
         Ok(())
     });
 }

@@ -31,6 +31,8 @@ use super::{Email, LOGIN_TIMEOUT, Server};
 /// An attachment of 25 MiB in base64, with room to spare. Of a larger mail only the header is read.
 const MAIL_BYTES_MAX: u32 = 40 << 20;
 const BATCH: usize = 200;
+/// Once desk has stopped this often while it read a mail, only its header is read.
+const INTERRUPTIONS_MAX: u8 = 2;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -39,6 +41,7 @@ const LEASE: Duration = MINUTE;
 
 /// The client does not tell a refusal from a mail that was just deleted. The next search does.
 const MISSING: &str = "the server did not give out a mail that it had listed";
+const SET_ASIDE: &str = "desk stopped twice while it read this e-mail: open it in the mailbox";
 const NO_MINORS_KEY: &str =
     "minors have e-mail addresses, so only an instance with minors_key reads mail";
 
@@ -53,6 +56,9 @@ struct Cursor {
     first_new_uid: u32,
     created_at: Timestamp,
     read_at: Timestamp,
+    /// How often reading the next mail has begun without ending.
+    #[serde(default)]
+    interruptions: u8,
 }
 
 impl Cursor {
@@ -190,9 +196,10 @@ async fn store(
     policy: &Policy,
     session: &mut Session,
     summary: &Fetch,
+    is_set_aside: bool,
 ) -> Result<()> {
     let uid = summary.uid.unwrap_or(0);
-    let is_cut = summary.size > Some(MAIL_BYTES_MAX);
+    let is_cut = is_set_aside || summary.size > Some(MAIL_BYTES_MAX);
     let fetched =
         fetch(session, &uid.to_string(), if is_cut { "BODY.PEEK[HEADER]" } else { "BODY.PEEK[]" })
             .await?;
@@ -203,6 +210,10 @@ async fn store(
     let (mut incoming, bounce) = parse::read(mail).await;
     incoming.content.sent_at =
         summary.internal_date().map(|date| Timestamp::from_millis(date.timestamp_millis()));
+    if is_set_aside {
+        tracing::warn!(channel = link.channel.name, uid, "{SET_ASIDE}");
+        incoming.content.problem = Some(SET_ASIDE.to_owned());
+    }
     incoming.rank = i64::from(uid % 1_000_000);
     if let Some(bounce) = bounce
         && outbound::apply_bounce(link.desk, &link.channel.name, &bounce).await?
@@ -210,6 +221,27 @@ async fn store(
         return Ok(());
     }
     Box::pin(inbound::receive(link.desk, link.channel, incoming)).await
+}
+
+/// Notes the attempt first, so that a mail which crashes desk cannot do so at every start.
+async fn store_counted(
+    link: &Link<'_>,
+    policy: &Policy,
+    session: &mut Session,
+    summary: &Fetch,
+    cursor: &mut Cursor,
+) -> Result<()> {
+    let earlier = cursor.interruptions;
+    cursor.interruptions = earlier.saturating_add(1);
+    cursor.commit(link).await?;
+    if let Err(error) = store(link, policy, session, summary, earlier >= INTERRUPTIONS_MAX).await {
+        // An outage of the server or of the files says nothing about the mail.
+        cursor.interruptions = earlier;
+        return cursor.commit(link).await.and(Err(error));
+    }
+    cursor.interruptions = 0;
+    cursor.last_uid = summary.uid.unwrap_or(cursor.last_uid);
+    Ok(())
 }
 
 /// Reads the next batch, and returns whether there was one.
@@ -243,7 +275,7 @@ async fn read_new(
                 .internal_date()
                 .is_some_and(|date| date.timestamp_millis() < since.as_millis());
             if !is_old || summary.uid >= Some(cursor.first_new_uid) {
-                store(link, &policy, session, summary).await?;
+                store_counted(link, &policy, session, summary, cursor).await?;
             }
         }
         cursor.last_uid = batch.last().copied().unwrap_or(cursor.last_uid);
@@ -279,6 +311,7 @@ async fn follow(link: &Link<'_>, email: &Email, holder: &str) -> Result<()> {
         cursor = Cursor {
             folder: identity,
             last_uid: 0,
+            interruptions: 0,
             first_new_uid: folder.uid_next.unwrap_or(u32::MAX),
             ..cursor
         };

@@ -3,6 +3,7 @@
 mod addresses;
 mod compose;
 pub(crate) mod html;
+mod limits;
 pub(crate) mod mailbox;
 mod markdown;
 pub mod parse;

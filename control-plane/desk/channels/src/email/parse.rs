@@ -11,10 +11,10 @@ use sha2::{Digest as _, Sha256};
 
 pub use super::addresses::Policy;
 use super::addresses::{find_own, first_author, header, read_headers};
+use super::limits;
 
 const ATTACHMENTS_MAX: usize = 50;
 const FORWARD_DEPTH_MAX: usize = 3;
-const NESTING_MAX: usize = 12;
 const REFERENCES_MAX: usize = 20;
 
 #[derive(Default)]
@@ -31,13 +31,14 @@ pub async fn read(mail: Mail) -> (Incoming, Option<Receipt>) {
     let shared = mail.clone();
     // In a task of its own, a panic of the parser cannot stop the mailbox.
     let parse = move || {
-        if is_too_deep(&shared.raw, NESTING_MAX) {
-            let header = MessageParser::default().parse_headers(&shared.raw)?;
+        if !limits::is_parsable(&shared.raw) {
+            let start = shared.raw.get(..limits::HEADER_BYTES_MAX).unwrap_or(&shared.raw);
+            let header = MessageParser::default().parse_headers(start)?;
             let mut incoming = read_message(&shared, &header);
             keep_original(
                 &mut incoming.content,
                 &shared,
-                "this e-mail has too many levels of forwarded mail",
+                "this e-mail has too many parts, headers or levels of forwarded mail",
             );
             return Some((incoming, None));
         }
@@ -51,43 +52,12 @@ pub async fn read(mail: Mail) -> (Incoming, Option<Receipt>) {
     })
 }
 
-/// The parser follows nested messages without a limit, and would overflow the stack. This misspells the
-/// types that nest, so that it can be given one level at a time.
-fn is_too_deep(raw: &[u8], levels_left: usize) -> bool {
-    let mut flat = raw.to_vec();
-    for (index, byte) in flat.iter_mut().enumerate() {
-        let word: &[u8] = match *byte | 0x20 {
-            b'r' => b"rfc822",
-            b'g' => b"global",
-            b'd' => b"digest",
-            _ => continue,
-        };
-        if raw.get(index..index + word.len()).is_some_and(|found| found.eq_ignore_ascii_case(word))
-        {
-            *byte = b'x';
-        }
-    }
-    if levels_left == NESTING_MAX && flat == raw {
-        return false;
-    }
-    let Some(message) = MessageParser::default().parse(&flat) else { return false };
-    let has_digest = message.parts.iter().any(|part| has_type(part, "multipart/xigest"));
-    let is_nested = |part: &&MessagePart<'_>| {
-        part.content_type().map_or(has_digest, |it| it.ctype() == "message")
-    };
-    message
-        .parts
-        .iter()
-        .filter(is_nested)
-        .any(|part| levels_left == 0 || is_too_deep(part.contents(), levels_left - 1))
-}
-
 fn keep_original(content: &mut Content, mail: &Mail, why: &str) {
     content.problem = Some(why.to_owned());
     content.attachments.push(Attachment::new("original.eml", "", mail.raw.clone()));
 }
 
-fn has_type(part: &MessagePart<'_>, name: &str) -> bool {
+pub(super) fn has_type(part: &MessagePart<'_>, name: &str) -> bool {
     media_type(part).eq_ignore_ascii_case(name)
 }
 
