@@ -8,7 +8,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use desk_platform::error::{Refusal, bad_signature, not_found};
-use desk_platform::http::limits::Admission;
+use desk_platform::http::limits::read_body;
 use desk_platform::http::raw_routes;
 use desk_platform::{Desk, telemetry};
 use desk_records::conversations::attachments::Attachment;
@@ -40,7 +40,7 @@ async fn receive(desk: &Desk, request: Request) -> Result<Response> {
     let channel = Channel::find(desk, &mut desk.store.read().await?, name).await?;
     let channel = channel.ok_or_else(|| not_found("channel"))?;
     let webhook = Webhook {
-        body: desk.state::<Admission>().read_body(body, BODY_BYTES_MAX).await?,
+        body: read_body(desk, &head, body, BODY_BYTES_MAX).await?,
         query: head.uri.query().unwrap_or_default().to_owned(),
         headers: head.headers,
     };

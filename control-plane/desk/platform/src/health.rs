@@ -17,6 +17,7 @@ use crate::roles::Scope;
 use crate::{App, Desk, new_id};
 
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
+const DISK_FAILING: &str = "the disk of the database is full or refuses writes";
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
@@ -157,6 +158,7 @@ async fn check_database(desk: &Desk) -> Result<String> {
     let mut db = desk.store.write().await?;
     db.set_meta("checked", &new_id()).await?;
     db.commit().await?;
+    ensure!(!desk.store.is_disk_failing(), DISK_FAILING);
     Ok(desk.store.describe())
 }
 
@@ -177,13 +179,12 @@ async fn check_minors(desk: &Desk) -> Result<String> {
 /// For load balancers: whether this instance can serve.
 pub async fn probe(State(desk): State<Arc<Desk>>) -> Response {
     let read = async { desk.store.read().await?.meta("schema").await };
-    match tokio::time::timeout(Duration::from_secs(2), read).await {
-        Ok(Ok(_)) => mesh_host::http::plain(StatusCode::OK, "ok\n"),
-        _ => mesh_host::http::plain(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "the database does not answer\n",
-        ),
-    }
+    let problem = match tokio::time::timeout(Duration::from_secs(2), read).await {
+        _ if desk.store.is_disk_failing() => DISK_FAILING,
+        Ok(Ok(_)) => return mesh_host::http::plain(StatusCode::OK, "ok\n"),
+        _ => "the database does not answer",
+    };
+    mesh_host::http::plain(StatusCode::SERVICE_UNAVAILABLE, format!("{problem}\n"))
 }
 
 pub fn routes(api: &mut Api) {

@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::fs::read_to_string;
 use std::path::Path;
 
-use desk_platform::http::limits::Admission;
+use desk_platform::store::args;
+use desk_platform::{MINUTE, SECOND, advance_clock};
 use serde_json::json;
+use tokio::net::TcpStream;
 
 use super::providers::{SECRET, Text, accept, member_token, mock};
 use super::site::{Client, PHONE, Site, preset};
@@ -13,7 +15,8 @@ use super::site::{Client, PHONE, Site, preset};
 on_both!(
     every_route_admits_only_whom_the_table_names,
     a_credential_of_one_channel_or_tenant_opens_no_other,
-    few_large_bodies_of_strangers_are_read_at_once,
+    slow_senders_block_only_their_own_address_or_route,
+    the_probe_fails_while_the_disk_is_full,
 );
 
 #[tokio::test]
@@ -191,12 +194,53 @@ async fn a_credential_of_one_channel_or_tenant_opens_no_other(site: Site) {
     }
 }
 
-async fn few_large_bodies_of_strangers_are_read_at_once(site: Site) {
+/// Starts requests that never send their bodies, and returns those that desk keeps waiting for.
+async fn stall(client: &Client, line: &str, count: usize) -> Vec<TcpStream> {
+    let is_waiting = async |_| {
+        let socket = client.open(line, 100_000).await;
+        let answer = tokio::time::timeout(2 * SECOND, socket.peek(&mut [0])).await;
+        answer.is_err().then_some(socket)
+    };
+    futures_util::future::join_all((0..count).map(is_waiting)).await.into_iter().flatten().collect()
+}
+
+async fn slow_senders_block_only_their_own_address_or_route(site: Site) {
+    let site = site.sibling(&|text| format!("behind_proxy = true\n{text}")).await;
     site.channel("api", &mock(accept).await.0, "").await;
-    let admission = site.desk.state::<Admission>();
-    let _reading = admission.large_bodies.try_acquire_many(64).unwrap();
-    for path in ["/auth/password", "/channels/api", "/mesh/events"] {
-        site.anybody.send_head(&format!("POST {path}"), 100_000).await.refused(429, "THROTTLED");
-    }
+    site.channel("chat", "", "").await;
+    let from = |number: usize| {
+        let client = site.anybody.with("x-forwarded-for", &format!("192.0.2.{number}"));
+        client.with("authorization", &format!("Bearer {number:032x}"))
+    };
+    let send_large = async |number, line| from(number).send_bytes(line, vec![b' '; 100_000]).await;
+
+    let upload = "POST /chat/chat/files?id=1&name=a.txt";
+    let _uploads = stall(&from(1), upload, 8).await;
+    send_large(2, upload).await.ok();
+    let _webhooks = stall(&from(1), "POST /channels/api", 64).await;
+    from(1).send_head("POST /channels/api", 100_000).await.refused(429, "THROTTLED");
+    send_large(2, "POST /channels/api").await.refused(401, "BAD_SIGNATURE");
+
+    let crowd = (3..13).map(async |number| stall(&from(number), "POST /channels/api", 8).await);
+    let _crowd = futures_util::future::join_all(crowd).await;
+    from(2).send_head("POST /channels/api", 100_000).await.refused(429, "THROTTLED");
+    send_large(1, "POST /mesh/events").await.refused(401, "BAD_SIGNATURE");
+    send_large(1, "POST /auth/password").await.refused(400, "");
     site.write("api", "A small one still arrives").await;
+}
+
+async fn the_probe_fails_while_the_disk_is_full(site: Site) {
+    let store = &site.desk.store;
+    let probe = async || site.anybody.ask("GET /healthz").await;
+    store.run("INSERT INTO meta (id) VALUES ('no value')", args![]).await.unwrap_err();
+    probe().await.ok();
+    let mut fill = "DO $$ BEGIN RAISE disk_full; END $$";
+    if !site.is_postgres {
+        site.sql("PRAGMA max_page_count = 1").await;
+        fill = "INSERT INTO meta (id, value) VALUES ('large', ZEROBLOB(10000000))";
+    }
+    store.run(fill, args![]).await.unwrap_err();
+    probe().await.refused(503, "disk");
+    advance_clock(2 * MINUTE);
+    probe().await.ok();
 }

@@ -10,7 +10,7 @@ use axum::response::Response;
 use desk_platform::error::{
     check_line, check_name, check_text, conflict, invalid, not_found, read_email, refusal, refuse,
 };
-use desk_platform::http::limits::{Admission, Rate, client, throttled};
+use desk_platform::http::limits::{Admission, Rate, client};
 use desk_platform::store::args;
 use desk_platform::{Desk, MINUTE, Timestamp, now};
 use desk_records::contacts::emails::claim;
@@ -169,7 +169,7 @@ pub(super) async fn read(desk: &Desk, request: Request) -> Result<Response> {
                 visitor.confirm(desk, Status::Delivered, at).await?;
             }
             let admission = desk.state::<Admission>();
-            let _permit = admission.waiting.try_acquire().map_err(|_| throttled("chat"))?;
+            let _slot = admission.waiting.take("chat", &visitor.client)?;
             let asks_in = state.asks_at.map_or(POLL, |asks_at| asks_at.since(at).min(POLL));
             let end = end.min(tokio::time::Instant::now() + asks_in);
             match tokio::time::timeout_at(end, changes.recv()).await {
@@ -278,7 +278,7 @@ pub(super) async fn upload(desk: &Desk, request: Request) -> Result<Response> {
         .take(format!("files {}", visitor.client), FILES_OF_ADDRESS)?;
     visitor.admit(desk).await?;
     let admission = desk.state::<Admission>();
-    let _permit = admission.uploads.try_acquire().map_err(|_| throttled("chat"))?;
+    let _slot = admission.uploads.take("chat", &visitor.client)?;
     let bytes = read_bytes(body, FILE_BYTES_MAX).await.map_err(refusal)?;
     ensure!(!bytes.is_empty(), invalid("", "the file is empty"));
     let media_type = header(&head.headers, "Content-Type").map_err(refusal)?.unwrap_or_default();

@@ -19,7 +19,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
-use super::limits::{self, Admission};
+use super::limits;
 use super::{Context, Done, Download, Empty, Upload, WithCookie, idempotency};
 use crate::access::Principal;
 use crate::error::{invalid, refusal, refuse, to_problem};
@@ -336,7 +336,7 @@ impl Operation {
         let query =
             url::form_urlencoded::Serializer::for_suffix(query, 0).extend_pairs(&path).finish();
         let body = match self.scope {
-            Scope::Public => desk.state::<Admission>().read_body(body, self.bytes_max).await?,
+            Scope::Public => limits::read_body(&desk, &head, body, self.bytes_max).await?,
             _ => request::read_bytes(body, self.bytes_max).await.map_err(refusal)?,
         };
         let key = request::header(&head.headers, "Idempotency-Key").map_err(refusal)?;

@@ -11,17 +11,17 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use mesh_host::http::Peer;
 use mesh_web::request::read_bytes;
-use tokio::sync::Semaphore;
 
+use super::slots::{Capacity, Slots};
 use crate::error::{refusal, refuse};
 use crate::{Desk, SECOND, Timestamp, now, telemetry};
 
 const KEYS_MAX: usize = 100_000;
 /// Leaves half of the server's connections to staff, providers and the mesh.
-const WAITING_MAX: usize = 4_000;
-const UPLOADS_MAX: usize = 8;
+const WAITING: Capacity = Capacity { total: 4_000, of_client: 500 };
+const UPLOADS: Capacity = Capacity { total: 8, of_client: 2 };
 const SMALL_BODY_BYTES: u64 = 64 << 10;
-const LARGE_BODIES_MAX: usize = 64;
+const LARGE_BODIES: Capacity = Capacity { total: 64, of_client: 8 };
 
 #[derive(Clone, Copy)]
 pub struct Rate {
@@ -46,9 +46,9 @@ pub struct RateLimiter {
 pub struct Admission {
     pub logins: RateLimiter,
     pub visitors: RateLimiter,
-    pub waiting: Semaphore,
-    pub uploads: Semaphore,
-    pub large_bodies: Semaphore,
+    pub waiting: Slots,
+    pub uploads: Slots,
+    large_bodies: Slots,
 }
 
 impl Default for Admission {
@@ -56,21 +56,22 @@ impl Default for Admission {
         Self {
             logins: RateLimiter { what: "login", buckets: Mutex::default() },
             visitors: RateLimiter { what: "chat", buckets: Mutex::default() },
-            waiting: Semaphore::new(WAITING_MAX),
-            uploads: Semaphore::new(UPLOADS_MAX),
-            large_bodies: Semaphore::new(LARGE_BODIES_MAX),
+            waiting: Slots::new("chat", WAITING),
+            uploads: Slots::new("chat", UPLOADS),
+            large_bodies: Slots::new("body", LARGE_BODIES),
         }
     }
 }
 
-impl Admission {
-    /// Reads a body whose sender is not known yet. Otherwise every connection could hold `bytes_max` in memory.
-    pub async fn read_body(&self, body: Body, bytes_max: usize) -> Result<Bytes> {
-        let is_large = body.size_hint().upper().is_none_or(|bytes| bytes > SMALL_BODY_BYTES);
-        let permit = is_large.then(|| self.large_bodies.try_acquire()).transpose();
-        let _permit = permit.map_err(|_| throttled("body"))?;
-        read_bytes(body, bytes_max).await.map_err(refusal)
-    }
+/// Reads a body whose sender is not known yet. Otherwise every connection could hold `bytes_max` in memory.
+pub async fn read_body(desk: &Desk, head: &Parts, body: Body, bytes_max: usize) -> Result<Bytes> {
+    let is_large = body.size_hint().upper().is_none_or(|bytes| bytes > SMALL_BODY_BYTES);
+    let admission = desk.state::<Admission>();
+    // Logins, providers and the mesh each have slots of their own.
+    let group = head.uri.path().split('/').nth(1).unwrap_or_default();
+    let take = || admission.large_bodies.take(group, &client(desk, head));
+    let _slot = is_large.then(take).transpose()?;
+    read_bytes(body, bytes_max).await.map_err(refusal)
 }
 
 pub fn throttled(what: &'static str) -> anyhow::Error {
@@ -84,10 +85,13 @@ pub fn throttled(what: &'static str) -> anyhow::Error {
 }
 
 impl RateLimiter {
-    pub fn refund(&self, key: &str, rate: Rate) {
-        let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(full_at) = buckets.full_at.get_mut(key) {
-            *full_at = *full_at - rate.interval;
+    /// Refuses as [`Self::take`] would, but takes nothing.
+    pub fn check(&self, key: &str, rate: Rate) -> Result<()> {
+        let buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
+        let limit = now() + rate.burst * rate.interval;
+        match buckets.full_at.get(key) {
+            Some(full_at) if *full_at + rate.interval > limit => Err(throttled(self.what)),
+            _ => Ok(()),
         }
     }
 

@@ -4,6 +4,7 @@ mod api;
 pub mod client;
 mod idempotency;
 pub mod limits;
+mod slots;
 pub mod websocket;
 
 use std::sync::Arc;

@@ -14,7 +14,7 @@ use mesh_web::request::header;
 
 use crate::Desk;
 use crate::error::invalid;
-use crate::http::limits::Admission;
+use crate::http::limits::read_body;
 
 const BODY_BYTES_MAX: usize = 64 << 10;
 
@@ -65,7 +65,7 @@ pub fn twiml(verbs: &str) -> Response {
 
 pub async fn read_form(desk: &Desk, request: Request) -> Result<Form> {
     let (head, body) = request.into_parts();
-    let body = desk.state::<Admission>().read_body(body, BODY_BYTES_MAX).await?;
+    let body = read_body(desk, &head, body, BODY_BYTES_MAX).await?;
     let form: Form = url::form_urlencoded::parse(&body).into_owned().collect();
     check_signature(desk, &head, &form, "http")?;
     let is_own = form.get("AccountSid").and_then(|sid| sid.strip_prefix("AC"))

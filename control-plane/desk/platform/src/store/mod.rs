@@ -4,6 +4,7 @@
 //! has one writing connection: never wait for the network, or begin a second write, inside a write.
 
 mod changes;
+mod disk;
 mod pools;
 mod postgres;
 mod row;
@@ -20,6 +21,7 @@ use serde::de::DeserializeOwned;
 
 use self::changes::Changes;
 pub use self::changes::{Change, Follower};
+use self::disk::Disk;
 pub use self::pools::Store;
 pub use self::postgres::is_postgres;
 use self::row::Rows;
@@ -98,14 +100,15 @@ impl Connection {
 /// A connection, or a transaction that is rolled back unless it is committed.
 pub struct Db {
     connection: Connection,
+    disk: Arc<Disk>,
     changes: Arc<Changes>,
     changed: BTreeSet<Change>,
     after_commit: Vec<Box<dyn FnOnce() + Send + Sync>>,
 }
 
 impl Db {
-    const fn new(connection: Connection, changes: Arc<Changes>) -> Self {
-        Self { connection, changes, changed: BTreeSet::new(), after_commit: Vec::new() }
+    const fn new(connection: Connection, disk: Arc<Disk>, changes: Arc<Changes>) -> Self {
+        Self { connection, disk, changes, changed: BTreeSet::new(), after_commit: Vec::new() }
     }
 
     const fn is_postgres(&self) -> bool {
@@ -144,7 +147,10 @@ impl Db {
         args: Vec<Cell>,
         wants_rows: bool,
     ) -> BoxFuture<'a, Result<Rows>> {
-        Box::pin(within(QUERY_TIMEOUT, self.connection.execute(sql, args, wants_rows)))
+        Box::pin(async move {
+            let rows = within(QUERY_TIMEOUT, self.connection.execute(sql, args, wants_rows)).await;
+            self.disk.observe(rows)
+        })
     }
 
     /// Returns the number of changed rows.
@@ -237,7 +243,8 @@ impl Db {
 
     /// Commits, and then tells the pages and tasks that the transaction concerns.
     pub async fn commit(self) -> Result<()> {
-        Box::pin(within(QUERY_TIMEOUT, self.connection.commit())).await?;
+        let committed = Box::pin(within(QUERY_TIMEOUT, self.connection.commit())).await;
+        self.disk.observe(committed)?;
         self.after_commit.into_iter().for_each(|action| action());
         self.changed.into_iter().for_each(|change| self.changes.announce(change));
         Ok(())

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use sqlx::PgPool;
 
 use super::changes::Changes;
+use super::disk::Disk;
 use super::postgres::{describe, find_writable, is_postgres, probe};
 use super::{ACQUIRE_TIMEOUT, Cell, Connection, Db, QUERY_TIMEOUT, args, postgres, sqlite, within};
 use crate::now;
@@ -55,6 +56,7 @@ struct Pools {
     url: String,
     readers: Pool,
     writers: Pool,
+    disk: Arc<Disk>,
 }
 
 impl Pools {
@@ -67,6 +69,7 @@ impl Pools {
             url: url.to_owned(),
             readers: pool(SQLITE_READERS, READER_CACHE_KIB)?,
             writers: pool(1, WRITER_CACHE_KIB)?,
+            disk: Arc::default(),
         })
     }
 }
@@ -107,8 +110,14 @@ impl Store {
     }
 
     async fn begin(&self, pool: Pool, begin: Option<[&'static str; 2]>) -> Result<Db> {
-        let connection = Box::pin(within(QUERY_TIMEOUT, pool.acquire(begin))).await?;
-        Ok(Db::new(connection, self.changes.clone()))
+        let disk = self.pools().disk;
+        let connection = Box::pin(within(QUERY_TIMEOUT, pool.acquire(begin))).await;
+        Ok(Db::new(disk.observe(connection)?, disk, self.changes.clone()))
+    }
+
+    /// Returns whether the disk of the current database has refused a write within about a minute.
+    pub fn is_disk_failing(&self) -> bool {
+        self.pools().disk.is_failing()
     }
 
     pub async fn read(&self) -> Result<Db> {

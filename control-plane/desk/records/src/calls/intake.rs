@@ -6,7 +6,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use desk_platform::events::publish;
-use desk_platform::http::limits::Admission;
+use desk_platform::http::limits::read_body;
 use desk_platform::mesh::tokens::SUPERVISOR_SUFFIX;
 use desk_platform::mesh::{self, Time, timestamp};
 use desk_platform::store::{Db, args};
@@ -54,7 +54,7 @@ pub fn event_key(secret: &str) -> hmac::Key {
 
 pub(super) async fn receive(desk: &Desk, request: Request) -> Result<Response> {
     let (head, body) = request.into_parts();
-    let body = desk.state::<Admission>().read_body(body, BODY_BYTES_MAX).await?;
+    let body = read_body(desk, &head, body, BODY_BYTES_MAX).await?;
     let field = |name| header(&head.headers, name).ok().flatten().unwrap_or_default();
     let keys: Vec<_> = mesh::secrets(desk)?.iter().map(|secret| event_key(secret)).collect();
     if !webhooks::is_signed(&keys, &head.headers, &body) {
