@@ -4,7 +4,7 @@ use desk_platform::accounts::totp;
 use desk_platform::{HOUR, SECOND, advance_clock, now};
 use serde_json::{Value, json};
 
-use super::site::{PHONE, Site};
+use super::site::{Client, PHONE, Site};
 
 on_both!(
     a_token_works_until_it_is_revoked,
@@ -13,6 +13,8 @@ on_both!(
     a_session_and_a_token_end_with_their_lifetimes,
     an_outsourced_agent_sees_pseudonyms,
     the_last_administrator_stays,
+    an_administrators_tokens_end_with_the_role,
+    an_office_logs_in_at_once,
 );
 
 const PASSWORD: &str = "correct horse battery";
@@ -105,5 +107,53 @@ async fn a_session_and_a_token_end_with_their_lifetimes(site: Site) {
         advance_clock(hours * HOUR);
         assert_eq!(agent.ask("GET /v1/me").await.status, of_session);
         assert_eq!(site.api.ask("GET /v1/me").await.status, of_token);
+    }
+}
+
+async fn an_administrators_tokens_end_with_the_role(site: Site) {
+    site.user("stays", json!({ "roles": ["administrator"] })).await;
+    let create = async |creator: &Client, name: &str| {
+        let token = json!({ "name": name, "scopes": ["admin"], "days": 1 });
+        let secret = creator.send("POST /v1/tokens", token).await.ok()["secret"].take();
+        site.anybody.with("authorization", &format!("Bearer {}", secret.as_str().unwrap()))
+    };
+    let disabled = json!({ "roles": ["administrator"], "is_disabled": true });
+    for (name, rights) in [("left", disabled), ("moved", json!({ "roles": ["agent"] }))] {
+        let (id, admin) = site.user(name, json!({ "roles": ["administrator"] })).await;
+        let direct = create(&admin, "direct").await;
+        let child = create(&create(&admin, name).await, "child").await;
+        // The name of the child's parent now stands for somebody else's token.
+        site.api.ask(&format!("DELETE /v1/tokens/{name}")).await.ok();
+        let namesake = create(&site.api, name).await;
+        let tokens = site.api.items("/v1/tokens").await;
+        let own = tokens.iter().filter(|token| token["created_by"] == id.as_str());
+        assert_eq!(Vec::from_iter(own.map(|token| &token["name"])), ["child", "direct"]);
+
+        let user =
+            json!({ "email": format!("{name}@example.com"), "name": name, "rights": rights });
+        site.api.send(&format!("PUT /v1/users/{id}"), user).await.ok();
+        for token in [direct, child] {
+            token.ask("GET /v1/me").await.refused(401, "NO_IDENTITY");
+        }
+        namesake.get("/v1/me").await;
+    }
+}
+
+async fn an_office_logs_in_at_once(site: Site) {
+    let (_, anna) = site.user("anna", json!({ "roles": ["agent"] })).await;
+    anna.send("PUT /v1/me/password", json!({ "password": PASSWORD })).await.ok();
+    let emails = Vec::from_iter((0..40).map(|number| format!("agent{number}@example.com")));
+    for email in &emails {
+        site.sql(&format!(
+            "INSERT INTO account (id, email, name, rights, password) \
+             SELECT '{email}', '{email}', 'a', rights, password FROM account WHERE name = 'anna'"
+        ))
+        .await;
+    }
+    let log_in = |email| {
+        site.anybody.send("POST /auth/password", json!({ "email": email, "password": PASSWORD }))
+    };
+    for reply in futures_util::future::join_all(emails.iter().map(log_in)).await {
+        reply.ok();
     }
 }

@@ -10,6 +10,7 @@ use sha2::{Digest as _, Sha256};
 use super::users::{User, UserRow};
 use super::{SESSION_COOKIE, set_cookie};
 use crate::error::{check_name, check_range, conflict, invalid};
+use crate::ids::UserId;
 use crate::keys::{hex, new_secret};
 use crate::roles::Scope;
 use crate::store::{Db, args};
@@ -134,4 +135,32 @@ pub async fn create_token(
         conflict("LIMIT", format!("there are {TOKENS_MAX} tokens"), "revoke some")
     );
     issue(db, Kind::Token, None, name, serde_json::to_string(scopes)?, days * DAY).await
+}
+
+/// Returns the user who has created a token, directly or through other tokens. The audit log also knows that
+/// of the tokens from earlier versions.
+pub(crate) async fn find_creator(db: &mut Db, token: &str) -> Result<Option<UserId>> {
+    let sql = "SELECT id, actor FROM audit WHERE subject = $1 AND id < $2 AND action = 'token.create' \
+        ORDER BY id DESC LIMIT 1";
+    let mut values = args![token, "~"];
+    while let Some((id, actor)) = db.one::<(String, String)>(sql, values).await? {
+        let Some(parent) = actor.strip_prefix("token:") else {
+            return db.one("SELECT id FROM account WHERE id = $1", args![actor]).await;
+        };
+        values = args![parent, id];
+    }
+    Ok(None)
+}
+
+pub(super) async fn revoke_tokens_of(db: &mut Db, user: &str) -> Result<()> {
+    db.lock("tokens").await?;
+    let sql = "SELECT name FROM credential WHERE kind = 'token'";
+    for name in db.all::<String>(sql, args![]).await? {
+        if find_creator(db, &name).await?.as_deref() == Some(user) {
+            db.run("DELETE FROM credential WHERE kind = 'token' AND name = $1", args![&name])
+                .await?;
+            audit::add(db, "desk", "token.revoke", &name).await?;
+        }
+    }
+    Ok(())
 }

@@ -244,6 +244,10 @@ impl UserInput {
         let sql = "UPDATE account SET oidc_subject = CASE WHEN email = $2 THEN oidc_subject END, \
                    email = $2, name = $3, rights = $4, version = version + 1 WHERE id = $1";
         db.run(sql, args![id, email, name, rights]).await?;
+        // Only administrators can create tokens, and those may have any scope.
+        if stored.rights.is_administrator() && !self.rights.is_administrator() {
+            super::credentials::revoke_tokens_of(db, id).await?;
+        }
         if self.rights.is_disabled {
             db.run("DELETE FROM credential WHERE account_id = $1", args![id]).await?;
         }

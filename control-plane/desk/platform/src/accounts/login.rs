@@ -177,16 +177,25 @@ async fn methods(cx: Context, _: NoParams, _: Empty) -> Result<LoginMethods> {
     Ok(LoginMethods { oidc: cx.config.oidc.is_some() })
 }
 
-async fn log_in(cx: Context, _: NoParams, login: Login) -> Result<WithCookie> {
-    cx.state::<Admission>().logins.take(cx.client_address.clone(), WRONG_PASSWORDS)?;
-    let email = login.email.trim().to_lowercase();
-    let user = User::find(&mut cx.store.read().await?, "email", &email).await?;
+async fn find_by_password(desk: &Desk, email: &str, password: String) -> Result<User> {
+    let user = User::find(&mut desk.store.read().await?, "email", email).await?;
     let stored = user.as_ref().and_then(|user| user.secrets.password.clone());
-    let is_right = is_password(&cx, &email, stored, login.password).await?;
+    let is_right = is_password(desk, email, stored, password).await?;
     let user = user.filter(|user| is_right && !user.rights.is_disabled);
-    let user =
-        user.ok_or_else(|| login_failed("LOGIN_FAILED", "the address or the password is wrong"))?;
-    cx.state::<Admission>().logins.refund(&cx.client_address, WRONG_PASSWORDS);
+    user.ok_or_else(|| login_failed("LOGIN_FAILED", "the address or the password is wrong"))
+}
+
+async fn log_in(cx: Context, _: NoParams, login: Login) -> Result<WithCookie> {
+    let admission = cx.state::<Admission>();
+    let logins = &admission.logins;
+    logins.check(&cx.client_address, WRONG_PASSWORDS)?;
+    let email = login.email.trim().to_lowercase();
+    let user = match find_by_password(&cx, &email, login.password).await {
+        Ok(user) => user,
+        Err(error) => {
+            return logins.take(cx.client_address.clone(), WRONG_PASSWORDS).and(Err(error));
+        }
+    };
     let mut db = cx.store.write().await?;
     if let Some(sealed) = &user.secrets.totp {
         let secret: String = cx.keys.master.open(&user.id, sealed)?;

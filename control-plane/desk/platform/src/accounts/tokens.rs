@@ -7,9 +7,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
-use crate::access::credentials::{Credential, create_token};
+use crate::access::credentials::{Credential, create_token, find_creator};
 use crate::error::not_found;
 use crate::http::{Api, Context, Done, Empty, Id, List, NoParams};
+use crate::ids::UserId;
 use crate::roles::Scope;
 use crate::store::args;
 
@@ -19,6 +20,8 @@ struct Token {
     scopes: BTreeSet<Scope>,
     created_at: Timestamp,
     expires_at: Timestamp,
+    /// The token ends with this user's role as an administrator. Null for one that stems from `desk token`.
+    created_by: Option<UserId>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -46,9 +49,12 @@ pub(super) fn routes(api: &mut Api) {
 async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<Token>> {
     let sql = "SELECT * FROM credential WHERE kind = 'token' ORDER BY name";
     let mut tokens = Vec::new();
-    for row in cx.store.all(sql, args![]).await? {
+    let mut db = cx.store.read().await?;
+    for row in db.all(sql, args![]).await? {
         let Credential { name, scopes, created_at, expires_at, .. } = row;
-        tokens.push(Token { name, scopes: serde_json::from_str(&scopes)?, created_at, expires_at });
+        let created_by = find_creator(&mut db, &name).await?;
+        let scopes = serde_json::from_str(&scopes)?;
+        tokens.push(Token { name, scopes, created_at, expires_at, created_by });
     }
     Ok(tokens.into())
 }
