@@ -1,5 +1,6 @@
 use serde_json::{Value, json};
 
+use super::providers::{SECRET, member_token};
 use super::site::{MONDAY, OTHER_PHONE, PHONE, Reply, Site, call, call_id};
 
 on_both!(
@@ -11,6 +12,7 @@ on_both!(
     imports_read_what_spreadsheets_save,
     a_bad_import_names_its_lines_and_changes_nothing,
     a_repeated_post_changes_nothing,
+    card_numbers_are_masked_in_contacts_cases_and_names,
 );
 
 async fn a_contact_is_found_by_words_number_and_address(site: Site) {
@@ -172,4 +174,32 @@ async fn a_repeated_post_changes_nothing(site: Site) {
     assert_eq!(create("A").await.id(), create("A").await.id());
     create("B").await.refused(422, "IDEMPOTENCY_KEY_REUSED");
     assert_eq!(site.rows("contact").await.len(), 1);
+}
+
+async fn card_numbers_are_masked_in_contacts_cases_and_names(site: Site) {
+    const CARD: &str = "4111 1111 1111 1111";
+    const ORDER: &str = "4111 1111 1111 1112";
+    let fields = json!({ "paid with": CARD, CARD: "card", "order": ORDER });
+    let profile = json!({ "name": CARD, "company": CARD, "tags": [CARD], "fields": fields });
+    let contact = site.contact(profile).await;
+    let case =
+        json!({ "contact_id": contact, "type": "question", "subject": CARD, "fields": fields });
+    let case = site.api.send("POST /v1/cases", case).await.id();
+    for path in [format!("/v1/contacts/{contact}"), format!("/v1/cases/{case}")] {
+        let stored = site.api.get(&path).await.to_string();
+        assert!(!stored.contains(CARD) && stored.contains(ORDER), "{stored}");
+    }
+
+    let result = import(&site, "", format!("phone,paid with\n{PHONE},{CARD}")).await.ok();
+    assert!(result["notes"].to_string().contains("line 2: a card number in paid with"), "{result}");
+    site.channel("chat", "", "").await;
+    let member = member_token(SECRET, json!({ "sub": "7", "name": CARD }));
+    let member = site.anybody.with("authorization", &format!("Bearer {member}"));
+    member.send("POST /chat/chat/messages", json!({ "id": "1", "text": "Hello" })).await.ok();
+    member.send("POST /chat/chat/files?id=2&name=4111111111111111.jpg", json!("a")).await.ok();
+    let conversation = format!("/v1/conversations/{}", site.newest_conversation().await);
+    for path in ["/v1/contacts", &conversation] {
+        let stored = site.api.get(path).await.to_string();
+        assert!(!stored.contains(CARD) && !stored.contains("4111111111111111"), "{stored}");
+    }
 }

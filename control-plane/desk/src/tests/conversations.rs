@@ -17,6 +17,7 @@ on_both!(
     floods_and_large_files_are_refused,
     an_agent_begins_a_conversation_and_the_answer_comes_back_to_it,
     both_directions_are_translated_and_keep_the_original,
+    an_outsourced_agent_gets_only_the_notes_that_are_meant_for_it,
 );
 
 fn visitor(site: &Site, number: u32) -> Client {
@@ -320,4 +321,32 @@ async fn both_directions_are_translated_and_keep_the_original(site: Site) {
     let dead = site.sibling(&|text| text + "[engines.translation]\ncommand = ['false']").await;
     dead.reply(&id, reply).await.refused(424, "cannot translate from en to es");
     assert_eq!(site.messages(&id, "outbound").await.len(), 2);
+}
+
+async fn an_outsourced_agent_gets_only_the_notes_that_are_meant_for_it(site: Site) {
+    site.channel("chat", "", "").await;
+    let rights = json!({ "roles": ["agent"], "is_outsourced": true });
+    let (agent, outsourced) = site.user("remote", rights).await;
+    let id = site.write("chat", "Hello").await;
+    let path = format!("/v1/conversations/{id}");
+    site.api.send(&format!("PATCH {path}"), json!({ "agent": agent })).await.ok();
+    let upload = format!("POST {path}/attachments?name=Passport.txt");
+    let file = site.api.send_bytes(&upload, "C01X00T47".into()).await.id();
+    let hidden = json!({ "text": "Lives in Potsdam", "attachments": [file], "is_note": true });
+    let hidden = site.reply(&id, hidden).await.id();
+    site.reply(&id, json!({ "text": "Refund it", "mentions": [agent], "is_note": true }))
+        .await
+        .ok();
+    let own = json!({ "text": "Promised a visit", "is_note": true });
+    outsourced.send(&format!("POST {path}/messages"), own).await.ok();
+
+    let shown = outsourced.get(&path).await["messages"].take();
+    let notes = shown.as_array().unwrap().iter().filter(|message| message["kind"] == "note");
+    assert_eq!(Vec::from_iter(notes.map(|note| &note["text"])), ["Refund it", "Promised a visit"]);
+    outsourced.ask(&format!("GET /v1/messages/{hidden}/attachments/0")).await.refused(404, "");
+    desk_records::search::index_queued(&site.desk).await.unwrap();
+    for (query, count) in [("Potsdam", 0), ("Passport", 0), ("promised", 1)] {
+        let found = outsourced.send("POST /v1/search", json!({ "query": query })).await.ok();
+        assert_eq!(found["items"].as_array().unwrap().len(), count, "{query}");
+    }
 }

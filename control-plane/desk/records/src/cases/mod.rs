@@ -15,6 +15,7 @@ use desk_platform::error::{check_line, conflict, invalid};
 use desk_platform::events::publish;
 use desk_platform::health::Level;
 use desk_platform::ids::UserId;
+use desk_platform::redaction::text::mask_cards;
 use desk_platform::settings::Section as _;
 use desk_platform::store::{Cell, Db, FOR_UPDATE, args};
 use desk_platform::{App, Desk, Timestamp, new_id, now};
@@ -294,11 +295,11 @@ impl Case {
         if let Some(subject) = &change.subject {
             check_line("subject", subject, 200)?;
             ensure!(!subject.trim().is_empty(), invalid("subject", "is empty"));
-            subject.trim().clone_into(&mut self.details.subject);
+            self.details.subject = mask_cards(subject.trim());
         }
         for (name, value) in &change.fields {
             check_line("fields", name, 100).and(check_line("fields", value, 1_000))?;
-            self.details.fields.insert(name.clone(), value.trim().to_owned());
+            self.details.fields.insert(mask_cards(name), mask_cards(value.trim()));
         }
         self.details.fields.retain(|_, value| !value.is_empty());
         ensure!(
@@ -316,7 +317,7 @@ impl Case {
                 notes < HISTORY_MAX,
                 conflict("LIMIT", format!("the case has {HISTORY_MAX} notes"), "open another")
             );
-            self.record(author, EventKind::Text, &desk_platform::redaction::text::mask_cards(note));
+            self.record(author, EventKind::Text, &mask_cards(note));
         }
         Ok(())
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use desk_platform::error::{check_line, invalid, read_email, read_language};
+use desk_platform::redaction::text::mask_cards;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -52,10 +53,10 @@ fn add_missing(list: &mut Vec<String>, more: Vec<String>) {
 }
 
 impl Profile {
-    /// Checks each field, and returns the form that is stored.
+    /// Checks each field, and returns the form that is stored, which has no card numbers.
     pub fn normalize(&self, country: Option<&str>) -> Result<Self> {
         let line = |field, text: &str, chars_max| {
-            check_line(field, text, chars_max).map(|()| text.trim().to_owned())
+            check_line(field, text, chars_max).map(|()| mask_cards(text.trim()))
         };
         let language = match self.language.trim() {
             "" => String::new(),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use desk_platform::Timestamp;
+use desk_platform::access::Principal;
 use desk_platform::http::Context;
 use desk_platform::ids::UserId;
 use schemars::JsonSchema;
@@ -80,6 +81,16 @@ impl From<Message> for MessageView {
             problem: content.problem,
             is_automatic: content.is_automatic,
         }
+    }
+}
+
+impl Message {
+    /// A colleague's note may name the customer, so an outsourced agent gets it only if it mentions that agent.
+    pub(crate) fn is_readable(&self, principal: &Principal) -> bool {
+        self.kind != Kind::Note
+            || !principal.is_outsourced()
+            || self.author == principal.id
+            || self.content.mentions.iter().any(|user| principal.is(Some(user)))
     }
 }
 

@@ -49,6 +49,7 @@ pub(super) async fn read(
         next: oldest.map(|message| write_cursor(message.position, &message.id)),
         messages: messages
             .into_iter()
+            .filter(|message| message.is_readable(&cx.principal))
             .map(|message| MessageView::for_reader(message, &cx))
             .collect(),
         mail: mail::view(&cx, &mut db, &conversation, channel.as_ref()).await?,

@@ -278,7 +278,8 @@ async fn upload(
         &cx,
     )?;
     let media_type = cx.headers.get("content-type").and_then(|value| value.to_str().ok());
-    let file = Attachment::new(&name, media_type.unwrap_or_default(), bytes);
+    let file =
+        Attachment::new(&redaction::text::mask_cards(&name), media_type.unwrap_or_default(), bytes);
     Ok(Done { id: attachments::upload(&cx, &id, file).await? })
 }
 
@@ -308,6 +309,7 @@ async fn retry(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
 /// Finds a message that the caller may read.
 pub async fn find(cx: &Context, id: &str) -> Result<(Conversation, Message)> {
     let found = Message::find(cx, &mut cx.store.read().await?, id).await?;
+    let found = found.filter(|(_, message)| message.is_readable(&cx.principal));
     let (conversation, message) = found.ok_or_else(|| not_found("message"))?;
     Ok((Conversation::check_readable(Some(conversation), cx)?, message))
 }

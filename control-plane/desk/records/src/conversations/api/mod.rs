@@ -8,6 +8,7 @@ use desk_platform::http::{
     Api, Context, Done, Empty, Id, List, NoParams, PAGE, read_cursor, write_cursor,
 };
 use desk_platform::ids::UserId;
+use desk_platform::redaction::text::mask_cards;
 use desk_platform::roles::Scope;
 use desk_platform::store::{Db, args, label};
 use desk_platform::{Timestamp, new_id};
@@ -163,7 +164,7 @@ async fn begin(cx: Context, _: NoParams, input: NewConversation) -> Result<Done>
     }
     let mut conversation = Conversation::create(&cx, &mut db, &channel, contact, thread).await?;
     conversation.details.sender = sender;
-    conversation.details.subject = input.subject.trim().to_owned();
+    conversation.details.subject = mask_cards(input.subject.trim());
     conversation.row.updated_at = conversation.created_at;
     conversation.row.closed_at = Some(conversation.created_at);
     // The answer is for a person, and not for the bot.

@@ -13,8 +13,8 @@ use crate::search::{Kind, Part, Row, Source, Text};
 pub(super) const ALL: [Source; 6] = [
     Source {
         kind: Kind::Conversation,
-        select: "SELECT id, conversation_id AS record_id, content AS sealed, kind AS detail FROM message \
-            WHERE kind <> 'event'",
+        select: "SELECT id, conversation_id AS record_id, content AS sealed, \
+            CASE WHEN kind = 'note' THEN author END AS detail FROM message WHERE kind <> 'event'",
         record: "conversation_id",
         position: Some("position"),
         read: read_message,
@@ -60,10 +60,11 @@ pub(super) const ALL: [Source; 6] = [
 
 fn read_message(row: &Row, key: &Key) -> Result<Vec<Text>> {
     let Content { text, original, attachments, .. } = row.open(key)?;
-    let part = if row.detail.as_deref() == Some("note") { Part::Note } else { Part::Message };
+    let part = if row.detail.is_some() { Part::Note } else { Part::Message };
     let texts = [text].into_iter().chain(original.map(|original| original.text));
-    let files = attachments.into_iter().map(|file| Text::new(Part::File, file.name));
-    Ok(texts.map(|text| Text::new(part, text)).chain(files).collect())
+    let files = attachments.into_iter().map(|file| (Part::File, file.name));
+    let all = texts.map(|text| (part, text)).chain(files);
+    Ok(all.map(|(part, text)| Text { part, text, author: row.detail.clone() }).collect())
 }
 
 /// Outsourced agents see no addresses, so they find none.
