@@ -2,11 +2,10 @@
 
 use std::io::Read as _;
 
-use desk_operations::{backup, privacy};
-use desk_platform::maintenance::{has_older_instance, run_once};
+use desk_operations::backup;
 use desk_platform::store::args;
-use desk_platform::{DAY, SECOND, advance_clock, now};
-use desk_records::contacts::{emails, upgrade};
+use desk_platform::{SECOND, now};
+use desk_records::contacts::upgrade;
 use desk_records::conversations::channel::{Channel, Receipt, Target};
 use desk_records::conversations::message::Status;
 use desk_records::conversations::{inbound, outbound};
@@ -20,8 +19,6 @@ use super::site::{Client, PHONE, Site, new_postgres};
 
 on_both!(
     mail_from_imported_addresses_creates_no_contact,
-    the_upgrade_merges_duplicates_and_can_be_undone,
-    the_upgrade_marks_the_addresses_of_tokens_as_claimed,
     a_foreign_reply_to_is_shown_and_gets_nothing,
     automatic_mail_is_limited_for_the_channel,
     a_minors_mail_is_hidden,
@@ -31,10 +28,7 @@ on_both!(
     an_erasure_names_what_remains,
     search_finds_who_wrote_or_was_copied,
     a_private_answer_goes_to_the_owner_of_its_thread,
-    a_token_whose_chat_has_expired_confirms_nothing,
-    the_upgrade_and_an_import_respect_earlier_decisions,
     a_minors_answer_to_a_chat_is_a_minors,
-    mail_that_was_erased_under_its_reply_to_stays_erased,
 );
 
 pub(super) const FAILED: &str =
@@ -60,44 +54,28 @@ pub(super) async fn receive(site: &Site, head: &str, body: &str) -> String {
     site.desk.store.one(sql, args![]).await.unwrap().unwrap_or_default()
 }
 
-async fn contact_of(site: &Site, conversation: &str) -> String {
+pub(super) async fn contact_of(site: &Site, conversation: &str) -> String {
     site.conversation(conversation).await["contact_id"].as_str().unwrap().to_owned()
 }
 
-async fn count_people(site: &Site) -> usize {
-    site.rows("contact").await.iter().filter(|row| row["merged_into"].is_null()).count()
-}
-
-async fn import_sixty(site: &Site) {
+pub(super) async fn import_sixty(site: &Site) {
     let rows = (100..160).map(|n| format!("Customer {n},+12025550{n},c{n}@example.org\n"));
     let file = format!("name,phone,email\n{}", String::from_iter(rows));
     assert_eq!(import(site, "", file).await.ok()["created"], 60);
 }
 
-async fn create_minor(site: &Site, email: &str) -> String {
+pub(super) async fn create_minor(site: &Site, email: &str) -> String {
     let minor = json!({ "profile": { "emails": [email] }, "is_minor": true });
     site.api.send("POST /v1/contacts", minor).await.id()
 }
 
-async fn hold(site: &Site, contact: &str) {
+pub(super) async fn hold(site: &Site, contact: &str) {
     let line = format!("PUT /v1/contacts/{contact}/hold");
     site.api.send(&line, json!({ "legal_hold": true })).await.ok();
 }
 
-/// Files a mail as 0.3.0 does, under a contact of its own. Returns that contact.
-async fn receive_as_duplicate(site: &Site, address: &str) -> String {
-    site.sql("DELETE FROM contact_email").await;
-    contact_of(site, &receive(site, &format!("From: {address}"), "Hello").await).await
-}
-
-/// Leaves of the contacts only what 0.3.0 stores.
-async fn downgrade(site: &Site) {
-    site.sql("DELETE FROM contact_email").await;
-    site.sql("UPDATE contact SET indexed_version = 0, claimed_emails = NULL").await;
-}
-
 /// Returns the contact of a member who has written in the chat.
-async fn chat(site: &Site, claims: Value, text: &str) -> String {
+pub(super) async fn chat(site: &Site, claims: Value, text: &str) -> String {
     let token = format!("Bearer {}", member_token(SECRET, claims));
     let message = json!({ "id": desk_platform::new_id(), "text": text });
     site.anybody.with("authorization", &token).send("POST /chat/chat/messages", message).await.ok();
@@ -105,7 +83,7 @@ async fn chat(site: &Site, claims: Value, text: &str) -> String {
     contact_of(site, &site.newest_conversation().await).await
 }
 
-async fn claimed(site: &Site, contact: &str) -> Value {
+pub(super) async fn claimed(site: &Site, contact: &str) -> Value {
     site.api.get(&format!("/v1/contacts/{contact}")).await["claimed_emails"].take()
 }
 
@@ -139,108 +117,6 @@ async fn mail_from_imported_addresses_creates_no_contact(site: Site) {
         .ok();
     assert!(site.api.items("/v1/duplicates").await.is_empty());
     assert!(site.api.items(&format!("/v1/contacts/{later}/suggestions")).await.is_empty());
-}
-
-async fn the_upgrade_merges_duplicates_and_can_be_undone(site: Site) {
-    add_mailbox(&site, "").await;
-    // This one is older than the contact that it belongs to.
-    let mut duplicates = vec![receive_as_duplicate(&site, "c100@example.org").await];
-    import_sixty(&site).await;
-    for n in 101..160 {
-        duplicates.push(receive_as_duplicate(&site, &format!("c{n}@example.org")).await);
-    }
-    let minor = create_minor(&site, "minor@example.org").await;
-    let of_minor = receive_as_duplicate(&site, "minor@example.org").await;
-    for email in ["held@example.org", "family@example.org", "family@example.org"] {
-        site.contact(json!({ "emails": [email] })).await;
-    }
-    let held = receive_as_duplicate(&site, "held@example.org").await;
-    hold(&site, &held).await;
-    let shared = receive_as_duplicate(&site, "family@example.org").await;
-    downgrade(&site).await;
-    let before = count_people(&site).await;
-
-    upgrade::run(&site.desk).await.unwrap();
-    assert_eq!(count_people(&site).await, before - 61);
-    let read = async |id: &str| site.api.get(&format!("/v1/contacts/{id}")).await;
-    for (n, id) in (100..).zip(&duplicates) {
-        assert_eq!(read(id).await["profile"]["name"], format!("Customer {n}"));
-    }
-    let (_, agent) = site.user("anna", json!({ "roles": ["agent"] })).await;
-    assert_eq!(read(&of_minor).await["id"], minor);
-    agent.ask(&format!("GET /v1/contacts/{of_minor}")).await.refused(403, "minors");
-    let listed = json!(agent.items("/v1/duplicates").await).to_string();
-    assert!(listed.contains(&held) && listed.contains(&shared), "{listed}");
-    let audit = site.api.items(&format!("/v1/audit?subject={}", duplicates[0])).await;
-    assert!(audit[0]["action"] == "contact.merge" && audit[0]["actor"] == "desk");
-    let first = agent.get("/v1/automatic-merges").await;
-    let rest = agent
-        .items(&format!("/v1/automatic-merges?cursor={}", first["next"].as_str().unwrap()))
-        .await;
-    assert_eq!(first["items"].as_array().unwrap().len() + rest.len(), 60);
-
-    agent.ask(&format!("POST /v1/contacts/{}/unmerge", duplicates[1])).await.ok();
-    upgrade::run(&site.desk).await.unwrap();
-    assert_eq!(read(&duplicates[1]).await["id"], duplicates[1]);
-    assert_eq!(count_people(&site).await, before - 60);
-}
-
-#[tokio::test]
-async fn merges_and_new_keys_wait_until_an_older_instance_has_stopped() {
-    let site = Site::start(true).await;
-    add_mailbox(&site, "").await;
-    let known = site.contact(json!({ "emails": [CUSTOMER] })).await;
-    receive_as_duplicate(&site, CUSTOMER).await;
-    downgrade(&site).await;
-    let is_running = async || {
-        has_older_instance(&site.desk, &mut site.desk.store.read().await.unwrap()).await.unwrap()
-    };
-    let tick =
-        async |number: u32| run_once(&site.desk, now() + number * 10 * SECOND).await.unwrap();
-    tick(0).await;
-    assert!(!is_running().await);
-    for number in 1..20 {
-        // What the maintenance task of 0.3.0 writes, by a clock of its own.
-        site.sql("INSERT INTO meta (id, value) VALUES ('maintenance_minute', '1')").await;
-        tick(number).await;
-    }
-    upgrade::run(&site.desk).await.unwrap();
-    assert_eq!(count_people(&site).await, 2);
-    assert_eq!(
-        contact_of(&site, &receive(&site, "Subject: Meanwhile", "Hello").await).await,
-        known
-    );
-    let text = site.rows("document").await[0]["text"].as_str().unwrap().to_owned() + "\nforms = []";
-    site.put("channel/mail", &text, None).await.refused(409, "cannot read the key forms");
-
-    // A long outage of the database counts as one interval.
-    tick(1_000).await;
-    assert!(is_running().await);
-    for number in 1_001..1_012 {
-        tick(number).await;
-    }
-    upgrade::run(&site.desk).await.unwrap();
-    assert_eq!(count_people(&site).await, 1);
-    site.put("channel/mail", &text, None).await.ok();
-}
-
-async fn the_upgrade_marks_the_addresses_of_tokens_as_claimed(site: Site) {
-    site.channel("chat", "", "").await;
-    let member = chat(&site, json!({ "sub": "1", "email": "a@example.org" }), "Hello").await;
-    let known = site.contact(json!({ "phones": [PHONE], "emails": ["b@example.org"] })).await;
-    chat(&site, json!({ "sub": "2", "phone": PHONE, "email": "b@example.org" }), "Hello").await;
-    site.sql(&format!(
-        "UPDATE conversation SET created_at = created_at + 60000 WHERE contact_id = '{known}'"
-    ))
-    .await;
-    let edit = json!({ "profile": { "name": "Edited", "emails": ["a@example.org", "staff@example.org"] } });
-    site.api.send(&format!("PUT /v1/contacts/{member}"), edit).await.ok();
-    let unedited = chat(&site, json!({ "sub": "3", "email": "c@example.org" }), "Hello").await;
-    downgrade(&site).await;
-    upgrade::run(&site.desk).await.unwrap();
-    assert_eq!(claimed(&site, &member).await, json!(["a@example.org"]));
-    assert_eq!(claimed(&site, &known).await, json!([]));
-    assert_eq!(claimed(&site, &unedited).await, json!(["c@example.org"]));
 }
 
 async fn a_foreign_reply_to_is_shown_and_gets_nothing(site: Site) {
@@ -542,40 +418,6 @@ async fn an_erasure_names_what_remains(site: Site) {
     assert_eq!(site.messages(&held, "inbound").await.len(), 2);
 }
 
-async fn a_token_whose_chat_has_expired_confirms_nothing(site: Site) {
-    site.channel("chat", "", "").await;
-    site.put("settings/workspace", "[retention.adult]\nconversations_days = 1", None).await.ok();
-    let member =
-        chat(&site, json!({ "sub": "1", "phone": PHONE, "email": CUSTOMER }), "Hello").await;
-    let closure = format!("POST /v1/conversations/{}/closure", site.newest_conversation().await);
-    site.api.send(&closure, json!({})).await.ok();
-    downgrade(&site).await;
-    advance_clock(2 * DAY);
-    privacy::apply_retention(&site.desk, now()).await.unwrap();
-    assert!(site.rows("conversation").await.is_empty());
-    upgrade::run(&site.desk).await.unwrap();
-    let rows = site.rows("contact_email").await;
-    assert!(rows[0]["contact_id"] == member && rows[0]["is_claimed"] == 1);
-}
-
-async fn the_upgrade_and_an_import_respect_earlier_decisions(site: Site) {
-    add_mailbox(&site, "").await;
-    let other = site.contact(json!({ "emails": ["a@example.org"] })).await;
-    site.contact(json!({ "emails": [CUSTOMER] })).await;
-    let kept = receive_as_duplicate(&site, "a@example.org").await;
-    receive_as_duplicate(&site, CUSTOMER).await;
-    site.api
-        .send(&format!("POST /v1/contacts/{kept}/distinctions"), json!({ "from": other }))
-        .await
-        .ok();
-    downgrade(&site).await;
-    upgrade::run(&site.desk).await.unwrap();
-    assert_eq!(count_people(&site).await, 3);
-    let file = format!("email,minor\n{CUSTOMER},yes\nnew@example.org,yes\n");
-    import(&site, "", file.clone()).await.refused(400, "undo the merge");
-    assert_eq!(import(&site, "skip_bad_rows=true", file).await.ok()["created"], 1);
-}
-
 async fn a_minors_answer_to_a_chat_is_a_minors(site: Site) {
     add_mailbox(&site, "").await;
     site.channel("chat", "", "").await;
@@ -593,13 +435,4 @@ async fn a_minors_answer_to_a_chat_is_a_minors(site: Site) {
     let bounce = Receipt { target: Target::Own(sent), status: Status::Failed, problem: None };
     assert!(outbound::apply_bounce(&site.desk, "mail", &bounce).await.unwrap());
     assert_eq!(site.messages(&id, "outbound").await[0]["status"], "failed");
-}
-
-async fn mail_that_was_erased_under_its_reply_to_stays_erased(site: Site) {
-    add_mailbox(&site, "").await;
-    let [hash, _] = emails::older_hashes(&site.desk.keys, CUSTOMER);
-    site.sql(&format!("INSERT INTO tombstone (id, erased_at) VALUES ('{hash}', {})", now() + DAY))
-        .await;
-    receive(&site, &format!("From: shop@example.net\nReply-To: {CUSTOMER}"), "Hello").await;
-    assert!(site.rows("conversation").await.is_empty());
 }

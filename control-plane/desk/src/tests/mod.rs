@@ -33,6 +33,7 @@ mod events;
 mod flows;
 mod history;
 mod identity;
+mod identity_upgrade;
 mod imports;
 mod inbox;
 mod jobs;
