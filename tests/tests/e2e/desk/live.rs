@@ -15,7 +15,7 @@ use tests::desk::{
     Api, CHAT_SECRET, CUSTOMER, Callers, HOTLINE, TIMEOUT, init, start_mesh, write_in_chat,
 };
 
-use super::page::{click, open};
+use super::page::{click, fill, open};
 use crate::console::pages::inspect;
 use crate::run;
 
@@ -50,6 +50,7 @@ fn three_chats_and_an_e_mail_are_no_call_and_no_work_in_other_queues() {
 
         let browser = BrowserOptions::new(Engine::Chromium).start(mesh.dir()).await?;
         let page = open(&browser, &desk.link().await?).await?;
+        open_reports_without_calls(&page).await?;
         go(&page, "/live").await?;
         // Waiting, in progress and free agents.
         let mut expected = [
@@ -119,6 +120,16 @@ async fn await_queues(page: &Page, expected: &[&str]) -> Result<()> {
         ensure!(shown == expected, "the queues are {shown:?}");
     }
     Ok(())
+}
+
+async fn open_reports_without_calls(page: &Page) -> Result<()> {
+    go(page, "/reports").await?;
+    // The test may run at midnight.
+    click(page, "7 days").await?;
+    let heading = "document.querySelector('.report-heading h2').innerText";
+    page.wait_for(&format!("{heading} === 'All conversations'")).await?;
+    fill(page, ".report-heading select", "voice").await?;
+    page.wait_for(&format!("{heading} === 'Calls'")).await
 }
 
 async fn check_reports(page: &Page, api: &Api) -> Result<()> {

@@ -59,9 +59,15 @@ fn two_agents_are_alerted_mention_each_other_and_lose_no_text() {
         desk.connect(&scene.mesh, HOTLINE).await?;
         desk.put("channel web", "chat", CHAT_SECRET, |text| text).await?;
         desk.serve().await?;
-        let rights = json!({ "roles": ["agent"] });
-        let user = json!({ "email": "late@example.com", "name": "Late shift", "rights": rights });
-        Api::new(&desk).await?.post("/v1/users", &user).await?;
+        let api = Api::new(&desk).await?;
+        for [email, name, role] in [
+            ["late@example.com", "Late shift", "agent"],
+            ["lead@example.com", "Team lead", "supervisor"],
+            ["privacy@example.com", "Officer", "privacy_officer"],
+        ] {
+            let user = json!({ "email": email, "name": name, "rights": { "roles": [role] } });
+            api.post("/v1/users", &user).await?;
+        }
         let start = async || BrowserOptions::new(Engine::Chromium).start(scene.mesh.dir()).await;
         let (first_browser, second_browser) = tokio::try_join!(start(), start())?;
         let agent = open(&first_browser, &desk.link().await?).await?;
@@ -75,6 +81,8 @@ fn two_agents_are_alerted_mention_each_other_and_lose_no_text() {
         mention(&agent, &colleague).await?;
         send_too_late(&agent, &desk).await?;
         snooze_and_hand_over(&agent, &colleague).await?;
+        accept_during_a_transfer(&agent, &desk).await?;
+        resolve_and_go_on(&agent).await?;
         resolve_on_a_phone(&colleague).await
     });
 }
@@ -201,6 +209,33 @@ async fn snooze_and_hand_over(agent: &Page, colleague: &Page) -> Result<()> {
     shows(colleague, r"Owner\s+You").await
 }
 
+async fn accept_during_a_transfer(agent: &Page, desk: &Desk) -> Result<()> {
+    go(agent, "/inbox/mine").await?;
+    open_row(agent, "Max").await?;
+    agent.click("[aria-label=Transfer]").await?;
+    shows(agent, r"Agents\s+Late shift.*Supervisors\s+Team lead\s+Note for").await?;
+    fill(agent, "dialog input", "lead").await?;
+    shows(agent, "Team lead is not connected as an agent").await?;
+    write(desk, "Nora", "Do you ship to Norway?").await?;
+    // A script could also click a button that the dialog has made inert.
+    let accept = "[...document.querySelectorAll('.banner .answer')].find((it) => {
+      const { x, y, width, height } = it.getBoundingClientRect();
+      return it.contains(document.elementFromPoint(x + width / 2, y + height / 2));
+    })";
+    agent.wait_for(accept).await?;
+    agent.run(&format!("{accept}.click()")).await?;
+    agent.wait_for("!document.querySelector('.banner')").await?;
+    agent.wait_for("document.querySelector('dialog input').value === 'lead'").await?;
+    agent.click("dialog header button").await
+}
+
+async fn resolve_and_go_on(agent: &Page) -> Result<()> {
+    shows(agent, "Needs your reply.*Nora").await?;
+    click(agent, "Resolve").await?;
+    shows(agent, "Resolved: Max").await?;
+    agent.wait_for("document.querySelector('.thread').innerText.includes('Norway')").await
+}
+
 async fn resolve_on_a_phone(agent: &Page) -> Result<()> {
     let size = json!({ "width": 390, "height": 800, "deviceScaleFactor": 1, "mobile": false });
     agent.command("Emulation.setDeviceMetricsOverride", size).await?;
@@ -212,6 +247,8 @@ async fn resolve_on_a_phone(agent: &Page) -> Result<()> {
         .wait_for(&format!("innerWidth === 390 && {buttons}.every((it) => it.right <= 390)"))
         .await?;
     click(agent, "Send and resolve").await?;
+    shows(agent, "You have no conversations.*Resolved: Erika").await?;
+    click(agent, "Go back").await?;
     click(agent, "Reopen").await?;
     click(agent, "Show 2 earlier changes").await?;
     shows(agent, "Goodbye.*Resolved by Late shift.*Opened by Late shift").await

@@ -19,6 +19,16 @@ struct Colleague {
     id: UserId,
     name: String,
     takes_calls: bool,
+    /// Whether the user can own a conversation, as agents and supervisors can.
+    takes_conversations: bool,
+}
+
+impl From<User> for Colleague {
+    fn from(User { id, name, rights, .. }: User) -> Self {
+        let takes_conversations =
+            !rights.is_disabled && rights.scopes().contains(&Scope::Conversations);
+        Self { id, name, takes_calls: rights.is_agent(), takes_conversations }
+    }
 }
 
 pub(super) fn routes(api: &mut Api) {
@@ -44,9 +54,7 @@ async fn list_names(cx: Context, _: NoParams, _: Empty) -> Result<List<Colleague
     let mut cache = cache.lock().await;
     if cache.0 != versions {
         let users = User::all(&mut cx.store.read().await?).await?.into_iter();
-        let colleague =
-            |User { id, name, rights, .. }| Colleague { id, name, takes_calls: rights.is_agent() };
-        *cache = (versions, users.map(colleague).collect());
+        *cache = (versions, users.map(Colleague::from).collect());
     }
     Ok(cache.1.clone().into())
 }

@@ -28,7 +28,7 @@ export function openTransfer(conversation: Conversation) {
   };
   dialog.set(
     <FormDialog title={t("Transfer")} submit={t("Transfer")} onSubmit={transfer}>
-      <TargetField except={owner} />
+      <TargetField isChat={conversation.medium !== "email"} except={owner} />
       <HandoverField />
     </FormDialog>,
   );
@@ -83,9 +83,16 @@ export function Actions({
         </Menu>
       )}
       {mayHandle(conversation) && (
-        <Button icon="check" disabled={disabled} onClick={() => apply({ status: "resolved" })}>
+        <button
+          type="button"
+          class="button"
+          aria-disabled={disabled}
+          // The second half of a double click would resolve the next conversation.
+          onClick={({ detail }) => disabled || detail > 1 || apply({ status: "resolved" })}
+        >
+          <Icon name="check" />
           {t("Resolve")}
-        </Button>
+        </button>
       )}
       {(isOwn || can("cases")) && (
         <Menu kind="button quiet square" label={t("More actions")} button={<Icon name="more" />}>

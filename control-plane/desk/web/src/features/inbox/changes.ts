@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 import { useAction } from "ui/query";
 import { type Body, can, me, refreshOperations, refreshRecord, request } from "../../platform/api";
 import { type Conversation, ownerOf } from "../../records/conversations/names";
+import { leaveAfter } from "./next";
 
 export type Change = Body<"PATCH /v1/conversations/{id}">;
 
@@ -36,12 +37,11 @@ export function useChanger(id: string, reload: () => Promise<void>) {
       received: putsAside ? shown.received : undefined,
     };
     setPending(change);
-    return action.run(() =>
-      // A refusal too means that something has changed.
-      request("PATCH /v1/conversations/{id}", { id }, body)
-        .finally(reload)
-        .finally(() => setPending((latest) => (latest === change ? undefined : latest))),
-    );
+    // A refusal too means that something has changed.
+    const done = request("PATCH /v1/conversations/{id}", { id }, body)
+      .finally(reload)
+      .finally(() => setPending((latest) => (latest === change ? undefined : latest)));
+    return action.run(() => (change.status === "resolved" ? leaveAfter(done, shown) : done));
   };
   const take = (shown: Conversation) => apply(shown, { agent: me.value?.user?.id });
   return { ...action, pending, apply, take };

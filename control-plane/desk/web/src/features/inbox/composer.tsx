@@ -9,10 +9,11 @@ import { Failure } from "../../platform/page";
 import { type Draft, draftOf, editDraft, useDraft } from "../../records/conversations/drafts";
 import { Markdown, RecipientFields } from "../../records/conversations/mail";
 import { isSms, ownerOf, smsSegments } from "../../records/conversations/names";
-import { useTargets } from "../../records/tickets/targets";
+import { canOwn, useTargets } from "../../records/tickets/targets";
 import { SummaryButton } from "../knowledge/assist";
 import { type Change, type Changer, isMine, mayHandle, refreshConversation } from "./changes";
 import { Editor, focusEditor } from "./editor";
+import { leaveAfter } from "./next";
 import { InsertDialog, TemplateDialog } from "./replies";
 import { sendNote, sendReply, upload } from "./sending";
 import { AttachButton, changeBySending, MarkdownButtons, SendButtons } from "./toolbar";
@@ -98,7 +99,9 @@ export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
   const { id } = conversation;
   const { draft, isSaved, error: saveError } = useDraft(id);
   const nameOf = useUserNames();
-  const colleagues = useTargets().colleagues.filter((other) => other.id !== me.value?.user?.id);
+  const colleagues = useTargets().colleagues.filter(
+    (other) => canOwn(other) && other.id !== me.value?.user?.id,
+  );
   const action = useAction(() => {});
   const owner = isMine(conversation) ? null : ownerOf(conversation);
   // The mode never changes under an agent who is typing: the first key fixes it.
@@ -140,7 +143,9 @@ export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
   const send = async (change?: Change) => {
     setChosen(mode);
     const sent = isNote ? sendNote(id, colleagues) : sendReply(transcript, to, change);
-    await sent.finally(() => refreshConversation(id));
+    const done = sent.finally(() => refreshConversation(id));
+    if (change?.status === "resolved") return leaveAfter(done, conversation);
+    await done;
     if (isNote && !owner && !hasContent(draftOf(id), "note")) setChosen("reply");
     setPreview(false);
     focusEditor();

@@ -11,8 +11,9 @@ import { Menu, MenuItem } from "../../platform/menu";
 import { Loaded } from "../../platform/page";
 import { INBOX_INTERVAL, useCurrentRows, useInboxCounts } from "../../records/conversations/live";
 import { PRIORITIES } from "../../records/conversations/names";
-import { useTargets } from "../../records/tickets/targets";
+import { canOwn, useTargets } from "../../records/tickets/targets";
 import { useLabels } from "./labels";
+import { useListed } from "./next";
 import { Calls, ConversationRow } from "./rows";
 import { conversationAddress, FILTERS, type List, VIEWS, type View } from "./views";
 
@@ -31,6 +32,8 @@ function Filters({ view }: { view: View }) {
   const channels = useQuery("GET /v1/channels", {}, 6 * SLOW).data?.items ?? [];
   const labels = useLabels();
   const names = (items: { name: string }[]) => items.map(({ name }) => name);
+  // A resolved conversation keeps an owner who has left since.
+  const owners = view === "resolved" ? colleagues : colleagues.filter(canOwn);
   const statuses = {
     open: t("Open conversation"),
     pending: t("Pending"),
@@ -62,7 +65,7 @@ function Filters({ view }: { view: View }) {
         <FilterSelect
           name="agent"
           label={t("Owner")}
-          options={{ "": t("Any owner"), ...byId(colleagues) }}
+          options={{ "": t("Any owner"), ...byId(owners) }}
         />
       )}
       {["all", "mine"].includes(view) && (
@@ -169,49 +172,47 @@ function Rows({ list, current, cursor, above = [] }: RowsProps) {
   const [showsMore, setShowsMore] = useState(false);
   const now = useNow();
   const hasHeadings = params.order !== "newest" && ["mine", "unassigned", "all"].includes(view);
+  const rows = (query.data?.items ?? [])
+    .map(upToDate)
+    .filter(({ conversation }) => !above.some((row) => row.conversation.id === conversation.id));
+  const groups = hasHeadings ? [rows.filter(isOwed), rows.filter((row) => !isOwed(row))] : [rows];
+  useListed(
+    cursor ?? "",
+    groups.flat().map((row) => row.conversation),
+  );
   return (
     <Loaded query={query}>
-      {({ items, next }) => {
-        const rows = items
-          .map(upToDate)
-          .filter(
-            ({ conversation }) => !above.some((row) => row.conversation.id === conversation.id),
-          );
-        const groups = hasHeadings
-          ? [rows.filter(isOwed), rows.filter((row) => !isOwed(row))]
-          : [rows];
-        return (
-          <>
-            {!cursor && rows.length === 0 && <NoRows {...list} />}
-            {groups.map((group, index) => (
-              <Fragment key={`group ${index}`}>
-                {hasHeadings && group[0] && isOwed(group[0]) !== isOwed(above.at(-1)) && (
-                  <Heading row={group[0]} view={view} />
-                )}
-                <ul>
-                  {group.map((row) => (
-                    <ConversationRow
-                      key={row.conversation.id}
-                      row={row}
-                      href={conversationAddress(row.conversation.id, list)}
-                      isCurrent={row.conversation.id === current}
-                      now={now}
-                    />
-                  ))}
-                </ul>
-              </Fragment>
-            ))}
-            {next && showsMore && (
-              <Rows list={list} current={current} cursor={next} above={[...above, ...rows]} />
-            )}
-            {next && !showsMore && (
-              <Button kind="more" onClick={() => setShowsMore(true)}>
-                {t("Show more")}
-              </Button>
-            )}
-          </>
-        );
-      }}
+      {({ next }) => (
+        <>
+          {!cursor && rows.length === 0 && <NoRows {...list} />}
+          {groups.map((group, index) => (
+            <Fragment key={`group ${index}`}>
+              {hasHeadings && group[0] && isOwed(group[0]) !== isOwed(above.at(-1)) && (
+                <Heading row={group[0]} view={view} />
+              )}
+              <ul>
+                {group.map((row) => (
+                  <ConversationRow
+                    key={row.conversation.id}
+                    row={row}
+                    href={conversationAddress(row.conversation.id, list)}
+                    isCurrent={row.conversation.id === current}
+                    now={now}
+                  />
+                ))}
+              </ul>
+            </Fragment>
+          ))}
+          {next && showsMore && (
+            <Rows list={list} current={current} cursor={next} above={[...above, ...rows]} />
+          )}
+          {next && !showsMore && (
+            <Button kind="more" onClick={() => setShowsMore(true)}>
+              {t("Show more")}
+            </Button>
+          )}
+        </>
+      )}
     </Loaded>
   );
 }

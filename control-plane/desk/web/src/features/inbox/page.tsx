@@ -9,6 +9,7 @@ import { useConnectors } from "../customer/pane";
 import { CallPanes } from "../workspace/page";
 import { ConversationPanes } from "./conversation";
 import { ListPane, useListTitle } from "./list";
+import { ResolvedNotice } from "./next";
 import { listAddress, useList } from "./views";
 
 const Unchosen = () => (
@@ -35,6 +36,7 @@ export function InboxPage({ id }: { id: string }) {
           <Unchosen />
         )}
       </Boundary>
+      <ResolvedNotice current={current} />
     </>
   );
 }

@@ -38,8 +38,7 @@ export interface List {
 
 export const isInboxPath = (path: string) => /^\/($|inbox|conversations)/.test(path);
 
-export function useList(): List {
-  const { pathname, searchParams } = useStore(address);
+export function listAt({ pathname, searchParams }: URL): List {
   const [, section, second] = pathname.split("/");
   const older =
     section === "conversations" && !second && (STATES[searchParams.get("state") ?? ""] ?? "all");
@@ -49,6 +48,8 @@ export function useList(): List {
     params: Object.fromEntries([...searchParams].filter(([name]) => PARAMS.includes(name))),
   };
 }
+
+export const useList = () => listAt(useStore(address));
 
 function withQuery(path: string, params: Record<string, string>) {
   const query = `${new URLSearchParams(params)}`;

@@ -39,13 +39,15 @@ export function LivePage() {
   // Until the router has answered, everybody would seem to be absent.
   const showsLate = shifts.length > 0 && centre.queues.size > 0;
   const tools = (
-    <div class="push row small muted">
+    <div class="push row">
       <StopButton />
-      {socket?.isConnected ? (
-        <Status tone="ok" word={t("Connected")} />
-      ) : (
-        <Status tone="busy" word={t("Connecting")} />
-      )}
+      <span class="small muted">
+        {socket?.isConnected ? (
+          <Status tone="ok" word={t("Connected")} />
+        ) : (
+          <Status tone="busy" word={t("Connecting")} />
+        )}
+      </span>
       <Select
         label={t("Queue")}
         options={anyOf(

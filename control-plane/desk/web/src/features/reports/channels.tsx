@@ -19,6 +19,38 @@ export function useChannelNames() {
   return { channels: channels.map(({ name }) => name), nameOf };
 }
 
+type Period = Pick<Selection, "from" | "to" | "queue" | "hours">;
+
+/** Reads the figures of each text channel, and those of calls if there are any such channels. */
+export function useChannelFigures({ from, to, queue, hours }: Period) {
+  const all = { from, to, queue, hours, group: "channel" } as const;
+  const textQuery = useQuery("GET /v1/report", { ...all, channel: "text" }, 3 * SLOW);
+  const texts = textQuery.data?.rows ?? [];
+  // A conversation that stays with the bot has no queue.
+  const bots =
+    useQuery("GET /v1/text-report", queue ? null : { from, to }, 3 * SLOW).data?.channels ?? [];
+  const names = [
+    ...new Set([...texts.map(({ key }) => key), ...bots.map(({ channel }) => channel)]),
+  ];
+  const callQuery = useQuery("GET /v1/report", names.length ? all : null, 3 * SLOW);
+  const calls = callQuery.data?.total;
+  const needed = texts.length > 0 ? callQuery : textQuery;
+  const hasNoCalls = calls && calls.offered + calls.outbound + calls.outbound_unanswered === 0;
+  return {
+    names,
+    texts,
+    bots,
+    calls,
+    /** The channel to show if the user has chosen none. Undefined until that is known. */
+    usual: (needed.data || needed.error) && (texts.length > 0 && hasNoCalls ? "text" : "voice"),
+  };
+}
+
+interface ChannelsProps {
+  figures: ReturnType<typeof useChannelFigures>;
+  onChoose: (channel: string) => void;
+}
+
 interface Row {
   id: string;
   name: string;
@@ -27,18 +59,8 @@ interface Row {
 }
 
 /** Shows nothing in a centre that has only calls. */
-export function Channels(props: { selection: Selection; onChoose: (channel: string) => void }) {
-  const { from, to, queue, hours } = props.selection;
+export function Channels({ figures: { names, texts, bots, calls }, onChoose }: ChannelsProps) {
   const { nameOf } = useChannelNames();
-  const all = { from, to, queue, hours, group: "channel" } as const;
-  const texts = useQuery("GET /v1/report", { ...all, channel: "text" }, 3 * SLOW).data?.rows ?? [];
-  // A conversation that stays with the bot has no queue.
-  const bots =
-    useQuery("GET /v1/text-report", queue ? null : { from, to }, 3 * SLOW).data?.channels ?? [];
-  const names = [
-    ...new Set([...texts.map(({ key }) => key), ...bots.map(({ channel }) => channel)]),
-  ];
-  const calls = useQuery("GET /v1/report", names.length ? all : null, 3 * SLOW).data?.total;
   if (names.length === 0) return null;
   const rows = names.sort().map(
     (name): Row => ({
@@ -51,7 +73,7 @@ export function Channels(props: { selection: Selection; onChoose: (channel: stri
   if (calls?.offered) rows.unshift({ id: "voice", name: t("Calls"), figures: calls });
   const columns: Columns<Row> = {
     [t("Channel")]: ({ id, name }) => (
-      <Button kind="link" onClick={() => props.onChoose(id)}>
+      <Button kind="link" onClick={() => onChoose(id)}>
         {name}
       </Button>
     ),

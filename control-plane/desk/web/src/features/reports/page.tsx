@@ -7,7 +7,7 @@ import { clock, DAY_MS, formatTime, startOfDay, timeZone } from "../../platform/
 import { t } from "../../platform/language";
 import { Loaded, Page } from "../../platform/page";
 import { Cases } from "./cases";
-import { Channels, useChannelNames } from "./channels";
+import { Channels, useChannelFigures, useChannelNames } from "./channels";
 import { Details } from "./details";
 import { Results } from "./results";
 import { countedName, endOf, isText, type Selection } from "./tickets";
@@ -59,24 +59,24 @@ export function ReportsPage() {
   const [first, setFirst] = useParam("from", daysAgo(0));
   const [last, setLast] = useParam("to", daysAgo(0));
   const [queue, setQueue] = useParam("queue");
-  const [chosen, setChannel] = useParam("channel", "voice");
+  const [named, setChannel] = useParam("channel");
   const [hours, setHours] = useParam("hours", "calendar");
   const queues = useQuery("GET /v1/centre", {}, 6 * SLOW).data?.queues ?? [];
   const { channels, nameOf } = useChannelNames();
   const from = fromInput(first);
   const to = startOfDay(fromInput(last), 1);
+  const scope = { from, to, queue, hours: hours === "business" ? hours : undefined } as const;
+  const figures = useChannelFigures(scope);
+  const chosen = named || figures.usual || "";
   const [channel, channel_name] = chosen.split(":");
   const selection: Selection = {
-    from,
-    to,
-    queue,
+    ...scope,
     channel,
     channel_name,
-    hours: hours === "business" ? hours : undefined,
     time_zone: timeZone,
     group: to - from > 2.5 * DAY_MS ? "day" : "hour",
   };
-  const query = useQuery("GET /v1/report", selection, 3 * SLOW);
+  const query = useQuery("GET /v1/report", chosen ? selection : null, 3 * SLOW);
   const channelNames: Record<string, string> = {
     voice: t("Calls"),
     text: t("All conversations"),
@@ -126,19 +126,26 @@ export function ReportsPage() {
   );
   return (
     <Page title={t("Reports")} tools={tools}>
-      <Channels selection={selection} onChoose={setChannel} />
-      <div class="row wrap report-heading">
-        <h2>{channelNames[chosen] ?? channel_name ?? channel}</h2>
-        <Select label={t("Channel")} options={channelNames} value={chosen} onChange={setChannel} />
-        {isText(selection) && (
-          <Segmented
-            label={t("Counted hours")}
-            options={{ calendar: t("All hours"), business: t("Business hours") }}
-            value={hours}
-            onChange={setHours}
+      <Channels figures={figures} onChoose={setChannel} />
+      {chosen && (
+        <div class="row wrap report-heading">
+          <h2>{channelNames[chosen] ?? channel_name ?? channel}</h2>
+          <Select
+            label={t("Channel")}
+            options={channelNames}
+            value={chosen}
+            onChange={setChannel}
           />
-        )}
-      </div>
+          {isText(selection) && (
+            <Segmented
+              label={t("Counted hours")}
+              options={{ calendar: t("All hours"), business: t("Business hours") }}
+              value={hours}
+              onChange={setHours}
+            />
+          )}
+        </div>
+      )}
       <Loaded query={query}>
         {({ total, rows }) => (
           <>

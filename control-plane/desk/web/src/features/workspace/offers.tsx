@@ -19,6 +19,7 @@ import {
 } from "../../records/tickets/items";
 import { stateOf } from "../../records/tickets/names";
 import { command, liveCallOf } from "../../records/tickets/phone";
+import { AboveDialog } from "./above-dialog";
 import { useParty } from "./party";
 
 interface BannerProps {
@@ -157,7 +158,7 @@ export function Offers({ agent, item }: { agent: Agent; item?: Item }) {
   useScreenPop(item);
   // An older router offers several at once.
   const text = offers.find((offer) => !isCall(offer));
-  return (
+  const banners = () => (
     <>
       {isRinging(item, call) && (
         <Banner
@@ -181,6 +182,12 @@ export function Offers({ agent, item }: { agent: Agent; item?: Item }) {
           <ConversationOffer agent={agent} item={text} />
         </Boundary>
       )}
+    </>
+  );
+  return (
+    <>
+      {banners()}
+      {(isRinging(item, call) || text) && <AboveDialog>{banners()}</AboveDialog>}
     </>
   );
 }

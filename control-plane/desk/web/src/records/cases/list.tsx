@@ -17,11 +17,11 @@ function Cases({ view, number }: { view: string; number: string }) {
   });
   const columns: Columns<Case> = {
     [t("Case")]: ({ id, number, subject }) => (
-      <p class="truncate excerpt">
+      <div class="truncate excerpt">
         <a class="medium" href={url`/cases/${id}`}>
           <span class="muted num">#{number}</span> <bdi>{subject}</bdi>
         </a>
-      </p>
+      </div>
     ),
     [t("Customer")]: ({ contact_name }) => <bdi>{contact_name || t("Visitor")}</bdi>,
     [t("Type")]: ({ type }) => types[type]?.title ?? type,

@@ -121,7 +121,12 @@ export function DuplicatesPage() {
         />
       </Card>
       {(merges.pager || Boolean(merges.data?.items.length)) && (
-        <Card title={t("Merged by the upgrade")}>
+        <Card
+          title={t("Merged by the upgrade")}
+          footer={t(
+            "Mail from a known address used to create a second contact. Undo a merge if these are two people.",
+          )}
+        >
           <ListTable
             query={merges}
             label={t("Merged by the upgrade")}

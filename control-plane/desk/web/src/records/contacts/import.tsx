@@ -16,7 +16,7 @@ export const contactFieldNames = (): Record<Exclude<Schemas["ImportField"], "ign
   language: t("Language"),
   time_zone: t("Time zone"),
   tags: t("Tags"),
-  vip: t("Priority"),
+  vip: "VIP",
   minor: t("Minor"),
   consent: t("Consent to calls"),
   do_not_call: t("Refusal of calls"),

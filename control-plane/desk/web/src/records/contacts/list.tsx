@@ -106,7 +106,7 @@ export function ContactDialog({ member, isMinor, onSaved }: EditProps) {
         <textarea class="input" name="fields" rows={2} defaultValue={fields.join("\n")} />
       </label>
       <div class="halves">
-        <Check label={t("Priority")} name="is_vip" checked={profile?.is_vip} />
+        <Check label="VIP" name="is_vip" checked={profile?.is_vip} />
         <Check label={t("Minor")} name="is_minor" checked={isMinor} />
       </div>
     </FormDialog>
@@ -137,7 +137,7 @@ export function ContactsPage() {
     [t("Company")]: ({ profile }) => <bdi>{profile.company}</bdi>,
     [t("Language")]: ({ profile }) => languageName(profile.language),
     [t("Tags")]: ({ profile }) =>
-      [profile.is_vip && t("Priority"), ...profile.tags].filter(Boolean).join(", "),
+      [profile.is_vip && "VIP", ...profile.tags].filter(Boolean).join(", "),
     [t("Last active")]: (contact) => moment(contact.active_at),
   };
   const tools: Children = (

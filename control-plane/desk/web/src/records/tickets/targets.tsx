@@ -1,6 +1,6 @@
 // The queues and colleagues to whom a call or a conversation can be passed.
 import { useState } from "preact/hooks";
-import { Input, type State, Status } from "ui";
+import { Callout, Input, type State, Status } from "ui";
 import { SLOW } from "ui/query";
 import { me, type Schemas, useQuery } from "../../platform/api";
 import type { Values } from "../../platform/form";
@@ -18,7 +18,13 @@ interface Row {
   state?: State;
   load?: string;
   isAbsent: boolean;
+  /** The router has no connection to this colleague, as to every supervisor who is no agent. */
+  isDisconnected?: boolean;
 }
+
+/** An instance of 0.3.0 says only who takes calls. */
+export const canOwn = (colleague: Schemas["Colleague"]) =>
+  colleague.takes_conversations || colleague.takes_calls;
 
 export const useTargets = () => ({
   queues: useQuery("GET /v1/centre", {}, 6 * SLOW).data?.queues ?? [],
@@ -45,17 +51,20 @@ function describeQueue({ name, open }: Schemas["Queue"], presence?: Schemas["Pre
 }
 
 function describeColleague(
-  { id, name }: Schemas["Colleague"],
+  { id, name, takes_calls }: Schemas["Colleague"],
   presence?: Schemas["PresenceView"],
 ): Row {
+  const target = { agent: id };
+  if (!takes_calls) return { target, name, isAbsent: false, isDisconnected: true };
   const now = presence?.items.find((agent) => agent.id === id);
   const status = statusOf(now ?? { status: "offline", reason: null });
   return {
-    target: { agent: id },
+    target,
     name,
     state: presence && (now?.calls ? { tone: "busy", word: t("On call") } : status),
     load: now?.conversations ? t("{0} conversations", now.conversations) : "",
     isAbsent: Boolean(presence) && (now?.status ?? "offline") === "offline",
+    isDisconnected: presence && !now,
   };
 }
 
@@ -64,26 +73,34 @@ const rank = ({ isAbsent, state }: Row) => (isAbsent ? 2 : state?.tone === "ok" 
 interface TargetFieldProps {
   /** A call needs somebody now. A conversation can wait for a closed queue or an absent colleague. */
   isCall?: boolean;
+  isChat?: boolean;
   /** Not offered. */
   except?: string | null;
 }
 
 /** A field of a form, which `readTarget` reads. While desk is down, it shows no presence. */
-export function TargetField({ isCall, except = me.value?.user?.id }: TargetFieldProps) {
+export function TargetField({ isCall, isChat, except = me.value?.user?.id }: TargetFieldProps) {
   const { queues, colleagues } = useTargets();
   const query = useQuery("GET /v1/presence", {}, PRESENCE_INTERVAL_MS);
   const presence = query.error ? undefined : query.data;
   const [words, setWords] = useState("");
   const [chosen, setChosen] = useState("");
+  const describe = (isListed: (colleague: Schemas["Colleague"]) => boolean) =>
+    colleagues
+      .filter((colleague) => colleague.id !== except && isListed(colleague))
+      .map((colleague) => describeColleague(colleague, presence));
   const groups = {
     [t("Queues")]: queues.map((queue) => describeQueue(queue, presence)),
-    [t("Agents")]: colleagues
-      .filter(({ id, takes_calls }) => takes_calls && id !== except)
-      .map((colleague) => describeColleague(colleague, presence)),
+    [t("Agents")]: describe(({ takes_calls }) => takes_calls),
+    [t("Supervisors")]: describe((other) => !isCall && !other.takes_calls && canOwn(other)),
   };
   const fits = ({ name }: Row) =>
     name.toLocaleLowerCase().includes(words.trim().toLocaleLowerCase());
   const found = Object.values(groups).flat().filter(fits);
+  const selected =
+    found.length === 1 ? found[0] : found.find((row) => JSON.stringify(row.target) === chosen);
+  // An outsourced agent learns nobody's presence.
+  const mayReturn = isChat && selected?.isDisconnected && !me.value?.user?.rights.is_outsourced;
   const option = (row: Row) => {
     const value = JSON.stringify(row.target);
     const isDisabled = isCall && row.isAbsent;
@@ -126,6 +143,14 @@ export function TargetField({ isCall, except = me.value?.user?.id }: TargetField
             : [];
         })}
       </div>
+      {mayReturn && (
+        <Callout tone="warn">
+          {t(
+            "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.",
+            selected.name,
+          )}
+        </Callout>
+      )}
     </div>
   );
 }

@@ -341,6 +341,7 @@ export const catalogue: Catalogue = {
   "Free agents": "Agentes libres",
   From: "Desde",
   "Gets its mail": "Recibe su correo",
+  "Go back": "Volver",
   "Goals, teams and leave": "Objetivos, equipos y ausencias",
   Greeting: "Saludo",
   "Group by": "Agrupar por",
@@ -465,6 +466,8 @@ export const catalogue: Catalogue = {
   "Machine translation": "Traducción automática",
   "Machine translation makes mistakes. Confirm names and amounts.":
     "La traducción automática comete errores. Confirme nombres e importes.",
+  "Mail from a known address used to create a second contact. Undo a merge if these are two people.":
+    "El correo de una dirección conocida creaba un segundo contacto. Deshaga la combinación si son dos personas.",
   "Many short calls": "Muchas llamadas cortas",
   "Mark all as read": "Marcar todas como leídas",
   "Mark as failed": "Marcar como fallido",
@@ -743,6 +746,7 @@ export const catalogue: Catalogue = {
   "Resolved conversation": "Resuelta",
   "Resolved conversations": "Resueltas",
   "Resolved today": "Resueltas hoy",
+  "Resolved: {0}": "Resuelta: {0}",
   "Respond {0}": "Responder {0}",
   "Response time": "Tiempo de respuesta",
   Result: "Resultado",
@@ -860,6 +864,7 @@ export const catalogue: Catalogue = {
   Suggestions: "Sugerencias",
   Supervise: "Supervisión",
   Supervisor: "Supervisor",
+  Supervisors: "Supervisores",
   "Suspected spam": "Posible llamada no deseada",
   System: "Sistema",
   "System default": "Predeterminado del sistema",
@@ -1106,6 +1111,8 @@ export const catalogue: Catalogue = {
   "{0} is consulting you.": "{0} le está consultando.",
   "{0} is larger than 25 MB.": "{0} supera los 25 MB.",
   "{0} is not a number that this phone can reach.": "Este teléfono no puede llamar al número {0}.",
+  "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.":
+    "{0} no tiene conexión como agente, así que un chat abierto puede volver a su cola. Para pedir ayuda, mencione a esta persona en una nota.",
   "{0} is on a do-not-call list: {1}.": "{0} está en una lista de exclusión: {1}.",
   "{0} is typing": "{0} está escribiendo",
   "{0} is typing a note": "{0} está escribiendo una nota",

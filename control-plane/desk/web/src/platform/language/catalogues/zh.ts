@@ -334,6 +334,7 @@ export const catalogue: Catalogue = {
   "Free agents": "空闲坐席",
   From: "从",
   "Gets its mail": "其邮件归入该联系人",
+  "Go back": "返回",
   "Goals, teams and leave": "目标、团队和休假",
   Greeting: "问候语",
   "Group by": "分组方式",
@@ -455,6 +456,8 @@ export const catalogue: Catalogue = {
   "Machine translation": "机器翻译",
   "Machine translation makes mistakes. Confirm names and amounts.":
     "机器翻译可能出错，请核对姓名和金额。",
+  "Mail from a known address used to create a second contact. Undo a merge if these are two people.":
+    "以前，来自已知地址的邮件会另建一个联系人。如果是两个人，请撤销合并。",
   "Many short calls": "多次短通话",
   "Mark all as read": "全部标为已读",
   "Mark as failed": "标为未通过",
@@ -727,6 +730,7 @@ export const catalogue: Catalogue = {
   "Resolved conversation": "已解决",
   "Resolved conversations": "已解决",
   "Resolved today": "今日已解决",
+  "Resolved: {0}": "已解决：{0}",
   "Respond {0}": "{0}须响应",
   "Response time": "响应时间",
   Result: "结果",
@@ -840,6 +844,7 @@ export const catalogue: Catalogue = {
   Suggestions: "建议",
   Supervise: "监管",
   Supervisor: "主管",
+  Supervisors: "主管",
   "Suspected spam": "疑似骚扰电话",
   System: "跟随系统",
   "System default": "系统默认",
@@ -1071,6 +1076,8 @@ export const catalogue: Catalogue = {
   "{0} is consulting you.": "{0} 正在向你咨询。",
   "{0} is larger than 25 MB.": "{0} 超过 25 MB。",
   "{0} is not a number that this phone can reach.": "此电话无法拨通号码 {0}。",
+  "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.":
+    "{0} 未以坐席身份连接，进行中的聊天可能会退回队列。如需协助，请在备注中提及对方。",
   "{0} is on a do-not-call list: {1}.": "{0} 在免打扰名单中：{1}。",
   "{0} is typing": "{0} 正在输入",
   "{0} is typing a note": "{0} 正在输入备注",
