@@ -156,4 +156,10 @@ async fn an_office_logs_in_at_once(site: Site) {
     for reply in futures_util::future::join_all(emails.iter().map(log_in)).await {
         reply.ok();
     }
+    let guess = |email| {
+        site.anybody.send("POST /auth/password", json!({ "email": email, "password": "guess" }))
+    };
+    futures_util::future::join_all(emails.iter().map(guess)).await;
+    advance_clock(10 * SECOND);
+    log_in(&emails[0]).await.refused(429, "THROTTLED");
 }

@@ -178,7 +178,9 @@ async fn a_repeated_post_changes_nothing(site: Site) {
 
 async fn card_numbers_are_masked_in_contacts_cases_and_names(site: Site) {
     const CARD: &str = "4111 1111 1111 1111";
-    const ORDER: &str = "4111 1111 1111 1112";
+    // All but the first have a card's prefix and checksum.
+    const ORDER: &str =
+        "4111 1111 1111 1112, 4915112345678, 302-1234567-1234565, PXL_20240115_123456786";
     let fields = json!({ "paid with": CARD, CARD: "card", "order": ORDER });
     let profile = json!({ "name": CARD, "company": CARD, "tags": [CARD], "fields": fields });
     let contact = site.contact(profile).await;

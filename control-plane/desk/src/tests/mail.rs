@@ -106,8 +106,13 @@ async fn a_mail_with_too_many_parts_or_headers_is_kept_unparsed() {
     let mixed = |boundary| format!("Content-Type: multipart/mixed; boundary={boundary}");
     let parts = |count| "--a\n\n\n".repeat(count);
     let forwarded = format!("{}\n\n{}", mixed("a"), parts(50_000));
-    let encoded = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, &forwarded);
+    let encode =
+        |text: &str| base64::Engine::encode(&base64::engine::general_purpose::STANDARD, text);
     let message = "Content-Type: message/rfc822";
+    let encoded = format!("{message}\nContent-Transfer-Encoding: base64");
+    let hidden = format!("--b--\n--a\n{encoded}\n\n{}\n--a--\n", encode(&forwarded));
+    let forwards = format!("--a\n{message}\n\nSubject: a\n\nb\n").repeat(1_000);
+    let padded = format!("{}\n\n{forwards}{}\n--a--\n", mixed("a"), "b".repeat(200_000));
     for (head, body) in [
         (mixed("a"), parts(50_000)),
         (mixed("a"), "x--a\n\n".repeat(50_000)),
@@ -115,7 +120,9 @@ async fn a_mail_with_too_many_parts_or_headers_is_kept_unparsed() {
         (mixed("a"), format!("--a\nTo: {}\n\n", "a,".repeat(600_000))),
         (mixed("b"), format!("--b\n{message}\n\n{}\n\n--b--\n{}", mixed("a"), parts(50_000))),
         (mixed("b"), format!("--b\n{}\n\n", mixed("absent")).repeat(1_000)),
-        (format!("{message}\nContent-Transfer-Encoding: base64"), encoded),
+        (mixed("b"), format!("--b\n{message}\n\n{}\n\n{hidden}", mixed("a"))),
+        (encoded.clone(), encode(&forwarded)),
+        (encoded, encode(&padded)),
         (format!("From: Sample <a@example.org>\n{}b:", "a:\n".repeat(500_000)), String::new()),
     ] {
         let mail = parse(&head, body.as_bytes()).await;
@@ -126,6 +133,8 @@ async fn a_mail_with_too_many_parts_or_headers_is_kept_unparsed() {
     let report = "-- a line of a report --\n".repeat(100_000);
     let ordinary = parse(&mixed("a"), format!("{}{report}--a--\n", parts(40)).as_bytes()).await;
     assert_eq!(ordinary.content.problem, None);
+    let siblings = format!("--a\n{message}\n\nSubject: a\n\nb\n").repeat(30) + "--a--\n";
+    assert_eq!(parse(&mixed("a"), siblings.as_bytes()).await.content.problem, None);
 }
 
 pub(super) const PASSED: &str = "Authentication-Results: mx.example.com; spf=pass;\n dmarc=pass (p=reject) header.from=example.org";

@@ -56,9 +56,9 @@ struct Cursor {
     first_new_uid: u32,
     created_at: Timestamp,
     read_at: Timestamp,
-    /// How often reading the next mail has begun without ending.
+    /// The UID of the last mail that desk has begun to read, and how often that did not end.
     #[serde(default)]
-    interruptions: u8,
+    interrupted: (u32, u8),
 }
 
 impl Cursor {
@@ -231,16 +231,16 @@ async fn store_counted(
     summary: &Fetch,
     cursor: &mut Cursor,
 ) -> Result<()> {
-    let earlier = cursor.interruptions;
-    cursor.interruptions = earlier.saturating_add(1);
+    let uid = summary.uid.unwrap_or(cursor.last_uid);
+    let earlier = if cursor.interrupted.0 == uid { cursor.interrupted.1 } else { 0 };
+    cursor.interrupted = (uid, earlier.saturating_add(1));
     cursor.commit(link).await?;
     if let Err(error) = store(link, policy, session, summary, earlier >= INTERRUPTIONS_MAX).await {
         // An outage of the server or of the files says nothing about the mail.
-        cursor.interruptions = earlier;
+        cursor.interrupted = (uid, earlier);
         return cursor.commit(link).await.and(Err(error));
     }
-    cursor.interruptions = 0;
-    cursor.last_uid = summary.uid.unwrap_or(cursor.last_uid);
+    cursor.last_uid = uid;
     Ok(())
 }
 
@@ -311,7 +311,7 @@ async fn follow(link: &Link<'_>, email: &Email, holder: &str) -> Result<()> {
         cursor = Cursor {
             folder: identity,
             last_uid: 0,
-            interruptions: 0,
+            interrupted: (0, 0),
             first_new_uid: folder.uid_next.unwrap_or(u32::MAX),
             ..cursor
         };

@@ -57,7 +57,7 @@ fn keep_original(content: &mut Content, mail: &Mail, why: &str) {
     content.attachments.push(Attachment::new("original.eml", "", mail.raw.clone()));
 }
 
-pub(super) fn has_type(part: &MessagePart<'_>, name: &str) -> bool {
+fn has_type(part: &MessagePart<'_>, name: &str) -> bool {
     media_type(part).eq_ignore_ascii_case(name)
 }
 

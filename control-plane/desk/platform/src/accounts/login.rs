@@ -16,7 +16,7 @@ use super::totp;
 use crate::access::credentials::{Credential, Kind, begin_session};
 use crate::access::users::User;
 use crate::access::{SESSION_COOKIE, set_cookie};
-use crate::error::{invalid, refuse};
+use crate::error::{Refusal, invalid, refuse};
 use crate::http::limits::{Admission, Rate};
 use crate::http::{Api, Context, Done, Empty, NoParams, WithCookie};
 use crate::roles::Scope;
@@ -95,10 +95,6 @@ async fn is_password(
     stored: Option<String>,
     password: String,
 ) -> Result<bool> {
-    let _permit = LOGINS.try_acquire().map_err(|_| {
-        telemetry::count_drop("login");
-        too_many("there are too many logins at once")
-    })?;
     count_attempt(desk, email).await?;
     let Some(stored) = stored else { return hash_password(password).await.map(|_| false) };
     with_argon2(move |argon2| {
@@ -187,15 +183,17 @@ async fn find_by_password(desk: &Desk, email: &str, password: String) -> Result<
 
 async fn log_in(cx: Context, _: NoParams, login: Login) -> Result<WithCookie> {
     let admission = cx.state::<Admission>();
-    let logins = &admission.logins;
-    logins.check(&cx.client_address, WRONG_PASSWORDS)?;
+    admission.logins.check(&cx.client_address, WRONG_PASSWORDS)?;
+    let _permit = LOGINS.try_acquire().map_err(|_| {
+        telemetry::count_drop("login");
+        too_many("there are too many logins at once")
+    })?;
     let email = login.email.trim().to_lowercase();
-    let user = match find_by_password(&cx, &email, login.password).await {
-        Ok(user) => user,
-        Err(error) => {
-            return logins.take(cx.client_address.clone(), WRONG_PASSWORDS).and(Err(error));
-        }
-    };
+    let found = find_by_password(&cx, &email, login.password).await;
+    if found.as_ref().is_err_and(anyhow::Error::is::<Refusal>) {
+        admission.logins.charge(cx.client_address.clone(), WRONG_PASSWORDS);
+    }
+    let user = found?;
     let mut db = cx.store.write().await?;
     if let Some(sealed) = &user.secrets.totp {
         let secret: String = cx.keys.master.open(&user.id, sealed)?;

@@ -7,6 +7,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
+use crate::access::Principal;
 use crate::access::credentials::{Credential, create_token, find_creator};
 use crate::error::not_found;
 use crate::http::{Api, Context, Done, Empty, Id, List, NoParams};
@@ -62,6 +63,8 @@ async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<Token>> {
 async fn create(cx: Context, _: NoParams, token: NewToken) -> Result<Secret> {
     let mut db = cx.store.write().await?;
     let secret = create_token(&mut db, &token.name, &token.scopes, token.days).await?;
+    // The caller's tokens may have been revoked while it sent the body, or waited for the lock.
+    Principal::authorize(&cx, &cx.headers, Scope::Admin).await?;
     cx.commit(db, "token.create", &token.name).await?;
     Ok(Secret { secret })
 }

@@ -2,10 +2,10 @@
 
 use std::collections::HashMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use axum::body::{Body, Bytes, HttpBody as _};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
@@ -84,33 +84,48 @@ pub fn throttled(what: &'static str) -> anyhow::Error {
     )
 }
 
-impl RateLimiter {
-    /// Refuses as [`Self::take`] would, but takes nothing.
-    pub fn check(&self, key: &str, rate: Rate) -> Result<()> {
-        let buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
-        let limit = now() + rate.burst * rate.interval;
-        match buckets.full_at.get(key) {
-            Some(full_at) if *full_at + rate.interval > limit => Err(throttled(self.what)),
-            _ => Ok(()),
+impl Buckets {
+    fn next_full_at(&self, key: &str, rate: Rate, now: Timestamp) -> Timestamp {
+        self.full_at.get(key).map_or(now, |at| now.max(*at)) + rate.interval
+    }
+
+    fn has_room(&mut self, key: &str, rate: Rate) -> bool {
+        let now = now();
+        if self.full_at.len() >= KEYS_MAX && now > self.pruned_at + SECOND {
+            self.full_at.retain(|_, at| *at > now);
+            self.pruned_at = now;
         }
+        self.next_full_at(key, rate, now) <= now + rate.burst * rate.interval
+            && (self.full_at.len() < KEYS_MAX || self.full_at.contains_key(key))
+    }
+
+    fn charge(&mut self, key: String, rate: Rate) {
+        let full_at = self.next_full_at(&key, rate, now());
+        self.full_at.insert(key, full_at);
+    }
+}
+
+impl RateLimiter {
+    fn buckets(&self) -> MutexGuard<'_, Buckets> {
+        self.buckets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub fn take(&self, key: String, rate: Rate) -> Result<()> {
-        let now = now();
-        let mut buckets = self.buckets.lock().unwrap_or_else(PoisonError::into_inner);
-        if buckets.full_at.len() >= KEYS_MAX && now > buckets.pruned_at + SECOND {
-            buckets.full_at.retain(|_, at| *at > now);
-            buckets.pruned_at = now;
-        }
-        let known = buckets.full_at.get(&key).copied();
-        let full_at = known.unwrap_or(now).max(now) + rate.interval;
-        if full_at > now + rate.burst * rate.interval
-            || (known.is_none() && buckets.full_at.len() >= KEYS_MAX)
-        {
-            return Err(throttled(self.what));
-        }
-        buckets.full_at.insert(key, full_at);
+        let mut buckets = self.buckets();
+        ensure!(buckets.has_room(&key, rate), throttled(self.what));
+        buckets.charge(key, rate);
         Ok(())
+    }
+
+    /// Refuses as [`Self::take`] would, but takes nothing.
+    pub fn check(&self, key: &str, rate: Rate) -> Result<()> {
+        ensure!(self.buckets().has_room(key, rate), throttled(self.what));
+        Ok(())
+    }
+
+    /// Takes beyond the burst too, so requests that have passed [`Self::check`] together all count.
+    pub fn charge(&self, key: String, rate: Rate) {
+        self.buckets().charge(key, rate);
     }
 }
 

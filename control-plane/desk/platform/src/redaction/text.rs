@@ -59,15 +59,21 @@ fn is_card(digits: &[u8]) -> bool {
 }
 
 impl Number {
-    /// An expiry date or another number may stand beside the card's.
     fn has_card(&self) -> bool {
+        is_card(&self.digits) || self.grouped_cards().next().is_some()
+    }
+
+    /// Returns the lengths of the card numbers that are written in one group, or begin with one of four digits.
+    /// An expiry date or another number may stand beside them.
+    fn grouped_cards(&self) -> impl Iterator<Item = usize> {
         let starts = [0].into_iter().chain(self.ends.iter().copied());
-        is_card(&self.digits)
-            || starts.enumerate().any(|(group, start)| {
-                let mut ends = self.ends.iter().skip(group).take(5).peekable();
-                ends.peek().is_some_and(|end| **end == start + 4 || **end >= start + 13)
-                    && ends.any(|end| self.digits.get(start..*end).is_some_and(is_card))
-            })
+        starts.enumerate().flat_map(move |(group, start)| {
+            let ends = self.ends.iter().skip(group).take(5);
+            let fits =
+                self.ends.get(group).is_some_and(|end| *end == start + 4 || *end >= start + 13);
+            let candidates = ends.filter_map(move |end| self.digits.get(start..*end));
+            candidates.filter(move |digits| fits && is_card(digits)).map(<[u8]>::len)
+        })
     }
 
     /// Returns whether it is a telephone number, an IBAN or part of a link, and too short to have a card beside that.
@@ -95,6 +101,15 @@ fn mask_all(text: &str, places: Vec<Range<usize>>) -> String {
 
 pub fn mask_cards(text: &str) -> String {
     mask_all(text, find_cards(text, true))
+}
+
+/// Is stricter, because fields and file names are often identifiers. It leaves other groupings alone, and
+/// 13 digits, which German mobile numbers and EANs have.
+pub fn mask_cards_in_field(text: &str) -> String {
+    let cards = numbers(text).filter(|number| {
+        number.grouped_cards().any(|length| length > 13) && !number.is_other(text)
+    });
+    mask_all(text, cards.map(|number| number.bytes).collect())
 }
 
 /// Returns the bytes of the first words of the line that begins at `start`.

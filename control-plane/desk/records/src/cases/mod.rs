@@ -15,7 +15,7 @@ use desk_platform::error::{check_line, conflict, invalid};
 use desk_platform::events::publish;
 use desk_platform::health::Level;
 use desk_platform::ids::UserId;
-use desk_platform::redaction::text::mask_cards;
+use desk_platform::redaction::text::{mask_cards, mask_cards_in_field};
 use desk_platform::settings::Section as _;
 use desk_platform::store::{Cell, Db, FOR_UPDATE, args};
 use desk_platform::{App, Desk, Timestamp, new_id, now};
@@ -299,7 +299,9 @@ impl Case {
         }
         for (name, value) in &change.fields {
             check_line("fields", name, 100).and(check_line("fields", value, 1_000))?;
-            self.details.fields.insert(mask_cards(name), mask_cards(value.trim()));
+            self.details
+                .fields
+                .insert(mask_cards_in_field(name), mask_cards_in_field(value.trim()));
         }
         self.details.fields.retain(|_, value| !value.is_empty());
         ensure!(

@@ -8,7 +8,7 @@ use anyhow::Result;
 use desk_platform::Desk;
 use desk_platform::events::publish;
 use desk_platform::keys::Keys;
-use desk_platform::redaction::text::mask_cards;
+use desk_platform::redaction::text::mask_cards_in_field;
 use desk_platform::store::{Cell, Db, args};
 use desk_platform::words::excerpt;
 
@@ -87,7 +87,7 @@ pub async fn claim(
     let mut profile = stored.clone();
     let mut claimed = contact.claimed_emails(&desk.keys)?;
     if profile.name.is_empty() {
-        profile.name = excerpt(&mask_cards(name), 200);
+        profile.name = excerpt(&mask_cards_in_field(name), 200);
     }
     if let Some(email) = email.map(str::to_owned)
         && !profile.emails.contains(&email)

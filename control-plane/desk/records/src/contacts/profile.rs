@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Result, ensure};
 use desk_platform::error::{check_line, invalid, read_email, read_language};
-use desk_platform::redaction::text::mask_cards;
+use desk_platform::redaction::text::mask_cards_in_field;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -56,7 +56,7 @@ impl Profile {
     /// Checks each field, and returns the form that is stored, which has no card numbers.
     pub fn normalize(&self, country: Option<&str>) -> Result<Self> {
         let line = |field, text: &str, chars_max| {
-            check_line(field, text, chars_max).map(|()| mask_cards(text.trim()))
+            check_line(field, text, chars_max).map(|()| mask_cards_in_field(text.trim()))
         };
         let language = match self.language.trim() {
             "" => String::new(),

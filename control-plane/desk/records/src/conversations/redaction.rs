@@ -19,7 +19,7 @@ pub(super) fn mask(incoming: &mut Incoming, packs: &Packs) {
     let from = incoming.content.mail.iter_mut().flat_map(|headers| &mut headers.from);
     let files = incoming.content.attachments.iter_mut().map(|file| &mut file.name);
     for name in from.map(|it| &mut it.name).chain(files).chain([&mut incoming.sender.name]) {
-        *name = text::mask_cards(name);
+        *name = text::mask_cards_in_field(name);
     }
     let masked = text::mask(&incoming.content.text, packs);
     set_text(&mut incoming.content, masked);

@@ -1,6 +1,6 @@
 //! One row as a contact. An optional value that does not fit is left out with a note.
 
-use desk_platform::redaction::text::mask_cards;
+use desk_platform::redaction::text::mask_cards_in_field;
 use desk_platform::words::excerpt;
 use desk_platform::{DAY, Timestamp, now};
 use jiff::tz::TimeZone;
@@ -165,7 +165,7 @@ impl Row {
     fn add(&mut self, heading: &str, value: Profile) {
         let Profile { name, company, tags, fields, .. } = &value;
         let mut texts = [name, company].into_iter().chain(tags).chain(fields.values());
-        if texts.any(|text| mask_cards(text) != *text) {
+        if texts.any(|text| mask_cards_in_field(text) != *text) {
             self.notes.push(format!("a card number in {heading} is masked"));
         }
         match value.normalize(None) {

@@ -278,8 +278,11 @@ async fn upload(
         &cx,
     )?;
     let media_type = cx.headers.get("content-type").and_then(|value| value.to_str().ok());
-    let file =
-        Attachment::new(&redaction::text::mask_cards(&name), media_type.unwrap_or_default(), bytes);
+    let file = Attachment::new(
+        &redaction::text::mask_cards_in_field(&name),
+        media_type.unwrap_or_default(),
+        bytes,
+    );
     Ok(Done { id: attachments::upload(&cx, &id, file).await? })
 }
 
