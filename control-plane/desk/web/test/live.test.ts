@@ -29,3 +29,16 @@ test("with a router of 0.3.0, Live counts chats neither as calls nor in other qu
     ],
   );
 });
+
+test("Live shows the chats of another service, and counts its own only once", () => {
+  const chat = { waiting: 10, ringing: 0, oldest_s: 9, overdue: 0, in_progress: 1, free: 0 };
+  const queues = new Map([["support", { name: "support", channels: { chat } }]]);
+  const centre = { queues, agents: new Map() } as unknown as Centre;
+  for (const open of [[], [{ ...chats, waiting: 10, in_progress: 1 }]]) {
+    const lines = linesOf({ centre, open, hours: [], channels: [], now: 10_000 });
+    assert.deepEqual(
+      lines.map((line) => `${line.channel} ${line.waiting}`),
+      ["voice 0", "chat 10"],
+    );
+  }
+});

@@ -99,7 +99,12 @@ function textLine(
 
 /** Returns each queue's calls, and the channels that have had work in it today. */
 export function linesOf(sources: Sources): Line[] {
-  const { centre, open, hours } = sources;
+  const { centre, open, hours, channels } = sources;
+  const own = new Set(
+    [...channels.map(({ kind }) => kind), ...open.map(({ medium }) => medium)].map((kind) =>
+      kind === "email" ? "email" : "chat",
+    ),
+  );
   const texts = [
     ...open.map(({ queue, channel }) => ({ queue, name: channel })),
     ...hours.flatMap(({ queue, channel, channel_name: name }) =>
@@ -114,10 +119,15 @@ export function linesOf(sources: Sources): Line[] {
     if (!status) return lines;
     const waiting = sum(lines, (line) => line.waiting);
     const calls = status.channels ? status.channels.voice : estimateCalls(centre, status, waiting);
-    // Other services may have channels of their own.
+    // Other services may have channels of their own, or the only chats or e-mails.
+    const isOther = (channel: string, { waiting, ringing, in_progress }: Counts) =>
+      channel === "chat" || channel === "email"
+        ? !own.has(channel) && waiting + ringing + in_progress > 0
+        : channel !== "voice";
     const others = Object.entries(status.channels ?? {})
-      .filter(([channel]) => !["voice", "chat", "email"].includes(channel))
+      .filter(([channel, counts]) => isOther(channel, counts))
       .map(([channel, counts]) => routerLine(queue, channel, counts, hours));
-    return [routerLine(queue, "voice", calls ?? {}, hours), ...lines, ...others];
+    const rest = lines.filter(({ text }) => !others.some((it) => it.channel === text?.channel));
+    return [routerLine(queue, "voice", calls ?? {}, hours), ...rest, ...others];
   });
 }

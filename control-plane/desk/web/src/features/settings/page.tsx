@@ -2,7 +2,7 @@ import type { ComponentType } from "preact";
 import { Button, Card, type Columns, dialog, Empty, Status, Table } from "ui";
 import { ONCE, useAction } from "ui/query";
 import { showSecret, Users } from "../../platform/access/users";
-import { request, type Schemas, type Scope, useQuery } from "../../platform/api";
+import { request, type Schemas, type Scope, useQuery, useUserNames } from "../../platform/api";
 import { Documents, SettingsEditor } from "../../platform/documents";
 import { Check, DangerButton, Field, FormDialog, type Values } from "../../platform/form";
 import { moment } from "../../platform/format";
@@ -51,9 +51,11 @@ function TokenDialog() {
 
 function Tokens() {
   const query = useQuery("GET /v1/tokens", {});
+  const nameOf = useUserNames();
   const columns: Columns<Schemas["Token"]> = {
     [t("Name")]: ({ name }) => <b>{name}</b>,
     [t("Scopes")]: ({ scopes }) => scopes.join(", "),
+    [t("Created by")]: ({ created_by }) => (created_by ? nameOf(created_by) : undefined),
     [t("Expires")]: (token) => moment(token.expires_at),
     [`#${t("Action")}`]: ({ name }) => (
       <DangerButton

@@ -209,6 +209,7 @@ export type Message =
   | "Country of national numbers"
   | "Covered"
   | "Create"
+  | "Created by"
   | "Criterion"
   | "Current password"
   | "Customer"

@@ -233,6 +233,7 @@ export const catalogue: Catalogue = {
   "Country of national numbers": "País de los números nacionales",
   Covered: "Cobertura",
   Create: "Crear",
+  "Created by": "Creado por",
   Criterion: "Criterio",
   "Current password": "Contraseña actual",
   Customer: "Cliente",

@@ -228,6 +228,7 @@ export const catalogue: Catalogue = {
   "Country of national numbers": "国内号码所属的国家或地区",
   Covered: "覆盖率",
   Create: "创建",
+  "Created by": "创建者",
   Criterion: "检查项",
   "Current password": "当前密码",
   Customer: "客户",
