@@ -37,7 +37,7 @@ async fn receive_in_task(desk: &Arc<Desk>, request: Request) -> Result<Response>
 async fn receive(desk: &Desk, request: Request) -> Result<Response> {
     let (head, body) = request.into_parts();
     let name = head.uri.path().rsplit('/').next().unwrap_or_default();
-    let channel = Channel::find(desk, &mut desk.store.read().await?, name).await?;
+    let channel = Channel::find_shared(desk, &mut desk.store.read().await?, name).await?;
     let channel = channel.ok_or_else(|| not_found("channel"))?;
     let webhook = Webhook {
         body: read_body(desk, &head, body, BODY_BYTES_MAX).await?,

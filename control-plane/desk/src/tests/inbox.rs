@@ -16,6 +16,7 @@ use super::site::{Client, Reply, Site};
 
 on_both!(
     views_have_their_conversations_and_counts,
+    very_many_conversations_are_counted_in_the_background,
     labels_and_priority_filter_and_sort_a_list,
     pages_of_a_list_miss_and_repeat_nothing,
     a_message_is_unread_and_signalled_only_to_its_owner,
@@ -185,6 +186,24 @@ async fn views_have_their_conversations_and_counts(site: Site) {
     ] {
         anna.ask(&format!("GET /v1/inbox?{query}")).await.refused(400, field);
     }
+}
+
+async fn very_many_conversations_are_counted_in_the_background(site: Site) {
+    let (anna, _) = start(&site).await;
+    site.sql(
+        "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < 20000) \
+         INSERT INTO conversation (id, contact_id, channel, kind, thread, details, state, queue, ticket, \
+         entered_at, priority_s, received, position, created_at, updated_at) \
+         SELECT 'c' || i, '', '', '', 't' || i, '', 'waiting', '', 0, 0, 0, 0, 0, 0, 0 FROM n",
+    )
+    .await;
+    anna.has_counts(json!({ "unassigned": 20_000 })).await;
+    site.sql("UPDATE conversation SET state = 'closed' WHERE id = 'c1'").await;
+    advance_clock(2 * SECOND);
+    let mut stream = Stream::open(&anna, "?kinds=views").await;
+    anna.has_counts(json!({ "unassigned": 20_000 })).await;
+    stream.until("views", "").await;
+    anna.has_counts(json!({ "unassigned": 19_999 })).await;
 }
 
 async fn labels_and_priority_filter_and_sort_a_list(site: Site) {

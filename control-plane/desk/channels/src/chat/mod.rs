@@ -214,9 +214,9 @@ fn routes() -> Router<Arc<Desk>> {
     }
 }
 
-async fn find_channel(desk: &Desk, path: &str) -> Result<Channel> {
+async fn find_channel(desk: &Desk, path: &str) -> Result<Arc<Channel>> {
     let name = path.split('/').nth(2).unwrap_or_default();
-    let channel = Channel::find(desk, &mut desk.store.read().await?, name).await?;
+    let channel = Channel::find_shared(desk, &mut desk.store.read().await?, name).await?;
     channel.filter(|channel| channel.kind == channel::CHAT).ok_or_else(|| not_found("chat"))
 }
 

@@ -1,5 +1,6 @@
 //! The requests of the widget.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -44,7 +45,7 @@ const REQUESTS_OF_MEMBER: Rate = Rate { burst: 200, interval: Duration::from_mil
 const MESSAGES_OF_VISITOR: Rate = Rate { burst: 60, interval: Duration::from_secs(2) };
 
 struct Visitor {
-    channel: Channel,
+    channel: Arc<Channel>,
     sender: Sender,
     language: Option<String>,
     thread: String,
@@ -273,12 +274,10 @@ pub(super) async fn write(desk: &Desk, request: Request) -> Result<Response> {
 pub(super) async fn upload(desk: &Desk, request: Request) -> Result<Response> {
     let (head, body) = request.into_parts();
     let visitor = Visitor::identify(desk, &head).await?;
-    desk.state::<Admission>()
-        .visitors
-        .take(format!("files {}", visitor.client), FILES_OF_ADDRESS)?;
-    visitor.admit(desk).await?;
     let admission = desk.state::<Admission>();
     let _slot = admission.uploads.take("chat", &visitor.client)?;
+    admission.visitors.take(format!("files {}", visitor.client), FILES_OF_ADDRESS)?;
+    visitor.admit(desk).await?;
     let bytes = read_bytes(body, FILE_BYTES_MAX).await.map_err(refusal)?;
     ensure!(!bytes.is_empty(), invalid("", "the file is empty"));
     let media_type = header(&head.headers, "Content-Type").map_err(refusal)?.unwrap_or_default();

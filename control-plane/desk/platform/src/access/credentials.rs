@@ -70,7 +70,7 @@ impl Credential {
             UserRow::COLUMNS
         );
         let values = args![hash(secret), now(), Kind::Session.label(), Kind::LinkSession.label()];
-        let found: Option<(Self, UserRow)> = db.pair(&sql, values).await?;
+        let found: Option<(Self, UserRow)> = db.pairs(&sql, values).await?.pop();
         found.map(|(session, user)| Ok((session, user.into_user()?))).transpose()
     }
 

@@ -173,15 +173,17 @@ impl Db {
         cells.into_iter().next().map(|cells| row::read(&columns, cells)).transpose()
     }
 
-    /// Reads one row into two structs by column name, which saves a round trip.
-    pub async fn pair<A: DeserializeOwned, B: DeserializeOwned>(
+    /// Reads each row into two structs by column name, which saves a round trip.
+    pub async fn pairs<A: DeserializeOwned, B: DeserializeOwned>(
         &mut self,
         sql: &str,
         args: Vec<Cell>,
-    ) -> Result<Option<(A, B)>> {
+    ) -> Result<Vec<(A, B)>> {
         let Rows { columns, cells, .. } = self.execute(sql, args, true).await?;
-        let Some(cells) = cells.into_iter().next() else { return Ok(None) };
-        Ok(Some((row::read(&columns, cells.clone())?, row::read(&columns, cells)?)))
+        let read = |cells: Vec<Cell>| {
+            Ok((row::read(&columns, cells.clone())?, row::read(&columns, cells)?))
+        };
+        cells.into_iter().map(read).collect()
     }
 
     pub async fn exists(&mut self, sql: &str, args: Vec<Cell>) -> Result<bool> {
@@ -226,6 +228,16 @@ impl Db {
     pub async fn lock(&mut self, name: &str) -> Result<()> {
         if self.is_postgres() {
             self.run("SELECT pg_advisory_xact_lock(hashtextextended($1, 0))", args![name]).await?;
+        }
+        Ok(())
+    }
+
+    /// Takes several locks in their order, with one round trip.
+    pub async fn lock_all(&mut self, names: Vec<String>) -> Result<()> {
+        if self.is_postgres() {
+            let lock = |number| format!("pg_advisory_xact_lock(hashtextextended(${number}, 0))");
+            let sql = format!("SELECT {}", Vec::from_iter((1..=names.len()).map(lock)).join(", "));
+            self.run(&sql, names.into_iter().map(Cell::from).collect()).await?;
         }
         Ok(())
     }

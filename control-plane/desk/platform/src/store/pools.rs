@@ -15,9 +15,9 @@ use super::{ACQUIRE_TIMEOUT, Cell, Connection, Db, QUERY_TIMEOUT, args, postgres
 use crate::now;
 
 const SQLITE_READERS: usize = 8;
-/// A long export passes through every reading connection, and fills the cache of each.
-const READER_CACHE_KIB: i64 = 4_000;
-const WRITER_CACHE_KIB: i64 = 32_000;
+/// Every commit empties the caches of the readers.
+const READER_CACHE_KIB: i64 = 2_000;
+const WRITER_CACHE_KIB: i64 = 16_000;
 
 #[derive(Clone)]
 enum Pool {

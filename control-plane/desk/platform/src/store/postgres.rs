@@ -68,13 +68,14 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) async fn open(pool: PgPool, begin: Option<&'static str>) -> Result<Self> {
-        let open = async {
-            match begin {
-                Some(begin) => pool.begin_with(begin).await.map(Session::Transaction),
-                None => pool.acquire().await.map(Session::Plain),
+        // These futures are large, and each wrapper would copy them.
+        let mut closed = pool.close_event();
+        let session = match begin {
+            Some(begin) => {
+                Session::Transaction(closed.do_until(Box::pin(pool.begin_with(begin))).await??)
             }
+            None => Session::Plain(closed.do_until(Box::pin(pool.acquire())).await??),
         };
-        let session = pool.close_event().do_until(open).await??;
         Ok(Self { session, pool })
     }
 
@@ -110,7 +111,7 @@ impl Connection {
 
     pub(super) async fn commit(self) -> Result<()> {
         let Session::Transaction(transaction) = self.session else { return Ok(()) };
-        Ok(self.pool.close_event().do_until(transaction.commit()).await??)
+        Ok(self.pool.close_event().do_until(Box::pin(transaction.commit())).await??)
     }
 }
 
@@ -119,6 +120,7 @@ fn read_cells(row: &PgRow) -> sqlx::Result<Vec<Cell>> {
         let value = row.try_get_raw(index)?;
         match value.type_info().name() {
             _ if value.is_null() => Ok(Cell::Null),
+            "TEXT" => row.try_get_unchecked::<String, _>(index).map(Cell::from),
             "INT2" | "INT4" | "INT8" => row.try_get_unchecked::<i64, _>(index).map(Cell::from),
             _ => row.try_get::<String, _>(index).map(Cell::from),
         }

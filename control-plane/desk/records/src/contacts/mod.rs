@@ -85,6 +85,27 @@ impl Contact {
         db.one("SELECT * FROM contact WHERE id = $1", args![id]).await
     }
 
+    /// Reads the contacts whose ids are in an SQL list, each with whether it is a whole person.
+    pub(crate) async fn select(
+        db: &mut Db,
+        ids: &str,
+        args: Vec<Cell>,
+    ) -> Result<Vec<(Self, bool)>> {
+        #[derive(Deserialize)]
+        struct Merged {
+            merged_count: i64,
+        }
+        let sql = format!(
+            "SELECT *, (SELECT COUNT(*) FROM contact WHERE merged_into = k.id) AS merged_count \
+             FROM contact AS k WHERE id IN ({ids})"
+        );
+        let read = |(contact, Merged { merged_count }): (Self, _)| {
+            let is_alone = merged_count == 0 && contact.merged_into.is_none();
+            (contact, is_alone)
+        };
+        Ok(db.pairs(&sql, args).await?.into_iter().map(read).collect())
+    }
+
     /// Reads a contact, and keeps others from changing or erasing it until the commit.
     pub async fn lock(db: &mut Db, id: &ContactId) -> Result<Option<Self>> {
         db.one("SELECT * FROM contact WHERE id = $1 FOR UPDATE", args![id]).await
@@ -311,18 +332,21 @@ pub struct Person {
 impl Person {
     /// `id` may be that of any member.
     pub async fn find(db: &mut Db, id: &ContactId) -> Result<Option<Self>> {
-        #[derive(Deserialize)]
-        struct Merged {
-            merged_count: i64,
-        }
-        let sql = "SELECT *, (SELECT COUNT(*) FROM contact WHERE merged_into = $1) AS merged_count \
-                   FROM contact WHERE id = $1";
-        match db.pair::<Contact, _>(sql, args![id]).await? {
-            Some((root, Merged { merged_count: 0 })) if root.merged_into.is_none() => {
-                Ok(Some(Self { root, merged: Vec::new() }))
-            }
-            Some((member, _)) => Self::of(db, member).await,
-            None => Ok(None),
+        let Some((member, is_alone)) = Contact::select(db, "$1", args![id]).await?.pop() else {
+            return Ok(None);
+        };
+        Self::of_selected(db, member, is_alone).await
+    }
+
+    /// Takes a result of [`Contact::select`].
+    pub(crate) async fn of_selected(
+        db: &mut Db,
+        member: Contact,
+        is_alone: bool,
+    ) -> Result<Option<Self>> {
+        match is_alone {
+            true => Ok(Some(Self { root: member, merged: Vec::new() })),
+            false => Self::of(db, member).await,
         }
     }
 

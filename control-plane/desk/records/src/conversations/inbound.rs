@@ -46,12 +46,12 @@ pub async fn receive(desk: &Desk, channel: &Channel, mut incoming: Incoming) -> 
     store_files(desk, &mut incoming.content).await?;
     let mut db = desk.store.write().await?;
     let identity = desk.keys.hash("address", &incoming.sender.identity(&channel.name));
-    db.lock(&thread_hash(desk, &channel.name, &incoming.sender.address, "")).await?;
+    let mut locks =
+        vec![thread_hash(desk, &channel.name, &incoming.sender.address, ""), identity.clone()];
     // Calls, too, lock the number before its contact.
-    db.lock(&identity).await?;
-    for phone in incoming.sender.phone.iter().flat_map(|phone| forms_of(phone)) {
-        db.lock(&phone_hash(&desk.keys, &phone)).await?;
-    }
+    let phones = incoming.sender.phone.iter().flat_map(|phone| forms_of(phone));
+    locks.extend(phones.map(|phone| phone_hash(&desk.keys, &phone)));
+    db.lock_all(locks).await?;
     if is_known(&mut db, &provider_id).await? || mail::filing::is_own(&mut db, &incoming).await? {
         telemetry::count_message(&channel.name, "duplicate");
         return Ok(());
@@ -126,8 +126,9 @@ async fn place(
     let Incoming { sender, thread, content, .. } = incoming;
     let phone = sender.phone.as_ref().map(|phone| phone_hash(&desk.keys, phone));
     let sql = "SELECT id FROM tombstone WHERE id IN ($1, $2) AND erased_at >= $3";
-    let sent_at = content.sent_at.unwrap_or_else(now);
-    if db.exists(sql, args![identity, &phone, sent_at]).await? {
+    if let Some(sent_at) = content.sent_at
+        && db.exists(sql, args![identity, &phone, sent_at]).await?
+    {
         return Ok(None);
     }
     let hash = |address: &String| thread_hash(desk, &channel.name, address, thread);

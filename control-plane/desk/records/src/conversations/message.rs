@@ -249,9 +249,12 @@ impl Conversation {
         before: (i64, &str),
         limit: i64,
     ) -> Result<Vec<Message>> {
-        let sql = "SELECT * FROM message WHERE conversation_id = $1 AND (position, id) < ($2, $3) \
-            ORDER BY position DESC, id DESC LIMIT $4";
-        let rows = db.all(sql, args![&self.id, before.0, before.1, limit]).await?;
+        // PostgreSQL keeps planning a query anew whose limit is a parameter.
+        let sql = format!(
+            "SELECT * FROM message WHERE conversation_id = $1 AND (position, id) < ($2, $3) \
+             ORDER BY position DESC, id DESC LIMIT {limit}"
+        );
+        let rows = db.all(&sql, args![&self.id, before.0, before.1]).await?;
         rows.into_iter().rev().map(|message| self.decrypt(message)).collect()
     }
 }

@@ -60,7 +60,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(600);
 pub fn register(app: &mut App) {
     app.routes(api::routes);
     mail::register(app);
-    app.document(channel::DOCUMENT, 100, channel::check);
+    app.document(channel::DOCUMENT, channel::COUNT_MAX, channel::check);
     app.job::<outbound::SendMessage>();
     app.job::<outbound::ApplyReceipt>();
     app.job::<attachments::FetchAttachment>();

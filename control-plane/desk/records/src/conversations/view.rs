@@ -7,7 +7,7 @@ use desk_platform::Timestamp;
 use desk_platform::error::{forbidden, not_found};
 use desk_platform::http::Context;
 use desk_platform::ids::UserId;
-use desk_platform::store::{Cell, Db, placeholders};
+use desk_platform::store::{Cell, Db, args, placeholders};
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -70,11 +70,21 @@ impl Conversation {
         Ok(found)
     }
 
-    pub async fn view(&self, cx: &Context, db: &mut Db) -> Result<ConversationView> {
-        let person =
-            Person::of(db, self.contact.clone()).await?.ok_or_else(|| not_found("contact"))?;
-        let mut labels = labels::of_conversations(db, std::slice::from_ref(&self.id)).await?;
-        self.view_with(cx, person, labels.remove(&self.id).unwrap_or_default())
+    /// Finds a conversation that the caller may read.
+    pub(crate) async fn find_with_view(
+        cx: &Context,
+        db: &mut Db,
+        id: &ConversationId,
+    ) -> Result<(Self, ConversationView)> {
+        let absent = || not_found("conversation");
+        let row = db.one("SELECT * FROM conversation WHERE id = $1", args![id]).await?;
+        let row: Row = row.ok_or_else(absent)?;
+        let person = Person::find(db, &row.contact_id).await?.ok_or_else(absent)?;
+        let contact = person.member(&row.contact_id).ok_or_else(absent)?.clone();
+        let found = Self::check_readable(Some(Self::open(cx, row, contact)?), cx)?;
+        let mut labels = labels::of_conversations(db, std::slice::from_ref(id)).await?;
+        let view = found.view_with(cx, person, labels.remove(id).unwrap_or_default())?;
+        Ok((found, view))
     }
 
     fn view_with(
@@ -136,27 +146,20 @@ pub async fn views(
     let rows: Vec<Row> =
         db.all(&format!("SELECT * FROM conversation WHERE id IN ({marks})"), values()).await?;
     let of_rows = format!("SELECT contact_id FROM conversation WHERE id IN ({marks})");
-    let contacts: Vec<Contact> =
-        db.all(&format!("SELECT * FROM contact WHERE id IN ({of_rows})"), values()).await?;
-    let sql = format!(
-        "SELECT id FROM contact AS c WHERE id IN ({of_rows}) \
-         AND (merged_into IS NOT NULL OR EXISTS (SELECT 1 FROM contact WHERE merged_into = c.id))"
-    );
-    let merged: Vec<ContactId> = db.all(&sql, values()).await?;
+    let contacts = Contact::select(db, &of_rows, values()).await?;
     let mut labels = labels::of_conversations(db, ids).await?;
     let mut rows = BTreeMap::from_iter(rows.into_iter().map(|row| (row.id.clone(), row)));
     let mut views = Vec::new();
     for row in ids.iter().filter_map(|id| rows.remove(id)) {
-        let contact = contacts.iter().find(|contact| contact.id == row.contact_id);
+        let contact = contacts.iter().find(|(contact, _)| contact.id == row.contact_id);
         // This instance may lack the key of minors.
-        let Some(contact) = contact.filter(|it| cx.keys.of_class(it.is_minor).is_ok()) else {
+        let Some((contact, is_alone)) =
+            contact.filter(|(it, _)| cx.keys.of_class(it.is_minor).is_ok())
+        else {
             continue;
         };
         let conversation = Conversation::open(cx, row, contact.clone())?;
-        let person = match merged.contains(&contact.id) {
-            true => Person::of(db, contact.clone()).await?,
-            false => Some(Person { root: contact.clone(), merged: Vec::new() }),
-        };
+        let person = Person::of_selected(db, contact.clone(), *is_alone).await?;
         if let Some(person) = person.filter(|_| conversation.is_readable(cx)) {
             let labels = labels.remove(&conversation.id).unwrap_or_default();
             views.push(conversation.view_with(cx, person, labels)?);

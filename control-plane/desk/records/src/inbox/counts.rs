@@ -1,15 +1,16 @@
 //! The numbers beside the views.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Result;
 use desk_platform::http::{Context, Empty, PAGE};
-use desk_platform::store::{Db, args};
-use desk_platform::{DAY, Timestamp, now};
+use desk_platform::store::{Cell, Db, args};
+use desk_platform::{DAY, Desk, Timestamp, now};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, MutexGuard};
 
 use super::filter::{is_readable, sees_minors};
 use super::notifications;
@@ -20,6 +21,8 @@ use crate::ids::ConversationId;
 /// that counting takes, however many pages ask.
 const CONVERSATIONS_PER_MS: u64 = 20;
 const CACHE_LIFETIME_MAX: Duration = Duration::from_secs(8);
+/// With this many open conversations, a request gets the previous counts instead of waiting for new ones.
+const BACKGROUND_COUNT_MIN: u64 = 20_000;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -54,7 +57,7 @@ struct OwnCounts {
     resolved_today: i64,
 }
 
-#[derive(Clone, Default, Serialize, JsonSchema)]
+#[derive(Clone, Default, PartialEq, Serialize, JsonSchema)]
 struct TeamCounts {
     unassigned: u64,
     all: u64,
@@ -70,21 +73,67 @@ struct UnreadConversation {
     unread: i64,
 }
 
-/// The team's counts, each with the time at which it expires.
+#[derive(Default)]
+struct Cached {
+    counts: TeamCounts,
+    expires_at: Timestamp,
+}
+
 #[derive(Default)]
 struct Cache {
-    with_minors: Mutex<(Timestamp, TeamCounts)>,
-    without_minors: Mutex<(Timestamp, TeamCounts)>,
+    with_minors: Mutex<Cached>,
+    without_minors: Mutex<Cached>,
+}
+
+impl Cache {
+    async fn lock(&self, with_minors: bool) -> MutexGuard<'_, Cached> {
+        if with_minors { &self.with_minors } else { &self.without_minors }.lock().await
+    }
+}
+
+impl Cached {
+    async fn count(desk: &Desk, with_minors: bool) -> Result<Self> {
+        let began = now();
+        let counts = TeamCounts::count(desk, "1 = 1", args![], !with_minors).await?;
+        let lifetime = Duration::from_millis(counts.total() / CONVERSATIONS_PER_MS);
+        Ok(Self { counts, expires_at: began + lifetime.min(CACHE_LIFETIME_MAX) })
+    }
+}
+
+/// Counts without making a request wait, and tells the pages if they may have got other numbers.
+async fn refresh(desk: Arc<Desk>, with_minors: bool) {
+    let counted = Cached::count(&desk, with_minors).await;
+    let Ok(new) = counted.inspect_err(|error| tracing::warn!("cannot count the views: {error:#}"))
+    else {
+        return;
+    };
+    let cache = desk.state::<Cache>();
+    let mut cached = cache.lock(with_minors).await;
+    if cached.counts.total() >= BACKGROUND_COUNT_MIN && cached.counts != new.counts {
+        desk.store.changes.signal("views", "");
+    }
+    *cached = new;
+}
+
+pub(super) async fn warm_up(desk: Arc<Desk>) {
+    refresh(desk.clone(), false).await;
+    refresh(desk, true).await;
 }
 
 impl TeamCounts {
-    async fn count(cx: &Context, db: &mut Db) -> Result<Self> {
-        let mut values = args![];
+    const fn total(&self) -> u64 {
+        self.all + self.bot
+    }
+
+    async fn count(
+        desk: &Desk,
+        condition: &str,
+        values: Vec<Cell>,
+        hides_minors: bool,
+    ) -> Result<Self> {
+        let mut db = desk.store.read().await?;
         // Looking up each contact takes longer than the counting, so the minors' conversations are subtracted.
-        let (condition, is_subtracted) = match cx.principal.is_outsourced() {
-            true => (is_readable(cx, &mut values), "1 = 0"),
-            false => ("1 = 1".to_owned(), if sees_minors(cx) { "1 = 0" } else { "k.is_minor = 1" }),
-        };
+        let is_subtracted = if hides_minors { "k.is_minor = 1" } else { "1 = 0" };
         let [waiting, active, bot] = ["waiting", "active", "bot"].map(|state| {
             format!(
                 "(SELECT COUNT(*) FROM conversation AS c WHERE c.state = '{state}' AND {condition}) \
@@ -113,19 +162,23 @@ impl TeamCounts {
 
     async fn current(cx: &Context) -> Result<Self> {
         if cx.principal.is_outsourced() {
-            return Self::count(cx, &mut cx.store.read().await?).await;
+            let mut values = args![];
+            let condition = is_readable(cx, &mut values);
+            return Self::count(cx, &condition, values, false).await;
         }
         let cache = cx.state::<Cache>();
-        let slot = if sees_minors(cx) { &cache.with_minors } else { &cache.without_minors };
+        let with_minors = sees_minors(cx);
         let asked_at = now();
-        let mut slot = slot.lock().await;
-        if slot.0 <= asked_at {
-            let began = now();
-            let counts = Self::count(cx, &mut cx.store.read().await?).await?;
-            let lifetime = Duration::from_millis((counts.all + counts.bot) / CONVERSATIONS_PER_MS);
-            *slot = (began + lifetime.min(CACHE_LIFETIME_MAX), counts);
+        let mut cached = cache.lock(with_minors).await;
+        if cached.expires_at <= asked_at {
+            if cached.counts.total() < BACKGROUND_COUNT_MIN {
+                *cached = Cached::count(cx, with_minors).await?;
+            } else {
+                cached.expires_at = now() + CACHE_LIFETIME_MAX;
+                tokio::spawn(refresh(cx.desk.clone(), with_minors));
+            }
         }
-        Ok(slot.1.clone())
+        Ok(cached.counts.clone())
     }
 }
 

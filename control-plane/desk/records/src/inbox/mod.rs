@@ -37,6 +37,7 @@ pub(crate) fn register(app: &mut App) {
     app.on(notifications::handle_snooze_end);
     app.on(notifications::handle_overdue);
     app.on(notifications::handle_failure);
+    app.task(|desk| Box::pin(counts::warm_up(desk)));
     app.periodic("notifications", reminders::INTERVAL, |desk| {
         Box::pin(reminders::handle_due(desk, now()))
     });

@@ -37,22 +37,22 @@ pub(super) async fn read(
     Page { id, cursor }: Page<ConversationId>,
     _: Empty,
 ) -> Result<ConversationFile> {
-    let mut db = cx.store.snapshot().await?;
-    let conversation =
-        Conversation::check_readable(Conversation::find(&cx, &mut db, &id).await?, &cx)?;
+    // Without a snapshot, the messages can only be newer than the view's `received`, which is safe.
+    let mut db = cx.store.read().await?;
+    let (conversation, view) = Conversation::find_with_view(&cx, &mut db, &id).await?;
     let before = read_position(cursor.as_deref())?;
     let messages = conversation.messages(&mut db, before, MESSAGES_PER_PAGE).await?;
     let oldest = messages.first().filter(|_| messages.len() as i64 == MESSAGES_PER_PAGE);
-    let channel = Channel::find(&cx, &mut db, &conversation.channel).await.ok().flatten();
+    let channel = Channel::find_shared(&cx, &mut db, &conversation.channel).await.ok().flatten();
     Ok(ConversationFile {
-        conversation: conversation.view(&cx, &mut db).await?,
+        conversation: view,
         next: oldest.map(|message| write_cursor(message.position, &message.id)),
         messages: messages
             .into_iter()
             .filter(|message| message.is_readable(&cx.principal))
             .map(|message| MessageView::for_reader(message, &cx))
             .collect(),
-        mail: mail::view(&cx, &mut db, &conversation, channel.as_ref()).await?,
+        mail: mail::view(&cx, &mut db, &conversation, channel.as_deref()).await?,
         reply_until: channel.as_ref().and_then(|channel| conversation.window_end(channel, false)),
         templates: channel.map(|channel| channel.adapter.templates().to_vec()).unwrap_or_default(),
         cases: cases::of_conversation(&cx, &mut db, &id).await?,

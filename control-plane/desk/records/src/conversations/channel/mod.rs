@@ -4,6 +4,9 @@ pub mod adapter;
 pub mod link;
 pub mod policy;
 
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
 use anyhow::{Result, ensure};
 use desk_platform::config::{parse_table, parse_toml};
 use desk_platform::documents::{Document, DocumentKind, Draft};
@@ -21,6 +24,7 @@ use self::policy::{Policy, REPLY_MINUTES_MAX};
 use super::message::TemplateUse;
 
 pub const DOCUMENT: DocumentKind = DocumentKind("channel");
+pub(super) const COUNT_MAX: usize = 100;
 
 /// The kinds whose conversations are routed and delivered in ways of their own.
 pub const CHAT: &str = "chat";
@@ -68,6 +72,10 @@ pub struct Channel {
     pub secret: String,
 }
 
+/// By the fingerprint of the document.
+#[derive(Default)]
+struct Parsed(Mutex<BTreeMap<String, Arc<Channel>>>);
+
 impl Channel {
     fn parse(desk: &Desk, name: &str, text: &str, secret: String) -> Result<Self> {
         let (common, own): (toml::Table, toml::Table) = parse_toml::<toml::Table>(text)?
@@ -108,6 +116,23 @@ impl Channel {
     pub async fn find(desk: &Desk, db: &mut Db, name: &str) -> Result<Option<Self>> {
         let document = Document::find(db, DOCUMENT, name).await?;
         document.map(|document| Self::open(desk, &document)).transpose()
+    }
+
+    /// Does what [`Self::find`] does, but parses a document only once. It is for the requests of each message.
+    pub async fn find_shared(desk: &Desk, db: &mut Db, name: &str) -> Result<Option<Arc<Self>>> {
+        let Some(document) = Document::find(db, DOCUMENT, name).await? else { return Ok(None) };
+        let fingerprint = document.fingerprint();
+        let parsed = desk.state::<Parsed>();
+        let mut parsed = parsed.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(channel) = parsed.get(&fingerprint) {
+            return Ok(Some(channel.clone()));
+        }
+        if parsed.len() >= COUNT_MAX {
+            parsed.clear();
+        }
+        let channel = Arc::new(Self::open(desk, &document)?);
+        parsed.insert(fingerprint, channel.clone());
+        Ok(Some(channel))
     }
 
     pub async fn all(desk: &Desk, db: &mut Db) -> Result<Vec<Self>> {
