@@ -193,11 +193,8 @@ fn long_a_thousand_mails_sent_three_times_appear_once_with_two_instances() {
             "cd {} && mkdir second && cp *.* second",
             dir.path().display()
         ))?;
-        let mut second = Desk::new(
-            &chaos::lab::bin_dir()?,
-            dir.path().join("second"),
-            "127.0.0.1:8446".parse()?,
-        )?;
+        let mut second =
+            Desk::new(&bin_dir()?, dir.path().join("second"), "127.0.0.1:8446".parse()?)?;
         second.edit("desk.toml", |text| text.replace(":8445", ":8446"))?;
         second.environment.clone_from(&first.environment);
         second.serve().await?;
