@@ -33,6 +33,8 @@ STAGES = {
 }
 # Each test of these starts processes or computes for long, and gets a process of its own.
 SPLIT = {"nodes", "shell"}.union(*STAGES.values())
+# desk's scenarios run on each of these databases, as a job of its own.
+ENGINES = ["postgres", "sqlite"]
 # The programs of "unit" that start peers, such as NATS, an S3 server or promtool.
 NEED_PEERS = {"nodes", "shell", "desk"}
 # Programs that only compute, so that no delay can fail them.
@@ -131,8 +133,12 @@ def find_jobs(messages):
                 yield "conformance" if CONFORMANCE in test else stage, job
             continue
         name = f"{name} {message['target']['kind'][0]}"
+        skipped = ["--skip", CONFORMANCE]
+        for engine in (engine for engine in ENGINES if name == "desk lib"):
+            yield stage, Job(f"{name} {engine}", [program, f"::{engine}::", "--skip", CONFORMANCE], directory)
+            skipped += ["--skip", f"::{engine}::"]
         if any(CONFORMANCE not in test for test in tests):
-            yield stage, Job(name, [program, "--skip", CONFORMANCE], directory)
+            yield stage, Job(name, [program, *skipped], directory)
         if any(CONFORMANCE in test for test in tests):
             yield "conformance", Job(f"{name} conformance", [program, CONFORMANCE], directory)
 

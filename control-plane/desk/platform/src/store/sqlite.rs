@@ -191,7 +191,7 @@ mod tests {
     use crate::store::{Store, args};
 
     const COUNT_SLOWLY: &str = "SELECT COUNT(*) FROM (WITH RECURSIVE n (i) AS \
-        (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < $1) SELECT i FROM n)";
+        (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < $1) SELECT i FROM n) AS numbers";
 
     async fn open() -> Store {
         Store::open(&[":memory:".to_owned()]).await.unwrap()
@@ -238,7 +238,7 @@ mod tests {
     #[tokio::test]
     async fn parameters_go_by_their_numbers_and_literals_stay() {
         let mut db = open().await.write().await.unwrap();
-        let row = db.one("SELECT $3, '$1', $1, $3", args!["a", "b", 3_i64]).await.unwrap();
+        let row = db.one("SELECT $2, '$1', $1, $2", args!["a", 3_i64]).await.unwrap();
         assert_eq!(row, Some((3, "$1".to_owned(), "a".to_owned(), 3)));
     }
 }
