@@ -43,6 +43,8 @@ export function createRinger(output?: HTMLAudioElement): (on: boolean) => void {
 const NOTE_S = 0.14;
 const FADE_S = 0.4;
 const RESUME_TIMEOUT_MS = 500;
+/** After a click it will resume, but a busy computer may take seconds to open its audio device. */
+const ACTIVATED_TIMEOUT_MS = 5000;
 
 /** Two short notes, which play through `output`. */
 export class Chime {
@@ -53,7 +55,10 @@ export class Chime {
   /** Returns whether it can play. A browser may hold sounds back until the first click. */
   async prepare(): Promise<boolean> {
     this.context ??= new AudioContext();
-    const timeout = new Promise((resolve) => setTimeout(resolve, RESUME_TIMEOUT_MS));
+    const limit = navigator.userActivation?.hasBeenActive
+      ? ACTIVATED_TIMEOUT_MS
+      : RESUME_TIMEOUT_MS;
+    const timeout = new Promise((resolve) => setTimeout(resolve, limit));
     await Promise.race([this.context.resume(), timeout]);
     return this.context.state === "running";
   }
