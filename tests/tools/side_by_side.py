@@ -2,12 +2,14 @@
 
 Tests with real processes mostly wait, so more of them run at once than there are cores, but the
 next one starts only while the machine has time to spare. Those of tests/alone.txt judge time and
-get the machine to themselves. The others share one queue, which begins with those of tests/slow.txt.
-Tests in virtual time run beside that queue at the lowest priority, and use the time that it leaves.
+run one at a time, while the unit tests are compiled at the lowest priority. The others share one queue,
+which begins with those of tests/slow.txt. Tests in virtual time run beside that queue at the lowest
+priority, and use the time that it leaves.
 
 A machine that stands still for 200 ms costs a call its sound, whatever the product does. So a test
-of tests/timing-sensitive.txt that fails is run once more, alone. If it passes then, its first output
-is kept and the run names it as unsteady. STRICT=1 gives no second try; other tests never get one.
+of tests/timing-sensitive.txt, or one that ran beside the compiler, is run once more if it fails, with
+nothing beside it. If it passes then, its first output is kept and the run names it as unsteady.
+Other tests never get a second try. STRICT=1 gives none at all, and compiles everything first.
 
 cargo-nextest does much the same, but Debian 12 does not have it, and compiling it takes longer
 than all the tests.
@@ -16,6 +18,7 @@ than all the tests.
 import argparse
 import json
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -33,14 +36,15 @@ STAGES = {
 }
 # Each test of these starts processes or computes for long, and gets a process of its own.
 SPLIT = {"nodes", "shell"}.union(*STAGES.values())
-# desk's scenarios run on each of these databases, as a job of its own.
-ENGINES = ["postgres", "sqlite"]
+# Programs whose tests together take too long for one job, and the number of their jobs.
+SHARDS = {"desk lib": 8}
 # The programs of "unit" that start peers, such as NATS, an S3 server or promtool.
 NEED_PEERS = {"nodes", "shell", "desk"}
 # Programs that only compute, so that no delay can fail them.
 VIRTUAL_TIME = {*STAGES["sim"], "app_core", "control_core", "pop_core", "pop_media", "pop_sip", "floors", "tidy"}
 # Tests in a module of this name read files from outside the repository.
 CONFORMANCE = "conformance::"
+LISTS = ["alone.txt", "long.txt", "timing-sensitive.txt", "slow.txt"]
 # More failures than these in one run are not the machine's doing.
 SECOND_TRIES = 0 if os.environ.get("STRICT") else 3
 CORES = len(os.sched_getaffinity(0))
@@ -51,6 +55,8 @@ LOOK_SECONDS = 0.5
 BACKGROUND_SLOWDOWN = 3
 # Where the kernel schedules by session, only the session's own priority counts against other sessions.
 AT_LOW_PRIORITY = ["nice", "-n19", "sh", "-c", '(echo 19 >/proc/self/autogroup) 2>/dev/null; exec "$@"', "sh"]
+# Unlike niceness, this policy lets any other task preempt at once.
+WHEN_IDLE = ["chrt", "--idle", "0", *AT_LOW_PRIORITY]
 IN_NAMESPACE = ["unshare", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
 
 
@@ -113,9 +119,9 @@ class Job:
         return passed, failed
 
 
-def find_jobs(messages):
+def find_jobs(*files):
     """Yields stage and job of everything that cargo's messages name."""
-    built = map(json.loads, messages.read_text().splitlines())
+    built = (json.loads(line) for file in files for line in file.read_text().splitlines())
     programs = {m["executable"]: m for m in built if m.get("executable") and m["profile"]["test"]}
     sources = {message["target"]["src_path"] for message in programs.values()}
     if len(sources) < len(programs):
@@ -133,26 +139,61 @@ def find_jobs(messages):
                 yield "conformance" if CONFORMANCE in test else stage, job
             continue
         name = f"{name} {message['target']['kind'][0]}"
-        skipped = ["--skip", CONFORMANCE]
-        for engine in (engine for engine in ENGINES if name == "desk lib"):
-            yield stage, Job(f"{name} {engine}", [program, f"::{engine}::", "--skip", CONFORMANCE], directory)
-            skipped += ["--skip", f"::{engine}::"]
-        if any(CONFORMANCE not in test for test in tests):
-            yield stage, Job(name, [program, *skipped], directory)
-        if any(CONFORMANCE in test for test in tests):
+        others = [test for test in tests if CONFORMANCE not in test]
+        if count := SHARDS.get(name):
+            for shard in range(count):
+                yield stage, Job(f"{name} {shard + 1}", [program, "--exact", *others[shard::count]], directory)
+        elif others:
+            yield stage, Job(name, [program, "--skip", CONFORMANCE], directory)
+        if others != tests:
             yield "conformance", Job(f"{name} conformance", [program, CONFORMANCE], directory)
 
 
-def names_in(file, jobs):
-    """Reads a list of tests. A line that names nothing is an error: its test was renamed."""
+def read_list(file):
+    """Returns how the names of a list's tests begin."""
     lines = (Path(__file__).parent.parent / file).read_text().splitlines()
-    names = set()
-    for start in (line for line in lines if line and not line.startswith("#")):
-        found = {job.name for job in jobs if job.name.startswith(start)}
-        if not found:
-            sys.exit(f"tests/{file}: no test begins with '{start}'")
-        names |= found
-    return names
+    return tuple(line for line in lines if line and not line.startswith("#"))
+
+
+ALONE, HEAVY, TIMING_SENSITIVE, SLOW = map(read_list, LISTS)
+
+
+def check_lists(names):
+    """A line that names nothing is an error: its test was renamed."""
+    for file in LISTS:
+        for start in read_list(file):
+            if not any(name.startswith(start) for name in names):
+                sys.exit(f"tests/{file}: no test begins with '{start}'")
+
+
+def select(found, options):
+    """Returns the jobs that were asked for, by name."""
+    jobs = []
+    for stage, job in sorted(found, key=lambda entry: entry[1].name):
+        if stage != "conformance" and job.name.startswith(HEAVY):
+            stage = "heavy"
+        lacks_peers = options.without_peers and job.name.split()[0] in NEED_PEERS
+        if stage in options.stages and not lacks_peers and any(part in job.name for part in options.only or [""]):
+            jobs.append((stage, job))
+    return jobs
+
+
+def run_while_compiling(jobs, prefix, options, messages):
+    """Compiles the unit tests, and meanwhile runs jobs one at a time. Returns their results by name."""
+    results = {}
+    with messages.open("w") as output:
+        command = WHEN_IDLE + shlex.split(options.compile)
+        compiler = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, start_new_session=True)
+    try:
+        for job in jobs:
+            if compiler.poll() is None:
+                results |= run([job], 1, prefix, options)
+        if compiler.wait() != 0:
+            sys.exit("FAILURE: the unit tests do not compile")
+    finally:
+        if compiler.poll() is None:
+            os.killpg(compiler.pid, signal.SIGKILL)
+    return results
 
 
 def cpu_ticks():
@@ -207,42 +248,37 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("messages", type=Path, help="output of cargo --message-format=json")
     parser.add_argument("logs", type=Path, help="directory for the output of each test")
-    parser.add_argument("stages", help=f"some of unit,conformance,{','.join(STAGES)}")
+    parser.add_argument("stages", type=lambda text: text.split(","), help=f"some of unit,conformance,{','.join(STAGES)}")
     parser.add_argument("only", nargs="*", help="only tests whose names contain one of these")
+    parser.add_argument("--compile", required=True, help="cargo command that compiles the unit tests")
     parser.add_argument("--limit", type=int, default=600, help="seconds that one test may take")
     parser.add_argument("--without-peers", action="store_true", help="skip programs that need peers")
     options = parser.parse_args()
-    stages = options.stages.split(",")
     options.logs.mkdir(parents=True, exist_ok=True)
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 
-    found = sorted(find_jobs(options.messages), key=lambda entry: entry[1].name)
-    alone = names_in("alone.txt", [job for _, job in found])
-    heavy = names_in("long.txt", [job for _, job in found])
-    timing_sensitive = names_in("timing-sensitive.txt", [job for _, job in found])
-    slow = names_in("slow.txt", [job for _, job in found])
-    heavy -= {job.name for stage, job in found if stage == "conformance"}
-    found = [("heavy" if job.name in heavy else stage, job) for stage, job in found]
-    if empty := set(stages) - {stage for stage, _ in found}:
-        sys.exit(f"no tests in {', '.join(sorted(empty))}")
-    jobs = [job for stage, job in found if stage in stages]
-    jobs = [job for job in jobs if any(part in job.name for part in options.only or [""])]
-    if options.without_peers:
-        jobs = [job for job in jobs if job.name.split()[0] not in NEED_PEERS]
-    if not jobs:
-        sys.exit(f"stage {options.stages} has no such test")
     prefix, at_once = IN_NAMESPACE, 2 * CORES
     if subprocess.run(IN_NAMESPACE + ["true"], capture_output=True).returncode != 0:
         print("network namespaces need root: one test at a time")
         prefix, at_once = [], 1
 
-    results = run([job for job in jobs if job.name in alone], 1, prefix, options)
-    shared = sorted((job for job in jobs if job.name not in alone), key=lambda job: job.name not in slow)
+    early = [job for _, job in select(find_jobs(options.messages), options) if job.name.startswith(ALONE)]
+    unit_messages = options.messages.with_suffix(".unit.json")
+    results = run_while_compiling(early if SECOND_TRIES else [], prefix, options, unit_messages)
+    early = [job for job in early if job.name in results]
+
+    found = list(find_jobs(options.messages, unit_messages))
+    check_lists([job.name for _, job in found])
+    jobs = [job for _, job in select(found, options) if job.name not in results]
+    if not early + jobs:
+        sys.exit(f"stage {','.join(options.stages)} has no such test")
+    results |= run([job for job in jobs if job.name.startswith(ALONE)], 1, prefix, options)
+    shared = sorted((job for job in jobs if job.name not in results), key=lambda job: not job.name.startswith(SLOW))
     background = [job for job in shared if job.name.split()[0] in VIRTUAL_TIME]
     results |= run([job for job in shared if job not in background], at_once, prefix, options, background)
-    retriable = [job for job in jobs if results[job.name][1] and job.name in timing_sensitive]
-    results |= try_again(retriable, prefix, options)
-    for job in jobs:
+    retriable = early + [job for job in jobs if job.name.startswith(TIMING_SENSITIVE)]
+    results |= try_again([job for job in retriable if results[job.name][1]], prefix, options)
+    for job in early + jobs:
         if results[job.name][1]:
             print(f"FAILURE: {job.name}: {job.describe_failure()}")
     passed, failed = map(sum, zip(*results.values()))

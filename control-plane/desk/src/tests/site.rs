@@ -14,7 +14,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use desk_platform::config::Config;
 use desk_platform::keys::new_secret;
-use desk_platform::store::{args, tables};
+use desk_platform::store::{Store, args, tables};
 use desk_platform::{Desk, SECOND, Timestamp, access, http, jobs, mesh, now, rfc3339};
 use http_body_util::BodyExt as _;
 use mesh_storage::http::signature;
@@ -23,6 +23,7 @@ use sqlx::Connection as _;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::OnceCell;
 
 const SECRET: &str = "the-secret-of-the-app";
 pub(super) const PHONE: &str = "+493023125901";
@@ -30,8 +31,8 @@ pub(super) const OTHER_PHONE: &str = "+12025550123";
 /// 2026-03-02T09:00:00Z.
 pub(super) const MONDAY: Timestamp = Timestamp::from_secs(1_772_442_000);
 
-/// Returns the URL of a new database. The server ends with this process, which holds its input.
-pub(super) async fn new_postgres() -> String {
+/// Returns a server's URL. It ends with this process, which holds its input.
+fn postgres_server() -> String {
     static SERVER: OnceLock<(Child, u16)> = OnceLock::new();
     let (_, port) = SERVER.get_or_init(|| {
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
@@ -43,12 +44,38 @@ pub(super) async fn new_postgres() -> String {
         assert!(ready.is_some(), "PostgreSQL did not start");
         (server, port)
     });
-    let url = format!("postgres://desk@127.0.0.1:{port}");
+    format!("postgres://desk@127.0.0.1:{port}")
+}
+
+async fn administer_postgres(sql: String) {
+    let url = format!("{}/postgres", postgres_server());
+    let mut admin = sqlx::PgConnection::connect(&url).await.unwrap();
+    sqlx::raw_sql(sqlx::AssertSqlSafe(sql)).execute(&mut admin).await.unwrap();
+}
+
+async fn copy_postgres(template: &str) -> String {
     let name = format!("d{}", &new_secret().unwrap()[..12]);
-    let mut admin = sqlx::PgConnection::connect(&format!("{url}/postgres")).await.unwrap();
-    let sql = sqlx::AssertSqlSafe(format!("CREATE DATABASE {name}"));
-    sqlx::raw_sql(sql).execute(&mut admin).await.unwrap();
-    format!("{url}/{name}")
+    administer_postgres(format!("CREATE DATABASE {name} TEMPLATE {template}")).await;
+    format!("{}/{name}", postgres_server())
+}
+
+/// Returns the URL of an empty database.
+pub(super) async fn new_postgres() -> String {
+    copy_postgres("template1").await
+}
+
+/// Returns the URL of a database with desk's schema, which is quicker to copy than to migrate.
+async fn migrated_postgres() -> String {
+    static TEMPLATE: OnceCell<String> = OnceCell::const_new();
+    let migrate = async || {
+        let url = new_postgres().await;
+        let name = url.rsplit_once('/').unwrap().1.to_owned();
+        drop(Store::open(&[url]).await.unwrap());
+        let sessions = format!("pg_stat_activity WHERE datname = '{name}'");
+        administer_postgres(format!("SELECT pg_terminate_backend(pid) FROM {sessions}")).await;
+        name
+    };
+    copy_postgres(TEMPLATE.get_or_init(migrate).await).await
 }
 
 /// Serves until the test ends, and returns the URL.
@@ -188,7 +215,7 @@ impl Site {
         ] {
             std::fs::write(dir.path().join(name), text).unwrap();
         }
-        let database = if is_postgres { new_postgres().await } else { "desk.sqlite".to_owned() };
+        let database = if is_postgres { migrated_postgres().await } else { "desk.sqlite".into() };
         Self::open(dir, &database, &|text| text).await.unwrap()
     }
 
