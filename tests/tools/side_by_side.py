@@ -166,16 +166,17 @@ def check_lists(names):
                 sys.exit(f"tests/{file}: no test begins with '{start}'")
 
 
+def load_jobs(*files):
+    """Returns stage and job of every test, sorted by name."""
+    found = sorted(find_jobs(*files), key=lambda entry: entry[1].name)
+    return [("heavy" if stage != "conformance" and job.name.startswith(HEAVY) else stage, job) for stage, job in found]
+
+
 def select(found, options):
-    """Returns the jobs that were asked for, by name."""
-    jobs = []
-    for stage, job in sorted(found, key=lambda entry: entry[1].name):
-        if stage != "conformance" and job.name.startswith(HEAVY):
-            stage = "heavy"
-        lacks_peers = options.without_peers and job.name.split()[0] in NEED_PEERS
-        if stage in options.stages and not lacks_peers and any(part in job.name for part in options.only or [""]):
-            jobs.append((stage, job))
-    return jobs
+    """Returns the jobs that were asked for."""
+    jobs = [job for stage, job in found if stage in options.stages]
+    jobs = [job for job in jobs if any(part in job.name for part in options.only or [""])]
+    return [job for job in jobs if not (options.without_peers and job.name.split()[0] in NEED_PEERS)]
 
 
 def run_while_compiling(jobs, prefix, options, messages):
@@ -262,14 +263,16 @@ def main():
         print("network namespaces need root: one test at a time")
         prefix, at_once = [], 1
 
-    early = [job for _, job in select(find_jobs(options.messages), options) if job.name.startswith(ALONE)]
+    early = [job for job in select(load_jobs(options.messages), options) if job.name.startswith(ALONE)]
     unit_messages = options.messages.with_suffix(".unit.json")
     results = run_while_compiling(early if SECOND_TRIES else [], prefix, options, unit_messages)
     early = [job for job in early if job.name in results]
 
-    found = list(find_jobs(options.messages, unit_messages))
+    found = load_jobs(options.messages, unit_messages)
     check_lists([job.name for _, job in found])
-    jobs = [job for _, job in select(found, options) if job.name not in results]
+    if empty := set(options.stages) - {stage for stage, _ in found}:
+        sys.exit(f"no tests in {', '.join(sorted(empty))}")
+    jobs = [job for job in select(found, options) if job.name not in results]
     if not early + jobs:
         sys.exit(f"stage {','.join(options.stages)} has no such test")
     results |= run([job for job in jobs if job.name.startswith(ALONE)], 1, prefix, options)
