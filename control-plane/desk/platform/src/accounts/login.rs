@@ -32,7 +32,6 @@ const WRONG_PASSWORDS: Rate = Rate { burst: 30, interval: Duration::from_secs(5)
 const RESET_WINDOW: Duration = Duration::from_mins(60);
 /// Anybody can make the server hash, which takes 19 MiB and a core.
 static HASHING: Semaphore = Semaphore::const_new(2);
-static LOGINS: Semaphore = Semaphore::const_new(64);
 
 fn login_failed(reason: &str, detail: &str) -> anyhow::Error {
     refuse(
@@ -184,7 +183,7 @@ async fn find_by_password(desk: &Desk, email: &str, password: String) -> Result<
 async fn log_in(cx: Context, _: NoParams, login: Login) -> Result<WithCookie> {
     let admission = cx.state::<Admission>();
     admission.logins.check(&cx.client_address, WRONG_PASSWORDS)?;
-    let _permit = LOGINS.try_acquire().map_err(|_| {
+    let _permit = admission.pending_logins.try_acquire().map_err(|_| {
         telemetry::count_drop("login");
         too_many("there are too many logins at once")
     })?;

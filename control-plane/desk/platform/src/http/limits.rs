@@ -11,12 +11,14 @@ use axum::http::StatusCode;
 use axum::http::request::Parts;
 use mesh_host::http::Peer;
 use mesh_web::request::read_bytes;
+use tokio::sync::Semaphore;
 
 use super::slots::{Capacity, Slots};
 use crate::error::{refusal, refuse};
 use crate::{Desk, SECOND, Timestamp, now, telemetry};
 
 const KEYS_MAX: usize = 100_000;
+const PENDING_LOGINS_MAX: usize = 64;
 /// Leaves half of the server's connections to staff, providers and the mesh.
 const WAITING: Capacity = Capacity { total: 4_000, of_client: 500 };
 const UPLOADS: Capacity = Capacity { total: 8, of_client: 2 };
@@ -45,6 +47,7 @@ pub struct RateLimiter {
 
 pub struct Admission {
     pub logins: RateLimiter,
+    pub(crate) pending_logins: Semaphore,
     pub visitors: RateLimiter,
     pub waiting: Slots,
     pub uploads: Slots,
@@ -55,6 +58,7 @@ impl Default for Admission {
     fn default() -> Self {
         Self {
             logins: RateLimiter { what: "login", buckets: Mutex::default() },
+            pending_logins: Semaphore::new(PENDING_LOGINS_MAX),
             visitors: RateLimiter { what: "chat", buckets: Mutex::default() },
             waiting: Slots::new("chat", WAITING),
             uploads: Slots::new("chat", UPLOADS),
