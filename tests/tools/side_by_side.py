@@ -37,7 +37,7 @@ STAGES = {
 # Each test of these starts processes or computes for long, and gets a process of its own.
 SPLIT = {"nodes", "shell"}.union(*STAGES.values())
 # Programs whose tests together take too long for one job, and the number of their jobs.
-SHARDS = {"desk lib": 8, "pop_core lib": 4}
+SHARDS = {"desk lib": 9, "pop_core lib": 4}
 # The programs of "unit" that start peers, such as NATS, an S3 server or promtool.
 NEED_PEERS = {"nodes", "shell", "desk"}
 # Programs that only compute, so that no delay can fail them.
