@@ -7,9 +7,9 @@ which begins with those of tests/slow.txt. Tests in virtual time run beside that
 priority, and use the time that it leaves.
 
 A machine that stands still for 200 ms costs a call its sound, whatever the product does. So a test
-of tests/timing-sensitive.txt, or one that ran beside the compiler, is run once more if it fails, with
-nothing beside it. If it passes then, its first output is kept and the run names it as unsteady.
-Other tests never get a second try. STRICT=1 gives none at all, and compiles everything first.
+of tests/timing-sensitive.txt that fails is run once more, alone. If it passes then, its first output
+is kept and the run names it as unsteady. Other tests never get a second try. STRICT=1 gives none
+at all, and compiles everything first.
 
 cargo-nextest does much the same, but Debian 12 does not have it, and compiling it takes longer
 than all the tests.
@@ -279,7 +279,7 @@ def main():
     shared = sorted((job for job in jobs if job.name not in results), key=lambda job: not job.name.startswith(SLOW))
     background = [job for job in shared if job.name.split()[0] in VIRTUAL_TIME]
     results |= run([job for job in shared if job not in background], at_once, prefix, options, background)
-    retriable = early + [job for job in jobs if job.name.startswith(TIMING_SENSITIVE)]
+    retriable = [job for job in early + jobs if job.name.startswith(TIMING_SENSITIVE)]
     results |= try_again([job for job in retriable if results[job.name][1]], prefix, options)
     for job in early + jobs:
         if results[job.name][1]:
