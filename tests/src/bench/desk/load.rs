@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use chaos::lab::desk::Desk;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -123,6 +124,16 @@ async fn measure(deployment: &Arc<Deployment>, chats: &mut [Chat]) -> Result<Fig
     Ok(Figures { desk: desk / f64::from(SECONDS), database: database / f64::from(SECONDS), delays })
 }
 
+/// Returns how many messages a second desk stores for 16 senders, without pages.
+async fn measure_intake(deployment: &Deployment) -> Result<f64> {
+    let count = PAGES * SECONDS / 3;
+    let began = Instant::now();
+    let writes = stream::iter(0..count)
+        .map(|number| write(&deployment.desk, number % (PAGES * CHATS_PER_AGENT), 1_000 + number));
+    writes.buffer_unordered(16).try_collect::<()>().await?;
+    Ok(f64::from(count) / began.elapsed().as_secs_f64())
+}
+
 impl Figures {
     fn record(&self, table: &mut Table, title: &str, delay_max_s: u32) {
         table.record(title, self.desk, AtMost(0.5), "cores");
@@ -161,6 +172,8 @@ pub(super) async fn run(table: &mut Table) -> Result<()> {
         measure(&deployment, &mut chats).await?.record(table, &title, 2);
         let peak_mib = crate::bench::growth::meter::peak_mib(&[pid])?;
         table.record("… peak memory", peak_mib * 1.048_576, AtMost(300.0), "MB");
+        let intake = measure_intake(&deployment).await?;
+        table.record("… intake without pages", intake, AtLeast(PAGES.into()), "/s");
     }
     table.note(
         "The cores of `load` are desk's, and include indexing the messages for search. The agents only read, \

@@ -1,8 +1,8 @@
 //! Connections to an SQLite file.
 //!
 //! Handing a statement to another thread costs more than a lookup by key. So a query starts on the caller's
-//! thread, and only one that turns out slow is repeated on a blocking thread. Writes always run there, because
-//! they can wait for a lock or the disk, and interrupting one would roll its transaction back.
+//! thread, and only one that turns out slow is repeated on a blocking thread. Interrupting a write would roll
+//! its transaction back, so only those of one row run on the caller's thread. Commits wait for the disk.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -21,7 +21,8 @@ const INLINE_TIME_MAX: Duration = Duration::from_millis(2);
 /// Each step may read a page from the disk.
 const STEPS_BETWEEN_CHECKS: i32 = 100;
 const STATEMENTS_CACHED: usize = 100;
-const SETTINGS: &str = "PRAGMA busy_timeout = 30000; PRAGMA journal_mode = WAL; \
+const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
+const SETTINGS: &str = "PRAGMA journal_mode = WAL; \
     PRAGMA synchronous = FULL; PRAGMA secure_delete = ON; PRAGMA foreign_keys = ON";
 
 pub(super) struct Pool {
@@ -43,6 +44,7 @@ impl Pool {
 
     fn connect(&self) -> rusqlite::Result<rusqlite::Connection> {
         let connection = rusqlite::Connection::open(&self.path)?;
+        connection.busy_timeout(BUSY_TIMEOUT)?;
         connection.execute_batch(SETTINGS)?;
         connection.pragma_update(None, "cache_size", -self.cache_kib)?;
         // Otherwise a statement with a parameter in its LIMIT is compiled again each time it runs.
@@ -59,7 +61,8 @@ impl Pool {
             Some(connection) => connection,
             None => spawn_blocking(move || pool.connect()).await??,
         };
-        let lease = Lease { connection: Some(connection), pool: self, _permit: permit };
+        let lease =
+            Lease { connection: Some(connection), pool: self, is_writing: false, _permit: permit };
         Ok(Connection(Arc::new(lease.into())))
     }
 }
@@ -68,6 +71,8 @@ struct Lease {
     /// Present until the drop.
     connection: Option<rusqlite::Connection>,
     pool: Arc<Pool>,
+    /// It has the lock that all other writers wait for.
+    is_writing: bool,
     _permit: OwnedSemaphorePermit,
 }
 
@@ -94,8 +99,19 @@ impl Connection {
     pub(super) async fn execute(&self, sql: &str, args: Vec<Cell>) -> Result<Rows> {
         let sql = translate(sql);
         let mut lease = self.0.clone().lock_owned().await;
-        if sql == "BEGIN" {
+        if sql == "BEGIN" || (lease.is_writing && is_write_of_one_row(&sql)) {
             return Ok(execute(lease.connection()?, &sql, &args)?);
+        }
+        if sql == "BEGIN IMMEDIATE" {
+            lease.is_writing = true;
+            let connection = lease.connection()?;
+            connection.busy_timeout(Duration::ZERO)?;
+            let begun = execute(connection, &sql, &args);
+            connection.busy_timeout(BUSY_TIMEOUT)?;
+            // Otherwise another process has the lock.
+            if let Ok(rows) = begun {
+                return Ok(rows);
+            }
         }
         if !sql.starts_with("SELECT ") {
             return spawn_blocking(move || Ok(execute(lease.connection()?, &sql, &args)?)).await?;
@@ -104,7 +120,9 @@ impl Connection {
         match query(lease.connection()?, &sql, &args, move || Instant::now() > deadline) {
             Err(error) if error.sqlite_error_code() == Some(OperationInterrupted) => {}
             rows => {
-                yield_now().await;
+                if !lease.is_writing {
+                    yield_now().await;
+                }
                 return Ok(rows?);
             }
         }
@@ -112,6 +130,12 @@ impl Connection {
         let is_abandoned = move || sender.is_closed();
         spawn_blocking(move || Ok(query(lease.connection()?, &sql, &args, is_abandoned)?)).await?
     }
+}
+
+fn is_write_of_one_row(sql: &str) -> bool {
+    let is_insert = sql.starts_with("INSERT") && !sql.contains("),(");
+    let is_update = sql.starts_with("UPDATE") && sql.ends_with("WHERE id = ?1");
+    (is_insert || is_update) && !sql.contains("SELECT")
 }
 
 /// Turns `$1` into `?1`, because SQLite would take it for a name, and removes the row locks that it lacks.
