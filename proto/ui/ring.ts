@@ -40,46 +40,32 @@ export function createRinger(output?: HTMLAudioElement): (on: boolean) => void {
   };
 }
 
+const CHIME_RATE = 16_000;
 const NOTE_S = 0.14;
 const FADE_S = 0.4;
-const RESUME_TIMEOUT_MS = 500;
-/** After a click it will resume, but a busy computer may take seconds to open its audio device. */
-const ACTIVATED_TIMEOUT_MS = 5000;
 
-/** Two short notes, which play through `output`. */
-export class Chime {
-  private context?: AudioContext;
-  private destination?: MediaStreamAudioDestinationNode;
-  constructor(private readonly output: HTMLAudioElement) {}
-
-  /** Returns whether it can play. A browser may hold sounds back until the first click. */
-  async prepare(): Promise<boolean> {
-    this.context ??= new AudioContext();
-    const limit = navigator.userActivation?.hasBeenActive
-      ? ACTIVATED_TIMEOUT_MS
-      : RESUME_TIMEOUT_MS;
-    const timeout = new Promise((resolve) => setTimeout(resolve, limit));
-    await Promise.race([this.context.resume(), timeout]);
-    return this.context.state === "running";
-  }
-
-  play() {
-    const { context, output } = this;
-    if (!context) return;
-    this.destination ??= context.createMediaStreamDestination();
-    for (const [index, frequency] of [660, 880].entries()) {
-      const at = context.currentTime + (index + 1) * NOTE_S;
-      const note = new OscillatorNode(context, { frequency });
-      const volume = new GainNode(context);
-      volume.gain.setValueAtTime(0.15, at).exponentialRampToValueAtTime(0.001, at + FADE_S);
-      note.connect(volume).connect(this.destination);
-      note.onended = () => index > 0 && output.pause();
-      note.start(at);
-      note.stop(at + FADE_S);
-    }
-    output.srcObject = this.destination.stream;
-    output.play().catch(() => {});
-  }
+/** Returns the URL of two short notes. Unlike an `AudioContext`, a file waits for a slow audio device. */
+export function createChime(): string {
+  const note = (hz: number, at: number) =>
+    at < 0 ? 0 : 0.15 * 0.007 ** (at / FADE_S) * Math.sin(2 * Math.PI * hz * at);
+  const samples = Int16Array.from({ length: (2 * NOTE_S + FADE_S) * CHIME_RATE }, (_, n) => {
+    const at = n / CHIME_RATE - NOTE_S;
+    return 0x7fff * (note(660, at) + note(880, at - NOTE_S));
+  });
+  const words = (...values: number[]) => new Uint32Array(values);
+  // PCM with one channel, and two bytes of 16 bits for each sample.
+  const format = words(16, 0x1_0001, CHIME_RATE, 2 * CHIME_RATE, 0x10_0002);
+  const { byteLength } = samples;
+  const parts = [
+    "RIFF",
+    words(36 + byteLength),
+    "WAVEfmt ",
+    format,
+    "data",
+    words(byteLength),
+    samples,
+  ];
+  return URL.createObjectURL(new Blob(parts, { type: "audio/wav" }));
 }
 
 export const ring = createRinger();

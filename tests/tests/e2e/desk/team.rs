@@ -105,6 +105,8 @@ async fn accept_two_chats(agent: &Page, desk: &Desk) -> Result<()> {
 }
 
 async fn notice_a_message(agent: &Page, desk: &Desk) -> Result<()> {
+    // An offer may just have made the sound, which is not repeated at once.
+    agent.wait_for("chime.paused && !(await navigator.locks.query()).held.some((it) => it.name === 'chime')").await?;
     agent.run(WATCH_ALERTS).await?;
     write(desk, "Erika", "It has the old address <x-stranger>").await?;
     let sent_at = std::time::UNIX_EPOCH.elapsed()?.as_millis();

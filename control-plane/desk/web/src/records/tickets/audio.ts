@@ -1,7 +1,7 @@
 // The chosen devices, which a browser remembers, and the sounds that play on them.
 import { Store } from "ui";
 import { sleep } from "ui/query";
-import { Chime, createRinger } from "ui/ring";
+import { createChime, createRinger } from "ui/ring";
 import { SavedStore } from "../../platform/saved";
 
 export type Role = "microphone" | "speaker" | "ringer";
@@ -9,6 +9,7 @@ export type Role = "microphone" | "speaker" | "ringer";
 type Device = { id: string; label: string };
 
 const CHIME_PAUSE_MS = 1500;
+const UNUSED_TAB_DELAY_MS = 200;
 const DEFAULT: Device = { id: "", label: "" };
 
 export const canChooseOutput = "setSinkId" in HTMLMediaElement.prototype;
@@ -72,7 +73,7 @@ export async function listDevices() {
 export const speaker = createOutput("speaker", "speaker");
 export const ring = createRinger(createOutput("ringer", "ringer"));
 export const ringBack = createRinger(createOutput("ringback", "speaker"));
-const chime = new Chime(createOutput("chime", "ringer"));
+const chime = Object.assign(createOutput("chime", "ringer"), { src: createChime() });
 export const testTones = {
   speaker: createRinger(createOutput("speaker-test", "speaker")),
   ringer: createRinger(createOutput("ringer-test", "ringer")),
@@ -80,13 +81,16 @@ export const testTones = {
 
 /** Plays the sound of a new message, unless this tab or another has just done so. */
 export async function chimeOnce() {
-  if (!sounds.value.messages || !(await chime.prepare())) return;
-  if (!navigator.locks) return chime.play();
-  await navigator.locks.request("chime", { ifAvailable: true }, (lock) => {
-    if (!lock) return;
-    chime.play();
-    return sleep(CHIME_PAUSE_MS);
-  });
+  if (!sounds.value.messages) return;
+  // A browser may refuse sounds until the first click, so a tab that has had one goes first.
+  if (!navigator.userActivation?.hasBeenActive) await sleep(UNUSED_TAB_DELAY_MS);
+  const play = () =>
+    chime.play().then(
+      () => sleep(CHIME_PAUSE_MS),
+      () => {},
+    );
+  if (!navigator.locks) return play();
+  await navigator.locks.request("chime", { ifAvailable: true }, (lock) => lock && play());
 }
 
 chosenDevices.listeners.add(routeOutputs);
