@@ -31,8 +31,17 @@ new PerformanceObserver((tasks) => {
 pub async fn open(browser: &Browser, url: &str) -> Result<Page> {
     let page = open_blank(browser).await?;
     page.navigate(url).await?;
-    page.wait_for("document.querySelector('nav')").await.context("the login failed")?;
-    Ok(page)
+    finish_login(&page).await.map(|()| page)
+}
+
+/// Confirms a login link if the page asks, as desk's does.
+pub async fn finish_login(page: &Page) -> Result<()> {
+    let button = "document.querySelector('.link-login [type=submit]')";
+    page.wait_for(&format!("{button} || document.querySelector('nav')"))
+        .await
+        .context("the login failed")?;
+    page.run(&format!("{button}?.click()")).await?;
+    page.wait_for("document.querySelector('nav')").await.context("the login failed")
 }
 
 pub async fn open_blank(browser: &Browser) -> Result<Page> {

@@ -257,3 +257,27 @@ CREATE TABLE participant (
 );
 CREATE INDEX participant_hash ON participant (hash);
 CREATE INDEX participant_conversation ON participant (conversation_id);
+
+-- Null in the rows of 0.3.0.
+ALTER TABLE audit ADD COLUMN mac TEXT;
+ALTER TABLE audit ADD COLUMN client TEXT;
+
+ALTER TABLE credential ADD COLUMN client TEXT;
+ALTER TABLE credential ADD COLUMN used_at BIGINT;
+-- A session ends so long after used_at.
+ALTER TABLE credential ADD COLUMN idle_ms BIGINT;
+ALTER TABLE credential ADD COLUMN needs_totp BIGINT NOT NULL DEFAULT 0;
+
+-- The users of 0.3.0 keep this right. It is not in rights, which 0.3.0 could then not read.
+ALTER TABLE account ADD COLUMN sms_anywhere BIGINT NOT NULL DEFAULT 1;
+
+-- A change that a restore must not undo.
+CREATE TABLE journal (
+  id TEXT PRIMARY KEY,
+  at BIGINT NOT NULL,
+  statement TEXT, -- JSON, until it is in a file
+  file TEXT
+);
+CREATE INDEX journal_pending ON journal (id) WHERE file IS NULL;
+
+CREATE TABLE quota (id TEXT PRIMARY KEY, used BIGINT NOT NULL, expires_at BIGINT NOT NULL);

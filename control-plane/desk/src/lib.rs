@@ -10,9 +10,18 @@ mod server;
 #[cfg(test)]
 mod tests;
 
-use desk_platform::App;
+use std::sync::Arc;
+
+use desk_platform::config::Config;
+use desk_platform::{App, Desk, maintenance};
 
 pub use self::cli::main;
+
+async fn open(config: Config) -> anyhow::Result<Arc<Desk>> {
+    let desk = Desk::open(config, app()).await?;
+    maintenance::begin_signed_audit(&desk).await?;
+    Ok(desk)
+}
 
 fn app() -> App {
     let mut app = App::default();

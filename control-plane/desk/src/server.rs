@@ -8,6 +8,7 @@ use axum::body::Bytes;
 use axum::extract::{Request, State};
 use axum::http::HeaderValue;
 use axum::http::StatusCode;
+use axum::http::header::STRICT_TRANSPORT_SECURITY;
 use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, get};
@@ -85,6 +86,9 @@ async fn guard(State(desk): State<Arc<Desk>>, request: Request, next: Next) -> R
     headers.entry("content-security-policy").or_insert_with(|| content_security_policy(&desk));
     for (name, value) in RESPONSE_HEADERS {
         headers.entry(*name).or_insert(HeaderValue::from_static(value));
+    }
+    if desk.config.url.starts_with("https:") {
+        headers.insert(STRICT_TRANSPORT_SECURITY, HeaderValue::from_static("max-age=31536000"));
     }
     response
 }

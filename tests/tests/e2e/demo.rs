@@ -175,6 +175,7 @@ async fn take_printed_call(demo: &Process, dir: &Path) -> Result<()> {
     let first = text.split_whitespace().find(|word| word.contains("://")).context("no link")?;
     browser.open(first).await?.wait_for("document.body.innerText.includes('Chaos panel')").await?;
     let page = browser.open(&link).await?;
+    tests::console::finish_login(&page).await?;
     page.click("main .button.primary").await?;
     page.click(".button.answer").await?;
     hear_caller(&page).await

@@ -115,6 +115,7 @@ impl Deployment {
             .await?;
         let link = format!("{}&no-password", self.desk.run(&format!("link {email}")).await?.trim());
         let page = browser.open_private(&link, include_str!("agent.js")).await?;
+        page.wait_for("drill.click('Log in')").await?;
         page.wait_for("drill.click('Start taking calls')").await?;
         page.wait_for("document.body.innerText.includes('Waiting for a call')").await?;
         Ok(page)

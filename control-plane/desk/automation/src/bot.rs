@@ -3,6 +3,7 @@
 use anyhow::Result;
 use async_trait::async_trait;
 use desk_platform::jobs::{self, Job};
+use desk_platform::maintenance::restored_at;
 use desk_platform::settings::Section as _;
 use desk_platform::store::Db;
 use desk_platform::words::{has_phrase, words};
@@ -126,13 +127,14 @@ async fn answer(desk: &Desk, id: &str) -> Result<()> {
     let settings = BotSettings::load(&mut db).await?;
     let has_bot =
         Channel::find(desk, &mut db, &before.channel).await?.is_some_and(|channel| channel.bot);
+    let may_be_answered = message.created_at < restored_at(&mut db).await?;
     drop(db);
     let is_email = before.kind == channel::EMAIL;
     let text =
         if is_email { new_text(&message.content.text) } else { message.content.text.clone() };
     // Such as "12 Agent Street".
     let is_data = before.details.asking.is_some() && text.contains(char::is_numeric);
-    let wants_agent = !is_data && settings.wants_agent(&text);
+    let wants_agent = may_be_answered || (!is_data && settings.wants_agent(&text));
     let decision = match before.state {
         State::Bot if wants_agent || !has_bot => Decision::HandOver(Event::AgentRequested),
         State::Bot if before.details.asking.is_none() && message.content.problem.is_none() => {

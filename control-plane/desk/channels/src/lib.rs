@@ -107,7 +107,7 @@ struct ChannelInfo {
 }
 
 fn routes(api: &mut Api) {
-    api.route(
+    api.audited("message.open").route(
         "GET /v1/messages/{id}/html",
         Scope::Contacts,
         "Show an e-mail's HTML, without scripts or remote content",

@@ -1,10 +1,14 @@
 //! The audit log. Rows name contacts only by id, and are chained by SHA-256 a few seconds after their commit.
 //!
 //! The head of the chain is sealed with the master key. A copy in the files shows a database that was set back.
+//! Each row also has a MAC, so that one which was inserted by SQL shows. 0.3.0 writes none: a row with the action
+//! `audit.accept` vouches for all before it.
 
 use std::io::Write;
 
 use anyhow::{Result, bail, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
 use mesh_storage::recordings::Store as Files;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,6 +21,7 @@ const HEAD: &str = "audit_head";
 const COPY_FOLDER: &str = "audit";
 pub const COPY: &str = "audit/head";
 const BATCH: i64 = 1_000;
+const ACCEPT: &str = "audit.accept";
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 pub struct AuditRow {
@@ -29,6 +34,33 @@ pub struct AuditRow {
     /// The place in the chain. Null for the newest rows.
     seq: Option<i64>,
     hash: Option<String>,
+    /// The IPv4 address or IPv6 network of the request.
+    client: Option<String>,
+    #[serde(skip_serializing)]
+    mac: Option<String>,
+}
+
+impl AuditRow {
+    fn new(id: String, at: Timestamp, client: Option<&str>, fields: [&str; 3]) -> Self {
+        let [actor, action, subject] = fields.map(|text| text.replace('\0', "\u{fffd}"));
+        let client = client.map(str::to_owned);
+        Self { id, at, actor, action, subject, seq: None, hash: None, client, mac: None }
+    }
+
+    fn sign(&self, db: &Db) -> Result<String> {
+        let Self { id, at, actor, action, subject, client, .. } = self;
+        let tag =
+            db.sign(&serde_json::json!([id, at, actor, action, subject, client]).to_string())?;
+        Ok(BASE64.encode(tag.as_ref().get(..16).unwrap_or_default()))
+    }
+
+    async fn insert(self, db: &mut Db) -> Result<()> {
+        let mac = self.sign(db)?;
+        let Self { id, at, actor, action, subject, client, .. } = self;
+        let sql = "INSERT INTO audit (id, at, actor, action, subject, client, mac) \
+            VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING";
+        db.run(sql, args![id, at, actor, action, subject, &client, mac]).await.map(drop)
+    }
 }
 
 #[derive(Default, Serialize, Deserialize, PartialEq)]
@@ -60,8 +92,12 @@ impl Head {
 }
 
 pub async fn add(db: &mut Db, actor: &str, action: &str, subject: &str) -> Result<()> {
-    let sql = "INSERT INTO audit (id, at, actor, action, subject) VALUES ($1, $2, $3, $4, $5)";
-    db.run(sql, args![new_id(), now(), actor, action, subject]).await.map(drop)
+    AuditRow::new(new_id(), now(), None, [actor, action, subject]).insert(db).await
+}
+
+/// Adds the actor, action and subject of a request.
+pub async fn add_from(db: &mut Db, client: &str, row: [&str; 3]) -> Result<()> {
+    AuditRow::new(new_id(), now(), Some(client), row).insert(db).await
 }
 
 /// Adds the actor, action and subject of an event of the mesh, which may arrive twice.
@@ -69,10 +105,7 @@ pub async fn add_once(db: &mut Db, event: &str, at: Timestamp, row: [&str; 3]) -
     let random = Sha256::digest(event).first_chunk().copied().unwrap_or_default();
     let unix_ms = at.as_millis().unsigned_abs();
     let id = uuid::Builder::from_unix_timestamp_millis(unix_ms, &random).into_uuid();
-    let [actor, action, subject] = row;
-    let sql = "INSERT INTO audit (id, at, actor, action, subject) VALUES ($1, $2, $3, $4, $5) \
-               ON CONFLICT DO NOTHING";
-    db.run(sql, args![id.to_string(), at, actor, action, subject]).await.map(drop)
+    AuditRow::new(id.to_string(), at, None, row).insert(db).await
 }
 
 async fn read_copy(desk: &Desk, files: &Files) -> Result<Option<Head>> {
@@ -94,7 +127,7 @@ async fn check_copy(desk: &Desk) -> Result<()> {
     let hash: Option<String> = desk.store.one(sql, args![copy.seq]).await?;
     ensure!(
         hash == Some(copy.hash),
-        "the audit log was rewritten or shortened at or before row {}; if you have restored the database, delete {COPY} in {}",
+        "the audit log was rewritten or shortened at or before row {}; if you have restored the database, run desk restore --in-place, which deletes {COPY} in {}",
         copy.seq,
         desk.files
     );
@@ -106,50 +139,74 @@ async fn save_copy(desk: &Desk, head: &Head) -> Result<()> {
     desk.files.put(COPY, desk.keys.master.seal(HEAD, head)?.into_bytes()).await
 }
 
+/// Returns the new head, unless all rows were chained already.
+async fn chain_batch(desk: &Desk, db: &mut Db) -> Result<Option<Head>> {
+    db.lock(HEAD).await?;
+    let sql = "SELECT * FROM audit WHERE seq IS NULL ORDER BY id LIMIT $1";
+    let rows: Vec<AuditRow> = db.all(sql, args![BATCH]).await?;
+    if rows.is_empty() {
+        return Ok(None);
+    }
+    let mut head = Head::read(desk, db).await?;
+    for row in &rows {
+        head.advance(row);
+        let sql = "UPDATE audit SET seq = $2, hash = $3 WHERE id = $1";
+        db.run(sql, args![&row.id, head.seq, &head.hash]).await?;
+    }
+    db.set_meta(HEAD, &desk.keys.master.seal(HEAD, &head)?).await?;
+    Ok(Some(head))
+}
+
 pub async fn chain(desk: &Desk) -> Result<()> {
     let mut newest = None;
     loop {
         let mut db = desk.store.write().await?;
-        db.lock(HEAD).await?;
-        let sql = "SELECT * FROM audit WHERE seq IS NULL ORDER BY id LIMIT $1";
-        let rows: Vec<AuditRow> = db.all(sql, args![BATCH]).await?;
-        if rows.is_empty() {
-            drop(db);
-            if let Some(head) = newest
-                && let Err(error) = save_copy(desk, &head).await
-            {
-                tracing::warn!("{error:#}");
-            }
-            return Ok(());
-        }
-        let mut head = Head::read(desk, &mut db).await?;
-        for row in &rows {
-            head.advance(row);
-            db.run(
-                "UPDATE audit SET seq = $2, hash = $3 WHERE id = $1",
-                args![&row.id, head.seq, &head.hash],
-            )
-            .await?;
-        }
-        db.set_meta(HEAD, &desk.keys.master.seal(HEAD, &head)?).await?;
+        let Some(head) = chain_batch(desk, &mut db).await? else { break };
         db.commit().await?;
         newest = Some(head);
     }
+    if let Some(head) = newest
+        && let Err(error) = save_copy(desk, &head).await
+    {
+        tracing::warn!("{error:#}");
+    }
+    Ok(())
 }
 
-/// Checks the whole chain, and returns its length. It writes the rows from the first to the last that fall
+pub(crate) async fn has_acceptance(db: &mut Db) -> Result<bool> {
+    db.exists("SELECT id FROM audit WHERE subject = 'audit' AND action = $1", args![ACCEPT]).await
+}
+
+/// Vouches for the rows so far. It is chained at once, or a row with an earlier id could get before it.
+pub async fn accept(desk: &Desk, db: &mut Db, actor: &str) -> Result<()> {
+    while chain_batch(desk, db).await?.is_some() {}
+    add(db, actor, ACCEPT, "audit").await?;
+    chain_batch(desk, db).await.map(drop)
+}
+
+#[derive(Debug)]
+pub struct Verified {
+    pub rows: i64,
+    /// Those without a valid MAC that were accepted, or await the first acceptance.
+    pub unsigned: i64,
+}
+
+/// Checks the whole chain. It writes the rows from the first to the last that fall
 /// in `period` as JSON lines, each with the hash before it.
 pub async fn verify(
     desk: &Desk,
     period: std::ops::Range<Timestamp>,
     out: &mut (dyn Write + Send),
-) -> Result<i64> {
+) -> Result<Verified> {
     let mut db = desk.store.snapshot().await?;
     let sealed_head = Head::read(desk, &mut db).await?;
     let sql = "SELECT MIN(seq), MAX(seq) FROM audit WHERE at >= $1 AND at < $2";
     let (first, last): (Option<i64>, Option<i64>) =
         db.one(sql, args![period.start, period.end]).await?.unwrap_or_default();
     let mut head = Head::default();
+    let mut unsigned = 0;
+    let mut first_unaccepted = None;
+    let mut has_acceptance = false;
     loop {
         let sql = "SELECT * FROM audit WHERE seq > $1 ORDER BY seq LIMIT $2";
         let rows: Vec<AuditRow> = db.all(sql, args![head.seq, BATCH]).await?;
@@ -161,6 +218,14 @@ pub async fn verify(
             head.advance(&row);
             ensure!(row.seq == Some(head.seq), "audit row {} was removed", head.seq);
             ensure!(row.hash.as_ref() == Some(&head.hash), "audit row {} was altered", head.seq);
+            if row.mac != Some(row.sign(&db)?) {
+                first_unaccepted.get_or_insert((head.seq, unsigned));
+                unsigned += 1;
+            } else if row.action == ACCEPT && (row.actor != "desk" || !has_acceptance) {
+                // Hiding the first acceptance for a moment makes desk write another.
+                first_unaccepted = None;
+            }
+            has_acceptance |= row.action == ACCEPT;
             if (first..=last).contains(&row.seq) {
                 let mut line = serde_json::to_value(&row)?;
                 line.as_object_mut()
@@ -176,6 +241,13 @@ pub async fn verify(
             sealed_head.seq
         );
     }
+    drop(db);
     check_copy(desk).await?;
-    Ok(head.seq)
+    if let Some((seq, earlier)) = first_unaccepted.filter(|_| has_acceptance) {
+        bail!(
+            "audit rows that desk has not signed: {}, beginning with row {seq}; if a desk of 0.3.0 or earlier wrote them, run desk audit accept",
+            unsigned - earlier
+        );
+    }
+    Ok(Verified { rows: head.seq, unsigned })
 }

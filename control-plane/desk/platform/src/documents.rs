@@ -12,7 +12,7 @@ use crate::events::{BoxHandler, Handler, publish};
 use crate::http::{Api, CHOICES, Choice, Context, Done, Empty, List, NoParams};
 use crate::roles::Scope;
 use crate::store::{Db, args};
-use crate::{App, Desk};
+use crate::{App, Desk, journal};
 
 const TEXT_BYTES_MAX: usize = 64 << 10;
 
@@ -265,7 +265,17 @@ pub async fn store(
     let secret = (!secret.is_empty()).then(|| desk.keys.master.seal(&id, &secret)).transpose()?;
     let sql = "INSERT INTO document (id, kind, name, text, secret, version) VALUES ($1, $2, $3, $4, $5, 1) \
         ON CONFLICT (id) DO UPDATE SET text = $4, secret = $5, version = document.version + 1";
-    db.run(sql, args![&id, kind.0, name, text, &secret]).await?;
+    let values = args![&id, kind.0, name, &text, &secret];
+    if id == "settings/security" {
+        journal::run(db, sql, values).await?;
+    } else {
+        db.run(sql, values).await?;
+    }
+    // A secret that was replaced may have leaked. The text says where the new one is sent.
+    if new_secret.is_some() && stored.is_some_and(|stored| stored.has_secret) {
+        let sql = "UPDATE document SET text = $2, secret = $3, version = version + 1 WHERE id = $1";
+        journal::record(db, sql, args![&id, text, &secret]).await?;
+    }
     publish(desk, db, DocumentStored { kind, name: name.to_owned(), is_new: stored.is_none() })
         .await?;
     for Dependents { check, fix, .. } in intact {
@@ -283,10 +293,12 @@ async fn delete(cx: Context, Name { kind, name }: Name, _: Empty) -> Result<Done
 pub async fn remove(cx: &Context, kind: DocumentKind, name: &str) -> Result<Done> {
     let id = format!("{}/{name}", kind.0);
     let mut db = cx.store.write().await?;
-    ensure!(
-        db.run("DELETE FROM document WHERE id = $1", args![&id]).await? > 0,
-        not_found("document")
-    );
+    let stored = Document::find(&mut db, kind, name).await?.ok_or_else(|| not_found("document"))?;
+    let sql = "DELETE FROM document WHERE id = $1";
+    db.run(sql, args![&id]).await?;
+    if stored.has_secret {
+        journal::record(&mut db, sql, args![&id]).await?;
+    }
     publish(cx, &mut db, DocumentDeleted { kind, name: name.to_owned() }).await?;
     cx.commit(db, "document.delete", &id).await
 }

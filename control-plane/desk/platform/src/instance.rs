@@ -33,9 +33,11 @@ pub struct Desk {
 
 impl Desk {
     pub async fn open(config: Config, app: App) -> Result<Arc<Self>> {
-        let keys = Keys::read(&config)?;
+        let keys = Keys::read(&config).await?;
         let store = Store::open(&config.database).await?;
-        keys.check(&store).await?;
+        let mut db = store.write().await?;
+        keys.load(&mut db).await?;
+        db.commit().await?;
         if !config.files.contains("://") {
             let created = mesh_host::durable::create_dir(config.files.as_ref(), 0o750);
             created.with_context(|| format!("files: {} cannot be created", config.files))?;

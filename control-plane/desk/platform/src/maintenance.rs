@@ -18,6 +18,7 @@ const OLDER_MARK: &str = "maintenance_minute";
 /// The last interval that was counted, and how many more must pass without the mark.
 const OLDER_COUNTDOWN: &str = "older_instance";
 const OLDER_SILENT_INTERVALS: i64 = 12;
+const RESTORED_AT: &str = "restored_at";
 
 /// Published before a server's workers and tasks start.
 pub struct ServerStarting;
@@ -29,6 +30,17 @@ pub struct Tick {
 
 /// Published in the transaction that loads a backup.
 pub struct BackupRestored;
+
+/// Returns the time of the last restore. What was due before it may have been done after the backup.
+pub async fn restored_at(db: &mut Db) -> Result<Timestamp> {
+    let unix_ms = db.meta(RESTORED_AT).await?.map_or(Ok(0), |text| text.parse())?;
+    Ok(Timestamp::from_millis(unix_ms))
+}
+
+pub async fn announce_restore(desk: &Desk, db: &mut Db) -> Result<()> {
+    db.set_meta(RESTORED_AT, &now().to_string()).await?;
+    publish(desk, db, BackupRestored).await
+}
 
 type Work = fn(&Desk) -> BoxFuture<'_, Result<()>>;
 
@@ -128,6 +140,7 @@ async fn run(desk: Arc<Desk>) {
 
 pub async fn run_once(desk: &Desk, now: Timestamp) -> Result<()> {
     audit::chain(desk).await?;
+    begin_signed_audit(desk).await?;
     desk.store.retry_purge().await?;
     let jobs::Counts { pending, retrying, failed } = jobs::count(desk).await?;
     for (state, count) in [("pending", pending), ("retrying", retrying), ("failed", failed)] {
@@ -138,10 +151,24 @@ pub async fn run_once(desk: &Desk, now: Timestamp) -> Result<()> {
     watch_older_instances(&mut db, now).await?;
     if db.set_meta("housekeeping_minute", &now.periods(MINUTE).to_string()).await? {
         db.run("DELETE FROM credential WHERE expires_at < $1", args![now]).await?;
+        db.run("DELETE FROM quota WHERE expires_at < $1", args![now]).await?;
         db.run("DELETE FROM idempotency WHERE created_at < $1", args![now - DAY]).await?;
         db.run("DELETE FROM login_attempt WHERE allowed_at < $1", args![now - DAY]).await?;
     }
     publish(desk, &mut db, Tick { now }).await?;
+    db.commit().await
+}
+
+/// Accepts the audit rows of 0.3.0, once, when none of its instances is left.
+pub async fn begin_signed_audit(desk: &Desk) -> Result<()> {
+    if audit::has_acceptance(&mut desk.store.read().await?).await? {
+        return Ok(());
+    }
+    let mut db = desk.store.write().await?;
+    db.lock("audit acceptance").await?;
+    if !audit::has_acceptance(&mut db).await? && !has_older_instance(desk, &mut db).await? {
+        audit::accept(desk, &mut db, "desk").await?;
+    }
     db.commit().await
 }
 

@@ -31,5 +31,5 @@ pub fn register(app: &mut App) {
     inbox::register(app);
     search::register(app);
     app.routes(numbers::routes);
-    app.routes(users::routes);
+    users::register(app);
 }

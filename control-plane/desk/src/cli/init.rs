@@ -225,7 +225,7 @@ pub(super) async fn run(path: &Path, options: &Options) -> Result<()> {
     // A new key must not pass for the lost one of a database that exists.
     let remove_files =
         || files.iter().for_each(|(name, _)| drop(std::fs::remove_file(dir.join(name))));
-    let desk = Desk::open(config, crate::app()).await.inspect_err(|_| remove_files())?;
+    let desk = crate::open(config).await.inspect_err(|_| remove_files())?;
     let mut db = desk.store.write().await?;
     // The configuration has this name until the end, which tells an interrupted run from a database in use.
     let pending = path.with_added_extension("new");
@@ -260,8 +260,13 @@ async fn create_administrator(
 ) -> Result<String> {
     let roles = [Role::Agent, Role::Supervisor, Role::Administrator, Role::PrivacyOfficer].into();
     let name = email.split('@').next().unwrap_or_default().to_owned();
-    let user =
-        UserInput { email, name, rights: Rights { roles, ..Rights::default() }, version: None };
+    let user = UserInput {
+        email,
+        name,
+        rights: Rights { roles, ..Rights::default() },
+        sms_anywhere: None,
+        version: None,
+    };
     let id = user.store(db, None).await?;
     audit::add(db, ACTOR, "user.create", &id).await?;
     if let Some(country) = country {

@@ -1,6 +1,7 @@
 //! The commands of `desk`.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "these are the commands' output")]
 
+mod backup;
 mod copy;
 mod documents;
 mod import;
@@ -8,28 +9,21 @@ mod init;
 mod owner;
 mod serve;
 
-use std::fs::File;
-use std::io::{BufReader, BufWriter, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Parser, Subcommand};
-use desk_operations::backup;
-use desk_platform::access::users::User;
+use desk_platform::access::users::{User, store_totp};
 use desk_platform::config::Config;
 use desk_platform::health::{self, Finding, Level};
 use desk_platform::http::Api;
 use desk_platform::roles::Scope;
 use desk_platform::store::is_postgres;
-use desk_platform::{Desk, Timestamp, access, audit};
+use desk_platform::{Desk, Timestamp, access, audit, rotation};
 use desk_records::calls::reconcile;
 use desk_records::table;
-use flate2::Compression;
-use flate2::read::GzDecoder;
-use flate2::write::GzEncoder;
 
 /// The actor of commands in the audit log.
 const ACTOR: &str = "command";
@@ -77,7 +71,12 @@ enum Command {
     #[command(subcommand)]
     Channel(documents::Channel),
     /// Print a link that logs a user in once, for example after a lost password
-    Link { email: String },
+    Link {
+        email: String,
+        /// Also remove the user's second factor, which the link would otherwise ask for
+        #[arg(long)]
+        remove_second_factor: bool,
+    },
     /// Print a new API token
     Token {
         name: String,
@@ -103,16 +102,23 @@ enum Command {
         /// The new file, or - for standard output
         file: PathBuf,
     },
-    /// Load a backup into an empty database, and repeat the erasures since then
+    /// Load a backup into an empty database, and repeat the erasures, revocations and opt-outs since then
     Restore {
         /// The backup, or - for standard input
-        file: PathBuf,
+        #[arg(required_unless_present = "in_place")]
+        file: Option<PathBuf>,
+        /// Load nothing, because the database's own tools have restored it; stop desk first
+        #[arg(long, conflicts_with = "file")]
+        in_place: bool,
         /// Repeat those erasures in the mesh's CDRs too, because they are from the same backup
         #[arg(long)]
         with_mesh: bool,
     },
     /// Copy the database to PostgreSQL, and the files to a directory or bucket; stop desk first
     Copy(copy::Options),
+    /// Rotate master_key and minors_key
+    #[command(subcommand)]
+    Keys(Keys),
     /// Verify or export the audit log
     #[command(subcommand)]
     Audit(Audit),
@@ -121,9 +127,19 @@ enum Command {
 }
 
 #[derive(Subcommand)]
+enum Keys {
+    /// Change to the key in the last line of each; desk may be running
+    #[command(after_help = "First append a key on every instance:
+  openssl rand -hex 32 >> /var/lib/voxmesh-desk/master.key")]
+    Rotate,
+}
+
+#[derive(Subcommand)]
 enum Audit {
-    /// Check that no row was altered or removed
+    /// Check that no row was added, altered or removed
     Verify,
+    /// Accept the rows that desk has not signed, such as those written after a return to 0.3.0
+    Accept,
     /// Verify the log, and print the rows of a quarter as JSON lines
     Export {
         /// Such as 2027-Q1, in UTC
@@ -176,8 +192,11 @@ async fn run(Cli { config: path, command }: Cli) -> Result<bool> {
         Command::Init(options) => init::run(&path, options).await?,
         _ => {
             let config = Config::load(&path)?;
-            check_database_file(&config, matches!(command, Command::Restore { .. }))?;
-            let desk = Desk::open(config, crate::app()).await?;
+            check_database_file(
+                &config,
+                matches!(command, Command::Restore { in_place: false, .. }),
+            )?;
+            let desk = crate::open(config).await?;
             let is_well = match command {
                 Command::Serve => serve::run(desk.clone()).await.map(|()| true),
                 command => run_on(&desk, &path, command).await,
@@ -216,7 +235,9 @@ async fn run_on(desk: &Desk, path: &Path, command: Command) -> Result<bool> {
         Command::Reconcile(options) => {
             return Ok(reconcile::run(desk, &options, &mut std::io::stdout()).await? == 0);
         }
-        Command::Link { email } => print_link(desk, &email).await?,
+        Command::Link { email, remove_second_factor } => {
+            print_link(desk, &email, remove_second_factor).await?
+        }
         Command::Token { name, scopes, days } => {
             let mut db = desk.store.write().await?;
             let token =
@@ -229,46 +250,64 @@ async fn run_on(desk: &Desk, path: &Path, command: Command) -> Result<bool> {
             let import = import::run(desk, &file, options, preview);
             import.await.with_context(|| file.display().to_string())?
         }
-        Command::Backup { file } => run_backup(desk, &file)
+        Command::Backup { file } => backup::write(desk, &file)
             .await
             .with_context(|| format!("{} cannot be written", file.display()))?,
-        Command::Restore { file, with_mesh } => {
-            let restore = async {
-                let input: Box<dyn std::io::Read + Send> = match file == Path::new("-") {
-                    true => Box::new(std::io::stdin()),
-                    false => Box::new(File::open(&file)?),
-                };
-                let mut input = BufReader::new(GzDecoder::new(input));
-                backup::restore(desk, &mut input, with_mesh, &mut progress("rows")).await
-            };
-            let (rows, erasures) =
-                restore.await.with_context(|| format!("{} was not restored", file.display()))?;
-            println!(
-                "restored {rows} rows, and repeated {erasures} erasures that are listed in {}",
-                desk.files
-            );
+        Command::Restore { file, with_mesh, .. } => {
+            let name =
+                file.as_ref().map_or("the database".into(), |file| file.display().to_string());
+            let restore = backup::restore(desk, file.as_deref(), with_mesh);
+            restore.await.with_context(|| format!("{name} was not restored"))?
         }
+        Command::Keys(Keys::Rotate) => rotate_keys(desk).await?,
         Command::Copy(options) => copy::run(desk, path, options).await?,
-        Command::Audit(command) => {
-            audit::chain(desk).await?;
-            let period =
-                if let Audit::Export { quarter } = command { quarter } else { Default::default() };
-            eprintln!(
-                "all {} rows of the audit log are intact",
-                audit::verify(desk, period, &mut std::io::stdout()).await?
-            );
-        }
+        Command::Audit(command) => run_audit(desk, command).await?,
         Command::Init(_) | Command::Openapi | Command::Preset { .. } | Command::Serve => {}
     }
     Ok(true)
 }
 
-async fn print_link(desk: &Desk, email: &str) -> Result<()> {
+async fn run_audit(desk: &Desk, command: Audit) -> Result<()> {
+    if matches!(command, Audit::Accept) {
+        let mut db = desk.store.write().await?;
+        audit::accept(desk, &mut db, ACTOR).await?;
+        db.commit().await?;
+    }
+    audit::chain(desk).await?;
+    let period = if let Audit::Export { quarter } = command { quarter } else { Default::default() };
+    let audit::Verified { rows, unsigned } =
+        audit::verify(desk, period, &mut std::io::stdout()).await?;
+    eprintln!("all {rows} rows of the audit log are intact");
+    if unsigned > 0 {
+        eprintln!("{unsigned} of them are unsigned, as those of 0.3.0 and earlier are");
+    }
+    Ok(())
+}
+
+async fn rotate_keys(desk: &Desk) -> Result<()> {
+    let settle = async || {
+        eprintln!("waiting {:?} for the instances…", rotation::SETTLING_TIME);
+        tokio::time::sleep(rotation::SETTLING_TIME).await;
+    };
+    for (name, count) in rotation::rotate(desk, settle, progress("values")).await? {
+        println!("{name}: its last line is in use, and has sealed {count} values anew");
+    }
+    println!(
+        "now make a backup, and remove the earlier lines; keep those as long as older backups"
+    );
+    Ok(())
+}
+
+async fn print_link(desk: &Desk, email: &str, removes_totp: bool) -> Result<()> {
     let mut db = desk.store.write().await?;
     let user = User::find(&mut db, "email", &email.trim().to_lowercase()).await?;
     let user = user
         .filter(|user| !user.rights.is_disabled)
         .with_context(|| format!("{email} is no user, or is disabled"))?;
+    if removes_totp {
+        store_totp(&mut db, &user.id, None).await?;
+        audit::add(&mut db, ACTOR, "user.totp", &user.id).await?;
+    }
     let link = access::create_link(desk, &mut db, &user.id).await?;
     audit::add(&mut db, ACTOR, "user.link", &user.id).await?;
     db.commit().await?;
@@ -296,27 +335,4 @@ fn print_findings(findings: &[Finding]) -> bool {
         }
     }
     findings.iter().all(|finding| finding.level != Level::Failure)
-}
-
-async fn run_backup(desk: &Desk, path: &Path) -> Result<()> {
-    if path == Path::new("-") {
-        let mut out = GzEncoder::new(std::io::stdout(), Compression::fast());
-        backup::write(desk, &mut out, &mut progress("rows")).await?;
-        return Ok(out.finish()?.flush()?);
-    }
-    let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
-    let write = async {
-        let mut out = GzEncoder::new(BufWriter::new(&file), Compression::fast());
-        let rows = backup::write(desk, &mut out, &mut progress("rows")).await?;
-        out.finish()?.flush()?;
-        file.sync_all()?;
-        mesh_host::durable::sync_name(path)?;
-        anyhow::Ok(rows)
-    };
-    let rows = write.await.inspect_err(|_| drop(std::fs::remove_file(path)))?;
-    println!(
-        "wrote {rows} rows to {}; keep the keys elsewhere, because it is useless without them",
-        path.display()
-    );
-    Ok(())
 }

@@ -1,19 +1,22 @@
 //! `desk serve`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
-use desk_platform::{Desk, http, maintenance, telemetry};
+use desk_platform::{Desk, http, journal, maintenance, telemetry};
 use mesh_host::files::{self, WatchedFiles};
 use mesh_host::http::{Limits, PROMETHEUS, respond, serve};
 use mesh_web::tls::WebCertificate;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Runs until SIGTERM or SIGINT. Nothing needs a flush: a request that was not answered is sent again.
+const JOURNAL_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Runs until SIGTERM or SIGINT. A request that was not answered is sent again.
 pub(super) async fn run(desk: Arc<Desk>) -> Result<()> {
     let config = &desk.config;
     desk_platform::mesh::secrets(&desk)?;
@@ -30,6 +33,7 @@ pub(super) async fn run(desk: Arc<Desk>) -> Result<()> {
         tokio::spawn(serve(listener, None, Limits::ADMIN, metrics(&desk)?));
     }
     drop(tokio::task::spawn_blocking(proto::e164::E164::warm_up));
+    replay_journal(&desk).await;
     maintenance::start(&desk).await?;
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -50,7 +54,22 @@ pub(super) async fn run(desk: Arc<Desk>) -> Result<()> {
         _ = interrupt.recv() => {}
     }
     tracing::info!("desk stops");
+    // The next start moves what is left.
+    let _ = tokio::time::timeout(JOURNAL_TIMEOUT / 10, journal::flush(&desk)).await;
     Ok(())
+}
+
+/// It precedes all requests, but a bucket that is down does not keep desk from serving.
+async fn replay_journal(desk: &Desk) {
+    let replayed = tokio::time::timeout(JOURNAL_TIMEOUT, journal::replay(desk)).await;
+    match replayed.context("files do not answer").flatten() {
+        Ok(0) => {}
+        Ok(count) => tracing::warn!(
+            count,
+            "the database was set back: stop desk, and run desk restore --in-place"
+        ),
+        Err(error) => tracing::error!("cannot compare the database with the journal: {error:#}"),
+    }
 }
 
 fn metrics(desk: &Arc<Desk>) -> Result<Router> {
@@ -58,7 +77,7 @@ fn metrics(desk: &Arc<Desk>) -> Result<Router> {
     let upkeep = prometheus.clone();
     tokio::spawn(async move {
         loop {
-            tokio::time::sleep(std::time::Duration::from_secs(10)).await;
+            tokio::time::sleep(Duration::from_secs(10)).await;
             upkeep.run_upkeep();
         }
     });

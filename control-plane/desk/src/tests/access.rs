@@ -4,6 +4,7 @@ use desk_platform::accounts::totp;
 use desk_platform::{HOUR, SECOND, advance_clock, now};
 use serde_json::{Value, json};
 
+use super::logins::PASSWORD;
 use super::site::{Client, PHONE, Site};
 
 on_both!(
@@ -16,8 +17,6 @@ on_both!(
     an_administrators_tokens_end_with_the_role,
     an_office_logs_in_at_once,
 );
-
-const PASSWORD: &str = "correct horse battery";
 
 async fn a_token_works_until_it_is_revoked(site: Site) {
     let program = site.program("bi", json!(["supervise"])).await;

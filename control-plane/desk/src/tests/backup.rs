@@ -1,9 +1,10 @@
-use desk_operations::{backup, copy};
+use desk_operations::copy;
 use desk_platform::audit;
 use desk_platform::store::{Store, args, tables};
 use serde_json::json;
 
 use super::privacy::plant;
+use super::restores::{back_up, restore};
 use super::site::{OTHER_PHONE, PHONE, Site, new_postgres};
 
 on_both!(a_restore_repeats_erasures_and_stops_campaigns, a_copy_to_postgresql_has_every_row,);
@@ -13,16 +14,9 @@ async fn a_restore_repeats_erasures_and_stops_campaigns(site: Site) {
     let kept = plant(&site, 2, OTHER_PHONE).await;
     site.put("campaign/a", "", None).await.ok();
     site.sql("UPDATE campaign SET is_running = 1").await;
-    let mut file = Vec::new();
-    backup::write(&site.desk, &mut file, &mut |_| ()).await.unwrap();
-    assert!(!String::from_utf8_lossy(&file).contains("Planted"));
+    let file = back_up(&site).await;
     site.api.ask(&format!("POST /v1/contacts/{erased}/erasure")).await.ok();
 
-    let restore = async |to: &Site, mut bytes: &[u8]| {
-        backup::restore(&to.desk, &mut bytes, false, &mut |_| ())
-            .await
-            .map_err(|error| format!("{error:#}"))
-    };
     assert!(restore(&site, &file).await.unwrap_err().contains("is in use"));
     let stranger = Site::start(false).await;
     assert!(restore(&stranger, &file).await.unwrap_err().contains("another master_key"));
@@ -31,7 +25,7 @@ async fn a_restore_repeats_erasures_and_stops_campaigns(site: Site) {
     let empty = Site::open(site.dir.clone(), &database, &|text| text).await.unwrap();
     assert!(restore(&empty, &file[..file.len() - 9]).await.unwrap_err().contains("incomplete"));
     assert!(empty.rows("contact").await.is_empty());
-    assert_eq!(restore(&empty, &file).await.unwrap().1, 1);
+    assert_eq!(restore(&empty, &file).await.unwrap().erasures, 1);
 
     let restored = empty.sibling(&|text| text).await;
     restored.api.ask(&format!("GET /v1/contacts/{erased}")).await.refused(404, "NOT_FOUND");

@@ -142,13 +142,16 @@ async fn retention_spares_a_legal_hold(site: Site) {
 }
 
 async fn an_altered_removed_or_cut_audit_row_is_found(site: Site) {
-    for _ in 0..5 {
+    for _ in 0..4 {
         site.contact(json!({})).await;
     }
     audit::chain(&site.desk).await.unwrap();
     let mut exported = Vec::new();
     assert_eq!(
-        audit::verify(&site.desk, Timestamp::EPOCH..Timestamp::MAX, &mut exported).await.unwrap(),
+        audit::verify(&site.desk, Timestamp::EPOCH..Timestamp::MAX, &mut exported)
+            .await
+            .unwrap()
+            .rows,
         5
     );
     assert_eq!(String::from_utf8(exported).unwrap().lines().count(), 5);

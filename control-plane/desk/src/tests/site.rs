@@ -65,7 +65,7 @@ pub(super) async fn new_postgres() -> String {
 }
 
 /// Returns the URL of a database with desk's schema, which is quicker to copy than to migrate.
-async fn migrated_postgres() -> String {
+pub(super) async fn migrated_postgres() -> String {
     static TEMPLATE: OnceCell<String> = OnceCell::const_new();
     let migrate = async || {
         let url = new_postgres().await;
@@ -231,7 +231,7 @@ impl Site {
              [mesh]\ntenant = 'acme'\ntrunk = 'acme-web'\nsigning_key = 'signing'\nsecret_file = 'app'\n\
              pops = ['ws://127.0.0.1:1']\ncentre = ['ws://127.0.0.1:1']\n"
         ));
-        let desk = Desk::open(Config::parse(&text, dir.path())?, crate::app()).await?;
+        let desk = crate::open(Config::parse(&text, dir.path())?).await?;
         let anybody =
             Client { url: serve(crate::server::router(&desk)?).await, headers: Vec::new() };
         let mut db = desk.store.write().await?;
@@ -265,6 +265,8 @@ impl Site {
         let link = self.api.ask(&format!("POST /v1/users/{id}/link")).await.ok();
         let secret = link["secret"].as_str().unwrap().split_once('=').unwrap().1;
         let login = self.anybody.send("POST /auth/link", json!({ "secret": secret })).await;
+        // An open page would keep the session in use while a scenario advances the clock.
+        self.sql(&format!("UPDATE credential SET idle_ms = NULL WHERE account_id = '{id}'")).await;
         (id, self.anybody.with_session(&login))
     }
 

@@ -21,7 +21,8 @@ import { workspace } from "./features/workspace/routes";
 import { Softphone } from "./features/workspace/softphone";
 import { DialButton, StatusMenu } from "./features/workspace/status";
 import { isTestCaller, TestCaller } from "./features/workspace/test-call";
-import { AccountPage, Login, PasswordDialog } from "./platform/access/account";
+import { AccountPage, PasswordDialog } from "./platform/access/account";
+import { type Link, LinkLogin, Login, TotpSetup } from "./platform/access/login";
 import { can, loadMe, me, request, type Schemas } from "./platform/api";
 import { Boundary } from "./platform/boundary";
 import { t } from "./platform/language";
@@ -57,6 +58,10 @@ const ROUTES: Routes[] = [
 const SECTIONS = ROUTES.flatMap(({ section }) => section ?? []);
 
 const notice = new Store("");
+/** The login link in the address, until the user has decided on it. */
+const link = new Store<(Link & { asksForPassword: boolean }) | undefined>(undefined);
+const isStarting = new Store(true);
+let offersPassword = false;
 
 const NotFound = () => (
   <Page title={t("Not found")}>
@@ -98,6 +103,10 @@ function Shell({ user }: { user: Schemas["User"] }) {
   const sections = SECTIONS.filter(({ scope }) => can(scope));
   const path = wanted === "/" ? homeOf(sections) : wanted;
   useLayoutEffect(() => closeDialog, [path]);
+  useLayoutEffect(() => {
+    if (offersPassword && !user.uses_sso) setTimeout(() => dialog.set(<PasswordDialog />), 100);
+    offersPassword = false;
+  }, []);
   const tools = (
     <>
       <Boundary>{can("conversations") && <Bell />}</Boundary>
@@ -121,8 +130,17 @@ function Shell({ user }: { user: Schemas["User"] }) {
 function Session() {
   const user = useStore(me)?.user;
   const text = useStore(notice);
-  if (user) return isTestCaller ? <TestCaller /> : <Shell key={user.id} user={user} />;
-  if (me.value === null) return <Login notice={text} />;
+  const offered = useStore(link);
+  const endLink = (isRedeemed: boolean) => {
+    offersPassword = isRedeemed && Boolean(offered?.asksForPassword);
+    link.set(undefined);
+  };
+  if (!useStore(isStarting)) {
+    if (offered) return <LinkLogin link={offered} onEnd={endLink} />;
+    if (!user) return <Login key={text} notice={text} />;
+    if (me.value?.needs_totp) return <TotpSetup email={user.email} />;
+    return isTestCaller ? <TestCaller /> : <Shell key={user.id} user={user} />;
+  }
   return (
     <main class="login">
       <h1 class="row muted">
@@ -146,17 +164,16 @@ const App = () => (
   </div>
 );
 
-/** Redeems the login link in the address, if there is one, and finds out who is logged in. */
+/** Reads the login link in the address, if there is one, and finds out who is logged in. */
 async function start() {
   const hash = new URLSearchParams(location.hash.slice(1));
   const secret = hash.get("login");
   if (secret || hash.has("refused")) history.replaceState(null, "", location.pathname);
   let refusal = hash.has("refused") ? t("The login was refused. The log of desk says why.") : "";
-  let isRedeemed = false;
+  let preview: Schemas["LinkPreview"] | undefined;
   for (;;) {
     try {
-      if (secret && !isRedeemed && !refusal) await request("POST /auth/link", {}, { secret });
-      isRedeemed = Boolean(secret) && !refusal;
+      if (secret && !refusal) preview = await request("POST /auth/link-previews", {}, { secret });
       await loadMe();
       break;
     } catch (error) {
@@ -170,9 +187,9 @@ async function start() {
     }
   }
   notice.set(refusal);
-  const user = me.value?.user;
-  if (isRedeemed && user && !user.uses_sso && !hash.has("no-password"))
-    setTimeout(() => dialog.set(<PasswordDialog />), 100);
+  if (secret && preview)
+    link.set({ ...preview, secret, asksForPassword: !hash.has("no-password") });
+  isStarting.set(false);
 }
 
 // A link that is pasted into an open tab changes only the fragment.

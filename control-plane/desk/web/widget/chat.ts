@@ -109,7 +109,12 @@ function composer() {
   const attach = iconButton(words.attach, CLIP, () => picker.click());
   const sendButton = iconButton(words.send, "M8 13V3M4 7l4-4 4 4", submit);
   sendButton.classList.add("solid");
-  return { field, footer: element("footer", {}, attach, picker, field, sendButton) };
+  return {
+    field,
+    picker,
+    attach,
+    footer: element("footer", {}, attach, picker, field, sendButton),
+  };
 }
 
 function start() {
@@ -120,7 +125,7 @@ function start() {
   const below = element("div", { ariaLive: "polite" });
   const scroller = element("div", { className: "scroller", tabIndex: 0 }, log, below);
   const status = element("p", { role: "status" });
-  const { field, footer } = composer();
+  const { field, picker, attach, footer } = composer();
   const setTitle = list(title);
   const setLog = list(log);
   const setBelow = list(below);
@@ -146,6 +151,9 @@ function start() {
     setBelow(waiting());
     if (status.textContent !== notice) status.textContent = notice;
     footer.hidden = isAskingFirst();
+    const types = chat?.file_types ?? ["*"];
+    attach.hidden = types.length === 0;
+    picker.accept = types.includes("*") ? "" : types.map((type) => `.${type}`).join();
     field.placeholder = chat?.state.messages.at(-1)?.is_last ? words.newChat : words.message;
     isAtEnd ||= unsent.length > 0;
     if (count !== scroller.textContent?.length) scroll();

@@ -38,6 +38,8 @@ export interface Chat {
   style?: Style;
   logo?: string | null;
   is_typing?: boolean;
+  /** Extensions, or `*`. */
+  file_types?: string[];
   state: {
     messages: Message[];
     is_waiting: boolean;

@@ -160,6 +160,10 @@ export async function follow(wanted: typeof listener) {
 export async function send(body: string | File) {
   if (body instanceof File && (body.size === 0 || body.size > FILE_BYTES_MAX))
     return update({ notice: words.large });
+  const isAllowed = (type: string, name: string) =>
+    type === "*" || name.toLowerCase().endsWith(`.${type}`);
+  if (body instanceof File && view.chat?.file_types?.every((type) => !isAllowed(type, body.name)))
+    return update({ notice: words.type });
   const id = crypto.getRandomValues(new BigUint64Array(1)).join();
   reported.typedAt = 0;
   update({ unsent: [...view.unsent, { id, body }], notice: "" });

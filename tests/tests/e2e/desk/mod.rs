@@ -13,6 +13,7 @@ mod imports;
 mod inbox;
 mod lifecycle;
 mod live;
+mod logins;
 mod mail;
 mod notifications;
 mod operation;

@@ -74,7 +74,7 @@ impl Centre {
             page.command("script.addPreloadScript", json!({ "functionDeclaration": once })).await?;
         }
         page.navigate(url).await?;
-        Ok(page)
+        console::finish_login(&page).await.map(|()| page)
     }
 
     async fn inspect(&self, page: &Page, name: &str) -> Result<()> {
@@ -266,7 +266,7 @@ async fn lose_the_session_and_log_out(centre: &Centre, page: &Page) -> Result<()
     // From this path, the link loads no new page.
     go(page, "/").await?;
     page.run(&format!("location = {:?}", centre.desk.link().await?)).await?;
-    page.wait_for("document.querySelector('nav')").await?;
+    console::finish_login(page).await?;
     go(page, "/account").await?;
     click(page, "Log out").await?;
     shows(page, "Logging out ends your call").await?;

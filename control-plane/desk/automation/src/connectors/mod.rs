@@ -15,6 +15,7 @@ use desk_platform::error::{Permanent, check_line, forbidden, invalid, not_found}
 use desk_platform::health::{Check, Level, check};
 use desk_platform::http::{Api, Context, Empty, List, NoParams};
 use desk_platform::jobs::{self, Job};
+use desk_platform::maintenance::BackupRestored;
 use desk_platform::roles::Scope;
 use desk_platform::store::Db;
 use desk_platform::{App, Desk, preset};
@@ -46,9 +47,14 @@ pub fn register(app: &mut App) {
     app.preset(DOCUMENT, "store", preset!("store"));
     app.preset(DOCUMENT, "custom", preset!("custom"));
     app.job::<ActionJob>();
+    app.on(suspend_actions);
     app.on::<DocumentStored>(clear_cards);
     app.on::<PersonErased>(clear_cards);
     app.check_each_document(DOCUMENT, check_connector);
+}
+
+async fn suspend_actions(_: &Desk, db: &mut Db, _: &BackupRestored) -> Result<()> {
+    jobs::suspend::<ActionJob>(db, "it may have run after the backup that was restored").await
 }
 
 async fn clear_cards<E>(desk: &Desk, db: &mut Db, _: &E) -> Result<()> {
@@ -291,7 +297,7 @@ struct ActionResult {
 
 pub fn routes(api: &mut Api) {
     api.route("GET /v1/connectors", Scope::EditContacts, "List connectors and their actions", list);
-    api.route(
+    api.audited("contact.card").route(
         "GET /v1/contacts/{id}/cards/{connector}",
         Scope::EditContacts,
         "Read what a CRM or ERP knows of a contact",

@@ -17,6 +17,7 @@ use desk_platform::documents::{
 use desk_platform::error::Permanent;
 use desk_platform::health::Level;
 use desk_platform::jobs::{self, Job};
+use desk_platform::maintenance::BackupRestored;
 use desk_platform::settings::Section as _;
 use desk_platform::store::{Db, args};
 use desk_platform::template::{Escape, render};
@@ -38,6 +39,9 @@ use crate::knowledge::{Purpose, search};
 
 const DOCUMENT: DocumentKind = DocumentKind("flow");
 
+/// The `due_at` of a run that a restore has interrupted.
+const INTERRUPTED: Timestamp = Timestamp::EPOCH;
+
 pub(crate) fn register(app: &mut App) {
     app.document(DOCUMENT, 100, subscriptions::check_draft);
     app.preset(DOCUMENT, "pre-sales", preset!("flows/pre-sales"));
@@ -54,6 +58,7 @@ pub(crate) fn register(app: &mut App) {
     app.add(IntentSource(|db| Box::pin(subscriptions::read_intents(db))));
     app.job::<FlowStep>();
     app.job::<AnnounceCase>();
+    app.on(interrupt_runs);
     app.on::<DocumentStored>(subscriptions::index_stored);
     app.on::<DocumentDeleted>(subscriptions::index_deleted);
     app.on::<CaseEdited>(subscriptions::follow_edit);
@@ -250,6 +255,13 @@ async fn announce_case(desk: &Desk, job: &str, case: &CaseId, triggers: &[Trigge
         }
     }
     db.commit().await
+}
+
+/// A run that was due before a restore may have gone on after the backup, so [`expire`] is to end it.
+async fn interrupt_runs(_: &Desk, db: &mut Db, _: &BackupRestored) -> Result<()> {
+    let sql = "UPDATE flow_run SET state = 'waiting', due_at = $2 WHERE state = 'calling' OR due_at <= $1";
+    db.run(sql, args![now(), INTERRUPTED]).await?;
+    db.run("DELETE FROM job WHERE kind = $1", args![AnnounceCase::KIND]).await.map(drop)
 }
 
 /// Continues the runs whose time is up.

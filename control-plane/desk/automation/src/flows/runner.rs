@@ -17,7 +17,7 @@ use desk_records::conversations::{BOT, Conversation, State, channel};
 use serde_json::{Value, json};
 
 use super::spec::{CaseChange, Flow, Step, Trigger, Wait};
-use super::{AnnounceCase, FlowStep, Memory, Run, RunState};
+use super::{AnnounceCase, FlowStep, INTERRUPTED, Memory, Run, RunState};
 use crate::bot_settings::BotSettings;
 use crate::connectors;
 
@@ -34,6 +34,8 @@ pub(super) enum Outcome {
     Done(Value),
     /// It leads to `otherwise`, or else to a person.
     Failed(String),
+    /// It leads to a person.
+    Interrupted,
     Wait(RunState, Option<Timestamp>),
     End,
 }
@@ -181,6 +183,9 @@ impl<'a> Runner<'a> {
                     self.run.state = state;
                     self.run.due_at = due_at;
                     return Ok(true);
+                }
+                Outcome::Interrupted => {
+                    bail!("it may have gone on after the backup that was restored")
                 }
                 Outcome::End => None,
             };
@@ -437,6 +442,7 @@ impl<'a> Runner<'a> {
             .as_ref()
             .is_some_and(|it| it.details.asking.as_ref() == Some(&self.run.id));
         let outcome = match &step {
+            _ if self.run.due_at == Some(INTERRUPTED) => Outcome::Interrupted,
             Step { wait: Some(Wait::Minutes(_)), .. } => Outcome::Done(Value::Null),
             // The customer has left, or an agent has taken over.
             Step { ask: Some(_), otherwise, .. } if otherwise.is_none() || !is_awaited => {

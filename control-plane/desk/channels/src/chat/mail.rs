@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use desk_platform::error::Retry;
 use desk_platform::jobs::{self, Job};
 use desk_platform::language::primary;
+use desk_platform::maintenance::restored_at;
 use desk_platform::store::{Db, args};
 use desk_platform::{DAY, Desk, Timestamp, now, telemetry};
 use desk_records::conversations::Conversation;
@@ -206,9 +207,11 @@ impl MailReply {
         let messages = conversation.messages(db, (i64::MAX, ""), REPLIES_MAX).await?;
         let mut replies = Vec::<Message>::new();
         let mut bytes = 0;
+        let restored_at = restored_at(db).await?;
         for message in messages.into_iter().skip_while(|message| message.id != self.message) {
             let sql = "SELECT id FROM chat_mail WHERE id = $1";
             let is_due = message.kind == Kind::Outbound
+                && message.created_at > restored_at
                 && matches!(message.status, Status::Sent | Status::Delivered)
                 && is_user(db, &message.author).await?
                 && !db.exists(sql, args![&message.id]).await?;

@@ -6,6 +6,7 @@ mod color;
 mod mail;
 mod presence;
 mod state;
+mod uploads;
 mod visit;
 mod visitor;
 
@@ -60,6 +61,10 @@ pub(super) struct Chat {
     /// The e-mail channel that sends unseen replies.
     mail_channel: Option<String>,
     mails_per_day: Option<u32>,
+    /// Extensions.
+    file_types: Option<Vec<String>>,
+    /// Of all anonymous visitors.
+    upload_mib_per_day: Option<u32>,
 }
 
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -128,6 +133,7 @@ impl Adapter for Chat {
             self.visitors_per_minute != Some(0),
             invalid("visitors_per_minute", "must be at least 1")
         );
+        self.check_file_types()?;
         ensure!(self.mails_per_day != Some(0), invalid("mails_per_day", "must be at least 1"));
         ensure!(
             self.logo.is_none() || self.logo_origin().is_some(),
@@ -188,6 +194,8 @@ async fn refuse_new_keys(desk: &Desk, db: &mut Db, stored: &DocumentStored) -> R
         ("ask_address", chat.ask_address.is_some()),
         ("mail_channel", chat.mail_channel.is_some()),
         ("mails_per_day", chat.mails_per_day.is_some()),
+        ("file_types", chat.file_types.is_some()),
+        ("upload_mib_per_day", chat.upload_mib_per_day.is_some()),
     ];
     let Some((key, _)) = keys.iter().find(|(_, is_set)| *is_set) else { return Ok(()) };
     check_no_older_instance(desk, db, &format!("the key {key}")).await

@@ -27,6 +27,7 @@ use serde::Deserialize;
 use serde_json::json;
 
 use super::state::ChatState;
+use super::uploads::Uploader;
 use super::visit::Visit;
 use super::{AskAddress, Chat, POLL, find_channel, presence};
 use crate::bridge::Author;
@@ -184,6 +185,7 @@ pub(super) async fn read(desk: &Desk, request: Request) -> Result<Response> {
         let answer = json!({
             "version": version, "title": chat.title.get(language), "style": chat.style(), "logo": chat.logo,
             "welcome": chat.welcome.as_ref().map(|text| text.get(language)), "is_typing": is_typing, "state": state,
+            "file_types": chat.file_types(),
         });
         return Ok(mesh_host::http::json(&answer));
     }
@@ -283,6 +285,13 @@ pub(super) async fn upload(desk: &Desk, request: Request) -> Result<Response> {
     let media_type = header(&head.headers, "Content-Type").map_err(refusal)?.unwrap_or_default();
     let file =
         Attachment::new(&parameter(&head.uri, "name").unwrap_or_default(), media_type, bytes);
+    let chat = visitor.chat()?;
+    chat.check_file_name(&file.name)?;
+    let uploader = match visitor.sender.is_verified {
+        true => Uploader::Member(&visitor.thread),
+        false => Uploader::Anonymous(&visitor.client),
+    };
+    chat.charge_upload(desk, &visitor.channel.name, uploader, &file).await?;
     visitor
         .store(desk, parameter(&head.uri, "id").unwrap_or_default(), Content::file("", file))
         .await

@@ -9,6 +9,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use async_imap::types::{Fetch, Mailbox, UnsolicitedResponse};
 use async_imap::{Authenticator, Client};
+use desk_platform::access::revoke_quoted_links;
 use desk_platform::documents::Document;
 use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Db, args};
@@ -206,8 +207,10 @@ async fn store(
     let raw =
         fetched.iter().find_map(|it| it.body().or(it.header()).map(Vec::from)).context(MISSING)?;
     drop(fetched);
+    revoke_quoted_links(link.desk, &String::from_utf8_lossy(&raw)).await?;
     let mail = Mail { raw, is_cut, policy: policy.clone() };
     let (mut incoming, bounce) = parse::read(mail).await;
+    revoke_quoted_links(link.desk, &incoming.content.text).await?;
     incoming.content.sent_at =
         summary.internal_date().map(|date| Timestamp::from_millis(date.timestamp_millis()));
     if is_set_aside {

@@ -25,26 +25,24 @@ pub struct Mail {
     pub policy: Policy,
 }
 
+pub fn parse(mail: &Mail) -> Option<(Incoming, Option<Receipt>)> {
+    if !limits::is_parsable(&mail.raw) {
+        let start = mail.raw.get(..limits::HEADER_BYTES_MAX).unwrap_or(&mail.raw);
+        let mut incoming = read_message(mail, &MessageParser::default().parse_headers(start)?);
+        let why = "this e-mail has too many parts, headers or levels of forwarded mail";
+        keep_original(&mut incoming.content, mail, why);
+        return Some((incoming, None));
+    }
+    let message = MessageParser::default().parse(&mail.raw)?;
+    Some((read_message(mail, &message), read_bounce(mail, &message)))
+}
+
 /// Also returns a receipt if the mail reports that one of ours has bounced.
 pub async fn read(mail: Mail) -> (Incoming, Option<Receipt>) {
     let mail = std::sync::Arc::new(mail);
     let shared = mail.clone();
     // In a task of its own, a panic of the parser cannot stop the mailbox.
-    let parse = move || {
-        if !limits::is_parsable(&shared.raw) {
-            let start = shared.raw.get(..limits::HEADER_BYTES_MAX).unwrap_or(&shared.raw);
-            let header = MessageParser::default().parse_headers(start)?;
-            let mut incoming = read_message(&shared, &header);
-            keep_original(
-                &mut incoming.content,
-                &shared,
-                "this e-mail has too many parts, headers or levels of forwarded mail",
-            );
-            return Some((incoming, None));
-        }
-        let message = MessageParser::default().parse(&shared.raw)?;
-        Some((read_message(&shared, &message), read_bounce(&shared, &message)))
-    };
+    let parse = move || parse(&shared);
     tokio::task::spawn_blocking(parse).await.ok().flatten().unwrap_or_else(|| {
         let mut content = Content { is_automatic: true, ..Content::default() };
         keep_original(&mut content, &mail, "this is no e-mail that desk can read");

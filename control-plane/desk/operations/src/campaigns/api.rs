@@ -54,7 +54,7 @@ pub(super) fn routes(api: &mut Api) {
         "Stop a campaign, and end its calls that still ring",
         stop,
     );
-    api.route(
+    api.audited("campaign.attempts").route(
         "GET /v1/campaigns/{id}/attempts",
         Supervise,
         "List a campaign's attempts, newest first",

@@ -11,7 +11,7 @@ use desk_platform::packs::calling::Registry;
 use desk_platform::roles::Scope;
 use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Cell, Db, args};
-use desk_platform::{DAY, Desk, Timestamp, new_id, now};
+use desk_platform::{DAY, Desk, Timestamp, journal, new_id, now};
 use desk_records::contacts::consent::is_refused;
 use desk_records::contacts::events::ContactOptedOut;
 use desk_records::contacts::import::ImportPreview;
@@ -138,10 +138,10 @@ pub(super) async fn is_listed(
 pub(super) async fn add_request(db: &mut Db, number: &str) -> Result<()> {
     let sql =
         "INSERT INTO do_not_call (id, list, upload) VALUES ($1, $2, '') ON CONFLICT DO NOTHING";
-    let added = db.run(sql, args![number, REQUESTS]).await? as i64;
+    let added = journal::run(db, sql, args![number, REQUESTS]).await? as i64;
     let sql = "INSERT INTO do_not_call_list (id, upload, numbers, updated_at) VALUES ($1, '', $2, $3) \
         ON CONFLICT (id) DO UPDATE SET numbers = do_not_call_list.numbers + $2, updated_at = $3";
-    db.run(sql, args![REQUESTS, added, now()]).await.map(drop)
+    journal::run(db, sql, args![REQUESTS, added, now()]).await.map(drop)
 }
 
 pub(super) async fn add_person(_: &Desk, db: &mut Db, event: &ContactOptedOut) -> Result<()> {
@@ -239,6 +239,9 @@ async fn upload(
     let sql = "INSERT INTO do_not_call_list (id, upload, numbers, updated_at, problem) VALUES ($1, $2, 0, $3, $4) \
         ON CONFLICT (id) DO UPDATE SET upload = $2, updated_at = $3, problem = $4";
     db.run(sql, args![name, &upload, now(), "its upload has not finished"]).await?;
+    // A list is too large for the journal.
+    let values = args![name, &upload, now(), "the backup is older than its last upload"];
+    journal::record(&mut db, sql, values).await?;
     cx.commit(db, "do_not_call.upload", name).await?;
     let stored = store(&cx, name, &upload, bytes.into(), options).await;
     let mut db = cx.store.write().await?;
@@ -305,10 +308,10 @@ async fn delete(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
     check_own_name(&id)?;
     let mut db = cx.store.write().await?;
     ensure!(
-        db.run("DELETE FROM do_not_call_list WHERE id = $1", args![&id]).await? > 0,
+        journal::run(&mut db, "DELETE FROM do_not_call_list WHERE id = $1", args![&id]).await? > 0,
         not_found("list")
     );
-    db.run("DELETE FROM do_not_call WHERE list = $1", args![&id]).await?;
+    journal::run(&mut db, "DELETE FROM do_not_call WHERE list = $1", args![&id]).await?;
     release_held_leads(&mut db).await?;
     cx.commit(db, "do_not_call.delete", &id).await
 }

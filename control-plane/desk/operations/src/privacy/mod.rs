@@ -12,7 +12,7 @@ use desk_platform::http::{Api, Context, Done, Id};
 use desk_platform::maintenance::Tick;
 use desk_platform::roles::Scope;
 use desk_platform::store::Treatment;
-use desk_platform::{App, Desk};
+use desk_platform::{App, Desk, journal};
 use desk_records::contacts::Person;
 use desk_records::ids::ContactId;
 use schemars::JsonSchema;
@@ -83,7 +83,8 @@ async fn set_hold(
     db.lock("people").await?;
     let person = Person::open(&mut db, &cx.principal, &id).await?;
     let (ids, args) = person.ids();
-    db.run(
+    journal::run(
+        &mut db,
         &format!("UPDATE contact SET legal_hold = {} WHERE id IN ({ids})", u8::from(legal_hold)),
         args,
     )

@@ -1,6 +1,7 @@
 //! Sessions, login links and API tokens. Only the SHA-256 of a secret is stored.
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -8,16 +9,18 @@ use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 
 use super::users::{User, UserRow};
-use super::{SESSION_COOKIE, set_cookie};
 use crate::error::{check_name, check_range, conflict, invalid};
 use crate::ids::UserId;
 use crate::keys::{hex, new_secret};
 use crate::roles::Scope;
-use crate::store::{Db, args};
-use crate::{DAY, Desk, Timestamp, audit, now};
+use crate::store::{Db, args, placeholders};
+use crate::{DAY, Desk, MINUTE, Timestamp, audit, journal, millis, now};
 
-const SESSION_LIFETIME: Duration = Duration::from_hours(14);
+pub(crate) const SESSION_LIFETIME: Duration = Duration::from_hours(14);
 const LINK_LIFETIME: Duration = DAY;
+/// How exactly the last use is stored.
+const USE_RESOLUTION: Duration = Duration::from_mins(5);
+const SECRET_PREFIX: &str = "vxd1-";
 const TOKENS_MAX: i64 = 1_000;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -45,10 +48,28 @@ pub(crate) struct Credential {
     pub(crate) id: String,
     pub(crate) kind: String,
     pub(crate) account_id: Option<String>,
+    /// Of a token. A session has its browser's `User-Agent`, and a mailed link the id of its e-mail.
     pub(crate) name: String,
     pub(crate) scopes: String,
     pub(crate) created_at: Timestamp,
     pub(crate) expires_at: Timestamp,
+    pub(crate) used_at: Option<Timestamp>,
+    pub(crate) client: Option<String>,
+    pub(crate) needs_totp: bool,
+}
+
+/// The credentials whose use is being stored, and since when.
+#[derive(Default)]
+struct Noted(Mutex<(Timestamp, BTreeSet<String>)>);
+
+impl Noted {
+    fn is_due(&self, id: &str) -> bool {
+        let mut noted = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if noted.0 + MINUTE < now() {
+            *noted = (now(), BTreeSet::new());
+        }
+        noted.1.insert(id.to_owned())
+    }
 }
 
 fn hash(secret: &str) -> String {
@@ -66,12 +87,24 @@ impl Credential {
     pub(super) async fn find_session(db: &mut Db, secret: &str) -> Result<Option<(Self, User)>> {
         let sql = format!(
             "SELECT credential.*, {} FROM credential JOIN account ON account.id = account_id \
-             WHERE credential.id = $1 AND expires_at > $2 AND kind IN ($3, $4)",
+             WHERE credential.id = $1 AND expires_at > $2 AND kind IN ($3, $4) \
+             AND (idle_ms IS NULL OR used_at + idle_ms > $2)",
             UserRow::COLUMNS
         );
         let values = args![hash(secret), now(), Kind::Session.label(), Kind::LinkSession.label()];
         let found: Option<(Self, UserRow)> = db.pairs(&sql, values).await?.pop();
         found.map(|(session, user)| Ok((session, user.into_user()?))).transpose()
+    }
+
+    /// Stores the time in the background, so that reading goes on while the database takes no writes.
+    pub(super) fn note_use(&self, desk: &Arc<Desk>) {
+        if self.used_at.is_none_or(|at| at + USE_RESOLUTION < now()) {
+            let (desk, values) = (desk.clone(), args![&self.id, now()]);
+            let sql = "UPDATE credential SET used_at = $2 WHERE id = $1";
+            if desk.state::<Noted>().is_due(&self.id) {
+                tokio::spawn(async move { desk.store.run(sql, values).await });
+            }
+        }
     }
 
     /// Returns whether it was still there.
@@ -80,41 +113,72 @@ impl Credential {
     }
 }
 
-/// Returns the secret.
-async fn issue(
-    db: &mut Db,
-    kind: Kind,
-    account: Option<&str>,
-    name: &str,
-    scopes: String,
-    lifetime: Duration,
-) -> Result<String> {
-    let secret = format!("vxd1-{}", new_secret()?);
-    let row = args![hash(&secret), kind.label(), account, name, scopes, now(), now() + lifetime];
-    db.insert("credential (id, kind, account_id, name, scopes, created_at, expires_at)", vec![row])
-        .await?;
-    Ok(secret)
+#[derive(Default)]
+pub(crate) struct NewCredential<'a> {
+    pub(crate) account: Option<&'a str>,
+    pub(crate) name: &'a str,
+    pub(crate) scopes: &'a str,
+    pub(crate) client: Option<&'a str>,
+    pub(crate) idle_limit: Option<Duration>,
+    pub(crate) needs_totp: bool,
 }
 
-/// Commits a login, and returns its `Set-Cookie`.
-pub(crate) async fn begin_session(
-    desk: &Desk,
-    mut db: Db,
-    kind: Kind,
-    user: &str,
-    action: &str,
-) -> Result<String> {
-    let secret = issue(&mut db, kind, Some(user), "", String::new(), SESSION_LIFETIME).await?;
-    audit::add(&mut db, user, action, user).await?;
-    db.commit().await?;
-    Ok(set_cookie(desk, SESSION_COOKIE, &secret, SESSION_LIFETIME))
+impl NewCredential<'_> {
+    /// Returns the secret.
+    pub(crate) async fn issue(self, db: &mut Db, kind: Kind, lifetime: Duration) -> Result<String> {
+        let Self { account, name, scopes, client, idle_limit, needs_totp } = self;
+        let secret = format!("{SECRET_PREFIX}{}", new_secret()?);
+        let mut row =
+            args![hash(&secret), kind.label(), account, name, scopes, now(), now() + lifetime];
+        row.extend(args![client, client.map(|_| now()), idle_limit.map(millis), needs_totp]);
+        let target = "credential (id, kind, account_id, name, scopes, created_at, expires_at, \
+            client, used_at, idle_ms, needs_totp)";
+        db.insert(target, vec![row]).await.map(|()| secret)
+    }
 }
 
 /// Returns a link that logs a user in once, and replaces any earlier one.
 pub async fn create_link(desk: &Desk, db: &mut Db, user: &str) -> Result<String> {
-    db.run("DELETE FROM credential WHERE account_id = $1 AND kind = 'link'", args![user]).await?;
-    let secret = issue(db, Kind::Link, Some(user), "", String::new(), LINK_LIFETIME).await?;
-    Ok(format!("{}/#login={secret}", desk.config.url))
+    create_mailed_link(desk, db, user, "", LINK_LIFETIME).await
+}
+
+/// Anybody can ask for such a link, so it replaces only mailed ones that end before it.
+pub async fn create_mailed_link(
+    desk: &Desk,
+    db: &mut Db,
+    user: &str,
+    mail_id: &str,
+    lifetime: Duration,
+) -> Result<String> {
+    let sql = "DELETE FROM credential WHERE account_id = $1 AND kind = 'link' \
+        AND ($2 = '' OR (name <> '' AND expires_at <= $3))";
+    db.run(sql, args![user, mail_id, now() + lifetime]).await?;
+    let link = NewCredential { account: Some(user), name: mail_id, ..NewCredential::default() };
+    Ok(format!("{}/#login={}", desk.config.url, link.issue(db, Kind::Link, lifetime).await?))
+}
+
+/// Begins the id of an e-mail with a link. A UUID follows.
+pub const MAIL_ID_PREFIX: &str = "login-";
+
+/// Revokes the links whose secret or whose e-mail a received text names, before agents can read it.
+pub async fn revoke_quoted_links(desk: &Desk, text: &str) -> Result<()> {
+    const QUOTED_MAX: usize = 100;
+    let quoted = |prefix: &'static str, length: usize| {
+        let starts = text.match_indices(prefix);
+        let words = starts.filter_map(move |(at, _)| text.get(at..at + prefix.len() + length));
+        let is_id = |rest: &str| rest.bytes().all(|byte| byte.is_ascii_hexdigit() || byte == b'-');
+        words.filter(move |word| word.strip_prefix(prefix).is_some_and(is_id)).take(QUOTED_MAX)
+    };
+    let names = quoted(MAIL_ID_PREFIX, 36).map(str::to_owned);
+    let found = BTreeSet::from_iter(names.chain(quoted(SECRET_PREFIX, 64).map(hash)));
+    if found.is_empty() {
+        return Ok(());
+    }
+    let marks = placeholders(1, found.len());
+    let sql = format!(
+        "DELETE FROM credential WHERE kind = 'link' AND (id IN ({marks}) OR name IN ({marks}))"
+    );
+    desk.store.run(&sql, found.into_iter().map(Into::into).collect()).await.map(drop)
 }
 
 pub async fn create_token(
@@ -134,7 +198,17 @@ pub async fn create_token(
         all < TOKENS_MAX,
         conflict("LIMIT", format!("there are {TOKENS_MAX} tokens"), "revoke some")
     );
-    issue(db, Kind::Token, None, name, serde_json::to_string(scopes)?, days * DAY).await
+    let scopes = &serde_json::to_string(scopes)?;
+    NewCredential { name, scopes, ..NewCredential::default() }
+        .issue(db, Kind::Token, days * DAY)
+        .await
+}
+
+/// Returns whether there was such a token.
+pub(crate) async fn revoke_token(db: &mut Db, name: &str) -> Result<bool> {
+    let sql = "SELECT id FROM credential WHERE kind = 'token' AND name = $1";
+    let id: Option<String> = db.one(sql, args![name]).await?;
+    Ok(journal::run(db, "DELETE FROM credential WHERE id = $1", args![&id]).await? > 0)
 }
 
 /// Returns the user who has created a token, directly or through other tokens. The audit log also knows that
@@ -157,8 +231,7 @@ pub(super) async fn revoke_tokens_of(db: &mut Db, user: &str) -> Result<()> {
     let sql = "SELECT name FROM credential WHERE kind = 'token'";
     for name in db.all::<String>(sql, args![]).await? {
         if find_creator(db, &name).await?.as_deref() == Some(user) {
-            db.run("DELETE FROM credential WHERE kind = 'token' AND name = $1", args![&name])
-                .await?;
+            revoke_token(db, &name).await?;
             audit::add(db, "desk", "token.revoke", &name).await?;
         }
     }

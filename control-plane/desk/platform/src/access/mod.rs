@@ -4,15 +4,18 @@ pub(crate) mod credentials;
 pub mod users;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use axum::http::header::AUTHORIZATION;
 use axum::http::{HeaderMap, StatusCode};
 use mesh_web::request;
 
 use self::credentials::{Credential, Kind};
-pub use self::credentials::{create_link, create_token};
+pub use self::credentials::{
+    MAIL_ID_PREFIX, create_link, create_mailed_link, create_token, revoke_quoted_links,
+};
 use self::users::User;
 use crate::Desk;
 use crate::error::{forbidden, refuse};
@@ -30,7 +33,7 @@ pub struct Principal {
 }
 
 impl Principal {
-    pub async fn authorize(desk: &Desk, headers: &HeaderMap, scope: Scope) -> Result<Self> {
+    pub async fn authorize(desk: &Arc<Desk>, headers: &HeaderMap, scope: Scope) -> Result<Self> {
         if scope == Scope::Public {
             return Ok(Self::default());
         }
@@ -47,12 +50,14 @@ impl Principal {
         Ok(principal)
     }
 
-    async fn authenticate(desk: &Desk, headers: &HeaderMap) -> Result<Option<Self>> {
+    async fn authenticate(desk: &Arc<Desk>, headers: &HeaderMap) -> Result<Option<Self>> {
         if headers.contains_key(AUTHORIZATION) {
             let Some(secret) = request::bearer(headers) else { return Ok(None) };
             let token =
                 Credential::find(&mut desk.store.read().await?, secret, Kind::Token).await?;
-            let Some(Credential { name, scopes, .. }) = token else { return Ok(None) };
+            let Some(token) = token else { return Ok(None) };
+            token.note_use(desk);
+            let Credential { name, scopes, .. } = token;
             let scopes = serde_json::from_str(&scopes)?;
             return Ok(Some(Self { id: format!("token:{name}"), scopes, ..Self::default() }));
         }
@@ -60,12 +65,31 @@ impl Principal {
             return Ok(None);
         };
         let found = Credential::find_session(&mut desk.store.read().await?, secret).await?;
-        Ok(found.filter(|(_, user)| !user.rights.is_disabled).map(|(session, user)| Self {
+        let Some((session, user)) = found.filter(|(_, user)| !user.rights.is_disabled) else {
+            return Ok(None);
+        };
+        session.note_use(desk);
+        Ok(Some(Self {
             id: user.id.to_string(),
-            scopes: user.rights.scopes(),
+            scopes: if session.needs_totp { BTreeSet::new() } else { user.rights.scopes() },
             user: Some(user),
             credential: Some(session),
         }))
+    }
+
+    pub(crate) fn needs_totp(&self) -> bool {
+        self.credential.as_ref().is_some_and(|session| session.needs_totp)
+    }
+
+    /// Lets a session that lacks the required second factor do nothing but set it.
+    pub(crate) fn check_second_factor(&self, route: &str) -> Result<()> {
+        let is_setup = ["GET /v1/me", "PUT /v1/me/totp", "DELETE /auth/session"].contains(&route);
+        let fix = "set up an authenticator app";
+        ensure!(
+            is_setup || !self.needs_totp(),
+            refuse(StatusCode::FORBIDDEN, "TOTP_REQUIRED", "a second factor is required", fix)
+        );
+        Ok(())
     }
 
     pub fn has(&self, scope: Scope) -> bool {

@@ -10,6 +10,7 @@ use crate::error::{
     check_line, check_name, check_version, conflict, invalid, not_found, read_email,
 };
 use crate::ids::UserId;
+use crate::journal;
 use crate::roles::{Role, Scope};
 use crate::store::{Db, args};
 
@@ -114,9 +115,11 @@ pub struct User {
     pub email: String,
     pub name: String,
     pub rights: Rights,
-    has_password: bool,
+    /// Whether the user may begin an SMS conversation with a number that `rights.dial` does not allow.
+    pub sms_anywhere: bool,
+    pub has_password: bool,
     has_totp: bool,
-    uses_sso: bool,
+    pub uses_sso: bool,
     version: i64,
     #[serde(skip)]
     pub(crate) secrets: Secrets,
@@ -139,20 +142,31 @@ pub(super) struct UserRow {
     password: Option<String>,
     totp: Option<String>,
     oidc_subject: Option<String>,
+    sms_anywhere: bool,
 }
 
 impl UserRow {
     /// The names differ from those of a credential's columns.
-    pub(super) const COLUMNS: &str = "account.id AS user_id, email, account.name AS user_name, rights, version, password, totp, oidc_subject";
+    pub(super) const COLUMNS: &str = "account.id AS user_id, email, account.name AS user_name, rights, version, password, totp, oidc_subject, sms_anywhere";
 
     pub(super) fn into_user(self) -> Result<User> {
-        let Self { user_id, email, user_name, rights, version, password, totp, oidc_subject } =
-            self;
+        let Self {
+            user_id,
+            email,
+            user_name,
+            rights,
+            version,
+            password,
+            totp,
+            oidc_subject,
+            sms_anywhere,
+        } = self;
         Ok(User {
             id: user_id,
             email,
             name: user_name,
             rights: serde_json::from_str(&rights)?,
+            sms_anywhere,
             has_password: password.is_some(),
             has_totp: totp.is_some(),
             uses_sso: oidc_subject.is_some(),
@@ -193,12 +207,20 @@ pub async fn spoken_language(db: &mut Db, tag: &str) -> Result<Option<String>> {
     Ok(db.one::<String>(sql, args![skill]).await?.map(|_| language.to_owned()))
 }
 
+/// Sets or removes the sealed secret of the second factor.
+pub async fn store_totp(db: &mut Db, user: &str, sealed: Option<String>) -> Result<()> {
+    let sql = "UPDATE account SET totp = $2, totp_step = 0 WHERE id = $1";
+    journal::run(db, sql, args![user, &sealed]).await.map(drop)
+}
+
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UserInput {
     pub email: String,
     pub name: String,
     pub rights: Rights,
+    /// Default: as it was, and false for a new user.
+    pub sms_anywhere: Option<bool>,
     /// If given, the stored user must have this version.
     pub version: Option<i64>,
 }
@@ -235,15 +257,36 @@ impl UserInput {
                 )
             );
             let id = format!("u{}", crate::keys::hex(&crate::keys::random::<6>()?));
-            db.insert("account (id, email, name, rights)", vec![args![&id, email, name, rights]])
-                .await?;
+            let sql = "INSERT INTO account (id, email, name, rights, sms_anywhere) \
+                VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING";
+            let values = args![&id, email, name, rights, self.sms_anywhere.unwrap_or(false)];
+            ensure!(journal::run(db, sql, values).await? > 0, "the new id is taken");
             return Ok(id);
         };
         let stored = User::find(db, "id", id).await?.ok_or_else(|| not_found("user"))?;
         check_version(self.version, stored.version)?;
+        let sms_anywhere = self.sms_anywhere.unwrap_or(stored.sms_anywhere);
+        let old = args![
+            id,
+            &stored.email,
+            &stored.name,
+            serde_json::to_string(&stored.rights)?,
+            stored.sms_anywhere
+        ];
+        let new = args![id, &email, name, rights, sms_anywhere];
+        // In a restored database, the address may be another user's.
         let sql = "UPDATE account SET oidc_subject = CASE WHEN email = $2 THEN oidc_subject END, \
-                   email = $2, name = $3, rights = $4, version = version + 1 WHERE id = $1";
-        db.run(sql, args![id, email, name, rights]).await?;
+            email = CASE WHEN EXISTS (SELECT 1 FROM account WHERE email = $2) THEN email ELSE $2 END, \
+            name = $3, rights = $4, sms_anywhere = $5, version = version + 1 WHERE id = $1";
+        if old == new {
+            db.run(sql, new).await?
+        } else {
+            journal::run(db, sql, new).await?
+        };
+        if email != stored.email {
+            db.run("DELETE FROM credential WHERE account_id = $1 AND kind = 'link'", args![id])
+                .await?;
+        }
         // Only administrators can create tokens, and those may have any scope.
         if stored.rights.is_administrator() && !self.rights.is_administrator() {
             super::credentials::revoke_tokens_of(db, id).await?;

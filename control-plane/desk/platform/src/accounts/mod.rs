@@ -1,6 +1,10 @@
 //! Logging in, and the API of users and tokens.
 
+mod attempts;
 mod login;
+mod me;
+mod passwords;
+mod sessions;
 mod sso;
 mod tokens;
 pub mod totp;
@@ -13,6 +17,8 @@ use crate::{App, Desk};
 
 pub fn register(app: &mut App) {
     app.routes(login::routes);
+    app.routes(me::routes);
+    app.routes(sessions::routes);
     app.routes(tokens::routes);
     app.routes(users::routes);
     app.tables(Treatment::Impersonal, &["account", "credential", "login_attempt"]);

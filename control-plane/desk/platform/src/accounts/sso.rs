@@ -7,18 +7,19 @@ use anyhow::{Context as _, Result, ensure};
 use axum::Router;
 use axum::extract::State;
 use axum::http::header::SET_COOKIE;
-use axum::http::{HeaderMap, Uri};
+use axum::http::request::Parts;
 use axum::response::{AppendHeaders, IntoResponse as _, Redirect, Response};
 use axum::routing::get;
 use mesh_web::oidc::{self, Claims, Client, Login};
 use mesh_web::request::{cookie, parameter};
 use tokio::sync::Semaphore;
 
-use crate::access::credentials::{Kind, begin_session};
+use super::sessions::{self, Browser, Method};
 use crate::access::users::{User, UserInput};
 use crate::access::{cookie_name, set_cookie};
+use crate::http::limits::client;
 use crate::store::args;
-use crate::{Desk, audit};
+use crate::{Desk, audit, journal};
 
 const LOGIN_COOKIE: &str = "desk-login";
 const LOGIN_LIFETIME: Duration = Duration::from_mins(10);
@@ -38,8 +39,8 @@ pub fn routes(desk: &Arc<Desk>) -> Result<Router> {
         requests: Semaphore::new(32),
     };
     let begin = async |State(provider): State<Arc<Provider>>| or_login_page(provider.begin().await);
-    let finish = async |State(provider): State<Arc<Provider>>, uri: Uri, headers: HeaderMap| {
-        or_login_page(provider.finish(&uri, &headers).await)
+    let finish = async |State(provider): State<Arc<Provider>>, head: Parts| {
+        or_login_page(provider.finish(&head).await)
     };
     let routes =
         Router::new().route("/auth/login", get(begin)).route("/auth/callback", get(finish));
@@ -63,7 +64,8 @@ impl Provider {
         Ok(([(SET_COOKIE, cookie)], Redirect::to(url.as_str())).into_response())
     }
 
-    async fn finish(&self, uri: &Uri, headers: &HeaderMap) -> Result<Response> {
+    async fn finish(&self, head: &Parts) -> Result<Response> {
+        let Parts { uri, headers, .. } = head;
         let _permit = self.requests.try_acquire().context("there are too many logins at once")?;
         let login = cookie(headers, &cookie_name(&self.desk, LOGIN_COOKIE));
         let login = Login(
@@ -74,7 +76,8 @@ impl Provider {
         })?;
         let claims =
             self.client.finish(&login, &parameter(uri, "state").unwrap_or_default(), &code).await?;
-        let session = log_in(&self.desk, &claims).await?;
+        let browser = Browser { client: &client(&self.desk, head), headers };
+        let session = log_in(&self.desk, &claims, browser).await?;
         let cookies = [
             (SET_COOKIE, session),
             (SET_COOKIE, set_cookie(&self.desk, LOGIN_COOKIE, "", Duration::ZERO)),
@@ -83,7 +86,7 @@ impl Provider {
     }
 }
 
-async fn log_in(desk: &Desk, claims: &Claims) -> Result<String> {
+async fn log_in(desk: &Desk, claims: &Claims, browser: Browser<'_>) -> Result<String> {
     let settings = desk.config.oidc.as_ref().context("there is no [oidc]")?;
     let text = |name| claims.get(name).and_then(|value| value.as_str());
     let subject = text("sub").context("the ID token has no subject")?;
@@ -112,14 +115,15 @@ async fn log_in(desk: &Desk, claims: &Claims) -> Result<String> {
     let has_new_roles = known.as_ref().is_none_or(|user| user.rights.roles != rights.roles);
     let name =
         known.as_ref().map(|user| user.name.as_str()).or(text("name")).unwrap_or(&email).to_owned();
-    let id = UserInput { email, name, rights, version: None }
+    let id = UserInput { email, name, rights, sms_anywhere: None, version: None }
         .store(&mut db, known.as_ref().map(|user| &*user.id))
         .await?;
     // From now on the provider alone decides who gets in.
-    let sql = "UPDATE account SET oidc_subject = $2, password = NULL, totp = NULL WHERE id = $1";
-    db.run(sql, args![&id, subject]).await?;
+    let sql = "UPDATE account SET oidc_subject = $2, password = NULL, totp = NULL \
+        WHERE id = $1 AND oidc_subject IS NULL";
+    journal::run(&mut db, sql, args![&id, subject]).await?;
     if has_new_roles {
         audit::add(&mut db, "desk", "user.update", &id).await?;
     }
-    begin_session(desk, db, Kind::Session, &id, "login.sso").await
+    sessions::begin(desk, db, &id, Method::SingleSignOn, browser).await
 }

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Timestamp;
 use crate::access::Principal;
-use crate::access::credentials::{Credential, create_token, find_creator};
+use crate::access::credentials::{Credential, create_token, find_creator, revoke_token};
 use crate::error::not_found;
 use crate::http::{Api, Context, Done, Empty, Id, List, NoParams};
 use crate::ids::UserId;
@@ -21,6 +21,8 @@ struct Token {
     scopes: BTreeSet<Scope>,
     created_at: Timestamp,
     expires_at: Timestamp,
+    /// Accurate to five minutes.
+    used_at: Option<Timestamp>,
     /// The token ends with this user's role as an administrator. Null for one that stems from `desk token`.
     created_by: Option<UserId>,
 }
@@ -52,10 +54,10 @@ async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<Token>> {
     let mut tokens = Vec::new();
     let mut db = cx.store.read().await?;
     for row in db.all(sql, args![]).await? {
-        let Credential { name, scopes, created_at, expires_at, .. } = row;
+        let Credential { name, scopes, created_at, expires_at, used_at, .. } = row;
         let created_by = find_creator(&mut db, &name).await?;
         let scopes = serde_json::from_str(&scopes)?;
-        tokens.push(Token { name, scopes, created_at, expires_at, created_by });
+        tokens.push(Token { name, scopes, created_at, expires_at, used_at, created_by });
     }
     Ok(tokens.into())
 }
@@ -64,15 +66,13 @@ async fn create(cx: Context, _: NoParams, token: NewToken) -> Result<Secret> {
     let mut db = cx.store.write().await?;
     let secret = create_token(&mut db, &token.name, &token.scopes, token.days).await?;
     // The caller's tokens may have been revoked while it sent the body, or waited for the lock.
-    Principal::authorize(&cx, &cx.headers, Scope::Admin).await?;
+    Principal::authorize(&cx.desk, &cx.headers, Scope::Admin).await?;
     cx.commit(db, "token.create", &token.name).await?;
     Ok(Secret { secret })
 }
 
 async fn revoke(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
     let mut db = cx.store.write().await?;
-    let deleted =
-        db.run("DELETE FROM credential WHERE kind = 'token' AND name = $1", args![&id]).await?;
-    ensure!(deleted > 0, not_found("token"));
+    ensure!(revoke_token(&mut db, &id).await?, not_found("token"));
     cx.commit(db, "token.revoke", &id).await
 }

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::tokens::Secret;
 use crate::Desk;
 use crate::access::credentials::create_link;
-use crate::access::users::{User, UserInput};
-use crate::error::{conflict, not_found};
+use crate::access::users::{User, UserInput, store_totp};
+use crate::error::{conflict, forbidden, not_found};
 use crate::http::{Api, Context, Done, Empty, Id, List, NoParams};
 use crate::ids::UserId;
 use crate::roles::Scope;
@@ -41,6 +41,12 @@ pub(super) fn routes(api: &mut Api) {
         Scope::Admin,
         "Create a link that logs the user in once, within a day",
         link,
+    );
+    api.route(
+        "DELETE /v1/users/{id}/totp",
+        Scope::Admin,
+        "Remove a user's second factor, and end the user's sessions",
+        remove_totp,
     );
 }
 
@@ -91,6 +97,16 @@ async fn link(cx: Context, Id { id }: Id, _: Empty) -> Result<Secret> {
     let secret = create_link(&cx, &mut db, &id).await?;
     cx.commit(db, "user.link", &id).await?;
     Ok(Secret { secret })
+}
+
+async fn remove_totp(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
+    // That needs the password.
+    ensure!(cx.principal.id != id, forbidden("change your own second factor on the page Account"));
+    let mut db = cx.store.write().await?;
+    User::find(&mut db, "id", &id).await?.ok_or_else(|| not_found("user"))?;
+    store_totp(&mut db, &id, None).await?;
+    super::sessions::end_others(&cx, &mut db, &id).await?;
+    cx.commit(db, "user.totp", &id).await
 }
 
 pub(super) async fn check_agents(desk: &Desk) -> Result<String> {

@@ -4,6 +4,7 @@ mod engines;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -30,8 +31,11 @@ pub struct Config {
     pub database: Vec<String>,
     #[serde(default)]
     pub files: String,
-    pub master_key: PathBuf,
-    pub minors_key: Option<PathBuf>,
+    pub master_key: KeySource,
+    pub minors_key: Option<KeySource>,
+    /// A program and its arguments.
+    #[serde(default)]
+    pub virus_scan: Vec<String>,
     #[serde(default)]
     pub reach: Vec<String>,
     pub mesh: Mesh,
@@ -45,6 +49,32 @@ pub struct Config {
     /// The directory of the file.
     #[serde(skip)]
     pub dir: PathBuf,
+    /// The user and group other than root who can change the file.
+    #[serde(skip)]
+    pub owner: Option<(u32, u32)>,
+}
+
+#[derive(Clone, Deserialize)]
+#[serde(
+    untagged,
+    deny_unknown_fields,
+    expecting = "a key must be a file's name, or like { command = [\"program\", \"argument\"] }"
+)]
+pub enum KeySource {
+    File(PathBuf),
+    Command { command: Vec<String> },
+}
+
+impl std::fmt::Display for KeySource {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::File(path) => path.display().fmt(f),
+            // The arguments may hold a password.
+            Self::Command { command } => {
+                write!(f, "the output of {}", command.first().map_or("", |it| it))
+            }
+        }
+    }
 }
 
 #[derive(Deserialize)]
@@ -116,7 +146,9 @@ impl Config {
         let text = mesh_host::text::read(path)
             .with_context(|| format!("{name} cannot be read; run desk init, or give --config"))?;
         let dir = std::path::absolute(path)?.parent().map(Path::to_owned).unwrap_or_default();
-        Self::parse(&text, &dir).with_context(|| format!("{name} is not valid"))
+        let config = Self::parse(&text, &dir).with_context(|| format!("{name} is not valid"))?;
+        let owners = [dir.metadata()?, path.metadata()?].map(|found| (found.uid(), found.gid()));
+        Ok(Self { owner: owners.into_iter().find(|(user, _)| *user != 0), ..config })
     }
 
     pub fn parse(text: &str, dir: &Path) -> Result<Self> {
@@ -215,10 +247,14 @@ impl Config {
             }
         }
         let mesh = &mut self.mesh;
-        let files =
-            [&mut self.master_key, &mut mesh.signing_key, &mut mesh.secret_file].into_iter();
-        let optional = [&mut self.minors_key, &mut mesh.api_token_file, &mut mesh.turn_secret_file];
-        let files = files
+        let keys = [&mut self.master_key].into_iter().chain(&mut self.minors_key);
+        let optional = [&mut mesh.api_token_file, &mut mesh.turn_secret_file];
+        let files = keys
+            .filter_map(|source| match source {
+                KeySource::File(path) => Some(path),
+                KeySource::Command { .. } => None,
+            })
+            .chain([&mut mesh.signing_key, &mut mesh.secret_file])
             .chain(optional.into_iter().flatten())
             .chain(self.tls.iter_mut().flat_map(|tls| [&mut tls.cert, &mut tls.key]))
             .chain(self.control.iter_mut().flat_map(|it| [&mut it.ca, &mut it.cert]))

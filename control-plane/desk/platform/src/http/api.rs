@@ -20,7 +20,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
 
 use super::limits;
-use super::{Context, Done, Download, Empty, Upload, WithCookie, idempotency};
+use super::{Context, Done, Download, Empty, Upload, WithCookies, idempotency, reads};
 use crate::access::Principal;
 use crate::error::{invalid, refusal, refuse, to_problem};
 use crate::roles::Scope;
@@ -106,13 +106,14 @@ impl<T: Serialize + JsonSchema> Output for T {
     }
 }
 
-impl Output for WithCookie {
+impl Output for WithCookies {
     fn content(schemas: &mut SchemaGenerator) -> Value {
         <Done as Output>::content(schemas)
     }
 
     fn respond(self) -> Response {
-        ([(SET_COOKIE, self.0)], self.1.respond()).into_response()
+        (AppendHeaders(self.0.into_iter().map(|cookie| (SET_COOKIE, cookie))), self.1.respond())
+            .into_response()
     }
 }
 
@@ -150,6 +151,8 @@ struct Operation {
     /// Such as `GET /v1/contacts/{id}`.
     name: &'static str,
     scope: Scope,
+    /// The action of its audit rows.
+    audit: Option<&'static str>,
     bytes_max: usize,
     handler: Box<Handler>,
 }
@@ -160,6 +163,7 @@ pub struct Api {
     inputs: SchemaGenerator,
     outputs: SchemaGenerator,
     choices: Vec<Choice>,
+    next_audit: Option<&'static str>,
 }
 
 /// A value of a schema that has `CHOICES: of` in place of `enum`, because features add to it.
@@ -202,6 +206,7 @@ impl Api {
             inputs: inputs.into(),
             outputs: outputs.into(),
             choices: app.all().to_vec(),
+            next_audit: None,
         };
         app.all().iter().for_each(|TypedRoutes(routes)| routes(&mut api));
         api
@@ -219,6 +224,12 @@ impl Api {
             }
             _ => {}
         }
+    }
+
+    /// Has the next route audit what it shows. The subject is the first parameter of its path.
+    pub const fn audited(&mut self, action: &'static str) -> &mut Self {
+        self.next_audit = Some(action);
+        self
     }
 
     /// `P` holds the parameters of both the path and the query.
@@ -251,7 +262,8 @@ impl Api {
             let result = handler(cx, parameters, body);
             Ok(Box::pin(async move { result.await.map(R::respond) }))
         });
-        self.add(Operation { name, scope, bytes_max: B::BYTES_MAX, handler }, entry);
+        let audit = self.next_audit.take();
+        self.add(Operation { name, scope, audit, bytes_max: B::BYTES_MAX, handler }, entry);
     }
 
     fn add(&mut self, operation: Operation, entry: Value) {
@@ -329,6 +341,7 @@ impl Operation {
     async fn run(&self, desk: Arc<Desk>, request: Request<Body>) -> Result<Response> {
         let (mut head, body) = request.into_parts();
         let principal = Principal::authorize(&desk, &head.headers, self.scope).await?;
+        principal.check_second_factor(self.name)?;
         let path = RawPathParams::from_request_parts(&mut head, &())
             .await
             .map_err(|_| invalid("", "the path is not UTF-8"))?;
@@ -350,12 +363,19 @@ impl Operation {
             )
         });
         let client_address = limits::client(&desk, &head);
+        let reader =
+            self.audit.map(|action| (client_address.clone(), principal.id.clone(), action));
         let cx = Context { desk: desk.clone(), principal, headers: head.headers, client_address };
         let work = (self.handler)(cx, &query, body)?;
-        match key {
-            Some(key) => key.run_once(&desk, work).await,
-            None => work.await,
+        let response = match key {
+            Some(key) => key.run_once(&desk, work).await?,
+            None => work.await?,
+        };
+        if let Some((client, actor, action)) = &reader {
+            let subject = path.iter().next().map_or("", |(_, value)| value);
+            reads::audit(&desk, client, [actor, action, subject]).await?;
         }
+        Ok(response)
     }
 }
 

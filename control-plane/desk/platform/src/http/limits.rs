@@ -1,7 +1,7 @@
 //! Limits for requests that anybody can send. Each instance keeps its own, in memory.
 
 use std::collections::HashMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -48,6 +48,7 @@ pub struct RateLimiter {
 pub struct Admission {
     pub logins: RateLimiter,
     pub(crate) pending_logins: Semaphore,
+    pub resets: RateLimiter,
     pub visitors: RateLimiter,
     pub waiting: Slots,
     pub uploads: Slots,
@@ -59,6 +60,7 @@ impl Default for Admission {
         Self {
             logins: RateLimiter { what: "login", buckets: Mutex::default() },
             pending_logins: Semaphore::new(PENDING_LOGINS_MAX),
+            resets: RateLimiter { what: "login", buckets: Mutex::default() },
             visitors: RateLimiter { what: "chat", buckets: Mutex::default() },
             waiting: Slots::new("chat", WAITING),
             uploads: Slots::new("chat", UPLOADS),
@@ -145,7 +147,9 @@ pub fn client(desk: &Desk, head: &Parts) -> String {
         .or(peer)
         .map(|address: IpAddr| address.to_canonical())
     {
-        Some(IpAddr::V6(address)) => format!("{:x}", address.to_bits() >> 64),
-        address => format!("{address:?}"),
+        Some(IpAddr::V6(address)) => {
+            format!("{}/64", Ipv6Addr::from_bits(address.to_bits() >> 64 << 64))
+        }
+        address => address.map(|address| address.to_string()).unwrap_or_default(),
     }
 }

@@ -4,6 +4,7 @@ mod api;
 pub mod client;
 mod idempotency;
 pub mod limits;
+mod reads;
 mod slots;
 pub mod websocket;
 
@@ -40,7 +41,7 @@ pub struct Context {
     pub desk: Arc<Desk>,
     pub principal: Principal,
     pub headers: HeaderMap,
-    /// The key of its rate limits.
+    /// Its IPv4 address or IPv6 network.
     pub client_address: String,
 }
 
@@ -55,7 +56,8 @@ impl std::ops::Deref for Context {
 impl Context {
     /// Commits a change together with its audit row. Pages learn of `case.update` as a change of a `case`.
     pub async fn commit(&self, mut db: Db, action: &str, subject: &str) -> Result<Done> {
-        audit::add(&mut db, &self.principal.id, action, subject).await?;
+        audit::add_from(&mut db, &self.client_address, [&self.principal.id, action, subject])
+            .await?;
         db.mark_changed_as(action.split_once('.').map_or(action, |(kind, _)| kind), subject);
         db.commit().await?;
         Ok(Done { id: subject.to_owned() })
@@ -64,8 +66,14 @@ impl Context {
     /// Records that personal data is about to be shown.
     pub async fn audit(&self, action: &str, subject: &str) -> Result<()> {
         let mut db = self.store.write().await?;
-        audit::add(&mut db, &self.principal.id, action, subject).await?;
+        audit::add_from(&mut db, &self.client_address, [&self.principal.id, action, subject])
+            .await?;
         db.commit().await
+    }
+
+    /// Does the same, unless it was recorded within the last hour.
+    pub async fn audit_read(&self, action: &str, subject: &str) -> Result<()> {
+        reads::audit(self, &self.client_address, [&self.principal.id, action, subject]).await
     }
 }
 
@@ -149,8 +157,8 @@ impl Download {
     }
 }
 
-/// A JSON response that also sets a cookie.
-pub struct WithCookie(pub String, pub Done);
+/// A JSON response that also sets cookies.
+pub struct WithCookies(pub Vec<String>, pub Done);
 
 /// The answer to a change.
 #[derive(Serialize, JsonSchema)]

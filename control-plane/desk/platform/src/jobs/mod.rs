@@ -292,6 +292,12 @@ async fn work(desk: Arc<Desk>, queues: &'static [Queue]) {
     }
 }
 
+/// Leaves the jobs of a kind to an administrator, as if they had failed for good.
+pub async fn suspend<J: Job>(db: &mut Db, reason: &str) -> Result<()> {
+    let sql = "UPDATE job SET run_at = NULL, error = $2 WHERE kind = $1 AND run_at IS NOT NULL";
+    db.run(sql, args![J::KIND, reason]).await.map(drop)
+}
+
 #[derive(Default, Deserialize)]
 pub struct Counts {
     pub pending: i64,

@@ -12,10 +12,11 @@ mod sqlite;
 mod tables;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
+use aws_lc_rs::hmac;
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 
@@ -97,18 +98,28 @@ impl Connection {
     }
 }
 
+/// All connections of a store share it.
+type SigningKey = Arc<RwLock<Option<hmac::Key>>>;
+
 /// A connection, or a transaction that is rolled back unless it is committed.
 pub struct Db {
     connection: Connection,
     disk: Arc<Disk>,
     changes: Arc<Changes>,
+    signing_key: SigningKey,
     changed: BTreeSet<Change>,
     after_commit: Vec<Box<dyn FnOnce() + Send + Sync>>,
 }
 
 impl Db {
-    const fn new(connection: Connection, disk: Arc<Disk>, changes: Arc<Changes>) -> Self {
-        Self { connection, disk, changes, changed: BTreeSet::new(), after_commit: Vec::new() }
+    pub(crate) fn set_signing_key(&self, key: hmac::Key) {
+        *self.signing_key.write().unwrap_or_else(PoisonError::into_inner) = Some(key);
+    }
+
+    /// Returns a MAC by which a row proves that desk has written it.
+    pub(crate) fn sign(&self, row: &str) -> Result<hmac::Tag> {
+        let key = self.signing_key.read().unwrap_or_else(PoisonError::into_inner);
+        Ok(hmac::sign(key.as_ref().context("the keys are not loaded")?, row.as_bytes()))
     }
 
     const fn is_postgres(&self) -> bool {

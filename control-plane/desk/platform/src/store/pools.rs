@@ -1,5 +1,6 @@
 //! The pools of reading and of writing connections, on either engine.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -11,7 +12,10 @@ use sqlx::PgPool;
 use super::changes::Changes;
 use super::disk::Disk;
 use super::postgres::{describe, find_writable, is_postgres, probe};
-use super::{ACQUIRE_TIMEOUT, Cell, Connection, Db, QUERY_TIMEOUT, args, postgres, sqlite, within};
+use super::{
+    ACQUIRE_TIMEOUT, Cell, Connection, Db, QUERY_TIMEOUT, SigningKey, args, postgres, sqlite,
+    within,
+};
 use crate::now;
 
 const SQLITE_READERS: usize = 8;
@@ -79,6 +83,7 @@ pub struct Store {
     pools: RwLock<Pools>,
     needs_purge: AtomicBool,
     pub changes: Arc<Changes>,
+    signing_key: SigningKey,
 }
 
 impl Store {
@@ -91,6 +96,7 @@ impl Store {
             pools,
             needs_purge: AtomicBool::new(false),
             changes: Arc::default(),
+            signing_key: Arc::default(),
         };
         let migrated = async { store.write().await?.migrate().await };
         migrated.await.with_context(|| format!("database: {} cannot be used", describe(url)))?;
@@ -112,7 +118,14 @@ impl Store {
     async fn begin(&self, pool: Pool, begin: Option<[&'static str; 2]>) -> Result<Db> {
         let disk = self.pools().disk;
         let connection = Box::pin(within(QUERY_TIMEOUT, pool.acquire(begin))).await;
-        Ok(Db::new(disk.observe(connection)?, disk, self.changes.clone()))
+        Ok(Db {
+            connection: disk.observe(connection)?,
+            disk,
+            changes: self.changes.clone(),
+            signing_key: self.signing_key.clone(),
+            changed: BTreeSet::new(),
+            after_commit: Vec::new(),
+        })
     }
 
     /// Returns whether the disk of the current database has refused a write within about a minute.

@@ -9,7 +9,7 @@ use crate::Timestamp;
 use crate::ids::TypedId;
 
 /// PostgreSQL needs the type of a parameter even if it is null.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, serde::Serialize, serde::Deserialize)]
 pub enum Cell {
     Integer(Option<i64>),
     Text(Option<String>),

@@ -28,7 +28,12 @@ pub(super) fn routes(api: &mut Api) {
     api.route("GET /v1/case-types", Any, "Read the types of cases", read_types);
     api.route("GET /v1/cases", Cases, "List cases, newest first", list);
     api.route("POST /v1/cases", Cases, "Open a case", create);
-    api.route("GET /v1/cases/{id}", Cases, "Read a case with its history and conversations", read);
+    api.audited("case.open").route(
+        "GET /v1/cases/{id}",
+        Cases,
+        "Read a case with its history and conversations",
+        read,
+    );
     api.route(
         "PATCH /v1/cases/{id}",
         Cases,
@@ -180,7 +185,12 @@ async fn list(cx: Context, filter: Filter, _: Empty) -> Result<List<CaseSummary>
         write_cursor(*at, id)
     });
     let ids: Vec<_> = page.items.into_iter().map(|(id, _)| id).collect();
-    Ok(List { items: summaries(&cx, &mut db, &ids).await?, next: page.next })
+    let items = summaries(&cx, &mut db, &ids).await?;
+    drop(db);
+    // Cases have consecutive numbers.
+    let is_first = filter.cursor.is_none() && filter.number.is_none();
+    cx.admit_page("case.list", is_first, items.iter().map(|case| &*case.id).collect()).await?;
+    Ok(List { items, next: page.next })
 }
 
 #[derive(Serialize, JsonSchema)]

@@ -15,6 +15,7 @@ use desk_platform::error::{check_line, conflict, invalid};
 use desk_platform::events::publish;
 use desk_platform::health::Level;
 use desk_platform::ids::UserId;
+use desk_platform::maintenance::restored_at;
 use desk_platform::redaction::text::{mask_cards, mask_cards_in_field};
 use desk_platform::settings::Section as _;
 use desk_platform::store::{Cell, Db, FOR_UPDATE, args};
@@ -424,7 +425,9 @@ async fn report_overdue(desk: &Desk, now: Timestamp) -> Result<()> {
         let Some(mut case) = found.filter(|case| case.alarm_at.is_some_and(|at| at <= now)) else {
             continue;
         };
-        case.event = Some(Transition::Overdue);
+        // Before a restore, flows and webhooks may have reported it already.
+        let is_new = case.alarm_at > Some(restored_at(&mut db).await?);
+        case.event = is_new.then_some(Transition::Overdue);
         case.record("desk", EventKind::Overdue, "");
         case.set_alarm(now);
         case.save(desk, &mut db).await?;

@@ -16,13 +16,13 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::events::ContactUpdated;
-use super::{Contact, Person, Profile, emails, import, merge, search, upgrade};
+use super::{Contact, Person, Profile, consent, emails, import, merge, search, upgrade};
 use crate::ids::ContactId;
 
 #[derive(Serialize, JsonSchema)]
 pub struct ContactView {
     /// The id of the contact that the others are merged into.
-    id: ContactId,
+    pub(super) id: ContactId,
     pseudonym: String,
     /// All members' fields together. An outsourced agent gets only the language and `is_vip`.
     pub(super) profile: Profile,
@@ -201,14 +201,17 @@ async fn list(cx: Context, Cursor { cursor }: Cursor, _: Empty) -> Result<List<C
                ORDER BY active_at DESC, id DESC LIMIT $3";
     let mut db = cx.store.read().await?;
     let ids: Vec<ContactId> = db.all(sql, args![time, id, PAGE]).await?;
-    Ok(List::page(views(&cx, &mut db, &ids).await?, |view| write_cursor(view.active_at, &view.id)))
+    let views = views(&cx, &mut db, &ids).await?;
+    drop(db);
+    cx.admit_page("contact.list", cursor.is_none(), ids.iter().map(|id| &**id).collect()).await?;
+    Ok(List::page(views, |view| write_cursor(view.active_at, &view.id)))
 }
 
 /// The query is in a body, so that no proxy logs it.
 async fn find(cx: Context, _: NoParams, Search { query }: Search) -> Result<List<ContactView>> {
     check_line("query", &query, 200)?;
     let ids = search::find_typed(&cx, &query).await?;
-    cx.audit("contact.search", "").await?;
+    cx.admit_results("contact.search", ids.iter().map(|id| &**id).collect()).await?;
     Ok(views(&cx, &mut cx.store.read().await?, &ids).await?.into())
 }
 
@@ -251,6 +254,7 @@ async fn create(cx: Context, _: NoParams, input: ContactInput) -> Result<Done> {
         let contact = Contact::lock(&mut db, &id).await?.ok_or_else(|| not_found("contact"))?;
         emails::store(&cx.keys, &mut db, &contact, &profile.emails, &claimed).await?;
     }
+    consent::journal_refusal(&cx.keys, &mut db, &profile).await?;
     cx.commit(db, "contact.create", &id).await
 }
 
@@ -266,6 +270,7 @@ async fn replace(cx: Context, Id { id }: Id<ContactId>, input: ContactInput) -> 
     let claimed = read_claimed(input.claimed_emails, &profile)?;
     let claimed = claimed.map_or_else(|| contact.claimed_emails(&cx.keys), Ok)?;
     contact.update(&cx, &mut db, &profile, input.is_minor, &claimed).await?;
+    consent::journal_refusal(&cx.keys, &mut db, &profile).await?;
     publish(&cx, &mut db, ContactUpdated { contact_id: id.clone() }).await?;
     db.mark_changed(&person.root.id);
     cx.commit(db, "contact.update", &id).await

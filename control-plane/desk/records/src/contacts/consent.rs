@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 
 use anyhow::Result;
 use desk_platform::keys::Keys;
-use desk_platform::store::{Db, args};
+use desk_platform::store::{Cell, Db, args};
 use desk_platform::words::words;
-use desk_platform::{DAY, Desk, Timestamp, now};
+use desk_platform::{DAY, Desk, Timestamp, journal, now};
 
 use super::{Profile, phone_hash};
 use crate::table::values::{Vocabulary, is_placeholder, letters, read_flag, says_no};
@@ -175,17 +175,37 @@ pub async fn is_refused(db: &mut Db, number: &str) -> Result<bool> {
     db.exists(sql, args![number, format!("{number}~")]).await
 }
 
+/// Returns the statement that stores refusals of different ids.
+fn insert_refusals(ids: impl Iterator<Item = String>) -> (String, Vec<Cell>) {
+    let mut values = args![now()];
+    values.extend(ids.map(Cell::from));
+    let rows = Vec::from_iter((2..=values.len()).map(|index| format!("(${index}, $1)"))).join(",");
+    let sql = format!(
+        "INSERT INTO refusal (id, refused_at) VALUES {rows} ON CONFLICT (id) DO UPDATE SET refused_at = $1"
+    );
+    (sql, values)
+}
+
 /// `campaign` is empty for an import of contacts.
 pub async fn store_refusals(desk: &Desk, numbers: &BTreeSet<String>, campaign: &str) -> Result<()> {
-    let sql = "INSERT INTO refusal (id, refused_at) VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET refused_at = $2";
     for batch in Vec::from_iter(numbers).chunks(BATCH) {
+        let (sql, values) =
+            insert_refusals(batch.iter().map(|number| phone_hash(&desk.keys, number) + campaign));
         let mut db = desk.store.write().await?;
-        for number in batch {
-            db.run(sql, args![phone_hash(&desk.keys, number) + campaign, now()]).await?;
-        }
+        journal::run(&mut db, &sql, values).await?;
         db.commit().await?;
     }
     Ok(())
+}
+
+/// A restore loses the field or tag by which a contact refuses calls, so it stores the refusal by number.
+pub(super) async fn journal_refusal(keys: &Keys, db: &mut Db, profile: &Profile) -> Result<()> {
+    let hashes = BTreeSet::from_iter(profile.phones.iter().map(|phone| phone_hash(keys, phone)));
+    if hashes.is_empty() || !profile.refuses_calls() {
+        return Ok(());
+    }
+    let (sql, values) = insert_refusals(hashes.into_iter());
+    journal::record(db, &sql, values).await
 }
 
 /// A consent ends the refusals from before its day. In its own campaign it also ends those of that
@@ -202,5 +222,5 @@ pub(super) async fn lift_refusals(
         AND ((id = $3 AND refused_at < $4) OR refused_at < $5)";
     let day_end = given_at.map_or(Timestamp::MAX, |day| day + DAY);
     let values = args![&hash, format!("{hash}~"), format!("{hash}{campaign}"), day_end, given_at];
-    db.run(sql, values).await.map(drop)
+    journal::run(db, sql, values).await.map(drop)
 }

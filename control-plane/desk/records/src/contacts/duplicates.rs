@@ -16,13 +16,13 @@ const SUGGESTIONS_MAX: usize = 10;
 
 pub(super) fn routes(api: &mut Api) {
     use Scope::EditContacts;
-    api.route(
+    api.audited("contact.related").route(
         "GET /v1/contacts/{id}/suggestions",
         EditContacts,
         "List contacts with the same name or address",
         suggest,
     );
-    api.route(
+    api.audited("contact.related").route(
         "GET /v1/contacts/{id}/shared-addresses",
         EditContacts,
         "List the other contacts that have one of a contact's e-mail addresses",
@@ -148,7 +148,7 @@ async fn list(cx: Context, Cursor { cursor }: Cursor, _: Empty) -> Result<List<D
          AND NOT EXISTS (SELECT 1 FROM distinction WHERE id = {own} || {other}) ORDER BY e.id LIMIT $3"
     );
     let mut db = cx.store.read().await?;
-    let values = args![cursor.unwrap_or_default(), sees_minors(&cx), PAGE];
+    let values = args![cursor.as_deref().unwrap_or_default(), sees_minors(&cx), PAGE];
     let rows: Vec<(String, ContactId, ContactId)> = db.all(&sql, values).await?;
     let page = List::page(rows, |(id, ..)| id.clone());
     let mut items: Vec<Duplicate> = Vec::new();
@@ -162,6 +162,9 @@ async fn list(cx: Context, Cursor { cursor }: Cursor, _: Empty) -> Result<List<D
             items.push(Duplicate { contact, original });
         }
     }
+    drop(db);
+    let ids = items.iter().flat_map(|it| [&*it.contact.id, &*it.original.id]).collect();
+    cx.admit_page("contact.list", cursor.is_none(), ids).await?;
     Ok(List { items, next: page.next })
 }
 
@@ -184,12 +187,16 @@ async fn list_merges(
     let sql = "SELECT id FROM contact WHERE automatic_merge = 'merged' AND merged_into IS NOT NULL \
         AND id > $1 AND is_minor <= $2 ORDER BY id LIMIT $3";
     let mut db = cx.store.read().await?;
-    let ids = db.all(sql, args![cursor.unwrap_or_default(), sees_minors(&cx), PAGE]).await?;
+    let ids =
+        db.all(sql, args![cursor.as_deref().unwrap_or_default(), sees_minors(&cx), PAGE]).await?;
     let page = List::page(ids, ContactId::to_string);
     let mut items = Vec::new();
     for id in page.items {
         let into = views(&cx, &mut db, std::slice::from_ref(&id)).await?.pop();
         items.extend(into.map(|into| AutomaticMerge { id, into }));
     }
+    drop(db);
+    cx.admit_page("contact.list", cursor.is_none(), items.iter().map(|it| &*it.into.id).collect())
+        .await?;
     Ok(List { items, next: page.next })
 }

@@ -23,6 +23,7 @@ use desk_platform::events::publish;
 use desk_platform::health::Level;
 use desk_platform::keys::{Key, Keys};
 use desk_platform::roles::Scope;
+use desk_platform::rotation::SealedColumn;
 use desk_platform::store::{Cell, Db, Treatment, args, placeholders};
 use desk_platform::{App, Desk, Timestamp, new_id};
 use serde::Deserialize;
@@ -43,6 +44,7 @@ const UPGRADE_INTERVAL: Duration = Duration::from_secs(10);
 pub fn register(app: &mut App) {
     app.routes(api::routes);
     app.routes(duplicates::routes);
+    app.add(SealedColumn { table: "contact", column: "data_key", prefix: "", has_minors: true });
     app.periodic("contacts", UPGRADE_INTERVAL, |desk| Box::pin(upgrade::run(desk)));
     app.check("contacts", Level::Warning, "upgrade every instance", |desk| {
         Box::pin(upgrade::check(desk))

@@ -13,11 +13,11 @@ use desk_platform::jobs::Job;
 use desk_platform::keys::Key;
 use desk_platform::store::{Db, args};
 use desk_platform::words::excerpt;
-use desk_platform::{DAY, Desk, HOUR, Timestamp, new_id, now};
+use desk_platform::{DAY, Desk, HOUR, Timestamp, new_id, now, virus_scan};
 use serde::{Deserialize, Serialize};
 
 use super::channel::Channel;
-use super::message::Message;
+use super::message::{Kind, Message};
 use crate::ids::ConversationId;
 
 pub const FOLDER: &str = "attachments";
@@ -106,6 +106,10 @@ impl Attachment {
     /// Writes the bytes to the files. Never call it inside a transaction.
     pub async fn store(&mut self, desk: &Desk) -> Result<()> {
         let Some(bytes) = self.bytes.take() else { return Ok(()) };
+        if let Some(problem) = virus_scan::find_problem(desk, &bytes).await? {
+            self.problem = Some(problem.to_owned());
+            return Ok(());
+        }
         let id = new_id();
         desk.store
             .run("INSERT INTO attachment (id, created_at) VALUES ($1, $2)", args![&id, now()])
@@ -151,6 +155,9 @@ pub(super) async fn upload(
     mut file: Attachment,
 ) -> Result<String> {
     file.store(desk).await?;
+    if let Some(problem) = &file.problem {
+        return Err(invalid("", format!("the file is refused: {problem}")));
+    }
     let sealed = desk.keys.master.seal(&format!("{conversation} {}", file.id), &file)?;
     desk.store
         .run("UPDATE attachment SET upload = $2 WHERE id = $1", args![&file.id, sealed])
@@ -280,6 +287,14 @@ pub(super) async fn download_public(
         refuse(StatusCode::GONE, "EXPIRED", "this link has expired", "ask for the file again")
     );
     let found = Message::find(&cx, &mut cx.store.read().await?, message).await?;
+    // Only the widget shows visitors their own files. Otherwise anybody could host one under desk's name.
+    let header = |name| cx.headers.get(name).and_then(|value| value.to_str().ok());
+    let is_widget = match header("sec-fetch-site") {
+        Some(site) => site == "same-origin",
+        None => header("referer")
+            .is_some_and(|page| page.starts_with(&format!("{}/chat/", cx.config.url))),
+    };
+    let found = found.filter(|(_, message)| message.kind != Kind::Inbound || is_widget);
     let file = found.and_then(|(_, message)| message.content.attachments.into_iter().nth(index));
     file.ok_or_else(|| not_found("file"))?.download(&cx).await
 }

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use desk_platform::events::publish;
 use desk_platform::store::{Db, args};
-use desk_platform::{Desk, Timestamp, now};
+use desk_platform::{Desk, Timestamp, journal, now};
 
 use super::activity::Cause;
 use super::channel::Channel;
@@ -103,7 +103,8 @@ impl Conversation {
             // An older START may arrive late.
             _ => "DELETE FROM suppression WHERE id = $1 AND created_at <= $2",
         };
-        db.run(sql, args![phone_hash(&desk.keys, &self.details.sender.address), at]).await?;
+        journal::run(db, sql, args![phone_hash(&desk.keys, &self.details.sender.address), at])
+            .await?;
         self.add_event(db, "", event, "").await
     }
 }

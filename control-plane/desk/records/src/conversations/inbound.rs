@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use desk_platform::events::publish;
+use desk_platform::maintenance::restored_at;
 use desk_platform::packs::Packs;
 use desk_platform::store::{Db, args};
 use desk_platform::words::excerpt;
@@ -68,7 +69,12 @@ pub async fn receive(desk: &Desk, channel: &Channel, mut incoming: Incoming) -> 
         return Ok(());
     };
     redaction::mask_answer(&mut db, &conversation, &mut incoming.content, &packs).await?;
-    let is_bulk = incoming.is_bulk;
+    // It may have been answered before a restore.
+    let is_repeated = match incoming.content.sent_at {
+        Some(sent_at) => sent_at < restored_at(&mut db).await?,
+        None => false,
+    };
+    let is_bulk = incoming.is_bulk || is_repeated;
     let mut message = conversation.read_incoming(incoming);
     message.provider_id = Some(provider_id);
     Box::pin(dispatch(desk, &mut db, channel, &mut conversation, &mut message, is_bulk)).await?;

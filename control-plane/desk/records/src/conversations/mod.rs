@@ -21,11 +21,13 @@ mod owners;
 pub mod presence;
 mod redaction;
 pub mod routing;
+mod sms_limits;
 mod status;
 mod timing;
 pub mod upgrade;
 pub mod view;
 
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -165,6 +167,29 @@ pub struct Conversation {
     pub details: Details,
     pub contact: Contact,
     key: Key,
+    /// What the database has of [`Row::indexed_columns`].
+    stored: Mutex<Vec<(&'static str, Cell)>>,
+}
+
+impl Row {
+    /// Returns the columns that a further message seldom changes. Setting one rewrites its indexes in SQLite,
+    /// even if its value stays.
+    fn indexed_columns(&self) -> Vec<(&'static str, Cell)> {
+        vec![
+            ("thread", (&self.thread).into()),
+            ("state", label(&self.state)),
+            ("queue", (&self.queue).into()),
+            ("agent", (&self.agent).into()),
+            ("entered_at", self.entered_at.into()),
+            ("closed_at", self.closed_at.into()),
+            ("number", self.number.into()),
+            ("work_status", label(&self.status)),
+            ("snoozed_until", self.snoozed_until.into()),
+            ("priority", self.priority.into()),
+            ("due_at", self.due_at.into()),
+            ("is_overdue", self.is_overdue.into()),
+        ]
+    }
 }
 
 impl std::ops::Deref for Conversation {
@@ -194,7 +219,8 @@ async fn find_latest(
 impl Conversation {
     fn open(desk: &Desk, row: Row, contact: Contact) -> Result<Self> {
         let key = contact.key(&desk.keys)?;
-        Ok(Self { details: key.open(&row.id, &row.details)?, row, contact, key })
+        let stored = row.indexed_columns().into();
+        Ok(Self { details: key.open(&row.id, &row.details)?, row, contact, key, stored })
     }
 
     async fn load(
@@ -272,7 +298,13 @@ impl Conversation {
             channel: channel.clone(),
         };
         publish(desk, db, created).await?;
-        Ok(Self { row, details: Details::default(), key: contact.key(&desk.keys)?, contact })
+        Ok(Self {
+            row,
+            details: Details::default(),
+            key: contact.key(&desk.keys)?,
+            contact,
+            stored: Mutex::default(),
+        })
     }
 
     pub async fn save(&self, db: &mut Db) -> Result<()> {
@@ -292,15 +324,10 @@ impl Conversation {
 
     async fn store(&self, db: &mut Db) -> Result<()> {
         let Self { row, details, key, .. } = self;
-        let columns = [
+        let mut columns = vec![
             ("id", Cell::from(&row.id)),
-            ("thread", (&row.thread).into()),
             ("details", key.seal(&row.id, details)?.into()),
-            ("state", label(&row.state)),
-            ("queue", (&row.queue).into()),
-            ("agent", (&row.agent).into()),
             ("ticket", row.ticket.into()),
-            ("entered_at", row.entered_at.into()),
             ("priority_s", row.priority_s.into()),
             ("language", (&row.language).into()),
             ("received", row.received.into()),
@@ -309,22 +336,23 @@ impl Conversation {
             ("received_at", row.received_at.into()),
             ("queued_at", row.queued_at.into()),
             ("answered_at", row.answered_at.into()),
-            ("closed_at", row.closed_at.into()),
             ("disposition", (&row.disposition).into()),
-            ("number", row.number.into()),
-            ("work_status", label(&row.status)),
-            ("snoozed_until", row.snoozed_until.into()),
-            ("priority", row.priority.into()),
             ("assigned_at", row.assigned_at.into()),
             ("waiting_since", row.waiting_since.into()),
             ("release_at", row.release_at.into()),
-            ("due_at", row.due_at.into()),
-            ("is_overdue", row.is_overdue.into()),
             ("rank_at", row.rank().into()),
             ("linked_id", (&row.linked_id).into()),
             ("synced_at", row.updated_at.into()),
         ];
-        db.update("conversation", columns.into()).await
+        let indexed = row.indexed_columns();
+        let stored = std::mem::replace(
+            &mut *self.stored.lock().unwrap_or_else(PoisonError::into_inner),
+            indexed.clone(),
+        );
+        if indexed != stored {
+            columns.extend(indexed);
+        }
+        db.update("conversation", columns).await
     }
 
     pub fn is_new(&self) -> bool {

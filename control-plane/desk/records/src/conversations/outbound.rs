@@ -6,6 +6,7 @@ use anyhow::{Result, anyhow};
 use async_trait::async_trait;
 use desk_platform::error::{Permanent, Retry, conflict};
 use desk_platform::jobs::{self, Job};
+use desk_platform::maintenance::restored_at;
 use desk_platform::store::{Db, args};
 use desk_platform::{DAY, Desk, HOUR, Timestamp, now, telemetry, words};
 use serde::{Deserialize, Serialize};
@@ -170,12 +171,13 @@ pub async fn send_automatic(
 pub async fn send_notice(
     desk: &Desk,
     channel: &Channel,
+    id: &str,
     to: &str,
     subject: &str,
     text: &str,
 ) -> Result<()> {
     let message = Outgoing {
-        id: &desk_platform::new_id(),
+        id,
         to: &channel.adapter.recipient(to).unwrap_or_else(|| channel::Sender::verified(to)),
         subject,
         reply_context: "",
@@ -243,8 +245,12 @@ async fn deliver(desk: &Desk, id: &str, since: Timestamp) -> Result<()> {
         return Ok(());
     };
     let channel = Channel::find(desk, &mut db, &conversation.channel).await?;
+    let is_restored = since < restored_at(&mut db).await?;
     let outcome = match &channel {
         None => Err(anyhow!("its channel was deleted").context(Permanent)),
+        Some(_) if is_restored => {
+            Err(anyhow!("it may have been sent after the backup that was restored"))
+        }
         Some(channel)
             if message.status == Status::Sending && !channel.adapter.limits().is_idempotent =>
         {
@@ -277,7 +283,8 @@ async fn deliver(desk: &Desk, id: &str, since: Timestamp) -> Result<()> {
         (Ok(()), Some(channel)) => channel.adapter.send(&channel.link(desk), &outgoing).await,
         (outcome, _) => outcome.map(|()| None),
     };
-    record(desk, channel.as_ref(), id, since, outcome).await
+    let may_retry = !is_restored && now() < since + RETRY_PERIOD;
+    record(desk, channel.as_ref(), id, may_retry, outcome).await
 }
 
 pub(super) fn provider_hash(desk: &Desk, channel: &str, id: &str) -> String {
@@ -288,15 +295,14 @@ async fn record(
     desk: &Desk,
     channel: Option<&Channel>,
     id: &str,
-    since: Timestamp,
+    may_retry: bool,
     outcome: Result<Option<String>>,
 ) -> Result<()> {
     let is_idempotent = channel.is_some_and(|channel| channel.adapter.limits().is_idempotent);
-    let is_young = now() < since + RETRY_PERIOD;
     let (status, result) = match &outcome {
         Ok(_) => (Status::Sent, "sent"),
         Err(error) if error.is::<Permanent>() => (Status::Failed, "failed"),
-        Err(error) if is_young && (is_idempotent || error.is::<Retry>()) => {
+        Err(error) if may_retry && (is_idempotent || error.is::<Retry>()) => {
             (Status::Queued, "retried")
         }
         Err(error) if error.is::<Retry>() => (Status::Failed, "failed"),

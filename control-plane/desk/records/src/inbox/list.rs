@@ -166,5 +166,10 @@ pub(super) async fn list(
         });
         InboxRow { conversation, marks: marks.unwrap_or_default() }
     });
-    Ok(List { items: rows.collect(), next: page.next })
+    let items = Vec::from_iter(rows);
+    drop(db);
+    let is_first = query.cursor.is_none() && filter.from.is_none() && filter.to.is_none();
+    let ids = items.iter().map(|row| &*row.conversation.id).collect();
+    cx.admit_page("conversation.list", is_first, ids).await?;
+    Ok(List { items, next: page.next })
 }

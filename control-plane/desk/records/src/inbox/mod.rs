@@ -32,6 +32,7 @@ pub(crate) fn register(app: &mut App) {
     app.on(drafts::clear_sent);
     app.on(drafts::remove_recipient);
     app.on(unread::mark_answered);
+    app.on(reminders::cancel_restored);
     app.on(notifications::handle_mentions);
     app.on(notifications::handle_new_owner);
     app.on(notifications::handle_snooze_end);

@@ -6,8 +6,9 @@ use anyhow::{Result, bail};
 use desk_platform::access::users::User;
 use desk_platform::documents::Document;
 use desk_platform::ids::UserId;
-use desk_platform::store::args;
-use desk_platform::{DAY, Desk, Timestamp, telemetry};
+use desk_platform::maintenance::BackupRestored;
+use desk_platform::store::{Db, args};
+use desk_platform::{DAY, Desk, Timestamp, new_id, telemetry};
 
 use super::notifications::{MAIL_DELAY, trim};
 use crate::conversations::channel::{self, Channel};
@@ -25,6 +26,12 @@ async fn find_channel(desk: &Desk) -> Result<Option<Channel>> {
     let documents = Document::all(&mut desk.store.read().await?, channel::DOCUMENT).await?;
     let channels = documents.iter().filter_map(|document| Channel::open(desk, document).ok());
     Ok(channels.filter(|it| it.kind == channel::EMAIL).min_by_key(|it| it.name.clone()))
+}
+
+pub(super) async fn cancel_restored(_: &Desk, db: &mut Db, _: &BackupRestored) -> Result<()> {
+    db.run("UPDATE notification SET mail_at = NULL WHERE mail_at IS NOT NULL", args![])
+        .await
+        .map(drop)
 }
 
 pub async fn handle_due(desk: &Desk, now: Timestamp) -> Result<()> {
@@ -87,7 +94,8 @@ async fn remind(
 /// Returns whether the mail server has taken it.
 async fn send(desk: &Desk, channel: &Channel, to: &str, path: &str) -> Result<bool> {
     let text = format!("You have unread notifications:\n\n{}/{path}", desk.config.url);
-    let sending = send_notice(desk, channel, to, "Unread notifications in your inbox", &text);
+    let id = new_id();
+    let sending = send_notice(desk, channel, &id, to, "Unread notifications in your inbox", &text);
     let outcome = tokio::time::timeout(SEND_TIMEOUT, sending).await;
     let failure = match outcome.unwrap_or_else(|elapsed| Err(elapsed.into())) {
         Ok(()) => String::new(),

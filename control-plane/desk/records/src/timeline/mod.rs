@@ -243,20 +243,20 @@ pub fn register(app: &mut App) {
 }
 
 fn routes(api: &mut Api) {
-    api.route(
+    api.audited("conversation.open").route(
         "GET /v1/conversations/{id}",
         Scope::Contacts,
         "Read a conversation with its last 100 messages",
         conversation::read,
     );
-    api.route(
+    api.audited("contact.timeline").route(
         "GET /v1/contacts/{id}/timeline",
         Scope::Contacts,
         "List a person's calls, conversations, cases and notes, newest first",
         list,
     );
     api.route("POST /v1/contacts/{id}/notes", Scope::Notes, "Add a note", add_note);
-    api.route(
+    api.audited("call.open").route(
         "GET /v1/calls/{id}",
         Scope::Contacts,
         "Read a call with its tickets, recordings and notes",

@@ -1,22 +1,28 @@
 //! Imports users. A row with a known e-mail address updates that user, and an empty cell keeps the stored value.
 
+mod mail;
 mod row;
 
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
 use desk_platform::access::users::{User, UserInput};
-use desk_platform::audit;
 use desk_platform::http::{Api, Context, Upload};
 use desk_platform::roles::Scope;
 use desk_platform::store::Db;
+use desk_platform::{App, audit};
 
 use self::row::{UserField, read_address, read_user};
 use crate::table::Options;
 use crate::table::import::{Import, ImportResult};
 use crate::table::preview::Preview;
 
-pub(crate) fn routes(api: &mut Api) {
+pub(crate) fn register(app: &mut App) {
+    app.routes(routes);
+    mail::register(app);
+}
+
+fn routes(api: &mut Api) {
     api.route(
         "POST /v1/user-imports",
         Scope::Admin,

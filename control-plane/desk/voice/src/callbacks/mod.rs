@@ -18,7 +18,7 @@ use desk_platform::mesh::hooks::{Form, customer, read_form};
 use desk_platform::mesh::{timestamp, unix_ms};
 use desk_platform::settings::{Section as _, Settings};
 use desk_platform::store::{Db, args};
-use desk_platform::{App, DAY, Desk, MINUTE, Timestamp, now};
+use desk_platform::{App, DAY, Desk, MINUTE, Timestamp, journal, now};
 use desk_records::calls::events::TicketEnded;
 use desk_records::calls::find_or_create_contact;
 use desk_records::contacts::events::ContactOptedOut;
@@ -36,6 +36,8 @@ const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 const ATTEMPTS_MAX: i64 = 3;
 /// Half of the calls that a router takes.
 const OPEN_MAX: i64 = 10_000;
+
+const DELETE: &str = "DELETE FROM callback WHERE id = $1";
 
 pub fn register(app: &mut App) {
     app.raw_routes(|| raw_routes! { "POST /mesh/callback" => receive });
@@ -111,7 +113,7 @@ async fn receive(desk: &Desk, request: Request) -> Result<Response> {
 /// Drops the call-back of a caller who stayed, because our reply came too late, and was then served.
 async fn cancel(_: &Desk, db: &mut Db, ended: &TicketEnded) -> Result<()> {
     if ended.result.as_deref() == Some("answered") {
-        db.run("DELETE FROM callback WHERE id = $1", args![&ended.ticket]).await?;
+        journal::run(db, DELETE, args![&ended.ticket]).await?;
     }
     Ok(())
 }
@@ -119,7 +121,9 @@ async fn cancel(_: &Desk, db: &mut Db, ended: &TicketEnded) -> Result<()> {
 async fn withdraw(_: &Desk, db: &mut Db, event: &ContactOptedOut) -> Result<()> {
     let Some(person) = Person::find(db, &event.contact_id).await? else { return Ok(()) };
     let (ids, values) = person.ids();
-    db.run(&format!("DELETE FROM callback WHERE contact_id IN ({ids})"), values).await.map(drop)
+    journal::run(db, &format!("DELETE FROM callback WHERE contact_id IN ({ids})"), values)
+        .await
+        .map(drop)
 }
 
 /// Records how an attempt has ended, and plans the next if the customer was not reached.
@@ -130,6 +134,9 @@ pub async fn finish(desk: &Desk, id: &str, attempt: i64, result: &str) -> Result
                due_at = CASE WHEN attempt - holds < $5 THEN CAST($4 AS BIGINT) END WHERE id = $1 AND attempt = $2";
     let mut db = desk.store.write().await?;
     db.run(sql, args![id, attempt, result, due_at, ATTEMPTS_MAX]).await?;
+    if due_at.is_none() {
+        journal::record(&mut db, DELETE, args![id]).await?;
+    }
     // The request is of no use any more, and the week's results are enough for `check`.
     let sql =
         "DELETE FROM callback WHERE due_at IS NULL AND (result = 'answered' OR entered_at < $1)";

@@ -21,7 +21,7 @@ pub(super) fn routes(api: &mut Api) {
         "Sum up the quality scores of a period by agent",
         report,
     );
-    api.route(
+    api.audited("evaluation.open").route(
         "GET /v1/evaluations/{id}",
         Supervise,
         "Read the checks of a call or a conversation",

@@ -23,7 +23,7 @@ use super::utterance::{self, Speaker, Status, Utterance};
 use super::{Transcript, TranslationMode, WHOLE_CALL};
 
 pub(crate) fn routes(api: &mut Api) {
-    api.route(
+    api.audited("transcript.open").route(
         "GET /v1/calls/{id}/transcript",
         Scope::Contacts,
         "Read the transcript of a call",

@@ -14,6 +14,7 @@ export const de: Words = {
   assistant: "Automatischer Assistent",
   offline: "Keine Verbindung. Neuer Versuch läuft.",
   large: "Die Datei darf höchstens 10 MB haben.",
+  type: "Dateien dieses Typs können nicht gesendet werden.",
   expired: "Bitte laden Sie die Seite neu.",
   refused: "Diese Nachricht wurde nicht gesendet.",
   sound: "Ton",

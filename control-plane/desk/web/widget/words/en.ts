@@ -11,6 +11,7 @@ export const en = {
   assistant: "Automatic assistant",
   offline: "No connection. Trying again.",
   large: "The file must have 1 byte to 10 MB.",
+  type: "Files of this type cannot be sent.",
   expired: "Reload the page to go on.",
   refused: "This message could not be sent.",
   sound: "Sound",

@@ -14,6 +14,7 @@ export const es: Words = {
   assistant: "Asistente automático",
   offline: "Sin conexión. Reintentando.",
   large: "El archivo no puede superar 10 MB.",
+  type: "No se pueden enviar archivos de este tipo.",
   expired: "Recargue la página para continuar.",
   refused: "No se pudo enviar este mensaje.",
   sound: "Sonido",

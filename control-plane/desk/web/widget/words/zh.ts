@@ -14,6 +14,7 @@ export const zh: Words = {
   assistant: "自动助手",
   offline: "连接中断，正在重试。",
   large: "文件不能超过 10 MB。",
+  type: "无法发送此类型的文件。",
   expired: "请刷新页面后继续。",
   refused: "这条消息未能发送。",
   sound: "提示音",

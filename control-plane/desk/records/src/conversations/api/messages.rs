@@ -56,7 +56,7 @@ pub(super) fn routes(api: &mut Api) {
         "Add a translation to a message",
         add_translation,
     );
-    api.route(
+    api.audited("attachment.download").route(
         "GET /v1/messages/{id}/attachments/{index}",
         Contacts,
         "Download an attachment",
@@ -187,6 +187,24 @@ impl Conversation {
     }
 }
 
+async fn find_uploads(
+    cx: &Context,
+    db: &mut Db,
+    id: &ConversationId,
+    uploads: &[String],
+) -> Result<Vec<Attachment>> {
+    let mut files = Vec::new();
+    for upload in uploads {
+        files.push(attachments::find_upload(cx, db, id, upload).await?);
+    }
+    let size: usize = files.iter().map(|file| file.size).sum();
+    ensure!(
+        size <= attachments::BYTES_MAX,
+        invalid("attachments", "have more than 25 MiB together")
+    );
+    Ok(files)
+}
+
 async fn send(cx: Context, Id { id }: Id<ConversationId>, input: NewMessage) -> Result<Done> {
     input.check()?;
     let packs = Packs::current(&cx).await?;
@@ -205,14 +223,7 @@ async fn send(cx: Context, Id { id }: Id<ConversationId>, input: NewMessage) -> 
     if let Some(change) = &input.change {
         conversation.check_change(change)?;
     }
-    for upload in &input.attachments {
-        content.attachments.push(attachments::find_upload(&cx, &mut db, &id, upload).await?);
-    }
-    let size: usize = content.attachments.iter().map(|file| file.size).sum();
-    ensure!(
-        size <= attachments::BYTES_MAX,
-        invalid("attachments", "have more than 25 MiB together")
-    );
+    content.attachments = find_uploads(&cx, &mut db, &id, &input.attachments).await?;
     let message = if input.is_note {
         content.mentions.clone_from(&input.mentions);
         let mut note = Message::new(Kind::Note, &cx.principal.id, content);
@@ -227,6 +238,7 @@ async fn send(cx: Context, Id { id }: Id<ConversationId>, input: NewMessage) -> 
             content.template = Some(template);
         }
         conversation.check_sendable(&cx, &mut db, &channel, &content).await?;
+        conversation.admit_sms(&cx, &mut db, &channel, &content).await?;
         check_phrases(&mut db, &conversation, &content, &packs).await?;
         mail::prepare_reply(&cx, &mut db, &conversation, &channel, input.recipients, &mut content)
             .await?;
@@ -297,6 +309,7 @@ async fn retry(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
     );
     let channel = find_channel(&cx, &mut db, &conversation).await?;
     conversation.check_sendable(&cx, &mut db, &channel, &message.content).await?;
+    conversation.admit_sms(&cx, &mut db, &channel, &message.content).await?;
     message.status = Status::Queued;
     message.content.problem = None;
     conversation.update(&mut db, &message).await?;

@@ -78,7 +78,9 @@ async fn list(cx: Context, filter: Filter, _: Empty) -> Result<List<Conversation
     let mut db = cx.store.read().await?;
     if let Some(ids) = filter.ids {
         let ids: Vec<_> = ids.split(',').take(PAGE as usize).map(Into::into).collect();
-        return Ok(views(&cx, &mut db, &ids).await?.into());
+        let items = views(&cx, &mut db, &ids).await?;
+        drop(db);
+        return cx.audit_read("conversation.list", "").await.map(|()| items.into());
     }
     let (time, id) = read_cursor(filter.cursor.as_deref())?;
     let states =
@@ -91,7 +93,11 @@ async fn list(cx: Context, filter: Filter, _: Empty) -> Result<List<Conversation
         write_cursor(*at, id)
     });
     let ids: Vec<_> = page.items.into_iter().map(|(id, _)| id).collect();
-    Ok(List { items: views(&cx, &mut db, &ids).await?, next: page.next })
+    let items = views(&cx, &mut db, &ids).await?;
+    drop(db);
+    let ids = items.iter().map(|view| &*view.id).collect();
+    cx.admit_page("conversation.list", filter.cursor.is_none(), ids).await?;
+    Ok(List { items, next: page.next })
 }
 
 async fn lock_readable(cx: &Context, db: &mut Db, id: &ConversationId) -> Result<Conversation> {

@@ -83,6 +83,7 @@ function AuditLog({
     [`#${t("Row")}`]: (row) => row.seq,
     [t("Date and time")]: (row) => moment(row.at),
     [t("User")]: (row) => nameOf(row.actor),
+    [t("IP address")]: (row) => row.client ?? undefined,
     [t("Action")]: (row) => <code>{row.action}</code>,
     [t("Subject")]: ({ subject }) =>
       /^[\da-f]{8}-/.test(subject) ? (

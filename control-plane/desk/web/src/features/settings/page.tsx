@@ -56,6 +56,7 @@ function Tokens() {
     [t("Name")]: ({ name }) => <b>{name}</b>,
     [t("Scopes")]: ({ scopes }) => scopes.join(", "),
     [t("Created by")]: ({ created_by }) => (created_by ? nameOf(created_by) : undefined),
+    [t("Last used")]: ({ used_at }) => (used_at ? moment(used_at) : undefined),
     [t("Expires")]: (token) => moment(token.expires_at),
     [`#${t("Action")}`]: ({ name }) => (
       <DangerButton
@@ -108,7 +109,7 @@ function Health() {
         <Button onClick={() => action.run(() => request("POST /v1/jobs/{id}/retry", { id }))}>
           {t("Try again")}
         </Button>
-        {["webhook", "connector_action", "register_channel"].includes(kind) && (
+        {["webhook", "connector_action", "login_mail", "register_channel"].includes(kind) && (
           <Button
             kind="danger"
             onClick={() => action.run(() => request("DELETE /v1/jobs/{id}", { id }))}
@@ -210,6 +211,7 @@ const SECTIONS: Record<string, ComponentType> = {
   bot: () => <SettingsEditor name="bot" title={t("Words and thresholds of the bot")} />,
   cases: () => <SettingsEditor name="cases" title={t("Types and deadlines of cases")} />,
   workspace: () => <SettingsEditor name="workspace" title={t("Outcomes, survey and retention")} />,
+  security: () => <SettingsEditor name="security" title={t("Logins and limits of users")} />,
   tokens: Tokens,
   health: Health,
 };
@@ -226,6 +228,7 @@ export function SettingsPage({ id }: { id: string }) {
     "/settings/cases": t("Cases"),
     "/settings/integrations": t("Integrations"),
     "/settings/workspace": t("Workspace"),
+    "/settings/security": t("Security"),
     "/settings/tokens": t("API tokens"),
     "/settings/health": t("Health"),
   };

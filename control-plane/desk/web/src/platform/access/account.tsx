@@ -1,95 +1,12 @@
-// Logging in, and one's own account.
-import { useState } from "preact/hooks";
-import {
-  Button,
-  Callout,
-  Card,
-  Command,
-  dialog,
-  Logo,
-  Properties,
-  Segmented,
-  ThemeSwitch,
-  useStore,
-} from "ui";
-import { asProblem, ONCE } from "ui/query";
-import { encode } from "uqr";
-import { loadMe, me, request, useQuery } from "../api";
-import { Field, Form, FormDialog, type Values } from "../form";
-import { chooseLanguage, LANGUAGE_NAMES, language, t } from "../language";
-import { Failure, Page, useTitle } from "../page";
-
-const LanguageSwitch = () => (
-  <Segmented
-    label={t("Language")}
-    options={LANGUAGE_NAMES}
-    value={language}
-    onChange={chooseLanguage}
-  />
-);
-
-export function Login({ notice }: { notice: string }) {
-  const methods = useQuery("GET /auth/methods", {}, ONCE);
-  const [needsCode, setNeedsCode] = useState(false);
-  useTitle(t("Log in"));
-  const logIn = async ({ text }: Values) => {
-    await request(
-      "POST /auth/password",
-      {},
-      { email: text("email"), password: text("password"), code: text("code") },
-    ).catch((error) => {
-      if (asProblem(error).reason === "CODE_REQUIRED") setNeedsCode(true);
-      throw error;
-    });
-    await loadMe();
-  };
-  return (
-    <main class="login">
-      <div class="card stack">
-        <h1 class="row">
-          <Logo />
-          Voxmesh Desk
-        </h1>
-        {notice && (
-          <Callout tone="idle" icon="lock">
-            {notice}
-          </Callout>
-        )}
-        <Failure error={methods.error} />
-        {methods.data?.oidc && (
-          <a class="button large" href="/auth/login">
-            {t("Log in with single sign-on")}
-          </a>
-        )}
-        <Form submit={t("Log in")} onSubmit={logIn}>
-          <Field label={t("E-mail")} name="email" type="email" autocomplete="username" required />
-          <Field
-            label={t("Password")}
-            name="password"
-            type="password"
-            autocomplete="current-password"
-            required
-          />
-          {needsCode && (
-            <Field label={t("Code")} name="code" autocomplete="one-time-code" required />
-          )}
-        </Form>
-        <LanguageSwitch />
-      </div>
-    </main>
-  );
-}
-
-const CurrentPassword = () =>
-  me.value?.needs_password && (
-    <Field
-      label={t("Current password")}
-      name="current"
-      type="password"
-      autocomplete="current-password"
-      required
-    />
-  );
+// One's own account.
+import { Button, Card, dialog, Properties, ThemeSwitch, useStore } from "ui";
+import { loadMe, me, request } from "../api";
+import { Field, FormDialog } from "../form";
+import { t } from "../language";
+import { Page } from "../page";
+import { LanguageSwitch } from "./login";
+import { Sessions } from "./sessions";
+import { CurrentPassword, storeTotp, useTotpForm } from "./totp";
 
 export const PasswordDialog = () => (
   <FormDialog
@@ -109,57 +26,31 @@ export const PasswordDialog = () => (
       name="password"
       type="password"
       autocomplete="new-password"
-      hint={t("At least 12 characters.")}
+      hint={t("At least 12 characters, such as four unrelated words.")}
       required
     />
   </FormDialog>
 );
 
-function QrCode({ text }: { text: string }) {
-  const { data, size } = encode(text, { border: 3 });
-  const path = data.flatMap((row, y) =>
-    row.map((isDark, x) => (isDark ? `M${x} ${y}h1v1h-1z` : "")),
-  );
+function TotpDialog({ email }: { email: string }) {
+  const { fields, save } = useTotpForm(email);
   return (
-    <svg class="qr" viewBox={`0 0 ${size} ${size}`} role="img" aria-label={t("QR code")}>
-      <path d={path.join("")} />
-    </svg>
-  );
-}
-
-function TotpDialog({ email, removes }: { email: string; removes: boolean }) {
-  const [secret] = useState(() =>
-    [...crypto.getRandomValues(new Uint8Array(32))]
-      .map((byte) => "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567"[byte % 32])
-      .join(""),
-  );
-  const save = ({ text }: Values) =>
-    request(
-      "PUT /v1/me/totp",
-      {},
-      { current: text("current"), secret: removes ? null : secret, code: text("code") },
-    ).then(loadMe);
-  return (
-    <FormDialog
-      title={t("Authenticator app")}
-      submit={removes ? t("Remove") : t("Save")}
-      isDangerous={removes}
-      onSubmit={save}
-    >
-      {!removes && (
-        <>
-          <p>{t("Scan this with the app, and enter the code that it shows.")}</p>
-          <QrCode
-            text={`otpauth://totp/${encodeURIComponent(email)}?secret=${secret}&issuer=Voxmesh`}
-          />
-          <Command text={secret} />
-          <Field label={t("Code")} name="code" autocomplete="one-time-code" required />
-        </>
-      )}
-      <CurrentPassword />
+    <FormDialog title={t("Authenticator app")} submit={t("Save")} onSubmit={save}>
+      {fields}
     </FormDialog>
   );
 }
+
+const TotpRemoval = () => (
+  <FormDialog
+    title={t("Authenticator app")}
+    submit={t("Remove")}
+    isDangerous
+    onSubmit={(values) => storeTotp(values, null)}
+  >
+    <CurrentPassword />
+  </FormDialog>
+);
 
 export function AccountPage({ onLogOut }: { onLogOut: () => void }) {
   const { user, tenant } = useStore(me) ?? {};
@@ -174,9 +65,14 @@ export function AccountPage({ onLogOut }: { onLogOut: () => void }) {
       <Button onClick={() => dialog.set(<PasswordDialog />)}>{t("Set a password")}</Button>
     ),
     [t("Authenticator app")]: (
-      <Button onClick={() => dialog.set(<TotpDialog email={user.email} removes={user.has_totp} />)}>
-        {user.has_totp ? t("Remove") : t("Set up")}
-      </Button>
+      <span class="row">
+        <Button onClick={() => dialog.set(<TotpDialog email={user.email} />)}>
+          {user.has_totp ? t("Replace") : t("Set up")}
+        </Button>
+        {user.has_totp && (
+          <Button onClick={() => dialog.set(<TotpRemoval />)}>{t("Remove")}</Button>
+        )}
+      </span>
     ),
   };
   return (
@@ -194,6 +90,7 @@ export function AccountPage({ onLogOut }: { onLogOut: () => void }) {
           }}
         />
       </Card>
+      <Sessions />
     </Page>
   );
 }

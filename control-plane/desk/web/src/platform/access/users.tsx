@@ -2,7 +2,7 @@ import { useState } from "preact/hooks";
 import { Button, Card, type Columns, Command, Dialog, dialog, Status } from "ui";
 import { ONCE, useAction } from "ui/query";
 import { loadMe, request, type Schemas, useQuery } from "../api";
-import { Check, Field, FormDialog, type Values } from "../form";
+import { Check, Field, FormDialog, openConfirmation, type Values } from "../form";
 import { t } from "../language";
 import { ListTable } from "../list";
 import { Failure } from "../page";
@@ -34,6 +34,44 @@ async function showLink(id: string) {
     t("Login link"),
     t("Send this link to the user. It works once, within a day."),
     secret,
+  );
+}
+
+async function invite({ id, email }: Pick<User, "id" | "email">) {
+  await request("POST /v1/users/{id}/invitation", { id });
+  dialog.set(
+    <Dialog key="invited" title={t("Invitation")}>
+      <p class="padded">{t("{0} gets a login link that works for three days.", email)}</p>
+    </Dialog>,
+  );
+}
+
+function LoginDialog({ user, canMail }: { user: User; canMail: boolean }) {
+  const { run, error } = useAction();
+  const { id, name } = user;
+  const removeTotp = () =>
+    openConfirmation(
+      t("Remove the authenticator app"),
+      t("{0} is logged out, and can then log in without a code.", name),
+      () => request("DELETE /v1/users/{id}/totp", { id }),
+      t("Remove"),
+    );
+  const endSessions = () =>
+    openConfirmation(t("End all sessions"), t("{0} is logged out in every browser.", name), () =>
+      request("DELETE /v1/users/{id}/sessions", { id }),
+    );
+  return (
+    <Dialog title={name}>
+      <div class="padded stack">
+        <Button onClick={() => run(() => showLink(id))}>{t("Login link")}</Button>
+        {canMail && !user.uses_sso && (
+          <Button onClick={() => run(() => invite(user))}>{t("Send an invitation")}</Button>
+        )}
+        {user.has_totp && <Button onClick={removeTotp}>{t("Remove the authenticator app")}</Button>}
+        <Button onClick={endSessions}>{t("End all sessions")}</Button>
+        <Failure error={error} />
+      </div>
+    </Dialog>
   );
 }
 
@@ -90,7 +128,7 @@ function Skills({ levels }: { levels: Record<string, number> }) {
   );
 }
 
-function UserDialog({ user }: { user?: User }) {
+function UserDialog({ user, canMail }: { user?: User; canMail?: boolean }) {
   const rights = user?.rights;
   const roles = Object.entries(roleNames()) as [Role, string][];
   const save = async ({ text, list, has, data }: Values) => {
@@ -99,6 +137,9 @@ function UserDialog({ user }: { user?: User }) {
       name: text("name"),
       email: text("email"),
       version: user?.version,
+      // An instance of 0.3.0 does not know it.
+      sms_anywhere:
+        has("sms_anywhere") === Boolean(user?.sms_anywhere) ? undefined : has("sms_anywhere"),
       rights: {
         roles: roles.map(([role]) => role).filter(has),
         skills: Object.fromEntries(
@@ -115,8 +156,11 @@ function UserDialog({ user }: { user?: User }) {
         is_disabled: has("is_disabled"),
       },
     };
-    if (user) await request("PUT /v1/users/{id}", { id: user.id }, body).then(loadMe);
-    else await showLink((await request("POST /v1/users", {}, body)).id);
+    if (user) return request("PUT /v1/users/{id}", { id: user.id }, body).then(loadMe);
+    const { id } = await request("POST /v1/users", {}, body);
+    await (has("invites")
+      ? invite({ id, email: body.email }).catch(() => showLink(id))
+      : showLink(id));
   };
   return (
     <FormDialog
@@ -171,6 +215,11 @@ function UserDialog({ user }: { user?: User }) {
       />
       <div class="stack tight">
         <Check
+          label={t("May send a first SMS to other numbers too")}
+          name="sms_anywhere"
+          checked={user?.sms_anywhere}
+        />
+        <Check
           label={t("Outsourced: sees pseudonyms in place of names and numbers")}
           name="is_outsourced"
           checked={rights?.is_outsourced}
@@ -181,6 +230,7 @@ function UserDialog({ user }: { user?: User }) {
           checked={rights?.sees_minors}
         />
         <Check label={t("Disabled")} name="is_disabled" checked={rights?.is_disabled} />
+        {canMail && <Check label={t("Send an invitation")} name="invites" checked />}
       </div>
     </FormDialog>
   );
@@ -188,7 +238,7 @@ function UserDialog({ user }: { user?: User }) {
 
 export function Users() {
   const query = useQuery("GET /v1/users", {});
-  const action = useAction();
+  const canMail = useQuery("GET /auth/methods", {}, ONCE).data?.mail ?? false;
   const login = (user: User) => {
     if (user.rights.is_disabled) return <Status tone="idle" word={t("Disabled")} />;
     if (user.uses_sso) return <Status tone="ok" word={t("Single sign-on")} />;
@@ -208,9 +258,9 @@ export function Users() {
       <span class="row end">
         <Button
           disabled={user.rights.is_disabled}
-          onClick={() => action.run(() => showLink(user.id))}
+          onClick={() => dialog.set(<LoginDialog user={user} canMail={canMail} />)}
         >
-          {t("Login link")}
+          {t("Login")}
         </Button>
         <Button onClick={() => dialog.set(<UserDialog user={user} />)}>{t("Edit")}</Button>
       </span>
@@ -221,14 +271,17 @@ export function Users() {
       <Button icon="save" onClick={() => dialog.set(<UserImport />)}>
         {t("Import")}
       </Button>
-      <Button kind="primary" icon="plus" onClick={() => dialog.set(<UserDialog />)}>
+      <Button
+        kind="primary"
+        icon="plus"
+        onClick={() => dialog.set(<UserDialog canMail={canMail} />)}
+      >
         {t("New user")}
       </Button>
     </>
   );
   return (
     <Card title={t("Users")} tools={tools}>
-      <Failure error={action.error} />
       <ListTable query={query} label={t("Users")} columns={columns} />
     </Card>
   );

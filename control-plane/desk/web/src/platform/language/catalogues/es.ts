@@ -115,7 +115,8 @@ export const catalogue: Catalogue = {
   Assignee: "Responsable",
   Assist: "Asistencia",
   Assumed: "Supuesto",
-  "At least 12 characters.": "Al menos 12 caracteres.",
+  "At least 12 characters, such as four unrelated words.":
+    "Al menos 12 caracteres, como cuatro palabras sin relación.",
   "Attach a file": "Adjuntar un archivo",
   Attempts: "Intentos",
   "Audio and notifications": "Audio y notificaciones",
@@ -138,6 +139,7 @@ export const catalogue: Catalogue = {
   Bot: "Bot",
   "Both tabs share one microphone. Use headphones, or you will hear an echo.":
     "Las dos pestañas comparten un micrófono. Use auriculares; de lo contrario, oirá eco.",
+  Browser: "Navegador",
   "Business hours": "Horario de atención",
   Busy: "Ocupado",
   "By day": "Por día",
@@ -175,6 +177,7 @@ export const catalogue: Catalogue = {
     "Llamadas que no llegaron a su teléfono: {0}. Compruebe la red y cierre los programas que sobrecargan este equipo.",
   "Calls today": "Llamadas de hoy",
   Campaigns: "Campañas",
+  Cancel: "Cancelar",
   Canceled: "Cancelada",
   "Captions for you": "Subtítulos para usted",
   Case: "Caso",
@@ -305,8 +308,10 @@ export const catalogue: Catalogue = {
   "Edit the user": "Editar el usuario",
   Enabled: "Activado",
   Encoding: "Codificación",
+  "End all sessions": "Cerrar todas las sesiones",
   "End call": "Colgar",
   "End consultation": "Terminar consulta",
+  "End the session": "Cerrar la sesión",
   "End unknown": "Final desconocido",
   Ended: "Terminada",
   "Enter the current code of your authenticator app.":
@@ -338,6 +343,7 @@ export const catalogue: Catalogue = {
   "Forbidden phrases": "Frases prohibidas",
   Forecast: "Previsión",
   "Forecast error": "Error de previsión",
+  "Forgot your password?": "¿Olvidó su contraseña?",
   Formatting: "Formato",
   "Free agents": "Agentes libres",
   From: "Desde",
@@ -359,7 +365,10 @@ export const catalogue: Catalogue = {
   Hold: "Retener",
   "How customers ask for it, one on each line. Twenty make the bot reliable.":
     "Cómo lo preguntan los clientes, una por línea. Con veinte, el bot es fiable.",
+  "IP address": "Dirección IP",
   "Id of a contact": "Id de un contacto",
+  "If {0} has an account, it gets a link for 30 minutes.":
+    "Si {0} tiene una cuenta, recibirá un enlace válido durante 30 minutos.",
   Import: "Importar",
   "Import articles": "Importar artículos",
   "Import as": "Importar como",
@@ -391,6 +400,7 @@ export const catalogue: Catalogue = {
   "Internal note": "Nota interna",
   "Invalid caller ID": "Número de origen no válido",
   "Invalid signature": "Firma no válida",
+  Invitation: "Invitación",
   "It asks for replies at {0}, who gets one only if you add that address.":
     "Pide que se responda a {0}, que solo recibirá la respuesta si añade esa dirección.",
   "It continues the conversation #{0}.": "Continúa la conversación #{0}.",
@@ -424,6 +434,7 @@ export const catalogue: Catalogue = {
   "Last e-mail: {0}": "Último correo: {0}",
   "Last message": "Último mensaje",
   "Last name": "Apellidos",
+  "Last used": "Último uso",
   Late: "Con retraso",
   "Late by {0}": "{0} de retraso",
   Later: "Más tarde",
@@ -460,6 +471,7 @@ export const catalogue: Catalogue = {
   "Logging out ends your call.": "Al cerrar la sesión se colgará su llamada.",
   Login: "Acceso",
   "Login link": "Enlace de acceso",
+  "Logins and limits of users": "Inicios de sesión y límites de los usuarios",
   "Longest silence": "Silencio más largo",
   "Longest wait": "Espera más larga",
   "Longest: {0}": "Máxima: {0}",
@@ -479,6 +491,7 @@ export const catalogue: Catalogue = {
   "Matched by caller ID": "Identificado por su número",
   "May call numbers that begin with": "Puede llamar a números que empiezan por",
   "May see the data of minors": "Puede ver los datos de menores",
+  "May send a first SMS to other numbers too": "Puede enviar un primer SMS también a otros números",
   "Mean score": "Puntuación media",
   "Median first response": "Primera respuesta (mediana)",
   "Median next response": "Siguiente respuesta (mediana)",
@@ -721,6 +734,7 @@ export const catalogue: Catalogue = {
   "Rejected by screening": "Rechazada por el filtro",
   Remaining: "Lo que queda",
   Remove: "Quitar",
+  "Remove the authenticator app": "Quitar la aplicación de autenticación",
   "Remove the filters": "Quitar los filtros",
   "Remove {0}": "Quitar {0}",
   "Remove {0} from every conversation?": "¿Quitar {0} de todas las conversaciones?",
@@ -799,6 +813,7 @@ export const catalogue: Catalogue = {
   "Search results": "Resultados",
   Secret: "Secreto",
   Sections: "Secciones",
+  Security: "Seguridad",
   "See offers and messages while you are in another window.":
     "Vea las ofertas y los mensajes mientras está en otra ventana.",
   "Seems neutral": "Parece neutral",
@@ -808,12 +823,14 @@ export const catalogue: Catalogue = {
   "Send a template": "Enviar una plantilla",
   "Send a test message": "Enviar un mensaje de prueba",
   "Send again": "Reenviar",
+  "Send an invitation": "Enviar una invitación",
   "Send and keep open": "Enviar y dejar abierta",
   "Send and resolve": "Enviar y resolver",
   "Send and snooze": "Enviar y posponer",
   "Send and wait for the customer": "Enviar y esperar al cliente",
   "Send each new user a login link, unless you use single sign-on.":
     "Envíe un enlace de acceso a cada usuario nuevo, salvo que use el inicio de sesión único.",
+  "Send me a link": "Enviarme un enlace",
   "Send this link to the user. It works once, within a day.":
     "Envíe este enlace al usuario. Funciona una vez, durante un día.",
   Sender: "Remitente",
@@ -825,6 +842,7 @@ export const catalogue: Catalogue = {
   "Service level": "Nivel de servicio",
   "Service level of each hour": "Nivel de servicio de cada hora",
   "Service level today": "Nivel de servicio de hoy",
+  Sessions: "Sesiones",
   "Set a password": "Definir una contraseña",
   "Set up": "Configurar",
   Settings: "Ajustes",
@@ -939,6 +957,8 @@ export const catalogue: Catalogue = {
     "El remitente puede ser falso: este correo no superó la comprobación de su dominio (DMARC).",
   "The sheet has hidden rows or columns. Choose whether to import them.":
     "La hoja tiene filas o columnas ocultas. Elija si desea importarlas.",
+  "The six digits in your authenticator app.":
+    "Los seis dígitos de su aplicación de autenticación.",
   "The snooze ended.": "El aplazamiento terminó.",
   "The snooze of {0} has ended.": "El aplazamiento de {0} ha terminado.",
   "The source has changed. Customers get the source until this translation is saved again.":
@@ -970,6 +990,7 @@ export const catalogue: Catalogue = {
     "Estos contactos tienen la misma dirección de correo. Decida sobre cada uno.",
   "This POP is too old for test calls. Upgrade it.":
     "Este POP es demasiado antiguo para las llamadas de prueba. Actualícelo.",
+  "This browser": "Este navegador",
   "This browser plays only on the system's default device.":
     "Este navegador solo reproduce en el dispositivo predeterminado del sistema.",
   "This contact has a legal hold.": "Este contacto tiene una retención legal.",
@@ -1079,6 +1100,8 @@ export const catalogue: Catalogue = {
   "Written in {0}": "Escrito en {0}",
   Yesterday: "Ayer",
   You: "Usted",
+  "You are logged in as {0}. This link is for another account.":
+    "Su sesión es de {0}. Este enlace es de otra cuenta.",
   "You are not taking calls": "No está recibiendo llamadas",
   "You are offline. Choose another status first.": "Su estado es Desconectado. Elija otro primero.",
   "You can read it once you have accepted it.": "Podrá leerla cuando la acepte.",
@@ -1087,6 +1110,8 @@ export const catalogue: Catalogue = {
   "You may not call {0}.": "No tiene permiso para llamar a {0}.",
   "You may not see this": "No tiene permiso para ver esto",
   "Your call": "Su llamada",
+  "Your company requires an authenticator app.":
+    "Su empresa exige una aplicación de autenticación.",
   "Your signature": "Su firma",
   "{0} (not connected)": "{0} (sin conectar)",
   "{0} abandoned": "{0} {0, plural, one {abandonada} many {abandonadas} other {abandonadas}}",
@@ -1105,12 +1130,17 @@ export const catalogue: Catalogue = {
     "{0} {0, plural, one {conversación} many {conversaciones} other {conversaciones}}",
   "{0} did not answer.": "{0} no contestó.",
   "{0} done": "{0} {0, plural, one {terminada} many {terminadas} other {terminadas}}",
+  "{0} gets a login link that works for three days.":
+    "{0} recibirá un enlace de acceso válido durante tres días.",
   "{0} got a reply": "{0} con respuesta",
   "{0} has joined the call.": "{0} se ha unido a la llamada.",
   "{0} in progress": "{0} en curso",
   "{0} is busy.": "La línea de {0} está ocupada.",
   "{0} is consulting you.": "{0} le está consultando.",
   "{0} is larger than 25 MB.": "{0} supera los 25 MB.",
+  "{0} is logged out in every browser.": "Se cerrará la sesión de {0} en todos los navegadores.",
+  "{0} is logged out, and can then log in without a code.":
+    "Se cerrará la sesión de {0}, que después podrá entrar sin código.",
   "{0} is not a number that this phone can reach.": "Este teléfono no puede llamar al número {0}.",
   "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.":
     "{0} no tiene conexión como agente, así que un chat abierto puede volver a su cola. Para pedir ayuda, mencione a esta persona en una nota.",

@@ -1,43 +1,28 @@
 //! `desk backup` and `restore`, which share one format for both databases.
 //!
-//! A backup is JSON lines in gzip: a header, batches of rows, files, and an end marker. Sealed values stay
-//! sealed, and the keys are not in it.
+//! A backup has a header, batches of rows, files, and an end marker. The keys are not in it.
 
-use std::collections::BTreeMap;
+mod format;
+
 use std::io::{BufRead, Write};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use desk_platform::events::publish;
-use desk_platform::maintenance::BackupRestored;
-use desk_platform::store::{Cell, Db, Folder, SCHEMA_VERSION, args, tables};
-use desk_platform::{Desk, audit};
-use mesh_host::input::Limit;
+use desk_platform::maintenance::announce_restore;
+use desk_platform::store::{Cell, Db, Folder, args, tables};
+use desk_platform::{Desk, audit, journal};
 use mesh_storage::recordings::Store as Files;
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub(crate) use self::format::Row;
+use self::format::{Decoder, Encoder, Line};
 use crate::privacy;
 
-const FORMAT: u32 = 1;
 const BATCH: usize = 1_000;
-const LINE: Limit =
-    Limit { file_mib: 2_048, line_mib: 2_048, fix: "check that it is a backup of desk" };
 /// What starting desk leaves in a database.
-const INCIDENTAL_TABLES: [&str; 6] =
-    ["account", "audit", "credential", "job", "login_attempt", "meta"];
-
-pub(crate) type Row = BTreeMap<String, Value>;
-
-#[derive(Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum Line {
-    Header { format: u32, schema: usize, master_key: String },
-    Rows { table: String, rows: Vec<Row> },
-    File { name: String, content: String },
-    End,
-}
+const INCIDENTAL_TABLES: [&str; 7] =
+    ["account", "audit", "credential", "job", "journal", "login_attempt", "meta"];
 
 /// Reads all tables of a transaction.
 pub(crate) struct Reader<'a> {
@@ -110,25 +95,22 @@ pub async fn write(
     let mut db = desk.store.write().await?;
     audit::add(&mut db, "command", "backup", "").await?;
     db.commit().await?;
-    let mut put =
-        |line: Line| anyhow::Ok(out.write_all((serde_json::to_string(&line)? + "\n").as_bytes())?);
-    put(Line::Header {
-        format: FORMAT,
-        schema: SCHEMA_VERSION,
-        master_key: desk.keys.master.seal("backup", &())?,
-    })?;
+    let mut encoder = Encoder::begin(&desk.keys.master, out)?;
     let mut snapshot = desk.store.snapshot().await?;
     let mut reader = Reader::new(&mut snapshot);
     let mut count = 0;
     while let Some((table, rows)) = reader.next().await? {
         count += rows.len();
-        put(Line::Rows { table: table.to_owned(), rows })?;
+        encoder.write(&Line::Rows { table: table.to_owned(), rows })?;
         progress(count);
     }
-    for name in list_files(desk, &desk.files).await? {
-        put(Line::File { content: STANDARD.encode(desk.files.get(&name).await?), name })?;
+    let names = list_files(desk, &desk.files).await?;
+    // The rows have the effects of the journal so far.
+    for name in names.into_iter().filter(|name| !name.starts_with(journal::FOLDER)) {
+        encoder
+            .write(&Line::File { content: STANDARD.encode(desk.files.get(&name).await?), name })?;
     }
-    put(Line::End)?;
+    encoder.write(&Line::End)?;
     Ok(count)
 }
 
@@ -152,31 +134,23 @@ fn is_file_name(desk: &Desk, name: &str) -> bool {
     name.split_once('/').is_some_and(|(folder, id)| is_folder(folder) && is_id(id))
 }
 
-/// Returns the number of rows, and that of the erasures that were repeated.
+#[derive(Debug, Default)]
+pub struct Restored {
+    pub rows: usize,
+    /// Those that were repeated, like the journal's changes.
+    pub erasures: usize,
+    pub changes: usize,
+    pub is_plain: bool,
+}
+
 pub async fn restore(
     desk: &Desk,
     input: &mut (dyn BufRead + Send),
     with_mesh: bool,
     progress: Progress<'_>,
-) -> Result<(usize, usize)> {
-    let mut next = || -> Result<Line> {
-        let line = LINE
-            .read_line(&mut *input)
-            .context("it is damaged, incomplete or no backup of desk")?;
-        serde_json::from_str(&line).ok().context("it is incomplete or no backup of desk")
-    };
-    let Line::Header { format, schema, master_key } = next()? else {
-        bail!("it is no backup of desk")
-    };
-    ensure!(
-        format == FORMAT && schema <= SCHEMA_VERSION,
-        "it is from a newer desk: upgrade this one"
-    );
-    let has_key = desk.keys.master.open::<()>("backup", &master_key).is_ok();
-    ensure!(
-        has_key,
-        "it was made with another master_key: put that file in place, and move this SQLite database away"
-    );
+) -> Result<Restored> {
+    let mut decoder = Decoder::begin(&desk.keys.master, input)?;
+    let is_plain = !decoder.is_sealed();
     let mut db = desk.store.write().await?;
     ensure!(
         clear(&mut db).await?,
@@ -185,7 +159,7 @@ pub async fn restore(
     );
     let mut count = 0;
     loop {
-        match next()? {
+        match decoder.read()? {
             Line::Rows { table, rows } => count += insert(&mut db, &table, rows).await?,
             Line::File { name, content } if is_file_name(desk, &name) => {
                 desk.files.put(&name, STANDARD.decode(content)?).await?
@@ -195,15 +169,25 @@ pub async fn restore(
         }
         progress(count);
     }
-    // This reads gzip's checksum.
-    ensure!(input.fill_buf().context("it is damaged")?.is_empty(), "it is damaged");
+    decoder.finish()?;
+    desk.keys.load(&mut db).await?;
+    Ok(Restored { rows: count, is_plain, ..finish(desk, db, with_mesh).await? })
+}
+
+/// Does what follows a restore, for a database that its own tools have set back.
+pub async fn finish_in_place(desk: &Desk, with_mesh: bool) -> Result<Restored> {
+    finish(desk, desk.store.write().await?, with_mesh).await
+}
+
+async fn finish(desk: &Desk, mut db: Db, with_mesh: bool) -> Result<Restored> {
     // Sessions and links that were ended since then must not come back.
     db.run("DELETE FROM credential WHERE kind <> 'token'", args![]).await?;
-    publish(desk, &mut db, BackupRestored).await?;
+    let changes = journal::Replay::read(desk, &mut db, "").await?.run(&mut db).await?;
+    announce_restore(desk, &mut db).await?;
     audit::add(&mut db, "command", "restore", "").await?;
     db.commit().await?;
     desk.files.remove(audit::COPY).await?;
     let erasures = privacy::replay_erasures(desk, with_mesh).await?;
     desk.store.purge_log().await?;
-    Ok((count, erasures))
+    Ok(Restored { erasures, changes, ..Restored::default() })
 }

@@ -1,0 +1,167 @@
+//! Invitations and password resets: a login link by e-mail.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use async_trait::async_trait;
+use desk_platform::access::users::User;
+use desk_platform::access::{MAIL_ID_PREFIX, create_mailed_link};
+use desk_platform::error::{conflict, not_found, read_email};
+use desk_platform::health::Level;
+use desk_platform::http::limits::{Admission, Rate, throttled};
+use desk_platform::http::{Api, Context, Done, Empty, Id, NoParams};
+use desk_platform::jobs::{self, Job};
+use desk_platform::maintenance::{check_no_older_instance, restored_at};
+use desk_platform::roles::Scope;
+use desk_platform::security::Security;
+use desk_platform::settings::Section as _;
+use desk_platform::store::Db;
+use desk_platform::{App, Desk, MINUTE, Timestamp, audit, new_id, now};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::conversations::channel::{self, Channel};
+use crate::conversations::outbound::send_notice;
+
+const INVITATION_LIFETIME: Duration = Duration::from_hours(72);
+const RESET_LIFETIME: Duration = Duration::from_mins(30);
+const RESETS_OF_CLIENT: Rate = Rate { burst: 10, interval: MINUTE };
+/// It is shorter than the lifetime, so a user whose resets a stranger uses up has a valid link.
+const RESETS_OF_USER: Rate = Rate { burst: 3, interval: Duration::from_mins(20) };
+
+pub(super) fn register(app: &mut App) {
+    app.routes(routes);
+    app.job::<SendLink>();
+    let fix = "set mail_channel in Settings, Security to an e-mail channel";
+    app.check("login mail", Level::Warning, fix, |desk| Box::pin(check(desk)));
+}
+
+fn routes(api: &mut Api) {
+    api.route(
+        "POST /v1/users/{id}/invitation",
+        Scope::Admin,
+        "Send the user a login link by e-mail, which works for three days",
+        invite,
+    );
+    api.route(
+        "POST /auth/resets",
+        Scope::Public,
+        "Send a login link for 30 minutes, if the address is a user's",
+        reset,
+    );
+}
+
+async fn find_channel(desk: &Desk, db: &mut Db) -> Result<Channel> {
+    // Its reader of the mailbox would show a link that has bounced.
+    check_no_older_instance(desk, db, "login links by e-mail").await?;
+    let name = Security::load(db).await?.mail_channel;
+    let channel = Channel::find(desk, db, &name).await?.filter(|it| it.kind == channel::EMAIL);
+    let fix = "set mail_channel in Settings, Security";
+    channel.ok_or_else(|| conflict("NO_MAIL_CHANNEL", "no e-mail channel sends login links", fix))
+}
+
+fn can_use_link(user: &User) -> bool {
+    !user.rights.is_disabled && !user.uses_sso
+}
+
+async fn invite(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
+    let mut db = cx.store.write().await?;
+    let user = User::find(&mut db, "id", &id).await?.ok_or_else(|| not_found("user"))?;
+    ensure!(
+        can_use_link(&user),
+        conflict(
+            "NO_LOCAL_LOGIN",
+            "this user is disabled, or uses single sign-on",
+            "choose another"
+        )
+    );
+    find_channel(&cx, &mut db).await?;
+    let job = SendLink { email: user.email, is_invitation: true, since: now() };
+    jobs::add(&cx, &mut db, &job, None).await?;
+    cx.commit(db, "user.invite", &id).await
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Reset {
+    email: String,
+}
+
+/// Only the job looks for the user, so neither the answer nor its time tells whether there is one.
+async fn reset(cx: Context, _: NoParams, Reset { email }: Reset) -> Result<Done> {
+    let email = read_email("email", &email)?;
+    let limiter = &cx.state::<Admission>().resets;
+    limiter.take(cx.client_address.clone(), RESETS_OF_CLIENT)?;
+    ensure!(!jobs::is_full(&cx), throttled("login"));
+    let mut db = cx.store.write().await?;
+    find_channel(&cx, &mut db).await?;
+    if limiter.take(cx.keys.hash("reset", &email), RESETS_OF_USER).is_ok() {
+        jobs::add(&cx, &mut db, &SendLink { email, is_invitation: false, since: now() }, None)
+            .await?;
+    }
+    db.commit().await?;
+    Ok(Done { id: String::new() })
+}
+
+#[derive(Serialize, Deserialize)]
+struct SendLink {
+    email: String,
+    is_invitation: bool,
+    since: Timestamp,
+}
+
+impl SendLink {
+    /// Returns the subject and the text.
+    fn write(&self, link: &str) -> (&'static str, String) {
+        match self.is_invitation {
+            true => (
+                "Your invitation to Voxmesh Desk",
+                format!(
+                    "You have been given an account for {}. Open this link within three days, and set a password:\n\n{link}",
+                    self.email
+                ),
+            ),
+            false => (
+                "Reset your password for Voxmesh Desk",
+                format!(
+                    "Open this link within 30 minutes to set a new password:\n\n{link}\n\nIf you have not asked for it, ignore this e-mail. Your password stays as it is."
+                ),
+            ),
+        }
+    }
+}
+
+#[async_trait]
+impl Job for SendLink {
+    const KIND: &str = "login_mail";
+    const IS_DISCARDABLE: bool = true;
+
+    async fn run(self, desk: &Desk, _: &str) -> Result<()> {
+        let lifetime = if self.is_invitation { INVITATION_LIFETIME } else { RESET_LIFETIME };
+        let mut db = desk.store.write().await?;
+        let is_current = now() < self.since + lifetime && restored_at(&mut db).await? < self.since;
+        let user = User::find(&mut db, "email", &self.email).await?;
+        // Otherwise a user could pass by the identity provider before the first login there.
+        let is_local =
+            |user: &User| self.is_invitation || user.has_password || desk.config.oidc.is_none();
+        let Some(user) = user.filter(|user| is_current && can_use_link(user) && is_local(user))
+        else {
+            return Ok(());
+        };
+        let channel = find_channel(desk, &mut db).await?;
+        let id = format!("{MAIL_ID_PREFIX}{}", new_id());
+        let link = create_mailed_link(desk, &mut db, &user.id, &id, lifetime).await?;
+        audit::add(&mut db, "desk", "user.link", &user.id).await?;
+        db.commit().await?;
+        let (subject, text) = self.write(&link);
+        send_notice(desk, &channel, &id, &user.email, subject, &text).await
+    }
+}
+
+async fn check(desk: &Desk) -> Result<String> {
+    let mut db = desk.store.read().await?;
+    if Security::load(&mut db).await?.mail_channel.is_empty() {
+        return Ok("no invitations or password resets are sent".to_owned());
+    }
+    Ok(format!("the channel {} sends it", find_channel(desk, &mut db).await?.name))
+}

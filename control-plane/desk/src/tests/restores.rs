@@ -1,0 +1,196 @@
+//! What a restore keeps of the time after the backup, and the seal of a backup.
+
+use desk_operations::backup::{self, Restored};
+use desk_platform::{HOUR, SECOND, journal, maintenance, now};
+use desk_records::conversations::channel::Channel;
+use desk_records::conversations::inbound;
+use serde_json::json;
+
+use super::identity::{add_mailbox, hold};
+use super::logins::{PASSWORD, log_in};
+use super::providers::{Text, accept, mock};
+use super::site::{OTHER_PHONE, PHONE, Site, migrated_postgres};
+
+on_both!(
+    a_lost_commit_is_repeated_before_those_that_followed,
+    a_restore_undoes_no_revocation_or_refusal,
+    a_restore_sends_nothing_twice
+);
+
+pub(super) async fn back_up(site: &Site) -> Vec<u8> {
+    let mut file = Vec::new();
+    backup::write(&site.desk, &mut file, &mut |_| ()).await.unwrap();
+    file
+}
+
+/// Returns a desk with the same keys and files.
+pub(super) async fn open_empty(site: &Site) -> Site {
+    let file = format!("{}.sqlite", desk_platform::new_id());
+    let database = if site.is_postgres { migrated_postgres().await } else { file };
+    Site::open(site.dir.clone(), &database, &|text| text).await.unwrap()
+}
+
+pub(super) async fn restore(to: &Site, mut file: &[u8]) -> Result<Restored, String> {
+    let restored = backup::restore(&to.desk, &mut file, false, &mut |_| ()).await;
+    restored.map_err(|error| format!("{error:#}"))
+}
+
+async fn lose_database(site: &Site, file: &[u8]) -> Site {
+    journal::flush(&site.desk).await.unwrap();
+    let empty = open_empty(site).await;
+    restore(&empty, file).await.unwrap();
+    empty.sibling(&|text| text).await
+}
+
+async fn a_restore_undoes_no_revocation_or_refusal(site: Site) {
+    site.channel("kannel", &mock(accept).await.0, "").await;
+    let (left, lead) = site.user("lead", json!({ "roles": ["supervisor"] })).await;
+    let (_, anna) = site.user("anna", json!({ "roles": ["agent", "administrator"] })).await;
+    for user in [&lead, &anna] {
+        user.send("PUT /v1/me/password", json!({ "password": PASSWORD })).await.ok();
+    }
+    let token = site.program("crm", json!(["contacts"])).await;
+    let conversation = site.write("kannel", "Hello").await;
+    let [held, released] = [site.contact(json!({})).await, site.contact(json!({})).await];
+    hold(&site, &released).await;
+    site.channel("api", &mock(accept).await.0, "").await;
+    let file = back_up(&site).await;
+
+    site.api.ask("DELETE /v1/documents/channel/api").await.ok();
+    site.put("settings/security", "idle_minutes = 15", None).await.ok();
+    let disabled =
+        json!({ "email": "lead@example.com", "name": "lead", "rights": { "is_disabled": true } });
+    site.api.send(&format!("PUT /v1/users/{left}"), disabled).await.ok();
+    anna.send("PUT /v1/me/password", json!({ "password": "a leaked one was replaced" })).await.ok();
+    site.api.ask("DELETE /v1/tokens/crm").await.ok();
+    site.write("kannel", "STOP").await;
+    hold(&site, &held).await;
+    site.api
+        .send(&format!("PUT /v1/contacts/{released}/hold"), json!({ "legal_hold": false }))
+        .await
+        .ok();
+    site.api.send("POST /v1/do-not-call-requests", json!({ "number": OTHER_PHONE })).await.ok();
+    site.contact(json!({ "phones": ["+12025550124"], "tags": ["do not call"] })).await;
+    site.api.send_bytes("PUT /v1/do-not-call-lists/own", b"phone\n+12025550125".into()).await.ok();
+
+    let restored = lose_database(&site, &file).await;
+    let Site { api, anybody, .. } = &restored;
+    for name in ["lead", "anna"] {
+        log_in(anybody, name, PASSWORD).await.refused(401, "LOGIN_FAILED");
+    }
+    log_in(anybody, "anna", "a leaked one was replaced").await.ok();
+    anybody.with_headers_of(&token).ask("GET /v1/me").await.refused(401, "NO_IDENTITY");
+    restored.reply(&conversation, json!({ "text": "An offer" })).await.refused(409, "OPTED_OUT");
+    for (contact, is_held) in [(held, true), (released, false)] {
+        assert_eq!(api.get(&format!("/v1/contacts/{contact}")).await["legal_hold"], is_held);
+    }
+    let check = async |number| {
+        api.send("POST /v1/do-not-call-checks", json!({ "number": number })).await.ok()
+    };
+    assert_eq!(check(OTHER_PHONE).await["lists"], json!(["requests"]));
+    assert_eq!(check("+12025550124").await["has_refused"], true);
+    assert!(api.items("/v1/do-not-call-lists").await[0]["problem"].to_string().contains("older"));
+    let documents = restored.rows("document").await;
+    assert_eq!(Vec::from_iter(documents.iter().map(|it| &it["name"])), ["kannel", "security"]);
+}
+
+async fn a_lost_commit_is_repeated_before_those_that_followed(site: Site) {
+    assert_eq!(journal::replay(&site.desk).await.unwrap(), 0);
+    let (id, _) = site.user("anna", json!({})).await;
+    for name in ["lost", "later", "latest"] {
+        journal::flush(&site.desk).await.unwrap();
+        let user = json!({ "email": "anna@example.com", "name": name, "rights": { "roles": ["administrator"] } });
+        site.api.send(&format!("PUT /v1/users/{id}"), user).await.ok();
+    }
+    site.sql(
+        &format!("DELETE FROM journal WHERE id = {}", site.rows("journal").await[1]["id"])
+            .replace('"', "'"),
+    )
+    .await;
+    for count in [1, 0] {
+        assert_eq!(journal::replay(&site.desk).await.unwrap(), count);
+        assert_eq!(site.rows("account").await[0]["name"], "latest");
+    }
+    assert_eq!(journal::replay(&open_empty(&site).await.desk).await.unwrap(), 0);
+}
+
+async fn a_restore_sends_nothing_twice(site: Site) {
+    let (url, sent) = mock(accept).await;
+    site.channel("api", &url, "").await;
+    add_mailbox(&site, "greeting = 'We have your mail.'").await;
+    let flow = "on = 'case.created'\nsteps.start = { call = 'crm.log' }";
+    let connector = format!(
+        "title = 'CRM'\nurl = '{url}'\nauth.kind = 'bearer'\n[actions.log]\ntitle = 'Log'\nrequests = [{{ name = 'r', path = '/log' }}]"
+    );
+    site.put("connector/crm", &connector, Some("token")).await.ok();
+    site.put("flow/refund", flow, None).await.ok();
+    site.deliver("api", &Text::new("Hello"), false).await.ok();
+    let conversation = site.newest_conversation().await;
+    site.api
+        .send(&format!("POST /v1/conversations/{conversation}/messages"), json!({ "text": "Once" }))
+        .await
+        .ok();
+    let contact = site.contact(json!({ "phones": [PHONE] })).await;
+    site.api
+        .send(&format!("POST /v1/contacts/{contact}/actions/crm/log"), json!({ "input": {} }))
+        .await
+        .ok();
+    let case = json!({ "contact_id": contact, "type": "question", "subject": "Refund" });
+    let case = site.api.send("POST /v1/cases", case).await.id();
+    let task = [
+        ("Ticket", "t"),
+        ("QueueName", "support"),
+        ("From", PHONE),
+        ("Task", r#"{"entered_at":1}"#),
+    ];
+    site.hook("/mesh/callback", &task).await.ok();
+    let file = back_up(&site).await;
+    site.run_jobs(now() + SECOND).await;
+    assert_eq!(sent.lock().unwrap().len(), 3);
+    desk_voice::callbacks::finish(&site.desk, "t", 1, "answered").await.unwrap();
+    let arrived_at = now() - SECOND;
+
+    let restored = lose_database(&site, &file).await;
+    maintenance::handle_deadlines(&restored.desk, now()).await.unwrap();
+    restored.run_jobs(now() + SECOND).await;
+    assert_eq!(sent.lock().unwrap().len(), 3);
+    assert_eq!(restored.messages(&conversation, "outbound").await[0]["status"], "unknown");
+    assert!(restored.api.get(&format!("/v1/cases/{case}")).await.to_string().contains("restored"));
+    assert_eq!(restored.api.items("/v1/jobs").await[0]["kind"], "connector_action");
+    assert_eq!(restored.rows("callback").await, []);
+
+    let desk = &restored.desk;
+    let mailbox =
+        Channel::find(desk, &mut desk.store.read().await.unwrap(), "mail").await.unwrap().unwrap();
+    for (sender, at, greetings) in [("old", arrived_at, 0), ("new", now() + HOUR / 60, 1)] {
+        let mut mail = super::mail::parse(&format!("From: {sender}@example.org"), b"Hello").await;
+        mail.content.sent_at = Some(at);
+        inbound::receive(desk, &mailbox, mail).await.unwrap();
+        let id = restored.newest_conversation().await;
+        assert_eq!(restored.messages(&id, "outbound").await.len(), greetings);
+    }
+}
+
+#[tokio::test]
+async fn a_backup_shows_nothing_and_cannot_be_changed() {
+    let site = Site::start(false).await;
+    site.user("anna", json!({})).await;
+    let [text, other] =
+        [back_up(&site).await, back_up(&site).await].map(|it| String::from_utf8(it).unwrap());
+    assert!(!text.contains("anna@") && !text.contains("account"));
+    let empty = open_empty(&site).await;
+    let lines = Vec::from_iter(text.lines());
+    let plain = r#"{"rows":{"table":"tombstone","rows":[{"id":"a","erased_at":1}]}}"#;
+    let old_header = lines[0].replace("\"format\":2", "\"format\":1");
+    for (changed, part) in [
+        ([&lines[..1], &lines[2..]].concat(), "line 2"),
+        ([&lines[..1], &[plain], &lines[1..]].concat(), "line 2"),
+        ([&lines[..1], &[other.lines().nth(1).unwrap()], &lines[2..]].concat(), "line 2"),
+        (lines[..lines.len() - 1].to_vec(), "incomplete"),
+        (vec![&old_header, plain, "\"end\""], "another master_key"),
+    ] {
+        let refusal = restore(&empty, (changed.join("\n") + "\n").as_bytes()).await.unwrap_err();
+        assert!(refusal.contains(part), "{refusal}");
+    }
+    assert!(!restore(&empty, text.as_bytes()).await.unwrap().is_plain);
+}
