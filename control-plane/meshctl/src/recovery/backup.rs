@@ -50,7 +50,7 @@ pub(crate) struct Backup {
     /// Only test that the target can be listed and written
     #[arg(long, requires = "to")]
     check: bool,
-    /// Copy new erasures, and take a backup only if today's is missing, as the timer does
+    /// Copy desk's new erasures and revocations, and take a backup only if today's is missing, as the timer does
     #[arg(long, conflicts_with_all = ["to", "keep"])]
     if_due: bool,
 }

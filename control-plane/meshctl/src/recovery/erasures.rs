@@ -1,4 +1,4 @@
-//! Copies of desk's list of erasures beside the backups, so that a restore repeats those that came later.
+//! Copies of desk's erasures and journal beside the backups, so that a restore repeats those that came later.
 
 use std::path::{Path, PathBuf};
 
@@ -12,14 +12,19 @@ use super::target::Target;
 use crate::host::{Host, Layout, Role};
 use crate::table::Printer;
 
-/// Returns where desk keeps the list. One in a bucket outlives the host anyway.
-pub(crate) fn directory(layout: &Layout) -> Option<PathBuf> {
-    Some(Config::read(layout, Role::Desk).ok()?.path("files", "files")?.join("erasures"))
+/// A folder of desk's files, and what an error calls one file.
+const LISTS: [(&str, &str); 2] = [("erasures", "erasure"), ("journal", "change")];
+
+/// Returns each list's name and directory. Files in a bucket outlive the host anyway.
+pub(crate) fn directories(layout: &Layout) -> Vec<(&'static str, PathBuf)> {
+    let files =
+        Config::read(layout, Role::Desk).ok().and_then(|config| config.path("files", "files"));
+    files.iter().flat_map(|files| LISTS.map(|(name, _)| (name, files.join(name)))).collect()
 }
 
 /// Several meshes may share a target.
-fn folder(key: &PublicKey) -> String {
-    format!("erasures-{}", key.id())
+fn folder(list: &str, key: &PublicKey) -> String {
+    format!("{list}-{}", key.id())
 }
 
 /// Unfinished files have a dot.
@@ -27,14 +32,26 @@ fn is_id(name: &str) -> bool {
     name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
 }
 
-/// Copies the erasures that the target lacks, including those that are added meanwhile.
+/// Copies the files that the target lacks, including those that are added meanwhile.
 pub(super) fn copy(host: &Host, key: &PublicKey, target: &Target) -> Result<()> {
-    let Some(dir) = directory(&host.layout).filter(|_| host.has(Role::Desk)) else { return Ok(()) };
-    let folder = folder(key);
+    let mut outcome = Ok(());
+    for (name, dir) in directories(&host.layout).into_iter().filter(|_| host.has(Role::Desk)) {
+        outcome = outcome.and(copy_list(host, key, target, &dir, &folder(name, key)));
+    }
+    outcome
+}
+
+fn copy_list(
+    host: &Host,
+    key: &PublicKey,
+    target: &Target,
+    dir: &Path,
+    folder: &str,
+) -> Result<()> {
     let printer = Printer::capturing();
-    let mut copied = std::collections::BTreeSet::from_iter(target.list(&folder)?);
+    let mut copied = std::collections::BTreeSet::from_iter(target.list(folder)?);
     loop {
-        let paths = list(&dir)?;
+        let paths = list(dir)?;
         let ids = paths.iter().filter_map(|path| path.file_name()?.to_str());
         let missing: Vec<&str> = ids.filter(|id| is_id(id) && !copied.contains(*id)).collect();
         if missing.is_empty() {
@@ -53,21 +70,24 @@ pub(super) fn copy(host: &Host, key: &PublicKey, target: &Target) -> Result<()> 
     }
 }
 
-/// Verifies the target's erasures, and puts them into the private directory `to`.
+/// Verifies the target's lists, and puts each below the private directory `to`.
 pub(super) fn fetch(target: &Target, key: &RecoveryKey, to: &Path) -> Result<()> {
-    let folder = folder(key.private.public());
     let printer = Printer::capturing();
-    for id in target.list(&folder)?.iter().filter(|id| is_id(id)) {
-        let name = format!("{folder}/{id}");
-        let unpack =
-            |source| archive::unpack(source, ERASURE, key, to, &mut Progress::new(&printer));
-        target.read(&name).and_then(unpack).with_context(|| {
-            format!(
-                "the erasure {}/{name} is refused, and nothing was changed. Use another copy of it, or \
-                 delete it and repeat that erasure yourself",
-                target.url
-            )
-        })?;
+    for (list, what) in LISTS {
+        let folder = folder(list, key.private.public());
+        let to = to.join(list);
+        for id in target.list(&folder)?.iter().filter(|id| is_id(id)) {
+            let name = format!("{folder}/{id}");
+            let unpack =
+                |source| archive::unpack(source, ERASURE, key, &to, &mut Progress::new(&printer));
+            target.read(&name).and_then(unpack).with_context(|| {
+                format!(
+                    "the {what} {}/{name} is refused, and nothing was changed. Use another copy of it, or \
+                     delete it and repeat that {what} yourself",
+                    target.url
+                )
+            })?;
+        }
     }
     Ok(())
 }

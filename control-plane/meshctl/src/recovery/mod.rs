@@ -15,7 +15,7 @@ mod target;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
-pub(crate) use erasures::directory as erasure_directory;
+pub(crate) use erasures::directories as erasure_directories;
 use serde::{Deserialize, Serialize};
 
 use crate::host::{Host, Layout};

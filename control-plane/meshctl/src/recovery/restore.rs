@@ -143,7 +143,7 @@ impl Verified {
             statement.with_context(|| format!("{file} is refused, and nothing was changed"))?;
         let manifest = serde_json::from_slice(&crate::text::read_bytes(&scratch.0.join(MANIFEST))?)
             .with_context(|| format!("{file} is from a newer Voxmesh: install that version"))?;
-        erasures::fetch(target, key, &scratch.0.join("erasures"))?;
+        erasures::fetch(target, key, &scratch.0)?;
         Ok(Self { file, statement, manifest, scratch })
     }
 
@@ -229,9 +229,9 @@ impl Verified {
 
     fn restore_desk(&self, layout: &Layout, with_mesh: bool, printer: &Printer) -> Result<()> {
         let desk = Some(Role::Desk);
-        if let Some(dir) = erasures::directory(layout) {
+        for (name, dir) in erasures::directories(layout) {
             create_for_desk(layout, &dir)?;
-            for path in list(&self.path("erasures"))? {
+            for path in list(&self.path(name))? {
                 layout.give(desk, &path)?;
                 merge(&path, &dir.join(path.file_name().unwrap_or_default()))?;
             }

@@ -155,10 +155,11 @@ pub(super) async fn keep_schedule(host: Host) -> Infallible {
     if host.settings.backup.is_none() {
         return std::future::pending().await;
     }
-    let erasures = recovery::erasure_directory(&host.layout);
+    let erasures = recovery::erasure_directories(&host.layout);
     let mut last: Option<(Instant, _)> = None;
     loop {
-        let changed = erasures.as_ref().and_then(|dir| dir.metadata().ok()?.modified().ok());
+        let changed =
+            erasures.iter().filter_map(|(_, dir)| dir.metadata().ok()?.modified().ok()).max();
         if last.is_none_or(|(at, seen)| at.elapsed() > INTERVAL || seen != changed) {
             last = Some((Instant::now(), changed));
             let started = backup_command(&host.layout).and_then(|mut command| {

@@ -129,7 +129,7 @@ async fn back_up_and_erase(laptop: &Laptop, api: &Api) -> Result<()> {
     let printed = run("meshctl backup; sleep 1; meshctl backup; meshctl doctor || :")?;
     expect(&printed, &["Not in this backup:\n  recordings in s3://far/away"])?;
     ensure!(!printed.contains("backup_") && !printed.contains("recovery.key"), "{printed}");
-    assert_eq!(run("ls backups | wc -l")?, "2\n");
+    assert_eq!(run("ls backups | grep -vc ^journal-")?, "2\n");
     run("! grep -rE 'PRIVATE KEY|example.com' backups")?;
     let status = format!("{DIR}/backup/status.toml");
     let printed = run(&format!(
@@ -137,6 +137,14 @@ async fn back_up_and_erase(laptop: &Laptop, api: &Api) -> Result<()> {
          meshctl doctor || :; cat /run/status > {status}"
     ))?;
     expect(&printed, &["backup_overdue"])?;
+    let count_changes = format!("ls {HOME}/backups/journal-*/ | grep -vc partial");
+    let changes = run(&count_changes)?;
+    api.send(
+        "POST /v1/users",
+        &json!({ "email": "late@example.com", "name": "Late", "rights": {} }),
+    )
+    .await?;
+    laptop.until(&format!("test $({count_changes}) -gt {}", changes.trim())).await?;
     erase(api, ERASED).await?;
     laptop.until(&format!("ls {HOME}/backups/erasures-*/ | grep -v partial")).await
 }
@@ -193,7 +201,10 @@ fn a_restore_elsewhere_returns_everything_and_repeats_a_later_erasure() {
             let older =
                 format!("{restore} --from $(ls backups/*.backup | head -1) --key recovery.key");
             expect(&refused(&older)?, &["was interrupted: give that file"])?;
-            expect(&run(&format!("{restore} {good}"))?, &["repeated 1 erasures", "10.1.2.3"])?;
+            expect(
+                &run(&format!("{restore} {good}"))?,
+                &["repeated 1 erasures", "repeated 1 later changes", "10.1.2.3"],
+            )?;
             let start = format!("{MESHCTL} up --dir {NEW_DIR}");
             let (mut up, _) = laptop.start(&start).await?;
             check_desk(&api).await?;
