@@ -66,6 +66,14 @@ fn an_invited_user_sets_a_second_factor_and_a_reset_still_asks_for_it() {
         fill(&page, ".editor", "require_second_factor = true\nmail_channel = 'mail'").await?;
         click(&page, "Save").await?;
         shows(&page, "Saved").await?;
+        go(&page, "/settings/tokens").await?;
+        click(&page, "New token").await?;
+        page.click("dialog [name=contacts]").await?;
+        submit(&page, "new-token", &[("name", "crm")]).await?;
+        shows(&page, "Copy it now").await?;
+        page.click("dialog header button").await?;
+        shows(&page, r"crm\s+contacts\s+you").await?;
+        inspect(&page, "desk-tokens").await?;
         go(&page, "/settings").await?;
         click(&page, "Login").await?;
         shows(&page, "Send an invitation").await?;

@@ -121,7 +121,7 @@ export function LinkLogin(props: { link: Link; onEnd: (isRedeemed: boolean) => v
     <Frame
       notice={
         isOther
-          ? t("You are logged in as {0}. This link is for another account.", current.name)
+          ? t("You are logged in as {0}. This link is for another account.", current.email)
           : ""
       }
     >
