@@ -245,7 +245,7 @@ pub async fn verify(
     check_copy(desk).await?;
     if let Some((seq, earlier)) = first_unaccepted.filter(|_| has_acceptance) {
         bail!(
-            "audit rows that desk has not signed: {}, beginning with row {seq}; if a desk of 0.3.0 or earlier wrote them, run desk audit accept",
+            "audit rows that desk has not signed: {}, beginning with row {seq}; somebody has inserted or altered them, unless a desk of 0.3.0 or earlier wrote them: only then run desk audit accept",
             unsigned - earlier
         );
     }

@@ -186,8 +186,7 @@ pub async fn rotate(
     }
     ensure!(
         !rotated.is_empty(),
-        "there is no new key: append the output of openssl rand -hex 32 as a line to {}, on every instance",
-        desk.config.master_key
+        "there is no new key: append the output of openssl rand -hex 32 as a line to the file or secret of master_key, on every instance"
     );
     Ok(rotated)
 }

@@ -1,10 +1,11 @@
 //! Gives files to the command of `virus_scan`, which ends with 0 for a clean one and with 1 for malware.
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, anyhow, bail, ensure};
 use tokio::sync::Semaphore;
 
+use crate::error::unavailable;
 use crate::health::{Check, Level, check};
-use crate::{Desk, command, telemetry};
+use crate::{Desk, audit, command, telemetry};
 
 static RUNNING: Semaphore = Semaphore::const_new(4);
 
@@ -32,13 +33,19 @@ pub async fn find_problem(desk: &Desk, bytes: &[u8]) -> Result<Option<&'static s
         return Ok(None);
     }
     // A scanner that is down must drop no file, and a file that it cannot check must block no mailbox.
-    probe(desk).await.context("virus_scan")?;
+    if let Err(error) = probe(desk).await {
+        tracing::warn!("virus_scan has failed: {error:#}");
+        return Err(unavailable(&anyhow!("the virus scanner does not work"), "try again later"));
+    }
     let problem = match is_infected(desk, bytes).await {
         Ok(false) => return Ok(None),
         Ok(true) => "the virus scanner has found malware in it",
         Err(_) => "the virus scanner cannot check it",
     };
     telemetry::count_drop("virus_scan");
+    let mut db = desk.store.write().await?;
+    audit::add(&mut db, "desk", "attachment.refuse", problem).await?;
+    db.commit().await?;
     Ok(Some(problem))
 }
 

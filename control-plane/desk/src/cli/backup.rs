@@ -39,7 +39,7 @@ pub(super) async fn write(desk: &Desk, path: &Path) -> Result<()> {
 
 /// Without a path, the database has been restored already.
 pub(super) async fn restore(desk: &Desk, path: Option<&Path>, with_mesh: bool) -> Result<()> {
-    let Restored { rows, erasures, changes, is_plain } = match path {
+    let Restored { rows, erasures, changes, is_plain, has_journal, lost_rows } = match path {
         Some(path) => {
             let input: Box<dyn std::io::Read + Send> = match path == Path::new("-") {
                 true => Box::new(std::io::stdin()),
@@ -54,6 +54,15 @@ pub(super) async fn restore(desk: &Desk, path: Option<&Path>, with_mesh: bool) -
     println!("{loaded}repeated {erasures} erasures that are listed in {}", desk.files);
     println!("repeated {changes} later changes of users, tokens, opt-outs and legal holds");
     println!("campaigns are stopped, and messages that were waiting are not sent again");
+    if lost_rows > 0 {
+        println!("the audit log has lost {lost_rows} rows from after the backup, and says so");
+    }
+    if !has_journal {
+        eprintln!(
+            "warning: {} has no journal, so repeat later erasures, opt-outs, legal holds and changes of users and tokens yourself",
+            desk.files
+        );
+    }
     if is_plain {
         eprintln!(
             "warning: this backup is from 0.3.0 or earlier, so it has no seal against changes"

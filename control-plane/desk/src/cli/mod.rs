@@ -306,7 +306,7 @@ async fn print_link(desk: &Desk, email: &str, removes_totp: bool) -> Result<()> 
         .with_context(|| format!("{email} is no user, or is disabled"))?;
     if removes_totp {
         store_totp(&mut db, &user.id, None).await?;
-        audit::add(&mut db, ACTOR, "user.totp", &user.id).await?;
+        audit::add(&mut db, ACTOR, "user.totp_reset", &user.id).await?;
     }
     let link = access::create_link(desk, &mut db, &user.id).await?;
     audit::add(&mut db, ACTOR, "user.link", &user.id).await?;

@@ -53,7 +53,18 @@ async fn reading_is_audited_once_an_hour(site: Site) {
         assert_eq!(count_actions(&site, &id).await, expected);
         advance_clock(pause);
     }
-    let newest = &site.api.items(&format!("/v1/audit?subject={conversation}")).await[0];
+    let actions = async |about: &str| {
+        let rows = site.api.items(&format!("/v1/audit?about={about}")).await;
+        Vec::from_iter(
+            rows.iter().filter(|row| row["actor"] == *id).map(|row| row["action"].clone()),
+        )
+    };
+    let customer = super::identity::contact_of(&site, &conversation).await;
+    assert_eq!(actions(&customer).await[..2], ["attachment.download", "conversation.open"]);
+    assert_eq!(actions(&contact).await.len(), 8);
+    assert_eq!(actions("Anna@example.com").await.len(), 19);
+    let rows = site.api.items(&format!("/v1/audit?subject={conversation}")).await;
+    let newest = rows.iter().find(|row| row["actor"] == *id).unwrap();
     assert_eq!([&newest["actor"], &newest["client"]], [&*id, "127.0.0.1"]);
 }
 

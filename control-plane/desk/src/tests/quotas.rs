@@ -68,11 +68,24 @@ async fn a_scanner_keeps_malware_out_and_files_wait_while_it_is_down() {
         ]
     );
     assert_eq!(site.rows("attachment").await.len(), 1);
+    assert_eq!(
+        sender.get("/chat/chat/messages").await["state"]["messages"][1]["files"][0]["is_refused"],
+        true
+    );
+    assert_eq!(
+        site.api
+            .items("/v1/audit")
+            .await
+            .iter()
+            .filter(|it| it["action"] == "attachment.refuse")
+            .count(),
+        2
+    );
     let of_agent = format!("POST /v1/conversations/{id}/attachments?name=a.txt");
     site.api.send_bytes(&of_agent, "malware".into()).await.refused(400, "malware");
 
     std::fs::write(site.dir.path().join("down"), "").unwrap();
-    assert_eq!(upload(&sender, "a.txt", "harmless").await.status, 500);
+    upload(&sender, "a.txt", "harmless").await.refused(424, "virus scanner");
     let health = site.api.items("/v1/health").await;
     assert!(health.iter().any(|it| it["subject"] == "virus scanner" && it["level"] == "failure"));
 }

@@ -1,7 +1,7 @@
 //! What a restore keeps of the time after the backup, and the seal of a backup.
 
 use desk_operations::backup::{self, Restored};
-use desk_platform::{HOUR, SECOND, journal, maintenance, now};
+use desk_platform::{HOUR, SECOND, audit, journal, maintenance, now};
 use desk_records::conversations::channel::Channel;
 use desk_records::conversations::inbound;
 use serde_json::json;
@@ -37,6 +37,7 @@ pub(super) async fn restore(to: &Site, mut file: &[u8]) -> Result<Restored, Stri
 
 async fn lose_database(site: &Site, file: &[u8]) -> Site {
     journal::flush(&site.desk).await.unwrap();
+    audit::chain(&site.desk).await.unwrap();
     let empty = open_empty(site).await;
     restore(&empty, file).await.unwrap();
     empty.sibling(&|text| text).await
@@ -90,6 +91,13 @@ async fn a_restore_undoes_no_revocation_or_refusal(site: Site) {
     assert_eq!(check(OTHER_PHONE).await["lists"], json!(["requests"]));
     assert_eq!(check("+12025550124").await["has_refused"], true);
     assert!(api.items("/v1/do-not-call-lists").await[0]["problem"].to_string().contains("older"));
+    assert!(
+        restored
+            .rows("audit")
+            .await
+            .iter()
+            .any(|it| it["subject"].to_string().contains("audit rows lost"))
+    );
     let documents = restored.rows("document").await;
     assert_eq!(Vec::from_iter(documents.iter().map(|it| &it["name"])), ["kannel", "security"]);
 }
@@ -192,5 +200,6 @@ async fn a_backup_shows_nothing_and_cannot_be_changed() {
         let refusal = restore(&empty, (changed.join("\n") + "\n").as_bytes()).await.unwrap_err();
         assert!(refusal.contains(part), "{refusal}");
     }
-    assert!(!restore(&empty, text.as_bytes()).await.unwrap().is_plain);
+    let Restored { is_plain, has_journal, .. } = restore(&empty, text.as_bytes()).await.unwrap();
+    assert!(!is_plain && !has_journal);
 }

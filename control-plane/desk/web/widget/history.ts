@@ -17,12 +17,14 @@ const line = (key: string, className: string, text: string): Item => [
 ];
 
 function content({ is_own, text, files }: Message) {
-  const links = files.map(({ name, is_image, url }) =>
-    element(
-      "a",
-      { href: url, download: name, className: is_image ? "" : "bubble" },
-      is_image ? element("img", { src: url, alt: name }) : name,
-    ),
+  const links = files.map(({ name, is_image, is_refused, url }) =>
+    is_refused
+      ? bubble(`${name}: ${words.refused}`)
+      : element(
+          "a",
+          { href: url, download: name, className: is_image ? "" : "bubble" },
+          is_image ? element("img", { src: url, alt: name }) : name,
+        ),
   );
   return element("div", { className: is_own ? "own" : "" }, text && bubble(text), ...links);
 }

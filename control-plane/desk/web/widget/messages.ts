@@ -25,7 +25,7 @@ export interface Message {
   at: number;
   text: string;
   choices: string[];
-  files: { name: string; is_image: boolean; url: string }[];
+  files: { name: string; is_image: boolean; is_refused?: boolean; url: string }[];
 }
 
 export type Period = [start: number, end: number];

@@ -145,7 +145,8 @@ fn is_shown(message: &Message) -> bool {
 fn describe(desk: &Desk, message: &Message, name: Option<&Option<String>>, is_last: bool) -> Value {
     let Message { id, kind, status, content, created_at, .. } = message;
     let files = content.attachments.iter().enumerate().map(|(index, file)| {
-        json!({ "name": file.name, "is_image": file.is_image(), "url": public_path(desk, id, index) })
+        json!({ "name": file.name, "is_image": file.is_image(), "is_refused": file.problem.is_some(),
+            "url": public_path(desk, id, index) })
     });
     let is_own = *kind == Kind::Inbound;
     json!({

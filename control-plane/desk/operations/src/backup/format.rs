@@ -98,7 +98,7 @@ impl<'a> Decoder<'a> {
             "it is from a newer desk: upgrade this one"
         );
         let id = key.open(header_context(format), &master_key).ok().context(
-            "it was made with another master_key: put that key in place, before any later ones, and move this SQLite database away",
+            "it was made with another master_key: add that key as the first line of master_key, and keep the later ones",
         )?;
         Ok(Self { key, input, id, count: 0 })
     }

@@ -141,6 +141,10 @@ pub struct Restored {
     pub erasures: usize,
     pub changes: usize,
     pub is_plain: bool,
+    /// Whether the files have a journal at all.
+    pub has_journal: bool,
+    /// The audit rows from after the backup.
+    pub lost_rows: i64,
 }
 
 pub async fn restore(
@@ -182,12 +186,18 @@ pub async fn finish_in_place(desk: &Desk, with_mesh: bool) -> Result<Restored> {
 async fn finish(desk: &Desk, mut db: Db, with_mesh: bool) -> Result<Restored> {
     // Sessions and links that were ended since then must not come back.
     db.run("DELETE FROM credential WHERE kind <> 'token'", args![]).await?;
+    let rows: i64 = db.one("SELECT COUNT(*) FROM audit", args![]).await?.unwrap_or(0);
+    let copied = audit::copied_position(desk, &desk.files).await.ok().flatten();
+    let lost_rows = copied.map_or(0, |last| (last - rows).max(0));
+    let has_journal = !desk.files.paths(journal::FOLDER).await?.is_empty();
     let changes = journal::Replay::read(desk, &mut db, "").await?.run(&mut db).await?;
     announce_restore(desk, &mut db).await?;
-    audit::add(&mut db, "command", "restore", "").await?;
+    let subject =
+        if lost_rows > 0 { format!("{lost_rows} audit rows lost") } else { String::new() };
+    audit::add(&mut db, "command", "restore", &subject).await?;
     db.commit().await?;
     desk.files.remove(audit::COPY).await?;
     let erasures = privacy::replay_erasures(desk, with_mesh).await?;
     desk.store.purge_log().await?;
-    Ok(Restored { erasures, changes, ..Restored::default() })
+    Ok(Restored { erasures, changes, has_journal, lost_rows, ..Restored::default() })
 }

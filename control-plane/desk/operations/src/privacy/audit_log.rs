@@ -13,6 +13,9 @@ use serde::Deserialize;
 struct Filter {
     /// The id of a contact, user or other object.
     subject: Option<String>,
+    /// In place of `subject`. A contact's id also finds its conversations, messages, calls and cases, and a
+    /// user's e-mail address finds what was done by and to that user.
+    about: Option<String>,
     cursor: Option<String>,
 }
 
@@ -20,10 +23,27 @@ pub(super) fn routes(api: &mut Api) {
     api.route("GET /v1/audit", Scope::Privacy, "List the audit log, newest first", list);
 }
 
+/// Returns a query for the id `$2`, and for those of the records that belong to that contact.
+fn select_related() -> String {
+    let members = "SELECT id FROM contact WHERE id = $2 OR merged_into = $2";
+    let [conversations, calls, cases] = ["conversation", "call", "support_case"]
+        .map(|table| format!("SELECT id FROM {table} WHERE contact_id IN ({members})"));
+    let messages = format!("SELECT id FROM message WHERE conversation_id IN ({conversations})");
+    [members, &conversations, &calls, &cases, &messages, "SELECT $2"].join(" UNION ALL ")
+}
+
 async fn list(cx: Context, filter: Filter, _: Empty) -> Result<List<AuditRow>> {
-    let subject = if filter.subject.is_some() { "subject = $2" } else { "$2 = ''" };
+    let (subject, value) = match (filter.about, filter.subject) {
+        (Some(email), _) if email.contains('@') => {
+            let user = "(SELECT id FROM account WHERE email = $2)";
+            (format!("(actor = {user} OR subject = {user})"), email.trim().to_lowercase())
+        }
+        (Some(id), _) => (format!("subject IN ({})", select_related()), id),
+        (None, Some(subject)) => ("subject = $2".to_owned(), subject),
+        (None, None) => ("$2 = ''".to_owned(), String::new()),
+    };
     let sql = format!("SELECT * FROM audit WHERE id < $1 AND {subject} ORDER BY id DESC LIMIT $3");
-    let args = args![filter.cursor.unwrap_or("~".into()), filter.subject.unwrap_or_default(), PAGE];
+    let args = args![filter.cursor.unwrap_or("~".into()), value, PAGE];
     let rows = cx.store.all(&sql, args).await?;
     Ok(List::page(rows, |row: &AuditRow| row.id.clone()))
 }

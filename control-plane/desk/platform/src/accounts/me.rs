@@ -19,7 +19,7 @@ use crate::settings::Section as _;
 use crate::store::args;
 use crate::{journal, now};
 
-/// A session of a link may set the password without the old one for this long.
+/// For this long, a session of a link, or one that must set a second factor, is not asked for the password.
 const RESET_WINDOW: Duration = Duration::from_mins(60);
 
 pub(super) fn routes(api: &mut Api) {
@@ -53,7 +53,8 @@ struct Me {
 
 fn needs_password(cx: &Context) -> bool {
     let is_reset = |session: &Credential| {
-        session.kind == Kind::LinkSession.label() && now() < session.created_at + RESET_WINDOW
+        let is_link = session.kind == Kind::LinkSession.label();
+        (is_link || session.needs_totp) && now() < session.created_at + RESET_WINDOW
     };
     let has_password =
         cx.principal.user.as_ref().is_some_and(|user| user.secrets.password.is_some());

@@ -25,6 +25,10 @@ pub fn register(app: &mut App) {
     app.check("agents", Level::Warning, "add agents in Settings, Users", |desk| {
         Box::pin(users::check_agents(desk))
     });
+    let fix = "have them log in again: Settings, Users shows who, and can end their sessions";
+    app.check("second factors", Level::Warning, fix, |desk| {
+        Box::pin(users::check_second_factors(desk))
+    });
     app.checks(check_single_sign_on);
 }
 

@@ -5,14 +5,16 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::tokens::Secret;
-use crate::Desk;
 use crate::access::credentials::create_link;
 use crate::access::users::{User, UserInput, store_totp};
 use crate::error::{conflict, forbidden, not_found};
 use crate::http::{Api, Context, Done, Empty, Id, List, NoParams};
 use crate::ids::UserId;
 use crate::roles::Scope;
+use crate::security::Security;
+use crate::settings::Section as _;
 use crate::store::args;
+use crate::{Desk, audit};
 
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 struct Colleague {
@@ -77,7 +79,12 @@ async fn create(cx: Context, _: NoParams, user: UserInput) -> Result<Done> {
 
 async fn replace(cx: Context, Id { id }: Id, user: UserInput) -> Result<Done> {
     let mut db = cx.store.write().await?;
+    let was_disabled = User::find(&mut db, "id", &id).await?.map(|it| it.rights.is_disabled);
     user.store(&mut db, Some(&id)).await?;
+    if was_disabled != Some(user.rights.is_disabled) {
+        let action = if user.rights.is_disabled { "user.disable" } else { "user.enable" };
+        audit::add_from(&mut db, &cx.client_address, [&cx.principal.id, action, &id]).await?;
+    }
     let is_managed = user.rights.is_administrator()
         || User::all(&mut db).await?.iter().any(|user| user.rights.is_administrator());
     ensure!(
@@ -106,7 +113,17 @@ async fn remove_totp(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
     User::find(&mut db, "id", &id).await?.ok_or_else(|| not_found("user"))?;
     store_totp(&mut db, &id, None).await?;
     super::sessions::end_others(&cx, &mut db, &id).await?;
-    cx.commit(db, "user.totp", &id).await
+    cx.commit(db, "user.totp_reset", &id).await
+}
+
+pub(super) async fn check_second_factors(desk: &Desk) -> Result<String> {
+    let mut db = desk.store.read().await?;
+    let lacks_one =
+        |user: &User| !user.rights.is_disabled && !user.uses_sso && user.secrets.totp.is_none();
+    let count = User::all(&mut db).await?.into_iter().filter(lacks_one).count();
+    let is_required = Security::load(&mut db).await?.require_second_factor;
+    ensure!(count == 0 || !is_required, "one is required, but {count} users have set up none yet");
+    Ok(format!("{count} users have none"))
 }
 
 pub(super) async fn check_agents(desk: &Desk) -> Result<String> {

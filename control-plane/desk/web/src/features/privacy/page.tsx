@@ -77,7 +77,7 @@ function AuditLog({
   subject: string;
   onSubject: (subject: string) => void;
 }) {
-  const query = usePages("GET /v1/audit", { subject });
+  const query = usePages("GET /v1/audit", { about: subject });
   const nameOf = useUserNames();
   const columns: Columns<Schemas["AuditRow"]> = {
     [`#${t("Row")}`]: (row) => row.seq,
@@ -97,7 +97,9 @@ function AuditLog({
   return (
     <Card
       title={t("Audit log")}
-      tools={<Input label={t("Id of a contact")} value={subject} onInput={onSubject} />}
+      tools={
+        <Input label={t("Contact id, or user's e-mail")} value={subject} onInput={onSubject} />
+      }
       footer={<Command text="desk audit verify" />}
     >
       <ListTable

@@ -52,7 +52,7 @@ function LoginDialog({ user, canMail }: { user: User; canMail: boolean }) {
   const removeTotp = () =>
     openConfirmation(
       t("Remove the authenticator app"),
-      t("{0} is logged out, and can then log in without a code.", name),
+      t("{0} is logged out. If an app is required, the next login sets up a new one.", name),
       () => request("DELETE /v1/users/{id}/totp", { id }),
       t("Remove"),
     );

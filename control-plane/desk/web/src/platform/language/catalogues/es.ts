@@ -220,6 +220,7 @@ export const catalogue: Catalogue = {
   Consulting: "Consultando",
   "Consulting {0}": "Consultando a {0}",
   Contact: "Contacto",
+  "Contact id, or user's e-mail": "Id de contacto o correo de usuario",
   Contacts: "Contactos",
   "Contacts with the same address": "Contactos con la misma dirección",
   "Contacts with the same e-mail address appear here.":
@@ -366,7 +367,6 @@ export const catalogue: Catalogue = {
   "How customers ask for it, one on each line. Twenty make the bot reliable.":
     "Cómo lo preguntan los clientes, una por línea. Con veinte, el bot es fiable.",
   "IP address": "Dirección IP",
-  "Id of a contact": "Id de un contacto",
   "If {0} has an account, it gets a link for 30 minutes.":
     "Si {0} tiene una cuenta, recibirá un enlace válido durante 30 minutos.",
   Import: "Importar",
@@ -1139,8 +1139,8 @@ export const catalogue: Catalogue = {
   "{0} is consulting you.": "{0} le está consultando.",
   "{0} is larger than 25 MB.": "{0} supera los 25 MB.",
   "{0} is logged out in every browser.": "Se cerrará la sesión de {0} en todos los navegadores.",
-  "{0} is logged out, and can then log in without a code.":
-    "Se cerrará la sesión de {0}, que después podrá entrar sin código.",
+  "{0} is logged out. If an app is required, the next login sets up a new one.":
+    "Se cerrará la sesión de {0}. Si se exige una aplicación, configurará otra al volver a entrar.",
   "{0} is not a number that this phone can reach.": "Este teléfono no puede llamar al número {0}.",
   "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.":
     "{0} no tiene conexión como agente, así que un chat abierto puede volver a su cola. Para pedir ayuda, mencione a esta persona en una nota.",

@@ -215,6 +215,7 @@ export const catalogue: Catalogue = {
   Consulting: "咨询中",
   "Consulting {0}": "正在咨询 {0}",
   Contact: "联系人",
+  "Contact id, or user's e-mail": "联系人 ID 或用户邮箱",
   Contacts: "联系人",
   "Contacts with the same address": "地址相同的联系人",
   "Contacts with the same e-mail address appear here.": "邮箱地址相同的联系人会显示在这里。",
@@ -358,7 +359,6 @@ export const catalogue: Catalogue = {
   "How customers ask for it, one on each line. Twenty make the bot reliable.":
     "客户的各种问法，每行一条。有二十条时机器人较为可靠。",
   "IP address": "IP 地址",
-  "Id of a contact": "联系人 ID",
   "If {0} has an account, it gets a link for 30 minutes.":
     "如果 {0} 有账户，将收到一个 30 分钟内有效的链接。",
   Import: "导入",
@@ -1100,8 +1100,8 @@ export const catalogue: Catalogue = {
   "{0} is consulting you.": "{0} 正在向你咨询。",
   "{0} is larger than 25 MB.": "{0} 超过 25 MB。",
   "{0} is logged out in every browser.": "{0} 将在所有浏览器中退出登录。",
-  "{0} is logged out, and can then log in without a code.":
-    "{0} 将被退出登录，之后无需验证码即可登录。",
+  "{0} is logged out. If an app is required, the next login sets up a new one.":
+    "{0} 将被退出登录。如果要求使用身份验证器应用，下次登录时需重新设置。",
   "{0} is not a number that this phone can reach.": "此电话无法拨通号码 {0}。",
   "{0} is not connected as an agent, so an open chat may return to its queue. To ask for help, mention them in a note.":
     "{0} 未以坐席身份连接，进行中的聊天可能会退回队列。如需协助，请在备注中提及对方。",
