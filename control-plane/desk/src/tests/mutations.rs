@@ -60,19 +60,11 @@ const PIECES: &[&str] = &[
 ];
 
 const MAILS: [&str; 3] = [
-    "From: =?utf-8?Q?Gr=C3=BC=C3=9Fe?= <a@example.org>\nTo: support@example.com\nCc: \"B, b\" <b@example.org>\n\
-     Reply-To: c@example.org\nMessage-ID: <1@example.org>\nReferences: <0@example.org>\nSubject: Re: Invoice\n\
-     Authentication-Results: mx.example.com; dkim=pass (good) header.d=example.org; dmarc=pass header.from=example.org\n\
-     \nMy card is 4111 1111 1111 1111.\n\nOn Monday, Support <support@example.com> wrote:\n> Hello\n-- \nA",
-    "From: a@example.org\nContent-Type: multipart/mixed; boundary=a\n\n--a\nContent-Type: text/html; charset=iso-8859-1\n\
-     Content-Transfer-Encoding: quoted-printable\n\n<p>Gr=FC=DFe <img src=3D\"cid:i\"></p>\n--a\nContent-Type: message/rfc822\n\n\
-     From: b@example.org\nContent-Disposition: attachment; filename*=utf-8''%C3%A4.csv\nContent-Transfer-Encoding: base64\n\n5Pb8\n--a--\n",
-    "From: mailer-daemon@example.org\nContent-Type: multipart/report; report-type=delivery-status; boundary=a\n\n--a\n\
-     Content-Type: message/delivery-status\n\nAction: failed\nStatus: 5.1.1\nDiagnostic-Code: smtp; 550 unknown\n--a\n\
-     Content-Type: text/rfc822-headers\n\nMessage-ID: <1@example.com>\n--a--\n",
+    include_str!("../../fuzz/seeds/mail/reply"),
+    include_str!("../../fuzz/seeds/mail/forwarded"),
+    include_str!("../../fuzz/seeds/mail/bounce"),
 ];
-const TABLE: &str = "Name;Telefon;E-Mail;Opt-in;Notes\r\n\"Sample, Ana\";+49 30 23125901 x12;a@example.org;31.12.2026;\"do not call\"\r\n\
-    Ben;(202) 555-0123 / 0124;Ben <b@example.org>;no;=1+1\r\n";
+const TABLE: &str = include_str!("../../fuzz/seeds/import/contacts");
 
 /// Returns texts in which up to four ranges are replaced by a piece or by one byte.
 fn mutate(text: &str, count: usize) -> impl Iterator<Item = Vec<u8>> {

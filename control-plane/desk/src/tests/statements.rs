@@ -25,7 +25,9 @@ fn find_statements(source: &str) -> Vec<String> {
 fn read_statements(dir: &Path) -> Vec<String> {
     let paths = dir.read_dir().unwrap().map(|entry| entry.unwrap().path());
     let read = |path: &Path| match path.extension() {
-        None if path.is_dir() && !path.ends_with("tests") => read_statements(path),
+        None if path.is_dir() && !path.ends_with("tests") && !path.ends_with("fuzz") => {
+            read_statements(path)
+        }
         Some(extension) if extension == "rs" => {
             find_statements(&std::fs::read_to_string(path).unwrap())
         }

@@ -136,7 +136,7 @@ impl Sheet {
         row
     }
 
-    pub(super) fn read_contact(&self, record: &Record) -> Row {
+    pub fn read_contact(&self, record: &Record) -> Row {
         let mut row = self.read_numbers(record);
         let find = |field| self.table.cells(record).find(|(column, _)| column.field == field);
         let [whole, first, last] = [Field::Name, Field::FirstName, Field::LastName]

@@ -77,13 +77,13 @@ pub struct Channel {
 struct Parsed(Mutex<BTreeMap<String, Arc<Channel>>>);
 
 impl Channel {
-    fn parse(desk: &Desk, name: &str, text: &str, secret: String) -> Result<Self> {
+    pub fn parse(app: &App, name: &str, text: &str, secret: String) -> Result<Self> {
         let (common, own): (toml::Table, toml::Table) = parse_toml::<toml::Table>(text)?
             .into_iter()
             .partition(|(key, _)| COMMON_KEYS.contains(&key.as_str()));
         let policy = parse_table(common.clone())?;
         let CommonKeys { kind, queue, bot, greeting, region } = parse_table(common)?;
-        let kinds = desk.app.all::<Kind>();
+        let kinds = app.all::<Kind>();
         let Some(&Kind { name: kind, parse }) = kinds.iter().find(|it| it.name == kind) else {
             let names = Vec::from_iter(kinds.iter().map(|it| it.name)).join(", ");
             return Err(invalid("kind", format!("must be one of {names}")));
@@ -110,7 +110,7 @@ impl Channel {
     }
 
     pub fn open(desk: &Desk, document: &Document) -> Result<Self> {
-        Self::parse(desk, &document.name, &document.text, document.secret(desk)?)
+        Self::parse(&desk.app, &document.name, &document.text, document.secret(desk)?)
     }
 
     pub async fn find(desk: &Desk, db: &mut Db, name: &str) -> Result<Option<Self>> {
@@ -173,7 +173,7 @@ impl Channel {
 
 pub(super) async fn check(desk: &Desk, db: &mut Db, draft: &Draft) -> Result<()> {
     let Draft { name, text, secret, kept_from } = draft;
-    let channel = Channel::parse(desk, name, text, String::new())?;
+    let channel = Channel::parse(&desk.app, name, text, String::new())?;
     check_name("queue", &channel.queue)?;
     if let Some(key) = channel.policy.keys().next() {
         check_no_older_instance(desk, db, &format!("the key {key}")).await?;
@@ -190,8 +190,10 @@ pub(super) async fn check(desk: &Desk, db: &mut Db, draft: &Draft) -> Result<()>
         desk.config.residency.check(name, &channel.region)?;
     }
     // Otherwise an administrator could send a secret that only another one knows to any server.
-    let old =
-        kept_from.as_ref().map(|old| Channel::parse(desk, name, old, String::new())).transpose()?;
+    let old = kept_from
+        .as_ref()
+        .map(|old| Channel::parse(&desk.app, name, old, String::new()))
+        .transpose()?;
     let has_moved =
         old.is_some_and(|old| old.kind != channel.kind || old.adapter.servers() != servers);
     ensure!(!has_moved, invalid("secret", "must be entered again when the server changes"));
