@@ -14,7 +14,7 @@ use serde::Serialize;
 use crate::documents::{Document, DocumentKind};
 use crate::http::{Api, Context, Empty, List, NoParams};
 use crate::roles::Scope;
-use crate::{App, Desk, new_id};
+use crate::{App, Desk, journal, new_id};
 
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(8);
 const DISK_FAILING: &str = "the disk of the database is full or refuses writes";
@@ -128,6 +128,8 @@ pub fn register(app: &mut App) {
     app.check("minors", Level::Warning, "set minors_key in desk.toml", |desk| {
         Box::pin(check_minors(desk))
     });
+    let fix = "keep desk serve running, and let it write files of desk.toml";
+    app.check("journal", Level::Warning, fix, |desk| Box::pin(journal::check(desk)));
     app.checks(check_certificate);
 }
 

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::health::Level;
 use crate::store::{Cell, Db, Treatment, args, placeholders};
 use crate::{App, Desk, MINUTE, SECOND, Timestamp, audit, new_id, now};
 
@@ -26,8 +25,6 @@ pub fn register(app: &mut App) {
     app.folder(FOLDER);
     app.tables(Treatment::Retained, &["journal"]);
     app.periodic("journal", FLUSH_INTERVAL, |desk| Box::pin(flush(desk)));
-    let fix = "keep desk serve running, and let it write files of desk.toml";
-    app.check("journal", Level::Warning, fix, |desk| Box::pin(check(desk)));
 }
 
 /// Stores a statement that only a restored database is to run.
@@ -147,7 +144,7 @@ pub async fn replay(desk: &Desk) -> Result<usize> {
     db.commit().await.map(|()| count)
 }
 
-async fn check(desk: &Desk) -> Result<String> {
+pub(crate) async fn check(desk: &Desk) -> Result<String> {
     let sql = "SELECT COUNT(*), MIN(at) FROM journal WHERE file IS NULL";
     let (count, oldest): (i64, Option<Timestamp>) =
         desk.store.one(sql, args![]).await?.unwrap_or_default();
