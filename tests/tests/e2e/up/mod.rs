@@ -26,9 +26,11 @@ const NUMBER: &str = "+493023125000";
 /// one that `$LAST` matches. It then fails if a key that it saw on the way has changed.
 const INTERRUPT: &str = r#"interrupt() {
   places=$1; shift
-  : > seen; : > keys; rm -f progress; mkfifo progress
+  : > seen; : > keys
   until grep -q "$LAST" seen; do
     test $(wc -l < seen) -lt 40 || { cat seen; return 1; }
+    # A child of the killed command may still hold the old pipe, and would end the reading by closing it.
+    rm -f progress; mkfifo progress
     "$@" > progress 2>&1 &
     is_new=
     while read -r line; do

@@ -97,7 +97,7 @@ fn a_lone_host_waits_for_a_moment_without_calls() {
             &["end them with --now"],
         )?;
         assert_eq!(carrier.live().len(), 1);
-        let backups = format!("ls {DIR}/backup/upgrades");
+        let backups = format!("ls {DIR}/backup/upgrades | grep -v ^journal-");
         assert_eq!(laptop.0.run(&backups)?.lines().count(), 1);
         expect(&laptop.0.refused(&format!("{line} host1 --wait-at-most 1s"))?, &["MiB, sealed"])?;
         let before = laptop.0.run(&backups)?;
