@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use mesh_host::shares::{Share, ShareKey, Shares, prefix};
 use mesh_identity::cut::ClosableStream;
 use mesh_identity::revocation::{Holder, Revocations};
 use rustls::ServerConfig;
@@ -21,7 +22,6 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::Connected;
 
-use crate::shares::{Share, ShareKey, Shares, prefix};
 use crate::telemetry::{self, ConnectionRefused};
 use crate::tls;
 

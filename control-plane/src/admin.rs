@@ -38,7 +38,8 @@ pub async fn serve(listener: TcpListener, page: Page) {
         .fallback(async || respond(StatusCode::NOT_FOUND, "try /metrics or /healthz\n".into()))
         .with_state(Arc::new(page));
     let limits = Limits { keep_alive: false, ..Limits::ADMIN };
-    http::serve(listener, None, limits, http::get_only(router, PROMETHEUS)).await;
+    let count = || telemetry::connection_refused(telemetry::ConnectionRefused::Limit);
+    http::serve(listener, None, limits, http::get_only(router, PROMETHEUS), count).await;
 }
 
 /// Every response of this page has the content type of the metrics.

@@ -24,7 +24,6 @@ pub mod problem;
 pub mod raft_log;
 pub mod rescue;
 pub mod run;
-pub mod shares;
 pub mod signature;
 pub mod snapshot;
 pub mod telemetry;

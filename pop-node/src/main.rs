@@ -2,7 +2,7 @@
 
 use std::io::Write;
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::SystemTime;
 
@@ -81,6 +81,16 @@ enum Command {
     /// that routers prefer other routes. They are withdrawn when the last call has moved, or when the POP has
     /// not responded for 3 s.
     Announce(Announce),
+    /// Decrypts the voicemail that could not be delivered to its app, and writes it as WAV and JSON files
+    ///
+    /// It works beside the running node, and leaves the encrypted files where they are.
+    ExportVoicemail {
+        /// The directory to write to
+        dir: PathBuf,
+        /// The TOML file
+        #[arg(long, value_name = "FILE", default_value_os_t = Layout::new(Service::Pop, None).config())]
+        config: PathBuf,
+    },
 }
 
 #[derive(Args)]
@@ -135,6 +145,11 @@ fn main() -> ExitCode {
             join(&token, dir, address, public, start)
         }
         (Some(Command::Announce(options)), _) => announce(options),
+        (Some(Command::ExportVoicemail { dir, config }), _) => export_voicemail(&config, &dir)
+            .unwrap_or_else(|error| {
+                print_lines(format_args!("{error:#}"));
+                ExitCode::FAILURE
+            }),
         (Some(Command::App { file, supervised }), _) => {
             if supervised {
                 pop_shell::app_child::follow_parent();
@@ -225,6 +240,21 @@ fn announce(options: Announce) -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+fn export_voicemail(config: &Path, dir: &Path) -> anyhow::Result<ExitCode> {
+    let node = Config::load(config)?.app_node();
+    let node = node.ok_or_else(|| anyhow::anyhow!("{} has no [apps]", config.display()))?;
+    let outcomes = app_shell::jobs::export_voicemail(&node.data_dir, dir)?;
+    let mut written = 0;
+    for (name, outcome) in &outcomes {
+        match outcome {
+            Ok(()) => written += 1,
+            Err(error) => print_lines(format_args!("voicemail {name} is incomplete: {error:#}")),
+        }
+    }
+    print_lines(format_args!("undelivered voicemails written to {}: {written}", dir.display()));
+    Ok(if written == outcomes.len() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 fn run_programs(config: &Config, file: &File) -> anyhow::Result<()> {

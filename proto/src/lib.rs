@@ -21,6 +21,7 @@ pub mod prices;
 pub mod profile;
 pub mod recording;
 pub mod revoked;
+pub mod revoked_users;
 pub mod schema;
 pub mod screening;
 pub mod short_codes;

@@ -20,12 +20,18 @@ use crate::{config, object};
 /// At that level POPs are also found sick, and phones register. Level 10 adds the commands for objects,
 /// centres, screening, the trunk options of [`has_level_10_options`], wideband apps and menus with queues. At that level
 /// a revocation also ends app tokens, which may expire, and there are API tokens, users and groups.
-/// Level 11 adds `failover.reinvite` and the results of failover tests, the `web_url` of POPs, and the automatic
-/// promotion of learners.
+/// Level 11 adds `failover.reinvite` and the results of failover tests, the `web_url` of POPs, the automatic
+/// promotion of learners, and revoked login tokens. At that level a centre cannot name another tenant's trunk.
 pub const LEVELS: (u32, u32) = (1, 11);
 
 /// The level that adds the results of failover tests.
 pub const FAILOVER_TESTS: u32 = 11;
+
+/// The level that adds the revocation of login tokens.
+const USER_REVOCATIONS: u32 = 11;
+
+/// The level from which a centre cannot name a trunk that only other tenants were given.
+pub(crate) const OWN_CENTRE_TRUNKS: u32 = 11;
 
 /// The level that adds the `web_url` of POPs.
 pub const WEB_URLS: u32 = 11;
@@ -187,6 +193,7 @@ fn command_level(kind: &Kind) -> u32 {
         Kind::PutObject(_) | Kind::DeleteObject(_) | Kind::EditCallers(_) => OBJECTS,
         Kind::CreateApiToken(_) | Kind::RevokeApiToken(_) | Kind::ApplyConfig(_) => OBJECTS,
         Kind::RecordFailoverTest(_) => FAILOVER_TESTS,
+        Kind::RevokeUser(_) => USER_REVOCATIONS,
     }
 }
 
@@ -276,7 +283,7 @@ mod tests {
         ),
         (9, "PutCap DeleteCap LeaseCaps EditDestinations"),
         (10, "PutObject DeleteObject EditCallers CreateApiToken RevokeApiToken ApplyConfig"),
-        (11, "RecordFailoverTest"),
+        (11, "RecordFailoverTest RevokeUser"),
     ];
 
     /// Decodes the command with this protobuf field number and no content, if the schema has one.

@@ -354,6 +354,11 @@ fn failover_test() -> [Kind; 2] {
     [Kind::PutTrunk(trunk), Kind::RecordFailoverTest(test)]
 }
 
+fn user_revocation() -> Kind {
+    let (tenant, user) = ("acme".into(), "u17".into());
+    Kind::RevokeUser(c::UserRevocation { tenant, user, issued_before_s: NOW / 1_000 })
+}
+
 /// A centre with every field, its browser trunk, and a menu that uses it.
 fn centre() -> [Kind; 3] {
     let name = || "support".to_owned();
@@ -539,6 +544,7 @@ fn written() -> Golden {
         .chain(identities())
         .chain(api_tokens())
         .chain(failover_test())
+        .chain([user_revocation()])
         .for_each(|kind| propose(&mut leader, &mut shell, kind));
     assert_eq!(leader.state().objects_of::<c::Centre>().count(), 1);
     assert_eq!(leader.state().objects_of::<c::Screening>().count(), 1);

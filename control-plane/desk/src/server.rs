@@ -8,7 +8,6 @@ use axum::body::Bytes;
 use axum::extract::{Request, State};
 use axum::http::HeaderValue;
 use axum::http::StatusCode;
-use axum::http::header::STRICT_TRANSPORT_SECURITY;
 use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, get};
@@ -16,7 +15,7 @@ use desk_platform::http::Api;
 use desk_platform::mesh::hosts::Sockets;
 use desk_platform::{Desk, accounts, health};
 use mesh_host::http::respond;
-use mesh_web::{RESPONSE_HEADERS, assets, request};
+use mesh_web::{HSTS, RESPONSE_HEADERS, assets, request};
 use std::path::PathBuf;
 
 macro_rules! bundled {
@@ -88,7 +87,7 @@ async fn guard(State(desk): State<Arc<Desk>>, request: Request, next: Next) -> R
         headers.entry(*name).or_insert(HeaderValue::from_static(value));
     }
     if desk.config.url.starts_with("https:") {
-        headers.insert(STRICT_TRANSPORT_SECURITY, HeaderValue::from_static("max-age=31536000"));
+        headers.insert(HSTS.0, HeaderValue::from_static(HSTS.1));
     }
     response
 }

@@ -100,14 +100,15 @@ fn lifetime_s(text: &str) -> Result<u64, String> {
 }
 
 impl CreateToken {
-    fn to_claims(&self, expires_s: u64) -> Value {
+    fn to_claims(&self, now_s: u64) -> Value {
         let table = |entries: &[(String, u32)]| {
             (!entries.is_empty()).then(|| entries.iter().cloned().collect::<BTreeMap<_, _>>())
         };
         let claims = [
             ("aud", json!(self.trunk.as_str())),
             ("sub", json!(self.user)),
-            ("exp", json!(expires_s)),
+            ("iat", json!(now_s)),
+            ("exp", json!(now_s + self.lifetime)),
             ("role", json!(self.role)),
             ("skills", json!(table(&self.skill))),
             ("capacity", json!(table(&self.capacity))),
@@ -123,7 +124,7 @@ impl CreateToken {
 pub(crate) fn run(command: &UserTokens, printer: &Printer) -> Result<()> {
     let UserTokens::Create(args) = command;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let claims = args.to_claims(now.as_secs() + args.lifetime);
+    let claims = args.to_claims(now.as_secs());
     let token = KeyFile::read(&args.signing_key)?.key.sign(&claims)?;
     ensure!(
         token.len() <= TOKEN_BYTES_MAX,

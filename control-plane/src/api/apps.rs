@@ -6,14 +6,16 @@ use proto::control::apps_server::Apps;
 use proto::control::{
     App, AppToken, CreateAppTokenRequest, DeleteAppRequest, DeleteDomainRequest, GetAppRequest,
     GetAppResponse, ListAppsResponse, ListDomainsResponse, ListRequest, Menu, PutAppRequest,
-    PutDomainRequest, RevokeAppTokenRequest, WriteResponse,
+    PutDomainRequest, RevokeAppTokenRequest, RevokeUserForAppRequest, UserRevocation, WriteOptions,
+    WriteResponse,
 };
 use proto::raft::command::Kind;
 use tonic::Request;
 
 use super::objects::normalise;
 use super::read::{Reads, given, page, paged};
-use super::{Answer, Api, Failure, answer, authorise, gate};
+use super::{Answer, Api, Failure, answer, authorise, gate, random};
+use crate::hex::hex;
 
 #[tonic::async_trait]
 impl Apps for Api {
@@ -86,6 +88,22 @@ impl Apps for Api {
         answer("Apps.RevokeToken", async {
             let (caller, r) = authorise(request)?;
             self.write(&caller, r.options, Kind::RevokeAppToken(r.token_id)).await
+        })
+        .await
+    }
+
+    async fn revoke_user_for_app(
+        &self,
+        request: Request<RevokeUserForAppRequest>,
+    ) -> Answer<WriteResponse> {
+        answer("Apps.RevokeUserForApp", async {
+            let (_, RevokeUserForAppRequest { app_token, user, issued_before_s }) =
+                authorise(request)?;
+            let AppToken { principal, tenant, .. } = self.find_writing_token(&app_token).await?;
+            let options = WriteOptions { request_id: hex(&random::<16>()?), ..<_>::default() };
+            let command = Kind::RevokeUser(UserRevocation { tenant, user, issued_before_s });
+            let (_, header) = self.0.cluster.write_as(principal, Some(options), command).await?;
+            Ok(WriteResponse { header: Some(header) })
         })
         .await
     }

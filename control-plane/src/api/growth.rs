@@ -72,6 +72,7 @@ fn grows(kind: &Kind) -> bool {
             | Kind::SetFeatureLevel(_)
             | Kind::RevokeToken(_)
             | Kind::RevokeApiToken(_)
+            | Kind::RevokeUser(_)
             | Kind::Revoke(_)
             | Kind::RemovePop(_)
             | Kind::NameFirstAdmin(_)

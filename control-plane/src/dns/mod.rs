@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use answer::{Arrival, Transport};
+use mesh_host::shares::{ShareKey, Shares, prefix};
 use rate::{Rate, Verdict};
 use signer::Signer;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -29,7 +30,6 @@ use tokio::sync::watch;
 use zone::{Settings, Zone};
 
 use crate::driver::Driver;
-use crate::shares::{ShareKey, Shares, prefix};
 use crate::telemetry;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

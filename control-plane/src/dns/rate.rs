@@ -6,7 +6,7 @@
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 
-use crate::shares::prefix;
+use mesh_host::shares::prefix;
 
 /// Networks share this many counters by a keyed hash, so forged sources cost no memory.
 const COUNTERS: usize = 1 << 14;

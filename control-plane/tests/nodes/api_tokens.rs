@@ -14,7 +14,8 @@ use crate::api_refusals::{Raw, reason};
 use crate::cluster::{Cluster, eventually, meshctl_program};
 
 /// The methods that refuse every token, by prefix.
-const CERTIFICATES_ONLY: [&str; 9] = [
+const CERTIFICATES_ONLY: [&str; 10] = [
+    "/voxmesh.control.v1.Apps/RevokeUserForApp",
     "/voxmesh.control.v1.Audit/EraseForApp",
     "/voxmesh.control.v1.Callers/EditForApp",
     "/voxmesh.control.v1.Caps/Lease",
@@ -316,6 +317,14 @@ async fn a_node_acts_for_a_tenant_only_with_its_valid_app_token(cluster: &Cluste
     eventually("the app token expires", is_expired).await;
     for app_token in [brief, roleless, "unknown".into()] {
         assert_eq!(block(&node, &app_token).await, "INVALID");
+        let revocation = c::RevokeUserForAppRequest {
+            app_token: app_token.clone(),
+            user: "u1".into(),
+            issued_before_s: 1,
+        };
+        let refusal =
+            ask(cluster, &node, "Apps/RevokeUserForApp", revocation.encode_to_vec()).await;
+        assert!(refusal.unwrap_err().message().contains("app_token"));
         let request = c::EraseForAppRequest { request: None, app_token }.encode_to_vec();
         let refusal = ask(cluster, &node, "Audit/EraseForApp", request).await.unwrap_err();
         assert!(refusal.message().starts_with("app_token"), "{refusal}");

@@ -67,6 +67,9 @@ async fn a_centre_is_checked_stored_printed_and_deleted() {
         centres put telco.toml --tenant acme => there is no trunk telco
         trunks put telco --pop fra1 --host 192.0.2.1
         centres put telco.toml --tenant acme => telco is not a browser trunk
+        tenants set rival --trunks acme-web
+        centres put c.toml --tenant acme => trunk acme-web belongs to another tenant
+        tenants set rival --trunks rival-web
         centres put c.toml --tenant acme --dry-run
         centres get acme => there is no centre acme
         centres show acme => there is no centre acme

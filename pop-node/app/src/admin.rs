@@ -98,7 +98,7 @@ impl Page {
             .route("/healthz", any(health))
             .route("/status", any(status))
             .fallback(async |_: Status| plain(404, "try /metrics, /healthz or /status\n"));
-        http::serve(listener, None, router.with_state(Arc::new(self)))
+        http::serve("admin", listener, None, router.with_state(Arc::new(self)))
     }
 
     fn describe(&self, status: &Status) -> Value {

@@ -5,13 +5,14 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use app_core::node::{self, Reply};
-use axum::Router;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::http::{HeaderMap, Method};
+use axum::{Extension, Router};
 use base64::Engine as _;
 use http_body_util::BodyExt as _;
+use mesh_host::http::Peer;
 use pop_shell::config::Apps;
 use pop_shell::telemetry;
 use pop_shell::tls::Credentials;
@@ -43,11 +44,14 @@ pub(super) fn start(
     // The core matches paths and methods, so one handler takes every request.
     let api = Arc::new(Api { credentials, driver_inputs });
     let router = Router::new().fallback(handle).with_state(api);
-    Ok(http::serve(check::bind("api", address)?, tls, router)?)
+    Ok(http::serve("api", check::bind("api", address)?, tls, router)?)
 }
 
-async fn handle(State(api): State<Arc<Api>>, request: Request) -> Response {
+async fn handle(State(api): State<Arc<Api>>, peer: Extension<Peer>, request: Request) -> Response {
     let response = api.forward(request).await.unwrap_or_else(|refusal| http::reply(&refusal));
+    if response.status().is_success() {
+        peer.trust();
+    }
     let status = response.status().as_str().to_owned();
     metrics::counter!(telemetry::APP_API_REQUESTS.name, "status" => status).increment(1);
     response

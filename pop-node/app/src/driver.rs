@@ -328,7 +328,17 @@ impl Driver {
                 let Some(answer) = self.requests.remove(&request) else { return };
                 let control = outputs.control.clone();
                 tokio::spawn(async move {
-                    let reply = crate::callers::edit(&control, &token, &number, list).await;
+                    let reply = crate::writes::list_caller(&control, token, &number, list).await;
+                    let _ = answer.send(http::reply(&reply));
+                });
+            }
+            Command::RevokeUser { request, token: app_token, user, issued_before_s } => {
+                let Some(answer) = self.requests.remove(&request) else { return };
+                let control = outputs.control.clone();
+                let wanted =
+                    proto::control::RevokeUserForAppRequest { app_token, user, issued_before_s };
+                tokio::spawn(async move {
+                    let reply = crate::writes::revoke_user(&control, wanted).await;
                     let _ = answer.send(http::reply(&reply));
                 });
             }

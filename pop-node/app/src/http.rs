@@ -20,6 +20,7 @@ use tokio_rustls::TlsAcceptor;
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const LIMITS: Limits = Limits {
     connections_max: 256,
+    is_behind_proxy: false,
     header_timeout: REQUEST_TIMEOUT,
     keep_alive: true,
     lifetime: Duration::from_secs(300),
@@ -39,11 +40,13 @@ pub(super) fn accept_tls(apps: &Apps) -> anyhow::Result<Option<TlsAcceptor>> {
 
 /// Starts a task that serves until the process ends.
 pub(super) fn serve(
+    name: &'static str,
     listener: std::net::TcpListener,
     tls: Option<TlsAcceptor>,
     router: Router,
 ) -> std::io::Result<()> {
-    tokio::spawn(http::serve(TcpListener::from_std(listener)?, tls, LIMITS, router));
+    let count = pop_shell::telemetry::count_refused_connections(name);
+    tokio::spawn(http::serve(TcpListener::from_std(listener)?, tls, LIMITS, router, count));
     Ok(())
 }
 

@@ -6,7 +6,6 @@
 
 mod admin;
 mod api;
-mod callers;
 mod centre;
 mod centre_reports;
 mod driver;
@@ -17,6 +16,7 @@ pub mod jobs;
 mod outcomes;
 pub mod recording;
 mod stores;
+mod writes;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -98,7 +98,9 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
     settings.unseen = watch::channel(BTreeSet::new()).1;
     settings.outages_ms = None;
     let (control_events, control_in) = mpsc::channel(EVENTS_MAX);
-    let eraser = Eraser::new(&config.data_dir, &outbox);
+    let (driver_inputs, driver_inputs_in) = mpsc::channel(EVENTS_MAX);
+    let callbacks = Callbacks::open(&config.data_dir, find_app(driver_inputs.clone()))?;
+    let eraser = Eraser::new(&config.data_dir, &outbox).with(callbacks.store());
     let live = centre_reports::CentreReports::new(&routers, apps.centre.is_some());
     let queries = admin::answer_operators(links.clone(), eraser, clock, live);
     let view = node.view().clone();
@@ -107,7 +109,6 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
     let shared = control.shared.clone();
     reload::start(file, shared.clone())?;
 
-    let (driver_inputs, driver_inputs_in) = mpsc::channel(EVENTS_MAX);
     api::start(&apps, tls, credentials.clone(), driver_inputs.clone())?;
     tokio::spawn(rotation::run(own, credentials, links.clone(), shared.clone()));
     let page = admin::Page {
@@ -122,7 +123,7 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
     };
     page.start(admin_listener)?;
 
-    let (jobs, reports, stores) = start_jobs(config, apps, driver_inputs)?;
+    let (jobs, reports, stores) = start_jobs(config, apps, callbacks, driver_inputs)?;
     let stop = stop_signal(0, None)?;
     let unseen = links.unseen();
     let inputs = Inputs {
@@ -142,14 +143,20 @@ fn start(config: &Config, file: PathBuf) -> Result<(Driver, control::Client)> {
 fn start_jobs(
     config: &Config,
     apps: Apps,
+    callbacks: Callbacks,
     driver_inputs: mpsc::Sender<DriverInput>,
 ) -> Result<(Jobs, mpsc::Receiver<JobReport>, Stores)> {
-    let callbacks = Callbacks::open(&config.data_dir, find_app(driver_inputs.clone()))?;
     let recordings = jobs::Recordings::new(check::read_keys(&apps)?);
     let stores = Stores::new(recordings.clone(), driver_inputs);
     let cache = config.data_dir.join("speech");
     let (jobs, reports) = Jobs::new(
-        jobs::Settings { speech: apps.speech, recordings, prompts: apps.prompts, cache },
+        jobs::Settings {
+            speech: apps.speech,
+            recordings,
+            prompts: apps.prompts,
+            cache,
+            stream_bytes_max: jobs::STREAM_BYTES_MAX,
+        },
         callbacks,
     );
     Ok((jobs, reports, stores))

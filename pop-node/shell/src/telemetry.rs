@@ -369,6 +369,10 @@ table! {
         "Callbacks and voice messages that are being sent or wait for a retry";
     APP_CALLBACK_SPOOL_DROPS = Counter "pop_app_callback_spool_drops_total" Count
         "Callbacks that could not be saved on disk, and undelivered voice messages that were deleted {reason}";
+    APP_STREAM_MEMORY_SHORTAGES = Counter "pop_app_stream_memory_shortages_total" Count
+        "Times that a media stream was held back or ended because all streams together had used up their memory";
+    HTTP_CONNECTIONS_REFUSED = Counter "pop_http_connections_refused_total" Count
+        "Connections that were closed because their address has too many and has shown no credential {listener}";
     APP_COOKIES_DROPPED = Counter "pop_app_cookies_dropped_total" Count
         "Cookies of apps that were dropped because their call had too many";
     CENTRE_WAITING = Gauge "pop_centre_waiting_tickets" Count
@@ -416,6 +420,11 @@ pub fn install() -> Result<PrometheusHandle, metrics_exporter_prometheus::BuildE
         }
     }
     Ok(handle)
+}
+
+/// Returns what counts the refused connections of an HTTP listener.
+pub fn count_refused_connections(listener: &'static str) -> impl Fn() + Clone + Send + 'static {
+    move || metrics::counter!(HTTP_CONNECTIONS_REFUSED.name, "listener" => listener).increment(1)
 }
 
 #[cfg(test)]

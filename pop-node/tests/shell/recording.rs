@@ -117,6 +117,7 @@ impl Site {
             recordings: Recordings::new(self.keys.to_vec()),
             prompts: None,
             cache: self.path("cache"),
+            stream_bytes_max: 0,
         };
         let (mut jobs, mut reports) = Jobs::new(settings, callbacks);
         let access = Arc::new(Access { tenant: tenant.into(), ..Access::default() });

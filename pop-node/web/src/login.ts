@@ -70,15 +70,16 @@ export class Login extends EventTarget {
     if (isNew) this.dispatchEvent(new Event("change"));
   }
 
-  /** Returns the error for a server's refusal, and renews an expired token without delay. */
+  /** Returns the error for a server's refusal, and renews an expired or revoked token without delay. */
   refused(code: string, detail: string): VoxmeshError {
     if (code === "token_foreign") {
       const message = `No key of the trunk ${this.#claims.aud} has signed this token. Get a new one.`;
       return new VoxmeshError(code, message);
     }
-    if (code !== "token_expired") return new VoxmeshError(code, `Login refused: ${detail}`);
+    const state = { token_expired: "has expired", token_revoked: "was revoked" }[code];
+    if (!state) return new VoxmeshError(code, `Login refused: ${detail}`);
     this.#renewInMs = Math.min(this.#renewInMs, 1_000);
-    return new VoxmeshError(code, "The token has expired. Sign in with a new one.");
+    return new VoxmeshError(code, `The token ${state}. Sign in with a new one.`);
   }
 
   #renewalDelay(): number {

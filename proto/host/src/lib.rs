@@ -14,5 +14,6 @@ pub mod notify;
 pub mod panics;
 pub mod running;
 pub mod service;
+pub mod shares;
 pub mod text;
 pub mod usage;

@@ -8,6 +8,9 @@ pub mod tls;
 
 pub use problem::Problem;
 
+/// For a site whose URL is HTTPS: browsers then use nothing else for a year (RFC 6797).
+pub const HSTS: (&str, &str) = ("strict-transport-security", "max-age=31536000");
+
 /// The security headers of every response that has no value of its own for them.
 pub const RESPONSE_HEADERS: &[(&str, &str)] = &[
     ("cache-control", "no-store"),

@@ -73,3 +73,12 @@ pub(super) fn check_grants(grants: &TenantGrants) -> Check {
     }
     Ok(())
 }
+
+pub(super) fn check_user_revocation(revocation: &proto::control::UserRevocation) -> Check {
+    if revocation.tenant.is_empty() {
+        return Err("the app belongs to no tenant, and so has no contact centre".into());
+    }
+    label("tenant", &revocation.tenant)?;
+    let is_user = proto::centre::is_user(&revocation.user);
+    is_user.then_some(()).ok_or_else(|| "user must be 1 to 64 letters, digits or ._-".into())
+}

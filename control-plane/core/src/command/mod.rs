@@ -74,6 +74,7 @@ fn check(command: &Command) -> Check {
         Some(Kind::ApplyConfig(apply)) => config::check(apply, command),
         Some(Kind::EditCallers(edit)) => check_caller_edit(edit),
         Some(Kind::RecordFailoverTest(test)) => test.check(),
+        Some(Kind::RevokeUser(revocation)) => apps::check_user_revocation(revocation),
         Some(Kind::PutCap(cap)) => caps::check_cap(cap),
         Some(Kind::DeleteCap(id)) => label("cap_id", id),
         Some(Kind::LeaseCaps(report)) => caps::check_report(report),

@@ -11,12 +11,15 @@ mod domain;
 mod failover_test;
 #[cfg(test)]
 pub(crate) mod fixtures;
+mod revoked_users;
 mod screening;
 
 pub use collection::{Collection, ParsedObject, Released, check_key, delete_command, put_command};
 pub(crate) use collection::{check_delete, check_put};
 use prost::Message;
-use proto::control::{AnyObject, CallerShard, Centre, Domain, FailoverTest, ObjectKey, Screening};
+use proto::control::{
+    AnyObject, CallerShard, Centre, Domain, FailoverTest, ObjectKey, RevokedUsers, Screening,
+};
 use sha2::{Digest, Sha256};
 
 use crate::check::Check;
@@ -26,8 +29,11 @@ pub const COLLECTIONS: &[Collection] =
     &[Collection::of::<Centre>(), Collection::of::<Domain>(), Collection::of::<Screening>()];
 
 /// The kinds that have commands of their own, and that the `Objects` service does not serve.
-const INTERNAL: &[Collection] =
-    &[Collection::of::<CallerShard>(), Collection::of::<FailoverTest>()];
+const INTERNAL: &[Collection] = &[
+    Collection::of::<CallerShard>(),
+    Collection::of::<FailoverTest>(),
+    Collection::of::<RevokedUsers>(),
+];
 
 /// The limit on an encoded object.
 pub const BYTES_MAX: usize = 64 * 1024;

@@ -40,6 +40,7 @@ mod requests;
 mod reservations;
 mod restore;
 mod revocations;
+mod revoked_users;
 mod routes;
 pub mod store;
 mod tables;
@@ -319,6 +320,7 @@ impl<S: Store> State<S> {
             }
             Some(Kind::EditCallers(edit)) => self.edit_callers(edit, step),
             Some(Kind::RecordFailoverTest(test)) => self.record_failover_test(test, now_ms, step),
+            Some(Kind::RevokeUser(revocation)) => self.revoke_user(revocation, now_ms, step),
             Some(Kind::PutCap(cap)) => self.put_cap(cap, step),
             Some(Kind::DeleteCap(cap_id)) => self.delete_cap(cap_id, step),
             Some(Kind::LeaseCaps(report)) => self.lease_caps(report, now_ms, step),

@@ -9,8 +9,10 @@ use proto::profile::phone;
 use proto::raft::{Done, Reason, Rejected, outcome};
 use proto::screening::{self, SHARDS_COLLECTION};
 
+use super::links::Link;
 use super::tenants::TenantRecord;
 use super::{Answer, State, Step, Store, refuse, rejected};
+use crate::level::OWN_CENTRE_TRUNKS;
 use crate::object::{self, ABSENT, Collection, Object, ParsedObject, Reference, Scope};
 
 const OBJECT_TABLE: u8 = b'O';
@@ -194,7 +196,24 @@ impl<S: Store> State<S> {
             return Err(rejected(Reason::Invalid, message));
         }
         let is_own = self.tables.get_raw(&reference_key(target, &object::resource(key))).is_some();
-        if is_own { Ok(()) } else { self.check_unreferenced(target) }
+        if is_own {
+            return Ok(());
+        }
+        self.check_unreferenced(target)?;
+        // Released programs store the centre before the grant, so a trunk that nobody has yet is free.
+        let given = self.index.links.to(Link::TenantsOfTrunk, id);
+        if given.is_empty()
+            || given.contains(&key.tenant)
+            || self.feature_level() < OWN_CENTRE_TRUNKS
+        {
+            return Ok(());
+        }
+        let tenant = &key.tenant;
+        let message = format!(
+            "trunk {id} belongs to another tenant: name one of {tenant}'s, or give it this one \
+             with meshctl tenants set {tenant} --trunks"
+        );
+        Err(rejected(Reason::Invalid, message))
     }
 
     fn check_screening_app(&self, target: &Reference, key: &ObjectKey) -> Result<(), Rejected> {

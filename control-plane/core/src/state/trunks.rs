@@ -85,6 +85,7 @@ impl<S: Store> State<S> {
         self.price_lists_of(trunk_id).iter().for_each(|list| self.remove_prices(list, step));
         self.withdraw_trunk(trunk_id, step);
         self.delete_failover_test(trunk_id, step)?;
+        self.delete_revoked_users(trunk_id, step)?;
         // The next account of this name must not find destinations open that were opened for this one.
         if is_phone(&old) {
             self.delete_destinations(&format!("trunk/{trunk_id}"), step);

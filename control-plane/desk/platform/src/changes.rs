@@ -16,6 +16,7 @@ use sqlx::postgres::PgListener;
 use tokio::sync::broadcast;
 use tokio::time::Instant;
 
+use crate::access::{ACCESS_SIGNAL, Principal};
 use crate::error::invalid;
 use crate::http::{Api, Context, Download, Empty};
 use crate::roles::Scope;
@@ -123,8 +124,21 @@ async fn follow(cx: Context, Topics { ids, kinds }: Topics, _: Empty) -> Result<
         (Instant::now() < end).then_some((text, events))
     });
     let events = stream::iter(["retry: 1000\n\n".to_owned()]).chain(events);
+    let events = events.take_until(lose_access(&cx));
     let body = Body::from_stream(events.map(Ok::<_, std::convert::Infallible>));
     Ok(Download::new("text/event-stream", body))
+}
+
+/// Completes when the caller's credential no longer allows the stream.
+fn lose_access(cx: &Context) -> impl Future<Output = ()> + use<> {
+    let mut signals = cx.store.changes.follow([ACCESS_SIGNAL.to_owned()]);
+    let desk = cx.desk.clone();
+    let headers = cx.headers.clone();
+    async move {
+        while signals.recv().await.is_some()
+            && Principal::authorize(&desk, &headers, Scope::Contacts).await.is_ok()
+        {}
+    }
 }
 
 fn read_topics(field: &str, list: Option<String>) -> Result<Vec<String>> {

@@ -22,7 +22,7 @@ use crate::{App, Desk, Timestamp, new_id, now, preset, rfc3339, telemetry};
 
 const DOCUMENT: DocumentKind = DocumentKind("webhook");
 
-const CLOCK_TOLERANCE: Duration = Duration::from_mins(5);
+pub(crate) const CLOCK_TOLERANCE: Duration = Duration::from_mins(5);
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Deserialize)]

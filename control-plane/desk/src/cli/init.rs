@@ -267,7 +267,7 @@ async fn create_administrator(
         sms_anywhere: None,
         version: None,
     };
-    let id = user.store(db, None).await?;
+    let id = user.store(desk, db, None).await?;
     audit::add(db, ACTOR, "user.create", &id).await?;
     if let Some(country) = country {
         let text = Settings::DEFAULT.replace("country = \"\"", &format!("country = {country:?}"));

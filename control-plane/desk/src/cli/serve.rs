@@ -30,7 +30,7 @@ pub(super) async fn run(desk: Arc<Desk>) -> Result<()> {
         let listener = TcpListener::bind(address)
             .await
             .with_context(|| format!("admin: cannot use {address}"))?;
-        tokio::spawn(serve(listener, None, Limits::ADMIN, metrics(&desk)?));
+        tokio::spawn(serve(listener, None, Limits::ADMIN, metrics(&desk)?, count_refusal));
     }
     drop(tokio::task::spawn_blocking(proto::e164::E164::warm_up));
     replay_journal(&desk).await;
@@ -46,9 +46,10 @@ pub(super) async fn run(desk: Arc<Desk>) -> Result<()> {
         }
     });
     let tls = certificate.clone().map(WebCertificate::acceptor).transpose()?;
+    let limits = Limits { is_behind_proxy: config.behind_proxy, ..http::LIMITS };
     tracing::info!(listen = %config.listen, url = config.url, database = desk.store.describe(), "desk is ready");
     tokio::select! {
-        () = serve(listener, tls, http::LIMITS, router) => {}
+        () = serve(listener, tls, limits, router, count_refusal) => {}
         ended = reload => ended?,
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
@@ -57,6 +58,10 @@ pub(super) async fn run(desk: Arc<Desk>) -> Result<()> {
     // The next start moves what is left.
     let _ = tokio::time::timeout(JOURNAL_TIMEOUT / 10, journal::flush(&desk)).await;
     Ok(())
+}
+
+fn count_refusal() {
+    telemetry::count_drop("connection");
 }
 
 /// It precedes all requests, but a bucket that is down does not keep desk from serving.

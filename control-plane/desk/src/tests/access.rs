@@ -162,3 +162,54 @@ async fn an_office_logs_in_at_once(site: Site) {
     advance_clock(10 * SECOND);
     log_in(&emails[0]).await.refused(429, "THROTTLED");
 }
+
+#[tokio::test]
+async fn who_loses_access_loses_the_mesh_and_the_stream_of_changes() {
+    use tokio::io::{AsyncBufReadExt as _, BufReader};
+
+    let (url, requests) = super::providers::mock(super::providers::accept).await;
+    let mesh = format!("[mesh]\napi = ['{url}']\napi_token_file = 'app'\n");
+    let site = Site::start(false).await.sibling(&|text| text.replace("[mesh]\n", &mesh)).await;
+    site.user("admin", json!({ "roles": ["administrator"] })).await;
+    let both = json!(["agent", "supervisor"]);
+    for (name, rights, subjects, keeps_stream) in [
+        ("skilled", json!({ "roles": both, "skills": { "a": 1 } }), "", true),
+        ("demoted", json!({ "roles": ["agent"] }), "ID.supervisor", true),
+        ("disabled", json!({ "roles": both, "is_disabled": true }), "ID ID.supervisor", false),
+        ("robbed", Value::Null, "ID ID.supervisor", false),
+    ] {
+        let (id, user) = site.user(name, json!({ "roles": both })).await;
+        let mut lines = BufReader::new(user.open("GET /v1/changes", 0).await).lines();
+        while lines.next_line().await.unwrap().unwrap() != "retry: 1000" {}
+        let changed =
+            json!({ "email": format!("{name}@example.com"), "name": name, "rights": rights });
+        match rights {
+            Value::Null => site.api.ask(&format!("DELETE /v1/users/{id}/sessions")).await.ok(),
+            _ => site.api.send(&format!("PUT /v1/users/{id}"), changed).await.ok(),
+        };
+        site.run_jobs(now()).await;
+        let sent = std::mem::take(&mut *requests.lock().unwrap());
+        assert!(
+            sent.iter().all(|it| it.contains("/Revocations.json") && it.contains("&IssuedBefore="))
+        );
+        let mut users = Vec::from_iter(
+            sent.iter().filter_map(|it| it.split_once("User=")?.1.split('&').next()),
+        );
+        users.sort_unstable();
+        assert_eq!(users.join(" "), subjects.replace("ID", &id), "{name}");
+
+        let contact = format!("data: {}", site.contact(json!({ "name": name })).await);
+        // The last chunk of a response is empty.
+        let is_told = async {
+            loop {
+                match lines.next_line().await.unwrap() {
+                    Some(line) if line == contact => return true,
+                    Some(line) if line != "0" => {}
+                    _ => return false,
+                }
+            }
+        };
+        let is_told = tokio::time::timeout(desk_platform::MINUTE, is_told).await;
+        assert_eq!(is_told, Ok(keeps_stream), "{name}");
+    }
+}

@@ -1,8 +1,9 @@
 use desk_platform::{HOUR, MINUTE, SECOND, maintenance, now, rfc3339};
 use desk_records::calls::reconcile;
+use mesh_storage::http::signature::{NODE_HEADER, sign_as_node};
 use serde_json::{Value, json};
 
-use super::site::{MONDAY, OTHER_PHONE, PHONE, Site, call, call_id, event};
+use super::site::{MONDAY, OTHER_PHONE, PHONE, SECRET, Site, call, call_id, event};
 
 on_both!(
     repeated_and_shuffled_events_give_the_same_call,
@@ -129,4 +130,45 @@ async fn reconcile_names_and_imports_what_is_missing(site: Site) {
     }
     assert_eq!(reconcile::run(&site.desk, &options, &mut Vec::new()).await.unwrap(), 1);
     assert_eq!(site.timeline(site.search(PHONE).await[0]["id"].as_str().unwrap()).await.len(), 4);
+}
+
+#[tokio::test]
+async fn a_pop_cannot_speak_for_a_node_and_a_menu_request_cannot_be_replayed() {
+    let require =
+        |text: String| text.replace("[mesh]\n", "[mesh]\nrequire_node_signature = true\n");
+    let mut site = Site::start(false).await.sibling(&require).await;
+    let plain = site.anybody.clone();
+    let signed = |secret: &str, age, text: &str| {
+        let time = (now() - age).as_secs().unsigned_abs();
+        plain.with(NODE_HEADER, &sign_as_node(&[secret.into()], time, text.as_bytes()))
+    };
+    let refused = |text: &str| {
+        [
+            plain.clone(),
+            signed(SECRET, 6 * MINUTE, text),
+            signed("guess", SECOND, text),
+            signed(SECRET, SECOND, "other"),
+        ]
+    };
+    for event in call(1, PHONE, MONDAY, &json!({})) {
+        for client in refused(&event.to_string()) {
+            site.anybody = client;
+            let reply = site.post_event(&event, SECRET, now()).await;
+            if event["type"] == "call.ended" {
+                reply.ok();
+            } else {
+                reply.refused(401, "require_node_signature");
+            }
+        }
+        site.anybody = signed(SECRET, SECOND, &event.to_string());
+        site.receive(&[event]).await;
+    }
+
+    let text = format!("{}/mesh/lookupAccountSidACacmeFrom{PHONE}", plain.url);
+    for client in refused(&text) {
+        site.anybody = client;
+        site.hook("/mesh/lookup", &[("From", PHONE)]).await.refused(401, "require_node_signature");
+    }
+    site.anybody = signed(SECRET, SECOND, &text);
+    site.hook("/mesh/lookup", &[("From", PHONE)]).await.ok();
 }

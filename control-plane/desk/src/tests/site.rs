@@ -25,7 +25,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::OnceCell;
 
-const SECRET: &str = "the-secret-of-the-app";
+pub(super) const SECRET: &str = "the-secret-of-the-app";
 pub(super) const PHONE: &str = "+493023125901";
 pub(super) const OTHER_PHONE: &str = "+12025550123";
 /// 2026-03-02T09:00:00Z.
@@ -82,7 +82,7 @@ pub(super) async fn migrated_postgres() -> String {
 pub(super) async fn serve(router: Router) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
-    tokio::spawn(mesh_host::http::serve(listener, None, http::LIMITS, router));
+    tokio::spawn(mesh_host::http::serve(listener, None, http::LIMITS, router, || ()));
     url
 }
 
@@ -118,7 +118,7 @@ impl Reply {
 
 #[derive(Clone)]
 pub(super) struct Client {
-    url: String,
+    pub(super) url: String,
     headers: Vec<(&'static str, String)>,
 }
 

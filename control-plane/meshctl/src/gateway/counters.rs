@@ -1,11 +1,19 @@
-//! The number of responses by status, which includes every request that a limit refused.
+//! The number of responses by status, which includes every request that a limit refused, and of refused
+//! connections.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::http::StatusCode;
 use axum::response::Response;
 use mesh_host::http::{PROMETHEUS, respond};
+
+static REFUSED: AtomicU64 = AtomicU64::new(0);
+
+pub(super) fn count_refusal() {
+    REFUSED.fetch_add(1, Ordering::Relaxed);
+}
 
 #[derive(Clone, Default)]
 pub(super) struct Counters(Arc<Mutex<BTreeMap<u16, u64>>>);
@@ -21,6 +29,8 @@ impl Counters {
         for (status, count) in &*self.0.lock().unwrap_or_else(PoisonError::into_inner) {
             text += &format!("gateway_responses_total{{status=\"{status}\"}} {count}\n");
         }
+        let name = "gateway_connections_refused_total";
+        text += &format!("# TYPE {name} counter\n{name} {}\n", REFUSED.load(Ordering::Relaxed));
         respond(StatusCode::OK, PROMETHEUS, text)
     }
 }

@@ -26,7 +26,7 @@ use axum::middleware::{Next, from_fn, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, on};
 use axum::{Extension, Router};
-use mesh_host::http::Limits;
+use mesh_host::http::{Limits, Peer};
 use mesh_web::RESPONSE_HEADERS;
 pub(crate) use mesh_web::request as http;
 use serde::Deserialize;
@@ -41,6 +41,7 @@ use crate::connect::Mesh;
 
 const LIMITS: Limits = Limits {
     connections_max: 512,
+    is_behind_proxy: false,
     header_timeout: Duration::from_secs(10),
     keep_alive: true,
     lifetime: Duration::from_secs(600),
@@ -79,6 +80,7 @@ pub(crate) fn router<F: Future<Output = Result<Mesh, Problem>> + Send + 'static>
         async move {
             // Without a quorum, an unknown token waits long, and must not hold a permit meanwhile.
             let mesh = mesh.await?;
+            request.extensions().get().into_iter().for_each(Peer::trust);
             let _permit = permits.try_acquire_owned().map_err(|_| {
                 let detail = format!("this gateway is handling {REQUESTS_MAX} requests");
                 Problem::new(StatusCode::TOO_MANY_REQUESTS, "OVERLOADED", detail, "retry later")
@@ -100,7 +102,9 @@ pub(crate) fn router<F: Future<Output = Result<Mesh, Problem>> + Send + 'static>
 
 /// Serves until the process ends.
 pub(crate) async fn serve(listener: TcpListener, tls: Option<TlsAcceptor>, router: Router) {
-    mesh_host::http::serve(listener, tls, LIMITS, router).await;
+    // Without TLS, it is behind a proxy or serves only its own host.
+    let limits = Limits { is_behind_proxy: tls.is_none(), ..LIMITS };
+    mesh_host::http::serve(listener, tls, limits, router, counters::count_refusal).await;
 }
 
 /// Lets a handler await a future that is not `Send`, such as that of [`Mesh::call`]. Needs a `LocalRuntime`.

@@ -178,6 +178,7 @@ impl Host {
             Key::new("url", self.workspace_url()),
             Key::new("behind_proxy", true),
             Key::new("mesh.hook_url", self.hook_url()),
+            Key::new("mesh.require_node_signature", true),
             Key::new("mesh.pops", vec![self.socket_url("/sip")]),
             Key::new("mesh.centre", vec![self.socket_url("/centre/v1")]),
             Key::new("mesh.internal_centre", vec![self.internal_centre_url()]),

@@ -4,10 +4,11 @@
 //! one. The WebSockets of phones and queues have their own pool. So no load on desk keeps a phone out.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use mesh_host::shares::network;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::Notify;
 
@@ -150,14 +151,6 @@ impl Pool {
 
     pub(super) fn used(&self) -> usize {
         lock(&self.usage).total
-    }
-}
-
-/// One IPv6 customer has a whole /64.
-fn network(address: IpAddr) -> IpAddr {
-    match address {
-        IpAddr::V4(_) => address,
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
     }
 }
 

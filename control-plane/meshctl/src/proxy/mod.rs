@@ -99,7 +99,9 @@ async fn serve(config: Config) -> Result<()> {
     }
     if let Some(admin) = admin {
         let routes = admin::routes(proxy.clone());
-        tokio::spawn(mesh_host::http::serve(admin, None, Limits::ADMIN, routes));
+        let proxy = proxy.clone();
+        let count = move || proxy.metrics.count_drop(metrics::Reason::AddressLimit);
+        tokio::spawn(mesh_host::http::serve(admin, None, Limits::ADMIN, routes, count));
     }
     tracing::info!(listen = %proxy.config.listen, "the proxy is ready");
     mesh_host::notify::send_alive();

@@ -118,6 +118,7 @@ static TABLE: &[Row] = &[
         "control.v1.Apps/RevokeToken",
         Named("grant", of!(c::RevokeAppTokenRequest, |m| vec![format!("tokens/{}", m.token_id)])),
     ),
+    line("control.v1.Apps/RevokeUserForApp", Own("register", "pops")),
     line("control.v1.Audit/Erase", Fixed("delete", "people/records")),
     line("control.v1.Audit/EraseForApp", Own("register", "pops")),
     line("control.v1.Audit/List", Fixed("read", "audit/rows")),

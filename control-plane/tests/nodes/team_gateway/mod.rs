@@ -154,6 +154,9 @@ async fn a_team_logs_in_at_its_gateway() {
     the_check_names_the_key_and_refuses_an_operators_certificate(&site);
     let mut gateway = start(&mut site.command("", ""), address).await;
     the_gateway_never_falls_back_to_its_own_identity(&site);
+    for path in ["/", "/v1/pops", "/v1/unknown"] {
+        assert_eq!(site.curl(path, &[]).header("strict-transport-security"), "max-age=31536000");
+    }
     routes::each_route_admits_only_its_callers(&site).await;
     meshctl(&site.cluster, "roles unbind service/console admin");
     let cookie = the_session_cookie_is_strict_and_carries_the_groups(&site);

@@ -95,17 +95,19 @@ pub(super) async fn each_route_admits_only_its_callers(site: &Site) {
     let _pop = answering_pop(&site.cluster, "fra1", register(&site.cluster).await, answer);
     play(&site.cluster, "anna", SETUP);
     let mut wrong = Vec::new();
-    // Acme is last, because its writes take effect.
+    // The writes of the last three take effect.
     for (caller, flags) in [
         ("roleless", ""),
         ("viewer", " --role viewer"),
         ("rival", " --role tenant-service --tenant rival"),
         ("acme", " --role tenant-service --tenant acme"),
+        ("operator", " --role operator"),
+        ("admin", " --role admin"),
     ] {
         let created = meshctl(&site.cluster, &format!("tokens create --api {caller}{flags}"));
         let header = format!("Authorization: Bearer {}", created["token"].as_str().unwrap());
         for (row, (status, body)) in rows.iter().zip(send_all(site, &rows, &header)) {
-            let is_allowed = row.allowed.split(' ').any(|name| name == caller);
+            let is_allowed = caller == "admin" || row.allowed.split(' ').any(|name| name == caller);
             let leaks = caller == "rival" && status == "200" && body.contains("acme");
             if status == "401" || (status == "403") == is_allowed || leaks {
                 wrong.push(format!("{caller}, {} {}: {status} {body}", row.method, row.target));

@@ -8,11 +8,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::routing::get;
 use hyper_util::rt::TokioIo;
-use mesh_host::http::Limits;
+use mesh_host::http::{Addresses, Limits, Peer, forwarded_for, is_localhost};
 use pop_shell::check::apps as check;
 use pop_shell::config::Apps;
 use pop_shell::telemetry;
@@ -27,6 +28,7 @@ use crate::http::{Response, respond};
 /// These apply until a connection becomes a WebSocket.
 const LIMITS: Limits = Limits {
     connections_max: 1_024,
+    is_behind_proxy: false,
     header_timeout: Duration::from_secs(5),
     keep_alive: true,
     lifetime: Duration::from_secs(60),
@@ -35,6 +37,8 @@ const LIMITS: Limits = Limits {
 struct Server {
     shared: Shared,
     slots: Arc<Semaphore>,
+    /// Counts the sockets that have not logged in yet.
+    addresses: Arc<Addresses>,
     next_socket: AtomicU64,
 }
 
@@ -44,18 +48,24 @@ pub(super) fn start(apps: &Apps, tls: Option<TlsAcceptor>, shared: Shared) -> Re
     // Connections inherit it. An offer must not wait for the acknowledgement of a ping.
     socket2::SockRef::from(&listener).set_tcp_nodelay(true)?;
     let slots = Arc::new(Semaphore::new(apps.centre_max_sockets as usize));
-    let server = Arc::new(Server { shared, slots, next_socket: AtomicU64::new(1) });
+    let addresses = Addresses::new(apps.centre_max_sockets as usize);
+    let server = Arc::new(Server { shared, slots, addresses, next_socket: AtomicU64::new(1) });
     let router = pages::routes().route("/centre/v1", get(upgrade)).with_state(server);
     telemetry::CENTRE_SOCKETS.set(0.0);
+    let count = telemetry::count_refused_connections("centre");
     Ok(spawn_thread("sockets", async move {
         match TcpListener::from_std(listener) {
-            Ok(listener) => mesh_host::http::serve(listener, tls, LIMITS, router).await,
+            Ok(listener) => mesh_host::http::serve(listener, tls, LIMITS, router, count).await,
             Err(error) => tracing::error!(%error, "cannot serve [apps] centre"),
         }
     })?)
 }
 
-async fn upgrade(State(server): State<Arc<Server>>, request: Request) -> Response {
+async fn upgrade(
+    State(server): State<Arc<Server>>,
+    Extension(peer): Extension<Peer>,
+    request: Request,
+) -> Response {
     let Ok(response) = create_response_with_body(&request, Body::empty) else {
         socket::count_refusal("not_websocket");
         return respond(
@@ -63,6 +73,11 @@ async fn upgrade(State(server): State<Arc<Server>>, request: Request) -> Respons
             "text/plain",
             "this is a WebSocket; the example page is at /centre/\n",
         );
+    };
+    let forwarded = forwarded_for(request.headers()).filter(|_| is_localhost(peer.address));
+    let Some(client) = server.addresses.admit(forwarded.unwrap_or(peer.address)) else {
+        socket::count_refusal("address_limit");
+        return respond(429, "text/plain", "too many sockets have not logged in; try again\n");
     };
     let Ok(slot) = server.slots.clone().try_acquire_owned() else {
         socket::count_refusal("too_many_sockets");
@@ -73,7 +88,7 @@ async fn upgrade(State(server): State<Arc<Server>>, request: Request) -> Respons
         if let Ok(connection) = hyper::upgrade::on(request).await {
             let open = metrics::gauge!(telemetry::CENTRE_SOCKETS.name);
             open.increment(1);
-            socket::serve(TokioIo::new(connection), id, &server.shared).await;
+            socket::serve(TokioIo::new(connection), id, &server.shared, [peer, client]).await;
             drop(slot);
             open.decrement(1);
         }

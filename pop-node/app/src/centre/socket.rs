@@ -8,6 +8,7 @@ use app_core::node::{SOCKET_MESSAGE_BYTES_MAX, SocketError, SocketGate};
 use futures_util::{SinkExt as _, StreamExt as _};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
+use mesh_host::http::Peer;
 use pop_shell::clock::unix_ms;
 use pop_shell::telemetry;
 use proto::centre;
@@ -89,12 +90,19 @@ struct Client<'a> {
     socket: WebSocketStream<TokioIo<Upgraded>>,
     shared: &'a Shared,
     gate: SocketGate,
+    /// As the listener counts it, and as the sockets do.
+    peers: [Peer; 2],
     /// Passed to the driver with the first valid `hello`.
     queue: Option<SocketQueue>,
     heard_at: Instant,
 }
 
-pub(super) async fn serve(connection: TokioIo<Upgraded>, id: u64, shared: &Shared) {
+pub(super) async fn serve(
+    connection: TokioIo<Upgraded>,
+    id: u64,
+    shared: &Shared,
+    peers: [Peer; 2],
+) {
     let config = WebSocketConfig::default()
         .read_buffer_size(4 << 10)
         .max_frame_size(Some(SOCKET_MESSAGE_BYTES_MAX))
@@ -104,7 +112,7 @@ pub(super) async fn serve(connection: TokioIo<Upgraded>, id: u64, shared: &Share
     let room = Arc::new(Semaphore::new(QUEUED_BYTES_MAX));
     let queue = Some(SocketQueue { messages, room: room.clone() });
     let gate = SocketGate::default();
-    let mut client = Client { id, socket, shared, gate, queue, heard_at: Instant::now() };
+    let mut client = Client { id, socket, shared, gate, peers, queue, heard_at: Instant::now() };
     let Err(end) = client.exchange(outgoing, &room).await;
     if client.queue.is_none() {
         let _ = shared.driver.send(CentreInput::SocketClosed(id)).await;
@@ -138,6 +146,7 @@ impl Client<'_> {
                     if self.heard_at.elapsed() > CLIENT_TIMEOUT {
                         return Err(SocketError::Silent.into());
                     }
+                    self.gate.check_revocations(&self.shared.directory.borrow())?;
                     if self.gate.has_lost_key(&self.shared.directory.borrow()) {
                         return Err(End::Closed(SERVICE_RESTART, "trunk_changed".into()));
                     }
@@ -181,6 +190,7 @@ impl Client<'_> {
         };
         let driver = &self.shared.driver;
         if let Some((queue, tenant)) = self.queue.take().zip(self.gate.tenant()) {
+            self.peers.iter().for_each(Peer::trust);
             let opened =
                 CentreInput::SocketOpened { socket: self.id, tenant: tenant.into(), queue };
             let _ = driver.send(opened).await;

@@ -9,6 +9,7 @@ mod prompts;
 mod reach;
 mod socket;
 mod speech;
+mod stream_memory;
 mod webhook;
 
 use std::collections::BTreeMap;
@@ -20,12 +21,13 @@ use pop_shell::config::SpeechConfig;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use self::callbacks::Permits;
-pub use self::callbacks::{Callbacks, FindApp};
+pub use self::callbacks::{Callbacks, FindApp, export_voicemail};
 use self::http::Client;
 use self::prompts::Prompts;
 pub use self::reach::Access;
 use self::socket::Socket;
 use self::speech::Speech;
+pub use self::stream_memory::STREAM_BYTES_MAX;
 use self::webhook::SharedJar;
 pub use crate::stores::Recordings;
 
@@ -45,6 +47,8 @@ pub struct Settings {
     pub prompts: Option<PathBuf>,
     /// The directory in which spoken phrases are kept.
     pub cache: PathBuf,
+    /// What the queues of all media streams may hold beyond their own allowances.
+    pub stream_bytes_max: usize,
 }
 
 #[derive(Debug)]
@@ -58,6 +62,7 @@ pub struct Jobs {
     tools: Arc<Tools>,
     reports: mpsc::Sender<JobReport>,
     sockets: BTreeMap<u64, BTreeMap<JobId, Socket>>,
+    stream_memory: Arc<Semaphore>,
     cookies: BTreeMap<u64, SharedJar>,
 }
 
@@ -99,7 +104,9 @@ impl Jobs {
             budgets: Mutex::default(),
         });
         callbacks::resume(tools.clone());
-        (Self { tools, reports, sockets: BTreeMap::new(), cookies: BTreeMap::new() }, reported)
+        let stream_memory = Arc::new(Semaphore::new(settings.stream_bytes_max));
+        let (sockets, cookies) = Default::default();
+        (Self { tools, reports, sockets, stream_memory, cookies }, reported)
     }
 
     /// `program` is the caller's name for it, and is never used for another.
@@ -153,7 +160,7 @@ impl Jobs {
     fn spawn(&mut self, task: Task, job: Job) {
         let permit = admit(&self.tools.budget(&task.access.tenant).awaited, 1);
         let pump = matches!(job, Job::Open(_)).then(|| {
-            let (socket, pump) = Socket::new();
+            let (socket, pump) = Socket::new(&self.stream_memory);
             self.sockets.entry(task.program).or_default().insert(task.job, socket);
             pump
         });

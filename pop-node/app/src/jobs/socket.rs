@@ -8,7 +8,6 @@ use app_core::job::{Fault, Reason, Report};
 use app_core::stream::{FromBot, HELD_MAX};
 use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt as _, StreamExt as _};
-use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
@@ -20,6 +19,7 @@ use url::Url;
 
 use super::Task;
 use super::http::{Io, prefix_url};
+use super::stream_memory::{Account, MessageAccount, Metered};
 use super::webhook::authenticate;
 
 /// Opening the socket may take this long, and the bot has this long to take a message.
@@ -47,26 +47,39 @@ pub(super) struct SocketTaskEnd {
 }
 
 struct Flow {
-    /// How much more data the program may be given to buffer.
-    room: Semaphore,
+    /// What the program was given to play.
+    held: Account,
+    released: Notify,
+    incoming: Arc<MessageAccount>,
+    outgoing: Account,
     overflowed: Notify,
 }
 
 impl Socket {
-    pub(super) fn new() -> (Self, SocketTaskEnd) {
+    pub(super) fn new(memory: &Arc<Semaphore>) -> (Self, SocketTaskEnd) {
         let (sender, queue) = mpsc::channel(QUEUED_MAX);
-        let flow = Arc::new(Flow { room: Semaphore::new(HELD_MAX), overflowed: Notify::new() });
+        let flow = Arc::new(Flow {
+            held: Account::new(memory),
+            released: Notify::new(),
+            incoming: Arc::new(MessageAccount::new(memory)),
+            outgoing: Account::new(memory),
+            overflowed: Notify::new(),
+        });
         (Self { queue: sender, flow: flow.clone() }, SocketTaskEnd { queue, flow })
     }
 
     pub(super) fn send(&self, text: String) {
-        if let Err(TrySendError::Full(_)) = self.queue.try_send(text) {
+        if self.queue.is_closed() {
+            return;
+        }
+        if !self.flow.outgoing.charge(text.len()) || self.queue.try_send(text).is_err() {
             self.flow.overflowed.notify_one();
         }
     }
 
     pub(super) fn release(&self, cost: usize) {
-        self.flow.room.add_permits(cost);
+        self.flow.held.refund(cost);
+        self.flow.released.notify_one();
     }
 }
 
@@ -76,14 +89,14 @@ fn broken(why: impl std::fmt::Display) -> Fault {
 
 impl SocketTaskEnd {
     pub(super) async fn run(mut self, task: &Task, url: &Url) -> Result<(), Fault> {
-        let opened = timeout(SOCKET_TIMEOUT, Box::pin(open(task, url))).await;
+        let opened = timeout(SOCKET_TIMEOUT, Box::pin(open(task, url, &self.flow))).await;
         let opened =
             opened.unwrap_or_else(|_| Err(Reason::Timeout.because("no WebSocket within 10 s")));
         let (mut sink, mut stream) = opened.map_err(|fault| prefix_url(url, &fault))?.split();
         task.report(Report::Opened).await;
         let ended = tokio::select! {
             ended = read(&mut stream, &self.flow, task) => ended,
-            ended = write(&mut sink, &mut self.queue) => ended,
+            ended = write(&mut sink, &mut self.queue, &self.flow) => ended,
             () = self.flow.overflowed.notified() => Err(broken("the bot reads too slowly")),
         };
         tokio::spawn(timeout(CLOSE_TIMEOUT, async move {
@@ -95,7 +108,7 @@ impl SocketTaskEnd {
     }
 }
 
-async fn open(task: &Task, url: &Url) -> Result<Connection, Fault> {
+async fn open(task: &Task, url: &Url, flow: &Flow) -> Result<Connection, Fault> {
     let mut request =
         app_core::webhook::urls::as_sent(url).into_client_request().map_err(broken)?;
     for (name, value) in authenticate(&task.access, url, &[]) {
@@ -108,6 +121,9 @@ async fn open(task: &Task, url: &Url) -> Result<Connection, Fault> {
         .max_frame_size(Some(MESSAGE_BYTES_MAX))
         .max_message_size(Some(MESSAGE_BYTES_MAX));
     let (io, _) = task.tools.client.connect(url, Some(&task.access)).await?;
+    let (reading, writing) = tokio::io::split(io);
+    let io: Box<dyn Io> =
+        Box::new(tokio::io::join(Metered(reading, flow.incoming.clone()), writing));
     Ok(client_async_with_config(request, io, Some(config)).await.map_err(broken)?.0)
 }
 
@@ -121,10 +137,18 @@ async fn read(stream: &mut SplitStream<Connection>, flow: &Flow, task: &Task) ->
                 return Err(broken(format!("the bot closed with {} {}", close.code, close.reason)));
             }
             Message::Close(_) => break,
-            _ => continue,
+            control => {
+                flow.incoming.skip_control_frame(control.len());
+                continue;
+            }
         };
+        flow.incoming.end_message();
         for message in FromBot::parse(&data) {
-            flow.room.acquire_many(message.cost() as u32).await.map_err(broken)?.forget();
+            // A stream that must wait holds audio, so its own playback makes room.
+            while flow.held.used() + message.cost() > HELD_MAX || !flow.held.charge(message.cost())
+            {
+                flow.released.notified().await;
+            }
             task.report(Report::Message(message)).await;
         }
     }
@@ -134,12 +158,16 @@ async fn read(stream: &mut SplitStream<Connection>, flow: &Flow, task: &Task) ->
 async fn write(
     sink: &mut SplitSink<Connection, Message>,
     queue: &mut mpsc::Receiver<String>,
+    flow: &Flow,
 ) -> Result<(), Fault> {
     while let Some(text) = queue.recv().await {
+        flow.outgoing.refund(text.len());
         let sent = timeout(SOCKET_TIMEOUT, sink.send(Message::text(text))).await;
         if sent.map_err(|_| broken("the bot has read nothing for 10 s"))?.is_err() {
             // The bot has left. The reader will find out how, after its last messages.
-            while queue.recv().await.is_some() {}
+            while let Some(text) = queue.recv().await {
+                flow.outgoing.refund(text.len());
+            }
         }
     }
     Ok(())

@@ -9,6 +9,7 @@ use app_core::webhook::{CookieJar, Failure, Overrides, reply, urls};
 use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use mesh_storage::http::signature::{NODE_HEADER, sign_as_node};
 use pop_shell::clock::unix_ms;
 use pop_shell::telemetry::APP_COOKIES_DROPPED;
 use tokio::sync::Semaphore;
@@ -234,7 +235,7 @@ fn unix_s() -> i64 {
     (unix_ms() / 1000) as i64
 }
 
-/// Returns headers with the signature over the URL and the sorted form, and the password that the URL may
+/// Returns headers with the signatures over the URL and the sorted form, and the password that the URL may
 /// have.
 pub(super) fn authenticate(
     access: &Access,
@@ -249,6 +250,8 @@ pub(super) fn authenticate(
         signed.extend(sorted.into_iter().flat_map(|(name, value)| [name.as_str(), value.as_str()]));
         let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes());
         headers.push(("x-twilio-signature", STANDARD.encode(hmac::sign(&key, signed.as_bytes()))));
+        let timed = sign_as_node(&access.secrets, unix_ms() / 1_000, signed.as_bytes());
+        headers.push((NODE_HEADER, timed));
     }
     if !url.username().is_empty() {
         let login = format!("{}:{}", url.username(), url.password().unwrap_or_default());

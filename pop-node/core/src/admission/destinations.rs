@@ -5,7 +5,7 @@ use proto::e164::E164;
 use proto::time::Instant;
 
 use super::RouteAnswer;
-use crate::call::read_charge;
+use crate::call::{is_exempt, read_charge};
 use crate::caps::{CapsContext, Denial, Ticket};
 use crate::resources::Refusal;
 use crate::view::View;
@@ -19,9 +19,6 @@ pub(super) fn apply_rules(
     view: &View,
     now: Instant,
 ) {
-    if to.is_emergency() {
-        return;
-    }
     let at = CapsContext { view, now, unix_ms: answer.unix_ms };
     let number = from.map_or("", E164::as_str).to_owned();
     let mut setup = CallSetup {
@@ -33,6 +30,9 @@ pub(super) fn apply_rules(
     for prospect in &mut answer.prospects {
         let Some(trunk) = prospect.candidate.target.trunk() else { continue };
         setup.trunk_id = trunk.to_string();
+        if is_exempt(&setup, view) {
+            continue;
+        }
         let denial = Ticket::new(read_charge(&setup, at.view), trunk.clone()).find_denial(at);
         prospect.denial = denial.map(|denial| match denial {
             Denial::Held => Refusal::DestinationHeld,

@@ -7,6 +7,7 @@ use pop_sip::sip::Status;
 use proto::call::call_message::Kind;
 use proto::call::{CallCharge, CallSetup};
 use proto::control::PhoneKind;
+use proto::e164::E164;
 use proto::id::TrunkId;
 use proto::profile::phone;
 use proto::time::Instant;
@@ -14,6 +15,7 @@ use proto::time::Instant;
 use super::{Call, Half, Input, State, TakeoverHooks, Turn};
 use crate::caps::{Denial, Ticket};
 use crate::resources::{CallKey, EndCause, Refusal, Resources};
+use crate::route::{Origin, is_own_emergency};
 use crate::view::View;
 
 /// Returns whose call it is by our own view. A call to a desk phone or browser is no tenant's expense, whereas
@@ -45,6 +47,19 @@ fn read_by_number(setup: &CallSetup, view: &View) -> CallCharge {
     CallCharge { tenant: tenant.to_owned(), source_trunk, to: setup.to.clone() }
 }
 
+/// Returns whether it is an emergency call, which is neither counted nor refused.
+pub(crate) fn is_exempt(setup: &CallSetup, view: &View) -> bool {
+    let Some(to) = view.parse_called(&setup.to).filter(E164::is_emergency) else { return false };
+    let trunk = |id: &str| view.trunk(&TrunkId::new(id).ok()?);
+    let from = E164::parse(setup.caller.as_ref().map_or(&setup.from, |caller| &caller.number)).ok();
+    let origin = Origin {
+        source: trunk(&setup.source_trunk),
+        from: from.as_ref(),
+        callee: trunk(&setup.trunk_id),
+    };
+    is_own_emergency(view, &to, origin)
+}
+
 /// Counts the call of the half `key`, or returns the status and the reason of its refusal.
 pub(super) fn admit(
     key: CallKey,
@@ -57,7 +72,7 @@ pub(super) fn admit(
     caps.admit(key.0, Ticket::new(charge.clone(), trunk.clone()), at).map_err(to_refusal)
 }
 
-const fn to_refusal(denial: Denial) -> (Status, Refusal) {
+pub(crate) const fn to_refusal(denial: Denial) -> (Status, Refusal) {
     match denial {
         Denial::Cap => (Status::SERVICE_UNAVAILABLE, Refusal::CapReached),
         Denial::Closed => (Status::FORBIDDEN, Refusal::DestinationClosed),
@@ -86,7 +101,7 @@ impl Turn<'_> {
     pub(super) fn may_pass_on(&mut self, setup: &CallSetup) -> bool {
         let view = &self.resources.view;
         let to = view.parse_called(&setup.to);
-        if to.as_ref().is_some_and(proto::e164::E164::is_emergency) {
+        if is_exempt(setup, view) {
             return true;
         }
         let source = TrunkId::new(&setup.source_trunk).ok().and_then(|id| view.trunk(&id));
@@ -118,14 +133,13 @@ impl Turn<'_> {
 
 impl Call {
     /// Ends a call that may not go on.
-    pub(crate) fn deny(
+    pub(crate) fn refuse(
         &mut self,
-        denial: Denial,
+        (status, refusal): (Status, Refusal),
         resources: &mut Resources,
         hooks: &mut dyn TakeoverHooks,
         now: Instant,
     ) {
-        let (status, refusal) = to_refusal(denial);
         match std::mem::replace(&mut self.state, State::Over) {
             State::Talking(session) => {
                 let turn = &mut Turn { half: &mut self.half, resources, hooks, now };

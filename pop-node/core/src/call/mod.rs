@@ -49,7 +49,7 @@ pub(crate) mod timer;
 mod transfer;
 mod turn;
 
-pub(crate) use cap_check::read as read_charge;
+pub(crate) use cap_check::{is_exempt, read as read_charge, to_refusal};
 pub(crate) use half::{Half, HalfParams};
 pub(crate) use ingress::{EarlyNegotiation, Hunt, Offer, log_unrouted_call};
 pub(crate) use input::{Input, LinkInput, MediaInput, SipInput, TakeoverInput};

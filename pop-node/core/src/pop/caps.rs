@@ -29,7 +29,7 @@ impl Pop {
         let (caps, at) = self.resources.caps_at(now);
         for (key, denial) in caps.handle_timeout(at) {
             let Some(mut call) = self.calls.take(CallKey(key)) else { continue };
-            call.deny(denial, &mut self.resources, &mut self.guard, now);
+            call.refuse(crate::call::to_refusal(denial), &mut self.resources, &mut self.guard, now);
             self.keep(call);
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use proto::control::{Resource, ResourceKey, change, resource, resource_key};
+use proto::control::{AnyObject, Resource, ResourceKey, change, resource, resource_key};
 use proto::id::{PopId, TrunkId};
 use proto::time::Instant;
 
@@ -15,6 +15,7 @@ use crate::view::{View, ViewUpdate};
 pub struct ViewChanges {
     pub trunks: BTreeSet<TrunkId>,
     pops: BTreeSet<PopId>,
+    pub(super) may_revoke_tokens: bool,
 }
 
 impl ViewChanges {
@@ -24,6 +25,7 @@ impl ViewChanges {
         match update {
             ViewUpdate::Snapshot { resources, .. } => {
                 changes.add_all(view);
+                changes.may_revoke_tokens = true;
                 resources.iter().for_each(|resource| changes.add_put(resource));
             }
             ViewUpdate::Event(event) => {
@@ -47,7 +49,7 @@ impl ViewChanges {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.trunks.is_empty() && self.pops.is_empty()
+        self.trunks.is_empty() && self.pops.is_empty() && !self.may_revoke_tokens
     }
 
     fn add_all(&mut self, view: &View) {
@@ -59,6 +61,9 @@ impl ViewChanges {
         match &resource.kind {
             Some(resource::Kind::Trunk(trunk)) => self.trunks.extend(TrunkId::new(&trunk.trunk_id)),
             Some(resource::Kind::Pop(pop)) => self.pops.extend(PopId::new(&pop.pop_id)),
+            Some(resource::Kind::Object(AnyObject { key: Some(key), .. })) => {
+                self.may_revoke_tokens |= key.collection == proto::revoked_users::COLLECTION;
+            }
             _ => {}
         }
     }
@@ -74,7 +79,7 @@ impl ViewChanges {
 
 impl Pop {
     pub(super) fn follow_changes(&mut self, changes: &ViewChanges, now: Instant) {
-        let ViewChanges { trunks, pops } = changes;
+        let ViewChanges { trunks, pops, .. } = changes;
         self.resources.index_addresses(trunks);
         if !trunks.is_empty() {
             self.resources.history.note_trunks_changed();

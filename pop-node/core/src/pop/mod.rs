@@ -153,7 +153,12 @@ impl Pop {
     pub fn handle_view(&mut self, update: ViewUpdate, now: Instant) -> Result<Revision, Gap> {
         let changes = ViewChanges::of(&update, &self.resources.view);
         let touches_caps = caps::touches_caps(&update);
+        let revocations =
+            changes.may_revoke_tokens.then(|| self.resources.view.token_revocations().clone());
         let revision = self.resources.view.apply(update)?;
+        if let Some(old) = revocations {
+            self.follow_revocations(&old, now);
+        }
         if touches_caps {
             self.follow_caps(now);
         }
@@ -169,6 +174,7 @@ impl Pop {
     pub fn restore_view(&mut self, view: View, now: Instant) -> View {
         let old = std::mem::replace(&mut self.resources.view, view);
         self.follow_caps(now);
+        self.follow_revocations(old.token_revocations(), now);
         self.follow_changes(&ViewChanges::between(&old, &self.resources.view), now);
         self.guard.renew();
         self.settle(now);

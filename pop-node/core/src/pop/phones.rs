@@ -3,14 +3,16 @@
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
-use pop_sip::sip::{Flow, Transport};
+use pop_sip::sip::{Flow, Status, Transport};
 use proto::id::{PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
 use super::Pop;
 use crate::call::{Input, TakeoverInput};
 use crate::registrar::Registrar;
+use crate::resources::Refusal;
 use crate::resources::phones::Aor;
+use crate::view::TokenRevocations;
 
 /// A stream that failed is not opened again before.
 const RETRY: Duration = Duration::from_secs(1);
@@ -108,6 +110,30 @@ impl Pop {
         let pops = self.resources.view.pops().map(|(id, _)| id.clone());
         self.resources.phones.relay.interrupted.extend(pops);
         self.review_phones(now);
+    }
+
+    /// Ends the registrations and calls of the users whose tokens were revoked since `old`, but no
+    /// emergency call.
+    pub(super) fn follow_revocations(&mut self, old: &TokenRevocations, now: Instant) {
+        let added = self.resources.view.token_revocations().added_to(old);
+        let users =
+            added.filter_map(|[trunk, user]| Some(Aor::new(&TrunkId::new(trunk).ok()?, user)));
+        for user in Vec::from_iter(users) {
+            self.registrar(now).revisit(&user, None);
+            // A revocation that comes late must spare the calls of a later login.
+            let bindings = self.resources.phones.table.bindings(&user);
+            if bindings.iter().any(|binding| binding.issued_s.is_some()) {
+                continue;
+            }
+            for key in Vec::from_iter(self.resources.index.with_phone(&user)) {
+                let Some(mut call) = self.calls.take(key) else { continue };
+                if !call.half.is_emergency() {
+                    let refusal = (Status::FORBIDDEN, Refusal::TokenRevoked);
+                    call.refuse(refusal, &mut self.resources, &mut self.guard, now);
+                }
+                self.keep(call);
+            }
+        }
     }
 
     pub(super) fn notify_halves_of(&mut self, account: &Aor, now: Instant) {

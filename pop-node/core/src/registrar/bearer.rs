@@ -65,6 +65,8 @@ impl Registrar<'_> {
             Err(TokenError::Expired) if may_lapse => false,
             Err(error) => return Err(refuse_token(request, error, self.resources)),
         };
+        let revocation = claims.check_revocation(self.resources.view.token_revocations());
+        revocation.map_err(|error| refuse_token(request, error, self.resources))?;
         let Some(id) = id.filter(|_| is_served) else {
             let response = plain(request, Status::SERVICE_UNAVAILABLE);
             return Err(name_reason(response, Refusal::NotAllowed));
@@ -109,6 +111,7 @@ pub(super) fn refuse_token(
         TokenError::Expired => Refusal::TokenExpired,
         TokenError::Lifetime => Refusal::TokenLifetime,
         TokenError::Subject => Refusal::TokenSubject,
+        TokenError::Revoked => Refusal::TokenRevoked,
     };
     let parameters = format!(", error=\"invalid_token\", error_description=\"{error}\"");
     name_reason(challenge(request, &parameters, resources), refusal)

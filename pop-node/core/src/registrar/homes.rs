@@ -169,6 +169,7 @@ impl Registrar<'_> {
             is_closed: false,
             is_lapsed: reported.is_lapsed,
             signer: None,
+            issued_s: None,
         })
     }
 }

@@ -89,6 +89,9 @@ impl Registrar<'_> {
         let options = self.resources.account(&name.trunk).and_then(phone::of);
         let keys = || options.into_iter().flat_map(|options| &options.token_keys);
         account.remove(|one| one.signer.is_some_and(|it| keys().all(|key| hash(0, key) != it)));
+        let revocations = self.resources.view.token_revocations();
+        let is_revoked = |issued_s| revocations.covers(name.trunk.as_str(), name.user(), issued_s);
+        account.remove(|one| one.issued_s.is_some_and(is_revoked));
         account.watchers.retain(|_, until| *until > self.now);
         account
     }

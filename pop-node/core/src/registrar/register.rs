@@ -47,6 +47,7 @@ struct Registration {
     /// The token of a browser has expired, or allows no incoming calls.
     is_lapsed: bool,
     signer: Option<u64>,
+    issued_s: Option<u64>,
 }
 
 impl Registration {
@@ -102,6 +103,7 @@ impl Registration {
             removes_all,
             is_lapsed: false,
             signer: token::find_signer(request, &options.token_keys).map(|key| hash(0, key)),
+            issued_s: token::claims_of(request).map(|claims| claims.issued_s()),
         })
     }
 
@@ -342,6 +344,7 @@ impl Registrar<'_> {
             is_closed: false,
             is_lapsed: registration.is_lapsed,
             signer: registration.signer,
+            issued_s: registration.issued_s,
         }
     }
 

@@ -140,7 +140,7 @@ impl Registrar<'_> {
     }
 
     /// Sees what has ended, what is to be adopted and who has to be told; `unsynced` is told in any case.
-    fn revisit(&mut self, name: &Aor, unsynced: Option<&PopId>) {
+    pub(crate) fn revisit(&mut self, name: &Aor, unsynced: Option<&PopId>) {
         if self.resources.phones.table.accounts().contains_key(name) {
             let mut account = self.take(name);
             account.synced.retain(|pop| Some(pop) != unsynced);

@@ -103,6 +103,8 @@ refusals! {
     TokenLifetime = "token_lifetime",
     /// 401: a token cannot be read.
     TokenMalformed = "token_malformed",
+    /// 401: a token was revoked. The calls of its user end with this cause, too.
+    TokenRevoked = "token_revoked",
     /// 401: the subject of a token is no user name.
     TokenSubject = "token_subject",
     /// 401: a token is not signed with ES256.

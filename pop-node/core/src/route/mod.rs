@@ -15,6 +15,7 @@
 //! Deliberately absent: path quality, and whether a trunk is down, which only its own POP knows.
 
 mod apps;
+mod emergency;
 mod floor;
 mod homes;
 mod order;
@@ -28,6 +29,7 @@ mod transit;
 
 pub use apps::Target;
 pub(crate) use apps::{NODES_MAX, rank_nodes};
+pub(crate) use emergency::{Origin, is_own_emergency};
 pub use floor::{Demotion, Shortfall};
 pub(crate) use homes::homes_of;
 pub(crate) use permission::{is_routed, may_leave};

@@ -1,6 +1,6 @@
 //! Login tokens of browsers and agents: ES256 JWTs (RFC 7519) whose audience is a browser trunk.
 //!
-//! Deliberately left out: other algorithms, and revocation. A token lasts a day at most.
+//! Deliberately left out: other algorithms. A token lasts a day at most, and callers check revocations.
 
 #[cfg(test)]
 pub(crate) mod tests;
@@ -12,7 +12,9 @@ use pop_sip::sip::{HeaderName, Request};
 use proto::control::Trunk;
 use proto::e164::E164;
 use proto::profile::phone;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use crate::view::TokenRevocations;
 
 pub const BYTES_MAX: usize = 4 << 10;
 const LIFETIME_MAX_S: u64 = 24 * 3_600;
@@ -28,6 +30,9 @@ pub struct Claims {
     pub exp: u64,
     #[serde(default)]
     pub nbf: u64,
+    /// 0 if it is missing.
+    #[serde(default, deserialize_with = "read_time_or_zero")]
+    pub iat: u64,
     /// Prefixes of the numbers that the user may call.
     #[serde(default)]
     pub dial: Vec<String>,
@@ -49,7 +54,23 @@ pub struct Claims {
     pub mask: bool,
 }
 
+/// Released versions accept any `iat`, because they ignore it.
+fn read_time_or_zero<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D::Error> {
+    Ok(serde_json::Value::deserialize(deserializer)?.as_f64().unwrap_or_default() as u64)
+}
+
 impl Claims {
+    /// Without a plausible `iat`, this is the earliest time at which the token was valid.
+    pub fn issued_s(&self) -> u64 {
+        let earliest = self.exp.saturating_sub(LIFETIME_MAX_S + CLOCK_SKEW_S);
+        if (1..=self.exp).contains(&self.iat) { self.iat } else { earliest }
+    }
+
+    pub fn check_revocation(&self, revocations: &TokenRevocations) -> Result<(), TokenError> {
+        let is_revoked = revocations.covers(&self.aud, &self.sub, self.issued_s());
+        if is_revoked { Err(TokenError::Revoked) } else { Ok(()) }
+    }
+
     /// A prefix may lack its `+`, and `+` alone covers all numbers.
     pub fn may_dial(&self, to: &E164) -> bool {
         let mut prefixes = self.dial.iter().filter(|prefix| !prefix.is_empty());
@@ -83,6 +104,8 @@ pub enum TokenError {
     Lifetime,
     #[error("the token's sub must be 1 to 64 letters, digits, dots, hyphens or underscores")]
     Subject,
+    #[error("the token was revoked")]
+    Revoked,
 }
 
 impl TokenError {
@@ -95,6 +118,7 @@ impl TokenError {
             Self::Expired => "token_expired",
             Self::Lifetime => "token_lifetime",
             Self::Subject => "token_subject",
+            Self::Revoked => "token_revoked",
         }
     }
 }

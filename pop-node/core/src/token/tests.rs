@@ -112,3 +112,19 @@ proptest::proptest! {
         assert!(check(&token).is_err());
     }
 }
+
+#[test]
+fn any_iat_is_accepted_and_a_missing_one_counts_as_a_day_before_the_expiry() {
+    let day_before = NOW_S - LIFETIME_MAX_S - CLOCK_SKEW_S;
+    for (iat, issued_s) in [
+        ("7", 7),
+        ("7.5", 7),
+        ("null", day_before),
+        ("\"7\"", day_before),
+        ("-1", day_before),
+        ("1800000000000", day_before),
+    ] {
+        let text = format!(r#"{{"aud":"web","sub":"u17","exp":{NOW_S},"iat":{iat}}}"#);
+        assert_eq!(serde_json::from_str::<Claims>(&text).unwrap().issued_s(), issued_s, "{iat}");
+    }
+}

@@ -169,6 +169,7 @@ impl View {
             .chain(self.held.iter().map(ResourceKind::HeldNumbers))
             .chain(self.programs.resources())
             .chain(self.screenings.resources())
+            .chain(self.token_revocations.resources())
             .chain(self.fraud.resources())
     }
 }

@@ -18,6 +18,7 @@ mod numbers;
 mod policy;
 mod prices;
 mod programs;
+mod revoked_users;
 mod screenings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,6 +36,7 @@ use proto::control::{Event, Pop, Resource, Route, Trunk};
 use proto::e164::E164;
 use proto::id::{PopId, Revision, RouteId, TrunkId};
 use proto::revoked::Revoked;
+pub use revoked_users::TokenRevocations;
 
 #[derive(Debug, Clone, PartialEq)]
 pub enum ViewUpdate {
@@ -74,6 +76,7 @@ pub struct View {
     codes: codes::DeclaredCodes,
     programs: programs::Programs,
     screenings: screenings::Screenings,
+    token_revocations: TokenRevocations,
     fraud: fraud::Fraud,
     acl: Acl,
     revoked: Revoked,
@@ -164,6 +167,7 @@ impl View {
             Some(ResourceKind::Object(object)) => {
                 self.programs.put_object(&object);
                 self.screenings.put_object(&object);
+                self.token_revocations.put_object(&object);
             }
             Some(ResourceKind::Grants(grants)) => self.put_grants(grants),
             Some(ResourceKind::Cap(cap)) => _ = self.fraud.caps.insert(cap.cap_id.clone(), cap),
@@ -187,6 +191,7 @@ impl View {
             Some(KeyKind::Object(key)) => {
                 self.programs.remove_object(&key);
                 self.screenings.remove_object(&key);
+                self.token_revocations.remove_object(&key);
                 true
             }
             Some(KeyKind::GrantsOf(tenant)) => self.delete_grants(&tenant),

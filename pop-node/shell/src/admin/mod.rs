@@ -132,7 +132,8 @@ pub async fn serve(listener: TcpListener, page: Arc<Page>) {
         .route("/calls/{*id}", get(get_call))
         .fallback(move || async move { plain(StatusCode::NOT_FOUND, usage) })
         .with_state(page);
-    http::serve(listener, None, Limits::ADMIN, http::get_only(router, "text/plain")).await;
+    let count = crate::telemetry::count_refused_connections("admin");
+    http::serve(listener, None, Limits::ADMIN, http::get_only(router, "text/plain"), count).await;
 }
 
 fn no_answer() -> Response {

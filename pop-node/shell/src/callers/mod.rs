@@ -54,6 +54,19 @@ pub(crate) fn problems(config: &Config) -> Vec<String> {
     errors.into_iter().flatten().map(|error| format!("{error:#}")).collect()
 }
 
+/// A list whose signer has changed must keep no POP from starting. The doctor reports it after the first reload.
+fn load_first_trust(stir: &StirConfig) -> Result<Trust> {
+    Trust::load(stir).or_else(|error| {
+        if !error.is::<trust::WrongSigner>() {
+            return Err(error);
+        }
+        tracing::error!("starting without revocation lists: {error:#}");
+        let mut stir = stir.clone();
+        stir.revocation_lists.clear();
+        Trust::load(&stir)
+    })
+}
+
 fn load_key(stir: &StirConfig) -> Result<Option<SigningKey>> {
     let given = stir.key.as_ref().zip(stir.certificate_url.as_ref());
     given.map(|(path, url)| SigningKey::load(path, url)).transpose()
@@ -74,7 +87,7 @@ impl Callers {
             certificates: CertificateClient::new(&stir.reach),
             reputation: config.reputation.as_ref().map(ReputationClient::new).transpose()?,
             reputation_requests: Semaphore::new(REPUTATION_REQUESTS_MAX),
-            trust: Mutex::new(Arc::new(Trust::load(&stir)?)),
+            trust: Mutex::new(Arc::new(load_first_trust(&stir)?)),
             signaling: signaling.clone(),
             facts: Mutex::default(),
             stir,

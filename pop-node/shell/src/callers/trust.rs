@@ -1,7 +1,7 @@
 //! Validates the certificates of STIR signers against the configured trust anchors and revocation lists.
 //!
-//! A revocation list is trusted as a file of the operator's. Its signature is not checked, because SHAKEN's
-//! list is an indirect one, whose signer is no CA (ATIS-1000080).
+//! SHAKEN's revocation list is an indirect one, whose signer is no CA (ATIS-1000080). So the operator names
+//! the signer's certificate, and only its key counts.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -30,6 +30,10 @@ pub(super) struct Trust {
     /// When each list is due to be replaced, in Unix seconds.
     pub(super) next_updates: Vec<(PathBuf, i64)>,
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error("no certificate in revocation_signers has signed it")]
+pub(super) struct WrongSigner;
 
 /// RFC 8226 defines no key purpose.
 struct AnyPurpose;
@@ -85,6 +89,13 @@ fn read_numbers(extension: &[u8]) -> Vec<RangeInclusive<u64>> {
     children(extension).take(1).flat_map(|list| children(list.data)).filter_map(read).collect()
 }
 
+fn is_signed_by(list: &CertificateRevocationList<'_>, signer: &CertificateDer<'_>) -> bool {
+    let Ok(signer) = EndEntityCert::try_from(signer) else { return false };
+    let signed = list.tbs_cert_list.as_ref();
+    let mut algorithms = webpki::ALL_VERIFICATION_ALGS.iter();
+    algorithms.any(|one| signer.verify_signature(*one, signed, &list.signature_value.data).is_ok())
+}
+
 /// Reads the first certificate of a file, without validating it.
 pub(super) fn read_leaf(file: &[u8]) -> Option<Certificate> {
     let chain = read_objects::<CertificateDer<'_>>(file).ok()?;
@@ -104,9 +115,15 @@ impl Trust {
                 format!("[stir] trust_anchors {} must hold root certificates", path.display())
             })?;
         }
+        let mut signers = Vec::new();
+        for path in &config.revocation_signers {
+            signers.extend(read_file::<CertificateDer<'_>>(path).with_context(|| {
+                format!("[stir] revocation_signers {} must hold certificates", path.display())
+            })?);
+        }
         for path in &config.revocation_lists {
-            trust.add_revoked(path).with_context(|| {
-                format!("[stir] revocation_lists {} must hold CRLs", path.display())
+            trust.add_revoked(path, &signers).with_context(|| {
+                format!("[stir] revocation_lists {} must hold valid CRLs", path.display())
             })?;
         }
         Ok(trust)
@@ -119,11 +136,15 @@ impl Trust {
         Ok(())
     }
 
-    fn add_revoked(&mut self, path: &Path) -> Result<()> {
+    fn add_revoked(&mut self, path: &Path, signers: &[CertificateDer<'_>]) -> Result<()> {
         const DIRECTORY_NAME: u32 = 4;
         for der in read_file::<CertificateRevocationListDer<'_>>(path)? {
             let (_, list) =
                 CertificateRevocationList::from_der(&der).map_err(|why| anyhow!("{why}"))?;
+            ensure!(
+                signers.is_empty() || signers.iter().any(|signer| is_signed_by(&list, signer)),
+                WrongSigner
+            );
             let mut issuer = list.issuer().as_raw();
             for entry in list.iter_revoked_certificates() {
                 // The issuer of an entry is also that of the following ones (RFC 5280 §5.3.3).
@@ -178,6 +199,34 @@ impl Trust {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_revocation_list_needs_the_signature_of_a_named_signer() {
+        let dir = tempfile::tempdir().unwrap();
+        let script = "printf '[ca]\\ndefault_ca=x\\n[x]\\ndatabase=index\\n' > ca.cnf; touch index
+            new() { openssl req -x509 -nodes -subj /CN=pa -keyout $1.key -out $1.pem -newkey $2 $3 $4
+              openssl ca -config ca.cnf -gencrl -crldays 1 -md sha256 -cert $1.pem -keyfile $1.key -out $1.crl; }
+            new rsa rsa:2048; new ec ec -pkeyopt ec_paramgen_curve:P-256
+            new forged ec -pkeyopt ec_paramgen_curve:P-256; cat ec.crl forged.crl > both.crl";
+        let mut shell = std::process::Command::new("sh");
+        let made = shell.args(["-ec", script]).current_dir(&dir).output().unwrap();
+        assert!(made.status.success(), "{made:?}");
+        let load = |list: &str, signers: &[&str]| {
+            let mut config = StirConfig::default();
+            config.revocation_lists = vec![dir.path().join(list)];
+            config.revocation_signers = signers.iter().map(|it| dir.path().join(it)).collect();
+            assert!(super::super::load_first_trust(&config).is_ok() || signers == ["ec.crl"]);
+            Trust::load(&config).map(drop).map_err(|error| format!("{error:#}"))
+        };
+        for list in ["rsa.crl", "ec.crl"] {
+            assert_eq!(load(list, &["rsa.pem", "ec.pem"]), Ok(()));
+        }
+        for list in ["forged.crl", "both.crl", "rsa.crl"] {
+            assert!(load(list, &["ec.pem"]).unwrap_err().ends_with("has signed it"), "{list}");
+            assert_eq!(load(list, &[]), Ok(()));
+        }
+        assert!(load("ec.crl", &["ec.crl"]).unwrap_err().contains("must hold certificates"));
+    }
 
     #[test]
     fn a_tn_auth_list_has_codes_ranges_and_numbers() {

@@ -36,6 +36,7 @@ fn files(config: &Config) -> Vec<(&'static str, PathBuf)> {
     stir.key.iter().for_each(|file| add("[stir] key", file));
     stir.trust_anchors.iter().for_each(|file| add("[stir] trust_anchors", file));
     stir.revocation_lists.iter().for_each(|file| add("[stir] revocation_lists", file));
+    stir.revocation_signers.iter().for_each(|file| add("[stir] revocation_signers", file));
     for file in config.reputation.iter().filter_map(|one| one.token_file.as_ref()) {
         add("[reputation] token_file", file);
     }

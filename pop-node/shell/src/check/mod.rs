@@ -84,12 +84,20 @@ pub fn check(config: &Config, wall: SystemTime) -> Findings {
     findings.notes.extend(half_advertised(config));
     findings.notes.extend(missing_media_family(config));
     findings.notes.extend(forgeable_trunks(config));
+    findings.notes.extend(unchecked_revocation_lists(config));
     findings.notes.extend(control(config));
     findings.notes.extend(heir(config));
     findings.notes.extend(machine(config));
     findings.notes.extend(outbox::notes(&config.outbox, &config.data_dir));
     findings.notes.extend(config.inherit.iter().flat_map(inherited));
     findings
+}
+
+fn unchecked_revocation_lists(config: &Config) -> Option<String> {
+    let stir = &config.stir;
+    let note = "the signatures of [stir] revocation_lists are not checked: name the certificate of \
+                their signer in revocation_signers";
+    (!stir.revocation_lists.is_empty() && stir.revocation_signers.is_empty()).then(|| note.into())
 }
 
 /// Runs those rules of `meshctl doctor` that need no calls. Cores are judged since the machine started.

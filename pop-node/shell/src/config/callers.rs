@@ -17,6 +17,8 @@ pub struct StirConfig {
     /// Without any, nothing is verified.
     pub trust_anchors: Vec<PathBuf>,
     pub revocation_lists: Vec<PathBuf>,
+    /// Certificates, one of which must have signed each revocation list. Without any, lists are not checked.
+    pub revocation_signers: Vec<PathBuf>,
     /// Private addresses and blocks from which certificates may be fetched, also by HTTP and on any port.
     pub reach: Vec<String>,
     timeout_ms: Option<u64>,

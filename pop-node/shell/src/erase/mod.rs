@@ -29,7 +29,14 @@ const UNREAD_MAX: usize = 100;
 pub struct Eraser {
     data_dir: PathBuf,
     outbox: Outbox,
+    store: Option<Arc<dyn Store>>,
     jobs: VecDeque<Job>,
+}
+
+/// Data of a node that is not in JSON lines.
+pub trait Store: Send + Sync {
+    /// Adds the items that have the number to the report, and deletes them unless it only finds. It may block.
+    fn erase(&self, target: &Target, only_finds: bool, report: &mut Report);
 }
 
 struct Job {
@@ -40,7 +47,17 @@ struct Job {
 
 impl Eraser {
     pub fn new(data_dir: &Path, outbox: &Outbox) -> Self {
-        Self { data_dir: data_dir.to_owned(), outbox: outbox.clone(), jobs: VecDeque::new() }
+        Self {
+            data_dir: data_dir.to_owned(),
+            outbox: outbox.clone(),
+            store: None,
+            jobs: VecDeque::new(),
+        }
+    }
+
+    #[must_use]
+    pub fn with(self, store: Arc<dyn Store>) -> Self {
+        Self { store: Some(store), ..self }
     }
 
     pub(crate) fn data_dir(&self) -> PathBuf {
@@ -84,11 +101,15 @@ impl Eraser {
         let job = Job { key, report: Arc::default() };
         let dir = self.data_dir.clone();
         let outbox = self.outbox.clone();
+        let store = self.store.clone();
         let report = job.report.clone();
         let only_finds = wanted.validate_only;
         let started = std::thread::Builder::new().name("erase".into()).spawn(move || {
-            let found =
+            let mut found =
                 if only_finds { find(&dir, &target) } else { erase(&dir, &outbox, &target) };
+            if let Some(store) = store {
+                store.erase(&target, only_finds, &mut found);
+            }
             report.get_or_init(|| serde_json::json!(found).to_string());
         });
         started.map_err(|error| error.to_string())?;
@@ -97,13 +118,20 @@ impl Eraser {
     }
 }
 
-struct Target {
+#[derive(Clone)]
+pub struct Target {
     number: E164,
     /// Only lines with one of these fields count. `None`: all do.
     scope: Option<Vec<String>>,
 }
 
 impl Target {
+    /// Returns whether the number is a party in a JSON object with `app`, `from` and `to`.
+    pub fn matches(&self, object: &serde_json::Value) -> bool {
+        let mut line = object.to_string().into_bytes();
+        self.covers(&line) && mask::mask(&mut line, &self.number).is_some()
+    }
+
     fn covers(&self, line: &[u8]) -> bool {
         let has = |field: &String| String::from_utf8_lossy(line).contains(field);
         self.scope.as_ref().is_none_or(|fields| fields.iter().any(has))
@@ -111,14 +139,14 @@ impl Target {
 }
 
 #[derive(Debug, Default, Serialize)]
-struct Report {
+pub struct Report {
     files: u64,
     /// The number of lines that had the number; the next field counts those that still have it.
-    records: u64,
-    left: u64,
+    pub records: u64,
+    pub left: u64,
     calls: BTreeSet<String>,
     /// What may contain the number but could not be processed, and why.
-    unread: BTreeSet<String>,
+    pub unread: BTreeSet<String>,
 }
 
 fn find(dir: &Path, target: &Target) -> Report {

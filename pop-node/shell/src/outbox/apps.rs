@@ -28,6 +28,7 @@ pub(super) struct Destination {
     tenant: String,
     url: String,
     secrets: Vec<String>,
+    app_secrets: Vec<String>,
     reach: Vec<String>,
 }
 
@@ -83,6 +84,7 @@ impl AppQueues {
             tenant: app.tenant.clone(),
             url: app.events_url.clone(),
             secrets: app.event_secrets.clone(),
+            app_secrets: app.secrets.clone(),
             reach: app.reach.clone(),
         };
         let apps = view.apps().filter(|app| !app.events_url.is_empty());
@@ -184,7 +186,12 @@ impl AppSink {
             _ => {
                 let reach =
                     Reach { entries: &wanted.reach, urls: std::slice::from_ref(&wanted.url) };
-                Webhook::of_app(wanted.url.parse()?, &wanted.secrets, reach)
+                Webhook::of_app(
+                    wanted.url.parse()?,
+                    &wanted.secrets,
+                    wanted.app_secrets.clone(),
+                    reach,
+                )
             }
         };
         self.current.insert((wanted, webhook)).1.post(events).await

@@ -9,7 +9,7 @@ use http_body_util::{BodyExt as _, Limited};
 use hyper::http::response::Parts;
 use hyper::{Request, Uri};
 use mesh_storage::http::Reach;
-use mesh_storage::http::signature::{SECRET_BYTES_MIN, key, sign};
+use mesh_storage::http::signature::{NODE_HEADER, SECRET_BYTES_MIN, key, sign, sign_as_node};
 use object_store::client::{HttpClient, HttpRequest, HttpRequestBody};
 use tokio::task::JoinSet;
 
@@ -35,6 +35,8 @@ enum Secrets {
 pub(super) struct Webhook {
     url: Uri,
     secrets: Secrets,
+    /// Only an application node has them.
+    app_secrets: Vec<String>,
     content_type: &'static str,
     client: HttpClient,
 }
@@ -44,15 +46,22 @@ impl Webhook {
         Self {
             url: url.clone(),
             secrets: Secrets::File(secret_file.to_owned()),
+            app_secrets: Vec::new(),
             content_type,
             client: mesh_storage::http::client(REQUEST_TIMEOUT),
         }
     }
 
-    pub(super) fn of_app(url: Uri, secrets: &[String], reach: Reach<'_>) -> Self {
+    pub(super) fn of_app(
+        url: Uri,
+        secrets: &[String],
+        app_secrets: Vec<String>,
+        reach: Reach<'_>,
+    ) -> Self {
         Self {
             url,
             secrets: Secrets::Keys(secrets.iter().filter_map(|secret| key(secret)).collect()),
+            app_secrets,
             content_type: CONTENT_TYPES[0],
             client: mesh_storage::http::client_within(REQUEST_TIMEOUT, reach),
         }
@@ -66,13 +75,17 @@ impl Webhook {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_secs();
         let mut posts = JoinSet::new();
         for event in events {
-            let request = Request::post(&self.url)
+            let mut request = Request::post(&self.url)
                 .header("content-type", self.content_type)
                 .header("user-agent", "Voxmesh")
                 .header("webhook-id", &event.id)
                 .header("webhook-timestamp", now)
-                .header("webhook-signature", sign(&keys, &event.id, now, &event.line))
-                .body(HttpRequestBody::from(event.line.clone()))?;
+                .header("webhook-signature", sign(&keys, &event.id, now, &event.line));
+            if !self.app_secrets.is_empty() {
+                let signature = sign_as_node(&self.app_secrets, now, &event.line);
+                request = request.header(NODE_HEADER, signature);
+            }
+            let request = request.body(HttpRequestBody::from(event.line.clone()))?;
             let client = self.client.clone();
             let event = event.clone();
             posts.spawn(async move { (event, send(&client, request).await) });

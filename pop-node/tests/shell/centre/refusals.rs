@@ -89,6 +89,29 @@ async fn a_full_node_refuses_sockets_until_a_silent_one_is_closed() {
 }
 
 #[tokio::test]
+async fn sockets_that_do_not_log_in_are_limited_for_each_address_behind_the_proxy() {
+    use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
+
+    let mesh = Mesh::start(8, 1, "centre_max_sockets = 64");
+    let open = async |address: &str| {
+        let mut request = "ws://node/centre/v1".into_client_request().unwrap();
+        request.headers_mut().insert("x-forwarded-for", address.parse().unwrap());
+        let opened = tokio_tungstenite::client_async(request, mesh.tcp(0, PORT).await).await;
+        opened.map(|(socket, _)| Client(socket))
+    };
+    let mut held =
+        futures_util::future::try_join_all([(); 8].map(|()| open("192.0.2.1"))).await.unwrap();
+    let Err(Error::Http(response)) = open("192.0.2.1").await else { panic!("it was accepted") };
+    assert_eq!(response.status(), 429);
+    open("192.0.2.2").await.unwrap();
+
+    held[0].send(json!({ "type": "hello", "token": mesh.token(json!({})) })).await;
+    held[0].expect("ok").await;
+    futures_util::future::try_join_all([(); 20].map(|()| open("192.0.2.1"))).await.unwrap();
+    mesh.await_refusals("address_limit", 1).await;
+}
+
+#[tokio::test]
 async fn one_tenant_cannot_take_the_last_sockets_of_a_node() {
     let mesh = Mesh::start(7, 1, "centre_max_sockets = 9");
     let mut own = Vec::new();

@@ -1,6 +1,6 @@
 use std::path::PathBuf;
 
-use super::requests::request;
+use super::requests::{request, untimed};
 use super::*;
 
 fn voicemail(url: &Url) -> Job {
@@ -47,14 +47,15 @@ async fn a_callback_and_a_voicemail_outlast_their_node_without_secrets_on_disk()
         until("it is saved", || saved().iter().any(is_json)).await;
         for file in saved() {
             let text = String::from_utf8_lossy(&std::fs::read(file).unwrap()).into_owned();
-            assert!(!text.contains("hidden") && !text.contains("secret"), "{text}");
+            let readable = ["hidden", "secret", "+49 ", "WAVE"].map(|word| text.contains(word));
+            assert_eq!(readable, [false; 4], "{text}");
         }
         assert_eq!(app.requests().len(), 2);
 
         let node = Node::with_data(access, data_dir, Path::new("unused"), "");
         until("it is sent again", || app.requests().len() == 3).await;
         let requests = app.requests();
-        assert_eq!(requests[1], requests[2]);
+        assert_eq!(untimed(&requests[1]), untimed(&requests[2]));
         assert!(requests[2].contains(body) && requests[2].contains("cookie: id=hidden"));
         until("its files are gone", || node.pending().is_empty()).await;
         assert!(node.undelivered().is_empty());
@@ -68,7 +69,7 @@ async fn a_refused_or_redirected_voicemail_is_uploaded_again() {
         let mut node = Node::plain(&app.url);
         node.start(JobId(1), voicemail(&app.url));
         until("a second request", || app.requests().len() == 2).await;
-        assert_eq!(app.requests()[0], app.requests()[1], "{refusal}");
+        assert_eq!(untimed(&app.requests()[0]), untimed(&app.requests()[1]), "{refusal}");
     }
 }
 
@@ -96,8 +97,65 @@ async fn what_is_given_up_is_counted_and_a_voicemail_is_kept() {
     let failures = pop_shell::facts::of_process(&question).failures;
     assert!(failures.iter().any(|failure| failure.subject == "given-up"), "{failures:?}");
     until("it is kept", || node.undelivered().len() == 2 && node.pending().is_empty()).await;
-    let description = std::fs::read_to_string(&node.undelivered()[0]).unwrap();
+    let target = node.data_dir.path().join("exported");
+    let outcomes = app_shell::jobs::export_voicemail(node.data_dir.path(), &target).unwrap();
+    assert!(matches!(outcomes[..], [(_, Ok(()))]), "{outcomes:?}");
+    let exported = files(target);
+    let description = std::fs::read_to_string(&exported[0]).unwrap();
     assert!(description.contains(r#""from":"+49 ü""#), "{description}");
+    assert!(std::fs::read(&exported[1]).unwrap().starts_with(b"RIFF"));
+}
+
+#[tokio::test]
+async fn an_erasure_deletes_a_callers_callbacks_and_voicemail_and_no_others() {
+    const CALLERS: [&str; 2] = ["+493023125001", "+493023125002"];
+    let app = Server::start(vec![answer("503 X", ""); 99]).await;
+    let mut node = Node::plain(&app.url);
+    node.access.app = "line".into();
+    let old = node.data_dir.path().join("callbacks/undelivered");
+    for (number, caller) in CALLERS.into_iter().enumerate() {
+        let params = vec![("From".into(), caller.into())];
+        let request = app_core::job::Request { params, ..request(&app.url) };
+        let long = Job::Deliver(request.clone(), vec![0; 4096 * 16_000].into());
+        if number == 0 {
+            node.work(long).await.unwrap_err();
+        }
+        node.start(JobId(1), Job::Notify(request.clone()));
+        node.start(JobId(2), Job::Deliver(request, vec![0; 2].into()));
+        // As 0.3.0 has left it.
+        let description = serde_json::json!({ "app": "line", "from": caller, "request": "" });
+        std::fs::create_dir_all(&old).unwrap();
+        std::fs::write(old.join(format!("1-{number}.wav")), "RIFF").unwrap();
+        std::fs::write(old.join(format!("1-{number}.json")), description.to_string()).unwrap();
+    }
+    until("all are saved", || (node.pending().len(), node.undelivered().len()) == (6, 6)).await;
+
+    let eraser = pop_shell::erase::Eraser::new(node.data_dir.path(), &<_>::default());
+    let mut eraser = eraser.with(node.store.clone());
+    let mut erase = async |app: &str, validate_only| {
+        let (erasure_id, e164) = (app.into(), CALLERS[0].into());
+        let erasure =
+            Some(proto::control::Erasure { erasure_id, e164, validate_only, begin: true });
+        let wanted =
+            proto::control::TenantErasure { erasure, app_ids: vec![app.into()], ..<_>::default() };
+        loop {
+            let document = eraser.answer_for_tenant(&wanted).unwrap().document;
+            if let Ok(report) = serde_json::from_str::<serde_json::Value>(&document) {
+                assert_eq!(report["unread"], serde_json::json!([]));
+                return [&report["records"], &report["left"]].map(|count| count.as_u64().unwrap());
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    assert_eq!(erase("rival", false).await, [0, 0]);
+    assert_eq!(erase("line", true).await, [4, 4]);
+    assert_eq!(erase("line", false).await, [4, 0]);
+    assert_eq!((node.pending().len(), node.undelivered().len()), (3, 2));
+    let sent = |caller: &str| app.requests().iter().filter(|it| it.contains(&caller[1..])).count();
+    until("the next retries", || sent(CALLERS[1]) >= 4).await;
+    let before = sent(CALLERS[0]);
+    until("further retries", || sent(CALLERS[1]) >= 6).await;
+    assert_eq!(sent(CALLERS[0]), before);
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use app_core::job::{Fault, Job, JobId, Reason, Report};
-use app_shell::jobs::{Access, Callbacks, FindApp, JobReport, Jobs, Settings};
+use app_shell::jobs::{Access, Callbacks, FindApp, JobReport, Jobs, STREAM_BYTES_MAX, Settings};
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
@@ -26,6 +26,7 @@ struct Node {
     access: Access,
     program: u64,
     data_dir: TempDir,
+    store: Arc<dyn pop_shell::erase::Store>,
 }
 
 impl Node {
@@ -40,18 +41,35 @@ impl Node {
     }
 
     fn with_data(access: Access, data_dir: TempDir, directory: &Path, speech: &str) -> Self {
+        Self::with_memory(access, data_dir, directory, speech, STREAM_BYTES_MAX)
+    }
+
+    fn with_memory(
+        access: Access,
+        data_dir: TempDir,
+        directory: &Path,
+        speech: &str,
+        stream_bytes_max: usize,
+    ) -> Self {
         let speech = toml::from_str(speech).unwrap();
         let cache = directory.join("cache");
         let known = Arc::new(access.clone());
         let find_app: FindApp =
             Box::new(move |_| Box::pin(std::future::ready(Some(known.clone()))));
         let callbacks = Callbacks::open(data_dir.path(), find_app).unwrap();
+        let store = callbacks.store();
         let recordings = app_shell::jobs::Recordings::new(Vec::new());
         let (jobs, reports) = Jobs::new(
-            Settings { speech, recordings, prompts: Some(directory.into()), cache },
+            Settings {
+                speech,
+                recordings,
+                prompts: Some(directory.into()),
+                cache,
+                stream_bytes_max,
+            },
             callbacks,
         );
-        Self { jobs, reports, access, program: 0, data_dir }
+        Self { jobs, reports, access, program: 0, data_dir, store }
     }
 
     fn plain(url: &Url) -> Self {

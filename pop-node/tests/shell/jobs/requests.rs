@@ -15,6 +15,11 @@ pub(super) fn request(url: &Url) -> Request {
     }
 }
 
+/// Leaves out the signature that has the time of the attempt.
+pub(super) fn untimed(request: &str) -> Vec<&str> {
+    request.lines().filter(|line| !line.starts_with("voxmesh-signature")).collect()
+}
+
 #[tokio::test]
 async fn a_failure_that_may_pass_is_tried_once_more_under_the_same_key() {
     for (statuses, outcome) in [
@@ -33,7 +38,11 @@ async fn a_failure_that_may_pass_is_tried_once_more_under_the_same_key() {
         for part in ["idempotency-key: CA1-7", "Basic bWU6cEBzcw==", "\r\n\r\nFrom=%2B49+%C3%BC"] {
             assert!(first.contains(part), "{first}");
         }
-        assert_eq!(server.requests(), vec![first; statuses.len()]);
+        let all = server.requests();
+        assert_eq!(
+            Vec::from_iter(all.iter().map(|it| untimed(it))),
+            vec![untimed(&first); statuses.len()]
+        );
     }
 }
 
@@ -127,6 +136,11 @@ fn assert_is_signed(request: &str, server: &Url, target: &str) {
     let signature = STANDARD.encode(hmac::sign(&key, signed.as_bytes()));
     assert!(request.starts_with(&format!("POST {target} HTTP")), "{request}");
     assert!(request.contains(&format!("x-twilio-signature: {signature}\r")), "{request}");
+    let timed = request.lines().find_map(|line| line.strip_prefix("voxmesh-signature: t="));
+    let (time, tag) = timed.unwrap().split_once(",v1=").unwrap();
+    assert!(time.parse::<u64>().unwrap().abs_diff(pop_shell::clock::unix_ms() / 1_000) < 120);
+    let key = hmac::Key::new(hmac::HMAC_SHA256, b"secret");
+    assert_eq!(tag, STANDARD.encode(hmac::sign(&key, format!("{time}.{signed}").as_bytes())));
 }
 
 #[tokio::test]

@@ -87,6 +87,44 @@ async fn a_bot_that_is_far_ahead_is_held_back_and_loses_nothing() {
 }
 
 #[tokio::test]
+async fn bots_share_the_memory_of_a_node_and_each_keeps_playing_without_it() {
+    const SHARED: usize = 1 << 20;
+    const ALLOWANCE: usize = 128 << 10;
+    let (listener, url) = listen("ws").await;
+    let access = Node::plain(&url).access;
+    let data_dir = tempfile::tempdir().unwrap();
+    let mut node = Node::with_memory(access, data_dir, Path::new("unused"), "", SHARED);
+    // The bot sends messages of this many samples without a pause.
+    let connect = async |node: &mut Node, id, samples: usize| {
+        node.start(JobId(id), Job::Open(url.clone()));
+        let mut socket = accept_async(listener.accept().await.unwrap().0).await.unwrap();
+        let media = json!({ "event": "media", "media": { "payload": "gICA".repeat(samples / 3) } });
+        tokio::spawn(async move {
+            while socket.send(Message::text(media.to_string())).await.is_ok() {}
+        });
+        assert_eq!(node.next().await, Report::Opened);
+    };
+    let take = async |node: &mut Node, messages: usize| {
+        for _ in 0..messages {
+            assert!(matches!(node.next().await, Report::Message(_)));
+        }
+        let more = tokio::time::timeout(Duration::from_millis(300), node.next()).await;
+        assert!(more.is_err(), "it took more than {messages} messages");
+    };
+    connect(&mut node, 1, 3_000).await;
+    take(&mut node, (SHARED + ALLOWANCE) / 3_000).await;
+    connect(&mut node, 2, 3_000).await;
+    let left = (SHARED + ALLOWANCE) % 3_000;
+    take(&mut node, (left + ALLOWANCE) / 3_000).await;
+    node.start(JobId(2), Job::Release(30_000));
+    take(&mut node, 10).await;
+
+    connect(&mut node, 3, 600_000).await;
+    let Report::Failed(fault) = node.next().await else { panic!("the message was read") };
+    assert!(fault.detail.contains("no memory"), "{fault}");
+}
+
+#[tokio::test]
 async fn a_clear_behind_five_minutes_of_sound_is_read_at_once() {
     const SAMPLES: usize = 300 * 8000;
     let (listener, url) = listen("ws").await;

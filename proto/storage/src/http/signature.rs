@@ -1,4 +1,4 @@
-//! Signatures of the Standard Webhooks specification.
+//! Signatures of the Standard Webhooks specification, and the one that application nodes add.
 
 use aws_lc_rs::hmac;
 use base64::Engine as _;
@@ -29,4 +29,31 @@ pub fn verify(keys: &[hmac::Key], id: &str, timestamp: u64, body: &[u8], header:
     let content = content(id, timestamp, body);
     let tags = header.split(' ').filter_map(|one| STANDARD.decode(one.strip_prefix("v1,")?).ok());
     tags.take(4).any(|tag| keys.iter().any(|key| hmac::verify(key, &content, &tag).is_ok()))
+}
+
+/// Its key is the app's own secret, which POPs lack.
+pub const NODE_HEADER: &str = "voxmesh-signature";
+
+fn node_content(timestamp: u64, content: &[u8]) -> Vec<u8> {
+    [format!("{timestamp}.").as_bytes(), content].concat()
+}
+
+/// Returns the value of [`NODE_HEADER`].
+pub fn sign_as_node(secrets: &[String], timestamp: u64, content: &[u8]) -> String {
+    let content = node_content(timestamp, content);
+    let keys = secrets.iter().map(|secret| hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()));
+    let tags = keys.map(|key| format!(",v1={}", STANDARD.encode(hmac::sign(&key, &content))));
+    format!("t={timestamp}{}", String::from_iter(tags))
+}
+
+/// Returns the timestamp of a [`NODE_HEADER`] that one of the secrets has made. The caller checks its age.
+pub fn verify_node(secrets: &[String], content: &[u8], header: &str) -> Option<u64> {
+    let mut fields = header.split(',');
+    let timestamp = fields.next()?.strip_prefix("t=")?.parse().ok()?;
+    let content = node_content(timestamp, content);
+    let tags = fields.filter_map(|field| STANDARD.decode(field.strip_prefix("v1=")?).ok());
+    let keys = secrets.iter().map(|secret| hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()));
+    let is_valid =
+        |tag: Vec<u8>| keys.clone().any(|key| hmac::verify(&key, &content, &tag).is_ok());
+    tags.take(4).any(is_valid).then_some(timestamp)
 }

@@ -72,7 +72,7 @@ impl Stage {
         let web = WebServer::start(carrier, Box::new(serve)).await?;
         let (url, dir) = (&web.url, pki.display());
         let table = format!(
-            "[stir]\ntrust_anchors = ['{dir}/root.pem']\nrevocation_lists = ['{dir}/crl.pem']\nreach = ['{carrier}']
+            "[stir]\ntrust_anchors = ['{dir}/root.pem']\nrevocation_lists = ['{dir}/crl.pem']\nrevocation_signers = ['{dir}/root.pem']\nreach = ['{carrier}']
             timeout_ms = 1000\nkey = '{dir}/ours.key'\ncertificate_url = '{url}/ours.pem'"
         );
         configure(&mesh, "fra1", &table)?;

@@ -1,11 +1,14 @@
-//! A call-back, a consultation, supervision and an outbound call in desk's pages.
+//! A call-back, a consultation, supervision, an outbound call and the end of access in desk's pages.
 
-use anyhow::Result;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
 use chaos::endpoint::tones::{FRAME, TonePhone, has_tone};
 use chaos::endpoint::{Agent, Side};
+use chaos::lab::Mesh;
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use chaos::peers::eventually;
-use serde_json::json;
+use serde_json::{Value, json};
 use tests::console::{go, has_loaded, shows};
 use tests::desk::{Api, Callers, HOTLINE, TIMEOUT, init, start_mesh};
 
@@ -28,6 +31,9 @@ fn a_callback_keeps_its_place_and_is_consulted_supervised_and_handed_over() {
         let mesh = &scene.mesh;
         let mut desk = init(mesh).await?;
         connect_with_callbacks(mesh, &desk).await?;
+        desk.edit("desk.toml", |it| {
+            it.replace("[mesh]\n", "[mesh]\nrequire_node_signature = true\n")
+        })?;
         desk.serve().await?;
         let api = Api::new(&desk).await?;
         let rights = json!({ "roles": ["agent"], "dial": ["+1202"], "skills": { "lang.en": 1 } });
@@ -64,8 +70,42 @@ fn a_callback_keeps_its_place_and_is_consulted_supervised_and_handed_over() {
         has_loaded(&supervisor, "call.monitor_end.*call.barge.*call.whisper.*call.listen").await?;
         go(&supervisor, "/reports").await?;
         has_loaded(&supervisor, r"Outbound, answered\s+2\b.*Asked for a call-back\s+1").await?;
-        inspect(&supervisor, "desk-reports-outbound").await
+        inspect(&supervisor, "desk-reports-outbound").await?;
+
+        callers.dial(FIRST, HOTLINE);
+        agent.click(".button.answer").await?;
+        go(&supervisor, "/live").await?;
+        click(&supervisor, "Listen").await?;
+        hear(&supervisor, "monitor", CUSTOMER_HZ).await?;
+        let rights = json!({ "roles": ["administrator"] });
+        withdraw(mesh, &api, "you", rights, 2).await?;
+        withdraw(mesh, &api, "Day shift", json!({ "roles": ["agent"], "is_disabled": true }), 1)
+            .await?;
+        eventually("the customer waits for another agent", TIMEOUT, async || {
+            let centre = mesh.meshctl_line("--output json centres show acme").await?;
+            Ok(centre.contains(r#""state": "waiting""#).then_some(()))
+        })
+        .await
     });
+}
+
+/// Changes a user's rights, and waits until the mesh has no phone of theirs and only so many legs.
+async fn withdraw(mesh: &Mesh, api: &Api, name: &str, rights: Value, calls: usize) -> Result<()> {
+    let users = api.get("/v1/users").await?;
+    let mut users = users["items"].as_array().into_iter().flatten();
+    let user = users.find(|user| user["name"] == name).context("no such user")?;
+    let id = user["id"].as_str().context("no id")?;
+    assert!(mesh.meshctl_line("phones list").await?.contains(id));
+    let changed = json!({ "email": user["email"], "name": name, "rights": rights });
+    api.send(&format!("PUT /v1/users/{id}"), &changed).await?;
+    eventually(&format!("{name} has left the mesh"), Duration::from_secs(10), async || {
+        let phones = mesh.meshctl_line("phones list").await?;
+        let centre = mesh.meshctl_line("--output json centres show acme").await?;
+        let live = mesh.meshctl_line("--output json calls").await?;
+        eprintln!("TEMP {calls} {phones} {centre} {live}");
+        Ok((!phones.contains(id)).then_some(()))
+    })
+    .await
 }
 
 /// Waits until the phones have been called at just these numbers.

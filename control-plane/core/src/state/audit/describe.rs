@@ -38,6 +38,7 @@ fn with_fixed_action(kind: &Kind, outcome: &Outcome) -> (&'static str, String) {
         | Kind::PutRoute(_)
         | Kind::DeleteRoute(_) => topology(kind),
         Kind::RecordFailoverTest(test) => ("test_failover", format!("trunks/{}", test.trunk_id)),
+        Kind::RevokeUser(it) => ("revoke_user", format!("calls/{} {}", it.tenant, it.user)),
         Kind::PutPrices(list) => ("put_prices", format!("trunks/{}", list.trunk_id)),
         Kind::DeletePrices(key) => ("delete_prices", format!("trunks/{}", key.trunk_id)),
         Kind::PutApp(app) => ("put_app", format!("apps/{}", app.app_id)),

@@ -312,6 +312,59 @@ fn a_failed_failover_test_stays_until_its_standby_passes_or_is_excluded() {
     }
 }
 
+fn browser_trunk() -> Kind {
+    Kind::PutTrunk(proto::profile::phone::browser_trunk("web", String::new(), Vec::new()))
+}
+
+fn centre_of(tenant: &str) -> Kind {
+    let centre =
+        proto::control::Centre { tenant: tenant.into(), trunk: "web".into(), ..<_>::default() };
+    Kind::PutObject(centre.to_any())
+}
+
+#[test]
+fn revocations_stay_with_the_centres_trunk_for_two_days_and_never_go_back() {
+    use proto::control::{RevokedUsers, UserRevocation};
+
+    let revoke = |tenant: &str, user: &str, issued_before_s| {
+        Kind::RevokeUser(UserRevocation {
+            tenant: tenant.into(),
+            user: user.into(),
+            issued_before_s,
+        })
+    };
+    let stored = |run: &Run| {
+        let users = run.state.object(&RevokedUsers::key("", "web"))?;
+        let users = <RevokedUsers as prost::Message>::decode(&*users.body).unwrap().issued_before_s;
+        Some(Vec::from_iter(users))
+    };
+    let mut run = with_tenants(&["acme", "other"]);
+    play(&mut run, [(browser_trunk(), None), (centre_of("acme"), None)]);
+    let now_s = run.state.log_time_ms() / 1_000;
+    play(
+        &mut run,
+        [
+            (revoke("other", "u1", now_s), Some(Reason::NotFound)),
+            (revoke("acme", "u1", now_s + 9), None),
+            (revoke("acme", "u1", now_s), None),
+            (revoke("acme", "u2", u64::MAX), None),
+        ],
+    );
+    assert_eq!(stored(&run).unwrap(), [("u1".into(), now_s + 9), ("u2".into(), now_s + 60)]);
+
+    let later_s = now_s + 49 * 3_600 + 30;
+    let _ = run.state.revoke_user(
+        &UserRevocation { tenant: "acme".into(), user: "u3".into(), issued_before_s: later_s },
+        later_s * 1_000,
+        &mut <_>::default(),
+    );
+    assert_eq!(stored(&run).unwrap(), [("u2".into(), now_s + 60), ("u3".into(), later_s)]);
+    let centre =
+        delete_command(proto::control::Centre::key("acme", "acme"), String::new()).unwrap();
+    play(&mut run, [(centre, None), (Kind::DeleteTrunk("web".into()), None)]);
+    assert_eq!(stored(&run), None);
+}
+
 #[test]
 fn a_screening_cannot_send_callers_to_another_tenants_app() {
     use proto::control::{App, Screening};

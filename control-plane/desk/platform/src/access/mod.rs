@@ -120,6 +120,8 @@ impl Principal {
     }
 }
 
+/// Makes open streams check their credentials again.
+pub(crate) const ACCESS_SIGNAL: &str = "access";
 pub(crate) const SESSION_COOKIE: &str = "desk-session";
 
 fn is_https(desk: &Desk) -> bool {

@@ -6,13 +6,15 @@ use anyhow::{Result, ensure};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::ACCESS_SIGNAL;
 use crate::error::{
     check_line, check_name, check_version, conflict, invalid, not_found, read_email,
 };
+use crate::events::publish;
 use crate::ids::UserId;
-use crate::journal;
 use crate::roles::{Role, Scope};
 use crate::store::{Db, args};
+use crate::{Desk, journal};
 
 const USERS_MAX: i64 = 20_000;
 /// Skills and prefixes go into a token of at most 4 KiB.
@@ -31,6 +33,12 @@ pub struct Rights {
     pub is_outsourced: bool,
     pub sees_minors: bool,
     pub is_disabled: bool,
+}
+
+/// What a user's pages were given for these scopes must stop working.
+pub(crate) struct AccessEnded {
+    pub(crate) user: UserId,
+    pub(crate) scopes: BTreeSet<Scope>,
 }
 
 /// How many items of each kind an agent is given at a time.
@@ -63,6 +71,10 @@ impl Rights {
         }
         scopes.extend(self.sees_minors.then_some(Scope::Minors));
         scopes
+    }
+
+    fn usable_scopes(&self) -> BTreeSet<Scope> {
+        if self.is_disabled { BTreeSet::new() } else { self.scopes() }
     }
 
     fn check(&self) -> Result<()> {
@@ -235,7 +247,7 @@ impl UserInput {
     }
 
     /// Creates a user, or replaces the one with this id. Returns the id.
-    pub async fn store(&self, db: &mut Db, id: Option<&str>) -> Result<String> {
+    pub async fn store(&self, desk: &Desk, db: &mut Db, id: Option<&str>) -> Result<String> {
         self.check()?;
         let email = read_email("email", &self.email)?;
         let name = self.name.trim();
@@ -293,6 +305,11 @@ impl UserInput {
         }
         if self.rights.is_disabled {
             db.run("DELETE FROM credential WHERE account_id = $1", args![id]).await?;
+        }
+        let scopes = &stored.rights.usable_scopes() - &self.rights.usable_scopes();
+        if !scopes.is_empty() {
+            db.signal(ACCESS_SIGNAL, "");
+            publish(desk, db, AccessEnded { user: stored.id, scopes }).await?;
         }
         Ok(id.to_owned())
     }

@@ -7,9 +7,10 @@ use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::access::credentials::{Credential, Kind, NewCredential, SESSION_LIFETIME};
-use crate::access::users::User;
-use crate::access::{SESSION_COOKIE, set_cookie};
+use crate::access::users::{AccessEnded, User};
+use crate::access::{ACCESS_SIGNAL, SESSION_COOKIE, set_cookie};
 use crate::error::not_found;
+use crate::events::publish;
 use crate::http::{Api, Context, Done, Empty, Id, List, NoParams, WithCookies};
 use crate::roles::Scope;
 use crate::security::Security;
@@ -70,9 +71,15 @@ pub(super) async fn begin(
 /// Ends a user's sessions and links, except the caller's own session.
 pub(super) async fn end_others(cx: &Context, db: &mut Db, user: &str) -> Result<()> {
     let own = cx.principal.credential.as_ref().map_or("", |session| &session.id);
-    db.run("DELETE FROM credential WHERE account_id = $1 AND id <> $2", args![user, own])
-        .await
-        .map(drop)
+    db.run("DELETE FROM credential WHERE account_id = $1 AND id <> $2", args![user, own]).await?;
+    db.signal(ACCESS_SIGNAL, "");
+    // A revocation at the mesh would also end the call of the caller's own page.
+    match User::find(db, "id", user).await?.filter(|_| cx.principal.id != user) {
+        Some(User { id, rights, .. }) => {
+            publish(cx, db, AccessEnded { user: id, scopes: rights.scopes() }).await
+        }
+        None => Ok(()),
+    }
 }
 
 pub(super) fn routes(api: &mut Api) {
@@ -130,6 +137,7 @@ async fn end_own(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
     let mut db = cx.store.write().await?;
     let sql = "DELETE FROM credential WHERE id = $1 AND account_id = $2";
     ensure!(db.run(sql, args![id, user]).await? > 0, not_found("session"));
+    db.signal(ACCESS_SIGNAL, "");
     cx.commit(db, "logout", user).await
 }
 

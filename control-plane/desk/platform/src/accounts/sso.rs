@@ -116,7 +116,7 @@ async fn log_in(desk: &Desk, claims: &Claims, browser: Browser<'_>) -> Result<St
     let name =
         known.as_ref().map(|user| user.name.as_str()).or(text("name")).unwrap_or(&email).to_owned();
     let id = UserInput { email, name, rights, sms_anywhere: None, version: None }
-        .store(&mut db, known.as_ref().map(|user| &*user.id))
+        .store(desk, &mut db, known.as_ref().map(|user| &*user.id))
         .await?;
     // From now on the provider alone decides who gets in.
     let sql = "UPDATE account SET oidc_subject = $2, password = NULL, totp = NULL \

@@ -74,5 +74,6 @@ async fn create(cx: Context, _: NoParams, token: NewToken) -> Result<Secret> {
 async fn revoke(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
     let mut db = cx.store.write().await?;
     ensure!(revoke_token(&mut db, &id).await?, not_found("token"));
+    db.signal(crate::access::ACCESS_SIGNAL, "");
     cx.commit(db, "token.revoke", &id).await
 }

@@ -73,14 +73,14 @@ async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<User>> {
 
 async fn create(cx: Context, _: NoParams, user: UserInput) -> Result<Done> {
     let mut db = cx.store.write().await?;
-    let id = user.store(&mut db, None).await?;
+    let id = user.store(&cx, &mut db, None).await?;
     cx.commit(db, "user.create", &id).await
 }
 
 async fn replace(cx: Context, Id { id }: Id, user: UserInput) -> Result<Done> {
     let mut db = cx.store.write().await?;
     let was_disabled = User::find(&mut db, "id", &id).await?.map(|it| it.rights.is_disabled);
-    user.store(&mut db, Some(&id)).await?;
+    user.store(&cx, &mut db, Some(&id)).await?;
     if was_disabled != Some(user.rights.is_disabled) {
         let action = if user.rights.is_disabled { "user.disable" } else { "user.enable" };
         audit::add_from(&mut db, &cx.client_address, [&cx.principal.id, action, &id]).await?;

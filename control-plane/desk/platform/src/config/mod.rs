@@ -85,6 +85,9 @@ pub struct Mesh {
     pub signing_key: PathBuf,
     /// The secrets of the tenant's apps, one on each line.
     pub secret_file: PathBuf,
+    /// Application nodes of 0.3.0 do not send it.
+    #[serde(default)]
+    pub require_node_signature: bool,
     pub pops: Vec<String>,
     pub centre: Vec<String>,
     /// The centre sockets that desk itself uses, if it cannot reach those of browsers.

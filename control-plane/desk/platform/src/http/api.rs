@@ -341,6 +341,9 @@ impl Operation {
     async fn run(&self, desk: Arc<Desk>, request: Request<Body>) -> Result<Response> {
         let (mut head, body) = request.into_parts();
         let principal = Principal::authorize(&desk, &head.headers, self.scope).await?;
+        if self.scope != Scope::Public {
+            limits::trust(&head);
+        }
         principal.check_second_factor(self.name)?;
         let path = RawPathParams::from_request_parts(&mut head, &())
             .await

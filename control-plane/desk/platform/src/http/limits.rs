@@ -1,7 +1,7 @@
 //! Limits for requests that anybody can send. Each instance keeps its own, in memory.
 
 use std::collections::HashMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use anyhow::{Result, ensure};
 use axum::body::{Body, Bytes, HttpBody as _};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use mesh_host::http::Peer;
+use mesh_host::http::{Peer, forwarded_for};
+use mesh_host::shares::network;
 use mesh_web::request::read_bytes;
 use tokio::sync::Semaphore;
 
@@ -137,19 +138,14 @@ impl RateLimiter {
 
 /// Returns the client's IPv4 address or IPv6 network.
 pub fn client(desk: &Desk, head: &Parts) -> String {
-    // The proxy appends the address that it sees.
-    let forwarded = head.headers.get_all("x-forwarded-for").into_iter().next_back();
-    let forwarded =
-        forwarded.and_then(|value| value.to_str().ok()?.rsplit(',').next()?.trim().parse().ok());
-    let peer = head.extensions.get().map(|Peer(address)| *address);
-    match forwarded
-        .filter(|_| desk.config.behind_proxy)
-        .or(peer)
-        .map(|address: IpAddr| address.to_canonical())
-    {
-        Some(IpAddr::V6(address)) => {
-            format!("{}/64", Ipv6Addr::from_bits(address.to_bits() >> 64 << 64))
-        }
+    let forwarded = forwarded_for(&head.headers).filter(|_| desk.config.behind_proxy);
+    match forwarded.or(head.extensions.get().map(|peer: &Peer| peer.address)).map(network) {
+        Some(IpAddr::V6(address)) => format!("{address}/64"),
         address => address.map(|address| address.to_string()).unwrap_or_default(),
     }
+}
+
+/// Lifts the limit on the connections of a client that has shown a credential or a signature of the mesh.
+pub fn trust(head: &Parts) {
+    head.extensions.get().into_iter().for_each(Peer::trust);
 }

@@ -29,6 +29,7 @@ use crate::{Desk, Timestamp, audit};
 /// Each open page holds a connection for its changes.
 pub const LIMITS: Limits = Limits {
     connections_max: 8_192,
+    is_behind_proxy: false,
     header_timeout: Duration::from_secs(10),
     keep_alive: true,
     lifetime: Duration::from_secs(900),

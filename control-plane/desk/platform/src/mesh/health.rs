@@ -25,7 +25,12 @@ pub(super) fn checks(desk: &Desk) -> Vec<Check<'_>> {
     let mut checks = vec![check("server", Failure, fix, check_server(desk))];
     let fix = "restore it, or write what meshctl apps secret prints into it";
     checks.push(check("secret", Failure, fix, async {
-        super::secrets(desk).map(|_| mesh.secret_file.display().to_string())
+        super::secrets(desk)?;
+        let file = mesh.secret_file.display();
+        Ok(match mesh.require_node_signature {
+            true => format!("{file}, and signatures of application nodes are required"),
+            false => format!("{file}; set mesh.require_node_signature once all nodes run 0.4.0"),
+        })
     }));
     checks.push(check("signing key", Failure, "restore it, and let desk's user read it", async {
         super::tokens::sign(desk, "desk", serde_json::json!({}))?;
@@ -130,7 +135,10 @@ async fn check_centre(desk: &Desk, url: &str) -> Result<String> {
 
 async fn check_api(desk: &Desk) -> Result<String> {
     let nodes = &desk.config.mesh.api;
-    ensure!(!nodes.is_empty(), "an erasure cannot reach the mesh's CDRs");
+    ensure!(
+        !nodes.is_empty(),
+        "an erasure cannot reach the mesh's CDRs, and a disabled user keeps the phone for an hour"
+    );
     for node in nodes {
         super::client::call_api(desk, node, "Calls.json?PageSize=1", None, CHECK_TIMEOUT / 2)
             .await?;

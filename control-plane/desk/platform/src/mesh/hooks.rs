@@ -14,7 +14,7 @@ use mesh_web::request::header;
 
 use crate::Desk;
 use crate::error::invalid;
-use crate::http::limits::read_body;
+use crate::http::limits::{read_body, trust};
 
 const BODY_BYTES_MAX: usize = 64 << 10;
 
@@ -36,14 +36,15 @@ pub fn check_signature(desk: &Desk, head: &Parts, form: &Form, scheme: &str) -> 
         format!("{scheme}://{}", field("host")),
         format!("{scheme}s://{}", field("host")),
     ];
+    let texts = origins.map(|origin| signed_text(&format!("{origin}{}", head.uri), form));
     let is_signed = super::secrets(desk)?.iter().any(|secret| {
         let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes());
-        origins.iter().any(|origin| {
-            let text = signed_text(&format!("{origin}{}", head.uri), form);
-            hmac::verify(&key, text.as_bytes(), &tag).is_ok()
-        })
+        texts.iter().any(|text| hmac::verify(&key, text.as_bytes(), &tag).is_ok())
     });
-    is_signed.then_some(()).ok_or_else(super::unsigned)
+    ensure!(is_signed, super::unsigned());
+    super::check_node_signature(desk, &head.headers, texts)?;
+    trust(head);
+    Ok(())
 }
 
 pub fn escape(text: &str) -> String {

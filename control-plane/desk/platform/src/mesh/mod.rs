@@ -6,6 +6,7 @@ mod health;
 pub mod hooks;
 pub mod hosts;
 mod reach;
+mod revocation;
 pub mod socket;
 pub mod stream;
 pub mod submission;
@@ -13,13 +14,17 @@ pub mod tokens;
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use axum::http::HeaderMap;
+use mesh_storage::http::signature::{NODE_HEADER, verify_node};
+use mesh_web::request::header;
 use serde::{Deserialize, Deserializer};
 
 use crate::config::read_secret;
 use crate::http::Api;
 use crate::roles::Scope;
-use crate::{App, Desk, Timestamp};
+use crate::webhooks::CLOCK_TOLERANCE;
+use crate::{App, Desk, Timestamp, now};
 
 const HOSTS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -27,6 +32,8 @@ pub fn register(app: &mut App) {
     app.task(|desk| Box::pin(control::run(desk)));
     app.periodic("hosts", HOSTS_INTERVAL, |desk| Box::pin(hosts::refresh(desk)));
     app.routes(routes);
+    app.job::<revocation::RevokeTokens>();
+    app.on(revocation::add_jobs);
     app.checks(health::checks);
 }
 
@@ -62,6 +69,25 @@ pub fn secrets(desk: &Desk) -> Result<Vec<String>> {
 pub fn unsigned() -> anyhow::Error {
     let fix = "give the app the secret in mesh.secret_file, and check both clocks";
     crate::error::bad_signature(fix)
+}
+
+/// Checks that an application node has signed one of these texts in the last minutes, if desk.toml requires it.
+pub fn check_node_signature(
+    desk: &Desk,
+    headers: &HeaderMap,
+    texts: impl IntoIterator<Item = impl AsRef<[u8]>>,
+) -> Result<()> {
+    if !desk.config.mesh.require_node_signature {
+        return Ok(());
+    }
+    let secrets = secrets(desk)?;
+    let header = header(headers, NODE_HEADER).ok().flatten().unwrap_or_default();
+    let time = texts.into_iter().find_map(|text| verify_node(&secrets, text.as_ref(), header));
+    let time = time.and_then(|time| u32::try_from(time).ok());
+    let age = time.map(|time| Timestamp::from_secs(time.into()).abs_diff(now()));
+    let fix = "check both clocks; mesh.require_node_signature needs application nodes of 0.4.0";
+    ensure!(age.is_some_and(|age| age <= CLOCK_TOLERANCE), crate::error::bad_signature(fix));
+    Ok(())
 }
 
 /// Converts Unix milliseconds of the centre socket or of an event.

@@ -17,7 +17,7 @@ use crate::http::{Context, Empty, NoParams};
 use crate::{Desk, HOUR, now};
 
 /// Pages renew every five minutes, so agents go on working for almost this long without desk.
-const LIFETIME: Duration = HOUR;
+pub(super) const LIFETIME: Duration = HOUR;
 /// A supervisor who also takes calls has two phones, and the newest registration of a subject wins.
 pub const SUPERVISOR_SUFFIX: &str = ".supervisor";
 /// In the token of each agent who may read minors.
@@ -49,6 +49,7 @@ pub fn sign(desk: &Desk, subject: &str, mut claims: Value) -> Result<String> {
         let common = [
             ("aud", json!(mesh.trunk)),
             ("sub", json!(subject)),
+            ("iat", json!(now().as_secs())),
             ("exp", json!((now() + LIFETIME).as_secs())),
         ];
         claims.extend(common.map(|(name, value)| (name.to_owned(), value)));

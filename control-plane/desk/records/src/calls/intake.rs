@@ -6,7 +6,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use desk_platform::events::publish;
-use desk_platform::http::limits::read_body;
+use desk_platform::http::limits::{read_body, trust};
 use desk_platform::mesh::tokens::SUPERVISOR_SUFFIX;
 use desk_platform::mesh::{self, Time, timestamp};
 use desk_platform::store::{Db, args};
@@ -28,6 +28,8 @@ use crate::ids::CallId;
 use crate::recordings;
 
 const BODY_BYTES_MAX: usize = 256 << 10;
+/// All others come from application nodes.
+const POP_EVENTS: [&str; 3] = ["call.ended", "call.egress_ended", "fraud.alarm"];
 
 #[derive(Deserialize)]
 struct RecordingReport {
@@ -61,8 +63,15 @@ pub(super) async fn receive(desk: &Desk, request: Request) -> Result<Response> {
         telemetry::count_event("unsigned");
         return Err(mesh::unsigned());
     }
-    let stored = match serde_json::from_slice(&body) {
-        Ok(event) => store(desk, &event).await,
+    trust(&head);
+    let stored = match serde_json::from_slice::<Event>(&body) {
+        Ok(event) => {
+            if !POP_EVENTS.contains(&event.kind.as_str()) {
+                mesh::check_node_signature(desk, &head.headers, [&body])
+                    .inspect_err(|_| telemetry::count_event("unsigned"))?;
+            }
+            store(desk, &event).await
+        }
         Err(error) => Err(error.into()),
     };
     match stored {

@@ -95,7 +95,7 @@ async fn upload(cx: Context, options: Options, Upload(bytes): Upload) -> Result<
         return Ok(result);
     }
     for Change { stored, user, .. } in &changes {
-        let id = user.store(&mut db, stored.as_ref().map(|stored| &*stored.id)).await?;
+        let id = user.store(&cx, &mut db, stored.as_ref().map(|stored| &*stored.id)).await?;
         let action = if stored.is_some() { "user.update" } else { "user.create" };
         audit::add(&mut db, &cx.principal.id, action, &id).await?;
     }

@@ -55,6 +55,7 @@ fn fix_for_browser(trunk: &str, cause: &str) -> Option<String> {
         "token_malformed" => {
             "Send a JWT of at most 4 KiB with a string aud and sub and a whole exp."
         }
+        "token_revoked" => "If the user may still work, issue a new token with the claim iat.",
         "token_subject" => "Use a sub of 1 to 64 letters, digits, dots, hyphens or underscores.",
         "token_unsigned" => "Sign tokens with ES256.",
         "token_user" => "Set the user of the page's SIP address to the token's sub.",

@@ -10,11 +10,14 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, anyhow};
+use axum::middleware::map_response;
+use axum::response::Response;
 use clap::Args;
 use control_plane::tls::Credentials;
 use mesh_host::files::{self, WatchedFiles};
 use mesh_host::running::Running;
 use mesh_identity::renew::{keep_fresh, obstacle};
+use mesh_web::HSTS;
 use mesh_web::tls::WebCertificate;
 use proto::control::{ApiToken, ApiTokenKind};
 use serde_json::json;
@@ -70,7 +73,10 @@ pub(crate) async fn run(args: Serve, printer: &Printer) -> Result<()> {
         let team = team.clone();
         super::local(async move { team.authenticate(&headers).await })
     };
-    let router = super::router(authenticate, public, axum::Router::new())?;
+    let mut router = super::router(authenticate, public, axum::Router::new())?;
+    if config.url.starts_with("https:") {
+        router = router.layer(map_response(async |response: Response| ([HSTS], response)));
+    }
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let listener = TcpListener::bind(config.listen).await;

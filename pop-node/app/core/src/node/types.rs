@@ -82,6 +82,13 @@ pub enum Command {
         number: E164,
         list: proto::control::CallerList,
     },
+    /// Answer a request of the calls API by revoking the login tokens of a user of the token's tenant.
+    RevokeUser {
+        request: u64,
+        token: String,
+        user: String,
+        issued_before_s: u64,
+    },
     Reply {
         request: u64,
         reply: Reply,

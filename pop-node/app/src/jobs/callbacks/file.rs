@@ -1,11 +1,12 @@
-//! A callback as a JSON file.
+//! The files of a callback: `NAME.json`, and `NAME.voicemail` with the audio of a voicemail.
 //!
-//! Its URL, parameters and cookies may hold credentials, so they are encrypted with a key that lies
-//! outside the spool. The app's signing secret is not stored at all.
+//! Its URL, parameters and cookies may hold credentials and name a person, so they and the audio are encrypted
+//! with a key that lies outside the spool. The app's signing secret is not stored at all.
 
+use std::collections::BTreeSet;
 use std::fs;
-use std::io::ErrorKind;
-use std::path::Path;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow};
 use app_core::job::{Method, Request};
@@ -17,44 +18,123 @@ use serde_json::{Value, json};
 
 use super::Callback;
 
+/// The bound of the pending files, and again of the undelivered ones.
+pub(super) const BYTES_MAX: u64 = 1 << 30;
+pub(super) const BLOCK_BYTES: u64 = 4 << 10;
+pub(super) const AUDIO: &str = "voicemail";
+/// 0.3.0 has left its audio unencrypted.
+pub(super) const PLAIN_AUDIO: &str = "wav";
+/// The audio comes first, because a description without it counts as delivered.
+const EXTENSIONS: [&str; 4] = [AUDIO, PLAIN_AUDIO, "json", "new"];
+const KEY_FILE: &str = "callbacks.key";
+
+pub(super) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+/// Returns the stems of the spool's own files.
+pub(super) fn list_names(dir: &Path) -> io::Result<BTreeSet<String>> {
+    let name_of = |entry: fs::DirEntry| {
+        let file = entry.file_name().into_string().ok()?;
+        let (name, extension) = file.split_once('.')?;
+        let is_own = name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
+        (is_own && EXTENSIONS.contains(&extension)).then(|| name.to_owned())
+    };
+    Ok(if_found(fs::read_dir(dir))?.into_iter().flatten().flatten().filter_map(name_of).collect())
+}
+
+pub(super) fn find_audio(dir: &Path, name: &str) -> Option<PathBuf> {
+    let files = [AUDIO, PLAIN_AUDIO].map(|extension| dir.join(format!("{name}.{extension}")));
+    files.into_iter().find(|file| file.exists())
+}
+
+pub(super) fn remove(dir: &Path, name: &str) -> io::Result<()> {
+    EXTENSIONS.into_iter().try_for_each(|extension| {
+        if_found(fs::remove_file(dir.join(format!("{name}.{extension}")))).map(drop)
+    })
+}
+
+/// Returns whose callback it is, with the fields of a CDR.
+pub(super) fn describe(callback: &Callback) -> Value {
+    let find = |wanted: &str| {
+        let found = callback.request.params.iter().find(|(name, _)| name == wanted);
+        found.map(|(_, value)| value)
+    };
+    json!({
+        "app": callback.app,
+        "tenant": callback.tenant,
+        "created_unix_ms": callback.created_unix_ms,
+        "call_sid": find("CallSid"),
+        "from": find("From"),
+        "to": find("To"),
+    })
+}
+
 pub(super) struct Key(RandomizedNonceKey);
 
 impl Key {
-    pub(super) fn read_or_create(path: &Path) -> Result<Self> {
-        let bytes = match fs::read(path) {
-            Err(error) if error.kind() == ErrorKind::NotFound => {
-                let mut bytes = vec![0; AES_256_GCM.key_len()];
-                aws_lc_rs::rand::fill(&mut bytes)?;
-                mesh_host::files::write(path, &bytes, 0o600)?;
-                bytes
-            }
-            read => read?,
-        };
-        let key = RandomizedNonceKey::new(&AES_256_GCM, &bytes);
+    pub(super) fn read(data_dir: &Path) -> Result<Self> {
+        let path = data_dir.join(KEY_FILE);
+        let key = RandomizedNonceKey::new(&AES_256_GCM, &fs::read(&path)?);
         key.map(Self).map_err(|_| anyhow!("{} is damaged: delete it", path.display()))
+    }
+
+    pub(super) fn read_or_create(data_dir: &Path) -> Result<Self> {
+        let path = data_dir.join(KEY_FILE);
+        if !path.try_exists()? {
+            let mut bytes = vec![0; AES_256_GCM.key_len()];
+            aws_lc_rs::rand::fill(&mut bytes)?;
+            mesh_host::files::write(&path, &bytes, 0o600)?;
+        }
+        Self::read(data_dir)
+    }
+
+    pub(super) fn seal(&self, mut bytes: Vec<u8>) -> Result<Vec<u8>> {
+        let nonce = self.0.seal_in_place_append_tag(Aad::empty(), &mut bytes)?;
+        let nonce: &[u8; NONCE_LEN] = nonce.as_ref();
+        Ok([nonce.as_slice(), &bytes].concat())
+    }
+
+    fn open(&self, mut sealed: Vec<u8>) -> Result<Vec<u8>> {
+        let (nonce, sealed) =
+            sealed.split_first_chunk_mut::<NONCE_LEN>().context("it is cut off")?;
+        let opened =
+            self.0.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), sealed);
+        Ok(opened.map_err(|_| anyhow!("it was encrypted with another key"))?.to_vec())
+    }
+
+    /// Returns a voicemail as a WAV file.
+    pub(super) fn read_audio(&self, dir: &Path, name: &str) -> Result<Option<Vec<u8>>> {
+        let Some(file) = find_audio(dir, name) else { return Ok(None) };
+        let bytes = fs::read(&file)?;
+        let is_plain = file.extension().is_some_and(|extension| extension == PLAIN_AUDIO);
+        if is_plain { Ok(bytes) } else { self.open(bytes) }.map(Some)
+    }
+
+    /// Works as [`describe`] does. A file of 0.3.0 needs no key for that.
+    pub(super) fn describe(&self, file: &[u8]) -> Result<Value> {
+        let mut plain: Value = serde_json::from_slice(file)?;
+        if let Some(fields) = plain.as_object_mut().filter(|fields| fields.contains_key("from")) {
+            fields.retain(|name, _| name != "request" && name != "voicemail");
+            return Ok(plain);
+        }
+        let callback = self.decode("", file, Some(Vec::new().into()))?;
+        callback.as_ref().map(describe).context("it is empty")
     }
 
     pub(super) fn encode(&self, callback: &Callback) -> Result<Vec<u8>> {
         let Request { url, method, params, key } = &callback.request;
         let is_get = *method == Method::Get;
-        let mut sealed =
-            serde_json::to_vec(&(url.as_str(), is_get, params, key, &callback.cookies))?;
-        let nonce = self.0.seal_in_place_append_tag(Aad::empty(), &mut sealed)?;
-        let nonce: &[u8; NONCE_LEN] = nonce.as_ref();
-        // Whoever finds a voicemail needs to know whose it is.
-        let show = |wanted: &str| {
-            let found = params.iter().find(|(name, _)| name == wanted);
-            found.filter(|_| callback.voicemail.is_some()).map(|(_, value)| value)
-        };
+        let request = serde_json::to_vec(&(url.as_str(), is_get, params, key, &callback.cookies))?;
         Ok(serde_json::to_vec(&json!({
             "app": callback.app,
             "tenant": callback.tenant,
             "created_unix_ms": callback.created_unix_ms,
             "voicemail": callback.voicemail.is_some(),
-            "call_sid": show("CallSid"),
-            "from": show("From"),
-            "to": show("To"),
-            "request": STANDARD.encode([nonce.as_slice(), &sealed].concat()),
+            "request": STANDARD.encode(self.seal(request)?),
         }))?)
     }
 
@@ -71,14 +151,9 @@ impl Key {
         if *field("voicemail")? == true && voicemail.is_none() {
             return Ok(None);
         }
-        let mut sealed = STANDARD.decode(text("request")?)?;
-        let (nonce, sealed) =
-            sealed.split_first_chunk_mut::<NONCE_LEN>().context("it is cut off")?;
-        let opened =
-            self.0.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), sealed);
-        let opened = opened.map_err(|_| anyhow!("it was encrypted with another key"))?;
+        let opened = self.open(STANDARD.decode(text("request")?)?)?;
         let (url, is_get, params, key, cookies): (String, bool, _, _, _) =
-            serde_json::from_slice(opened)?;
+            serde_json::from_slice(&opened)?;
         let method = if is_get { Method::Get } else { Method::Post };
         Ok(Some(Callback {
             name: name.to_owned(),
@@ -88,6 +163,7 @@ impl Key {
             request: Request { url: url.parse()?, method, params, key },
             cookies,
             voicemail,
+            erased: <_>::default(),
         }))
     }
 }

@@ -6,6 +6,7 @@
 mod file;
 mod permits;
 mod spool;
+mod undelivered;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,13 +18,15 @@ use app_core::sound::{Sound, encode_wav};
 use app_core::webhook::{Backoff, CookieJar, Failure};
 use futures_util::future::BoxFuture;
 use pop_shell::clock::unix_ms;
+use pop_shell::erase::Store;
 use pop_shell::facts::failures::{self, Activity};
 use pop_shell::telemetry::{APP_CALLBACKS_PENDING, APP_NOTIFICATIONS_LOST};
-use tokio::sync::RwLock;
+use tokio::sync::{RwLock, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 pub(super) use self::permits::Permits;
 use self::spool::Spool;
+pub use self::undelivered::export_voicemail;
 use super::webhook::{RetriedRequest, SharedJar};
 use super::{Access, Task, Tools};
 
@@ -52,6 +55,7 @@ struct Callback {
     request: Request,
     cookies: CookieJar,
     voicemail: Option<Sound>,
+    erased: watch::Sender<bool>,
 }
 
 impl Callbacks {
@@ -61,6 +65,11 @@ impl Callbacks {
         metrics::gauge!(APP_CALLBACKS_PENDING.name).increment(0);
         let spool = Spool::start(data_dir)?;
         Ok(Self { spool, find_app, is_stopped: RwLock::new(false), created: AtomicU64::new(0) })
+    }
+
+    /// Returns what erases a person's callbacks and voicemail.
+    pub fn store(&self) -> Arc<dyn Store> {
+        Arc::new(self.spool.clone())
     }
 
     /// Begins no further attempt, and leaves what is not delivered on disk.
@@ -98,6 +107,7 @@ pub(super) fn start(task: Task, request: Request, voicemail: Option<Sound>) {
         request,
         cookies: task.cookies.lock().clone(),
         voicemail,
+        erased: <_>::default(),
     });
     tools.callbacks.spool.write(&callback);
     tokio::spawn(Delivery { tools, callback, task: Some(task) }.run());
@@ -108,7 +118,6 @@ pub(super) fn resume(tools: Arc<Tools>) {
     let saved = tools.callbacks.spool.load();
     tokio::spawn(async move {
         for callback in saved.await.unwrap_or_default() {
-            let callback = Arc::new(callback);
             tokio::spawn(Delivery { tools: tools.clone(), callback, task: None }.run());
             sleep(RESUME_INTERVAL).await;
         }
@@ -126,7 +135,12 @@ impl Delivery {
     async fn run(self) {
         let pending = metrics::gauge!(APP_CALLBACKS_PENDING.name);
         pending.increment(1);
-        let outcome = self.deliver().await;
+        let mut erased = self.callback.erased.subscribe();
+        let outcome = tokio::select! {
+            biased;
+            _ = erased.wait_for(|is_erased| *is_erased) => Ok(()),
+            outcome = self.deliver() => outcome,
+        };
         pending.decrement(1);
         if let Err(fault) = outcome {
             self.tools.callbacks.give_up(&self.callback, &fault);

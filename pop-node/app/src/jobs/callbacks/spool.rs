@@ -1,10 +1,10 @@
-//! The directory `callbacks`: `NAME.json` for each pending callback, and `NAME.wav` beside that of
-//! a voicemail. Voicemail that was given up moves to `callbacks/undelivered`.
+//! The directory `callbacks`: the files of each pending callback. Voicemail that was given up moves to
+//! `callbacks/undelivered`.
 //!
 //! One thread does all the work in order, so a slow disk delays no request. Only voicemail is
 //! synced: a callback survives the process, but not a loss of power in its first seconds.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -15,28 +15,37 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, ensure};
 use app_core::sound::{self, encode_wav};
 use mesh_host::{durable, files};
+use pop_shell::erase::{Report, Store, Target};
 use pop_shell::telemetry::{APP_CALLBACK_SPOOL_DROPS, APP_NOTIFICATIONS_LOST};
 use tokio::sync::oneshot;
 
-use super::Callback;
-use super::file::Key;
+use super::file::{self, AUDIO, BLOCK_BYTES, BYTES_MAX, Key, PLAIN_AUDIO, if_found, list_names};
+use super::{Callback, undelivered};
 
 const QUEUE_MAX: usize = 16_384;
-/// The bound of the pending files, and again of the undelivered ones.
-const BYTES_MAX: u64 = 1 << 30;
-const BLOCK_BYTES: u64 = 4 << 10;
-const UNDELIVERED_RETENTION: Duration = Duration::from_secs(30 * 86_400);
 const PRUNE_INTERVAL: Duration = Duration::from_secs(3_600);
 
 enum Operation {
-    Load(oneshot::Sender<Vec<Callback>>),
+    Load(oneshot::Sender<Vec<Arc<Callback>>>),
     /// Weak, because what is delivered before its turn need not be written.
     Write(Weak<Callback>),
     Remove(String),
     SetAside(Arc<Callback>),
     Flush(oneshot::Sender<()>),
+    Erase {
+        target: Target,
+        only_finds: bool,
+        done: oneshot::Sender<Result<Erased>>,
+    },
 }
 
+#[derive(Default)]
+struct Erased {
+    count: u64,
+    unreadable: u64,
+}
+
+#[derive(Clone)]
 pub(super) struct Spool(mpsc::SyncSender<Operation>);
 
 impl Spool {
@@ -48,9 +57,10 @@ impl Spool {
         let (operations, queue) = mpsc::sync_channel(QUEUE_MAX);
         let disk = Disk {
             pending: data_dir.join("callbacks"),
-            undelivered: data_dir.join("callbacks/undelivered"),
-            key_file: data_dir.join("callbacks.key"),
+            undelivered: undelivered::directory(data_dir),
+            data_dir: data_dir.to_owned(),
             key: None,
+            alive: BTreeMap::new(),
             sizes: BTreeMap::new(),
             bytes: 0,
         };
@@ -59,7 +69,7 @@ impl Spool {
     }
 
     /// Returns the pending callbacks, the oldest first. It must precede the first write.
-    pub(super) fn load(&self) -> oneshot::Receiver<Vec<Callback>> {
+    pub(super) fn load(&self) -> oneshot::Receiver<Vec<Arc<Callback>>> {
         let (sender, loaded) = oneshot::channel();
         self.send(Operation::Load(sender));
         loaded
@@ -85,21 +95,40 @@ impl Spool {
 
     fn send(&self, operation: Operation) {
         if self.0.try_send(operation).is_err() {
-            count_drop("queue_full");
+            count_drops("queue_full", 1);
         }
     }
 }
 
-fn count_drop(reason: &'static str) {
-    metrics::counter!(APP_CALLBACK_SPOOL_DROPS.name, "reason" => reason).increment(1);
+impl Store for Spool {
+    fn erase(&self, target: &Target, only_finds: bool, report: &mut Report) {
+        let (done, outcome) = oneshot::channel();
+        let _ = self.0.send(Operation::Erase { target: target.clone(), only_finds, done });
+        let problem = match outcome.blocking_recv().map_err(anyhow::Error::from).flatten() {
+            Ok(Erased { count, unreadable }) => {
+                report.records += count;
+                report.left += if only_finds { count } else { 0 };
+                let problem = format!("{unreadable} WAV files name no caller: delete them");
+                (unreadable > 0).then_some(problem)
+            }
+            Err(error) => Some(format!("{error:#}")),
+        };
+        report.unread.extend(problem.map(|problem| format!("callbacks: {problem}")));
+    }
+}
+
+fn count_drops(reason: &'static str, count: u64) {
+    metrics::counter!(APP_CALLBACK_SPOOL_DROPS.name, "reason" => reason).increment(count);
 }
 
 struct Disk {
     pending: PathBuf,
     undelivered: PathBuf,
-    key_file: PathBuf,
+    data_dir: PathBuf,
     /// Made when it is first needed, so that a full disk keeps no node from starting.
     key: Option<Key>,
+    /// The pending callbacks, also those that found no room on disk.
+    alive: BTreeMap<String, Weak<Callback>>,
     /// The size of each pending callback by its name, and their sum.
     sizes: BTreeMap<String, u64>,
     bytes: u64,
@@ -110,7 +139,8 @@ impl Disk {
         let mut prune_at = Instant::now();
         loop {
             if prune_at <= Instant::now() {
-                prune(&self.undelivered);
+                self.prune();
+                self.alive.retain(|_, callback| callback.strong_count() > 0);
                 prune_at = Instant::now() + PRUNE_INTERVAL;
             }
             let operation = match queue.recv_timeout(PRUNE_INTERVAL) {
@@ -119,7 +149,7 @@ impl Disk {
                 Err(RecvTimeoutError::Disconnected) => return,
             };
             if let Err(error) = self.apply(operation) {
-                count_drop("disk");
+                count_drops("disk", 1);
                 tracing::warn!(%error, dir = %self.pending.display(), "cannot save callbacks");
             }
         }
@@ -130,6 +160,7 @@ impl Disk {
             Operation::Load(sender) => drop(sender.send(self.load()?)),
             Operation::Write(callback) => {
                 if let Some(callback) = callback.upgrade() {
+                    self.alive.insert(callback.name.clone(), Arc::downgrade(&callback));
                     ensure!(self.bytes < BYTES_MAX, "1 GiB of them are waiting already");
                     self.write(&callback)?;
                 }
@@ -139,6 +170,7 @@ impl Disk {
                     self.remove(&name)?;
                 }
             }
+            Operation::SetAside(callback) if *callback.erased.borrow() => {}
             Operation::SetAside(callback) => {
                 if !self.sizes.contains_key(&callback.name) {
                     self.write(&callback)?;
@@ -146,12 +178,15 @@ impl Disk {
                 self.set_aside(&callback.name)?;
             }
             Operation::Flush(done) => drop(done.send(())),
+            Operation::Erase { target, only_finds, done } => {
+                drop(done.send(self.erase(&target, only_finds)));
+            }
         }
         Ok(())
     }
 
     fn key(&mut self) -> Result<&Key> {
-        let key = self.key.take().map_or_else(|| Key::read_or_create(&self.key_file), Ok)?;
+        let key = self.key.take().map_or_else(|| Key::read_or_create(&self.data_dir), Ok)?;
         Ok(self.key.insert(key))
     }
 
@@ -164,8 +199,11 @@ impl Disk {
         let json = self.key()?.encode(callback)?;
         let name = &callback.name;
         let written = match &callback.voicemail {
-            Some(sound) => files::write(&self.path(name, "wav"), &encode_wav(sound), 0o600)
-                .and_then(|()| files::write(&self.path(name, "json"), &json, 0o600)),
+            Some(sound) => {
+                let audio = self.key()?.seal(encode_wav(sound))?;
+                files::write(&self.path(name, AUDIO), &audio, 0o600)
+                    .and_then(|()| files::write(&self.path(name, "json"), &json, 0o600))
+            }
             None => fs::write(self.path(name, "json"), &json),
         };
         written.inspect_err(|_| drop(self.remove(name)))?;
@@ -181,34 +219,78 @@ impl Disk {
 
     /// Returns whether it was on disk.
     fn forget(&mut self, name: &str) -> bool {
+        self.alive.remove(name);
         self.sizes.remove(name).inspect(|size| self.bytes -= size).is_some()
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        ["wav", "json", "new"].into_iter().try_for_each(|extension| {
-            if_found(fs::remove_file(self.path(name, extension))).map(drop)
-        })
+        file::remove(&self.pending, name)
     }
 
     fn set_aside(&mut self, name: &str) -> io::Result<()> {
         durable::create_dir(&self.undelivered, 0o700)?;
-        let file = self.undelivered.join(format!("{name}.wav"));
-        if_found(fs::rename(self.path(name, "json"), file.with_extension("json")))?;
-        fs::rename(self.path(name, "wav"), &file)?;
+        let audio = file::find_audio(&self.pending, name).ok_or(ErrorKind::NotFound)?;
+        let kept = self.undelivered.join(audio.file_name().unwrap_or_default());
+        if_found(fs::rename(self.path(name, "json"), kept.with_extension("json")))?;
+        fs::rename(audio, &kept)?;
         self.forget(name);
-        tracing::warn!(file = %file.display(), "an undelivered voicemail was kept");
-        prune(&self.undelivered);
+        tracing::warn!(file = %kept.display(), "an undelivered voicemail was kept");
+        self.prune();
         Ok(())
     }
 
-    fn load(&mut self) -> Result<Vec<Callback>> {
+    fn prune(&self) {
+        count_drops("expired", undelivered::prune(&self.undelivered));
+    }
+
+    /// Returns how many callbacks have the number, and those that cannot be read or removed.
+    fn erase(&mut self, target: &Target, only_finds: bool) -> Result<Erased> {
+        let mut found = Erased::default();
+        self.alive.retain(|_, callback| callback.strong_count() > 0);
+        let alive = Vec::from_iter(self.alive.values().filter_map(Weak::upgrade));
+        for callback in alive.iter().filter(|callback| target.matches(&file::describe(callback))) {
+            found.count += 1;
+            if !only_finds {
+                callback.erased.send_replace(true);
+                self.remove(&callback.name)?;
+                self.forget(&callback.name);
+            }
+        }
+        // Files are also pending without a delivery, such as those that an operator has moved back.
+        let mut orphans = list_names(&self.pending)?;
+        orphans.retain(|name| !self.alive.contains_key(name));
+        let undelivered = list_names(&self.undelivered)?;
+        for (dir, names) in
+            [(self.pending.clone(), orphans), (self.undelivered.clone(), undelivered)]
+        {
+            for name in names {
+                match undelivered::describe(&dir, &name, self.key()?) {
+                    Ok(description) if target.matches(&description) => {
+                        found.count += 1;
+                        if !only_finds {
+                            file::remove(&dir, &name)?;
+                        }
+                    }
+                    Ok(_) => {}
+                    // Without its key, encrypted audio reveals nothing.
+                    Err(_) if !dir.join(format!("{name}.{PLAIN_AUDIO}")).exists() => {}
+                    Err(_) => found.unreadable += 1,
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    fn load(&mut self) -> Result<Vec<Arc<Callback>>> {
         let mut callbacks = Vec::new();
         for name in list_names(&self.pending)? {
             // Without the key every file would seem damaged.
             self.key()?;
             let tidied = match self.read(&name) {
                 Ok(Some(callback)) => {
+                    let callback = Arc::new(callback);
                     self.remember(&callback);
+                    self.alive.insert(name.clone(), Arc::downgrade(&callback));
                     callbacks.push(callback);
                     Ok(())
                 }
@@ -216,7 +298,7 @@ impl Disk {
                 Err(error) => {
                     metrics::counter!(APP_NOTIFICATIONS_LOST.name).increment(1);
                     tracing::warn!(%error, name, "a saved callback cannot be read");
-                    let has_audio = self.path(&name, "wav").exists();
+                    let has_audio = file::find_audio(&self.pending, &name).is_some();
                     if has_audio { self.set_aside(&name) } else { self.remove(&name) }
                 }
             };
@@ -229,48 +311,10 @@ impl Disk {
 
     fn read(&mut self, name: &str) -> Result<Option<Callback>> {
         let json = fs::read(self.path(name, "json"))?;
-        let wav = if_found(fs::read(self.path(name, "wav")))?;
+        let dir = self.pending.clone();
+        let wav = self.key()?.read_audio(&dir, name)?;
         let voicemail =
             wav.map(|wav| sound::decode(&wav)).transpose().map_err(|why| anyhow!(why))?;
         self.key()?.decode(name, &json, voicemail)
-    }
-}
-
-fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
-}
-
-/// Returns the stems of the spool's own files.
-fn list_names(dir: &Path) -> io::Result<BTreeSet<String>> {
-    let name_of = |entry: fs::DirEntry| {
-        let file = entry.file_name().into_string().ok()?;
-        let (name, extension) = file.split_once('.')?;
-        let is_own = name.bytes().all(|byte| byte.is_ascii_digit() || byte == b'-');
-        (is_own && ["wav", "json", "new"].contains(&extension)).then(|| name.to_owned())
-    };
-    Ok(if_found(fs::read_dir(dir))?.into_iter().flatten().flatten().filter_map(name_of).collect())
-}
-
-/// Deletes the oldest undelivered voicemail beyond the bounds.
-fn prune(dir: &Path) {
-    let mut bytes = 0;
-    for name in list_names(dir).unwrap_or_default().into_iter().rev() {
-        let file = dir.join(format!("{name}.wav"));
-        let facts = file.metadata().ok();
-        bytes += BLOCK_BYTES + facts.as_ref().map_or(0, fs::Metadata::len);
-        let age = facts.and_then(|facts| facts.modified().ok()?.elapsed().ok());
-        if (bytes > BYTES_MAX || age > Some(UNDELIVERED_RETENTION))
-            && fs::remove_file(&file).is_ok()
-        {
-            count_drop("expired");
-            tracing::warn!(file = %file.display(), "an undelivered voicemail was deleted");
-        }
-        // The description names the caller, and goes with the audio.
-        if !file.exists() {
-            let _ = fs::remove_file(file.with_extension("json"));
-        }
     }
 }

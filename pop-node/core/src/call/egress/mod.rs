@@ -211,6 +211,7 @@ fn check(
         Link::Local(_) => true,
     };
     let charge = super::cap_check::read(&setup, &resources.view);
+    let is_exempt = super::cap_check::is_exempt(&setup, &resources.view);
     let callee = TrunkId::new(&setup.trunk_id).ok().and_then(|id| resources.view.trunk(&id));
     let attestation = callee
         .is_some_and(proto::profile::identity::signs)
@@ -244,7 +245,7 @@ fn check(
         return Err((Status::NOT_ACCEPTABLE_HERE, Refusal::BadOffer));
     }
     // This comes last, because it counts the call.
-    if !is_emergency {
+    if !is_exempt && wanted.caller.service.is_empty() {
         super::cap_check::admit(key, &charge, &wanted.trunk, resources, now)?;
         wanted.charge = Some(charge);
     } else if let Some(from) = &wanted.from {

@@ -392,7 +392,7 @@ impl Half {
     }
 
     /// Whoever has called a short code, such as 112, stays in that call.
-    fn is_emergency(&self) -> bool {
+    pub(crate) fn is_emergency(&self) -> bool {
         self.side == super::Side::Ingress && self.record.to.short_code().is_some()
     }
 

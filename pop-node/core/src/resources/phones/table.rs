@@ -48,6 +48,8 @@ pub(crate) struct Binding {
     pub(crate) is_lapsed: bool,
     /// A hash of the key that signed a browser's token. Only the holder has it.
     pub(crate) signer: Option<u64>,
+    /// When a browser's token was issued, in Unix seconds. Only the holder has it.
+    pub(crate) issued_s: Option<u64>,
 }
 
 #[derive(Debug, Clone)]

@@ -8,6 +8,7 @@ mod create;
 mod fan_out;
 mod form;
 mod list;
+mod revocations;
 mod stored;
 mod streams;
 
@@ -148,6 +149,11 @@ impl Node {
             ["Callers"] if !request.is_delete => {
                 let command =
                     callers::read(number, request, |e164| view.caller_list(&tenant, e164))?;
+                self.shared.commands.push_back(command);
+                return Ok(());
+            }
+            ["Revocations"] if request.is_post => {
+                let command = revocations::read(number, request, self.shared.unix_ms(now) / 1_000)?;
                 self.shared.commands.push_back(command);
                 return Ok(());
             }

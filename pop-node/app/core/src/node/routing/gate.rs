@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use pop_core::token::{self, Claims, Role, TokenError};
-use pop_core::view::View;
+use pop_core::view::{TokenRevocations, View};
 use proto::centre::Message;
 use proto::control::{Centre, Trunk};
 use proto::e164::E164;
@@ -40,11 +40,13 @@ pub struct Directory {
     centres: BTreeMap<String, Arc<Centre>>,
     /// Each trunk with its centre's tenant. One that several centres name serves none of them.
     trunks: BTreeMap<String, Option<(Trunk, String)>>,
+    revocations: TokenRevocations,
 }
 
 impl Directory {
     pub fn new(view: &View) -> Self {
-        let mut directory = Self::default();
+        let revocations = view.token_revocations().clone();
+        let mut directory = Self { revocations, ..Self::default() };
         for centre in view.centres() {
             let trunk = TrunkId::new(&centre.trunk).ok().and_then(|id| view.trunk(&id).cloned());
             let entry = directory.trunks.entry(centre.trunk.clone());
@@ -72,7 +74,8 @@ impl Directory {
             tenant = Some(owner.as_str());
             Some(trunk)
         };
-        let verified = token::verify(token, find_trunk, unix_s);
+        let verified = token::verify(token, find_trunk, unix_s)
+            .and_then(|claims| claims.check_revocation(&self.revocations).map(|()| claims));
         match (verified, tenant) {
             // Any visitor of a tenant's page may have such a token.
             (Ok(Claims { role: None, .. }), Some(_)) => Err(SocketError::NoRole),
@@ -183,6 +186,8 @@ pub struct SocketGate {
     role: Option<Role>,
     /// The keys that may have signed a token of this socket.
     keys: BTreeSet<String>,
+    /// The trunk, the user and the time of issue of the first token. The router refuses another user.
+    login: Option<(String, String, u64)>,
     /// When the frames so far would all have been due at the allowed rate.
     due: Instant,
 }
@@ -209,6 +214,18 @@ impl SocketGate {
         self.keys.iter().any(|key| !current.contains(key))
     }
 
+    /// A socket ends with its first token, because a later one may have been refused by the router.
+    pub fn check_revocations(&self, directory: &Directory) -> Result<(), SocketError> {
+        match &self.login {
+            Some((trunk, user, issued_s))
+                if directory.revocations.covers(trunk, user, *issued_s) =>
+            {
+                Err(SocketError::Token(TokenError::Revoked))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// An error comes with the id of the message.
     pub fn check(
         &mut self,
@@ -232,6 +249,8 @@ impl SocketGate {
             return Err((SocketError::NoCentre, id));
         }
         self.role = self.role.or(claims.role);
+        self.login
+            .get_or_insert_with(|| (claims.aud.clone(), claims.sub.clone(), claims.issued_s()));
         self.keys.extend(directory.token_keys(tenant).iter().cloned());
         Ok(SocketMessage {
             text: Value::Object(fields).to_string(),
@@ -261,6 +280,7 @@ mod tests {
         Directory {
             centres: [("acme".into(), Arc::new(centre))].into(),
             trunks: [("web".into(), Some((trunk, "acme".into())))].into(),
+            ..Directory::default()
         }
     }
 
@@ -274,6 +294,28 @@ mod tests {
         assert!(gate.has_lost_key(&directory(&[&new_key])));
         let again = SocketGate::default().check(&hello, &directory(&[&new_key]), 1_800_000_000);
         assert_eq!(again.unwrap_err().0, SocketError::Token(TokenError::Foreign));
+    }
+
+    #[test]
+    fn a_revocation_ends_the_sockets_and_logins_of_older_tokens_only() {
+        let hello = serde_json::json!({ "type": "hello", "token": TOKEN }).to_string();
+        let mut open = SocketGate::default();
+        open.check(&hello, &directory(&[KEY]), 1_800_000_000).unwrap();
+        let revoked = Err(SocketError::Token(TokenError::Revoked));
+        for (trunk, user, before_s, expected) in [
+            ("web", "u17", 1_800_000_001, revoked),
+            ("web", "u17", 1_800_000_000, Ok(())),
+            ("web", "u18", 1_800_000_001, Ok(())),
+            ("other", "u17", 1_800_000_001, Ok(())),
+        ] {
+            let issued_before_s = [(user.into(), before_s)].into();
+            let users = proto::control::RevokedUsers { trunk_id: trunk.into(), issued_before_s };
+            let mut directory = directory(&[KEY]);
+            directory.revocations.put_object(&proto::revoked_users::to_any(&users));
+            assert_eq!(open.check_revocations(&directory), expected, "{users:?}");
+            let login = SocketGate::default().check(&hello, &directory, 1_800_000_009);
+            assert_eq!(login.map(drop).map_err(|(error, _)| error), expected, "{users:?}");
+        }
     }
 
     #[test]

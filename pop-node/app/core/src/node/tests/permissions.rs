@@ -23,7 +23,8 @@ const ROUTES: &str = "
     POST   | Calls/sid/Streams/name    | Status=stopped                  | 200 call     | 404
     POST   | Erasures                  | Number=%2B493012345678          | control acme | control other
     GET    | Callers                   | Number=%2B493012345678          | 200          | 200
-    POST   | Callers                   | Number=%2B493012345678&List=block | control acme | control other";
+    POST   | Callers                   | Number=%2B493012345678&List=block | control acme | control other
+    POST   | Revocations               | User=u17                        | control acme | control other";
 
 fn routes() -> impl Iterator<Item = [&'static str; 5]> {
     let cells = |line: &'static str| Vec::from_iter(line.split('|').map(str::trim));
@@ -56,9 +57,9 @@ fn send(token: &str, method: &str, route: &str, form: &str) -> String {
         }
         Command::Reply { reply, .. } => Some(reply.status.to_string()),
         Command::Fetch { wanted, .. } => Some(format!("store {}", wanted.tenant)),
-        Command::Erase { token, .. } | Command::ListCaller { token, .. } => {
-            Some(format!("control {token}"))
-        }
+        Command::Erase { token, .. }
+        | Command::ListCaller { token, .. }
+        | Command::RevokeUser { token, .. } => Some(format!("control {token}")),
         _ => None,
     };
     world.done.iter().find_map(outcome).unwrap()

@@ -127,6 +127,32 @@ fn a_limited_trunk_transfers_only_to_our_numbers() {
 }
 
 #[test]
+fn a_long_emergency_number_of_another_country_is_closed_like_any_other() {
+    // Whether it passes a closed destination, and `may_call=own`.
+    for (caller, carrier, prefix, passes) in [
+        ("DE", "DE", "27", [false, false]),
+        ("DE", "ZA", "27", [true, false]),
+        ("", "DE", "27", [false, true]),
+        ("", "ZA", "27", [true, true]),
+        ("ZA", "DE", "27", [true, true]),
+        // The operator has an office there.
+        ("DE", "DE", "2710111", [true, true]),
+    ] {
+        for (is_transit_barred, passes) in [false, true].into_iter().zip(passes) {
+            let mut story = Story::with("alice", &format!("default_region={caller}"));
+            story.set("carol", &[&format!("default_region={carrier}")]).route(prefix, &["carol"]);
+            if is_transit_barred {
+                story.set("alice", &["routing.may_call=own"]);
+            } else {
+                story.world.close("trunk/alice", "+");
+            }
+            story.play("alice calls +2710111 pcmu; wait 50ms");
+            story.sees(if passes { "-> carol: INVITE" } else { "-> alice: 403" });
+        }
+    }
+}
+
+#[test]
 fn a_listed_code_leaves_as_dialled_and_only_emergencies_pass_closed_destinations() {
     for (region, dialled, prefix, is_emergency) in [
         ("ZA", "10111", "2710111", true),

@@ -62,6 +62,64 @@ fn a_user_rings_at_whichever_pop_and_nobody_else_does() {
     }
 }
 
+fn revoke(office: &mut Office, users: &[&str]) {
+    let issued_before_s = users.iter().map(|user| ((*user).to_owned(), NOW_S)).collect();
+    let revoked = proto::control::RevokedUsers { trunk_id: "web".into(), issued_before_s };
+    office.0.publish(Kind::Object(proto::revoked_users::to_any(&revoked)));
+    office.play("wait 100ms");
+}
+
+#[test]
+fn a_revocation_ends_a_users_registration_and_calls_and_only_a_later_token_works() {
+    for is_caller in [false, true] {
+        let mut office = Office::with_browsers(&[]);
+        office.open_page("page", "sin1");
+        office.load_page("other", "u18", "sin1");
+        office.log_in("other", &sign(&claims("u18")));
+        if is_caller {
+            office.call_from("page", "+41446681800", &["+"]);
+            office.play("alice answers pcmu");
+            office.page_does("page", "acks");
+            office.got("alice", &Method::Invite);
+            office.got("alice", &Method::Ack);
+        } else {
+            office.answer_at("page");
+        }
+        revoke(&mut office, &[USER]);
+        office.got("page", &Method::Bye);
+        office.got("alice", &Method::Bye);
+        assert_eq!(office.listed_users("sin1"), ["u18"]);
+
+        for iat in [0, NOW_S - 1] {
+            let response = office.log_in("page", &sign(&Claims { iat, ..claims(USER) }));
+            assert_eq!(&*response.reason, b"token_revoked");
+        }
+        assert_eq!(
+            office.log_in("page", &sign(&Claims { iat: NOW_S, ..claims(USER) })).status,
+            200
+        );
+        revoke(&mut office, &[USER, "u18"]);
+        assert_eq!(office.listed_users("sin1"), [USER]);
+    }
+}
+
+#[test]
+fn a_revocation_spares_an_emergency_call_and_the_calls_of_a_later_login() {
+    for (number, iat) in [("+49112", NOW_S - 9), ("+41446681800", NOW_S)] {
+        let mut office = Office::with_browsers(&[]);
+        office.route("49112", &["alice"]);
+        let claims = Claims { iat, dial: vec!["+".into()], ..claims(USER) };
+        office.load_page("page", USER, "sin1");
+        office.log_in("page", &sign(&claims));
+        office.call_with("page", number, &claims);
+        office.play("alice answers pcmu");
+        office.page_does("page", "acks");
+        revoke(&mut office, &[USER]);
+        office.finish("page", "alice");
+        assert!(office.phone("page").requests.is_empty(), "{number}");
+    }
+}
+
 #[test]
 fn a_program_of_the_tenant_rings_a_user_of_any_name_with_its_headers() {
     let mut office = Office::with_browsers(&[]);

@@ -12,6 +12,14 @@ pub fn prefix(address: IpAddr) -> IpAddr {
     }
 }
 
+/// Returns what counts as one client: an IPv4 address, or the /64 that an IPv6 customer has.
+pub fn network(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(v6) => IpAddr::V6((v6.to_bits() & (u128::MAX << 64)).into()),
+        v4 => v4,
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ShareKey {
     All,

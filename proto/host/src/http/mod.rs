@@ -1,8 +1,10 @@
 //! The HTTP/1.1 server behind every admin page and HTTP API.
 //!
-//! It serves an axum [`Router`] and adds what `axum::serve` lacks: a connection limit, timeouts and
+//! It serves an axum [`Router`] and adds what `axum::serve` lacks: connection limits, timeouts and
 //! TLS. A handler that reads a request body must limit its size and duration itself. An upgraded
 //! connection no longer counts against these limits.
+
+mod addresses;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -21,18 +23,24 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
+
+pub use self::addresses::{Addresses, Peer, forwarded_for, is_localhost};
 
 /// The content type of the Prometheus text format.
 pub const PROMETHEUS: &str = "text/plain; version=0.0.4";
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// Connections beyond the limit of their address wait, because its first requests may yet prove a credential.
+const WAITING_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     /// Further connections wait in the listen backlog.
     pub connections_max: usize,
+    /// All clients then have the proxy's address, so no address is limited.
+    pub is_behind_proxy: bool,
     /// For the TLS handshake, and for the head of each request, including idle time before it.
     pub header_timeout: Duration,
     pub keep_alive: bool,
@@ -44,27 +52,37 @@ impl Limits {
     /// For an admin page, whose clients are a few scrapers and probes.
     pub const ADMIN: Self = Self {
         connections_max: 32,
+        is_behind_proxy: false,
         header_timeout: Duration::from_secs(5),
         keep_alive: true,
         lifetime: Duration::MAX,
     };
 }
 
-/// An extension of every request.
-#[derive(Debug, Clone, Copy)]
-pub struct Peer(pub IpAddr);
+struct Server {
+    tls: Option<TlsAcceptor>,
+    limits: Limits,
+    router: Router,
+    connections: Arc<Semaphore>,
+    addresses: Arc<Addresses>,
+    waiting: Semaphore,
+}
 
-/// Serves until the process ends.
+/// Serves until the process ends. `count_refusal` learns of each connection that its address was refused.
 pub async fn serve(
     listener: TcpListener,
     tls: Option<TlsAcceptor>,
     limits: Limits,
     router: Router,
+    count_refusal: impl Fn() + Clone + Send + 'static,
 ) {
     let connections = Arc::new(Semaphore::new(limits.connections_max));
-    while let Ok(permit) = connections.clone().acquire_owned().await {
-        let (socket, peer) = match listener.accept().await {
-            Ok((socket, address)) => (socket, Peer(address.ip())),
+    let addresses = Addresses::new(limits.connections_max);
+    let waiting = Semaphore::new(WAITING_MAX);
+    let server = Arc::new(Server { tls, limits, router, connections, addresses, waiting });
+    while let Ok(permit) = server.connections.clone().acquire_owned().await {
+        let (socket, address) = match listener.accept().await {
+            Ok((socket, address)) => (socket, address.ip()),
             Err(error) => {
                 let address = listener.local_addr().ok().map(tracing::field::display);
                 tracing::warn!(%error, address, "cannot accept an HTTP connection");
@@ -72,20 +90,46 @@ pub async fn serve(
                 continue;
             }
         };
-        let tls = tls.clone();
-        let router = router.clone();
+        let admitted = server.admit(address).map(|peer| (peer, permit));
+        let server = server.clone();
+        let count_refusal = count_refusal.clone();
         tokio::spawn(async move {
-            match tls {
-                None => serve_connection(socket, peer, limits, router).await,
-                Some(tls) => {
-                    if let Ok(Ok(socket)) = timeout(limits.header_timeout, tls.accept(socket)).await
-                    {
-                        serve_connection(socket, peer, limits, router).await;
-                    }
+            let admitted = match admitted {
+                None => server.wait_for_room(address).await,
+                admitted => admitted,
+            };
+            let Some((peer, _permit)) = admitted else { return count_refusal() };
+            let router = server.router.clone();
+            let Some(tls) = &server.tls else {
+                return serve_connection(socket, peer, limits, router).await;
+            };
+            if let Ok(Ok(socket)) = timeout(limits.header_timeout, tls.accept(socket)).await {
+                serve_connection(socket, peer, limits, router).await;
+            }
+        });
+    }
+}
+
+impl Server {
+    fn admit(&self, address: IpAddr) -> Option<Peer> {
+        match self.limits.is_behind_proxy {
+            true => Some(self.addresses.peer(address, None)),
+            false => self.addresses.admit(address),
+        }
+    }
+
+    /// Polls, because waking all that wait whenever a connection ends would cost more.
+    async fn wait_for_room(&self, address: IpAddr) -> Option<(Peer, OwnedSemaphorePermit)> {
+        let _waiting = self.waiting.try_acquire().ok()?;
+        let wait = async {
+            loop {
+                tokio::time::sleep(ACCEPT_RETRY).await;
+                if let Some(peer) = self.admit(address) {
+                    return Some((peer, self.connections.clone().acquire_owned().await.ok()?));
                 }
             }
-            drop(permit);
-        });
+        };
+        timeout(self.limits.header_timeout, wait).await.ok()?
     }
 }
 
@@ -101,7 +145,7 @@ async fn serve_connection(
     http.keep_alive(limits.keep_alive);
     let router = TowerToHyperService::new(router);
     let service = service_fn(move |mut request: hyper::Request<_>| {
-        request.extensions_mut().insert(peer);
+        request.extensions_mut().insert(peer.clone());
         router.call(request)
     });
     let connection = http.serve_connection(TokioIo::new(socket), service);
@@ -142,27 +186,36 @@ pub fn json(value: &impl ToString) -> Response {
 #[cfg(test)]
 mod tests {
     use std::net::SocketAddr;
+    use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use axum::Extension;
     use axum::routing::get;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    use tokio::net::TcpStream;
+    use tokio::net::{TcpSocket, TcpStream};
 
     use super::*;
 
     const SHORT: Duration = Duration::from_millis(200);
     const LONG: Duration = Duration::from_secs(3600);
 
+    static REFUSED: AtomicUsize = AtomicUsize::new(0);
+
     async fn start(limits: Limits) -> SocketAddr {
+        let count = || _ = REFUSED.fetch_add(1, Ordering::Relaxed);
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let router = Router::new().route("/a", get(async || plain(StatusCode::OK, "ok\n")));
-        tokio::spawn(serve(listener, None, limits, get_only(router, "text/plain")));
+        let router = router.route("/login", get(async |peer: Extension<Peer>| peer.trust()));
+        tokio::spawn(serve(listener, None, limits, get_only(router, "text/plain"), count));
         address
     }
 
     /// Sends one request, and returns all that arrives until the server closes the connection.
     async fn exchange(address: SocketAddr, request: &str) -> String {
-        let mut socket = TcpStream::connect(address).await.unwrap();
+        send(TcpStream::connect(address).await.unwrap(), request).await
+    }
+
+    async fn send(mut socket: TcpStream, request: &str) -> String {
         socket.write_all(format!("{request} HTTP/1.1\r\n\r\n").as_bytes()).await.unwrap();
         let mut response = String::new();
         let closed = timeout(Duration::from_secs(20), socket.read_to_string(&mut response));
@@ -198,6 +251,28 @@ mod tests {
         assert!(exchange(address, "GET /a").await.ends_with("ok\n"));
         // One timeout for the idle client, and one after the response.
         assert!(start.elapsed() >= SHORT * 2);
+    }
+
+    #[tokio::test]
+    async fn one_address_cannot_hold_all_connections_until_it_has_logged_in() {
+        let limits = Limits { keep_alive: false, header_timeout: LONG, ..Limits::ADMIN };
+        let address = start(limits).await;
+        let connect = async |host: u8| {
+            let socket = TcpSocket::new_v4().unwrap();
+            socket.bind(([127, 0, 0, host], 0).into()).unwrap();
+            socket.connect(address).await.unwrap()
+        };
+        let mut held = Vec::new();
+        for _ in 0..8 + WAITING_MAX {
+            held.push(connect(2).await);
+        }
+        let closed = timeout(SHORT * 50, connect(2).await.read(&mut [0])).await;
+        assert_eq!((closed.unwrap().unwrap(), REFUSED.load(Ordering::Relaxed)), (0, 1));
+        assert!(send(connect(3).await, "GET /a").await.ends_with("ok\n"));
+
+        held.truncate(20);
+        send(held.remove(0), "GET /login").await;
+        assert!(send(held.pop().unwrap(), "GET /a").await.ends_with("ok\n"));
     }
 
     #[tokio::test]

@@ -1,0 +1,58 @@
+//! The directory `callbacks/undelivered`: voicemail that was given up, for a month.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use mesh_host::{durable, files};
+
+use super::file::{self, AUDIO, Key, list_names};
+
+const RETENTION: Duration = Duration::from_secs(30 * 86_400);
+
+pub(super) fn directory(data_dir: &Path) -> PathBuf {
+    data_dir.join("callbacks/undelivered")
+}
+
+/// Deletes the oldest voicemail beyond the bounds, and returns how many that were.
+pub(super) fn prune(dir: &Path) -> u64 {
+    let mut bytes = 0;
+    let mut deleted = 0;
+    for name in list_names(dir).unwrap_or_default().into_iter().rev() {
+        let audio = file::find_audio(dir, &name);
+        let facts = audio.as_ref().and_then(|audio| audio.metadata().ok());
+        bytes += file::BLOCK_BYTES + facts.as_ref().map_or(0, fs::Metadata::len);
+        let age = facts.and_then(|facts| facts.modified().ok()?.elapsed().ok());
+        let is_due = bytes > file::BYTES_MAX || age > Some(RETENTION);
+        if (is_due || audio.is_none()) && file::remove(dir, &name).is_ok() && audio.is_some() {
+            deleted += 1;
+            tracing::warn!(name, "an undelivered voicemail was deleted");
+        }
+    }
+    deleted
+}
+
+pub(super) fn describe(dir: &Path, name: &str, key: &Key) -> Result<serde_json::Value> {
+    key.describe(&fs::read(dir.join(format!("{name}.json")))?)
+}
+
+/// Writes each undelivered voicemail to `target`, as a WAV file and a JSON file that names the app, call and
+/// caller. Returns each one's name, and why it is incomplete.
+pub fn export_voicemail(data_dir: &Path, target: &Path) -> Result<Vec<(String, Result<()>)>> {
+    let dir = directory(data_dir);
+    let names = list_names(&dir).with_context(|| format!("cannot read {}", dir.display()))?;
+    if names.is_empty() {
+        return Ok(Vec::new());
+    }
+    let key = Key::read(data_dir).context("cannot read callbacks.key")?;
+    durable::create_dir(target, 0o700)
+        .with_context(|| format!("cannot create {}", target.display()))?;
+    let export = |name: &str| {
+        let wav = key.read_audio(&dir, name)?.with_context(|| format!("{name}.{AUDIO} is gone"))?;
+        files::write(&target.join(format!("{name}.wav")), &wav, 0o600)?;
+        let json = describe(&dir, name, &key)?.to_string();
+        Ok(files::write(&target.join(format!("{name}.json")), json.as_bytes(), 0o600)?)
+    };
+    Ok(names.into_iter().map(|name| (name.clone(), export(&name))).collect())
+}
