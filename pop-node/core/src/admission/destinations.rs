@@ -5,9 +5,8 @@ use proto::e164::E164;
 use proto::time::Instant;
 
 use super::RouteAnswer;
-use crate::call::{is_exempt, read_charge};
-use crate::caps::{CapsContext, Denial, Ticket};
-use crate::resources::Refusal;
+use crate::call::{is_exempt, read_charge, to_refusal};
+use crate::caps::{CapsContext, Ticket};
 use crate::view::View;
 
 /// Marks the candidates that the rules deny, and refuses the call if they deny all.
@@ -34,11 +33,7 @@ pub(super) fn apply_rules(
             continue;
         }
         let denial = Ticket::new(read_charge(&setup, at.view), trunk.clone()).find_denial(at);
-        prospect.denial = denial.map(|denial| match denial {
-            Denial::Held => Refusal::DestinationHeld,
-            Denial::Closed => Refusal::DestinationClosed,
-            Denial::Cap => Refusal::CapReached,
-        });
+        prospect.denial = denial.map(to_refusal);
     }
     if answer.prospects.iter().all(|prospect| prospect.denial.is_some()) {
         answer.refusal = answer.refusal.or(answer.prospects.last().and_then(|last| last.denial));

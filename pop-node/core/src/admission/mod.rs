@@ -214,7 +214,8 @@ fn check(
     }
     let random = resources.ids.random();
     let unix_ms = resources.router.unix_ms(now);
-    let source = (!is_emergency).then_some(trunk);
+    // urn:service:sos may stand for any number.
+    let source = arrival.caller.service.is_empty().then_some(trunk);
     let query = Query { to: &to, local: &resources.config.id, random, unix_ms, now };
     let plan = match arrival.claims.as_ref().and_then(|claims| claims.app.as_deref()) {
         Some(app) => resources.router.plan_app(&resources.view, app, query),

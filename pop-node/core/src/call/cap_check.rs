@@ -69,14 +69,23 @@ pub(super) fn admit(
     now: Instant,
 ) -> Result<(), (Status, Refusal)> {
     let (caps, at) = resources.caps_at(now);
-    caps.admit(key.0, Ticket::new(charge.clone(), trunk.clone()), at).map_err(to_refusal)
+    caps.admit(key.0, Ticket::new(charge.clone(), trunk.clone()), at)
+        .map_err(to_refusal)
+        .map_err(|refusal| (status_of(refusal), refusal))
 }
 
-pub(crate) const fn to_refusal(denial: Denial) -> (Status, Refusal) {
+pub(crate) const fn to_refusal(denial: Denial) -> Refusal {
     match denial {
-        Denial::Cap => (Status::SERVICE_UNAVAILABLE, Refusal::CapReached),
-        Denial::Closed => (Status::FORBIDDEN, Refusal::DestinationClosed),
-        Denial::Held => (Status::FORBIDDEN, Refusal::DestinationHeld),
+        Denial::Cap => Refusal::CapReached,
+        Denial::Closed => Refusal::DestinationClosed,
+        Denial::Held => Refusal::DestinationHeld,
+    }
+}
+
+const fn status_of(refusal: Refusal) -> Status {
+    match refusal {
+        Refusal::CapReached => Status::SERVICE_UNAVAILABLE,
+        _ => Status::FORBIDDEN,
     }
 }
 
@@ -135,11 +144,12 @@ impl Call {
     /// Ends a call that may not go on.
     pub(crate) fn refuse(
         &mut self,
-        (status, refusal): (Status, Refusal),
+        refusal: Refusal,
         resources: &mut Resources,
         hooks: &mut dyn TakeoverHooks,
         now: Instant,
     ) {
+        let status = status_of(refusal);
         match std::mem::replace(&mut self.state, State::Over) {
             State::Talking(session) => {
                 let turn = &mut Turn { half: &mut self.half, resources, hooks, now };

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
-use pop_sip::sip::{Flow, Status, Transport};
+use pop_sip::sip::{Flow, Transport};
 use proto::id::{PopId, TrunkId};
 use proto::time::{Duration, Instant};
 
@@ -128,8 +128,7 @@ impl Pop {
             for key in Vec::from_iter(self.resources.index.with_phone(&user)) {
                 let Some(mut call) = self.calls.take(key) else { continue };
                 if !call.half.is_emergency() {
-                    let refusal = (Status::FORBIDDEN, Refusal::TokenRevoked);
-                    call.refuse(refusal, &mut self.resources, &mut self.guard, now);
+                    call.refuse(Refusal::TokenRevoked, &mut self.resources, &mut self.guard, now);
                 }
                 self.keep(call);
             }

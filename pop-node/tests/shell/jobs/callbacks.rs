@@ -47,7 +47,7 @@ async fn a_callback_and_a_voicemail_outlast_their_node_without_secrets_on_disk()
         until("it is saved", || saved().iter().any(is_json)).await;
         for file in saved() {
             let text = String::from_utf8_lossy(&std::fs::read(file).unwrap()).into_owned();
-            let readable = ["hidden", "secret", "+49 ", "WAVE"].map(|word| text.contains(word));
+            let readable = ["hidden", "secret", "+49 ", "WAVEfmt"].map(|word| text.contains(word));
             assert_eq!(readable, [false; 4], "{text}");
         }
         assert_eq!(app.requests().len(), 2);

@@ -8,6 +8,7 @@ use chaos::endpoint::{Agent, Side};
 use chaos::lab::Mesh;
 use chaos::peers::browser::{BrowserOptions, Engine, Page};
 use chaos::peers::eventually;
+use pop_media::codec::Codec;
 use serde_json::{Value, json};
 use tests::console::{go, has_loaded, shows};
 use tests::desk::{Api, Callers, HOTLINE, TIMEOUT, init, start_mesh};
@@ -72,14 +73,16 @@ fn a_callback_keeps_its_place_and_is_consulted_supervised_and_handed_over() {
         has_loaded(&supervisor, r"Outbound, answered\s+2\b.*Asked for a call-back\s+1").await?;
         inspect(&supervisor, "desk-reports-outbound").await?;
 
-        callers.dial(FIRST, HOTLINE);
+        callers.dial_with(FIRST, HOTLINE, Codec::Pcmu);
         agent.click(".button.answer").await?;
         go(&supervisor, "/live").await?;
         click(&supervisor, "Listen").await?;
         hear(&supervisor, "monitor", CUSTOMER_HZ).await?;
         let rights = json!({ "roles": ["administrator"] });
-        withdraw(mesh, &api, "you", rights, 2).await?;
-        withdraw(mesh, &api, "Day shift", json!({ "roles": ["agent"], "is_disabled": true }), 1)
+        withdraw(mesh, &api, "you", rights).await?;
+        let has_ended = |log: &Value| log["items"].as_array().is_some_and(|rows| rows.len() == 2);
+        api.wait_until("/v1/audit?action=call.monitor_end", has_ended).await?;
+        withdraw(mesh, &api, "Day shift", json!({ "roles": ["agent"], "is_disabled": true }))
             .await?;
         eventually("the customer waits for another agent", TIMEOUT, async || {
             let centre = mesh.meshctl_line("--output json centres show acme").await?;
@@ -89,8 +92,8 @@ fn a_callback_keeps_its_place_and_is_consulted_supervised_and_handed_over() {
     });
 }
 
-/// Changes a user's rights, and waits until the mesh has no phone of theirs and only so many legs.
-async fn withdraw(mesh: &Mesh, api: &Api, name: &str, rights: Value, calls: usize) -> Result<()> {
+/// Changes a user's rights, and waits until the mesh has no phone of theirs.
+async fn withdraw(mesh: &Mesh, api: &Api, name: &str, rights: Value) -> Result<()> {
     let users = api.get("/v1/users").await?;
     let mut users = users["items"].as_array().into_iter().flatten();
     let user = users.find(|user| user["name"] == name).context("no such user")?;
@@ -100,9 +103,7 @@ async fn withdraw(mesh: &Mesh, api: &Api, name: &str, rights: Value, calls: usiz
     api.send(&format!("PUT /v1/users/{id}"), &changed).await?;
     eventually(&format!("{name} has left the mesh"), Duration::from_secs(10), async || {
         let phones = mesh.meshctl_line("phones list").await?;
-        let centre = mesh.meshctl_line("--output json centres show acme").await?;
-        let live = mesh.meshctl_line("--output json calls").await?;
-        eprintln!("TEMP {calls} {phones} {centre} {live}");
+        eprintln!("TEMP {phones} {}", api.get("/v1/jobs").await?);
         Ok((!phones.contains(id)).then_some(()))
     })
     .await

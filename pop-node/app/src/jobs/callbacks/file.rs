@@ -1,4 +1,4 @@
-//! The files of a callback: `NAME.json`, and `NAME.voicemail` with the audio of a voicemail.
+//! The files of a callback: `NAME.json`, and `NAME.wav` with the audio of a voicemail.
 //!
 //! Its URL, parameters and cookies may hold credentials and name a person, so they and the audio are encrypted
 //! with a key that lies outside the spool. The app's signing secret is not stored at all.
@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, ErrorKind};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow};
 use app_core::job::{Method, Request};
@@ -21,11 +21,10 @@ use super::Callback;
 /// The bound of the pending files, and again of the undelivered ones.
 pub(super) const BYTES_MAX: u64 = 1 << 30;
 pub(super) const BLOCK_BYTES: u64 = 4 << 10;
-pub(super) const AUDIO: &str = "voicemail";
-/// 0.3.0 has left its audio unencrypted.
-pub(super) const PLAIN_AUDIO: &str = "wav";
+/// Begins encrypted audio. 0.3.0 has left plain WAV files.
+const SEALED: &[u8] = b"voxmesh sealed voicemail 1\n";
 /// The audio comes first, because a description without it counts as delivered.
-const EXTENSIONS: [&str; 4] = [AUDIO, PLAIN_AUDIO, "json", "new"];
+const EXTENSIONS: [&str; 3] = ["wav", "json", "new"];
 const KEY_FILE: &str = "callbacks.key";
 
 pub(super) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
@@ -46,9 +45,8 @@ pub(super) fn list_names(dir: &Path) -> io::Result<BTreeSet<String>> {
     Ok(if_found(fs::read_dir(dir))?.into_iter().flatten().flatten().filter_map(name_of).collect())
 }
 
-pub(super) fn find_audio(dir: &Path, name: &str) -> Option<PathBuf> {
-    let files = [AUDIO, PLAIN_AUDIO].map(|extension| dir.join(format!("{name}.{extension}")));
-    files.into_iter().find(|file| file.exists())
+pub(super) fn has_plain_audio(dir: &Path, name: &str) -> bool {
+    fs::read(dir.join(format!("{name}.wav"))).is_ok_and(|bytes| !bytes.starts_with(SEALED))
 }
 
 pub(super) fn remove(dir: &Path, name: &str) -> io::Result<()> {
@@ -92,7 +90,7 @@ impl Key {
         Self::read(data_dir)
     }
 
-    pub(super) fn seal(&self, mut bytes: Vec<u8>) -> Result<Vec<u8>> {
+    fn seal(&self, mut bytes: Vec<u8>) -> Result<Vec<u8>> {
         let nonce = self.0.seal_in_place_append_tag(Aad::empty(), &mut bytes)?;
         let nonce: &[u8; NONCE_LEN] = nonce.as_ref();
         Ok([nonce.as_slice(), &bytes].concat())
@@ -108,10 +106,15 @@ impl Key {
 
     /// Returns a voicemail as a WAV file.
     pub(super) fn read_audio(&self, dir: &Path, name: &str) -> Result<Option<Vec<u8>>> {
-        let Some(file) = find_audio(dir, name) else { return Ok(None) };
-        let bytes = fs::read(&file)?;
-        let is_plain = file.extension().is_some_and(|extension| extension == PLAIN_AUDIO);
-        if is_plain { Ok(bytes) } else { self.open(bytes) }.map(Some)
+        let open = |bytes: Vec<u8>| match bytes.strip_prefix(SEALED) {
+            Some(sealed) => self.open(sealed.to_vec()),
+            None => Ok(bytes),
+        };
+        if_found(fs::read(dir.join(format!("{name}.wav"))))?.map(open).transpose()
+    }
+
+    pub(super) fn seal_audio(&self, wav: Vec<u8>) -> Result<Vec<u8>> {
+        Ok([SEALED, &self.seal(wav)?].concat())
     }
 
     /// Works as [`describe`] does. A file of 0.3.0 needs no key for that.

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, Weak};
@@ -19,7 +19,7 @@ use pop_shell::erase::{Report, Store, Target};
 use pop_shell::telemetry::{APP_CALLBACK_SPOOL_DROPS, APP_NOTIFICATIONS_LOST};
 use tokio::sync::oneshot;
 
-use super::file::{self, AUDIO, BLOCK_BYTES, BYTES_MAX, Key, PLAIN_AUDIO, if_found, list_names};
+use super::file::{self, BLOCK_BYTES, BYTES_MAX, Key, if_found, list_names};
 use super::{Callback, undelivered};
 
 const QUEUE_MAX: usize = 16_384;
@@ -200,8 +200,8 @@ impl Disk {
         let name = &callback.name;
         let written = match &callback.voicemail {
             Some(sound) => {
-                let audio = self.key()?.seal(encode_wav(sound))?;
-                files::write(&self.path(name, AUDIO), &audio, 0o600)
+                let audio = self.key()?.seal_audio(encode_wav(sound))?;
+                files::write(&self.path(name, "wav"), &audio, 0o600)
                     .and_then(|()| files::write(&self.path(name, "json"), &json, 0o600))
             }
             None => fs::write(self.path(name, "json"), &json),
@@ -229,10 +229,9 @@ impl Disk {
 
     fn set_aside(&mut self, name: &str) -> io::Result<()> {
         durable::create_dir(&self.undelivered, 0o700)?;
-        let audio = file::find_audio(&self.pending, name).ok_or(ErrorKind::NotFound)?;
-        let kept = self.undelivered.join(audio.file_name().unwrap_or_default());
+        let kept = self.undelivered.join(format!("{name}.wav"));
         if_found(fs::rename(self.path(name, "json"), kept.with_extension("json")))?;
-        fs::rename(audio, &kept)?;
+        fs::rename(self.path(name, "wav"), &kept)?;
         self.forget(name);
         tracing::warn!(file = %kept.display(), "an undelivered voicemail was kept");
         self.prune();
@@ -273,7 +272,7 @@ impl Disk {
                     }
                     Ok(_) => {}
                     // Without its key, encrypted audio reveals nothing.
-                    Err(_) if !dir.join(format!("{name}.{PLAIN_AUDIO}")).exists() => {}
+                    Err(_) if !file::has_plain_audio(&dir, &name) => {}
                     Err(_) => found.unreadable += 1,
                 }
             }
@@ -298,7 +297,7 @@ impl Disk {
                 Err(error) => {
                     metrics::counter!(APP_NOTIFICATIONS_LOST.name).increment(1);
                     tracing::warn!(%error, name, "a saved callback cannot be read");
-                    let has_audio = file::find_audio(&self.pending, &name).is_some();
+                    let has_audio = self.path(&name, "wav").exists();
                     if has_audio { self.set_aside(&name) } else { self.remove(&name) }
                 }
             };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use mesh_host::{durable, files};
 
-use super::file::{self, AUDIO, Key, list_names};
+use super::file::{self, Key, list_names};
 
 const RETENTION: Duration = Duration::from_secs(30 * 86_400);
 
@@ -20,12 +20,14 @@ pub(super) fn prune(dir: &Path) -> u64 {
     let mut bytes = 0;
     let mut deleted = 0;
     for name in list_names(dir).unwrap_or_default().into_iter().rev() {
-        let audio = file::find_audio(dir, &name);
-        let facts = audio.as_ref().and_then(|audio| audio.metadata().ok());
+        let facts = dir.join(format!("{name}.wav")).metadata().ok();
+        let has_audio = facts.is_some();
         bytes += file::BLOCK_BYTES + facts.as_ref().map_or(0, fs::Metadata::len);
         let age = facts.and_then(|facts| facts.modified().ok()?.elapsed().ok());
         let is_due = bytes > file::BYTES_MAX || age > Some(RETENTION);
-        if (is_due || audio.is_none()) && file::remove(dir, &name).is_ok() && audio.is_some() {
+        if !has_audio {
+            let _ = file::remove(dir, &name);
+        } else if is_due && file::remove(dir, &name).is_ok() {
             deleted += 1;
             tracing::warn!(name, "an undelivered voicemail was deleted");
         }
@@ -49,7 +51,7 @@ pub fn export_voicemail(data_dir: &Path, target: &Path) -> Result<Vec<(String, R
     durable::create_dir(target, 0o700)
         .with_context(|| format!("cannot create {}", target.display()))?;
     let export = |name: &str| {
-        let wav = key.read_audio(&dir, name)?.with_context(|| format!("{name}.{AUDIO} is gone"))?;
+        let wav = key.read_audio(&dir, name)?.context("its audio is gone")?;
         files::write(&target.join(format!("{name}.wav")), &wav, 0o600)?;
         let json = describe(&dir, name, &key)?.to_string();
         Ok(files::write(&target.join(format!("{name}.json")), json.as_bytes(), 0o600)?)

@@ -142,7 +142,7 @@ fn a_long_emergency_number_of_another_country_is_closed_like_any_other() {
             let mut story = Story::with("alice", &format!("default_region={caller}"));
             story.set("carol", &[&format!("default_region={carrier}")]).route(prefix, &["carol"]);
             if is_transit_barred {
-                story.set("alice", &["routing.may_call=own"]);
+                story.set("alice", &["routing.may_call=own", &format!("default_region={caller}")]);
             } else {
                 story.world.close("trunk/alice", "+");
             }

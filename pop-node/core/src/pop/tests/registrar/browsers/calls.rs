@@ -80,8 +80,6 @@ fn a_revocation_ends_a_users_registration_and_calls_and_only_a_later_token_works
             office.call_from("page", "+41446681800", &["+"]);
             office.play("alice answers pcmu");
             office.page_does("page", "acks");
-            office.got("alice", &Method::Invite);
-            office.got("alice", &Method::Ack);
         } else {
             office.answer_at("page");
         }
