@@ -79,7 +79,9 @@ fn a_callback_keeps_its_place_and_is_consulted_supervised_and_handed_over() {
         click(&supervisor, "Listen").await?;
         hear(&supervisor, "monitor", CUSTOMER_HZ).await?;
         let rights = json!({ "roles": ["administrator"] });
-        withdraw(mesh, &api, "you", rights).await?;
+        let successor = json!({ "email": "it@example.com", "name": "IT", "rights": rights });
+        api.post("/v1/users", &successor).await?;
+        withdraw(mesh, &api, "you", json!({ "roles": ["privacy_officer"] })).await?;
         let has_ended = |log: &Value| log["items"].as_array().is_some_and(|rows| rows.len() == 2);
         api.wait_until("/v1/audit?action=call.monitor_end", has_ended).await?;
         withdraw(mesh, &api, "Day shift", json!({ "roles": ["agent"], "is_disabled": true }))
@@ -103,7 +105,6 @@ async fn withdraw(mesh: &Mesh, api: &Api, name: &str, rights: Value) -> Result<(
     api.send(&format!("PUT /v1/users/{id}"), &changed).await?;
     eventually(&format!("{name} has left the mesh"), Duration::from_secs(10), async || {
         let phones = mesh.meshctl_line("phones list").await?;
-        eprintln!("TEMP {phones} {}", api.get("/v1/jobs").await?);
         Ok((!phones.contains(id)).then_some(()))
     })
     .await
