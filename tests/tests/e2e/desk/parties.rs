@@ -82,8 +82,8 @@ fn a_callback_keeps_its_place_and_is_consulted_supervised_and_handed_over() {
         let successor = json!({ "email": "it@example.com", "name": "IT", "rights": rights });
         api.post("/v1/users", &successor).await?;
         withdraw(mesh, &api, "you", json!({ "roles": ["privacy_officer"] })).await?;
-        let has_ended = |log: &Value| log["items"].as_array().is_some_and(|rows| rows.len() == 2);
-        api.wait_until("/v1/audit?action=call.monitor_end", has_ended).await?;
+        let has_ended = |log: &Value| log.to_string().matches("call.monitor_end").count() == 2;
+        api.wait_until("/v1/audit", has_ended).await?;
         withdraw(mesh, &api, "Day shift", json!({ "roles": ["agent"], "is_disabled": true }))
             .await?;
         eventually("the customer waits for another agent", TIMEOUT, async || {
