@@ -81,7 +81,7 @@ enum Command {
     /// that routers prefer other routes. They are withdrawn when the last call has moved, or when the POP has
     /// not responded for 3 s.
     Announce(Announce),
-    /// Decrypts the voicemail that could not be delivered to its app, and writes it as WAV and JSON files
+    /// Decrypts the voicemail that has not been delivered to its app, and writes it as WAV and JSON files
     ///
     /// It works beside the running node, and leaves the encrypted files where they are.
     ExportVoicemail {

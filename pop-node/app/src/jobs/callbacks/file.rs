@@ -76,7 +76,10 @@ pub(super) struct Key(RandomizedNonceKey);
 impl Key {
     pub(super) fn read(data_dir: &Path) -> Result<Self> {
         let path = data_dir.join(KEY_FILE);
-        let key = RandomizedNonceKey::new(&AES_256_GCM, &fs::read(&path)?);
+        let key = RandomizedNonceKey::new(
+            &AES_256_GCM,
+            &fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?,
+        );
         key.map(Self).map_err(|_| anyhow!("{} is damaged: delete it", path.display()))
     }
 
@@ -101,7 +104,9 @@ impl Key {
             sealed.split_first_chunk_mut::<NONCE_LEN>().context("it is cut off")?;
         let opened =
             self.0.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::empty(), sealed);
-        Ok(opened.map_err(|_| anyhow!("it was encrypted with another key"))?.to_vec())
+        Ok(opened
+            .map_err(|_| anyhow!("it is damaged, or was encrypted with another key"))?
+            .to_vec())
     }
 
     /// Returns a voicemail as a WAV file.

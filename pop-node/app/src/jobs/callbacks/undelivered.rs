@@ -39,22 +39,27 @@ pub(super) fn describe(dir: &Path, name: &str, key: &Key) -> Result<serde_json::
     key.describe(&fs::read(dir.join(format!("{name}.json")))?)
 }
 
-/// Writes each undelivered voicemail to `target`, as a WAV file and a JSON file that names the app, call and
-/// caller. Returns each one's name, and why it is incomplete.
+/// Writes each voicemail that was given up or is still retried to `target`, as a WAV file and a JSON file that
+/// names the app, call and caller. Returns each one's name, and why it is incomplete.
 pub fn export_voicemail(data_dir: &Path, target: &Path) -> Result<Vec<(String, Result<()>)>> {
-    let dir = directory(data_dir);
-    let names = list_names(&dir).with_context(|| format!("cannot read {}", dir.display()))?;
-    if names.is_empty() {
+    fs::read_dir(data_dir).with_context(|| format!("cannot read {}", data_dir.display()))?;
+    let mut found = Vec::new();
+    for dir in [directory(data_dir), data_dir.join("callbacks")] {
+        let names = list_names(&dir).with_context(|| format!("cannot read {}", dir.display()))?;
+        let names = names.into_iter().filter(|name| dir.join(format!("{name}.wav")).exists());
+        found.extend(names.map(|name| (dir.clone(), name)));
+    }
+    if found.is_empty() {
         return Ok(Vec::new());
     }
-    let key = Key::read(data_dir).context("cannot read callbacks.key")?;
+    let key = Key::read(data_dir)?;
     durable::create_dir(target, 0o700)
         .with_context(|| format!("cannot create {}", target.display()))?;
-    let export = |name: &str| {
-        let wav = key.read_audio(&dir, name)?.context("its audio is gone")?;
+    let export = |dir: &Path, name: &str| {
+        let wav = key.read_audio(dir, name)?.context("its audio is gone")?;
         files::write(&target.join(format!("{name}.wav")), &wav, 0o600)?;
-        let json = describe(&dir, name, &key)?.to_string();
+        let json = describe(dir, name, &key)?.to_string();
         Ok(files::write(&target.join(format!("{name}.json")), json.as_bytes(), 0o600)?)
     };
-    Ok(names.into_iter().map(|name| (name.clone(), export(&name))).collect())
+    Ok(found.into_iter().map(|(dir, name)| (name.clone(), export(&dir, &name))).collect())
 }

@@ -85,3 +85,16 @@ fn every_route_needs_a_valid_token_with_the_right_and_stays_within_its_tenant() 
         assert_eq!(outcomes, ["401", "401", for_reader, own, foreign], "{method} {route}");
     }
 }
+
+#[test]
+fn a_revocation_that_would_miss_its_user_is_refused() {
+    for form in [
+        "",
+        "User=a%40b",
+        "User=a&User=b",
+        "User=a&IssuedBefore=1800000000000",
+        "User=a&IssuedBefore=now",
+    ] {
+        assert_eq!(send("acme", "POST", "Revocations", form), "400", "{form}");
+    }
+}
