@@ -191,19 +191,19 @@ mod tests {
 
     fn claims(flags: &str) -> Result<Value, clap::Error> {
         let line = Line::try_parse_from(format!("create web --signing-key k {flags}").split(' '))?;
-        Ok(line.args.to_claims(line.args.lifetime))
+        Ok(line.args.to_claims(0))
     }
 
     #[test]
     fn flags_become_claims_and_bad_values_are_refused() {
         assert_eq!(
             claims("--user u1").unwrap(),
-            json!({ "aud": "web", "sub": "u1", "exp": 3_600 })
+            json!({ "aud": "web", "sub": "u1", "iat": 0, "exp": 3_600 })
         );
         let flags = "--user u1 --role agent --skill lang.de=5,gdpr --capacity chat=3 --dial +49,+43 \
                      --phone sip:21@pbx --lifetime 24h";
         let expected = json!({
-            "aud": "web", "sub": "u1", "exp": 86_400, "role": "agent", "skills": { "lang.de": 5, "gdpr": 1 },
+            "aud": "web", "sub": "u1", "iat": 0, "exp": 86_400, "role": "agent", "skills": { "lang.de": 5, "gdpr": 1 },
             "capacity": { "chat": 3 }, "dial": ["+49", "+43"], "phone": "sip:21@pbx",
         });
         assert_eq!(claims(flags).unwrap(), expected);

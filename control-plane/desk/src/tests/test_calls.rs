@@ -47,7 +47,9 @@ async fn the_test_token_names_the_menu_and_nothing_else(site: Site) {
     let payload = first["login"]["token"].as_str().unwrap().split('.').nth(1).unwrap();
     let mut claims: Value =
         serde_json::from_slice(&URL_SAFE_NO_PAD.decode(payload).unwrap()).unwrap();
-    claims.as_object_mut().unwrap().remove("exp");
+    for time in ["iat", "exp"] {
+        assert!(claims.as_object_mut().unwrap().remove(time).is_some(), "{time}");
+    }
     assert_eq!(
         claims,
         json!({ "aud": "acme-web", "sub": format!("{id}.test"), "only_app": "acme-line" })

@@ -53,7 +53,10 @@ fn check(token: &str) -> Result<Claims, TokenError> {
 #[test]
 fn a_token_of_another_library_is_verified_by_the_second_key() {
     let skills = BTreeMap::from([("lang.de".to_owned(), 5)]);
-    assert_eq!(check(FROM_PYJWT), Ok(Claims { role: Some(Role::Agent), skills, ..claims("u17") }));
+    assert_eq!(
+        check(FROM_PYJWT),
+        Ok(Claims { iat: NOW_S, role: Some(Role::Agent), skills, ..claims("u17") })
+    );
 }
 
 #[test]
