@@ -119,6 +119,8 @@ async fn an_erasure_deletes_a_callers_callbacks_and_voicemail_and_no_others() {
         let long = Job::Deliver(request.clone(), vec![0; 4096 * 16_000].into());
         if number == 0 {
             node.work(long).await.unwrap_err();
+            // It is slow to write, and the callbacks below must not use up their retries meanwhile.
+            until("it is kept", || node.undelivered().len() == 2).await;
         }
         node.start(JobId(1), Job::Notify(request.clone()));
         node.start(JobId(2), Job::Deliver(request, vec![0; 2].into()));
