@@ -303,6 +303,7 @@ CREATE TABLE bot_draft (
   object TEXT NOT NULL, -- article/NAME/LANGUAGE, flow/NAME or settings/bot
   text TEXT, -- TOML, or null for a deletion
   base TEXT, -- what was published when it was saved
+  context TEXT NOT NULL, -- a hash of the other languages that it depends on
   author TEXT NOT NULL,
   version BIGINT NOT NULL,
   updated_at BIGINT NOT NULL

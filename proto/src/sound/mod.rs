@@ -36,6 +36,11 @@ impl VoiceDetector {
     /// Anything shorter is a click.
     const SPEECH_FRAMES_MIN: u32 = 4;
 
+    /// Takes the first frame for noise. By default, a noisy line counts as speech for some seconds.
+    pub fn expecting_noise() -> Self {
+        Self { noise: Self::THRESHOLD_MAX, ..Self::default() }
+    }
+
     pub fn process_audio(&mut self, frame: &Frame) {
         let level = level(frame);
         self.noise = level.min(self.noise + 2);

@@ -160,11 +160,15 @@ impl Folder {
             None => Pooling::Mean,
         };
         let limits = optional("sentence_bert_config.json").transpose()?;
-        let tokens_max = limits.and_then(|json| json.get("max_seq_length")?.as_u64());
+        let setting = |name| limits.as_ref().and_then(|json| json.get(name));
+        let is_lowercase = setting("do_lower_case").is_some_and(|value| value == true);
+        ensure!(!is_lowercase, "{}: do_lower_case must be false", unsupported());
+        let tokens_max = setting("max_seq_length").and_then(|value| value.as_u64());
         let tokenizer = open(TOKENIZER)?;
         let weights = open(WEIGHTS)?;
 
-        let mut hash = Sha256::new_with_prefix(format!("{pooling:?} {tokens_max:?}"));
+        // Without the limit, which a copy may lack, and which leaves the vectors comparable.
+        let mut hash = Sha256::new_with_prefix(format!("{pooling:?}"));
         [&settings, &tokenizer, &weights].iter().try_for_each(|it| it.add_samples(&mut hash))?;
         Ok(Self {
             config,

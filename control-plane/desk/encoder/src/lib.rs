@@ -51,3 +51,9 @@ impl Encoder {
         Ok(vectors)
     }
 }
+
+/// Multiplies two quantised vectors. A search does so for every passage, so it is in the optimised crate.
+pub fn dot(left: &[i8], right: &[i8]) -> f32 {
+    left.iter().zip(right).map(|(left, right)| i32::from(*left) * i32::from(*right)).sum::<i32>()
+        as f32
+}

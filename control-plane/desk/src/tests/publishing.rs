@@ -11,6 +11,7 @@ on_both!(
     a_draft_that_breaks_a_test_needs_force_and_can_be_rolled_back,
     a_publication_restores_translations_flows_and_settings,
     drafts_are_checked_like_a_put_and_overwrite_nothing_unseen,
+    drafts_follow_the_other_languages_of_their_article,
     questions_show_what_changed_and_which_gaps_are_answered,
     tests_and_the_test_chat_run_flows_without_a_connector,
     unanswered_questions_are_grouped_and_go_with_their_conversation,
@@ -175,6 +176,32 @@ async fn drafts_are_checked_like_a_put_and_overwrite_nothing_unseen(site: Site) 
     site.api.ask(&format!("DELETE {path}")).await.ok();
     supervisor.send("POST /v1/bot/publications", seen).await.refused(409, "VERSION_MISMATCH");
     supervisor.send("POST /v1/bot/publications", json!({})).await.ok();
+}
+
+async fn drafts_follow_the_other_languages_of_their_article(site: Site) {
+    add_articles(&site).await;
+    let is_outdated = async || site.api.items("/v1/bot/drafts").await[0]["is_outdated"] == true;
+    for (text, purpose) in [("From nine to five.", "internal"), ("Never.", "public")] {
+        draft_article(&site, "hours/de", "Wann?", "Von neun bis fünf.").await;
+        assert!(!is_outdated().await);
+        site.article("hours/en", "When are you open?", text, purpose).await;
+        publish(&site, true).await.refused(409, "DRAFT_OUTDATED");
+    }
+    draft_article(&site, "hours/de", "Wann?", "Nie.").await;
+    let article = json!({ "title": "Hours", "text": "Never.", "purpose": "internal" });
+    draft(&site, "article/hours/en", json!({ "article": article })).await.ok();
+    publish(&site, true).await.ok();
+    assert_eq!(site.api.items("/v1/articles/hours").await[0]["purpose"], "internal");
+
+    draft(&site, "article/fees/en", json!({ "is_deleted": true })).await.ok();
+    site.article("fees/de", "Kosten", "Keine.", "public").await;
+    assert!(is_outdated().await);
+    let discard = "DELETE /v1/bot/drafts?object=article/fees/en&version=1";
+    site.api.ask(discard).await.refused(409, "VERSION_MISMATCH");
+
+    site.api.ask("POST /v1/bot/runs").await.ok();
+    site.sql("DELETE FROM job").await;
+    assert!(site.api.get("/v1/bot").await.to_string().contains("its job was discarded"));
 }
 
 async fn questions_show_what_changed_and_which_gaps_are_answered(site: Site) {

@@ -195,8 +195,14 @@ impl Client {
             Some(_) => unsent(unreachable(error.into_error())),
             None => interrupted(error.into_error()),
         })?;
-        awaited.finish();
-        self.unresponsive().remove(connection.address);
+        // A proxy whose server is down answers with these.
+        let is_down = matches!(answer.status().as_u16(), 502..=504);
+        if is_down {
+            drop(awaited);
+        } else {
+            awaited.finish();
+            self.unresponsive().remove(connection.address);
+        }
         let (head, mut incoming) = answer.into_parts();
         let content_type = head.headers.get("content-type").and_then(|kind| kind.to_str().ok());
         let is_audio = content_type.is_some_and(reply::is_audio);
@@ -208,7 +214,9 @@ impl Client {
         let mut body = Vec::new();
         while body.len() <= limit {
             let Some(frame) = timeout(read_timeout, incoming.frame()).await.map_err(late)? else {
-                self.keep(connection);
+                if !is_down {
+                    self.keep(connection);
+                }
                 break;
             };
             body.extend_from_slice(&frame.map_err(interrupted)?.into_data().unwrap_or_default());

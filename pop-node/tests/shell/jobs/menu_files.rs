@@ -42,6 +42,23 @@ async fn a_menus_file_plays_after_a_restart_without_its_server_and_goes_with_the
 }
 
 #[tokio::test]
+async fn a_menus_file_outlasts_a_restart_with_a_cached_configuration_that_lacks_the_menu() {
+    let server = Server::start(vec![wav(LASTING, 1)]).await;
+    let mut node = Node::plain(&server.url);
+    node.follow_menu(&server.url);
+    node.await_files(1).await;
+    let mut node = node.restart();
+    // Saving the file of the older menu removes those that are not wanted.
+    let older = Server::start(vec![wav(LASTING, 2)]).await;
+    node.access.urls.push(older.url.to_string());
+    node.follow_menu(&older.url);
+    node.await_files(2).await;
+    node.follow_menu(&server.url);
+    assert_eq!(node.work(play(&server.url)).await, sound(&[1]));
+    assert_eq!(server.requests().len(), 1);
+}
+
+#[tokio::test]
 async fn a_menus_file_is_fetched_until_it_arrives_and_again_if_its_copy_is_damaged() {
     let server = Server::start(vec![answer("503 X", ""), wav(LASTING, 1), wav(LASTING, 2)]).await;
     let mut node = Node::plain(&server.url);

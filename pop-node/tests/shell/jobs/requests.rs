@@ -198,14 +198,52 @@ async fn the_second_retry_waits_for_a_server_that_restarts() {
     assert!(began.elapsed() >= Duration::from_secs(3));
 }
 
+/// Returns false after it has run the calling test again, in a mount namespace with these lines in `/etc/hosts`.
+fn has_hosts(lines: &str) -> bool {
+    if std::fs::read_to_string("/etc/hosts").unwrap() == lines {
+        return true;
+    }
+    let hosts = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&hosts, lines).unwrap();
+    let script = "mount --bind \"$0\" /etc/hosts && exec \"$@\"";
+    let mut command = std::process::Command::new("unshare");
+    command.args(["--map-root-user", "--mount", "sh", "-c", script]).arg(hosts.path());
+    command.arg(std::env::current_exe().unwrap());
+    let output =
+        command.args(["--exact", std::thread::current().name().unwrap()]).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
+    false
+}
+
+#[tokio::test]
+async fn a_bad_gateway_is_retried_at_another_address_of_its_name() {
+    if !has_hosts("127.0.0.1 localhost\n127.0.0.2 localhost\n") {
+        return;
+    }
+    let addresses = Vec::from_iter(tokio::net::lookup_host("localhost:0").await.unwrap());
+    let [first, mut second] = addresses[..] else { panic!("{addresses:?}") };
+    let broken = TcpListener::bind(first).await.unwrap();
+    second.set_port(broken.local_addr().unwrap().port());
+    let url: Url = format!("http://localhost:{}/a#rp=all", second.port()).parse().unwrap();
+    let _proxy = Server::on(broken, url.clone(), vec![answer("502 X", ""); 3]);
+    let other = TcpListener::bind(second).await.unwrap();
+    let app = Server::on(other, url.clone(), vec![answer("204 X", "")]);
+    let mut node = Node::plain(&url);
+    node.access.reach.push("localhost".into());
+    node.work(Job::Fetch(request(&url))).await.unwrap();
+    assert_eq!(app.requests().len(), 1);
+}
+
 #[tokio::test]
 async fn a_frozen_server_is_retried_at_another_address_of_its_name_and_then_avoided() {
+    if !has_hosts("127.0.0.1 localhost\n127.0.0.2 localhost\n") {
+        return;
+    }
     let addresses = Vec::from_iter(tokio::net::lookup_host("localhost:0").await.unwrap());
-    // This needs a host on which the name has an address in both IPv4 and IPv6.
-    let [first, mut second] = addresses[..] else { return };
-    let Ok(frozen) = TcpListener::bind(first).await else { return };
+    let [first, mut second] = addresses[..] else { panic!("{addresses:?}") };
+    let frozen = TcpListener::bind(first).await.unwrap();
     second.set_port(frozen.local_addr().unwrap().port());
-    let Ok(other) = TcpListener::bind(second).await else { return };
+    let other = TcpListener::bind(second).await.unwrap();
     let url: Url = format!("http://localhost:{}/a#rt=500&rp=all", second.port()).parse().unwrap();
     let app = Server::on(other, url.clone(), vec![answer("204 X\r\nconnection: close", ""); 2]);
     let mut node = Node::plain(&url);

@@ -68,10 +68,13 @@ pub struct Changes {
     pub settings: Option<String>,
 }
 
+const ENGINE_FAILED: &str = "engines.embeddings has failed: run it again";
+
 pub struct Bot {
     settings: Arc<BotSettings>,
     packs: Arc<Packs>,
     index: Arc<Index>,
+    needs_vectors: bool,
 }
 
 impl Bot {
@@ -86,7 +89,14 @@ impl Bot {
             None => BotSettings::current(desk, &mut desk.store.read().await?).await?,
         };
         let index = Index::with_changes(desk, &changes.articles, &changes.flows).await?;
-        Ok(Self { settings, packs: Packs::current(desk).await?, index })
+        Ok(Self { settings, packs: Packs::current(desk).await?, index, needs_vectors: false })
+    }
+
+    /// Makes it fail when the embedding engine does, instead of comparing words.
+    pub(crate) fn without_fallback(self, desk: &Desk) -> Result<Self> {
+        let needs_vectors = desk.config.engines.embeddings.is_some() && !self.index.is_empty();
+        anyhow::ensure!(!needs_vectors || self.index.has_all_vectors(), ENGINE_FAILED);
+        Ok(Self { needs_vectors, ..self })
     }
 
     pub fn uses_model(&self, desk: &Desk) -> bool {
@@ -95,7 +105,10 @@ impl Bot {
 
     async fn search(&self, desk: &Desk, query: &str, is_call: bool) -> Result<Ranking> {
         let timeout = if is_call { CALL_TIMEOUT } else { search::QUERY_TIMEOUT };
-        search::find_in(desk, self.index.clone(), query, timeout).await.map(Ranking::from)
+        let matches = search::find_in(desk, self.index.clone(), query, timeout).await?;
+        let has_failed = self.needs_vectors && !matches.uses_vectors && !query.trim().is_empty();
+        anyhow::ensure!(!has_failed, ENGINE_FAILED);
+        Ok(matches.into())
     }
 
     /// Asks the engines for what the turn needs, each thing once.

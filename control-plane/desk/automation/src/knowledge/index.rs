@@ -237,6 +237,14 @@ impl Index {
         Ok(index)
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.passages.is_empty()
+    }
+
+    pub fn has_all_vectors(&self) -> bool {
+        self.passages.iter().all(|passage| passage.vector.is_some())
+    }
+
     pub fn flows(&self) -> impl Iterator<Item = &Intent> {
         self.topics.iter().filter_map(|topic| match topic {
             Topic::Flow(intent) => Some(intent),
@@ -321,15 +329,21 @@ pub(super) struct Embed {}
 impl Job for Embed {
     const KIND: &str = "embed";
 
+    /// Only this job deletes vectors, because one runs at a time and another follows each change.
     async fn run(self, desk: &Desk, _: &str) -> Result<()> {
-        embed(desk).await
+        let unused = add_vectors(desk).await?;
+        let mut db = desk.store.write().await?;
+        for id in unused {
+            db.run("DELETE FROM embedding WHERE id = $1", args![id]).await?;
+        }
+        db.commit().await
     }
 }
 
-/// Computes the missing vectors, and deletes those of texts that are gone.
-pub(crate) async fn embed(desk: &Desk) -> Result<()> {
+/// Computes the missing vectors, and returns the ids of those whose texts are gone.
+pub(crate) async fn add_vectors(desk: &Desk) -> Result<Vec<String>> {
     if desk.config.engines.embeddings.is_none() {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let sources =
         Sources::read(desk, &mut desk.store.read().await?, &[].into(), &[].into()).await?;
@@ -337,11 +351,8 @@ pub(crate) async fn embed(desk: &Desk) -> Result<()> {
     let texts = passages.chain(sources.commands.iter().map(|(_, text)| text.as_str())).collect();
     let unused = store_vectors(desk, texts).await?;
     let mut db = desk.store.write().await?;
-    for id in unused {
-        db.run("DELETE FROM embedding WHERE id = $1", args![id]).await?;
-    }
     db.set_meta(VERSION, &new_id()).await?;
-    db.commit().await
+    db.commit().await.map(|()| unused)
 }
 
 /// Returns the ids of the stored vectors of other texts.

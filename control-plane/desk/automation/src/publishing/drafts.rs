@@ -23,7 +23,8 @@ pub(super) struct Draft {
     /// `None` deletes the object.
     pub(super) text: Option<String>,
     /// What was published when the draft was saved.
-    pub(super) base: Option<String>,
+    base: Option<String>,
+    context: String,
     author: String,
     version: i64,
     updated_at: Timestamp,
@@ -35,12 +36,20 @@ impl Draft {
         db.all("SELECT * FROM bot_draft ORDER BY id", args![]).await
     }
 
+    /// Returns whether something that it would overwrite, or that it translates, has changed since it was saved.
+    pub(super) async fn is_outdated(&self, db: &mut Db) -> Result<bool> {
+        let published = self.object.read(db).await?;
+        let context = self.object.read_context(db, self.text.is_none()).await?;
+        Ok(published != self.text && (published != self.base || context != self.context))
+    }
+
     /// Leaves a newer draft of the same object alone.
     pub(super) async fn put_back(&self, db: &mut Db) -> Result<()> {
-        let Self { object, text, base, author, version, updated_at } = self;
-        let sql = "INSERT INTO bot_draft (id, object, text, base, author, version, updated_at) \
-            VALUES ($1, $2, $3, $4, $5, $6, $7) ON CONFLICT DO NOTHING";
-        let values = args![new_id(), object.to_string(), text, base, author, *version, *updated_at];
+        let Self { object, text, base, context, author, version, updated_at } = self;
+        let sql = "INSERT INTO bot_draft (id, object, text, base, context, author, version, updated_at) \
+            VALUES ($1, $2, $3, $4, $5, $6, $7, $8) ON CONFLICT DO NOTHING";
+        let values =
+            args![new_id(), object.to_string(), text, base, context, author, *version, *updated_at];
         db.run(sql, values).await.map(drop)
     }
 }
@@ -52,18 +61,23 @@ pub(super) fn objects(drafts: &[Draft]) -> Vec<Object> {
 pub(super) async fn apply(desk: &Desk, db: &mut Db, author: &str, drafts: &[Draft]) -> Result<()> {
     let mut ordered = Vec::new();
     for draft in drafts {
+        let mut text = draft.text.clone();
         // A source that changed after its translation would mark that as stale.
-        let is_source = match &draft.object {
-            Object::Article { name, language } => {
-                Article::load(db, name).await?.first().is_some_and(|it| it.language == *language)
-            }
-            _ => false,
-        };
-        ordered.push(((draft.text.is_none(), !is_source), draft));
+        let mut is_source = false;
+        if let (Object::Article { name, language }, Some(text)) = (&draft.object, &mut text)
+            && let Some(source) = Article::load(db, name).await?.first()
+        {
+            is_source = source.language == *language;
+            // The purpose is that of all languages, so a draft that keeps it must not undo another's change.
+            let mut input: ArticleInput = parse_toml(text)?;
+            input.purpose.take_if(|purpose| *purpose == source.purpose);
+            *text = write_article(&input)?;
+        }
+        ordered.push(((text.is_none(), !is_source), &draft.object, text));
     }
-    ordered.sort_by_key(|(order, _)| *order);
-    for (_, Draft { object, text, .. }) in ordered {
-        object.write(desk, db, author, text.as_deref(), None).await.map_err(|error| {
+    ordered.sort_by_key(|(order, ..)| *order);
+    for (_, object, text) in ordered {
+        object.write(desk, db, author, text.as_deref()).await.map_err(|error| {
             let detail = format!("the draft of {object} is no longer valid: {error:#}");
             let refusal = conflict("DRAFT_INVALID", detail, "correct or discard it");
             if error.is::<Refusal>() { refusal } else { error }
@@ -87,7 +101,7 @@ pub(super) async fn changes(
     object::lock(&mut db).await?;
     apply(desk, &mut db, "", &drafts).await?;
     if let Some((object, text)) = unsaved {
-        object.write(desk, &mut db, "", Some(text), None).await?;
+        object.write(desk, &mut db, "", Some(text)).await?;
         objects.push(object);
     }
     Ok(Some(Snapshot::take(&mut db, &objects).await?.into_changes()))
@@ -145,7 +159,9 @@ pub async fn save(desk: &Desk, author: &str, object: &Object, input: DraftInput)
     let mut trial = desk.store.write().await?;
     object::lock(&mut trial).await?;
     let base = object.read(&mut trial).await?;
-    object.write(desk, &mut trial, author, text.as_deref(), published_version).await?;
+    let context = object.read_context(&mut trial, is_deleted).await?;
+    check_version(published_version, object.read_version(&mut trial).await?)?;
+    object.write(desk, &mut trial, author, text.as_deref()).await?;
     let text = object.read(&mut trial).await?;
     drop(trial);
 
@@ -162,15 +178,18 @@ pub async fn save(desk: &Desk, author: &str, object: &Object, input: DraftInput)
         stored.is_some() || all.len() < DRAFTS_MAX,
         conflict("LIMIT", format!("there are {DRAFTS_MAX} drafts"), "publish or discard some")
     );
-    let sql = "INSERT INTO bot_draft (id, object, text, base, author, version, updated_at) \
-        VALUES ($1, $2, $3, $4, $5, 1, $6) ON CONFLICT (object) DO UPDATE \
-        SET text = $3, base = $4, author = $5, version = bot_draft.version + 1, updated_at = $6";
-    db.run(sql, args![new_id(), id, &text, &base, author, now()]).await?;
+    // The first version is the time, so that it is not that of a discarded draft.
+    let sql = "INSERT INTO bot_draft (id, object, text, base, author, version, updated_at, context) \
+        VALUES ($1, $2, $3, $4, $5, $6, $6, $7) ON CONFLICT (object) DO UPDATE \
+        SET text = $3, base = $4, author = $5, version = bot_draft.version + 1, updated_at = $6, context = $7";
+    db.run(sql, args![new_id(), id, &text, &base, author, now(), context]).await?;
     Ok(db)
 }
 
-async fn remove(db: &mut Db, object: &Object) -> Result<bool> {
-    Ok(db.run("DELETE FROM bot_draft WHERE object = $1", args![object.to_string()]).await? > 0)
+/// Returns the version of the draft, if there was one.
+async fn remove(db: &mut Db, object: &Object) -> Result<Option<i64>> {
+    db.one("DELETE FROM bot_draft WHERE object = $1 RETURNING version", args![object.to_string()])
+        .await
 }
 
 pub(super) fn routes(api: &mut Api) {
@@ -201,11 +220,20 @@ async fn put(cx: Context, target: Target, input: DraftInput) -> Result<Done> {
     cx.commit(db, "bot.draft", &object.to_string()).await
 }
 
-async fn delete(cx: Context, target: Target, _: Empty) -> Result<Done> {
-    let object = target.admit(&cx)?;
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct Discarded {
+    object: String,
+    /// If given, the draft must have this version.
+    version: Option<i64>,
+}
+
+async fn delete(cx: Context, Discarded { object, version }: Discarded, _: Empty) -> Result<Done> {
+    let object = Target { object }.admit(&cx)?;
     let mut db = cx.store.write().await?;
     object::lock(&mut db).await?;
-    ensure!(remove(&mut db, &object).await?, not_found("draft"));
+    let removed = remove(&mut db, &object).await?;
+    check_version(version, removed.ok_or_else(|| not_found("draft"))?)?;
     cx.commit(db, "bot.discard", &object.to_string()).await
 }
 
@@ -223,10 +251,12 @@ struct BotDraft {
     text: Option<String>,
     /// Null for a new object.
     published_text: Option<String>,
+    /// 0 for a new object.
+    published_version: i64,
     /// The fields in the text of an article.
     article: Option<ArticleInput>,
     is_deleted: bool,
-    /// The object was published anew after the draft was saved.
+    /// The object, or the source that it translates, was published anew after the draft was saved.
     is_outdated: bool,
     author: String,
     version: i64,
@@ -237,10 +267,12 @@ async fn list(cx: Context, Filter { prefix }: Filter, _: Empty) -> Result<List<B
     let prefix = prefix.unwrap_or_default();
     let mut db = cx.store.snapshot().await?;
     let mut items = Vec::new();
-    for Draft { object, text, base, author, version, updated_at } in Draft::all(&mut db).await? {
-        if !object.to_string().starts_with(&prefix) {
+    for draft in Draft::all(&mut db).await? {
+        if !draft.object.to_string().starts_with(&prefix) {
             continue;
         }
+        let is_outdated = draft.is_outdated(&mut db).await?;
+        let Draft { object, text, author, version, updated_at, .. } = draft;
         let published = object.read(&mut db).await?;
         let is_readable = cx.principal.has(object.scope());
         let article = text.as_deref().filter(|_| matches!(object, Object::Article { .. }));
@@ -248,7 +280,8 @@ async fn list(cx: Context, Filter { prefix }: Filter, _: Empty) -> Result<List<B
             object: object.to_string(),
             article: article.map(parse_toml).transpose()?,
             is_deleted: text.is_none(),
-            is_outdated: published != base && published != text,
+            is_outdated,
+            published_version: object.read_version(&mut db).await?,
             text: text.filter(|_| is_readable),
             published_text: published.filter(|_| is_readable),
             author,

@@ -9,6 +9,7 @@ use desk_platform::config::parse_toml;
 use desk_platform::documents::{self, Document, DocumentInput, DocumentKind};
 use desk_platform::error::{check_name, invalid, read_language};
 use desk_platform::forms::write_values;
+use desk_platform::keys::sha256_hex;
 use desk_platform::roles::Scope;
 use desk_platform::settings::{self, Section as _};
 use desk_platform::store::Db;
@@ -90,6 +91,28 @@ impl Object {
         Ok(Document::find(db, kind, name).await?.map(|document| document.text))
     }
 
+    /// Returns a hash of what the draft of an article depends on besides its own language.
+    pub(super) async fn read_context(&self, db: &mut Db, is_deletion: bool) -> Result<String> {
+        let Self::Article { name, language } = self else { return Ok(String::new()) };
+        let versions = Article::load(db, name).await?;
+        let deletes_all =
+            is_deletion && versions.first().is_some_and(|it| it.language == *language);
+        let relevant = versions.iter().take(if deletes_all { usize::MAX } else { 1 });
+        let others = relevant.filter(|it| it.language != *language);
+        let others = Vec::from_iter(others.map(|it| (&it.language, &it.text, it.purpose)));
+        Ok(sha256_hex(&serde_json::to_vec(&others)?))
+    }
+
+    /// Returns 0 if it is not published.
+    pub(super) async fn read_version(&self, db: &mut Db) -> Result<i64> {
+        if let Self::Article { name, language } = self {
+            let mut versions = Article::load(db, name).await?.into_iter();
+            return Ok(versions.find(|it| it.language == *language).map_or(0, |it| it.version));
+        }
+        let (kind, name) = self.document();
+        Ok(Document::find(db, kind, name).await?.map_or(0, |document| document.version))
+    }
+
     /// Deletes it if there is no text. The transaction must hold the locks of [`lock`].
     pub(super) async fn write(
         &self,
@@ -97,19 +120,17 @@ impl Object {
         db: &mut Db,
         author: &str,
         text: Option<&str>,
-        version: Option<i64>,
     ) -> Result<()> {
         let (kind, document) = self.document();
         match (self, text) {
             (Self::Article { name, language }, Some(text)) => {
-                let input = ArticleInput { version, ..parse_toml(text)? };
-                input.normalize()?.store(db, name, language).await
+                parse_toml::<ArticleInput>(text)?.normalize()?.store(db, name, language).await
             }
             (Self::Article { name, language }, None) => {
                 Article::delete(db, name, language).await.map(drop)
             }
             (_, Some(text)) => {
-                let input = DocumentInput { text: text.into(), version, ..Default::default() };
+                let input = DocumentInput { text: text.into(), ..Default::default() };
                 documents::store(desk, db, author, kind, document, input).await.map(drop)
             }
             (_, None) => documents::delete_stored(desk, db, author, kind, document).await.map(drop),
@@ -160,7 +181,7 @@ impl Snapshot {
             Article::restore(db, name, versions).await?;
         }
         for (object, text) in &self.documents {
-            object.write(desk, db, author, text.as_deref(), None).await?;
+            object.write(desk, db, author, text.as_deref()).await?;
         }
         Ok(())
     }

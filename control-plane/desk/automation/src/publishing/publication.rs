@@ -79,11 +79,10 @@ pub async fn publish(
     let drafts = Draft::all(db).await?;
     let objects = drafts::objects(&drafts);
     check_rights(principal, &objects)?;
-    for Draft { object, text, base, .. } in &drafts {
-        let detail = format!("{object} was changed after its draft was saved");
+    for draft in &drafts {
+        let detail = format!("{} was changed after its draft was saved", draft.object);
         let fix = "compare them, and save the draft again or discard it";
-        let published = object.read(db).await?;
-        ensure!([base, text].contains(&&published), conflict("DRAFT_OUTDATED", detail, fix));
+        ensure!(!draft.is_outdated(db).await?, conflict("DRAFT_OUTDATED", detail, fix));
     }
     let is_forced = match check_tested(db, summary).await {
         Err(error) if !force => return Err(error),

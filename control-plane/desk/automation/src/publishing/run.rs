@@ -91,14 +91,17 @@ impl Run {
         drop(db);
         // A search that falls back to words would test another bot.
         if index::check(desk).await.is_err() {
-            index::embed(desk).await.and(index::check(desk).await).context("engines.embeddings")?;
+            index::add_vectors(desk)
+                .await
+                .and(index::check(desk).await)
+                .context("engines.embeddings")?;
         }
         let mut draft = None;
         if let Some(changes) = drafts::changes(desk, None).await? {
-            draft = Some(Bot::with_changes(desk, &changes).await?);
+            draft = Some(Bot::with_changes(desk, &changes).await?.without_fallback(desk)?);
             articles.extend(changes.articles.into_keys());
         }
-        let published = Bot::published(desk).await?;
+        let published = Bot::published(desk).await?.without_fallback(desk)?;
         Ok(Self { version, tests, questions, articles, published, draft })
     }
 

@@ -61,7 +61,15 @@ impl TryFrom<Row> for BotRun {
 
 pub(super) async fn last(db: &mut Db) -> Result<Option<BotRun>> {
     let sql = "SELECT id, version, created_at, ended_at, done, total, error, summary FROM bot_run ORDER BY id DESC LIMIT 1";
-    db.one::<Row>(sql, args![]).await?.map(BotRun::try_from).transpose()
+    let Some(mut row) = db.one::<Row>(sql, args![]).await? else { return Ok(None) };
+    // One statement, because the job ends the run.
+    let sql = "SELECT id FROM bot_run WHERE id = $1 AND ended_at IS NULL \
+        AND NOT EXISTS (SELECT 1 FROM job WHERE kind = $2)";
+    if db.exists(sql, args![&row.id, ContinueRun::KIND]).await? {
+        row.ended_at = Some(row.created_at);
+        row.error = Some("its job was discarded".to_owned());
+    }
+    row.try_into().map(Some)
 }
 
 #[derive(Serialize, Deserialize)]
@@ -148,7 +156,8 @@ async fn start(cx: Context, _: NoParams, _: Empty) -> Result<Done> {
     let version = drafts::fingerprint(&mut db).await?;
     let sql = "UPDATE bot_run SET ended_at = $1, error = 'a newer run has replaced it' WHERE ended_at IS NULL";
     db.run(sql, args![now()]).await?;
-    db.run("DELETE FROM job WHERE kind = $1 AND attempt = 0", args![ContinueRun::KIND]).await?;
+    let sql = "DELETE FROM job WHERE kind = $1 AND (attempt = 0 OR error IS NOT NULL)";
+    db.run(sql, args![ContinueRun::KIND]).await?;
     let id = new_id();
     let sql = "INSERT INTO bot_run (id, version, created_at, done, total, results) VALUES ($1, $2, $3, 0, 0, $4)";
     db.run(sql, args![&id, version, now(), serde_json::to_string(&Results::default())?]).await?;

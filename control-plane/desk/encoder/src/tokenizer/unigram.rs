@@ -1,6 +1,6 @@
 //! SentencePiece's unigram model (Kudo, 2018), as XLM-R configures it.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use super::character_map::CharacterMap;
@@ -27,9 +27,13 @@ struct Step {
 
 impl Unigram {
     pub(super) fn new(normalizer: &Value, pieces: &Pieces, unknown: u32) -> Result<Self> {
-        // The other steps of such a sequence only tidy white space.
         let steps = normalizer.get("normalizers").and_then(Value::as_array);
         let mut steps = steps.into_iter().flatten().chain([normalizer]);
+        // `Replace` and `Strip` only tidy white space.
+        let known = ["Sequence", "Precompiled", "Replace", "Strip"];
+        for kind in steps.clone().filter_map(|step| step.get("type")?.as_str()) {
+            ensure!(known.contains(&kind), "normalizer.type must be Precompiled, and not {kind}");
+        }
         let map = steps.find_map(|step| step.get("precompiled_charsmap")?.as_str());
         let rarest = pieces.values().map(|piece| piece.log_probability).fold(0.0, f32::min);
         Ok(Self {

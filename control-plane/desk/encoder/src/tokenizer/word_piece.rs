@@ -25,6 +25,7 @@ impl WordPiece {
         let is_bert = normalizer.get("type").is_some_and(|kind| kind == "BertNormalizer");
         ensure!(is_bert, "normalizer.type must be BertNormalizer");
         let flag = |name| normalizer.get(name).and_then(Value::as_bool);
+        ensure!(flag("handle_chinese_chars") != Some(false), "handle_chinese_chars must be true");
         let is_lowercase = flag("lowercase").unwrap_or(true);
         let strips_accents = flag("strip_accents").unwrap_or(is_lowercase);
         Ok(Self { unknown, is_lowercase, strips_accents })

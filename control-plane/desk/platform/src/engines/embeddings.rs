@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use desk_encoder::dot;
 use serde::Deserialize;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
@@ -14,11 +15,6 @@ use crate::config::Engine;
 pub struct Vector {
     values: Box<[i8]>,
     length: f32,
-}
-
-fn dot(left: &[i8], right: &[i8]) -> f32 {
-    left.iter().zip(right).map(|(left, right)| i32::from(*left) * i32::from(*right)).sum::<i32>()
-        as f32
 }
 
 impl Vector {

@@ -70,7 +70,7 @@ impl Gathering {
         if self.transcription.is_none() {
             self.player.rewind();
             self.waited = 0;
-            self.voice = VoiceDetector::default();
+            self.voice = VoiceDetector::expecting_noise();
             self.run = SpeechRun::default();
         }
     }
@@ -116,7 +116,7 @@ impl Program {
             verb,
             digits: self.state.digits.clone(),
             waited: 0,
-            voice: VoiceDetector::default(),
+            voice: VoiceDetector::expecting_noise(),
             run: SpeechRun::default(),
             speech: Vec::new(),
             transcription: None,
@@ -162,7 +162,7 @@ impl Program {
         gathering.player.stop();
         gathering.digits.push(key);
         gathering.waited = 0;
-        gathering.voice = VoiceDetector::default();
+        gathering.voice = VoiceDetector::expecting_noise();
         gathering.transcription = None;
         if gathering.digits.len() >= gathering.verb.digits {
             self.finish_gather("", None);

@@ -18,6 +18,9 @@ export const findDraft = async (object: string) =>
     (it) => it.object === object,
   );
 
+export const outdatedNotice = () =>
+  t("The article has changed since its draft was saved. Compare them under Bot first.");
+
 const Area = (props: {
   label: string;
   name: string;
@@ -63,7 +66,7 @@ export function ArticleDialog(props: DialogProps) {
       questions: text("questions"),
       url: text("url"),
       purpose: text("purpose") as Article["purpose"],
-      version: article?.version ?? (draft ? undefined : 0),
+      version: article?.version ?? draft?.published_version ?? 0,
     };
     if (has("draft")) {
       await request(
@@ -74,7 +77,7 @@ export function ArticleDialog(props: DialogProps) {
       return props.onSaved ? props.onSaved() : navigate("/bot");
     }
     const { id } = await request("PUT /v1/articles/{id}/{language}", params, body);
-    if (draft) await request("DELETE /v1/bot/drafts", { object });
+    if (draft) await request("DELETE /v1/bot/drafts", { object, version: draft.version });
     await props.onSaved?.();
     navigate(url`/knowledge/${params.id}?language=${id.split("/")[1] ?? ""}`);
   };
@@ -87,6 +90,7 @@ export function ArticleDialog(props: DialogProps) {
       onSubmit={save}
     >
       {props.notice && <Callout tone="warn">{props.notice}</Callout>}
+      {draft?.is_outdated && <Callout tone="warn">{outdatedNotice()}</Callout>}
       <div class="thirds">
         {!name && <Field label={t("Name")} name="name" hint="returns-policy" required />}
         {!ownLanguage && (

@@ -867,6 +867,7 @@ export type Message =
   | "Test call"
   | "Text"
   | "The address or the password is wrong."
+  | "The article has changed since its draft was saved. Compare them under Bot first."
   | "The audio connection failed. Check that the firewall admits the media ports."
   | "The bot did not understand twice, and handed over."
   | "The browser refused to copy"

@@ -46,6 +46,15 @@ fn noises_leave_the_prompt_playing_and_a_sentence_stops_it_also_on_another_node(
 }
 
 #[test]
+fn the_steady_noise_of_a_line_stops_no_prompt() {
+    for level in [250, 850] {
+        let mut call = gather("minBargeInMs='400'");
+        assert!(!call.speak(level, 100).contains(&0), "{level}");
+        assert!(call.speak(WORD, 30).contains(&0));
+    }
+}
+
+#[test]
 fn a_short_word_is_heard_after_the_prompt_or_at_its_end_and_by_default_at_any_time() {
     for (attributes, frames) in [("minBargeInMs='400'", 160), ("minBargeInMs='400'", 140), ("", 9)]
     {

@@ -1,13 +1,13 @@
 // The questions that the bot could not answer, and what a supervisor can make of them.
 import { Button, Card, type Columns, dialog, Empty, Icon, Table, url } from "ui";
-import { type Query, SLOW, useAction } from "ui/query";
+import { Problem, type Query, SLOW, useAction } from "ui/query";
 import { can, refreshOperations, request, type Schemas, useQuery } from "../../../platform/api";
 import { Field, FormDialog, type Values } from "../../../platform/form";
 import { count, languageName } from "../../../platform/format";
 import { language } from "../../../platform/language";
 import { Menu, MenuItem } from "../../../platform/menu";
 import { Failure, Loaded } from "../../../platform/page";
-import { ArticleDialog, findDraft } from "../../knowledge/editor";
+import { ArticleDialog, findDraft, outdatedNotice } from "../../knowledge/editor";
 import { t } from "../language";
 import { articleHref } from "./names";
 import { addTest } from "./saving";
@@ -35,6 +35,7 @@ async function addExample(name: string, wanted: string | null, question: string)
   const published = own && !own.is_stale ? own : source;
   const object = `article/${name}/${published.language}`;
   const draft = await findDraft(object);
+  if (draft?.is_outdated) throw new Problem(409, outdatedNotice());
   const { title, text, questions } = draft?.article ?? published;
   const { url, purpose } = draft?.article ?? published;
   const article = { title, text, url, purpose, questions: `${questions}\n${question}` };

@@ -24,6 +24,8 @@ export interface Write {
   /** Of the stored one. A new object has none. */
   version?: number | string;
   dry_run: boolean;
+  /** The draft on the server that this replaces. Any other stays. */
+  pendingVersion?: number;
   secret?: string;
   secret_parts?: (string | null)[];
 }
@@ -112,16 +114,19 @@ function withDrafts(kind: DocumentKind): Backend {
       ? { text, version, isOutdated: Boolean(is_outdated) }
       : undefined;
   };
-  const discard = async (name: string) =>
-    (await findPending(name)) && request("DELETE /v1/bot/drafts", { object: `${kind}/${name}` });
+  const discard = async (name: string, seen?: number) => {
+    const { version } = (await findPending(name)) ?? {};
+    if (version && version === (seen ?? version))
+      await request("DELETE /v1/bot/drafts", { object: `${kind}/${name}`, version });
+  };
   return {
     async find(name) {
       const [found, pending] = await Promise.all([plain.find(name), findPending(name)]);
       return { ...found, pending };
     },
-    async put(name, write) {
+    async put(name, { pendingVersion = 0, ...write }) {
       await plain.put(name, write);
-      if (!write.dry_run) await discard(name);
+      if (!write.dry_run) await discard(name, pendingVersion);
       return name;
     },
     remove: (name) => plain.remove(name).then(() => discard(name)),

@@ -134,7 +134,14 @@ export function useDraft(options: DraftOptions) {
 
   /** Stores a text in place of a version, and returns the object's name. */
   async function write(text: string, replaced: Stored["version"] | undefined, sent = secrets) {
-    const saved = await backend.put(name, { text, version: replaced, dry_run: false, ...sent });
+    const seen = base.pending && { pendingVersion: base.pending.version };
+    const saved = await backend.put(name, {
+      text,
+      version: replaced,
+      dry_run: false,
+      ...sent,
+      ...seen,
+    });
     await adopt(await backend.find(saved));
     refreshLists();
     return saved;

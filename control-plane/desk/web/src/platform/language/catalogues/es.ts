@@ -938,6 +938,8 @@ export const catalogue: Catalogue = {
   "Test call": "Llamada de prueba",
   Text: "Texto",
   "The address or the password is wrong.": "La dirección o la contraseña es incorrecta.",
+  "The article has changed since its draft was saved. Compare them under Bot first.":
+    "El artículo cambió después de guardar su borrador. Compárelos primero en Bot.",
   "The audio connection failed. Check that the firewall admits the media ports.":
     "Falló la conexión de audio. Compruebe que el cortafuegos admite los puertos de medios.",
   "The bot did not understand twice, and handed over.":

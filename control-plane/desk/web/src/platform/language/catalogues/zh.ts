@@ -916,6 +916,8 @@ export const catalogue: Catalogue = {
   "Test call": "测试通话",
   Text: "正文",
   "The address or the password is wrong.": "邮箱或密码错误。",
+  "The article has changed since its draft was saved. Compare them under Bot first.":
+    "保存草稿后文章已被修改。请先在“机器人”中比较两者。",
   "The audio connection failed. Check that the firewall admits the media ports.":
     "音频连接失败。请检查防火墙是否放行媒体端口。",
   "The bot did not understand twice, and handed over.": "机器人两次未能理解，已转人工。",
