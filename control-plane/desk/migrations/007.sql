@@ -85,6 +85,12 @@ ALTER TABLE conversation ADD COLUMN rank_at BIGINT NOT NULL DEFAULT 0;
 ALTER TABLE conversation ADD COLUMN linked_id TEXT;
 -- confirmed, unconfirmed or abandoned, if the bot has taken part.
 ALTER TABLE conversation ADD COLUMN bot_outcome TEXT;
+-- spam or duplicate, while it is resolved as one.
+ALTER TABLE conversation ADD COLUMN close_reason TEXT;
+-- The case whose resolution ends its snooze.
+ALTER TABLE conversation ADD COLUMN awaited_case_id TEXT;
+-- It is with a third party, about the conversation linked_id.
+ALTER TABLE conversation ADD COLUMN is_forward BIGINT NOT NULL DEFAULT 0;
 -- It differs from updated_at if 0.3.0 has changed the row last.
 ALTER TABLE conversation ADD COLUMN synced_at BIGINT NOT NULL DEFAULT 0;
 UPDATE conversation SET number = 100000 + place, rank_at = 4000000000000000 - updated_at
@@ -95,6 +101,7 @@ CREATE INDEX conversation_owned ON conversation (agent, entered_at, id) WHERE st
 CREATE INDEX conversation_idle ON conversation (updated_at)
   WHERE state = 'active' AND work_status = 'open' AND kind <> 'email' AND waiting_since IS NULL;
 CREATE INDEX conversation_snoozed ON conversation (snoozed_until) WHERE snoozed_until IS NOT NULL;
+CREATE INDEX conversation_awaiting ON conversation (awaited_case_id) WHERE awaited_case_id IS NOT NULL;
 CREATE INDEX conversation_due ON conversation (due_at) WHERE due_at IS NOT NULL AND is_overdue = 0;
 CREATE INDEX conversation_unsynced ON conversation (updated_at) WHERE synced_at <> updated_at;
 
@@ -124,7 +131,9 @@ CREATE TABLE timing (
   counted_from BIGINT, -- the start of the time that the durations still lack, or null while it is stopped
   duration_ms BIGINT,
   business_ms BIGINT,
-  reopenings BIGINT NOT NULL DEFAULT 0
+  reopenings BIGINT NOT NULL DEFAULT 0,
+  label_ids TEXT, -- those of its conversation, separated by spaces
+  score BIGINT -- the customer's rating of a resolution
 );
 CREATE INDEX timing_started ON timing (started_at);
 CREATE INDEX timing_conversation ON timing (conversation_id);
@@ -154,7 +163,8 @@ CREATE TABLE notification (
   id TEXT PRIMARY KEY, -- the conversation, the user and the kind, with dots between them
   account_id TEXT NOT NULL,
   kind TEXT NOT NULL,
-  conversation_id TEXT NOT NULL REFERENCES conversation ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
+  conversation_id TEXT REFERENCES conversation ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
+  call_id TEXT, -- in place of a conversation
   author TEXT,
   at BIGINT NOT NULL,
   is_read BIGINT NOT NULL,
@@ -297,6 +307,17 @@ CREATE TABLE revision (
 CREATE UNIQUE INDEX revision_object ON revision (object, number);
 
 ALTER TABLE article ADD COLUMN url TEXT NOT NULL DEFAULT '';
+ALTER TABLE article ADD COLUMN category TEXT NOT NULL DEFAULT '';
+ALTER TABLE article ADD COLUMN is_published BIGINT NOT NULL DEFAULT 0;
+-- JSON. What sending a saved reply does to its conversation.
+ALTER TABLE article ADD COLUMN actions TEXT NOT NULL DEFAULT '{}';
+
+CREATE TABLE article_image (
+  id TEXT PRIMARY KEY,
+  media_type TEXT NOT NULL,
+  content TEXT NOT NULL, -- Base64
+  created_at BIGINT NOT NULL
+);
 
 CREATE TABLE bot_draft (
   id TEXT PRIMARY KEY,
@@ -341,3 +362,41 @@ CREATE TABLE unanswered (
   created_at BIGINT NOT NULL
 );
 CREATE INDEX unanswered_conversation ON unanswered (conversation_id);
+
+-- The user reads only the work of the queues that their skills fit.
+ALTER TABLE account ADD COLUMN is_confined BIGINT NOT NULL DEFAULT 0;
+
+CREATE TABLE saved_view (
+  id TEXT PRIMARY KEY,
+  account_id TEXT, -- null if it is shared
+  name TEXT NOT NULL,
+  query TEXT NOT NULL
+);
+
+-- A contact whose messages on a channel are resolved as spam.
+CREATE TABLE blocked_sender (
+  id TEXT PRIMARY KEY, -- the contact and the channel, with a space between them
+  contact_id TEXT NOT NULL REFERENCES contact (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED
+);
+CREATE INDEX blocked_sender_contact ON blocked_sender (contact_id);
+
+CREATE TABLE rating (
+  id TEXT PRIMARY KEY, -- the secret in its link
+  conversation_id TEXT NOT NULL UNIQUE REFERENCES conversation (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
+  asked_at BIGINT NOT NULL,
+  rated_at BIGINT,
+  score BIGINT,
+  comment_id TEXT -- the message that has the customer's comment
+);
+CREATE INDEX rating_rated ON rating (rated_at) WHERE rated_at IS NOT NULL;
+
+-- When a rule for idle conversations has last looked at one.
+CREATE TABLE idle_mark (
+  id TEXT PRIMARY KEY, -- the conversation and the rule, with a space between them
+  conversation_id TEXT NOT NULL REFERENCES conversation (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED,
+  at BIGINT NOT NULL
+);
+CREATE INDEX idle_mark_conversation ON idle_mark (conversation_id);
+
+-- The failures of a rule since it was last saved.
+CREATE TABLE rule_failure (id TEXT PRIMARY KEY, count BIGINT NOT NULL, at BIGINT NOT NULL, error TEXT NOT NULL);

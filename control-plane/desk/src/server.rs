@@ -72,7 +72,8 @@ pub(crate) fn router(desk: &Arc<Desk>) -> Result<Router> {
     let (routes, files) = ROUTES.get_or_init(|| build_routes(&desk.app)).clone();
     let routes =
         routes.with_state(desk.clone()).merge(accounts::single_sign_on(desk)?).merge(files);
-    let reserved = &["auth", "catalogues", "channels", "chat", "files", "mesh", "v1"];
+    let reserved =
+        &["auth", "catalogues", "channels", "chat", "files", "help", "mesh", "rate", "v1"];
     let routes = assets::with_page(routes, bundled!("index.html", "text/html"), reserved);
     Ok(routes.layer(from_fn_with_state(desk.clone(), guard)))
 }

@@ -138,6 +138,8 @@ pub struct QueueSettings {
     pub calendar: Option<String>,
     pub target_s: u32,
     pub wrap_s: u32,
+    /// The least levels of skills that each step needs. Without steps, any agent fits. A node of 0.3.0 leaves it out.
+    pub steps: Option<Vec<BTreeMap<String, u32>>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

@@ -8,6 +8,7 @@ use desk_platform::cfg_if;
 cfg_if::features! { if #[cfg(true)] {
     pub mod connectors;
     pub mod knowledge;
+    mod help;
     mod flows;
     pub mod bot;
     pub mod publishing;

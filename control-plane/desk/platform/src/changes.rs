@@ -56,9 +56,16 @@ pub enum Audience {
     Readers(FindReadable),
 }
 
-/// The signals that a stream may have, by kind and by id up to the first dot.
+/// Returns those of the ids whose records belong to other queues than a confined user's. Register it with `App::add`.
+pub struct ForeignRecords(pub FindReadable);
+
 #[derive(Clone)]
-struct Permitted(Arc<BTreeSet<(&'static str, String)>>);
+struct Permitted {
+    /// By kind and by id up to the first dot.
+    signals: Arc<BTreeSet<(&'static str, String)>>,
+    /// The records whose ids a confined user may learn.
+    records: Option<Arc<[String]>>,
+}
 
 impl Permitted {
     async fn find(cx: &Context, ids: &[String]) -> Result<Self> {
@@ -71,11 +78,21 @@ impl Permitted {
             };
             permitted.extend(ids.into_iter().map(|id| (*kind, id)));
         }
-        Ok(Self(Arc::new(permitted)))
+        let records = cx.principal.queues.is_some().then(|| ids.into());
+        Ok(Self { signals: Arc::new(permitted), records })
     }
 
-    fn includes(&self, change: &Change) -> bool {
-        !change.is_signal || self.0.iter().any(|(kind, id)| change.topics() == [*kind, id.as_str()])
+    /// Of any other record, a confined user learns only the kind.
+    fn admit(&self, change: Change) -> Option<Change> {
+        if change.is_signal {
+            let mut signals = self.signals.iter();
+            return signals
+                .any(|(kind, id)| change.topics() == [*kind, id.as_str()])
+                .then_some(change);
+        }
+        let is_known =
+            self.records.as_ref().is_none_or(|ids| ids.iter().any(|id| id == change.id()));
+        Some(if is_known { change } else { Change::record(&change.kind, "") })
     }
 }
 
@@ -108,12 +125,24 @@ struct Topics {
 
 async fn follow(cx: Context, Topics { ids, kinds }: Topics, _: Empty) -> Result<Download> {
     let events = if ids.is_none() && kinds.is_none() {
+        ensure!(
+            cx.principal.queues.is_none(),
+            invalid("ids", "or kinds is needed for a confined user")
+        );
         follow_all(&cx).boxed()
     } else {
-        let ids = read_topics("ids", ids)?;
+        let mut ids = read_topics("ids", ids)?;
+        for ForeignRecords(find) in cx.app.all() {
+            let foreign = find(&cx, &ids).await?;
+            ids.retain(|id| !foreign.contains(id));
+        }
+        let kinds = read_topics("kinds", kinds)?;
+        // The topics of a stream match both, so an id must not pass as a kind.
+        let is_kind = |it: &String| cx.principal.queues.is_none() || !it.contains(char::is_numeric);
+        ensure!(kinds.iter().all(is_kind), invalid("kinds", "must have no ids"));
         let permitted = Permitted::find(&cx, &ids).await?;
         let of_ids = follow_topics(&cx, ids, permitted.clone(), BATCH_INTERVAL_MIN);
-        let of_kinds = follow_topics(&cx, read_topics("kinds", kinds)?, permitted, KINDS_INTERVAL);
+        let of_kinds = follow_topics(&cx, kinds, permitted, KINDS_INTERVAL);
         stream::select(of_ids, of_kinds).boxed()
     };
     let end = Instant::now() + STREAM_LIFETIME;
@@ -133,9 +162,12 @@ fn lose_access(cx: &Context) -> impl Future<Output = ()> + use<> {
     let mut signals = cx.store.changes.follow([ACCESS_SIGNAL.to_owned()]);
     let desk = cx.desk.clone();
     let headers = cx.headers.clone();
+    let queues = cx.principal.queues.clone();
     async move {
         while signals.recv().await.is_some()
-            && Principal::authorize(&desk, &headers, Scope::Contacts).await.is_ok()
+            && Principal::authorize(&desk, &headers, Scope::Contacts)
+                .await
+                .is_ok_and(|it| it.queues == queues)
         {}
     }
 }
@@ -177,7 +209,7 @@ fn follow_topics(
         Some((batch, (follower, Instant::now() + interval)))
     });
     let write = move |batch: Vec<Change>| {
-        write_once_each(batch.into_iter().filter(|change| permitted.includes(change)))
+        write_once_each(batch.into_iter().filter_map(|change| permitted.admit(change)))
     };
     let texts = stream::iter([Some(recent)]).chain(later).map(move |batch| batch.map(&write));
     texts.filter(|text| ready(text.as_deref() != Some("")))

@@ -24,6 +24,7 @@ pub mod journal;
 pub mod keys;
 pub mod language;
 pub mod maintenance;
+pub mod markdown;
 pub mod mesh;
 pub mod packs;
 pub mod phrases;

@@ -23,6 +23,7 @@ pub async fn store_calendars(desk: &Desk, centre: &CentreSettings) -> Result<()>
     let mut db = desk.store.write().await?;
     db.set_meta(CALENDARS, &serde_json::to_string(&centre.calendars)?).await?;
     db.set_meta(QUEUE_CALENDARS, &serde_json::to_string(&BTreeMap::from_iter(queues))?).await?;
+    desk_platform::access::teams::store_steps(&mut db, centre).await?;
     db.commit().await
 }
 

@@ -4,6 +4,7 @@
 
 pub mod calls;
 pub mod cases;
+pub mod confinement;
 pub mod contacts;
 pub mod conversations;
 pub mod hours;
@@ -11,6 +12,7 @@ pub mod ids;
 pub mod inbox;
 pub mod numbers;
 pub mod personal_data;
+pub mod public_page;
 pub mod recordings;
 pub mod search;
 pub mod table;
@@ -18,6 +20,7 @@ pub mod timeline;
 mod users;
 
 use desk_platform::App;
+use desk_platform::changes::ForeignRecords;
 
 pub fn register(app: &mut App) {
     // Erasure goes backwards, and recordings are found through the calls that the timeline makes anonymous.
@@ -30,6 +33,7 @@ pub fn register(app: &mut App) {
     cases::register(app);
     inbox::register(app);
     search::register(app);
+    app.add(ForeignRecords(|cx, ids| Box::pin(confinement::find_foreign(cx, ids))));
     app.routes(numbers::routes);
     users::register(app);
 }

@@ -265,6 +265,7 @@ async fn create_administrator(
         name,
         rights: Rights { roles, ..Rights::default() },
         sms_anywhere: None,
+        is_confined: None,
         version: None,
     };
     let id = user.store(desk, db, None).await?;

@@ -31,8 +31,8 @@ on_both!(
     a_colleague_sees_typing_and_a_stale_send_is_refused,
 );
 
-struct Agent {
-    id: String,
+pub(super) struct Agent {
+    pub(super) id: String,
     client: Client,
 }
 
@@ -45,32 +45,32 @@ impl std::ops::Deref for Agent {
 }
 
 impl Agent {
-    async fn with(site: &Site, name: &str, mut rights: Value) -> Self {
+    pub(super) async fn with(site: &Site, name: &str, mut rights: Value) -> Self {
         rights["roles"] = json!(["agent"]);
         let (id, client) = site.user(name, rights).await;
         Self { id, client }
     }
 
     /// `line` is like `PUT draft`.
-    async fn on(&self, conversation: &str, line: &str, body: Value) -> Reply {
+    pub(super) async fn on(&self, conversation: &str, line: &str, body: Value) -> Reply {
         let (method, part) = line.split_once(' ').unwrap();
         self.send(&format!("{method} /v1/conversations/{conversation}/{part}"), body).await
     }
 
-    async fn change(&self, conversation: &str, change: Value) {
+    pub(super) async fn change(&self, conversation: &str, change: Value) {
         self.send(&format!("PATCH /v1/conversations/{conversation}"), change).await.ok();
     }
 
-    async fn take(&self, conversation: &str) {
+    pub(super) async fn take(&self, conversation: &str) {
         self.change(conversation, json!({ "agent": self.id })).await;
     }
 
-    async fn mention(&self, conversation: &str, user: &str) -> Reply {
+    pub(super) async fn mention(&self, conversation: &str, user: &str) -> Reply {
         let note = json!({ "text": "Can you check?", "is_note": true, "mentions": [user] });
         self.on(conversation, "POST messages", note).await
     }
 
-    async fn list(&self, query: &str) -> Vec<String> {
+    pub(super) async fn list(&self, query: &str) -> Vec<String> {
         ids(&self.get(&format!("/v1/inbox?{query}")).await)
     }
 
@@ -90,7 +90,7 @@ impl Agent {
         self.get(&format!("/v1/conversations/{conversation}/draft")).await
     }
 
-    async fn unread_kinds(&self) -> Vec<String> {
+    pub(super) async fn unread_kinds(&self) -> Vec<String> {
         let all = self.items("/v1/notifications").await;
         let unread = all.iter().filter(|it| it["is_read"] == false);
         let mut kinds = Vec::from_iter(unread.map(|it| it["kind"].as_str().unwrap().to_owned()));
@@ -120,10 +120,10 @@ async fn contact_of(site: &Site, conversation: &str) -> String {
     site.conversation(conversation).await["contact_id"].as_str().unwrap().to_owned()
 }
 
-struct Stream(Lines<BufReader<TcpStream>>);
+pub(super) struct Stream(Lines<BufReader<TcpStream>>);
 
 impl Stream {
-    async fn open(client: &Client, query: &str) -> Self {
+    pub(super) async fn open(client: &Client, query: &str) -> Self {
         let socket = client.open(&format!("GET /v1/changes{query}"), 0).await;
         let mut lines = BufReader::new(socket).lines();
         while lines.next_line().await.unwrap().unwrap() != "retry: 1000" {}
@@ -131,7 +131,7 @@ impl Stream {
     }
 
     /// Returns the data of the events before the one that is wanted.
-    async fn until(&mut self, kind: &str, id: &str) -> String {
+    pub(super) async fn until(&mut self, kind: &str, id: &str) -> String {
         let wanted = format!("data: {}", json!({ "kind": kind, "id": id }));
         let mut before = String::new();
         loop {

@@ -134,7 +134,12 @@ async fn every_route_admits_only_whom_the_table_names(site: Site) {
         let program = site.program(scope, others.cloned().collect()).await;
         for line in routes.iter().map(|route| request_line(route)) {
             match scope {
-                "public" => assert!(site.anybody.send_head(&line, 0).await.status <= 400, "{line}"),
+                "public" => {
+                    let status = site.anybody.send_head(&line, 0).await.status;
+                    let is_record =
+                        ["/help/", "/rate/", "/files/images/"].iter().any(|it| line.contains(it));
+                    assert!(status <= 400 || (is_record && status == 404), "{line}");
+                }
                 "signed" => {
                     for client in [&site.anybody, &site.api, &users[1].1] {
                         expect(client, &line, 401, "BAD_SIGNATURE").await;

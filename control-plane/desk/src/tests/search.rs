@@ -27,13 +27,13 @@ on_both!(
 const NOTHING: [&str; 0] = [];
 
 /// Starts with an index that is complete, so that only the queue brings anything into it.
-async fn prepare(site: &Site) {
+pub(super) async fn prepare(site: &Site) {
     let (url, _) = mock(accept).await;
     site.channel("api", &url, "").await;
     sweep(&site.desk).await.unwrap();
 }
 
-async fn index(site: &Site) {
+pub(super) async fn index(site: &Site) {
     index_queued(&site.desk).await.unwrap();
 }
 
@@ -54,7 +54,7 @@ async fn find(client: &Client, filter: &str, query: &str) -> Vec<String> {
     search(client, filter, query).await["items"].as_array().unwrap().iter().map(describe).collect()
 }
 
-async fn kinds(client: &Client, filter: &str, query: &str) -> String {
+pub(super) async fn kinds(client: &Client, filter: &str, query: &str) -> String {
     let found = search(client, filter, query).await;
     let hits = found["items"].as_array().unwrap().iter();
     let mut kinds = Vec::from_iter(hits.map(|hit| hit["kind"].as_str().unwrap()));
@@ -62,7 +62,7 @@ async fn kinds(client: &Client, filter: &str, query: &str) -> String {
     kinds.join(" ")
 }
 
-async fn write(site: &Site, sender: u64, text: &str) -> String {
+pub(super) async fn write(site: &Site, sender: u64, text: &str) -> String {
     site.deliver("api", &Text { sender, ..Text::new(text) }, false).await.ok();
     site.newest_conversation().await
 }
@@ -74,14 +74,20 @@ async fn say(site: &Site, number: u32, second: u32, speaker: Speaker, text: &str
     utterance::add(&site.desk, &call_id(number).into(), said).await.unwrap();
 }
 
-struct Planted {
-    contact: String,
-    conversation: String,
-    case: String,
+pub(super) struct Planted {
+    pub(super) contact: String,
+    pub(super) conversation: String,
+    pub(super) case: String,
 }
 
 /// Gives one customer a conversation, a call, a case and a note that all have a word.
-async fn plant(site: &Site, number: u32, phone: &str, agent: &str, word: &str) -> Planted {
+pub(super) async fn plant(
+    site: &Site,
+    number: u32,
+    phone: &str,
+    agent: &str,
+    word: &str,
+) -> Planted {
     let conversation = write(site, number.into(), &format!("My {word} is broken")).await;
     let contact = site.conversation(&conversation).await["contact_id"].as_str().unwrap().to_owned();
     let profile = json!({ "profile": { "name": "Anna Becker", "phones": [phone] } });

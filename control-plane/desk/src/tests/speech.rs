@@ -13,6 +13,7 @@ use super::site::{PHONE, Site, call, call_id, preset};
 
 on_both!(
     a_call_is_scored_overruled_exported_and_erased,
+    calls_are_found_for_review_and_a_comment_reaches_the_agent,
     a_market_pack_adds_its_notice_and_retention,
     written_secrets_and_forbidden_phrases_go_nowhere,
     every_pack_can_be_stored_and_a_wrong_one_names_its_key,
@@ -52,6 +53,40 @@ async fn talk(site: &Site, number: u32, from: &str, lines: &[&str]) -> String {
     queue_completions(&site.desk, now()).await.unwrap();
     site.run_jobs(now() + SECOND).await;
     call_id(number)
+}
+
+async fn calls_are_found_for_review_and_a_comment_reaches_the_agent(site: Site) {
+    let site = with_engines(&site).await;
+    let (anna, agent) = site.user("anna", json!({ "roles": ["agent"] })).await;
+    let (_, colleague) = site.user("ben", json!({ "roles": ["agent"] })).await;
+    let id = talk(&site, 1, PHONE, &["Hello", "My Zyxrouter is broken"]).await;
+    let lost = json!({ "result": "abandoned", "agent": null });
+    site.receive(&call(2, "+12025550123", now() - 2 * MINUTE, &lost)).await;
+    site.sql(&format!("UPDATE evaluation SET agent = '{anna}'")).await;
+    super::search::index(&site).await;
+    for (filter, numbers) in [
+        (json!({}), vec![2, 1]),
+        (json!({ "query": "zyxrouter" }), vec![1]),
+        (json!({ "query": "zyxrouter", "queue": "sales" }), vec![]),
+        (json!({ "result": "abandoned", "queue": "support" }), vec![2]),
+        (json!({ "agent": "anna", "disposition": "Sale", "score_below": 101 }), vec![1]),
+        (json!({ "min_duration_s": 73 }), vec![]),
+    ] {
+        let found = site.api.send("POST /v1/call-searches", filter.clone()).await.ok();
+        let ids =
+            Value::from_iter(found["items"].as_array().unwrap().iter().map(|it| it["id"].clone()));
+        assert_eq!(ids, Value::from_iter(numbers.into_iter().map(call_id)), "{filter}");
+    }
+
+    let comment = json!({ "text": "Offer a replacement sooner." });
+    site.api.send(&format!("POST /v1/evaluations/{id}/comments"), comment).await.ok();
+    site.api.ask(&format!("POST /v1/evaluations/{id}/scoring")).await.ok();
+    site.sql(&format!("UPDATE evaluation SET agent = '{anna}'")).await;
+    let bell = agent.items("/v1/notifications").await.remove(0);
+    assert_eq!([&bell["kind"], &bell["call_id"]], ["review", &id]);
+    let own = format!("/v1/me/evaluations/{id}");
+    assert_eq!(agent.get(&own).await["comments"][0]["text"], "Offer a replacement sooner.");
+    colleague.ask(&format!("GET {own}")).await.refused(404, "evaluation");
 }
 
 async fn a_call_is_scored_overruled_exported_and_erased(site: Site) {

@@ -69,6 +69,9 @@ pub enum Step {
     Case {
         subject: String,
     },
+    Change {
+        actions: Box<desk_records::conversations::change::Actions>,
+    },
     /// It is assumed to be given.
     Approval {
         text: String,
@@ -361,6 +364,7 @@ impl<'a> Exchange<'a> {
             }
             Effect::Request => return self.request(machine).await.map(Some),
             Effect::Case { kind, change } => self.change_case(kind, *change),
+            Effect::Change(actions) => self.steps.push(Step::Change { actions }),
             Effect::Approve(text) => {
                 self.steps.push(Step::Approval { text });
                 value = true.into();

@@ -12,6 +12,7 @@ use desk_platform::words::excerpt;
 use desk_records::cases::Change;
 use desk_records::conversations::BotOutcome;
 use desk_records::conversations::attachments::Attachment;
+use desk_records::conversations::change::Actions;
 use desk_records::conversations::message::Content;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -46,6 +47,9 @@ pub(crate) struct Memory {
     heard: Option<String>,
     #[serde(default)]
     pub is_confirmed: bool,
+    /// A rule that must not write to the sender.
+    #[serde(default)]
+    pub(super) is_silent: bool,
 }
 
 /// How the bot starts a flow.
@@ -112,6 +116,7 @@ pub(crate) enum Effect {
         kind: Option<String>,
         change: Box<Change>,
     },
+    Change(Box<Actions>),
     Approve(String),
     Wait(Wait),
     HandOver(Option<String>),
@@ -211,6 +216,7 @@ impl Machine {
             Step { case: Some(spec), .. } => {
                 Effect::Case { change: Box::new(self.case_change(env, &spec)?), kind: spec.kind }
             }
+            Step { change: Some(actions), .. } => Effect::Change(Box::new(actions)),
             Step { approve: Some(text), .. } => {
                 Effect::Approve(excerpt(&self.render(env, &text)?, 1_000))
             }

@@ -6,6 +6,8 @@
 mod confirmation;
 mod data;
 pub(crate) mod machine;
+mod rule_failures;
+mod rules;
 mod runner;
 mod spec;
 mod subscriptions;
@@ -47,7 +49,7 @@ pub(crate) const DOCUMENT: DocumentKind = DocumentKind("flow");
 const INTERRUPTED: Timestamp = Timestamp::EPOCH;
 
 pub(crate) fn register(app: &mut App) {
-    app.document(DOCUMENT, 100, subscriptions::check_draft);
+    app.document(DOCUMENT, 200, subscriptions::check_draft);
     app.form::<Flow>("flow");
     app.preset(DOCUMENT, "pre-sales", preset!("flows/pre-sales"));
     app.preset(DOCUMENT, "order-tracking", preset!("flows/order-tracking"));
@@ -56,6 +58,9 @@ pub(crate) fn register(app: &mut App) {
     app.preset(DOCUMENT, "refund", preset!("flows/refund"));
     app.preset(DOCUMENT, "repair", preset!("flows/repair"));
     app.preset(DOCUMENT, "overdue", preset!("flows/overdue"));
+    app.preset(DOCUMENT, "resolve-idle", preset!("flows/resolve-idle"));
+    rules::register(app);
+    rule_failures::register(app);
     app.add(Dependents {
         on: &[connectors::DOCUMENT, desk_platform::settings::DOCUMENT],
         check: |db| Box::pin(validation::check_stored(db)),
@@ -142,7 +147,8 @@ async fn start_for_case(
     for Document { name, text, .. } in Document::all(db, DOCUMENT).await? {
         let flow = Flow::parse(&text)?;
         if flow.on == Some(trigger) {
-            let sql = "SELECT MAX(conversation_id) FROM case_link WHERE case_id = $1";
+            let sql = "SELECT MAX(c.id) FROM case_link JOIN conversation AS c ON c.id = conversation_id \
+                WHERE case_id = $1 AND is_forward = 0";
             let conversation_id = db.one(sql, args![case]).await?.flatten();
             let run =
                 Run { conversation_id, case_id: Some(case.to_owned()), ..Run::new(&name, contact) };

@@ -11,13 +11,14 @@ use desk_platform::{DAY, Desk, MINUTE, Timestamp, jobs, now, telemetry};
 use desk_records::cases::{Approval, Case, Change, EventKind};
 use desk_records::contacts::{Contact, Person, Profile};
 use desk_records::conversations::mail::headers::Authentication;
-use desk_records::conversations::message::{Event, Kind, Message};
-use desk_records::conversations::{BOT, BotOutcome, Conversation, State, channel};
+use desk_records::conversations::message::{Content, Event, Kind, Message};
+use desk_records::conversations::outbound::send_automatic;
+use desk_records::conversations::{BOT, BotOutcome, Conversation, RULE, State, channel};
 use serde_json::{Value, json};
 
 use super::machine::{Effect, Environment, Fit, Machine, Memory, Outcome, STEPS_AT_ONCE_MAX};
 use super::spec::{Step, Trigger, Wait};
-use super::{AnnounceCase, FlowStep, INTERRUPTED, Run, RunState};
+use super::{AnnounceCase, FlowStep, INTERRUPTED, Run, RunState, rule_failures};
 use crate::bot_settings::BotSettings;
 use crate::connectors;
 use crate::dialogue::handover::{Handover, Reason};
@@ -85,11 +86,13 @@ impl<'a> Runner<'a> {
         let contact =
             Contact::lock(db, &run.contact_id).await?.context("its contact is missing")?;
         let person = Person::find(db, &contact.id).await?.context("its contact is missing")?;
-        let conversation =
-            Conversation::lock_latest(desk, db, &run.conversation_id.clone().unwrap_or_default())
-                .await?;
-        run.conversation_id = conversation.as_ref().map(|conversation| conversation.id.clone());
         let mut machine = Machine::new(memory)?;
+        let id = run.conversation_id.clone().unwrap_or_default();
+        let conversation = match machine.flow.is_rule() {
+            true => Conversation::lock(desk, db, &id).await?,
+            false => Conversation::lock_latest(desk, db, &id).await?,
+        };
+        run.conversation_id = conversation.as_ref().map(|conversation| conversation.id.clone());
         let mut profile = person.profile(&desk.keys)?;
         let claimed = person.claimed_emails(&desk.keys)?;
         profile.emails.retain(|email| !claimed.contains(email));
@@ -97,9 +100,8 @@ impl<'a> Runner<'a> {
             machine.memory.needs_verified_mail |= mail.details.sender.is_verified;
             // The event of a case is no message of a stranger.
             let sender = &mail.details.sender;
-            if !(sender.is_verified && profile.emails.contains(&sender.address))
-                && machine.flow.on.is_none()
-            {
+            let is_holder = sender.is_verified && profile.emails.contains(&sender.address);
+            if !(is_holder || machine.flow.on.is_some_and(Trigger::is_of_case)) {
                 profile = Profile::default();
             }
         }
@@ -139,6 +141,9 @@ impl<'a> Runner<'a> {
         if let Some(case) = &mut self.subject.case {
             case.details.approvals.retain(|approval| approval.id != *id);
         }
+        if self.machine.flow.is_rule() {
+            return Box::pin(self.advance_rule(db, effect)).await;
+        }
         let result = match effect {
             Ok(effect) => Box::pin(self.run_steps(db, effect)).await,
             Err(error) => Err(error),
@@ -149,6 +154,22 @@ impl<'a> Runner<'a> {
             Err(error) => Box::pin(self.fail(db, &error)).await.map(|()| false)?,
         };
         self.save(db, is_waiting).await
+    }
+
+    /// A rule that fails undoes its steps since it last waited, and hands nothing over.
+    async fn advance_rule(mut self, db: &mut Db, effect: Result<Option<Effect>>) -> Result<()> {
+        let [id, name] = [&self.run.id, &self.run.flow].map(String::clone);
+        db.begin_savepoint().await?;
+        let attempt = async {
+            let steps = self.run_steps(db, effect?).await;
+            let is_waiting = steps.with_context(|| format!("step {}", self.machine.memory.step))?;
+            self.save(db, is_waiting).await
+        };
+        let result = Box::pin(attempt).await;
+        db.end_savepoint(result.is_ok()).await?;
+        let Err(error) = result else { return Ok(()) };
+        db.run("DELETE FROM flow_run WHERE id = $1", args![id]).await?;
+        rule_failures::record(db, &name, &error).await
     }
 
     /// Returns whether the run waits.
@@ -190,6 +211,13 @@ impl<'a> Runner<'a> {
             Effect::Case { kind, change } => {
                 Box::pin(self.change_case(db, kind, *change)).await.map(|()| done)?
             }
+            Effect::Change(actions) => {
+                let author = format!("{RULE}{}", self.run.flow);
+                if let Some(conversation) = &mut self.subject.conversation {
+                    Box::pin(conversation.apply_actions(self.desk, db, &author, &actions)).await?;
+                }
+                done
+            }
             Effect::Approve(text) => {
                 let case = self.subject.case.as_mut().context("it has no case")?;
                 case.details.approvals.push(Approval { id: self.run.id.clone(), text });
@@ -219,6 +247,14 @@ impl<'a> Runner<'a> {
     /// Returns whether it is on its way.
     async fn say(&mut self, db: &mut Db, reply: Reply) -> Result<bool> {
         let Some(conversation) = &mut self.subject.conversation else { return Ok(false) };
+        if self.machine.memory.is_silent || conversation.is_forward {
+            return Ok(false);
+        }
+        // The bot's disclosure and its count of turns are not a rule's.
+        if self.machine.flow.is_rule() && conversation.state != State::Bot {
+            let content = Content { choices: reply.choices, ..Content::text(reply.text) };
+            return send_automatic(self.desk, db, conversation, content).await;
+        }
         self.dialogue.send(self.desk, db, conversation, reply).await
     }
 
@@ -308,7 +344,9 @@ impl<'a> Runner<'a> {
 
     async fn save(mut self, db: &mut Db, is_waiting: bool) -> Result<()> {
         if let Some(conversation) = &mut self.subject.conversation {
-            self.dialogue.store(conversation)?;
+            if !self.machine.flow.is_rule() || conversation.state == State::Bot {
+                self.dialogue.store(conversation)?;
+            }
             conversation.save(db).await?;
         }
         if let Some(case) = &mut self.subject.case {

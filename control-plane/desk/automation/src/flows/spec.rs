@@ -10,7 +10,9 @@ use desk_platform::language::Text;
 use desk_platform::store::Db;
 use desk_platform::template;
 use desk_platform::words::excerpt;
+use desk_records::conversations::change::Actions;
 use desk_records::conversations::message::Content;
+use desk_records::inbox::Filter;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
@@ -29,6 +31,22 @@ pub(super) enum Trigger {
     Overdue,
     #[serde(rename = "case.resolved")]
     Resolved,
+    #[serde(rename = "conversation.created")]
+    ConversationCreated,
+    #[serde(rename = "message.received")]
+    MessageReceived,
+    #[serde(rename = "conversation.overdue")]
+    ConversationOverdue,
+    #[serde(rename = "conversation.idle")]
+    ConversationIdle,
+    #[serde(rename = "conversation.closed")]
+    ConversationClosed,
+}
+
+impl Trigger {
+    pub(super) const fn is_of_case(self) -> bool {
+        matches!(self, Self::Created | Self::Overdue | Self::Resolved)
+    }
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -43,6 +61,23 @@ pub(super) struct Flow {
     pub(super) on: Option<Trigger>,
     /// A condition for `on`.
     pub(super) when: Option<String>,
+    /// The conversations that a rule is for.
+    #[serde(default)]
+    pub(super) filter: Filter,
+    /// Numbers, addresses, and domains such as `@example.com`. The sender must be one of them.
+    #[serde(default)]
+    pub(super) sender: Vec<String>,
+    /// The subject must have one of these phrases.
+    #[serde(default)]
+    pub(super) subject: Vec<String>,
+    /// The subject or the new message must have one of these phrases.
+    #[serde(default)]
+    pub(super) words: Vec<String>,
+    /// For `conversation.idle`.
+    pub(super) idle_minutes: Option<u32>,
+    /// It stops a rule without deleting it.
+    #[serde(default)]
+    pub(super) is_paused: bool,
     pub(super) steps: BTreeMap<String, Step>,
 }
 
@@ -58,6 +93,7 @@ pub(super) struct Step {
     pub(super) call: Option<String>,
     pub(super) set: Option<BTreeMap<String, String>>,
     pub(super) case: Option<CaseChange>,
+    pub(super) change: Option<Actions>,
     pub(super) approve: Option<String>,
     pub(super) wait: Option<Wait>,
     /// A queue. Empty: the channel's.
@@ -125,6 +161,11 @@ pub(crate) enum Wait {
 impl Flow {
     pub(super) fn parse(text: &str) -> Result<Self> {
         parse_table(parse_toml(text)?)
+    }
+
+    /// A rule is a flow that an event of a conversation starts.
+    pub(super) fn is_rule(&self) -> bool {
+        self.on.is_some_and(|trigger| !trigger.is_of_case())
     }
 
     pub(super) async fn all(db: &mut Db) -> Result<Vec<(String, Self)>> {

@@ -20,6 +20,10 @@ pub(super) async fn check_draft(desk: &Desk, db: &mut Db, draft: &Draft) -> Resu
     if flow.title.is_some() || flow.steps.values().any(|step| step.confirm.is_some()) {
         check_no_older_instance(desk, db, "a flow with title or confirm").await?;
     }
+    if flow.is_rule() || flow.steps.values().any(|step| step.change.is_some()) {
+        check_no_older_instance(desk, db, "a rule, or a flow with change").await?;
+    }
+    validation::check_rule(db, &flow, &draft.text).await?;
     let is_stored =
         Document::find(db, DOCUMENT, &draft.name).await?.is_some_and(|it| it.text == draft.text);
     flow.find_unconfirmed(db).await?.filter(|_| !is_stored).map_or(Ok(()), Err)

@@ -3,16 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use desk_platform::config::parse_toml;
 use desk_platform::documents::Document;
-use desk_platform::error::{check_line, check_name, invalid};
+use desk_platform::error::{check_line, check_name, check_range, invalid};
 use desk_platform::language::Text;
 use desk_platform::settings::Section as _;
 use desk_platform::store::{Db, args};
 use desk_platform::words::words;
 use desk_platform::{Desk, mesh, template};
 use desk_records::cases::types::CaseTypes;
+use desk_records::conversations::labels;
+use desk_records::inbox::Filter;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 
-use super::spec::{CaseChange, Expect, Flow, Step, Wait};
+use super::spec::{CaseChange, Expect, Flow, Step, Trigger, Wait};
 use crate::connectors;
 
 const VARIABLES: [&str; 6] = ["case", "contact", "language", "message", "sender", "error"];
@@ -157,11 +162,12 @@ impl Step {
             call.is_some(),
             set.is_some(),
             case.is_some(),
+            self.change.is_some(),
             approve.is_some(),
             wait.is_some(),
             handover.is_some(),
         ];
-        let rule = "must have one of say, ask, confirm, search, call, set, case, approve, wait and handover";
+        let rule = "must have one of say, ask, confirm, search, call, set, case, change, approve, wait and handover";
         ensure!(kinds.into_iter().filter(|is_given| *is_given).count() == 1, invalid(place, rule));
         let is_question = !self.choices.is_empty() || self.expect != Expect::Text;
         ensure!(
@@ -223,7 +229,7 @@ pub(super) async fn check(db: &mut Db, text: &str) -> Result<()> {
     flow.check_starts()?;
     let types = CaseTypes::load(db).await?;
     let opened = flow.steps.values().filter_map(|step| step.case.as_ref()?.kind.as_ref());
-    let has_case = flow.on.is_some() || opened.count() > 0;
+    let has_case = flow.on.is_some_and(Trigger::is_of_case) || opened.count() > 0;
     for (name, step) in &flow.steps {
         let place = format!("steps.{name}");
         check_variable("steps", name)?;
@@ -261,6 +267,58 @@ pub(super) async fn check(db: &mut Db, text: &str) -> Result<()> {
     flow.check_order()
 }
 
+/// Checks the keys of rules. Labels may be deleted later, which must not block changes of other documents.
+pub(super) async fn check_rule(db: &mut Db, flow: &Flow, text: &str) -> Result<()> {
+    #[derive(Deserialize)]
+    struct Keys {
+        #[serde(default)]
+        filter: BTreeMap<String, IgnoredAny>,
+    }
+    for key in parse_toml::<Keys>(text)?.filter.keys() {
+        ensure!(Filter::is_key(key), invalid(&format!("filter.{key}"), "is no key of a filter"));
+    }
+    let lists = [("sender", &flow.sender), ("subject", &flow.subject), ("words", &flow.words)];
+    let has_keys =
+        !flow.filter.is_empty() || flow.is_paused || lists.iter().any(|(_, it)| !it.is_empty());
+    ensure!(
+        flow.is_rule() || !has_keys,
+        invalid("on", "must be an event of a conversation, as this is a rule")
+    );
+    ensure!(
+        !flow.is_rule() || (flow.keywords.is_empty() && flow.examples.is_empty()),
+        invalid("keywords", "and examples are for the bot: a rule has words")
+    );
+    for (field, entries) in lists {
+        ensure!(
+            entries.len() <= EXAMPLES_MAX,
+            invalid(field, format!("has more than {EXAMPLES_MAX} entries"))
+        );
+        for entry in entries {
+            check_line(field, entry, 200)?;
+            ensure!(!words(entry, false).is_empty(), invalid(field, "has an entry without words"));
+        }
+    }
+    let is_sender = |it: &String| it.contains('@') || it.starts_with('+');
+    let rule = "must have entries like name@example.com, @example.com or +493023125000";
+    ensure!(flow.sender.iter().all(is_sender), invalid("sender", rule));
+    ensure!(
+        (flow.on == Some(Trigger::ConversationIdle)) == flow.idle_minutes.is_some(),
+        invalid("idle_minutes", "is needed for conversation.idle, and only for that")
+    );
+    check_range("idle_minutes", flow.idle_minutes.unwrap_or(1), 1..=525_600)?;
+    flow.filter.condition_for_anybody(&mut args![])?;
+    labels::check(db, "filter.label", &Vec::from_iter(flow.filter.labels().map(str::to_owned)))
+        .await?;
+    for (name, step) in &flow.steps {
+        if let Some(actions) = &step.change {
+            let place = format!("steps.{name}.change");
+            ensure!(*actions != Default::default(), invalid(&place, "changes nothing"));
+            actions.check(db, &place).await?;
+        }
+    }
+    Ok(())
+}
+
 pub(super) async fn check_stored(db: &mut Db) -> Result<()> {
     for Document { name, text, .. } in Document::all(db, super::DOCUMENT).await? {
         check(db, &text).await.with_context(|| format!("the flow {name}"))?;
@@ -281,7 +339,10 @@ pub(super) async fn check_all(desk: &Desk) -> Result<String> {
     let runs: i64 = db.one("SELECT COUNT(*) FROM flow_run", args![]).await?.unwrap_or(0);
     drop(db);
     let queues = Vec::from_iter(flows.iter().flat_map(|(name, flow)| {
-        let queues = flow.steps.values().filter_map(|step| step.handover.as_ref());
+        let queues = flow.steps.values();
+        let queues = queues.filter_map(|step| {
+            step.handover.as_ref().or_else(|| step.change.as_ref()?.queue.as_ref())
+        });
         queues.filter(|queue| !queue.is_empty()).map(move |queue| (name, queue))
     }));
     if !queues.is_empty() {

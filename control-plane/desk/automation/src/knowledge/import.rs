@@ -176,7 +176,7 @@ fn read_input(row: &mut Row<'_, ArticleField>) -> Result<ArticleInput> {
         questions: Vec::from_iter(row.all(ArticleField::Questions)).join("\n").replace('|', "\n"),
         url: url.map(str::to_owned),
         purpose: row.get(ArticleField::Purpose).map(read_purpose).transpose()?,
-        version: None,
+        ..ArticleInput::default()
     };
     input.normalize()
 }

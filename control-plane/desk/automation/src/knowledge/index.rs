@@ -22,7 +22,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Article, Purpose};
 
-const VERSION: &str = "knowledge_version";
+/// It changes with every article and flow.
+pub(crate) const VERSION: &str = "knowledge_version";
 /// Small models read only about a hundred words.
 const PASSAGE_BYTES_MAX: usize = 500;
 /// A question is usually about one clause, which the vector of a whole passage represents poorly.

@@ -17,8 +17,10 @@ use desk_platform::maintenance::ServerStarting;
 use desk_platform::roles::Scope;
 use desk_platform::store::{Db, Treatment, args, label};
 use desk_platform::{App, Timestamp, language, now};
+use desk_records::conversations::change::Actions;
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Value, json};
 
 const TEXT_CHARS_MAX: usize = 20_000;
 const QUESTIONS_MAX: usize = 200;
@@ -49,21 +51,40 @@ pub struct Article {
     pub questions: String,
     /// Its public page, which the bot names with an answer. Empty: it has none.
     pub url: String,
-    is_source: bool,
+    /// Its heading in the help centre.
+    #[serde(default)]
+    pub category: String,
+    /// The help centre shows it in this language, while its purpose is `public`.
+    #[serde(default)]
+    pub is_published: bool,
+    /// What sending a saved reply does to its conversation. All languages have those of the source.
+    #[serde(default, deserialize_with = "read_actions")]
+    pub actions: Actions,
+    pub(crate) is_source: bool,
     /// The source has changed since this translation was saved.
-    is_stale: bool,
+    pub(crate) is_stale: bool,
     pub version: i64,
-    updated_at: Timestamp,
+    pub(crate) updated_at: Timestamp,
+}
+
+/// A row has them as the text of JSON, and a publication's snapshot as an object.
+fn read_actions<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Actions, D::Error> {
+    match Value::deserialize(deserializer)? {
+        Value::String(text) => serde_json::from_str(&text),
+        value => serde_json::from_value(value),
+    }
+    .map_err(serde::de::Error::custom)
 }
 
 impl Article {
     /// Returns its languages, the source first.
     pub(crate) async fn load(db: &mut Db, name: &str) -> Result<Vec<Self>> {
-        db.all(
-            "SELECT * FROM article WHERE name = $1 ORDER BY is_source DESC, language",
-            args![name],
-        )
-        .await
+        let sql = "SELECT * FROM article WHERE name = $1 ORDER BY is_source DESC, language";
+        let mut versions: Vec<Self> = db.all(sql, args![name]).await?;
+        if let Some((source, translations)) = versions.split_first_mut() {
+            translations.iter_mut().for_each(|it| it.actions.clone_from(&source.actions));
+        }
+        Ok(versions)
     }
 
     /// Deletes a translation, or with the source all languages. Returns whether it existed.
@@ -82,9 +103,11 @@ impl Article {
             let mut row =
                 args![format!("{name}/{language}"), name, language, label(purpose), title];
             row.extend(args![text, questions, url, old.is_source, old.is_stale, last + 1, now()]);
+            row.extend(args![&old.category, old.is_published, json!(old.actions).to_string()]);
             row
         });
-        let target = "article (id, name, language, purpose, title, text, questions, url, is_source, is_stale, version, updated_at)";
+        let target = "article (id, name, language, purpose, title, text, questions, url, is_source, is_stale, version, updated_at, \
+            category, is_published, actions)";
         db.insert(target, rows.collect()).await
     }
 
@@ -209,11 +232,11 @@ struct Name {
     language: String,
 }
 
-#[derive(PartialEq, Serialize, Deserialize, JsonSchema)]
+#[derive(Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ArticleInput {
     pub(crate) title: String,
-    /// Plain text.
+    /// Plain text, which the help centre reads as Markdown.
     pub(crate) text: String,
     /// Up to 200 ways in which customers ask for it, one on each line.
     #[serde(default)]
@@ -222,14 +245,32 @@ pub(crate) struct ArticleInput {
     pub(crate) url: Option<String>,
     /// Applies to all its languages. Default: as it is, or else `internal`.
     pub(crate) purpose: Option<Purpose>,
+    /// Default: as it is. An empty one removes it.
+    pub(crate) category: Option<String>,
+    /// Shows this language in the help centre. Default: as it is, or else false.
+    pub(crate) is_published: Option<bool>,
+    /// Makes a saved reply a macro. Only those of the source count. Default: as they are.
+    pub(crate) actions: Option<Actions>,
     /// If given, the stored language must have this version. 0 stands for none.
     pub(crate) version: Option<i64>,
 }
 
 impl From<&Article> for ArticleInput {
     fn from(article: &Article) -> Self {
-        let Article { title, text, questions, url, purpose, .. } = article.clone();
-        Self { title, text, questions, url: Some(url), purpose: Some(purpose), version: None }
+        let Article {
+            title, text, questions, url, purpose, category, is_published, actions, ..
+        } = article.clone();
+        Self {
+            title,
+            text,
+            questions,
+            url: Some(url),
+            purpose: Some(purpose),
+            category: Some(category),
+            is_published: Some(is_published),
+            actions: (article.is_source && purpose == Purpose::Reply).then_some(actions),
+            version: None,
+        }
     }
 }
 
@@ -252,12 +293,15 @@ impl ArticleInput {
             check_line("url", url, 500)?;
             check_url("url", url)?;
         }
-        Ok(Self { title, text, questions: questions.join("\n"), url, ..self })
+        let category = self.category.as_deref().map(|it| it.trim().to_owned());
+        check_line("category", category.as_deref().unwrap_or_default(), 100)?;
+        Ok(Self { title, text, questions: questions.join("\n"), url, category, ..self })
     }
 
     /// The transaction must hold the lock `knowledge`.
     pub(crate) async fn store(self, db: &mut Db, name: &str, language: &str) -> Result<()> {
-        let Self { title, text, questions, url, purpose, version } = self;
+        let Self { title, text, questions, url, purpose, category, is_published, actions, version } =
+            self;
         let versions = Article::load(db, name).await?;
         let stored = versions.iter().find(|version| version.language == language);
         check_version(version, stored.map_or(0, |stored| stored.version))?;
@@ -270,10 +314,21 @@ impl ArticleInput {
             questions = $6, is_stale = 0, version = article.version + 1, updated_at = $8, url = $9";
         let row = format!("{name}/{language}");
         let url = url.or_else(|| stored.map(|stored| stored.url.clone())).unwrap_or_default();
-        let values = args![row, name, language, title, text, questions, is_source, now(), url];
+        let values = args![&row, name, language, title, text, questions, is_source, now(), url];
         db.run(sql, values).await?;
+        if let Some(actions) = &actions {
+            actions.check(db, "actions").await?;
+        }
+        let actions = actions.or_else(|| stored.map(|it| it.actions.clone())).unwrap_or_default();
+        let category =
+            category.or_else(|| stored.map(|it| it.category.clone())).unwrap_or_default();
+        let is_published = is_published.unwrap_or(stored.is_some_and(|it| it.is_published));
+        let sql = "UPDATE article SET category = $2, is_published = $3, actions = $4 WHERE id = $1";
+        db.run(sql, args![&row, category, is_published, json!(actions).to_string()]).await?;
         let purpose = purpose.or(versions.first().map(|source| source.purpose)).unwrap_or_default();
-        let sql = "UPDATE article SET purpose = $2 WHERE name = $1";
+        // An article that becomes public again must be published again.
+        let sql = "UPDATE article SET purpose = $2, is_published = CASE WHEN $2 = 'public' THEN is_published ELSE 0 END \
+            WHERE name = $1";
         db.run(sql, args![name, label(&purpose)]).await.map(drop)
     }
 }

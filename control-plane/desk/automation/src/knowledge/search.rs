@@ -68,6 +68,12 @@ impl Index {
         cosines.max_by(|left, right| left.1.total_cmp(&right.1))
     }
 
+    /// Returns the topics that have the query's words, the best first. It asks no engine.
+    pub(crate) fn find_by_words(&self, query: &str) -> impl Iterator<Item = &Topic> + use<'_> {
+        let found = self.rank(&words::excerpt(query, QUERY_CHARS_MAX), None);
+        found.into_iter().filter_map(|it| self.topics.get(it.topic))
+    }
+
     fn rank(&self, query: &str, vector: Option<&Vector>) -> Vec<Match> {
         let scores = self.passages.iter().zip(self.score_words(query)).map(|(passage, words)| {
             let cosine = vector

@@ -262,7 +262,7 @@ impl MailReply {
                 reply.content.problem =
                     Some(format!("the visitor has not seen it, and the e-mail failed: {why}"));
                 conversation.update(&mut db, &reply).await?;
-                conversation.report_failure(desk, &mut db).await?;
+                conversation.report_failure(desk, &mut db, &reply).await?;
                 conversation.save(&mut db).await?;
             }
         }

@@ -58,6 +58,8 @@ pub(super) struct Chat {
     /// The URL of an image.
     logo: Option<String>,
     side: Option<Side>,
+    /// The widget offers the help centre, whose pages get its colour and logo.
+    help_centre: Option<bool>,
     ask_address: Option<AskAddress>,
     /// The e-mail channel that sends unseen replies.
     mail_channel: Option<String>,
@@ -192,6 +194,7 @@ async fn refuse_new_keys(desk: &Desk, db: &mut Db, stored: &DocumentStored) -> R
         ("color", chat.color.is_some()),
         ("logo", chat.logo.is_some()),
         ("side", chat.side.is_some()),
+        ("help_centre", chat.help_centre.is_some()),
         ("ask_address", chat.ask_address.is_some()),
         ("mail_channel", chat.mail_channel.is_some()),
         ("mails_per_day", chat.mails_per_day.is_some()),

@@ -8,7 +8,7 @@ use lettre::Address;
 use lettre::message::header::{ContentTransferEncoding, ContentType, HeaderName, HeaderValue};
 use lettre::message::{Attachment, Body, Mailbox, MessageBuilder, MultiPart, SinglePart};
 
-use super::markdown;
+use desk_platform::markdown;
 
 /// RFC 3834, and what Exchange has in its place.
 const AUTOMATIC: [(&str, &str); 2] =

@@ -6,7 +6,6 @@ mod folder;
 pub(crate) mod html;
 mod limits;
 pub(crate) mod mailbox;
-mod markdown;
 pub mod parse;
 mod senders;
 
@@ -21,6 +20,7 @@ use desk_platform::error::{Retry, check_text, invalid, read_email};
 use desk_platform::http::client::{OAuth, fetch_token};
 use desk_platform::http::{Context, NoParams};
 use desk_platform::language::Text;
+use desk_platform::markdown;
 use desk_platform::store::Db;
 use desk_platform::{Desk, template};
 use desk_records::conversations::channel::adapter::{Limits, refused};

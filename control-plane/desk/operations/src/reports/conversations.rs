@@ -53,7 +53,8 @@ impl Totals {
         let (condition, args) = selection.condition(source, part);
         let sql = format!(
             "SELECT {} AS key, t.kind, (COALESCE({}, 0) + 500) / 1000 AS seconds, COUNT(*) AS count, \
-             COUNT(*) FILTER (WHERE t.reopenings > 0) AS reopened \
+             COUNT(*) FILTER (WHERE t.reopenings > 0) AS reopened, COUNT(t.score) AS surveys, \
+             COUNT(*) FILTER (WHERE t.score >= 4) AS satisfied \
              FROM {} WHERE {condition} AND t.result IN ('answered', 'resolved') GROUP BY 1, 2, 3",
             key(selection.group, source),
             selection.hours.duration_ms(),

@@ -55,12 +55,19 @@ async fn user_names(cx: &Context) -> Result<BTreeMap<String, String>> {
 pub(super) async fn report(cx: Context, selection: Selection, _: Empty) -> Result<Download> {
     let report = build(&cx, &selection).await?;
     let zone = selection.zone()?;
-    let names = user_names(&cx).await?;
+    let names = match selection.group {
+        Group::Agent => user_names(&cx).await?,
+        Group::Label => {
+            BTreeMap::from_iter(cx.store.all("SELECT id, name FROM label", Vec::new()).await?)
+        }
+        _ => BTreeMap::new(),
+    };
     let heading = match selection.group {
         Group::Queue => "queue",
         Group::Agent => "agent",
         Group::Disposition => "disposition",
         Group::Channel => "channel",
+        Group::Label => "label",
         _ => "from",
     };
     let mut columns = Vec::from_iter(Figures::COLUMNS.split(' '));
@@ -69,7 +76,7 @@ pub(super) async fn report(cx: Context, selection: Selection, _: Empty) -> Resul
     }
     let head = format!("\u{feff}{}", line([&heading].into_iter().chain(&columns)));
     let write = move |row: ReportRow| {
-        let name = names.get(&row.key).filter(|_| selection.group == Group::Agent);
+        let name = names.get(&row.key);
         let key = row.from.map(|from| local_time(from, &zone)).or(name.cloned()).unwrap_or(row.key);
         let figures = serde_json::to_value(&row.figures)?;
         let find = |name: &str| figures.get(name).or_else(|| figures.get("text")?.get(name));

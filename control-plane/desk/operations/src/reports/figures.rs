@@ -57,6 +57,8 @@ pub(super) struct DurationSums {
     seconds: i64,
     count: i64,
     reopened: i64,
+    surveys: i64,
+    satisfied: i64,
 }
 
 /// How often each number of seconds occurs.
@@ -283,6 +285,8 @@ impl Sums {
             TimingKind::Next => &mut self.text.next,
             TimingKind::Resolution => {
                 self.text.reopened += sums.reopened;
+                self.counts.surveys += sums.surveys;
+                self.satisfied += sums.satisfied;
                 &mut self.text.resolution
             }
         };

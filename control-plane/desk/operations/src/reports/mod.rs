@@ -49,6 +49,8 @@ enum Group {
     Agent,
     Disposition,
     Channel,
+    /// A conversation counts in the row of each of its labels.
+    Label,
     #[serde(skip)]
     QuarterQueueAndChannel,
 }
@@ -100,6 +102,8 @@ struct Selection {
     queue: Option<String>,
     agent: Option<String>,
     disposition: Option<String>,
+    /// The id of a label, which only conversations have.
+    label: Option<String>,
     /// For lists of tickets only, such as `abandoned`. Those with `closed` are listed only if it is given.
     /// `lost` includes the results that desk does not know. `resolved` lists the conversations resolved in the period.
     result: Option<String>,
@@ -160,6 +164,11 @@ impl Selection {
                 sql += &format!(" AND {column} = ${}", args.len());
             }
         }
+        if let Some(label) = &self.label {
+            args.push(label.into());
+            let ids = format!("' ' || {} || ' '", source.label_ids());
+            sql += &format!(" AND REPLACE({ids}, ' ' || ${} || ' ', '') <> {ids}", args.len());
+        }
         if matches!(source, Source::Responses | Source::Resolutions) {
             if is_lost || self.direction == Some(Direction::Outbound) {
                 sql += " AND 0 = 1";
@@ -189,7 +198,7 @@ struct Report {
 
 #[derive(Serialize, JsonSchema)]
 struct ReportRow {
-    /// The queue, agent, disposition or channel. It is empty for tickets without one, and for an interval.
+    /// The queue, agent, disposition, channel or label. It is empty for tickets without one, and for an interval.
     key: String,
     /// The start of an interval.
     from: Option<Timestamp>,

@@ -37,7 +37,7 @@ impl Source {
         };
         format!(
             "(SELECT id, conversation_id, kind, queue, agent, {time} AS entered_at, due_at, ended_at, duration_ms, \
-             business_ms, reopenings, COALESCE(outcome, 'waiting') AS result, channel AS channel_name, \
+             business_ms, reopenings, label_ids, score, COALESCE(outcome, 'waiting') AS result, channel AS channel_name, \
              CASE WHEN medium = 'email' THEN 'email' ELSE 'chat' END AS channel FROM timing WHERE {condition}) AS t"
         )
     }
@@ -51,6 +51,14 @@ impl Source {
         match self {
             Self::Tickets | Self::Offers => DISPOSITION,
             _ => "(SELECT disposition FROM conversation WHERE id = t.conversation_id)",
+        }
+    }
+
+    /// They are separated by spaces.
+    pub(super) const fn label_ids(self) -> &'static str {
+        match self {
+            Self::Tickets | Self::Offers => "CAST('' AS TEXT)",
+            _ => "COALESCE(t.label_ids, '')",
         }
     }
 

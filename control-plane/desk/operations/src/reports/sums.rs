@@ -52,6 +52,7 @@ pub(super) fn key(group: Group, source: Source) -> String {
         Group::Agent => format!("COALESCE({}.agent, '')", source.owner()),
         Group::Disposition => format!("COALESCE({}, '')", source.disposition()),
         Group::Channel => source.channel_name().to_owned(),
+        Group::Label => source.label_ids().to_owned(),
         Group::QuarterQueueAndChannel => {
             format!("{quarter} || ' ' || t.queue || ' ' || {}", source.channel_name())
         }
@@ -133,8 +134,8 @@ impl Totals {
         parts: &[Range<Timestamp>],
     ) -> Result<Self> {
         let mut totals = Self::new(selection)?;
-        // An agent's time belongs to no queue, disposition or channel.
-        if [&selection.queue, &selection.disposition, &selection.channel_name]
+        // An agent's time belongs to no queue, disposition, channel or label.
+        if [&selection.queue, &selection.disposition, &selection.channel_name, &selection.label]
             .into_iter()
             .any(Option::is_some)
         {
@@ -153,13 +154,18 @@ impl Totals {
 
     /// Changes both the total and the row of a key.
     pub(super) fn add(&mut self, key: &str, change: impl Fn(&mut Sums)) -> Result<()> {
+        change(&mut self.all);
+        if self.group == Group::Label {
+            key.split(' ')
+                .for_each(|label| change(self.rows.entry((None, label.to_owned())).or_default()));
+            return Ok(());
+        }
         let key = if self.group.is_by_time() {
             let quarter = Timestamp::from_millis(key.parse()?);
             (Some(interval_start(quarter, self.group, &self.zone)?), String::new())
         } else {
             (None, key.to_owned())
         };
-        change(&mut self.all);
         change(self.rows.entry(key).or_default());
         Ok(())
     }

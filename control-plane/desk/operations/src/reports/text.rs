@@ -72,7 +72,8 @@ pub(super) async fn report(
         COUNT(queued_at) AS queued, \
         CAST(AVG(answered_at - queued_at) AS BIGINT) AS first_response_ms, \
         CAST(AVG(CASE WHEN answered_at IS NOT NULL THEN closed_at - created_at END) AS BIGINT) AS resolution_ms \
-        FROM conversation WHERE created_at >= $1 AND created_at < $2 AND received > 0 GROUP BY channel ORDER BY channel";
+        FROM conversation WHERE created_at >= $1 AND created_at < $2 AND received > 0 \
+        AND is_forward = 0 AND COALESCE(close_reason, '') <> 'spam' GROUP BY channel ORDER BY channel";
     let cases = "SELECT kind AS type, COUNT(*) AS opened, COUNT(resolved_at) AS resolved, \
         COUNT(CASE WHEN resolve_by IS NULL OR paused_at <= resolve_by THEN resolved_at END) AS resolved_in_time, \
         CAST(AVG(resolved_at - created_at) AS BIGINT) AS resolution_ms \

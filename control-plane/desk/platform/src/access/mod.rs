@@ -1,6 +1,7 @@
 //! Who sends a request, and what roles and tokens allow.
 
 pub(crate) mod credentials;
+pub mod teams;
 pub mod users;
 
 use std::collections::BTreeSet;
@@ -29,6 +30,8 @@ pub struct Principal {
     pub scopes: BTreeSet<Scope>,
     /// `None` for an API token.
     pub user: Option<User>,
+    /// The queues of a confined user.
+    pub queues: Option<BTreeSet<String>>,
     pub(crate) credential: Option<Credential>,
 }
 
@@ -64,7 +67,8 @@ impl Principal {
         let Some(secret) = request::cookie(headers, &cookie_name(desk, SESSION_COOKIE)) else {
             return Ok(None);
         };
-        let found = Credential::find_session(&mut desk.store.read().await?, secret).await?;
+        let mut db = desk.store.read().await?;
+        let found = Credential::find_session(&mut db, secret).await?;
         let Some((session, user)) = found.filter(|(_, user)| !user.rights.is_disabled) else {
             return Ok(None);
         };
@@ -72,6 +76,7 @@ impl Principal {
         Ok(Some(Self {
             id: user.id.to_string(),
             scopes: if session.needs_totp { BTreeSet::new() } else { user.rights.scopes() },
+            queues: user.confinement(&mut db).await?,
             user: Some(user),
             credential: Some(session),
         }))
@@ -113,6 +118,10 @@ impl Principal {
     /// Returns whether it may act on the calls and conversations of any agent.
     pub fn acts_for_others(&self) -> bool {
         self.user.is_none() || self.has(Scope::Supervise)
+    }
+
+    pub fn sees_queue(&self, queue: &str) -> bool {
+        self.queues.as_ref().is_none_or(|queues| queues.contains(queue))
     }
 
     pub fn is_outsourced(&self) -> bool {

@@ -12,6 +12,7 @@ use crate::error::{
 };
 use crate::events::publish;
 use crate::ids::UserId;
+use crate::maintenance::check_no_older_instance;
 use crate::roles::{Role, Scope};
 use crate::store::{Db, args};
 use crate::{Desk, journal};
@@ -103,12 +104,15 @@ impl Rights {
             bytes <= CLAIMS_BYTES_MAX,
             invalid("rights.skills", "and dial are too long for a token: remove some")
         );
-        let is_only_agent = self.roles.iter().all(|role| *role == Role::Agent);
         ensure!(
-            is_only_agent || !self.is_outsourced,
+            self.is_only_agent() || !self.is_outsourced,
             invalid("rights.is_outsourced", "allows only the role agent")
         );
         Ok(())
+    }
+
+    fn is_only_agent(&self) -> bool {
+        self.roles.iter().all(|role| *role == Role::Agent)
     }
 
     pub fn is_agent(&self) -> bool {
@@ -129,6 +133,8 @@ pub struct User {
     pub rights: Rights,
     /// Whether the user may begin an SMS conversation with a number that `rights.dial` does not allow.
     pub sms_anywhere: bool,
+    /// The user reads only their own work, that of the queues that their skills fit, and its contacts.
+    pub is_confined: bool,
     pub has_password: bool,
     has_totp: bool,
     pub uses_sso: bool,
@@ -155,11 +161,12 @@ pub(super) struct UserRow {
     totp: Option<String>,
     oidc_subject: Option<String>,
     sms_anywhere: bool,
+    is_confined: bool,
 }
 
 impl UserRow {
     /// The names differ from those of a credential's columns.
-    pub(super) const COLUMNS: &str = "account.id AS user_id, email, account.name AS user_name, rights, version, password, totp, oidc_subject, sms_anywhere";
+    pub(super) const COLUMNS: &str = "account.id AS user_id, email, account.name AS user_name, rights, version, password, totp, oidc_subject, sms_anywhere, is_confined";
 
     pub(super) fn into_user(self) -> Result<User> {
         let Self {
@@ -172,6 +179,7 @@ impl UserRow {
             totp,
             oidc_subject,
             sms_anywhere,
+            is_confined,
         } = self;
         Ok(User {
             id: user_id,
@@ -179,6 +187,7 @@ impl UserRow {
             name: user_name,
             rights: serde_json::from_str(&rights)?,
             sms_anywhere,
+            is_confined,
             has_password: password.is_some(),
             has_totp: totp.is_some(),
             uses_sso: oidc_subject.is_some(),
@@ -233,6 +242,8 @@ pub struct UserInput {
     pub rights: Rights,
     /// Default: as it was, and false for a new user.
     pub sms_anywhere: Option<bool>,
+    /// Only with the role agent alone. Default: as it was, and false for a new user.
+    pub is_confined: Option<bool>,
     /// If given, the stored user must have this version.
     pub version: Option<i64>,
 }
@@ -243,6 +254,10 @@ impl UserInput {
         read_email("email", &self.email)?;
         check_line("name", self.name.trim(), 100)?;
         ensure!(!self.name.trim().is_empty(), invalid("name", "is empty"));
+        ensure!(
+            self.is_confined != Some(true) || self.rights.is_only_agent(),
+            invalid("is_confined", "allows only the role agent")
+        );
         self.rights.check()
     }
 
@@ -257,6 +272,9 @@ impl UserInput {
             owner.is_none_or(|owner| Some(&*owner.id) == id),
             conflict("EXISTS", "another user has this address", "change that user")
         );
+        if self.is_confined == Some(true) {
+            check_no_older_instance(desk, db, "a confined user").await?;
+        }
         let rights = serde_json::to_string(&self.rights)?;
         let Some(id) = id else {
             let count: i64 = db.one("SELECT COUNT(*) FROM account", args![]).await?.unwrap_or(0);
@@ -269,27 +287,38 @@ impl UserInput {
                 )
             );
             let id = format!("u{}", crate::keys::hex(&crate::keys::random::<6>()?));
-            let sql = "INSERT INTO account (id, email, name, rights, sms_anywhere) \
-                VALUES ($1, $2, $3, $4, $5) ON CONFLICT DO NOTHING";
-            let values = args![&id, email, name, rights, self.sms_anywhere.unwrap_or(false)];
+            let sql = "INSERT INTO account (id, email, name, rights, sms_anywhere, is_confined) \
+                VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT DO NOTHING";
+            let [sms_anywhere, is_confined] =
+                [self.sms_anywhere, self.is_confined].map(|it| it == Some(true));
+            let values = args![&id, email, name, rights, sms_anywhere, is_confined];
             ensure!(journal::run(db, sql, values).await? > 0, "the new id is taken");
             return Ok(id);
         };
+        self.replace(desk, db, id, email).await.map(|()| id.to_owned())
+    }
+
+    async fn replace(&self, desk: &Desk, db: &mut Db, id: &str, email: String) -> Result<()> {
+        let name = self.name.trim();
+        let rights = serde_json::to_string(&self.rights)?;
         let stored = User::find(db, "id", id).await?.ok_or_else(|| not_found("user"))?;
         check_version(self.version, stored.version)?;
         let sms_anywhere = self.sms_anywhere.unwrap_or(stored.sms_anywhere);
+        let is_confined =
+            self.is_confined.unwrap_or(stored.is_confined) && self.rights.is_only_agent();
         let old = args![
             id,
             &stored.email,
             &stored.name,
             serde_json::to_string(&stored.rights)?,
-            stored.sms_anywhere
+            stored.sms_anywhere,
+            stored.is_confined
         ];
-        let new = args![id, &email, name, rights, sms_anywhere];
+        let new = args![id, &email, name, rights, sms_anywhere, is_confined];
         // In a restored database, the address may be another user's.
         let sql = "UPDATE account SET oidc_subject = CASE WHEN email = $2 THEN oidc_subject END, \
             email = CASE WHEN EXISTS (SELECT 1 FROM account WHERE email = $2) THEN email ELSE $2 END, \
-            name = $3, rights = $4, sms_anywhere = $5, version = version + 1 WHERE id = $1";
+            name = $3, rights = $4, sms_anywhere = $5, is_confined = $6, version = version + 1 WHERE id = $1";
         if old == new {
             db.run(sql, new).await?
         } else {
@@ -307,10 +336,12 @@ impl UserInput {
             db.run("DELETE FROM credential WHERE account_id = $1", args![id]).await?;
         }
         let scopes = &stored.rights.usable_scopes() - &self.rights.usable_scopes();
-        if !scopes.is_empty() {
+        if !scopes.is_empty() || is_confined {
             db.signal(ACCESS_SIGNAL, "");
+        }
+        if !scopes.is_empty() {
             publish(desk, db, AccessEnded { user: stored.id, scopes }).await?;
         }
-        Ok(id.to_owned())
+        Ok(())
     }
 }

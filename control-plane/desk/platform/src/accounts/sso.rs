@@ -124,9 +124,10 @@ async fn log_in(desk: &Desk, claims: &Claims, browser: Browser<'_>) -> Result<St
     let has_new_roles = known.as_ref().is_none_or(|user| user.rights.roles != rights.roles);
     let name =
         known.as_ref().map(|user| user.name.as_str()).or(text("name")).unwrap_or(&email).to_owned();
-    let id = UserInput { email, name, rights, sms_anywhere: None, version: None }
-        .store(desk, &mut db, known.as_ref().map(|user| &*user.id))
-        .await?;
+    let id =
+        UserInput { email, name, rights, sms_anywhere: None, is_confined: None, version: None }
+            .store(desk, &mut db, known.as_ref().map(|user| &*user.id))
+            .await?;
     // From now on the provider alone decides who gets in.
     let sql = "UPDATE account SET oidc_subject = $2, password = NULL, totp = NULL \
         WHERE id = $1 AND oidc_subject IS NULL";

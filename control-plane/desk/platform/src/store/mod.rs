@@ -254,6 +254,18 @@ impl Db {
         Ok(())
     }
 
+    /// Begins a part of a transaction that [`Self::end_savepoint`] can undo, also after a failed statement.
+    pub async fn begin_savepoint(&mut self) -> Result<()> {
+        self.run("SAVEPOINT part", args![]).await.map(drop)
+    }
+
+    pub async fn end_savepoint(&mut self, is_kept: bool) -> Result<()> {
+        if !is_kept {
+            self.run("ROLLBACK TO SAVEPOINT part", args![]).await?;
+        }
+        self.run("RELEASE SAVEPOINT part", args![]).await.map(drop)
+    }
+
     pub async fn meta(&mut self, id: &str) -> Result<Option<String>> {
         self.one("SELECT value FROM meta WHERE id = $1", args![id]).await
     }

@@ -11,7 +11,7 @@ use desk_platform::http::{
 use desk_platform::ids::UserId;
 use desk_platform::roles::Scope;
 use desk_platform::settings::Section as _;
-use desk_platform::store::{Db, args};
+use desk_platform::store::{Db, FOR_UPDATE, args};
 use desk_platform::{Timestamp, now};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::events::{ApprovalDecided, CaseEdited};
 use super::types::CaseTypes;
 use super::{Approval, Case, CaseEvent, Change, EventKind};
+use crate::confinement::Record;
 use crate::contacts::{Contact, Person};
 use crate::conversations::view::{ConversationView, views};
 use crate::ids::{CaseId, ContactId, ConversationId};
@@ -69,8 +70,10 @@ pub struct CaseSummary {
 }
 
 impl Case {
-    fn check_readable(found: Option<Self>, cx: &Context) -> Result<Self> {
-        let case = found.ok_or_else(|| not_found("case"))?;
+    /// `lock` is empty or [`FOR_UPDATE`].
+    async fn open(cx: &Context, db: &mut Db, id: &CaseId, lock: &str) -> Result<Self> {
+        let case = Self::load(cx, db, id, lock).await?.ok_or_else(|| not_found("case"))?;
+        Record::Case.check(db, &cx.principal, id).await?;
         case.contact.check_readable(&cx.principal).map(|()| case)
     }
 
@@ -103,7 +106,7 @@ pub async fn summaries(cx: &Context, db: &mut Db, ids: &[CaseId]) -> Result<Vec<
     for id in
         ids.iter().filter(|_| cx.principal.has(Scope::Cases) || cx.principal.has(Scope::Privacy))
     {
-        match Case::load(cx, db, id, "").await.and_then(|found| Case::check_readable(found, cx)) {
+        match Case::open(cx, db, id, "").await {
             Err(error) if error.is::<Refusal>() => {}
             case => all.push(case?.summary(cx, db).await?),
         }
@@ -177,6 +180,7 @@ async fn list(cx: Context, filter: Filter, _: Empty) -> Result<List<CaseSummary>
     let (time, id) = read_cursor(filter.cursor.as_deref())?;
     conditions.push(format!("(created_at, id) < (${}, ${})", args.len() + 1, args.len() + 2));
     args.extend(args![time, id]);
+    conditions.push(Record::Case.condition(&cx.principal, "support_case"));
     let sql = format!(
         "SELECT id, created_at FROM support_case WHERE {} ORDER BY created_at DESC, id DESC LIMIT {PAGE}",
         conditions.join(" AND ")
@@ -206,7 +210,7 @@ pub(super) struct CaseFile {
 
 pub(super) async fn read_file(cx: &Context, id: &CaseId) -> Result<CaseFile> {
     let mut db = cx.store.snapshot().await?;
-    let case = Case::check_readable(Case::load(cx, &mut db, id, "").await?, cx)?;
+    let case = Case::open(cx, &mut db, id, "").await?;
     let sql = "SELECT conversation_id FROM case_link WHERE case_id = $1 ORDER BY conversation_id DESC LIMIT $2";
     let ids: Vec<_> = db.all(sql, args![id, PAGE]).await?;
     Ok(CaseFile {
@@ -238,10 +242,16 @@ struct NewCase {
     link: Option<ConversationId>,
 }
 
+async fn check_link(cx: &Context, db: &mut Db, link: Option<&ConversationId>) -> Result<()> {
+    let Some(link) = link else { return Ok(()) };
+    Record::Conversation.check(db, &cx.principal, link).await
+}
+
 async fn create(cx: Context, _: NoParams, input: NewCase) -> Result<Done> {
     let NewCase { contact_id, kind, subject, fields, assignee, link } = input;
     let mut db = cx.store.write().await?;
     let person = Person::open(&mut db, &cx.principal, &contact_id).await?;
+    check_link(&cx, &mut db, link.as_ref()).await?;
     // It goes with its conversation if a merge is undone.
     let owner: Option<ContactId> =
         db.one("SELECT contact_id FROM conversation WHERE id = $1", args![&link]).await?;
@@ -271,8 +281,9 @@ async fn create(cx: Context, _: NoParams, input: NewCase) -> Result<Done> {
 
 async fn change(cx: Context, Id { id }: Id<CaseId>, change: Change) -> Result<Done> {
     let mut db = cx.store.write().await?;
-    let mut case = Case::check_readable(Case::lock(&cx, &mut db, &id).await?, &cx)?;
+    let mut case = Case::open(&cx, &mut db, &id, FOR_UPDATE).await?;
     check_version(change.version, case.version)?;
+    check_link(&cx, &mut db, change.link.as_ref()).await?;
     let was_resolved = case.is_resolved();
     case.change(&mut db, &cx.principal.id, change).await?;
     case.save(&cx, &mut db).await?;
@@ -309,7 +320,7 @@ async fn decide(
     Decision { is_approved }: Decision,
 ) -> Result<Done> {
     let mut db = cx.store.write().await?;
-    let mut case = Case::check_readable(Case::lock(&cx, &mut db, &id).await?, &cx)?;
+    let mut case = Case::open(&cx, &mut db, &id, FOR_UPDATE).await?;
 
     let text = case
         .details

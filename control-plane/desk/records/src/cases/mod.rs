@@ -37,6 +37,7 @@ use crate::search::mark_stale;
 const FIELDS_MAX: usize = 50;
 const NOTE_CHARS_MAX: usize = 10_000;
 const HISTORY_MAX: usize = 500;
+const DUE_MAX: Duration = Duration::from_hours(366 * 24);
 
 const CALENDAR_INTERVAL: Duration = Duration::from_secs(15);
 
@@ -151,6 +152,8 @@ pub struct Change {
     /// An empty value removes a field.
     pub fields: BTreeMap<String, String>,
     pub note: Option<String>,
+    /// Replaces the deadline for its resolution.
+    pub resolve_by: Option<Timestamp>,
     /// The id of a conversation of the same person.
     pub link: Option<ConversationId>,
     pub unlink: Option<ConversationId>,
@@ -330,6 +333,14 @@ impl Case {
         self.change_text(author, &change)?;
         if let Some(status) = change.status.filter(|status| *status != self.status) {
             self.set_status(db, author, &status).await?;
+        }
+        if let Some(due) = change.resolve_by.filter(|due| Some(*due) != self.resolve_by) {
+            let is_ahead = now() < due && due <= now() + DUE_MAX;
+            ensure!(is_ahead, invalid("resolve_by", "must be a time within the next year"));
+            let pending =
+                self.alarm_at.map_or(now(), |at| now().min(at - Duration::from_millis(1)));
+            self.row.resolve_by = Some(due);
+            self.set_alarm(pending);
         }
         if let Some(assignee) =
             change.assignee.filter(|id| **id != *self.assignee.as_deref().unwrap_or_default())

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::Result;
-use desk_platform::error::{check_line, check_version, invalid, not_found};
+use desk_platform::error::{check_line, check_version, forbidden, invalid, not_found};
 use desk_platform::events::publish;
 use desk_platform::http::{
     Api, Context, Cursor, Done, Empty, Id, List, NoParams, PAGE, read_cursor, write_cursor,
@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::events::ContactUpdated;
 use super::filter::Filter;
 use super::{Contact, Person, Profile, consent, emails, import, merge, search, upgrade};
+use crate::confinement::Record;
 use crate::ids::ContactId;
 use crate::numbers::format_phone;
 
@@ -195,6 +196,9 @@ pub(super) async fn views(
     let mut roots = BTreeSet::new();
     let mut views = Vec::new();
     for id in ids {
+        if !Record::Contact.admits(db, &cx.principal, id).await? {
+            continue;
+        }
         let person = Person::find(db, id).await?;
         let person = person.filter(|person| person.root.is_readable(&cx.principal));
         if let Some(person) = person.filter(|person| roots.insert(person.root.id.clone())) {
@@ -206,10 +210,13 @@ pub(super) async fn views(
 
 async fn list(cx: Context, Cursor { cursor }: Cursor, _: Empty) -> Result<List<ContactView>> {
     let (time, id) = read_cursor(cursor.as_deref())?;
-    let sql = "SELECT id FROM contact WHERE (active_at, id) < ($1, $2) AND merged_into IS NULL AND is_minor = 0 \
-               ORDER BY active_at DESC, id DESC LIMIT $3";
+    let sql = format!(
+        "SELECT id FROM contact AS c WHERE (active_at, id) < ($1, $2) AND merged_into IS NULL AND is_minor = 0 \
+         AND {} ORDER BY active_at DESC, id DESC LIMIT $3",
+        Record::Contact.condition(&cx.principal, "c")
+    );
     let mut db = cx.store.read().await?;
-    let ids: Vec<ContactId> = db.all(sql, args![time, id, PAGE]).await?;
+    let ids: Vec<ContactId> = db.all(&sql, args![time, id, PAGE]).await?;
     let views = views(&cx, &mut db, &ids).await?;
     drop(db);
     cx.admit_page("contact.list", cursor.is_none(), ids.iter().map(|id| &**id).collect()).await?;
@@ -234,7 +241,8 @@ async fn names(cx: Context, Ids { ids }: Ids, _: Empty) -> Result<List<ContactNa
     let mut names = Vec::new();
     for id in ids.split(',').take(PAGE as usize) {
         let Some(person) = Person::find(&mut db, &id.into()).await? else { continue };
-        let name = match cx.principal.is_outsourced() || person.root.is_minor {
+        let is_foreign = !Record::Contact.admits(&mut db, &cx.principal, id).await?;
+        let name = match cx.principal.is_outsourced() || person.root.is_minor || is_foreign {
             true => cx.keys.pseudonym(&person.root.id),
             false => person.profile(&cx.keys)?.name,
         };
@@ -261,6 +269,8 @@ fn read_claimed(given: Option<Vec<String>>, profile: &Profile) -> Result<Option<
 }
 
 async fn create(cx: Context, _: NoParams, input: ContactInput) -> Result<Done> {
+    let rule = "a confined agent has only the contacts of their queues";
+    anyhow::ensure!(cx.principal.queues.is_none(), forbidden(rule));
     let mut db = cx.store.write().await?;
     let profile = input.profile.normalize(Settings::load(&mut db).await?.country())?;
     let id = Contact::create_one(&cx, &mut db, &profile, input.is_minor, now()).await?;

@@ -137,6 +137,9 @@ struct Duplicate {
 }
 
 async fn list(cx: Context, Cursor { cursor }: Cursor, _: Empty) -> Result<List<Duplicate>> {
+    if cx.principal.queues.is_some() {
+        return Ok(Vec::new().into());
+    }
     let [own, other] =
         ["own", "other"].map(|name| format!("COALESCE({name}.merged_into, {name}.id)"));
     let sql = format!(

@@ -36,6 +36,7 @@ use self::events::{
     ContactCreated, ContactMarkedMinor, ContactMerged, ContactUnmerged, ContactUpdated,
 };
 pub use self::profile::Profile;
+use crate::confinement::Record;
 use crate::ids::ContactId;
 
 const MEMBERS_MAX: usize = 50;
@@ -385,6 +386,7 @@ impl Person {
     /// Finds a person whom the caller may see.
     pub async fn open(db: &mut Db, principal: &Principal, id: &ContactId) -> Result<Self> {
         let person = Self::find(db, id).await?.ok_or_else(|| not_found("contact"))?;
+        Record::Contact.check(db, principal, id).await?;
         person.root.check_readable(principal).map(|()| person)
     }
 

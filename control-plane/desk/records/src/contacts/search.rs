@@ -16,6 +16,7 @@ use desk_platform::words::words;
 use mesh_numbers::Format;
 
 use super::{Profile, find_by_phone};
+use crate::confinement::Record;
 use crate::ids::ContactId;
 use crate::search::{self, Kind, Request, Selection};
 
@@ -86,8 +87,8 @@ fn has_whole_domain(email: &str) -> bool {
 }
 
 async fn find_similar(cx: &Context, query: &str) -> Result<Vec<ContactId>> {
-    let adults =
-        Selection { kind: Kind::Contact, condition: "c.is_minor = 0".into(), args: args![] };
+    let condition = format!("c.is_minor = 0 AND {}", Record::Contact.condition(&cx.principal, "c"));
+    let adults = Selection { kind: Kind::Contact, condition, args: args![] };
     let request = Request {
         query,
         selections: &[adults],

@@ -5,12 +5,17 @@ use desk_platform::ids::UserId;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::ids::ConversationId;
+
 #[derive(Clone, Serialize, Deserialize, JsonSchema)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Activity {
     Pending,
     Snoozed {
         until: Timestamp,
+        /// The number of the case whose resolution ends it sooner.
+        #[serde(default)]
+        case: Option<i64>,
     },
     /// A pending, snoozed or resolved conversation is open again.
     Opened {
@@ -23,6 +28,21 @@ pub enum Activity {
     /// It continues the conversation with this number.
     Continued {
         number: i64,
+    },
+    /// It was forwarded to a third party, in this conversation.
+    Forwarded {
+        id: ConversationId,
+        number: i64,
+    },
+    /// It was resolved as a duplicate of this conversation.
+    Duplicate {
+        id: ConversationId,
+        number: i64,
+    },
+    Spam,
+    /// The text is the customer's comment.
+    Rated {
+        score: i64,
     },
     /// The text is the customer's emoji, or empty if that was taken back.
     Reacted,

@@ -3,21 +3,23 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use desk_platform::error::{check_line, check_name, conflict, invalid};
+use desk_platform::error::{check_line, check_name, check_range, conflict, invalid};
 use desk_platform::http::Context;
 use desk_platform::ids::UserId;
-use desk_platform::store::Db;
-use desk_platform::{DAY, Timestamp, now};
+use desk_platform::store::{Db, args};
+use desk_platform::{DAY, Desk, MINUTE, Timestamp, now};
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::activity::{Activity, Cause};
-use super::status::{Priority, Status};
+use super::status::{CloseReason, Priority, Status};
 use super::{Conversation, State, find_latest, labels};
+use crate::confinement::Record;
+use crate::ids::{CaseId, ConversationId};
 
 const SNOOZE_MAX: Duration = DAY.saturating_mul(366);
 
-#[derive(Default, Deserialize, JsonSchema)]
+#[derive(Clone, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 #[schemars(rename = "ConversationChange")]
 pub struct Change {
@@ -25,6 +27,12 @@ pub struct Change {
     pub status: Option<Status>,
     /// Only with the status `snoozed`.
     pub snoozed_until: Option<Timestamp>,
+    /// Only with the status `snoozed`, which ends when this linked case is resolved. `snoozed_until` is then optional.
+    pub awaited_case_id: Option<CaseId>,
+    /// Only with the status `resolved`. Spam counts in no report, and its sender's later messages are resolved too.
+    pub is_spam: bool,
+    /// Only with the status `resolved`. The number of the original.
+    pub duplicate_of: Option<i64>,
     /// The new owner.
     pub agent: Option<UserId>,
     /// Without `agent`, it returns the conversation to this queue.
@@ -41,12 +49,89 @@ pub struct Change {
     pub received: Option<i64>,
 }
 
+/// The part of a [`Change`] that a macro or a rule can keep for any conversation.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+#[schemars(rename = "ConversationActions")]
+pub struct Actions {
+    pub queue: Option<String>,
+    pub agent: Option<UserId>,
+    pub priority: Option<Priority>,
+    /// The ids of labels.
+    pub add_labels: Vec<String>,
+    pub remove_labels: Vec<String>,
+    pub status: Option<Status>,
+    /// With the status `snoozed`.
+    pub snooze_minutes: Option<u32>,
+    /// With the status `resolved`.
+    pub is_spam: bool,
+    pub disposition: Option<String>,
+}
+
+impl Actions {
+    pub fn to_change(&self) -> Change {
+        let Self { queue, agent, priority, add_labels, remove_labels, status, disposition, .. } =
+            self.clone();
+        let snoozed_until = self.snooze_minutes.map(|minutes| now() + minutes * MINUTE);
+        let is_spam = self.is_spam;
+        Change {
+            status,
+            snoozed_until,
+            is_spam,
+            agent,
+            queue,
+            priority,
+            add_labels,
+            remove_labels,
+            disposition,
+            ..Change::default()
+        }
+    }
+
+    /// `place` is the field that has them.
+    pub async fn check(&self, db: &mut Db, place: &str) -> Result<()> {
+        let field = |name| format!("{place}.{name}");
+        ensure!(
+            (self.status == Some(Status::Snoozed)) == self.snooze_minutes.is_some(),
+            invalid(
+                &field("snooze_minutes"),
+                "is needed for the status snoozed, and only for that"
+            )
+        );
+        check_range(&field("snooze_minutes"), self.snooze_minutes.unwrap_or(1), 1..=525_600)?;
+        self.to_change()
+            .check()
+            .map_err(|error| invalid(place, format!("is not valid: {error}")))?;
+        for (name, ids) in
+            [("add_labels", &self.add_labels), ("remove_labels", &self.remove_labels)]
+        {
+            labels::check(db, &field(name), ids).await?;
+        }
+        if let Some(agent) = &self.agent {
+            let exists = db.exists("SELECT id FROM account WHERE id = $1", args![agent]).await?;
+            ensure!(exists, invalid(&field("agent"), "must be the id of a user"));
+        }
+        Ok(())
+    }
+}
+
 impl Change {
-    fn check(&self) -> Result<()> {
+    pub(super) fn check(&self) -> Result<()> {
+        let is_resolution = self.status == Some(Status::Resolved);
+        ensure!(is_resolution || !self.is_spam, invalid("is_spam", "needs the status resolved"));
+        ensure!(
+            self.duplicate_of.is_none() || (is_resolution && !self.is_spam),
+            invalid("duplicate_of", "needs the status resolved, and excludes is_spam")
+        );
         let is_snooze = self.status == Some(Status::Snoozed);
+        let awaits_case = self.awaited_case_id.is_some();
+        ensure!(is_snooze || !awaits_case, invalid("awaited_case_id", "needs the status snoozed"));
         match self.snoozed_until {
             None => {
-                ensure!(!is_snooze, invalid("snoozed_until", "is needed for the status snoozed"))
+                ensure!(
+                    !is_snooze || awaits_case,
+                    invalid("snoozed_until", "is needed for the status snoozed")
+                )
             }
             Some(until) => {
                 ensure!(is_snooze, invalid("snoozed_until", "needs the status snoozed"));
@@ -114,18 +199,66 @@ impl Conversation {
 
     /// Applies a checked change to a locked conversation. Anybody who may read it may label it or take it over.
     pub(super) async fn apply(&mut self, cx: &Context, db: &mut Db, change: Change) -> Result<()> {
-        let Change { status, snoozed_until, agent, queue, priority, disposition, .. } = change;
+        let Change { status, agent, queue, disposition, .. } = &change;
         let is_routing =
             status.is_some() || agent.is_some() || queue.is_some() || disposition.is_some();
         if is_routing && !cx.principal.is(agent.as_ref()) {
             self.check_own(cx)?;
         }
+        if let Some(number) = change.duplicate_of {
+            let sql = "SELECT id FROM conversation WHERE number = $1 AND id <> $2";
+            let original: Option<ConversationId> = db.one(sql, args![number, &self.id]).await?;
+            let missing = || invalid("duplicate_of", "must be the number of another conversation");
+            let id = original.ok_or_else(missing)?;
+            ensure!(Record::Conversation.admits(db, &cx.principal, &id).await?, missing());
+            self.add_activity(db, &cx.principal.id, Activity::Duplicate { id, number }).await?;
+        }
+        if change.is_spam {
+            self.set_blocked(db, true).await?;
+        }
+        let user = cx.principal.user.as_ref().map(|user| user.id.clone());
+        self.apply_as(cx, db, &cx.principal.id, user, change).await
+    }
+
+    /// Applies the actions of a rule or a flow. Unlike a person's, they leave alone what is already so.
+    pub async fn apply_actions(
+        &mut self,
+        desk: &Desk,
+        db: &mut Db,
+        author: &str,
+        actions: &Actions,
+    ) -> Result<()> {
+        let mut change = actions.to_change();
+        change.check()?;
+        change.queue.take_if(|queue| *queue == self.queue);
+        if change.agent.is_none()
+            && matches!(self.state, State::Bot | State::Closed)
+            && let Some(queue) = change.queue.take()
+        {
+            self.set_next_queue(&queue);
+        }
+        let is_moved = change.queue.is_some();
+        Box::pin(self.apply_as(desk, db, author, None, change)).await?;
+        if is_moved && self.answered_at.is_none() {
+            self.renew_deadline(db).await?;
+        }
+        Ok(())
+    }
+
+    async fn apply_as(
+        &mut self,
+        desk: &Desk,
+        db: &mut Db,
+        author: &str,
+        caller: Option<UserId>,
+        change: Change,
+    ) -> Result<()> {
+        let Change { status, snoozed_until, agent, queue, priority, disposition, .. } = change;
         labels::change(db, &self.id, &change.add_labels, &change.remove_labels).await?;
         self.row.priority = priority.map_or(self.priority, |priority| priority as i64);
         if let Some(code) = disposition {
             self.row.disposition = Some(code).filter(|code| !code.is_empty());
         }
-        let author = &cx.principal.id;
         let was_closed = self.state == State::Closed;
         let needs_owner = match status {
             Some(Status::Open) => was_closed,
@@ -136,18 +269,17 @@ impl Conversation {
             self.check_latest(db).await?;
             self.add_activity(db, author, Activity::Opened { cause: Cause::User }).await?;
         }
-        let caller = cx.principal.user.as_ref().map(|user| user.id.clone());
         match (agent, queue) {
-            (None, Some(queue)) => self.transfer_to_queue(cx, db, author, &queue).await?,
+            (None, Some(queue)) => self.transfer_to_queue(desk, db, author, &queue).await?,
             (Some(agent), queue) => {
                 self.row.queue = queue.unwrap_or_else(|| self.queue.clone());
-                self.give_to(cx, db, &agent).await?;
+                self.give_to(desk, db, author, &agent).await?;
                 self.update_running_timings(db).await?;
             }
             (None, None) if !needs_owner => {}
             (None, None) => match caller {
-                Some(agent) => self.give_to(cx, db, &agent).await?,
-                None if status == Some(Status::Open) => self.enqueue(cx, db, None).await?,
+                Some(agent) => self.give_to(desk, db, author, &agent).await?,
+                None if status == Some(Status::Open) => self.enqueue(desk, db, None).await?,
                 None => {
                     return Err(invalid(
                         "agent",
@@ -156,20 +288,54 @@ impl Conversation {
                 }
             },
         }
-        match (status, snoozed_until) {
-            (Some(Status::Open), _) => self.open_for_owner(cx, db, author, Cause::User).await,
-            (Some(Status::Pending), _) => self.set_pending(db, author).await,
-            (Some(Status::Snoozed), Some(until)) => self.snooze(db, author, until).await,
-            (Some(Status::Resolved), _) if self.state != State::Closed => {
-                self.close(cx, db, author).await
+        match status {
+            Some(Status::Open) => self.open_for_owner(desk, db, author, Cause::User).await,
+            Some(Status::Pending) => self.set_pending(db, author).await,
+            Some(Status::Snoozed) => {
+                let case = self.find_awaited_case(db, change.awaited_case_id).await?;
+                self.snooze(db, author, snoozed_until.unwrap_or(now() + SNOOZE_MAX), case).await
             }
-            _ => Ok(()),
+            Some(Status::Resolved) if change.is_spam => self.close_as_spam(desk, db, author).await,
+            Some(Status::Resolved) => {
+                if change.duplicate_of.is_some() {
+                    self.row.close_reason = Some(CloseReason::Duplicate);
+                }
+                if self.state == State::Closed {
+                    Ok(())
+                } else {
+                    self.close(desk, db, author).await
+                }
+            }
+            None => Ok(()),
         }
     }
 
-    async fn give_to(&mut self, cx: &Context, db: &mut Db, agent: &UserId) -> Result<()> {
-        let may_read = self.may_be_owned_by(cx, db, agent).await?;
+    /// Returns the id and the number.
+    async fn find_awaited_case(
+        &self,
+        db: &mut Db,
+        id: Option<CaseId>,
+    ) -> Result<Option<(CaseId, i64)>> {
+        let Some(id) = id else { return Ok(None) };
+        let sql = "SELECT c.id, number FROM case_link JOIN support_case AS c ON c.id = case_id \
+            WHERE conversation_id = $1 AND case_id = $2 AND resolved_at IS NULL";
+        let found = db.one(sql, args![&self.id, id]).await?;
+        ensure!(
+            found.is_some(),
+            invalid("awaited_case_id", "must be an unresolved case of this conversation")
+        );
+        Ok(found)
+    }
+
+    async fn give_to(
+        &mut self,
+        desk: &Desk,
+        db: &mut Db,
+        author: &str,
+        agent: &UserId,
+    ) -> Result<()> {
+        let may_read = self.may_be_owned_by(desk, db, agent).await?;
         ensure!(may_read, invalid("agent", "must be the id of an enabled agent who may read it"));
-        self.transfer_to_agent(cx, db, &cx.principal.id, agent).await
+        self.transfer_to_agent(desk, db, author, agent).await
     }
 }

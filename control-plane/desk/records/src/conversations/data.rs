@@ -95,3 +95,25 @@ pub(super) async fn export_messages(
     }
     archive.add(name, lines.as_bytes()).await
 }
+
+/// Foreign keys delete these rows with their conversation or contact. A rating is also in its conversation's messages.
+pub(super) struct Marks;
+
+#[async_trait]
+impl PersonalData for Marks {
+    fn tables(&self) -> &'static [&'static str] {
+        &["blocked_sender", "idle_mark", "rating"]
+    }
+
+    async fn export(&self, _: &Context, _: &Person, _: &mut Archive) -> Result<()> {
+        Ok(())
+    }
+
+    async fn erase(&self, _: &Desk, _: &mut Db, _: &Contact, _: &mut Erasure) -> Result<()> {
+        Ok(())
+    }
+
+    fn expiry(&self) -> Option<Expiry> {
+        None
+    }
+}

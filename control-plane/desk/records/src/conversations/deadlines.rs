@@ -24,10 +24,12 @@ const BOT_IDLE: Duration = Duration::from_mins(30);
 const CHAT_IDLE: Duration = Duration::from_mins(10);
 /// Of each case in one round.
 const BATCH: i64 = 200;
+const OPEN_CASE: &str = "SELECT 1 FROM support_case WHERE resolved_at IS NULL AND id =";
 
 #[derive(Clone, Copy)]
 enum Case {
     SnoozeEnd,
+    AwaitedCaseEnd,
     Overdue,
     IdleBot,
     IdleChat,
@@ -36,7 +38,11 @@ enum Case {
 }
 
 pub(super) async fn end_snoozes(desk: &Desk, now: Timestamp) -> Result<()> {
-    handle(desk, Case::SnoozeEnd, "snoozed_until <= $1", args![now], now).await
+    handle(desk, Case::SnoozeEnd, "snoozed_until <= $1", args![now], now).await?;
+    let has_ended = format!(
+        "awaited_case_id IS NOT NULL AND state = 'active' AND NOT EXISTS ({OPEN_CASE} c.awaited_case_id)"
+    );
+    handle(desk, Case::AwaitedCaseEnd, &has_ended, args![], now).await
 }
 
 pub(super) async fn handle_all(desk: &Desk, now: Timestamp) -> Result<()> {
@@ -126,8 +132,14 @@ impl Conversation {
         let conversation_id = self.id.clone();
         let agent = self.owner().cloned();
         let is_open = agent.is_some() && self.status() == Status::Open;
+        let has_woken = match (case, self.awaited_case()) {
+            (Case::AwaitedCaseEnd, Some(id)) => {
+                !db.exists(&format!("{OPEN_CASE} $1"), args![id]).await?
+            }
+            _ => self.snoozed_until.is_some_and(|at| at <= now),
+        };
         match (case, agent) {
-            (Case::SnoozeEnd, Some(agent)) if self.snoozed_until.is_some_and(|at| at <= now) => {
+            (Case::SnoozeEnd | Case::AwaitedCaseEnd, Some(agent)) if has_woken => {
                 self.open_for_owner(desk, db, ROUTER, Cause::SnoozeEnded).await?;
                 publish(desk, db, SnoozeEnded { conversation_id, agent }).await?;
             }

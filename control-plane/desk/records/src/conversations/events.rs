@@ -3,6 +3,7 @@
 use desk_platform::ids::UserId;
 use serde::Serialize;
 
+use super::Row;
 use crate::ids::{ContactId, ConversationId};
 
 #[derive(Serialize)]
@@ -19,6 +20,24 @@ pub struct MessageReceived {
     pub contact_id: ContactId,
 }
 
+/// Published after the conversation is saved, unless the sender is blocked. The router has not seen it yet.
+pub struct MessageFiled {
+    pub row: Row,
+    pub is_first: bool,
+    /// Number and e-mail address.
+    pub sender: Vec<String>,
+    pub subject: String,
+    pub text: String,
+    /// False for a message from a program, a list or a forger.
+    pub may_reply: bool,
+}
+
+#[derive(Serialize)]
+pub struct ConversationRated {
+    pub conversation_id: ConversationId,
+    pub score: i64,
+}
+
 /// A customer's message waits for the bot, or answers a flow's question.
 pub struct BotReplyRequested {
     pub message_id: String,
@@ -32,6 +51,8 @@ pub struct ConversationAnswered {
 
 #[derive(Serialize)]
 pub struct ConversationClosed {
+    #[serde(skip)]
+    pub author: String,
     pub conversation_id: ConversationId,
     pub contact_id: ContactId,
     pub agent: Option<UserId>,

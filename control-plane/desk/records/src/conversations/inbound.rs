@@ -14,7 +14,7 @@ use desk_platform::{Desk, Timestamp, language, now, telemetry};
 use super::attachments::{self, Attachment};
 use super::channel::{Channel, Incoming, Sender, provider_hash};
 use super::dispatch::{dispatch, dispatch_event};
-use super::events::MessageReceived;
+use super::events::{MessageFiled, MessageReceived};
 use super::message::{Content, Kind, Message};
 use super::message_context::resolve_quotes;
 use super::{
@@ -105,13 +105,16 @@ async fn store(desk: &Desk, channel: &Channel, mut incoming: Incoming) -> Result
         redaction::mask_answer(&mut db, &mut conversation, None, &mut incoming.content, &packs)
             .await?;
     }
-    let result =
+    let (result, filed) =
         Box::pin(add(desk, &mut db, channel, &mut conversation, incoming, provider_id)).await?;
     if let Some(note) = &mut note {
         conversation.add(&mut db, note).await?;
     }
     conversation.save(&mut db).await?;
     conversation.contact.touch(&mut db).await?;
+    if let Some(filed) = filed {
+        publish(desk, &mut db, filed).await?;
+    }
     db.commit().await.map(|()| result)
 }
 
@@ -145,7 +148,7 @@ async fn add(
     conversation: &mut Conversation,
     mut incoming: Incoming,
     provider_id: String,
-) -> Result<&'static str> {
+) -> Result<(&'static str, Option<MessageFiled>)> {
     resolve_quotes(desk, db, channel, conversation, &mut incoming).await?;
     if conversation.details.sender.address.is_empty() {
         conversation.details.sender = incoming.sender.clone();
@@ -164,7 +167,11 @@ async fn add(
             false => echo::add(desk, db, conversation, &mut message).await?,
         }
         attachments::fetch_later(desk, db, &message, 0).await?;
-        return Ok(if is_event { "event" } else { "echo" });
+        return Ok((if is_event { "event" } else { "echo" }, None));
+    }
+    if let Some(score) = conversation.read_rating(db, &message.content).await? {
+        Box::pin(conversation.add_rating_message(desk, db, channel, &mut message, score)).await?;
+        return Ok(("rating", None));
     }
     // It may have been answered before a restore.
     let is_repeated = match message.content.sent_at {
@@ -173,7 +180,11 @@ async fn add(
     };
     let is_bulk = incoming.is_bulk || is_repeated;
     conversation.read_incoming(incoming, &message);
-    Box::pin(dispatch(desk, db, channel, conversation, &mut message, is_bulk)).await?;
+    let is_blocked = conversation.is_blocked(db).await?;
+    match is_blocked {
+        true => conversation.add_blocked(db, &mut message).await?,
+        false => Box::pin(dispatch(desk, db, channel, conversation, &mut message, is_bulk)).await?,
+    }
     attachments::fetch_later(desk, db, &message, 0).await?;
     let received = MessageReceived {
         message_id: message.id.clone(),
@@ -181,7 +192,20 @@ async fn add(
         contact_id: conversation.contact_id.clone(),
     };
     publish(desk, db, received).await?;
-    Ok(if message.content.problem.is_some() { "unreadable" } else { "received" })
+    if is_blocked {
+        return Ok(("blocked", None));
+    }
+    let Sender { phone, email, .. } = &conversation.details.sender;
+    let result = if message.content.problem.is_some() { "unreadable" } else { "received" };
+    let filed = MessageFiled {
+        row: conversation.row.clone(),
+        is_first: conversation.is_new(),
+        sender: phone.iter().chain(email).cloned().collect(),
+        subject: conversation.details.subject.clone(),
+        may_reply: !is_bulk && !message.content.is_automatic,
+        text: message.content.text,
+    };
+    Ok((result, Some(filed)))
 }
 
 async fn store_files(desk: &Desk, content: &mut Content) -> Result<()> {
@@ -226,6 +250,7 @@ async fn place(
             found.row.thread = own;
             return Ok(Some(found));
         }
+        Some(found) if found.read_rating(db, content).await?.is_some() => return Ok(Some(found)),
         earlier => earlier,
     };
     let sql = "SELECT id FROM tombstone WHERE id IN ($1, $2)";

@@ -96,6 +96,25 @@ async fn delete(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {
     cx.commit(db, "label.delete", &id).await
 }
 
+/// The labels of the conversation `$1`, as its timings keep them for reports.
+pub(super) const IDS: &str =
+    "(SELECT STRING_AGG(label_id, ' ') FROM conversation_label WHERE conversation_id = $1)";
+
+pub async fn check(db: &mut Db, field: &str, ids: &[String]) -> Result<()> {
+    ensure!(
+        ids.len() <= PER_CONVERSATION_MAX,
+        invalid(field, format!("allows {PER_CONVERSATION_MAX} labels on a conversation"))
+    );
+    for id in ids {
+        let exists = db.exists("SELECT id FROM label WHERE id = $1", args![id]).await?;
+        ensure!(
+            exists,
+            invalid(field, "must have ids from /v1/labels, and one of them is gone or wrong")
+        );
+    }
+    Ok(())
+}
+
 pub(super) async fn change(
     db: &mut Db,
     conversation: &ConversationId,
@@ -104,18 +123,20 @@ pub(super) async fn change(
 ) -> Result<()> {
     let too_many =
         |field| invalid(field, format!("allows {PER_CONVERSATION_MAX} labels on a conversation"));
-    ensure!(add.len() <= PER_CONVERSATION_MAX, too_many("add_labels"));
     ensure!(remove.len() <= PER_CONVERSATION_MAX, too_many("remove_labels"));
+    check(db, "add_labels", add).await?;
     for label in remove {
         let sql = "DELETE FROM conversation_label WHERE id = $1";
         db.run(sql, args![format!("{conversation} {label}")]).await?;
     }
     for label in add {
-        let exists = db.exists("SELECT id FROM label WHERE id = $1", args![label]).await?;
-        ensure!(exists, invalid("add_labels", "must have ids from /v1/labels"));
         let sql = "INSERT INTO conversation_label (id, conversation_id, label_id) VALUES ($1, $2, $3) \
             ON CONFLICT DO NOTHING";
         db.run(sql, args![format!("{conversation} {label}"), conversation, label]).await?;
+    }
+    if !add.is_empty() || !remove.is_empty() {
+        let sql = format!("UPDATE timing SET label_ids = {IDS} WHERE conversation_id = $1");
+        db.run(&sql, args![conversation]).await?;
     }
     if !add.is_empty() {
         let labels = of_conversations(db, std::slice::from_ref(conversation)).await?;
@@ -127,7 +148,7 @@ pub(super) async fn change(
     Ok(())
 }
 
-pub(super) async fn of_conversations(
+pub async fn of_conversations(
     db: &mut Db,
     ids: &[ConversationId],
 ) -> Result<BTreeMap<ConversationId, Vec<String>>> {

@@ -144,6 +144,9 @@ pub struct Content {
     pub is_keyed: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<Source>,
+    /// It asks or thanks for a rating, so its failure needs nobody's attention.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_survey: bool,
 }
 
 impl Content {

@@ -14,7 +14,7 @@ mod dispatch;
 mod echo;
 pub mod events;
 pub mod inbound;
-mod labels;
+pub mod labels;
 pub mod mail;
 pub mod message;
 pub mod message_context;
@@ -23,11 +23,13 @@ mod opt_out;
 pub mod outbound;
 mod owners;
 pub mod presence;
+mod rating;
 mod redaction;
 mod revision;
 pub mod routing;
 mod sender_name;
 mod sms_limits;
+mod spam;
 mod status;
 pub mod test_message;
 mod timing;
@@ -53,16 +55,18 @@ use serde_json::{Value, json};
 pub use self::api::messages::find as find_message;
 use self::events::{ConversationClosed, ConversationCreated, MessageReceived};
 use self::message::Content;
-pub use self::status::{Priority, Status};
+pub use self::status::{CloseReason, Priority, Status};
 use crate::contacts::Contact;
 use crate::conversations::channel::{Channel, Sender};
-use crate::ids::{ContactId, ConversationId};
+use crate::ids::{CaseId, ContactId, ConversationId};
 use crate::personal_data;
 
 /// The author of what the bot, flows and greetings send.
 pub const BOT: &str = "bot";
 /// The author of what routing and deadlines do.
 pub const ROUTER: &str = "router";
+/// What the author of a rule's changes begins with. The rule's name follows.
+pub const RULE: &str = "rule:";
 /// The author of what a colleague has sent from the provider's own app.
 const EXTERNAL: &str = "external";
 
@@ -94,6 +98,8 @@ pub fn register(app: &mut App) {
     app.folder(attachments::FOLDER);
     personal_data::declare(app, data::Conversations);
     labels::register(app);
+    rating::register(app);
+    personal_data::declare(app, data::Marks);
     // A STOP holds after an erasure, and so do the figures.
     app.tables(Treatment::Retained, &["suppression", "timing"]);
     let fix = "let desk serve: it adds them in the background";
@@ -124,7 +130,7 @@ pub enum BotOutcome {
     Abandoned,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 pub struct Row {
     pub id: ConversationId,
     pub contact_id: ContactId,
@@ -164,6 +170,9 @@ pub struct Row {
     pub linked_id: Option<ConversationId>,
     synced_at: Timestamp,
     bot_outcome: Option<BotOutcome>,
+    pub close_reason: Option<CloseReason>,
+    awaited_case_id: Option<CaseId>,
+    pub is_forward: bool,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -209,6 +218,7 @@ impl Row {
             ("number", self.number.into()),
             ("work_status", label(&self.status)),
             ("snoozed_until", self.snoozed_until.into()),
+            ("awaited_case_id", (&self.awaited_case()).into()),
             ("priority", self.priority.into()),
             ("due_at", self.due_at.into()),
             ("is_overdue", self.is_overdue.into()),
@@ -387,6 +397,8 @@ impl Conversation {
             ("release_at", row.release_at.into()),
             ("rank_at", row.rank().into()),
             ("linked_id", (&row.linked_id).into()),
+            ("close_reason", label(&row.close_reason)),
+            ("is_forward", row.is_forward.into()),
             ("synced_at", row.updated_at.into()),
             ("bot_outcome", label(&row.bot_outcome)),
         ];

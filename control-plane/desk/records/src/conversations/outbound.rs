@@ -62,7 +62,15 @@ impl Conversation {
     }
 
     /// Tells an agent of a message that has not arrived, unless one has the conversation.
-    pub async fn report_failure(&mut self, desk: &Desk, db: &mut Db) -> Result<()> {
+    pub async fn report_failure(
+        &mut self,
+        desk: &Desk,
+        db: &mut Db,
+        message: &Message,
+    ) -> Result<()> {
+        if message.content.is_survey {
+            return Ok(());
+        }
         let is_latest = find_latest(db, &self.thread, &[]).await?.as_ref() == Some(&self.id);
         if is_latest { self.hand_over(desk, db, Event::Undelivered).await } else { Ok(()) }
     }
@@ -79,7 +87,11 @@ fn split(channel: &Channel, mut content: Content) -> Vec<Content> {
     let Some(bytes_max) = limits.text_bytes_max.filter(|_| content.template.is_none()) else {
         return vec![content];
     };
-    let empty = Content { is_automatic: content.is_automatic, ..Content::default() };
+    let empty = Content {
+        is_automatic: content.is_automatic,
+        is_survey: content.is_survey,
+        ..Content::default()
+    };
     let texts = words::split(&content.text, bytes_max).into_iter();
     let texts = texts.map(|text| Content { text: text.to_owned(), ..empty.clone() });
     let files = content.attachments.into_iter();
@@ -174,7 +186,7 @@ pub async fn send_automatic(
         Message::new(Kind::Outbound, BOT, Content { problem: Some(problem), ..content });
     message.status = Status::Failed;
     conversation.add(db, &mut message).await?;
-    conversation.report_failure(desk, db).await?;
+    conversation.report_failure(desk, db, &message).await?;
     Ok(false)
 }
 
@@ -334,7 +346,7 @@ async fn record(
     }
     conversation.update(&mut db, &message).await?;
     if matches!(message.status, Status::Failed | Status::Unknown) {
-        conversation.report_failure(desk, &mut db).await?;
+        conversation.report_failure(desk, &mut db, &message).await?;
     }
     conversation.save(&mut db).await?;
     db.commit().await?;
@@ -384,7 +396,7 @@ pub async fn apply_receipt(desk: &Desk, channel: &str, receipt: &Receipt) -> Res
         message.content.problem = receipt.problem.as_deref().map(|text| words::excerpt(text, 500));
         conversation.update(&mut db, &message).await?;
         if receipt.status == Status::Failed {
-            conversation.report_failure(desk, &mut db).await?;
+            conversation.report_failure(desk, &mut db, &message).await?;
         }
         conversation.save(&mut db).await?;
     }

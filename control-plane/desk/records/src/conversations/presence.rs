@@ -123,7 +123,13 @@ pub(super) async fn list(cx: Context, _: NoParams, _: Empty) -> Result<PresenceV
     // The router, too, tells an outsourced agent nothing about others.
     let items =
         roster.connected.values().filter(|_| !cx.principal.is_outsourced()).cloned().collect();
-    Ok(PresenceView { items, queues: roster.queues.values().cloned().collect() })
+    // A confined agent may transfer to any queue, but learns nothing of its work.
+    let queues =
+        roster.queues.values().cloned().map(|queue| match cx.principal.sees_queue(&queue.name) {
+            true => queue,
+            false => QueuePresence { waiting: 0, oldest_s: 0, ..queue },
+        });
+    Ok(PresenceView { items, queues: queues.collect() })
 }
 
 pub(super) async fn run(desk: Arc<Desk>) {

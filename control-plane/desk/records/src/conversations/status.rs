@@ -22,6 +22,7 @@ use super::timing::Outcome;
 use super::{BOT, Conversation, ROUTER, Row, State, channel, owners};
 use crate::contacts::Person;
 use crate::contacts::events::ContactOptedOut;
+use crate::ids::CaseId;
 
 /// The router's limit.
 pub(super) const HEAD_START_MAX: Duration = DAY;
@@ -48,6 +49,13 @@ pub enum Priority {
     Normal = 1,
     High = 2,
     Urgent = 3,
+}
+
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum CloseReason {
+    Spam,
+    Duplicate,
 }
 
 impl Priority {
@@ -80,6 +88,10 @@ impl Row {
             2 => Priority::High,
             _ => Priority::Urgent,
         }
+    }
+
+    pub(super) fn awaited_case(&self) -> Option<CaseId> {
+        self.awaited_case_id.clone().filter(|_| self.status() == Status::Snoozed)
     }
 
     pub fn owner(&self) -> Option<&UserId> {
@@ -208,6 +220,9 @@ impl Conversation {
 
     /// Makes it open, with a new ticket at the router.
     pub(super) async fn begin_ticket(&mut self, db: &mut Db, state: State) -> Result<()> {
+        if self.row.close_reason.take() == Some(CloseReason::Spam) {
+            self.set_blocked(db, false).await?;
+        }
         let was_unattended = matches!(self.state, State::Bot | State::Closed);
         let was_stopped = was_unattended || self.status == Status::Pending;
         self.row.state = state;
@@ -325,13 +340,16 @@ impl Conversation {
         db: &mut Db,
         author: &str,
         until: Timestamp,
+        case: Option<(CaseId, i64)>,
     ) -> Result<()> {
         if self.status == Status::Pending {
             self.run_resolution(db, now()).await?;
         }
         self.pause(Status::Snoozed);
         self.row.snoozed_until = Some(until);
-        self.add_activity(db, author, Activity::Snoozed { until }).await
+        let (id, case) = case.unzip();
+        self.row.awaited_case_id = id;
+        self.add_activity(db, author, Activity::Snoozed { until, case }).await
     }
 
     pub(super) async fn close(&mut self, desk: &Desk, db: &mut Db, author: &str) -> Result<()> {
@@ -348,7 +366,9 @@ impl Conversation {
         {
             publish(desk, db, ContactOptedOut { contact_id: self.contact_id.clone() }).await?;
         }
+        Box::pin(self.ask_for_rating(desk, db)).await?;
         let closed = ConversationClosed {
+            author: author.to_owned(),
             conversation_id: self.id.clone(),
             contact_id: self.contact_id.clone(),
             agent: self.agent.clone(),

@@ -9,7 +9,7 @@ use desk_platform::store::{Db, args, label};
 use desk_platform::{Desk, Timestamp, millis, new_id, now};
 use serde::Serialize;
 
-use super::{Conversation, Row};
+use super::{Conversation, Row, labels};
 use crate::hours::BusinessHours;
 
 #[derive(Clone, Copy, Serialize)]
@@ -30,11 +30,18 @@ impl Conversation {
         at: Timestamp,
         due_at: Option<Timestamp>,
     ) -> Result<()> {
-        let sql = "INSERT INTO timing (id, conversation_id, kind, channel, medium, queue, agent, started_at, \
-            counted_from, due_at) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $8, $9)";
+        // The figures are about customers.
+        if self.is_forward {
+            return Ok(());
+        }
+        let sql = format!(
+            "INSERT INTO timing (conversation_id, id, kind, channel, medium, queue, agent, started_at, \
+             counted_from, due_at, label_ids) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $8, $9, {})",
+            labels::IDS
+        );
         let Row { id, channel, kind: medium, queue, .. } = &self.row;
         let agent = self.owner().cloned();
-        db.run(sql, args![new_id(), id, kind, channel, medium, queue, &agent, at, due_at])
+        db.run(&sql, args![id, new_id(), kind, channel, medium, queue, &agent, at, due_at])
             .await
             .map(drop)
     }
@@ -59,6 +66,19 @@ impl Conversation {
         kind: &str,
         at: Timestamp,
     ) -> Result<()> {
+        let due_at = self.set_deadline(db, at).await?;
+        self.insert_timing(db, kind, at, Some(due_at)).await
+    }
+
+    /// Makes the deadline of the running response follow the calendar of another queue.
+    pub(super) async fn renew_deadline(&mut self, db: &mut Db) -> Result<()> {
+        let Some(since) = self.waiting_since.filter(|_| !self.is_overdue) else { return Ok(()) };
+        let due_at = self.set_deadline(db, since).await?;
+        let sql = "UPDATE timing SET due_at = $2 WHERE conversation_id = $1 AND ended_at IS NULL AND kind <> 'resolution'";
+        db.run(sql, args![&self.id, due_at]).await.map(drop)
+    }
+
+    async fn set_deadline(&mut self, db: &mut Db, at: Timestamp) -> Result<Timestamp> {
         let reply_time = self.policy(db).await?.reply_time();
         let hours = BusinessHours::of_queue(db, &self.queue).await?;
         let half_time = hours.add(at, reply_time / 2);
@@ -66,7 +86,7 @@ impl Conversation {
         self.row.release_at = Some(half_time);
         self.row.waiting_since = Some(at);
         self.row.due_at = Some(due_at);
-        self.insert_timing(db, kind, at, Some(due_at)).await
+        Ok(due_at)
     }
 
     /// Ends the running response, if there is one. It counts for the present or last owner.

@@ -11,9 +11,9 @@ use desk_platform::store::{Cell, Db, args, placeholders};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::{Conversation, Priority, Row, State, Status, labels};
+use super::{CloseReason, Conversation, Priority, Row, State, Status, labels};
 use crate::contacts::{Contact, Person};
-use crate::ids::{ContactId, ConversationId};
+use crate::ids::{CaseId, ContactId, ConversationId};
 
 #[derive(Serialize, JsonSchema)]
 pub struct ConversationView {
@@ -51,17 +51,24 @@ pub struct ConversationView {
     /// Since when the customer has waited for a person's reply.
     waiting_since: Option<Timestamp>,
     due_at: Option<Timestamp>,
-    /// The web chat or e-mail conversation that it continues.
+    /// The conversation that it continues, or that it has forwarded.
     linked_id: Option<ConversationId>,
+    /// It is with the third party at `address`, and not with the customer.
+    is_forward: bool,
+    close_reason: Option<CloseReason>,
+    /// The case whose resolution ends its snooze.
+    awaited_case_id: Option<CaseId>,
     /// The start of the customer's first message.
     question: String,
 }
 
 impl Conversation {
-    /// An outsourced agent may read only those that are or were assigned to that agent.
+    /// An outsourced agent may read only those that are or were assigned to that agent, and a confined agent
+    /// also those of their queues.
     pub fn is_readable(&self, cx: &Context) -> bool {
         let is_own = cx.principal.is(self.agent.as_ref());
-        (is_own || !cx.principal.is_outsourced()) && self.contact.is_readable(&cx.principal)
+        let is_shared = !cx.principal.is_outsourced() && cx.principal.sees_queue(&self.queue);
+        (is_own || is_shared) && self.contact.is_readable(&cx.principal)
     }
 
     pub fn check_readable(found: Option<Self>, cx: &Context) -> Result<Self> {
@@ -127,6 +134,9 @@ impl Conversation {
             waiting_since: self.waiting_since,
             due_at: self.due_at,
             linked_id: self.linked_id.clone(),
+            is_forward: self.is_forward,
+            close_reason: self.close_reason.filter(|_| self.state == State::Closed),
+            awaited_case_id: self.awaited_case(),
             question: self.details.question.clone(),
         })
     }

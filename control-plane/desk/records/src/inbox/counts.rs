@@ -161,7 +161,7 @@ impl TeamCounts {
     }
 
     async fn current(cx: &Context) -> Result<Self> {
-        if cx.principal.is_outsourced() {
+        if cx.principal.is_outsourced() || cx.principal.queues.is_some() {
             let mut values = args![];
             let condition = is_readable(cx, &mut values);
             return Self::count(cx, &condition, values, false).await;

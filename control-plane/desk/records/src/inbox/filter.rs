@@ -6,12 +6,13 @@ use desk_platform::error::{forbidden, invalid, not_found};
 use desk_platform::http::{Context, read_query};
 use desk_platform::ids::UserId;
 use desk_platform::roles::Scope;
-use desk_platform::store::{Cell, Db, args, placeholders};
+use desk_platform::store::{Cell, Db, args, label, placeholders};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 
-use crate::conversations::{Priority, Status};
+use crate::confinement::Record;
+use crate::conversations::{CloseReason, Priority, Row, State, Status};
 use crate::ids::ConversationId;
 
 const LABELS_MAX: usize = 10;
@@ -19,6 +20,7 @@ pub(super) const IS_ADULT: &str =
     "NOT EXISTS (SELECT 1 FROM contact WHERE contact.id = c.contact_id AND is_minor = 1)";
 
 #[derive(Clone, Default, PartialEq, Deserialize, JsonSchema)]
+#[schemars(rename = "ConversationFilter")]
 pub struct Filter {
     status: Option<Status>,
     /// The id of the owner, or of the last owner of a resolved conversation.
@@ -34,15 +36,26 @@ pub struct Filter {
     priority: Option<Priority>,
     /// Whether the deadline for a reply has passed.
     overdue: Option<bool>,
+    close_reason: Option<CloseReason>,
     /// The earliest time at which it began.
     pub(crate) from: Option<Timestamp>,
     /// It began before this time.
     pub(crate) to: Option<Timestamp>,
 }
 
-const KEYS: [&str; 11] = [
-    "status", "agent", "queue", "channel", "medium", "is_email", "label", "priority", "overdue",
-    "from", "to",
+const KEYS: [&str; 12] = [
+    "status",
+    "agent",
+    "queue",
+    "channel",
+    "medium",
+    "is_email",
+    "label",
+    "priority",
+    "overdue",
+    "close_reason",
+    "from",
+    "to",
 ];
 
 /// A query with the keys of a [`Filter`], and others.
@@ -77,7 +90,7 @@ pub(super) fn is_readable(cx: &Context, values: &mut Vec<Cell>) -> String {
     let class = if sees_minors(cx) { "1 = 1" } else { IS_ADULT };
     match cx.principal.is_outsourced() {
         true => format!("{class} AND c.agent = {}", bind(values, &cx.principal.id)),
-        false => class.to_owned(),
+        false => format!("{class} AND {}", Record::Conversation.condition(&cx.principal, "c")),
     }
 }
 
@@ -122,7 +135,42 @@ impl Filter {
 
     /// Returns a condition that includes the caller's rights, and appends its values.
     pub fn condition(&self, cx: &Context, values: &mut Vec<Cell>) -> Result<String> {
-        let mut terms = Vec::new();
+        Ok(format!("{} AND {}", self.condition_for_anybody(values)?, is_readable(cx, values)))
+    }
+
+    pub fn is_key(key: &str) -> bool {
+        KEYS.contains(&key)
+    }
+
+    pub fn labels(&self) -> impl Iterator<Item = &str> {
+        self.label.iter().flat_map(|list| list.split(','))
+    }
+
+    /// Agrees with [`Self::condition_for_anybody`].
+    pub fn matches(&self, row: &Row, labels: &[String]) -> bool {
+        fn is<T: PartialEq>(wanted: Option<T>, value: T) -> bool {
+            wanted.is_none_or(|wanted| wanted == value)
+        }
+        let is_owned = matches!(row.state, State::Active | State::Closed);
+        is(self.status, row.status())
+            && is(self.agent.as_ref().map(Some), row.agent.as_ref().filter(|_| is_owned))
+            && is(self.queue.as_ref(), &row.queue)
+            && is(self.channel.as_ref(), &row.channel)
+            && is(self.medium.as_ref(), &row.kind)
+            && is(self.is_email, row.kind == "email")
+            && is(self.priority, row.priority())
+            && is(self.overdue, row.is_overdue)
+            && is(
+                self.close_reason.map(Some),
+                row.close_reason.filter(|_| row.state == State::Closed),
+            )
+            && self.from.is_none_or(|from| row.created_at >= from)
+            && self.to.is_none_or(|to| row.created_at < to)
+            && self.labels().all(|wanted| labels.iter().any(|label| label == wanted))
+    }
+
+    pub fn condition_for_anybody(&self, values: &mut Vec<Cell>) -> Result<String> {
+        let mut terms = vec!["1 = 1".to_owned()];
         let comparisons = [
             ("c.state IN ('active', 'closed') AND c.agent =", self.agent.as_ref().map(Cell::from)),
             ("c.queue =", self.queue.as_ref().map(Cell::from)),
@@ -130,6 +178,7 @@ impl Filter {
             ("c.kind =", self.medium.as_ref().map(Cell::from)),
             ("c.priority =", self.priority.map(|priority| Cell::from(priority as i64))),
             ("c.is_overdue =", self.overdue.map(Cell::from)),
+            ("c.state = 'closed' AND c.close_reason =", self.close_reason.map(|it| label(&it))),
             ("c.created_at >=", self.from.map(Cell::from)),
             ("c.created_at <", self.to.map(Cell::from)),
         ];
@@ -139,7 +188,7 @@ impl Filter {
         terms.extend(self.status.map(|status| has_status(status).to_owned()));
         let operator = self.is_email.map(|is_email| if is_email { "=" } else { "<>" });
         terms.extend(operator.map(|operator| format!("c.kind {operator} 'email'")));
-        for (index, label) in self.label.iter().flat_map(|list| list.split(',')).enumerate() {
+        for (index, label) in self.labels().enumerate() {
             ensure!(
                 index < LABELS_MAX,
                 invalid("label", format!("has more than {LABELS_MAX} ids"))
@@ -149,7 +198,6 @@ impl Filter {
                 bind(values, label)
             ));
         }
-        terms.push(is_readable(cx, values));
         Ok(terms.join(" AND "))
     }
 }

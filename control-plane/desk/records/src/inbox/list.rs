@@ -40,7 +40,7 @@ pub(super) struct Query {
     view: Option<View>,
     /// Default: `due` for `mine`, `newest` for `mentions`, and otherwise `waiting`. `resolved` is always `newest`.
     order: Option<Order>,
-    cursor: Option<String>,
+    pub(super) cursor: Option<String>,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -82,6 +82,24 @@ impl View {
             Self::Resolved => vec![state("closed")],
         }
     }
+}
+
+/// Counts the rows of all pages of a list, up to a limit.
+pub(super) async fn count(
+    cx: &Context,
+    db: &mut Db,
+    asked: &Filtered<Query>,
+    limit: i64,
+) -> Result<i64> {
+    let mut values = args![];
+    let condition = asked.filter.condition(cx, &mut values)?;
+    let ranges =
+        asked.query.view.unwrap_or_default().ranges(&cx.principal.id, &mut values).into_iter();
+    let ranges = ranges
+        .map(|range| format!("SELECT 1 FROM conversation AS c WHERE {range} AND {condition}"));
+    let all = Vec::from_iter(ranges).join(" UNION ALL ");
+    let sql = format!("SELECT COUNT(*) FROM ({all} LIMIT {limit}) AS found");
+    Ok(db.one(&sql, values).await?.unwrap_or(0))
 }
 
 /// Returns a page of positions and ids.

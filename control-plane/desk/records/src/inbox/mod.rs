@@ -11,19 +11,24 @@ mod filter;
 mod list;
 mod notifications;
 pub mod reminders;
+mod saved_views;
 mod unread;
 
 use desk_platform::changes::{Audience, Signal};
 use desk_platform::health::Level;
 use desk_platform::http::Api;
 use desk_platform::roles::Scope::{Contacts, Conversations};
+use desk_platform::store::Treatment;
 use desk_platform::{App, now};
 
 pub use self::filter::{Filter, Filtered};
+pub use self::notifications::notify_of_review;
 use crate::personal_data;
 
 pub(crate) fn register(app: &mut App) {
     app.routes(routes);
+    app.routes(saved_views::routes);
+    app.tables(Treatment::Impersonal, &["saved_view"]);
     app.add(Signal { kind: "inbox", audience: Audience::User });
     app.add(Signal { kind: "notification", audience: Audience::User });
     app.add(Signal { kind: "views", audience: Audience::Everybody });

@@ -18,7 +18,7 @@ use crate::conversations::events::{
     DeliveryFailed, MessageSent, OwnerChanged, ResponseOverdue, SnoozeEnded,
 };
 use crate::conversations::{BOT, Conversation, ROUTER};
-use crate::ids::ConversationId;
+use crate::ids::{CallId, ConversationId};
 
 pub(super) const MENTIONS_MAX: usize = 20;
 /// An unread notification is sent by e-mail after this time.
@@ -40,13 +40,17 @@ enum Kind {
     Snooze,
     Overdue,
     Undelivered,
+    /// A supervisor has commented on this user's scorecard.
+    Review,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Notification {
     id: String,
     kind: Kind,
-    conversation_id: ConversationId,
+    /// Null for the review of a call.
+    conversation_id: Option<ConversationId>,
+    call_id: Option<CallId>,
     number: Option<i64>,
     /// A user's id, or `token:NAME`.
     author: Option<String>,
@@ -66,8 +70,8 @@ pub(super) fn of_user(cx: &Context) -> String {
     // An outsourced agent also learns that a conversation was taken over, and is no longer readable.
     let class = if sees_minors(cx) { "1 = 1" } else { IS_ADULT };
     format!(
-        "notification AS n CROSS JOIN conversation AS c \
-         WHERE c.id = n.conversation_id AND n.account_id = $1 AND {class}"
+        "notification AS n LEFT JOIN conversation AS c ON c.id = n.conversation_id \
+         WHERE n.account_id = $1 AND {class}"
     )
 }
 
@@ -169,12 +173,23 @@ pub(super) async fn trim(desk: &Desk, now: Timestamp) -> Result<()> {
     Ok(())
 }
 
-fn may_read(user: &User, conversation: &Conversation) -> bool {
+/// `id` is that of a call or a conversation. No e-mail follows.
+pub async fn notify_of_review(db: &mut Db, user: &str, id: &str, author: &str) -> Result<()> {
+    let sql = "INSERT INTO notification (id, account_id, kind, conversation_id, call_id, author, at, is_read) \
+        VALUES ($2 || '.' || $1 || '.review', $1, 'review', (SELECT id FROM conversation WHERE id = $2), \
+        (SELECT id FROM call WHERE id = $2), $3, $4, 0) ON CONFLICT (id) DO UPDATE SET author = $3, at = $4, is_read = 0";
+    db.run(sql, args![user, id, author, now()]).await?;
+    db.signal("notification", user);
+    Ok(())
+}
+
+async fn may_read(db: &mut Db, user: &User, conversation: &Conversation) -> Result<bool> {
     let rights = &user.rights;
-    !rights.is_disabled
+    let has_queue = user.confinement(db).await?.is_none_or(|it| it.contains(&conversation.queue));
+    Ok(!rights.is_disabled
         && rights.roles.iter().any(|role| role.scopes().contains(&Scope::Contacts))
         && (rights.sees_minors || !conversation.contact.is_minor)
-        && (!rights.is_outsourced || conversation.agent.as_ref() == Some(&user.id))
+        && ((has_queue && !rights.is_outsourced) || conversation.agent.as_ref() == Some(&user.id)))
 }
 
 /// Refuses the note if a colleague whom it mentions would not be told.
@@ -190,7 +205,7 @@ pub(super) async fn handle_mentions(desk: &Desk, db: &mut Db, sent: &MessageSent
         let user = User::find(db, "id", mentioned).await?;
         let user = user.ok_or_else(|| invalid("mentions", "must have the ids of users"))?;
         let rule = format!("has {}, who may not read this conversation", user.name);
-        ensure!(may_read(&user, &conversation), invalid("mentions", rule));
+        ensure!(may_read(db, &user, &conversation).await?, invalid("mentions", rule));
         add(db, mentioned, Kind::Mention, id, Some(author)).await?;
     }
     Ok(())

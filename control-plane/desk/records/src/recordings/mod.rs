@@ -277,6 +277,11 @@ async fn download(cx: Context, Id { id }: Id, _: Empty) -> Result<Download> {
     let stored = find(&mut db, &id).await?.ok_or_else(|| not_found("recording"))?;
     let contact = stored.contact_id.ok_or_else(|| not_found("recording"))?;
     let person = Person::open(&mut db, &cx.principal, &contact).await?;
+    let call: Option<String> =
+        db.one("SELECT call_id FROM recording WHERE id = $1", args![&id]).await?;
+    crate::confinement::Record::Call
+        .check(&mut db, &cx.principal, &call.unwrap_or_default())
+        .await?;
     let fix = "wait, or see Settings, Health if it takes long";
     ensure!(
         !stored.is_unchecked,

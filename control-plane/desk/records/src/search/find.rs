@@ -36,36 +36,36 @@ impl Default for Slots {
 }
 
 /// The records of one kind that a request may find.
-pub(crate) struct Selection {
-    pub(crate) kind: Kind,
+pub struct Selection {
+    pub kind: Kind,
     /// About the kind's table as `c`. Minors are left out for those without the right in any case.
-    pub(crate) condition: String,
-    pub(crate) args: Vec<Cell>,
+    pub condition: String,
+    pub args: Vec<Cell>,
 }
 
-pub(crate) struct Request<'a> {
-    pub(crate) query: &'a str,
-    pub(crate) selections: &'a [Selection],
+pub struct Request<'a> {
+    pub query: &'a str,
+    pub selections: &'a [Selection],
     /// A record must have begun before its end, and changed since its start.
-    pub(crate) period: Range<Timestamp>,
-    pub(crate) includes_notes: bool,
-    pub(crate) limit: usize,
-    pub(crate) cursor: Option<&'a str>,
+    pub period: Range<Timestamp>,
+    pub includes_notes: bool,
+    pub limit: usize,
+    pub cursor: Option<&'a str>,
 }
 
-pub(crate) struct Match {
-    pub(crate) kind: Kind,
-    pub(crate) id: String,
-    pub(crate) contact_id: String,
-    pub(crate) at: Timestamp,
-    pub(crate) excerpt: Option<Excerpt>,
+pub struct Match {
+    pub kind: Kind,
+    pub id: String,
+    pub contact_id: String,
+    pub at: Timestamp,
+    pub excerpt: Option<Excerpt>,
 }
 
-pub(crate) struct Matches {
+pub struct Matches {
     /// The last changed first.
-    pub(crate) items: Vec<Match>,
-    pub(crate) next: Option<String>,
-    pub(crate) is_complete: bool,
+    pub items: Vec<Match>,
+    pub next: Option<String>,
+    pub is_complete: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -95,7 +95,7 @@ struct Search<'a> {
     query: Arc<Query>,
 }
 
-pub(crate) async fn find(cx: &Context, request: &Request<'_>) -> Result<Matches> {
+pub async fn find(cx: &Context, request: &Request<'_>) -> Result<Matches> {
     error::check_line("query", request.query, 200)?;
     let slots = cx.state::<Slots>();
     let _slot = slots.0.acquire().await?;

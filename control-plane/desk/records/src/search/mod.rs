@@ -25,11 +25,11 @@ use desk_platform::App;
 use desk_platform::health::Level;
 use desk_platform::store::{Cell, Treatment, placeholders};
 
-pub(crate) use self::find::{Match, Request, Selection, find};
+pub use self::find::{Match, Request, Selection, find};
 pub use self::indexer::index_queued;
 pub use self::kind::Kind;
 pub use self::memory::count_in_memory;
-pub(crate) use self::query::Excerpt;
+pub use self::query::Excerpt;
 pub use self::queue::{mark_added, mark_created, mark_stale};
 pub use self::source::{Part, Row, Source, Text};
 pub use self::sweep::sweep;

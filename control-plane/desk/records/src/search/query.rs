@@ -142,7 +142,7 @@ impl Evidence {
 
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "SearchExcerpt")]
-pub(crate) struct Excerpt {
+pub struct Excerpt {
     /// What it was cut from.
     part: Part,
     /// Together they are one line of plain text.

@@ -20,6 +20,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cases::{CaseSummary, summaries};
+use crate::confinement::Record;
 use crate::contacts::{Contact, Person};
 use crate::conversations::view::{ConversationView, views};
 use crate::ids::{CallId, CaseId, ContactId, ConversationId};
@@ -179,23 +180,27 @@ pub async fn page(
     let before = format!("(${}, ${})", args.len() + 1, args.len() + 2);
     args.extend(args![time, id]);
     let sql = format!(
-        "{CALLS} WHERE contact_id IN ({ids}) AND (started_at, call.id) < {before} ORDER BY started_at DESC, call.id DESC LIMIT {limit}"
+        "{CALLS} WHERE contact_id IN ({ids}) AND (started_at, call.id) < {before} AND {} ORDER BY started_at DESC, call.id DESC LIMIT {limit}",
+        Record::Call.condition(&cx.principal, "call")
     );
     let calls: Vec<Call> = db.all(&sql, args.clone()).await?;
-    let newest = |table| {
+    let newest = |table, record: Record| {
         format!(
-            "SELECT id FROM {table} WHERE contact_id IN ({ids}) AND (created_at, id) < {before} ORDER BY created_at DESC, id DESC LIMIT {limit}"
+            "SELECT id FROM {table} AS c WHERE contact_id IN ({ids}) AND (created_at, id) < {before} AND {} ORDER BY created_at DESC, id DESC LIMIT {limit}",
+            record.condition(&cx.principal, "c")
         )
     };
     let conversation_ids: Vec<ConversationId> =
-        db.all(&newest("conversation"), args.clone()).await?;
-    let case_ids: Vec<CaseId> = db.all(&newest("support_case"), args.clone()).await?;
+        db.all(&newest("conversation", Record::Conversation), args.clone()).await?;
+    let case_ids: Vec<CaseId> = db.all(&newest("support_case", Record::Case), args.clone()).await?;
     let author = if cx.principal.is_outsourced() { "=" } else { "<> '' OR author =" };
     args.push((&cx.principal.id).into());
     let sql = format!(
         "SELECT * FROM entry WHERE contact_id IN ({ids}) AND (created_at, id) < {before} AND (author {author} ${}) \
+         AND NOT EXISTS (SELECT 1 FROM call WHERE call.id = entry.call_id AND NOT {}) \
          ORDER BY created_at DESC, id DESC LIMIT {limit}",
-        args.len()
+        args.len(),
+        Record::Call.condition(&cx.principal, "call")
     );
     let notes = open_notes(cx, person, db.all(&sql, args).await?)?;
     let mut items: Vec<_> =
@@ -276,6 +281,7 @@ async fn read_call(cx: Context, Id { id }: Id<CallId>, _: Empty) -> Result<CallW
         .one(&format!("{CALLS} WHERE call.id = $1"), args![&id])
         .await?
         .ok_or_else(|| not_found("call"))?;
+    Record::Call.check(&mut db, &cx.principal, &id).await?;
     add_details(&mut db, vec![&mut call]).await?;
     let person = Person::find(&mut db, &call.contact_id.clone().unwrap_or_default()).await?;
     let Some(person) = person.filter(|person| person.root.is_readable(&cx.principal)) else {

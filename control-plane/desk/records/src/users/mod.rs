@@ -18,6 +18,7 @@ use crate::table::import::{Import, ImportResult};
 use crate::table::preview::Preview;
 
 pub(crate) fn register(app: &mut App) {
+    app.routes(desk_platform::access::teams::routes);
     app.routes(routes);
     mail::register(app);
 }

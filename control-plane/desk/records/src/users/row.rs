@@ -187,7 +187,8 @@ pub(super) fn read_user(
         (!is_known && rights.is_administrator(), "a new user becomes an administrator"),
     ];
     row.notes.extend(notes.into_iter().filter_map(|(applies, note)| applies.then_some(note)));
-    let user = UserInput { email, name, rights, sms_anywhere: None, version: None };
+    let user =
+        UserInput { email, name, rights, sms_anywhere: None, is_confined: None, version: None };
     user.check().map_err(|error| anyhow!(error.to_string().replace("rights.", "")))?;
     Ok(user)
 }

@@ -1,16 +1,20 @@
 //! The API of compliance scores. Lists have no personal data of customers.
 
 use anyhow::{Result, ensure};
-use desk_platform::error::{check_line, invalid, not_found};
+use desk_platform::error::{check_line, check_text, conflict, invalid, not_found};
 use desk_platform::http::{Api, Context, Done, Empty, Id, List, PAGE, read_cursor, write_cursor};
+use desk_platform::redaction::text::mask_cards;
 use desk_platform::roles::Scope;
 use desk_platform::store::{Db, args};
 use desk_platform::{Timestamp, now};
 use desk_records::contacts::Contact;
+use desk_records::inbox::notify_of_review;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{Check, CheckKind, Overruling, Sheet, total};
+use super::{Check, CheckKind, Comment, Overruling, Sheet, total};
+
+const COMMENTS_MAX: usize = 50;
 
 pub(super) fn routes(api: &mut Api) {
     use Scope::Supervise;
@@ -27,6 +31,14 @@ pub(super) fn routes(api: &mut Api) {
         "Read the checks of a call or a conversation",
         read,
     );
+    api.audited("evaluation.open").route(
+        "GET /v1/me/evaluations/{id}",
+        Scope::Conversations,
+        "Read one of this agent's own scorecards",
+        read_own,
+    );
+    let summary = "Comment on a scorecard, which notifies its agent";
+    api.route("POST /v1/evaluations/{id}/comments", Supervise, summary, comment);
     api.route(
         "POST /v1/evaluations/{id}/scoring",
         Supervise,
@@ -126,6 +138,7 @@ struct EvaluationWithChecks {
     /// The score by the rules alone, without the model and without what was overruled.
     rule_score: Option<i64>,
     checks: Vec<Check>,
+    comments: Vec<Comment>,
 }
 
 /// Checks quote the customer, so they need the right to read the contact.
@@ -139,7 +152,7 @@ async fn open(cx: &Context, db: &mut Db, id: &str) -> Result<Contact> {
 async fn read(cx: Context, Id { id }: Id, _: Empty) -> Result<EvaluationWithChecks> {
     let mut db = cx.store.read().await?;
     let key = open(&cx, &mut db, &id).await?.key(&cx.keys)?;
-    let Sheet { checks, .. } = Sheet::load(&mut db, &id, &key).await?;
+    let Sheet { checks, comments, .. } = Sheet::load(&mut db, &id, &key).await?;
     let evaluation = db.one("SELECT * FROM evaluation WHERE id = $1", args![&id]).await?;
     let by_rules = checks.iter().filter(|check| check.kind != CheckKind::Question);
     let rule_score = total(by_rules.map(|check| (check, check.is_passed)));
@@ -147,7 +160,45 @@ async fn read(cx: Context, Id { id }: Id, _: Empty) -> Result<EvaluationWithChec
         evaluation: evaluation.ok_or_else(|| not_found("evaluation"))?,
         rule_score,
         checks,
+        comments,
     })
+}
+
+async fn read_own(cx: Context, Id { id }: Id, _: Empty) -> Result<EvaluationWithChecks> {
+    let sql = "SELECT id FROM evaluation WHERE id = $1 AND agent = $2";
+    ensure!(cx.store.exists(sql, args![&id, &cx.principal.id]).await?, not_found("evaluation"));
+    read(cx, Id { id }, Empty).await
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct CommentInput {
+    text: String,
+}
+
+async fn comment(cx: Context, Id { id }: Id, CommentInput { text }: CommentInput) -> Result<Done> {
+    check_text("text", text.trim(), 2_000)?;
+    let mut db = cx.store.write().await?;
+    let contact = open(&cx, &mut db, &id).await?;
+    let (mut sheet, key) =
+        Sheet::lock(&cx, &mut db, &id, &contact.id).await?.ok_or_else(|| not_found("contact"))?;
+    ensure!(
+        sheet.comments.len() < COMMENTS_MAX,
+        conflict("LIMIT", format!("it has {COMMENTS_MAX} comments"), "add a note to the contact")
+    );
+    let author = &cx.principal.id;
+    sheet.comments.push(Comment {
+        author: author.clone(),
+        at: now(),
+        text: mask_cards(text.trim()),
+    });
+    sheet.save(&cx, &mut db, &id, &key).await?;
+    let agent: Option<String> =
+        db.one("SELECT agent FROM evaluation WHERE id = $1", args![&id]).await?;
+    if let Some(agent) = agent.filter(|agent| agent != author) {
+        notify_of_review(&mut db, &agent, &id, author).await?;
+    }
+    cx.commit(db, "evaluation.comment", &id).await
 }
 
 async fn rescore(cx: Context, Id { id }: Id, _: Empty) -> Result<Done> {

@@ -4,6 +4,7 @@
 //! that outlasts a new scoring.
 
 mod api;
+mod calls;
 mod data;
 pub(crate) mod rules;
 
@@ -45,6 +46,7 @@ struct EvaluationUpdated {
 
 pub(crate) fn register(app: &mut App) {
     app.routes(api::routes);
+    app.routes(calls::routes);
     app.settings::<Scorecard>();
     app.job::<Score>();
     app.job::<Review>();
@@ -159,6 +161,16 @@ struct Sheet {
     checks: Vec<Check>,
     /// A hash of the transcript that the model's answers are about.
     transcript: String,
+    #[serde(default)]
+    comments: Vec<Comment>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "ReviewComment")]
+struct Comment {
+    author: String,
+    at: Timestamp,
+    text: String,
 }
 
 impl Sheet {
@@ -260,7 +272,7 @@ async fn score(desk: &Desk, id: &str) -> Result<()> {
         jobs::add(desk, &mut db, &Review { id: id.to_owned() }, Some(&format!("review {id}")))
             .await?;
     }
-    Sheet { checks, transcript }.save(desk, &mut db, id, &key).await?;
+    Sheet { checks, transcript, comments: before.comments }.save(desk, &mut db, id, &key).await?;
     db.commit().await
 }
 

@@ -13,6 +13,7 @@ use desk_platform::mesh::client::{call_any_node, is_in_call};
 use desk_platform::roles::Scope;
 use desk_platform::store::{Db, args, label};
 use desk_records::calls::{CallReport, Source, store_call};
+use desk_records::confinement::Record;
 use desk_records::contacts::Contact;
 use desk_records::conversations::message::Translation;
 use desk_records::ids::CallId;
@@ -104,6 +105,7 @@ impl From<Utterance> for UtteranceView {
 pub(crate) async fn check_readable(cx: &Context, db: &mut Db, call: &CallId) -> Result<Contact> {
     let contact = Contact::of_row(db, "call", call, "").await?.ok_or_else(|| not_found("call"))?;
     contact.check_readable(&cx.principal)?;
+    Record::Call.check(db, &cx.principal, call).await?;
     if cx.principal.is_outsourced() {
         let sql = "SELECT id FROM transcript WHERE id = $1 AND agent = $2 \
             UNION SELECT id FROM ticket WHERE call_id = $1 AND agent = $2";

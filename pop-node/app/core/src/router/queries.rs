@@ -29,6 +29,7 @@ impl Router {
                 calendar: Some(queue.calendar.clone()).filter(|name| !name.is_empty()),
                 target_s: queue.target_seconds(),
                 wrap_s: queue.wrap_seconds(),
+                steps: Some(queue.steps.iter().map(|step| step.skills.clone()).collect()),
             }
         });
         let calendars = centre.calendars.iter().map(|(name, calendar)| {

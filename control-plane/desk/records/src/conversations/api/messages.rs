@@ -17,7 +17,7 @@ use serde::Deserialize;
 
 use super::{lock_own, lock_readable};
 use crate::conversations::attachments::{self, Attachment};
-use crate::conversations::change::{Change, new_message};
+use crate::conversations::change::{Actions, Change, new_message};
 use crate::conversations::channel::{CALL, Channel, VOICEMAIL};
 use crate::conversations::events::{ConversationAnswered, MessageSent};
 use crate::conversations::mail::{self, Recipients};
@@ -26,7 +26,7 @@ use crate::conversations::timing::Outcome;
 use crate::conversations::{Conversation, State, outbound};
 use crate::ids::ConversationId;
 
-const TEXT_CHARS_MAX: usize = 10_000;
+pub(super) const TEXT_CHARS_MAX: usize = 10_000;
 const ATTACHMENTS_MAX: usize = 10;
 const TRANSLATIONS_MAX: usize = 10;
 
@@ -98,6 +98,8 @@ struct NewMessage {
     last_seen: Option<String>,
     /// Applied together with the message.
     change: Option<Change>,
+    /// Those of a macro, in place of `change`.
+    actions: Option<Actions>,
 }
 
 impl NewMessage {
@@ -111,6 +113,10 @@ impl NewMessage {
         );
         let is_empty = text.trim().is_empty() && attachments.is_empty();
         ensure!(!is_empty || template.is_some(), invalid("text", "is empty"));
+        ensure!(
+            self.change.is_none() || self.actions.is_none(),
+            invalid("actions", "excludes change")
+        );
         let is_alone = is_empty && translate.is_none() && !is_note;
         ensure!(*is_note || self.mentions.is_empty(), invalid("mentions", "is only for a note"));
         ensure!(template.is_none() || is_alone, invalid("template", "excludes all other fields"));
@@ -213,8 +219,9 @@ async fn find_uploads(
     Ok(files)
 }
 
-async fn send(cx: Context, Id { id }: Id<ConversationId>, input: NewMessage) -> Result<Done> {
+async fn send(cx: Context, Id { id }: Id<ConversationId>, mut input: NewMessage) -> Result<Done> {
     input.check()?;
+    input.change = input.change.or(input.actions.as_ref().map(Actions::to_change));
     let packs = Packs::current(&cx).await?;
     let mut content = input.read_text(&cx, &packs).await?;
     let mut db = cx.store.write().await?;

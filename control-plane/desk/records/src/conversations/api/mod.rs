@@ -1,5 +1,7 @@
 //! The API of conversations.
 
+mod bulk;
+mod forward;
 pub(super) mod messages;
 
 use anyhow::{Result, ensure};
@@ -19,6 +21,7 @@ use super::change::Change;
 use super::channel::{self, Channel};
 use super::view::{ConversationView, views};
 use super::{Conversation, State, Status, attachments, presence, thread_hash};
+use crate::confinement::Record;
 use crate::contacts::{Contact, Person};
 use crate::ids::{ContactId, ConversationId};
 
@@ -61,6 +64,11 @@ pub(super) fn routes(api: &mut Api) {
         "Download an attachment by the link that a provider or visitor got",
         attachments::download_public,
     );
+    let summary = "Apply one change to up to 100 conversations, with a result for each";
+    api.route("POST /v1/conversation-changes", Conversations, summary, bulk::change);
+    let summary =
+        "Send an e-mail to a third party, in a new conversation that the customer never sees";
+    api.route("POST /v1/conversations/{id}/forwards", Conversations, summary, forward::forward);
     messages::routes(api);
 }
 
@@ -87,9 +95,12 @@ async fn list(cx: Context, filter: Filter, _: Empty) -> Result<List<Conversation
         filter.state.map_or([State::Bot, State::Waiting, State::Active], |state| [state; 3]);
     let mut args = args![time, id, PAGE];
     args.extend(states.iter().map(label));
-    let sql = "SELECT id, updated_at FROM conversation WHERE state IN ($4, $5, $6) AND (updated_at, id) < ($1, $2) \
-        ORDER BY updated_at DESC, id DESC LIMIT $3";
-    let page = List::page(db.all(sql, args).await?, |(id, at): &(ConversationId, Timestamp)| {
+    let sql = format!(
+        "SELECT id, updated_at FROM conversation AS c WHERE state IN ($4, $5, $6) AND (updated_at, id) < ($1, $2) \
+         AND {} ORDER BY updated_at DESC, id DESC LIMIT $3",
+        Record::Conversation.condition(&cx.principal, "c")
+    );
+    let page = List::page(db.all(&sql, args).await?, |(id, at): &(ConversationId, Timestamp)| {
         write_cursor(*at, id)
     });
     let ids: Vec<_> = page.items.into_iter().map(|(id, _)| id).collect();
@@ -128,6 +139,10 @@ async fn begin(cx: Context, _: NoParams, input: NewConversation) -> Result<Done>
     let mut db = cx.store.write().await?;
     let channel = Channel::find(&cx, &mut db, &input.channel).await?;
     let channel = channel.ok_or_else(|| invalid("channel", "does not exist"))?;
+    ensure!(
+        cx.principal.sees_queue(&channel.queue),
+        forbidden("this channel is not in your queues")
+    );
     let person = Person::open(&mut db, &cx.principal, &input.contact_id).await?;
     let mut reachable = Vec::new();
     for member in person.members() {
@@ -165,6 +180,7 @@ async fn begin(cx: Context, _: NoParams, input: NewConversation) -> Result<Done>
                 found.details.sender.phone.as_ref().is_some_and(|phone| forms.contains(phone))
             })
         {
+            Record::Conversation.check(&mut db, &cx.principal, &id).await?;
             return Ok(Done { id: id.to_string() });
         }
     }

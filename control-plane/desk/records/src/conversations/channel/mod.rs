@@ -58,8 +58,17 @@ pub fn add_adapter<T: Adapter + DeserializeOwned + JsonSchema>(
     app.add(Kind { name, parse: |table| Ok(Box::new(parse_table::<T>(table)?)) });
 }
 
-const COMMON_KEYS: [&str; 8] =
-    ["kind", "queue", "bot", "greeting", "region", "assignment", "keep_owner", "reply_minutes"];
+const COMMON_KEYS: [&str; 9] = [
+    "kind",
+    "queue",
+    "bot",
+    "greeting",
+    "region",
+    "assignment",
+    "keep_owner",
+    "reply_minutes",
+    "survey",
+];
 
 #[derive(Deserialize, JsonSchema)]
 struct CommonKeys {

@@ -33,6 +33,8 @@ pub struct Policy {
     /// A conversation stays with an owner who is disconnected.
     keep_owner: Option<bool>,
     pub(super) reply_minutes: Option<u32>,
+    /// It asks for a rating when a conversation that a person has answered is resolved.
+    survey: Option<bool>,
 }
 
 impl Policy {
@@ -70,8 +72,13 @@ impl Policy {
             self.assignment.map(|_| "assignment"),
             self.keep_owner.map(|_| "keep_owner"),
             self.reply_minutes.map(|_| "reply_minutes"),
+            self.survey.map(|_| "survey"),
         ];
         keys.into_iter().flatten()
+    }
+
+    pub fn has_survey(&self) -> bool {
+        self.survey == Some(true)
     }
 
     pub fn is_manual(&self) -> bool {

@@ -224,7 +224,9 @@ impl Thread<'_> {
         for found in referenced.iter().filter(|it| self.admits(it)) {
             let customer = &found.details.sender.address;
             // What a participant has not sent to the customer must not reach them in a quotation or an export.
+            // Whoever answers a forward has the customer's data, which must not outlast their erasure elsewhere.
             if customer == address
+                || found.is_forward
                 || (visible.contains(customer)
                     && Roles::of(db, found).await?.has(&desk.keys, address, Role::Writer))
             {
@@ -258,7 +260,8 @@ async fn add_participants(
         Some(Authentication::Unverified) => is_new_contact,
         Some(Authentication::Failed) | None => false,
     };
-    let role = if is_trusted { Role::Recipient } else { Role::Writer };
+    // The third party may have copied the customer in.
+    let role = if is_trusted && !conversation.is_forward { Role::Recipient } else { Role::Writer };
     for address in headers.to.iter().chain(&headers.cc) {
         let role = if references.own_addresses.contains(address) { Role::Named } else { role };
         participants::add(keys, db, conversation, address, role).await?;

@@ -12,6 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::cases::{CaseSummary, summaries};
+use crate::confinement::Record;
 use crate::contacts::Person;
 use crate::contacts::events::ContactMarkedMinor;
 use crate::conversations::events::ConversationDeleted;
@@ -135,8 +136,15 @@ fn select(cx: &Context, kind: Kind, filter: &Filter) -> Result<Option<Selection>
         Kind::Contact if principal.has(Scope::EditContacts) && agent.is_none() => {}
         Kind::Case | Kind::Contact => return Ok(None),
     }
-    let Conditions { all, args } = conditions;
-    let condition = if all.is_empty() { "TRUE".to_owned() } else { all.join(" AND ") };
+    let Conditions { mut all, args } = conditions;
+    let record = match kind {
+        Kind::Conversation => Record::Conversation,
+        Kind::Call => Record::Call,
+        Kind::Case => Record::Case,
+        Kind::Contact => Record::Contact,
+    };
+    all.push(record.condition(principal, "c"));
+    let condition = all.join(" AND ");
     let applies = kind == Kind::Conversation || others.is_empty();
     Ok(applies.then_some(Selection { kind, condition, args }))
 }

@@ -1,12 +1,14 @@
-//! A reply's HTML. Raw HTML stays text, nothing is loaded from elsewhere, and a line break stays one.
+//! The HTML of replies and articles. Raw HTML stays text, nothing is loaded from elsewhere, and a line break stays one.
 
 use pulldown_cmark::html::push_html;
 use pulldown_cmark::{Event, LinkType, Parser, Tag, TagEnd};
 
+/// Where the images of articles are.
+pub const IMAGE_PATH: &str = "/files/images/";
 const SCHEMES: [&str; 3] = ["http", "https", "mailto"];
 
 /// Returns a text as HTML that shows it unchanged.
-pub(super) fn escape(text: &str) -> String {
+pub fn escape(text: &str) -> String {
     let mut html = String::new();
     push_html(&mut html, lines(text).into_iter());
     html
@@ -21,14 +23,44 @@ fn lines(text: &str) -> Vec<Event<'static>> {
     events
 }
 
-pub(super) fn to_html(markdown: &str) -> String {
+/// Returns a text as the value of an attribute in double quotation marks.
+pub fn escape_attribute(text: &str) -> String {
+    escape(&text.replace(['\r', '\n'], " ")).replace('"', "&quot;")
+}
+
+pub fn to_html(markdown: &str) -> String {
+    render(markdown, false)
+}
+
+/// Also keeps the uploaded images, and links to other pages of the help centre.
+pub fn article_to_html(markdown: &str) -> String {
+    render(markdown, true)
+}
+
+fn is_own_path(url: &str, prefix: &str) -> bool {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/-_.".contains(c);
+    url.strip_prefix(prefix).is_some_and(|rest| rest.chars().all(is_plain) && !rest.contains(".."))
+}
+
+fn render(markdown: &str, is_article: bool) -> String {
     let mut events = Vec::new();
     // For each open link or image, whether it has become a link.
     let mut links = Vec::new();
+    // The same for whether it has stayed an image.
+    let mut images = Vec::new();
     for (event, range) in Parser::new(markdown).into_offset_iter() {
         let before = markdown.get(..range.start).unwrap_or_default();
         let is_in_word = before.ends_with(|c: char| c.is_ascii_alphanumeric());
+        if let Event::Start(Tag::Image { dest_url, .. }) = &event {
+            images.push(is_article && is_own_path(dest_url, IMAGE_PATH));
+        }
+        let is_image = match event {
+            Event::Start(Tag::Image { .. }) => images.last() == Some(&true),
+            Event::End(TagEnd::Image) => images.pop() == Some(true),
+            _ => false,
+        };
         match event {
+            _ if is_image => events.push(event),
             // As in 2*3*4, whose numbers would run together.
             Event::Start(Tag::Emphasis) | Event::End(TagEnd::Emphasis) if is_in_word => {
                 events.push(Event::Text("*".into()));
@@ -42,6 +74,7 @@ pub(super) fn to_html(markdown: &str) -> String {
                 | Tag::Image { link_type, dest_url, title, id },
             ) => {
                 let is_allowed = link_type == LinkType::Email
+                    || (is_article && is_own_path(&dest_url, "/help/"))
                     || url::Url::parse(&dest_url).is_ok_and(|url| SCHEMES.contains(&url.scheme()));
                 let is_link = is_allowed && !links.contains(&true);
                 links.push(is_link);

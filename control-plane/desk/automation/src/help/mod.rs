@@ -1,0 +1,262 @@
+//! The public help centre. It is rendered from the index of the knowledge base, which is in memory.
+
+mod images;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use anyhow::Result;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse as _, Redirect, Response};
+use desk_platform::http::{Api, Context, NoParams, raw_routes};
+use desk_platform::markdown::{article_to_html, escape, escape_attribute};
+use desk_platform::roles::Scope;
+use desk_platform::words::excerpt;
+use desk_platform::{App, Desk, language, rfc3339};
+use desk_records::public_page::{Branding, Page, accepted_languages, word};
+use mesh_web::request::parameter;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::knowledge::index::{Index, Topic};
+use crate::knowledge::{Article, Purpose};
+
+const RESULTS_MAX: usize = 20;
+/// The limit of the protocol.
+const SITEMAP_URLS_MAX: usize = 50_000;
+
+pub(crate) fn register(app: &mut App) {
+    app.raw_routes(|| {
+        raw_routes! {
+            "GET /help" => choose_language,
+            "GET /help/sitemap.xml" => sitemap,
+            "GET /help/{language}" => show,
+            "GET /help/{language}/{name}" => show,
+        }
+    });
+    app.routes(routes);
+    images::register(app);
+}
+
+fn routes(api: &mut Api) {
+    api.route(
+        "POST /v1/article-previews",
+        Scope::Supervise,
+        "Render a text as the help centre would",
+        preview,
+    );
+}
+
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+struct ArticleText {
+    text: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ArticlePreview {
+    html: String,
+}
+
+#[allow(clippy::unused_async, reason = "every handler is")]
+async fn preview(
+    _: Context,
+    _: NoParams,
+    ArticleText { text }: ArticleText,
+) -> Result<ArticlePreview> {
+    Ok(ArticlePreview { html: article_to_html(&text) })
+}
+
+fn published(topic: &Topic) -> impl Iterator<Item = &Article> {
+    let versions = if let Topic::Article(versions) = topic { versions.as_slice() } else { &[] };
+    versions.iter().filter(|it| it.is_published && it.purpose == Purpose::Public)
+}
+
+/// A stale translation may be wrong, so its source replaces it if that is published.
+fn in_language<'a>(topic: &'a Topic, language: &str) -> Option<&'a Article> {
+    let own = published(topic).find(|it| it.language == language)?;
+    if own.is_stale { published(topic).find(|it| it.is_source) } else { Some(own) }
+}
+
+fn languages(index: &Index) -> BTreeSet<&str> {
+    index.topics.iter().flat_map(published).map(|it| it.language.as_str()).collect()
+}
+
+/// The widget's links keep this query.
+fn embedding(head: &Parts) -> &'static str {
+    if parameter(&head.uri, "embedded").is_some() { "?embedded=1" } else { "" }
+}
+
+async fn choose_language(desk: &Desk, request: Request) -> Result<Response> {
+    let (head, _) = request.into_parts();
+    let index = Index::current(desk).await?;
+    let all = languages(&index);
+    let mut wanted = parameter(&head.uri, "language")
+        .into_iter()
+        .chain(accepted_languages(&head.headers))
+        .chain(["en".into()]);
+    let nearest = |tag: String| {
+        let is_related = |it: &&&str| language::primary(it) == language::primary(&tag);
+        all.get(tag.as_str()).or_else(|| all.iter().find(is_related)).copied()
+    };
+    let language = wanted.find_map(nearest).or(all.first().copied()).unwrap_or("en");
+    Ok(Redirect::temporary(&format!("/help/{language}{}", embedding(&head))).into_response())
+}
+
+struct Links<'a> {
+    language: &'a str,
+    query: &'a str,
+}
+
+impl Links<'_> {
+    fn articles<'a>(&self, articles: impl IntoIterator<Item = &'a Article>) -> String {
+        let Self { language, query } = self;
+        let item = |it: &Article| {
+            format!(
+                "<li><a dir=\"auto\" href=\"/help/{language}/{}{query}\">{}</a></li>",
+                it.name,
+                escape(&it.title)
+            )
+        };
+        format!("<ul class=\"articles\">{}</ul>", String::from_iter(articles.into_iter().map(item)))
+    }
+
+    fn categories(&self, index: &Index) -> Result<String> {
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for article in index.topics.iter().filter_map(|topic| in_language(topic, self.language)) {
+            all.entry((article.category.is_empty(), &article.category)).or_default().push(article);
+        }
+        let has_headings = all.keys().any(|(is_empty, _)| !is_empty);
+        let mut html = String::new();
+        for ((is_empty, category), mut articles) in all {
+            if has_headings {
+                let heading =
+                    if is_empty { word("other_articles", Some(self.language)) } else { category };
+                write!(html, "<h2 dir=\"auto\">{}</h2>", escape(heading))?;
+            }
+            articles.sort_by_cached_key(|it| it.title.to_lowercase());
+            html += &self.articles(articles);
+        }
+        Ok(html)
+    }
+
+    fn results(&self, index: &Index, search: &str) -> String {
+        let found =
+            index.find_by_words(search).filter_map(|topic| in_language(topic, self.language));
+        match Vec::from_iter(found.take(RESULTS_MAX)) {
+            found if found.is_empty() => {
+                format!("<p>{}</p>", word("nothing_found", Some(self.language)))
+            }
+            found => self.articles(found),
+        }
+    }
+
+    fn header(&self, search: &str) -> String {
+        let Self { language, query } = *self;
+        let [help, label] = ["help", "search"].map(|key| word(key, Some(language)));
+        let hidden = if query.is_empty() {
+            ""
+        } else {
+            "<input type=\"hidden\" name=\"embedded\" value=\"1\">"
+        };
+        format!(
+            "<a href=\"/help/{language}{query}\">{help}</a><form role=\"search\" action=\"/help/{language}\">\
+             <input type=\"search\" name=\"q\" dir=\"auto\" aria-label=\"{label}\" value=\"{}\">{hidden}<button>{label}</button></form>",
+            escape_attribute(search)
+        )
+    }
+
+    /// `path` follows the language.
+    fn other_languages<'a>(&self, all: impl IntoIterator<Item = &'a str>, path: &str) -> String {
+        let link = |tag: &str| {
+            let own = word("language", Some(tag));
+            let name =
+                if tag == "en" || (own != "English" && !tag.contains('-')) { own } else { tag };
+            format!(
+                "<a lang=\"{tag}\" hreflang=\"{tag}\" href=\"/help/{tag}{path}{}\">{name}</a>",
+                self.query
+            )
+        };
+        let links =
+            String::from_iter(all.into_iter().filter(|tag| *tag != self.language).map(link));
+        if links.is_empty() { links } else { format!("<nav>{links}</nav>") }
+    }
+}
+
+async fn show(desk: &Desk, request: Request) -> Result<Response> {
+    let (head, _) = request.into_parts();
+    let index = Index::current(desk).await?;
+    let branding = Branding::load(&mut desk.store.read().await?).await?;
+    let mut path = head.uri.path().split('/').skip(2);
+    let all = languages(&index);
+    let known = path.next().and_then(|tag| all.get(tag).copied());
+    let language = known.or(all.first().copied()).unwrap_or("en");
+    let links = Links { language, query: embedding(&head) };
+    let search = excerpt(&parameter(&head.uri, "q").unwrap_or_default(), 200);
+    let mut page = Page {
+        title: word("help", Some(language)),
+        language,
+        navigation: links.header(&search),
+        is_embedded: !links.query.is_empty(),
+        ..Page::default()
+    };
+    let name = path.next();
+    let topic =
+        index.topics.iter().find(|topic| published(topic).any(|it| Some(it.name.as_str()) == name));
+    match (known, name, topic.and_then(|topic| Some((topic, in_language(topic, language)?)))) {
+        (Some(_), None, _) if search.is_empty() => {
+            page.body = links.categories(&index)? + &links.other_languages(all.iter().copied(), "");
+        }
+        (Some(_), None, _) => {
+            page.title = &search;
+            page.head = "<meta name=\"robots\" content=\"noindex\">".to_owned();
+            page.body = links.results(&index, &search);
+        }
+        (Some(_), Some(name), Some((topic, article))) => {
+            page.title = &article.title;
+            page.head = format!("<link rel=\"canonical\" href=\"{}\">", url(desk, article));
+            let mut html = article_to_html(&article.text);
+            if page.is_embedded {
+                // Other websites may not be shown in the widget's frame.
+                html = html.replace("<a href=", "<a target=\"_blank\" rel=\"noopener\" href=");
+            }
+            let others = links.other_languages(
+                published(topic).map(|it| it.language.as_str()),
+                &format!("/{name}"),
+            );
+            page.body = format!(
+                "<article lang=\"{}\" dir=\"auto\">{html}</article>{others}",
+                article.language
+            );
+        }
+        _ => {
+            page.title = word("not_found", Some(language));
+            return Ok(page.respond(StatusCode::NOT_FOUND, &branding));
+        }
+    }
+    Ok(page.respond(StatusCode::OK, &branding))
+}
+
+fn url(desk: &Desk, article: &Article) -> String {
+    escape_attribute(&format!("{}/help/{}/{}", desk.config.url, article.language, article.name))
+}
+
+async fn sitemap(desk: &Desk, _: Request) -> Result<Response> {
+    let index = Index::current(desk).await?;
+    let mut xml = String::from(
+        r#"<?xml version="1.0" encoding="UTF-8"?><urlset xmlns="http://www.sitemaps.org/schemas/sitemap/0.9">"#,
+    );
+    for article in
+        index.topics.iter().flat_map(published).filter(|it| !it.is_stale).take(SITEMAP_URLS_MAX)
+    {
+        write!(
+            xml,
+            "<url><loc>{}</loc><lastmod>{}</lastmod></url>",
+            url(desk, article),
+            rfc3339(article.updated_at)
+        )?;
+    }
+    Ok(([("content-type", "application/xml")], xml + "</urlset>").into_response())
+}

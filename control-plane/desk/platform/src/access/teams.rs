@@ -1,0 +1,84 @@
+//! A queue's team is the agents whose skills fit one of its steps. desk keeps a copy of the steps, so that no
+//! request waits for the router.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::Result;
+use proto::centre::CentreSettings;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use super::ACCESS_SIGNAL;
+use super::users::{Rights, User};
+use crate::http::{Api, Context, Empty, List, NoParams};
+use crate::ids::UserId;
+use crate::roles::Scope;
+use crate::store::Db;
+
+const STEPS: &str = "queue_steps";
+
+type Levels = BTreeMap<String, u32>;
+
+/// Leaves out the queues of a router that does not report steps, so that they have no team.
+pub async fn store_steps(db: &mut Db, centre: &CentreSettings) -> Result<()> {
+    let steps = centre.queues.iter().filter_map(|queue| Some((&queue.name, queue.steps.as_ref()?)));
+    if db.set_meta(STEPS, &serde_json::to_string(&BTreeMap::from_iter(steps))?).await? {
+        db.signal(ACCESS_SIGNAL, "");
+    }
+    Ok(())
+}
+
+async fn load_steps(db: &mut Db) -> Result<BTreeMap<String, Vec<Levels>>> {
+    Ok(serde_json::from_str(db.meta(STEPS).await?.as_deref().unwrap_or("{}"))?)
+}
+
+fn fits(rights: &Rights, steps: &[Levels]) -> bool {
+    let has = |(skill, least)| rights.skills.get(skill) >= Some(least);
+    steps.is_empty() || steps.iter().any(|levels| levels.iter().all(has))
+}
+
+impl User {
+    /// Returns the queues of a confined user.
+    pub async fn confinement(&self, db: &mut Db) -> Result<Option<BTreeSet<String>>> {
+        if !self.is_confined {
+            return Ok(None);
+        }
+        let own = load_steps(db).await?.into_iter().filter(|(_, steps)| fits(&self.rights, steps));
+        Ok(Some(own.map(|(queue, _)| queue).collect()))
+    }
+}
+
+pub fn routes(api: &mut Api) {
+    api.route(
+        "GET /v1/teams",
+        Scope::Supervise,
+        "List the agents whose skills fit each queue",
+        list,
+    );
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Team {
+    queue: String,
+    /// The queue has a step without skills, or no steps.
+    has_everybody: bool,
+    members: Vec<TeamMember>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct TeamMember {
+    id: UserId,
+    is_confined: bool,
+}
+
+async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<Team>> {
+    let mut db = cx.store.read().await?;
+    let users = User::all(&mut db).await?;
+    let teams = load_steps(&mut db).await?.into_iter().map(|(queue, steps)| {
+        let members = users.iter().filter(|it| it.rights.is_agent() && fits(&it.rights, &steps));
+        let members =
+            members.map(|it| TeamMember { id: it.id.clone(), is_confined: it.is_confined });
+        Team { queue, has_everybody: fits(&Rights::default(), &steps), members: members.collect() }
+    });
+    Ok(Vec::from_iter(teams).into())
+}

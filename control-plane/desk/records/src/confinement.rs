@@ -1,0 +1,104 @@
+//! What a confined agent may read: the work of their queues, their own work, and its contacts.
+//!
+//! The conditions have no parameters, so that they fit into any statement.
+
+use anyhow::{Result, ensure};
+use desk_platform::access::Principal;
+use desk_platform::error::forbidden;
+use desk_platform::http::Context;
+use desk_platform::store::{Cell, Db, args, placeholders};
+
+#[derive(Clone, Copy)]
+pub enum Record {
+    Conversation,
+    Call,
+    Case,
+    /// It stands for the whole person.
+    Contact,
+}
+
+fn quote(text: &str) -> String {
+    format!("'{}'", text.replace('\'', "''"))
+}
+
+impl Record {
+    const fn table(self) -> &'static str {
+        match self {
+            Self::Conversation => "conversation",
+            Self::Call => "call",
+            Self::Case => "support_case",
+            Self::Contact => "contact",
+        }
+    }
+
+    /// Returns the condition under which the caller may read the row with this alias.
+    pub fn condition(self, principal: &Principal, row: &str) -> String {
+        let Some(queues) = &principal.queues else { return "1 = 1".to_owned() };
+        let user = quote(&principal.id);
+        let queues = Vec::from_iter(queues.iter().map(|it| quote(it)).chain(["NULL".to_owned()]));
+        let is_own = |row: &str| {
+            format!(
+                "COALESCE({row}.queue IN ({}) OR {row}.agent = {user}, FALSE)",
+                queues.join(", ")
+            )
+        };
+        match self {
+            Self::Conversation => is_own(row),
+            Self::Call => format!(
+                "(EXISTS (SELECT 1 FROM ticket AS own_ticket WHERE own_ticket.call_id = {row}.id AND {}) \
+                 OR EXISTS (SELECT 1 FROM transcript AS own_text WHERE own_text.id = {row}.id AND own_text.agent = {user}))",
+                is_own("own_ticket")
+            ),
+            // A case has no queue. It goes with its conversations, or else with its contact.
+            Self::Case => format!(
+                "(COALESCE({row}.assignee = {user}, FALSE) OR EXISTS (SELECT 1 FROM case_link AS own_link \
+                 JOIN conversation AS linked ON linked.id = own_link.conversation_id WHERE own_link.case_id = {row}.id AND {}) \
+                 OR (NOT EXISTS (SELECT 1 FROM case_link WHERE case_id = {row}.id) \
+                 AND EXISTS (SELECT 1 FROM contact AS of_case WHERE of_case.id = {row}.contact_id AND {})))",
+                is_own("linked"),
+                Self::Contact.condition(principal, "of_case")
+            ),
+            Self::Contact => format!(
+                "EXISTS (SELECT 1 FROM contact AS member WHERE (member.id IN ({row}.id, {row}.merged_into) \
+                 OR member.merged_into IN ({row}.id, {row}.merged_into)) AND (\
+                 EXISTS (SELECT 1 FROM conversation AS own WHERE own.contact_id = member.id AND {}) \
+                 OR EXISTS (SELECT 1 FROM call AS own_call WHERE own_call.contact_id = member.id AND {}) \
+                 OR EXISTS (SELECT 1 FROM support_case WHERE contact_id = member.id AND assignee = {user}) \
+                 OR EXISTS (SELECT 1 FROM lead WHERE contact_id = member.id AND agent = {user})))",
+                is_own("own"),
+                Self::Call.condition(principal, "own_call")
+            ),
+        }
+    }
+
+    pub async fn admits(self, db: &mut Db, principal: &Principal, id: &str) -> Result<bool> {
+        if principal.queues.is_none() {
+            return Ok(true);
+        }
+        let condition = self.condition(principal, "c");
+        let sql = format!("SELECT 1 FROM {} AS c WHERE c.id = $1 AND {condition}", self.table());
+        db.exists(&sql, args![id]).await
+    }
+
+    pub async fn check(self, db: &mut Db, principal: &Principal, id: &str) -> Result<()> {
+        ensure!(self.admits(db, principal, id).await?, forbidden("this is not in your queues"));
+        Ok(())
+    }
+}
+
+pub(crate) async fn find_foreign(cx: &Context, ids: &[String]) -> Result<Vec<String>> {
+    let mut foreign = Vec::new();
+    if cx.principal.queues.is_none() {
+        return Ok(foreign);
+    }
+    for record in [Record::Conversation, Record::Call, Record::Case, Record::Contact] {
+        let sql = format!(
+            "SELECT c.id FROM {} AS c WHERE c.id IN ({}) AND NOT {}",
+            record.table(),
+            placeholders(1, ids.len()),
+            record.condition(&cx.principal, "c")
+        );
+        foreign.extend(cx.store.all::<String>(&sql, ids.iter().map(Cell::from).collect()).await?);
+    }
+    Ok(foreign)
+}

@@ -1,0 +1,108 @@
+//! The public help centre.
+
+use serde_json::{Value, json};
+
+use super::site::Site;
+
+on_both!(only_published_articles_are_readable, an_article_carries_no_script_and_no_foreign_image);
+
+async fn put(site: &Site, id: &str, mut article: Value) {
+    for (key, value) in [("title", id), ("text", "Text"), ("purpose", "public")] {
+        article.as_object_mut().unwrap().entry(key).or_insert(value.into());
+    }
+    site.api.send(&format!("PUT /v1/articles/{id}"), article).await.ok();
+}
+
+async fn only_published_articles_are_readable(site: Site) {
+    let get = async |path: &str| site.anybody.ask(&format!("GET /help{path}")).await;
+    site.sql("INSERT INTO article (id, name, language, purpose, title, text, questions, is_source, is_stale, version, updated_at) \
+        VALUES ('old/en', 'old', 'en', 'public', 'Secret of 0.3.0', 'Parcels', '', 1, 0, 1, 0)").await;
+    put(&site, "bot/en", json!({ "title": "Secret for the bot", "text": "Parcels" })).await;
+    put(&site, "staff/en", json!({ "title": "Secret of staff", "text": "Parcels", "purpose": "internal", "is_published": true })).await;
+    get("/en").await.refused(404, "does not exist");
+    let returns = json!({ "title": "Returns", "text": "Send **parcels** back.", "category": "Orders", "is_published": true });
+    put(&site, "returns/en", returns.clone()).await;
+    put(
+        &site,
+        "returns/ar",
+        json!({ "title": "الإرجاع", "text": "أعد الطرد", "is_published": true }),
+    )
+    .await;
+    put(&site, "returns/de", json!({ "title": "Secret translation" })).await;
+    site.channel(
+        "chat",
+        "",
+        "color = '#0a7'\nhelp_centre = true\norigins = ['https://shop.example']",
+    )
+    .await;
+
+    for (path, part) in [
+        ("/en", "Orders</h2>"),
+        ("/en?q=parcel", "/help/en/returns"),
+        ("/en?q=unicorn", "No article"),
+        ("/en/returns", "<strong>parcels</strong>"),
+        ("/en/returns", "--brand:#0a7"),
+        ("/ar/returns", r#"lang="ar" dir="rtl""#),
+        ("/en?embedded=1", "/help/en/returns?embedded=1"),
+        ("/sitemap.xml", "/help/ar/returns</loc>"),
+    ] {
+        let page = get(path).await;
+        page.refused(200, part);
+        assert!(
+            ["Secret", "/de", "<script", "/old", "/staff"]
+                .iter()
+                .all(|it| !page.text().contains(it)),
+            "{path}"
+        );
+    }
+    let policy = get("/en").await.headers["content-security-policy"].clone();
+    assert!(policy.to_str().unwrap().ends_with("frame-ancestors 'self' https://shop.example"));
+    let arabic =
+        site.anybody.with("accept-language", "de-CH, ar-EG;q=0.8").send_head("GET /help", 0).await;
+    arabic.refused(307, "location: /help/ar");
+    for path in ["/en/old", "/en/bot", "/en/staff", "/de/returns", "/de", "/en/none", "/xx/returns"]
+    {
+        assert_eq!(get(path).await.status, 404, "{path}");
+    }
+
+    put(&site, "returns/en", json!({ "text": "Keep them." })).await;
+    get("/ar/returns").await.refused(200, "Keep them.");
+    for purpose in ["internal", "public"] {
+        put(&site, "returns/de", json!({ "purpose": purpose })).await;
+        assert_eq!([get("/en/returns").await.status, get("/ar/returns").await.status], [404; 2]);
+    }
+}
+
+async fn an_article_carries_no_script_and_no_foreign_image(site: Site) {
+    let upload =
+        async |bytes: &[u8]| site.api.send_bytes("POST /v1/article-images", bytes.into()).await;
+    upload(b"<svg onload='alert(1)'/>").await.refused(400, "PNG");
+    let path = upload(b"GIF89a").await.ok()["path"].as_str().unwrap().to_owned();
+    assert_eq!(site.anybody.ask(&format!("GET {path}")).await.headers["content-type"], "image/gif");
+    let text = format!(
+        "<script>alert(1)</script>\n\n[a](javascript:alert(1)) ![b](https://other.example/b.png) <img src=x onerror=alert(1)> \
+         ![c\"onload=\"alert(1)]({path}) ![d](/files/images/../../v1/me) [e](/help/en/other)"
+    );
+    let hostile = "\"><script>alert(1)</script>";
+    put(
+        &site,
+        "a/en",
+        json!({ "title": hostile, "category": hostile, "text": text, "is_published": true }),
+    )
+    .await;
+    for page in ["en/a", "en", "en?q=%22%3E%3Cscript%3Ealert(1)", "en?q=%22+onfocus=%22alert(1)"] {
+        let html = site.anybody.ask(&format!("GET /help/{page}")).await.text();
+        assert!(
+            ["<script", "javascript:", "\"onload", "value=\"\" onfocus"]
+                .iter()
+                .all(|it| !html.contains(it)),
+            "{html}"
+        );
+        assert_eq!(html.matches("<img").count(), usize::from(page == "en/a"), "{html}");
+        assert!(
+            page != "en/a"
+                || (html.contains(&format!("<img src=\"{path}\""))
+                    && html.contains("href=\"/help/en/other\""))
+        );
+    }
+}
