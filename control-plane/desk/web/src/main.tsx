@@ -1,6 +1,6 @@
 import { render } from "preact";
 import { useLayoutEffect } from "preact/hooks";
-import { applyTheme, closeDialog, dialog, Empty, Logo, OpenDialog, Store, useStore } from "ui";
+import { applyTheme, closeDialog, dialog, Logo, OpenDialog, Store, useStore } from "ui";
 import { asProblem, sleep } from "ui/query";
 import { address, followLinks, navigate } from "ui/router";
 import { campaigns } from "./features/campaigns/routes";
@@ -26,8 +26,9 @@ import { type Link, LinkLogin, Login, TotpSetup } from "./platform/access/login"
 import { can, loadMe, me, request, type Schemas } from "./platform/api";
 import { Boundary } from "./platform/boundary";
 import { t } from "./platform/language";
+import { lazyPages } from "./platform/lazy";
 import { Sidebar } from "./platform/navigation";
-import { Page, showError } from "./platform/page";
+import { showError } from "./platform/page";
 import type { Routes, Section } from "./platform/routes";
 import { followChanges } from "./platform/stream";
 import { cases } from "./records/cases/routes";
@@ -67,21 +68,19 @@ const link = new Store<(Link & { asksForPassword: boolean }) | undefined>(undefi
 const isStarting = new Store(true);
 let offersPassword = false;
 
-const NotFound = () => (
-  <Page title={t("Not found")}>
-    <Empty icon="alert" title={t("Not found")} />
-  </Page>
-);
+const LazyPage = lazyPages(() => import("./admin"));
 
 function Route({ path }: { path: string }) {
   const [, section, id = ""] = path.split("/");
   const pattern = id ? `/${section}/ID` : `/${section}`;
-  const routes = ROUTES.find(({ pages }) => pages[pattern]);
-  const Found = routes?.pages[pattern] ?? NotFound;
+  const routes =
+    ROUTES.find(({ pages }) => pages?.[pattern]) ??
+    ROUTES.find((routes) => routes.section?.href === `/${section}`);
+  const Found = routes?.pages?.[pattern];
   return (
     <div class="panes">
       <Boundary key={routes?.isOnePage ? routes.section?.href : path} fallback={showError}>
-        <Found id={id} />
+        {Found ? <Found id={id} /> : <LazyPage pattern={pattern} id={id} />}
       </Boundary>
     </div>
   );

@@ -7,7 +7,7 @@ import { test } from "node:test";
 const ROOT = "control-plane/desk/web/src";
 const MAIN = "main.tsx";
 /** From the lowest to the highest. */
-const LAYERS = ["platform", "records", "features", MAIN];
+const LAYERS = ["platform", "records", "features", "admin.tsx", MAIN];
 
 /** Returns the modules under a folder. Declarations are generated, and import nothing. */
 function modulesIn(folder: string): string[] {

@@ -12,11 +12,14 @@ export interface Section {
   Links?: ComponentType<{ path: string }>;
 }
 
+/** By path, in which `ID` stands for any second segment. */
+export type Pages = Record<string, ComponentType<{ id: string }>>;
+
 /** What a folder adds to the application. Its `routes.ts` exports this, and main.tsx lists it. */
 export interface Routes {
   section?: Section;
-  /** Its pages by path, in which `ID` stands for any second segment. */
-  pages: Record<string, ComponentType<{ id: string }>>;
-  /** Its page is not mounted anew when the path changes to another one of `pages`. */
+  /** Those of the first download. admin.tsx lists the pages that load on demand. */
+  pages?: Pages;
+  /** Its page is not mounted anew when the path changes within its section. */
   isOnePage?: boolean;
 }

@@ -8,7 +8,7 @@ import { count, moment } from "../../platform/format";
 import { t } from "../../platform/language";
 import { ListTable } from "../../platform/list";
 import { Failure, Page } from "../../platform/page";
-import { AdminPage } from "../settings/lazy";
+import { CampaignEditor } from "../settings/documents";
 import { ListImport } from "./imports";
 import { abandonment, type Campaign, modeName, stateOf } from "./names";
 
@@ -138,4 +138,4 @@ function CampaignList() {
 }
 
 export const CampaignsPage = () =>
-  useParam("new")[0] ? <AdminPage page="campaign" /> : <CampaignList />;
+  useParam("new")[0] ? <CampaignEditor id="" /> : <CampaignList />;

@@ -8,7 +8,7 @@ import { count, formatTime, percent } from "../../platform/format";
 import { t } from "../../platform/language";
 import { ListTable, usePages } from "../../platform/list";
 import { Loaded, Page } from "../../platform/page";
-import { AdminPage } from "../settings/lazy";
+import { CampaignEditor } from "../settings/documents";
 import { LeadCounts, LeadList } from "./leads";
 import { StartStop } from "./list";
 import { abandonment, type Campaign, modeName, outcomeName, stateOf } from "./names";
@@ -134,4 +134,4 @@ function Overview({ id }: { id: string }) {
 }
 
 export const CampaignPage = ({ id }: { id: string }) =>
-  useParam("edit")[0] ? <AdminPage page="campaign" id={id} /> : <Overview id={id} />;
+  useParam("edit")[0] ? <CampaignEditor id={id} /> : <Overview id={id} />;

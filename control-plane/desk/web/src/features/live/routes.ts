@@ -1,8 +1,6 @@
 import { t } from "../../platform/language";
 import type { Routes } from "../../platform/routes";
-import { LivePage } from "./page";
 
 export const live: Routes = {
   section: { href: "/live", title: t("Live"), icon: "pulse", scope: "supervise" },
-  pages: { "/live": LivePage },
 };

@@ -1,8 +1,6 @@
 import { t } from "../../platform/language";
 import type { Routes } from "../../platform/routes";
-import { ReportsPage } from "./page";
 
 export const reports: Routes = {
   section: { href: "/reports", title: t("Reports"), icon: "bars", scope: "supervise" },
-  pages: { "/reports": ReportsPage },
 };

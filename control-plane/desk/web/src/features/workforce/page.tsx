@@ -6,7 +6,7 @@ import { duration, PERIODS, percent, startOfDay, timeZone } from "../../platform
 import { t } from "../../platform/language";
 import { ListTable } from "../../platform/list";
 import { Loaded, Page, Tabs } from "../../platform/page";
-import { AdminPage } from "../settings/lazy";
+import { WorkforceEditor } from "../settings/documents";
 import { Forecast } from "./forecast";
 import { Roster } from "./roster";
 
@@ -60,4 +60,4 @@ function Planning({ id }: { id: string }) {
 }
 
 export const WorkforcePage = ({ id }: { id: string }) =>
-  id === "settings" ? <AdminPage page="workforce" /> : <Planning id={id} />;
+  id === "settings" ? <WorkforceEditor /> : <Planning id={id} />;

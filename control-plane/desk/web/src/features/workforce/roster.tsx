@@ -1,12 +1,11 @@
 import { Button, Card, type Columns, dialog, Empty, Figure, Status, Table } from "ui";
-import { ONCE, useAction } from "ui/query";
-import { request, type Schemas, useQuery } from "../../platform/api";
+import { useAction } from "ui/query";
+import { request, type Schemas } from "../../platform/api";
 import { legend, WeekChart } from "../../platform/chart";
 import { openConfirmation } from "../../platform/form";
-import { clock, count, formatTime, percent } from "../../platform/format";
+import { count, percent } from "../../platform/format";
 import { t } from "../../platform/language";
-import { ListTable } from "../../platform/list";
-import { Failure, Loaded, Page } from "../../platform/page";
+import { Failure, Loaded } from "../../platform/page";
 import { DayDialog, readDay, useRoster } from "./day";
 import { clockIn, dayName, dayOf, SLOT_MS, useWeek } from "./week";
 
@@ -186,28 +185,5 @@ export function Roster({ time_zone, onSaved }: Schemas["WorkforceView"] & { onSa
         )}
       </Loaded>
     </>
-  );
-}
-
-export function OwnShifts() {
-  const query = useQuery("GET /v1/me/shifts", {}, ONCE);
-  const columns: Columns<Schemas["Shift"]> = {
-    [t("Day")]: ({ started_at }) => formatTime(started_at, { dateStyle: "full" }),
-    [t("Period")]: ({ started_at, ended_at }) => `${clock(started_at)} – ${clock(ended_at)}`,
-    [t("Queue")]: ({ queue }) => queue,
-  };
-  const empty = <Empty icon="calendar" title={t("No shifts are planned for you")} />;
-  return (
-    <Page title={t("My shifts")}>
-      <Card title={t("Shifts")}>
-        <ListTable
-          query={query}
-          label={t("Shifts")}
-          id={({ started_at }) => started_at}
-          columns={columns}
-          empty={empty}
-        />
-      </Card>
-    </Page>
   );
 }

@@ -1,7 +1,6 @@
 import { t } from "../../platform/language";
 import type { Routes } from "../../platform/routes";
-import { WorkforcePage } from "./page";
-import { OwnShifts } from "./roster";
+import { OwnShifts } from "./shifts";
 
 export const shifts: Routes = {
   section: { href: "/shifts", title: t("My shifts"), icon: "calendar", scope: "phone" },
@@ -10,5 +9,4 @@ export const shifts: Routes = {
 
 export const workforce: Routes = {
   section: { href: "/workforce", title: t("Workforce"), icon: "people", scope: "supervise" },
-  pages: { "/workforce": WorkforcePage, "/workforce/ID": WorkforcePage },
 };
