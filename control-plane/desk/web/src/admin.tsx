@@ -1,9 +1,11 @@
 // The pages that agents rarely or never open. They are a file of their own, which loads on demand.
 import { CampaignsPage } from "./features/campaigns/list";
 import { CampaignPage } from "./features/campaigns/page";
-import { ArticlePage, KnowledgePage } from "./features/knowledge/list";
+import { ArticlePage } from "./features/knowledge/article";
+import { KnowledgePage } from "./features/knowledge/list";
 import { LivePage } from "./features/live/page";
 import { PrivacyPage } from "./features/privacy/page";
+import { CallsPage } from "./features/quality/calls";
 import { EvaluationPage, QualityPage } from "./features/quality/page";
 import { ReportsPage } from "./features/reports/page";
 import { BotPage } from "./features/settings/bot/page";
@@ -17,6 +19,7 @@ import type { Pages } from "./platform/routes";
 export const PAGES: Pages = {
   "/bot": BotPage,
   "/bot/ID": BotPage,
+  "/calls": CallsPage,
   "/campaigns": CampaignsPage,
   "/campaigns/ID": CampaignPage,
   "/hours": HoursPage,

@@ -10,7 +10,7 @@ import { inbox } from "./features/inbox/routes";
 import { knowledge } from "./features/knowledge/routes";
 import { live } from "./features/live/routes";
 import { privacy } from "./features/privacy/routes";
-import { quality } from "./features/quality/routes";
+import { calls, quality } from "./features/quality/routes";
 import { reports } from "./features/reports/routes";
 import { SearchBox } from "./features/search/box";
 import { search } from "./features/search/routes";
@@ -37,7 +37,7 @@ import { runPhone } from "./records/tickets/phone";
 
 const RETRY_MS = 2000;
 
-/** In the order of the navigation. */
+/** In the order of the navigation. Of two pages with one path, the later one is shown. */
 const ROUTES: Routes[] = [
   inbox,
   workspace,
@@ -49,6 +49,7 @@ const ROUTES: Routes[] = [
   shifts,
   live,
   reports,
+  calls,
   quality,
   workforce,
   campaigns,
@@ -74,7 +75,7 @@ function Route({ path }: { path: string }) {
   const [, section, id = ""] = path.split("/");
   const pattern = id ? `/${section}/ID` : `/${section}`;
   const routes =
-    ROUTES.find(({ pages }) => pages?.[pattern]) ??
+    ROUTES.findLast(({ pages }) => pages?.[pattern]) ??
     ROUTES.find((routes) => routes.section?.href === `/${section}`);
   const Found = routes?.pages?.[pattern];
   return (

@@ -14,6 +14,7 @@ import {
 } from "../src/features/settings/form/shape";
 import { readWeek, writeWeek } from "../src/features/settings/form/week";
 import { reword } from "../src/features/settings/form/wording";
+import { readSteps, writeSteps } from "../src/features/settings/rules/steps";
 import {
   changeLanguages,
   findUntranslated,
@@ -31,6 +32,7 @@ const fieldsOf = (form: string) => formFields(schemas, form, CHANNELS.includes(f
 function problemsOf(shape: Shape, names: string[]): string[] {
   const name = names.join(".");
   if (shape.type === "unknown") return [`${name} has no control`];
+  if (findSpec(names)?.control === "actions") return [];
   if ("item" in shape) return problemsOf(shape.item, names);
   if (shape.type === "choice")
     return shape.options.flatMap((it) =>
@@ -192,4 +194,26 @@ test("links between the same steps share a line, and those that lead back have n
     steps.map(({ backLinks }) => backLinks),
     [[], back],
   );
+});
+
+test("a rule's form writes its message before its change, and leaves other steps to the diagram", () => {
+  const change = { status: "resolved" };
+  const steps = writeSteps({ say: "Bye", change });
+  assert.deepEqual(steps, { start: { say: "Bye", next: "change" }, change: { change } });
+  for (const plain of [
+    { say: "Bye", change },
+    { say: "Bye", change: {} },
+    { say: undefined, change },
+  ]) {
+    const { say, change } = readSteps(writeSteps(plain)) ?? {};
+    assert.deepEqual({ say, change }, plain);
+  }
+  for (const other of [
+    { ...steps, spare: { say: "Hi" } },
+    { start: { change, next: "bye" }, bye: { say: "Bye" } },
+    { start: { change, otherwise: "start" } },
+    { start: { say: "Bye", next: "start" } },
+    { start: { ask: "Why?" } },
+  ])
+    assert.equal(readSteps(other), undefined);
 });

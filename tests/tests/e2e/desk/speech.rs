@@ -15,7 +15,7 @@ use tests::desk::engines::{APERTIUM, ESPEAK, RealEngines, SUMMARY, Script, Scrip
 use tests::desk::speech::{Centre, Party, QUEUE, find_parts};
 use tests::scene::sum;
 
-use super::page::{allow_dialling, click, open, submit};
+use super::page::{allow_dialling, click, fill, open, submit};
 use crate::console::pages::{inspect, visit};
 use crate::run;
 
@@ -327,17 +327,28 @@ async fn review(centre: &Centre, page: &Page) -> Result<()> {
     let call = list["items"][0]["id"].as_str().unwrap_or_default();
     eventually("it can be played", TIMEOUT, async || centre.recording(call).await).await?;
     visit(page, "desk-quality", "/quality", "Mean compliance score.*Required phrase").await?;
-    go(page, &format!("/quality/{call}")).await?;
+    centre
+        .api
+        .wait_until("/v1/search?query=parcel", |found| found.to_string().contains(call))
+        .await?;
+    go(page, "/calls").await?;
+    fill(page, ".call-filters input", "parcel").await?;
+    page.wait_for("document.querySelector('.call-excerpt mark')").await?;
+    inspect(page, "desk-calls").await?;
+    page.click("td a[href^='/calls/']").await?;
     has_loaded(page, "Closing.*Failed.*offer help.*Model-scored.*Passed.*How can I help").await?;
+    page.wait_for("document.querySelector('.turn[aria-current]')?.innerText.includes('parcel')")
+        .await?;
+    page.click(".turn[aria-current] .link").await?;
+    page.wait_for("document.querySelector('.players audio')?.currentTime > 1").await?;
     click(page, "Mark as failed").await?;
     submit(page, "overrule", &[("reason", "Only a greeting <x-stranger>")]).await?;
     shows(page, "Overruled by you: Only a greeting").await?;
-    inspect(page, "desk-evaluation").await?;
-    click(page, "Open the conversation").await?;
-    page.wait_for("document.querySelector('[data-speaker=customer] .link')").await?;
-    page.click("[data-speaker=customer] .link").await?;
-    page.wait_for("document.querySelector('.log audio')?.currentTime > 1").await?;
-    inspect(page, "desk-past-transcript").await?;
+    fill(page, "[name=comment]", "Offer a new parcel <x-stranger>").await?;
+    click(page, "Add the comment").await?;
+    page.wait_for("document.querySelector('[aria-label=Comments]')?.innerText.includes('Offer')")
+        .await?;
+    inspect(page, "desk-call-review").await?;
     visit(page, "desk-packs", "/settings/markets", "No market pack applies.*needs legal review")
         .await?;
     click(page, "United Kingdom").await?;

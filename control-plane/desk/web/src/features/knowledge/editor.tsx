@@ -1,9 +1,13 @@
 // The dialog that writes an article, or its draft.
+import { useState } from "preact/hooks";
 import { Callout, url } from "ui";
+import { ONCE } from "ui/query";
 import { navigate } from "ui/router";
-import { request, type Schemas } from "../../platform/api";
+import { request, type Schemas, useQuery } from "../../platform/api";
 import { Check, Choice, Field, FormDialog, type Values } from "../../platform/form";
 import { language, t } from "../../platform/language";
+import { ActionsFields } from "../../records/conversations/actions";
+import { ArticleText } from "./text";
 
 type Article = Schemas["Article"];
 
@@ -21,28 +25,6 @@ export const findDraft = async (object: string) =>
 export const outdatedNotice = () =>
   t("The article has changed since its draft was saved. Compare them under Bot first.");
 
-const Area = (props: {
-  label: string;
-  name: string;
-  rows: number;
-  value?: string;
-  hint: string;
-  required?: boolean;
-}) => (
-  <label class="field">
-    <span>{props.label}</span>
-    <textarea
-      class="input prose"
-      dir="auto"
-      name={props.name}
-      rows={props.rows}
-      defaultValue={props.value}
-      required={props.required}
-    />
-    <span class="small muted">{props.hint}</span>
-  </label>
-);
-
 interface DialogProps {
   article?: Article;
   /** Without `article`, it adds a translation. */
@@ -50,13 +32,50 @@ interface DialogProps {
   draft?: Schemas["BotDraft"];
   /** What the bot should learn. It proposes a public draft. */
   initial?: { language: string; questions: string };
+  /** The use of a new one. */
+  purpose?: Article["purpose"];
   notice?: string;
   onSaved?: () => Promise<unknown>;
+}
+
+function HelpCentreFields(props: {
+  language: string;
+  category?: string | null;
+  isPublished: boolean;
+}) {
+  const others = useQuery(
+    "GET /v1/articles",
+    { language: props.language, purpose: "public" },
+    ONCE,
+  );
+  const categories = others.data?.items.flatMap(({ article }) => article.category || []);
+  return (
+    <>
+      <Field
+        label={t("Category")}
+        name="category"
+        value={props.category ?? ""}
+        options={[...new Set(categories)]}
+      />
+      <Check
+        label={t("Publish this language in the help centre, where anybody can read it")}
+        name="is_published"
+        checked={props.isPublished}
+      />
+    </>
+  );
 }
 
 export function ArticleDialog(props: DialogProps) {
   const { article, source = article, draft, initial } = props;
   const [, name = source?.name, ownLanguage = article?.language] = draft?.object.split("/") ?? [];
+  const own = draft?.article ?? article;
+  const shown = own ?? source;
+  const [purpose, setPurpose] = useState(
+    shown?.purpose ?? props.purpose ?? (initial ? "public" : "internal"),
+  );
+  const [actions, setActions] = useState(shown?.actions ?? {});
+  const isSource = article ? article.is_source : !source;
   const save = async ({ text, has }: Values) => {
     const params = { id: name ?? text("name"), language: ownLanguage ?? text("language") };
     const object = `article/${params.id}/${params.language}`;
@@ -65,7 +84,10 @@ export function ArticleDialog(props: DialogProps) {
       text: text("text"),
       questions: text("questions"),
       url: text("url"),
-      purpose: text("purpose") as Article["purpose"],
+      purpose,
+      category: has("category") ? text("category") : own?.category,
+      is_published: has("is_published"),
+      ...(isSource && { actions: purpose === "reply" ? actions : {} }),
       version: article?.version ?? draft?.published_version ?? 0,
     };
     if (has("draft")) {
@@ -81,11 +103,10 @@ export function ArticleDialog(props: DialogProps) {
     await props.onSaved?.();
     navigate(url`/knowledge/${params.id}?language=${id.split("/")[1] ?? ""}`);
   };
-  const own = draft?.article ?? article;
-  const shown = own ?? source;
+  const newTitle = purpose === "reply" ? t("New saved reply") : t("New article");
   return (
     <FormDialog
-      title={own ? t("Edit") : source ? t("Add a translation") : t("New article")}
+      title={own ? t("Edit") : source ? t("Add a translation") : newTitle}
       submit={t("Save")}
       onSubmit={save}
     >
@@ -105,26 +126,51 @@ export function ArticleDialog(props: DialogProps) {
         <Choice
           label={t("Use")}
           name="purpose"
-          value={shown?.purpose ?? (initial ? "public" : "internal")}
+          value={purpose}
           options={Object.entries(purposeNames())}
+          onChange={(chosen) => setPurpose(chosen as Article["purpose"])}
         />
       </div>
       <Field label={t("Title")} name="title" value={shown?.title} required />
-      <Area
-        label={t("Text")}
-        name="text"
-        rows={8}
-        value={shown?.text}
-        hint={t("In a saved reply, {name} and {agent} are filled in.")}
-        required
+      <ArticleText
+        initial={shown?.text ?? ""}
+        hint={
+          {
+            public: t("The help centre reads it as Markdown. The bot sends it as it is."),
+            internal: undefined,
+            reply: t("In a saved reply, {name} and {agent} are filled in."),
+          }[purpose]
+        }
+        isMarkdown={purpose === "public"}
       />
-      <Area
-        label={t("Questions")}
-        name="questions"
-        rows={4}
-        value={initial?.questions ?? own?.questions}
-        hint={t("How customers ask for it, one on each line. Twenty make the bot reliable.")}
-      />
+      {purpose === "public" && (
+        <HelpCentreFields
+          language={ownLanguage ?? language}
+          category={shown?.category}
+          isPublished={Boolean(own?.is_published)}
+        />
+      )}
+      {purpose === "reply" && isSource && (
+        <fieldset class="stack tight">
+          <legend>{t("When it is sent")}</legend>
+          <div class="inset">
+            <ActionsFields value={actions} onChange={setActions} />
+          </div>
+        </fieldset>
+      )}
+      <label class="field">
+        <span>{t("Questions")}</span>
+        <textarea
+          class="input prose"
+          dir="auto"
+          name="questions"
+          rows={4}
+          defaultValue={initial?.questions ?? own?.questions}
+        />
+        <span class="small muted">
+          {t("How customers ask for it, one on each line. Twenty make the bot reliable.")}
+        </span>
+      </label>
       <Field label={t("Public page")} name="url" type="url" value={own?.url ?? ""} />
       <Check
         label={t("Save as a draft, which is tested and published under Bot")}

@@ -1,129 +1,34 @@
 import { useState } from "preact/hooks";
-import {
-  Button,
-  Callout,
-  Card,
-  type Columns,
-  dialog,
-  Empty,
-  Input,
-  Segmented,
-  Status,
-  Table,
-  url,
-} from "ui";
-import { navigate, useParam } from "ui/router";
-import { can, request, type Schemas, useQuery } from "../../platform/api";
-import { DangerButton } from "../../platform/form";
-import { languageName, recently } from "../../platform/format";
+import { Button, Card, type Columns, dialog, Empty, Input, Status, Table, url } from "ui";
+import { useParam } from "ui/router";
+import { can, type Schemas } from "../../platform/api";
+import { recently } from "../../platform/format";
 import { language, t } from "../../platform/language";
-import { Linked } from "../../platform/linked";
 import { usePages } from "../../platform/list";
-import { Loaded, Page } from "../../platform/page";
+import { Loaded, Page, Tabs } from "../../platform/page";
+import { useActionsSummary } from "../../records/conversations/actions";
+import { isPublished, REPLIES } from "./article";
 import { ArticleDialog, purposeNames } from "./editor";
 import { ArticleImport } from "./import";
 import { useArticleSearch } from "./search";
 
-type Article = Schemas["Article"];
-type Entry = Partial<Schemas["ArticleEntry"]> & { article: Article };
+type Entry = Partial<Schemas["ArticleEntry"]> & { article: Schemas["Article"] };
 
-export function ArticlePage({ id }: { id: string }) {
-  const query = useQuery("GET /v1/articles/{id}", { id });
-  const [wanted, setWanted] = useParam("language", language);
-  const versions = query.data?.items ?? [];
-  const article = versions.find((each) => each.language === wanted) ?? versions[0];
-  const drafts = useQuery(
-    "GET /v1/bot/drafts",
-    can("supervise") ? { prefix: `article/${id}/` } : null,
-  );
-  const draft = drafts.data?.items.find((it) => it.object.endsWith(`/${article?.language}`));
-  const remove = async ({ language, is_source }: Article) => {
-    await request("DELETE /v1/articles/{id}/{language}", { id, language });
-    if (is_source) navigate("/knowledge");
+function Articles({ rows, areReplies }: { rows: Entry[]; areReplies: boolean }) {
+  const describe = useActionsSummary();
+  const ofReplies: Columns<Entry> = {
+    [t("When it is sent")]: ({ article }) => describe(article.actions) || undefined,
   };
-  const tools = article && can("supervise") && (
-    <div class="row push">
-      <DangerButton
-        title={t("Delete")}
-        warning={
-          article.is_source
-            ? t("This deletes the article in all languages.")
-            : t("This deletes one translation.")
-        }
-        run={() => remove(article)}
-      />
-      <Button icon="globe" onClick={() => dialog.set(<ArticleDialog source={versions[0]} />)}>
-        {t("Add a translation")}
-      </Button>
-      <Button
-        kind="primary"
-        icon="note"
-        onClick={() => dialog.set(<ArticleDialog article={article} draft={draft} />)}
-      >
-        {t("Edit")}
-      </Button>
-    </div>
-  );
-  const languages = Object.fromEntries(
-    versions.map((each) => [each.language, languageName(each.language)]),
-  );
-  return (
-    <Page title={t("Knowledge")} tools={tools}>
-      <Loaded query={query}>
-        {() =>
-          article && (
-            <Card
-              title={article.name}
-              note={purposeNames()[article.purpose]}
-              tools={
-                <Segmented
-                  label={t("Language")}
-                  options={languages}
-                  value={article.language}
-                  onChange={setWanted}
-                />
-              }
-            >
-              <div class="padded stack">
-                {draft && (
-                  <Callout tone="warn">
-                    <a href="/bot">{t("It has a draft, which customers do not see yet.")}</a>
-                  </Callout>
-                )}
-                {article.is_stale && (
-                  <Callout tone="warn">
-                    {t(
-                      "The source has changed. Customers get the source until this translation is saved again.",
-                    )}
-                  </Callout>
-                )}
-                <article class="stack" lang={article.language} dir="auto">
-                  <h3>{article.title}</h3>
-                  <p class="lines">
-                    <Linked text={article.text} />
-                  </p>
-                  {article.url && (
-                    <p>
-                      <Linked text={article.url} />
-                    </p>
-                  )}
-                </article>
-                {article.questions && (
-                  <div class="case">
-                    <b>{t("Questions")}</b>
-                    <p class="lines secondary">{article.questions}</p>
-                  </div>
-                )}
-              </div>
-            </Card>
-          )
-        }
-      </Loaded>
-    </Page>
-  );
-}
-
-function Articles({ rows }: { rows: Entry[] }) {
+  const ofArticles: Columns<Entry> = {
+    [t("Category")]: ({ article }) =>
+      article.category ? <bdi>{article.category}</bdi> : undefined,
+    [t("Use")]: ({ article }) =>
+      isPublished(article) ? (
+        <Status tone="ok" word={t("In the help centre")} />
+      ) : (
+        purposeNames()[article.purpose]
+      ),
+  };
   const columns: Columns<Entry> = {
     [t("Title")]: ({ article }) => (
       <p class="truncate excerpt">
@@ -137,7 +42,7 @@ function Articles({ rows }: { rows: Entry[] }) {
         <bdi>{article.text.slice(0, 200)}</bdi>
       </p>
     ),
-    [t("Use")]: ({ article }) => purposeNames()[article.purpose],
+    ...(areReplies ? ofReplies : ofArticles),
     [t("Languages")]: ({ article, languages = [article.language], stale_languages = [] }) => (
       <span class="row">
         {languages.join(", ")}
@@ -149,13 +54,16 @@ function Articles({ rows }: { rows: Entry[] }) {
     [`#${t("Changed")}`]: ({ article }) => recently(article.updated_at),
   };
   const empty = (
-    <Empty icon="book" title={t("There are no articles")}>
+    <Empty
+      icon="book"
+      title={areReplies ? t("There are no saved replies") : t("There are no articles")}
+    >
       <p>{t("Agents insert articles and saved replies, and the bot answers from them.")}</p>
     </Empty>
   );
   return (
     <Table
-      label={t("Articles")}
+      label={areReplies ? t("Saved replies") : t("Articles")}
       rows={rows}
       id={({ article }) => article.name}
       columns={columns}
@@ -166,32 +74,50 @@ function Articles({ rows }: { rows: Entry[] }) {
 
 export function KnowledgePage() {
   const [text, setText] = useState("");
-  const all = usePages("GET /v1/articles", { language });
-  const found = useArticleSearch(text, language);
+  const areReplies = useParam("tab")[0] === "replies";
+  const purpose = areReplies ? "reply" : undefined;
+  const all = usePages("GET /v1/articles", { language, purpose });
+  const found = useArticleSearch(text, language, purpose);
+  const shown = (items: Entry[]) =>
+    items.filter(({ article }) => areReplies || article.purpose !== "reply");
+  const tabs = { "/knowledge": t("Articles"), [REPLIES]: t("Saved replies") };
+  const path = areReplies ? REPLIES : "/knowledge";
   const tools = can("supervise") && (
     <div class="row push">
       <Button icon="save" onClick={() => dialog.set(<ArticleImport />)}>
         {t("Import")}
       </Button>
-      <Button kind="primary" icon="plus" onClick={() => dialog.set(<ArticleDialog />)}>
-        {t("New article")}
+      <Button
+        kind="primary"
+        icon="plus"
+        onClick={() => dialog.set(<ArticleDialog purpose={purpose} />)}
+      >
+        {areReplies ? t("New saved reply") : t("New article")}
       </Button>
     </div>
   );
   const note =
     text.trim() && found.data && !found.data.uses_embeddings && t("Only words were compared.");
   return (
-    <Page title={t("Knowledge")} tools={tools}>
+    <Page
+      title={t("Knowledge")}
+      tools={
+        <>
+          <Tabs path={path} tabs={tabs} />
+          {tools}
+        </>
+      }
+    >
       <Card
-        title={t("Articles")}
+        title={tabs[path]}
         note={note}
         tools={<Input label={t("Search in any language")} value={text} onInput={setText} />}
       >
         {text.trim() ? (
           <Loaded query={found}>
             {({ items }) =>
-              items.length ? (
-                <Articles rows={items} />
+              shown(items).length ? (
+                <Articles rows={shown(items)} areReplies={areReplies} />
               ) : (
                 <Empty icon="search" title={t("Nothing was found.")} />
               )
@@ -201,7 +127,7 @@ export function KnowledgePage() {
           <Loaded query={all}>
             {({ items }) => (
               <>
-                <Articles rows={items} />
+                <Articles rows={shown(items)} areReplies={areReplies} />
                 {all.pager}
               </>
             )}

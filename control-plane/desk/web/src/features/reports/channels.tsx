@@ -19,16 +19,17 @@ export function useChannelNames() {
   return { channels: channels.map(({ name }) => name), nameOf };
 }
 
-type Period = Pick<Selection, "from" | "to" | "queue" | "hours">;
+type Period = Pick<Selection, "from" | "to" | "queue" | "agent" | "hours">;
 
 /** Reads the figures of each text channel, and those of calls if there are any such channels. */
-export function useChannelFigures({ from, to, queue, hours }: Period) {
-  const all = { from, to, queue, hours, group: "channel" } as const;
+export function useChannelFigures({ from, to, queue, agent, hours }: Period) {
+  const all = { from, to, queue, agent, hours, group: "channel" } as const;
   const textQuery = useQuery("GET /v1/report", { ...all, channel: "text" }, 3 * SLOW);
   const texts = textQuery.data?.rows ?? [];
-  // A conversation that stays with the bot has no queue.
+  // A conversation that stays with the bot has no queue and no agent.
   const bots =
-    useQuery("GET /v1/text-report", queue ? null : { from, to }, 3 * SLOW).data?.channels ?? [];
+    useQuery("GET /v1/text-report", queue || agent ? null : { from, to }, 3 * SLOW).data
+      ?.channels ?? [];
   const names = [
     ...new Set([...texts.map(({ key }) => key), ...bots.map(({ channel }) => channel)]),
   ].filter((name) => name !== CALLS_OF_BOT);
@@ -84,6 +85,7 @@ export function Channels({ figures: { names, texts, bots, calls }, onChoose }: C
     [`#${t("Median first response")}`]: ({ figures }) =>
       time(figures?.text?.first_response_median_s),
     [`#${t("Median resolution")}`]: ({ figures }) => time(figures?.text?.resolution_median_s),
+    [`#${t("Satisfaction")}`]: ({ figures }) => percent(figures?.csat),
     [`#${t("Only the bot")}`]: ({ bot }) => bot && percent(bot.contained / bot.conversations),
   };
   return (

@@ -1,4 +1,4 @@
-// The figures by time, channel, queue, agent or outcome.
+// The figures by time, channel, queue, agent, label or outcome.
 import { Card, type Columns, Empty, Segmented, Table, target } from "ui";
 import { SLOW } from "ui/query";
 import { useParam } from "ui/router";
@@ -6,6 +6,7 @@ import { type Schemas, useQuery, useUserNames } from "../../platform/api";
 import { formatTime, moment, percent, seconds } from "../../platform/format";
 import { t } from "../../platform/language";
 import { DownloadLink, Loaded } from "../../platform/page";
+import { namesById, useLabels } from "../../records/conversations/labels";
 import { useChannelNames } from "./channels";
 import { endOf, isText, type Selection, TicketCount, time } from "./tickets";
 
@@ -59,6 +60,7 @@ const textColumns = (link: Link, isByAgent: boolean): Columns<Row> => ({
   [`#${t("Next response")}`]: times("next_response"),
   [`#${t("Resolution time")}`]: times("resolution"),
   [`#${t("Handle time")}`]: ({ figures }) => time(figures.handle_time_s),
+  [`#${t("Satisfaction")}`]: ({ figures }) => percent(figures.csat),
 });
 
 export function Details({ byTime }: { byTime: Selection }) {
@@ -69,6 +71,7 @@ export function Details({ byTime }: { byTime: Selection }) {
     ...(hasText && { channel: t("Channel") }),
     queue: t("Queue"),
     agent: t("Agent"),
+    ...(hasText && { label: t("Label") }),
     disposition: t("Outcome"),
   };
   const by = Object.hasOwn(groups, wanted) ? wanted : "time";
@@ -76,6 +79,7 @@ export function Details({ byTime }: { byTime: Selection }) {
   const query = useQuery("GET /v1/report", selection, 3 * SLOW);
   const userName = useUserNames();
   const channelName = useChannelNames().nameOf;
+  const labelNames = namesById(useLabels());
   const isByAgent = by === "agent";
   const link: Link = ({ from, key }, count, result) => {
     if (from === null && !key) return count;
@@ -87,6 +91,7 @@ export function Details({ byTime }: { byTime: Selection }) {
     if (from !== null)
       return selection.group === "day" ? formatTime(from, { dateStyle: "medium" }) : moment(from);
     if (isByAgent) return userName(key);
+    if (by === "label" && key) return labelNames[key] ?? t("Deleted");
     return by === "channel" ? channelName(key) : key || t("None");
   };
   const columns: Columns<Row> = {
@@ -100,9 +105,10 @@ export function Details({ byTime }: { byTime: Selection }) {
     const hasWork = ({ figures: { offered, missed_offers, text } }: Row) =>
       !text || offered + missed_offers + text.next_responses + text.resolved > 0;
     const all = rows.filter(hasWork);
-    return isByAgent
-      ? all.filter(({ key }) => key).sort((left, right) => name(left).localeCompare(name(right)))
-      : all;
+    if (!isByAgent && by !== "label") return all;
+    return all
+      .filter(({ key }) => key || !isByAgent)
+      .sort((left, right) => name(left).localeCompare(name(right)));
   };
   const tools = (
     <>

@@ -1,14 +1,16 @@
 import { anyOf, Card, Segmented, Select } from "ui";
 import { SLOW } from "ui/query";
 import { useParam } from "ui/router";
-import { type Schemas, useQuery } from "../../platform/api";
+import { can, type Schemas, useQuery } from "../../platform/api";
 import { legend, type Point, ShareChart, VolumeChart } from "../../platform/chart";
 import { clock, DAY_MS, formatTime, startOfDay, timeZone } from "../../platform/format";
 import { t } from "../../platform/language";
 import { Loaded, Page } from "../../platform/page";
+import { namesById, useLabels } from "../../records/conversations/labels";
 import { Cases } from "./cases";
 import { BotOutcomes, Channels, useChannelFigures, useChannelNames } from "./channels";
 import { Details } from "./details";
+import { Ratings } from "./ratings";
 import { Results } from "./results";
 import { countedName, endOf, isText, type Selection } from "./tickets";
 import { Totals } from "./totals";
@@ -59,13 +61,23 @@ export function ReportsPage() {
   const [first, setFirst] = useParam("from", daysAgo(0));
   const [last, setLast] = useParam("to", daysAgo(0));
   const [queue, setQueue] = useParam("queue");
+  const [agent, setAgent] = useParam("agent");
+  const [label, setLabel] = useParam("label");
   const [named, setChannel] = useParam("channel");
   const [hours, setHours] = useParam("hours", "calendar");
   const queues = useQuery("GET /v1/centre", {}, 6 * SLOW).data?.queues ?? [];
+  const agents = useQuery("GET /v1/colleagues", {}, 6 * SLOW).data?.items ?? [];
+  const labels = useLabels();
   const { channels, nameOf } = useChannelNames();
   const from = fromInput(first);
   const to = startOfDay(fromInput(last), 1);
-  const scope = { from, to, queue, hours: hours === "business" ? hours : undefined } as const;
+  const scope = {
+    from,
+    to,
+    queue,
+    agent,
+    hours: hours === "business" ? hours : undefined,
+  } as const;
   const figures = useChannelFigures(scope);
   const chosen = named || figures.usual || "";
   const [channel, channel_name] = chosen.split(":");
@@ -73,6 +85,7 @@ export function ReportsPage() {
     ...scope,
     channel,
     channel_name,
+    label: channel === "voice" ? undefined : label,
     time_zone: timeZone,
     group: to - from > 2.5 * DAY_MS ? "day" : "hour",
   };
@@ -92,7 +105,7 @@ export function ReportsPage() {
     first === daysAgo(start) && last === daysAgo(end);
   const period = Object.entries(PERIODS).find(([, days]) => isChosen(days))?.[0] ?? "";
   const tools = (
-    <div class="row push wrap">
+    <div class="row push wrap report-filters">
       <Segmented
         label={t("Period")}
         options={PERIOD_NAMES}
@@ -122,6 +135,12 @@ export function ReportsPage() {
         value={queue}
         onChange={setQueue}
       />
+      <Select
+        label={t("Agent")}
+        options={{ "": t("All agents"), ...namesById(agents) }}
+        value={agent}
+        onChange={setAgent}
+      />
     </div>
   );
   return (
@@ -136,6 +155,14 @@ export function ReportsPage() {
             value={chosen}
             onChange={setChannel}
           />
+          {isText(selection) && (labels.length > 0 || label) && (
+            <Select
+              label={t("Label")}
+              options={{ "": t("All labels"), ...namesById(labels) }}
+              value={label}
+              onChange={setLabel}
+            />
+          )}
           {isText(selection) && (
             <Segmented
               label={t("Counted hours")}
@@ -149,10 +176,11 @@ export function ReportsPage() {
       <Loaded query={query}>
         {({ total, rows }) => (
           <>
-            <Totals figures={total} />
+            <Totals figures={total} selection={selection} />
             <Charts selection={selection} rows={rows} />
             <Details byTime={selection} />
             <Results figures={total} selection={selection} />
+            {isText(selection) && can("contacts") && <Ratings selection={selection} />}
             <BotOutcomes figures={figures} />
             <Cases from={from} to={to} />
           </>

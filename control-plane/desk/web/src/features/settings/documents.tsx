@@ -12,6 +12,7 @@ import { type Kind, usePresets } from "./editor/backends";
 import { Editor } from "./editor/editor";
 import { useOptions } from "./form/sources";
 import { type Message, t } from "./language";
+import { isRuleEvent } from "./rules/steps";
 
 const PRESETS: Record<string, Message> = {
   "pre-sales": "Questions before a purchase",
@@ -20,6 +21,7 @@ const PRESETS: Record<string, Message> = {
   "damaged-goods": "Damaged goods",
   repair: "Repair",
   overdue: "Overdue case",
+  "resolve-idle": "Resolve idle conversations",
   store: "Your order system",
   custom: "Any JSON API",
   webhook: "Webhook",
@@ -28,7 +30,7 @@ const PRESETS: Record<string, Message> = {
 const presetTitle = (name: string) =>
   PRESETS[name] ? t(PRESETS[name]) : name.replace(/^./, (first) => first.toUpperCase());
 
-function useStarters(kind: Kind, titleOf = presetTitle): Starter[] | undefined {
+export function useStarters(kind: Kind, titleOf = presetTitle): Starter[] | undefined {
   return usePresets(kind)?.map(({ name, text }) => ({
     id: name,
     kind,
@@ -46,8 +48,10 @@ const useDocuments = () => ({
   rowsOf: <R,>({ items }: { items: R[] }) => items,
 });
 
-export function Flows() {
-  const starters = useStarters("flow");
+export const isRule = ({ text }: Pick<Row, "text">) => isRuleEvent(peek(text, "on"));
+
+/** Returns the flows and the rules, with those that are only drafts. */
+export function useFlows() {
   const drafts = useQuery("GET /v1/bot/drafts", { prefix: "flow/" }).data?.items ?? [];
   const unpublished = drafts
     .filter(({ published_text }) => published_text === null)
@@ -56,14 +60,25 @@ export function Flows() {
       name: object.split("/")[1] ?? "",
       text: text ?? "",
     }));
+  const rowsOf = ({ items }: { items: Row[] }) =>
+    [...items.filter(({ kind }) => kind === "flow"), ...unpublished].map((row) => ({
+      ...row,
+      hasDraft: drafts.some(({ object }) => object === `flow/${row.name}`),
+    }));
+  return { query: useDocuments().query, rowsOf };
+}
+
+export function Flows() {
+  const starters = useStarters("flow")?.filter(({ preset = "" }) => !isRule({ text: preset }));
+  const { query, rowsOf } = useFlows();
   const blank: Starter = {
     ...{ id: "blank", kind: "flow", name: "", title: t("Empty flow") },
     initial: { keywords: [], steps: { start: { ask: "" } } },
   };
   return (
     <Collection
-      query={useDocuments().query}
-      rowsOf={({ items }): Row[] => [...items, ...unpublished]}
+      query={query}
+      rowsOf={(data) => rowsOf(data).filter((row) => !isRule(row))}
       title={t("Flows")}
       kinds={["flow"]}
       icon="route"
@@ -73,12 +88,8 @@ export function Flows() {
       ]}
       columns={{
         [t("Begins with")]: ({ text }) => peek(text, "keywords|on"),
-        [t("Status")]: ({ name }) =>
-          drafts.some(({ object }) => object === `flow/${name}`) ? (
-            <Badge tone="warn" word={t("Draft")} />
-          ) : (
-            t("Published")
-          ),
+        [t("Status")]: ({ hasDraft }) =>
+          hasDraft ? <Badge tone="warn" word={t("Draft")} /> : t("Published"),
       }}
       starters={starters && [blank, ...starters]}
       editor={() => ({

@@ -7,6 +7,8 @@ import { Channels } from "./channels";
 import { Flows, Integrations, LocalePacks, MarketPacks, SettingsEditor } from "./documents";
 import { Health } from "./health";
 import { type Message, t } from "./language";
+import { Rules } from "./rules/page";
+import { Teams } from "./teams";
 import { HoursPage } from "./telephony/hours";
 import { Numbers } from "./telephony/numbers";
 import { Queues, Skills } from "./telephony/queues";
@@ -40,8 +42,16 @@ const GROUPS: [Message, Record<string, Section>][] = [
       screening: ["Call screening", Screening],
     },
   ],
-  ["Team", { "": USERS, skills: ["Skills", Skills], quality: form("Scorecard", "quality") }],
-  ["Automation", { flows: ["Flows", Flows], bot: form("Bot", "bot") }],
+  [
+    "Team",
+    {
+      "": USERS,
+      teams: framed("Teams", Teams),
+      skills: ["Skills", Skills],
+      quality: form("Scorecard", "quality"),
+    },
+  ],
+  ["Automation", { rules: ["Rules", Rules], flows: ["Flows", Flows], bot: form("Bot", "bot") }],
   [
     "Workspace",
     {

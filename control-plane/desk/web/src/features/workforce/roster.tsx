@@ -97,8 +97,9 @@ const STEPS: Record<string, number> = { ArrowLeft: -1, ArrowRight: 1, ArrowUp: -
 
 /** Tab reaches each agent's first day, and the arrow keys reach the others. */
 function moveFocus(event: KeyboardEvent) {
-  const step = STEPS[event.key];
-  if (!step || event.altKey) return;
+  const own = STEPS[event.key];
+  if (!own || event.altKey) return;
+  const step = document.dir === "rtl" && Math.abs(own) === 1 ? -own : own;
   event.preventDefault();
   const cells = [...document.querySelectorAll<HTMLElement>(".roster td button")];
   cells[cells.indexOf(event.target as HTMLElement) + step]?.focus();

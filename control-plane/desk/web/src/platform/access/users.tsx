@@ -139,15 +139,22 @@ function Skills({ levels }: { levels: Record<string, number> }) {
 function UserDialog({ user, canMail }: { user?: User; canMail?: boolean }) {
   const rights = user?.rights;
   const roles = Object.entries(roleNames()) as [Role, string][];
+  const [isOnlyAgent, setOnlyAgent] = useState((rights?.roles.join() ?? "agent") === "agent");
+  const followRoles = ({ currentTarget }: { currentTarget: HTMLFieldSetElement }) => {
+    const chosen = [...currentTarget.querySelectorAll<HTMLInputElement>(":checked")];
+    setOnlyAgent(chosen.map(({ name }) => name).join() === "agent");
+  };
   const save = async ({ text, list, has, data }: Values) => {
     const levels = data.getAll("level").map(Number);
+    // An instance of 0.3.0 does not know these.
+    const ifChanged = (key: "sms_anywhere" | "is_confined") =>
+      has(key) === Boolean(user?.[key]) ? undefined : has(key);
     const body = {
       name: text("name"),
       email: text("email"),
       version: user?.version,
-      // An instance of 0.3.0 does not know it.
-      sms_anywhere:
-        has("sms_anywhere") === Boolean(user?.sms_anywhere) ? undefined : has("sms_anywhere"),
+      sms_anywhere: ifChanged("sms_anywhere"),
+      is_confined: ifChanged("is_confined"),
       rights: {
         roles: roles.map(([role]) => role).filter(has),
         skills: Object.fromEntries(
@@ -180,7 +187,7 @@ function UserDialog({ user, canMail }: { user?: User; canMail?: boolean }) {
         <Field label={t("Name")} name="name" value={user?.name} required />
         <Field label={t("E-mail")} name="email" type="email" value={user?.email} required />
       </div>
-      <fieldset class="row wrap">
+      <fieldset class="row wrap" onChange={followRoles}>
         <legend>{t("Roles")}</legend>
         {roles.map(([role, name]) => (
           <Check
@@ -227,6 +234,13 @@ function UserDialog({ user, canMail }: { user?: User; canMail?: boolean }) {
           name="sms_anywhere"
           checked={user?.sms_anywhere}
         />
+        {isOnlyAgent && (
+          <Check
+            label={t("Confined: reads only their own queues and work")}
+            name="is_confined"
+            checked={user?.is_confined}
+          />
+        )}
         <Check
           label={t("Outsourced: sees pseudonyms in place of names and numbers")}
           name="is_outsourced"

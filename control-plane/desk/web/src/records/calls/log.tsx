@@ -1,6 +1,6 @@
 // What has happened in one call.
 import { useEffect, useRef, useState } from "preact/hooks";
-import { Button, Callout, type Children, Icon, type IconName, Properties, url } from "ui";
+import { Button, Callout, type Children, Icon, type IconName, Properties, url, useStore } from "ui";
 import { ONCE, useAction } from "ui/query";
 import type { Item } from "voxmesh";
 import { can, fetchBlob, type Schemas, useQuery, useUserNames } from "../../platform/api";
@@ -14,6 +14,7 @@ import { routeOutput } from "../tickets/audio";
 import { isDialling } from "../tickets/items";
 import { startOf } from "../tickets/phone";
 import { ScreeningNotice, verification } from "./screening";
+import { findLine, foundWords } from "./search";
 import { type Transcript, UtteranceTurn } from "./transcript";
 
 const RETRY_MS = 1000;
@@ -53,11 +54,10 @@ function Player({ recording, seek }: { recording: Schemas["Recording"]; seek?: {
     audio.current.currentTime = Math.max(0, seek.at - recording.started_at - LEAD_IN_MS) / 1000;
     audio.current.play().catch(() => {});
   }, [seek, source]);
-  if (!can("recordings")) return null;
   if (recording.is_unchecked)
     return <span class="small muted">{t("The recording can be played once it is redacted.")}</span>;
   if (source)
-    // biome-ignore lint/a11y/useMediaCaption: the transcript is above it
+    // biome-ignore lint/a11y/useMediaCaption: the transcript is below it
     return <audio ref={audio} src={source} controls autoplay aria-label={t("Recording")} />;
   return (
     <div>
@@ -111,6 +111,10 @@ export function CallLog({
 }: Partial<Schemas["CallWithNotes"]> & { item?: Item; transcript?: Transcript; customer: string }) {
   const nameOf = useUserNames();
   const [seek, setSeek] = useState<{ id: string; at: number }>();
+  const follow = useFollow(Boolean(item));
+  const search = useStore(foundWords);
+  const words = search?.id === call?.id ? search?.words : undefined;
+  const found = findLine(transcript?.utterances ?? [], words ?? []);
   const rows: [number, Children][] = [];
   const step = (time: number, icon: IconName, text: string) =>
     rows.push([
@@ -169,6 +173,7 @@ export function CallLog({
           customer={customer}
           agent={nameOf(utterance.agent)}
           origin={call?.started_at ?? at}
+          isFound={utterance === found}
           onPlay={recording && (() => setSeek({ id: recording.id, at }))}
         />,
       ]);
@@ -188,16 +193,25 @@ export function CallLog({
       </li>,
     ]);
   }
+  const recordings = (can("recordings") && call?.recordings) || [];
   return (
-    // biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls
-    <ol class="log" tabIndex={0} aria-label={t("Call log")} {...useFollow(Boolean(item))}>
-      {rows.sort(([left], [right]) => left - right).map(([, row]) => row)}
-      {call?.recordings.map((recording) => (
-        <li key={recording.id} class="system">
-          <Player recording={recording} seek={seek?.id === recording.id ? seek : undefined} />
-        </li>
-      ))}
-    </ol>
+    <>
+      {recordings.length > 0 && (
+        <div class="row wrap players">
+          {recordings.map((recording) => (
+            <Player
+              key={recording.id}
+              recording={recording}
+              seek={seek?.id === recording.id ? seek : undefined}
+            />
+          ))}
+        </div>
+      )}
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls */}
+      <ol class="log" tabIndex={0} aria-label={t("Call log")} {...follow}>
+        {rows.sort(([left], [right]) => left - right).map(([, row]) => row)}
+      </ol>
+    </>
   );
 }
 

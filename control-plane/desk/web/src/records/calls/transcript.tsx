@@ -1,5 +1,5 @@
 // A call's transcript: its rows, its state, its alerts and its translation.
-import { useEffect } from "preact/hooks";
+import { useEffect, useRef } from "preact/hooks";
 import { Badge, Button, Callout, dialog, Icon, useNow } from "ui";
 import { refreshRecord, request, type Schemas, useQuery, useSettings } from "../../platform/api";
 import { shows } from "../../platform/changes";
@@ -77,16 +77,28 @@ interface TurnProps {
   agent: string;
   /** The time from which it counts. */
   origin: number;
+  /** A search has found it. */
+  isFound?: boolean;
   onPlay?: () => void;
 }
 
-export function UtteranceTurn({ utterance, customer, agent, origin, onPlay }: TurnProps) {
+export function UtteranceTurn({ utterance, customer, agent, origin, isFound, onPlay }: TurnProps) {
+  const row = useRef<HTMLLIElement>(null);
+  useEffect(() => {
+    if (isFound) row.current?.scrollIntoView({ block: "center" });
+  }, [isFound]);
   const { speaker, status, started_at, is_masked } = utterance;
   const names: Record<string, string> = { customer, bot: t("Bot"), announcement: t("Prompt") };
   const name = names[speaker] ?? (agent || t("Agent"));
   const time = duration(started_at - origin);
   return (
-    <li class="turn" data-speaker={speaker} data-status={status}>
+    <li
+      class="turn"
+      ref={row}
+      aria-current={isFound || undefined}
+      data-speaker={speaker}
+      data-status={status}
+    >
       <span class={`avatar ${speaker === "agent" ? "busy" : ""}`}>
         {speaker === "agent" ? (
           initials(name)

@@ -1,6 +1,7 @@
 // One turn of a simulated conversation: what the bot says, and why.
 import { Badge, Button, type Children, Icon, type IconName, Meter, Properties } from "ui";
 import { can } from "../../../platform/api";
+import { useActionsSummary } from "../../../records/conversations/actions";
 import { t } from "../language";
 import { articleHref, expectationsOf, flowHref, type Step } from "./names";
 
@@ -74,6 +75,15 @@ function Call({ action, input, response, is_confirmed }: StepOf<"call">) {
   );
 }
 
+function Change({ actions }: StepOf<"change">) {
+  const summary = useActionsSummary()(actions);
+  return (
+    <Event icon="inbox" title={t("Change the conversation")}>
+      {summary}
+    </Event>
+  );
+}
+
 function StepView({ step }: { step: Step }) {
   switch (step.kind) {
     case "say":
@@ -93,6 +103,8 @@ function StepView({ step }: { step: Step }) {
           {step.subject}
         </Event>
       );
+    case "change":
+      return <Change {...step} />;
     case "approval":
       return (
         <Event icon="shield" title={t("The test assumes an approval")}>

@@ -36,9 +36,10 @@ async function addExample(name: string, wanted: string | null, question: string)
   const object = `article/${name}/${published.language}`;
   const draft = await findDraft(object);
   if (draft?.is_outdated) throw new Problem(409, outdatedNotice());
-  const { title, text, questions } = draft?.article ?? published;
-  const { url, purpose } = draft?.article ?? published;
-  const article = { title, text, url, purpose, questions: `${questions}\n${question}` };
+  const { title, text, questions, url, purpose, category, is_published, actions } =
+    draft?.article ?? published;
+  const kept = { title, text, url, purpose, category, is_published, actions };
+  const article = { ...kept, questions: `${questions}\n${question}` };
   await request("PUT /v1/bot/drafts", { object }, { article, version: draft?.version ?? 0 });
 }
 

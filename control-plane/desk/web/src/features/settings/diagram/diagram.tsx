@@ -26,6 +26,8 @@ export interface Grammar {
   exitsOf: ExitsOf;
   /** The top-level fields that are not folded. */
   keys: string;
+  /** The top-level fields that it has no use for. They show only if they have a value. */
+  unused?: string;
   /** The folded fields of every step. */
   advanced: string;
   /** Fields that have a control of their own, which comes first. */
@@ -202,6 +204,7 @@ export function Diagram(props: BodyProps & { grammar: Grammar }) {
     };
   };
   const names = Object.keys(steps);
+  const unused = grammar.unused?.split(" ").filter((key) => !(key in values)) ?? [];
   const stepShape = fields.steps?.type === "map" ? fields.steps.item : undefined;
   return (
     <div class="diagram">
@@ -263,7 +266,7 @@ export function Diagram(props: BodyProps & { grammar: Grammar }) {
                 <PartlyFolded
                   {...{ fields, values }}
                   keys={grammar.keys}
-                  hidden={["steps"]}
+                  hidden={["steps", ...unused]}
                   path={[]}
                   names={[form]}
                   onChange={props.onChange}

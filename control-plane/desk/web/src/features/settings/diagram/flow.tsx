@@ -1,8 +1,10 @@
 // The kinds of steps that a flow has.
 import { language } from "../../../platform/language";
+import { useActionsSummary } from "../../../records/conversations/actions";
 import type { BodyProps } from "../editor/sections";
 import { asList, asText, asValues, type Json, type Values } from "../form/shape";
 import { t } from "../language";
+import { isRuleEvent } from "../rules/steps";
 import { Diagram, type Grammar } from "./diagram";
 
 const EXITS = "next otherwise";
@@ -28,6 +30,12 @@ const KINDS: Grammar["kinds"] = {
     initial: { search: "" },
   },
   case: { title: "Case", icon: "case", keys: "case next", initial: { case: {} } },
+  change: {
+    title: "Change the conversation",
+    icon: "inbox",
+    keys: `change ${EXITS}`,
+    initial: { change: {} },
+  },
   approve: {
     title: "Get approval",
     icon: "shield",
@@ -60,13 +68,11 @@ function kindOf(step: Values) {
   return Object.keys(KINDS).find((kind) => kind in step) ?? "say";
 }
 
-const FLOW: Grammar = {
+const SHARED = {
   kinds: KINDS,
-  keys: "keywords examples title on",
   advanced: "branches timeout_minutes otherwise",
   kindOf,
-  summaryOf: (step) => inOneLanguage(step[kindOf(step)]),
-  exitsOf: (step) => [
+  exitsOf: (step: Values) => [
     ...asList(step.branches).map((_, index) => ({
       label: t("Branch {0}", index + 1),
       path: ["branches", `${index}`, "next"],
@@ -76,4 +82,14 @@ const FLOW: Grammar = {
   ],
 };
 
-export const FlowDiagram = (props: BodyProps) => <Diagram {...props} grammar={FLOW} />;
+const RULE_KEYS = "idle_minutes subject words sender is_paused";
+const FLOW = { keys: "keywords examples title on", unused: `${RULE_KEYS} filter` };
+const RULE = { keys: `on ${RULE_KEYS}`, unused: "keywords examples title" };
+
+export function FlowDiagram(props: BodyProps) {
+  const describe = useActionsSummary();
+  const summaryOf = (step: Values) =>
+    step.change ? describe(asValues(step.change)) : inOneLanguage(step[kindOf(step)]);
+  const own = isRuleEvent(asText(props.values.on)) ? RULE : FLOW;
+  return <Diagram {...props} grammar={{ ...SHARED, ...own, summaryOf }} />;
+}

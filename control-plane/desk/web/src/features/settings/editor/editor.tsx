@@ -60,6 +60,10 @@ export interface EditorProps {
   /** A diagram fills the page, is checked all the time, and is published. */
   Diagram?: ComponentType<BodyProps>;
   Body?: ComponentType<BodyProps>;
+  /** With both of them, the diagram is for values that the body cannot show. */
+  fitsBody?: (values: Values) => boolean;
+  /** It offers no draft for the bot's tests. */
+  hidesDrafts?: boolean;
 }
 
 /** Turns "January renewals" into a name that URLs and files can have. A menu's has only a-z, 0-9 and -. */
@@ -230,7 +234,8 @@ function useSaving(props: EditorProps, state: State, onSaved: () => void) {
 }
 
 function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<string, unknown> }) {
-  const { kind, opened, parent, newTitle, Diagram, Body = Diagram ?? Sections } = props;
+  const { kind, opened, parent, newTitle, fitsBody, Body = Sections } = props;
+  const isPlain = fitsBody?.(opened.draft.values);
   const origin = newTitle ? `new ${newTitle}` : props.name;
   const [typedName, setTypedName] = useState(() => keptName(kind, origin) ?? props.name);
   const [typedSecrets, setTypedSecrets] = useState<string[]>([]);
@@ -245,12 +250,13 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
       name,
       opened,
       isNew: Boolean(newTitle),
-      checksAlways: Boolean(Diagram),
+      checksAlways: Boolean(props.Diagram) && !isPlain,
     },
     origin,
     secrets: toWrite(secrets.current, typedSecrets),
   });
   const { draft, stored } = state;
+  const Diagram = isPlain && fitsBody?.(draft.values) ? undefined : props.Diagram;
   secrets.current = secretsOf(form, draft.values);
   const { page, isSaved, save, showError, showName } = useSaving(props, state, () =>
     setTypedSecrets([]),
@@ -395,7 +401,7 @@ function OpenEditor(props: EditorProps & { opened: Opened; schemas: Record<strin
               {t("Discard")}
             </Button>
           )}
-          {state.hasDrafts && (
+          {state.hasDrafts && !props.hidesDrafts && (
             <Button
               kind="large"
               disabled={state.isBusy}

@@ -23,6 +23,7 @@ import {
   TextField,
   VoicemailField,
 } from "./controls";
+import { ChangeField, LabelsField, YesOrNoField } from "./conversation";
 import { orderOf } from "./fields";
 import {
   asList,
@@ -263,6 +264,9 @@ export function Field(props: FieldProps): Children {
   const { shape } = props;
   const { control } = specOf(props);
   const isDays = control === "days" || control === "dates";
+  if (control === "actions") return <ChangeField {...props} />;
+  if (control === "labels") return <LabelsField {...props} />;
+  if (control === "yesOrNo") return <YesOrNoField {...props} />;
   switch (shape.type) {
     case "boolean":
       return <BooleanField {...props} />;

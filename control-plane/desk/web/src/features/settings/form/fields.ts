@@ -5,6 +5,7 @@ import { CAMPAIGNS } from "./labels/campaigns";
 import { CHANNELS } from "./labels/channels";
 import { CHOICES } from "./labels/choices";
 import { PACKS } from "./labels/packs";
+import { RULES } from "./labels/rules";
 import { SETTINGS } from "./labels/settings";
 import type { Spec, Specs } from "./labels/spec";
 import { TELEPHONY } from "./labels/telephony";
@@ -36,6 +37,7 @@ const SPECS: Specs = Object.assign(
   TELEPHONY,
   CHANNELS,
   AUTOMATION,
+  RULES,
   CAMPAIGNS,
   SETTINGS,
   PACKS,

@@ -4,14 +4,14 @@ import type { Message } from "../language";
 
 type Layout = [Message, string][];
 
-const ROUTING: Layout = [["Routing", "queue assignment reply_minutes bot greeting"]];
+const ROUTING: Layout = [["Routing", "queue assignment reply_minutes bot greeting survey"]];
 const account = (keys: string): Layout => [["Account", `${keys} SECRETS`], ...ROUTING];
 
 export const LAYOUTS: Record<string, Layout> = {
   chat: [
     ["Website", "origins"],
     ...ROUTING,
-    ["Appearance", "color side logo title welcome"],
+    ["Appearance", "color side logo title welcome help_centre"],
     ["Visitors", "ask_address mail_channel SECRETS"],
   ],
   email: [

@@ -5,6 +5,7 @@ import { ONCE } from "ui/query";
 import { can, useQuery } from "../../../platform/api";
 import { languageName } from "../../../platform/format";
 import { LANGUAGE_CODES, locale } from "../../../platform/language";
+import { namesById } from "../../../records/conversations/labels";
 import { t } from "../language";
 import type { Site } from "../telephony/starters";
 import { FormContext } from "./context";
@@ -46,7 +47,12 @@ export function useOptions(source: Source | undefined): Record<string, string> |
   const is = (...sources: Source[]) => sources.some((it) => it === source);
   const objects = useTelephony(is("queue", "calendar", "menu", "skill")).data?.objects;
   const centre = useQuery("GET /v1/centre", is("queue", "skill") ? {} : null, ONCE).data;
-  const channels = useQuery("GET /v1/channels", is("mailbox") ? {} : null, ONCE).data?.items;
+  const channels = useQuery(
+    "GET /v1/channels",
+    is("mailbox", "channel", "channelKind") ? {} : null,
+    ONCE,
+  ).data?.items;
+  const owners = useQuery("GET /v1/colleagues", is("owner") ? {} : null, ONCE).data?.items;
   const forms = useQuery("GET /v1/forms", is("event") ? {} : null, ONCE).data;
   const caseTypes = useQuery("GET /v1/case-types", is("caseType") ? {} : null, ONCE).data?.types;
   const users = useQuery("GET /v1/users", is("user") && can("admin") ? {} : null, ONCE).data?.items;
@@ -56,6 +62,7 @@ export function useOptions(source: Source | undefined): Record<string, string> |
     cached[source] ??= fixed();
     return cached[source];
   }
+  if (owners) return namesById(owners);
   const named = objects?.filter(({ kind }) => kind === source).map(({ name }) => name);
   const skills = objects?.find(({ kind }) => kind === "centre")?.values.skills;
   const lists: Partial<Record<Source, string[]>> = {
@@ -64,6 +71,8 @@ export function useOptions(source: Source | undefined): Record<string, string> |
     calendar: named,
     menu: named,
     mailbox: channels?.filter(({ kind }) => kind === "email").map(({ name }) => name),
+    channel: channels?.map(({ name }) => name),
+    channelKind: channels?.map(({ kind }) => kind),
     event: forms?.webhook_events,
     caseType: caseTypes && Object.keys(caseTypes),
     user: users?.map(({ email }) => email),

@@ -10,6 +10,8 @@ export const CHANNELS: Specs = {
   greeting: "Automatic first reply",
   assignment: { label: "Assignment", example: "offer" },
   "email.assignment": { label: "Assignment", example: "auto" },
+  survey: { label: "Ask for a rating when a conversation is resolved" },
+  help_centre: { label: "Offer the help centre in the widget" },
   keep_owner: "A conversation stays with an owner who is offline",
   reply_minutes: { label: "Reply target (minutes)", example: "15" },
   "chat.reply_minutes": { label: "Reply target (minutes)", example: "2" },

@@ -14,7 +14,7 @@ export const SETTINGS: Specs = {
   callback_grace_minutes: "At any hour within (minutes)",
   callback_needs_open_queue: "Only while the queue is open",
   callback_days: "Give up after (days)",
-  survey: { label: "Question after a call", key: "Language", keySource: "language" },
+  "workspace.survey": { label: "Question after a call", key: "Language", keySource: "language" },
   question: { label: "Question", control: "long" },
   "survey.thanks": { label: "Thanks", control: "long" },
   retention: { label: "Delete after (days)", hint: "0 keeps the data. A legal hold keeps it too." },

@@ -4,14 +4,17 @@ import type { Values } from "../shape";
 /** A list from which a reference is chosen. */
 export type Source =
   | ("queue" | "calendar" | "menu" | "skill" | "mailbox" | "event" | "caseType" | "user" | "step")
-  | ("country" | "language" | "timeZone" | "register" | "medium" | "method");
+  | ("country" | "language" | "timeZone" | "register" | "medium" | "method")
+  | ("owner" | "channel" | "channelKind");
 
 export interface Spec {
   label: Message;
   hint?: Message;
   source?: Source;
   /** "days" may repeat each year, and "dates" may not. */
-  control?: "long" | "code" | "url" | "color" | "week" | "days" | "dates" | "voicemail" | "digits";
+  control?:
+    | ("long" | "code" | "url" | "color" | "week" | "days" | "dates" | "voicemail" | "digits")
+    | ("actions" | "labels" | "yesOrNo");
   /** What no value means. */
   empty?: Message;
   /** The placeholder, or the option that applies without a value. */
