@@ -375,7 +375,7 @@ CREATE TABLE saved_view (
 
 -- A contact whose messages on a channel are resolved as spam.
 CREATE TABLE blocked_sender (
-  id TEXT PRIMARY KEY, -- the contact and the channel, with a space between them
+  id TEXT PRIMARY KEY, -- the contact, the channel and whether the sender was verified
   contact_id TEXT NOT NULL REFERENCES contact (id) ON DELETE CASCADE DEFERRABLE INITIALLY DEFERRED
 );
 CREATE INDEX blocked_sender_contact ON blocked_sender (contact_id);
@@ -400,3 +400,8 @@ CREATE INDEX idle_mark_conversation ON idle_mark (conversation_id);
 
 -- The failures of a rule since it was last saved.
 CREATE TABLE rule_failure (id TEXT PRIMARY KEY, count BIGINT NOT NULL, at BIGINT NOT NULL, error TEXT NOT NULL);
+
+-- A call that the router has given to a confined agent. Its ticket names the agent only when it ends.
+CREATE TABLE call_party (
+  id TEXT PRIMARY KEY -- the call and the agent, with a space between them
+);

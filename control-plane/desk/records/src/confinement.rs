@@ -3,6 +3,7 @@
 //! The conditions have no parameters, so that they fit into any statement.
 
 use anyhow::{Result, ensure};
+use desk_platform::Desk;
 use desk_platform::access::Principal;
 use desk_platform::error::forbidden;
 use desk_platform::http::Context;
@@ -13,7 +14,7 @@ pub enum Record {
     Conversation,
     Call,
     Case,
-    /// It stands for the whole person.
+    /// It includes those that are merged with it directly. `Person::is_admitted` covers the whole person.
     Contact,
 }
 
@@ -44,9 +45,11 @@ impl Record {
         };
         match self {
             Self::Conversation => is_own(row),
+            // The router gives an agent's outbound call any queue.
             Self::Call => format!(
-                "(EXISTS (SELECT 1 FROM ticket AS own_ticket WHERE own_ticket.call_id = {row}.id AND {}) \
-                 OR EXISTS (SELECT 1 FROM transcript AS own_text WHERE own_text.id = {row}.id AND own_text.agent = {user}))",
+                "(EXISTS (SELECT 1 FROM ticket AS own_ticket WHERE own_ticket.call_id = {row}.id AND {} \
+                 AND (own_ticket.kind <> 'outbound' OR own_ticket.agent = {user})) \
+                 OR EXISTS (SELECT 1 FROM call_party WHERE call_party.id = {row}.id || ' ' || {user}))",
                 is_own("own_ticket")
             ),
             // A case has no queue. It goes with its conversations, or else with its contact.
@@ -84,6 +87,19 @@ impl Record {
         ensure!(self.admits(db, principal, id).await?, forbidden("this is not in your queues"));
         Ok(())
     }
+}
+
+/// Lets a confined agent read a call that the router has just given to them.
+pub async fn add_party(desk: &Desk, agent: &str, call: &str) -> Result<()> {
+    let sql = "SELECT id FROM account WHERE id = $1 AND is_confined = 1";
+    if desk.store.exists(sql, args![agent]).await? {
+        let mut db = desk.store.write().await?;
+        let sql = "INSERT INTO call_party (id) VALUES ($1) ON CONFLICT DO NOTHING";
+        db.run(sql, args![format!("{call} {agent}")]).await?;
+        db.mark_changed_as("call", call);
+        db.commit().await?;
+    }
+    Ok(())
 }
 
 pub(crate) async fn find_foreign(cx: &Context, ids: &[String]) -> Result<Vec<String>> {

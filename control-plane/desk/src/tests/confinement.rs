@@ -148,6 +148,11 @@ async fn own_work_stays_readable_and_skills_decide_the_queues(site: Site) {
         [&teams[0]["members"], &teams[1]["members"]],
         [&json!([]), &json!([{ "id": anna.id, "is_confined": true }])]
     );
+    site.sql("UPDATE ticket SET kind = 'outbound'").await;
+    let call = format!("GET /v1/calls/{}", call_id(1));
+    anna.ask(&call).await.refused(403, "queues");
+    desk_records::confinement::add_party(&site.desk, &anna.id, &call_id(1)).await.unwrap();
+    anna.ask(&call).await.ok();
     let path = format!("/v1/conversations/{}", other.conversation);
     site.api.send(&format!("PATCH {path}"), json!({ "agent": anna.id })).await.ok();
     anna.get(&path).await;

@@ -4,7 +4,7 @@ use desk_platform::maintenance::handle_deadlines;
 use desk_platform::{DAY, HOUR, now};
 use serde_json::{Value, json};
 
-use super::identity::{CUSTOMER, add_mailbox, contact_of, receive};
+use super::identity::{CUSTOMER, FAILED, add_mailbox, contact_of, receive};
 use super::inbox::Agent;
 use super::mail::PASSED;
 use super::search::{prepare, write};
@@ -14,6 +14,7 @@ on_both!(
     a_shared_view_counts_its_list_and_a_bulk_change_names_what_it_refused,
     a_macro_replies_labels_and_resolves_once,
     spam_blocks_its_sender_until_it_is_reopened,
+    forged_spam_does_not_block_the_customers_verified_mail,
     a_duplicate_links_to_its_original,
     a_suppliers_answer_stays_apart_and_is_erased_with_the_customer,
     resolving_a_case_ends_the_snooze_that_waits_for_it,
@@ -114,6 +115,16 @@ async fn spam_blocks_its_sender_until_it_is_reopened(site: Site) {
     assert_eq!(anna.list("view=unassigned").await, [third]);
 }
 
+async fn forged_spam_does_not_block_the_customers_verified_mail(site: Site) {
+    let anna = start(&site).await;
+    add_mailbox(&site, "authserv_id = 'mx.example.com'").await;
+    let forged = receive(&site, FAILED, "Watches").await;
+    anna.change(&forged, json!({ "status": "resolved", "is_spam": true })).await;
+    receive(&site, FAILED, "More watches").await;
+    let real = receive(&site, PASSED, "Where is my order?").await;
+    assert_eq!(anna.list("view=all").await, [real]);
+}
+
 async fn a_duplicate_links_to_its_original(site: Site) {
     let anna = start(&site).await;
     let [original, copy] = [write(&site, 1, "Hello").await, write(&site, 2, "Hello").await];
@@ -175,6 +186,8 @@ async fn a_suppliers_answer_stays_apart_and_is_erased_with_the_customer(site: Si
     );
     assert!(site.rows("timing").await.iter().all(|row| row["conversation_id"] == original));
 
+    let private = receive(&site, &format!("In-Reply-To: <{sent}@example.com>"), "Between us").await;
+    assert_ne!(private, id);
     assert_eq!(site.rows("contact").await.len(), 1);
     site.api
         .ask(&format!("POST /v1/contacts/{}/erasure", contact_of(&site, &original).await))

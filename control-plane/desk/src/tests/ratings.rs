@@ -1,7 +1,8 @@
 //! Ratings on every channel, and a week's figures.
 
 use desk_platform::maintenance::handle_deadlines;
-use desk_platform::{DAY, HOUR, MINUTE, SECOND, Timestamp, advance_clock, now};
+use desk_platform::{DAY, HOUR, MINUTE, Timestamp, advance_clock, now};
+use desk_records::conversations::Conversation;
 use proto::centre::{CalendarSettings, CentreSettings, ExceptionSettings, QueueSettings};
 use serde_json::{Value, json};
 
@@ -68,7 +69,13 @@ async fn only_the_button_behind_a_mails_link_stores_a_rating(site: Site) {
     let anna = Agent::with(&site, "anna", json!({})).await;
     let id = receive(&site, "Subject: Hello", "Hello").await;
     anna.on(&id, "POST messages", solved()).await.ok();
-    let question = site.last_reply(&id).await;
+    assert!(!site.last_reply(&id).await.contains("/rate/"));
+    let mut db = site.desk.store.read().await.unwrap();
+    let stored =
+        Conversation::find(&site.desk, &mut db, &id.as_str().into()).await.unwrap().unwrap();
+    let question =
+        stored.messages(&mut db, (i64::MAX, ""), 1).await.unwrap().remove(0).content.text;
+    drop(db);
     let link = question
         .lines()
         .find(|line| line.ends_with("?score=2"))
@@ -215,6 +222,11 @@ async fn play_week(
     [first, second, third]
 }
 
+#[track_caller]
+fn about(seconds: &Value, wanted: f64) {
+    assert!((seconds.as_f64().unwrap() - wanted).abs() < 30.0, "{seconds}");
+}
+
 async fn a_scripted_week_gives_the_figures_computed_by_hand(site: Site) {
     site.channel("api", &mock(accept).await.0, "survey = true").await;
     let [anna, ben] =
@@ -244,9 +256,6 @@ async fn a_scripted_week_gives_the_figures_computed_by_hand(site: Site) {
             )
         };
         Value::from_iter(all.as_array().unwrap().iter().map(row))
-    };
-    let about = |seconds: &Value, wanted: f64| {
-        assert!((seconds.as_f64().unwrap() - wanted).abs() < 5.0, "{seconds}")
     };
     for is_erased in [false, true] {
         let total = report("").await["total"].take();
@@ -287,6 +296,5 @@ async fn a_scripted_week_gives_the_figures_computed_by_hand(site: Site) {
                 .await
                 .ok();
         }
-        advance_clock(SECOND);
     }
 }

@@ -17,6 +17,7 @@ on_both!(
     opposing_rules_end_and_an_idle_conversation_is_resolved,
     a_failing_or_looping_rule_changes_nothing_and_is_shown,
     a_rule_writes_to_no_forger_and_no_program,
+    a_rules_refused_message_reopens_nothing_and_an_agents_mail_keeps_its_owner,
     a_wrong_rule_is_refused_at_its_key,
 );
 
@@ -154,6 +155,27 @@ async fn a_rule_writes_to_no_forger_and_no_program(site: Site) {
     }
 }
 
+async fn a_rules_refused_message_reopens_nothing_and_an_agents_mail_keeps_its_owner(site: Site) {
+    prepare(&site).await;
+    add_mailbox(&site, "").await;
+    let anna = Agent::with(&site, "anna", json!({})).await;
+    rule(&site, "bye", "conversation.closed", "steps.start.say = 'Goodbye'").await;
+    rule(&site, "move", "conversation.created", "steps.start.change.queue = 'sales'").await;
+    let id = write(&site, 1, "Hello").await;
+    site.api.ask("DELETE /v1/documents/channel/api").await.ok();
+    anna.change(&id, json!({ "status": "resolved" })).await;
+    site.run_jobs(now() + SECOND).await;
+    assert_eq!(site.messages(&id, "outbound").await[0]["status"], "failed");
+    assert_eq!(site.conversation(&id).await["status"], "resolved");
+
+    let contact = site.contact(json!({ "emails": [super::identity::CUSTOMER] })).await;
+    let begun = json!({ "contact_id": contact, "channel": "mail", "subject": "Your invoice" });
+    let id = anna.send("POST /v1/conversations", begun).await.id();
+    let sent = anna.on(&id, "POST messages", json!({ "text": "Here it is" })).await.id();
+    assert_eq!(receive(&site, &format!("In-Reply-To: <{sent}@example.com>"), "Thanks").await, id);
+    assert_eq!(pick(&site.conversation(&id).await, "queue agent"), json!(["support", anna.id]));
+}
+
 async fn a_wrong_rule_is_refused_at_its_key(site: Site) {
     let low = "steps.start.change.priority = 'low'";
     for (on, keys, key) in [
@@ -164,6 +186,7 @@ async fn a_wrong_rule_is_refused_at_its_key(site: Site) {
         ("message.received", "steps.start.change = {}".into(), "changes nothing"),
         ("message.received", "steps.start.change.agent = 'nobody'".into(), "change.agent"),
         ("message.received", "steps.start.approve = 'May I?'".into(), "needs a case"),
+        ("message.received", "steps.start.ask = 'Why?'".into(), "asks a question"),
         ("conversation.idle", low.into(), "idle_minutes"),
         ("case.created", format!("words = ['a']\n{low}"), "event of a conversation"),
     ] {

@@ -125,7 +125,7 @@ async fn measure(deployment: &Arc<Deployment>, chats: &mut [Chat]) -> Result<Fig
 }
 
 /// Returns how many messages a second desk stores for 16 senders, without pages.
-async fn measure_intake(deployment: &Deployment) -> Result<f64> {
+pub(super) async fn measure_intake(deployment: &Deployment) -> Result<f64> {
     let count = PAGES * SECONDS / 3;
     let began = Instant::now();
     let writes = stream::iter(0..count)

@@ -5,11 +5,13 @@ mod knowledge;
 mod load;
 mod outbound;
 mod pages;
+mod rules;
 mod search;
 mod seed;
 mod size;
 mod speech;
 mod views;
+mod year;
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
@@ -27,9 +29,9 @@ use super::Target::{AtMost, Informational};
 use super::{Table, percentile};
 use crate::desk::{Api, CUSTOMER, Callers, HOTLINE, init, init_alone, start_mesh, start_tryton};
 
-const GROUPS: [&str; 17] = [
+const GROUPS: [&str; 19] = [
     "lookup", "pop", "erase", "timeline", "load", "bot", "articles", "speech", "cards", "ordinary",
-    "pacing", "machines", "forecast", "staffing", "size", "search", "views",
+    "pacing", "machines", "forecast", "staffing", "size", "search", "views", "rules", "year",
 ];
 const ADDRESS: &str = "127.0.0.1:18445";
 const CONTACTS: u64 = 1_000_000;
@@ -79,6 +81,8 @@ pub(super) async fn run(arguments: &[String]) -> Result<Table> {
             "timeline" => Box::pin(inbox::timeline(&mut table)).await,
             "load" => Box::pin(load::run(&mut table)).await,
             "views" => Box::pin(views::run(&mut table)).await,
+            "rules" => Box::pin(rules::run(&mut table)).await,
+            "year" => Box::pin(year::run(&mut table)).await,
             "bot" => knowledge::bot(&mut table).await,
             "articles" => knowledge::search(&mut table).await,
             "speech" => Box::pin(speech::delays(&mut table)).await,

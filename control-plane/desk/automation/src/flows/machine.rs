@@ -50,6 +50,9 @@ pub(crate) struct Memory {
     /// A rule that must not write to the sender.
     #[serde(default)]
     pub(super) is_silent: bool,
+    /// A rule whose cause may be forged or repeated. It gets no data of the customer, and ends before it acts outside.
+    #[serde(default)]
+    pub(super) is_restricted: bool,
 }
 
 /// How the bot starts a flow.
@@ -177,9 +180,9 @@ impl Machine {
     pub(super) fn variables(&self, env: &Environment<'_>) -> Value {
         let given = [
             ("case", env.case.clone()),
-            ("contact", env.contact.clone()),
+            ("contact", if self.memory.is_restricted { Value::Null } else { env.contact.clone() }),
             ("language", env.language.clone().into()),
-            ("sender", env.sender.clone()),
+            ("sender", if self.memory.is_restricted { Value::Null } else { env.sender.clone() }),
         ];
         let mut variables = self.memory.variables.clone();
         variables.extend(given.map(|(name, value)| (name.to_owned(), value)));
@@ -199,6 +202,11 @@ impl Machine {
     pub(crate) fn begin(&mut self, env: &Environment<'_>) -> Result<Effect> {
         let done = Outcome::Done(Value::Null);
         Ok(match self.step()?.clone() {
+            Step { call: Some(_), .. } | Step { case: Some(_), .. }
+                if self.memory.is_restricted =>
+            {
+                Effect::None(Outcome::End)
+            }
             Step { say: Some(text), .. } => {
                 Effect::Say(Reply::new(self.render(env, env.text(&text))?), done)
             }

@@ -259,7 +259,8 @@ async fn announce_case(desk: &Desk, job: &str, case: &CaseId, triggers: &[Trigge
 async fn interrupt_runs(_: &Desk, db: &mut Db, _: &BackupRestored) -> Result<()> {
     let sql = "UPDATE flow_run SET state = 'waiting', due_at = $2 WHERE state = 'calling' OR due_at <= $1";
     db.run(sql, args![now(), INTERRUPTED]).await?;
-    db.run("DELETE FROM job WHERE kind = $1", args![AnnounceCase::KIND]).await.map(drop)
+    let kinds = args![AnnounceCase::KIND, rules::StartRules::KIND];
+    db.run("DELETE FROM job WHERE kind IN ($1, $2)", kinds).await.map(drop)
 }
 
 /// Continues the runs whose time is up.

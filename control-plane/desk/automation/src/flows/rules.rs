@@ -8,9 +8,11 @@ use anyhow::Result;
 use async_trait::async_trait;
 use desk_platform::documents::Document;
 use desk_platform::jobs::{self, Job};
+use desk_platform::maintenance::restored_at;
 use desk_platform::store::{self, Db, args};
 use desk_platform::words::{has_phrase, words};
 use desk_platform::{App, Desk, MINUTE, Timestamp, template};
+use desk_records::conversations::channel::EMAIL;
 use desk_records::conversations::events::{ConversationClosed, MessageFiled, ResponseOverdue};
 use desk_records::conversations::{CloseReason, Conversation, RULE, Row, State, labels};
 use desk_records::ids::ConversationId;
@@ -64,6 +66,7 @@ struct Event<'a> {
     subject: &'a str,
     text: &'a str,
     may_reply: bool,
+    is_restricted: bool,
 }
 
 fn is_sender(wanted: &str, sender: &str) -> bool {
@@ -125,6 +128,7 @@ async fn start(desk: &Desk, db: &mut Db, rule: &Rule, row: &Row, event: &Event<'
         Start { text: rule.text.clone(), message: event.text.to_owned(), ..Start::default() };
     let mut memory = Memory::new(start);
     memory.is_silent = !event.may_reply;
+    memory.is_restricted = event.is_restricted;
     let runner = Runner::create(desk, db, run, memory).await?;
     let variables = runner.machine.variables(&runner.subject.environment());
     if template::holds(rule.flow.when.as_deref(), &variables)? {
@@ -143,19 +147,33 @@ async fn handle_message(desk: &Desk, db: &mut Db, filed: &MessageFiled) -> Resul
         Some(Trigger::ConversationCreated) => *is_first,
         trigger => trigger == Some(Trigger::MessageReceived),
     };
-    let event = Event { sender, subject, text, may_reply: *may_reply };
+    let event = Event { sender, subject, text, may_reply: *may_reply, is_restricted: !may_reply };
     start_all(desk, db, rules.iter().filter(applies).collect(), row.clone(), event).await
 }
 
+/// `due_at` is when the event should have happened.
 async fn start_for(
     desk: &Desk,
     db: &mut Db,
     rules: Vec<&Rule>,
     conversation: &Conversation,
+    due_at: Option<Timestamp>,
 ) -> Result<()> {
     let details = &conversation.details;
     let sender = Vec::from_iter(details.sender.phone.iter().chain(&details.sender.email).cloned());
-    let event = Event { sender: &sender, subject: &details.subject, text: "", may_reply: true };
+    // Before a restore, the rule may have run already.
+    let is_repeated = due_at.unwrap_or(Timestamp::MAX) < restored_at(db).await?;
+    let is_genuine = conversation.kind != EMAIL
+        || conversation.answered_at.is_some()
+        || details.sender.is_verified;
+    let may_reply = is_genuine && !is_repeated;
+    let event = Event {
+        sender: &sender,
+        subject: &details.subject,
+        text: "",
+        may_reply,
+        is_restricted: is_repeated,
+    };
     start_all(desk, db, rules, Row::clone(conversation), event).await
 }
 
@@ -179,7 +197,7 @@ async fn handle_overdue(desk: &Desk, db: &mut Db, overdue: &ResponseOverdue) -> 
 }
 
 #[derive(Serialize, Deserialize)]
-struct StartRules {
+pub(super) struct StartRules {
     conversation: ConversationId,
     trigger: Trigger,
 }
@@ -204,7 +222,7 @@ impl Job for StartRules {
         {
             let rules = load(desk, &mut db).await?;
             let own = rules.iter().filter(|rule| rule.flow.on == Some(self.trigger)).collect();
-            Box::pin(start_for(desk, &mut db, own, &conversation)).await?;
+            Box::pin(start_for(desk, &mut db, own, &conversation, conversation.due_at)).await?;
         }
         db.commit().await
     }
@@ -236,7 +254,8 @@ async fn handle_idle(desk: &Desk, now: Timestamp) -> Result<()> {
                     ON CONFLICT (id) DO UPDATE SET at = $3";
                 db.run(sql, args![format!("{id} {}", rule.name), &id, desk_platform::now()])
                     .await?;
-                Box::pin(start_for(desk, &mut db, vec![rule], &conversation)).await?;
+                let due_at = Some(conversation.updated_at + minutes * MINUTE);
+                Box::pin(start_for(desk, &mut db, vec![rule], &conversation, due_at)).await?;
             }
             db.commit().await?;
         }

@@ -251,8 +251,8 @@ impl<'a> Runner<'a> {
             return Ok(false);
         }
         // The bot's disclosure and its count of turns are not a rule's.
-        if self.machine.flow.is_rule() && conversation.state != State::Bot {
-            let content = Content { choices: reply.choices, ..Content::text(reply.text) };
+        if self.machine.flow.is_rule() {
+            let content = Content { is_optional: true, ..Content::text(reply.text) };
             return send_automatic(self.desk, db, conversation, content).await;
         }
         self.dialogue.send(self.desk, db, conversation, reply).await
@@ -344,7 +344,7 @@ impl<'a> Runner<'a> {
 
     async fn save(mut self, db: &mut Db, is_waiting: bool) -> Result<()> {
         if let Some(conversation) = &mut self.subject.conversation {
-            if !self.machine.flow.is_rule() || conversation.state == State::Bot {
+            if !self.machine.flow.is_rule() {
                 self.dialogue.store(conversation)?;
             }
             conversation.save(db).await?;

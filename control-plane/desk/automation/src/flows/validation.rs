@@ -310,6 +310,13 @@ pub(super) async fn check_rule(db: &mut Db, flow: &Flow, text: &str) -> Result<(
     labels::check(db, "filter.label", &Vec::from_iter(flow.filter.labels().map(str::to_owned)))
         .await?;
     for (name, step) in &flow.steps {
+        ensure!(
+            !flow.is_rule() || step.question().is_none(),
+            invalid(
+                &format!("steps.{name}"),
+                "asks a question, which a rule cannot: use a flow with keywords"
+            )
+        );
         if let Some(actions) = &step.change {
             let place = format!("steps.{name}.change");
             ensure!(*actions != Default::default(), invalid(&place, "changes nothing"));

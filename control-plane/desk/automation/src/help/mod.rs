@@ -107,7 +107,7 @@ async fn choose_language(desk: &Desk, request: Request) -> Result<Response> {
 
 struct Links<'a> {
     language: &'a str,
-    query: &'a str,
+    query: &'static str,
 }
 
 impl Links<'_> {
@@ -212,7 +212,12 @@ async fn show(desk: &Desk, request: Request) -> Result<Response> {
         (Some(_), None, _) => {
             page.title = &search;
             page.head = "<meta name=\"robots\" content=\"noindex\">".to_owned();
-            page.body = links.results(&index, &search);
+            let found = (index.clone(), language.to_owned(), links.query, search.clone());
+            page.body = tokio::task::spawn_blocking(move || {
+                let (index, language, query, search) = found;
+                Links { language: &language, query }.results(&index, &search)
+            })
+            .await?;
         }
         (Some(_), Some(name), Some((topic, article))) => {
             page.title = &article.title;

@@ -62,6 +62,7 @@ async fn list_own(cx: &Context) -> Result<Vec<Campaign>> {
     let skills = &cx.principal.user()?.rights.skills;
     let mut all = list_running(&mut cx.store.read().await?, Mode::Preview).await?;
     all.retain(|campaign| campaign.skill.is_empty() || skills.contains_key(&campaign.skill));
+    all.retain(|campaign| cx.principal.sees_queue(&campaign.queue));
     Ok(all)
 }
 

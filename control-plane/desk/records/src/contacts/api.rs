@@ -196,12 +196,11 @@ pub(super) async fn views(
     let mut roots = BTreeSet::new();
     let mut views = Vec::new();
     for id in ids {
-        if !Record::Contact.admits(db, &cx.principal, id).await? {
-            continue;
-        }
         let person = Person::find(db, id).await?;
         let person = person.filter(|person| person.root.is_readable(&cx.principal));
-        if let Some(person) = person.filter(|person| roots.insert(person.root.id.clone())) {
+        if let Some(person) = person.filter(|person| roots.insert(person.root.id.clone()))
+            && person.is_admitted(db, &cx.principal).await?
+        {
             views.push(ContactView::new(cx, &person)?);
         }
     }
@@ -241,7 +240,7 @@ async fn names(cx: Context, Ids { ids }: Ids, _: Empty) -> Result<List<ContactNa
     let mut names = Vec::new();
     for id in ids.split(',').take(PAGE as usize) {
         let Some(person) = Person::find(&mut db, &id.into()).await? else { continue };
-        let is_foreign = !Record::Contact.admits(&mut db, &cx.principal, id).await?;
+        let is_foreign = !person.is_admitted(&mut db, &cx.principal).await?;
         let name = match cx.principal.is_outsourced() || person.root.is_minor || is_foreign {
             true => cx.keys.pseudonym(&person.root.id),
             false => person.profile(&cx.keys)?.name,

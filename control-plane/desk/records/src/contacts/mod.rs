@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use desk_platform::access::Principal;
-use desk_platform::error::{conflict, not_found};
+use desk_platform::error::{conflict, forbidden, not_found};
 use desk_platform::events::publish;
 use desk_platform::health::Level;
 use desk_platform::keys::{Key, Keys};
@@ -386,8 +386,21 @@ impl Person {
     /// Finds a person whom the caller may see.
     pub async fn open(db: &mut Db, principal: &Principal, id: &ContactId) -> Result<Self> {
         let person = Self::find(db, id).await?.ok_or_else(|| not_found("contact"))?;
-        Record::Contact.check(db, principal, id).await?;
+        ensure!(
+            person.is_admitted(db, principal).await?,
+            forbidden("this contact is not in your queues")
+        );
         person.root.check_readable(principal).map(|()| person)
+    }
+
+    /// Returns false only for a confined agent.
+    pub(crate) async fn is_admitted(&self, db: &mut Db, principal: &Principal) -> Result<bool> {
+        for member in self.members() {
+            if Record::Contact.admits(db, principal, &member.id).await? {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     pub fn members(&self) -> impl Iterator<Item = &Contact> {

@@ -12,7 +12,8 @@ use super::message::{Content, Event, Kind, Message, Status};
 use super::{Conversation, State, opt_out, outbound};
 use crate::contacts::phone_hash;
 
-/// Adds the message, and gives it to the bot or the queue unless an agent has the conversation.
+/// Adds the message, and gives it to the bot or the queue unless an agent has the conversation. Returns false if its
+/// sender is blocked.
 pub(super) async fn dispatch(
     desk: &Desk,
     db: &mut Db,
@@ -20,7 +21,7 @@ pub(super) async fn dispatch(
     conversation: &mut Conversation,
     message: &mut Message,
     is_bulk: bool,
-) -> Result<()> {
+) -> Result<bool> {
     // The provider may have recognized a word of its own.
     let mut opt_out = message.content.event.take();
     if opt_out.is_none() && channel.adapter.limits().is_sms {
@@ -29,6 +30,15 @@ pub(super) async fn dispatch(
     // From anybody else, a word such as "Yes" is an answer.
     if opt_out == Some(Event::OptedIn) && !conversation.has_opted_out(desk, db).await? {
         opt_out = None;
+    }
+    if conversation.is_blocked(db, &message.content).await? {
+        conversation.add_blocked(db, message).await?;
+        if let Some(event) = opt_out {
+            conversation
+                .set_suppression(desk, db, event, message.content.sent_at.unwrap_or_else(now))
+                .await?;
+        }
+        return Ok(false);
     }
     let needs_answer = opt_out.is_none() && !message.content.is_automatic;
     let may_auto_reply = needs_answer && !is_bulk;
@@ -78,7 +88,7 @@ pub(super) async fn dispatch(
     if needs_answer && matches!(conversation.state, State::Waiting | State::Active) {
         conversation.start_response(db, now()).await?;
     }
-    Ok(())
+    Ok(true)
 }
 
 /// Adds a reaction or a provider's notice. It is no request, so it opens only what waits for the customer.

@@ -180,11 +180,8 @@ async fn add(
     };
     let is_bulk = incoming.is_bulk || is_repeated;
     conversation.read_incoming(incoming, &message);
-    let is_blocked = conversation.is_blocked(db).await?;
-    match is_blocked {
-        true => conversation.add_blocked(db, &mut message).await?,
-        false => Box::pin(dispatch(desk, db, channel, conversation, &mut message, is_bulk)).await?,
-    }
+    let is_blocked =
+        !Box::pin(dispatch(desk, db, channel, conversation, &mut message, is_bulk)).await?;
     attachments::fetch_later(desk, db, &message, 0).await?;
     let received = MessageReceived {
         message_id: message.id.clone(),
@@ -195,16 +192,9 @@ async fn add(
     if is_blocked {
         return Ok(("blocked", None));
     }
-    let Sender { phone, email, .. } = &conversation.details.sender;
     let result = if message.content.problem.is_some() { "unreadable" } else { "received" };
-    let filed = MessageFiled {
-        row: conversation.row.clone(),
-        is_first: conversation.is_new(),
-        sender: phone.iter().chain(email).cloned().collect(),
-        subject: conversation.details.subject.clone(),
-        may_reply: !is_bulk && !message.content.is_automatic,
-        text: message.content.text,
-    };
+    let may_reply = !is_bulk && !message.content.is_automatic;
+    let filed = conversation.describe_filing(message.content.text, may_reply);
     Ok((result, Some(filed)))
 }
 
@@ -342,6 +332,19 @@ async fn identify(desk: &Desk, db: &mut Db, sender: &Sender, identity: &str) -> 
 }
 
 impl Conversation {
+    pub(super) fn describe_filing(&self, text: String, may_reply: bool) -> MessageFiled {
+        let Sender { phone, email, .. } = &self.details.sender;
+        MessageFiled {
+            row: self.row.clone(),
+            // An answer to an agent's message, or to a chat, has its owner already.
+            is_first: self.is_new() && self.answered_at.is_none() && self.linked_id.is_none(),
+            sender: phone.iter().chain(email).cloned().collect(),
+            subject: self.details.subject.clone(),
+            text,
+            may_reply,
+        }
+    }
+
     /// Gives it its position by the provider's clock.
     fn new_message(&self, mut content: Content, rank: i64) -> Message {
         let is_plausible = |at: &Timestamp| Timestamp::EPOCH < *at && *at < now() + CLOCK_TOLERANCE;

@@ -27,7 +27,7 @@ pub(super) fn register(app: &mut App) {
 }
 
 fn routes(api: &mut Api) {
-    api.route("GET /v1/labels", Scope::Contacts, "List the labels by name", list);
+    api.route("GET /v1/labels", Scope::Any, "List the labels by name", list);
     api.route("POST /v1/labels", Scope::Supervise, "Create a label", create);
     api.route("PUT /v1/labels/{id}", Scope::Supervise, "Rename a label", rename);
     let summary = "Delete a label, and remove it from all conversations";

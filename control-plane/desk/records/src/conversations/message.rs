@@ -144,12 +144,20 @@ pub struct Content {
     pub is_keyed: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub source: Option<Source>,
-    /// It asks or thanks for a rating, so its failure needs nobody's attention.
+    /// It is a survey's or a rule's, so its failure needs nobody's attention.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_optional: bool,
+    /// It asks or thanks for a rating.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_survey: bool,
 }
 
 impl Content {
+    /// Returns whether it has the secret link by which the customer rates, which staff must not use.
+    pub fn has_rating_link(&self) -> bool {
+        self.is_survey && self.text.contains("/rate/")
+    }
+
     pub fn text(text: impl Into<String>) -> Self {
         Self { text: text.into(), ..Self::default() }
     }

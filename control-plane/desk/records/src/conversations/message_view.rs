@@ -68,6 +68,14 @@ pub(crate) struct MessageView {
 impl From<Message> for MessageView {
     fn from(message: Message) -> Self {
         let Message { id, kind, author, status, content, created_at, .. } = message;
+        let text = match content.has_rating_link() {
+            true => content
+                .text
+                .split_inclusive(char::is_whitespace)
+                .filter(|it| !it.contains("/rate/"))
+                .collect(),
+            false => content.text,
+        };
         let attachments = content.attachments.into_iter().map(|file| FileView {
             is_stored: file.is_stored(),
             name: file.name,
@@ -81,7 +89,7 @@ impl From<Message> for MessageView {
             author,
             status: (kind == Kind::Outbound).then_some(status),
             at: content.sent_at.unwrap_or(created_at),
-            text: content.text,
+            text,
             event: content.event,
             activity: content.activity,
             mentions: content.mentions,

@@ -68,7 +68,7 @@ impl Conversation {
         db: &mut Db,
         message: &Message,
     ) -> Result<()> {
-        if message.content.is_survey {
+        if message.content.is_optional || self.close_reason == Some(super::CloseReason::Spam) {
             return Ok(());
         }
         let is_latest = find_latest(db, &self.thread, &[]).await?.as_ref() == Some(&self.id);
@@ -89,6 +89,7 @@ fn split(channel: &Channel, mut content: Content) -> Vec<Content> {
     };
     let empty = Content {
         is_automatic: content.is_automatic,
+        is_optional: content.is_optional,
         is_survey: content.is_survey,
         ..Content::default()
     };
@@ -130,6 +131,7 @@ impl Conversation {
         content: Content,
     ) -> Result<String> {
         let mut first = None;
+        let is_optional = content.is_optional;
         for part in split(channel, content) {
             let mut message = Message::new(Kind::Outbound, author, part);
             if channel.kind == channel::CHAT {
@@ -144,7 +146,7 @@ impl Conversation {
             }
             first.get_or_insert(message.id);
         }
-        self.details.is_unanswered &= author == BOT && self.state != State::Bot;
+        self.details.is_unanswered &= is_optional || (author == BOT && self.state != State::Bot);
         Ok(first.unwrap_or_default())
     }
 }

@@ -143,8 +143,25 @@ pub(super) async fn run(desk: Arc<Desk>) {
     }
 }
 
+/// `known` has each agent's calls as of the last message. The watch must not wait for the database.
+fn add_parties(desk: &Arc<Desk>, known: &mut BTreeMap<String, Vec<String>>, state: &AgentState) {
+    let items = state.items.iter().filter_map(|item| item.known());
+    let calls = Vec::from_iter(
+        items.filter_map(|it| Some(it.call.as_ref()?.strip_prefix("CA")?.to_owned())),
+    );
+    let before = known.insert(state.agent.clone(), calls.clone()).unwrap_or_default();
+    for call in calls.into_iter().filter(|call| !before.contains(call)) {
+        let (desk, agent) = (desk.clone(), state.agent.clone());
+        tokio::spawn(async move {
+            if let Err(error) = crate::confinement::add_party(&desk, &agent, &call).await {
+                tracing::warn!("cannot store an agent's call: {error:#}");
+            }
+        });
+    }
+}
+
 /// Also keeps the copy of the calendars current.
-async fn watch(desk: &Desk, subject: &str) -> Result<()> {
+async fn watch(desk: &Arc<Desk>, subject: &str) -> Result<()> {
     let mut socket = Socket::open_any(desk, subject).await?;
     socket
         .send(&Command::Watch { queues: Selection::All(true), agents: Selection::All(true) })
@@ -154,6 +171,7 @@ async fn watch(desk: &Desk, subject: &str) -> Result<()> {
     let mut described_at = Timestamp::EPOCH;
     let mut token_at = now();
     let mut stored = None;
+    let mut parties = BTreeMap::new();
     loop {
         if described_at + DESCRIBE_INTERVAL <= now() {
             described_at = now();
@@ -165,7 +183,10 @@ async fn watch(desk: &Desk, subject: &str) -> Result<()> {
         }
         match socket.receive().await? {
             Some(Message::Agents { agents, .. }) => {
-                agents.into_iter().for_each(|agent| presence.update(agent))
+                for agent in agents {
+                    add_parties(desk, &mut parties, &agent);
+                    presence.update(agent);
+                }
             }
             Some(Message::Queues { queues }) => {
                 for QueueStatus { name, open, waiting, oldest_s, .. } in queues {

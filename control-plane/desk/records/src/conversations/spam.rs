@@ -5,12 +5,15 @@ use desk_platform::store::{Db, args};
 use desk_platform::{Desk, now};
 
 use super::activity::Activity;
-use super::message::Message;
+use super::channel::EMAIL;
+use super::mail::headers::Authentication;
+use super::message::{Content, Message};
 use super::{CloseReason, Conversation, ROUTER, State};
 
 impl Conversation {
-    fn blocking_id(&self) -> String {
-        format!("{} {}", self.contact_id, self.channel)
+    /// Anybody can forge a customer's address, so such spam must not block the customer's verified mail.
+    fn blocking_id(&self, is_verified: bool) -> String {
+        format!("{} {} {is_verified}", self.contact_id, self.channel)
     }
 
     /// The sender of a forward is not its contact, so that blocks nobody.
@@ -22,15 +25,25 @@ impl Conversation {
             }
             false => "DELETE FROM blocked_sender WHERE id = $1 AND contact_id = $2",
         };
-        db.run(sql, args![self.blocking_id(), &self.contact_id]).await.map(drop)
+        for is_verified in [false, true] {
+            if !is_blocked || !is_verified || self.kind != EMAIL || self.details.sender.is_verified
+            {
+                db.run(sql, args![self.blocking_id(is_verified), &self.contact_id]).await?;
+            }
+        }
+        Ok(())
     }
 
     /// A conversation that somebody works on is never blocked.
-    pub(super) async fn is_blocked(&self, db: &mut Db) -> Result<bool> {
+    pub(super) async fn is_blocked(&self, db: &mut Db, content: &Content) -> Result<bool> {
+        let is_verified = content
+            .mail
+            .as_ref()
+            .is_some_and(|it| it.authentication == Some(Authentication::Verified));
         let sql = "SELECT id FROM blocked_sender WHERE id = $1";
         Ok(self.state == State::Closed
             && !self.is_forward
-            && db.exists(sql, args![self.blocking_id()]).await?)
+            && db.exists(sql, args![self.blocking_id(is_verified)]).await?)
     }
 
     pub(super) async fn close_as_spam(

@@ -81,6 +81,9 @@ impl Conversation {
             self.row.status = Status::Open;
             self.row.snoozed_until = None;
         }
+        if self.state != State::Closed {
+            self.row.close_reason = None;
+        }
         if self.details.question.is_empty() {
             let sql = "SELECT * FROM message WHERE conversation_id = $1 AND kind = 'inbound' \
                 ORDER BY position, id LIMIT 1";

@@ -54,7 +54,8 @@ pub async fn add(desk: &Desk, db: &mut Db, contact: Contact, voicemail: Voicemai
     };
     publish(desk, db, received).await?;
     conversation.save(db).await?;
-    conversation.contact.touch(db).await
+    conversation.contact.touch(db).await?;
+    publish(desk, db, conversation.describe_filing(String::new(), true)).await
 }
 
 async fn find_or_create(

@@ -16,7 +16,16 @@ pub(super) struct Timeline;
 #[async_trait]
 impl PersonalData for Timeline {
     fn tables(&self) -> &'static [&'static str] {
-        &["call", "ticket", "failed_offer", "wrap_up", "early_disposition", "survey", "entry"]
+        &[
+            "call",
+            "ticket",
+            "failed_offer",
+            "wrap_up",
+            "early_disposition",
+            "call_party",
+            "survey",
+            "entry",
+        ]
     }
 
     async fn export(&self, cx: &Context, person: &Person, archive: &mut Archive) -> Result<()> {

@@ -3,6 +3,7 @@
 use anyhow::{Result, ensure};
 use desk_platform::error::{check_line, check_text, forbidden, invalid};
 use desk_platform::http::{Context, Done, Id};
+use desk_platform::maintenance::check_no_older_instance;
 use desk_platform::redaction::text::mask_cards;
 use desk_platform::store::Db;
 use desk_platform::words::excerpt;
@@ -52,7 +53,9 @@ async fn compose(cx: &Context, id: &ConversationId, input: &Forward) -> Result<C
     let Some(quoted) = &input.message_id else { return Ok(content) };
     let (conversation, message) = messages::find(cx, quoted).await?;
     ensure!(
-        conversation.id == *id && matches!(message.kind, Kind::Inbound | Kind::Outbound),
+        conversation.id == *id
+            && matches!(message.kind, Kind::Inbound | Kind::Outbound)
+            && !message.content.has_rating_link(),
         invalid("message_id", "must be a message of this conversation, and not a note")
     );
     content.text += &format!("\n\n{}\n", rfc3339(message.created_at));
@@ -75,6 +78,7 @@ pub(super) async fn forward(
     ensure!(!cx.principal.is_outsourced(), forbidden("an outsourced agent can only answer"));
     let mut content = compose(&cx, &id, &input).await?;
     let mut db = cx.store.write().await?;
+    check_no_older_instance(&cx, &mut db, "a forward").await?;
     let mut original = lock_readable(&cx, &mut db, &id).await?;
     ensure!(
         !original.contact.is_minor,

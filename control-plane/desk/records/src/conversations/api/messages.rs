@@ -358,6 +358,10 @@ async fn add_translation(cx: Context, Id { id }: Id, input: Language) -> Result<
     let from = input.from.map(|from| read_language("from", &from)).transpose()?;
     let (conversation, message) = find(&cx, &id).await?;
     let from = from.as_deref().or(conversation.language.as_deref());
+    ensure!(
+        !message.content.has_rating_link(),
+        invalid("id", "is a survey, which cannot be translated")
+    );
     let text = translate(&cx, &message.content.text, from, &language).await?;
     let mut db = cx.store.write().await?;
     if let Some((conversation, mut message)) = Message::lock(&cx, &mut db, &id).await? {

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::headers::{Authentication, Headers, References};
 use super::participants::{self, Role, Roles};
-use crate::contacts::{Contact, Profile, emails};
+use crate::contacts::{Contact, Person, Profile, emails};
 use crate::conversations::channel::{self, Channel, Incoming, provider_hash};
 use crate::conversations::inbound::remember_address;
 use crate::conversations::{Conversation, find_latest, thread_hash};
@@ -57,7 +57,14 @@ pub(in crate::conversations) async fn place(
     let holder = emails::find_holder(keys, db, &address).await?.unwrap_or_default();
     let is_minor = Contact::find(db, &holder).await?.is_some_and(|holder| holder.is_minor);
     let referenced = find_referenced(desk, db, channel, references).await?;
-    let thread = Thread { desk, channel, address: &address, root: &incoming.thread, is_minor };
+    let thread = Thread {
+        desk,
+        channel,
+        address: &address,
+        holder: &holder,
+        root: &incoming.thread,
+        is_minor,
+    };
     let visible = Vec::from_iter(incoming.content.mail.iter().flat_map(|it| it.visible()).cloned());
     let mut is_new_contact = false;
     let existing = match thread.lock_existing(db, &referenced, &visible).await? {
@@ -171,6 +178,7 @@ struct Thread<'a> {
     desk: &'a Desk,
     channel: &'a Channel,
     address: &'a str,
+    holder: &'a ContactId,
     root: &'a str,
     is_minor: bool,
 }
@@ -225,8 +233,13 @@ impl Thread<'_> {
             let customer = &found.details.sender.address;
             // What a participant has not sent to the customer must not reach them in a quotation or an export.
             // Whoever answers a forward has the customer's data, which must not outlast their erasure elsewhere.
+            // The customer's own mail stays out, because a reply would quote it to the third party.
+            let person = match found.is_forward {
+                true => Person::find(db, &found.contact_id).await?,
+                false => None,
+            };
             if customer == address
-                || found.is_forward
+                || person.is_some_and(|person| person.member(self.holder).is_none())
                 || (visible.contains(customer)
                     && Roles::of(db, found).await?.has(&desk.keys, address, Role::Writer))
             {

@@ -81,7 +81,7 @@ impl Conversation {
         channel: &Channel,
         content: Content,
     ) -> Result<bool> {
-        let content = Content { is_automatic: true, is_survey: true, ..content };
+        let content = Content { is_automatic: true, is_optional: true, is_survey: true, ..content };
         match self.check_sendable(desk, db, channel, &content).await {
             Err(error) if error.is::<Refusal>() => Ok(false),
             Err(error) => Err(error),

@@ -59,7 +59,11 @@ pub(super) const ALL: [Source; 6] = [
 ];
 
 fn read_message(row: &Row, key: &Key) -> Result<Vec<Text>> {
-    let Content { text, original, attachments, .. } = row.open(key)?;
+    let content: Content = row.open(key)?;
+    if content.has_rating_link() {
+        return Ok(Vec::new());
+    }
+    let Content { text, original, attachments, .. } = content;
     let part = if row.detail.is_some() { Part::Note } else { Part::Message };
     let texts = [text].into_iter().chain(original.map(|original| original.text));
     let files = attachments.into_iter().map(|file| (Part::File, file.name));
