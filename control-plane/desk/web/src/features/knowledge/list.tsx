@@ -31,7 +31,7 @@ function Articles({ rows, areReplies }: { rows: Entry[]; areReplies: boolean }) 
   };
   const columns: Columns<Entry> = {
     [t("Title")]: ({ article }) => (
-      <p class="truncate excerpt">
+      <p class="truncate article-title">
         <a class="medium" href={url`/knowledge/${article.name}`}>
           <bdi>{article.title}</bdi>
         </a>

@@ -3,7 +3,7 @@ import type { Specs } from "./spec";
 
 export const RULES: Specs = {
   "flow.steps.change": { label: "Change the conversation", control: "actions" },
-  idle_minutes: { label: "Minutes without activity" },
+  "flow.idle_minutes": { label: "Minutes without activity" },
   "flow.subject": { label: "The subject has one of", example: "invoice" },
   "flow.words": { label: "The subject or the message has one of" },
   "flow.sender": { label: "The sender is one of", example: "@example.com" },
