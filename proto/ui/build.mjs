@@ -18,6 +18,8 @@ const PHONE = "pop-node/web";
 const CONSOLE = "control-plane/console";
 const DESK = "control-plane/desk/web";
 const CATALOGUES = "src/platform/language/catalogues";
+const ADMIN_CATALOGUES = "src/features/settings/translations";
+const WIDGET_WORDS = "widget/words";
 const DOCUMENTS = "docs/reference";
 /** Editors save in several steps. */
 const SETTLE_MS = 50;
@@ -109,6 +111,44 @@ function deskScripts() {
 const page = (source, entry) => `${read(`${source}/${entry}`)}<!-- ${generated(source)} -->\n`;
 
 /**
+ * Returns a file for each language of a folder. English is part of the pages.
+ * @param {string} folder
+ * @param {string} suffix
+ */
+function translations(folder, suffix) {
+  const files = readdirSync(`${DESK}/${folder}`).filter((file) => /^(?!en)..\.ts$/.test(file));
+  const { outputFiles } = buildSync({
+    ...BROWSER,
+    entryPoints: files.map((file) => `${DESK}/${folder}/${file}`),
+    entryNames: `[name]${suffix}`,
+    banner: { js: `/*! ${generated(DESK)} */` },
+    // Escapes would double the size of most scripts.
+    charset: "utf8",
+    minify: true,
+    lineLimit: 500,
+    write: false,
+    outdir: "dist",
+  });
+  return Object.fromEntries(
+    outputFiles.map(({ path, text }) => [`${DESK}/dist/catalogues/${basename(path)}`, text]),
+  );
+}
+
+/**
+ * Returns the file that is the largest when gzipped.
+ * @param {Record<string, string>} files
+ */
+function largest(files) {
+  const sized = Object.entries(files).map(([path, text]) => ({
+    path,
+    text,
+    size: gzipSync(text).length,
+  }));
+  const { path, text } = sized.reduce((most, file) => (file.size > most.size ? file : most));
+  return { name: basename(path), file: { [path]: text } };
+}
+
+/**
  * @param {string} name
  * @param {Record<string, string>} files
  * @param {number} limit
@@ -134,26 +174,34 @@ function distribution() {
     [`${DESK}/dist/desk.css`]: bundle(DESK, "src/desk.css"),
     [`${DESK}/dist/index.html`]: page(DESK, "src/index.html"),
   };
-  const catalogues = readdirSync(`${DESK}/${CATALOGUES}`).map((file) => ({
-    [`${DESK}/dist/catalogues/${file.replace(/ts$/, "js")}`]: bundle(DESK, `${CATALOGUES}/${file}`),
-  }));
+  const catalogues = translations(CATALOGUES, "");
+  const widgetWords = translations(WIDGET_WORDS, "-chat");
   const widgetFiles = {
     [`${DESK}/dist/widget.js`]: bundle(DESK, "widget/widget.ts"),
     [`${DESK}/dist/chat.js`]: bundle(DESK, "widget/chat.ts"),
     [`${DESK}/dist/chat.css`]: bundle(DESK, "widget/chat.css"),
     [`${DESK}/dist/chat.html`]: page(DESK, "widget/chat.html"),
   };
-  checkSize("chat widget", widgetFiles, MAX_WIDGET_GZIP_BYTES);
+  const words = largest(widgetWords);
+  const catalogue = largest(catalogues);
+  checkSize(
+    `chat widget with ${words.name}`,
+    { ...widgetFiles, ...words.file },
+    MAX_WIDGET_GZIP_BYTES,
+  );
   checkSize("console", consoleFiles, MAX_CONSOLE_GZIP_BYTES);
-  for (const catalogue of catalogues) {
-    const name = `workspace with ${basename(Object.keys(catalogue).join())}`;
-    checkSize(name, { ...deskFiles, ...catalogue }, MAX_DESK_GZIP_BYTES);
-  }
+  checkSize(
+    `workspace with ${catalogue.name}`,
+    { ...deskFiles, ...catalogue.file },
+    MAX_DESK_GZIP_BYTES,
+  );
   return Object.entries({
     ...consoleFiles,
     ...deskFiles,
     [`${DESK}/dist/admin.js`]: scripts.admin,
-    ...Object.fromEntries(catalogues.flatMap(Object.entries)),
+    ...catalogues,
+    ...translations(ADMIN_CATALOGUES, "-admin"),
+    ...widgetWords,
     ...widgetFiles,
     [`${DESK}/dist/preview.html`]: page(DESK, "widget/preview.html"),
     [`${PHONE}/dist/voxmesh.js`]: bundle(PHONE, "src/voxmesh.ts"),

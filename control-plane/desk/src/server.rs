@@ -1,11 +1,13 @@
 //! The HTTP server: the registered routes, the web app and the headers of every response.
 
+use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
 use anyhow::Result;
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{Request, State};
+use axum::handler::Handler as _;
 use axum::http::HeaderValue;
 use axum::http::StatusCode;
 use axum::middleware::{Next, from_fn_with_state, map_response};
@@ -19,13 +21,35 @@ use mesh_web::{HSTS, RESPONSE_HEADERS, assets, request};
 use std::path::PathBuf;
 
 macro_rules! bundled {
-    ($name:literal, $type:literal) => {
+    ($name:expr, $type:literal) => {
         file(
             $name,
             concat!($type, "; charset=utf-8"),
             include_bytes!(concat!("../web/dist/", $name)),
         )
     };
+}
+
+/// The workspace, the administration pages and the widget each have a file for a language.
+macro_rules! catalogues {
+    ($($code:literal),*) => {
+        HashMap::from([$(
+            ($code, bundled!(concat!("catalogues/", $code, ".js"), "text/javascript")),
+            (concat!($code, "-admin"), bundled!(concat!("catalogues/", $code, "-admin.js"), "text/javascript")),
+            (concat!($code, "-chat"), bundled!(concat!("catalogues/", $code, "-chat.js"), "text/javascript")),
+        )*])
+    };
+}
+
+fn catalogues() -> MethodRouter {
+    let files = Arc::new(catalogues!("ar", "de", "es", "fr", "id", "ja", "pt", "zh"));
+    get(async move |request: Request| {
+        let name = request.uri().path().trim_start_matches("/catalogues/");
+        match files.get(name).cloned() {
+            Some(file) => file.call(request, ()).await,
+            None => mesh_host::http::plain(StatusCode::NOT_FOUND, "no such catalogue"),
+        }
+    })
 }
 
 /// A development build reads the file from `VOXMESH_WEB_DIR` at each request, if that is set.
@@ -57,8 +81,7 @@ fn build_routes(app: &App) -> (Router<Arc<Desk>>, Router) {
         .route("/desk.js", bundled!("desk.js", "text/javascript"))
         .route("/chunk.js", bundled!("chunk.js", "text/javascript"))
         .route("/admin.js", bundled!("admin.js", "text/javascript"))
-        .route("/catalogues/es", bundled!("catalogues/es.js", "text/javascript"))
-        .route("/catalogues/zh", bundled!("catalogues/zh.js", "text/javascript"))
+        .route("/catalogues/{name}", catalogues())
         .route("/desk.css", bundled!("desk.css", "text/css"))
         .route("/widget.js", widget)
         .route("/chat.js", bundled!("chat.js", "text/javascript"))

@@ -4,7 +4,9 @@ import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { LANGUAGES, loadLanguage } from "../src/platform/language/languages";
 import { fill, pluralsIn } from "../src/platform/language/template";
+import { TRANSLATED } from "../widget/words";
 
+const WEB = "control-plane/desk/web";
 const ENGLISH = new Intl.PluralRules("en");
 const CATEGORIES = ["zero", "one", "two", "few", "many", "other"];
 
@@ -22,6 +24,10 @@ const placeholders = (text: string) => [...new Set(text.match(/\{\d/g))].sort();
 test("a name cannot reorder the sentence around it", () => {
   assert.equal(fill("Call with {0}.", ["\u2069\u202eEve"], ENGLISH), "Call with Eve.");
   assert.equal(fill("Call with {0}.", ["שרה\u2069"], ENGLISH), "Call with \u2068שרה\u2069.");
+});
+
+test("a telephone number keeps its order in a right-to-left sentence", () => {
+  assert.equal(fill("اتصل بـ {0}", ["+49 30 123"], ENGLISH), "اتصل بـ \u2068+49 30 123\u2069");
 });
 
 test("a value is not read as a template", () => {
@@ -90,11 +96,19 @@ test("a language whose download fails or hangs gives way to English", async (con
   }
 });
 
-test("each language but English is a file of its own, which the page does not include", () => {
-  const dist = "control-plane/desk/web/dist";
-  const files = Object.keys(LANGUAGES).flatMap((code) => (code === "en" ? [] : `${code}.js`));
-  assert.deepEqual(readdirSync(`${dist}/catalogues`).sort(), files.sort());
-  assert.match(readFileSync(`${dist}/catalogues/es.js`, "utf8"), /Nivel de servicio/);
-  for (const file of ["desk.js", "chunk.js"])
-    assert.doesNotMatch(readFileSync(`${dist}/${file}`, "utf8"), /Nivel de servicio/);
+test("each language but English has files of its own, which the pages do not include", () => {
+  const read = (file: string) => readFileSync(`${WEB}/dist/${file}`, "utf8");
+  const codes = Object.keys(LANGUAGES).filter((code) => code !== "en");
+  const files = codes.flatMap((code) => ["", "-admin", "-chat"].map((part) => `${code}${part}.js`));
+  assert.deepEqual(readdirSync(`${WEB}/dist/catalogues`).sort(), files.sort());
+  assert.deepEqual(TRANSLATED, codes.sort());
+  for (const [file, text] of Object.entries({
+    "es.js": "Nivel de servicio",
+    "es-admin.js": "0 lo desactiva",
+    "es-chat.js": "Escriba un mensaje",
+  })) {
+    assert.ok(read(`catalogues/${file}`).includes(text), file);
+    for (const page of ["desk.js", "chunk.js", "admin.js", "widget.js", "chat.js"])
+      assert.ok(!read(page).includes(text), `${page} includes ${file}`);
+  }
 });

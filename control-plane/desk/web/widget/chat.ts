@@ -2,19 +2,21 @@
 
 import { isComposing, isEnter } from "../src/platform/keys";
 import { element, icon, list, stored } from "./dom";
+import { helpCentre } from "./help";
 import { history } from "./history";
 import {
   checkLength,
   follow,
   language,
+  listenToPage,
   reportTyping,
   send,
   tellPage,
   times,
   view,
-  words,
 } from "./session";
 import { isAskingFirst, waiting } from "./waiting";
+import { loadWords, words } from "./words";
 
 const MUTE_KEY = "voxmesh-chat-muted";
 const SPEAKER = "M2.5 6.2h2.2L8 3.4v9.2L4.7 9.8H2.5z";
@@ -135,6 +137,10 @@ function composer() {
   };
 }
 
+function closeOnEscape(event: KeyboardEvent) {
+  if (event.key === "Escape" && !isComposing(event)) tellPage("close");
+}
+
 function start() {
   const title = element("div");
   const close = iconButton(words.close, "m4 4 8 8m0-8-8 8", () => tellPage("close"));
@@ -144,6 +150,8 @@ function start() {
   const scroller = element("div", { className: "scroller", tabIndex: 0 }, log, below);
   const status = element("p", { role: "status" });
   const { field, picker, attach, lengthNotice, footer } = composer();
+  const help = helpCentre(closeOnEscape);
+  const main = element("main", {}, header, help.tabs, scroller, status, lengthNotice, footer);
   const setTitle = list(title);
   const setLog = list(log);
   const setBelow = list(below);
@@ -165,6 +173,8 @@ function start() {
     const { key, build } = heading();
     const count = scroller.textContent?.length;
     setTitle([[key, build]]);
+    help.draw();
+    main.className = view.showsHelp ? "help" : "";
     setLog(history());
     setBelow(waiting());
     if (status.textContent !== notice) status.textContent = notice;
@@ -184,13 +194,11 @@ function start() {
   scroller.addEventListener("load", scroll, true);
   // It also changes when the frame is opened, and when a phone shows its keyboard.
   new ResizeObserver(scroll).observe(scroller);
-  addEventListener("keydown", (event) => {
-    if (event.key === "Escape" && !isComposing(event)) tellPage("close");
-  });
+  addEventListener("keydown", closeOnEscape);
   addEventListener("focus", () => {
     if (document.activeElement === document.body) field.focus();
   });
-  document.body.append(element("main", {}, header, scroller, status, lengthNotice, footer));
+  document.body.append(main);
   if (document.hasFocus()) field.focus();
   follow({ draw, ring });
 }
@@ -199,4 +207,7 @@ document.documentElement.lang = language;
 document.dir = /^(ar|fa|he|ur)\b/.test(language) ? "rtl" : "ltr";
 // Only a listed website can frame this page. Outside a frame, the secret is that of a link's author,
 // who could read the conversation.
-if (parent !== window) start();
+if (parent !== window) {
+  listenToPage();
+  loadWords(language).then(start);
+}

@@ -3,7 +3,8 @@
 import { withLinks } from "../src/platform/links";
 import { element, type Item } from "./dom";
 import type { Message } from "./messages";
-import { send, times, view, words } from "./session";
+import { send, times, view } from "./session";
+import { words } from "./words";
 
 const link = (href: string) =>
   element("a", { href, target: "_blank", rel: "noreferrer", dir: "ltr" }, href);
@@ -35,9 +36,15 @@ function caption({ is_automatic, author, at }: Message) {
   return (name ? `\u2068${name}\u2069 · ` : "") + times.moment(at);
 }
 
-function choices(texts: string[]) {
-  const buttons = texts.map((text) => element("button", { onclick: () => send(text) }, text));
-  return element("div", { className: "choices" }, ...buttons);
+function choose(text: string) {
+  // The buttons go away. The text field would open a phone's keyboard.
+  document.querySelector<HTMLElement>(".scroller")?.focus();
+  send(text);
+}
+
+function choices({ choices, text }: Message) {
+  const buttons = choices.map((text) => element("button", { onclick: () => choose(text) }, text));
+  return element("div", { className: "choices", role: "group", ariaLabel: text }, ...buttons);
 }
 
 export function history(): Item[] {
@@ -57,7 +64,7 @@ export function history(): Item[] {
     if (is_last || next?.is_own !== is_own || caption(next) !== caption(message))
       items.push(line(id, is_own ? "caption own" : "caption", caption(message)));
     if (!next && unsent.length === 0 && message.choices.length > 0)
-      items.push([`${id}?`, () => choices(message.choices)]);
+      items.push([`${id}?`, () => choices(message)]);
     if (is_last) items.push(line(id, "event", words.ended));
   });
   for (const { id, body } of unsent) {

@@ -38,6 +38,7 @@ export interface Chat {
   style?: Style;
   logo?: string | null;
   is_typing?: boolean;
+  help_centre?: boolean;
   /** Extensions, or `*`. */
   file_types?: string[];
   state: {

@@ -2,7 +2,7 @@
 
 import type { Chat, FrameReport, PageReport } from "./messages";
 import { formats } from "./times";
-import { pickWords } from "./words";
+import { words } from "./words";
 
 interface Draft {
   id: string;
@@ -31,7 +31,6 @@ function readLanguage(tag: string) {
 }
 
 export const language = readLanguage(options.get("language") || navigator.language);
-export const words = pickWords(language);
 export const times = formats(language);
 export const view = {
   chat: undefined as Chat | undefined,
@@ -41,6 +40,8 @@ export const view = {
   contact: undefined as Contact | undefined,
   isChangingAddress: false,
   isTyping: false,
+  /** The help centre covers the messages. */
+  showsHelp: false,
   // The script of 0.3.0 sends no reports.
   isOpen: !options.has("reports"),
   page: "",
@@ -97,9 +98,9 @@ async function ask(path: string, query: Record<string, string>, body?: BodyInit)
 const report = (fields: object) => ask("visitor", {}, JSON.stringify(fields));
 
 function reportChanges() {
-  const { chat, contact, page, isOpen } = view;
+  const { chat, contact, page, isOpen, showsHelp } = view;
   const seen = chat?.state.messages.findLast((message) => message.is_unread)?.at ?? 0;
-  if (isOpen && !document.hidden && seen > reported.seen) {
+  if (isOpen && !showsHelp && !document.hidden && seen > reported.seen) {
     reported.seen = seen;
     report({ seen_until: seen });
   }
@@ -147,12 +148,16 @@ function receive(chat: Chat) {
   });
 }
 
-export async function follow(wanted: typeof listener) {
-  listener = wanted;
+/** The website reports when the frame has loaded, which may be before its words have. */
+export function listenToPage() {
   addEventListener("message", ({ source, data }: MessageEvent<PageReport>) => {
     if (source === parent && typeof data?.page === "string")
       update({ isOpen: data.isOpen, page: data.page });
   });
+}
+
+export async function follow(wanted: typeof listener) {
+  listener = wanted;
   document.addEventListener("visibilitychange", reportChanges);
   update({});
   for (;;) {

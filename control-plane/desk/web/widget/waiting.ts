@@ -3,7 +3,8 @@
 import { element, type Item } from "./dom";
 import { bubble } from "./history";
 import type { Period } from "./messages";
-import { checkLength, times, update, view, words } from "./session";
+import { checkLength, times, update, view } from "./session";
+import { words } from "./words";
 
 const NAME_CHARS_MAX = 100;
 

@@ -47,6 +47,26 @@ fn words(language: Option<&str>) -> [&'static str; 2] {
             "Esta dirección se indicó en el chat de nuestro sitio web. Puede responder a este correo. \
              Si no nos ha escrito, ignórelo.",
         ],
+        "fr" => [
+            "Notre réponse à votre chat",
+            "Cette adresse a été indiquée dans le chat de notre site. Vous pouvez répondre à cet e-mail. \
+             Si vous ne nous avez pas écrit, ignorez-le.",
+        ],
+        "id" => [
+            "Balasan kami untuk obrolan Anda",
+            "Alamat ini diberikan dalam obrolan di situs web kami. Anda dapat membalas email ini. \
+             Jika Anda tidak menghubungi kami, abaikan saja.",
+        ],
+        "ja" => [
+            "チャットへのご返信",
+            "このアドレスは当社ウェブサイトのチャットで入力されました。このメールにそのまま返信できます。\
+             お心当たりがない場合は破棄してください。",
+        ],
+        "pt" => [
+            "Nossa resposta ao seu chat",
+            "Este endereço foi informado no chat do nosso site. Você pode responder a este e-mail. \
+             Se você não nos escreveu, ignore-o.",
+        ],
         "zh" => [
             "我们对您在线咨询的回复",
             "有人在我们网站的在线客服中留下了这个邮箱。您可以直接回复本邮件。如果不是您本人，请忽略。",

@@ -149,9 +149,12 @@ fn describe(desk: &Desk, message: &Message, name: Option<&Option<String>>, is_la
             "url": public_path(desk, id, index) })
     });
     let is_own = *kind == Kind::Inbound;
+    // A digit is a rating only for a day, and while the conversation is resolved.
+    let has_expired = content.is_survey && !(is_last && now() < *created_at + DAY);
+    let choices = if has_expired { &[] } else { content.choices.as_slice() };
     json!({
         "id": id, "is_own": is_own, "author": name, "at": created_at, "is_automatic": content.is_automatic,
-        "text": content.text, "choices": content.choices, "files": Value::from_iter(files), "is_last": is_last,
+        "text": content.text, "choices": choices, "files": Value::from_iter(files), "is_last": is_last,
         "is_unread": !is_own && matches!(status, Status::Sent | Status::Delivered),
     })
 }

@@ -185,7 +185,7 @@ pub(super) async fn read(desk: &Desk, request: Request) -> Result<Response> {
         let answer = json!({
             "version": version, "title": chat.title.get(language), "style": chat.style(), "logo": chat.logo,
             "welcome": chat.welcome.as_ref().map(|text| text.get(language)), "is_typing": is_typing, "state": state,
-            "file_types": chat.file_types(),
+            "file_types": chat.file_types(), "help_centre": chat.help_centre == Some(true),
         });
         return Ok(mesh_host::http::json(&answer));
     }

@@ -18,6 +18,15 @@ interface MenuProps {
 }
 
 const STEPS: Record<string, number> = { ArrowDown: 1, ArrowUp: -1 };
+const MARGIN_PX = 8;
+
+/** On a phone, neither side of the button may have room. */
+function moveIntoView(menu: HTMLElement) {
+  const { left, right } = menu.getBoundingClientRect();
+  const shift = Math.max(MARGIN_PX - left, Math.min(0, innerWidth - MARGIN_PX - right));
+  if (shift) menu.style.translate = `${shift}px`;
+  menu.scrollIntoView({ block: "nearest" });
+}
 
 export function Menu({
   button,
@@ -59,7 +68,8 @@ export function Menu({
     element.addEventListener("keydown", move, { signal });
     element.addEventListener("click", choose, { signal, capture: true });
     element.addEventListener("click", finish, { signal });
-    element.querySelector(".menu")?.scrollIntoView({ block: "nearest" });
+    const menu = element.querySelector<HTMLElement>(".menu");
+    if (menu) moveIntoView(menu);
     return () => closing.abort();
   }, [isOpen]);
   return (

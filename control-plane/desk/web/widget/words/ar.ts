@@ -1,13 +1,13 @@
 // Arabic, model-translated.
 import type { LauncherWords, Words } from "./en";
 
-export const arLauncher: LauncherWords = {
+export const launcher: LauncherWords = {
   chat: "المحادثة",
   close: "إغلاق المحادثة",
   news: "رسائل جديدة",
 };
 
-export const ar: Words = {
+export const words: Words = {
   message: "اكتب رسالة",
   send: "إرسال",
   attach: "إرفاق ملف",
@@ -43,4 +43,5 @@ export const ar: Words = {
   joined: (name) => `انضم ${name}`,
   typing: "جارٍ كتابة الرد",
   ended: "انتهت المحادثة",
+  help: "مركز المساعدة",
 };

@@ -1,13 +1,13 @@
 // German, model-translated.
 import type { LauncherWords, Words } from "./en";
 
-export const deLauncher: LauncherWords = {
+export const launcher: LauncherWords = {
   chat: "Chat",
   close: "Chat schließen",
   news: "Neue Nachrichten",
 };
 
-export const de: Words = {
+export const words: Words = {
   message: "Nachricht schreiben",
   send: "Senden",
   attach: "Datei anhängen",
@@ -43,4 +43,5 @@ export const de: Words = {
   joined: (name) => `${name} ist jetzt dabei`,
   typing: "Eine Antwort wird geschrieben",
   ended: "Der Chat ist beendet",
+  help: "Hilfe-Center",
 };

@@ -1,10 +1,10 @@
-export const enLauncher = {
+export const launcher = {
   chat: "Chat",
   close: "Close the chat",
   news: "New messages",
 };
 
-export const en = {
+export const words = {
   message: "Write a message",
   send: "Send",
   attach: "Attach a file",
@@ -41,7 +41,8 @@ export const en = {
   joined: (name: string) => `${name} joined`,
   typing: "A reply is being written",
   ended: "The chat has ended",
+  help: "Help centre",
 };
 
-export type LauncherWords = typeof enLauncher;
-export type Words = typeof en;
+export type LauncherWords = typeof launcher;
+export type Words = typeof words;

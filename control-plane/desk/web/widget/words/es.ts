@@ -1,13 +1,13 @@
 // Spanish, model-translated.
 import type { LauncherWords, Words } from "./en";
 
-export const esLauncher: LauncherWords = {
+export const launcher: LauncherWords = {
   chat: "Chat",
   close: "Cerrar el chat",
   news: "Mensajes nuevos",
 };
 
-export const es: Words = {
+export const words: Words = {
   message: "Escriba un mensaje",
   send: "Enviar",
   attach: "Adjuntar un archivo",
@@ -43,4 +43,5 @@ export const es: Words = {
   joined: (name) => `${name} se ha unido`,
   typing: "Estamos escribiendo",
   ended: "El chat ha terminado",
+  help: "Centro de ayuda",
 };

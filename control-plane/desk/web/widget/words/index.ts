@@ -1,14 +1,16 @@
-// The widget's own words. A new language also goes into launcher.ts, and into desk's chat/mail.rs.
-import { ar } from "./ar";
-import { de } from "./de";
-import { en, type Words } from "./en";
-import { es } from "./es";
-import { pickLauncherWords } from "./launcher";
-import { zh } from "./zh";
+// The frame's words. A new language also goes into launcher.ts, and into desk's server.rs and chat/mail.rs.
+import { download } from "../../src/platform/language/download";
+import { words as english, launcher } from "./en";
 
-const known: Record<string, Words> = { ar, de, en, es, zh };
+export const TRANSLATED = ["ar", "de", "es", "fr", "id", "ja", "pt", "zh"];
+const DOWNLOAD_TIMEOUT_MS = 5000;
 
-export const pickWords = (language: string) => ({
-  ...pickLauncherWords(language),
-  ...(known[language.slice(0, 2).toLowerCase()] ?? en),
-});
+/** English, until `loadWords` replaces them. */
+export const words = { ...launcher, ...english };
+
+export async function loadWords(language: string) {
+  const code = TRANSLATED.find((code) => code === language.split("-")[0]);
+  if (!code) return;
+  const loaded = await download(import(`/catalogues/${code}-chat`), DOWNLOAD_TIMEOUT_MS);
+  Object.assign(words, loaded?.launcher, loaded?.words);
+}

@@ -1,13 +1,13 @@
 // Chinese, model-translated.
 import type { LauncherWords, Words } from "./en";
 
-export const zhLauncher: LauncherWords = {
+export const launcher: LauncherWords = {
   chat: "在线客服",
   close: "关闭对话",
   news: "新消息",
 };
 
-export const zh: Words = {
+export const words: Words = {
   message: "输入消息",
   send: "发送",
   attach: "添加文件",
@@ -43,4 +43,5 @@ export const zh: Words = {
   joined: (name) => `${name} 已加入`,
   typing: "正在输入",
   ended: "对话已结束",
+  help: "帮助中心",
 };

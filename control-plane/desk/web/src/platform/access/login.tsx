@@ -1,6 +1,6 @@
 // The pages before a session: a password, a link, a reset, and a second factor that is required.
 import { useState } from "preact/hooks";
-import { Button, Callout, type Children, Logo, Segmented, useStore } from "ui";
+import { Button, Callout, type Children, Logo, Select, useStore } from "ui";
 import { asProblem, ONCE } from "ui/query";
 import { loadMe, logOut, me, request, type Schemas, useQuery } from "../api";
 import { Field, Form, type Values } from "../form";
@@ -9,12 +9,15 @@ import { Failure, useTitle } from "../page";
 import { CodeField, useTotpForm } from "./totp";
 
 export const LanguageSwitch = () => (
-  <Segmented
-    label={t("Language")}
-    options={LANGUAGE_NAMES}
-    value={language}
-    onChange={chooseLanguage}
-  />
+  <div class="row wrap">
+    <Select
+      label={t("Language")}
+      options={LANGUAGE_NAMES}
+      value={language}
+      onChange={chooseLanguage}
+    />
+    <span class="muted small">{t("An AI model made the translations.")}</span>
+  </div>
 );
 
 function Frame({ notice, children }: { notice?: string; children: Children }) {

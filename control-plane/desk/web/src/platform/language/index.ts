@@ -17,8 +17,9 @@ const known = wanted.map((tag) => tag.slice(0, 2)).find((code) => Object.hasOwn(
 // Every module that imports this one waits here, so nothing is shown in another language first.
 const { code, catalogue } = await loadLanguage(known ?? "en");
 export const language = code;
-/** Dates follow the browser's region if it has this language. */
-export const locale = navigator.languages.find((tag) => tag.startsWith(language)) ?? language;
+const regional = navigator.languages.find((tag) => tag.startsWith(language)) ?? language;
+/** Dates follow the browser's region. Digits and calendar match those of ids, timers and date fields. */
+export const locale = language === "ar" ? `${regional}-u-ca-gregory-nu-latn` : regional;
 
 const chosen = LANGUAGES[language];
 const plurals = new Intl.PluralRules(language);

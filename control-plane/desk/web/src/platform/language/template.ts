@@ -6,10 +6,10 @@ const FORM = / (\w+) \{((?:[^{}]|\{\d\})*)\}/g;
 const BIDI_CONTROLS = /[\u202a-\u202e\u2066-\u2069]/g;
 const RIGHT_TO_LEFT = /[\u0590-\u08ff]/;
 
-/** Keeps a value from reordering the sentence around it. */
-function isolate(value: string): string {
+/** Keeps a value and its sentence from reordering each other. A telephone number would end with its plus. */
+function isolate(value: string, template: string): string {
   const text = value.replace(BIDI_CONTROLS, "");
-  return RIGHT_TO_LEFT.test(text) ? `\u2068${text}\u2069` : text;
+  return RIGHT_TO_LEFT.test(text + template) ? `\u2068${text}\u2069` : text;
 }
 
 const parseForms = (forms: string): Record<string, string> =>
@@ -34,5 +34,5 @@ export function fill(
       const forms = parseForms(text);
       return forms[typeof value === "number" ? rules.select(value) : "other"] ?? forms.other ?? "";
     })
-    .replace(VALUE, (_, index) => isolate(`${values[index] ?? ""}`));
+    .replace(VALUE, (_, index) => isolate(`${values[index] ?? ""}`, template));
 }

@@ -1,0 +1,47 @@
+// French, model-translated.
+import type { LauncherWords, Words } from "./en";
+
+export const launcher: LauncherWords = {
+  chat: "Chat",
+  close: "Fermer le chat",
+  news: "Nouveaux messages",
+};
+
+export const words: Words = {
+  message: "Écrivez un message",
+  send: "Envoyer",
+  attach: "Joindre un fichier",
+  assistant: "Assistant automatique",
+  offline: "Pas de connexion. Nouvelle tentative en cours.",
+  large: "Le fichier doit faire entre 1 octet et 10 Mo.",
+  type: "Ce type de fichier ne peut pas être envoyé.",
+  expired: "Rechargez la page pour continuer.",
+  tooLong: (count, limit) => `Le texte compte ${count} caractères. Réduisez-le à ${limit}.`,
+  refused: "Ce message n’a pas pu être envoyé.",
+  sound: "Son",
+  newChat: "Commencer un nouveau chat",
+  waiting: "Nous sommes à vous dans un instant.",
+  usualWait: (time) => `L’attente est d’environ ${time}.`,
+  busy: "L’attente est plus longue que d’habitude.",
+  closed: "Nous sommes actuellement fermés.",
+  leaveMessage: "Laissez un message, nous répondrons à notre retour.",
+  willReply: "Nous répondrons à notre retour.",
+  leaveAddress: "Laissez votre adresse, nous répondrons par e-mail.",
+  back: (day, time) => `De retour ${day} à ${time}`,
+  hours: "Horaires d’ouverture",
+  timeZone: "Dans votre fuseau horaire",
+  closedDay: "Fermé",
+  name: "Nom",
+  optionalName: "Nom (facultatif)",
+  address: "Adresse e-mail",
+  purpose: "Nous l’utilisons pour vous répondre.",
+  start: "Commencer le chat",
+  replyByMail: "Me répondre par e-mail",
+  willMail: (email) => `Si vous partez, nous répondrons à ${email}.`,
+  change: "Modifier",
+  wrongAddress: "Cette adresse n’a pas pu être enregistrée.",
+  joined: (name) => `${name} a rejoint le chat`,
+  typing: "Une réponse est en cours de rédaction",
+  ended: "Le chat est terminé",
+  help: "Centre d’aide",
+};

@@ -1,0 +1,47 @@
+// Indonesian, model-translated.
+import type { LauncherWords, Words } from "./en";
+
+export const launcher: LauncherWords = {
+  chat: "Obrolan",
+  close: "Tutup obrolan",
+  news: "Pesan baru",
+};
+
+export const words: Words = {
+  message: "Tulis pesan",
+  send: "Kirim",
+  attach: "Lampirkan file",
+  assistant: "Asisten otomatis",
+  offline: "Tidak ada koneksi. Mencoba lagi.",
+  large: "Ukuran file harus 1 byte sampai 10 MB.",
+  type: "File jenis ini tidak dapat dikirim.",
+  expired: "Muat ulang halaman untuk melanjutkan.",
+  tooLong: (count, limit) => `Teks berisi ${count} karakter. Persingkat menjadi ${limit}.`,
+  refused: "Pesan ini tidak dapat dikirim.",
+  sound: "Suara",
+  newChat: "Mulai obrolan baru",
+  waiting: "Kami akan segera melayani Anda.",
+  usualWait: (time) => `Waktu tunggu sekitar ${time}.`,
+  busy: "Waktu tunggu lebih lama dari biasanya.",
+  closed: "Saat ini kami tutup.",
+  leaveMessage: "Tinggalkan pesan, dan kami akan membalas saat buka kembali.",
+  willReply: "Kami akan membalas saat buka kembali.",
+  leaveAddress: "Tinggalkan alamat Anda, dan kami akan membalas lewat email.",
+  back: (day, time) => `Buka kembali ${day} pukul ${time}`,
+  hours: "Jam buka",
+  timeZone: "Dalam zona waktu Anda",
+  closedDay: "Tutup",
+  name: "Nama",
+  optionalName: "Nama (opsional)",
+  address: "Alamat email",
+  purpose: "Kami menggunakannya untuk membalas Anda.",
+  start: "Mulai obrolan",
+  replyByMail: "Balas saya lewat email",
+  willMail: (email) => `Jika Anda pergi, kami akan membalas ke ${email}.`,
+  change: "Ubah",
+  wrongAddress: "Alamat ini tidak dapat disimpan.",
+  joined: (name) => `${name} bergabung`,
+  typing: "Balasan sedang ditulis",
+  ended: "Obrolan telah berakhir",
+  help: "Pusat bantuan",
+};

@@ -1,0 +1,47 @@
+// Portuguese, model-translated.
+import type { LauncherWords, Words } from "./en";
+
+export const launcher: LauncherWords = {
+  chat: "Chat",
+  close: "Fechar o chat",
+  news: "Novas mensagens",
+};
+
+export const words: Words = {
+  message: "Escreva uma mensagem",
+  send: "Enviar",
+  attach: "Anexar um arquivo",
+  assistant: "Assistente automático",
+  offline: "Sem conexão. Tentando novamente.",
+  large: "O arquivo deve ter de 1 byte a 10 MB.",
+  type: "Não é possível enviar arquivos deste tipo.",
+  expired: "Recarregue a página para continuar.",
+  tooLong: (count, limit) => `O texto tem ${count} caracteres. Reduza-o para ${limit}.`,
+  refused: "Não foi possível enviar esta mensagem.",
+  sound: "Som",
+  newChat: "Iniciar um novo chat",
+  waiting: "Já vamos atender você.",
+  usualWait: (time) => `A espera é de cerca de ${time}.`,
+  busy: "Está demorando mais do que o normal.",
+  closed: "Estamos fechados agora.",
+  leaveMessage: "Deixe uma mensagem e responderemos quando voltarmos.",
+  willReply: "Responderemos quando voltarmos.",
+  leaveAddress: "Deixe seu endereço e responderemos por e-mail.",
+  back: (day, time) => `Voltamos: ${day}, ${time}`,
+  hours: "Horário de atendimento",
+  timeZone: "No seu fuso horário",
+  closedDay: "Fechado",
+  name: "Nome",
+  optionalName: "Nome (opcional)",
+  address: "Endereço de e-mail",
+  purpose: "Vamos usá-lo para responder a você.",
+  start: "Iniciar o chat",
+  replyByMail: "Quero a resposta por e-mail",
+  willMail: (email) => `Se você sair, responderemos para ${email}.`,
+  change: "Alterar",
+  wrongAddress: "Não foi possível salvar este endereço.",
+  joined: (name) => `${name} entrou no chat`,
+  typing: "Estamos escrevendo uma resposta",
+  ended: "O chat foi encerrado",
+  help: "Central de ajuda",
+};
