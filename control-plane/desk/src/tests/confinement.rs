@@ -65,6 +65,7 @@ async fn a_confined_agent_gets_nothing_of_another_queue(site: Site) {
     let reads =
         paths.filter(|(path, methods)| methods["get"].is_object() && *path != "/v1/changes");
     let mut shown = 0;
+    let mut answered = Vec::new();
     for (path, _) in reads {
         let path = path.replace("{index}", "0");
         for id in foreign.iter().take(if path.contains("{id}") { usize::MAX } else { 1 }) {
@@ -72,13 +73,13 @@ async fn a_confined_agent_gets_nothing_of_another_queue(site: Site) {
                 .ask(&format!("GET {}", path.replace("{id}", id).replace(['{', '}'], "")))
                 .await;
             assert!(is_clean(&reply.text()), "{path}: {}", reply.text());
-            assert!(reply.status >= 400 || !path.contains("{id}"), "{path}: {}", reply.text());
+            answered.extend((reply.status < 400 && path.contains("{id}")).then(|| path.clone()));
             shown += usize::from(
                 [&own.conversation, &own.contact].iter().any(|id| reply.text().contains(*id)),
             );
         }
     }
-    assert!(shown >= 4, "{shown}");
+    assert!(shown >= 4 && answered.is_empty(), "{shown} {answered:?}");
     for (line, body) in [
         (format!("PATCH /v1/conversations/{}", other.conversation), json!({ "agent": anna.id })),
         (format!("POST /v1/conversations/{}/messages", other.conversation), json!({ "text": "a" })),

@@ -12,6 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::confinement::Record;
 use crate::ids::CallId;
 
 /// The caller is queued again when the transfer fails, but a POP and a node take the two times.
@@ -62,5 +63,7 @@ async fn find_status(db: &mut Db, call: &CallId) -> Result<Option<i64>> {
 }
 
 async fn read(cx: Context, Id { id }: Id<CallId>, _: Empty) -> Result<FailedTransfer> {
-    Ok(FailedTransfer { status: find_status(&mut cx.store.read().await?, &id).await? })
+    let mut db = cx.store.read().await?;
+    Record::Call.check(&mut db, &cx.principal, &id).await?;
+    Ok(FailedTransfer { status: find_status(&mut db, &id).await? })
 }
