@@ -11,6 +11,7 @@ const PATHS = {
   alert: "M8 2.3 14.2 13.2H1.8zM8 6.6v3M8 11.3v.1",
   arrow: "M2.5 8h11M9.8 4.3 13.5 8l-3.7 3.7",
   at: `${circle(8, 8, 2.4)}M10.4 5.6v3.3a1.8 1.8 0 0 0 3.6 0V8a6 6 0 1 0-2.6 4.9`,
+  ban: `${circle(8, 8, 6)}M3.8 3.8l8.4 8.4`,
   bars: "M3.5 13V9M8 13V3M12.5 13V6.5",
   bell: "M2.8 11.5h10.4L12 9.6V6.5a4 4 0 0 0-8 0v3.1zM6.6 13.6h2.8",
   bold: "M4.8 3.2h3.7a2.3 2.3 0 0 1 0 4.6H4.8zM4.8 7.8H9a2.5 2.5 0 0 1 0 5H4.8z",
@@ -79,7 +80,12 @@ const PATHS = {
 export type IconName = keyof typeof PATHS;
 
 export const Icon = ({ name, kind }: { name: IconName; kind?: string }) => (
-  <svg class={kind ? `icon ${kind}` : "icon"} viewBox="0 0 16 16" aria-hidden="true">
+  <svg
+    class={kind ? `icon ${kind}` : "icon"}
+    data-icon={name}
+    viewBox="0 0 16 16"
+    aria-hidden="true"
+  >
     <path d={PATHS[name]} />
   </svg>
 );

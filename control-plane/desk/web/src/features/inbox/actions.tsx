@@ -1,13 +1,16 @@
 // The buttons above a conversation.
-import { Button, dialog, Icon } from "ui";
-import { can, request } from "../../platform/api";
-import { FormDialog, type Values } from "../../platform/form";
+import { Button, dialog, Icon, type IconName } from "ui";
+import { shortcutSetting } from "../../platform/access/account";
+import { can, type Refusal, request, type Schemas } from "../../platform/api";
+import { Field, FormDialog, openConfirmation, type Values } from "../../platform/form";
 import { t } from "../../platform/language";
 import { Menu, MenuItem } from "../../platform/menu";
 import { openCaseDialog } from "../../records/cases/forms";
 import { type Conversation, ownerOf } from "../../records/conversations/names";
 import { HandoverField, readTarget, TargetField } from "../../records/tickets/targets";
 import { type Change, type Changer, isMine, mayHandle, refreshConversation } from "./changes";
+import { useForward } from "./forward";
+import { showShortcuts } from "./shortcuts";
 import { SnoozeChoices } from "./snooze";
 
 export function openTransfer(conversation: Conversation) {
@@ -37,21 +40,87 @@ export function openTransfer(conversation: Conversation) {
 export const addToCase = ({ contact_id, id, subject }: Conversation) =>
   openCaseDialog(contact_id, id, subject);
 
-export function Actions({
-  conversation,
-  changer,
-}: {
-  conversation: Conversation;
+export const confirmSpam = (apply: (change: Change) => void) =>
+  openConfirmation(
+    t("Mark as spam"),
+    t(
+      "This resolves the conversation and blocks its sender, whose later messages are resolved at once. Reopening it unblocks the sender.",
+    ),
+    async () => void apply({ status: "resolved", is_spam: true }),
+  );
+
+function openDuplicate(resolve: (change: Change) => Promise<unknown>) {
+  const submit = ({ text }: Values) =>
+    resolve({
+      status: "resolved",
+      duplicate_of: Number(text("original").replace(/\D/g, "")),
+    }).catch((error: Refusal) => {
+      const isUnknown = error.fields?.includes("duplicate_of");
+      throw isUnknown ? new Error(t("No other conversation has this number.")) : error;
+    });
+  dialog.set(
+    <FormDialog title={t("Mark as a duplicate")} submit={t("Resolve")} onSubmit={submit}>
+      <Field
+        label={t("Number of the original conversation")}
+        name="original"
+        pattern=" *#?\d{1,15} *"
+        required
+      />
+    </FormDialog>,
+  );
+}
+
+interface ActionsProps {
+  transcript: Schemas["Transcript"];
   changer: Changer;
-}) {
+}
+
+function MoreActions({ transcript, changer }: ActionsProps) {
+  const { conversation } = transcript;
   const { state, status } = conversation;
+  const forward = useForward(transcript);
+  const apply = (change: Change) => changer.apply(conversation, change);
+  const isOwn = isMine(conversation);
+  const mayResolve = state !== "closed" && mayHandle(conversation);
+  const item = (isShown: unknown, icon: IconName, title: string, onClick: () => void) =>
+    Boolean(isShown) && (
+      <MenuItem icon={icon} onClick={onClick}>
+        {title}
+      </MenuItem>
+    );
+  return (
+    <Menu kind="button quiet square" label={t("More actions")} button={<Icon name="more" />}>
+      {item(isOwn && status !== "pending", "pause", t("Wait for the customer"), () =>
+        apply({ status: "pending" }),
+      )}
+      {item(isOwn && status !== "open", "undo", t("Mark as open"), () => apply({ status: "open" }))}
+      {item(can("cases"), "case", t("Add to a case"), () => addToCase(conversation))}
+      {item(forward, "mail", t("Forward"), () => forward?.())}
+      {item(mayResolve, "copy", t("Mark as a duplicate"), () =>
+        openDuplicate((change) => changer.submit(conversation, change)),
+      )}
+      {item(mayResolve && !conversation.is_forward, "ban", t("Mark as spam"), () =>
+        confirmSpam(apply),
+      )}
+      {item(shortcutSetting.value.isOn, "keys", t("Keyboard shortcuts"), showShortcuts)}
+    </Menu>
+  );
+}
+
+export function Actions({ transcript, changer }: ActionsProps) {
+  const { conversation, cases } = transcript;
+  const { state } = conversation;
   const disabled = changer.isBusy;
   const apply = (change: Change) => changer.apply(conversation, change);
+  const more = <MoreActions transcript={transcript} changer={changer} />;
   if (state === "closed")
     return (
-      <Button icon="undo" disabled={disabled} onClick={() => apply({ status: "open" })}>
-        {t("Reopen")}
-      </Button>
+      <>
+        <Button icon="undo" disabled={disabled} onClick={() => apply({ status: "open" })}>
+          {t("Reopen")}
+        </Button>
+        {more}
+      </>
     );
   const snooze = (
     <>
@@ -64,7 +133,7 @@ export function Actions({
     <>
       {!isOwn && (
         <Button
-          kind={state === "active" ? "" : "primary"}
+          kind={state === "active" ? "take" : "take primary"}
           icon="user"
           disabled={disabled}
           onClick={() => changer.take(conversation)}
@@ -78,14 +147,14 @@ export function Actions({
         </Button>
       )}
       {isOwn && (
-        <Menu button={snooze} label={t("Snooze")} disabled={disabled}>
-          <SnoozeChoices onChoose={apply} />
+        <Menu class="snooze" button={snooze} label={t("Snooze")} disabled={disabled}>
+          <SnoozeChoices cases={cases} onChoose={apply} />
         </Menu>
       )}
       {mayHandle(conversation) && (
         <button
           type="button"
-          class="button"
+          class="button resolve"
           aria-disabled={disabled}
           // The second half of a double click would resolve the next conversation.
           onClick={({ detail }) => disabled || detail > 1 || apply({ status: "resolved" })}
@@ -94,25 +163,7 @@ export function Actions({
           {t("Resolve")}
         </button>
       )}
-      {(isOwn || can("cases")) && (
-        <Menu kind="button quiet square" label={t("More actions")} button={<Icon name="more" />}>
-          {isOwn && status !== "pending" && (
-            <MenuItem icon="pause" onClick={() => apply({ status: "pending" })}>
-              {t("Wait for the customer")}
-            </MenuItem>
-          )}
-          {isOwn && status !== "open" && (
-            <MenuItem icon="undo" onClick={() => apply({ status: "open" })}>
-              {t("Mark as open")}
-            </MenuItem>
-          )}
-          {can("cases") && (
-            <MenuItem icon="case" onClick={() => addToCase(conversation)}>
-              {t("Add to a case")}
-            </MenuItem>
-          )}
-        </Menu>
-      )}
+      {more}
     </>
   );
 }

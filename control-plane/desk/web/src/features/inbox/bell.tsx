@@ -9,13 +9,13 @@ import {
   type Schemas,
   useLatestQuery,
   useQuery,
-  useUserNames,
 } from "../../platform/api";
 import { recently } from "../../platform/format";
 import { t } from "../../platform/language";
 import { Menu } from "../../platform/menu";
 import { Count } from "../../platform/navigation";
 import { Failure, Loaded, setTitle } from "../../platform/page";
+import { useAuthorNames } from "../../records/conversations/authors";
 import { useInboxChanges, useInboxCounts } from "../../records/conversations/live";
 import { customerName, mediumName } from "../../records/conversations/names";
 import { chimeOnce } from "../../records/tickets/audio";
@@ -24,10 +24,13 @@ import { currentAgent, liveCallOf } from "../../records/tickets/phone";
 
 type Entry = Schemas["Notification"];
 
-const addressOf = (id: string) => url`/conversations/${id}`;
+function addressOf({ kind, call_id, conversation_id }: Entry) {
+  if (call_id) return url`/calls/${call_id}`;
+  return url`/${kind === "review" ? "quality" : "conversations"}/${conversation_id ?? ""}`;
+}
 
-function describe({ kind, number, author }: Entry, nameOf: (id: string | null) => string) {
-  const subject = number ? `#${number}` : t("Conversation");
+function describe({ kind, number, author, call_id }: Entry, nameOf: (id: string | null) => string) {
+  const subject = number ? `#${number}` : call_id ? t("Call") : t("Conversation");
   const entries: Record<Entry["kind"], [IconName, string]> = {
     mention: ["at", t("{0} mentioned you in {1}.", nameOf(author), subject)],
     assignment: ["user", t("{0} assigned {1} to you.", nameOf(author), subject)],
@@ -35,19 +38,22 @@ function describe({ kind, number, author }: Entry, nameOf: (id: string | null) =
     snooze: ["snooze", t("The snooze of {0} has ended.", subject)],
     overdue: ["alert", t("The reply to {0} is overdue.", subject)],
     undelivered: ["alert", t("A message in {0} was not delivered.", subject)],
+    review: ["check", t("{0} reviewed your work: {1}", nameOf(author), subject)],
   };
   return entries[kind];
 }
 
 function Entries() {
   const query = useQuery("GET /v1/notifications", {}, ONCE);
-  const nameOf = useUserNames();
+  const nameOf = useAuthorNames();
   const action = useAction(() =>
     refreshOperations("GET /v1/notifications", "GET /v1/inbox/counts"),
   );
   const markRead = (ids?: string[]) =>
     action.run(() => request("POST /v1/notifications/read", {}, { ids }));
-  const ids = [...new Set(query.data?.items.map((entry) => entry.conversation_id))].join();
+  const ids = [
+    ...new Set(query.data?.items.flatMap((entry) => entry.conversation_id ?? [])),
+  ].join();
   const conversations = useLatestQuery("GET /v1/conversations", ids ? { ids } : null, ONCE).data;
   const row = (entry: Entry) => {
     const found = conversations?.items.find(({ id }) => id === entry.conversation_id);
@@ -56,7 +62,7 @@ function Entries() {
       <a
         key={entry.id}
         class={entry.is_read ? "" : "unread"}
-        href={addressOf(entry.conversation_id)}
+        href={addressOf(entry)}
         onClick={() => entry.is_read || markRead([entry.id])}
       >
         <Icon name={icon} />
@@ -100,8 +106,8 @@ function sound() {
   if (!liveCallOf(currentAgent())) chimeOnce();
 }
 
-function notify(id: string, title: string, body = "") {
-  notifyOnDesktop(title, { body, tag: id }, () => navigate(addressOf(id)));
+function notify(href: string, title: string, body = "") {
+  notifyOnDesktop(title, { body, tag: href }, () => navigate(href));
 }
 
 async function announceMessage(id: string) {
@@ -109,7 +115,7 @@ async function announceMessage(id: string) {
   if (!wantsNotification()) return;
   const found = (await request("GET /v1/conversations", { ids: id }).catch(() => {}))?.items[0];
   notify(
-    id,
+    url`/conversations/${id}`,
     t("New message"),
     found && `#${found.number ?? ""} · ${mediumName(found)} · ${found.queue}`,
   );
@@ -117,7 +123,7 @@ async function announceMessage(id: string) {
 
 /** Announces the newest entry whenever the number of unread ones rises. */
 function useAnnouncements(unread: number | undefined) {
-  const nameOf = useUserNames();
+  const nameOf = useAuthorNames();
   const before = useRef(unread);
   useEffect(() => {
     const hasRisen = before.current !== undefined && (unread ?? 0) > before.current;
@@ -125,7 +131,7 @@ function useAnnouncements(unread: number | undefined) {
     if (hasRisen) sound();
     if (!hasRisen || !wantsNotification()) return;
     request("GET /v1/notifications", {}).then(
-      ({ items: [entry] }) => entry && notify(entry.conversation_id, describe(entry, nameOf)[1]),
+      ({ items: [entry] }) => entry && notify(addressOf(entry), describe(entry, nameOf)[1]),
       () => {},
     );
   }, [unread]);

@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 import { useAction } from "ui/query";
 import { type Body, can, me, refreshOperations, refreshRecord, request } from "../../platform/api";
 import { type Conversation, ownerOf } from "../../records/conversations/names";
+import { offerEditor } from "./focus";
 import { leaveAfter } from "./next";
 
 export type Change = Body<"PATCH /v1/conversations/{id}">;
@@ -29,7 +30,8 @@ export type Changer = ReturnType<typeof useChanger>;
 export function useChanger(id: string, reload: () => Promise<void>) {
   const action = useAction(refreshLists);
   const [pending, setPending] = useState<Change>();
-  const apply = (shown: Conversation, change: Change) => {
+  /** Rejects if desk refuses, so that a dialog can show why. */
+  const submit = (shown: Conversation, change: Change) => {
     const putsAside = change.status && change.status !== "open";
     const body = {
       ...change,
@@ -41,8 +43,10 @@ export function useChanger(id: string, reload: () => Promise<void>) {
     const done = request("PATCH /v1/conversations/{id}", { id }, body)
       .finally(reload)
       .finally(() => setPending((latest) => (latest === change ? undefined : latest)));
-    return action.run(() => (change.status === "resolved" ? leaveAfter(done, shown) : done));
+    return change.status === "resolved" ? leaveAfter(done, shown) : done;
   };
-  const take = (shown: Conversation) => apply(shown, { agent: me.value?.user?.id });
-  return { ...action, pending, apply, take };
+  const apply = (shown: Conversation, change: Change) => action.run(() => submit(shown, change));
+  const take = (shown: Conversation) =>
+    apply(shown, { agent: me.value?.user?.id }).then(offerEditor);
+  return { ...action, pending, submit, apply, take };
 }

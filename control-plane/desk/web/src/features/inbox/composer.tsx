@@ -10,15 +10,19 @@ import { Failure } from "../../platform/page";
 import { type Draft, draftOf, editDraft, useDraft } from "../../records/conversations/drafts";
 import { Markdown, RecipientFields } from "../../records/conversations/mail";
 import { isCall, isSms, ownerOf, smsSegments } from "../../records/conversations/names";
+import { type Actions, useActionsSummary } from "../../records/conversations/summary";
 import { NumberLink } from "../../records/tickets/number-link";
 import { canOwn, useTargets } from "../../records/tickets/targets";
 import { SummaryButton } from "../knowledge/assist";
 import { type Change, type Changer, isMine, mayHandle, refreshConversation } from "./changes";
-import { Editor, focusEditor } from "./editor";
+import { Editor } from "./editor";
+import { focusEditor, offerEditor } from "./focus";
+import { effectOfSending, isMacro, setMacro, useMacro } from "./macros";
 import { leaveAfter } from "./next";
 import { InsertDialog, TemplateDialog } from "./replies";
 import { sendNote, sendReply, upload } from "./sending";
-import { AttachButton, changeBySending, MarkdownButtons, SendButtons } from "./toolbar";
+import { AttachButton, MarkdownButtons, SendButtons } from "./toolbar";
+import { isInboxPath } from "./views";
 
 type Mode = "reply" | "note";
 type Transcript = Schemas["Transcript"];
@@ -31,14 +35,16 @@ interface ModesProps {
   mode: Mode;
   draft: Draft;
   status: string | false;
-  canReply: boolean;
+  /** The name of the first tab, if there can be a reply. */
+  reply: string | false;
   onChoose: (mode: Mode) => void;
 }
 
-function Modes({ mode, draft, status, canReply, onChoose }: ModesProps) {
+function Modes({ mode, draft, status, reply, onChoose }: ModesProps) {
   const tab = (own: Mode, title: string) => (
     <button
       type="button"
+      name={own}
       class={own !== mode && hasContent(draft, own) ? "filled" : ""}
       aria-pressed={own === mode}
       onClick={() => onChoose(own)}
@@ -48,7 +54,7 @@ function Modes({ mode, draft, status, canReply, onChoose }: ModesProps) {
   );
   return (
     <div class="row modes">
-      {canReply && tab("reply", t("Reply"))}
+      {reply && tab("reply", reply)}
       {tab("note", t("Internal note"))}
       <span class="push small muted truncate">{status}</span>
     </div>
@@ -79,6 +85,21 @@ const CallBackNotice = ({ number }: { number: string | null }) => (
     {number && <NumberLink number={number} />}
   </div>
 );
+
+function MacroNotice({ actions, onRemove }: { actions: Actions; onRemove: () => void }) {
+  const summary = useActionsSummary()(actions);
+  const remove = () => {
+    onRemove();
+    offerEditor();
+  };
+  return (
+    <div class="callout busy macro" role="status">
+      <Icon name="bolt" />
+      <p class="grow">{t("When you send: {0}", summary)}</p>
+      <Button kind="quiet square" icon="close" label={t("Remove the actions")} onClick={remove} />
+    </div>
+  );
+}
 
 function SendFailure({ error }: { error?: Problem }) {
   // The notice about the owner explains this one.
@@ -134,19 +155,23 @@ export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
     isTooLong(draft[mode]) ||
     !(isNote || mayHandle(conversation)) ||
     Boolean(action.isBusy);
+  const stored = useMacro(id);
+  const macro = !isNote && hasContent(draft, "reply") ? stored : undefined;
   useLayoutEffect(() => {
-    // A phone's keyboard would cover the messages.
-    const isTypingElsewhere = document.activeElement?.matches("input, textarea");
-    if (!isTypingElsewhere && !matchMedia("(pointer: coarse)").matches) focusEditor();
+    // On a case's page, the focus would scroll past the case.
+    if (chosen || isInboxPath(location.pathname)) offerEditor();
   }, [mode, showsPreview]);
 
-  const write = (text: string) => {
+  const write = (text: string, actions?: Actions) => {
     setChosen(mode);
+    if (!isNote && isMacro(actions)) setMacro(id, actions);
+    // The macro's text is gone, even if another tab has sent it.
+    else if (!isNote && stored && !(text.trim() && draft.reply.trim())) setMacro(id);
     editDraft(id, { [mode]: text });
     if (text) onTyping(mode);
   };
-  const insert = (more: string) => {
-    write([draftOf(id)[mode].trim(), more].filter(Boolean).join("\n"));
+  const insert = (more: string, actions?: Actions) => {
+    write([draftOf(id)[mode].trim(), more].filter(Boolean).join("\n"), actions);
     setTimeout(focusEditor);
   };
   const attach = (files: File[]) => {
@@ -155,9 +180,13 @@ export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
   };
   const send = async (change?: Change) => {
     setChosen(mode);
-    const sent = isNote ? sendNote(id, colleagues) : sendReply(transcript, to, change);
+    const effect = isNote ? {} : effectOfSending(isMail, macro, change);
+    const sent = isNote
+      ? sendNote(id, colleagues)
+      : sendReply(transcript, to, effect).then(() => setMacro(id));
     const done = sent.finally(() => refreshConversation(id));
-    if (change?.status === "resolved") return leaveAfter(done, conversation);
+    const isResolving = (effect.actions ?? effect.change)?.status === "resolved";
+    if (isResolving) return leaveAfter(done, conversation);
     await done;
     if (isNote && !owner && !hasContent(draftOf(id), "note")) setChosen("reply");
     setPreview(false);
@@ -170,7 +199,7 @@ export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
       {!canReply && <CallBackNotice number={conversation.address} />}
       <Modes
         mode={mode}
-        canReply={canReply}
+        reply={canReply && (conversation.is_forward ? t("Reply to the third party") : t("Reply"))}
         draft={draft}
         status={
           saveError
@@ -208,7 +237,7 @@ export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
           sendsByEnter={!isMail}
           onInput={write}
           onFiles={attach}
-          onSubmit={() => submit(changeBySending(isMail))}
+          onSubmit={() => submit()}
         />
       )}
       <div class="row wrap files">
@@ -232,6 +261,7 @@ export function Composer({ transcript, changer, to, onTyping }: ComposerProps) {
         ))}
         {!isNote && <Hints transcript={transcript} text={draft.reply} to={to} />}
       </div>
+      {macro && <MacroNotice actions={macro} onRemove={() => setMacro(id)} />}
       <LengthNotice text={draft[mode]} />
       <SendFailure error={action.error} />
       {!isNote && owner && (

@@ -2,67 +2,25 @@
 import { useLayoutEffect, useState } from "preact/hooks";
 import { Badge, Button, Callout, Icon } from "ui";
 import { ONCE } from "ui/query";
-import { can, me, refreshRecord, useQuery, useUserNames } from "../../platform/api";
-import { initials } from "../../platform/format";
+import { can, me, refreshRecord, useQuery } from "../../platform/api";
 import { t } from "../../platform/language";
 import { Failure, Loaded } from "../../platform/page";
 import { useFallbackInterval } from "../../platform/polling";
-import { useViewing } from "../../records/conversations/live";
-import { isExchanged, MessageLog } from "../../records/conversations/log";
-import {
-  type Conversation,
-  customerName,
-  stateOfConversation,
-} from "../../records/conversations/names";
+import { isExchanged } from "../../records/conversations/log";
+import { customerName, stateOfConversation } from "../../records/conversations/names";
 import { conversationOf } from "../../records/tickets/items";
 import { useAgent } from "../../records/tickets/phone";
 import { CustomerPane } from "../customer/pane";
 import { Assist, useAssistance } from "../knowledge/assist";
 import { Actions } from "./actions";
 import { useChanger } from "./changes";
-import { Composer } from "./composer";
 import { Details } from "./details";
+import { Thread } from "./thread";
 
-const AVATARS_MAX = 3;
 const ASSIST_PAUSE_MS = 30_000;
 
 /** The customer's language by conversation, while translation is on. */
 const translated = new Map<string, string>();
-
-interface OthersProps {
-  conversation: Conversation;
-  others: ReturnType<typeof useViewing>["others"];
-}
-
-/** Who else is viewing or typing. */
-function Others({ conversation, others }: OthersProps) {
-  const nameOf = useUserNames();
-  const describe = ({ who, activity }: OthersProps["others"][number]) => {
-    if (who === "visitor") return t("{0} is typing", customerName(conversation));
-    if (activity === "viewing") return t("{0} is viewing this", nameOf(who));
-    return activity === "note"
-      ? t("{0} is typing a note", nameOf(who))
-      : t("{0} is typing a reply", nameOf(who));
-  };
-  const shown = others.filter(({ who, activity }) => who !== "visitor" || activity !== "viewing");
-  return (
-    <p class="presence row small muted" role="status">
-      {shown.slice(0, AVATARS_MAX).map(({ who }) => (
-        <span key={who} class="avatar tiny" aria-hidden="true">
-          {who === "visitor" ? <Icon name="user" kind="small" /> : initials(nameOf(who))}
-        </span>
-      ))}
-      <span class="truncate">{shown.map(describe).join(" · ")}</span>
-      {shown.some(({ activity }) => activity !== "viewing") && (
-        <span class="typing">
-          <i />
-          <i />
-          <i />
-        </span>
-      )}
-    </p>
-  );
-}
 
 /** `back` is the address of the list. Give it the conversation as its key. */
 export function ConversationPanes({ id, back }: { id: string; back: string }) {
@@ -91,7 +49,6 @@ export function ConversationPanes({ id, back }: { id: string; back: string }) {
     ASSIST_PAUSE_MS,
   );
   const mayWrite = can("conversations");
-  const { others, typed } = useViewing(mayWrite ? conversation : undefined);
   const changer = useChanger(id, query.refresh);
   const translate = (code: string) => setFrom(translated.set(id, code).get(id) ?? "");
   return (
@@ -115,7 +72,7 @@ export function ConversationPanes({ id, back }: { id: string; back: string }) {
           {conversation?.number && <span class="muted num">#{conversation.number}</span>}
           {conversation?.state === "closed" && <Badge {...stateOfConversation(conversation)} />}
           <div class="row push actions">
-            {conversation && mayWrite && <Actions conversation={conversation} changer={changer} />}
+            {transcript && mayWrite && <Actions transcript={transcript} changer={changer} />}
             <Button
               kind={`square customer-toggle ${showsCustomer ? "pressed" : "quiet"}`}
               icon="sliders"
@@ -132,18 +89,7 @@ export function ConversationPanes({ id, back }: { id: string; back: string }) {
         ) : (
           <Loaded query={query}>
             {(transcript) => (
-              <>
-                <MessageLog transcript={transcript} from={from || undefined} />
-                <Others conversation={transcript.conversation} others={others} />
-                {mayWrite && (
-                  <Composer
-                    transcript={transcript}
-                    changer={changer}
-                    to={from || undefined}
-                    onTyping={typed}
-                  />
-                )}
-              </>
+              <Thread transcript={transcript} changer={changer} language={from || undefined} />
             )}
           </Loaded>
         )}

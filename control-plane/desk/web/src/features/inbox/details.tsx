@@ -6,6 +6,8 @@ import { languageName } from "../../platform/format";
 import { isEnter } from "../../platform/keys";
 import { LANGUAGE_CODES, language, t } from "../../platform/language";
 import { Menu, MenuItem } from "../../platform/menu";
+import { type Case, deadlineOf, stateOfCase } from "../../records/cases/forms";
+import { useLabels } from "../../records/conversations/labels";
 import {
   type Conversation,
   mediumName,
@@ -16,7 +18,7 @@ import {
 import { NumberLink } from "../../records/tickets/number-link";
 import { addToCase, openTransfer } from "./actions";
 import { type Change, type Changer, isMine, mayHandle } from "./changes";
-import { editLabels, useLabels } from "./labels";
+import { editLabels } from "./labels";
 
 const Choice = ({ children }: { children: Children }) => (
   <div class="choice">
@@ -106,6 +108,24 @@ function translations({ language: spoken }: Conversation) {
   return { "": t("No translation"), ...Object.fromEntries(options) };
 }
 
+function CaseCard({ summary }: { summary: Case }) {
+  const { id, number, subject, assignee } = summary;
+  const nameOf = useUserNames();
+  const deadline = deadlineOf(summary);
+  return (
+    <div class="case">
+      <a class="medium" href={url`/cases/${id}`}>
+        {t("Case")} #{number} <bdi>{subject}</bdi>
+      </a>
+      <p class="row wrap small">
+        <Status {...stateOfCase(summary)} />
+        {deadline && <Status {...deadline} />}
+        <bdi class="muted">{nameOf(assignee)}</bdi>
+      </p>
+    </div>
+  );
+}
+
 interface DetailsProps {
   transcript: Schemas["Transcript"];
   /** Absent for a user who may only read. */
@@ -179,21 +199,12 @@ export function Details({
     [t("Labels")]: (
       <Labels conversation={conversation} pending={changer?.pending} onChange={apply} />
     ),
-    [t("Case")]: can("cases") && (
-      <div class="row wrap">
-        {cases.map(({ id, number, subject }) => (
-          <a key={id} href={url`/cases/${id}`} title={subject}>
-            #{number}
-          </a>
-        ))}
-        {cases.length === 0 && (
-          <Button kind="link" onClick={() => addToCase(conversation)}>
-            {t("Add to a case")}
-          </Button>
-        )}
-      </div>
+    [t("Case")]: can("cases") && cases.length === 0 && (
+      <Button kind="link" onClick={() => addToCase(conversation)}>
+        {t("Add to a case")}
+      </Button>
     ),
-    [t("Continues")]: linked_id && (
+    [t("Continues")]: linked_id && !conversation.is_forward && (
       <a href={url`/conversations/${linked_id}`}>{t("An earlier conversation")}</a>
     ),
     [t("Channel")]: [mediumName(conversation), conversation.received > 0 && identity]
@@ -212,6 +223,7 @@ export function Details({
     <section>
       <h3>{t("Conversation")}</h3>
       <Properties class="details settings" of={facts} />
+      {can("cases") && cases.map((each) => <CaseCard key={each.id} summary={each} />)}
     </section>
   );
 }

@@ -4,20 +4,20 @@ import { isComposing } from "../../platform/keys";
 import { t } from "../../platform/language";
 import { findTrigger } from "../../records/conversations/mentions";
 import type { Conversation } from "../../records/conversations/names";
+import { type Actions, useActionsSummary } from "../../records/conversations/summary";
+import { EDITOR_ID } from "./focus";
 import { fillReply, useSavedReplies } from "./replies";
 
-export const EDITOR_ID = "composer-text";
 const LIST_ID = "composer-suggestions";
 const SUGGESTIONS_MAX = 8;
 const STEPS: Record<string, number> = { ArrowDown: 1, ArrowUp: -1 };
-
-export const focusEditor = () => document.getElementById(EDITOR_ID)?.focus();
 
 interface Suggestion {
   title: string;
   detail?: string;
   /** Replaces what was typed. */
   text: string;
+  actions?: Actions;
 }
 
 interface EditorProps {
@@ -30,13 +30,15 @@ interface EditorProps {
   /** That of the saved replies. */
   language: string;
   sendsByEnter: boolean;
-  onInput: (text: string) => void;
+  /** `actions` are those of a saved reply that was just inserted. */
+  onInput: (text: string, actions?: Actions) => void;
   onFiles: (files: File[]) => void;
   onSubmit: () => void;
 }
 
 function useSuggestions(props: EditorProps, trigger: ReturnType<typeof findTrigger>): Suggestion[] {
   const replies = useSavedReplies(trigger?.key === "/" ? props.language : undefined).data?.items;
+  const summarize = useActionsSummary();
   if (!trigger) return [];
   const fits = (text: string) =>
     text.toLocaleLowerCase().includes(trigger.words.toLocaleLowerCase());
@@ -46,7 +48,8 @@ function useSuggestions(props: EditorProps, trigger: ReturnType<typeof findTrigg
     .filter(({ article }) => fits(article.title) || fits(article.name))
     .map(({ article }) => {
       const text = fillReply(article, props.conversation);
-      return { title: article.title, detail: text, text };
+      const { title, actions } = article;
+      return { title, detail: summarize(actions ?? {}) || text, text, actions };
     });
 }
 
@@ -69,7 +72,7 @@ export function Editor(props: EditorProps) {
   const choose = (suggestion: Suggestion) => {
     const before = text.slice(0, trigger?.start) + suggestion.text;
     placed.current = before.length;
-    onInput(before + text.slice(caret));
+    onInput(before + text.slice(caret), suggestion.actions);
     close();
   };
   const handleKey = (event: KeyboardEvent) => {
@@ -80,6 +83,7 @@ export function Editor(props: EditorProps) {
     if (chosen && step) setWanted((active + step + suggestions.length) % suggestions.length);
     else if (chosen && (key === "Enter" || key === "Tab")) choose(chosen);
     else if (chosen && key === "Escape") close();
+    else if (key === "Escape") field.current?.blur();
     else if (
       key === "Enter" &&
       (event.ctrlKey || event.metaKey || (props.sendsByEnter && !event.shiftKey))

@@ -2,18 +2,13 @@
 
 import { useState } from "preact/hooks";
 import { Button, Dialog, dialog } from "ui";
-import { SLOW, useAction } from "ui/query";
-import { can, request, type Schemas, useQuery } from "../../platform/api";
-import { followsKind } from "../../platform/changes";
+import { useAction } from "ui/query";
+import { request, type Schemas } from "../../platform/api";
 import { t } from "../../platform/language";
 import { Failure } from "../../platform/page";
+import { useLabels } from "../../records/conversations/labels";
 
 const NAME_LENGTH_MAX = 40;
-
-followsKind("GET /v1/labels", "label");
-
-export const useLabels = () =>
-  useQuery("GET /v1/labels", can("contacts") ? {} : null, 6 * SLOW).data?.items ?? [];
 
 function LabelRow({ label: { id, name } }: { label: Schemas["Label"] }) {
   const action = useAction();

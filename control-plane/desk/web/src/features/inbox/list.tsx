@@ -9,13 +9,15 @@ import { count, percent, seconds, timeZone } from "../../platform/format";
 import { t } from "../../platform/language";
 import { Menu, MenuItem } from "../../platform/menu";
 import { Loaded } from "../../platform/page";
+import { namesById, useLabels } from "../../records/conversations/labels";
 import { INBOX_INTERVAL, useCurrentRows, useInboxCounts } from "../../records/conversations/live";
-import { PRIORITIES } from "../../records/conversations/names";
+import { CLOSE_REASONS, PRIORITIES } from "../../records/conversations/names";
 import { canOwn, useTargets } from "../../records/tickets/targets";
-import { useLabels } from "./labels";
+import { BulkBar } from "./bulk";
 import { useListed } from "./next";
-import { Calls, ConversationRow } from "./rows";
-import { conversationAddress, FILTERS, type List, VIEWS, type View } from "./views";
+import { Calls, Cases, ConversationRow } from "./rows";
+import { totalOf, useSavedView, ViewButtons } from "./saved";
+import { conversationAddress, FILTERS, type List, queryOf, VIEWS, type View } from "./views";
 
 type Row = Schemas["InboxRow"];
 
@@ -23,9 +25,6 @@ function FilterSelect(props: { name: string; label: string; options: Record<stri
   const [value, setValue] = useParam(props.name);
   return <Select label={props.label} options={props.options} value={value} onChange={setValue} />;
 }
-
-const byId = (items: { id: string; name: string }[]) =>
-  Object.fromEntries(items.map(({ id, name }) => [id, name]));
 
 function Filters({ view }: { view: View }) {
   const { queues, colleagues } = useTargets();
@@ -54,7 +53,7 @@ function Filters({ view }: { view: View }) {
       <FilterSelect
         name="label"
         label={t("Label")}
-        options={{ "": t("Any label"), ...byId(labels) }}
+        options={{ "": t("Any label"), ...namesById(labels) }}
       />
       <FilterSelect
         name="priority"
@@ -65,7 +64,7 @@ function Filters({ view }: { view: View }) {
         <FilterSelect
           name="agent"
           label={t("Owner")}
-          options={{ "": t("Any owner"), ...byId(owners) }}
+          options={{ "": t("Any owner"), ...namesById(owners) }}
         />
       )}
       {["all", "mine"].includes(view) && (
@@ -75,7 +74,13 @@ function Filters({ view }: { view: View }) {
           options={{ "": t("Any status"), ...statuses }}
         />
       )}
-      {view !== "resolved" && (
+      {view === "resolved" ? (
+        <FilterSelect
+          name="close_reason"
+          label={t("Reason")}
+          options={{ "": t("Any reason"), ...CLOSE_REASONS }}
+        />
+      ) : (
         <FilterSelect
           name="overdue"
           label={t("Deadline")}
@@ -130,7 +135,9 @@ function MediumTabs({ counts }: { counts?: Schemas["InboxCounts"] }) {
 const isOwed = (row?: Row) => row && row.conversation.waiting_since !== null;
 
 function Heading({ row, view }: { row: Row; view: View }) {
-  if (!isOwed(row)) return <h3 class="label row">{t("Waiting for the customer")}</h3>;
+  // In Unassigned, these are visitors who have left.
+  const idle = view === "unassigned" ? t("Not answered") : t("Waiting for the customer");
+  if (!isOwed(row)) return <h3 class="label row">{idle}</h3>;
   return (
     <h3 class="label row">
       <span>{view === "mine" ? t("Needs your reply") : t("Needs a reply")}</span>
@@ -243,16 +250,20 @@ function Today({ resolved }: { resolved?: number }) {
 }
 
 /** Returns the list's name, and its length if the navigation knows it. */
-export function useListTitle({ view, params }: List) {
+export function useListTitle(list: List) {
+  const { view, params } = list;
+  const { saved, isUnchanged } = useSavedView(list);
   const counts = useInboxCounts().data;
   const label = useLabels().find(({ id }) => view === "all" && id === params.label);
   const others = Object.keys(params).filter(
     (name) => name !== "order" && !(label && name === "label"),
   );
   const isCounted = others.length === 0 && view !== "resolved" && view !== "mentions";
+  const total = isCounted && (label ? counts?.labels[label.id] : counts?.[view]);
+  if (saved && isUnchanged) return { title: saved.name, total: totalOf(saved), isFiltered: false };
   return {
-    title: label?.name ?? VIEWS[view].title,
-    total: isCounted ? (label ? counts?.labels[label.id] : counts?.[view]) : undefined,
+    title: saved?.name ?? label?.name ?? VIEWS[view].title,
+    total: total ? count(total) : "",
     isFiltered: FILTERS.some((name) => others.includes(name)),
   };
 }
@@ -265,6 +276,7 @@ export function ListPane({ list, current }: { list: List; current: string }) {
   const [wantsFilters, setWantsFilters] = useState(false);
   // A filter that is in force stays visible.
   const showsFilters = wantsFilters || isFiltered;
+  const isPlainMine = view === "mine" && !FILTERS.some((name) => params[name]);
   return (
     <section
       class={`pane inbox ${location.pathname === "/" ? "home" : ""}`}
@@ -274,7 +286,7 @@ export function ListPane({ list, current }: { list: List; current: string }) {
         <h2 class="truncate">
           <bdi>{title}</bdi>
         </h2>
-        {!!total && <span class="muted num">{count(total)}</span>}
+        {total && <span class="muted num">{total}</span>}
         {view === "resolved" ? <span class="push" /> : <OrderMenu view={view} />}
         <Button
           kind={`square ${showsFilters ? "pressed" : "quiet"}`}
@@ -282,16 +294,19 @@ export function ListPane({ list, current }: { list: List; current: string }) {
           label={isFiltered ? t("Remove the filters") : t("Filters")}
           onClick={() => {
             setWantsFilters(!showsFilters);
-            if (isFiltered) for (const name of FILTERS) setParam(name, "");
+            if (isFiltered) for (const name of [...FILTERS, "saved"]) setParam(name, "");
           }}
         />
       </header>
       {showsFilters && <Filters view={view} />}
-      <MediumTabs counts={view === "mine" && !isFiltered ? counts : undefined} />
+      <ViewButtons list={list} offersNew={showsFilters} />
+      <MediumTabs counts={isPlainMine ? counts : undefined} />
+      <BulkBar key={`bulk ${queryOf(list)}`} list={list} />
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls */}
-      <div key={JSON.stringify([view, params])} class="scroll" tabIndex={0}>
+      <div key={queryOf(list)} class="scroll" tabIndex={0}>
         {view === "mine" && <Calls isCurrent={!current} />}
         <Rows list={list} current={current} />
+        {isPlainMine && !params.is_email && can("cases") && <Cases />}
       </div>
       <Today resolved={counts?.resolved_today} />
     </section>

@@ -3,18 +3,24 @@ import { Button } from "ui";
 import { can } from "../../platform/api";
 import { t } from "../../platform/language";
 import { Count, NavigationLink } from "../../platform/navigation";
+import { useLabels } from "../../records/conversations/labels";
 import { useInboxCounts } from "../../records/conversations/live";
 import { isCall } from "../../records/tickets/items";
 import { stateOf } from "../../records/tickets/names";
 import { useAgent } from "../../records/tickets/phone";
-import { editLabels, useLabels } from "./labels";
+import { editLabels } from "./labels";
+import { SavedViewLinks, useSavedView } from "./saved";
+import { useShortcuts } from "./shortcuts";
 import { isInboxPath, listAddress, useList, VIEWS, type View } from "./views";
 
 function Views() {
-  const { view: current, params } = useList();
+  const list = useList();
+  const { view: current, params } = list;
+  const { saved } = useSavedView(list);
   const counts = useInboxCounts().data;
   const labels = useLabels();
-  const label = current === "all" ? labels.find(({ id }) => id === params.label) : undefined;
+  const label =
+    current === "all" && !saved ? labels.find(({ id }) => id === params.label) : undefined;
   const unread: Partial<Record<View, number>> = {
     mine: counts?.mine_unread,
     mentions: counts?.mentions,
@@ -29,11 +35,12 @@ function Views() {
           key={view}
           {...VIEWS[view]}
           href={listAddress({ view, params: {} })}
-          isCurrent={view === current && !label}
+          isCurrent={view === current && !label && !saved}
         >
           <Count total={view === "resolved" ? 0 : counts?.[view]} unread={unread[view]} />
         </NavigationLink>
       ))}
+      <SavedViewLinks list={list} />
       {(labels.length > 0 || can("supervise")) && (
         <p class="row">
           {t("Labels")}
@@ -65,6 +72,7 @@ function Views() {
 export function InboxLinks({ path }: { path: string }) {
   const counts = useInboxCounts().data;
   const call = useAgent()?.state?.items.find((item) => isCall(item) && item.state !== "offered");
+  useShortcuts();
   const isOpen = isInboxPath(path);
   const showsCall = isOpen && !path.startsWith("/conversations/");
   return (

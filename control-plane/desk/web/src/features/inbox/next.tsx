@@ -5,7 +5,7 @@ import { address, navigate } from "ui/router";
 import { onUserChange } from "../../platform/api";
 import { t } from "../../platform/language";
 import { type Conversation, customerName } from "../../records/conversations/names";
-import { conversationAddress, listAddress, listAt } from "./views";
+import { conversationAddress, isInboxPath, listAddress, listAt } from "./views";
 
 const NOTICE_MS = 15_000;
 
@@ -19,9 +19,11 @@ export function useListed(cursor: string, conversations: Conversation[]) {
   useLayoutEffect(() => () => void pages.delete(cursor), [cursor]);
 }
 
+export const listed = () => [...pages.values()].flat();
+
 /** Prefers a customer who waits for a reply, because an answered row has moved to the list's end. */
 function findNext(id: string) {
-  const all = [...pages.values()].flat();
+  const all = listed();
   const index = all.findIndex((other) => other.id === id);
   const others = [...all.slice(index + 1), ...all.slice(0, index + 1)].filter(
     (other) => other.id !== id && other.state !== "closed",
@@ -35,7 +37,7 @@ export async function leaveAfter(resolving: Promise<unknown>, conversation: Conv
   const next = findNext(conversation.id);
   const { pathname } = address.value;
   await resolving;
-  if (address.value.pathname !== pathname) return;
+  if (address.value.pathname !== pathname || !isInboxPath(pathname)) return;
   const list = listAt(address.value);
   navigate(next ? conversationAddress(next.id, list) : listAddress(list));
   resolved.set(conversation);

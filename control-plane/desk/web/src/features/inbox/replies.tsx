@@ -7,6 +7,7 @@ import { Field, FormDialog } from "../../platform/form";
 import { t } from "../../platform/language";
 import { Failure } from "../../platform/page";
 import type { Conversation } from "../../records/conversations/names";
+import { type Actions, useActionsSummary } from "../../records/conversations/summary";
 import { useArticleSearch } from "../knowledge/page";
 
 /** Without a language, it asks nothing. */
@@ -15,7 +16,8 @@ export const useSavedReplies = (language?: string) =>
 
 /** Fills in the names of the customer and the agent. */
 export function fillReply({ text }: Schemas["Article"], conversation: Conversation) {
-  const name = conversation.name === conversation.address ? "" : conversation.name;
+  const name =
+    conversation.is_forward || conversation.name === conversation.address ? "" : conversation.name;
   return text
     .replace(/ ?\{name\}/g, (place) => name && place.replace("{name}", () => name))
     .replaceAll("{agent}", () => me.value?.user?.name ?? "");
@@ -28,16 +30,17 @@ export function InsertDialog({
 }: {
   conversation: Conversation;
   wanted: string;
-  onInsert: (text: string) => void;
+  onInsert: (text: string, actions: Actions) => void;
 }) {
   const [query, setQuery] = useState("");
+  const summarize = useActionsSummary();
   const saved = useSavedReplies(wanted);
   const found = useArticleSearch(query, wanted);
   const articles = (query.trim() ? found.data?.items : saved.data?.items)?.map(
     ({ article }) => article,
   );
   const insert = (article: Schemas["Article"]) => {
-    onInsert(fillReply(article, conversation));
+    onInsert(fillReply(article, conversation), article.actions);
     closeDialog();
   };
   return (
@@ -58,6 +61,7 @@ export function InsertDialog({
             <p class="secondary lines clamp" dir="auto">
               {article.text}
             </p>
+            <p class="small muted">{summarize(article.actions ?? {})}</p>
           </div>
         ))}
       </div>

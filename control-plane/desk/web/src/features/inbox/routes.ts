@@ -1,5 +1,6 @@
 import { t } from "../../platform/language";
 import type { Routes } from "../../platform/routes";
+import { CasePage } from "./case";
 import { InboxLinks } from "./navigation";
 import { InboxPage } from "./page";
 
@@ -17,6 +18,7 @@ export const inbox: Routes = {
     "/inbox/ID": InboxPage,
     "/conversations": InboxPage,
     "/conversations/ID": InboxPage,
+    "/cases/ID": CasePage,
   },
   isOnePage: true,
 };

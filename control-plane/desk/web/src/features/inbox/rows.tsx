@@ -1,11 +1,13 @@
 // The rows of the list.
-import { type Children, Icon, type IconName, useNow } from "ui";
-import { ONCE } from "ui/query";
-import { me, type Schemas, useLatestQuery, useUserNames } from "../../platform/api";
+import { type Children, Icon, type IconName, url, useNow, useStore } from "ui";
+import { ONCE, SLOW } from "ui/query";
+import { me, type Schemas, useLatestQuery, useQuery, useUserNames } from "../../platform/api";
 import { callerName, duration, languageName, span } from "../../platform/format";
 import { t } from "../../platform/language";
 import { Count } from "../../platform/navigation";
+import { deadlineOf as deadlineOfCase, stateOfCase } from "../../records/cases/forms";
 import { useHasDraft } from "../../records/conversations/drafts";
+import { useLabels } from "../../records/conversations/labels";
 import {
   type Conversation,
   customerName,
@@ -14,6 +16,7 @@ import {
   ownerOf,
   PRIORITIES,
   stateOfConversation,
+  titleOf,
 } from "../../records/conversations/names";
 import {
   contactOf,
@@ -25,7 +28,7 @@ import {
 import { stateOf } from "../../records/tickets/names";
 import { startOf, useAgent, usePhoneState } from "../../records/tickets/phone";
 import { useTargets } from "../../records/tickets/targets";
-import { useLabels } from "./labels";
+import { isSelected, selection, toggleSelected } from "./selection";
 
 /** A deadline is a warning once this share of the time for a reply is left. */
 const WARNING_SHARE = 0.25;
@@ -42,13 +45,16 @@ interface RowProps {
   time: string;
   isUnread?: boolean;
   isCurrent?: boolean;
+  checkbox?: Children;
   children: Children;
 }
 
-function Row({ href, icon, medium, name, time, isUnread, isCurrent, children }: RowProps) {
+function Row(props: RowProps) {
+  const { href, icon, medium, name, time, isUnread, isCurrent, checkbox, children } = props;
   const Tag = href ? "a" : "div";
   return (
     <li>
+      {checkbox}
       <Tag
         class={`item ${isUnread ? "unread" : ""}`}
         href={href}
@@ -115,6 +121,21 @@ function Tags({ conversation }: { conversation: Conversation }) {
   );
 }
 
+/** It covers the row's icon. */
+function Checkbox({ conversation }: { conversation: Conversation }) {
+  useStore(selection);
+  return (
+    <label class="check">
+      <input
+        type="checkbox"
+        aria-label={t("Select {0}", titleOf(conversation))}
+        checked={isSelected(conversation.id)}
+        onClick={({ shiftKey }) => toggleSelected(conversation, shiftKey)}
+      />
+    </label>
+  );
+}
+
 interface ConversationRowProps {
   row: Schemas["InboxRow"];
   href: string;
@@ -130,7 +151,7 @@ export function ConversationRow({ row, href, isCurrent, now }: ConversationRowPr
   const agent = state === "closed" ? conversation.agent : ownerOf(conversation);
   const deadline = status === "snoozed" ? undefined : deadlineOf(conversation, now);
   const word =
-    (state === "closed" && conversation.disposition) ||
+    (state === "closed" && !conversation.close_reason && conversation.disposition) ||
     (status === "pending" ? t("Pending") : stateOfConversation(conversation).word);
   return (
     <Row
@@ -141,6 +162,7 @@ export function ConversationRow({ row, href, isCurrent, now }: ConversationRowPr
       time={span(now - (waiting_since ?? conversation.updated_at))}
       isUnread={unread > 0 || row.is_mentioned}
       isCurrent={isCurrent}
+      checkbox={<Checkbox conversation={conversation} />}
     >
       <div class="row">
         <p class="truncate" dir="auto">
@@ -155,6 +177,7 @@ export function ConversationRow({ row, href, isCurrent, now }: ConversationRowPr
       <Facts
         {...(deadline ?? { word })}
         facts={[
+          conversation.is_forward && t("Third party"),
           hasDraft && t("Draft"),
           agent !== me.value?.user?.id && nameOf(agent),
           conversation.queue,
@@ -162,6 +185,39 @@ export function ConversationRow({ row, href, isCurrent, now }: ConversationRowPr
       />
       <Tags conversation={conversation} />
     </Row>
+  );
+}
+
+/** The unresolved cases that are assigned to the user. */
+export function Cases() {
+  const params = { assignee: me.value?.user?.id };
+  const { items = [], next } = useQuery("GET /v1/cases", params, 6 * SLOW).data ?? {};
+  return (
+    <>
+      {items.length > 0 && <h3 class="label row">{t("Your cases")}</h3>}
+      <ul>
+        {items.map((each) => (
+          <Row
+            key={each.id}
+            href={url`/cases/${each.id}`}
+            icon="case"
+            medium={t("Case")}
+            name={each.contact_name || t("Visitor")}
+            time={`#${each.number}`}
+          >
+            <p class="truncate" dir="auto">
+              {each.subject}
+            </p>
+            <Facts {...(deadlineOfCase(each) ?? stateOfCase(each))} facts={[]} />
+          </Row>
+        ))}
+      </ul>
+      {next && (
+        <a class="label row" href="/cases?view=own">
+          {t("Show more")}
+        </a>
+      )}
+    </>
   );
 }
 

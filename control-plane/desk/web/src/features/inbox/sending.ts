@@ -4,7 +4,6 @@ import { language, t } from "../../platform/language";
 import { draftOf, editDraft, sendDraft } from "../../records/conversations/drafts";
 import { isExchanged } from "../../records/conversations/log";
 import { findMentions } from "../../records/conversations/mentions";
-import type { Change } from "./changes";
 
 const FILE_BYTES_MAX = 25 << 20;
 
@@ -36,7 +35,11 @@ export function sendNote(id: string, colleagues: Schemas["Colleague"][]) {
 }
 
 /** desk refuses it if there is a newer message than those of `shown`. `to` is the language to translate into. */
-export function sendReply(shown: Schemas["Transcript"], to: string | undefined, change?: Change) {
+export function sendReply(
+  shown: Schemas["Transcript"],
+  to: string | undefined,
+  effect: Pick<Content, "change" | "actions">,
+) {
   const { id } = shown.conversation;
   const draft = draftOf(id);
   const content = {
@@ -46,7 +49,7 @@ export function sendReply(shown: Schemas["Transcript"], to: string | undefined, 
     translate: to ? { from: language, to } : undefined,
   };
   const last_seen = shown.messages.findLast(isExchanged)?.id;
-  return sendDraft(id, false, draft, () => post(id, content, { change, last_seen }));
+  return sendDraft(id, false, draft, () => post(id, content, { ...effect, last_seen }));
 }
 
 export async function upload(id: string, half: "attachments" | "note_attachments", files: File[]) {

@@ -1,8 +1,9 @@
 import { dialog } from "ui";
-import { Field, FormDialog } from "../../platform/form";
 import { clock, formatTime, startOfDay } from "../../platform/format";
 import { t } from "../../platform/language";
 import { MenuItem } from "../../platform/menu";
+import type { Case } from "../../records/cases/forms";
+import { TimeDialog } from "../../records/conversations/time";
 import type { Change } from "./changes";
 
 const HOUR_MS = 3_600_000;
@@ -16,27 +17,14 @@ export const tomorrow = () => morning(Date.now(), 1);
 export const weekdayAndTime = (time: number) =>
   `${formatTime(time, { weekday: "short" })} ${clock(time)}`;
 
-function TimeDialog({ onChoose }: { onChoose: (change: Change) => void }) {
-  const choose = async (text: string) => {
-    const time = new Date(text).getTime();
-    if (!(time > Date.now())) throw new Error(t("Choose a time in the future."));
-    onChoose(snoozeUntil(time));
-  };
-  // Swedish dates have the form that the field takes.
-  const proposal = new Date(tomorrow()).toLocaleString("sv").slice(0, 16).replace(" ", "T");
-  return (
-    <FormDialog
-      title={t("Snooze")}
-      submit={t("Snooze")}
-      onSubmit={({ text }) => choose(text("until"))}
-    >
-      <Field label={t("Until")} name="until" type="datetime-local" value={proposal} required />
-    </FormDialog>
-  );
+interface SnoozeProps {
+  /** Those that are linked to the conversation. */
+  cases?: Case[];
+  onChoose: (change: Change) => void;
 }
 
 /** The entries of the Snooze menu. Times are the agent's own. */
-export function SnoozeChoices({ onChoose }: { onChoose: (change: Change) => void }) {
+export function SnoozeChoices({ cases = [], onChoose }: SnoozeProps) {
   const now = Date.now();
   const untilMonday = 7 - ((new Date(now).getDay() + 6) % 7);
   const times = {
@@ -45,8 +33,24 @@ export function SnoozeChoices({ onChoose }: { onChoose: (change: Change) => void
     [t("Tomorrow")]: tomorrow(),
     [t("Next week")]: morning(now, untilMonday),
   };
+  const timeDialog = (
+    <TimeDialog
+      title={t("Snooze")}
+      submit={t("Snooze")}
+      label={t("Until")}
+      proposal={tomorrow()}
+      onChoose={(time) => onChoose(snoozeUntil(time))}
+    />
+  );
   return (
     <>
+      {cases
+        .filter(({ status }) => status !== "resolved")
+        .map(({ id, number }) => (
+          <MenuItem key={id} onClick={() => onChoose({ status: "snoozed", awaited_case_id: id })}>
+            {t("Until case #{0} is resolved", `${number}`)}
+          </MenuItem>
+        ))}
       {Object.entries(times).map(([name, time]) => (
         <MenuItem
           key={name}
@@ -56,9 +60,7 @@ export function SnoozeChoices({ onChoose }: { onChoose: (change: Change) => void
           {name}
         </MenuItem>
       ))}
-      <MenuItem onClick={() => dialog.set(<TimeDialog onChoose={onChoose} />)}>
-        {t("Choose a time…")}
-      </MenuItem>
+      <MenuItem onClick={() => dialog.set(timeDialog)}>{t("Choose a time…")}</MenuItem>
       <hr />
       <p>{t("It keeps its owner, and returns at once if the customer writes.")}</p>
     </>

@@ -6,7 +6,7 @@ import { Button, Icon, type IconName } from "ui";
 import { t } from "../../platform/language";
 import { Menu, MenuItem } from "../../platform/menu";
 import type { Change } from "./changes";
-import { EDITOR_ID } from "./editor";
+import { EDITOR_ID } from "./focus";
 import { snoozeUntil, tomorrow, weekdayAndTime } from "./snooze";
 
 export function MarkdownButtons() {
@@ -56,10 +56,6 @@ export function AttachButton({ onFiles }: { onFiles: (files: File[]) => void }) 
   );
 }
 
-/** An answered e-mail waits for the customer, and a chat stays open. */
-export const changeBySending = (isMail: boolean): Change | undefined =>
-  isMail ? { status: "pending" } : undefined;
-
 interface SendProps {
   isMail: boolean;
   disabled: boolean;
@@ -73,7 +69,7 @@ export function SendButtons({ isMail, disabled, onSend }: SendProps) {
         {t("Send and resolve")}
       </Button>
       <div class="button-group">
-        <Button kind="primary" disabled={disabled} onClick={() => onSend(changeBySending(isMail))}>
+        <Button kind="primary" disabled={disabled} onClick={() => onSend()}>
           {t("Send")}
         </Button>
         <Menu

@@ -1,7 +1,7 @@
 // The views of the inbox, and their addresses. A conversation's address also names the list beside it.
 import { type IconName, useStore } from "ui";
 import { address } from "ui/router";
-import { can } from "../../platform/api";
+import { can, type Schemas } from "../../platform/api";
 import { t } from "../../platform/language";
 
 export const VIEWS = {
@@ -24,6 +24,10 @@ export const FILTERS = [
   "label",
   "priority",
   "overdue",
+  "close_reason",
+  "medium",
+  "from",
+  "to",
 ] as const;
 const PARAMS = [...FILTERS, "is_email", "order"];
 
@@ -34,6 +38,8 @@ export interface List {
   view: View;
   /** The filters and the order, as `GET /v1/inbox` takes them. */
   params: Record<string, string>;
+  /** The id of the saved view that was opened. Its filters may have been changed since. */
+  saved?: string;
 }
 
 export const isInboxPath = (path: string) => /^\/($|inbox|conversations)/.test(path);
@@ -46,17 +52,28 @@ export function listAt({ pathname, searchParams }: URL): List {
   return {
     view: Object.hasOwn(VIEWS, named) ? (named as View) : can("phone") ? "mine" : "all",
     params: Object.fromEntries([...searchParams].filter(([name]) => PARAMS.includes(name))),
+    saved: searchParams.get("saved") ?? undefined,
   };
 }
 
 export const useList = () => listAt(useStore(address));
 
-function withQuery(path: string, params: Record<string, string>) {
-  const query = `${new URLSearchParams(params)}`;
+export function listOfSaved({ id, query }: Schemas["SavedView"]): List {
+  const url = new URL(`/conversations?${query}`, location.href);
+  return { ...listAt(url), saved: id };
+}
+
+/** A list as a saved view stores it. Equal lists give equal texts. */
+export const queryOf = ({ view, params }: List) =>
+  `${new URLSearchParams(Object.entries({ view, ...params }).sort())}`;
+
+function withQuery(path: string, params: Record<string, string>, saved?: string) {
+  const query = `${new URLSearchParams(saved ? { ...params, saved } : params)}`;
   return query ? `${path}?${query}` : path;
 }
 
-export const listAddress = ({ view, params }: List) => withQuery(`/inbox/${view}`, params);
+export const listAddress = ({ view, params, saved }: List) =>
+  withQuery(`/inbox/${view}`, params, saved);
 
-export const conversationAddress = (id: string, { view, params }: List) =>
-  withQuery(`/conversations/${encodeURIComponent(id)}`, { view, ...params });
+export const conversationAddress = (id: string, { view, params, saved }: List) =>
+  withQuery(`/conversations/${encodeURIComponent(id)}`, { view, ...params }, saved);

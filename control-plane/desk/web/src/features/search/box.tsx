@@ -1,6 +1,7 @@
 import { useEffect } from "preact/hooks";
 import { dialog, Icon } from "ui";
 import { navigate } from "ui/router";
+import { latinKey } from "../../platform/keys";
 import { t } from "../../platform/language";
 import { FIELD_ID } from "./state";
 
@@ -15,9 +16,7 @@ function openSearch() {
 
 function handleKey(event: KeyboardEvent) {
   const hasModifier = IS_APPLE ? event.metaKey : event.ctrlKey;
-  // With a Cyrillic or Arabic layout, the key has another letter.
-  const isK = /^[a-z]$/i.test(event.key) ? /k/i.test(event.key) : event.code === "KeyK";
-  if (!hasModifier || !isK || event.altKey || event.shiftKey) return;
+  if (!hasModifier || latinKey(event) !== "k" || event.altKey || event.shiftKey) return;
   // Leaving the page would lose what an open form holds.
   if (event.defaultPrevented || dialog.value) return;
   event.preventDefault();

@@ -1,12 +1,16 @@
 // One's own account.
 import { Button, Card, dialog, Properties, ThemeSwitch, useStore } from "ui";
-import { loadMe, me, request } from "../api";
+import { can, loadMe, me, request } from "../api";
 import { Field, FormDialog } from "../form";
 import { t } from "../language";
 import { Page } from "../page";
+import { SavedStore } from "../saved";
 import { LanguageSwitch } from "./login";
 import { Sessions } from "./sessions";
 import { CurrentPassword, storeTotp, useTotpForm } from "./totp";
+
+/** Whether single keys are shortcuts in this browser. */
+export const shortcutSetting = new SavedStore(localStorage, "shortcuts", { isOn: true });
 
 export const PasswordDialog = () => (
   <FormDialog
@@ -52,6 +56,17 @@ const TotpRemoval = () => (
   </FormDialog>
 );
 
+const ShortcutSwitch = () => (
+  <label class="row check">
+    <input
+      type="checkbox"
+      checked={useStore(shortcutSetting).isOn}
+      onChange={({ currentTarget }) => shortcutSetting.set({ isOn: currentTarget.checked })}
+    />
+    {t("Use single keys in the inbox. Press ? to list them.")}
+  </label>
+);
+
 export function AccountPage({ onLogOut }: { onLogOut: () => void }) {
   const { user, tenant } = useStore(me) ?? {};
   if (!user) return null;
@@ -86,6 +101,7 @@ export function AccountPage({ onLogOut }: { onLogOut: () => void }) {
             [t("Skills")]: Object.keys(user.rights.skills).join(", "),
             [t("Language")]: <LanguageSwitch />,
             [t("Theme")]: <ThemeSwitch />,
+            [t("Keyboard shortcuts")]: can("conversations") && <ShortcutSwitch />,
             ...(user.uses_sso ? { [t("Login")]: t("Single sign-on") } : login),
           }}
         />

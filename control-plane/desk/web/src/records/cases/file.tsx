@@ -1,21 +1,25 @@
 // A case's fields, approvals and history.
 import { useState } from "preact/hooks";
-import { Button, Card, dialog, Icon, Properties, Select, Status } from "ui";
+import { Button, dialog, Icon, Properties, Select, Status } from "ui";
 import { useAction } from "ui/query";
-import { can, request, type Schemas, useQuery, useUserNames } from "../../platform/api";
+import { can, request, type Schemas, useQuery } from "../../platform/api";
 import { Field, FormDialog } from "../../platform/form";
 import { initials, moment } from "../../platform/format";
 import { t } from "../../platform/language";
 import { isTooLong, LengthNotice } from "../../platform/length";
 import { Linked } from "../../platform/linked";
 import { Failure } from "../../platform/page";
-import { ConversationTable } from "../conversations/list";
+import { useAuthorNames } from "../conversations/authors";
+import { namesById } from "../conversations/labels";
+import { TimeDialog } from "../conversations/time";
 import { CaseFields, deadlineOf, readFields, statusName, useCaseTypes } from "./forms";
+
+const DAY_MS = 86_400_000;
 
 type File = Schemas["CaseFile"];
 
 function History({ events }: { events: File["history"] }) {
-  const nameOf = useUserNames();
+  const nameOf = useAuthorNames();
   const describe = ({ kind, author, text }: Schemas["CaseEvent"]) =>
     ({
       created: t("Opened by {0}.", nameOf(author)),
@@ -87,11 +91,12 @@ function Approval({ id, approval }: { id: string; approval: Schemas["Approval"] 
 }
 
 export function CaseFile({ file }: { file: File }) {
-  const { id, type, status, assignee, subject, resolve_by, is_paused } = file.case;
+  const { id, type, status, assignee, subject, resolve_by } = file.case;
   const kind = useCaseTypes()[type];
   const colleagues = useQuery("GET /v1/colleagues", {}).data?.items ?? [];
   const [note, setNote] = useState("");
   const action = useAction();
+  const setting = useAction();
   const change = (body: object) => request("PATCH /v1/cases/{id}", { id }, body);
   const names = [...new Set([...(kind?.fields ?? []), ...Object.keys(file.fields)])];
   const statuses = ["open", ...(kind?.statuses ?? []), "pending", "resolved"];
@@ -112,10 +117,46 @@ export function CaseFile({ file }: { file: File }) {
       <CaseFields names={names} values={file.fields} />
     </FormDialog>
   );
+  const due = (
+    <TimeDialog
+      title={t("Case")}
+      submit={t("Save")}
+      label={t("Resolve by")}
+      proposal={resolve_by ?? Date.now() + DAY_MS}
+      onChoose={(resolve_by) => change({ resolve_by })}
+    />
+  );
+  const dueText = resolve_by === null ? t("Choose a time…") : moment(resolve_by);
+  const controls = {
+    [t("Status")]: (
+      <Select
+        label={t("Status")}
+        options={Object.fromEntries(statuses.map((name) => [name, statusName(name)]))}
+        value={status}
+        onChange={(status) => setting.run(() => change({ status }))}
+      />
+    ),
+    [t("Assignee")]: (
+      <Select
+        label={t("Assignee")}
+        options={{ "": t("Nobody"), ...namesById(colleagues) }}
+        value={assignee ?? ""}
+        onChange={(assignee) => setting.run(() => change({ assignee }))}
+      />
+    ),
+    [t("Resolve by")]: status !== "resolved" && (
+      <Button
+        icon="calendar"
+        label={`${t("Resolve by")}: ${dueText}`}
+        onClick={() => dialog.set(due)}
+      >
+        {dueText}
+      </Button>
+    ),
+  };
   const facts = {
     [t("Type")]: kind?.title ?? type,
     [t("Deadline")]: deadline && <Status {...deadline} />,
-    [t("Resolve by")]: resolve_by !== null && !is_paused && moment(resolve_by),
     ...Object.fromEntries(
       names.map((name) => [
         `${name} `,
@@ -125,48 +166,28 @@ export function CaseFile({ file }: { file: File }) {
   };
   return (
     <>
+      <Properties class="context" of={controls} />
+      <Failure error={setting.error} />
       <Properties class="context" of={facts} />
       {file.approvals.map((approval) => (
         <Approval key={approval.id} id={id} approval={approval} />
       ))}
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls */}
       <ol class="log" tabIndex={0} aria-label={t("History")}>
-        {file.conversations.length > 0 && (
-          <li>
-            <Card title={t("Conversations")}>
-              <ConversationTable rows={file.conversations} />
-            </Card>
-          </li>
-        )}
         <History events={file.history} />
       </ol>
       <div class="composer">
         <textarea
           rows={2}
           dir="auto"
-          aria-label={t("Internal note")}
-          placeholder={t("Internal note")}
+          aria-label={t("Note on the case")}
+          placeholder={t("Note on the case")}
           value={note}
           onInput={(event) => setNote(event.currentTarget.value)}
         />
         <LengthNotice text={note} />
         <Failure error={action.error} />
         <div class="row">
-          <Select
-            label={t("Status")}
-            options={Object.fromEntries(statuses.map((name) => [name, statusName(name)]))}
-            value={status}
-            onChange={(status) => action.run(() => change({ status }))}
-          />
-          <Select
-            label={t("Assignee")}
-            options={{
-              "": t("Nobody"),
-              ...Object.fromEntries(colleagues.map((user) => [user.id, user.name])),
-            }}
-            value={assignee ?? ""}
-            onChange={(assignee) => action.run(() => change({ assignee }))}
-          />
           <Button icon="note" onClick={() => dialog.set(edit)}>
             {t("Edit")}
           </Button>

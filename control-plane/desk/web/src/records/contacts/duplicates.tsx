@@ -1,7 +1,7 @@
 // Contacts that may be one person.
 import { Button, Card, type Columns, Empty, url } from "ui";
 import { useAction } from "ui/query";
-import { refreshOperations, request, type Schemas } from "../../platform/api";
+import { me, refreshOperations, request, type Schemas } from "../../platform/api";
 import { contactName } from "../../platform/format";
 import { t } from "../../platform/language";
 import { ListTable, usePages } from "../../platform/list";
@@ -22,12 +22,13 @@ export const refreshContacts = () =>
     "GET /v1/duplicates",
   );
 
-export const ContactTabs = () => (
-  <Tabs
-    path={location.pathname}
-    tabs={{ "/contacts": t("Contacts"), "/contacts/duplicates": t("Duplicates") }}
-  />
-);
+export const ContactTabs = () =>
+  !me.value?.user?.is_confined && (
+    <Tabs
+      path={location.pathname}
+      tabs={{ "/contacts": t("Contacts"), "/contacts/duplicates": t("Duplicates") }}
+    />
+  );
 
 export const ContactLink = ({ contact }: { contact: Contact }) => (
   <a class="medium" href={url`/contacts/${contact.id}`}>

@@ -13,7 +13,7 @@ import {
 } from "ui";
 import { ONCE, Problem } from "ui/query";
 import { navigate } from "ui/router";
-import { can, onUserChange, request, type Schemas, useQuery } from "../../platform/api";
+import { can, me, onUserChange, request, type Schemas, useQuery } from "../../platform/api";
 import { Entries } from "../../platform/entries";
 import { Check, Field, FormDialog, type Values } from "../../platform/form";
 import { languageName, moment } from "../../platform/format";
@@ -186,15 +186,17 @@ export function ContactsPage() {
           {t("Import")}
         </Button>
       )}
-      <Button
-        kind="primary"
-        icon="plus"
-        onClick={() =>
-          dialog.set(<ContactDialog onSaved={(id) => navigate(url`/contacts/${id}`)} />)
-        }
-      >
-        {t("New contact")}
-      </Button>
+      {!me.value?.user?.is_confined && (
+        <Button
+          kind="primary"
+          icon="plus"
+          onClick={() =>
+            dialog.set(<ContactDialog onSaved={(id) => navigate(url`/contacts/${id}`)} />)
+          }
+        >
+          {t("New contact")}
+        </Button>
+      )}
     </div>
   );
   const empty = (

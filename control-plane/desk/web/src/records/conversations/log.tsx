@@ -1,12 +1,13 @@
 // The messages and the history of one conversation.
 import { useState } from "preact/hooks";
-import { Button, Icon, type IconName } from "ui";
+import { Button, Icon, type IconName, url } from "ui";
 import { ONCE } from "ui/query";
-import { type Schemas, useQuery, useUserNames } from "../../platform/api";
+import { type Schemas, useQuery } from "../../platform/api";
 import { shows } from "../../platform/changes";
 import { useFollow } from "../../platform/follow";
 import { moment, nearMoment } from "../../platform/format";
 import { t } from "../../platform/language";
+import { useAuthorNames } from "./authors";
 import { textOf } from "./context";
 import { Turn } from "./message";
 
@@ -22,8 +23,17 @@ const UNFOLDED_MAILS = 3;
 /** Of more changes in a row, only the last is shown at first. */
 const UNFOLDED_CHANGES = 2;
 
-/** These are the customer's doing, and no change of the conversation. */
-const NEWS: Schemas["Activity"]["type"][] = ["reacted", "edited", "deleted", "notice"];
+/** These tell the agent more than a change of owner or status. */
+const NEWS: Schemas["Activity"]["type"][] = [
+  "rated",
+  "forwarded",
+  "duplicate",
+  "spam",
+  "reacted",
+  "edited",
+  "deleted",
+  "notice",
+];
 
 function describeActivity(
   activity: Schemas["Activity"],
@@ -47,7 +57,17 @@ function describeActivity(
     case "pending":
       return ["pause", t("Waiting for the customer")];
     case "snoozed":
-      return ["snooze", t("{0} snoozed it until {1}.", author, nearMoment(activity.until))];
+      return activity.case
+        ? ["snooze", t("{0} snoozed it until case #{1} is resolved.", author, `${activity.case}`)]
+        : ["snooze", t("{0} snoozed it until {1}.", author, nearMoment(activity.until))];
+    case "forwarded":
+      return ["forward", t("{0} forwarded it as #{1}.", author, `${activity.number}`)];
+    case "duplicate":
+      return ["copy", t("{0} marked it as a duplicate of #{1}.", author, `${activity.number}`)];
+    case "spam":
+      return ["ban", t("Marked as spam. The sender is blocked until it is reopened.")];
+    case "rated":
+      return ["chat", t("The customer rated it {0} of 5.", activity.score)];
     case "released":
       return [
         "undo",
@@ -89,14 +109,22 @@ function describeEvent({ event, text, author }: Message, nameOf: NameOf) {
 }
 
 function Event({ message }: { message: Message }) {
-  const nameOf = useUserNames();
-  const [icon, text] = message.activity
-    ? describeActivity(message.activity, message, nameOf)
+  const nameOf = useAuthorNames();
+  const { activity } = message;
+  const [icon, text] = activity
+    ? describeActivity(activity, message, nameOf)
     : [undefined, describeEvent(message, nameOf)];
   return (
     <li class="system small muted" title={moment(message.at)}>
       {icon && <Icon name={icon} kind="small" />}
-      <span class="lines">{text}</span>
+      <span class="lines">
+        {activity && "id" in activity ? (
+          <a href={url`/conversations/${activity.id}`}>{text}</a>
+        ) : (
+          text
+        )}
+        {activity?.type === "rated" && message.text && <q dir="auto">{message.text}</q>}
+      </span>
     </li>
   );
 }
@@ -141,9 +169,10 @@ interface LogProps {
   transcript: Schemas["Transcript"];
   /** The customer's language, while translation is on. */
   from?: string;
+  onForward?: (messageId: string) => void;
 }
 
-function Messages({ transcript, from, isLatest }: LogProps & { isLatest?: boolean }) {
+function Messages({ transcript, from, onForward, isLatest }: LogProps & { isLatest?: boolean }) {
   const { conversation, messages, next } = transcript;
   const [cursor, setCursor] = useState<string>();
   const older = useQuery(
@@ -160,7 +189,7 @@ function Messages({ transcript, from, isLatest }: LogProps & { isLatest?: boolea
     : mails;
   return (
     <>
-      {older && <Messages transcript={older} from={from} />}
+      {older && <Messages transcript={older} from={from} onForward={onForward} />}
       {next && !cursor && (
         <li class="system">
           <Button onClick={() => setCursor(next)}>{t("Earlier messages")}</Button>
@@ -176,6 +205,7 @@ function Messages({ transcript, from, isLatest }: LogProps & { isLatest?: boolea
             message={message}
             conversation={conversation}
             from={from}
+            onForward={onForward}
             isRecent={recent.includes(message)}
             startsFolded={folded.includes(message)}
           />
@@ -185,15 +215,15 @@ function Messages({ transcript, from, isLatest }: LogProps & { isLatest?: boolea
   );
 }
 
-export const MessageLog = ({ transcript, from }: LogProps) => (
+export const MessageLog = (props: LogProps) => (
   <ol
-    class={`log thread ${transcript.conversation.medium === "email" ? "" : "chat"}`}
+    class={`log thread ${props.transcript.conversation.medium === "email" ? "" : "chat"}`}
     // biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls
     tabIndex={0}
     aria-label={t("Messages")}
     aria-live="polite"
     {...useFollow()}
   >
-    <Messages transcript={transcript} from={from} isLatest />
+    <Messages {...props} isLatest />
   </ol>
 );

@@ -7,6 +7,7 @@ import { initials, languageName, moment, nearMoment } from "../../platform/forma
 import { language, locale, t } from "../../platform/language";
 import { Linked } from "../../platform/linked";
 import { Failure } from "../../platform/page";
+import { useAuthorNames } from "./authors";
 import { Contexts } from "./context";
 import { MailMessage } from "./mail";
 import { splitAtMentions } from "./mentions";
@@ -77,12 +78,13 @@ function Text({ message, isMail }: { message: Message; isMail: boolean }) {
 }
 
 function useAuthor({ kind, author, mail }: Message, conversation: Conversation) {
-  const nameOf = useUserNames();
+  const nameOf = useAuthorNames();
   const isOwn = author === me.value?.user?.id;
   if (kind === "inbound") {
     const participant = mail?.from?.name || mail?.from?.address || t("Another participant");
     return {
-      name: mail?.is_participant ? participant : customerName(conversation),
+      name:
+        mail?.is_participant || conversation.is_forward ? participant : customerName(conversation),
       avatar: (
         <span class="avatar">
           <Icon name="user" />
@@ -103,7 +105,7 @@ function useAuthor({ kind, author, mail }: Message, conversation: Conversation) 
     name: isOwn ? t("You") : nameOf(author),
     avatar: (
       <span class={`avatar ${isOwn ? "busy" : ""}`}>
-        {author === "bot" ? <Icon name="bolt" /> : initials(nameOf(author))}
+        {/^(bot$|rule:)/.test(author) ? <Icon name="bolt" /> : initials(nameOf(author))}
       </span>
     ),
   };
@@ -141,9 +143,11 @@ interface TurnProps {
   isRecent: boolean;
   /** It is one line until it is clicked. */
   startsFolded: boolean;
+  onForward?: (messageId: string) => void;
 }
 
-export function Turn({ message, conversation, from, isRecent, startsFolded }: TurnProps) {
+export function Turn(props: TurnProps) {
+  const { message, conversation, from, isRecent, startsFolded, onForward } = props;
   const { id, kind, status, problem, original } = message;
   const { name, avatar } = useAuthor(message, conversation);
   const [isFolded, setFolded] = useState(startsFolded && !problem && status !== "unknown");
@@ -203,6 +207,14 @@ export function Turn({ message, conversation, from, isRecent, startsFolded }: Tu
           )}
           <span class="push small muted">{status && <Status {...deliveryOf(status)} />}</span>
           {time}
+          {onForward && kind !== "note" && (
+            <Button
+              kind="quiet square forward"
+              icon="forward"
+              label={t("Forward this message")}
+              onClick={() => onForward(id)}
+            />
+          )}
         </div>
         <Contexts contexts={message.context} />
         {showsHtml ? (

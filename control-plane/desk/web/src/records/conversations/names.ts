@@ -17,8 +17,15 @@ export function iconOf(medium = ""): IconName {
   return isSms(medium) ? "sms" : "chat";
 }
 
-export const customerName = ({ name, number }: Conversation) =>
-  name || (number ? t("Visitor {0}", number) : t("Visitor"));
+/** A forward belongs to the customer's contact, but is with somebody else. */
+export const customerName = ({ name, number, is_forward, address }: Conversation) =>
+  (is_forward ? address || t("Third party") : name) ||
+  (number ? t("Visitor {0}", number) : t("Visitor"));
+
+export const titleOf = (conversation: Conversation) =>
+  `#${conversation.number ?? ""} ${conversation.subject || customerName(conversation)}`;
+
+export const CLOSE_REASONS = { spam: t("Spam"), duplicate: t("Duplicate") };
 
 /** A waiting or resolved conversation only remembers its last agent. */
 export const ownerOf = ({ state, agent }: Conversation) => (state === "active" ? agent : null);
@@ -47,10 +54,15 @@ export function mediumName({ medium, channel }: Pick<Conversation, "medium" | "c
 
 export function stateOfConversation(conversation: Conversation): State {
   const { state, status, snoozed_until, waiting_since, is_unanswered } = conversation;
+  const { close_reason, awaited_case_id } = conversation;
   if (state === "bot") return { tone: "busy", word: t("With the bot") };
   if (state === "waiting") return { tone: "warn", word: t("Unassigned") };
+  if (state === "closed" && close_reason)
+    return { tone: "idle", word: CLOSE_REASONS[close_reason] };
   if (state === "closed") return { tone: "idle", word: t("Resolved conversation") };
   if (status === "pending") return { tone: "idle", word: t("Waiting for the customer") };
+  if (status === "snoozed" && awaited_case_id)
+    return { tone: "idle", word: t("Waiting for a case") };
   if (snoozed_until)
     return { tone: "idle", word: t("Snoozed until {0}", nearMoment(snoozed_until)) };
   if (waiting_since) return { tone: "warn", word: t("Needs a reply") };

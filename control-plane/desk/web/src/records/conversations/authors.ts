@@ -1,0 +1,9 @@
+import { useUserNames } from "../../platform/api";
+import { t } from "../../platform/language";
+
+/** Returns a function that names a user, the bot or a rule. */
+export function useAuthorNames() {
+  const nameOf = useUserNames();
+  return (author: string | null) =>
+    author?.startsWith("rule:") ? t("Rule “{0}”", author.replace("rule:", "")) : nameOf(author);
+}
