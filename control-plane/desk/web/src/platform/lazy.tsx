@@ -1,7 +1,9 @@
 import { useEffect, useState } from "preact/hooks";
 import { Button, Empty, Skeleton } from "ui";
+import { useAction } from "ui/query";
+import { loadMe } from "./api";
 import { t } from "./language";
-import { Page } from "./page";
+import { Failure, Page } from "./page";
 import type { Pages } from "./routes";
 
 const NotFound = () => (
@@ -9,6 +11,18 @@ const NotFound = () => (
     <Empty icon="alert" title={t("Not found")} />
   </Page>
 );
+
+function LoadFailure() {
+  const action = useAction();
+  // A reload while desk is down would lose the page, and with it the phone.
+  const reload = () => loadMe().then(() => location.reload());
+  return (
+    <Empty icon="alert" tone="danger" title={t("This could not be loaded")}>
+      <Failure error={action.error} />
+      <Button onClick={() => action.run(reload)}>{t("Try again")}</Button>
+    </Empty>
+  );
+}
 
 /** Returns a component that shows one of some pages, and loads them when it is first shown. */
 export function lazyPages(load: () => Promise<{ PAGES: Pages }>) {
@@ -26,13 +40,7 @@ export function lazyPages(load: () => Promise<{ PAGES: Pages }>) {
     if (Found) return <Found id={id} />;
     return (
       <Page title={t("Loading")}>
-        {outcome === "failed" ? (
-          <Empty icon="alert" tone="danger" title={t("This could not be loaded")}>
-            <Button onClick={() => location.reload()}>{t("Try again")}</Button>
-          </Empty>
-        ) : (
-          <Skeleton label={t("Loading")} />
-        )}
+        {outcome === "failed" ? <LoadFailure /> : <Skeleton label={t("Loading")} />}
       </Page>
     );
   };
