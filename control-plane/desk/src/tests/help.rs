@@ -38,6 +38,8 @@ async fn only_published_articles_are_readable(site: Site) {
 
     for (path, part) in [
         ("/en", "Orders</h2>"),
+        ("/en/", "Orders</h2>"),
+        ("/en/returns/", "<strong>parcels</strong>"),
         ("/en?q=parcel", "/help/en/returns"),
         ("/en?q=unicorn", "No article"),
         ("/en/returns", "<strong>parcels</strong>"),

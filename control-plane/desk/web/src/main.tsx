@@ -17,7 +17,6 @@ import { search } from "./features/search/routes";
 import { bot, start as checklist, hours, menus, settings } from "./features/settings/routes";
 import { shifts, workforce } from "./features/workforce/routes";
 import { askToLogOut } from "./features/workspace/logout";
-import { workspace } from "./features/workspace/routes";
 import { Softphone } from "./features/workspace/softphone";
 import { DialButton, StatusMenu } from "./features/workspace/status";
 import { isTestCaller, TestCaller } from "./features/workspace/test-call";
@@ -40,7 +39,6 @@ const RETRY_MS = 2000;
 /** In the order of the navigation. Of two pages with one path, the later one is shown. */
 const ROUTES: Routes[] = [
   inbox,
-  workspace,
   search,
   cases,
   contacts,
@@ -75,7 +73,7 @@ function Route({ path }: { path: string }) {
   const [, section, id = ""] = path.split("/");
   const pattern = id ? `/${section}/ID` : `/${section}`;
   const routes =
-    ROUTES.findLast(({ pages }) => pages?.[pattern]) ??
+    ROUTES.find(({ pages }) => pages?.[pattern]) ??
     ROUTES.find((routes) => routes.section?.href === `/${section}`);
   const Found = routes?.pages?.[pattern];
   return (

@@ -20,7 +20,13 @@ import {
   findUntranslated,
   starterMenu,
 } from "../src/features/settings/telephony/starters";
+import { catalogue as ar } from "../src/features/settings/translations/ar";
+import { catalogue as de } from "../src/features/settings/translations/de";
 import { catalogue as es } from "../src/features/settings/translations/es";
+import { catalogue as fr } from "../src/features/settings/translations/fr";
+import { catalogue as id } from "../src/features/settings/translations/id";
+import { catalogue as ja } from "../src/features/settings/translations/ja";
+import { catalogue as pt } from "../src/features/settings/translations/pt";
 import { catalogue as zh } from "../src/features/settings/translations/zh";
 
 const { schemas } = JSON.parse(readFileSync("docs/reference/desk-forms.json", "utf8"));
@@ -74,8 +80,8 @@ test("layouts name only fields that exist", () => {
 });
 
 test("translations keep their placeholders", () => {
-  const placeholders = (text: string) => text.match(/\{\d\}/g)?.sort();
-  for (const [message, text] of [es, zh].flatMap(Object.entries))
+  const placeholders = (text: string) => [...new Set(text.match(/\{\d/g))].sort();
+  for (const [message, text] of [ar, de, es, fr, id, ja, pt, zh].flatMap(Object.entries))
     assert.deepEqual(placeholders(text), placeholders(message), text);
 });
 

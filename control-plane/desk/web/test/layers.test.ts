@@ -61,9 +61,7 @@ test("no folders import each other, directly or through others", () => {
 });
 
 test("main.tsx alone lists the features, and lists them all", () => {
-  const folders = modules.filter((path) => path.startsWith("features/")).map(folderOf);
-  const lists = modules.filter((path) => /^records\/.*\/routes\.ts$/.test(path));
-  for (const list of [...new Set(folders)].map((folder) => `${folder}/routes.ts`).concat(lists)) {
+  for (const list of modules.filter((path) => /^(features|records)\/.*\/routes\.ts$/.test(path))) {
     const importers = imports.filter(({ to }) => to === list).map(({ from }) => from);
     assert.deepEqual(importers, [MAIN], list);
   }

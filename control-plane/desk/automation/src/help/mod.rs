@@ -31,6 +31,9 @@ pub(crate) fn register(app: &mut App) {
     app.raw_routes(|| {
         raw_routes! {
             "GET /help" => choose_language,
+            "GET /help/" => choose_language,
+            "GET /help/{language}/" => show,
+            "GET /help/{language}/{name}/" => show,
             "GET /help/sitemap.xml" => sitemap,
             "GET /help/{language}" => show,
             "GET /help/{language}/{name}" => show,
@@ -89,19 +92,20 @@ fn embedding(head: &Parts) -> &'static str {
     if parameter(&head.uri, "embedded").is_some() { "?embedded=1" } else { "" }
 }
 
-async fn choose_language(desk: &Desk, request: Request) -> Result<Response> {
-    let (head, _) = request.into_parts();
-    let index = Index::current(desk).await?;
-    let all = languages(&index);
-    let mut wanted = parameter(&head.uri, "language")
-        .into_iter()
-        .chain(accepted_languages(&head.headers))
-        .chain(["en".into()]);
+fn nearest_language<'a>(all: &BTreeSet<&'a str>, named: Option<String>, head: &Parts) -> &'a str {
+    let mut wanted =
+        named.into_iter().chain(accepted_languages(&head.headers)).chain(["en".into()]);
     let nearest = |tag: String| {
         let is_related = |it: &&&str| language::primary(it) == language::primary(&tag);
         all.get(tag.as_str()).or_else(|| all.iter().find(is_related)).copied()
     };
-    let language = wanted.find_map(nearest).or(all.first().copied()).unwrap_or("en");
+    wanted.find_map(nearest).or(all.first().copied()).unwrap_or("en")
+}
+
+async fn choose_language(desk: &Desk, request: Request) -> Result<Response> {
+    let (head, _) = request.into_parts();
+    let index = Index::current(desk).await?;
+    let language = nearest_language(&languages(&index), parameter(&head.uri, "language"), &head);
     Ok(Redirect::temporary(&format!("/help/{language}{}", embedding(&head))).into_response())
 }
 
@@ -189,10 +193,12 @@ async fn show(desk: &Desk, request: Request) -> Result<Response> {
     let (head, _) = request.into_parts();
     let index = Index::current(desk).await?;
     let branding = Branding::load(&mut desk.store.read().await?).await?;
-    let mut path = head.uri.path().split('/').skip(2);
+    let mut path = head.uri.path().split_terminator('/').skip(2);
     let all = languages(&index);
-    let known = path.next().and_then(|tag| all.get(tag).copied());
-    let language = known.or(all.first().copied()).unwrap_or("en");
+    let wanted = path.next().unwrap_or_default();
+    let known = all.get(wanted).copied();
+    let other = nearest_language(&all, Some(wanted.to_owned()), &head);
+    let language = known.unwrap_or(other);
     let links = Links { language, query: embedding(&head) };
     let search = excerpt(&parameter(&head.uri, "q").unwrap_or_default(), 200);
     let mut page = Page {

@@ -180,6 +180,9 @@ pub fn routes(api: &mut Api) {
 #[serde(deny_unknown_fields)]
 struct Filter {
     purpose: Option<Purpose>,
+    /// Leaves out the saved replies.
+    #[serde(default)]
+    without_replies: bool,
     /// The language to show if an article has it.
     language: Option<String>,
     cursor: Option<String>,
@@ -193,12 +196,14 @@ struct ArticleEntry {
 }
 
 async fn list(cx: Context, filter: Filter, _: Empty) -> Result<List<ArticleEntry>> {
-    let sql = "SELECT name FROM article WHERE is_source = 1 AND name > $1 AND ($2 = '' OR purpose = $2) ORDER BY name LIMIT $3";
+    let sql = "SELECT name FROM article WHERE is_source = 1 AND name > $1 AND ($2 = '' OR purpose = $2) \
+        AND purpose <> $4 ORDER BY name LIMIT $3";
     let mut db = cx.store.snapshot().await?;
     let purpose = filter.purpose.map_or("".into(), |purpose| label(&purpose));
+    let excluded = if filter.without_replies { "reply" } else { "" };
     let mut entries = Vec::new();
     for name in
-        db.all::<String>(sql, args![filter.cursor.unwrap_or_default(), purpose, PAGE]).await?
+        db.all::<String>(sql, args![filter.cursor.unwrap_or_default(), purpose, PAGE, excluded]).await?
     {
         let versions = Article::load(&mut db, &name).await?;
         let languages = |only_stale: bool| {

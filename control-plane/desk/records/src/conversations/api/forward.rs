@@ -58,7 +58,10 @@ async fn compose(cx: &Context, id: &ConversationId, input: &Forward) -> Result<C
             && !message.content.has_rating_link(),
         invalid("message_id", "must be a message of this conversation, and not a note")
     );
-    content.text += &format!("\n\n{}\n", rfc3339(message.created_at));
+    let minute = String::from_iter(rfc3339(message.created_at).replace('T', " ").chars().take(16));
+    let author =
+        if message.kind == Kind::Inbound { conversation.details.sender.name.as_str() } else { "" };
+    content.text += &format!("\n\n{}\n", format!("{minute} UTC {author}").trim_end());
     content.text.extend(message.content.text.lines().map(|line| format!("\n> {line}")));
     for file in message.content.attachments.iter().filter(|file| file.is_stored()) {
         let mut copy = Attachment::new(&file.name, &file.media_type, file.read(cx).await?);

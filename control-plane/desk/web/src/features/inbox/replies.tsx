@@ -8,7 +8,7 @@ import { t } from "../../platform/language";
 import { Failure } from "../../platform/page";
 import type { Conversation } from "../../records/conversations/names";
 import { type Actions, useActionsSummary } from "../../records/conversations/summary";
-import { useArticleSearch } from "../knowledge/page";
+import { useArticleSearch } from "../knowledge/search";
 
 /** Without a language, it asks nothing. */
 export const useSavedReplies = (language?: string) =>

@@ -76,7 +76,7 @@ export function KnowledgePage() {
   const [text, setText] = useState("");
   const areReplies = useParam("tab")[0] === "replies";
   const purpose = areReplies ? "reply" : undefined;
-  const all = usePages("GET /v1/articles", { language, purpose });
+  const all = usePages("GET /v1/articles", { language, purpose, without_replies: !areReplies });
   const found = useArticleSearch(text, language, purpose);
   const shown = (items: Entry[]) =>
     items.filter(({ article }) => areReplies || article.purpose !== "reply");

@@ -2,6 +2,7 @@ import { Icon, type IconName, url } from "ui";
 import type { Schemas } from "../../platform/api";
 import { moment, recently } from "../../platform/format";
 import { t } from "../../platform/language";
+import { foundWords } from "../../records/calls/search";
 import { iconOf, mediumName } from "../../records/conversations/names";
 
 export type Hit = Schemas["SearchHit"];
@@ -39,12 +40,17 @@ function Excerpt({ part, pieces }: Schemas["SearchExcerpt"]) {
   );
 }
 
+function markWords({ id, excerpt }: Hit) {
+  const matches = excerpt?.pieces.filter((piece) => piece.is_match) ?? [];
+  foundWords.set({ id, words: matches.map(({ text }) => text) });
+}
+
 export function HitRow({ hit }: { hit: Hit }) {
   const [icon, kind] = describe(hit);
   const record = hit.conversation ?? hit.case;
   const name = hit.conversation?.name || hit.name;
   return (
-    <a class="hit" href={addressOf(hit)}>
+    <a class="hit" href={addressOf(hit)} onClick={() => markWords(hit)}>
       <span class="avatar tile">
         <Icon name={icon} />
       </span>

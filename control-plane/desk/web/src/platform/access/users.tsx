@@ -49,7 +49,10 @@ async function invite({ id, email }: Pick<User, "id" | "email">) {
   );
 }
 
-function LoginDialog({ user, canMail }: { user: User; canMail: boolean }) {
+const useCanMail = () => useQuery("GET /auth/methods", {}, ONCE).data?.mail ?? false;
+
+function LoginDialog({ user }: { user: User }) {
+  const canMail = useCanMail();
   const { run, error } = useAction();
   const { id, name } = user;
   const removeTotp = () =>
@@ -136,7 +139,8 @@ function Skills({ levels }: { levels: Record<string, number> }) {
   );
 }
 
-function UserDialog({ user, canMail }: { user?: User; canMail?: boolean }) {
+function UserDialog({ user }: { user?: User }) {
+  const canMail = useCanMail() && !user;
   const rights = user?.rights;
   const roles = Object.entries(roleNames()) as [Role, string][];
   const [isOnlyAgent, setOnlyAgent] = useState((rights?.roles.join() ?? "agent") === "agent");
@@ -260,7 +264,8 @@ function UserDialog({ user, canMail }: { user?: User; canMail?: boolean }) {
 
 export function Users() {
   const query = useQuery("GET /v1/users", {});
-  const canMail = useQuery("GET /auth/methods", {}, ONCE).data?.mail ?? false;
+  // The dialogs then have it at once.
+  useCanMail();
   const login = (user: User) => {
     if (user.rights.is_disabled) return <Status tone="idle" word={t("Disabled")} />;
     if (user.uses_sso) return <Status tone="ok" word={t("Single sign-on")} />;
@@ -280,7 +285,7 @@ export function Users() {
       <span class="row end">
         <Button
           disabled={user.rights.is_disabled}
-          onClick={() => dialog.set(<LoginDialog user={user} canMail={canMail} />)}
+          onClick={() => dialog.set(<LoginDialog user={user} />)}
         >
           {t("Login")}
         </Button>
@@ -293,11 +298,7 @@ export function Users() {
       <Button icon="save" onClick={() => dialog.set(<UserImport />)}>
         {t("Import")}
       </Button>
-      <Button
-        kind="primary"
-        icon="plus"
-        onClick={() => dialog.set(<UserDialog canMail={canMail} />)}
-      >
+      <Button kind="primary" icon="plus" onClick={() => dialog.set(<UserDialog />)}>
         {t("New user")}
       </Button>
     </>

@@ -55,8 +55,11 @@ export const catalogue: Catalogue = {
   "Add a number": "Añadir un número",
   "Add a skill": "Añadir una habilidad",
   "Add a translation": "Añadir una traducción",
+  "Add an image": "Añadir una imagen",
   "Add hours after a break": "Añadir horas tras una pausa",
+  "Add labels": "Añadir etiquetas",
   "Add or remove labels": "Añadir o quitar etiquetas",
+  "Add the comment": "Añadir el comentario",
   "Add to a case": "Añadir a un caso",
   "Add {0}": "Añadir {0}",
   Adherence: "Adherencia",
@@ -78,6 +81,7 @@ export const catalogue: Catalogue = {
   "All conversations": "Todas las conversaciones",
   "All e-mail": "Todo el correo",
   "All hours": "Todas las horas",
+  "All labels": "Todas las etiquetas",
   "All open": "Sin resolver",
   "All queues": "Todas las colas",
   "All three": "Los tres",
@@ -85,6 +89,7 @@ export const catalogue: Catalogue = {
     "Deben aparecer todas las palabras. Escriba una frase entre comillas. Escriba # y un número para abrir esa conversación o ese caso.",
   Allow: "Permitir",
   "Always allow": "Permitir siempre",
+  "An AI model made the translations.": "Las traducciones las hizo un modelo de IA.",
   "An administrator adds chat, e-mail and messengers in Settings, Channels.":
     "Un administrador añade chat, correo y mensajería en Ajustes, Canales.",
   "An administrator can find the cause in Settings, Health.":
@@ -103,10 +108,14 @@ export const catalogue: Catalogue = {
   "Answering machine": "Contestador",
   "Any channel": "Canal: todos",
   "Any deadline": "Plazo: todos",
+  "Any duration": "Duración: todas",
   "Any label": "Etiqueta: todas",
   "Any owner": "Agente: todos",
   "Any priority": "Prioridad: todas",
   "Any queue": "Cola: todas",
+  "Any reason": "Motivo: todos",
+  "Any result": "Resultado: todos",
+  "Any score": "Puntuación: todas",
   "Any status": "Estado: todos",
   Approve: "Aprobar",
   "Are national numbers": "Son números nacionales",
@@ -123,6 +132,7 @@ export const catalogue: Catalogue = {
   Assumed: "Supuesto",
   "At least 12 characters, such as four unrelated words.":
     "Al menos 12 caracteres, como cuatro palabras sin relación.",
+  "At least {0}": "Al menos {0}",
   "Attach a file": "Adjuntar un archivo",
   Attempts: "Intentos",
   "Audio and notifications": "Audio y notificaciones",
@@ -146,6 +156,7 @@ export const catalogue: Catalogue = {
   "Both tabs share one microphone. Use headphones, or you will hear an echo.":
     "Las dos pestañas comparten un micrófono. Use auriculares; de lo contrario, oirá eco.",
   Browser: "Navegador",
+  "Bulk actions": "Acciones en bloque",
   "Business hours": "Horario de atención",
   Busy: "Ocupado",
   "By day": "Por día",
@@ -180,8 +191,12 @@ export const catalogue: Catalogue = {
     "Las llamadas y los chats se ofrecen en la parte superior. El correo aparece en Mías.",
   "Calls at a time": "Llamadas a la vez",
   "Calls go on without it.": "Las llamadas continúan sin él.",
+  "Calls of agents, call-backs and campaigns that the customer answered.":
+    "Llamadas de agentes, devoluciones de llamada y llamadas de campañas que el cliente contestó.",
   "Calls that did not reach your phone: {0}. Check your network, and close programs that keep this computer busy.":
     "Llamadas que no llegaron a su teléfono: {0}. Compruebe la red y cierre los programas que sobrecargan este equipo.",
+  "Calls that entered an open queue, each counted once.":
+    "Llamadas que entraron en una cola abierta, contadas una sola vez.",
   "Calls today": "Llamadas de hoy",
   Campaigns: "Campañas",
   Cancel: "Cancelar",
@@ -192,8 +207,10 @@ export const catalogue: Catalogue = {
   Cases: "Casos",
   "Cases assigned to you": "Asignados a usted",
   "Cases that need approval": "Por aprobar",
+  Category: "Categoría",
   Cc: "Cc",
   Changed: "Modificado",
+  "Changed: {0} of {1}": "Modificadas: {0} de {1}",
   Channel: "Canal",
   Channels: "Canales",
   Chat: "Chat",
@@ -207,6 +224,7 @@ export const catalogue: Catalogue = {
   "Choose a queue or a colleague.": "Elija una cola o un compañero.",
   "Choose a time in the future.": "Elija un momento futuro.",
   "Choose a time…": "Elegir fecha y hora…",
+  "Clear the selection": "Anular la selección",
   Close: "Cerrar",
   Closed: "Cerrada",
   Closing: "Despedida",
@@ -214,11 +232,16 @@ export const catalogue: Catalogue = {
   Column: "Columna",
   "Column {0}": "Columna {0}",
   Columns: "Columnas",
+  Comment: "Comentario",
+  "Comment for the agent": "Comentario para el agente",
+  Comments: "Comentarios",
   Company: "Empresa",
   Complete: "Completa",
   "Complete transfer": "Completar transferencia",
   Compliance: "Cumplimiento",
   "Compliance score": "Puntuación de cumplimiento",
+  "Confined: reads only their own queues and work":
+    "Restringido: solo ve sus propias colas y su trabajo",
   "Confirm the address": "Confirmar la dirección",
   "Confirmed as helpful": "Confirmadas como útiles",
   Connected: "Conectada",
@@ -240,6 +263,10 @@ export const catalogue: Catalogue = {
   Continues: "Continúa",
   Conversation: "Conversación",
   Conversations: "Conversaciones",
+  "Conversations that began to wait for a person, each counted once.":
+    "Conversaciones que empezaron a esperar a una persona, contadas una sola vez.",
+  "Conversations that were last resolved in this period.":
+    "Conversaciones que se resolvieron por última vez en este periodo.",
   Copied: "Copiado",
   Copy: "Copiar",
   "Copy it now. It is not shown again.": "Cópielo ahora. No se volverá a mostrar.",
@@ -264,6 +291,9 @@ export const catalogue: Catalogue = {
   "Declined or withdrawn": "Rechazadas o retiradas",
   Delete: "Eliminar",
   "Delete history": "Eliminar historial",
+  "Delete the view {0}? Its conversations stay.":
+    "¿Eliminar la vista {0}? Sus conversaciones se conservan.",
+  Deleted: "Eliminado",
   Delivered: "Entregado",
   "Desk does not know this call yet. The note is kept.":
     "Desk aún no conoce esta llamada. La nota se conserva.",
@@ -294,6 +324,7 @@ export const catalogue: Catalogue = {
   Due: "Pendiente",
   "Due first": "Plazo más próximo",
   "Due in {0}": "Vence en {0}",
+  Duplicate: "Duplicado",
   Duplicates: "Duplicados",
   Duration: "Duración",
   "E-mail": "Correo",
@@ -319,6 +350,7 @@ export const catalogue: Catalogue = {
   "Edit the contact": "Editar el contacto",
   "Edit the labels": "Editar las etiquetas",
   "Edit the user": "Editar el usuario",
+  "Edit the view": "Editar la vista",
   Edited: "Editado",
   Enabled: "Activado",
   Encoding: "Codificación",
@@ -350,6 +382,8 @@ export const catalogue: Catalogue = {
   "First name": "Nombre de pila",
   "First numbers": "Primeros números",
   "First response": "Primera respuesta",
+  "First responses in time, as a share of those that were answered, abandoned or overdue.":
+    "Proporción de primeras respuestas a tiempo entre las conversaciones respondidas, abandonadas o vencidas.",
   "First values": "Primeros valores",
   "First version": "Primera versión",
   Flow: "Flujo",
@@ -361,6 +395,8 @@ export const catalogue: Catalogue = {
   "Forgot your password?": "¿Olvidó su contraseña?",
   Form: "Formulario",
   Formatting: "Formato",
+  Forward: "Reenviar a…",
+  "Forward this message": "Reenviar este mensaje",
   Forwarded: "Reenviado",
   "Free agents": "Agentes libres",
   From: "Desde",
@@ -372,6 +408,12 @@ export const catalogue: Catalogue = {
   Greeting: "Saludo",
   "Group by": "Agrupar por",
   Guest: "Invitado",
+  "Half of the conversations took no longer to resolve, without the time spent waiting for the customer.":
+    "La mitad de las conversaciones se resolvió en este tiempo o menos, sin contar el tiempo de espera al cliente.",
+  "Half of the customers waited no longer for a person's first reply.":
+    "La mitad de los clientes esperó este tiempo o menos la primera respuesta de una persona.",
+  "Half of the later replies took no longer.":
+    "La mitad de las respuestas posteriores tardó este tiempo o menos.",
   "Handle time": "Tiempo de gestión",
   "Handled today": "Atendidas hoy",
   "Hangs up after one ring": "Cuelga tras un tono",
@@ -407,6 +449,7 @@ export const catalogue: Catalogue = {
   "In reply to": "En respuesta a",
   "In reply to your story": "En respuesta a su historia",
   "In the file": "En el archivo",
+  "In the help centre": "En el centro de ayuda",
   "In three hours": "En tres horas",
   "In time": "A tiempo",
   Inbox: "Bandeja",
@@ -446,6 +489,7 @@ export const catalogue: Catalogue = {
   Keep: "Conservar",
   "Keep editing": "Seguir editando",
   "Keep this contact": "Conservar este contacto",
+  "Keyboard shortcuts": "Atajos de teclado",
   Keypad: "Teclado",
   Kind: "Tipo",
   Knowledge: "Conocimiento",
@@ -465,6 +509,7 @@ export const catalogue: Catalogue = {
   Later: "Más tarde",
   Leads: "Contactos",
   "Leave it empty to keep the stored one.": "Déjelo vacío para conservar el guardado.",
+  "Leave the text field, or clear the selection": "Salir del campo de texto o anular la selección",
   "Leave them out": "Omitirlas",
   "Leave these rows out, although campaigns may then call their numbers":
     "Omitir estas filas, aunque las campañas podrán llamar a sus números",
@@ -510,9 +555,13 @@ export const catalogue: Catalogue = {
   "Make an exception": "Hacer una excepción",
   "Many short calls": "Muchas llamadas cortas",
   "Mark all as read": "Marcar todas como leídas",
+  "Mark as a duplicate": "Marcar como duplicado",
   "Mark as failed": "Marcar como fallido",
   "Mark as open": "Marcar como abierta",
   "Mark as passed": "Marcar como superado",
+  "Mark as spam": "Marcar como spam",
+  "Marked as spam. The sender is blocked until it is reopened.":
+    "Marcada como spam. El remitente queda bloqueado hasta que se reabra.",
   "Market packs": "Paquetes de mercado",
   Masked: "Oculto",
   "Matched by caller ID": "Identificado por su número",
@@ -533,11 +582,13 @@ export const catalogue: Catalogue = {
   "Merged contacts": "Contactos combinados",
   "Merged into": "Combinado con",
   "Mesh records": "Registros de la malla",
+  "Message to quote, with its files": "Mensaje que se cita, con sus archivos",
   Messages: "Mensajes",
   Microphone: "Micrófono",
   Mine: "Mías",
   Minor: "Menor",
   "Minutes of each row": "Minutos de cada fila",
+  "Minutes to snooze": "Minutos de aplazamiento",
   "Missed calls": "Llamadas perdidas",
   "Missed offers": "Ofertas perdidas",
   "Missing agents, at most": "Máximo de agentes que faltan",
@@ -568,6 +619,7 @@ export const catalogue: Catalogue = {
   "New label": "Nueva etiqueta",
   "New message": "Mensaje nuevo",
   "New password": "Nueva contraseña",
+  "New saved reply": "Nueva respuesta guardada",
   "New token": "Nuevo token",
   "New user": "Nuevo usuario",
   "New: {0}": "Nuevo: {0}",
@@ -575,6 +627,7 @@ export const catalogue: Catalogue = {
   Newest: "Más recientes",
   Next: "Siguiente",
   "Next attempt": "Próximo intento",
+  "Next conversation": "Conversación siguiente",
   "Next lead of {0}": "Siguiente contacto de {0}",
   "Next response": "Siguiente respuesta",
   "Next week": "La próxima semana",
@@ -585,6 +638,7 @@ export const catalogue: Catalogue = {
   "No answer": "Sin respuesta",
   "No application node is running.": "No hay ningún nodo de aplicaciones en marcha.",
   "No call has ended in this period": "Ninguna llamada terminó en este periodo",
+  "No change": "Sin cambios",
   "No consent": "Sin consentimiento",
   "No conversation fits the filters": "Ninguna conversación cumple los filtros",
   "No conversation has been scored": "No se ha puntuado ninguna conversación",
@@ -598,6 +652,7 @@ export const catalogue: Catalogue = {
   "No microphone is connected.": "No hay ningún micrófono conectado.",
   "No number": "Sin número",
   "No number is suppressed": "No hay números excluidos",
+  "No other conversation has this number.": "Ninguna otra conversación tiene este número.",
   "No outcome": "Sin tipificación",
   "No password yet": "Aún sin contraseña",
   "No queue has had calls": "Ninguna cola ha tenido llamadas",
@@ -612,6 +667,8 @@ export const catalogue: Catalogue = {
   "Nobody has been called": "No se ha llamado a nadie",
   "Nobody has been erased": "No se ha suprimido a nadie",
   "Nobody has mentioned you": "No tiene menciones",
+  "Nobody has rated a conversation in this period":
+    "Nadie ha valorado una conversación en este periodo",
   "Nobody is late": "Nadie llega tarde",
   "Nobody is waiting": "Nadie espera",
   "Nobody was rostered or has worked": "Nadie tenía turno ni ha trabajado",
@@ -639,6 +696,7 @@ export const catalogue: Catalogue = {
   Note: "Nota",
   "Note by {0}": "Nota de {0}",
   "Note for the next agent": "Nota para el siguiente agente",
+  "Note on the case": "Nota sobre el caso",
   Notes: "Notas",
   "Nothing has happened yet.": "Todavía no hay actividad.",
   "Nothing was found.": "No se encontró nada.",
@@ -647,12 +705,14 @@ export const catalogue: Catalogue = {
     "Las notificaciones están bloqueadas. Permítalas en la barra de direcciones del navegador.",
   Number: "Número",
   "Number of a case": "Número de un caso",
+  "Number of the original conversation": "Número de la conversación original",
   "Number, address or user id": "Número, dirección o id de usuario",
   Numbers: "Números",
   "Numbers on the list {0}: {1}.": "Números en la lista {0}: {1}.",
   "Numbers that begin with neither + nor 0": "Números que no empiezan por + ni por 0",
   OK: "Bien",
   Occupancy: "Ocupación",
+  "Of all text channels and labels": "De todos los canales de texto y todas las etiquetas",
   Off: "No",
   Offered: "Recibidas",
   "Offered to you": "Ofrecida a usted",
@@ -684,10 +744,12 @@ export const catalogue: Catalogue = {
   "Open cases": "Abiertos",
   "Open chats, and the most that you are offered": "Chats abiertos y máximo que se le ofrece",
   "Open conversation": "Abierta",
+  "Open in the help centre": "Abrir en el centro de ayuda",
   "Open one from a conversation or a contact, or let a flow do it.":
     "Abra uno desde una conversación o un contacto, o deje que lo haga un flujo.",
   "Open the contact": "Abrir el contacto",
   "Open the conversation": "Abrir la conversación",
+  "Open the customer's conversation": "Abrir la conversación del cliente",
   Opened: "Apertura",
   "Opened by {0}.": "Abierto por {0}.",
   "Opening hours": "Horario de atención",
@@ -698,6 +760,7 @@ export const catalogue: Catalogue = {
   "Other field": "Otro campo",
   "Other fields": "Otros campos",
   "Out of date: {0}": "Desactualizado: {0}",
+  Outbound: "Saliente",
   "Outbound, answered": "Salientes contestadas",
   Outcome: "Tipificación",
   "Outgoing call": "Llamada saliente",
@@ -735,6 +798,9 @@ export const catalogue: Catalogue = {
   Preview: "Vista previa",
   "Preview dialling": "Con vista previa",
   Previous: "Anterior",
+  "Previous conversation": "Conversación anterior",
+  "Previous period": "Periodo anterior",
+  "Previous period: {0}": "Periodo anterior: {0}",
   Priority: "Prioridad",
   Privacy: "Privacidad",
   "Privacy officer": "Responsable de privacidad",
@@ -743,6 +809,8 @@ export const catalogue: Catalogue = {
   Prompt: "Locución",
   "Provider's app": "Aplicación del proveedor",
   "Public page": "Página pública",
+  "Publish this language in the help centre, where anybody can read it":
+    "Publicar este idioma en el centro de ayuda, donde cualquiera puede leerlo",
   "QR code": "Código QR",
   Question: "Pregunta",
   Questions: "Preguntas",
@@ -750,6 +818,8 @@ export const catalogue: Catalogue = {
   "Queue closed": "Cola cerrada",
   "Queue full": "Cola llena",
   Queues: "Colas",
+  Rating: "Valoración",
+  Ratings: "Valoraciones",
   Read: "Leído",
   "Read about this lead, and then call or skip it":
     "Lea la ficha y después llame u omita el contacto",
@@ -767,6 +837,8 @@ export const catalogue: Catalogue = {
   "Rejected by screening": "Rechazada por el filtro",
   Remaining: "Lo que queda",
   Remove: "Quitar",
+  "Remove labels": "Quitar etiquetas",
+  "Remove the actions": "Quitar las acciones",
   "Remove the authenticator app": "Quitar la aplicación de autenticación",
   "Remove the filters": "Quitar los filtros",
   "Remove {0}": "Quitar {0}",
@@ -777,8 +849,10 @@ export const catalogue: Catalogue = {
   "Repeat contacts: {0}": "Contactos repetidos: {0}",
   Replace: "Reemplazar",
   Replied: "Respondida",
+  "Replies go to {0}, not to the customer.": "Las respuestas van a {0}, no al cliente.",
   Reply: "Respuesta",
   "Reply overdue": "Respuesta vencida",
+  "Reply to the third party": "Responder al tercero",
   "Report caller": "Denunciar al llamante",
   "Reported by an agent": "Denunciado por un agente",
   Reports: "Informes",
@@ -815,6 +889,7 @@ export const catalogue: Catalogue = {
   "Rows that cannot be imported": "Filas que no se pueden importar",
   "Rows that were left out": "Filas omitidas",
   "Rows that were left out: {0}.": "Filas omitidas: {0}.",
+  "Rule “{0}”": "Regla «{0}»",
   Running: "En marcha",
   "SMS segments: {0}": "Segmentos de SMS: {0}",
   Said: "Dicho",
@@ -822,11 +897,14 @@ export const catalogue: Catalogue = {
   Save: "Guardar",
   "Save as a draft, which is tested and published under Bot":
     "Guardar como borrador, que se prueba y se publica en Bot",
+  "Save as a view": "Guardar como vista",
   "Save note": "Guardar la nota",
   "Save one to change its vocabulary, triggers and phrases.":
     "Guarde uno para cambiar su vocabulario, sus activadores y sus frases.",
+  "Saved replies": "Respuestas guardadas",
   "Saved replies and articles": "Respuestas guardadas y artículos",
   "Saved reply": "Respuesta guardada",
+  "Saved views": "Vistas guardadas",
   "Saved.": "Guardado.",
   Saving: "Guardando",
   "Scan this with the app, and enter the code that it shows.":
@@ -846,11 +924,16 @@ export const catalogue: Catalogue = {
   "Search older records": "Buscar en registros anteriores",
   "Search queues and colleagues": "Buscar colas y compañeros",
   "Search results": "Resultados",
+  "Search transcripts and notes": "Buscar en transcripciones y notas",
   Secret: "Secreto",
   Sections: "Secciones",
   Security: "Seguridad",
   "See offers and messages while you are in another window.":
     "Vea las ofertas y los mensajes mientras está en otra ventana.",
+  Select: "Seleccionar",
+  "Select all": "Seleccionar todo",
+  "Select {0}": "Seleccionar {0}",
+  "Selected: {0}": "Seleccionadas: {0}",
   Send: "Enviar",
   "Send a template": "Enviar una plantilla",
   "Send a test message": "Enviar un mensaje de prueba",
@@ -881,6 +964,7 @@ export const catalogue: Catalogue = {
   "Several answers fitted, so the bot handed over.":
     "Había varias respuestas posibles y el bot la transfirió.",
   "Share of offered": "Parte de las ofrecidas",
+  "Share with everybody": "Compartir con todos",
   "Shared link": "Enlace compartido",
   Sheet: "Hoja",
   Shift: "Turno",
@@ -903,9 +987,12 @@ export const catalogue: Catalogue = {
   Snoozed: "Pospuestas",
   "Snoozed conversation": "Pospuesta",
   "Snoozed until {0}": "Pospuesta hasta: {0}",
+  "Some calls are not indexed yet. Search again in a moment.":
+    "Algunas llamadas aún no están indexadas. Vuelva a buscar en un momento.",
   "Somebody else has changed this roster. Check it, and try again.":
     "Otra persona ha cambiado estos turnos. Revíselos y vuelva a intentarlo.",
   "Somebody else has changed this. Open it again.": "Otra persona lo ha cambiado. Ábralo de nuevo.",
+  Spam: "Spam",
   Speaker: "Altavoz",
   Speaking: "Hablando",
   Start: "Iniciar",
@@ -965,6 +1052,7 @@ export const catalogue: Catalogue = {
     "El cliente escribió {0}. Su correo solo llegará aquí cuando confirme la dirección.",
   "The customer of this call was erased.": "Se suprimió al cliente de esta llamada.",
   "The customer opened the chat from a link.": "El cliente abrió el chat desde un enlace.",
+  "The customer rated it {0} of 5.": "El cliente la valoró con {0} de 5.",
   "The customer reacted with {0}": "El cliente reaccionó con {0}",
   "The customer removed a reaction.": "El cliente quitó una reacción.",
   "The customer speaks": "El cliente habla",
@@ -978,10 +1066,16 @@ export const catalogue: Catalogue = {
   "The file cannot be read: {0}.": "No se puede leer el archivo: {0}.",
   "The file has no rows.": "El archivo no tiene filas.",
   "The flow {0} handed over.": "El flujo {0} la transfirió.",
+  "The help centre reads it as Markdown. The bot sends it as it is.":
+    "El centro de ayuda lo interpreta como Markdown. El bot lo envía tal cual.",
   "The letters of this file are unclear. Choose the encoding of its language.":
     "No se reconocen las letras de este archivo. Elija la codificación de su idioma.",
   "The login was refused. The log of desk says why.":
     "Se rechazó el acceso. El registro de desk indica el motivo.",
+  "The mean time for which an answered conversation was open with an agent.":
+    "Tiempo medio que una conversación respondida estuvo abierta con un agente.",
+  "The mean time of talk, hold and wrap-up of an answered call.":
+    "Tiempo medio de conversación, retención y cierre de una llamada atendida.",
   "The menu {0} does not exist, or does not belong to the centre's tenant.":
     "El menú {0} no existe o no pertenece al inquilino del centro.",
   "The microphone does not start. Close other programs that use it.":
@@ -1005,6 +1099,15 @@ export const catalogue: Catalogue = {
     "El índice de búsqueda aún no está completo, por lo que pueden faltar resultados.",
   "The sender may be forged: this e-mail has failed its domain's check (DMARC).":
     "El remitente puede ser falso: este correo no superó la comprobación de su dominio (DMARC).",
+  "The share of offered calls answered within the target, without call-backs and hang-ups within 5 seconds.":
+    "Proporción de llamadas recibidas que se atendieron dentro del objetivo, sin contar las devoluciones de llamada ni las que se colgaron en los primeros 5 segundos.",
+  "The share of ratings that are 4 or 5 out of 5.": "Proporción de valoraciones de 4 o 5 sobre 5.",
+  "The share of the agents' available and busy time in which they were busy, on any channel.":
+    "Proporción del tiempo disponible y ocupado de los agentes en que estuvieron ocupados, en cualquier canal.",
+  "The share of the same calls in which the caller hung up while waiting.":
+    "Proporción de esas mismas llamadas en que el cliente colgó mientras esperaba.",
+  "The share of the same conversations in which a web visitor left without a reply or an address.":
+    "Proporción de esas mismas conversaciones en que un visitante web se fue sin recibir respuesta ni dejar una dirección.",
   "The sheet has hidden rows or columns. Choose whether to import them.":
     "La hoja tiene filas o columnas ocultas. Elija si desea importarlas.",
   "The six digits in your authenticator app.":
@@ -1017,6 +1120,8 @@ export const catalogue: Catalogue = {
     "El texto tiene {0} caracteres. Acórtelo a {1}.",
   "The transfer to {0} failed. The caller returned to the queue.":
     "La transferencia a {0} falló. La llamada volvió a la cola.",
+  "The view gets the filters and the order that the list has now.":
+    "La vista toma los filtros y el orden actuales de la lista.",
   "The visitor sees a reply only after coming back.":
     "El visitante solo verá la respuesta cuando vuelva.",
   "The workbook has several sheets. Choose the one to import.":
@@ -1033,6 +1138,7 @@ export const catalogue: Catalogue = {
   "There are no labels yet. Supervisors define them.":
     "Aún no hay etiquetas. Las definen los supervisores.",
   "There are no leads yet": "Aún no hay contactos",
+  "There are no saved replies": "No hay respuestas guardadas",
   "There are no tokens": "No hay tokens",
   "There are only {0} days of history.":
     "Solo hay {0} {0, plural, one {día} many {días} other {días}} de historial.",
@@ -1041,8 +1147,11 @@ export const catalogue: Catalogue = {
     "Hubo demasiados intentos. Inténtelo más tarde.",
   "These contacts have the same e-mail address. Decide on each.":
     "Estos contactos tienen la misma dirección de correo. Decida sobre cada uno.",
+  "Third party": "Tercero",
   "This POP is too old for test calls. Upgrade it.":
     "Este POP es demasiado antiguo para las llamadas de prueba. Actualícelo.",
+  "This begins a separate e-mail conversation, which the customer never sees.":
+    "Esto inicia una conversación de correo aparte, que el cliente nunca ve.",
   "This browser": "Este navegador",
   "This browser plays only on the system's default device.":
     "Este navegador solo reproduce en el dispositivo predeterminado del sistema.",
@@ -1058,6 +1167,8 @@ export const catalogue: Catalogue = {
   "This link was already used, or has expired.": "Este enlace ya se usó o ha caducado.",
   "This message cannot be shown completely.": "Este mensaje no se puede mostrar completo.",
   "This message was deleted.": "Este mensaje se eliminó.",
+  "This resolves the conversation and blocks its sender, whose later messages are resolved at once. Reopening it unblocks the sender.":
+    "Esto resuelve la conversación y bloquea a su remitente, cuyos mensajes posteriores se resuelven de inmediato. Al reabrirla, se desbloquea al remitente.",
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":
     "Esta pestaña es quien llama. Oirá el menú y después esperará en la cola. Vaya a la pestaña del escritorio, empiece a recibir llamadas y conteste.",
   "This was not transcribed.": "Esto no se transcribió.",
@@ -1103,10 +1214,14 @@ export const catalogue: Catalogue = {
   "Unread: {0}": "Sin leer: {0}",
   "Unseen replies are sent by e-mail.": "Las respuestas no vistas se envían por correo.",
   Until: "Hasta",
+  "Until case #{0} is resolved": "Hasta que se resuelva el caso #{0}",
+  "Update the view": "Actualizar la vista",
   Updated: "Actualizada",
   "Upload a list": "Subir una lista",
   Urgent: "Urgente",
   Use: "Uso",
+  "Use single keys in the inbox. Press ? to list them.":
+    "Usar atajos de una sola tecla en la bandeja. Pulse ? para verlos.",
   "Use this tab": "Usar esta pestaña",
   User: "Usuario",
   Users: "Usuarios",
@@ -1125,9 +1240,12 @@ export const catalogue: Catalogue = {
   Waiting: "En espera",
   "Waiting customers": "Clientes en espera",
   "Waiting for a call": "Esperando una llamada",
+  "Waiting for a case": "Esperando un caso",
   "Waiting for the customer": "Esperando al cliente",
   "Waiting for {0}": "Esperando a {0}",
   "Waiting in your queues": "En espera en sus colas",
+  "Waits in an open queue. A transferred call counts again.":
+    "Esperas en una cola abierta. Una llamada transferida cuenta de nuevo.",
   Warning: "Aviso",
   "Was asked to press a key": "Se le pidió pulsar una tecla",
   "Was due {0}": "Venció {0}",
@@ -1135,7 +1253,10 @@ export const catalogue: Catalogue = {
   Webhook: "Webhook",
   "Week of {0}": "Semana del {0}",
   Weight: "Peso",
+  "What these figures mean": "Qué significan estas cifras",
   "What to do": "Qué hacer",
+  "When it is sent": "Al enviarse",
+  "When you send: {0}": "Al enviar: {0}",
   Whisper: "Susurrar",
   "With the bot": "Con el bot",
   "With translation, you speak": "Con traducción, usted habla",
@@ -1166,6 +1287,7 @@ export const catalogue: Catalogue = {
   "You may not call {0}.": "No tiene permiso para llamar a {0}.",
   "You may not see this": "No tiene permiso para ver esto",
   "Your call": "Su llamada",
+  "Your cases": "Sus casos",
   "Your company requires an authenticator app.":
     "Su empresa exige una aplicación de autenticación.",
   "Your signature": "Su firma",
@@ -1186,6 +1308,7 @@ export const catalogue: Catalogue = {
     "{0} {0, plural, one {conversación} many {conversaciones} other {conversaciones}}",
   "{0} did not answer.": "{0} no contestó.",
   "{0} done": "{0} {0, plural, one {terminada} many {terminadas} other {terminadas}}",
+  "{0} forwarded it as #{1}.": "{0} la reenvió como #{1}.",
   "{0} gets a login link that works for three days.":
     "{0} recibirá un enlace de acceso válido durante tres días.",
   "{0} got a reply": "{0} con respuesta",
@@ -1209,6 +1332,7 @@ export const catalogue: Catalogue = {
   "{0} late": "{0} {0, plural, one {tardía} many {tardías} other {tardías}}",
   "{0} leads were added, and {1} were known.": "Contactos añadidos: {0}. Ya conocidos: {1}.",
   "{0} machines": "{0} {0, plural, one {contestador} many {contestadores} other {contestadores}}",
+  "{0} marked it as a duplicate of #{1}.": "{0} la marcó como duplicado de #{1}.",
   "{0} mentioned you in {1}.": "{0} le mencionó en {1}.",
   "{0} more": "{0} más",
   "{0} of {1}": "{0} de {1}",
@@ -1217,9 +1341,12 @@ export const catalogue: Catalogue = {
   "{0} owns this conversation. Take it over to reply.":
     "{0} es responsable de esta conversación. Asúmala para responder.",
   "{0} rejected: {1}": "{0} rechazó: {1}",
+  "{0} reviewed your work: {1}": "{0} revisó su trabajo: {1}",
   "{0} ringing": "{0} sonando",
   "{0} s to answer": "{0} s para responder",
   "{0} set the status to {1}.": "{0} cambió el estado a {1}.",
+  "{0} snoozed it until case #{1} is resolved.":
+    "{0} la pospuso hasta que se resuelva el caso #{1}.",
   "{0} snoozed it until {1}.": "{0} la pospuso hasta: {1}.",
   "{0} stops working at once.": "{0} deja de funcionar de inmediato.",
   "{0} to answer": "{0} hasta responder",

@@ -60,7 +60,7 @@ export const CHOICES: Record<string, Record<string, Message>> = {
   },
   dispositions: { suppress: "Never call again", machine: "Count as an answering machine" },
   action: {
-    tag: "Mark as spam",
+    tag: "Mark the call as spam",
     challenge: "Ask for a key",
     voicemail: "Voicemail",
     reject: "Reject",

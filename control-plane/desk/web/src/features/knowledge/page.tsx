@@ -1,1 +1,0 @@
-export { useArticleSearch } from "./search";
