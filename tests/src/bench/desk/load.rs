@@ -125,11 +125,14 @@ async fn measure(deployment: &Arc<Deployment>, chats: &mut [Chat]) -> Result<Fig
 }
 
 /// Returns how many messages a second desk stores for 16 senders, without pages.
-pub(super) async fn measure_intake(deployment: &Deployment) -> Result<f64> {
-    let count = PAGES * SECONDS / 3;
+pub(super) async fn measure_intake(
+    deployment: &Deployment,
+    count: u32,
+    customers: u32,
+) -> Result<f64> {
     let began = Instant::now();
     let writes = stream::iter(0..count)
-        .map(|number| write(&deployment.desk, number % (PAGES * CHATS_PER_AGENT), 1_000 + number));
+        .map(|number| write(&deployment.desk, number % customers, 1_000 + number));
     writes.buffer_unordered(16).try_collect::<()>().await?;
     Ok(f64::from(count) / began.elapsed().as_secs_f64())
 }
@@ -172,7 +175,8 @@ pub(super) async fn run(table: &mut Table) -> Result<()> {
         measure(&deployment, &mut chats).await?.record(table, &title, 2);
         let peak_mib = crate::bench::growth::meter::peak_mib(&[pid])?;
         table.record("… peak memory", peak_mib * 1.048_576, AtMost(300.0), "MB");
-        let intake = measure_intake(&deployment).await?;
+        let intake =
+            measure_intake(&deployment, PAGES * SECONDS / 3, PAGES * CHATS_PER_AGENT).await?;
         table.record("… intake without pages", intake, AtLeast(PAGES.into()), "/s");
     }
     table.note(

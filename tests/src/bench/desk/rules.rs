@@ -10,6 +10,8 @@ use crate::bench::Target::{AtLeast, Informational};
 use crate::desk::{Api, CHAT_SECRET};
 
 const RULES: u32 = 50;
+const MESSAGES: u32 = 3_000;
+const CUSTOMERS: u32 = 450;
 
 pub(super) async fn run(table: &mut Table) -> Result<()> {
     for (database, is_postgres) in [("SQLite", false), ("PostgreSQL", true)] {
@@ -31,7 +33,7 @@ pub(super) async fn run(table: &mut Table) -> Result<()> {
                 )
                 .await?;
             }
-            let rate = measure_intake(&deployment).await?;
+            let rate = measure_intake(&deployment, MESSAGES, CUSTOMERS).await?;
             let missed = deployment
                 .read_number("SELECT COUNT(*) FROM conversation WHERE queue <> 'sales'")
                 .await?;

@@ -6,12 +6,13 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use super::seed::Deployment;
-use super::views::{CONVERSATIONS, serve};
+use super::views::serve;
 use crate::bench::Table;
 use crate::bench::Target::AtMost;
 use crate::bench::growth::meter::peak_mib;
 use crate::desk::Api;
 
+const CONVERSATIONS: u32 = 150_000;
 /// Each has about seven messages: a ticket, a first and two further responses, and a resolution. There are 200 agents
 /// and 20 labels. Reports read no message, so only one is stored.
 const ADD_TIMES: &str = "INSERT INTO timing (id, conversation_id, kind, channel, medium, queue, agent, started_at, due_at, \

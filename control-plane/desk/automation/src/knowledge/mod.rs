@@ -202,8 +202,9 @@ async fn list(cx: Context, filter: Filter, _: Empty) -> Result<List<ArticleEntry
     let purpose = filter.purpose.map_or("".into(), |purpose| label(&purpose));
     let excluded = if filter.without_replies { "reply" } else { "" };
     let mut entries = Vec::new();
-    for name in
-        db.all::<String>(sql, args![filter.cursor.unwrap_or_default(), purpose, PAGE, excluded]).await?
+    for name in db
+        .all::<String>(sql, args![filter.cursor.unwrap_or_default(), purpose, PAGE, excluded])
+        .await?
     {
         let versions = Article::load(&mut db, &name).await?;
         let languages = |only_stale: bool| {
