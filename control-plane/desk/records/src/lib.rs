@@ -12,7 +12,6 @@ pub mod ids;
 pub mod inbox;
 pub mod numbers;
 pub mod personal_data;
-pub mod public_page;
 pub mod recordings;
 pub mod search;
 pub mod table;

@@ -15,8 +15,9 @@ use desk_platform::markdown::{article_to_html, escape, escape_attribute};
 use desk_platform::roles::Scope;
 use desk_platform::words::excerpt;
 use desk_platform::{App, Desk, language, rfc3339};
-use desk_records::public_page::{Branding, Page, accepted_languages, word};
-use mesh_web::request::parameter;
+use desk_records::conversations::public_page::{
+    Branding, Page, accepted_languages, parameter, word,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -5,14 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::Result;
 use proto::centre::CentreSettings;
-use schemars::JsonSchema;
-use serde::Serialize;
 
 use super::ACCESS_SIGNAL;
 use super::users::{Rights, User};
-use crate::http::{Api, Context, Empty, List, NoParams};
-use crate::ids::UserId;
-use crate::roles::Scope;
 use crate::store::Db;
 
 const STEPS: &str = "queue_steps";
@@ -28,11 +23,11 @@ pub async fn store_steps(db: &mut Db, centre: &CentreSettings) -> Result<()> {
     Ok(())
 }
 
-async fn load_steps(db: &mut Db) -> Result<BTreeMap<String, Vec<Levels>>> {
+pub async fn load_steps(db: &mut Db) -> Result<BTreeMap<String, Vec<Levels>>> {
     Ok(serde_json::from_str(db.meta(STEPS).await?.as_deref().unwrap_or("{}"))?)
 }
 
-fn fits(rights: &Rights, steps: &[Levels]) -> bool {
+pub fn fits(rights: &Rights, steps: &[Levels]) -> bool {
     let has = |(skill, least)| rights.skills.get(skill) >= Some(least);
     steps.is_empty() || steps.iter().any(|levels| levels.iter().all(has))
 }
@@ -46,39 +41,4 @@ impl User {
         let own = load_steps(db).await?.into_iter().filter(|(_, steps)| fits(&self.rights, steps));
         Ok(Some(own.map(|(queue, _)| queue).collect()))
     }
-}
-
-pub fn routes(api: &mut Api) {
-    api.route(
-        "GET /v1/teams",
-        Scope::Supervise,
-        "List the agents whose skills fit each queue",
-        list,
-    );
-}
-
-#[derive(Serialize, JsonSchema)]
-struct Team {
-    queue: String,
-    /// The queue has a step without skills, or no steps.
-    has_everybody: bool,
-    members: Vec<TeamMember>,
-}
-
-#[derive(Serialize, JsonSchema)]
-struct TeamMember {
-    id: UserId,
-    is_confined: bool,
-}
-
-async fn list(cx: Context, _: NoParams, _: Empty) -> Result<List<Team>> {
-    let mut db = cx.store.read().await?;
-    let users = User::all(&mut db).await?;
-    let teams = load_steps(&mut db).await?.into_iter().map(|(queue, steps)| {
-        let members = users.iter().filter(|it| it.rights.is_agent() && fits(&it.rights, &steps));
-        let members =
-            members.map(|it| TeamMember { id: it.id.clone(), is_confined: it.is_confined });
-        Team { queue, has_everybody: fits(&Rights::default(), &steps), members: members.collect() }
-    });
-    Ok(Vec::from_iter(teams).into())
 }

@@ -12,7 +12,6 @@ use crate::error::{
 };
 use crate::events::publish;
 use crate::ids::UserId;
-use crate::maintenance::check_no_older_instance;
 use crate::roles::{Role, Scope};
 use crate::store::{Db, args};
 use crate::{Desk, journal};
@@ -272,9 +271,6 @@ impl UserInput {
             owner.is_none_or(|owner| Some(&*owner.id) == id),
             conflict("EXISTS", "another user has this address", "change that user")
         );
-        if self.is_confined == Some(true) {
-            check_no_older_instance(desk, db, "a confined user").await?;
-        }
         let rights = serde_json::to_string(&self.rights)?;
         let Some(id) = id else {
             let count: i64 = db.one("SELECT COUNT(*) FROM account", args![]).await?.unwrap_or(0);

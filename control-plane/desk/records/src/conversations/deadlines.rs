@@ -24,7 +24,6 @@ const BOT_IDLE: Duration = Duration::from_mins(30);
 const CHAT_IDLE: Duration = Duration::from_mins(10);
 /// Of each case in one round.
 const BATCH: i64 = 200;
-const OPEN_CASE: &str = "SELECT 1 FROM support_case WHERE resolved_at IS NULL AND id =";
 
 #[derive(Clone, Copy)]
 enum Case {
@@ -39,10 +38,8 @@ enum Case {
 
 pub(super) async fn end_snoozes(desk: &Desk, now: Timestamp) -> Result<()> {
     handle(desk, Case::SnoozeEnd, "snoozed_until <= $1", args![now], now).await?;
-    let has_ended = format!(
-        "awaited_case_id IS NOT NULL AND state = 'active' AND NOT EXISTS ({OPEN_CASE} c.awaited_case_id)"
-    );
-    handle(desk, Case::AwaitedCaseEnd, &has_ended, args![], now).await
+    let has_ended = "awaited_case_id IS NOT NULL AND state = 'active' AND NOT EXISTS (SELECT 1 FROM support_case WHERE resolved_at IS NULL AND id = c.awaited_case_id)";
+    handle(desk, Case::AwaitedCaseEnd, has_ended, args![], now).await
 }
 
 pub(super) async fn handle_all(desk: &Desk, now: Timestamp) -> Result<()> {
@@ -134,7 +131,11 @@ impl Conversation {
         let is_open = agent.is_some() && self.status() == Status::Open;
         let has_woken = match (case, self.awaited_case()) {
             (Case::AwaitedCaseEnd, Some(id)) => {
-                !db.exists(&format!("{OPEN_CASE} $1"), args![id]).await?
+                !db.exists(
+                    "SELECT 1 FROM support_case WHERE resolved_at IS NULL AND id = $1",
+                    args![id],
+                )
+                .await?
             }
             _ => self.snoozed_until.is_some_and(|at| at <= now),
         };

@@ -23,6 +23,7 @@ mod opt_out;
 pub mod outbound;
 mod owners;
 pub mod presence;
+pub mod public_page;
 mod rating;
 mod redaction;
 mod revision;

@@ -2,6 +2,7 @@
 
 mod mail;
 mod row;
+mod teams;
 
 use std::collections::BTreeMap;
 
@@ -18,7 +19,7 @@ use crate::table::import::{Import, ImportResult};
 use crate::table::preview::Preview;
 
 pub(crate) fn register(app: &mut App) {
-    app.routes(desk_platform::access::teams::routes);
+    app.routes(teams::routes);
     app.routes(routes);
     mail::register(app);
 }

@@ -21,8 +21,8 @@ use super::events::ConversationRated;
 use super::message::{Content, Kind, Message};
 use super::view::{ConversationView, views};
 use super::{BOT, Conversation, State};
+use crate::conversations::public_page::word;
 use crate::ids::ConversationId;
-use crate::public_page::word;
 
 const SCORES: std::ops::RangeInclusive<i64> = 1..=5;
 /// A later digit begins a conversation.

@@ -15,7 +15,7 @@ use mesh_web::request;
 
 use super::{Rating, SCORES};
 use crate::conversations::Conversation;
-use crate::public_page::{Branding, Page, word};
+use crate::conversations::public_page::{Branding, Page, word};
 
 const LINK_LIFETIME: Duration = DAY.saturating_mul(30);
 const COMMENT_CHARS_MAX: usize = 2_000;
@@ -83,7 +83,8 @@ async fn respond(
 
 pub(super) async fn show(desk: &Desk, request: Request) -> Result<Response> {
     let (head, _) = request.into_parts();
-    let accepted = crate::public_page::accepted_languages(&head.headers).into_iter().next();
+    let accepted =
+        crate::conversations::public_page::accepted_languages(&head.headers).into_iter().next();
     respond(desk, &head.uri, accepted, false).await
 }
 

@@ -12,11 +12,12 @@ use desk_platform::language::{self, Text};
 use desk_platform::markdown::{escape, escape_attribute};
 use desk_platform::preset;
 use desk_platform::store::Db;
+pub use mesh_web::request::parameter;
 use serde::Deserialize;
 
-use crate::conversations::channel::{CHAT, DOCUMENT};
+use super::channel::{CHAT, DOCUMENT};
 
-const STYLE: &str = include_str!("../../web/public/page.css");
+const STYLE: &str = include_str!("../../../web/public/page.css");
 const RIGHT_TO_LEFT: [&str; 4] = ["ar", "fa", "he", "ur"];
 
 /// Returns a text of `presets/words.toml`. None has a character that HTML would have to escape.
