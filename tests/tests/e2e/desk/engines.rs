@@ -75,6 +75,7 @@ fn long_ollama_summarizes_and_proposes_and_the_check_finds_a_cut_answer_and_a_mi
         let mut desk = init_alone(&dir.path().join("desk"), "127.0.0.1:8445", "").await?;
         let url = format!("url = 'http://{OLLAMA}/v1/chat/completions'");
         desk.edit("desk.toml", |text| format!("{text}[engines.chat]\n{url}\nmodel = 'small'\n"))?;
+        desk.edit("desk.toml", |text| text.replace("#admin =", "admin ="))?;
         desk.put("channel web", "chat", CHAT_SECRET, |text| text).await?;
         desk.serve().await?;
         let api = Api::new(&desk).await?;
