@@ -130,6 +130,65 @@ async fn plain_text_loses_its_soft_breaks_and_uuencoded_files() {
     assert_eq!(parse("Subject: a", prose.as_bytes()).await.content.text, prose);
 }
 
+#[tokio::test]
+async fn a_character_set_is_known_by_its_code_page() {
+    for (label, bytes, text) in [
+        ("cp932", encode("shift_jis", "注文①"), "注文①"),
+        ("CP949", encode("euc-kr", "주문 번호"), "주문 번호"),
+        ("x-windows-950", encode("big5", "謝謝"), "謝謝"),
+        ("cp-850", b"Gr\x94\xe1e".into(), "Größe"),
+        ("unicode-1-1-utf-7", b"Gr+APYA3w-e".into(), "Größe"),
+        ("iso-8859-8-i", encode("iso-8859-8", "הזמנה"), "הזמנה"),
+    ] {
+        let word = STANDARD.encode(&bytes);
+        let head =
+            format!("Subject: =?{label}?B?{word}?=\nContent-Type: text/plain; charset={label}");
+        let mail = parse(&head, &bytes).await;
+        assert_eq!((&*mail.subject, &*mail.content.text, mail.content.problem), (text, text, None));
+    }
+}
+
+#[tokio::test]
+async fn a_file_has_a_name_that_opens_it() {
+    let disposition = "Content-Disposition: attachment;\n";
+    for (head, name) in [
+        (
+            format!("{disposition} filename*0*=UTF-8''Gr%C3;\n filename*1*=%B6%C3%9Fe.pdf; size=3"),
+            "Größe.pdf",
+        ),
+        (
+            format!("{disposition} filename=\"=?utf-8?Q?M=C3?=\n =?utf-8?Q?=A4rz.pdf?=\""),
+            "März.pdf",
+        ),
+        ("Content-Type: application/vnd.ms-excel".into(), "file.xls"),
+        ("Content-Type: message/rfc822; name=\"Order 1/2 v1.5\"".into(), "Order 1-2 v1.5.eml"),
+    ] {
+        assert_eq!(attach("Here", &head, b"Subject: a\r\n\r\nb").await.attachments[0].name, name);
+    }
+}
+
+#[tokio::test]
+async fn the_text_is_found_behind_a_stand_in_or_damage() {
+    for (plain, html, text) in [
+        ("Please use a program that shows HTML.", "Two lamps", "Two lamps"),
+        ("HTMLメールです。", "Two lamps", "Two lamps"),
+        ("The *HTML* export fails", "The HTML export fails", "The *HTML* export fails"),
+        ("Only in HTML", "<img src=a>", "Only in HTML"),
+    ] {
+        let body = format!("--a\n\n{plain}\n--a\n{HTML}\n\n{html}\n--a--\n");
+        let mail = parse("Content-Type: multipart/alternative; boundary=a", body.as_bytes()).await;
+        assert_eq!(mail.content.text, text);
+    }
+    for (head, body, text, is_damaged) in [
+        (MIXED, "It has no boundary", "It has no boundary", true),
+        ("Subject: a", "Order 12\x0034", "Order 12\u{fffd}34", true),
+        ("Subject: a", "Padded\n\0\0", "Padded", false),
+    ] {
+        let content = parse(head, body.as_bytes()).await.content;
+        assert_eq!((&*content.text, content.problem.is_some()), (text, is_damaged));
+    }
+}
+
 fn der(tag: u8, content: &[u8]) -> Vec<u8> {
     [&[tag, 0x82][..], &u16::try_from(content.len()).unwrap().to_be_bytes(), content].concat()
 }

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::identity::{add_mailbox, contact_of, receive};
-use super::mail::PASSED;
+use super::mail::{PASSED, parse};
 use super::site::Site;
 
 on_both!(
@@ -11,7 +11,47 @@ on_both!(
     an_automatic_reply_or_a_reaction_opens_nothing,
     the_sender_is_found_behind_a_list_a_comma_or_punycode,
     a_thread_holds_when_a_relay_replaces_the_id,
+    a_thread_holds_without_proper_references,
 );
+
+#[tokio::test]
+async fn a_malformed_from_still_gives_an_address_but_no_proof() {
+    for from in [
+        "From: Ana ana@example.org",
+        "From: =?utf-8?Q?Ana_=3Cana=40example=2Eorg=3E?=",
+        "From: Web shop\nReply-To: Ana <ana@example.org>",
+        "From: <>\nReply-To: <>\nSender: Ana <ana@example.org>",
+    ] {
+        let mail = parse(&format!("{PASSED}\n{from}"), b"Hello").await;
+        assert_eq!([mail.sender.name, mail.sender.address], ["Ana", "ana@example.org"], "{from}");
+        assert!(!mail.sender.is_verified && mail.content.problem.is_none(), "{from}");
+    }
+    let report = parse("From: MAILER-DAEMON\nReply-To: postmaster@example.org", b"Failed").await;
+    assert!(report.content.is_automatic);
+}
+
+async fn a_thread_holds_without_proper_references(site: Site) {
+    add_mailbox(&site, "").await;
+    let id = receive(&site, "Message-ID: <1@a>\nSubject: Lamp: blue", "Where is it?").await;
+    for head in [
+        "References: 0@a 1@a",
+        "References: <9@a>,<1@a>",
+        "Subject: RE: Lamp: blue",
+        "Subject: 回复：Re: Lamp: blue",
+    ] {
+        assert_eq!(receive(&site, head, head).await, id, "{head}");
+    }
+    for head in [
+        "From: other@example.org\nSubject: Re: Lamp: blue",
+        "Authentication-Results: mx.example.com; dmarc=fail\nSubject: Re: Lamp: blue",
+        "Subject: Lamp: blue",
+        "Subject: Re: Shade",
+    ] {
+        let count = site.rows("conversation").await.len();
+        receive(&site, head, head).await;
+        assert_eq!(site.rows("conversation").await.len(), count + 1, "{head}");
+    }
+}
 
 async fn close(site: &Site, id: &str) {
     site.api.send(&format!("POST /v1/conversations/{id}/closure"), json!({})).await.ok();

@@ -238,8 +238,11 @@ async fn a_quote_or_an_edit_brings_back_no_secret(site: Site) {
     assert!(!all.contains("hunter") && !all.contains("4111 1"), "{all}");
 }
 
+fn like_button() -> Value {
+    json!([{ "type": "image", "payload": { "url": "https://a.example", "sticker_id": 369_239_263_222_822_u64 } }])
+}
+
 async fn a_reaction_or_notice_is_no_request(site: Site) {
-    let like = json!([{ "type": "image", "payload": { "url": "https://a.example", "sticker_id": 369_239_263_222_822_u64 } }]);
     let changed = json!({ "type": "system", "system": { "type": "user_changed_number", "body": "It changed" } });
     for (kind, parts, expected) in [
         (
@@ -248,16 +251,18 @@ async fn a_reaction_or_notice_is_no_request(site: Site) {
                 { "type": "reaction", "reaction": { "message_id": "900", "emoji": "👍" } },
                 { "type": "reaction", "reaction": { "message_id": "900" } },
                 changed,
+                { "type": "request_welcome" },
             ]),
             json!([
                 ["reacted", "👍", "Friday"],
                 ["reacted", "", "Friday"],
-                ["notice", "It changed", null]
+                ["notice", "It changed", null],
+                ["notice", "The customer opened the chat.", null]
             ]),
         ),
         (
             "messenger",
-            json!([{ "message": { "mid": "l", "attachments": like } }]),
+            json!([{ "message": { "mid": "l", "attachments": like_button() } }]),
             json!([["reacted", "👍", null]]),
         ),
         (
@@ -267,8 +272,12 @@ async fn a_reaction_or_notice_is_no_request(site: Site) {
         ),
         (
             "telegram",
-            json!([{ "message_reaction": { "message_id": 900, "new_reaction": [{ "type": "emoji", "emoji": "🔥" }] } }]),
-            json!([["reacted", "🔥", "Friday"]]),
+            json!([{ "message_reaction": { "message_id": 900, "new_reaction": [{ "type": "emoji", "emoji": "🔥" }] } },
+                { "message": { "pinned_message": { "message_id": 900 } } }]),
+            json!([
+                ["reacted", "🔥", "Friday"],
+                ["notice", "The customer pinned a message.", null]
+            ]),
         ),
         (
             "api",
@@ -449,6 +458,8 @@ async fn structured_messages_and_their_origin_are_text(site: Site) {
     let form = "From=%2B12025550143&MessageSid=1&Body=&Latitude=1.5&Longitude=2.5&Label=Shop";
     site.post_signed("twilio", "", form.into(), false).await.ok();
     assert_eq!(last(&site, "inbound").await["text"], "Shop\ngeo:1.5,2.5");
+    site.write("twilio", "Order 12\x0034").await;
+    assert_eq!(last(&site, "inbound").await["text"], "Order 12\u{fffd}34");
 }
 
 async fn names_come_from_the_providers_profile(site: Site) {

@@ -237,7 +237,7 @@ async fn the_html_keeps_no_secret(site: Site) {
     let stored = receive_mail(&site, "PIN 4829", "Hello", "<title>PIN 4829</title>Hello").await;
     assert_eq!(stored, ["PIN ••••", "Hello", ""]);
     let html = "<p>Order 10482: <b>45567375</b>86899855</p>";
-    let [.., html] = receive_mail(&site, "Paid", "See the HTML", html).await;
+    let [.., html] = receive_mail(&site, "Paid", "See below", html).await;
     assert!(html.contains("Order 10482: <b>••••</b></p>"), "{html}");
 }
 

@@ -44,6 +44,25 @@ pub(super) fn first_author(list: Option<&Address<'_>>) -> Option<Author> {
     Some(author)
 }
 
+/// Finds the author in a `From` without angle brackets, or in one that is encoded as a whole.
+fn read_loose_author(Addr { name, address }: &Addr<'_>) -> Option<Author> {
+    let text = join(" ", [name, address].into_iter().flatten());
+    let mut words = Vec::from_iter(text.split([' ', '<', '>', '"']));
+    let address = words.remove(words.iter().rposition(|word| word.contains('@'))?);
+    Some(Author { address: read_email("", address).ok()?, name: excerpt(&join(" ", words), 200) })
+}
+
+/// If `From` has no address, another header may have one. Such a mail is never verified.
+pub(super) fn find_sender(message: &Message<'_>) -> Option<Author> {
+    let first = message.from().and_then(Address::first);
+    first_author(message.from()).or_else(|| read_loose_author(first?)).or_else(|| {
+        let name = first.and_then(|it| it.name().or(it.address())).unwrap_or_default();
+        let is_server = name.eq_ignore_ascii_case("mailer-daemon");
+        let other = first_author(message.reply_to()).or_else(|| first_author(message.sender()));
+        other.filter(|_| !is_server)
+    })
+}
+
 /// Reads every header with a name that the parser does not know.
 fn authors_in(message: &Message<'_>, name: &str) -> Vec<Author> {
     let found = message.headers().iter().find(|it| it.name.as_str().eq_ignore_ascii_case(name));
@@ -143,7 +162,7 @@ fn read_list(list: Option<&Address<'_>>, count_max: usize) -> Vec<String> {
 
 /// Returns nothing for a mail without a sender.
 pub(super) fn read_headers(policy: &Policy, message: &Message<'_>) -> Option<Headers> {
-    let mut from = first_author(message.from())?;
+    let mut from = find_sender(message)?;
     let reply_to = first_author(message.reply_to());
     let mut authentication = authenticate(policy, message);
     let mut via = None;

@@ -10,6 +10,15 @@ use desk_records::conversations::message::Content;
 use desk_records::conversations::message_context::{ContextKind, MessageContext};
 use serde_json::Value;
 
+/// The service messages of a private chat, which ask for nothing.
+const NOTICES: [(&str, &str); 5] = [
+    ("pinned_message", "The customer pinned a message."),
+    ("message_auto_delete_timer_changed", "The customer changed when Telegram deletes messages."),
+    ("chat_background_set", "The customer changed the chat's background."),
+    ("write_access_allowed", "The customer allowed the bot to write."),
+    ("connected_website", "The customer logged in to a website with Telegram."),
+];
+
 /// Each chat counts its own messages.
 pub(super) fn message_id(chat: &str, message: &Value) -> Option<String> {
     Some(format!("{chat}:{}", integer(message, "/message_id")?))
@@ -81,6 +90,8 @@ fn read_body(message: &Value) -> Content {
         )
     } else if let Some(dice) = message.get("dice") {
         Content::text(join(" ", [scalar(dice, "/emoji"), scalar(dice, "/value")]))
+    } else if let Some((_, notice)) = NOTICES.iter().find(|(key, _)| message.get(key).is_some()) {
+        Content::notice(notice)
     } else {
         read_file(message).unwrap_or_else(|| Content::unsupported("other", message))
     }

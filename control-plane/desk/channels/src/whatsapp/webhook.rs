@@ -56,6 +56,7 @@ fn read_body(kind: &str, body: &Value) -> Option<Content> {
             MessageContext::quote(text(body, "/message_id"), ""),
         ),
         "system" => Content::notice(text(body, "/body")),
+        "request_welcome" => Content::notice("The customer opened the chat."),
         "interactive" => match ["button_reply", "list_reply"].iter().find_map(|it| body.get(it)) {
             Some(choice) => Content::text(text(choice, "/title")),
             None => read_form(field(body, "/nfm_reply"))?,

@@ -40,9 +40,15 @@ const PASSIVE_TYPES: [&str; 11] = [
 ];
 
 /// For files whose name has no extension.
-const EXTENSIONS: [(&str, &str); 18] = [
+const EXTENSIONS: [(&str, &str); 24] = [
     ("application/ics", "ics"),
+    ("application/msword", "doc"),
     ("application/pdf", "pdf"),
+    ("application/vnd.ms-excel", "xls"),
+    ("application/vnd.openxmlformats-officedocument.presentationml.presentation", "pptx"),
+    ("application/vnd.openxmlformats-officedocument.spreadsheetml.sheet", "xlsx"),
+    ("application/vnd.openxmlformats-officedocument.wordprocessingml.document", "docx"),
+    ("application/zip", "zip"),
     ("audio/amr", "amr"),
     ("audio/mp4", "m4a"),
     ("audio/mpeg", "mp3"),

@@ -60,6 +60,8 @@ async fn store(desk: &Desk, channel: &Channel, mut incoming: Incoming) -> Result
     {
         return Ok("duplicate");
     }
+    // A browser shows nothing for it, so that two numbers would look like one.
+    incoming.content.text = incoming.content.text.replace('\0', "\u{fffd}");
     let packs = Packs::current(desk).await?;
     let mut note = mail::sender::resolve(desk, &mut incoming).await?;
     // Our own replies are not masked.

@@ -15,6 +15,8 @@ const DEPTH_MAX: usize = 3;
 const CALENDAR_BYTES_MAX: usize = 1 << 20;
 const EMOJI_BYTES_MAX: usize = 64;
 
+const STAND_IN_BYTES_MAX: usize = 300;
+
 const DAMAGED: &str = "parts of this e-mail are damaged";
 const ENCRYPTED: &str = "this e-mail is encrypted, and desk has no key";
 
@@ -28,12 +30,39 @@ pub(super) struct Body {
     reaction: Option<String>,
 }
 
+/// Only padding and undeclared UTF-16 lose them, because two numbers must not become one.
+fn replace_nulls(text: &str) -> String {
+    let text = text.trim_matches('\0');
+    let is_utf16 = text.matches('\0').count() * 3 > text.len();
+    text.replace('\0', if is_utf16 { "" } else { "\u{fffd}" }).trim().to_owned()
+}
+
+/// Returns whether the plain text only says that the mail needs a program that shows HTML.
+fn is_stand_in(text: &str, message: &Message<'_>) -> bool {
+    let names_html = |text: &str| text.to_lowercase().contains("html");
+    let mut pages = message.html_bodies().filter_map(|part| match &part.body {
+        PartType::Html(html) => Some(html_text::to_text(html)),
+        _ => None,
+    });
+    text.len() <= STAND_IN_BYTES_MAX
+        && text.split_whitespace().any(|word| names_html(word) && !word.contains('/'))
+        && message.text_body.iter().all(|part| !message.html_body.contains(part))
+        && pages.next().is_some_and(|page| !page.is_empty() && !names_html(&page))
+        && pages.all(|page| !names_html(&page))
+}
+
+/// Mail programs name an attached mail after its subject.
+fn mail_name(name: &str) -> String {
+    let extension = if name.to_lowercase().ends_with(".eml") { "" } else { ".eml" };
+    name.replace(['/', '\\'], "-") + extension
+}
+
 impl Body {
     pub(super) fn of(message: &mut Message<'_>) -> Self {
         let mut body = Self::default();
         body.unwrap(message, 0);
         let content = &mut body.content;
-        content.text = content.text.trim().replace('\0', "");
+        content.text = replace_nulls(content.text.trim());
         let html = std::mem::take(&mut body.html);
         content.html = (!html.is_empty()).then(|| Attachment::new("html", "", html));
         if [&*content.text, message.subject().unwrap_or_default()]
@@ -68,6 +97,9 @@ impl Body {
     fn read(&mut self, message: &Message<'_>, depth: usize) {
         let start = self.content.text.len();
         message.text_bodies().for_each(|part| self.add_part_text(part));
+        if is_stand_in(self.content.text.get(start..).unwrap_or_default(), message) {
+            self.content.text.truncate(start);
+        }
         if self.content.text.len() == start {
             message.html_bodies().for_each(|part| self.add_part_text(part));
         }
@@ -87,6 +119,11 @@ impl Body {
                 self.read_tnef(file.contents(), has_text)
             } else if media_type == "text/vnd.google.email-reaction+json" && depth == 0 {
                 self.read_reaction(file.contents())
+            } else if media_type.starts_with("multipart/") && !has_text {
+                // Its boundary is missing.
+                self.add_text(&charset::decode_unknown(file.contents()));
+                self.problem = Some(DAMAGED);
+                true
             } else {
                 false
             };
@@ -128,7 +165,9 @@ impl Body {
     fn add_part(&mut self, message: &Message<'_>, part: &MessagePart<'_>, depth: usize) {
         let media_type = part::media_type(part);
         let is_calendar = ["text/calendar", "application/ics"].contains(&media_type.as_str());
-        let name = part.attachment_name().or(part.is_message().then_some("forwarded.eml"));
+        let mail =
+            part.is_message().then(|| mail_name(part.attachment_name().unwrap_or("forwarded")));
+        let name = mail.as_deref().or(part.attachment_name());
         let name = name.unwrap_or(if is_calendar { "invitation" } else { "file" });
         let is_calendar = is_calendar || name.to_lowercase().ends_with(".ics");
         if is_calendar && part.len() <= CALENDAR_BYTES_MAX && self.content.context.is_empty() {

@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::{Encoding, ISO_2022_JP, UTF_8, WINDOWS_1252};
 use mail_parser::decoders::base64::base64_decode;
+use mail_parser::decoders::charsets::map::charset_decoder;
 use mail_parser::decoders::quoted_printable::quoted_printable_decode;
 use mail_parser::{Header, HeaderValue, Message, MessageParser, MessagePart, PartType};
 
@@ -59,6 +60,24 @@ fn declared(part: &MessagePart<'_>) -> Option<&'static Encoding> {
     Encoding::for_label(label.as_bytes()).filter(|_| !label.contains("ascii"))
 }
 
+/// Returns the parser's name for a character set that it does not know by this one, such as `cp932`.
+fn standard_name(label: &str) -> Option<String> {
+    charset_decoder(label.as_bytes()).is_none().then_some(())?;
+    let label = label.to_lowercase();
+    let prefixes = ["cp", "windows", "win", "ms", "ibm"];
+    let page = prefixes.iter().find_map(|it| label.trim_start_matches("x-").strip_prefix(it));
+    let name = match page.map(|page| page.trim_start_matches(['-', '_'])) {
+        Some("932") => "shift_jis".to_owned(),
+        Some("936") => "gbk".to_owned(),
+        Some("949") => "euc-kr".to_owned(),
+        Some("950") => "big5".to_owned(),
+        Some("874") => "windows-874".to_owned(),
+        Some(page) => format!("cp{page}"),
+        None => label.strip_prefix("unicode-1-1-")?.to_owned(),
+    };
+    charset_decoder(name.as_bytes()).map(|_| name)
+}
+
 /// Reads `<meta charset=…>` and `<meta content="text/html; charset=…">`.
 fn in_meta(html: &[u8]) -> Option<&'static Encoding> {
     let head = String::from_utf8_lossy(html.get(..META_BYTES).unwrap_or(html)).to_lowercase();
@@ -71,12 +90,20 @@ fn in_meta(html: &[u8]) -> Option<&'static Encoding> {
 enum Reading {
     AsParsed,
     Known(&'static Encoding),
+    Decoded(String),
     Unknown,
 }
 
 fn choose(part: &MessagePart<'_>, bytes: &[u8]) -> Reading {
     let label = part::parameter(part, "charset").to_lowercase();
     let is_garbled = part.text_contents().is_some_and(|text| text.contains('\u{fffd}'));
+    if let Some(decode) = standard_name(&label).and_then(|name| charset_decoder(name.as_bytes()))
+        && !bytes.is_empty()
+        && !is_jis(bytes)
+        && (bytes.is_ascii() || str::from_utf8(bytes).is_err())
+    {
+        return Reading::Decoded(decode(bytes));
+    }
     match declared(part) {
         _ if is_jis(bytes) => Reading::Known(ISO_2022_JP),
         _ if bytes.is_ascii() => Reading::AsParsed,
@@ -109,6 +136,12 @@ fn field_bytes<'a>(raw: &'a [u8], header: &Header<'_>) -> &'a [u8] {
     raw.get(header.offset_field as usize..header.offset_end as usize).unwrap_or_default()
 }
 
+fn needs_repair(raw: &[u8], header: &Header<'_>) -> bool {
+    let field = str::from_utf8(field_bytes(raw, header)).unwrap_or_default();
+    let mut labels = field.split("=?").skip(1).filter_map(|word| word.split('?').next());
+    is_garbled(&header.value) || labels.any(|label| standard_name(label).is_some())
+}
+
 /// See RFC 2047.
 struct EncodedWord<'a> {
     charset: &'a str,
@@ -139,10 +172,29 @@ fn join_words(mut rest: &str) -> String {
             word.bytes.extend(next.bytes);
             word.rest = next.rest;
         }
-        joined += &format!("{before}=?{}?B?{}?=", word.charset, STANDARD.encode(word.bytes));
+        let charset = standard_name(word.charset).unwrap_or_else(|| word.charset.to_owned());
+        joined += &format!("{before}=?{charset}?B?{}?=", STANDARD.encode(word.bytes));
         rest = word.rest;
     }
     joined + rest
+}
+
+/// Joins the encoded sections of a parameter (RFC 2231 §4.1), between which a character may be split too.
+fn join_sections(field: &str) -> String {
+    let mut joined: Vec<String> = Vec::new();
+    let mut open = None;
+    for parameter in field.split(';') {
+        let section = parameter.trim().split_once("*=");
+        let section = section
+            .and_then(|(key, value)| Some((key.split_once('*')?.0, value.trim_matches('"'))));
+        match (section, joined.last_mut()) {
+            (Some((name, value)), Some(last)) if open == Some(name) => *last += value,
+            (Some((name, value)), _) => joined.push(format!(" {name}*={value}")),
+            (None, _) => joined.push(parameter.to_owned()),
+        }
+        open = section.map(|(name, _)| name);
+    }
+    joined.join(";")
 }
 
 fn repair_field(header: &mut Header<'_>, raw: &[u8], legacy: &'static Encoding) {
@@ -152,7 +204,11 @@ fn repair_field(header: &mut Header<'_>, raw: &[u8], legacy: &'static Encoding) 
         Ok(_) => UTF_8,
         Err(_) => legacy,
     };
-    let field = join_words(decode(encoding, bytes).trim_end()) + "\r\n\r\n";
+    let mut field = join_words(decode(encoding, bytes).trim_end());
+    if matches!(header.value, HeaderValue::ContentType(_)) {
+        field = join_sections(&field);
+    }
+    field += "\r\n\r\n";
     let parsed = MessageParser::default().parse_headers(&field);
     if let Some(repaired) = parsed.as_ref().and_then(|it| it.headers().first()) {
         header.value = repaired.value.clone().into_owned();
@@ -185,18 +241,17 @@ pub(super) fn repair(message: &mut Message<'_>) -> Option<&'static Encoding> {
     let guessed = (!sample.is_empty()).then(|| guess(&sample, &sender));
     let mut guessed_within = None;
     for (part, (reading, bytes)) in parts.iter_mut().zip(readings) {
-        for header in part.headers.iter_mut().filter(|header| is_garbled(&header.value)) {
+        for header in part.headers.iter_mut().filter(|header| needs_repair(raw, header)) {
             repair_field(header, raw, legacy.or(guessed).unwrap_or(UTF_8));
         }
-        let encoding = match reading {
+        let decoded = match reading {
             Reading::AsParsed => None,
-            Reading::Known(encoding) => Some(encoding),
-            Reading::Unknown => guessed,
+            Reading::Known(encoding) => Some(decode(encoding, &bytes)),
+            Reading::Decoded(text) => Some(text),
+            Reading::Unknown => guessed.map(|encoding| decode(encoding, &bytes)),
         };
-        match (&mut part.body, encoding) {
-            (PartType::Text(text) | PartType::Html(text), Some(encoding)) => {
-                *text = decode(encoding, &bytes).into();
-            }
+        match (&mut part.body, decoded) {
+            (PartType::Text(text) | PartType::Html(text), Some(decoded)) => *text = decoded.into(),
             // `limits` has bounded the depth.
             (PartType::Message(inner), _) => guessed_within = repair(inner).or(guessed_within),
             _ => {}

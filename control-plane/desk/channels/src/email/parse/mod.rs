@@ -23,7 +23,7 @@ use sha2::{Digest as _, Sha256};
 
 use self::body::Body;
 pub use super::addresses::Policy;
-use super::addresses::{find_own, first_author, header, read_headers};
+use super::addresses::{find_own, find_sender, first_author, header, read_headers};
 use super::limits;
 
 const REFERENCES_MAX: usize = 20;
@@ -77,7 +77,7 @@ fn read_body(mail: &Mail, message: &mut Message<'_>) -> Body {
         body.content = Content { problem: Some(why.to_owned()), ..Content::default() };
         return body;
     }
-    if first_author(message.from()).is_none() {
+    if find_sender(message).is_none() {
         body.problem.get_or_insert("this e-mail has no sender");
     }
     if body.problem.is_some() || body.content.guessed_charset.is_some() {
@@ -87,7 +87,12 @@ fn read_body(mail: &Mail, message: &mut Message<'_>) -> Body {
 }
 
 fn ids<'a>(value: &'a HeaderValue<'_>) -> impl Iterator<Item = &'a str> {
-    value.as_text_list().unwrap_or_default().iter().map(AsRef::as_ref)
+    value.as_text_list().unwrap_or_default().iter().flat_map(|text| {
+        // Without angle brackets, the parser takes a list for one id.
+        let listed =
+            Vec::from_iter(text.split([' ', '\t', '\r', '\n', ',']).filter(|id| !id.is_empty()));
+        if listed.iter().all(|id| id.contains('@')) { listed } else { vec![text.as_ref()] }
+    })
 }
 
 fn read_sender(content: &Content) -> Sender {

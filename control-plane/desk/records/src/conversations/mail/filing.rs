@@ -16,6 +16,9 @@ use crate::conversations::{Conversation, find_latest, thread_hash};
 use crate::ids::{ContactId, ConversationId};
 
 const CANDIDATES_MAX: usize = 10;
+const REPLY_PREFIXES: [&str; 14] = [
+    "re", "aw", "sv", "vs", "antw", "odp", "res", "r", "ynt", "回复", "答复", "回覆", "返信", "رد",
+];
 
 fn id_hash(desk: &Desk, channel: &Channel, id: &str) -> String {
     desk.keys.hash("mail id", &json!([channel.name, id]).to_string())
@@ -23,6 +26,16 @@ fn id_hash(desk: &Desk, channel: &Channel, id: &str) -> String {
 
 fn local_part(id: &str) -> &str {
     id.split('@').next().unwrap_or_default()
+}
+
+/// Returns the rest of a subject that begins with `Re:`, however often.
+fn strip_reply_prefixes(subject: &str) -> Option<&str> {
+    std::iter::successors(Some(subject), |rest| {
+        let (prefix, rest) = rest.split_once([':', '：'])?;
+        REPLY_PREFIXES.contains(&prefix.trim().to_lowercase().as_str()).then(|| rest.trim())
+    })
+    .skip(1)
+    .last()
 }
 
 /// Returns whether desk has sent this mail itself, to an alias or to another of its mailboxes.
@@ -69,6 +82,7 @@ pub(in crate::conversations) async fn place(
     let mut is_new_contact = false;
     let existing = match thread.lock_existing(db, &referenced, &visible).await? {
         None if references.is_auto_reply => thread.lock_last_of(db, &holder).await?,
+        None if references.earlier_ids.is_empty() => thread.lock_by_subject(db, incoming).await?,
         existing => existing,
     };
     let mut conversation = match existing {
@@ -220,6 +234,24 @@ impl Thread<'_> {
     async fn lock_last_of(&self, db: &mut Db, holder: &ContactId) -> Result<Option<Conversation>> {
         let found = Conversation::lock_last(self.desk, db, holder, self.channel).await?;
         Ok(found.filter(|it| it.details.sender.address == self.address && self.admits(it)))
+    }
+
+    /// Some programs write no references. Their reply has the subject of the sender's last conversation.
+    async fn lock_by_subject(
+        &self,
+        db: &mut Db,
+        incoming: &Incoming,
+    ) -> Result<Option<Conversation>> {
+        let authentication = incoming.content.mail.as_ref().and_then(|it| it.authentication);
+        let subject = strip_reply_prefixes(&incoming.subject).unwrap_or_default();
+        if subject.is_empty() || authentication == Some(Authentication::Failed) {
+            return Ok(None);
+        }
+        let last = self.lock_last_of(db, self.holder).await?;
+        Ok(last.filter(|it| {
+            let known = &it.details.subject;
+            strip_reply_prefixes(known).unwrap_or(known) == subject
+        }))
     }
 
     async fn lock_existing(
