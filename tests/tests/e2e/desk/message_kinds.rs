@@ -1,4 +1,4 @@
-//! How the workspace shows quotes, edits, reactions, structured messages, invitations and tables.
+//! How the workspace shows quotes, edits, reactions, structured messages, invitations, tables, forwards and bounces.
 
 use anyhow::{Context as _, Result, ensure};
 use chaos::lab::desk::Desk;
@@ -35,6 +35,25 @@ LOCATION:Mill Road 14
 END:VEVENT
 END:VCALENDAR
 --a--";
+
+/// From a user of desk. Postfix refuses the customer's address.
+const FORWARD: &str = "From: you@example.com
+Authentication-Results: mx.example.com; dmarc=pass header.from=example.com
+Subject: Fwd: Broken shade
+
+Please look after this.
+
+---------- Forwarded message ---------
+From: Ben Sample <gone@example.net>
+Subject: Broken shade
+
+The shade has a crack.";
+
+const ABSENCE: &str = "From: gone@example.net
+Auto-Submitted: auto-replied
+Subject: Automatic reply: Broken shade
+
+I am away until Monday.";
 
 fn provider(_: &str) -> Option<(&'static str, String)> {
     let components = json!([
@@ -98,6 +117,23 @@ async fn send_template(page: &Page) -> Result<()> {
     shows(page, "Order 48213.*Hello Ana, your parcel.*example.com/track/7").await
 }
 
+async fn show_forward_and_bounce(page: &Page, mail: &MailServer, api: &Api) -> Result<()> {
+    mail.send(FORWARD).await?;
+    let find = |list: &Value| {
+        let mut items = list["items"].as_array()?.iter();
+        let found = items.find(|it| it["subject"] == "Broken shade")?;
+        Some(format!("/conversations/{}", found["id"].as_str()?))
+    };
+    let list = api.wait_until("/v1/conversations", |list| find(list).is_some()).await?;
+    let path = find(&list).context("no conversation")?;
+    api.post(&format!("/v1{path}/messages"), &json!({ "text": "We will send another." })).await?;
+    mail.send(ABSENCE).await?;
+    go(page, &path).await?;
+    shows(page, "Please look after this.*The shade has a crack.*No such mailbox").await?;
+    shows(page, "I am away until Monday").await?;
+    inspect(page, "desk-mail-forward-and-bounce").await
+}
+
 #[test]
 fn an_agent_sees_every_kind_of_message() {
     run(async {
@@ -106,7 +142,8 @@ fn an_agent_sees_every_kind_of_message() {
         desk.connect(&scene.mesh, HOTLINE).await?;
         serve_http("127.0.0.1:8600", provider).await?;
         let mail = MailServer::start(&mut desk).await?;
-        desk.put("channel mail", "email", "secret", |text| MailServer::configure(&text, ""))
+        let keys = "authserv_id = 'mx.example.com'";
+        desk.put("channel mail", "email", "secret", |text| MailServer::configure(&text, keys))
             .await?;
         desk.put("channel whatsapp", "whatsapp", "secret token", |text| {
             let text = text.replace("https://graph.facebook.com", "http://127.0.0.1:8600");
@@ -137,6 +174,7 @@ fn an_agent_sees_every_kind_of_message() {
         )
         .await?;
         shows(&page, "example.org/photos.*windows-1252.*invitation.ics").await?;
-        inspect(&page, "desk-mail-formats").await
+        inspect(&page, "desk-mail-formats").await?;
+        show_forward_and_bounce(&page, &mail, &api).await
     });
 }
