@@ -135,7 +135,7 @@ CREATE TABLE timing (
   label_ids TEXT, -- those of its conversation, separated by spaces
   score BIGINT -- the customer's rating of a resolution
 );
-CREATE INDEX timing_started ON timing (started_at);
+CREATE INDEX timing_started ON timing (kind, started_at);
 CREATE INDEX timing_conversation ON timing (conversation_id);
 
 -- The order of the views. With the further columns, filters and counts read only this index.

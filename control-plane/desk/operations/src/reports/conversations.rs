@@ -15,6 +15,11 @@ use super::sums::{Totals, key};
 const IS_TRANSFERRED: &str = "EXISTS (SELECT 1 FROM timing AS later \
     WHERE later.conversation_id = t.conversation_id AND later.agent <> t.agent)";
 
+/// Returns the aggregate that lists durations in seconds. Grouping by them would return almost one row for each.
+fn list_seconds(duration_ms: &str) -> String {
+    format!("STRING_AGG(CAST((COALESCE({duration_ms}, 0) + 500) / 1000 AS TEXT), ' ')")
+}
+
 impl Totals {
     pub(super) async fn add_first_responses(
         &mut self,
@@ -22,19 +27,21 @@ impl Totals {
         selection: &Selection,
         part: &Range<Timestamp>,
     ) -> Result<()> {
-        let (condition, mut args) = selection.condition(Source::Responses, part);
+        let (condition, mut args) = selection.condition(Source::FirstResponses, part);
         args.push(now().into());
         let sql = format!(
             "WITH selected AS MATERIALIZED (SELECT {} AS key, t.result, {} AS wait_ms, {CONVERSATION_HANDLE_MS} AS handle_ms, \
              COALESCE(t.ended_at, ${}) > t.due_at AS is_late, {IS_TRANSFERRED} AS is_transferred \
-             FROM {} WHERE {condition} AND t.kind = 'first') \
+             FROM {} WHERE {condition}) \
              SELECT key, result, COUNT(*) AS conversations, COUNT(*) FILTER (WHERE is_late) AS late, \
              COUNT(*) FILTER (WHERE is_transferred) AS transfers, CAST(COALESCE(SUM(wait_ms), 0) AS BIGINT) AS wait_ms, \
+             {} AS seconds, \
              COUNT(handle_ms) AS handled, CAST(COALESCE(SUM(handle_ms), 0) AS BIGINT) AS handle_ms FROM selected GROUP BY 1, 2",
-            key(selection.group, Source::Responses),
+            key(selection.group, Source::FirstResponses),
             selection.hours.duration_ms(),
             args.len(),
-            Source::Responses.table()
+            Source::FirstResponses.table(),
+            list_seconds("wait_ms")
         );
         for responses in db.all::<FirstResponseSums>(&sql, args).await? {
             self.add(&responses.key, |sums| sums.add_first_responses(&responses))?;
@@ -42,7 +49,7 @@ impl Totals {
         Ok(())
     }
 
-    /// Adds how long the responses or the resolutions have taken.
+    /// Adds how long the next responses or the resolutions have taken.
     pub(super) async fn add_durations(
         &mut self,
         db: &mut Db,
@@ -52,16 +59,19 @@ impl Totals {
     ) -> Result<()> {
         let (condition, args) = selection.condition(source, part);
         let sql = format!(
-            "SELECT {} AS key, t.kind, (COALESCE({}, 0) + 500) / 1000 AS seconds, COUNT(*) AS count, \
+            "SELECT {} AS key, {} AS seconds, \
              COUNT(*) FILTER (WHERE t.reopenings > 0) AS reopened, COUNT(t.score) AS surveys, \
              COUNT(*) FILTER (WHERE t.score >= 4) AS satisfied \
-             FROM {} WHERE {condition} AND t.result IN ('answered', 'resolved') GROUP BY 1, 2, 3",
+             FROM {} WHERE {condition} AND t.result IN ('answered', 'resolved') GROUP BY 1",
             key(selection.group, source),
-            selection.hours.duration_ms(),
+            list_seconds(selection.hours.duration_ms()),
             source.table()
         );
         for durations in db.all::<DurationSums>(&sql, args).await? {
-            self.add(&durations.key, |sums| sums.add_durations(&durations))?;
+            self.add(&durations.key, |sums| match source {
+                Source::Resolutions => sums.add_resolutions(&durations),
+                _ => sums.add_next_responses(&durations),
+            })?;
         }
         Ok(())
     }

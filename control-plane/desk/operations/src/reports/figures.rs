@@ -1,6 +1,7 @@
 //! The definitions of the figures.
 
 use std::collections::BTreeMap;
+use std::num::ParseIntError;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -36,26 +37,30 @@ pub(super) struct FirstResponseSums {
     late: i64,
     transfers: i64,
     wait_ms: i64,
+    seconds: Seconds,
     /// The conversations whose handle time is known.
     handled: i64,
     handle_ms: i64,
 }
 
-#[derive(Clone, Copy, Deserialize)]
-#[serde(rename_all = "snake_case")]
-enum TimingKind {
-    First,
-    Next,
-    Resolution,
+/// Durations, which SQL has joined with spaces.
+#[derive(Deserialize)]
+#[serde(try_from = "String")]
+struct Seconds(Vec<i64>);
+
+impl TryFrom<String> for Seconds {
+    type Error = ParseIntError;
+
+    fn try_from(list: String) -> Result<Self, ParseIntError> {
+        list.split(' ').map(str::parse).collect::<Result<_, _>>().map(Self)
+    }
 }
 
-/// The responses or resolutions that have one key and have taken equally long.
+/// The next responses, or the resolutions, that have one key.
 #[derive(Deserialize)]
 pub(super) struct DurationSums {
     pub(super) key: String,
-    kind: TimingKind,
-    seconds: i64,
-    count: i64,
+    seconds: Seconds,
     reopened: i64,
     surveys: i64,
     satisfied: i64,
@@ -66,6 +71,10 @@ pub(super) struct DurationSums {
 struct Histogram(BTreeMap<i64, i64>);
 
 impl Histogram {
+    fn add(&mut self, seconds: &Seconds) {
+        seconds.0.iter().for_each(|seconds| *self.0.entry(*seconds).or_default() += 1);
+    }
+
     fn count(&self) -> i64 {
         self.0.values().sum()
     }
@@ -261,6 +270,7 @@ impl Sums {
         let count = match sums.result.as_str() {
             "answered" => {
                 self.in_target += in_time;
+                self.text.first.add(&sums.seconds);
                 self.wait_ms += sums.wait_ms;
                 self.handled += sums.handled;
                 self.handle_ms += sums.handle_ms;
@@ -279,18 +289,15 @@ impl Sums {
         self.counts.transfers += sums.transfers;
     }
 
-    pub(super) fn add_durations(&mut self, sums: &DurationSums) {
-        let histogram = match sums.kind {
-            TimingKind::First => &mut self.text.first,
-            TimingKind::Next => &mut self.text.next,
-            TimingKind::Resolution => {
-                self.text.reopened += sums.reopened;
-                self.counts.surveys += sums.surveys;
-                self.satisfied += sums.satisfied;
-                &mut self.text.resolution
-            }
-        };
-        *histogram.0.entry(sums.seconds).or_default() += sums.count;
+    pub(super) fn add_next_responses(&mut self, sums: &DurationSums) {
+        self.text.next.add(&sums.seconds);
+    }
+
+    pub(super) fn add_resolutions(&mut self, sums: &DurationSums) {
+        self.text.resolution.add(&sums.seconds);
+        self.text.reopened += sums.reopened;
+        self.counts.surveys += sums.surveys;
+        self.satisfied += sums.satisfied;
     }
 
     pub(super) const fn add_offers(&mut self, missed: i64, declined: i64) {
@@ -303,9 +310,15 @@ impl Sums {
         self.busy_ms += if is_busy { ms } else { 0 };
     }
 
-    pub(super) const fn add_time_of(&mut self, other: &Self) {
-        self.staffed_ms += other.staffed_ms;
-        self.busy_ms += other.busy_ms;
+    /// Takes over the agents' time, the next responses and the resolutions, which only `other` has.
+    pub(super) fn merge_durations(&mut self, other: Self) {
+        self.staffed_ms = other.staffed_ms;
+        self.busy_ms = other.busy_ms;
+        self.text.next = other.text.next;
+        self.text.resolution = other.text.resolution;
+        self.text.reopened = other.text.reopened;
+        self.counts.surveys += other.counts.surveys;
+        self.satisfied += other.satisfied;
     }
 
     /// Returns the divisor of the service level.

@@ -169,7 +169,7 @@ impl Selection {
             let ids = format!("' ' || {} || ' '", source.label_ids());
             sql += &format!(" AND REPLACE({ids}, ' ' || ${} || ' ', '') <> {ids}", args.len());
         }
-        if matches!(source, Source::Responses | Source::Resolutions) {
+        if !matches!(source, Source::Tickets | Source::Offers) {
             if is_lost || self.direction == Some(Direction::Outbound) {
                 sql += " AND 0 = 1";
             }

@@ -12,8 +12,8 @@ pub(super) const IS_OF_CONVERSATION: &str =
 /// The handle time of the conversation of the response `t`, which is null until an answered ticket has ended.
 /// The search fits the index `ticket_conversation`.
 pub(super) const CONVERSATION_HANDLE_MS: &str = "(SELECT CAST(SUM(part.talk_ms + part.hold_ms \
-    + (SELECT COALESCE(SUM(wrap_ms), 0) FROM wrap_up WHERE ticket_id = part.id)) AS BIGINT) FROM ticket AS part \
-    WHERE part.channel <> 'voice' AND RTRIM(part.id, '0123456789') = t.conversation_id || '.' AND part.result = 'answered')";
+    + COALESCE(part.cached_wrap_ms, (SELECT SUM(wrap_ms) FROM wrap_up WHERE ticket_id = part.id), 0)) AS BIGINT) \
+    FROM ticket AS part WHERE part.channel <> 'voice' AND RTRIM(part.id, '0123456789') = t.conversation_id || '.' AND part.result = 'answered')";
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Source {
@@ -21,8 +21,9 @@ pub(super) enum Source {
     Tickets,
     /// The failed offers `o` of any ticket.
     Offers,
-    /// First and next responses, at their start.
-    Responses,
+    /// At their start.
+    FirstResponses,
+    NextResponses,
     /// At their end.
     Resolutions,
 }
@@ -30,15 +31,16 @@ pub(super) enum Source {
 impl Source {
     /// Returns the table with the alias `t`.
     pub(super) fn table(self) -> String {
-        let (time, condition) = match self {
+        let (time, kind) = match self {
             Self::Tickets | Self::Offers => return "ticket AS t".to_owned(),
-            Self::Responses => ("started_at", "kind <> 'resolution'"),
-            Self::Resolutions => ("ended_at", "kind = 'resolution'"),
+            Self::FirstResponses => ("started_at", "first"),
+            Self::NextResponses => ("started_at", "next"),
+            Self::Resolutions => ("ended_at", "resolution"),
         };
         format!(
-            "(SELECT id, conversation_id, kind, queue, agent, {time} AS entered_at, due_at, ended_at, duration_ms, \
+            "(SELECT id, conversation_id, queue, agent, {time} AS entered_at, due_at, ended_at, duration_ms, \
              business_ms, reopenings, label_ids, score, COALESCE(outcome, 'waiting') AS result, channel AS channel_name, \
-             CASE WHEN medium = 'email' THEN 'email' ELSE 'chat' END AS channel FROM timing WHERE {condition}) AS t"
+             CASE WHEN medium = 'email' THEN 'email' ELSE 'chat' END AS channel FROM timing WHERE kind = '{kind}') AS t"
         )
     }
 
@@ -83,8 +85,8 @@ pub(crate) fn offered(channel: &str) -> String {
     if channel != proto::centre::VOICE {
         sql += &format!(
             " UNION ALL SELECT entered_at, queue, channel, result, duration_ms, {CONVERSATION_HANDLE_MS} \
-             FROM {} WHERE kind = 'first'",
-            Source::Responses.table()
+             FROM {}",
+            Source::FirstResponses.table()
         );
     }
     format!("({sql}) AS offered")

@@ -91,19 +91,19 @@ impl Totals {
         Ok(Self { all: Sums::default(), rows: BTreeMap::new(), group, zone })
     }
 
-    /// Tickets and agents' time take about equally long, so each has its own connection.
+    /// Reads on two connections, which have about equally much to do.
     pub(super) async fn read(store: &Store, selection: &Selection) -> Result<Self> {
         let period = selection.period()?;
         let starts = std::iter::successors(Some(period.start), |start| Some(*start + PART));
         let starts = starts.take_while(|start| *start < period.end);
         let parts = Vec::from_iter(starts.map(|start| start..period.end.min(start + PART)));
-        let (mut totals, time) = tokio::try_join!(
+        let (mut totals, durations) = tokio::try_join!(
             Self::read_tickets(store, selection, &parts),
-            Self::read_time(store, selection, &parts)
+            Self::read_durations(store, selection, &parts)
         )?;
-        totals.all.add_time_of(&time.all);
-        for (key, sums) in time.rows {
-            totals.rows.entry(key).or_default().add_time_of(&sums);
+        totals.all.merge_durations(durations.all);
+        for (key, sums) in durations.rows {
+            totals.rows.entry(key).or_default().merge_durations(sums);
         }
         Ok(totals)
     }
@@ -120,33 +120,34 @@ impl Totals {
             totals.add_offers(&mut db, selection, part).await?;
             if selection.has_conversations() {
                 totals.add_first_responses(&mut db, selection, part).await?;
-                for source in [Source::Responses, Source::Resolutions] {
-                    totals.add_durations(&mut db, selection, source, part).await?;
-                }
             }
         }
         Ok(totals)
     }
 
-    async fn read_time(
+    async fn read_durations(
         store: &Store,
         selection: &Selection,
         parts: &[Range<Timestamp>],
     ) -> Result<Self> {
         let mut totals = Self::new(selection)?;
         // An agent's time belongs to no queue, disposition, channel or label.
-        if [&selection.queue, &selection.disposition, &selection.channel_name, &selection.label]
-            .into_iter()
-            .any(Option::is_some)
-        {
-            return Ok(totals);
-        }
+        let has_time =
+            [&selection.queue, &selection.disposition, &selection.channel_name, &selection.label]
+                .into_iter()
+                .all(Option::is_none);
         let agent = selection.agent.as_deref();
         let mut db = store.snapshot().await?;
         for part in parts {
-            match totals.group.is_by_time() {
-                true => totals.add_time_by_quarter(&mut db, agent, part).await?,
-                false => totals.add_time_by_agent(&mut db, agent, part).await?,
+            if has_time && totals.group.is_by_time() {
+                totals.add_time_by_quarter(&mut db, agent, part).await?;
+            } else if has_time {
+                totals.add_time_by_agent(&mut db, agent, part).await?;
+            }
+            if selection.has_conversations() {
+                for source in [Source::NextResponses, Source::Resolutions] {
+                    totals.add_durations(&mut db, selection, source, part).await?;
+                }
             }
         }
         Ok(totals)

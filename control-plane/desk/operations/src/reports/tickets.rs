@@ -40,14 +40,14 @@ impl TicketRow {
 /// Returns a query with the columns of tickets, which ends with its condition.
 fn select_conversations(selection: &Selection, period: &Range<Timestamp>) -> String {
     let is_resolved = selection.result.as_deref() == Some("resolved");
-    let source = if is_resolved { Source::Resolutions } else { Source::Responses };
+    let source = if is_resolved { Source::Resolutions } else { Source::FirstResponses };
     format!(
         "SELECT t.id, CAST(NULL AS TEXT) AS call_id, t.queue, 'inbound' AS kind, c.language, t.entered_at, t.result, \
          CAST(NULL AS TEXT) AS ended_by, t.agent, COALESCE({}, 0) AS wait_ms, COALESCE({CONVERSATION_HANDLE_MS}, 0) AS talk_ms, \
          0 AS hold_ms, 0 AS wrap_ms, c.disposition, 'inbound' AS direction, COALESCE(p.merged_into, p.id) AS contact_id, \
          COALESCE(p.is_minor, 0) AS minor, (SELECT score FROM rating WHERE conversation_id = c.id) AS score, t.conversation_id \
          FROM {} LEFT JOIN conversation AS c ON c.id = t.conversation_id LEFT JOIN contact AS p ON p.id = c.contact_id \
-         WHERE {} AND t.kind <> 'next'",
+         WHERE {}",
         selection.hours.duration_ms(),
         source.table(),
         selection.condition(source, period).0
