@@ -59,6 +59,16 @@ async fn each_channel_stores_one_rating_and_reopens_nothing(site: Site) {
         let ratings = site.api.items("/v1/ratings").await;
         assert!(ratings.len() == count && ratings.iter().all(|it| it["score"] == 4), "{kind}");
     }
+    let label = site.api.send("POST /v1/labels", json!({ "name": "Late" })).await.ok()["id"].take();
+    let rated = site.api.items("/v1/ratings").await[0]["conversation"]["id"].take();
+    let path = format!("PATCH /v1/conversations/{}", rated.as_str().unwrap());
+    site.api.send(&path, json!({ "add_labels": [&label] })).await.ok();
+    let by_label = format!("label={}", label.as_str().unwrap());
+    for (filter, count) in
+        [("channel=line", 1), ("is_email=false", 9), ("is_email=true", 0), (&by_label, 1)]
+    {
+        assert_eq!(site.api.items(&format!("/v1/ratings?{filter}")).await.len(), count, "{filter}");
+    }
     advance_clock(3 * MINUTE);
     let id = site.write("api", "2").await;
     assert_eq!(site.conversation(&id).await["state"], "waiting");

@@ -103,6 +103,8 @@ struct WorkforceView {
     text: String,
     version: i64,
     time_zone: String,
+    /// The target, which Reports draws for calls.
+    service_level_percent: u32,
     queues: Vec<String>,
 }
 
@@ -111,7 +113,8 @@ async fn read(cx: Context, query: DefaultZone, _: Empty) -> Result<WorkforceView
     let StoredSettings { text, version, settings } =
         StoredSettings::load(&mut db, query.time_zone.as_deref()).await?;
     let queues = demand::list_queues(&mut db, &settings).await?;
-    Ok(WorkforceView { text, version, time_zone: settings.time_zone, queues })
+    let Workforce { time_zone, service_level_percent, .. } = settings;
+    Ok(WorkforceView { text, version, time_zone, service_level_percent, queues })
 }
 
 async fn put(cx: Context, _: NoParams, input: DocumentText) -> Result<Done> {

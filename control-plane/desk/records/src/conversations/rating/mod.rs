@@ -211,6 +211,12 @@ struct Query {
     to: Option<Timestamp>,
     queue: Option<String>,
     agent: Option<String>,
+    /// The name of a configured channel.
+    channel: Option<String>,
+    /// `false` chooses every channel but e-mail.
+    is_email: Option<bool>,
+    /// The id of a label.
+    label: Option<String>,
     cursor: Option<String>,
 }
 
@@ -224,21 +230,31 @@ struct RatingRow {
 
 async fn list(cx: Context, query: Query, _: Empty) -> Result<List<RatingRow>> {
     cx.principal.require(Scope::Contacts)?;
-    let Query { from, to, queue, agent, cursor } = query;
+    let Query { from, to, queue, agent, channel, is_email, label, cursor } = query;
     let (time, id) = read_cursor(cursor.as_deref())?;
+    let kind = match is_email {
+        Some(true) => "AND c.kind = 'email'",
+        Some(false) => "AND c.kind <> 'email'",
+        None => "",
+    };
     let sql = format!(
         "SELECT r.* FROM rating AS r JOIN conversation AS c ON c.id = r.conversation_id WHERE rated_at >= $1 \
          AND rated_at < $2 AND (rated_at, c.id) < ($3, $4) AND ($5 = '' OR c.queue = $5) AND ($6 = '' OR c.agent = $6) \
+         AND ($7 = '' OR c.channel = $7) {kind} \
+         AND ($8 = '' OR EXISTS (SELECT 1 FROM conversation_label WHERE conversation_id = c.id AND label_id = $8)) \
          ORDER BY rated_at DESC, c.id DESC LIMIT {PAGE}"
     );
-    let [queue, agent] = [queue, agent].map(Option::unwrap_or_default);
+    let [queue, agent, channel, label] =
+        [queue, agent, channel, label].map(Option::unwrap_or_default);
     let values = args![
         from.unwrap_or(Timestamp::EPOCH),
         to.unwrap_or(Timestamp::MAX),
         time,
         id,
         queue,
-        agent
+        agent,
+        channel,
+        label
     ];
     let mut db = cx.store.read().await?;
     let page = List::page(db.all(&sql, values).await?, |it: &Rating| {
