@@ -103,7 +103,7 @@ async fn a_call_is_scored_overruled_exported_and_erased(site: Site) {
     );
     assert_eq!(json!(results), json!([false, true, false, true, true, true, true, null]));
     assert_eq!(first["checks"][6]["evidence"], json!(["we send a new one"]));
-    assert_eq!([&first["rule_score"], &first["evaluation"]["score"]], [50, 57]);
+    assert_eq!([&first["rule_score"], &first["evaluation"]["score"]], [50, 56]);
 
     let overruling = json!({ "kind": "forbidden", "is_passed": true, "reason": "A quotation" });
     let (_, agent) = site.user("anna", json!({ "roles": ["agent"] })).await;
@@ -119,12 +119,12 @@ async fn a_call_is_scored_overruled_exported_and_erased(site: Site) {
         (&again["checks"], &again["rule_score"]),
         (&overruled["checks"], &first["rule_score"])
     );
-    assert_eq!(site.api.items("/v1/quality-report?from=0").await[0]["score_sum"], 86);
+    assert_eq!(site.api.items("/v1/quality-report?from=0").await[0]["score_sum"], 89);
     assert_eq!(
-        site.api.items("/v1/evaluations?agent=anna&below=87").await[0]["failed"],
+        site.api.items("/v1/evaluations?agent=anna&below=90").await[0]["failed"],
         "required"
     );
-    assert!(site.api.items("/v1/evaluations?below=86").await.is_empty());
+    assert!(site.api.items("/v1/evaluations?below=89").await.is_empty());
 
     assert!(!site.everything().await.contains("Zyxrouter"));
     site.api.with("idempotency-key", "1").ask(&format!("POST /v1/assist/{id}/summary")).await.ok();
