@@ -20,6 +20,7 @@ async fn only_published_articles_are_readable(site: Site) {
     put(&site, "bot/en", json!({ "title": "Secret for the bot", "text": "Parcels" })).await;
     put(&site, "staff/en", json!({ "title": "Secret of staff", "text": "Parcels", "purpose": "internal", "is_published": true })).await;
     get("/en").await.refused(404, "does not exist");
+    get("?embedded=1&language=de-AT").await.refused(200, "noch keine Artikel");
     let returns = json!({ "title": "Returns", "text": "Send **parcels** back.", "category": "Orders", "is_published": true });
     put(&site, "returns/en", returns.clone()).await;
     put(

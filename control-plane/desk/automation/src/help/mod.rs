@@ -106,7 +106,18 @@ fn nearest_language<'a>(all: &BTreeSet<&'a str>, named: Option<String>, head: &P
 async fn choose_language(desk: &Desk, request: Request) -> Result<Response> {
     let (head, _) = request.into_parts();
     let index = Index::current(desk).await?;
-    let language = nearest_language(&languages(&index), parameter(&head.uri, "language"), &head);
+    let all = languages(&index);
+    let named = parameter(&head.uri, "language");
+    // The widget shows its tab before anything is published.
+    if all.is_empty() && !embedding(&head).is_empty() {
+        let is_tag = |it: &&str| it.len() <= 3 && it.bytes().all(|byte| byte.is_ascii_lowercase());
+        let language = named.as_deref().map(language::primary).filter(is_tag).unwrap_or("en");
+        let title = word("no_articles", Some(language));
+        let page = Page { title, language, is_embedded: true, ..Page::default() };
+        let branding = Branding::load(&mut desk.store.read().await?).await?;
+        return Ok(page.respond(StatusCode::OK, &branding));
+    }
+    let language = nearest_language(&all, named, &head);
     Ok(Redirect::temporary(&format!("/help/{language}{}", embedding(&head))).into_response())
 }
 
