@@ -27,13 +27,14 @@ pub(super) fn agent_pops(mesh: &Mesh) -> Vec<&Site> {
 }
 
 /// Also returns the simulated provider and store, which serve until they are dropped.
-pub(super) async fn start(mesh: &Mesh) -> Result<(Desk, Tenant, [WebServer; 2])> {
+pub(super) async fn start(mesh: &Mesh, name: &str) -> Result<(Desk, Tenant, [WebServer; 2])> {
     let mut desk = Desk::init(mesh, TENANT, &agent_pops(mesh), mesh.apps()).await?;
     let greeting = check_installed("espeak-ng", "espeak-ng").map_or("", |()| GREETING);
     desk.edit("menu.toml", |text| text.split("[steps").take(1).chain([STEP, greeting]).collect())?;
     // A caller is always waiting, so chats must be offered during calls.
     desk.edit("centre.toml", |text| format!("blocks = {{ voice = [], chat = [] }}\n{text}"))?;
     desk.connect(mesh, plan::QUEUE_NUMBER).await?;
+    desk.grant_telephony(mesh, name, TENANT).await?;
     std::fs::write(desk.dir.join("contacts.csv"), CONTACTS)?;
     desk.run("import contacts.csv").await?;
     let provider = conversations::start_provider(&desk).await?;

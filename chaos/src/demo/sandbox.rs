@@ -82,7 +82,7 @@ impl Sandbox {
         let config = Config::beside(first, QUEUE_CALLER_PORT);
         let queue = QueueCallers { agent: Agent::start(config)?, pop: first.sip, placed: 0 };
         provision(&mesh).await?;
-        let (desk, tenant, servers) = desk::start(&mesh).await?;
+        let (desk, tenant, servers) = desk::start(&mesh, &topology.mesh).await?;
         Ok(Self { carriers, queue, desk, _servers: servers, mesh, tenant, topology })
     }
 

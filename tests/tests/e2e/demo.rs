@@ -281,6 +281,7 @@ fn the_workspace_has_sample_conversations_whose_replies_are_accepted() {
     crate::run(async {
         let sandbox = Sandbox::start(Topology::three_regions(&bin_dir()?)).await?;
         let api = tests::desk::Api::new(&sandbox.desk).await?;
+        assert_eq!(api.get("/v1/telephony").await?["access"], "write");
         let list = api.get("/v1/conversations?state=waiting").await?;
         for medium in ["whatsapp", "kannel", "chat"] {
             let sample =

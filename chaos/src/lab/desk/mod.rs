@@ -9,9 +9,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use proto::identity::{Identity, Kind};
 use tokio::process::Command;
 
 pub use self::api::Api;
+use super::pki::Files;
 use super::process::{Process, check_executable, start_in};
 use super::{AppSite, Mesh, Site, admin};
 use crate::peers::eventually;
@@ -118,6 +120,34 @@ impl Desk {
         shell.args(["-ec", &script]).env("MESHCTL", mesh.bin_dir().join("meshctl"));
         run(shell.env("OPERATOR", mesh.dir().join("operator.toml")), &commands).await?;
         mesh.settled().await
+    }
+
+    /// Lets desk edit the tenant's telephony. `name` is the mesh's name in certificates.
+    pub async fn grant_telephony(&self, mesh: &Mesh, name: &str, tenant: &str) -> Result<()> {
+        self.give_certificate(mesh, name, tenant)?;
+        let grants = format!(
+            "--grant read,write:telephony/{tenant} --grant read:tenants/{tenant}/numbers \
+             --grant allocate:tenants/{tenant},numbers/*"
+        );
+        mesh.meshctl_line(&format!("roles put telephony-{tenant} {grants}")).await?;
+        // As a viewer, desk may list the POPs.
+        for role in ["viewer", &format!("telephony-{tenant}")] {
+            mesh.meshctl_line(&format!("roles bind service/desk-{tenant} {role}")).await?;
+        }
+        Ok(())
+    }
+
+    /// Adds `[control]` with a new certificate, which has no role yet.
+    pub fn give_certificate(&self, mesh: &Mesh, name: &str, tenant: &str) -> Result<Files> {
+        let identity = Identity::new(name, "eu", Kind::Service, &format!("desk-{tenant}"))?;
+        let files = mesh.certificate(&identity)?;
+        let pem = std::fs::read_to_string(&files.cert)? + &std::fs::read_to_string(&files.key)?;
+        std::fs::write(self.dir.join("control.pem"), pem)?;
+        let endpoints = Vec::from_iter(mesh.api().iter().map(SocketAddr::to_string));
+        let ca = std::path::absolute(&files.ca)?;
+        let table =
+            format!("[control]\nendpoints = {endpoints:?}\nca = {ca:?}\ncert = 'control.pem'\n");
+        self.edit("desk.toml", |text| text + &table).map(|()| files)
     }
 
     /// Makes the menu record in a domain, and gives desk the place and the key. Call it after `connect`.

@@ -16,7 +16,6 @@ use proto::control::numbers_client::NumbersClient;
 use proto::control::telephony_client::TelephonyClient;
 use proto::control::tenants_client::TenantsClient;
 use proto::control::{self as c, Centre, ConfigChange, ConfigObject};
-use proto::identity::Identity;
 use serde_json::{Value, json};
 use tests::desk::{Api, CUSTOMER, Callers, HOTLINE, TIMEOUT, init};
 use tests::scene::Scene;
@@ -77,15 +76,8 @@ fn mesh_name(mesh: &Mesh) -> Result<String> {
 
 /// Returns a connection with the same certificate.
 pub(super) fn give_certificate(desk: &Desk, mesh: &Mesh) -> Result<Channel> {
-    let kind = proto::identity::Kind::Service;
-    let files = mesh.certificate(&Identity::new(&mesh_name(mesh)?, "eu", kind, "desk-acme")?)?;
-    let pem = fs::read_to_string(&files.cert)? + &fs::read_to_string(&files.key)?;
-    fs::write(desk.dir.join("control.pem"), pem)?;
+    let files = desk.give_certificate(mesh, &mesh_name(mesh)?, "acme")?;
     let address = mesh.api()[0];
-    let ca = &files.ca;
-    let control =
-        format!("[control]\nendpoints = ['{address}']\nca = {ca:?}\ncert = 'control.pem'\n");
-    desk.edit("desk.toml", |text| text + &control)?;
     let endpoint = Endpoint::from_shared(format!("https://{address}"))?;
     Ok(endpoint.tls_config(files.client_tls()?)?.connect_lazy())
 }
