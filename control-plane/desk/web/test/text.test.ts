@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { target, url } from "ui";
+import { plainText } from "../src/features/knowledge/plain";
 import { Linked } from "../src/platform/linked";
 
 function linksIn(text: string): string[] {
@@ -27,4 +28,10 @@ test("a name stays one segment of a request's path", () => {
     assert.match(new URL(path, "https://desk.example").pathname, /^\/v1\/campaigns\/[^/]+\/start$/);
   }
   assert.equal(url`/cases/${"a/b?c"}`, "/cases/a%2Fb%3Fc");
+});
+
+test("an article's excerpt has no marks of Markdown", () => {
+  const text =
+    "## Returns\n**Free** for [members](https://a.example), 2 * 3 #4 ![A label](/files/images/1)";
+  assert.equal(plainText(text), "Returns\nFree for members (https://a.example), 2 * 3 #4");
 });

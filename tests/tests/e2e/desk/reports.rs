@@ -32,6 +32,7 @@ fn a_declined_offer_and_an_abandoned_call_are_reported() {
             r"Callers\s+1\b.*Declined or withdrawn.*\s0\s+0\s+1\s+0\s.*Abandoned\s+1\s+100";
         visit(&page, "desk-reports-agents", "/reports?by=agent", by_agent).await?;
         go(&page, "/reports").await?;
+        page.wait_for("document.querySelector('.chart .target')").await?;
         page.click("[aria-label=Results] td button").await?;
         shows(&page, r"Waited.*support\s+Abandoned").await?;
         inspect(&page, "desk-reports-tickets").await

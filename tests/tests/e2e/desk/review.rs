@@ -11,7 +11,9 @@ use crate::console::pages::inspect;
 
 /// The queue of the starter is `support`.
 async fn make_a_rule(page: &Page) -> Result<()> {
-    go(page, "/settings/rules").await?;
+    go(page, "/settings").await?;
+    // On a phone, this list replaces the links.
+    fill(page, ".settings-nav select", "rules").await?;
     click(page, "Route by subject").await?;
     fill(page, "[name=name]", "invoices").await?;
     // A chat has no subject.

@@ -27,6 +27,8 @@ fn the_demos_caller_is_answered_and_found_in_the_timeline_and_the_report() {
         has_loaded(&page, "Call from Erika Mustermann.*Local time").await?;
         page.click(".button.answer").await?;
         hear_caller(&page).await?;
+        page.wait_for("document.querySelector('.party .meter rect')?.width.baseVal.value > 0")
+            .await?;
         fill(&page, ".composer textarea", NOTE).await?;
         fill(&page, ".composer select", "Follow-up").await?;
         click(&page, "Hold").await?;

@@ -31,7 +31,8 @@ function Chart({ label, points, max, tick, children }: ChartProps) {
         const x = (index: number) => MARGIN.left + (index + 0.5) * step;
         const y = (value: number) =>
           height - MARGIN.bottom - (value / max) * (height - MARGIN.top - MARGIN.bottom);
-        const every = Math.ceil(72 / step);
+        const longest = Math.max(...points.map((point) => point.label.length));
+        const every = Math.ceil(Math.max(72, 6 * longest) / step);
         return (
           <svg class="chart" width={width} height={height} role="img" aria-label={label}>
             {[0, max / 2, max].map((value) => (
@@ -105,7 +106,8 @@ export function VolumeChart({ label, points }: { label: string; points: Point[] 
   );
 }
 
-export function ShareChart({ label, points }: { label: string; points: Point[] }) {
+export function ShareChart(props: { label: string; points: Point[]; target?: number }) {
+  const { label, points, target } = props;
   const series = ({ x, y }: Scale, name: "service_level" | "occupancy", kind: string) => {
     const values = points.map(({ figures }) => figures?.[name] ?? null);
     const path = values.map((value, index) =>
@@ -125,7 +127,18 @@ export function ShareChart({ label, points }: { label: string; points: Point[] }
   };
   return (
     <Chart label={label} points={points} max={1} tick={(value) => `${value * 100}%`}>
-      {(scale) => [series(scale, "service_level", ""), series(scale, "occupancy", "second")]}
+      {(scale) => (
+        <>
+          {target && (
+            <path
+              class="line ok target"
+              d={`M${scale.x(-0.5)} ${scale.y(target)}H${scale.x(points.length - 0.5)}`}
+            />
+          )}
+          {series(scale, "service_level", "")}
+          {series(scale, "occupancy", "second")}
+        </>
+      )}
     </Chart>
   );
 }

@@ -93,13 +93,13 @@ export function Loaded<T>({
   if (error?.status === 403)
     return (
       <Empty icon="lock" title={t("You may not see this")}>
-        <p>{describe(error)}</p>
+        <p dir="auto">{describe(error)}</p>
       </Empty>
     );
   if (error && !data)
     return (
       <Empty icon="alert" tone="danger" title={t("This could not be loaded")}>
-        <p>{describe(error)}</p>
+        <p dir="auto">{describe(error)}</p>
         <Button onClick={query.refresh}>{t("Try again")}</Button>
       </Empty>
     );

@@ -86,7 +86,7 @@ export function Composer(props: ComposerProps) {
         </div>
       )}
       <Failure error={action.error ?? outcome.error} />
-      <div class="row">
+      <div class="row wrap end">
         {item?.state === "wrap_up" && (
           <span class="small muted num">{t("Wrap-up ends in {0}", duration(leftMs))}</span>
         )}

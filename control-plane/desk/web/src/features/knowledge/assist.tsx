@@ -6,6 +6,7 @@ import { t } from "../../platform/language";
 import { Pacer } from "../../platform/pacer";
 import { Failure } from "../../platform/page";
 import { SavedStore } from "../../platform/saved";
+import { plainText } from "./plain";
 
 type Assistance = Schemas["Assistance"];
 
@@ -52,7 +53,7 @@ const showArticle = ({ title, text }: Schemas["Article"]) =>
   dialog.set(
     <Dialog title={title}>
       <p class="padded lines prose" dir="auto">
-        {text}
+        {plainText(text)}
       </p>
     </Dialog>,
   );
@@ -101,7 +102,7 @@ export function Assist({ assistance }: { assistance?: Assistance }): Children {
                 <bdi class="truncate">{article.title}</bdi>
               </Button>
               <p class="small secondary clamp" dir="auto">
-                {article.text}
+                {plainText(article.text)}
               </p>
             </div>
           ))}

@@ -10,6 +10,7 @@ import { useActionsSummary } from "../../records/conversations/actions";
 import { isPublished, REPLIES } from "./article";
 import { ArticleDialog, purposeNames } from "./editor";
 import { ArticleImport } from "./import";
+import { plainText } from "./plain";
 import { useArticleSearch } from "./search";
 
 type Entry = Partial<Schemas["ArticleEntry"]> & { article: Schemas["Article"] };
@@ -31,15 +32,15 @@ function Articles({ rows, areReplies }: { rows: Entry[]; areReplies: boolean }) 
   };
   const columns: Columns<Entry> = {
     [t("Title")]: ({ article }) => (
-      <p class="truncate article-title">
+      <p class="truncate article-title" dir="auto">
         <a class="medium" href={url`/knowledge/${article.name}`}>
-          <bdi>{article.title}</bdi>
+          {article.title}
         </a>
       </p>
     ),
     [t("Text")]: ({ article }) => (
-      <p class="truncate excerpt secondary">
-        <bdi>{article.text.slice(0, 200)}</bdi>
+      <p class="truncate excerpt secondary" dir="auto">
+        {plainText(article.text).slice(0, 200)}
       </p>
     ),
     ...(areReplies ? ofReplies : ofArticles),

@@ -1,5 +1,5 @@
 // The figures by time, channel, queue, agent, label or outcome.
-import { Card, type Columns, Empty, Segmented, Table, target } from "ui";
+import { Card, type Columns, Empty, Segmented, Select, Table, target } from "ui";
 import { SLOW } from "ui/query";
 import { useParam } from "ui/router";
 import { type Schemas, useQuery, useUserNames } from "../../platform/api";
@@ -63,8 +63,22 @@ const textColumns = (link: Link, isByAgent: boolean): Columns<Row> => ({
   [`#${t("Satisfaction")}`]: ({ figures }) => percent(figures.csat),
 });
 
+/** The figures by which rows can be sorted, largest first. */
+const ORDERS: Record<string, [string, (figures: Row["figures"]) => number | null]> = {
+  answered: [t("Answered"), ({ answered }) => answered],
+  service_level: [t("Service level"), ({ service_level }) => service_level],
+  handle_time: [t("Handle time"), ({ handle_time_s }) => handle_time_s],
+  csat: [t("Satisfaction"), ({ csat }) => csat],
+};
+
+function sortRows(rows: Row[], order: string) {
+  const figureOf = ({ figures }: Row) => ORDERS[order]?.[1]?.(figures) ?? -1;
+  return rows.toSorted((left, right) => figureOf(right) - figureOf(left));
+}
+
 export function Details({ byTime }: { byTime: Selection }) {
   const [wanted, setBy] = useParam("by", "time");
+  const [order, setOrder] = useParam("order");
   const hasText = isText(byTime);
   const groups: Record<string, string> = {
     time: t("Period"),
@@ -113,6 +127,17 @@ export function Details({ byTime }: { byTime: Selection }) {
   const tools = (
     <>
       <Segmented label={t("Group by")} options={groups} value={by} onChange={setBy} />
+      <Select
+        label={t("Sort by")}
+        options={{
+          "": t("Sort by"),
+          ...Object.fromEntries(
+            Object.entries(ORDERS).map(([key, [name]]) => [key, `${t("Sort by")}: ${name}`]),
+          ),
+        }}
+        value={order}
+        onChange={setOrder}
+      />
       <DownloadLink href={target("GET /v1/report.csv", selection)}>CSV</DownloadLink>
     </>
   );
@@ -120,12 +145,17 @@ export function Details({ byTime }: { byTime: Selection }) {
     ? t("No conversation has begun in this period")
     : t("No call has ended in this period");
   return (
-    <Card title={t("Details")} note={hasText && t("Times: median / 90th percentile")} tools={tools}>
+    <Card
+      class="report-details"
+      title={t("Details")}
+      note={hasText && t("Times: median / 90th percentile")}
+      tools={tools}
+    >
       <Loaded query={query}>
         {({ rows }) => (
           <Table
             label={t("Details")}
-            rows={shown(rows)}
+            rows={sortRows(shown(rows), order)}
             id={(row) => row.from ?? row.key}
             columns={columns}
             empty={<Empty icon="bars" title={empty} />}

@@ -1,5 +1,5 @@
 import { anyOf, Card, Segmented, Select } from "ui";
-import { SLOW } from "ui/query";
+import { ONCE, SLOW } from "ui/query";
 import { useParam } from "ui/router";
 import { can, type Schemas, useQuery } from "../../platform/api";
 import { legend, type Point, ShareChart, VolumeChart } from "../../platform/chart";
@@ -33,6 +33,8 @@ const daysAgo = (days: number) => toInput(startOfDay(Date.now(), -days));
 
 function Charts({ selection, rows }: { selection: Selection; rows: Row[] }) {
   const isByDay = selection.group === "day";
+  const plan = useQuery("GET /v1/workforce", isText(selection) ? null : {}, ONCE).data;
+  const target = plan && plan.service_level_percent / 100;
   const points: Point[] = [];
   for (let from = selection.from; from < selection.to; from = endOf(from, selection)) {
     const label = isByDay ? formatTime(from, { day: "numeric", month: "short" }) : clock(from);
@@ -49,9 +51,13 @@ function Charts({ selection, rows }: { selection: Selection; rows: Row[] }) {
       </Card>
       <Card
         title={t("Service level")}
-        tools={[legend("", t("Service level")), legend("second", t("Occupancy"))]}
+        tools={[
+          legend("", t("Service level")),
+          legend("second", t("Occupancy")),
+          target && legend("ok", t("Target")),
+        ]}
       >
-        <ShareChart label={t("Service level")} points={points} />
+        <ShareChart label={t("Service level")} points={points} target={target} />
       </Card>
     </div>
   );

@@ -11,7 +11,9 @@ const toneOf = (score: number) => (score >= 4 ? "ok" : score === 3 ? "warn" : "d
 
 export function Ratings({ selection }: { selection: Selection }) {
   const { from, to, queue, agent, channel, channel_name, label } = selection;
-  const query = usePages("GET /v1/ratings", { from, to, queue, agent }, 30 * SLOW);
+  const is_email = channel === "text" ? undefined : channel === "email";
+  const filter = { from, to, queue, agent, channel: channel_name, is_email, label };
+  const query = usePages("GET /v1/ratings", filter, 30 * SLOW);
   const nameOf = useUserNames();
   const columns: Columns<Schemas["RatingRow"]> = {
     [t("Customer")]: ({ conversation }) => (
@@ -26,9 +28,8 @@ export function Ratings({ selection }: { selection: Selection }) {
     [t("Agent")]: ({ conversation }) => nameOf(conversation.agent) || undefined,
     [`#${t("Date and time")}`]: ({ rated_at }) => rated_at && moment(rated_at),
   };
-  const isWider = channel !== "text" || channel_name || label;
   return (
-    <Card title={t("Ratings")} note={isWider && t("Of all text channels and labels")}>
+    <Card title={t("Ratings")}>
       <ListTable
         query={query}
         label={t("Ratings")}

@@ -20,6 +20,7 @@ const PRESETS: Record<string, Message> = {
   membership: "Membership",
   "damaged-goods": "Damaged goods",
   repair: "Repair",
+  refund: "Refund",
   overdue: "Overdue case",
   "resolve-idle": "Resolve idle conversations",
   store: "Your order system",

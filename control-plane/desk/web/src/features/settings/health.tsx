@@ -53,6 +53,7 @@ export function Health() {
   return (
     <>
       <Card
+        class="findings"
         title={t("Health")}
         tools={
           <>

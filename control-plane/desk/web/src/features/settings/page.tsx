@@ -73,6 +73,8 @@ const GROUPS: [Message, Record<string, Section>][] = [
   ],
 ];
 
+const pathOf = (id: string) => (id ? `/settings/${id}` : "/settings");
+
 export function SettingsPage({ id }: { id: string }) {
   const sections = GROUPS.flatMap(([, sections]) => Object.entries(sections));
   const [, Content] = sections.find(([own]) => own === id)?.[1] ?? USERS;
@@ -84,16 +86,35 @@ export function SettingsPage({ id }: { id: string }) {
           <div key={title}>
             <p>{t(title)}</p>
             {Object.entries(sections).map(([own, [title]]) => (
-              <a
-                key={own}
-                href={own ? `/settings/${own}` : "/settings"}
-                aria-current={own === id ? "page" : undefined}
-              >
+              <a key={own} href={pathOf(own)} aria-current={own === id ? "page" : undefined}>
                 {t(title)}
               </a>
             ))}
           </div>
         ))}
+        <select
+          class="input"
+          aria-label={t("Sections")}
+          value={id}
+          onChange={({ currentTarget }) => {
+            const own = currentTarget.value;
+            // The page may ask about unsaved changes, and stay.
+            currentTarget.value = id;
+            currentTarget.parentElement
+              ?.querySelector<HTMLElement>(`a[href="${pathOf(own)}"]`)
+              ?.click();
+          }}
+        >
+          {GROUPS.map(([title, sections]) => (
+            <optgroup key={title} label={t(title)}>
+              {Object.entries(sections).map(([own, [title]]) => (
+                <option key={own} value={own}>
+                  {t(title)}
+                </option>
+              ))}
+            </optgroup>
+          ))}
+        </select>
       </nav>
       <Content />
     </>

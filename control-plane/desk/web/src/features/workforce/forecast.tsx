@@ -81,7 +81,7 @@ function Week({
         </Figure>
       </dl>
       <Card
-        title={t("Tickets in each half hour")}
+        title={t("Volume in each half hour")}
         tools={[legend("", t("Actual")), legend("second", t("Forecast"))]}
       >
         <WeekChart
@@ -137,7 +137,7 @@ export function Forecast(props: Schemas["WorkforceView"] & { onSaved: () => void
     );
   return (
     <>
-      <div class="row">
+      <div class="row wrap">
         {buttons}
         <span class="row push">
           {imported > 0 && (

@@ -126,7 +126,7 @@ function Shifts({ roster, days, ...props }: ShiftsProps) {
         onKeyDown={moveFocus}
         onClick={() => dialog.set(<DayDialog {...props} member={member} day={day} />)}
       >
-        {text} {tag && <span class="tag">{tag}</span>}
+        <span class="num">{text}</span> {tag && <span class="tag">{tag}</span>}
       </button>
     );
   };
@@ -165,7 +165,7 @@ export function Roster({ time_zone, onSaved }: Schemas["WorkforceView"] & { onSa
     );
   return (
     <>
-      <div class="row">
+      <div class="row wrap">
         {buttons}
         <Button
           kind="primary push"

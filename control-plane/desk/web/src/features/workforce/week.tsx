@@ -27,7 +27,7 @@ export function useWeek(timeZone: string) {
   const days = Array.from({ length: 7 }, (_, index) => toText(monday + index * DAY_MS));
   const move = (weeks: number) => () => setWeek(toText(monday + weeks * 7 * DAY_MS));
   const buttons = (
-    <span class="row">
+    <span class="row wrap">
       <Button onClick={move(-1)}>{t("Previous")}</Button>
       <b>{t("Week of {0}", dayName(toText(monday)))}</b>
       <Button onClick={move(1)}>{t("Next")}</Button>

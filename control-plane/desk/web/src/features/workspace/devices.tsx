@@ -16,10 +16,9 @@ import {
 } from "../../records/tickets/audio";
 import { describeError } from "../../records/tickets/names";
 import { notificationPermission } from "../../records/tickets/notifications";
+import { loudness } from "./level";
 
 const LEVEL_INTERVAL_MS = 50;
-/** The level at which the meter is empty. */
-const FLOOR_DB = -60;
 const TEST_TONE_MS = 1200;
 
 /** Reports the microphone's level, from 0 to 1, until `signal` aborts. */
@@ -31,8 +30,7 @@ async function measure(deviceId: string, signal: AbortSignal, report: (level: nu
   context.createMediaStreamSource(stream).connect(analyser);
   const timer = setInterval(() => {
     analyser.getFloatTimeDomainData(samples);
-    const peakDb = 20 * Math.log10(Math.max(...samples.map(Math.abs)));
-    report(Math.max(0, 1 - peakDb / FLOOR_DB));
+    report(loudness(Math.max(...samples.map(Math.abs))));
   }, LEVEL_INTERVAL_MS);
   const stop = () => {
     clearInterval(timer);

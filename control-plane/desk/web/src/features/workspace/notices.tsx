@@ -115,7 +115,8 @@ function OutageNotice({ agent }: { agent: Agent }) {
   if (!error) return null;
   const sentences = [
     t("The phone is not connected, so no call can reach you."),
-    error.message,
+    // It is English, so it keeps its own direction.
+    `\u2068${error.message}\u2069`,
     t("An administrator can find the cause in Settings, Health."),
   ];
   return <Notice tone="danger" text={sentences.join(" ")} />;

@@ -11,6 +11,7 @@ import { command, liveCallOf, startOf, useAgent } from "../../records/tickets/ph
 import { Connection } from "./connection";
 import { Controls, controlsCall } from "./controls";
 import { DevicesDialog } from "./devices";
+import { CallLevel } from "./level";
 import { Notices } from "./notices";
 import { isRinging, Offers } from "./offers";
 import { useParty } from "./party";
@@ -29,10 +30,13 @@ function Party({ agent, item }: { agent: Agent; item: Item }) {
           <bdi>{name}</bdi>
         </b>
         <p class="small muted">
-          {number?.startsWith("+") && number !== name ? number : stateOf(item).word}
+          <bdi>{number?.startsWith("+") && number !== name ? number : stateOf(item).word}</bdi>
         </p>
       </div>
-      <time class="push">{duration(agent.now() - startOf(item))}</time>
+      <span class="push">
+        <CallLevel call={liveCallOf(agent)} />
+      </span>
+      <time>{duration(agent.now() - startOf(item))}</time>
     </>
   );
 }

@@ -76,8 +76,23 @@ const Step = (props: { icon: IconName; children: Children }) => (
   </li>
 );
 
+/** Returns who last served the customer before this call. The customer's pane makes the same request. */
+function useLastAgent(call?: Schemas["Call"]) {
+  const id = call?.contact_id;
+  const entries = useQuery("GET /v1/contacts/{id}/timeline", id ? { id } : null, ONCE).data?.items;
+  return entries
+    ?.filter((entry) => entry.id !== call?.id)
+    .map((entry) => {
+      if (entry.kind === "call")
+        return entry.tickets.findLast(({ result }) => result === "answered")?.agent;
+      return entry.kind === "conversation" ? entry.agent : null;
+    })
+    .find(Boolean);
+}
+
 export function CallFacts({ call, item }: { call?: Schemas["Call"]; item?: Item }) {
   const nameOf = useUserNames();
+  const lastAgent = useLastAgent(item && call);
   const ticket = call?.tickets.find(({ id }) => id === item?.ticket) ?? call?.tickets.at(-1);
   const untilAnswer =
     item?.state === "active" || item?.state === "held"
@@ -92,6 +107,7 @@ export function CallFacts({ call, item }: { call?: Schemas["Call"]; item?: Item 
     [t("Waited")]: waitedMs !== undefined && item?.kind !== "outbound" && duration(waitedMs),
     [t("Language")]: languageName(item?.language ?? ticket?.language),
     [t("Agent")]: !item && nameOf(ticket?.agent ?? null),
+    [t("Last agent")]: lastAgent && nameOf(lastAgent),
     [t("Outcome")]: ticket?.disposition,
   };
   return (

@@ -75,7 +75,7 @@ export function MenusPage() {
           <>
             {name && numbersOf(name) === "" && <AssignButton menu={name} kind="primary" />}
             {numbersOf(name) && (
-              <a class="num" href="/settings/numbers">
+              <a class="num" dir="ltr" href="/settings/numbers">
                 {numbersOf(name)}
               </a>
             )}

@@ -365,8 +365,8 @@ export const catalogue: typeof es = {
   "Mailbox for unseen replies": "صندوق بريد الردود غير المقروءة",
   "Make a backup": "أنشئ نسخة احتياطية",
   "Make a test call": "إجراء مكالمة تجريبية",
-  "Mark the call as spam": "تعليم كمزعجة",
   "Mark of a generated answer": "علامة الإجابة المولّدة",
+  "Mark the call as spam": "تعليم كمزعجة",
   "Mask IBANs in messages and notes": "حجب أرقام IBAN في الرسائل والملاحظات",
   "Mask a code that follows": "حجب الرمز الذي يلي",
   "Mask what follows": "حجب ما يلي",
@@ -497,6 +497,7 @@ export const catalogue: typeof es = {
   "Record your voice": "تسجيل صوتك",
   "Recording. Speak now.": "جارٍ التسجيل. تحدث الآن.",
   "Refresh token": "رمز التحديث",
+  Refund: "استرداد المبلغ",
   "Regression tests": "اختبارات الانحدار",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "أزل البيانات الشخصية. محو بيانات العميل لا يشمل هذه النسخة.",
@@ -543,8 +544,8 @@ export const catalogue: typeof es = {
   "Run tests": "تشغيل الاختبارات",
   "Runs no action": "لا ينفّذ إجراءً",
   "Runs {0}": "ينفّذ {0}",
-  "SMS through Kannel": "SMS عبر Kannel",
-  "SMS through Twilio": "SMS عبر Twilio",
+  "SMS through Kannel": "رسائل SMS عبر Kannel",
+  "SMS through Twilio": "رسائل SMS عبر Twilio",
   "Save a test conversation, and the bot must repeat it.":
     "احفظ محادثة تجريبية، وسيكون على البوت تكرارها.",
   "Save as a draft": "حفظ كمسودة",

@@ -381,8 +381,8 @@ export const catalogue: typeof es = {
   "Mailbox for unseen replies": "Postfach für ungesehene Antworten",
   "Make a backup": "Sicherung erstellen",
   "Make a test call": "Testanruf durchführen",
-  "Mark the call as spam": "Als Spam markieren",
   "Mark of a generated answer": "Kennzeichnung einer generierten Antwort",
+  "Mark the call as spam": "Als Spam markieren",
   "Mask IBANs in messages and notes": "IBANs in Nachrichten und Notizen maskieren",
   "Mask a code that follows": "Nachfolgenden Code maskieren",
   "Mask what follows": "Nachfolgendes maskieren",
@@ -519,6 +519,7 @@ export const catalogue: typeof es = {
   "Record your voice": "Ihre Stimme aufnehmen",
   "Recording. Speak now.": "Aufnahme läuft. Sprechen Sie jetzt.",
   "Refresh token": "Refresh-Token",
+  Refund: "Erstattung",
   "Regression tests": "Regressionstests",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "Entfernen Sie personenbezogene Daten. Das Löschen der Kundendaten erfasst diese Kopie nicht.",

@@ -377,8 +377,8 @@ export const catalogue = {
   "Mailbox for unseen replies": "Buzón para respuestas no vistas",
   "Make a backup": "Haga una copia de seguridad",
   "Make a test call": "Haga una llamada de prueba",
-  "Mark the call as spam": "Marcar como spam",
   "Mark of a generated answer": "Aviso de respuesta generada",
+  "Mark the call as spam": "Marcar como spam",
   "Mask IBANs in messages and notes": "Ocultar los IBAN en mensajes y notas",
   "Mask a code that follows": "Ocultar el código que sigue",
   "Mask what follows": "Ocultar lo que sigue",
@@ -515,6 +515,7 @@ export const catalogue = {
   "Record your voice": "Grabar su voz",
   "Recording. Speak now.": "Grabando. Hable ahora.",
   "Refresh token": "Token de actualización",
+  Refund: "Reembolso",
   "Regression tests": "Pruebas de regresión",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "Quite los datos personales. Borrar al cliente no afecta a esta copia.",

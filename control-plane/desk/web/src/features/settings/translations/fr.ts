@@ -380,8 +380,8 @@ export const catalogue: typeof es = {
   "Mailbox for unseen replies": "Boîte e-mail pour les réponses non vues",
   "Make a backup": "Faites une sauvegarde",
   "Make a test call": "Passer un appel de test",
-  "Mark the call as spam": "Marquer comme spam",
   "Mark of a generated answer": "Mention d’une réponse générée",
+  "Mark the call as spam": "Marquer comme spam",
   "Mask IBANs in messages and notes": "Masquer les IBAN dans les messages et les notes",
   "Mask a code that follows": "Masquer un code qui suit",
   "Mask what follows": "Masquer ce qui suit",
@@ -518,6 +518,7 @@ export const catalogue: typeof es = {
   "Record your voice": "Enregistrer votre voix",
   "Recording. Speak now.": "Enregistrement en cours. Parlez.",
   "Refresh token": "Jeton d’actualisation",
+  Refund: "Remboursement",
   "Regression tests": "Tests de régression",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "Retirez les données personnelles. L’effacement du client ne s’applique pas à cette copie.",

@@ -373,8 +373,8 @@ export const catalogue: typeof es = {
   "Mailbox for unseen replies": "Kotak surat untuk balasan yang belum dilihat",
   "Make a backup": "Buat cadangan",
   "Make a test call": "Lakukan panggilan uji",
-  "Mark the call as spam": "Tandai sebagai spam",
   "Mark of a generated answer": "Penanda jawaban buatan model",
+  "Mark the call as spam": "Tandai sebagai spam",
   "Mask IBANs in messages and notes": "Samarkan IBAN dalam pesan dan catatan",
   "Mask a code that follows": "Samarkan kode sesudahnya",
   "Mask what follows": "Samarkan ucapan sesudahnya",
@@ -510,6 +510,7 @@ export const catalogue: typeof es = {
   "Record your voice": "Rekam suara Anda",
   "Recording. Speak now.": "Merekam. Silakan bicara.",
   "Refresh token": "Token refresh",
+  Refund: "Pengembalian dana",
   "Regression tests": "Pengujian regresi",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "Hapus data pribadi. Penghapusan permanen pelanggan tidak menjangkau salinan ini.",

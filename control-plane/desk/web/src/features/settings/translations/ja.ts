@@ -367,8 +367,8 @@ export const catalogue: typeof es = {
   "Mailbox for unseen replies": "未読の返信用のメールボックス",
   "Make a backup": "バックアップを作成",
   "Make a test call": "テスト通話を発信",
-  "Mark the call as spam": "スパムとしてマーク",
   "Mark of a generated answer": "生成された回答の表示",
+  "Mark the call as spam": "スパムとしてマーク",
   "Mask IBANs in messages and notes": "メッセージとメモのIBANをマスク",
   "Mask a code that follows": "後に続くコードをマスク",
   "Mask what follows": "後に続く内容をマスク",
@@ -502,6 +502,7 @@ export const catalogue: typeof es = {
   "Record your voice": "自分の声を録音",
   "Recording. Speak now.": "録音中です。お話しください。",
   "Refresh token": "リフレッシュトークン",
+  Refund: "返金",
   "Regression tests": "回帰テスト",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "個人データは取り除いてください。顧客を消去しても、このコピーは消去されません。",

@@ -379,8 +379,8 @@ export const catalogue: typeof es = {
   "Mailbox for unseen replies": "Caixa de e-mail para respostas não vistas",
   "Make a backup": "Faça um backup",
   "Make a test call": "Fazer chamada de teste",
-  "Mark the call as spam": "Marcar como spam",
   "Mark of a generated answer": "Indicação de resposta gerada",
+  "Mark the call as spam": "Marcar como spam",
   "Mask IBANs in messages and notes": "Mascarar IBANs em mensagens e notas",
   "Mask a code that follows": "Mascarar o código a seguir",
   "Mask what follows": "Mascarar o que vem a seguir",
@@ -517,6 +517,7 @@ export const catalogue: typeof es = {
   "Record your voice": "Gravar sua voz",
   "Recording. Speak now.": "Gravando. Fale agora.",
   "Refresh token": "Token de atualização",
+  Refund: "Reembolso",
   "Regression tests": "Testes de regressão",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "Remova os dados pessoais. A eliminação dos dados do cliente não alcança esta cópia.",

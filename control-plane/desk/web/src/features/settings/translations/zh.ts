@@ -359,8 +359,8 @@ export const catalogue: typeof es = {
   "Mailbox for unseen replies": "用于发送未读回复的邮箱",
   "Make a backup": "进行备份",
   "Make a test call": "拨打测试电话",
-  "Mark the call as spam": "标记为骚扰电话",
   "Mark of a generated answer": "生成回答的标记",
+  "Mark the call as spam": "标记为骚扰电话",
   "Mask IBANs in messages and notes": "遮盖消息和备注中的 IBAN",
   "Mask a code that follows": "遮盖其后的代码",
   "Mask what follows": "遮盖其后的内容",
@@ -491,6 +491,7 @@ export const catalogue: typeof es = {
   "Record your voice": "录制您的声音",
   "Recording. Speak now.": "正在录音，请讲话。",
   "Refresh token": "刷新令牌",
+  Refund: "退款",
   "Regression tests": "回归测试",
   "Remove personal data. Erasing the customer does not reach this copy.":
     "请删除个人数据。清除客户数据不会影响此副本。",

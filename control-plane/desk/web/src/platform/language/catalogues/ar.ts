@@ -491,6 +491,7 @@ export const catalogue: Catalogue = {
   "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.":
     "اللغات مهارات مثل lang.de. يسري التغيير على الوكيل المسجَّل دخوله خلال خمس دقائق.",
   "Last active": "آخر نشاط",
+  "Last agent": "آخر وكيل",
   "Last e-mail: {0}": "آخر بريد: {0}",
   "Last message": "آخر رسالة",
   "Last name": "اسم العائلة",
@@ -701,7 +702,6 @@ export const catalogue: Catalogue = {
   "Numbers that begin with neither + nor 0": "الأرقام التي لا تبدأ بـ + ولا 0",
   OK: "سليم",
   Occupancy: "الإشغال",
-  "Of all text channels and labels": "من كل القنوات النصية والتصنيفات",
   Off: "معطّلة",
   Offered: "الواردة",
   "Offered to you": "معروضة عليك",
@@ -979,6 +979,7 @@ export const catalogue: Catalogue = {
   "Somebody else has changed this roster. Check it, and try again.":
     "غيّر شخص آخر جدول المناوبات هذا. يرجى مراجعته وإعادة المحاولة.",
   "Somebody else has changed this. Open it again.": "غيّر شخص آخر هذا العنصر. يرجى فتحه مجددًا.",
+  "Sort by": "الترتيب حسب",
   Spam: "رسائل مزعجة",
   Speaker: "مكبر الصوت",
   Speaking: "يتحدث",
@@ -1006,6 +1007,7 @@ export const catalogue: Catalogue = {
   "Take over": "تولّي الأمر",
   "Talk with": "التحدث مع",
   "Talk-over": "المقاطعة",
+  Target: "الهدف",
   Team: "الفريق",
   Template: "القالب",
   Tenant: "المستأجر",
@@ -1150,7 +1152,6 @@ export const catalogue: Catalogue = {
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":
     "علامة التبويب هذه هي المتصل. ستسمع القائمة الصوتية ثم تدخل قائمة الانتظار. انتقل إلى علامة تبويب مساحة العمل، وابدأ تلقي المكالمات، ثم رُدّ.",
   "This was not transcribed.": "لم يُفرَّغ هذا نصيًا.",
-  "Tickets in each half hour": "طلبات التوجيه في كل نصف ساعة",
   Time: "الوقت",
   "Time zone": "المنطقة الزمنية",
   Timeline: "الخط الزمني",
@@ -1210,6 +1211,7 @@ export const catalogue: Catalogue = {
   Visitor: "الزائر",
   "Visitor {0}": "الزائر {0}",
   Voicemail: "البريد الصوتي",
+  "Volume in each half hour": "الحجم في كل نصف ساعة",
   Wait: "الانتظار",
   "Wait for the customer": "انتظار العميل",
   Waited: "مدة الانتظار",

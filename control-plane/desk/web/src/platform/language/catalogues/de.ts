@@ -504,6 +504,7 @@ export const catalogue: Catalogue = {
   "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.":
     "Sprachen sind Skills wie lang.de. Eine Änderung erreicht angemeldete Agenten innerhalb von fünf Minuten.",
   "Last active": "Zuletzt aktiv",
+  "Last agent": "Letzter Agent",
   "Last e-mail: {0}": "Letzte E-Mail: {0}",
   "Last message": "Letzte Nachricht",
   "Last name": "Nachname",
@@ -717,7 +718,6 @@ export const catalogue: Catalogue = {
   "Numbers that begin with neither + nor 0": "Nummern, die weder mit + noch mit 0 beginnen",
   OK: "OK",
   Occupancy: "Auslastung",
-  "Of all text channels and labels": "Über alle Textkanäle und Labels",
   Off: "Aus",
   Offered: "Eingegangen",
   "Offered to you": "Ihnen angeboten",
@@ -1000,6 +1000,7 @@ export const catalogue: Catalogue = {
     "Jemand anderes hat diesen Dienstplan geändert. Prüfen Sie ihn und versuchen Sie es erneut.",
   "Somebody else has changed this. Open it again.":
     "Jemand anderes hat dies geändert. Öffnen Sie es erneut.",
+  "Sort by": "Sortieren nach",
   Spam: "Spam",
   Speaker: "Lautsprecher",
   Speaking: "Spricht",
@@ -1027,6 +1028,7 @@ export const catalogue: Catalogue = {
   "Take over": "Übernehmen",
   "Talk with": "Sprechen mit",
   "Talk-over": "Unterbrechungen",
+  Target: "Ziel",
   Team: "Team",
   Template: "Vorlage",
   Tenant: "Mandant",
@@ -1182,7 +1184,6 @@ export const catalogue: Catalogue = {
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":
     "Dieser Tab ist der Anrufer. Sie hören das Menü und warten dann in der Warteschlange. Wechseln Sie zum Tab des Arbeitsplatzes, starten Sie die Anrufannahme und nehmen Sie an.",
   "This was not transcribed.": "Dies wurde nicht transkribiert.",
-  "Tickets in each half hour": "Tickets pro halbe Stunde",
   Time: "Zeit",
   "Time zone": "Zeitzone",
   Timeline: "Chronik",
@@ -1243,6 +1244,7 @@ export const catalogue: Catalogue = {
   Visitor: "Besucher",
   "Visitor {0}": "Besucher {0}",
   Voicemail: "Voicemail",
+  "Volume in each half hour": "Aufkommen je halbe Stunde",
   Wait: "Wartezeit",
   "Wait for the customer": "Auf Kunden warten",
   Waited: "Gewartet",

@@ -500,6 +500,7 @@ export const catalogue: Catalogue = {
   "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.":
     "Los idiomas son habilidades como lang.de. Un cambio llega en cinco minutos a un agente conectado.",
   "Last active": "Última actividad",
+  "Last agent": "Último agente",
   "Last e-mail: {0}": "Último correo: {0}",
   "Last message": "Último mensaje",
   "Last name": "Apellidos",
@@ -712,7 +713,6 @@ export const catalogue: Catalogue = {
   "Numbers that begin with neither + nor 0": "Números que no empiezan por + ni por 0",
   OK: "Bien",
   Occupancy: "Ocupación",
-  "Of all text channels and labels": "De todos los canales de texto y todas las etiquetas",
   Off: "No",
   Offered: "Recibidas",
   "Offered to you": "Ofrecida a usted",
@@ -992,6 +992,7 @@ export const catalogue: Catalogue = {
   "Somebody else has changed this roster. Check it, and try again.":
     "Otra persona ha cambiado estos turnos. Revíselos y vuelva a intentarlo.",
   "Somebody else has changed this. Open it again.": "Otra persona lo ha cambiado. Ábralo de nuevo.",
+  "Sort by": "Ordenar por",
   Spam: "Spam",
   Speaker: "Altavoz",
   Speaking: "Hablando",
@@ -1019,6 +1020,7 @@ export const catalogue: Catalogue = {
   "Take over": "Asumir",
   "Talk with": "Hablar con",
   "Talk-over": "Interrupciones",
+  Target: "Objetivo",
   Team: "Equipo",
   Template: "Plantilla",
   Tenant: "Inquilino",
@@ -1172,7 +1174,6 @@ export const catalogue: Catalogue = {
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":
     "Esta pestaña es quien llama. Oirá el menú y después esperará en la cola. Vaya a la pestaña del escritorio, empiece a recibir llamadas y conteste.",
   "This was not transcribed.": "Esto no se transcribió.",
-  "Tickets in each half hour": "Solicitudes por media hora",
   Time: "Hora",
   "Time zone": "Zona horaria",
   Timeline: "Historial",
@@ -1232,6 +1233,7 @@ export const catalogue: Catalogue = {
   Visitor: "Visitante",
   "Visitor {0}": "Visitante {0}",
   Voicemail: "Buzón de voz",
+  "Volume in each half hour": "Volumen por media hora",
   Wait: "Espera",
   "Wait for the customer": "Esperar al cliente",
   Waited: "Esperó",

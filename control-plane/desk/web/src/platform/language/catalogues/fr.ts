@@ -502,6 +502,7 @@ export const catalogue: Catalogue = {
   "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.":
     "Les langues sont des compétences, comme lang.de. Une modification s’applique à un agent connecté sous cinq minutes.",
   "Last active": "Dernière activité",
+  "Last agent": "Dernier agent",
   "Last e-mail: {0}": "Dernier e-mail : {0}",
   "Last message": "Dernier message",
   "Last name": "Nom de famille",
@@ -716,7 +717,6 @@ export const catalogue: Catalogue = {
   "Numbers that begin with neither + nor 0": "Les numéros qui ne commencent ni par + ni par 0",
   OK: "OK",
   Occupancy: "Occupation",
-  "Of all text channels and labels": "Tous canaux écrits et étiquettes confondus",
   Off: "Arrêt",
   Offered: "Présentés",
   "Offered to you": "Vous est proposée",
@@ -997,6 +997,7 @@ export const catalogue: Catalogue = {
     "Quelqu’un d’autre a modifié ce planning. Vérifiez-le, puis réessayez.",
   "Somebody else has changed this. Open it again.":
     "Quelqu’un d’autre a modifié cet élément. Rouvrez-le.",
+  "Sort by": "Trier par",
   Spam: "Spam",
   Speaker: "Haut-parleur",
   Speaking: "Parle",
@@ -1024,6 +1025,7 @@ export const catalogue: Catalogue = {
   "Take over": "Prendre la main",
   "Talk with": "Parler avec",
   "Talk-over": "Interruptions",
+  Target: "Objectif",
   Team: "Équipe",
   Template: "Modèle",
   Tenant: "Locataire",
@@ -1176,7 +1178,6 @@ export const catalogue: Catalogue = {
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":
     "Cet onglet est l’appelant. Vous entendez le menu, puis vous attendez dans la file. Allez dans l’onglet de l’espace de travail, choisissez Prendre des appels, et décrochez.",
   "This was not transcribed.": "Ceci n’a pas été transcrit.",
-  "Tickets in each half hour": "Tickets par demi-heure",
   Time: "Heure",
   "Time zone": "Fuseau horaire",
   Timeline: "Chronologie",
@@ -1236,6 +1237,7 @@ export const catalogue: Catalogue = {
   Visitor: "Visiteur",
   "Visitor {0}": "Visiteur {0}",
   Voicemail: "Messagerie vocale",
+  "Volume in each half hour": "Volume par demi-heure",
   Wait: "Attente",
   "Wait for the customer": "Attendre le client",
   Waited: "Temps d’attente",

@@ -497,6 +497,7 @@ export const catalogue: Catalogue = {
   "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.":
     "Bahasa adalah keahlian, misalnya lang.de. Perubahan berlaku dalam lima menit bagi agen yang sedang masuk.",
   "Last active": "Terakhir aktif",
+  "Last agent": "Agen terakhir",
   "Last e-mail: {0}": "Email terakhir: {0}",
   "Last message": "Pesan terakhir",
   "Last name": "Nama belakang",
@@ -709,7 +710,6 @@ export const catalogue: Catalogue = {
   "Numbers that begin with neither + nor 0": "Nomor yang tidak diawali + maupun 0",
   OK: "OK",
   Occupancy: "Okupansi",
-  "Of all text channels and labels": "Dari semua saluran teks dan label",
   Off: "Nonaktif",
   Offered: "Ditawarkan",
   "Offered to you": "Ditawarkan kepada Anda",
@@ -989,6 +989,7 @@ export const catalogue: Catalogue = {
   "Somebody else has changed this roster. Check it, and try again.":
     "Orang lain telah mengubah jadwal ini. Periksa, lalu coba lagi.",
   "Somebody else has changed this. Open it again.": "Orang lain telah mengubah ini. Buka kembali.",
+  "Sort by": "Urutkan menurut",
   Spam: "Spam",
   Speaker: "Speaker",
   Speaking: "Berbicara",
@@ -1016,6 +1017,7 @@ export const catalogue: Catalogue = {
   "Take over": "Ambil alih",
   "Talk with": "Bicara dengan",
   "Talk-over": "Interupsi",
+  Target: "Target",
   Team: "Tim",
   Template: "Templat",
   Tenant: "Tenant",
@@ -1165,7 +1167,6 @@ export const catalogue: Catalogue = {
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":
     "Tab ini berperan sebagai penelepon. Anda mendengar menu, lalu menunggu di antrean. Buka tab ruang kerja, mulai terima panggilan, lalu jawab.",
   "This was not transcribed.": "Ini tidak ditranskripsikan.",
-  "Tickets in each half hour": "Tiket per setengah jam",
   Time: "Waktu",
   "Time zone": "Zona waktu",
   Timeline: "Linimasa",
@@ -1225,6 +1226,7 @@ export const catalogue: Catalogue = {
   Visitor: "Pengunjung",
   "Visitor {0}": "Pengunjung {0}",
   Voicemail: "Pesan suara",
+  "Volume in each half hour": "Volume per setengah jam",
   Wait: "Tunggu",
   "Wait for the customer": "Tunggu pelanggan",
   Waited: "Lama tunggu",

@@ -495,6 +495,7 @@ export const catalogue: Catalogue = {
   "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.":
     "言語は lang.de のようなスキルとして扱います。変更はログイン中のエージェントに5分以内に反映されます。",
   "Last active": "最終アクティビティ",
+  "Last agent": "前回のエージェント",
   "Last e-mail: {0}": "最後のメール：{0}",
   "Last message": "最後のメッセージ",
   "Last name": "姓",
@@ -706,7 +707,6 @@ export const catalogue: Catalogue = {
   "Numbers that begin with neither + nor 0": "先頭が+でも0でもない番号",
   OK: "OK",
   Occupancy: "占有率",
-  "Of all text channels and labels": "全テキストチャネル・全ラベルが対象",
   Off: "オフ",
   Offered: "着信数",
   "Offered to you": "自分へのオファー",
@@ -985,6 +985,7 @@ export const catalogue: Catalogue = {
     "他のユーザーがこの勤務表を変更しました。確認してから、もう一度お試しください。",
   "Somebody else has changed this. Open it again.":
     "他のユーザーが変更しました。開き直してください。",
+  "Sort by": "並べ替え",
   Spam: "スパム",
   Speaker: "スピーカー",
   Speaking: "発話中",
@@ -1012,6 +1013,7 @@ export const catalogue: Catalogue = {
   "Take over": "引き継ぐ",
   "Talk with": "通話相手",
   "Talk-over": "かぶせ発話",
+  Target: "目標",
   Team: "チーム",
   Template: "テンプレート",
   Tenant: "テナント",
@@ -1162,7 +1164,6 @@ export const catalogue: Catalogue = {
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":
     "このタブが発信者です。メニューが流れた後、キューで待機します。ワークスペースのタブで通話の受付を開始し、応答してください。",
   "This was not transcribed.": "文字起こしされていません。",
-  "Tickets in each half hour": "30分ごとのチケット数",
   Time: "時刻",
   "Time zone": "タイムゾーン",
   Timeline: "タイムライン",
@@ -1222,6 +1223,7 @@ export const catalogue: Catalogue = {
   Visitor: "訪問者",
   "Visitor {0}": "訪問者{0}",
   Voicemail: "ボイスメール",
+  "Volume in each half hour": "30分ごとの件数",
   Wait: "待機",
   "Wait for the customer": "顧客の返信を待つ",
   Waited: "待ち時間",

@@ -503,6 +503,7 @@ export const catalogue: Catalogue = {
   "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.":
     "Idiomas são habilidades, como lang.de. Uma alteração chega a um agente conectado em até cinco minutos.",
   "Last active": "Última atividade",
+  "Last agent": "Último agente",
   "Last e-mail: {0}": "Último e-mail: {0}",
   "Last message": "Última mensagem",
   "Last name": "Sobrenome",
@@ -714,7 +715,6 @@ export const catalogue: Catalogue = {
   "Numbers that begin with neither + nor 0": "Números que não começam com + nem com 0",
   OK: "OK",
   Occupancy: "Ocupação",
-  "Of all text channels and labels": "De todos os canais de texto e etiquetas",
   Off: "Desligado",
   Offered: "Recebidas",
   "Offered to you": "Oferecida a você",
@@ -993,6 +993,7 @@ export const catalogue: Catalogue = {
     "Outra pessoa alterou esta escala. Confira e tente novamente.",
   "Somebody else has changed this. Open it again.":
     "Outra pessoa alterou este item. Abra-o novamente.",
+  "Sort by": "Ordenar por",
   Spam: "Spam",
   Speaker: "Alto-falante",
   Speaking: "Falando",
@@ -1020,6 +1021,7 @@ export const catalogue: Catalogue = {
   "Take over": "Assumir",
   "Talk with": "Falar com",
   "Talk-over": "Interrupções",
+  Target: "Meta",
   Team: "Equipe",
   Template: "Modelo",
   Tenant: "Locatário",
@@ -1172,7 +1174,6 @@ export const catalogue: Catalogue = {
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":
     "Esta aba é o chamador. Você ouve o menu e depois aguarda na fila. Vá para a aba do espaço de trabalho, comece a atender e aceite a chamada.",
   "This was not transcribed.": "Isto não foi transcrito.",
-  "Tickets in each half hour": "Tickets a cada meia hora",
   Time: "Hora",
   "Time zone": "Fuso horário",
   Timeline: "Linha do tempo",
@@ -1232,6 +1233,7 @@ export const catalogue: Catalogue = {
   Visitor: "Visitante",
   "Visitor {0}": "Visitante {0}",
   Voicemail: "Caixa postal",
+  "Volume in each half hour": "Volume a cada meia hora",
   Wait: "Espera",
   "Wait for the customer": "Aguardar o cliente",
   Waited: "Esperou",

@@ -484,6 +484,7 @@ export const catalogue: Catalogue = {
   "Languages are skills such as lang.de. A change reaches an agent who is logged in within five minutes.":
     "语言也是技能，例如 lang.de。更改会在五分钟内对已登录的坐席生效。",
   "Last active": "最近活动",
+  "Last agent": "上次坐席",
   "Last e-mail: {0}": "最近一封邮件：{0}",
   "Last message": "最新消息",
   "Last name": "姓",
@@ -693,7 +694,6 @@ export const catalogue: Catalogue = {
   "Numbers that begin with neither + nor 0": "不以 + 或 0 开头的号码",
   OK: "正常",
   Occupancy: "占用率",
-  "Of all text channels and labels": "涵盖所有文字渠道和标签",
   Off: "关闭",
   Offered: "呼入",
   "Offered to you": "待接受",
@@ -964,6 +964,7 @@ export const catalogue: Catalogue = {
   "Somebody else has changed this roster. Check it, and try again.":
     "其他人已更改此排班。请检查后重试。",
   "Somebody else has changed this. Open it again.": "其他人已修改此内容，请重新打开。",
+  "Sort by": "排序方式",
   Spam: "垃圾信息",
   Speaker: "扬声器",
   Speaking: "正在说话",
@@ -991,6 +992,7 @@ export const catalogue: Catalogue = {
   "Take over": "接管",
   "Talk with": "通话对象",
   "Talk-over": "抢话",
+  Target: "目标",
   Team: "团队",
   Template: "模板",
   Tenant: "租户",
@@ -1131,7 +1133,6 @@ export const catalogue: Catalogue = {
   "This tab is the caller. You hear the menu, and then wait in the queue. Go to the workspace's tab, start taking calls, and answer.":
     "此标签页是来电方。你会先听到菜单，然后在队列中等待。请切换到工作台标签页，开始接听并应答。",
   "This was not transcribed.": "这段话未被转写。",
-  "Tickets in each half hour": "每半小时的请求量",
   Time: "时间",
   "Time zone": "时区",
   Timeline: "时间线",
@@ -1191,6 +1192,7 @@ export const catalogue: Catalogue = {
   Visitor: "访客",
   "Visitor {0}": "访客 {0}",
   Voicemail: "语音留言",
+  "Volume in each half hour": "每半小时的业务量",
   Wait: "等待时长",
   "Wait for the customer": "等待客户",
   Waited: "等待时长",

@@ -1,0 +1,8 @@
+/** Removes the commonest marks of Markdown, for places that show an article as text. */
+export const plainText = (markdown: string) =>
+  markdown
+    .replace(/!\[[^[\]]*\]\([^()\s]*\)/g, "")
+    .replace(/\[([^[\]]+)\]\(([^()\s]+)\)/g, "$1 ($2)")
+    .replace(/\*\*([^*\n]+)\*\*/g, "$1")
+    .replace(/^#{1,6} /gm, "")
+    .trim();
